@@ -6,6 +6,8 @@ GO_DIRS  := . interop deploy/kubernetes/check
 FUZZTIME ?= 10s
 # The directory for generated code. CI generates into a temporary one and compares.
 OUT      ?= .
+# The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
+DRILL_OUT ?= artefacts/drill
 
 .PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
 
@@ -57,15 +59,15 @@ pictures: ## refresh the screenshots in docs/pictures (needs Chromium)
 # A comparison with upstream NSQ needs its programs in bin/stock.
 DRILL_STOCK := $(filter --against=both --against=stock,$(DRILL))
 drill: build $(if $(DRILL_STOCK),stock) ## run the standard drills, with a report in artefacts/drill (ten minutes; DRILL=--against=both)
-	bin/nsqdrill run --profile=standard --out=artefacts/drill/standard $(if $(DRILL_STOCK),--stock-bin-dir=bin/stock) $(DRILL)
+	bin/nsqdrill run --profile=standard --out=$(DRILL_OUT)/standard $(if $(DRILL_STOCK),--stock-bin-dir=bin/stock) $(DRILL)
 
 drill-copies: build ## run the message replication drills, with a report in artefacts/drill (two minutes)
-	bin/nsqdrill run --profile=copies --out=artefacts/drill/copies $(GATE)
+	bin/nsqdrill run --profile=copies --out=$(DRILL_OUT)/copies $(GATE)
 
 stock: ## build upstream NSQ's nsqlookupd and nsqd into bin/stock
 	cd interop && go build -o $(CURDIR)/bin/stock/ github.com/nsqio/nsq/apps/nsqlookupd github.com/nsqio/nsq/apps/nsqd
 
-REPORT ?= artefacts/drill/standard
+REPORT ?= $(DRILL_OUT)/standard
 drill-figures: ## copy a report's results and screenshot into docs/nsqdrill.md (needs Chromium; REPORT=DIRECTORY)
 	docs/drill-figures.sh $(REPORT)
 
@@ -75,10 +77,10 @@ GATE := || [ $$? -eq 2 ]
 drill-smoke: drill-smoke-processes drill-smoke-auto ## run a minute of drills without root, and another in network namespaces if permitted
 
 drill-smoke-processes: build
-	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=artefacts/drill/processes $(GATE)
+	bin/nsqdrill run --profile=smoke --env=processes --no-disks --out=$(DRILL_OUT)/processes $(GATE)
 
 drill-smoke-auto: build
-	bin/nsqdrill run --profile=smoke --env=auto --out=artefacts/drill/auto $(GATE)
+	bin/nsqdrill run --profile=smoke --env=auto --out=$(DRILL_OUT)/auto $(GATE)
 
 drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 	go test $(TESTFLAGS) -count=1 -timeout 10m -parallel 2 -v ./cmd/nsqdrill/drill/selftest -drills

@@ -11,6 +11,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
+	"nsqraft/lookupd/internal/presence"
 )
 
 func listedNSQD(p *fsmpb.Producer) cluster.NSQD {
@@ -238,13 +239,13 @@ func (a *httpAPI) listNodes(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: body, Header: header}, nil
 }
 
-// encodeNodes encodes the /nodes body: all active producers, including those without topics.
+// encodeNodes encodes the /nodes body: all active real nsqds, including those without topics.
 func (a *httpAPI) encodeNodes(v *fsm.View) (encoding, error) {
 	now := a.reg.Now()
 	nodes := []cluster.ListedNSQD{}
 	var until time.Time
 	for p := range v.Producers() {
-		if !p.Active {
+		if !p.Active || presence.Simulated(p.Info) {
 			continue
 		}
 		n := cluster.ListedNSQD{NSQD: listedNSQD(p.Info), Tombstones: []bool{}, Topics: []string{}, State: p.State}

@@ -6,17 +6,18 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/cluster"
+	"nsqraft/lookupd/internal/presence"
 )
 
 // wildcardTopic selects all topics in /lookup and /channels, as in upstream NSQ. Write endpoints
 // reject it.
 const wildcardTopic = "*"
 
-// allProducers returns the active nsqds that have at least one topic without a tombstone.
+// allProducers returns the active real nsqds that have at least one topic without a tombstone.
 func (a *httpAPI) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
 	all := []cluster.NSQD{}
 	for p := range v.Producers() {
-		if !p.Active {
+		if !p.Active || presence.Simulated(p.Info) {
 			continue
 		}
 		for _, at := range p.Topics() {

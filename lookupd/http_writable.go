@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
 	"nsqraft/internal/wire"
+	"nsqraft/lookupd/internal/presence"
 )
 
 // lookupForPublisher serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
@@ -48,7 +49,7 @@ func (a *httpAPI) writable(view *fsm.View, remote string, q *query) []writable {
 	var found []writable
 	now := a.reg.Now()
 	for p := range view.Producers() {
-		if !p.Active || p.State != "" {
+		if !p.Active || p.State != "" || presence.Simulated(p.Info) {
 			continue
 		}
 		c := writable{info: p.Info, suspect: p.Orphaned() || a.missedPings(p), distance: q.distance(p.Info, remote), new: true}

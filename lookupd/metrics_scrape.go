@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
 
@@ -73,7 +74,8 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	counts := view.Counts()
 	gauge(descTopics, float64(counts.Topics))
 	gauge(descChannels, float64(counts.Channels))
-	gauge(descProducers, float64(counts.Producers))
+	simulated, _ := presence.CountSimulated(view)
+	gauge(descProducers, float64(counts.Producers-simulated))
 	gauge(descTombstones, float64(counts.Tombstones))
 	gauge(descConnections, float64(s.sessions.Len()))
 	gauge(descPolicies, float64(len(view.Policies())))

@@ -13,7 +13,6 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill"
 	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
 	"nsqraft/internal/credentials"
 	"nsqraft/internal/localcluster"
@@ -219,17 +218,4 @@ func (pl *clusterFlags) missing(ctx context.Context) (func(env.Kind) string, err
 		missing[k] = e.Missing(k)
 	}
 	return func(k env.Kind) string { return missing[k] }, e.Close()
-}
-
-// versions returns the version of each daemon of e that responds, by name.
-func versions(ctx context.Context, e env.Env) map[string]string {
-	shown := e.Nodes()[0].Shown
-	client := clusterinfo.NewClient(clusterinfo.Options{RequestTimeout: 2 * time.Second, TLS: shown.TLS, LookupdToken: shown.LookupdToken})
-	out := make(map[string]string)
-	for _, n := range append(e.Nodes(), e.NSQDs()...) {
-		if v, err := client.Version(ctx, n.HTTP); err == nil {
-			out[n.Name] = v
-		}
-	}
-	return out
 }

@@ -89,7 +89,7 @@ func recheckWithBaseline(t *testing.T, dir string) {
 func TestRunAndCheck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	dir := t.TempDir()
+	dir := nsqtest.DrillDir(t)
 	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", "--seed=3",
 		"--nsqds=1", "--sessions=10", "--messages=10", binDir(t), "--out="+dir)
 	for _, want := range []string{"leader-kill: kill -9 the leader", "as leader after"} {
@@ -142,7 +142,7 @@ func TestRunAndCheck(t *testing.T) {
 func TestInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	dir := t.TempDir()
+	dir := nsqtest.DrillDir(t)
 	seen := &interrupter{at: "kill n", interrupt: cancel}
 	var out bytes.Buffer
 	args := []string{"run", "leader-kill", "--times=100", "--env=processes", "--no-disks", binDir(t), "--out=" + dir}

@@ -62,7 +62,7 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill; rolling-upgrade starts a new cluster each time")
 	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")
 	f.Uint64Var(&t.opts.Seed, "seed", 0, "seed for the random choices of drills and clients (default: a random seed, shown in the report)")
-	f.StringVar(&t.out, "out", "", "directory to write the report to (default: nsqdrill-<date>-<seed>)")
+	f.StringVar(&t.out, "out", "", "directory to write the report to; an earlier run there that did not pass is moved to failed/ (default: nsqdrill-<date>-<seed>)")
 	f.StringVar(&t.against, "against", "ours", "implementation to test: ours (nsqraft), stock (upstream NSQ) or both (compare them, using the same seed)")
 	f.IntVar(&t.opts.Load.Sessions, "sessions", 0, "number of simulated nsqds (default: 60)")
 	f.IntVar(&t.opts.Load.Messages, "messages", 0, "messages per second to publish to each real nsqd (default: 100)")
@@ -212,7 +212,7 @@ func (p *program) runOnCluster(ctx context.Context, t *runFlags, dir string, sto
 	}
 	opts.Watch = opts.GoesOn && !t.place.consent
 	opts.Load.Grace, opts.Load.Tombstone, opts.Like = t.place.grace, t.place.tombstone, like
-	opts.Header = p.header(t, dir, versions(ctx, e))
+	opts.Header = p.header(t, dir)
 	opts.Runnable = runnable
 	run, err := drill.Run(ctx, e, opts)
 	if closed := e.Close(); closed != nil {
@@ -251,13 +251,12 @@ func checkRun(ctx context.Context, run *history.Run, dir string, limits history.
 	return r
 }
 
-func (p *program) header(t *runFlags, dir string, versions map[string]string) history.Header {
-	versions["nsqdrill"] = version.Version
+func (p *program) header(t *runFlags, dir string) history.Header {
 	return history.Header{
 		ID:        fmt.Sprintf("%s-%d", time.Now().UTC().Format("20060102T150405Z"), t.opts.Seed),
 		Started:   time.Now(),
 		Command:   t.command,
-		Versions:  versions,
+		Versions:  map[string]string{"nsqdrill": version.Version},
 		Machine:   machine(dir),
 		Cores:     runtime.NumCPU(),
 		TimeScale: max(1, t.opts.Load.TimeScale),
@@ -278,6 +277,8 @@ func (t *runFlags) check() error {
 	switch {
 	case t.place.olderBinDir != "" && !slices.Equal(t.opts.Drills, []string{"rolling-upgrade"}):
 		return errors.New("--older-bin-dir requires rolling-upgrade to be the only drill; run: nsqdrill run rolling-upgrade --older-bin-dir=DIRECTORY")
+	case t.place.olderBinDir != "" && t.against != "ours":
+		return errors.New("--older-bin-dir requires --against=ours, because upstream NSQ cannot run rolling-upgrade")
 	case t.opts.Times < 1:
 		return fmt.Errorf("--times=%d: must be at least 1", t.opts.Times)
 	case t.opts.Duration <= 0:

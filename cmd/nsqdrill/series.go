@@ -15,7 +15,7 @@ const seriesPattern = "upgrade-[0-9]*"
 // isSeries reports whether each repetition needs a new cluster. An upgraded member cannot return
 // to the older version, because its log may contain commands that the older version lacks.
 func (t *runFlags) isSeries() bool {
-	return t.place.olderBinDir != "" && t.opts.Times > 1 && t.against == "ours"
+	return t.place.olderBinDir != "" && t.opts.Times > 1
 }
 
 // runSeries upgrades --times new clusters, and writes each run and its report to a subdirectory.

@@ -46,6 +46,9 @@ type Status struct {
 	Paused []string `json:"paused,omitempty"`
 	// ServesUncommitted is true if the member's lookups include registrations that it cannot commit.
 	ServesUncommitted bool `json:"serves_uncommitted,omitempty"`
+	// SimulatedNSQDs is the number of nsqdrill's connected simulated nsqds, which the other fields,
+	// /nodes and publishers' lookups omit. It is nil if the member's version lists them as real.
+	SimulatedNSQDs *int `json:"simulated_nsqds,omitempty"`
 }
 
 // Whole reports whether there is a leader and every member is a healthy voter. A member that is

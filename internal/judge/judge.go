@@ -16,6 +16,7 @@
 //	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
 //	                pauses.go: paused queues; policies.go: queue policies; trust.go: nsqds that distrust the registry
 //	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
+//	drill.go        a running nsqdrill
 package judge
 
 import (
@@ -164,6 +165,7 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	l.cluster, _ = v.Cluster()
 	l.lookupds()
 	l.members()
+	l.runningDrill()
 	l.nsqds()
 	l.topics()
 	l.setStartTimes()

@@ -5,6 +5,7 @@
 //	conn.go       one end of a connection on it
 //	output.go     Output: captures the output of a program under test
 //	programs.go   Programs: builds this module's binaries for tests
+//	drills.go     DrillDir: keeps the history of nsqdrill if a test fails
 //	authority.go  Authority: a test CA
 //	poll.go       Poll: waits for a condition
 //	address.go    an address that refuses connections until a test listens there

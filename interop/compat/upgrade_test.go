@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/nsqtest"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -19,14 +21,15 @@ const (
 	lastInOneFile = "7de2b35"
 )
 
-// TestUpgradeDrill has nsqdrill judge the same upgrade.
+// TestUpgradeDrill has nsqdrill check the same upgrade twice. Each must start from the older version.
 func TestUpgradeDrill(t *testing.T) {
 	harness.SkipWithoutOurs(t)
 	if *harness.RaceOurs {
 		t.Skip("the members of two versions have to be as fast as each other")
 	}
 	t.Parallel()
-	drill := harness.NewProcess(t, "nsqdrill", harness.OurBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--out="+t.TempDir())
+	out := nsqtest.DrillDir(t)
+	drill := harness.NewProcess(t, "nsqdrill", harness.OurBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--times=2", "--out="+out)
 	drill.MustStart()
 	code, err := drill.Wait(5 * time.Minute)
 	if err != nil {
@@ -37,6 +40,21 @@ func TestUpgradeDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	harness.WantSafe(t, string(said), code)
+	for _, upgrade := range []string{"upgrade-1", "upgrade-2"} {
+		text, err := os.ReadFile(filepath.Join(out, upgrade, "report.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var report struct {
+			Run struct{ Versions map[string]string }
+		}
+		if err := json.Unmarshal(text, &report); err != nil {
+			t.Fatal(err)
+		}
+		if v := report.Run.Versions; v["n1"] == "" || v["n1"] == v["nsqdrill"] {
+			t.Errorf("%s did not start from the older version: %v", upgrade, v)
+		}
+	}
 }
 
 // TestRollingUpgrade takes a cluster of the first release to today's version, member by member,

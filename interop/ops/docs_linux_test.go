@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
+	"nsqraft/internal/nsqtest"
 	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
 )
@@ -276,6 +277,7 @@ func newReader(t *testing.T) *reader {
 	}
 	ownNetwork(t)
 	r := &reader{t: t, dir: t.TempDir(), env: ":"}
+	nsqtest.KeepDrills(t, r.dir)
 	programs, err := filepath.Abs(harness.OurBin(""))
 	if err != nil {
 		t.Fatal(err)

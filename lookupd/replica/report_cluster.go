@@ -34,6 +34,8 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
 	}
 	presence.Fill(st, v, presence.Missing(v, now), now)
+	_, simulated := presence.CountSimulated(v)
+	st.SimulatedNSQDs = &simulated
 	if lacks := r.membership.joinProblem.Load(); lacks != nil {
 		st.Waits = *lacks
 	}
@@ -156,7 +158,7 @@ func Dependents(v *fsm.View, node string) []string {
 				without = true
 			}
 		}
-		if with && !without {
+		if with && !without && !presence.Simulated(p.Info) {
 			addresses = append(addresses, Announced(p.Info))
 		}
 	}
@@ -167,7 +169,7 @@ func Dependents(v *fsm.View, node string) []string {
 // orphans returns the sorted HTTP addresses of the nsqds whose sessions are all orphaned.
 func orphans(v *fsm.View) (addresses []string) {
 	for p := range v.Producers() {
-		if p.Orphaned() {
+		if p.Orphaned() && !presence.Simulated(p.Info) {
 			addresses = append(addresses, Announced(p.Info))
 		}
 	}
@@ -179,7 +181,7 @@ func orphans(v *fsm.View) (addresses []string) {
 // presence.AbsenceRetention before now. It omits an address that another nsqd now uses.
 func strays(v *fsm.View, now time.Time) (addresses []string) {
 	for _, s := range v.Strays() {
-		if now.Sub(s.Since) < presence.AbsenceRetention && v.Producer(fsm.ProducerID(s.Producer)) == nil {
+		if now.Sub(s.Since) < presence.AbsenceRetention && !presence.Simulated(s.Producer) && v.Producer(fsm.ProducerID(s.Producer)) == nil {
 			addresses = append(addresses, Announced(s.Producer))
 		}
 	}

@@ -71,7 +71,7 @@ var Catalogue = []*Drill{
 		Explain: "drop the connections to the leader's Raft port, but not those that it opens; both other members commit within 5 s",
 		script:  onLeader(env.Fault{Kind: env.Inbound}, partialOutage)},
 	{Name: "one-way-link", Needs: kinds(env.OneWay),
-		Explain: "drop the connections that a follower opens to the leader, or those in the other direction; all members commit within 5 s",
+		Explain: "drop the connections that a follower opens to the leader, but not those in the other direction; all members commit within 5 s",
 		script:  oneWayLink},
 	{Name: "mtu-black-hole", Needs: kinds(env.BlackHole),
 		Explain: "drop the leader's packets of 1,400 bytes or more while its heartbeats pass; both other members commit within 5 s",

@@ -81,7 +81,20 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 	client := clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill", TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
+	o.Header.Versions = withVersions(ctx, o.Header.Versions, e, client)
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
+}
+
+// withVersions returns known plus the version of each daemon of e that responds, by name.
+func withVersions(ctx context.Context, known map[string]string, e env.Env, client *clusterinfo.Client) map[string]string {
+	all := make(map[string]string)
+	maps.Copy(all, known)
+	for _, n := range slices.Concat(e.Nodes(), e.NSQDs()) {
+		if v, err := client.Version(ctx, n.HTTP); err == nil {
+			all[n.Name] = v
+		}
+	}
+	return all
 }
 
 // ready waits until all processes of e respond. Its error names the process that does not.
@@ -134,7 +147,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		return nil, err
 	}
 	if o.GoesOn {
-		if err := h.preflight(ctx); err != nil {
+		if err := h.preflight(ctx, !o.Watch); err != nil {
 			return nil, fmt.Errorf("the preflight check failed, and the cluster was not changed: %w", err)
 		}
 	}

@@ -26,15 +26,17 @@ const electionTakes = 300 * time.Millisecond
 
 // A madeUp is a cluster in memory, which can be broken, and the clients of it.
 type madeUp struct {
-	cannot   map[env.Kind]string // what cannot be made, and why
-	fails    env.Kind            // whose Begin fails, when it has done half of it
-	hidden   env.Kind            // whose effect is not seen
-	illAfter env.Kind            // after which the cluster is not well any more
-	stuck    error               // of Heal
-	loadErr  error               // of the clients, at once
-	leaves   time.Time           // from when on nobody leads for twice recoveryTimeout
-	noNSQDs  bool
-	onBegin  func(env.Fault)
+	cannot    map[env.Kind]string // what cannot be made, and why
+	fails     env.Kind            // whose Begin fails, when it has done half of it
+	hidden    env.Kind            // whose effect is not seen
+	illAfter  env.Kind            // after which the cluster is not well any more
+	stuck     error               // of Heal
+	loadErr   error               // of the clients, at once
+	leaves    time.Time           // from when on nobody leads for twice recoveryTimeout
+	noNSQDs   bool
+	older     string // a member that does not know simulated nsqds
+	simulated int    // nsqds of another drill
+	onBegin   func(env.Fault)
 
 	reconnected time.Time // when all nsqds are listed again
 
@@ -126,6 +128,9 @@ func (m *madeUp) Cluster(_ context.Context, node string) (*clusterinfo.Cluster, 
 		return nil, errors.New("it is broken")
 	}
 	c := &clusterinfo.Cluster{NodeID: node, Ready: !m.ill, Role: "follower", Term: m.term, Voters: 3, FailureTolerance: 1}
+	if node != m.older {
+		c.SimulatedNSQDs = new(m.simulated)
+	}
 	for _, n := range m.Nodes() {
 		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.hit(n.Name)})
 	}

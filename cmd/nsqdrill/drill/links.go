@@ -24,12 +24,11 @@ func bridge(b *injector) {
 	b.endAll(there, back)
 }
 
-// oneWayLink drops the connections between the leader and one follower in a random direction.
+// oneWayLink drops the connections that one follower opens to the leader. The follower still
+// receives heartbeats and log entries, but cannot forward a write.
 func oneWayLink(b *injector) {
 	leader, others := b.leaderAndOthers()
-	ends := []string{leader, others[0]}
-	from := b.rng.IntN(2)
-	b.injectFor(env.Fault{Kind: env.OneWay}, partialOutage, ends[from], ends[1-from])
+	b.injectFor(env.Fault{Kind: env.OneWay}, partialOutage, others[0], leader)
 }
 
 // blackHole drops the leader's large packets. The normal workload's log entries are too small to

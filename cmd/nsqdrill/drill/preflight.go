@@ -21,7 +21,8 @@ const (
 )
 
 // preflight returns an error if it is not safe to inject faults into a cluster that is in use.
-func (h *health) preflight(ctx context.Context) error {
+// simulates reports whether the workload will register simulated nsqds.
+func (h *health) preflight(ctx context.Context, simulates bool) error {
 	var addrs []string
 	var errs []error
 	of := ""
@@ -37,6 +38,9 @@ func (h *health) preflight(ctx context.Context) error {
 		}
 		if c.ClusterID != of {
 			errs = append(errs, fmt.Errorf("%s belongs to another cluster: its cluster ID is %s, not %s", n.Name, c.ClusterID, of))
+		}
+		if simulates && c.SimulatedNSQDs == nil {
+			errs = append(errs, fmt.Errorf("%s would give nsqdrill's simulated nsqds to real publishers; upgrade it to nsqdrill's version first", n.Name))
 		}
 		errs = append(errs, h.checkPreconditions(n.Name, c))
 	}
@@ -58,6 +62,8 @@ func (h *health) checkPreconditions(name string, c *clusterinfo.Cluster) error {
 		return fmt.Errorf("%s reports %d voters, but %d members were given; pass --lookupd-http-address for every voter", name, c.Voters, nodes)
 	case c.FailureTolerance < (c.Voters-1)/2:
 		return fmt.Errorf("%s reports that the cluster tolerates %d member failures instead of %d: a member is unhealthy", name, c.FailureTolerance, (c.Voters-1)/2)
+	case c.SimulatedNSQDs != nil && *c.SimulatedNSQDs > 0:
+		return fmt.Errorf("another nsqdrill is testing this cluster: %s reports %d simulated nsqds", name, *c.SimulatedNSQDs)
 	}
 	for _, m := range c.Members {
 		if m.Lag > maxLag || time.Duration(m.LastContactMS)*time.Millisecond > maxSilence {
@@ -67,7 +73,8 @@ func (h *health) checkPreconditions(name string, c *clusterinfo.Cluster) error {
 	return nil
 }
 
-// checkNoOtherDrill returns an error if another nsqdrill is testing the same cluster.
+// checkNoOtherDrill returns an error if an older nsqdrill, whose simulated nsqds are listed as real
+// ones, is testing the same cluster.
 func (h *health) checkNoOtherDrill(ctx context.Context, addrs []string) error {
 	producers, err := h.nodes.Producers(ctx, addrs)
 	if err != nil {

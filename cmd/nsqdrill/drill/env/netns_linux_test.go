@@ -32,6 +32,8 @@ func TestFaultsOfNetns(t *testing.T) {
 		{Kind: Cut},
 		{Kind: Deaf, Targets: []string{"n2"}},
 		{Kind: Mute, Targets: []string{"n3"}},
+		{Kind: Inbound, Targets: []string{"n1", "n2", "n3"}},
+		{Kind: OneWay},
 		{Kind: Split, Targets: []string{"n1", "n2"}},
 		{Kind: Delay, Targets: []string{"n1"}, Amount: 20 * ms, Jitter: 10 * ms},
 		{Kind: Loss, Targets: []string{"n1"}, Percent: 30},

@@ -45,7 +45,7 @@ func follower(t testing.TB, e *Processes) (follower, leader string) {
 // aimed gives a cut without targets two between which something passes: a leader and a
 // follower, as followers have nothing to say to each other.
 func aimed(t testing.TB, e *Processes, f Fault) Fault {
-	if f.Kind == Cut && f.Targets == nil {
+	if f.directed() && f.Targets == nil {
 		follower, leader := follower(t, e)
 		f.Targets = []string{leader, follower}
 	}
@@ -66,6 +66,8 @@ func TestFaultsOfProcesses(t *testing.T) {
 		{Kind: Cut},
 		{Kind: Deaf, Targets: []string{"n2"}},
 		{Kind: Mute, Targets: []string{"n3"}},
+		{Kind: Inbound, Targets: []string{"n1", "n2", "n3"}},
+		{Kind: OneWay},
 		{Kind: Split, Targets: []string{"n1", "n2"}},
 		{Kind: Isolate, Targets: []string{"n1", "n2", "n3"}},
 		{Kind: Delay, Targets: []string{"n1"}, Amount: 20 * time.Millisecond, Jitter: 10 * time.Millisecond},

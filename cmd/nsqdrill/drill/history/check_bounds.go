@@ -132,13 +132,13 @@ func (e *evidence) registered(name string, within time.Duration, times []int, ep
 	return in
 }
 
-// narrowFactor is the multiple of a time bound up to which a miss is narrow.
-const narrowFactor = 2
+// maxNarrowExcess limits a narrow miss of a long time bound.
+const maxNarrowExcess = time.Second
 
 // exceedBound records that a drill took longer than its bound.
 func (f *finding) exceedBound(took, bound time.Duration, format string, args ...any) {
 	f.violate(format, args...)
-	f.Narrow = f.violations == 1 && took <= narrowFactor*bound
+	f.Narrow = f.violations == 1 && took-bound <= min(bound, maxNarrowExcess)
 }
 
 // sampled reports whether any member responded to a status sample during ep.

@@ -25,7 +25,7 @@ type Claim struct {
 	Took       float64  `json:"took_seconds"`
 	Picture    string   `json:"picture,omitempty"` // file name of Porcupine's visualization
 
-	// Narrow reports that a drill exceeded its time bound only once, and took at most twice as
-	// long as the bound allows. A scheduling delay can cause this.
+	// Narrow reports that a drill exceeded its time bound only once, by no more than the bound
+	// itself and no more than 1 s. A scheduling delay can cause this.
 	Narrow bool `json:"narrow,omitempty"`
 }

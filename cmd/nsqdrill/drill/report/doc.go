@@ -12,6 +12,8 @@
 //
 //	report.go           Report, its exit code, Write
 //	sentence.go         the verdict as quotable text
+//	repetition.go       narrowly missed bounds, and the result of repeating their drills
+//	series.go           the summary of repeated upgrades
 //	json.go             report.json: its types
 //	document.go         report.json: building it from a run
 //	figures.go          the effects of each episode, and totals for each drill

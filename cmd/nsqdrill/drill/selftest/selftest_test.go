@@ -222,7 +222,7 @@ func drill(t *testing.T, tool, daemons string, d defect.Defect, names ...string)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	out := t.TempDir()
+	out := nsqtest.DrillDir(t)
 	args := append([]string{"run", "--env=processes", "--bin-dir=" + daemons, "--out=" + out}, names...)
 	cmd := exec.CommandContext(ctx, filepath.Join(tool, "nsqdrill"), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it cleans up

@@ -5,35 +5,39 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
 	"nsqraft/internal/cluster"
 )
 
-// longLivedHosts returns the hosts of the long-lived simulated nsqds of each member, by member
-// name.
-func (w *Workload) longLivedHosts() map[string][]string {
-	at := make(map[string][]string)
+// longLivedProducers returns the addresses of the long-lived simulated nsqds that connect to n, by
+// topic.
+func (w *Workload) longLivedProducers(n *daemon) map[string][]string {
+	byTopic := make(map[string][]string)
 	for i := range w.opts.Sessions {
-		for _, node := range w.membersOf(i) {
-			at[node.Name] = append(at[node.Name], w.names.producer("s", i))
+		if !slices.Contains(w.membersOf(i), n) {
+			continue
+		}
+		for _, topic := range w.topicsOf(i) {
+			byTopic[topic] = append(byTopic[topic], producerName(w.names.producer("s", i)))
 		}
 	}
-	return at
+	return byTopic
 }
 
 // Complete reports whether every member lists all real nsqds and its own long-lived simulated
-// nsqds. After an upstream nsqlookupd restarts, this is false until the nsqds reconnect.
+// nsqds. After an upstream nsqlookupd restarts or the registry is rolled back, this is false until
+// the nsqds reconnect.
 func (w *Workload) Complete(ctx context.Context) bool {
-	at := w.longLivedHosts()
 	for _, n := range w.nodes {
-		known, real, err := w.producers(ctx, n)
-		if err != nil || real < len(w.nsqds) {
+		if real, err := w.countRealNSQDs(ctx, n); err != nil || real < len(w.nsqds) {
 			return false
 		}
-		for _, host := range at[n.Name] {
-			if !known[host] {
+		for topic, want := range w.longLivedProducers(n) {
+			listed, err := listing(ctx, n, topic)
+			if err != nil || slices.ContainsFunc(want, func(p string) bool { return !slices.Contains(listed, p) }) {
 				return false
 			}
 		}
@@ -41,24 +45,22 @@ func (w *Workload) Complete(ctx context.Context) bool {
 	return true
 }
 
-// producers returns the hosts of the nsqds that n lists, and the number of real nsqds among
-// them.
-func (w *Workload) producers(ctx context.Context, n *daemon) (known map[string]bool, real int, err error) {
+// countRealNSQDs returns the number of real nsqds that n lists. Upstream and older nsqlookupds
+// also list the simulated ones.
+func (w *Workload) countRealNSQDs(ctx context.Context, n *daemon) (int, error) {
 	r, err := n.api.do(ctx, http.MethodGet, "/nodes", "")
 	if err != nil {
-		return nil, 0, err
+		return 0, err
 	}
 	var nodes cluster.Nodes
 	if err := json.Unmarshal(r.Body, &nodes); err != nil {
-		return nil, 0, err
+		return 0, err
 	}
-	known = make(map[string]bool, len(nodes.Producers))
-	others := make(map[string]bool)
+	real := make(map[string]bool)
 	for _, p := range nodes.Producers {
-		known[p.BroadcastAddress] = true
 		if !strings.HasPrefix(p.BroadcastAddress, w.names.tag) {
-			others[net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.TCPPort))] = true
+			real[net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.TCPPort))] = true
 		}
 	}
-	return known, len(others), nil
+	return len(real), nil
 }

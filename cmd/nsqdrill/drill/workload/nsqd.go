@@ -44,11 +44,10 @@ type registration struct{ topic, channel string }
 // startNSQDs starts the long-lived simulated nsqds. They cycle through four variants: upstream
 // or nsqraft behaviour, connected to all members or to one.
 func (w *Workload) startNSQDs() {
-	topics := max(1, w.opts.Sessions*topicsPerNSQD/perTopic)
 	for i := range w.opts.Sessions {
 		n := &simulated{w: w, here: w.run, host: w.names.producer("s", i), nodes: w.membersOf(i), rng: w.rng(kindNSQD, i), reconnect: w.reconnect[i]}
-		for k := range topicsPerNSQD {
-			n.names = append(n.names, registration{topic: w.names.stay((i + k*(topics/2)) % topics)})
+		for _, topic := range w.topicsOf(i) {
+			n.names = append(n.names, registration{topic: topic})
 		}
 		n.names[0].channel = "c"
 		w.goRun(func() {
@@ -68,6 +67,15 @@ func (w *Workload) Reconnect() {
 		default:
 		}
 	}
+}
+
+// topicsOf returns the topics of long-lived simulated nsqd i.
+func (w *Workload) topicsOf(i int) (names []string) {
+	topics := max(1, w.opts.Sessions*topicsPerNSQD/perTopic)
+	for k := range topicsPerNSQD {
+		names = append(names, w.names.stay((i+k*(topics/2))%topics))
+	}
+	return names
 }
 
 // membersOf returns the members to which simulated nsqd i connects: all of them, or one.

@@ -117,7 +117,7 @@ func (s *session) dial(ctx context.Context, op *history.Op, host string) (err er
 	s.in = bufio.NewReaderSize(conn, answerSize)
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	identity := map[string]any{
-		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": "1.3.0",
+		"broadcast_address": host, "hostname": host, "tcp_port": tcpPort, "http_port": httpPort, "version": wire.SimulatedVersion,
 	}
 	if s.timeout == ourTimeout {
 		identity["accepts_pending"] = true
