@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -28,7 +27,7 @@ func TestUpgradeDrill(t *testing.T) {
 		t.Skip("the members of two versions have to be as fast as each other")
 	}
 	t.Parallel()
-	out := nsqtest.DrillDir(t)
+	out := harness.DrillDir(t)
 	drill := harness.NewProcess(t, "nsqdrill", harness.OurBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--times=2", "--out="+out)
 	drill.MustStart()
 	code, err := drill.Wait(5 * time.Minute)

@@ -17,7 +17,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
-	"nsqraft/internal/nsqtest"
 	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
 )
@@ -277,7 +276,6 @@ func newReader(t *testing.T) *reader {
 	}
 	ownNetwork(t)
 	r := &reader{t: t, dir: t.TempDir(), env: ":"}
-	nsqtest.KeepDrills(t, r.dir)
 	programs, err := filepath.Abs(harness.OurBin(""))
 	if err != nil {
 		t.Fatal(err)
@@ -335,6 +333,7 @@ func (r *reader) run(command string) string {
 func (r *reader) drill(command string) string {
 	r.t.Helper()
 	out, err := r.try(command)
+	r.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + harness.DrillDir(r.t) + "'; done")
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		err = nil

@@ -1,0 +1,36 @@
+package harness
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// FailedDrills names an environment variable with the parent of the directories of DrillDir. The
+// default is nsqdrill-failed in the system's temporary directory.
+const FailedDrills = "NSQRAFT_FAILED_DRILLS"
+
+// DrillDir returns a new directory for nsqdrill's --out. It is removed only if the test passes, so
+// that the history of a failure can be checked again. It matches nsqtest.DrillDir, which this
+// module cannot import.
+func DrillDir(t testing.TB) string {
+	t.Helper()
+	root := cmp.Or(os.Getenv(FailedDrills), filepath.Join(os.TempDir(), "nsqdrill-failed"))
+	if err := os.MkdirAll(root, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	dir, err := os.MkdirTemp(root, strings.ReplaceAll(t.Name(), "/", "_")+"-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the history of nsqdrill is kept in %s", dir)
+		} else if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}
