@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/httpapi"
 	"nsqraft/lookupd/replica"
 )
@@ -31,7 +32,8 @@ func newTestAPI(reg *fakeRegistry) (*httpAPI, http.Handler) {
 	m := newMetrics()
 	live := new(sessions)
 	m.watch(reg, live, func() replica.Stats {
-		return replica.Stats{HasLeader: true, Term: 3, DataBytes: 10, DiskFreeBytes: 20, FollowerLag: map[string]uint64{"n2": 7}, LastContact: -1}
+		return replica.Stats{HasLeader: true, Term: 3, DataBytes: 10, DiskFreeBytes: 20, FollowerLag: map[string]uint64{"n2": 7}, LastContact: -1,
+			Links: map[string]cluster.LinkKind{"n2": cluster.LinkStalled, "n3": ""}}
 	})
 	a := newHTTPAPI(context.Background(), reg, fakeHealth{{Name: "raft"}}, live, m, hclog.NewNullLogger(), 45*time.Second)
 	return a, a.routes(nil)
@@ -581,6 +583,7 @@ func TestMetrics(t *testing.T) {
 		"nsqlookupd_raft_last_contact_seconds -1", "nsqlookupd_raft_leader_changes_total 0", "nsqlookupd_raft_commit_index 0",
 		"nsqlookupd_raft_applied_index 0", "nsqlookupd_raft_last_log_index 0", "nsqlookupd_raft_voters 0", "nsqlookupd_raft_failure_tolerance 0",
 		"nsqlookupd_raft_fsync_duration_seconds_count 1", "nsqlookupd_raft_apply_duration_seconds_count 0", "nsqlookupd_raft_snapshot_duration_seconds_count 0",
+		`nsqlookupd_peer_link_broken{kind="stalled",peer="n2"} 1`, `nsqlookupd_peer_link_broken{kind="unreachable",peer="n2"} 0`, `nsqlookupd_peer_link_broken{kind="stalled",peer="n3"} 0`,
 		`nsqlookupd_build_info{goversion="go`, "go_goroutines ", "process_open_fds ",
 	} {
 		if !strings.Contains(got, "\n"+want) {

@@ -8,13 +8,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// bulkBytes is the amount of entry data above which a request needs full-sized packets on any link.
-const bulkBytes = 16 << 10
+const (
+	// bulkBytes is the amount of entry data above which a request needs full-sized packets on any
+	// link.
+	bulkBytes = 16 << 10
+	// entriesGap and snapshotGap are the longest pauses between two signs of progress on a slow link.
+	// Raft sends a snapshot in parts of 256 KiB, which take 4 s at snapshotRate.
+	entriesGap  = rpcTimeout * 3 / 2
+	snapshotGap = snapshotTimeout / 2
+)
 
 // Progress describes the replication to one peer. A zero time means never.
 type Progress struct {
 	Failed time.Time // when an AppendEntries request last got no response
-	Bulk   time.Time // when the peer last answered a large request, or a part of a snapshot was sent
+	// BusyUntil is in the future while bulk data flows: the peer has just answered a large request,
+	// or a part of a snapshot has just been sent.
+	BusyUntil time.Time
 }
 
 type progressTable struct {
@@ -47,7 +56,7 @@ func (p *progressTable) record(id raft.ServerID, req *raft.AppendEntriesRequest,
 	case err != nil:
 		p.update(id, func(peer *Progress) { peer.Failed = time.Now() })
 	case size > bulkBytes:
-		p.update(id, func(peer *Progress) { peer.Bulk = time.Now() })
+		p.update(id, func(peer *Progress) { peer.BusyUntil = time.Now().Add(entriesGap) })
 	}
 }
 
@@ -60,6 +69,6 @@ type snapshotReader struct {
 }
 
 func (r snapshotReader) Read(b []byte) (int, error) {
-	r.progress.update(r.peer, func(peer *Progress) { peer.Bulk = time.Now() })
+	r.progress.update(r.peer, func(peer *Progress) { peer.BusyUntil = time.Now().Add(snapshotGap) })
 	return r.data.Read(b)
 }

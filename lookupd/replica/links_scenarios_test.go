@@ -1,241 +1,351 @@
 package replica
 
 import (
-	"flag"
+	"errors"
 	"fmt"
-	"math/bits"
+	"maps"
 	"math/rand/v2"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/cluster"
 )
 
-var (
-	linkSeeds = flag.Int("links.seeds", 3, "number of random patterns of broken links of each kind")
-	linksAll  = flag.Bool("links.all", false, "test all 192 combinations of pattern and leader among three members")
-)
+const movingLeadership = "moving leadership to a better-connected member"
 
-const (
-	// recoveryLimit is the time within which a connected majority must work again.
-	recoveryLimit = 5 * time.Second
-	// smallPacket is the largest write that passes an MTU black hole.
-	smallPacket = 1399
-)
-
-// A linkFault breaks the link between two members, which are given by their positions in
-// testCluster.ids.
-type linkFault struct {
-	from, to  int
-	largeOnly bool // an MTU black hole; otherwise all connections in that direction are dropped
-}
-
-type faultPattern []linkFault
-
-func (p faultPattern) String() string {
-	names := []string{"faults"}
-	for _, f := range p {
-		names = append(names, fmt.Sprintf("n%d%sn%d", f.from+1, map[bool]string{false: "-x-", true: "-mtu-"}[f.largeOnly], f.to+1))
-	}
-	return strings.Join(names, ",")
-}
-
-// allLinks returns a fault for each link among n members.
-func allLinks(n int) (all faultPattern) {
-	for from := range n {
-		for to := range n {
-			if from != to {
-				all = append(all, linkFault{from: from, to: to})
-			}
-		}
-	}
-	return all
-}
-
-// subset returns the faults whose bit is set in mask.
-func (p faultPattern) subset(mask int) (some faultPattern) {
-	for i, f := range p {
-		if mask>>i&1 == 1 {
-			some = append(some, f)
-		}
-	}
-	return some
-}
-
-// majorities returns the smallest majorities of n members whose links all work, as bit sets.
-func (p faultPattern) majorities(n int) (sets []uint) {
-	for set := range uint(1) << n {
-		if bits.OnesCount(set) == n/2+1 && !slices.ContainsFunc(p, func(f linkFault) bool { return set>>f.from&(set>>f.to)&1 == 1 }) {
-			sets = append(sets, set)
-		}
-	}
-	return sets
-}
-
-func (c *testCluster) breakLinks(p faultPattern) {
-	for _, f := range p {
-		if f.largeOnly {
-			c.net.DropLarge(c.ids[f.from], c.ids[f.to], smallPacket)
-		} else {
-			c.net.Block(c.ids[f.from], c.ids[f.to])
-		}
-	}
-}
-
-// elect makes the member id the leader.
-func (c *testCluster) elect(id string) *testNode {
-	c.t.Helper()
-	c.eventually(10*time.Second, "%s is the leader", func() bool {
-		return c.leader().Transfer(c.t.Context(), id) == nil && c.leader().id == id
-	}, id)
-	return c.nodes[id]
-}
-
-// works reports whether the member commits a write that needs a large packet, and then serves a
-// consistent read that includes it.
-func (c *testCluster) works(n *testNode) bool {
-	n.serial++
-	session, nsqd := n.NewSession(), nsqdNamed(fmt.Sprintf("nsqd-%s-%d", n.id, n.serial))
-	nsqd.Hostname = strings.Repeat("h", smallPacket)
-	n.sessions.hold(session, true)
-	if result, err := n.do(c.t.Context(), fsm.OpenSession(session.Serial, nsqd)); err != nil || result != fsm.ResultOK {
-		return false
-	}
-	v, err := n.Consistent(c.t.Context())
-	return err == nil && v.Session(session) != nil
-}
-
-// working returns the members that work, as a bit set.
-func (c *testCluster) working() (set uint) {
-	var wg sync.WaitGroup
-	works := make([]bool, len(c.ids))
-	for i, id := range c.ids {
-		wg.Go(func() { works[i] = c.nodes[id].up && c.works(c.nodes[id]) })
-	}
-	wg.Wait()
-	for i, ok := range works {
-		if ok {
-			set |= 1 << i
-		}
-	}
-	return set
-}
-
-// newestTerm returns the latest term in which a member knows a leader.
-func (c *testCluster) newestTerm() (term uint64) {
-	for _, n := range c.nodes {
-		if known, _ := n.quorum.knownLeader(); n.up && known {
-			term = max(term, n.raft.CurrentTerm())
-		}
-	}
-	return term
-}
-
-// survives breaks the links, and checks that connected majorities work after recoveryLimit: every one
-// among three members, and at least one among more. The leader must not change afterwards.
-func (c *testCluster) survives(p faultPattern) {
-	c.t.Helper()
-	c.breakLinks(p)
-	began := time.Now()
-	c.working() // leaves unreplicated entries in some logs
-	time.Sleep(recoveryLimit - time.Since(began))
-	term, working := c.newestTerm(), c.working()
-	majorities := p.majorities(len(c.ids))
-	failed := slices.DeleteFunc(slices.Clone(majorities), func(set uint) bool { return set&working == set })
-	if len(failed) > 0 && (len(c.ids) == 3 || len(failed) == len(majorities)) {
-		c.t.Errorf("after %v, the members %05b work; want the connected majorities %05b (n1 is the last bit)", recoveryLimit, working, majorities)
-	}
-	if len(majorities) == 0 {
-		// No service is promised, but the cluster must recover.
-		c.net.Heal()
-		c.eventually(recoveryLimit, "all members work after healing", func() bool { return bits.OnesCount(c.working()) == len(c.ids) })
-		return
-	}
-	time.Sleep(2 * moveDelay)
-	if now := c.newestTerm(); now != term {
-		c.t.Errorf("the term changed from %d to %d after the cluster had recovered", term, now)
-	}
-}
-
-func runPattern(t *testing.T, members int, leader string, p faultPattern) {
-	t.Run(fmt.Sprintf("leader=%s,%v", leader, p), func(t *testing.T) {
-		t.Parallel()
-		inCluster(t, members, func(_ *testing.T, c *testCluster) {
-			c.elect(leader)
-			// The probes are at their idle interval, and the faults begin at any point of it.
-			time.Sleep(2*linkTick + hurryPeriod + rand.N(idleProbeInterval))
-			c.survives(p)
-		})
+// ledByN1 runs scenario on a cluster whose leader is n1 and whose probes are at their idle interval.
+func ledByN1(t *testing.T, members int, scenario func(t *testing.T, c *testCluster)) {
+	t.Helper()
+	inCluster(t, members, func(t *testing.T, c *testCluster) {
+		c.elect("n1")
+		awaitIdleProbes()
+		scenario(t, c)
 	})
 }
 
-// shape returns a value that is equal for two patterns of three members if renaming the members turns
-// one pattern and its leader into the other.
-func (p faultPattern) shape(leader int) int {
-	var shapes [2]int
-	for _, f := range p {
-		from, to := (f.from+3-leader)%3, (f.to+3-leader)%3
-		shapes[0] |= 1 << (3*from + to)
-		shapes[1] |= 1 << (3*((3-from)%3) + (3-to)%3) // with the followers swapped
+// cuts returns the faults that disconnect each pair of positions in both directions.
+func cuts(pairs ...[2]int) (p faultPattern) {
+	for _, pair := range pairs {
+		p = append(p, linkFault{from: pair[0], to: pair[1]}, linkFault{from: pair[1], to: pair[0]})
 	}
-	return min(shapes[0], shapes[1])
+	return p
 }
 
-// The 64 patterns with each of three leaders have 36 different shapes. Without -links.all, the test
-// runs one combination of each shape.
-func TestConnectedMajorityWorksInEveryPatternOfThreeMembers(t *testing.T) {
+// keepsLeader runs f, and checks that no election succeeds meanwhile.
+func (c *testCluster) keepsLeader(f func()) {
+	c.t.Helper()
+	term, moves := c.newestTerm(), c.heard.count(movingLeadership)
+	f()
+	if now, tried := c.newestTerm(), c.heard.count(movingLeadership)-moves; now != term || tried > 0 {
+		c.t.Errorf("the term changed from %d to %d, with %d attempts to move leadership; want the same leader", term, now, tried)
+	}
+}
+
+// reportsLinks checks the metrics and the status of the member id. want has its broken links.
+func (c *testCluster) reportsLinks(id string, want map[string]cluster.LinkKind) {
+	c.t.Helper()
+	n := c.nodes[id]
+	metrics, status := n.Stats().Links, make(map[string]cluster.LinkKind)
+	if len(metrics) != len(c.ids)-1 {
+		c.t.Errorf("the metrics of %s have the links %v, want one to each other member", id, metrics)
+	}
+	maps.DeleteFunc(metrics, func(_ string, kind cluster.LinkKind) bool { return kind == "" })
+	for _, m := range n.ClusterStatus(c.t.Context()).Members {
+		for _, l := range m.BrokenLinks {
+			if l.From != m.ID || l.DurationMS <= 0 {
+				c.t.Errorf("%s has the broken link %+v", m.ID, l)
+			}
+			if m.ID == id {
+				status[l.To] = l.Kind
+			}
+		}
+	}
+	if !maps.Equal(metrics, want) || !maps.Equal(status, want) {
+		c.t.Errorf("%s reports the broken links %v in its metrics and %v in its status, want %v", id, metrics, status, want)
+	}
+}
+
+func (c *testCluster) reportsLeader(id string, hasLeader bool, tolerance int) {
+	c.t.Helper()
+	if st := c.nodes[id].Stats(); st.HasLeader != hasLeader || st.FailureTolerance != tolerance {
+		c.t.Errorf("%s reports has_leader %t and failure_tolerance %d, want %t and %d", id, st.HasLeader, st.FailureTolerance, hasLeader, tolerance)
+	}
+}
+
+func TestLeaderThatNobodyCanDialIsReplaced(t *testing.T) {
 	t.Parallel()
-	all, shapes := allLinks(3), make(map[int]bool)
-	for mask := range 1 << len(all) {
-		for leader, id := range []string{"n1", "n2", "n3"} {
-			p := all.subset(mask)
-			if *linksAll || !shapes[p.shape(leader)] {
-				runPattern(t, 3, id, p)
-			}
-			shapes[p.shape(leader)] = true
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		c.survives(faultPattern{{from: 1, to: 0}, {from: 2, to: 0}})
+		c.reportsLinks("n1", nil)
+		c.reportsLeader("n1", false, -1)
+		for _, id := range []string{"n2", "n3"} {
+			c.reportsLinks(id, map[string]cluster.LinkKind{"n1": cluster.LinkUnreachable})
+			c.reportsLeader(id, true, 0)
 		}
-	}
-	if len(shapes) != 36 {
-		t.Errorf("the patterns have %d shapes, want 36", len(shapes))
-	}
+		c.keepsLeader(func() {
+			time.Sleep(10 * time.Second)
+			c.net.Heal()
+			time.Sleep(recoveryLimit)
+		})
+		for _, id := range c.ids {
+			c.reportsLinks(id, nil)
+			c.reportsLeader(id, true, 1)
+		}
+	})
 }
 
-// randomPattern returns a pattern that leaves a connected majority. The given share of its faults are
-// MTU black holes.
-func randomPattern(rng *rand.Rand, members int, blackHoles float64) faultPattern {
-	for {
-		var p faultPattern
-		share := 0.1 + 0.5*rng.Float64()
-		for _, f := range allLinks(members) {
-			if f.largeOnly = rng.Float64() < blackHoles; rng.Float64() < share {
-				p = append(p, f)
+func TestLeaderInAnMTUBlackHoleIsReplacedAndNotElectedAgain(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		const n1Elected = "n1.raft: election won"
+		won := c.heard.count(n1Elected)
+		c.survives(faultPattern{{0, 1, true}, {0, 2, true}})
+		c.reportsLinks("n1", map[string]cluster.LinkKind{"n2": cluster.LinkStalled, "n3": cluster.LinkStalled})
+		c.reportsLeader("n1", false, -1)
+		// n1 receives the whole log, so only its links keep it from winning the next elections.
+		for round := range 4 {
+			leader := c.leader()
+			term := leader.raft.CurrentTerm()
+			if round < 2 {
+				resume := leader.disk.hang()
+				leader.do(t.Context(), fsm.CreateTopic("hangs"))
+				time.Sleep(time.Second)
+				resume()
+			} else {
+				ended := c.crash(leader.id)
+				time.Sleep(100 * time.Millisecond)
+				ended()
+				c.start(leader.id)
+			}
+			time.Sleep(recoveryLimit)
+			if c.newestTerm() == term || c.heard.count(n1Elected) > won {
+				t.Fatalf("round %d: there was no election, or n1 won it", round)
 			}
 		}
-		// Faults that spare the leader, n1, test little.
-		if len(p.majorities(members)) > 0 && slices.ContainsFunc(p, func(f linkFault) bool { return f.from == 0 || f.to == 0 }) {
-			return p
-		}
-	}
+	})
 }
 
-func TestConnectedMajorityWorksInRandomPatterns(t *testing.T) {
+// Routine probes pass a path that drops only jumbo frames. The failed replication reveals it.
+func TestBlackHoleForJumboFramesIsFoundByFailedReplication(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		c.net.DropLarge("n1", "n2", 8500)
+		c.net.DropLarge("n1", "n3", 8500)
+		n2, nsqd := c.nodes["n2"], nsqdNamed("nsqd")
+		nsqd.Hostname = strings.Repeat("h", 9000)
+		began := time.Now()
+		if _, err := n2.do(t.Context(), fsm.OpenSession(n2.NewSession().Serial, nsqd)); err == nil {
+			t.Fatal("a large entry was committed through the black hole")
+		}
+		c.writable(n2)
+		if took := time.Since(began); took > recoveryLimit {
+			t.Errorf("committed again after %v, want at most %v", took, recoveryLimit)
+		}
+	})
+}
+
+func TestClusterInBlackHolesCommitsSmallWritesAndReportsAStall(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		n1, everywhere := c.nodes["n1"], allLinks(3)
+		for i := range everywhere {
+			everywhere[i].largeOnly = true
+		}
+		c.breakLinks(everywhere)
+		c.keepsLeader(func() {
+			time.Sleep(recoveryLimit)
+			for _, id := range c.ids {
+				c.must(c.nodes[id].do(t.Context(), fsm.CreateTopic("small-"+id)))
+			}
+			if !n1.report.healthy() {
+				t.Errorf("the leader commits but is not ready: %v", n1.Health())
+			}
+			c.works(n1)
+			time.Sleep(readyStale + 2*maintenanceInterval)
+		})
+		if n1.report.healthy() {
+			t.Error("the leader is ready although it cannot commit")
+		}
+		for _, id := range c.ids {
+			c.reportsLeader(id, false, -1)
+		}
+		c.net.Heal()
+		c.eventually(recoveryLimit, "the leader is ready again", n1.report.healthy)
+	})
+}
+
+func TestLeaderThatHearsNoQuorumEndsNoSession(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		n1 := c.nodes["n1"]
+		c.register(c.connect(c.nodes["n2"], "nsqd"), "orders", "")
+		// No other member would be a better leader.
+		c.breakLinks(append(cuts([2]int{1, 2}), linkFault{from: 1, to: 0}, linkFault{from: 2, to: 0}))
+		c.keepsLeader(func() { time.Sleep(n1.opts.SessionGrace + 2*leaseTTL) })
+		c.seen(0, "orders", "nsqd")
+		if orphaned := orphans(n1.View()); len(orphaned) > 0 {
+			t.Errorf("the sessions of %v are orphaned", orphaned)
+		}
+		for _, id := range c.ids {
+			c.reportsLeader(id, false, -1)
+		}
+	})
+}
+
+func TestLeadershipMovesToTheBestConnectedOfFiveMembers(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name       string
-		members    int
-		blackHoles float64
+		name    string
+		faults  faultPattern
+		write   bool // n1 appends a large entry after the faults have begun
+		leader  string
+		working uint
 	}{
-		{"five members", 5, 0},
-		{"five members with black holes", 5, 0.6},
-		{"three members with black holes", 3, 0.8},
+		{"quorum loss: only n3 reaches the others", cuts([2]int{0, 1}, [2]int{0, 3}, [2]int{0, 4}, [2]int{1, 3}, [2]int{1, 4}, [2]int{3, 4}), false, "n3", 0b11111},
+		{"no member reaches everyone", cuts([2]int{0, 2}, [2]int{0, 3}, [2]int{1, 3}, [2]int{1, 4}, [2]int{1, 2}), true, "n5", 0b11101},
+		{"the best-connected member misses entries", append(cuts([2]int{1, 3}, [2]int{3, 4}), linkFault{0, 2, true}, linkFault{0, 3, true}, linkFault{0, 4, true}, linkFault{2, 0, false}, linkFault{1, 4, true}, linkFault{1, 0, false}), true, "n3", 0b11110},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range *linkSeeds {
-				runPattern(t, tt.members, "n1", randomPattern(rand.New(rand.NewPCG(uint64(seed), 39)), tt.members, tt.blackHoles))
-			}
+			ledByN1(t, 5, func(t *testing.T, c *testCluster) {
+				c.breakLinks(tt.faults)
+				began := time.Now()
+				if tt.write {
+					c.works(c.nodes["n1"])
+				}
+				c.eventually(recoveryLimit-time.Since(began), "%s is the leader", c.nodes[tt.leader].quorum.leads, tt.leader)
+				c.leader()
+				c.keepsLeader(func() { time.Sleep(2 * time.Second) })
+				if got := c.working(); got != tt.working {
+					t.Errorf("the members %05b work, want %05b", got, tt.working)
+				}
+			})
 		})
 	}
+}
+
+// The members notice at different times that a member has failed or returned. None of them is better
+// connected for that.
+func TestFailingAndReturningFollowerMovesNoLeadership(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(c *testCluster) (repair func()){
+		"killed":   func(c *testCluster) func() { c.kill("n3"); return func() { c.start("n3") } },
+		"isolated": func(c *testCluster) func() { c.net.Isolate("n3"); return c.net.Heal },
+		"cannot dial": func(c *testCluster) func() {
+			c.breakLinks(faultPattern{{from: 2, to: 0}, {from: 2, to: 1}})
+			return c.net.Heal
+		},
+		"black hole": func(c *testCluster) func() {
+			c.breakLinks(faultPattern{{0, 2, true}, {1, 2, true}})
+			return c.net.Heal
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+				c.keepsLeader(func() {
+					for range *linkSeeds {
+						repair := fail(c)
+						time.Sleep(time.Second + rand.N(4*time.Second))
+						repair()
+						time.Sleep(rand.N(8 * time.Second))
+					}
+				})
+			})
+		})
+	}
+}
+
+func TestOverloadMovesNoLeadership(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		rng := rand.New(rand.NewPCG(39, 1))
+		for range 4 * *linkSeeds {
+			// Every request waits in queues, some for longer than the probe timeout.
+			c.net.Slow(time.Duration(rng.IntN(500))*time.Millisecond, 50_000)
+			for _, id := range c.ids {
+				c.nodes[id].disk.slow.Store(int64(rng.IntN(100)) * int64(time.Millisecond))
+			}
+			c.registering(2*time.Second, 0)
+		}
+		c.net.Slow(0, 0)
+		time.Sleep(recoveryLimit)
+		if got := c.heard.count(movingLeadership); got > 0 {
+			t.Errorf("leadership was moved %d times", got)
+		}
+	})
+}
+
+func TestTransfersRespectLinks(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		n1 := c.nodes["n1"]
+		c.breakLinks(cuts([2]int{1, 2}))
+		c.keepsLeader(func() {
+			time.Sleep(recoveryLimit)
+			err := c.nodes["n3"].Transfer(t.Context(), "n2")
+			if !errors.As(err, new(Conflict)) || !strings.HasPrefix(err.Error(), "NO_SUCCESSOR: n2 has broken links") {
+				t.Errorf("transfer to a member with broken links: %v, want NO_SUCCESSOR", err)
+			}
+			n1.disk.slow.Store(int64(slowWriteLimit + 10*time.Millisecond))
+			c.registering(3*time.Second, 0)
+			n1.disk.slow.Store(0)
+		})
+		// A leader that stops has no choice, but leadership returns to it.
+		c.stop("n1")
+		c.start("n1")
+		c.eventually(2*recoveryLimit, "n1 is the leader again", n1.quorum.leads)
+
+		time.Sleep(recoveryLimit)
+		c.net.Heal()
+		if err := n1.Transfer(t.Context(), "n2"); err != nil {
+			t.Errorf("transfer just after the repair: %v", err)
+		}
+	})
+}
+
+func TestLinksOfANonvoterMoveNoLeadership(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		n1 := c.nodes["n1"]
+		c.waiting()
+		n4 := c.start("n4")
+		// It never catches up with the leader, and so is never promoted.
+		c.works(n1)
+		for range promoteLag {
+			c.writable(n1)
+		}
+		c.net.DropLarge("n1", "n4", smallPacket)
+		if _, refusal, err := n1.Add(t.Context(), "n4:4162"); refusal != "" || err != nil {
+			t.Fatalf("add n4: %q, %v", refusal, err)
+		}
+		c.ids = append(c.ids, n4.id)
+		c.keepsLeader(func() { time.Sleep(2 * recoveryLimit) })
+		c.reportsLinks("n1", map[string]cluster.LinkKind{"n4": cluster.LinkStalled})
+		c.reportsLeader("n1", true, 1)
+	})
+}
+
+// The probes wait behind the snapshot. Another leader would have to start the snapshot again.
+func TestSnapshotOnASaturatedLinkMovesNoLeadership(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		n1 := c.nodes["n1"]
+		c.kill("n3")
+		for i := range 150 {
+			nsqd, session := nsqdNamed(fmt.Sprint("nsqd", i)), n1.NewSession()
+			nsqd.Hostname = strings.Repeat("h", 10_000)
+			n1.sessions.hold(session, true)
+			c.must(n1.do(t.Context(), fsm.OpenSession(session.Serial, nsqd)))
+		}
+		time.Sleep(time.Second)
+		n1.snapshotAlone(t)
+		c.nodes["n2"].snapshotAlone(t)
+		c.net.Slow(0, 125_000)
+		c.keepsLeader(func() {
+			n3 := c.start("n3")
+			c.eventually(time.Minute, "n3 has caught up", func() bool { return n3.View().Counts().Producers == 150 })
+			time.Sleep(recoveryLimit)
+		})
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -31,7 +32,8 @@ type succession struct {
 	writeLatency func() (least, most time.Duration)                                     // recent write latency of the local log
 	log          hclog.Logger
 
-	yielded time.Time // time of the last attempt by yieldIfSlow; owned by duties.lead
+	yielded  time.Time   // time of the last attempt by yieldIfSlow; owned by duties.lead
+	abstains atomic.Bool // this member starts no election; set by watchLinks
 
 	mu            sync.Mutex
 	peerLatencies map[string]time.Duration // log write latency by node ID, as reported in this term

@@ -66,7 +66,7 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 		select {
 		case id := <-s.lost:
 			l, ok := s.following()
-			if !ok || string(l.id) != id || l == stoodAgainst {
+			if !ok || string(l.id) != id || l == stoodAgainst || s.abstains.Load() {
 				continue
 			}
 			if s.quorum.links.outbound(l.id) == peerpb.LinkState_LINK_UNREACHABLE {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"nsqraft/lookupd/peerpb"
 )
 
 const (
@@ -26,7 +28,7 @@ const (
 type rival struct {
 	server raft.Server
 	connectivity
-	reported   time.Time // when it reported its connectivity
+	reported   time.Time // when it reported its connectivity; zero: it has not
 	responds   bool      // it answers heartbeats
 	replicates bool      // it receives the log and has caught up
 	lastLog    uint64
@@ -64,10 +66,11 @@ func chooseMove(voters int, own connectivity, rivals []rival) (m leaderMove, ok 
 }
 
 // outmatched reports whether a member with connectivity own could not serve a quorum while one of
-// its rivals could.
+// its rivals reports that it could. A rival's links may be in doubt, as they are after the outage that
+// causes an election.
 func outmatched(voters int, own connectivity, rivals []rival) bool {
 	needed := voters/2 + 1
-	return own.possible < needed && slices.ContainsFunc(rivals, func(r rival) bool { return r.confirmed >= needed })
+	return own.possible < needed && slices.ContainsFunc(rivals, func(r rival) bool { return !r.reported.IsZero() && r.possible >= needed })
 }
 
 // A movePacer delays moves until their reason has lasted, and spaces out repeated ones.
@@ -118,7 +121,8 @@ func (s *succession) watchLinks(ctx context.Context) {
 		voters, own, rivals := len(s.quorum.voterIDs()), s.quorum.links.own(), s.rivals(committed)
 		committed = s.quorum.raft.CommitIndex()
 		unfit := outmatched(voters, own, rivals)
-		s.quorum.transport.Abstain(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
+		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
+		s.quorum.transport.Abstain(s.abstains.Load())
 		if !s.quorum.leads() || s.quorum.stopping.Load() {
 			pacer.withdraw()
 			continue
@@ -158,7 +162,8 @@ func (s *succession) rivals(committed uint64) (rivals []rival) {
 func (s *succession) congestedLinks(rivals []rival) (n int) {
 	for _, r := range rivals {
 		id := r.server.ID
-		if isBroken(s.quorum.links.outbound(id)) && time.Since(s.quorum.transport.Progress(id).Bulk) < brokenProbes*s.quorum.probeTimeout() {
+		delayed := s.quorum.links.broken(id) && s.quorum.links.outbound(id) != peerpb.LinkState_LINK_STEADY
+		if delayed && time.Now().Before(s.quorum.transport.Progress(id).BusyUntil) {
 			n++
 		}
 	}
