@@ -157,6 +157,9 @@ func (l *lookupdPoll) lookupd() *Lookupd {
 
 		ChannelsUnread: l.answer.unread,
 		Paused:         l.answer.paused,
+		Unregistered:   l.answer.unregistered,
+		RegistryOnly:   l.answer.registryOnly,
+		ChannelCounts:  l.answer.channelCounts,
 		Policies:       l.answer.policies,
 	}
 }
@@ -243,7 +246,10 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 	for _, l := range lookupds {
 		b.addLookupd(l)
 	}
-	b.addPauses(lookupds)
+	for _, l := range registries(lookupds) {
+		b.addRegistryOnly(l)
+		b.addPauses(l)
+	}
 	slices.SortFunc(b.topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
 	return &View{At: at, Lookupds: lookupds, Nodes: nodes, Topics: b.topics}
 }
@@ -415,29 +421,51 @@ func (b *builder) addLookupd(l *Lookupd) {
 	}
 }
 
-// addPauses marks the topics and channels that are paused in a registry. Of each cluster
-// only the best informed member counts, because others may lag.
-func (b *builder) addPauses(lookupds []*Lookupd) {
-	witnesses := make(map[string]*Lookupd)
+// registries returns one responding nsqlookupd for each registry. Of a cluster it returns the best
+// informed member, because others may lag.
+func registries(lookupds []*Lookupd) (best []*Lookupd) {
 	for _, l := range lookupds {
-		if l.Cluster == nil || l.State != Up {
+		if l.State != Up {
 			continue
 		}
-		if other := witnesses[l.Cluster.ClusterID]; other == nil || moreAuthoritative(l, other) {
-			witnesses[l.Cluster.ClusterID] = l
+		switch i := slices.IndexFunc(best, func(o *Lookupd) bool {
+			return l.Cluster != nil && o.Cluster != nil && l.Cluster.ClusterID == o.Cluster.ClusterID
+		}); {
+		case i < 0:
+			best = append(best, l)
+		case moreAuthoritative(l, best[i]):
+			best[i] = l
 		}
 	}
-	for _, l := range witnesses {
-		for _, name := range l.Paused {
-			topic, channel, isChannel := strings.Cut(name, "/")
-			switch e := b.index[topic]; {
-			case e == nil: // created after /topics was answered
-			case !isChannel:
-				e.topic.PausedInRegistry = true
-			case !invalidName(channel):
-				i := e.topic.channel(channel)
-				e.topic.Channels[i].PausedInRegistry = true
-			}
+	return best
+}
+
+// addRegistryOnly adds the channels that only l's registry has.
+func (b *builder) addRegistryOnly(l *Lookupd) {
+	for i, u := range l.Unregistered {
+		t := b.entry(u.Topic).topic
+		at := t.channel(u.Channel)
+		t.Channels[at].Unregistered, t.Registered = &l.Unregistered[i], true
+	}
+	for name, channels := range l.RegistryOnly {
+		t := b.entry(name).topic
+		for _, channel := range channels {
+			t.channel(channel)
+		}
+	}
+}
+
+// addPauses marks the topics and channels that are paused in l's registry.
+func (b *builder) addPauses(l *Lookupd) {
+	for _, name := range l.Paused {
+		topic, channel, isChannel := strings.Cut(name, "/")
+		switch e := b.index[topic]; {
+		case e == nil: // created after /topics was answered
+		case !isChannel:
+			e.topic.PausedInRegistry = true
+		case !invalidName(channel):
+			i := e.topic.channel(channel)
+			e.topic.Channels[i].PausedInRegistry = true
 		}
 	}
 }

@@ -140,7 +140,10 @@ func asErrors(errs []*DaemonError) []error {
 
 // A WaitingError reports that an nsqlookupd serves no requests because it has not joined a cluster
 // yet.
-type WaitingError struct{ Why string }
+type WaitingError struct {
+	NodeID string
+	Why    string
+}
 
 func (e *WaitingError) Error() string {
 	if e.Why == "" {

@@ -23,6 +23,8 @@
 //	view.go     View, Node, Topic, Channel: the Poller's merged results
 //	poller.go   Poller: scheduling
 //	rounds.go   the requests of one polling round
+//	channels.go reading the registered channels of many topics
+//	registry_only.go finding the channels that only a registry has
 //	enforcement.go polling the policies and their enforcement
 //	build.go    the set of polled nsqds, and building a View
 //

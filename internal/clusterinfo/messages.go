@@ -231,7 +231,7 @@ func (v *View) MoveWarnings(to string) (warnings []string) {
 		return append(warnings, "Topic "+to+" does not exist and will be created.", noChannelWarning)
 	}
 	var channels []string
-	for _, c := range t.Channels {
+	for _, c := range t.Receivers() {
 		channels = append(channels, c.Name)
 	}
 	if len(channels) == 0 {

@@ -486,9 +486,10 @@ func TestStockIsNotAskedForOurs(t *testing.T) {
 		net.nsqd("n1:4151", 1)
 		p := poll(t, net, PollerOptions{Lookupds: []string{"l:1"}})
 		after(p, 50*time.Second)
-		for what, want := range map[string]int{"l:1/cluster": 1, "l:1/info": 1, "n1:4151/config/drain": 1, "n1:4151/metrics": 0, "l:1/channels": 0} {
+		for what, want := range map[string]int{"l:1/cluster": 1, "l:1/info": 1, "n1:4151/config/drain": 1, "n1:4151/metrics": 0, "l:1/unregistered": 0} {
 			equal(t, what, net.count(what), want)
 		}
+		equal(t, "requests for /channels, one in each round", net.count("l:1/channels"), net.count("l:1/topics"))
 		if n := net.count("n1:4151/stats"); n < 45 || n > 51 {
 			t.Errorf("/stats was asked for %d times in 50 s", n)
 		}

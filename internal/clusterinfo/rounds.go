@@ -51,8 +51,12 @@ type lookupdPoll struct {
 	policies   responseCache[*RegistryPolicies]
 	inactive   []string // the topics that have no producer in nodes
 	channels   map[string]channelsResponse
+	search     channelSearch
 	versionAt  time.Time // zero: due now
 	upstreamAt time.Time // when /cluster was last found missing; zero if it exists or was not requested
+
+	unregistered     responseCache[[]cluster.UnregisteredChannel]
+	noUnregisteredAt time.Time // like upstreamAt, for /unregistered
 
 	// Guarded by Poller.mu.
 	answer lookupdResponse
@@ -70,6 +74,10 @@ type lookupdResponse struct {
 	unread    []string // see Lookupd.ChannelsUnread
 	paused    []string
 	policies  *RegistryPolicies
+
+	unregistered  []cluster.UnregisteredChannel
+	channelCounts map[string]int
+	registryOnly  map[string][]string
 }
 
 type channelsResponse struct {
@@ -88,7 +96,7 @@ func (p *Poller) startLookupd(l *lookupdPoll) {
 		var cost time.Duration
 		answer, roundTrip, err := p.pollLookupd(ctx, l, &cost)
 		if err != nil {
-			l.versionAt, l.upstreamAt = time.Time{}, time.Time{} // it may return as a different version
+			l.versionAt, l.upstreamAt, l.noUnregisteredAt = time.Time{}, time.Time{}, time.Time{} // it may return as a different version
 		}
 		return func() { l.answer, l.roundTrip = answer, roundTrip }, cost, err
 	})
@@ -142,7 +150,7 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 		case c.Role == "removed":
 			return a, 0, ErrRemoved
 		case c.Voters == 0:
-			return a, 0, &WaitingError{c.Waits}
+			return a, 0, &WaitingError{NodeID: c.NodeID, Why: c.Waits}
 		default:
 			return a, 0, &NotReadyError{c, err}
 		}
@@ -179,6 +187,7 @@ func (p *Poller) pollLookupd(ctx context.Context, l *lookupdPoll, cost *time.Dur
 		return a, 0, err
 	}
 	a.channels, a.unread = p.pollChannels(ctx, l)
+	p.pollRegistryOnly(ctx, l, &a, cost)
 	return a, roundTrip, nil
 }
 

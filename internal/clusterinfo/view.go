@@ -107,6 +107,16 @@ type Lookupd struct {
 	ChannelsUnread []string // keys of Channels whose channels were not read yet
 	Paused         []string // in its registry: "topic" or "topic/channel"
 
+	// Unregistered holds the channels that no connected nsqd has registered. It is empty for upstream NSQ
+	// and older versions, for which RegistryOnly and ChannelCounts are set instead.
+	Unregistered []cluster.UnregisteredChannel
+	// RegistryOnly holds, by topic that one of Producers has, the registered channels that none of them
+	// has. A Poller needs a few rounds to find them; see Client.CompleteChannels.
+	RegistryOnly map[string][]string
+	// ChannelCounts holds, by durable channel name, the number of registered topics that have it. It is
+	// nil if it is unknown, or if no topic is active.
+	ChannelCounts map[string]int
+
 	Policies *RegistryPolicies // nil if it does not support policies
 }
 
@@ -173,6 +183,15 @@ type Topic struct {
 // Inactive reports whether no nsqd has the topic.
 func (t *Topic) Inactive() bool { return len(t.Nodes) == 0 }
 
+// Receivers returns the channels that receive the topic's messages: those that an nsqd has or, if the
+// topic is inactive, those with which an nsqd will create it. The caller must not modify the result.
+func (t *Topic) Receivers() []*Channel {
+	if t.Inactive() || !slices.ContainsFunc(t.Channels, (*Channel).Inactive) {
+		return t.Channels
+	}
+	return slices.DeleteFunc(slices.Clone(t.Channels), (*Channel).Inactive)
+}
+
 // Channel returns the channel called name, nil if it is unknown.
 func (t *Topic) Channel(name string) *Channel {
 	i, ok := slices.BinarySearchFunc(t.Channels, name, func(c *Channel, name string) int { return strings.Compare(c.Name, name) })
@@ -205,10 +224,17 @@ type Channel struct {
 	StaleNodes                                           int
 	E2ELatency                                           *LatencyStats
 
+	// Unregistered is the registry's record of a channel that no connected nsqd has registered. It is nil
+	// for other channels, and if the nsqlookupds do not report it.
+	Unregistered *cluster.UnregisteredChannel
+
 	// Policy is the sum over the nsqds that report one, or nil. Applied and Blocked are those of the first
 	// nsqd that has any, and Full is true if it is true on any.
 	Policy *policy.Status
 }
+
+// Inactive reports whether no nsqd is known to have the channel.
+func (c *Channel) Inactive() bool { return len(c.Nodes) == 0 }
 
 // A ChannelOnNode is a channel on one nsqd.
 type ChannelOnNode struct {
