@@ -53,11 +53,36 @@ groups:
           description: >-
             Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
 
+      - alert: NSQLookupdLinkBroken # the peer runs if a scraped member has no series for it: that member is the peer
+        expr: |
+          nsqlookupd_peer_link_broken{kind="unreachable"} == 1
+            and on (job, peer) (count by (job, peer) (nsqlookupd_peer_link_broken{kind="unreachable"})
+              < on (job) group_left count by (job) (count by (job, instance) (nsqlookupd_peer_link_broken)))
+            and on (job) max by (job) (nsqlookupd_raft_has_leader) == 1
+        for: 1m
+        labels: {severity: degraded, problem: link-broken}
+        annotations:
+          summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
+          description: >-
+            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member.
+
+      - alert: NSQLookupdLinkStalled
+        expr: nsqlookupd_peer_link_broken{kind="stalled"} == 1
+        for: 1m
+        labels: {severity: degraded, problem: link-broken}
+        annotations:
+          summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Only small requests from {{ $labels.instance }} reach {{ $labels.peer }}.
+          description: >-
+            Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.
+
       - alert: NSQNoneMayFail # no scrape fails, but a member is unhealthy or is not a scrape target
         expr: |
           max by (job) (nsqlookupd_raft_failure_tolerance) == 0
             and max by (job) (nsqlookupd_raft_voters) >= 3
             unless on (job) up{job=~"nsqlookupd.*"} == 0
+            unless on (job) (nsqlookupd_peer_link_broken == 1
+              and on (job, peer) (count by (job, peer) (nsqlookupd_peer_link_broken{kind="unreachable"})
+                < on (job) group_left count by (job) (count by (job, instance) (nsqlookupd_peer_link_broken))))
         for: 1m
         labels: {severity: degraded, problem: no-tolerance}
         annotations:

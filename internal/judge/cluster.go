@@ -2,11 +2,13 @@ package judge
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
 )
@@ -49,7 +51,7 @@ func MemberState(m *clusterinfo.Member) State {
 	case m.Behind, m.Lag >= behindEntries:
 		return State{Degraded, false, "behind", fmt.Sprintf("it is %d log entries behind the leader", m.Lag)}
 	case !m.Ready:
-		return State{Degraded, false, "not ready", "it has not caught up since it was started"}
+		return State{Degraded, false, "not ready", "it is not in sync with the leader"}
 	case !m.Healthy:
 		return State{Degraded, false, "no leader", "it responds, but follows no leader"}
 	}
@@ -101,34 +103,37 @@ func (l *evaluation) members() {
 		l.add(p)
 		return
 	}
-	l.leader(c)
+	links := l.brokenLinks(c)
+	l.leader(c, links)
+	l.reportLinks(c, links)
 	l.registries(c)
 	for _, m := range c.Members {
-		l.member(c, m)
+		l.member(c, m, slices.ContainsFunc(links, touches(m.ID)))
 	}
 	l.elections(c)
 }
 
 // leader checks whether the cluster can commit, and how many failures it can tolerate.
-func (l *evaluation) leader(c *clusterinfo.Cluster) {
+func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
 	if c.RecoveredBy != "" {
 		return // the missing member has forced a new cluster and must not be replaced
 	}
-	missing, apart := l.missing(c)
+	missing, apart, waiting := l.missing(c, links)
 	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
 	led := c.Leader != "" && c.FailureTolerance >= 0
 	for _, id := range apart {
-		if led {
+		if led && !(slices.ContainsFunc(links, touches(id)) && l.reachedByAnother(c, id)) {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
 				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id), Why: "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 				Do: "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link."})
 		}
 	}
+	for _, id := range waiting {
+		l.add(waitingMember(l.waitsToJoin(id), led))
+	}
 	switch {
 	case !led && answer >= need:
-		l.add(Problem{Kind: "no-leader", Severity: Down,
-			What: "The nsqlookupds have no leader.", Why: fmt.Sprintf("%d of %d voters respond. %s", answer, c.Voters, l.serviceWithoutLeader()),
-			Do: awaitElection})
+		l.add(l.unavailable(c, answer, links))
 		if len(missing) > 0 {
 			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
@@ -155,10 +160,50 @@ func (l *evaluation) leader(c *clusterinfo.Cluster) {
 	case c.Voters == 2 && c.Whole():
 		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.", Why: "It loses its quorum if either of them fails.",
 			Do: "Start a third nsqlookupd with --join."})
-	case c.FailureTolerance == 0 && apart == nil:
+	case c.FailureTolerance == 0 && apart == nil && waiting == nil && len(links) == 0:
 		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
 			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."})
 	}
+}
+
+// unavailable returns the problem of a cluster that cannot commit, although a quorum of its voters
+// responds. answer is their number.
+func (l *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []cluster.BrokenLink) Problem {
+	p := Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have no leader.",
+		Why: fmt.Sprintf("%d of %d voters respond. ", answer, c.Voters), Do: awaitElection}
+	if c.Leader != "" {
+		p.What, p.Do = fmt.Sprintf("The leader %s has no working connection to a quorum.", c.Leader), repairNetwork
+		p.Why = fmt.Sprintf("%d of %d voters respond, but fewer than %d are in sync with the leader. ", answer, c.Voters, Quorum(c.Voters))
+	}
+	if len(links) > 0 {
+		p.Why += "Broken links: " + LinkNames(links) + ". "
+	}
+	p.Why += l.serviceWithoutLeader()
+	return p
+}
+
+// waitingMember returns the problem of a member that has restarted without its data and has not joined
+// again. led is true if the cluster can commit.
+func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
+	why, do := explainFailure(e, "")
+	switch {
+	case !led:
+		do = "It retries automatically, and can join once the cluster has a quorum."
+	case e.Tries():
+		do = "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members."
+	}
+	return Problem{Kind: "member-down", Severity: Degraded, Lookupd: e.NodeID,
+		What: fmt.Sprintf("Member %s is running without its data, and is waiting to join the cluster.", e.NodeID), Why: strings.TrimSpace(sentence(why)), Do: do}
+}
+
+// waitsToJoin returns the error of a running nsqlookupd that has the given node ID and no cluster, or nil.
+func (l *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
+	for _, u := range l.view.Lookupds {
+		if e, ok := errors.AsType[*clusterinfo.WaitingError](u.Err); ok && e.NodeID == id {
+			return e
+		}
+	}
+	return nil
 }
 
 func notAnswering(missing []string) string {
@@ -203,10 +248,11 @@ func (l *evaluation) serviceWithoutLeader() string {
 }
 
 // missing returns the IDs of the members that the other members cannot reach. Members in apart respond
-// to this host, so they are running but partitioned. The rest are in down.
-func (l *evaluation) missing(c *clusterinfo.Cluster) (down, apart []string) {
+// to this host, so they are running but partitioned. Members in waiting have restarted without their data
+// and have not joined again. The rest are in down.
+func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink) (down, apart, waiting []string) {
 	for _, m := range c.Members {
-		runs := slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
+		runs := slices.ContainsFunc(links, touches(m.ID)) || slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
 			own := u.Status()
 			return own != nil && own.ClusterID == c.ClusterID && own.NodeID == m.ID
 		})
@@ -214,19 +260,23 @@ func (l *evaluation) missing(c *clusterinfo.Cluster) (down, apart []string) {
 		case m.Role != "unreachable":
 		case runs:
 			apart = append(apart, m.ID)
+		case l.waitsToJoin(m.ID) != nil:
+			waiting = append(waiting, m.ID)
 		default:
 			down = append(down, m.ID)
 		}
 	}
-	return down, apart
+	return down, apart, waiting
 }
 
-// member checks the replication state, disk and clock of one member.
-func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member) {
+// member checks the replication state, disk and clock of one member. linkBroken is true if the member is an
+// end of a broken link.
+func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
 	st := MemberState(m)
 	switch {
-	case st.Word == "down", c.Leader == "" && (st.Word == "no leader" || st.Word == "not ready"):
-		// Already reported for the cluster as a whole. Without a leader, no member is ready.
+	case st.Word == "down", (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == "no leader" || st.Word == "not ready"):
+		// Already reported for the cluster as a whole. Without a working leader, no member is ready.
+	case linkBroken && st.Word != "catching up": // the link is the cause
 	case st.Word == "slow disk": // reported below, whatever else is wrong
 	case st.Severity != Fine:
 		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
@@ -269,7 +319,11 @@ const (
 )
 
 // restartOrRecover returns the advice for a cluster that has lost its quorum with the missing members.
+// There are none if all unavailable members run without their data.
 func restartOrRecover(missing []string) string {
+	if len(missing) == 0 {
+		return "If the waiting members' data still exists, restart them with that --data-path. Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join."
+	}
 	return "Start " + phrase.List(missing) + " again. If " + phrase.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
 }
 

@@ -31,6 +31,8 @@ var groupSummaries = map[string]string{
 	"channel-elsewhere":     "topics have no channel on some nsqds",
 	"topic-paused":          "topics are paused",
 	"paused":                "channels are paused",
+	"registry-only":         "channels are in the registry, but not on any nsqd",
+	"topic-unlisted":        "topics are on nsqds for which the registry does not list them",
 	"nsqd-silent":           "nsqds do not respond",
 	"nsqd-not-reached-here": "nsqds are registered, but have never been reachable from this host",
 	"nsqd-gone":             "nsqds are down and may hold undelivered messages",

@@ -10,7 +10,9 @@
 // Files:
 //
 //	checks.go       the five questions; limits.go: thresholds and their rationale
-//	cluster.go      members of the lookup cluster; lookupds.go: their reachability from this host
+//	cluster.go      members of the lookup cluster; lookupds.go: their reachability from this host;
+//	                links.go: broken links between them
+//	names.go        channels that only the registry has, and topics that it lacks
 //	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
 //	                losses.go: messages lost across a restart
 //	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
@@ -126,11 +128,12 @@ type Judge struct {
 	// By nsqd address: the last reported message counts, and losses detected after a restart.
 	counters      map[string]nsqdCounters
 	lost          map[string]loss
-	term          uint64                 // Raft term of the last leader seen
-	electionTimes []time.Time            // start times of recent terms, see elections
-	transfers     []time.Time            // see HandedOn
-	pauses        map[queueKey]time.Time // see PausedBy
-	silences      map[string]Notice      // see Noticed
+	term          uint64                    // Raft term of the last leader seen
+	electionTimes []time.Time               // start times of recent terms, see elections
+	transfers     []time.Time               // see HandedOn
+	pauses        map[queueKey]time.Time    // see PausedBy
+	silences      map[string]Notice         // see Noticed
+	unlisted      map[topicOnNSQD]time.Time // when each was first seen; see Unsettled
 }
 
 // HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
@@ -168,6 +171,7 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	l.runningDrill()
 	l.nsqds()
 	l.topics()
+	l.unlistedTopics()
 	l.setStartTimes()
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
@@ -181,6 +185,8 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 // failed daemon often explains the problems of topics.
 func (p *Problem) subjectRank() int {
 	switch {
+	case p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
+		return 1
 	case p.Topic != "":
 		return 2
 	case p.Kind == "no-nsqd", p.Kind == "all-draining":

@@ -17,6 +17,11 @@ const (
 	// outdatedTime is the time within which a replica deletes or delivers outdated copies if that
 	// needs no operator decision.
 	outdatedTime = 2 * time.Minute
+	// linkGrace is how long after a member's start the other members may still report their links to it
+	// as broken.
+	linkGrace = 5 * time.Second
+	// ListingGrace is how long an nsqd may take to register a new topic. It allows for an election.
+	ListingGrace = 3 * time.Second
 	// maxSkew is the clock difference that makes the logs of two hosts misleading to compare. The
 	// cluster itself does not depend on clocks.
 	maxSkew = time.Second

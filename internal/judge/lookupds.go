@@ -24,7 +24,7 @@ func LookupdState(u *clusterinfo.Lookupd, at time.Time) State {
 	case u.State == clusterinfo.Up && u.Cluster != nil && u.Cluster.Role != "alone" && u.Cluster.Leader == "":
 		return State{Degraded, false, "waiting", "it has no leader and serves lookups from its local registry"}
 	case u.State == clusterinfo.Up && u.Cluster != nil && !u.Cluster.Ready:
-		return State{Degraded, false, "catching up", "it returns 503 until it has applied all committed changes"}
+		return State{Degraded, false, "catching up", "it is not in sync with the leader, so its lookups may be outdated"}
 	case u.State == clusterinfo.Up:
 		return State{Fine, false, "up", "responds in " + phrase.Span(u.RoundTrip)}
 	case u.State == clusterinfo.Unknown:
@@ -175,6 +175,8 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 		return // reported as left behind
 	case own != nil && l.unhealthyMember(own):
 		return // reported by the cluster checks
+	case l.awaitsReplacement(u):
+		return // reported by the cluster checks
 	case own != nil:
 		p.What = fmt.Sprintf("nsqlookupd %s is running, but rejects lookups.", u.Address)
 	case errors.Is(u.Err, clusterinfo.ErrRemoved):
@@ -191,6 +193,17 @@ func (l *evaluation) unresponsiveLookupd(u *clusterinfo.Lookupd) {
 		return // probably that member: the HTTP address of an unreachable member is unknown
 	}
 	l.add(p)
+}
+
+// awaitsReplacement reports whether u is waiting to join in place of an unreachable member of the checked
+// cluster.
+func (l *evaluation) awaitsReplacement(u *clusterinfo.Lookupd) bool {
+	e, waits := errors.AsType[*clusterinfo.WaitingError](u.Err)
+	if !waits || l.cluster == nil || l.cluster.RecoveredBy != "" {
+		return false
+	}
+	_, _, waiting := l.missing(l.cluster, l.brokenLinks(l.cluster))
+	return slices.Contains(waiting, e.NodeID)
 }
 
 // unhealthyMember reports whether the checked cluster lists the member that reported own as unhealthy.

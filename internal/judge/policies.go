@@ -221,7 +221,7 @@ func (l *evaluation) findDeadLetterTopics() map[string][]deadLetterSource {
 // holdsDeadLetters reports whether t is a dead-letter topic with messages that no channel will deliver.
 func (l *evaluation) holdsDeadLetters(t *clusterinfo.Topic) bool {
 	_, is := l.deadLetterTopics[t.Name]
-	return is && len(t.Channels) == 0 && t.Depth > 0 && !t.Paused
+	return is && len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused
 }
 
 // deadLetters completes and reports p for a topic that holdsDeadLetters. A redrive moves all messages into

@@ -131,6 +131,8 @@ type world struct {
 	drained  map[string]string                  // the nsqd on which nothing waits in a topic/channel
 	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
 	reports  map[string]string                  // see the word "reports"
+	misses   map[string]string                  // see the word "misses"
+	unlisted map[string]string                  // the nsqd for which the registry does not list a topic
 	policies *clusterinfo.RegistryPolicies
 	handed   []time.Time
 	done     []cluster.Event
@@ -139,12 +141,13 @@ type world struct {
 
 func newWorld() *world {
 	w := &world{now: time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC), nsqds: make(map[string]*clusterinfo.Node),
-		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string), reports: make(map[string]string)}
+		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string), reports: make(map[string]string),
+		misses: make(map[string]string), unlisted: make(map[string]string)}
 	w.cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n1", Role: "leader", Leader: "n1", Term: 7, Ready: true, Voters: 3, FailureTolerance: 1}
 	for i := range 3 {
 		id := fmt.Sprintf("n%d", i+1)
 		m := &clusterinfo.Member{ID: id, HTTPAddress: id + ":4161", Role: "follower", Voter: true, Healthy: true, Ready: true,
-			AppliedIndex: 100, RegistryHash: "ab12cd34", DiskFreeBytes: 50 << 30, FsyncP99MS: 2}
+			AppliedIndex: 100, RegistryHash: "ab12cd34", DiskFreeBytes: 50 << 30, FsyncP99MS: 2, UptimeSeconds: 3600}
 		if i == 0 {
 			m.Role = "leader"
 		}
@@ -218,6 +221,16 @@ func (w *world) member(id string, what []string) error {
 		w.cluster.FailureTolerance--
 	case "apart":
 		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
+		w.cluster.FailureTolerance--
+	case "link": // TO KIND: its link to that member is broken
+		m.BrokenLinks = append(m.BrokenLinks, cluster.BrokenLink{From: id, To: what[1], Kind: cluster.LinkKind(what[2]), DurationMS: 9000})
+	case "misses": // its status requests to that member fail
+		w.misses[id] = what[1]
+	case "uptime":
+		m.UptimeSeconds = int64(number(what[1]))
+	case "waits": // it has restarted without its data, and cannot join
+		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
+		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{NodeID: id, Why: "join via n9:4162: connection refused"}
 		w.cluster.FailureTolerance--
 	case "up":
 		m.Role, m.Voter, m.Healthy, m.Ready = "follower", true, true, true
@@ -314,6 +327,17 @@ func (w *world) clusterAs(what []string) error {
 	case "topics": // in the registry
 		for _, l := range w.lookupds {
 			l.Topics = what[1:]
+		}
+	case "unregistered": // a channel of /unregistered, as JSON
+		var u cluster.UnregisteredChannel
+		err := json.Unmarshal([]byte(what[1]), &u)
+		for _, l := range w.lookupds {
+			l.Unregistered = append(l.Unregistered, u)
+		}
+		return err
+	case "registry-only": // TOPIC CHANNEL..., as found on an older nsqlookupd
+		for _, l := range w.lookupds {
+			l.RegistryOnly = map[string][]string{what[1]: what[2:]}
 		}
 	case "namesakes":
 		c.Namesakes = []clusterinfo.Namesakes{{Address: "a:4151", NSQDs: []string{"h1 (10.0.0.1:5000)", "h2 (10.0.0.2:5000)"}}}
@@ -474,6 +498,8 @@ func (w *world) topic(name string, settings []string) error {
 			if err := w.policyStatus(value, &t.Policy); err != nil {
 				return err
 			}
+		case "unlisted-on":
+			w.unlisted[name] = value
 		case "channels-on":
 			w.serving[name] = value
 		case "on":
@@ -565,7 +591,18 @@ func (w *world) look() {
 			if i < len(c.Members) && c.Voters > 0 {
 				c.NodeID = c.Members[i].ID
 			}
+			for j, m := range c.Members {
+				if m.ID == w.misses[c.NodeID] {
+					c.Members[j] = &clusterinfo.Member{ID: m.ID, Role: "unreachable", Voter: true}
+				}
+			}
+			if len(w.misses) > 0 && c.NodeID != c.Leader {
+				c.Role = "follower"
+			}
 			u.Cluster, u.Policies = &c, w.policies
+		}
+		if u.State == clusterinfo.Up {
+			u.AnsweredAt = w.now
 		}
 		lookupds = append(lookupds, &u)
 	}
@@ -577,8 +614,12 @@ func (w *world) look() {
 			if err := json.Unmarshal([]byte(cmp.Or(w.reports[name], "{}")), n.Stats); err != nil {
 				panic(err)
 			}
+			n.Topics = nil
 			for _, topic := range slices.Sorted(maps.Keys(w.topics)) {
 				if slices.Contains(w.on[topic], name) {
+					if w.unlisted[topic] != name {
+						n.Topics = append(n.Topics, clusterinfo.ProducerTopic{Topic: topic})
+					}
 					n.Stats.Topics = append(n.Stats.Topics, w.copyOf(topic, name))
 				}
 			}

@@ -28,6 +28,7 @@ func (l *evaluation) topics() {
 	for i, t := range l.view.Topics {
 		l.verdict.Topics[i] = l.topic(t)
 		l.registryPauses(t)
+		l.registryOnly(t)
 	}
 	l.judge.histories = l.histories
 }
@@ -73,7 +74,7 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		l.add(p)
 	case deadLetters:
 		l.deadLetters(p, t)
-	case len(t.Channels) == 0 && t.Depth > 0 && !t.Paused:
+	case len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused:
 		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
 		p.Why, p.Do = queuedSentence(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
@@ -216,9 +217,9 @@ func topicState(t *clusterinfo.Topic) State {
 		return State{Fine, true, "inactive", "not on any nsqd; the next publish or subscription activates it"}
 	case t.StaleNodes == len(t.Nodes):
 		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
-	case len(t.Channels) == 0 && t.Depth > 0:
+	case len(t.Receivers()) == 0 && t.Depth > 0:
 		return State{Degraded, false, "no channel", "messages stay in the topic until it has a channel"}
-	case len(t.Channels) == 0:
+	case len(t.Receivers()) == 0:
 		return State{Fine, true, "no channel", "messages will stay in the topic until it has a channel"}
 	case t.StaleNodes > 0:
 		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", t.StaleNodes, len(t.Nodes))}
