@@ -127,10 +127,12 @@ func (l *restorePlan) commandSet() (set uint32) {
 //
 // A name may already exist because an nsqd has registered it. Its pause is then restored only if
 // elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
-// operator may have unpaused it since. Mutations newer than commandSet, the newest set that all
-// members support, are skipped.
+// operator may have unpaused it since. A deleted name is restored with its pause, unless the audit log
+// of the same cluster has a later unpause. Mutations newer than commandSet, the newest set that all members
+// support, are skipped.
 func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
-	l := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}}}
+	l := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}}}
+	unpaused := unpausedSince(now, then)
 	for _, name := range then.TopicNames() {
 		if wire.Ephemeral(name) {
 			continue
@@ -141,13 +143,16 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 			if !slices.Contains(before, channel) || slices.Contains(since, channel) {
 				return
 			}
-			if fsm.CommandSetOf(m) > commandSet || known && !elsewhere {
+			queue := strings.TrimSuffix(name+"/"+channel, "/")
+			if fsm.CommandSetOf(m) > commandSet || !elsewhere && (known || unpaused[queue]) {
 				l.Skipped.Pauses++
 				return
 			}
 			l.mutations = append(l.mutations, m)
 			if known {
-				l.Paused = append(l.Paused, strings.TrimSuffix(name+"/"+channel, "/"))
+				l.Paused = append(l.Paused, queue)
+			} else {
+				l.CreatedPaused = append(l.CreatedPaused, queue)
 			}
 		}
 		var channels []string

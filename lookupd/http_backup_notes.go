@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/internal/cluster"
@@ -72,6 +73,28 @@ func restorableJournal(now, then *fsm.View) (entries []fsm.Note) {
 		entries = append(entries, n)
 	}
 	return entries
+}
+
+// unpausedSince returns the topics ("topic") and channels ("topic/channel") whose last pause or unpause
+// in the audit log of now is an unpause that then does not have.
+func unpausedSince(now, then *fsm.View) map[string]bool {
+	older := make(map[string]bool)
+	for _, n := range then.Journal() {
+		older[n.ID] = true
+	}
+	unpaused, last := make(map[string]bool), make(map[string]time.Time)
+	for _, n := range now.Journal() {
+		var e cluster.Event
+		if json.Unmarshal(n.Text, &e) != nil {
+			continue
+		}
+		queue := strings.TrimSuffix(e.Topic+"/"+e.Channel, "/")
+		verb, _, _ := strings.Cut(e.Action, "_")
+		if (verb == "pause" || verb == "unpause") && !e.At.Before(last[queue]) {
+			last[queue], unpaused[queue] = e.At, verb == "unpause" && !older[n.ID]
+		}
+	}
+	return unpaused
 }
 
 // mergeJournal returns the entries of backup to append to the audit log of now, and the

@@ -45,7 +45,7 @@ func TestBackupAndRestore(t *testing.T) {
 			}
 			return r
 		}
-		want := &cluster.Restored{Topics: []string{"orders"}, Channels: []string{"orders/billing"}, Paused: []string{}}
+		want := &cluster.Restored{Topics: []string{"orders"}, Channels: []string{"orders/billing"}, Paused: []string{}, CreatedPaused: []string{"orders/billing"}}
 		for _, request := range []string{"/cluster/restore?dry_run=true", "/cluster/restore"} {
 			got := restored(request, whole)
 			want.Backup = got.Backup

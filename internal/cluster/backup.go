@@ -47,6 +47,10 @@ type Restored struct {
 	Policies []string `json:"policies,omitempty"` // selectors of queue policies, sorted
 
 	Skipped Skipped `json:"skipped,omitzero"`
+
+	// CreatedPaused lists the entries of Topics and Channels that are created paused. It is nil if the
+	// member's version does not report them.
+	CreatedPaused []string `json:"created_paused,omitzero"`
 }
 
 // Skipped counts the records of a backup that the registry lacks and that are not restored.
