@@ -120,11 +120,33 @@ func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) objec
 // A selection holds the flags that select an action's objects and control confirmation.
 type selection struct {
 	match    pattern
+	inactive bool // only objects that no nsqd has
 	yes, dry bool
+}
+
+// bulk reports whether the flags select the objects, instead of names.
+func (s *selection) bulk() bool { return s.match.given() || s.inactive }
+
+// selectsTopic reports whether the flags select t.
+func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
+	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || t.Inactive() && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
+}
+
+// selectsChannel reports whether the flags select c, a channel of t. name is compared with --match.
+func (s *selection) selectsChannel(t *clusterinfo.Topic, c *clusterinfo.Channel, name string) bool {
+	return s.match.ok(name) && (!s.inactive || c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c))
+}
+
+// onAbsentNSQD reports whether the registry records that a disconnected nsqd has c.
+func onAbsentNSQD(c *clusterinfo.Channel) bool {
+	return c.Unregistered != nil && c.Unregistered.Absent > 0
 }
 
 func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 	cmd.Flags().Var(&s.match, "match", match)
+	if a.name == deleteAction.name {
+		cmd.Flags().BoolVar(&s.inactive, "inactive", false, "select only those that are in the registry and on no nsqd; without --match, select all of them")
+	}
 	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "show what would change, without changing anything")
 	yes := "do not ask for confirmation"
 	if !a.takes {
@@ -140,7 +162,7 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 		Example:           examples("nsqctl topic "+a.name+" orders", "nsqctl topic "+a.name+" --match 'test-.*' --dry-run"),
 		ValidArgsFunction: p.completeTopics,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 == s.match.given() {
+			if len(args) > 0 == s.bulk() {
 				return usageError("usage: "+cmd.UseLine(), "specify either topic names or --match")
 			}
 			return nil
@@ -159,7 +181,7 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 				objects = append(objects, topicObject(a, t))
 			}
 			for _, t := range v.Topics {
-				if s.match.given() && s.match.ok(t.Name) {
+				if s.selectsTopic(t) {
 					objects = append(objects, topicObject(a, t))
 				}
 			}
@@ -177,7 +199,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 		Example:           examples("nsqctl channel "+a.name+" orders billing", "nsqctl channel "+a.name+" --match '.*/audit' --dry-run"),
 		ValidArgsFunction: p.completeChannels,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if s.match.given() && len(args) > 1 || !s.match.given() && len(args) < 2 {
+			if s.bulk() && len(args) > 1 || !s.bulk() && len(args) < 2 {
 				return usageError("usage: "+cmd.UseLine(), "specify either a topic and channel names, or --match with at most one topic")
 			}
 			return nil
@@ -187,7 +209,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			objects, err := channelObjects(v, a, s.match, args)
+			objects, err := channelObjects(v, a, &s, args)
 			if err != nil {
 				return err
 			}
@@ -198,10 +220,10 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 	return cmd
 }
 
-// channelObjects returns the channels that are named in args or selected by match.
-func channelObjects(v *clusterinfo.View, a action, match pattern, args []string) ([]object, error) {
+// channelObjects returns the channels that are named in args or selected by s.
+func channelObjects(v *clusterinfo.View, a action, s *selection, args []string) ([]object, error) {
 	objects := []object{}
-	if !match.given() {
+	if !s.bulk() {
 		t := v.Topic(args[0])
 		for _, name := range args[1:] {
 			c, err := channelOf(v, args[0], name)
@@ -218,7 +240,7 @@ func channelObjects(v *clusterinfo.View, a action, match pattern, args []string)
 			return nil, err
 		}
 		for _, c := range t.Channels {
-			if match.ok(c.Name) {
+			if s.selectsChannel(t, c, c.Name) {
 				objects = append(objects, channelObject(a, t, c))
 			}
 		}
@@ -226,7 +248,7 @@ func channelObjects(v *clusterinfo.View, a action, match pattern, args []string)
 	}
 	for _, t := range v.Topics {
 		for _, c := range t.Channels {
-			if match.ok(t.Name + "/" + c.Name) {
+			if s.selectsChannel(t, c, t.Name+"/"+c.Name) {
 				objects = append(objects, channelObject(a, t, c))
 			}
 		}
@@ -242,7 +264,11 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
 	}
 	if len(objects) == 0 {
-		p.console.note("nothing matches --match; nothing was changed")
+		flag := "--match"
+		if s.inactive {
+			flag = "--inactive"
+		}
+		p.console.note("nothing matches %s; nothing was changed", flag)
 		return p.console.showResults([]actionResult{})
 	}
 	if a.takes {

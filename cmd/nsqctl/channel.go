@@ -270,6 +270,9 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
+		if c.Inactive() && t.StaleNodes == 0 {
+			out.Line(render.Plain, "Only the registry has it. %s", judge.RegistryOnly(c, v.At))
+		}
 		writeRegistryPause(out, v, c.PausedInRegistry, c.Paused)
 		if writeAppliedPolicy(out, c.Policy); c.Policy != nil {
 			writePendingDeadLetters(out, c.Topic+"/"+c.Name, c.Policy.Pending, c.Policy.Blocked)

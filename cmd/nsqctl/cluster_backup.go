@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -142,6 +143,9 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			"registry, and merges the audit log and silences by ID. It removes no entry and\n" +
 			"lists the records that it skips. nsqds are not restored, because they register\n" +
 			"again automatically.\n\n" +
+			"Channels that were deleted after the backup return, also on the running nsqds\n" +
+			"of their topic, and paused if they were. The command lists these effects\n" +
+			"before it asks for confirmation.\n\n" +
 			"Use --other-cluster if the cluster was created or recovered after the backup.\n" +
 			"With that flag, the command also restores the pause setting of topics and\n" +
 			"channels that nsqds have registered again.",
@@ -165,6 +169,13 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			cc.noteSkipped(plan.Skipped)
 			if len(plan.Policies) > 0 {
 				cc.console.note("warning: restored policies apply to queued messages at once; max-age and drop-oldest may discard some")
+			}
+			producers, err := cc.daemons.client.Producers(ctx, []string{at})
+			if err != nil {
+				return clusterFailure("list the running nsqds", err)
+			}
+			for _, warning := range restoreWarnings(plan, producers) {
+				cc.console.note("warning: %s", warning)
 			}
 			if dry {
 				cc.console.note("nothing was changed (--dry-run)")
@@ -235,12 +246,8 @@ func summarizeRestored(r *cluster.Restored) string {
 		names []string
 		word  string
 	}{{r.Topics, "topic"}, {r.Channels, "channel"}, {r.Paused, "pause"}, {r.Policies, "policy"}} {
-		if n := len(of.names); n > 0 {
-			part := render.Plural(n, of.word) + " (" + strings.Join(of.names[:min(n, 5)], ", ")
-			if n > 5 {
-				part += ", ..."
-			}
-			parts = append(parts, part+")")
+		if len(of.names) > 0 {
+			parts = append(parts, countAndNames(of.names, of.word))
 		}
 	}
 	if r.Journal > 0 {
@@ -262,6 +269,51 @@ func summarizeRestored(r *cluster.Restored) string {
 		return "nothing (the registry already contains everything in the backup)"
 	}
 	return strings.Join(parts, ", ")
+}
+
+// countAndNames returns the number of names followed by noun, and up to five of them.
+func countAndNames(names []string, noun string) string {
+	shown := strings.Join(names[:min(len(names), 5)], ", ")
+	if len(names) > 5 {
+		shown += ", ..."
+	}
+	return render.Plural(len(names), noun) + " (" + shown + ")"
+}
+
+// restoreWarnings returns the effects of plan on the running nsqds, and on the delivery of messages.
+func restoreWarnings(plan *cluster.Restored, running []*clusterinfo.Producer) (warnings []string) {
+	restored, active := make(map[string]bool), make(map[string]bool) // by topic
+	for _, name := range plan.Channels {
+		topic, _, _ := strings.Cut(name, "/")
+		restored[topic] = true
+	}
+	var nsqds []string
+	for _, p := range running {
+		has := false
+		for _, t := range p.Topics {
+			if restored[t.Topic] {
+				active[t.Topic], has = true, true
+			}
+		}
+		if has {
+			nsqds = append(nsqds, p.HTTPAddress())
+		}
+	}
+	channels := slices.DeleteFunc(slices.Clone(plan.Channels), func(name string) bool {
+		topic, _, _ := strings.Cut(name, "/")
+		return !active[topic]
+	})
+	if len(channels) > 0 {
+		warnings = append(warnings, fmt.Sprintf("this creates %s on %s at once, unless they run upstream NSQ or --follow-channels=none; "+
+			"each channel then stores every message of its topic until it is consumed or deleted", countAndNames(channels, "channel"), countAndNames(nsqds, "running nsqd")))
+	}
+	switch {
+	case len(plan.CreatedPaused) > 0:
+		warnings = append(warnings, "this creates "+countAndNames(plan.CreatedPaused, "queue")+" paused, as in the backup; messages accumulate until nsqctl topic unpause or nsqctl channel unpause")
+	case plan.CreatedPaused == nil && len(plan.Topics)+len(plan.Channels) > 0:
+		warnings = append(warnings, "topics and channels that are paused in the backup are created paused; this nsqlookupd version does not report which")
+	}
+	return warnings
 }
 
 // noteSkipped reports the records that a restore leaves out, with the reasons.

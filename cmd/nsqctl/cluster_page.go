@@ -21,6 +21,9 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		}
 	}
 	registry := registrySummary(c)
+	if links := judge.BrokenLinks(c); len(links) > 0 {
+		registry.Text = strings.TrimSpace("Broken links: " + judge.LinkNames(links) + ". " + registry.Text)
+	}
 	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
 		service = judge.Uncommitted
@@ -57,7 +60,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	switch {
 	case split != "":
 		state, mood = "Split", render.Warning
-	case up < c.Voters, registry.Tone == render.Bad:
+	case up < c.Voters, len(judge.BrokenLinks(c)) > 0, registry.Tone == render.Bad:
 		state, mood = "Degraded", render.Warning
 	case !c.Whole():
 		state, mood = "Joining", render.Warning

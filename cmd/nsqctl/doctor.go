@@ -147,9 +147,9 @@ func (d *doctor) page() *render.Page {
 var checks = map[string]string{
 	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach", "nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach", "no-nsqd": "reach", "nsqd-gone": "reach",
 	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum", "not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
-	"member-down": "member", "member-behind": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
+	"member-down": "member", "member-behind": "member", "link-broken": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
-	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered",
+	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
 	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 

@@ -199,7 +199,7 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	case q.query.Filter != wire.MessageFilter{}:
 		con.note("no message in %s matches the filters", q)
 	case pending > 0:
-	case q.query.Channel == "" && len(q.view.Topic(q.query.Topic).Channels) > 0:
+	case q.query.Channel == "" && len(q.view.Topic(q.query.Topic).Receivers()) > 0:
 		con.note("no messages are queued in topic %s itself", q)
 	default:
 		con.note("no messages are queued in %s", q)

@@ -189,10 +189,10 @@ type queue struct {
 // queuesOf returns the channels of t, preceded by its own queue if that is or was in use.
 func queuesOf(t *clusterinfo.Topic) (queues []queue) {
 	counted := t.Policy != nil && t.Policy.Expired.Total+t.Policy.Dropped.Total+t.Policy.Rejected.Total > 0
-	if len(t.Channels) == 0 || t.Paused || t.Depth > 0 || counted {
+	if len(t.Receivers()) == 0 || t.Paused || t.Depth > 0 || counted {
 		queues = append(queues, queue{policy.Selector{Topic: t.Name}, t.Depth, t.Policy})
 	}
-	for _, c := range t.Channels {
+	for _, c := range t.Receivers() {
 		queues = append(queues, queue{policy.Selector{Topic: t.Name, Channel: c.Name}, c.Depth + c.Deferred, c.Policy})
 	}
 	return queues

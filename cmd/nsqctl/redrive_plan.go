@@ -76,7 +76,7 @@ func planRedrive(v *clusterinfo.View, o *redriveOptions) (*redrivePlan, error) {
 // selectQueues sets the queues of source that the messages are taken from. from is --from-channel.
 func (pl *redrivePlan) selectQueues(v *clusterinfo.View, source *clusterinfo.Topic, from string) error {
 	var durable []string
-	for _, c := range source.Channels {
+	for _, c := range source.Receivers() {
 		if !wire.Ephemeral(c.Name) {
 			durable = append(durable, c.Name)
 		}

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"nsqraft/internal/cluster"
+	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/nsqtest/lookupdtest"
 	"nsqraft/internal/nsqtest/nsqdtest"
 )
@@ -55,17 +57,10 @@ func TestRegistryPauseIsShown(t *testing.T) {
 	t.Parallel()
 	l := lookupdtest.Start(t)
 	n := nsqdtest.Start(t, l.TCP)
-	mustPost := func(url string) {
-		t.Helper()
-		resp, err := http.Post("http://"+url, "", nil)
-		if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %v, %v", url, resp, err)
-		}
-	}
 	outputOf(t, l.HTTP, "channel create orders billing")
-	mustPost(l.HTTP + "/topic/pause?topic=orders")
-	mustPost(l.HTTP + "/channel/pause?topic=orders&channel=billing")
-	mustPost(n.HTTP + "/topic/create?topic=other")
+	postTo(t, l.HTTP+"/topic/pause?topic=orders")
+	postTo(t, l.HTTP+"/channel/pause?topic=orders&channel=billing")
+	postTo(t, n.HTTP+"/topic/create?topic=other")
 	l.AwaitProducers("other", 1)
 	for command, want := range map[string]string{
 		"status":                          "run `nsqctl channel unpause orders billing`",
@@ -91,5 +86,124 @@ func TestSeveralStandaloneLookupds(t *testing.T) {
 	all := lookupdtest.Start(t).HTTP + "," + lookupdtest.Start(t).HTTP + "," + lookupdtest.Start(t).HTTP
 	if out := outputOf(t, all, "status"); strings.Contains(out, "One nsqlookupd") || !strings.Contains(out, "3 nsqlookupds run without a cluster.") {
 		t.Errorf("status:\n%s", out)
+	}
+}
+
+// postTo sends a POST request to url, which has no scheme. It must return 200.
+func postTo(t *testing.T, url string) {
+	t.Helper()
+	resp, err := http.Post("http://"+url, "", nil)
+	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %v, %v", url, resp, err)
+	}
+}
+
+// startWithOrders starts an nsqlookupd and an nsqd that has the topic orders with the given channels.
+func startWithOrders(t *testing.T, channels string) (*lookupdtest.Lookupd, *nsqdtest.NSQD) {
+	l := lookupdtest.Start(t)
+	n := nsqdtest.Start(t, l.TCP)
+	postTo(t, n.HTTP+"/topic/create?topic=orders")
+	l.AwaitProducers("orders", 1)
+	outputOf(t, l.HTTP, "channel create orders "+channels)
+	return l, n
+}
+
+// awaitOutput runs nsqctl until its output contains want.
+func awaitOutput(t *testing.T, lookupds, command, want string) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+		out := outputOf(t, lookupds, command)
+		if strings.Contains(out, want) {
+			return
+		}
+		if t.Failed() || time.Now().After(deadline) {
+			t.Fatalf("%s: want %q in\n%s", command, want, out)
+		}
+	}
+}
+
+func TestRegistryOnlyChannelsAreShownAndDeleted(t *testing.T) {
+	t.Parallel()
+	l, n := startWithOrders(t, "billing legacy old1 old2 unused")
+	outputOf(t, l.HTTP, "topic create idle")
+	for _, name := range []string{"legacy", "old1", "old2", "unused"} {
+		postTo(t, n.HTTP+"/channel/delete?topic=orders&channel="+name)
+		awaitOutput(t, l.HTTP, "channel ls", name) // the nsqd unregisters it asynchronously
+	}
+	for command, want := range map[string]string{
+		"status":                         "nsqctl channel delete orders legacy",
+		"doctor":                         "Channel orders / legacy is in the registry, but not on any nsqd.",
+		"channel ls -o csv":              "orders,legacy,inactive",
+		"topic ls -o json":               `"channels": 5`,
+		"topic describe orders":          "legacy",
+		"channel describe orders legacy": "Only the registry has it.",
+	} {
+		awaitOutput(t, l.HTTP, command, want)
+	}
+	for _, step := range []struct{ command, left string }{
+		{"channel delete orders legacy", "billing old1 old2 unused"},
+		{"channel delete --match=orders/old1", "billing old2 unused"},
+		{"channel delete orders --inactive --match=old.*|billing", "billing unused"},
+		{"channel delete --inactive", "billing"},
+		{"topic delete --inactive", "billing"},
+	} {
+		outputOf(t, l.HTTP, step.command+" --yes")
+		var rows []channelRow
+		if err := json.Unmarshal([]byte(outputOf(t, l.HTTP, "channel ls -o json")), &rows); err != nil {
+			t.Fatal(err)
+		}
+		var left []string
+		for _, r := range rows {
+			left = append(left, r.Channel)
+		}
+		if got := strings.Join(left, " "); got != step.left {
+			t.Errorf("%s leaves %q, want %q", step.command, got, step.left)
+		}
+	}
+	if out := outputOf(t, l.HTTP, "topic ls"); strings.Contains(out, "idle") {
+		t.Errorf("the inactive topic is still listed:\n%s", out)
+	}
+}
+
+func TestInactiveSkipsNamesOfMissingNSQDs(t *testing.T) {
+	s := selection{inactive: true}
+	absent := &clusterinfo.Channel{Name: "c", Unregistered: &cluster.UnregisteredChannel{Absent: 1}}
+	if topic := (&clusterinfo.Topic{Channels: []*clusterinfo.Channel{absent}}); s.selectsTopic(topic) || s.selectsChannel(topic, absent, "c") {
+		t.Error("--inactive selects a name of a disconnected nsqd")
+	}
+	if s.selectsChannel(&clusterinfo.Topic{StaleNodes: 1}, &clusterinfo.Channel{Name: "c"}, "c") {
+		t.Error("--inactive selects a channel that an unresponsive nsqd may have")
+	}
+}
+
+func TestRestoreStatesItsEffectOnRunningNSQDs(t *testing.T) {
+	t.Parallel()
+	l, n := startWithOrders(t, "billing legacy resumed")
+	backup := filepath.Join(t.TempDir(), "backup")
+	for _, command := range []string{
+		"channel pause orders legacy resumed", "channel create idle c", "cluster backup " + backup,
+		"channel unpause orders resumed", "channel delete orders legacy resumed --yes", "topic delete idle --yes",
+	} {
+		outputOf(t, l.HTTP, command)
+	}
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		out := outputOf(t, l.HTTP, "cluster restore "+backup+" "+flag)
+		for _, want := range []string{
+			"creates 2 channels (orders/legacy, orders/resumed) on 1 running nsqd (" + n.HTTP + ")",
+			"creates 1 queue (orders/legacy) paused",
+			"skipping 1 pause: unpaused since the backup",
+		} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s: want %q in\n%s", flag, want, out)
+			}
+		}
+	}
+	awaitOutput(t, l.HTTP, "channel ls -o csv", "orders,legacy,paused")
+	awaitOutput(t, l.HTTP, "channel ls -o csv", "orders,resumed,ok")
+}
+
+func TestRestoreWarnsOfPausesThatAnOlderMemberDoesNotReport(t *testing.T) {
+	if got := restoreWarnings(&cluster.Restored{Channels: []string{"t/c"}}, nil); len(got) != 1 || !strings.Contains(got[0], "are created paused") {
+		t.Errorf("warnings: %q", got)
 	}
 }

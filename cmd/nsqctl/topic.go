@@ -63,6 +63,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
+				v = p.withRegistryOnly(ctx, v)
 				p.console.noteUnread(v)
 				rows := []topicRow{}
 				judged := p.health.judge.Look(v).Topics

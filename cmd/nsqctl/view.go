@@ -17,6 +17,7 @@ import (
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/command"
+	"nsqraft/internal/judge"
 )
 
 // view returns the current state of all nsqds. It queries one member of the nsqlookupd
@@ -45,6 +46,20 @@ func (p *program) channelView(ctx context.Context, args ...string) (*clusterinfo
 		return nil, interrupted(ctx, &failure{exitUnreachable, fmt.Errorf("read the registered channels: %w", err), "see nsqctl doctor"})
 	}
 	return v, nil
+}
+
+// searchTimeout limits the search for registry-only channels in commands that do not need all of them.
+const searchTimeout = time.Second
+
+// withRegistryOnly returns v with the registry-only channels that can be found within searchTimeout.
+func (p *program) withRegistryOnly(ctx context.Context, v *clusterinfo.View) *clusterinfo.View {
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	v, err := p.daemons.client.FindRegistryOnly(ctx, v)
+	if err != nil {
+		p.console.note("some channels that only the registry has may be missing; nsqctl channel ls lists all")
+	}
+	return v
 }
 
 // noteUnread reports that channel counts taken from v may be too low.
@@ -97,13 +112,14 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 	if err := validAddresses("nsqd", nsqds); err != nil {
 		return nil, err
 	}
-	v, err := p.viewAll(ctx)
+	v, err := p.settledView(ctx)
 	if errors.Is(err, errNoLookupd) && p.daemons.assumed && p.daemons.useNoLookupd(ctx, nsqds) {
 		return p.daemons.viewOfNSQDs(ctx, nsqds)
 	}
 	if err != nil {
 		return nil, err
 	}
+	v = p.withRegistryOnly(ctx, v)
 	settled := *v
 	if len(nsqds) > 0 {
 		unlisted, err := p.daemons.unlisted(ctx, v, nsqds)
@@ -122,6 +138,23 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 	settled.Lookupds = slices.Clone(v.Lookupds)
 	settled.Lookupds[slices.Index(v.Lookupds, from)] = &witness
 	return &settled, nil
+}
+
+// settledView is viewAll, but gives the nsqds time to register the topics that are not listed yet.
+func (p *program) settledView(ctx context.Context) (*clusterinfo.View, error) {
+	v, err := p.viewAll(ctx)
+	for _, pause := range []time.Duration{100 * time.Millisecond, judge.ListingGrace} {
+		if err != nil || !p.health.judge.Unsettled(v) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return nil, errInterrupted
+		case <-time.After(pause):
+		}
+		v, err = p.viewAll(ctx)
+	}
+	return v, err
 }
 
 // useNoLookupd reports whether there are nsqds and each reports that it has no nsqlookupd configured.
