@@ -224,13 +224,19 @@ func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []st
 	c.silent(hs)
 }
 
+// isLastChannel reports whether the named channel is the only one that receives the messages of t.
+func isLastChannel(t *clusterinfo.Topic, name string) bool {
+	receivers := t.Receivers()
+	return len(receivers) == 1 && receivers[0].Name == name
+}
+
 func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []string) {
 	if channel != "" {
 		c.Effects = append(c.Effects, drops(holdings(t, channel, nodes), ""))
 		if ch := t.Channel(channel); ch != nil && ch.Clients > 0 {
 			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", phrase.Count(ch.Clients, "consumer")))
 		}
-		if len(t.Channels) == 1 {
+		if isLastChannel(t, channel) {
 			c.Beware = append(c.Beware, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", t.Name))
 		}
 		c.silent(holdings(t, channel, nodes))

@@ -101,7 +101,7 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	k, q := series.Key{Topic: t.Name, Channel: c.Name}, r.URL.Query()
 	data := &channelPage{
 		Channel: c, Spans: chartSpans, Pub: rateOf(p.src, k, series.Published), Fin: rateOf(p.src, k, series.Finished),
-		Growth: growthOf(p.src, k), P99: p99(c.E2ELatency), Last: len(t.Channels) == 1, ClientCount: c.Clients,
+		Growth: growthOf(p.src, k), P99: p99(c.E2ELatency), Last: isLastChannel(t, c.Name), ClientCount: c.Clients,
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}

@@ -168,6 +168,9 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 		d.Level, d.Summary = notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", judge.Standalone(v))
 	case c.Role == "alone":
 		d.Level, d.Summary = notice, "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
+	case c.Leader != "" && c.FailureTolerance < 0:
+		d.Level = bad
+		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).", healthy, phrase.Count(c.Voters, "voter"), judge.Quorum(c.Voters), c.Leader, c.Term)
 	case c.Leader == "":
 		d.Level = bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
@@ -199,6 +202,12 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 			since = " for " + phrase.Span(d.To.Sub(d.LeaderSince).Round(time.Second))
 		}
 		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).", healthy, phrase.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
+	}
+	if links := judge.BrokenLinks(c); len(links) > 0 {
+		d.Summary += " Broken links: " + judge.LinkNames(links) + "."
+		if d.Level == good {
+			d.Level = caution
+		}
 	}
 }
 

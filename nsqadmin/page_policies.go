@@ -115,10 +115,10 @@ func countQueues(v *clusterinfo.View, set *policy.Set) map[policy.Selector]int {
 		}
 	}
 	for _, t := range v.Topics {
-		if len(t.Channels) == 0 {
+		if len(t.Receivers()) == 0 {
 			count(t.Name, "")
 		}
-		for _, c := range t.Channels {
+		for _, c := range t.Receivers() {
 			count(t.Name, c.Name)
 		}
 	}

@@ -119,7 +119,7 @@ func (p *pages) listQueued(r *http.Request, q queuedQuery) (*queuedPage, error) 
 		for _, on := range t.Nodes {
 			data.Nodes = append(data.Nodes, on.Node.Address)
 		}
-		for _, c := range t.Channels {
+		for _, c := range t.Receivers() {
 			data.Channels = append(data.Channels, c.Name)
 		}
 	}
