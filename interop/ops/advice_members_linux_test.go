@@ -245,8 +245,8 @@ func newSlowDisk(t *testing.T) *harness.Volume {
 	return harness.NewVolume(t, "-t", "ext4", "-o", "loop", image)
 }
 
-func adviceOnNetworks(o *harness.Operator) {
-	r := newReader(o.T)
+// startOnOwnAddresses starts a cluster in the network of r. Member N has the Raft address 10.9.0.N:4162.
+func startOnOwnAddresses(o *harness.Operator, r *reader) *harness.Cluster {
 	c := harness.NewCluster(o.T, func(id string) string { return filepath.Join(harness.MemoryDir(o.T), id) })
 	for i, n := range c.Nodes {
 		own := fmt.Sprintf("10.9.0.%d", i+1)
@@ -255,6 +255,64 @@ func adviceOnNetworks(o *harness.Operator) {
 		n.MustStart()
 	}
 	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	return c
+}
+
+func adviceOnLinks(o *harness.Operator) {
+	r := newReader(o.T)
+	startOnOwnAddresses(o, r)
+	o.AwaitHealthy()
+	for _, fault := range []struct{ match, advice string }{
+		{"", "Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member."},
+		{"-m length --length 1400:65535", `Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.`},
+	} {
+		o.Await("n3 is the leader", func() (string, bool) {
+			_, stdout, stderr := harness.NSQCtl(o.T, o.Lookupds, "cluster", "transfer", "n3")
+			_, said := o.Status()
+			return stdout + stderr + said, strings.Contains(said, "leader n3")
+		})
+		rule := "INPUT -d 10.9.0.3 -p tcp --dport 4162 " + fault.match + " -j DROP"
+		r.run("iptables -I " + rule)
+		o.AwaitProblem("Member n3 has 2 broken links: n1 to n3, n2 to n3.", fault.advice)
+		if _, said := o.Status(); strings.Contains(said, "Member n1 is") || strings.Contains(said, "Member n2 is") {
+			o.T.Errorf("nsqctl status blames a healthy member:\n%s", said)
+		}
+		r.run("iptables -D " + rule)
+		o.AwaitHealthy()
+	}
+}
+
+func adviceOnWaitingMembers(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	o.AwaitHealthy()
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	empty := func() string { return "--data-path=" + filepath.Join(harness.MemoryDir(o.T), "empty") }
+	const waits = "Member n3 is running without its data, and is waiting to join the cluster."
+
+	n3.Restart(empty(), "--initial-cluster=", "--join="+harness.FreeAddr(o.T))
+	o.AwaitProblem(waits, "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members.")
+	if _, said := o.Status(); strings.Contains(said, "Start n3 again") {
+		o.T.Errorf("nsqctl status advises starting a running member:\n%s", said)
+	}
+	o.Restart(n3.Process, "--join="+n1.Raft+","+n2.Raft)
+	o.AwaitHealthy()
+
+	n2.Kill()
+	n3.Kill()
+	n2.Restart(empty())
+	n3.Restart(empty())
+	o.AwaitProblem(waits, "It retries automatically, and can join once the cluster has a quorum.")
+	o.AwaitProblem("The nsqlookupd cluster has lost its quorum.",
+		"If the waiting members' data still exists, restart them with that --data-path. Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join.")
+	o.RunAdvised("--yes")
+	o.AwaitHealthy()
+}
+
+func adviceOnNetworks(o *harness.Operator) {
+	r := newReader(o.T)
+	c := startOnOwnAddresses(o, r)
 	d := harness.NewProcess(o.T, "nsqd", harness.OurBin("nsqd"), append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)), "--tcp-address=127.0.0.9:4150", "--http-address=127.0.0.9:4151",
 		"--broadcast-address=127.0.0.9", "--data-path="+o.T.TempDir())...)
 	d.MustStart()

@@ -1,9 +1,11 @@
 package ops
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"testing"
 
 	"github.com/nsqio/go-nsq"
 
@@ -74,4 +76,74 @@ func adviceOnUntrustedRegistry(o *harness.Operator) {
 	o.Restart(first.Process, "--lookupd-trust-unauthenticated=true")
 	o.Restart(second.Process, "--lookupd-trust-unauthenticated=true")
 	o.AwaitHealthy()
+}
+
+// adviceOnNames deletes names on only one side, as upstream's HTTP API does. which selects the nsqlookupd.
+func adviceOnNames(o *harness.Operator, which string) {
+	o.T.Parallel()
+	l := harness.StartSubject(o.T, which, harness.Reachable)
+	o.Lookupds = []string{l.HTTP}
+	d := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	d.CreateQueues("orders/billing", "orders/legacy", "orders/audit")
+	o.Await("the channels are registered", func() (string, bool) {
+		a, err := harness.Request("GET", l.HTTP, "/channels?topic=orders", "")
+		return fmt.Sprint(a, err), err == nil && strings.Count(string(a.Body), ",") == 2
+	})
+
+	const deleteIt = "If the channel is no longer needed, delete it in nsqadmin or with `nsqctl channel delete`. Otherwise, start its consumer."
+	harness.MustSend(o.T, "POST", d.HTTP, "/channel/delete?topic=orders&channel=legacy", "")
+	o.AwaitProblem("Channel orders / legacy is in the registry, but not on any nsqd.", deleteIt)
+	o.RunAdvised("orders legacy --yes")
+	o.AwaitHealthy()
+
+	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+	harness.MustSend(o.T, "POST", d.HTTP, "/channel/delete?topic=orders&channel=audit", "")
+	o.AwaitProblem("Channel orders / audit is in the registry, but not on any nsqd.", deleteIt)
+	harness.MustSend(o.T, "DELETE", o.Admin, "/api/topics/orders/audit", "")
+	o.AwaitHealthy()
+
+	const register = "To register the topic again, restart those nsqds one at a time. To remove it and its messages, stop its publishers and run `nsqctl topic delete`."
+	unlisted := "Topic orders is on nsqd " + d.HTTP + ", but the registry does not list it there."
+	harness.MustSend(o.T, "POST", l.HTTP, "/topic/delete?topic=orders", "")
+	o.AwaitProblem(unlisted, register)
+	o.Admin = ""
+	o.Restart(d.Process)
+	harness.Eventually(o.T, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
+	o.AwaitHealthy()
+
+	harness.MustSend(o.T, "POST", l.HTTP, "/topic/delete?topic=orders", "")
+	o.AwaitProblem(unlisted, register)
+	o.RunAdvised("orders --yes")
+	o.AwaitHealthy()
+}
+
+func TestChannelDeleteCanBeRepeatedAfterQuorumLoss(t *testing.T) {
+	harness.SkipWithoutOurs(t)
+	t.Parallel()
+	c := harness.StartMemoryCluster(t)
+	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes)}
+	d := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
+	d.CreateQueues("orders/billing")
+	harness.Eventually(t, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
+	o.NSQCtl("channel create orders legacy")
+
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
+	o.Await("the quorum is lost", func() (string, bool) {
+		_, said := o.Status()
+		return said, strings.Contains(said, "has lost its quorum")
+	})
+	for range 2 {
+		code, stdout, stderr := harness.NSQCtl(t, o.Lookupds, "channel", "delete", "orders", "legacy", "--yes")
+		if code == 0 || !strings.Contains(stderr, "delete: nsqlookupd "+c.Nodes[0].HTTP) {
+			t.Fatalf("without a quorum, want a failed request to the nsqlookupd; exit code %d\n%s%s", code, stdout, stderr)
+		}
+	}
+	c.Nodes[1].MustStart()
+	c.Nodes[2].MustStart()
+	o.Await("the channel is deleted", func() (string, bool) {
+		_, stdout, stderr := harness.NSQCtl(t, o.Lookupds, "channel", "delete", "orders", "legacy", "--yes")
+		a, err := harness.Request("GET", c.Nodes[0].HTTP, "/channels?topic=orders&consistent=true", "")
+		return fmt.Sprint(stdout, stderr, a, err), err == nil && string(a.Body) == `{"channels":["billing"]}`
+	})
 }

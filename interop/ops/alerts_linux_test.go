@@ -28,6 +28,7 @@ func TestAlerts(t *testing.T) {
 	var done atomic.Int32
 	stories := map[string]func(*drill){
 		"members":      alertsOnMembers,
+		"links":        alertsOnLinks,
 		"nsqds":        alertsOnNSQDs,
 		"consumers":    alertsOnConsumers,
 		"drains":       alertsOnDrains,
