@@ -110,6 +110,7 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	if repeated {
 		return ResultOK
 	}
+	r.recordUnregister(s, topic, name)
 	holdings := r.holdingsOf(s.producer, topic)
 	// A session that lacks the registration may have lost it when the topic was deleted.
 	// Another session may have registered it again since, and must keep it.
@@ -153,6 +154,7 @@ func (r *Registry) setAside(b *fsmpb.Batch, m *fsmpb.SetAside) Result {
 	if s == nil {
 		return ResultNoSession
 	}
+	r.recordDisconnect(s)
 	for _, topic := range s.topics.Keys() {
 		for _, h := range r.holdingsOf(s.producer, topic) {
 			if h.session == s.id {
@@ -218,12 +220,13 @@ func (r *Registry) restoreAside(s *session) *session {
 	back := s.aside
 	s.aside = aside{}
 	back.names.Scan(func(topic string, names []string) bool {
+		lostChannels := ephemeral(topic) && r.lifeCycleSince == 0 // the topic may have taken them along
 		if _, known := r.topics.Get(topic); !known && !ephemeral(topic) {
 			return true
 		}
 		t := r.addHolding(r.createTopic(topic), s)
 		for _, name := range names {
-			if _, known := t.channels.Get(name); name != "" && (known || ephemeral(name) || ephemeral(topic)) {
+			if _, known := t.channels.Get(name); name != "" && (known || ephemeral(name) || lostChannels) {
 				t = r.addHeldChannel(r.createChannel(t, name), name, s)
 			}
 		}

@@ -21,10 +21,11 @@ import (
 //	6  SetCopy
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
 //	8  UpdatePolicies
-const CommandSet = 8
+//	9  EnableLifeCycle, KeepName, ExpireChannel
+const CommandSet = 9
 
 // newestKinds holds the highest field number of each command set.
-var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28}
+var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28, 31}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")

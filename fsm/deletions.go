@@ -62,6 +62,9 @@ func keyTime(k string) (int64, string) {
 // asking for the first time.
 func (r *Registry) deleteChannel(b *fsmpb.Batch, topic, name string) Result {
 	r.expireDeletions(b.GetTime())
+	if name != "" {
+		r.recordDeleted(queue{topic, name})
+	}
 	if r.removeChannel(topic, name) {
 		r.setDeletion(&deletion{topic, name, b.GetTime(), []string{b.GetWriter()}})
 		return ResultOK
@@ -100,6 +103,9 @@ func (r *Registry) removeChannel(topic, name string) bool {
 		}
 	}
 	r.dropChannel(t, name)
+	if t.dormant && t.channels.Len() == 0 {
+		r.dropTopic(t)
+	}
 	return true
 }
 

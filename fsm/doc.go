@@ -24,6 +24,8 @@
 //	orphaned     describes an incarnation, and its sessions, whose process is believed dead or unreachable
 //	holding      the registrations of one session for one topic
 //	listing      all holdings of one producer for one topic
+//	holder       an nsqd that has a channel; it is absent while it has no session with that channel; see expiry.go
+//	fence        the log index from which deletions reject a delayed command; see fences.go
 //	fact         one element of the state, as it contributes to the hash
 //	owned        describes an object that the current batch has copied and may modify; see state
 //
@@ -40,6 +42,9 @@
 //	incidents.go  absences and message losses of nsqds
 //	policies.go   queue policies
 //	deletions.go  channel deletion, and the record of recent deletions
+//	lifecycle.go  the switch for the life cycle of names, and dormant topics
+//	fences.go     rejecting delayed commands that would undo a deletion
+//	expiry.go     the nsqds that have a channel, and its expiry
 //	strays.go     nsqds whose sessions expired but which may still be running
 //	journal.go    the audit log (journal) and silences (notices)
 //	nodes.go      incarnations of members, and the leader's decisions about them

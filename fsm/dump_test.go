@@ -25,6 +25,7 @@ type picture struct {
 	Incidents  []string
 	Imported   uint64
 	Policies   []string
+	LifeCycle  []string
 	Journal    []string
 	Notices    []string
 	Counts     Counts
@@ -33,6 +34,7 @@ type picture struct {
 // pictureOf asks v everything.
 func pictureOf(v *View) picture {
 	pic := picture{Lives: v.Lives(), Counts: v.Counts()}
+	pic.LifeCycle = lifeCycleOf(v).lines(slices.Collect(v.UnregisteredChannels()))
 	for _, l := range pic.Lives {
 		for s := range v.Sessions(l.Node, l.Epoch) {
 			var held []string
@@ -234,7 +236,7 @@ func (p picture) lines() []string {
 	c := p.Counts
 	counts := fmt.Sprintf("%d topics, %d channels, %d producers, %d sessions, %d registrations, %d tombstones",
 		c.Topics, c.Channels, c.Producers, c.Sessions, c.Registrations, c.Tombstones)
-	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Policies, p.Journal, p.Notices, []string{counts})
+	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Policies, p.LifeCycle, p.Journal, p.Notices, []string{counts})
 }
 
 func (p picture) String() string { return strings.Join(p.lines(), "\n") + "\n" }

@@ -35,6 +35,7 @@ func (v *View) Fork(node string, epoch uint64, revisions *atomic.Uint64) *Fork {
 	r.state = v.state
 	r.nodes, r.producers, r.copies = cloneMap(v.nodes), cloneMap(v.producers), cloneMap(v.copies)
 	r.tombstoned, r.paused, r.replicaSets = cloneSet(v.tombstoned), cloneSet(v.paused), cloneMap(v.replicaSets)
+	r.absent = cloneMap(v.absent)
 	r.deletions = deletions{cloneMap(v.deletions.byName), cloneSet(v.deletions.byTime)}
 	f.nextRevision()
 	for _, l := range v.Lives() {
@@ -53,11 +54,13 @@ func (f *Fork) Apply(m *fsmpb.Mutation) {
 	switch k := m.GetKind().(type) {
 	case *fsmpb.Mutation_CreateChannel:
 		// Topic.Declared reports log indexes, which a Fork does not have.
-		f.registry.createChannel(f.registry.createTopic(k.CreateChannel.Topic), k.CreateChannel.Channel)
+		if c := k.CreateChannel; !f.registry.fencedOut(c.Topic, c.Channel, c.Fence) {
+			f.registry.createChannel(f.registry.createTopic(c.Topic), c.Channel)
+		}
 	case *fsmpb.Mutation_OpenSession, *fsmpb.Mutation_OpenBeside, *fsmpb.Mutation_EndSession, *fsmpb.Mutation_EndProducer,
 		*fsmpb.Mutation_Register, *fsmpb.Mutation_Unregister, *fsmpb.Mutation_Withdraw, *fsmpb.Mutation_SetAside,
 		*fsmpb.Mutation_FinishReplay, *fsmpb.Mutation_SetActive, *fsmpb.Mutation_SetState,
-		*fsmpb.Mutation_CreateTopic:
+		*fsmpb.Mutation_CreateTopic, *fsmpb.Mutation_KeepName:
 		f.registry.mutateOne(f.writer, m)
 	}
 }

@@ -12,7 +12,7 @@ func (f *Fork) Forget(base *View, topic, name string) {
 	if !known {
 		return
 	}
-	committed := base.Topic(topic)
+	committed := base.TopicOrDormant(topic)
 	if committed == nil && t.listings.Len() == 0 {
 		r.dropTopic(r.ownTopic(t))
 		return

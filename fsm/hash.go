@@ -86,6 +86,34 @@ func pausedFact(topic, channel string) uint64 {
 	return xxhash.Sum64(appendString(appendString(b, topic), channel))
 }
 
+// lifeCycleFact hashes the indexes that delimit the record of deleted names.
+func (s *state) lifeCycleFact() uint64 {
+	return xxhash.Sum64(appendUint(appendUint([]byte{'L'}, s.lifeCycleSince), s.deleted.evicted))
+}
+
+func appendQueue(b []byte, n queue) []byte { return appendString(appendString(b, n.topic), n.channel) }
+
+func deletedFact(n queue, index uint64) uint64 {
+	return xxhash.Sum64(appendUint(appendQueue(append(make([]byte, 0, factSize), 'D'), n), index))
+}
+
+func dormantFact(topic string) uint64 {
+	return xxhash.Sum64(appendString(append(make([]byte, 0, factSize), 'T'), topic))
+}
+
+// fact hashes the usage of channel n without its absent holders. It is 0 for a nil usage.
+func (u *usage) fact(n queue) uint64 {
+	if u == nil {
+		return 0
+	}
+	return xxhash.Sum64(appendUint(appendQueue(append(make([]byte, 0, factSize), 'U'), n), uint64(u.released)))
+}
+
+func (h absentHolder) fact(n queue) uint64 {
+	b := appendQueue(append(make([]byte, 0, factSize), 'A'), n)
+	return xxhash.Sum64(appendUint(appendString(b, h.nsqd), h.since))
+}
+
 func (c Copy) fact() uint64 {
 	b := append(make([]byte, 0, factSize), 'k')
 	b = appendString(appendString(appendString(appendUint(b, c.Index), c.Owner), c.Nsqd), c.Keeper)

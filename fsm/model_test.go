@@ -31,6 +31,7 @@ type twin struct {
 	sets        []*fsmpb.ReplicaSet
 	incidents   []*fsmpb.Incident
 	imported    uint64
+	cycle       twinLifeCycle
 
 	policies        []*fsmpb.Policy
 	policyRevision  uint64
@@ -72,10 +73,12 @@ type twinReg struct {
 	topic, channel string
 }
 
-func newTwin() *twin { return &twin{changed: make(map[string]uint64), states: make(map[string]string)} }
+func newTwin() *twin {
+	return &twin{changed: make(map[string]uint64), states: make(map[string]string), cycle: newTwinLifeCycle()}
+}
 
 func (w *twin) apply(index, term uint64, b *fsmpb.Batch) Outcome {
-	w.index, w.term = index, term
+	w.index, w.term, w.cycle.now = index, term, b.Time
 	if b.Writer == "" {
 		return Outcome{Status: StatusApplied, Index: index, Results: w.mutate(b)}
 	}
@@ -115,7 +118,7 @@ func (w *twin) apply(index, term uint64, b *fsmpb.Batch) Outcome {
 func (w *twin) mutate(b *fsmpb.Batch) []Result {
 	results := make([]Result, len(b.Mutations))
 	for i, m := range b.Mutations {
-		topics, nodes, names := w.topicAnswers(), w.producerLines(false), slices.Clone(w.topics)
+		topics, nodes, names := w.topicAnswers(), w.producerLines(false), slices.Concat(w.topics, []string{""}, w.cycle.dormant)
 		results[i] = w.mutateOne(b, m)
 		for name, answer := range w.topicAnswers() {
 			if before, known := topics[name]; !known || before != answer {
@@ -125,7 +128,7 @@ func (w *twin) mutate(b *fsmpb.Batch) []Result {
 		if !slices.Equal(nodes, w.producerLines(false)) {
 			w.nodesChanged = w.index
 		}
-		if !slices.Equal(names, w.topics) {
+		if !slices.Equal(names, slices.Concat(w.topics, []string{""}, w.cycle.dormant)) {
 			w.topicsChanged = w.index
 		}
 	}
@@ -169,6 +172,9 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		if !ok {
 			return ResultNoSession
 		}
+		if w.fencedOut(queue{k.Register.Topic, k.Register.Channel}, k.Register.Fence) {
+			return ResultStale
+		}
 		w.know(k.Register.Topic, k.Register.Channel)
 		w.hold(twinReg{id, k.Register.Topic, ""})
 		w.hold(twinReg{id, k.Register.Topic, k.Register.Channel})
@@ -181,6 +187,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			return ResultNoSession
 		}
 		producer := w.producer(id)
+		w.recordUnregister(id, k.Unregister.Topic, k.Unregister.Channel)
 		w.removeRegs(func(r twinReg) bool {
 			return r.topic == k.Unregister.Topic &&
 				(k.Unregister.Channel == "" || r.channel == k.Unregister.Channel) &&
@@ -194,6 +201,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		if !ok {
 			return ResultNoSession
 		}
+		w.recordDisconnect(id)
 		own := func(r twinReg) bool { return r.id == id }
 		for _, r := range w.regs {
 			if own(r) {
@@ -231,6 +239,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			return ResultNoSession
 		}
 		w.session(id).replayed = true
+		w.releaseAbsences(id, func(_ queue, since uint64) bool { return since < k.FinishReplay.Fence })
 		producer := w.producer(id)
 		for _, s := range slices.Clone(w.sessions) {
 			if s.id != id && ProducerID(s.info) == producer && w.orphaned(s.id) {
@@ -251,7 +260,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 				}
 				w.know(a[0], "")
 				w.hold(twinReg{id, a[0], ""})
-				if slices.Contains(w.channels, a) || vanishes || strings.HasSuffix(a[1], "#ephemeral") {
+				if slices.Contains(w.channels, a) || vanishes && w.cycle.since == 0 || strings.HasSuffix(a[1], "#ephemeral") {
 					w.know(a[0], a[1])
 					w.hold(twinReg{id, a[0], a[1]})
 				}
@@ -317,11 +326,26 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			w.mutateOne(b, Record(u.Audit.Id, u.Audit.Entry))
 		}
 	case *fsmpb.Mutation_CreateTopic:
+		if w.fencedOut(queue{k.CreateTopic.Topic, ""}, k.CreateTopic.Fence) {
+			return ResultStale
+		}
 		w.know(k.CreateTopic.Topic, "")
 	case *fsmpb.Mutation_CreateChannel:
-		w.know(k.CreateChannel.Topic, k.CreateChannel.Channel)
+		n := queue{k.CreateChannel.Topic, k.CreateChannel.Channel}
+		if w.fencedOut(n, k.CreateChannel.Fence) {
+			return ResultStale
+		}
+		w.know(n.topic, n.channel)
+		w.pin(n)
+	case *fsmpb.Mutation_EnableLifeCycle:
+		w.cycle.since = cmp.Or(w.cycle.since, w.index)
+	case *fsmpb.Mutation_KeepName:
+		return w.keepName(k.KeepName)
+	case *fsmpb.Mutation_ExpireChannel:
+		return w.expireChannel(k.ExpireChannel)
 	case *fsmpb.Mutation_DeleteTopic:
 		topic := k.DeleteTopic.Topic
+		w.recordDeleted(queue{topic, ""})
 		w.removeRegs(func(r twinReg) bool { return r.topic == topic })
 		w.forgetTopic(topic)
 	case *fsmpb.Mutation_DeleteChannel:
@@ -461,6 +485,7 @@ func (w *twin) withdraw(id SessionID, topic, channel string) {
 	}); slices.Contains(dropped, [2]string{topic, channel}) {
 		return
 	}
+	w.recordUnregister(id, topic, channel)
 	var twoNsqds bool
 	for _, a := range w.sessions {
 		for _, b := range w.sessions {
@@ -498,6 +523,9 @@ func (w *twin) deleteChannel(b *fsmpb.Batch, topic, channel string) Result {
 		apart := time.Duration(b.Time - d.time).Abs()
 		return apart > 5*time.Second
 	})
+	if channel != "" {
+		w.recordDeleted(queue{topic, channel})
+	}
 	if i := slices.Index(w.channels, [2]string{topic, channel}); i >= 0 {
 		w.removeRegs(func(r twinReg) bool { return r.topic == topic && r.channel == channel })
 		w.forgetChannel(topic, channel)
@@ -550,10 +578,14 @@ func (w *twin) orphaned(id SessionID) bool { return w.life(id.Node, id.Epoch).or
 func (w *twin) know(topic, channel string) {
 	if !slices.Contains(w.topics, topic) {
 		w.topics = append(w.topics, topic)
+		w.forgetDormant(topic)
 	}
 	pair := [2]string{topic, channel}
 	if channel != "" && !slices.Contains(w.channels, pair) {
 		w.channels = append(w.channels, pair)
+		if w.cycle.since > 0 && !ephemeral(channel) {
+			w.cycle.released[queue{topic, channel}] = w.cycle.now
+		}
 		w.deletions = slices.DeleteFunc(w.deletions, func(d deletion) bool {
 			return d.topic == topic && d.channel == channel
 		})
@@ -580,7 +612,7 @@ func (w *twin) removeRegs(gone func(twinReg) bool) {
 			w.forgetChannel(r.topic, r.channel)
 		}
 		if strings.HasSuffix(r.topic, "#ephemeral") && !left(func(o twinReg) bool { return o.topic == r.topic }) {
-			w.forgetTopic(r.topic)
+			w.retire(r.topic)
 		}
 	}
 }
@@ -588,7 +620,9 @@ func (w *twin) removeRegs(gone func(twinReg) bool) {
 func (w *twin) forgetTopic(topic string) {
 	for _, name := range append(w.channelsOf(topic), "") {
 		w.forgetPaused([2]string{topic, name})
+		w.pin(queue{topic, name})
 	}
+	w.forgetDormant(topic)
 	w.topics = slices.DeleteFunc(w.topics, func(t string) bool { return t == topic })
 	w.channels = slices.DeleteFunc(w.channels, func(c [2]string) bool { return c[0] == topic })
 }
@@ -611,9 +645,14 @@ func (w *twin) pausedOf(topic string) (names []string) {
 func (w *twin) forgetChannel(topic, channel string) {
 	w.forgetPaused([2]string{topic, channel})
 	w.channels = slices.DeleteFunc(w.channels, func(c [2]string) bool { return c == [2]string{topic, channel} })
+	w.pin(queue{topic, channel})
+	if len(w.channelsOf(topic)) == 0 {
+		w.forgetDormant(topic)
+	}
 }
 
 func (w *twin) end(id SessionID) {
+	w.recordDisconnect(id)
 	w.removeRegs(func(r twinReg) bool { return r.id == id })
 	producer := w.producer(id)
 	w.sessions = slices.DeleteFunc(w.sessions, func(s twinSession) bool { return s.id == id })
@@ -732,7 +771,7 @@ func (w *twin) producerLines(withSessions bool) []string {
 }
 
 func (w *twin) picture() picture {
-	var pic picture
+	pic := picture{LifeCycle: w.cycle.lines(w.unregisteredChannels())}
 	for _, l := range w.lives {
 		pic.Lives = append(pic.Lives, Life{l.node, l.epoch, l.orphaned, l.since, w.sessionsOf(l), l.sequence})
 	}

@@ -1,6 +1,10 @@
 package fsm
 
-import "nsqraft/fsm/fsmpb"
+import (
+	"time"
+
+	"nsqraft/fsm/fsmpb"
+)
 
 // This file has the constructors of the mutations, which command.proto documents. A session
 // argument is the serial number of a session of the batch's writer.
@@ -78,7 +82,7 @@ func DeleteTopic(topic string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_DeleteTopic{DeleteTopic: &fsmpb.DeleteTopic{Topic: topic}}}
 }
 
-// CreateChannel returns a mutation that creates the channel and its topic.
+// CreateChannel returns a mutation that creates the channel and its topic at an operator's request.
 func CreateChannel(topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_CreateChannel{CreateChannel: &fsmpb.CreateChannel{Topic: topic, Channel: channel}}}
 }
@@ -86,6 +90,24 @@ func CreateChannel(topic, channel string) *fsmpb.Mutation {
 // DeleteChannel returns a mutation that deletes the channel.
 func DeleteChannel(topic, channel string) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_DeleteChannel{DeleteChannel: &fsmpb.DeleteChannel{Topic: topic, Channel: channel}}}
+}
+
+// EnableLifeCycle returns a mutation that turns on fences, the expiry of channels and dormant topics.
+func EnableLifeCycle() *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EnableLifeCycle{EnableLifeCycle: new(fsmpb.EnableLifeCycle)}}
+}
+
+// KeepName returns a mutation that creates a durable channel, or the topic alone if channel is empty,
+// for a disconnected nsqd with that HolderID. It has no effect if the name may have been deleted at
+// or after the index fence.
+func KeepName(topic, channel, nsqd string, fence uint64) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_KeepName{KeepName: &fsmpb.KeepName{Topic: topic, Channel: channel, Nsqd: nsqd, Fence: fence}}}
+}
+
+// ExpireChannel returns a mutation that removes the channel, provided that UnregisteredChannels still
+// reports it as unused since that time.
+func ExpireChannel(topic, channel string, unused time.Time) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ExpireChannel{ExpireChannel: &fsmpb.ExpireChannel{Topic: topic, Channel: channel, Released: unused.UnixNano()}}}
 }
 
 // SetPaused returns a mutation that pauses or unpauses a channel, or the topic if channel is empty.

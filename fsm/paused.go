@@ -13,17 +13,13 @@ import (
 // exist.
 func (r *Registry) setPaused(m *fsmpb.SetPaused) Result {
 	topic, name := m.GetTopic(), m.GetChannel()
-	t, known := r.topics.Get(topic)
-	if known && name != "" {
-		_, known = t.channels.Get(name)
-	}
-	if !known {
+	if !r.exists(topic, name) {
 		return ResultNotFound
 	}
 	if r.paused.Contains(pairKey(topic, name)) == m.GetPaused() {
 		return ResultOK
 	}
-	t = r.mutableTopic(topic)
+	t := r.mutableTopic(topic)
 	if m.GetPaused() {
 		r.paused.Insert(pairKey(topic, name))
 		r.facts += pausedFact(topic, name)

@@ -48,7 +48,7 @@ func compareWithTwin(t *rapid.T) {
 		want := w.apply(index, term, b)
 		got := r.Apply(index, term, b)
 		g.note(b, got)
-		g.revision = w.policyRevision
+		g.revision, g.index, g.released = w.policyRevision, index, w.cycle.released
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("entry %d: %v\noutcome %+v\nthe twin says %+v", index, b, got, want)
 		}
@@ -145,6 +145,8 @@ type logGenerator struct {
 	epochs    map[string]uint64 // by writer, as far as it got
 	sequences map[string]uint64
 	revision  uint64 // of the policies
+	index     uint64 // of the last entry
+	released  map[queue]int64
 }
 
 // note learns where a writer got to.
@@ -187,7 +189,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 }
 
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
-	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28}
+	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31}
 	if b.Writer != "" {
 		// Those that build something up more often than those that tear down.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
@@ -204,25 +206,27 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 		term = 0
 	}
 
+	fence := rapid.SampledFrom([]uint64{0, g.index + 1, g.index + 1, g.index, g.index / 2}).Draw(g.t, "fence")
+
 	switch rapid.SampledFrom(kinds).Draw(g.t, "kind") {
 	case 1:
 		return OpenSession(session, g.producer())
 	case 2:
-		return Register(session, topic, channel)
+		return Fenced(Register(session, topic, channel), fence)
 	case 3:
 		return Unregister(session, topic, channel)
 	case 4:
 		return EndSession(session)
 	case 5:
-		return FinishReplay(session)
+		return Fenced(FinishReplay(session), fence)
 	case 6:
 		return SetActive(session, rapid.Bool().Draw(g.t, "active"))
 	case 7:
-		return CreateTopic(topic)
+		return Fenced(CreateTopic(topic), fence)
 	case 8:
 		return DeleteTopic(topic)
 	case 9:
-		return CreateChannel(topic, channel)
+		return Fenced(CreateChannel(topic, channel), fence)
 	case 10:
 		return DeleteChannel(topic, channel)
 	case 11:
@@ -280,6 +284,13 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 			Remove: policies.Draw(g.t, "remove"), Set: policies.Draw(g.t, "set"),
 			Audit: rapid.SampledFrom([]*fsmpb.Record{nil, {Id: topic + node, Entry: []byte("{}")}}).Draw(g.t, "audit"),
 		})
+	case 29:
+		return EnableLifeCycle()
+	case 30:
+		return KeepName(topic, channel, HolderID(g.producer()), fence)
+	case 31:
+		released := rapid.SampledFrom([]int64{g.released[queue{topic, channel}], b.Time}).Draw(g.t, "released")
+		return ExpireChannel(topic, channel, time.Unix(0, released))
 	default:
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 			Topic:    topic,

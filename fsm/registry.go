@@ -36,6 +36,7 @@ type Registry struct {
 // mutable... methods copy an object unless it is already owned.
 type state struct {
 	index, term uint64
+	now         int64 // the time of the latest batch; not in snapshots, and read only by that batch and by a Fork
 
 	nodes      *btree.Map[string, *node]     // by node id
 	topics     tree[string, *Topic]          // by name
@@ -46,6 +47,10 @@ type state struct {
 	paused     *btree.Set[string]       // by pairKey(topic, channel): see paused.go
 	copies     *btree.Map[string, Copy] // by owner
 	history    *settingsChange          // see settings.go
+
+	lifeCycleSince uint64 // index of the first EnableLifeCycle, or 0
+	deleted        deletedNames
+	absent         *btree.Map[string, queue] // the channels of absent holders, by absentKey
 
 	replicaSets     *btree.Map[string, *fsmpb.ReplicaSet] // by the primary's ID
 	incidents       []*fsmpb.Incident                     // replaced as a whole on every change
@@ -83,6 +88,7 @@ func emptyState() state {
 		paused:      new(btree.Set[string]),
 		copies:      new(btree.Map[string, Copy]),
 		replicaSets: new(btree.Map[string, *fsmpb.ReplicaSet]),
+		absent:      new(btree.Map[string, queue]),
 		history:     new(settingsChange),
 	}
 }
@@ -99,6 +105,7 @@ func (r *Registry) publish() {
 	v.tombstoned = r.tombstoned.Copy()
 	v.deletions = r.deletions.clone()
 	v.paused = r.paused.Copy()
+	v.absent = r.absent.Copy()
 	v.copies = r.copies.Copy()
 	v.replicaSets = r.replicaSets.Copy()
 	r.view.Store(v)
@@ -111,7 +118,7 @@ const (
 	ResultOK        Result = iota + 1
 	ResultNoSession        // the session does not exist; its connection must be closed
 	ResultNotFound         // the topic or channel of a DeleteChannel or SetPaused does not exist
-	ResultStale            // the mutation was decided in another term, or its precondition no longer holds
+	ResultStale            // the mutation was decided in another term, its precondition no longer holds, or its fence rejects it
 )
 
 func (r Result) String() string {
@@ -231,6 +238,7 @@ func rejectedOutcome(s Status, l *incarnation) Outcome {
 }
 
 func (r *Registry) mutate(b *fsmpb.Batch) []Result {
+	r.now = b.GetTime()
 	results := make([]Result, len(b.GetMutations()))
 	for i, m := range b.GetMutations() {
 		results[i] = r.mutateOne(b, m)
@@ -275,12 +283,17 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_UpdatePolicies:
 		return r.updatePolicies(b, k.UpdatePolicies)
 	case *fsmpb.Mutation_CreateTopic:
-		r.createTopic(k.CreateTopic.GetTopic())
-		return ResultOK
+		return r.declare(queue{topic: k.CreateTopic.GetTopic()}, k.CreateTopic.GetFence())
 	case *fsmpb.Mutation_DeleteTopic:
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
-		return r.declareChannel(k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel())
+		return r.declare(queue{k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()}, k.CreateChannel.GetFence())
+	case *fsmpb.Mutation_EnableLifeCycle:
+		return r.enableLifeCycle()
+	case *fsmpb.Mutation_KeepName:
+		return r.keepName(k.KeepName)
+	case *fsmpb.Mutation_ExpireChannel:
+		return r.expireChannel(k.ExpireChannel)
 	case *fsmpb.Mutation_DeleteChannel:
 		return r.deleteChannel(b, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
 	case *fsmpb.Mutation_Tombstone:

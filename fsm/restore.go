@@ -40,6 +40,7 @@ type restorer struct {
 	lastIncarnation *incarnation
 	lastName        string // of the last topic
 	lastPair        string // pairKey of the last deletion
+	needsLifeCycle  bool   // a topic has state that requires EnableLifeCycle
 }
 
 type restoredSession struct {
@@ -270,6 +271,14 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if err := b.addHoldings(t, rec); err != nil {
 		return err
 	}
+	if err := b.addUsages(t, rec); err != nil {
+		return err
+	}
+	if rec.GetDormant() {
+		if err := b.addDormant(t); err != nil {
+			return err
+		}
+	}
 	for i, tomb := range rec.GetTombstones() {
 		producer := tomb.GetProducer()
 		if _, listed := t.listings.Get(producer); !listed {
@@ -384,6 +393,9 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 		return err
 	}
 	if err := b.addPolicies(rec.GetPolicies()); err != nil {
+		return err
+	}
+	if err := b.addLifeCycle(rec.GetLifeCycle()); err != nil {
 		return err
 	}
 	if hash := mix(b.facts); rec.GetHash() != hash {

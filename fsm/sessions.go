@@ -200,6 +200,7 @@ func (r *Registry) endSession(b *fsmpb.Batch, m *fsmpb.EndSession) Result {
 // producer and a superseded incarnation if this was their last session.
 func (r *Registry) dropSession(id *SessionID) {
 	s := r.session(*id)
+	r.recordDisconnect(s)
 	for _, topic := range s.topics.Keys() {
 		r.dropHolding(topic, s.producer, id)
 	}
@@ -240,6 +241,7 @@ func (r *Registry) finishReplay(b *fsmpb.Batch, m *fsmpb.FinishReplay) Result {
 		s.replayed = true
 		r.facts += s.fact()
 	}
+	r.recordReplay(s, m.GetFence())
 	p, _ := r.producers.Get(s.producer)
 	for _, other := range slices.Clone(p.sessions) {
 		if other != s.id && r.orphaned(other) {

@@ -45,18 +45,29 @@ func (v *View) SettingsChanged(other *View) (topics []string, ok bool) {
 	return topics, true
 }
 
-// declareChannel applies CreateChannel. Unlike a registration, it records the index.
-func (r *Registry) declareChannel(topic, name string) Result {
-	before := r.counts.Channels
-	t := r.createChannel(r.createTopic(topic), name)
-	if r.counts.Channels > before {
-		t.channels.Set(r.index, name, channel{name: name, declared: r.index})
+// declare applies CreateTopic and CreateChannel. Unlike a registration, it records the index in the
+// channel, and the channel never expires.
+func (r *Registry) declare(n queue, fence uint64) Result {
+	if r.fencedOut(n.topic, n.channel, fence) {
+		return ResultStale
 	}
+	existed := r.exists(n.topic, n.channel)
+	t := r.createChannel(r.createTopic(n.topic), n.channel)
+	if n.channel == "" || t.Declared(n.channel) > 0 || existed && r.lifeCycleSince == 0 {
+		return ResultOK
+	}
+	r.pinChannel(n)
+	t = r.mutableTopic(n.topic)
+	c, _ := t.channels.Get(n.channel)
+	c.declared = r.index
+	t.channels.Set(r.index, c.name, c)
+	r.settingsChanged(n.topic, n.channel)
 	return ResultOK
 }
 
-// Declared returns the index of the CreateChannel mutation that added the channel. It
-// returns 0 if a registration added the channel, or if a snapshot of version 0.5.0 or earlier held it.
+// Declared returns the index of the first CreateChannel mutation for the channel. It returns 0 if
+// only nsqds have registered the channel, or if a snapshot of version 0.5.0 or earlier held it. Before
+// EnableLifeCycle, a CreateChannel counts only if it added the channel.
 func (t *Topic) Declared(channel string) uint64 {
 	c, _ := t.channels.Get(channel)
 	return c.declared

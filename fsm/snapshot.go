@@ -27,7 +27,7 @@ const (
 	snapshotMagic = "NSQRAFT1"
 	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
 	// can represent it; see View.snapshotVersion.
-	snapshotVersion = 7
+	snapshotVersion = 8
 
 	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
 	// all its registrations; 64 MiB holds about 30 million of them.
@@ -87,6 +87,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		Incidents:       v.incidents,
 		ImportedThrough: v.importedThrough,
 		Policies:        v.policies,
+		LifeCycle:       lifeCycleRecord(v),
 	}}})
 	return sw.flush()
 }
@@ -95,8 +96,11 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // set-aside registrations and several sessions of one producer in one incarnation. Version 3 adds the
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
 // assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
-// revision, which remains after the last policy is removed.
+// revision, which remains after the last policy is removed. Version 8 adds the life cycle of names.
 func (v *View) snapshotVersion() uint32 {
+	if v.lifeCycleSince > 0 {
+		return 8
+	}
 	if v.policies != nil {
 		return 7
 	}
@@ -230,7 +234,7 @@ func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 }
 
 func topicRecord(t *Topic, places map[*SessionID]uint32) *fsmpb.SnapshotTopic {
-	rec := &fsmpb.SnapshotTopic{Name: t.name, Channels: t.channels.Keys()}
+	rec := &fsmpb.SnapshotTopic{Name: t.name, Channels: t.channels.Keys(), Usages: usageRecords(t), Dormant: t.dormant}
 	for i, name := range rec.Channels {
 		if index := t.Declared(name); index > 0 {
 			if rec.Declared == nil {

@@ -133,9 +133,24 @@ func withPolicies(t testing.TB) *Registry {
 	return r
 }
 
+// withLifeCycle returns a sample with deleted names, a dormant topic, an unused channel, a declared one
+// and an absent holder.
+func withLifeCycle(t testing.TB) *Registry {
+	t.Helper()
+	r := sample(t)
+	r.Apply(40, 3, &fsmpb.Batch{Writer: "z", Epoch: 1, Sequence: 1, Time: 7e9, Mutations: []*fsmpb.Mutation{
+		EnableLifeCycle(),
+		DeleteTopic("retired"), DeleteChannel("invoices", "legacy"),
+		OpenSession(1, &fsmpb.Producer{BroadcastAddress: "nsqd9", TcpPort: 4150, HttpPort: 4151, DataId: "0AX9"}),
+		Register(1, "invoices", "absent"), Register(1, "invoices", "unused"), Register(1, "brief#ephemeral", "durable"),
+		CreateChannel("invoices", "declared"), Withdraw(1, "invoices", "unused"), EndSession(1),
+	}})
+	return r
+}
+
 // TestGoldenSnapshot holds the format: snapshots of earlier builds stay readable.
 func TestGoldenSnapshot(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t), "testdata/snapshot-7.golden": withPolicies(t)} {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {

@@ -19,6 +19,7 @@ type channel struct {
 	name     string // its holdings share this string's memory
 	holders  int    // number of holdings that contain it; counted only if it is ephemeral
 	declared uint64 // see Topic.Declared
+	usage    *usage // nil if the channel never expires
 }
 
 // A listing holds the registrations of all sessions of one producer for one topic. It has at
@@ -92,6 +93,10 @@ func newTopic(name string, changed uint64) *Topic {
 // createTopic returns the topic, which it creates if necessary.
 func (r *Registry) createTopic(name string) *Topic {
 	if t, known := r.topics.Get(name); known {
+		if t.dormant {
+			t = r.ownTopic(t)
+			r.setDormant(t, false)
+		}
 		return t
 	}
 	t := newTopic(name, r.index)
@@ -115,8 +120,12 @@ func (r *Registry) createChannel(t *Topic, name string) *Topic {
 		return t
 	}
 	t = r.ownTopic(t)
-	t.channels.Set(r.index, name, channel{name: name})
-	r.facts += channelFact(t.name, name)
+	c := channel{name: name}
+	if r.lifeCycleSince > 0 && !ephemeral(name) {
+		c.usage = &usage{released: r.now}
+	}
+	t.channels.Set(r.index, name, c)
+	r.facts += channelFact(t.name, name) + c.usage.fact(queue{t.name, name})
 	r.counts.Channels++
 	r.invalidateQueries(t)
 	r.forgetDeletion(t.name, name)
@@ -127,6 +136,7 @@ func (r *Registry) createChannel(t *Topic, name string) *Topic {
 // deleteTopic removes a topic and all its registrations. The sessions remain and may register
 // it again.
 func (r *Registry) deleteTopic(name string) Result {
+	r.recordDeleted(queue{topic: name})
 	if _, known := r.topics.Get(name); !known {
 		return ResultOK
 	}
@@ -144,10 +154,12 @@ func (r *Registry) deleteTopic(name string) Result {
 	return ResultOK
 }
 
-// dropTopic removes a topic whose registrations have already been removed.
+// dropTopic removes a topic whose registrations have already been removed. t must be owned.
 func (r *Registry) dropTopic(t *Topic) {
+	r.setDormant(t, false)
 	r.forgetPaused(t.name, "")
-	t.channels.Scan(func(name string, _ channel) bool {
+	t.channels.Scan(func(name string, c channel) bool {
+		r.forgetUsage(queue{t.name, name}, c.usage)
 		r.forgetPaused(t.name, name)
 		r.facts -= channelFact(t.name, name)
 		r.counts.Channels--
@@ -164,7 +176,8 @@ func (r *Registry) dropTopic(t *Topic) {
 // channel.
 func (r *Registry) dropChannel(t *Topic, name string) {
 	r.forgetPaused(t.name, name)
-	t.channels.Delete(r.index, name)
+	c, _ := t.channels.Delete(r.index, name)
+	r.forgetUsage(queue{t.name, name}, c.usage)
 	r.settingsChanged(t.name, name)
 	r.facts -= channelFact(t.name, name)
 	r.counts.Channels--
@@ -177,6 +190,9 @@ func (r *Registry) register(b *fsmpb.Batch, m *fsmpb.Register) Result {
 	s := r.batchSession(b, m.GetSession())
 	if s == nil {
 		return ResultNoSession
+	}
+	if r.fencedOut(m.GetTopic(), m.GetChannel(), m.GetFence()) {
+		return ResultStale
 	}
 	t := r.createChannel(r.createTopic(m.GetTopic()), m.GetChannel())
 	t = r.addHolding(t, s)
@@ -250,6 +266,7 @@ func (r *Registry) unregister(b *fsmpb.Batch, m *fsmpb.Unregister) Result {
 		return ResultNoSession
 	}
 	r.dropAllAside(s.id, m.GetTopic(), m.GetChannel())
+	r.recordUnregister(s, m.GetTopic(), m.GetChannel())
 	for _, h := range r.holdingsOf(s.producer, m.GetTopic()) {
 		if h.session == s.id || r.orphaned(h.session) {
 			r.release(m.GetTopic(), m.GetChannel(), s.producer, h)
@@ -316,7 +333,7 @@ func (r *Registry) dropHolding(topic, producer string, id *SessionID) {
 		}
 	}
 	if t.listings.Len() == 0 && ephemeral(t.name) {
-		r.dropTopic(t)
+		r.retireTopic(t)
 	}
 }
 

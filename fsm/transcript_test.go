@@ -152,7 +152,16 @@ func (s *story) mutation(fields []string) *fsmpb.Mutation {
 		}
 		return ""
 	}
+	if fence, fenced := strings.CutPrefix(fields[len(fields)-1], "fence="); fenced {
+		return Fenced(s.mutation(fields[:len(fields)-1]), s.number(fence))
+	}
 	switch fields[0] {
+	case "enable":
+		return EnableLifeCycle()
+	case "keep-name": // TOPIC CHANNEL NSQD FENCE
+		return KeepName(arg(1), arg(2), HolderID(s.producer(arg(3), "")), s.number(arg(4)))
+	case "expire":
+		return ExpireChannel(arg(1), arg(2), time.Unix(0, s.duration(arg(3))))
 	case "open":
 		return OpenSession(s.number(arg(1)), s.producer(arg(2), arg(3)))
 	case "register":

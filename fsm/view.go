@@ -53,15 +53,26 @@ func (v *View) NodesChanged() uint64 { return v.nodesChanged }
 
 // Topic returns the topic of that name, or nil if it is not known.
 func (v *View) Topic(name string) *Topic {
-	t, _ := v.topics.Get(name)
-	return t
+	if t, known := v.topics.Get(name); known && !t.dormant {
+		return t
+	}
+	return nil
 }
 
 // TopicNames returns the names of all topics, sorted. It is computed once per
 // change of the set, and shared.
 func (v *View) TopicNames() []string {
-	v.names.once.Do(func() { v.names.names = v.topics.Keys() })
+	v.names.once.Do(func() {
+		v.names.names = slices.DeleteFunc(v.topics.Keys(), func(name string) bool { return ephemeral(name) && v.Topic(name) == nil })
+	})
 	return v.names.names
+}
+
+// TopicsWithDormant yields all topics in name order, including those that only TopicOrDormant returns.
+func (v *View) TopicsWithDormant() iter.Seq[*Topic] {
+	return func(yield func(*Topic) bool) {
+		v.topics.Scan(func(_ string, t *Topic) bool { return yield(t) })
+	}
 }
 
 // Holds reports whether the session has registered the channel, or the topic if channel is
@@ -84,6 +95,7 @@ type Topic struct {
 	owner      uint64
 	name       string
 	changed    uint64
+	dormant    bool                   // see lifecycle.go
 	channels   tree[string, channel]  // by name
 	listings   tree[string, *listing] // by ProducerID
 	tombstones tree[string, int64]    // by ProducerID, of listed producers only

@@ -296,6 +296,9 @@ type Mutation struct {
 	//	*Mutation_UpdateIncidents
 	//	*Mutation_RemoveCopy
 	//	*Mutation_UpdatePolicies
+	//	*Mutation_EnableLifeCycle
+	//	*Mutation_KeepName
+	//	*Mutation_ExpireChannel
 	Kind          isMutation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -590,6 +593,33 @@ func (x *Mutation) GetUpdatePolicies() *UpdatePolicies {
 	return nil
 }
 
+func (x *Mutation) GetEnableLifeCycle() *EnableLifeCycle {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_EnableLifeCycle); ok {
+			return x.EnableLifeCycle
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetKeepName() *KeepName {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_KeepName); ok {
+			return x.KeepName
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetExpireChannel() *ExpireChannel {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_ExpireChannel); ok {
+			return x.ExpireChannel
+		}
+	}
+	return nil
+}
+
 type isMutation_Kind interface {
 	isMutation_Kind()
 }
@@ -712,6 +742,19 @@ type Mutation_UpdatePolicies struct {
 	UpdatePolicies *UpdatePolicies `protobuf:"bytes,28,opt,name=update_policies,json=updatePolicies,proto3,oneof"`
 }
 
+type Mutation_EnableLifeCycle struct {
+	// Command set 9:
+	EnableLifeCycle *EnableLifeCycle `protobuf:"bytes,29,opt,name=enable_life_cycle,json=enableLifeCycle,proto3,oneof"`
+}
+
+type Mutation_KeepName struct {
+	KeepName *KeepName `protobuf:"bytes,30,opt,name=keep_name,json=keepName,proto3,oneof"`
+}
+
+type Mutation_ExpireChannel struct {
+	ExpireChannel *ExpireChannel `protobuf:"bytes,31,opt,name=expire_channel,json=expireChannel,proto3,oneof"`
+}
+
 func (*Mutation_OpenSession) isMutation_Kind() {}
 
 func (*Mutation_Register) isMutation_Kind() {}
@@ -767,6 +810,12 @@ func (*Mutation_UpdateIncidents) isMutation_Kind() {}
 func (*Mutation_RemoveCopy) isMutation_Kind() {}
 
 func (*Mutation_UpdatePolicies) isMutation_Kind() {}
+
+func (*Mutation_EnableLifeCycle) isMutation_Kind() {}
+
+func (*Mutation_KeepName) isMutation_Kind() {}
+
+func (*Mutation_ExpireChannel) isMutation_Kind() {}
 
 // A Producer is an nsqd as it described itself in IDENTIFY. Lookups identify it by
 // (broadcast_address, tcp_port, http_port).
@@ -956,6 +1005,7 @@ type Register struct {
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Topic         string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	Channel       string                 `protobuf:"bytes,3,opt,name=channel,proto3" json:"channel,omitempty"` // empty: the topic alone
+	Fence         uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`    // see EnableLifeCycle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1009,6 +1059,13 @@ func (x *Register) GetChannel() string {
 		return x.Channel
 	}
 	return ""
+}
+
+func (x *Register) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 type Unregister struct {
@@ -1120,6 +1177,7 @@ func (x *EndSession) GetSession() uint64 {
 type FinishReplay struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // the replay supersedes the nsqd's disconnects before this index
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1157,6 +1215,13 @@ func (*FinishReplay) Descriptor() ([]byte, []int) {
 func (x *FinishReplay) GetSession() uint64 {
 	if x != nil {
 		return x.Session
+	}
+	return 0
+}
+
+func (x *FinishReplay) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
 	}
 	return 0
 }
@@ -1332,6 +1397,7 @@ func (x *SetPaused) GetPaused() bool {
 type CreateTopic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Fence         uint64                 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"` // see EnableLifeCycle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1371,6 +1437,13 @@ func (x *CreateTopic) GetTopic() string {
 		return x.Topic
 	}
 	return ""
+}
+
+func (x *CreateTopic) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 type DeleteTopic struct {
@@ -1417,10 +1490,12 @@ func (x *DeleteTopic) GetTopic() string {
 	return ""
 }
 
+// CreateChannel is an operator's request for a channel.
 type CreateChannel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Fence         uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"` // see EnableLifeCycle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1467,6 +1542,13 @@ func (x *CreateChannel) GetChannel() string {
 		return x.Channel
 	}
 	return ""
+}
+
+func (x *CreateChannel) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 type DeleteChannel struct {
@@ -2884,6 +2966,175 @@ func (x *UpdatePolicies) GetAudit() *Record {
 	return nil
 }
 
+// EnableLifeCycle turns on fences, the expiry of channels and dormant topics; see fsm/lifecycle.go.
+// Repeating it has no effect. From then on, a mutation with a fence other than 0 has no effect if its
+// name was deleted at or after that log index. Until then, every version ignores fences.
+type EnableLifeCycle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnableLifeCycle) Reset() {
+	*x = EnableLifeCycle{}
+	mi := &file_command_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnableLifeCycle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnableLifeCycle) ProtoMessage() {}
+
+func (x *EnableLifeCycle) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnableLifeCycle.ProtoReflect.Descriptor instead.
+func (*EnableLifeCycle) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{35}
+}
+
+// KeepName creates a durable name that an nsqd registered on a connection that has closed since.
+type KeepName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"` // empty: the topic alone
+	Nsqd          string                 `protobuf:"bytes,3,opt,name=nsqd,proto3" json:"nsqd,omitempty"`       // see fsm.HolderID
+	Fence         uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepName) Reset() {
+	*x = KeepName{}
+	mi := &file_command_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepName) ProtoMessage() {}
+
+func (x *KeepName) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepName.ProtoReflect.Descriptor instead.
+func (*KeepName) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *KeepName) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *KeepName) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *KeepName) GetNsqd() string {
+	if x != nil {
+		return x.Nsqd
+	}
+	return ""
+}
+
+func (x *KeepName) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+// ExpireChannel removes a channel that no nsqd has, unless it was used again after released.
+type ExpireChannel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Released      int64                  `protobuf:"varint,3,opt,name=released,proto3" json:"released,omitempty"` // Unix nanoseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireChannel) Reset() {
+	*x = ExpireChannel{}
+	mi := &file_command_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireChannel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireChannel) ProtoMessage() {}
+
+func (x *ExpireChannel) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireChannel.ProtoReflect.Descriptor instead.
+func (*ExpireChannel) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ExpireChannel) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ExpireChannel) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *ExpireChannel) GetReleased() int64 {
+	if x != nil {
+		return x.Released
+	}
+	return 0
+}
+
 type ReplicaSet_Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2894,7 +3145,7 @@ type ReplicaSet_Member struct {
 
 func (x *ReplicaSet_Member) Reset() {
 	*x = ReplicaSet_Member{}
-	mi := &file_command_proto_msgTypes[35]
+	mi := &file_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +3157,7 @@ func (x *ReplicaSet_Member) String() string {
 func (*ReplicaSet_Member) ProtoMessage() {}
 
 func (x *ReplicaSet_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[35]
+	mi := &file_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3197,7 @@ type ReplicaSet_Former struct {
 
 func (x *ReplicaSet_Former) Reset() {
 	*x = ReplicaSet_Former{}
-	mi := &file_command_proto_msgTypes[36]
+	mi := &file_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3209,7 @@ func (x *ReplicaSet_Former) String() string {
 func (*ReplicaSet_Former) ProtoMessage() {}
 
 func (x *ReplicaSet_Former) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[36]
+	mi := &file_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2998,7 +3249,7 @@ type ReplicaSet_Obsolete struct {
 
 func (x *ReplicaSet_Obsolete) Reset() {
 	*x = ReplicaSet_Obsolete{}
-	mi := &file_command_proto_msgTypes[37]
+	mi := &file_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3261,7 @@ func (x *ReplicaSet_Obsolete) String() string {
 func (*ReplicaSet_Obsolete) ProtoMessage() {}
 
 func (x *ReplicaSet_Obsolete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[37]
+	mi := &file_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3306,7 @@ type ReplicaSet_Failover struct {
 
 func (x *ReplicaSet_Failover) Reset() {
 	*x = ReplicaSet_Failover{}
-	mi := &file_command_proto_msgTypes[38]
+	mi := &file_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3318,7 @@ func (x *ReplicaSet_Failover) String() string {
 func (*ReplicaSet_Failover) ProtoMessage() {}
 
 func (x *ReplicaSet_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[38]
+	mi := &file_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3393,7 @@ const file_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x123\n" +
-	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xb8\r\n" +
+	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xff\x0e\n" +
 	"\bMutation\x12=\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x18.nsqraft.fsm.OpenSessionH\x00R\vopenSession\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.nsqraft.fsm.RegisterH\x00R\bregister\x129\n" +
@@ -3180,7 +3431,10 @@ const file_command_proto_rawDesc = "" +
 	"\x10update_incidents\x18\x1a \x01(\v2\x1c.nsqraft.fsm.UpdateIncidentsH\x00R\x0fupdateIncidents\x12:\n" +
 	"\vremove_copy\x18\x1b \x01(\v2\x17.nsqraft.fsm.RemoveCopyH\x00R\n" +
 	"removeCopy\x12F\n" +
-	"\x0fupdate_policies\x18\x1c \x01(\v2\x1b.nsqraft.fsm.UpdatePoliciesH\x00R\x0eupdatePoliciesB\x06\n" +
+	"\x0fupdate_policies\x18\x1c \x01(\v2\x1b.nsqraft.fsm.UpdatePoliciesH\x00R\x0eupdatePolicies\x12J\n" +
+	"\x11enable_life_cycle\x18\x1d \x01(\v2\x1c.nsqraft.fsm.EnableLifeCycleH\x00R\x0fenableLifeCycle\x124\n" +
+	"\tkeep_name\x18\x1e \x01(\v2\x15.nsqraft.fsm.KeepNameH\x00R\bkeepName\x12C\n" +
+	"\x0eexpire_channel\x18\x1f \x01(\v2\x1a.nsqraft.fsm.ExpireChannelH\x00R\rexpireChannelB\x06\n" +
 	"\x04kind\"\xf6\x02\n" +
 	"\bProducer\x12+\n" +
 	"\x11broadcast_address\x18\x01 \x01(\tR\x10broadcastAddress\x12\x19\n" +
@@ -3197,11 +3451,12 @@ const file_command_proto_rawDesc = "" +
 	"\x0efailure_domain\x18\v \x01(\tR\rfailureDomain\"Z\n" +
 	"\vOpenSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x121\n" +
-	"\bproducer\x18\x02 \x01(\v2\x15.nsqraft.fsm.ProducerR\bproducer\"T\n" +
+	"\bproducer\x18\x02 \x01(\v2\x15.nsqraft.fsm.ProducerR\bproducer\"j\n" +
 	"\bRegister\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
-	"\achannel\x18\x03 \x01(\tR\achannel\"V\n" +
+	"\achannel\x18\x03 \x01(\tR\achannel\x12\x14\n" +
+	"\x05fence\x18\x04 \x01(\x04R\x05fence\"V\n" +
 	"\n" +
 	"Unregister\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
@@ -3209,9 +3464,10 @@ const file_command_proto_rawDesc = "" +
 	"\achannel\x18\x03 \x01(\tR\achannel\"&\n" +
 	"\n" +
 	"EndSession\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"(\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\">\n" +
 	"\fFinishReplay\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"=\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"=\n" +
 	"\tSetActive\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\":\n" +
@@ -3221,14 +3477,16 @@ const file_command_proto_rawDesc = "" +
 	"\tSetPaused\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x16\n" +
-	"\x06paused\x18\x03 \x01(\bR\x06paused\"#\n" +
+	"\x06paused\x18\x03 \x01(\bR\x06paused\"9\n" +
 	"\vCreateTopic\x12\x14\n" +
-	"\x05topic\x18\x01 \x01(\tR\x05topic\"#\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"#\n" +
 	"\vDeleteTopic\x12\x14\n" +
-	"\x05topic\x18\x01 \x01(\tR\x05topic\"?\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\"U\n" +
 	"\rCreateChannel\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
-	"\achannel\x18\x02 \x01(\tR\achannel\"?\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x14\n" +
+	"\x05fence\x18\x03 \x01(\x04R\x05fence\"?\n" +
 	"\rDeleteChannel\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\"5\n" +
@@ -3379,7 +3637,17 @@ const file_command_proto_rawDesc = "" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12+\n" +
 	"\x06remove\x18\x02 \x03(\v2\x13.nsqraft.fsm.PolicyR\x06remove\x12%\n" +
 	"\x03set\x18\x03 \x03(\v2\x13.nsqraft.fsm.PolicyR\x03set\x12)\n" +
-	"\x05audit\x18\x04 \x01(\v2\x13.nsqraft.fsm.RecordR\x05auditB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
+	"\x05audit\x18\x04 \x01(\v2\x13.nsqraft.fsm.RecordR\x05audit\"\x11\n" +
+	"\x0fEnableLifeCycle\"d\n" +
+	"\bKeepName\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
+	"\x04nsqd\x18\x03 \x01(\tR\x04nsqd\x12\x14\n" +
+	"\x05fence\x18\x04 \x01(\x04R\x05fence\"[\n" +
+	"\rExpireChannel\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x1a\n" +
+	"\breleased\x18\x03 \x01(\x03R\breleasedB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_command_proto_rawDescOnce sync.Once
@@ -3394,7 +3662,7 @@ func file_command_proto_rawDescGZIP() []byte {
 }
 
 var file_command_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_command_proto_goTypes = []any{
 	(ReplicaSet_State)(0),        // 0: nsqraft.fsm.ReplicaSet.State
 	(ReplicaSet_Completeness)(0), // 1: nsqraft.fsm.ReplicaSet.Completeness
@@ -3434,10 +3702,13 @@ var file_command_proto_goTypes = []any{
 	(*UpdateIncidents)(nil),      // 35: nsqraft.fsm.UpdateIncidents
 	(*Policy)(nil),               // 36: nsqraft.fsm.Policy
 	(*UpdatePolicies)(nil),       // 37: nsqraft.fsm.UpdatePolicies
-	(*ReplicaSet_Member)(nil),    // 38: nsqraft.fsm.ReplicaSet.Member
-	(*ReplicaSet_Former)(nil),    // 39: nsqraft.fsm.ReplicaSet.Former
-	(*ReplicaSet_Obsolete)(nil),  // 40: nsqraft.fsm.ReplicaSet.Obsolete
-	(*ReplicaSet_Failover)(nil),  // 41: nsqraft.fsm.ReplicaSet.Failover
+	(*EnableLifeCycle)(nil),      // 38: nsqraft.fsm.EnableLifeCycle
+	(*KeepName)(nil),             // 39: nsqraft.fsm.KeepName
+	(*ExpireChannel)(nil),        // 40: nsqraft.fsm.ExpireChannel
+	(*ReplicaSet_Member)(nil),    // 41: nsqraft.fsm.ReplicaSet.Member
+	(*ReplicaSet_Former)(nil),    // 42: nsqraft.fsm.ReplicaSet.Former
+	(*ReplicaSet_Obsolete)(nil),  // 43: nsqraft.fsm.ReplicaSet.Obsolete
+	(*ReplicaSet_Failover)(nil),  // 44: nsqraft.fsm.ReplicaSet.Failover
 }
 var file_command_proto_depIdxs = []int32{
 	4,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
@@ -3469,31 +3740,34 @@ var file_command_proto_depIdxs = []int32{
 	35, // 26: nsqraft.fsm.Mutation.update_incidents:type_name -> nsqraft.fsm.UpdateIncidents
 	30, // 27: nsqraft.fsm.Mutation.remove_copy:type_name -> nsqraft.fsm.RemoveCopy
 	37, // 28: nsqraft.fsm.Mutation.update_policies:type_name -> nsqraft.fsm.UpdatePolicies
-	5,  // 29: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
-	5,  // 30: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
-	31, // 31: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
-	33, // 32: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
-	38, // 33: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
-	0,  // 34: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
-	38, // 35: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
-	38, // 36: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
-	39, // 37: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
-	40, // 38: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
-	41, // 39: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
-	2,  // 40: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
-	34, // 41: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
-	34, // 42: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
-	36, // 43: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
-	36, // 44: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
-	27, // 45: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
-	38, // 46: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
-	38, // 47: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
-	1,  // 48: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	38, // 29: nsqraft.fsm.Mutation.enable_life_cycle:type_name -> nsqraft.fsm.EnableLifeCycle
+	39, // 30: nsqraft.fsm.Mutation.keep_name:type_name -> nsqraft.fsm.KeepName
+	40, // 31: nsqraft.fsm.Mutation.expire_channel:type_name -> nsqraft.fsm.ExpireChannel
+	5,  // 32: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
+	5,  // 33: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
+	31, // 34: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
+	33, // 35: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
+	41, // 36: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
+	0,  // 37: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
+	41, // 38: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
+	41, // 39: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
+	42, // 40: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
+	43, // 41: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
+	44, // 42: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
+	2,  // 43: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
+	34, // 44: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
+	34, // 45: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
+	36, // 46: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
+	36, // 47: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
+	27, // 48: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
+	41, // 49: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
+	41, // 50: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
+	1,  // 51: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -3530,17 +3804,20 @@ func file_command_proto_init() {
 		(*Mutation_UpdateIncidents)(nil),
 		(*Mutation_RemoveCopy)(nil),
 		(*Mutation_UpdatePolicies)(nil),
+		(*Mutation_EnableLifeCycle)(nil),
+		(*Mutation_KeepName)(nil),
+		(*Mutation_ExpireChannel)(nil),
 	}
 	file_command_proto_msgTypes[30].OneofWrappers = []any{}
-	file_command_proto_msgTypes[36].OneofWrappers = []any{}
-	file_command_proto_msgTypes[38].OneofWrappers = []any{}
+	file_command_proto_msgTypes[39].OneofWrappers = []any{}
+	file_command_proto_msgTypes[41].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

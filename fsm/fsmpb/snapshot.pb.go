@@ -502,6 +502,8 @@ type SnapshotTopic struct {
 	Holdings      []*SnapshotHolding     `protobuf:"bytes,3,rep,name=holdings,proto3" json:"holdings,omitempty"`
 	Tombstones    []*SnapshotTombstone   `protobuf:"bytes,4,rep,name=tombstones,proto3" json:"tombstones,omitempty"`
 	Declared      []uint64               `protobuf:"varint,5,rep,packed,name=declared,proto3" json:"declared,omitempty"` // see Topic.Declared; parallel to channels, or empty if all are 0
+	Usages        []*SnapshotUsage       `protobuf:"bytes,6,rep,name=usages,proto3" json:"usages,omitempty"`             // since version 8, like dormant; sorted by channel
+	Dormant       bool                   `protobuf:"varint,7,opt,name=dormant,proto3" json:"dormant,omitempty"`          // see fsm/lifecycle.go
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -571,6 +573,89 @@ func (x *SnapshotTopic) GetDeclared() []uint64 {
 	return nil
 }
 
+func (x *SnapshotTopic) GetUsages() []*SnapshotUsage {
+	if x != nil {
+		return x.Usages
+	}
+	return nil
+}
+
+func (x *SnapshotTopic) GetDormant() bool {
+	if x != nil {
+		return x.Dormant
+	}
+	return false
+}
+
+// SnapshotUsage is the state of a channel that can expire; see fsm/expiry.go.
+type SnapshotUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Channel       uint32                 `protobuf:"varint,1,opt,name=channel,proto3" json:"channel,omitempty"`                                   // position in SnapshotTopic.channels
+	Released      int64                  `protobuf:"varint,2,opt,name=released,proto3" json:"released,omitempty"`                                 // Unix nanoseconds
+	Absent        []string               `protobuf:"bytes,3,rep,name=absent,proto3" json:"absent,omitempty"`                                      // sorted
+	AbsentSince   []uint64               `protobuf:"varint,4,rep,packed,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"` // log indexes, parallel to absent
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotUsage) Reset() {
+	*x = SnapshotUsage{}
+	mi := &file_snapshot_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotUsage) ProtoMessage() {}
+
+func (x *SnapshotUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotUsage.ProtoReflect.Descriptor instead.
+func (*SnapshotUsage) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SnapshotUsage) GetChannel() uint32 {
+	if x != nil {
+		return x.Channel
+	}
+	return 0
+}
+
+func (x *SnapshotUsage) GetReleased() int64 {
+	if x != nil {
+		return x.Released
+	}
+	return 0
+}
+
+func (x *SnapshotUsage) GetAbsent() []string {
+	if x != nil {
+		return x.Absent
+	}
+	return nil
+}
+
+func (x *SnapshotUsage) GetAbsentSince() []uint64 {
+	if x != nil {
+		return x.AbsentSince
+	}
+	return nil
+}
+
 // SnapshotHolding lists one session's registrations of the topic.
 type SnapshotHolding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -582,7 +667,7 @@ type SnapshotHolding struct {
 
 func (x *SnapshotHolding) Reset() {
 	*x = SnapshotHolding{}
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +679,7 @@ func (x *SnapshotHolding) String() string {
 func (*SnapshotHolding) ProtoMessage() {}
 
 func (x *SnapshotHolding) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +692,7 @@ func (x *SnapshotHolding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHolding.ProtoReflect.Descriptor instead.
 func (*SnapshotHolding) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SnapshotHolding) GetSession() uint32 {
@@ -634,7 +719,7 @@ type SnapshotTombstone struct {
 
 func (x *SnapshotTombstone) Reset() {
 	*x = SnapshotTombstone{}
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +731,7 @@ func (x *SnapshotTombstone) String() string {
 func (*SnapshotTombstone) ProtoMessage() {}
 
 func (x *SnapshotTombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +744,7 @@ func (x *SnapshotTombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTombstone.ProtoReflect.Descriptor instead.
 func (*SnapshotTombstone) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotTombstone) GetProducer() string {
@@ -689,7 +774,7 @@ type SnapshotDeletion struct {
 
 func (x *SnapshotDeletion) Reset() {
 	*x = SnapshotDeletion{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +786,7 @@ func (x *SnapshotDeletion) String() string {
 func (*SnapshotDeletion) ProtoMessage() {}
 
 func (x *SnapshotDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +799,7 @@ func (x *SnapshotDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDeletion.ProtoReflect.Descriptor instead.
 func (*SnapshotDeletion) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotDeletion) GetTopic() string {
@@ -758,13 +843,14 @@ type SnapshotTrailer struct {
 	Incidents       []*Incident            `protobuf:"bytes,9,rep,name=incidents,proto3" json:"incidents,omitempty"`                                      // since version 6, like imported_through; oldest first
 	ImportedThrough uint64                 `protobuf:"varint,10,opt,name=imported_through,json=importedThrough,proto3" json:"imported_through,omitempty"` // see UpdateIncidents
 	Policies        *SnapshotPolicies      `protobuf:"bytes,11,opt,name=policies,proto3" json:"policies,omitempty"`                                       // since version 7; absent before the first UpdatePolicies
+	LifeCycle       *SnapshotLifeCycle     `protobuf:"bytes,12,opt,name=life_cycle,json=lifeCycle,proto3" json:"life_cycle,omitempty"`                    // since version 8; absent before EnableLifeCycle
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +862,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +875,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -869,6 +955,134 @@ func (x *SnapshotTrailer) GetPolicies() *SnapshotPolicies {
 	return nil
 }
 
+func (x *SnapshotTrailer) GetLifeCycle() *SnapshotLifeCycle {
+	if x != nil {
+		return x.LifeCycle
+	}
+	return nil
+}
+
+// SnapshotLifeCycle holds the record of delete requests; see fsm/fences.go.
+type SnapshotLifeCycle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Since         uint64                 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`     // index of the first EnableLifeCycle
+	Evicted       uint64                 `protobuf:"varint,2,opt,name=evicted,proto3" json:"evicted,omitempty"` // the highest index that was evicted from deleted
+	Deleted       []*SnapshotDeletedName `protobuf:"bytes,3,rep,name=deleted,proto3" json:"deleted,omitempty"`  // sorted by index, then topic and channel
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotLifeCycle) Reset() {
+	*x = SnapshotLifeCycle{}
+	mi := &file_snapshot_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotLifeCycle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotLifeCycle) ProtoMessage() {}
+
+func (x *SnapshotLifeCycle) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotLifeCycle.ProtoReflect.Descriptor instead.
+func (*SnapshotLifeCycle) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SnapshotLifeCycle) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *SnapshotLifeCycle) GetEvicted() uint64 {
+	if x != nil {
+		return x.Evicted
+	}
+	return 0
+}
+
+func (x *SnapshotLifeCycle) GetDeleted() []*SnapshotDeletedName {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
+}
+
+type SnapshotDeletedName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"` // empty: the topic
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotDeletedName) Reset() {
+	*x = SnapshotDeletedName{}
+	mi := &file_snapshot_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotDeletedName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotDeletedName) ProtoMessage() {}
+
+func (x *SnapshotDeletedName) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotDeletedName.ProtoReflect.Descriptor instead.
+func (*SnapshotDeletedName) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SnapshotDeletedName) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *SnapshotDeletedName) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *SnapshotDeletedName) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // SnapshotPolicies holds the queue policies; see fsm/policies.go.
 type SnapshotPolicies struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -881,7 +1095,7 @@ type SnapshotPolicies struct {
 
 func (x *SnapshotPolicies) Reset() {
 	*x = SnapshotPolicies{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +1107,7 @@ func (x *SnapshotPolicies) String() string {
 func (*SnapshotPolicies) ProtoMessage() {}
 
 func (x *SnapshotPolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +1120,7 @@ func (x *SnapshotPolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPolicies.ProtoReflect.Descriptor instead.
 func (*SnapshotPolicies) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotPolicies) GetRevision() uint64 {
@@ -941,7 +1155,7 @@ type SnapshotState struct {
 
 func (x *SnapshotState) Reset() {
 	*x = SnapshotState{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1167,7 @@ func (x *SnapshotState) String() string {
 func (*SnapshotState) ProtoMessage() {}
 
 func (x *SnapshotState) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1180,7 @@ func (x *SnapshotState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotState.ProtoReflect.Descriptor instead.
 func (*SnapshotState) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotState) GetProducer() string {
@@ -994,7 +1208,7 @@ type SnapshotPaused struct {
 
 func (x *SnapshotPaused) Reset() {
 	*x = SnapshotPaused{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1220,7 @@ func (x *SnapshotPaused) String() string {
 func (*SnapshotPaused) ProtoMessage() {}
 
 func (x *SnapshotPaused) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1233,7 @@ func (x *SnapshotPaused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPaused.ProtoReflect.Descriptor instead.
 func (*SnapshotPaused) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotPaused) GetTopic() string {
@@ -1047,7 +1261,7 @@ type SnapshotCopy struct {
 
 func (x *SnapshotCopy) Reset() {
 	*x = SnapshotCopy{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1273,7 @@ func (x *SnapshotCopy) String() string {
 func (*SnapshotCopy) ProtoMessage() {}
 
 func (x *SnapshotCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1286,7 @@ func (x *SnapshotCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotCopy.ProtoReflect.Descriptor instead.
 func (*SnapshotCopy) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotCopy) GetIndex() uint64 {
@@ -1101,7 +1315,7 @@ type SnapshotNote struct {
 
 func (x *SnapshotNote) Reset() {
 	*x = SnapshotNote{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1327,7 @@ func (x *SnapshotNote) String() string {
 func (*SnapshotNote) ProtoMessage() {}
 
 func (x *SnapshotNote) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1340,7 @@ func (x *SnapshotNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotNote.ProtoReflect.Descriptor instead.
 func (*SnapshotNote) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotNote) GetIndex() uint64 {
@@ -1162,7 +1376,7 @@ type SnapshotStray struct {
 
 func (x *SnapshotStray) Reset() {
 	*x = SnapshotStray{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1388,7 @@ func (x *SnapshotStray) String() string {
 func (*SnapshotStray) ProtoMessage() {}
 
 func (x *SnapshotStray) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1401,7 @@ func (x *SnapshotStray) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotStray.ProtoReflect.Descriptor instead.
 func (*SnapshotStray) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotStray) GetProducer() *Producer {
@@ -1243,7 +1457,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05aside\x18\b \x03(\v2\x1a.nsqraft.fsm.SnapshotAsideR\x05aside\"A\n" +
 	"\rSnapshotAside\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
-	"\bchannels\x18\x02 \x03(\tR\bchannels\"\xd5\x01\n" +
+	"\bchannels\x18\x02 \x03(\tR\bchannels\"\xa3\x02\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bchannels\x18\x02 \x03(\tR\bchannels\x128\n" +
@@ -1251,7 +1465,14 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"tombstones\x18\x04 \x03(\v2\x1e.nsqraft.fsm.SnapshotTombstoneR\n" +
 	"tombstones\x12\x1a\n" +
-	"\bdeclared\x18\x05 \x03(\x04R\bdeclared\"G\n" +
+	"\bdeclared\x18\x05 \x03(\x04R\bdeclared\x122\n" +
+	"\x06usages\x18\x06 \x03(\v2\x1a.nsqraft.fsm.SnapshotUsageR\x06usages\x12\x18\n" +
+	"\adormant\x18\a \x01(\bR\adormant\"\x80\x01\n" +
+	"\rSnapshotUsage\x12\x18\n" +
+	"\achannel\x18\x01 \x01(\rR\achannel\x12\x1a\n" +
+	"\breleased\x18\x02 \x01(\x03R\breleased\x12\x16\n" +
+	"\x06absent\x18\x03 \x03(\tR\x06absent\x12!\n" +
+	"\fabsent_since\x18\x04 \x03(\x04R\vabsentSince\"G\n" +
 	"\x0fSnapshotHolding\x12\x18\n" +
 	"\asession\x18\x01 \x01(\rR\asession\x12\x1a\n" +
 	"\bchannels\x18\x02 \x03(\rR\bchannels\"C\n" +
@@ -1262,7 +1483,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\x94\x04\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xd3\x04\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x04R\x04hash\x122\n" +
@@ -1275,7 +1496,17 @@ const file_snapshot_proto_rawDesc = "" +
 	"\tincidents\x18\t \x03(\v2\x15.nsqraft.fsm.IncidentR\tincidents\x12)\n" +
 	"\x10imported_through\x18\n" +
 	" \x01(\x04R\x0fimportedThrough\x129\n" +
-	"\bpolicies\x18\v \x01(\v2\x1d.nsqraft.fsm.SnapshotPoliciesR\bpolicies\"y\n" +
+	"\bpolicies\x18\v \x01(\v2\x1d.nsqraft.fsm.SnapshotPoliciesR\bpolicies\x12=\n" +
+	"\n" +
+	"life_cycle\x18\f \x01(\v2\x1e.nsqraft.fsm.SnapshotLifeCycleR\tlifeCycle\"\x7f\n" +
+	"\x11SnapshotLifeCycle\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x18\n" +
+	"\aevicted\x18\x02 \x01(\x04R\aevicted\x12:\n" +
+	"\adeleted\x18\x03 \x03(\v2 .nsqraft.fsm.SnapshotDeletedNameR\adeleted\"[\n" +
+	"\x13SnapshotDeletedName\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"y\n" +
 	"\x10SnapshotPolicies\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x03R\achanged\x12/\n" +
@@ -1309,58 +1540,64 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_snapshot_proto_goTypes = []any{
-	(*SnapshotRecord)(nil),    // 0: nsqraft.fsm.SnapshotRecord
-	(*SnapshotHeader)(nil),    // 1: nsqraft.fsm.SnapshotHeader
-	(*SnapshotNode)(nil),      // 2: nsqraft.fsm.SnapshotNode
-	(*SnapshotSession)(nil),   // 3: nsqraft.fsm.SnapshotSession
-	(*SnapshotAside)(nil),     // 4: nsqraft.fsm.SnapshotAside
-	(*SnapshotTopic)(nil),     // 5: nsqraft.fsm.SnapshotTopic
-	(*SnapshotHolding)(nil),   // 6: nsqraft.fsm.SnapshotHolding
-	(*SnapshotTombstone)(nil), // 7: nsqraft.fsm.SnapshotTombstone
-	(*SnapshotDeletion)(nil),  // 8: nsqraft.fsm.SnapshotDeletion
-	(*SnapshotTrailer)(nil),   // 9: nsqraft.fsm.SnapshotTrailer
-	(*SnapshotPolicies)(nil),  // 10: nsqraft.fsm.SnapshotPolicies
-	(*SnapshotState)(nil),     // 11: nsqraft.fsm.SnapshotState
-	(*SnapshotPaused)(nil),    // 12: nsqraft.fsm.SnapshotPaused
-	(*SnapshotCopy)(nil),      // 13: nsqraft.fsm.SnapshotCopy
-	(*SnapshotNote)(nil),      // 14: nsqraft.fsm.SnapshotNote
-	(*SnapshotStray)(nil),     // 15: nsqraft.fsm.SnapshotStray
-	(*ReplicaSet)(nil),        // 16: nsqraft.fsm.ReplicaSet
-	(*Producer)(nil),          // 17: nsqraft.fsm.Producer
-	(*Incident)(nil),          // 18: nsqraft.fsm.Incident
-	(*Policy)(nil),            // 19: nsqraft.fsm.Policy
-	(*Copy)(nil),              // 20: nsqraft.fsm.Copy
+	(*SnapshotRecord)(nil),      // 0: nsqraft.fsm.SnapshotRecord
+	(*SnapshotHeader)(nil),      // 1: nsqraft.fsm.SnapshotHeader
+	(*SnapshotNode)(nil),        // 2: nsqraft.fsm.SnapshotNode
+	(*SnapshotSession)(nil),     // 3: nsqraft.fsm.SnapshotSession
+	(*SnapshotAside)(nil),       // 4: nsqraft.fsm.SnapshotAside
+	(*SnapshotTopic)(nil),       // 5: nsqraft.fsm.SnapshotTopic
+	(*SnapshotUsage)(nil),       // 6: nsqraft.fsm.SnapshotUsage
+	(*SnapshotHolding)(nil),     // 7: nsqraft.fsm.SnapshotHolding
+	(*SnapshotTombstone)(nil),   // 8: nsqraft.fsm.SnapshotTombstone
+	(*SnapshotDeletion)(nil),    // 9: nsqraft.fsm.SnapshotDeletion
+	(*SnapshotTrailer)(nil),     // 10: nsqraft.fsm.SnapshotTrailer
+	(*SnapshotLifeCycle)(nil),   // 11: nsqraft.fsm.SnapshotLifeCycle
+	(*SnapshotDeletedName)(nil), // 12: nsqraft.fsm.SnapshotDeletedName
+	(*SnapshotPolicies)(nil),    // 13: nsqraft.fsm.SnapshotPolicies
+	(*SnapshotState)(nil),       // 14: nsqraft.fsm.SnapshotState
+	(*SnapshotPaused)(nil),      // 15: nsqraft.fsm.SnapshotPaused
+	(*SnapshotCopy)(nil),        // 16: nsqraft.fsm.SnapshotCopy
+	(*SnapshotNote)(nil),        // 17: nsqraft.fsm.SnapshotNote
+	(*SnapshotStray)(nil),       // 18: nsqraft.fsm.SnapshotStray
+	(*ReplicaSet)(nil),          // 19: nsqraft.fsm.ReplicaSet
+	(*Producer)(nil),            // 20: nsqraft.fsm.Producer
+	(*Incident)(nil),            // 21: nsqraft.fsm.Incident
+	(*Policy)(nil),              // 22: nsqraft.fsm.Policy
+	(*Copy)(nil),                // 23: nsqraft.fsm.Copy
 }
 var file_snapshot_proto_depIdxs = []int32{
 	1,  // 0: nsqraft.fsm.SnapshotRecord.header:type_name -> nsqraft.fsm.SnapshotHeader
 	2,  // 1: nsqraft.fsm.SnapshotRecord.node:type_name -> nsqraft.fsm.SnapshotNode
 	3,  // 2: nsqraft.fsm.SnapshotRecord.session:type_name -> nsqraft.fsm.SnapshotSession
 	5,  // 3: nsqraft.fsm.SnapshotRecord.topic:type_name -> nsqraft.fsm.SnapshotTopic
-	8,  // 4: nsqraft.fsm.SnapshotRecord.deletion:type_name -> nsqraft.fsm.SnapshotDeletion
-	9,  // 5: nsqraft.fsm.SnapshotRecord.trailer:type_name -> nsqraft.fsm.SnapshotTrailer
-	16, // 6: nsqraft.fsm.SnapshotRecord.replica_set:type_name -> nsqraft.fsm.ReplicaSet
-	17, // 7: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
+	9,  // 4: nsqraft.fsm.SnapshotRecord.deletion:type_name -> nsqraft.fsm.SnapshotDeletion
+	10, // 5: nsqraft.fsm.SnapshotRecord.trailer:type_name -> nsqraft.fsm.SnapshotTrailer
+	19, // 6: nsqraft.fsm.SnapshotRecord.replica_set:type_name -> nsqraft.fsm.ReplicaSet
+	20, // 7: nsqraft.fsm.SnapshotSession.producer:type_name -> nsqraft.fsm.Producer
 	4,  // 8: nsqraft.fsm.SnapshotSession.aside:type_name -> nsqraft.fsm.SnapshotAside
-	6,  // 9: nsqraft.fsm.SnapshotTopic.holdings:type_name -> nsqraft.fsm.SnapshotHolding
-	7,  // 10: nsqraft.fsm.SnapshotTopic.tombstones:type_name -> nsqraft.fsm.SnapshotTombstone
-	15, // 11: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
-	14, // 12: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
-	14, // 13: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
-	11, // 14: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
-	12, // 15: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
-	13, // 16: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
-	18, // 17: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
-	10, // 18: nsqraft.fsm.SnapshotTrailer.policies:type_name -> nsqraft.fsm.SnapshotPolicies
-	19, // 19: nsqraft.fsm.SnapshotPolicies.policies:type_name -> nsqraft.fsm.Policy
-	20, // 20: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
-	17, // 21: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 9: nsqraft.fsm.SnapshotTopic.holdings:type_name -> nsqraft.fsm.SnapshotHolding
+	8,  // 10: nsqraft.fsm.SnapshotTopic.tombstones:type_name -> nsqraft.fsm.SnapshotTombstone
+	6,  // 11: nsqraft.fsm.SnapshotTopic.usages:type_name -> nsqraft.fsm.SnapshotUsage
+	18, // 12: nsqraft.fsm.SnapshotTrailer.strays:type_name -> nsqraft.fsm.SnapshotStray
+	17, // 13: nsqraft.fsm.SnapshotTrailer.journal:type_name -> nsqraft.fsm.SnapshotNote
+	17, // 14: nsqraft.fsm.SnapshotTrailer.notices:type_name -> nsqraft.fsm.SnapshotNote
+	14, // 15: nsqraft.fsm.SnapshotTrailer.states:type_name -> nsqraft.fsm.SnapshotState
+	15, // 16: nsqraft.fsm.SnapshotTrailer.paused:type_name -> nsqraft.fsm.SnapshotPaused
+	16, // 17: nsqraft.fsm.SnapshotTrailer.copies:type_name -> nsqraft.fsm.SnapshotCopy
+	21, // 18: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
+	13, // 19: nsqraft.fsm.SnapshotTrailer.policies:type_name -> nsqraft.fsm.SnapshotPolicies
+	11, // 20: nsqraft.fsm.SnapshotTrailer.life_cycle:type_name -> nsqraft.fsm.SnapshotLifeCycle
+	12, // 21: nsqraft.fsm.SnapshotLifeCycle.deleted:type_name -> nsqraft.fsm.SnapshotDeletedName
+	22, // 22: nsqraft.fsm.SnapshotPolicies.policies:type_name -> nsqraft.fsm.Policy
+	23, // 23: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
+	20, // 24: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -1384,7 +1621,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

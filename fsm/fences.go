@@ -1,0 +1,146 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+
+	"nsqraft/fsm/fsmpb"
+)
+
+// A command can reach the log long after a member received it, or reach it twice. A mutation that
+// creates a name therefore carries a fence: the first log index that the member had not applied when
+// it received the command. A deletion at or after the fence may be later than the command, so the
+// mutation is rejected. The fence 0 disables the check.
+
+// maxDeleted is the number of deleted names that the registry records. It evicts the oldest.
+const maxDeleted = 8192
+
+// A queue names a channel of a topic, or the topic itself if channel is empty.
+type queue struct{ topic, channel string }
+
+// deletedNames records the latest delete request for each name.
+type deletedNames struct {
+	byName  tree[string, uint64] // the log index, by pairKey(topic, channel)
+	byIndex tree[string, queue]  // by timeKey(index, key in byName)
+	evicted uint64               // the highest index that was evicted
+}
+
+// Fence returns the fence for a command that is received while v is the member's registry.
+func (v *View) Fence() uint64 { return v.index + 1 }
+
+// Fenced sets the fence of m and returns m, which must not have been submitted yet. It panics unless
+// m is a Register, FinishReplay, CreateTopic or CreateChannel.
+func Fenced(m *fsmpb.Mutation, fence uint64) *fsmpb.Mutation {
+	switch k := m.GetKind().(type) {
+	case *fsmpb.Mutation_Register:
+		k.Register.Fence = fence
+	case *fsmpb.Mutation_FinishReplay:
+		k.FinishReplay.Fence = fence
+	case *fsmpb.Mutation_CreateTopic:
+		k.CreateTopic.Fence = fence
+	case *fsmpb.Mutation_CreateChannel:
+		k.CreateChannel.Fence = fence
+	default:
+		panic(fmt.Sprintf("fsm: %T has no fence", k))
+	}
+	return m
+}
+
+// fencedOut reports whether a command with that fence could undo a deletion of the name. If the
+// record no longer reaches back to the fence, that applies to every name that does not exist.
+func (s *state) fencedOut(topic, channel string, fence uint64) bool {
+	if fence == 0 || s.deleted.byName.Len() == 0 {
+		return false
+	}
+	if at, _ := s.deleted.byName.Get(pairKey(topic, "")); at >= fence {
+		return true
+	}
+	if at, _ := s.deleted.byName.Get(pairKey(topic, channel)); at >= fence {
+		return true
+	}
+	return fence <= s.deleted.evicted && !s.exists(topic, channel)
+}
+
+// exists reports whether the registry has the channel, or the topic if channel is empty.
+func (s *state) exists(topic, channel string) bool {
+	t, known := s.topics.Get(topic)
+	return known && (channel == "" && !t.dormant || t.channels.Contains(channel))
+}
+
+// recordDeleted records a request to delete a name. The name need not exist, because it may be
+// pending on another member.
+func (r *Registry) recordDeleted(n queue) {
+	if r.lifeCycleSince == 0 {
+		return
+	}
+	r.forgetDeleted(n)
+	r.addDeleted(r.index, n, r.index)
+	if r.deleted.byName.Len() <= maxDeleted {
+		return
+	}
+	var oldest queue
+	r.deleted.byIndex.Scan(func(_ string, n queue) bool {
+		oldest = n
+		return false
+	})
+	r.facts -= r.lifeCycleFact()
+	r.deleted.evicted = r.forgetDeleted(oldest)
+	r.facts += r.lifeCycleFact()
+}
+
+func (s *state) addDeleted(owner uint64, n queue, index uint64) {
+	key := pairKey(n.topic, n.channel)
+	s.deleted.byName.Set(owner, key, index)
+	s.deleted.byIndex.Set(owner, timeKey(int64(index), key), n)
+	s.facts += deletedFact(n, index)
+}
+
+// forgetDeleted removes the record of a name, and returns its index, or 0 if there was none.
+func (r *Registry) forgetDeleted(n queue) uint64 {
+	key := pairKey(n.topic, n.channel)
+	index, recorded := r.deleted.byName.Delete(r.index, key)
+	if recorded {
+		r.deleted.byIndex.Delete(r.index, timeKey(int64(index), key))
+		r.facts -= deletedFact(n, index)
+	}
+	return index
+}
+
+// keepName creates a name that an nsqd registered on a connection that has closed since. Unlike a
+// connected nsqd, that nsqd cannot confirm the name, so deletions before the record began count too.
+func (r *Registry) keepName(m *fsmpb.KeepName) Result {
+	topic, channel := m.GetTopic(), m.GetChannel()
+	unrecorded := r.lifeCycleSince == 0 || m.GetFence() <= r.lifeCycleSince
+	if unrecorded && !r.exists(topic, channel) || r.fencedOut(topic, channel, m.GetFence()) {
+		return ResultStale
+	}
+	r.createChannel(r.createTopic(topic), channel)
+	r.addAbsentHolder(topic, channel, m.GetNsqd())
+	return ResultOK
+}
+
+func deletedRecords(v *View) (records []*fsmpb.SnapshotDeletedName) {
+	v.deleted.byIndex.Scan(func(key string, n queue) bool {
+		index, _ := keyTime(key)
+		records = append(records, &fsmpb.SnapshotDeletedName{Topic: n.topic, Channel: n.channel, Index: uint64(index)})
+		return true
+	})
+	return records
+}
+
+func (b *restorer) addDeletedNames(records []*fsmpb.SnapshotDeletedName) error {
+	if len(records) > maxDeleted {
+		return fmt.Errorf("%d deleted names, more than %d", len(records), maxDeleted)
+	}
+	last := ""
+	for _, rec := range records {
+		key := pairKey(rec.GetTopic(), rec.GetChannel())
+		position := timeKey(int64(rec.GetIndex()), key)
+		if position <= last || rec.GetIndex() == 0 || rec.Index > b.index || b.deleted.byName.Contains(key) {
+			return errors.New("a deleted name is repeated, is out of order or has an invalid index")
+		}
+		last = position
+		b.addDeleted(restored, queue{rec.GetTopic(), rec.GetChannel()}, rec.Index)
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package fsm
+
+import (
+	"errors"
+
+	"nsqraft/fsm/fsmpb"
+)
+
+// The life cycle of names comprises fences (fences.go), the expiry of channels (expiry.go) and
+// dormant topics. It changes the effect of mutations that older versions also apply. All of it is
+// therefore off until EnableLifeCycle, which no older member can apply.
+//
+// A dormant topic is an ephemeral topic that has lost its last registration and still has durable
+// channels. As in upstream NSQ, lookups do not find the topic, but an nsqd that creates it again
+// starts with those channels.
+
+// LifeCycleEnabled reports whether EnableLifeCycle has been applied.
+func (v *View) LifeCycleEnabled() bool { return v.lifeCycleSince > 0 }
+
+// TopicOrDormant is like Topic, but also returns an ephemeral topic of which only the durable
+// channels remain.
+func (v *View) TopicOrDormant(name string) *Topic {
+	t, _ := v.topics.Get(name)
+	return t
+}
+
+func (r *Registry) enableLifeCycle() Result {
+	if r.lifeCycleSince == 0 {
+		r.lifeCycleSince = r.index
+		r.facts += r.lifeCycleFact()
+	}
+	return ResultOK
+}
+
+// retireTopic removes an ephemeral topic that has lost its last registration, or makes it dormant.
+// t must be owned.
+func (r *Registry) retireTopic(t *Topic) {
+	if r.lifeCycleSince == 0 {
+		r.dropTopic(t)
+		return
+	}
+	r.forgetPaused(t.name, "")
+	for _, name := range t.channels.Keys() {
+		if r.forgetPaused(t.name, name); ephemeral(name) {
+			r.dropChannel(t, name)
+		}
+	}
+	if t.channels.Len() == 0 {
+		r.dropTopic(t)
+		return
+	}
+	r.setDormant(t, true)
+}
+
+// setDormant changes whether t is dormant. t must be owned.
+func (r *Registry) setDormant(t *Topic, dormant bool) {
+	if t.dormant == dormant {
+		return
+	}
+	if t.dormant = dormant; dormant {
+		r.facts += dormantFact(t.name)
+		r.counts.Topics--
+	} else {
+		r.facts -= dormantFact(t.name)
+		r.counts.Topics++
+	}
+	r.invalidateQueries(t)
+	r.settingsChanged(t.name, "")
+	r.topicSetChanged()
+}
+
+func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
+	if v.lifeCycleSince == 0 {
+		return nil
+	}
+	return &fsmpb.SnapshotLifeCycle{Since: v.lifeCycleSince, Evicted: v.deleted.evicted, Deleted: deletedRecords(v)}
+}
+
+func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
+	if rec == nil {
+		if b.needsLifeCycle {
+			return errors.New("a topic has life cycle state, but the life cycle is not enabled")
+		}
+		return nil
+	}
+	if rec.GetSince() == 0 || rec.Since > b.index || rec.GetEvicted() > b.index {
+		return errors.New("the life cycle has an invalid index")
+	}
+	b.lifeCycleSince, b.deleted.evicted = rec.Since, rec.Evicted
+	b.facts += b.lifeCycleFact()
+	return b.addDeletedNames(rec.GetDeleted())
+}
+
+// addDormant marks the restored topic t as dormant.
+func (b *restorer) addDormant(t *Topic) error {
+	if !ephemeral(t.name) || t.listings.Len() > 0 || t.channels.Len() == 0 {
+		return errors.New("dormant, but durable, registered or without channels")
+	}
+	t.dormant, b.needsLifeCycle = true, true
+	b.facts += dormantFact(t.name)
+	b.counts.Topics--
+	return nil
+}
