@@ -34,6 +34,7 @@ var routeRoles = access.Table{
 	"GET /replication":             access.Viewer,
 	"GET /replication/nodes":       access.Viewer,
 	"GET /topics":                  access.Viewer,
+	"GET /unregistered":            access.Viewer,
 	"GET " + wire.SubscriptionPath: access.Viewer,
 
 	"POST /replication": access.NSQD,

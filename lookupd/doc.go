@@ -19,11 +19,13 @@
 //	server_security.go     loading and reloading certificates and roles
 //	session.go             one nsqd's V1 connection; session_commands.go: its commands
 //	session_round.go       committing or deferring its commands
+//	session_fences.go      registrations that conflict with a deletion
 //	session_interrupted.go sessions that outlive their connection
 //	session_rivals.go      two connections with the same address: one nsqd, or two
 //	session_absent.go      nsqds that disconnected unexpectedly
 //	session_departures.go  removing an exited nsqd's sessions on failed members
 //	sessions.go            the table of this member's connections
+//	channel_expiry.go      removing the channels that every nsqd has deleted
 //	http*.go               the HTTP API; http_cluster.go: /cluster; http_journal.go: /journal, /notices
 //	metrics*.go            Prometheus metrics
 //	internal/overlay/      uncommitted changes, served while there is no quorum

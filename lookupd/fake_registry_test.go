@@ -176,13 +176,16 @@ func (f *fakeRegistry) apply(tb testing.TB, m *fsmpb.Mutation) {
 	}
 }
 
-// log returns what was applied since the last call, in short.
+// log returns what was applied since the last call, in short. It omits EnableLifeCycle, which no
+// command causes.
 func (f *fakeRegistry) log() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var lines []string
 	for _, m := range f.applied {
-		lines = append(lines, shortMutation(m))
+		if m.GetEnableLifeCycle() == nil {
+			lines = append(lines, shortMutation(m))
+		}
 	}
 	f.applied = nil
 	return lines

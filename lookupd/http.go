@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
@@ -121,6 +122,7 @@ func (a *httpAPI) routes(more func(handle, handleBody handleFunc)) http.Handler 
 	v1("GET", "/topics", a.listTopics)
 	v1("GET", "/channels", a.listChannels)
 	v1("GET", "/nodes", a.listNodes)
+	v1("GET", "/unregistered", a.listUnregistered)
 	v1("GET", "/debug", a.dump)
 	rt.Upgrade(wire.SubscriptionPath, a.subscribe)
 
@@ -216,7 +218,7 @@ func withChannel(change func(r *http.Request, topic, channel string) error) http
 }
 
 func (a *httpAPI) createTopic(r *http.Request, _ url.Values, topic string) error {
-	if _, err := a.commit(r, fsm.CreateTopic(topic)); err != nil {
+	if err := a.commitFenced(r, fsm.CreateTopic(topic)); err != nil {
 		return err
 	}
 	a.logger.Info(fmt.Sprintf("DB: adding topic(%s)", topic))
@@ -247,7 +249,7 @@ func (a *httpAPI) tombstoneTopic(r *http.Request, params url.Values, topic strin
 }
 
 func (a *httpAPI) createChannel(r *http.Request, topic, channel string) error {
-	if _, err := a.commit(r, fsm.CreateChannel(topic, channel)); err != nil {
+	if err := a.commitFenced(r, fsm.CreateChannel(topic, channel)); err != nil {
 		return err
 	}
 	a.logger.Info(fmt.Sprintf("DB: adding channel(%s) in topic(%s)", channel, topic))
@@ -264,6 +266,23 @@ func (a *httpAPI) deleteChannel(r *http.Request, topic, channel string) error {
 	}
 	a.logger.Info(fmt.Sprintf("DB: removing channel(%s) from topic(%s)", channel, topic))
 	return nil
+}
+
+// commitFenced commits m, which creates a name. If the request times out, a late commit of m does not
+// undo a deletion. A deletion that rejects m before the response is not later than the request, so m is
+// then repeated with a current fence.
+func (a *httpAPI) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
+	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
+	defer cancel()
+	for view := a.reg.View(); ; {
+		result, err := a.commit(r.WithContext(ctx), fsm.Fenced(proto.CloneOf(m), view.Fence()))
+		if err != nil || result != fsm.ResultStale {
+			return err
+		}
+		if view, err = a.reg.Consistent(ctx); err != nil {
+			return errNoLeader
+		}
+	}
 }
 
 // commit returns the result of m once it is committed.

@@ -160,7 +160,7 @@ func (a *httpAPI) lookupBody(topic *fsm.Topic) (any, error) {
 }
 
 func (a *httpAPI) watchTopic(v *fsm.View, name string) (changed uint64, next time.Time) {
-	topic := v.Topic(name)
+	topic := v.TopicOrDormant(name)
 	if topic == nil {
 		return v.TopicsChanged(), time.Time{}
 	}
@@ -188,7 +188,7 @@ func (a *httpAPI) listChannels(r *http.Request) (any, error) {
 	var answer cluster.Channels
 	if q.topic == wildcardTopic {
 		answer.Channels = allChannels(view)
-	} else if topic := view.Topic(q.topic); topic != nil {
+	} else if topic := view.TopicOrDormant(q.topic); topic != nil {
 		answer.Channels = topic.Channels()
 		answer.PausedChannels = view.Paused(q.topic)
 		if paused := answer.PausedChannels; len(paused) > 0 && paused[0] == "" {

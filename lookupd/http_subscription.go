@@ -307,15 +307,15 @@ func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings
 	paused := committed.Paused(name)
 	settings := &wire.TopicSettings{Name: name, Paused: has(paused, "")}
 	var channels []string
-	if topic := committed.Topic(name); topic != nil {
-		settings.Exists, channels = true, topic.Channels()
+	if topic := committed.TopicOrDormant(name); topic != nil {
+		settings.Exists, channels = committed.Topic(name) != nil, topic.Channels()
 		for _, c := range channels {
 			if !wire.Ephemeral(c) {
 				settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: c, Paused: has(paused, c), Declared: topic.Declared(c)})
 			}
 		}
 	}
-	if topic := merged.Topic(name); topic != nil {
+	if topic := merged.TopicOrDormant(name); topic != nil {
 		for _, c := range topic.Channels() {
 			if !wire.Ephemeral(c) && !has(channels, c) {
 				settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: c, Pending: true})

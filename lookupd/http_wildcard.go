@@ -33,8 +33,8 @@ func (a *httpAPI) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
 // allChannels returns the sorted channels of all topics. A name appears once for each topic that
 // has it.
 func allChannels(v *fsm.View) (all []string) {
-	for _, topic := range v.TopicNames() {
-		all = append(all, v.Topic(topic).Channels()...)
+	for topic := range v.TopicsWithDormant() {
+		all = append(all, topic.Channels()...)
 	}
 	slices.Sort(all)
 	return all

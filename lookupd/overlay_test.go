@@ -214,13 +214,21 @@ func TestPartitionLongerThanSessionGrace(t *testing.T) {
 		time.Sleep(time.Second)
 		c.net.Isolate(n.id)
 		busy.command("UNREGISTER dropped\n")
-		time.Sleep(55 * time.Second)
+		for range 5 {
+			time.Sleep(11 * time.Second)
+			idle.command("PING\n")
+			busy.command("PING\n")
+		}
 		majority := c.leader().discovery(t)
 		majority.want("t", "")
 		ask(majority, "POST /topic/delete?topic=deleted")
 
 		c.net.Heal()
 		n.discovery(t).wantFor(5*time.Second, "t", "busy idle")
+		majority.want("t&consistent=true", "") // neither has shown a sign of life yet
+		idle.command("PING\n")
+		busy.command("PING\n")
+		n.discovery(t).wantFor(time.Second, "t", "busy idle")
 		majority.want("t&consistent=true", "busy idle")
 		majority.want("dropped", "")
 		majority.want("deleted", "")

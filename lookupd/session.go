@@ -337,8 +337,8 @@ func (s *session) writeResponses() error {
 		}
 		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.responses)*(4+len(pendingText)))
 	}
-	for _, a := range s.responses {
-		if err := s.writeResponse(a); err != nil {
+	for i := range s.responses {
+		if err := s.writeResponse(s.responses[i:]); err != nil {
 			return err
 		}
 	}
@@ -351,14 +351,18 @@ func (s *session) endRound() {
 	s.responses = s.responses[:0]
 }
 
-// writeResponse waits for the commit that a depends on, if any, and writes the response.
-func (s *session) writeResponse(a response) error {
-	if a.proposal != nil && !a.proposal.Settled() {
+// writeResponse writes the first of the unanswered responses, after the commit that it depends on.
+func (s *session) writeResponse(unanswered []response) error {
+	if p := unanswered[0].proposal; p != nil && !p.Settled() {
 		// The earlier answers need not wait for this commit.
 		if err := s.w.Flush(); err != nil {
 			return err
 		}
 	}
+	if err := s.repeatRejected(unanswered); err != nil {
+		return err
+	}
+	a := unanswered[0]
 	if a.proposal != nil || a.mutation != nil {
 		committed, err := s.awaitCommit(a)
 		if err != nil {
@@ -382,6 +386,9 @@ func (s *session) writeResponse(a response) error {
 			a.text = pendingText
 		}
 	}
+	if s.mustReconnect() {
+		return errBrokenConn // an OK would also acknowledge the rejected registration
+	}
 	return wire.WriteFrame(s.w, a.text)
 }
 
@@ -391,6 +398,10 @@ func (s *session) end() {
 	s.endRound()
 	if !s.identified {
 		return
+	}
+	if s.mustReconnect() {
+		s.logger.Warn("closed the connection of an nsqd so that it registers again; a topic or channel may have been deleted while its registration was pending", "remote", s.remote)
+		s.keepFor = max(s.keepFor, reconnectTime(s.info, s.grace))
 	}
 	var ending []*session
 	if s.keepFor > 0 {

@@ -104,7 +104,7 @@ func (s *session) register(args []string) (response, error) {
 	}
 	s.registered = true
 	s.logChange("REGISTER", topic, channel)
-	a := s.propose(fsm.Register(s.id.Serial, topic, channel))
+	a := s.propose(s.fenced(fsm.Register(s.id.Serial, topic, channel)))
 	a.text, a.counted = okText, true
 	return a, nil
 }
@@ -192,7 +192,7 @@ func (s *session) handlePing(now time.Time, state string) error {
 	v := s.reg.View()
 	// An upstream nsqd sends all its registrations before its first PING.
 	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
-		s.replayed = s.background(fsm.FinishReplay(s.id.Serial))
+		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
 		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
 			replaced.commitEnd()
 		}

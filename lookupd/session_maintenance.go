@@ -19,13 +19,16 @@ type maintenance struct {
 	journal   uint64 // the audit log needs no work up to this index
 	typed     bool   // whether all members supported incidents at that index
 	sweeper   presence.Sweeper
+	channels  channelSweeper
 	lastSweep time.Time
 }
 
 // maintainRecords imports absences and losses from the audit log, renews the entries that still
-// hold state, and removes expired records. Every member does this, and repeats have no effect.
+// hold state, and removes expired records and channels. Every member does this, and repeats have no
+// effect.
 func (v *v1) maintainRecords(ctx context.Context) {
 	m, view, now := &v.maintenance, v.reg.View(), time.Now()
+	v.enableLifeCycle(ctx)
 	typed := v.reg.CommandSet() >= replicationCommandSet
 	if view.JournalChanged() != m.journal || typed != m.typed {
 		var mutations []*fsmpb.Mutation
@@ -41,6 +44,7 @@ func (v *v1) maintainRecords(ctx context.Context) {
 	if typed && now.Sub(m.lastSweep) >= sweepInterval {
 		m.lastSweep = now
 		v.commitBackground(ctx, m.sweeper.Sweep(view, now))
+		v.expireChannels(ctx, view, now)
 	}
 }
 

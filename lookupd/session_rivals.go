@@ -34,7 +34,9 @@ func (s *session) open(older []*session) response {
 	if s.reg.CommandSet() < 2 {
 		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
 	}
-	s.beginRound()
+	if s.beginRound(); !s.round.deferred {
+		s.enableLifeCycle(s.round.ctx) // now, so that the first channels of a new registry can expire too
+	}
 	for _, o := range older {
 		// A deferred SetAside could hide the nsqd before its new registrations are committed.
 		if !s.round.deferred && !o.activeSinceRival.Load() && mayBeSameNSQD(o.info, s.info) {
@@ -65,6 +67,9 @@ func hostOf(addr string) string {
 // are alive, so recordActivity reactivates this session and warns if they come from different
 // processes.
 func (s *session) recordActivity() {
+	if s.tracked != nil {
+		s.tracked.Confirm()
+	}
 	r := s.rival.Load()
 	if r == nil || time.Since(r.since) < rivalAge {
 		return
@@ -78,11 +83,14 @@ func (s *session) recordActivity() {
 }
 
 // handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer
-// connection.
+// connection, and errSessionEnded if the overlay is waiting for a command before it opens the session.
 func (s *session) handleMissedPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
 	if s.rival.Load() != nil {
 		return errReplaced
+	}
+	if s.tracked != nil && s.tracked.Unconfirmed() {
+		return errSessionEnded
 	}
 	// If this link failed silently and the nsqd has closed all its other sessions, it has
 	// probably exited. Hide it now instead of after --inactive-producer-timeout.

@@ -78,6 +78,9 @@ func (s *session) awaitCommit(a response) (committed bool, err error) {
 	if a.proposal != nil {
 		result, err = a.proposal.Wait()
 	}
+	if a.rejected() {
+		result, err = 0, replica.ErrUnavailable // repeatRejected ran out of time
+	}
 	if a.counted {
 		s.metrics.countRegistration(result, err)
 	}

@@ -18,8 +18,8 @@
 //
 //   - nsqraft's registry removes an ephemeral name with its last registration, also when the nsqd
 //     disconnects. A name that an operator created stays until it has had a registration. An
-//     ephemeral topic's channels are removed with it. The run applies these rules to upstream's
-//     nsqlookupd after each operation.
+//     ephemeral topic's ephemeral channels are removed with it. The run applies these rules to
+//     upstream's nsqlookupd after each operation.
 //   - nsqraft keeps the delay of a message that it writes to disk. A sequence with long delays
 //     therefore has no nsqd restart and the default --mem-queue-size.
 package compare

@@ -69,14 +69,6 @@ func TestDeviations(t *testing.T) {
 			ours:   "GET /lookup?topic=t%23ephemeral: 404; POST /channel/delete?topic=orders&channel=c%23ephemeral: 404",
 		},
 		{
-			name:   "the channels of an ephemeral topic that is unregistered",
-			why:    "upstream keeps them until it restarts; a durable registry would keep them permanently",
-			before: registered(say("a", "REGISTER t#ephemeral c\n"), say("a", "UNREGISTER t#ephemeral\n")),
-			ask:    status("POST /channel/delete?topic=t%23ephemeral&channel=c"),
-			stock:  "POST /channel/delete?topic=t%23ephemeral&channel=c: 200",
-			ours:   "POST /channel/delete?topic=t%23ephemeral&channel=c: 404",
-		},
-		{
 			name:   "UNREGISTER of an ephemeral name that only an operator created",
 			why:    "upstream lets an nsqd that never registered the name remove it",
 			before: registered(post("/topic/create?topic=t%23ephemeral"), say("a", "UNREGISTER t#ephemeral\n")),

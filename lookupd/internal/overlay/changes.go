@@ -40,7 +40,14 @@ type changes struct {
 type topicChanges struct {
 	unregistered bool
 	registered   bool
-	channels     map[string]bool // true: registered; false: unregistered
+	fence        uint64 // of the latest registration of the topic or of a channel
+	channels     map[string]channelChange
+}
+
+// A channelChange is the net effect on one channel.
+type channelChange struct {
+	registered bool   // false: unregistered
+	fence      uint64 // of the latest registration
 }
 
 func (c *changes) empty() bool {
@@ -59,14 +66,14 @@ func (c *changes) add(m *fsmpb.Mutation, mayHold func(name) bool) {
 		c.setState = m
 	case registers:
 		t := c.take(n.topic)
-		t.registered = true
-		t.setChannel(n.channel, true)
+		t.registered, t.fence = true, m.GetRegister().Fence
+		t.setChannel(n.channel, channelChange{true, t.fence})
 		c.put(n.topic, t)
 	case n.channel != "":
 		t := c.take(n.topic)
 		delete(t.channels, n.channel)
 		if mayHold(n) {
-			t.setChannel(n.channel, false)
+			t.setChannel(n.channel, channelChange{})
 		}
 		c.put(n.topic, t)
 	case n.topic != "":
@@ -75,14 +82,14 @@ func (c *changes) add(m *fsmpb.Mutation, mayHold func(name) bool) {
 	}
 }
 
-func (t *topicChanges) setChannel(channel string, registered bool) {
+func (t *topicChanges) setChannel(channel string, change channelChange) {
 	if channel == "" {
 		return
 	}
 	if t.channels == nil {
-		t.channels = make(map[string]bool)
+		t.channels = make(map[string]channelChange)
 	}
-	t.channels[channel] = registered
+	t.channels[channel] = change
 }
 
 // take removes and returns the changes of a topic. The result is never nil.
@@ -129,15 +136,17 @@ func (t *topicChanges) yieldMutations(serial uint64, topic string, yield func(*f
 	if t.registered {
 		remove = fsm.Unregister // the nsqd has the topic again, so its other sessions keep it
 	}
-	if t.unregistered && !yield(remove(serial, topic, "")) || t.registered && !yield(fsm.Register(serial, topic, "")) {
+	if t.unregistered && !yield(remove(serial, topic, "")) || t.registered && !yield(fsm.Fenced(fsm.Register(serial, topic, ""), t.fence)) {
 		return false
 	}
-	for channel, registered := range t.channels {
-		mutation := fsm.Withdraw
-		if registered {
-			mutation = fsm.Register
+	for channel, change := range t.channels {
+		var m *fsmpb.Mutation
+		if change.registered {
+			m = fsm.Fenced(fsm.Register(serial, topic, channel), change.fence)
+		} else {
+			m = fsm.Withdraw(serial, topic, channel)
 		}
-		if !yield(mutation(serial, topic, channel)) {
+		if !yield(m) {
 			return false
 		}
 	}

@@ -21,7 +21,7 @@ const (
 type pass struct {
 	mutations   []*fsmpb.Mutation
 	shares      []share
-	names       []name
+	names       map[keptName]uint64
 	disconnects []*disconnect
 	lost        []*Session
 }
@@ -39,10 +39,13 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if !o.Uncommitted() || !o.member.Freshness().LeaderKnown {
 		return false
 	}
+	sessions, due := o.candidates()
+	if !due {
+		return false
+	}
 	// The probes change nothing. They queue behind all earlier proposals with an unknown
 	// result, and report which sessions the registry has. They also delay the pass until a
 	// quorum exists, so that it commits the latest net effect.
-	sessions := o.candidates()
 	probes := []*fsmpb.Mutation{fsm.Unregister(0, "", "")}
 	for _, s := range sessions {
 		probes = append(probes, fsm.Unregister(s.id.Serial, "", ""))
@@ -51,6 +54,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+	o.member.Readable(ctx) // waits briefly until the local registry shows the absences that precede the probes
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost {
 		s.hangUp()
@@ -59,23 +63,29 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	o.finishPass(p, results)
+	for _, s := range o.finishPass(p, results) {
+		s.hangUp()
+	}
 	return len(p.mutations) > 0
 }
 
-func (o *Overlay) candidates() (sessions []*Session) {
+// candidates returns the sessions for the next pass, and reports whether a pass has any work.
+func (o *Overlay) candidates() (sessions []*Session, due bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for s := range o.backlogged {
+		if s.Unconfirmed() {
+			continue
+		}
 		if sessions = append(sessions, s); len(sessions) == maxPassSessions {
 			break
 		}
 	}
-	return sessions
+	return sessions, len(sessions) > 0 || o.hasRemovals()
 }
 
 // submit proposes the mutations in order and waits for their results. After an error, any
-// prefix of them may be committed; repeating them is harmless.
+// prefix of them may be committed; their fences make a repeat harmless.
 func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fsm.Result, error) {
 	var proposals []*replica.Proposal
 	for _, m := range mutations {
@@ -104,11 +114,16 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	view := o.member.View()
 	o.restoreLost(view)
 	p := new(pass)
-	remaining := len(o.backlogged)
+	for i, s := range sessions {
+		if found[i] == fsm.ResultNoSession && s.unopened && !s.doubted && s.absent(view) {
+			s.doubt()
+		}
+	}
+	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
 		switch {
-		case !o.backlogged[s] || len(p.mutations) >= maxPassMutations || s.attemptInFlight():
+		case !o.backlogged[s] || s.Unconfirmed() || len(p.mutations) >= maxPassMutations || s.attemptInFlight():
 			continue
 		case exists || s.unopened:
 			p.addSession(s, exists, commandSet)
@@ -117,13 +132,23 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 		default:
 			p.lost = append(p.lost, s)
 		}
-		remaining--
+		planned[s] = true
 	}
-	if remaining == 0 {
-		p.addRemovals(o)
+	if o.allPlanned(planned) {
+		p.addRemovals(o, view, commandSet)
 	}
 	o.replay(o.member.Unapplied())
 	return p
+}
+
+// allPlanned reports whether planned has every session whose changes can be committed.
+func (o *Overlay) allPlanned(planned map[*Session]bool) bool {
+	for s := range o.backlogged {
+		if !planned[s] && !s.Unconfirmed() {
+			return false
+		}
+	}
+	return true
 }
 
 func (p *pass) addSession(s *Session, exists bool, commandSet uint32) {
@@ -175,13 +200,22 @@ func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 	}
 }
 
-func (p *pass) addRemovals(o *Overlay) {
-	for n := range o.names {
+// addRemovals appends the effect of the closed sessions. Until the life cycle is enabled, the registry
+// has no record of deletions, so their names are discarded. The nsqds register them when they return.
+func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
+	p.names = make(map[keptName]uint64)
+	for n, fence := range o.names {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		p.names = append(p.names, n)
-		p.mutations = append(p.mutations, fsm.CreateChannel(n.topic, n.channel))
+		m := fsm.KeepName(n.topic, n.channel, n.nsqd, fence)
+		if !view.LifeCycleEnabled() {
+			delete(o.names, n)
+			o.invalidate()
+		} else if fsm.CommandSetOf(m) <= commandSet { // otherwise the member has yet to learn the sets
+			p.names[n] = fence
+			p.mutations = append(p.mutations, m)
+		}
 	}
 	for key, d := range o.disconnects {
 		if len(p.mutations) >= maxPassMutations {
@@ -197,24 +231,32 @@ func (p *pass) addRemovals(o *Overlay) {
 	}
 }
 
-// finishPass removes the committed changes. Merged views replay them until they are applied.
-func (o *Overlay) finishPass(p *pass, results []fsm.Result) {
+// finishPass removes the committed changes. Merged views replay them until they are applied. It
+// returns the sessions of which a fence has rejected a registration.
+func (o *Overlay) finishPass(p *pass, results []fsm.Result) (rejected []*Session) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.commits++
 	for _, sh := range p.shares {
 		s := sh.session
+		if slices.Contains(results[sh.from:sh.to], fsm.ResultStale) {
+			s.rejected.Store(true) // before account lets the session answer OK again
+			rejected = append(rejected, s)
+		}
 		if o.backlogged[s] && s.restores == sh.restores && !slices.Contains(results[sh.from:sh.to], fsm.ResultNoSession) {
 			s.unopened, s.sent = false, s.sent[sh.sent:]
 			s.account()
 		}
 	}
-	for _, n := range p.names {
-		delete(o.names, n)
+	for n, fence := range p.names {
+		if o.names[n] == fence { // otherwise another session has registered it since
+			delete(o.names, n)
+		}
 	}
 	for _, d := range p.disconnects {
 		d.committed = true
 	}
 	o.replay(o.member.Unapplied())
 	o.invalidate()
+	return rejected
 }

@@ -59,18 +59,27 @@ func (s *Session) End() {
 	}
 }
 
+// A keptName is a durable name that a closed session of one nsqd has registered.
+type keptName struct {
+	name
+	nsqd string // see fsm.HolderID
+}
+
 // keepDurableNames keeps the uncommitted topics and channels of a session that ends. As in
-// upstream NSQ, they stay known without a producer. Names that the registry already has are
-// skipped, so that a later commit cannot undo their deletion.
+// upstream NSQ, they stay known without a producer. A channel that the registry already has is
+// kept too, because it must not expire while this nsqd has it.
 func (s *Session) keepDurableNames() {
-	view := s.overlay.member.View()
+	o := s.overlay
+	view := o.member.View()
 	var net changes
 	for _, m := range s.backlog(nil) {
 		net.add(m, func(name) bool { return false })
 	}
 	for m := range net.mutations(s.id.Serial) {
-		if n, registers := registration(m); registers && !ephemeral(n.channel) && lacksDurable(view, n) {
-			s.overlay.names[n] = true
+		n, registers := registration(m)
+		if registers && !ephemeral(n.topic) && !ephemeral(n.channel) && (n.channel != "" || view.Topic(n.topic) == nil) {
+			kept := keptName{n, fsm.HolderID(s.info)}
+			o.names[kept] = max(o.names[kept], m.GetRegister().Fence)
 		}
 	}
 }

@@ -134,8 +134,9 @@ func (o *Overlay) retainsRemoved(increments []*fsmpb.Mutation) bool {
 
 // appendRemovals appends the effect of the closed sessions to list.
 func (o *Overlay) appendRemovals(list []*fsmpb.Mutation) []*fsmpb.Mutation {
-	for n := range o.names {
-		list = append(list, fsm.CreateChannel(n.topic, n.channel))
+	for n, fence := range o.names {
+		// Unlike KeepName, this shows the name before the life cycle is enabled. A Fork declares nothing.
+		list = append(list, fsm.Fenced(fsm.CreateChannel(n.topic, n.channel), fence))
 	}
 	for key, d := range o.disconnects {
 		if d.shown {

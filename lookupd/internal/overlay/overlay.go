@@ -13,6 +13,8 @@
 //     not propose directly.
 //   - The registrations of open connections are committed before the disconnects, so an nsqd
 //     that has reconnected is never missing in between.
+//   - A change keeps the fence with which it arrived, so it never undoes a later deletion.
+//   - A session that the registry has ended is opened again only after its nsqd has sent a command.
 //   - The size follows the net effect and not the number of commands, and it is bounded.
 package overlay
 
@@ -48,6 +50,7 @@ var ErrFull = errors.New("too many uncommitted registrations; restore the quorum
 // Member is the part of replica.Member that an Overlay uses.
 type Member interface {
 	View() *fsm.View
+	Readable(context.Context) (*fsm.View, error)
 	Freshness() replica.Freshness
 	CommandSet() uint32
 	Submit(context.Context, *fsmpb.Mutation) *replica.Proposal
@@ -81,15 +84,15 @@ type Overlay struct {
 	postponed   map[*Session]bool // those whose state waits for the command set
 	deferred    int               // the sum of their sizes
 	disconnects map[disconnectKey]*disconnect
-	shown       int           // disconnects that merged views include
-	names       map[name]bool // durable names that only closed sessions have registered
-	commits     uint64        // completed commit passes
-	replayUntil uint64        // merged views replay the member's batches until the registry has this index
-	checkpoint  *fsm.View     // see restoreLost; nil while the member is in contact with a leader
-	expected    []expected    // see expireExpected
-	missing     []string      // the expected producers that are overdue
-	version     uint64        // counts changes of the merged view
-	changed     chan struct{} // closed at the next version; nil without waiters
+	shown       int                 // disconnects that merged views include
+	names       map[keptName]uint64 // the fences of the durable names that closed sessions left uncommitted
+	commits     uint64              // completed commit passes
+	replayUntil uint64              // merged views replay the member's batches until the registry has this index
+	checkpoint  *fsm.View           // see restoreLost; nil while the member is in contact with a leader
+	expected    []expected          // see expireExpected
+	missing     []string            // the expected producers that are overdue
+	version     uint64              // counts changes of the merged view
+	changed     chan struct{}       // closed at the next version; nil without waiters
 	increments  []*fsmpb.Mutation
 	rebuild     bool // increments do not describe all changes since the last merge
 
@@ -101,7 +104,7 @@ func New(member Member, config Config) *Overlay {
 	o := &Overlay{
 		member: member, config: config, started: time.Now(),
 		sessions: make(map[*Session]bool), backlogged: make(map[*Session]bool), postponed: make(map[*Session]bool),
-		disconnects: make(map[disconnectKey]*disconnect), names: make(map[name]bool),
+		disconnects: make(map[disconnectKey]*disconnect), names: make(map[keptName]uint64),
 	}
 	o.expectReconnects()
 	return o
@@ -196,12 +199,17 @@ func (o *Overlay) Uncommitted() bool {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.deferred > 0 || o.hasRemovals()
+}
+
+// hasRemovals reports whether a disconnect or a name of a closed session is waiting for a commit.
+func (o *Overlay) hasRemovals() bool {
 	for _, d := range o.disconnects {
 		if d.shown && !d.committed {
 			return true
 		}
 	}
-	return o.deferred+len(o.names) > 0
+	return len(o.names) > 0
 }
 
 // Len returns the number of entries that count towards Config.Limit.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/replica"
 )
 
@@ -49,12 +50,12 @@ func (s *Session) restore(before, now *fsm.View) {
 	var net changes
 	for topic, channel := range before.Registered(s.id) {
 		if !lacksDurable(now, name{topic, channel}) {
-			net.add(fsm.Register(s.id.Serial, topic, channel), nil)
+			net.add(fsm.Fenced(fsm.Register(s.id.Serial, topic, channel), before.Fence()), nil)
 		}
 	}
 	old := before.Session(s.id)
 	if old.Replayed {
-		net.finishReplay = fsm.FinishReplay(s.id.Serial)
+		net.finishReplay = fsm.FinishReplay(s.id.Serial) // without a fence, because the nsqd has not replayed anything since
 	}
 	if old.Inactive {
 		net.setActive = fsm.SetActive(s.id.Serial, false)
@@ -67,8 +68,30 @@ func (s *Session) restore(before, now *fsm.View) {
 	}
 	s.unopened, s.sent, s.attempts, s.unsent = true, nil, nil, net
 	s.restores++
+	s.doubt()
 	s.account()
 	s.overlay.invalidate()
+}
+
+// doubt keeps the session out of the registry until its nsqd sends a command. The connection may be
+// half-open, and opening the session would list a dead nsqd on every member and end its absence.
+func (s *Session) doubt() {
+	s.doubted = true
+	s.unconfirmed.Store(true)
+}
+
+// Confirm records that the nsqd has sent a command.
+func (s *Session) Confirm() { s.unconfirmed.Store(false) }
+
+// Unconfirmed reports whether the Overlay waits for Confirm before it opens the session in the
+// registry. Merged views include the session meanwhile.
+func (s *Session) Unconfirmed() bool { return s.unconfirmed.Load() }
+
+// absent reports whether view records an absence of the session's nsqd.
+func (s *Session) absent(view *fsm.View) bool {
+	return slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool {
+		return i.GetKind() == fsmpb.Incident_ABSENCE && fsm.Concerns(i, s.info)
+	})
 }
 
 // lacksDurable reports whether view lacks a name that does not expire with its last registration.

@@ -19,10 +19,13 @@ type Session struct {
 	producer string
 	hangUp   func()
 
-	backlogged atomic.Bool
+	backlogged  atomic.Bool
+	unconfirmed atomic.Bool // see Unconfirmed
+	rejected    atomic.Bool // see Rejected
 
 	// Guarded by overlay.mu.
 	unopened bool                // the registry is not known to have the session
+	doubted  bool                // the nsqd has been asked to confirm this opening; see doubt
 	local    bool                // no mutation of the session was ever submitted
 	sent     []*fsmpb.Mutation   // possibly committed, so they cannot cancel out
 	attempts []*replica.Proposal // the direct proposals of a prefix of sent
@@ -35,7 +38,7 @@ type Session struct {
 }
 
 // Track starts the record of a connection. hangUp closes the connection. It is called if the
-// registry has dropped the session and the Overlay cannot restore it.
+// registry has dropped the session and the Overlay cannot restore it, and after Rejected becomes true.
 func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *Session {
 	s := &Session{overlay: o, id: id, info: info, producer: fsm.ProducerID(info), hangUp: hangUp}
 	o.mu.Lock()
@@ -46,6 +49,10 @@ func (o *Overlay) Track(id fsm.SessionID, info *fsmpb.Producer, hangUp func()) *
 
 // Backlogged reports whether the session has deferred changes.
 func (s *Session) Backlogged() bool { return s.backlogged.Load() }
+
+// Rejected reports whether the fence of a deferred registration has rejected it. The deletion may have
+// been earlier than the command, so the nsqd must reconnect and register the names that it has now.
+func (s *Session) Rejected() bool { return s.rejected.Load() }
 
 // Deferring reports whether the next mutation of the session must go to Defer.
 func (s *Session) Deferring() bool { return s.backlogged.Load() || s.overlay.Leaderless() }

@@ -1,0 +1,63 @@
+package lookupd
+
+import (
+	"context"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+)
+
+const (
+	// channelRetention is how long the registry keeps a channel that no operator has declared, after
+	// the last nsqd that had it has deleted it.
+	channelRetention = 24 * time.Hour
+	// maxExpiries bounds the channels that one sweep removes. They must fit into the write queue.
+	maxExpiries = 8192
+)
+
+// enableLifeCycle proposes fsm.EnableLifeCycle if it is needed and all members support it. It does not
+// wait for the commit.
+func (v *v1) enableLifeCycle(ctx context.Context) {
+	if v.reg.View().LifeCycleEnabled() {
+		return
+	}
+	if m := fsm.EnableLifeCycle(); v.reg.CommandSet() >= fsm.CommandSetOf(m) {
+		v.reg.Submit(ctx, m)
+	}
+}
+
+// A channelSweeper finds the channels that have expired. The zero value is ready to use.
+//
+// The start of a channel's retention is replicated, so it survives elections and restarts. It comes
+// from a wall clock, which may be wrong. A channel is therefore removed only if the previous sweep
+// found it unused too.
+type channelSweeper struct {
+	unused map[fsm.UnregisteredChannel]bool
+}
+
+// sweep returns the channels that have expired at now.
+func (s *channelSweeper) sweep(v *fsm.View, now time.Time) (expired []fsm.UnregisteredChannel) {
+	previous := s.unused
+	s.unused = make(map[fsm.UnregisteredChannel]bool)
+	for c := range v.UnregisteredChannels() {
+		if c.Unused.IsZero() {
+			continue
+		}
+		s.unused[c] = true
+		if previous[c] && now.Sub(c.Unused) >= channelRetention && len(expired) < maxExpiries {
+			expired = append(expired, c)
+		}
+	}
+	return expired
+}
+
+// expireChannels runs one sweep and commits its removals. The next sweep repeats those that fail.
+func (v *v1) expireChannels(ctx context.Context, view *fsm.View, now time.Time) {
+	var removals []*fsmpb.Mutation
+	for _, c := range v.maintenance.channels.sweep(view, now) {
+		v.logger.Info("removing an expired channel from the registry; every nsqd that had it has deleted it", "topic", c.Topic, "channel", c.Channel, "unused_since", c.Unused)
+		removals = append(removals, fsm.ExpireChannel(c.Topic, c.Channel, c.Unused))
+	}
+	v.commitBackground(ctx, removals)
+}

@@ -1,0 +1,36 @@
+package lookupd
+
+import (
+	"net/http"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/httpapi"
+	"nsqraft/internal/wire"
+)
+
+// listUnregistered serves GET /unregistered. It does not support blocking queries.
+func (a *httpAPI) listUnregistered(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	q.blocking = false
+	view, header, err := a.readMerged(r.Context(), &q, nil)
+	if err != nil {
+		return nil, err
+	}
+	list := cluster.Unregistered{Topics: []string{}, Channels: []cluster.UnregisteredChannel{}}
+	for _, topic := range view.TopicNames() {
+		if !wire.Ephemeral(topic) && !view.Topic(topic).Registered() {
+			list.Topics = append(list.Topics, topic)
+		}
+	}
+	for c := range view.UnregisteredChannels() {
+		entry := cluster.UnregisteredChannel{Topic: c.Topic, Channel: c.Channel, Declared: c.Declared, Paused: c.Paused, Absent: c.Absent}
+		if !c.Unused.IsZero() {
+			entry.Expires = c.Unused.Add(channelRetention).UTC()
+		}
+		list.Channels = append(list.Channels, entry)
+	}
+	return &httpapi.Response{Value: list, Header: header}, nil
+}
