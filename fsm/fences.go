@@ -23,6 +23,10 @@ type deletedNames struct {
 	byName  tree[string, uint64] // the log index, by pairKey(topic, channel)
 	byIndex tree[string, queue]  // by timeKey(index, key in byName)
 	evicted uint64               // the highest index that was evicted
+
+	// unrecorded is the highest index at which a deletion may have preceded EnableLifeCycle. It is local
+	// to a process, and higher after a Restore, so no mutation may depend on it.
+	unrecorded uint64
 }
 
 // Fence returns the fence for a command that is received while v is the member's registry.
@@ -71,6 +75,7 @@ func (s *state) exists(topic, channel string) bool {
 // pending on another member.
 func (r *Registry) recordDeleted(n queue) {
 	if r.lifeCycleSince == 0 {
+		r.deleted.unrecorded = r.index
 		return
 	}
 	r.forgetDeleted(n)
@@ -106,12 +111,16 @@ func (r *Registry) forgetDeleted(n queue) uint64 {
 	return index
 }
 
-// keepName creates a name that an nsqd registered on a connection that has closed since. Unlike a
-// connected nsqd, that nsqd cannot confirm the name, so deletions before the record began count too.
+// MayKeepName reports whether a KeepName with that fence is safe to propose. It is not if the name may
+// have been deleted after the fence and before EnableLifeCycle, which v must include.
+func (v *View) MayKeepName(topic, channel string, fence uint64) bool {
+	return fence > v.deleted.unrecorded || v.exists(topic, channel)
+}
+
+// keepName creates a name that an nsqd registered on a connection that has closed since.
 func (r *Registry) keepName(m *fsmpb.KeepName) Result {
 	topic, channel := m.GetTopic(), m.GetChannel()
-	unrecorded := r.lifeCycleSince == 0 || m.GetFence() <= r.lifeCycleSince
-	if unrecorded && !r.exists(topic, channel) || r.fencedOut(topic, channel, m.GetFence()) {
+	if r.lifeCycleSince == 0 || r.fencedOut(topic, channel, m.GetFence()) {
 		return ResultStale
 	}
 	r.createChannel(r.createTopic(topic), channel)

@@ -8,7 +8,8 @@ import (
 
 // The life cycle of names comprises fences (fences.go), the expiry of channels (expiry.go) and
 // dormant topics. It changes the effect of mutations that older versions also apply. All of it is
-// therefore off until EnableLifeCycle, which no older member can apply.
+// therefore off until EnableLifeCycle, which no older member can apply. That prevents a downgrade, so
+// members propose it only when a mutation needs it.
 //
 // A dormant topic is an ephemeral topic that has lost its last registration and still has durable
 // channels. As in upstream NSQ, lookups do not find the topic, but an nsqd that creates it again
@@ -16,6 +17,26 @@ import (
 
 // LifeCycleEnabled reports whether EnableLifeCycle has been applied.
 func (v *View) LifeCycleEnabled() bool { return v.lifeCycleSince > 0 }
+
+// NeedsLifeCycle reports whether EnableLifeCycle should be proposed before m: the life cycle is off,
+// and m deletes a name, registers a channel that could expire or outlive its topic, or declares a
+// registered channel.
+func (v *View) NeedsLifeCycle(m *fsmpb.Mutation) bool {
+	if v.LifeCycleEnabled() {
+		return false
+	}
+	switch k := m.GetKind().(type) {
+	case *fsmpb.Mutation_Register:
+		topic, channel := k.Register.GetTopic(), k.Register.GetChannel()
+		return channel != "" && !ephemeral(channel) && (ephemeral(topic) || !v.exists(topic, channel))
+	case *fsmpb.Mutation_CreateChannel:
+		topic, channel := k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()
+		return v.exists(topic, channel) && v.TopicOrDormant(topic).Declared(channel) == 0
+	case *fsmpb.Mutation_DeleteTopic, *fsmpb.Mutation_DeleteChannel:
+		return true
+	}
+	return false
+}
 
 // TopicOrDormant is like Topic, but also returns an ephemeral topic of which only the durable
 // channels remain.
@@ -81,12 +102,13 @@ func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 		if b.needsLifeCycle {
 			return errors.New("a topic has life cycle state, but the life cycle is not enabled")
 		}
+		b.deleted.unrecorded = b.index
 		return nil
 	}
 	if rec.GetSince() == 0 || rec.Since > b.index || rec.GetEvicted() > b.index {
 		return errors.New("the life cycle has an invalid index")
 	}
-	b.lifeCycleSince, b.deleted.evicted = rec.Since, rec.Evicted
+	b.lifeCycleSince, b.deleted.unrecorded, b.deleted.evicted = rec.Since, rec.Since, rec.Evicted
 	b.facts += b.lifeCycleFact()
 	return b.addDeletedNames(rec.GetDeleted())
 }

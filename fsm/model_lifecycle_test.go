@@ -30,10 +30,6 @@ func newTwinLifeCycle() twinLifeCycle {
 	return twinLifeCycle{deleted: make(map[queue]uint64), released: make(map[queue]int64), absent: make(map[twinAbsence]uint64)}
 }
 
-func (w *twin) exists(n queue) bool {
-	return slices.Contains(w.channels, [2]string{n.topic, n.channel}) || n.channel == "" && slices.Contains(w.topics, n.topic)
-}
-
 func (w *twin) fencedOut(n queue, fence uint64) bool {
 	return fence > 0 && max(w.cycle.deleted[n], w.cycle.deleted[queue{n.topic, ""}]) >= fence
 }
@@ -129,7 +125,7 @@ func (w *twin) forgetDormant(topic string) {
 
 func (w *twin) keepName(m *fsmpb.KeepName) Result {
 	n := queue{m.Topic, m.Channel}
-	if w.fencedOut(n, m.Fence) || !w.exists(n) && (w.cycle.since == 0 || m.Fence <= w.cycle.since) {
+	if w.fencedOut(n, m.Fence) || w.cycle.since == 0 {
 		return ResultStale
 	}
 	w.know(n.topic, n.channel)

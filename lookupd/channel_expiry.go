@@ -16,17 +16,6 @@ const (
 	maxExpiries = 8192
 )
 
-// enableLifeCycle proposes fsm.EnableLifeCycle if it is needed and all members support it. It does not
-// wait for the commit.
-func (v *v1) enableLifeCycle(ctx context.Context) {
-	if v.reg.View().LifeCycleEnabled() {
-		return
-	}
-	if m := fsm.EnableLifeCycle(); v.reg.CommandSet() >= fsm.CommandSetOf(m) {
-		v.reg.Submit(ctx, m)
-	}
-}
-
 // A channelSweeper finds the channels that have expired. The zero value is ready to use.
 //
 // The start of a channel's retention is replicated, so it survives elections and restarts. It comes

@@ -25,6 +25,7 @@
 //	session_absent.go      nsqds that disconnected unexpectedly
 //	session_departures.go  removing an exited nsqd's sessions on failed members
 //	sessions.go            the table of this member's connections
+//	lifecycle.go           enabling the life cycle of names when it is first needed
 //	channel_expiry.go      removing the channels that every nsqd has deleted
 //	http*.go               the HTTP API; http_cluster.go: /cluster; http_journal.go: /journal, /notices
 //	metrics*.go            Prometheus metrics

@@ -176,8 +176,8 @@ func (f *fakeRegistry) apply(tb testing.TB, m *fsmpb.Mutation) {
 	}
 }
 
-// log returns what was applied since the last call, in short. It omits EnableLifeCycle, which no
-// command causes.
+// log returns what was applied since the last call, in short. It omits EnableLifeCycle, which
+// precedes the first mutation that needs it.
 func (f *fakeRegistry) log() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

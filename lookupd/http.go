@@ -289,7 +289,7 @@ func (a *httpAPI) commitFenced(r *http.Request, m *fsmpb.Mutation) error {
 func (a *httpAPI) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
 	defer cancel()
-	result, err := a.reg.Submit(ctx, m).Wait()
+	result, err := submit(ctx, a.reg, m).Wait()
 	switch {
 	case errors.Is(err, replica.ErrUnavailable):
 		return 0, errNoLeader

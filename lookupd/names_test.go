@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -91,6 +92,7 @@ func TestCommandAfterADeletionSucceedsOnALaggingMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newTestV1(newFakeRegistry())
 		c, d := identified(t, v, 0), fakeDiscovery(t, v)
+		c.reg.apply(t, fsm.EnableLifeCycle())
 		deleteUnseen := func() {
 			c.reg.lag()
 			c.reg.apply(t, fsm.DeleteTopic("t"))
@@ -113,21 +115,43 @@ func TestCommandAfterADeletionSucceedsOnALaggingMember(t *testing.T) {
 	})
 }
 
-func TestLifeCycleWaitsForAllMembers(t *testing.T) {
+func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := newFakeRegistry()
-		reg.commandSet = fsm.CommandSetOf(fsm.EnableLifeCycle()) - 1
-		v := newTestV1(reg)
-		go v.followDepartures(t.Context())
-		identified(t, v, 0)
-		if time.Sleep(time.Minute); reg.View().LifeCycleEnabled() {
-			t.Fatal("the life cycle is enabled although a member does not support it")
-		}
+		reg.commandSet = lifeCycleCommandSet - 1
+		c := identified(t, newTestV1(reg), 0)
+		c.want(c.send("REGISTER t old\n"), "OK")
 		reg.set(func(f *fakeRegistry) { f.commandSet++ })
-		if time.Sleep(2 * departureTick); !reg.View().LifeCycleEnabled() {
-			t.Fatal("the life cycle is not enabled after the upgrade")
+		c = identified(t, c.v1, 1)
+		if c.want(c.send("REGISTER t old\nPING\n"), "OK", "OK"); reg.View().LifeCycleEnabled() {
+			t.Fatal("the life cycle is enabled without a need, which prevents a downgrade")
+		}
+		c.want(c.send("REGISTER t new\nUNREGISTER t\n"), "OK", "OK")
+		if got := slices.Collect(reg.View().UnregisteredChannels()); len(got) != 1 || got[0].Unused.IsZero() {
+			t.Errorf("the unregistered channels are %+v, want the first new one to expire", got)
 		}
 	})
+}
+
+func TestOverlayEnablesTheLifeCycle(t *testing.T) {
+	for _, disconnects := range []bool{false, true} {
+		withMembers(t, func(t *testing.T, c *members) {
+			n := c.all["n1"]
+			c.killOthers(n)
+			time.Sleep(2 * time.Second)
+			if conn := n.nsqd(t, "a", stockNSQD, "t c"); disconnects {
+				conn.close()
+			} else {
+				defer conn.close()
+			}
+			c.restoreQuorum()
+			c.eventually(10*time.Second, "the overlay is committed", func() bool { return !n.v1.sessions.Uncommitted() })
+			c.leader().discovery(t).wantChannels("t&consistent=true", "c")
+			if v := c.leader().View(); !v.LifeCycleEnabled() || v.Topic("t").Declared("c") != 0 {
+				t.Errorf("disconnected %t: life cycle enabled %t, declared at %d", disconnects, v.LifeCycleEnabled(), v.Topic("t").Declared("c"))
+			}
+		})
+	}
 }
 
 func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {

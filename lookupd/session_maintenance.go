@@ -28,7 +28,6 @@ type maintenance struct {
 // effect.
 func (v *v1) maintainRecords(ctx context.Context) {
 	m, view, now := &v.maintenance, v.reg.View(), time.Now()
-	v.enableLifeCycle(ctx)
 	typed := v.reg.CommandSet() >= replicationCommandSet
 	if view.JournalChanged() != m.journal || typed != m.typed {
 		var mutations []*fsmpb.Mutation

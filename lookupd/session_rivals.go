@@ -34,9 +34,7 @@ func (s *session) open(older []*session) response {
 	if s.reg.CommandSet() < 2 {
 		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
 	}
-	if s.beginRound(); !s.round.deferred {
-		s.enableLifeCycle(s.round.ctx) // now, so that the first channels of a new registry can expire too
-	}
+	s.beginRound()
 	for _, o := range older {
 		// A deferred SetAside could hide the nsqd before its new registrations are committed.
 		if !s.round.deferred && !o.activeSinceRival.Load() && mayBeSameNSQD(o.info, s.info) {

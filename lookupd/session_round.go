@@ -40,7 +40,7 @@ func (s *session) propose(m *fsmpb.Mutation) response {
 	if s.beginRound(); s.round.deferred {
 		return response{mutation: m}
 	}
-	return response{mutation: m, proposal: s.reg.Submit(s.round.ctx, m)}
+	return response{mutation: m, proposal: submit(s.round.ctx, s.reg, m)}
 }
 
 // unchanged reports whether a command would change nothing, so that it needs no log entry.

@@ -17,6 +17,9 @@ const (
 	maxPassMutations = 8192
 )
 
+// lifeCycleCommandSet is the command set that introduced EnableLifeCycle and KeepName.
+var lifeCycleCommandSet = fsm.CommandSetOf(fsm.EnableLifeCycle())
+
 // A pass is one round of committing.
 type pass struct {
 	mutations   []*fsmpb.Mutation
@@ -24,6 +27,7 @@ type pass struct {
 	names       map[keptName]uint64
 	disconnects []*disconnect
 	lost        []*Session
+	enable      bool // EnableLifeCycle must precede the mutations
 }
 
 // A share is the part of a pass that belongs to one session.
@@ -58,6 +62,10 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost {
 		s.hangUp()
+	}
+	if p.enable {
+		// If this fails, the mutations apply as they did before the life cycle.
+		o.member.Submit(ctx, fsm.EnableLifeCycle())
 	}
 	results, err := o.submit(ctx, p.mutations)
 	if err != nil {
@@ -137,6 +145,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	if o.allPlanned(planned) {
 		p.addRemovals(o, view, commandSet)
 	}
+	p.enable = commandSet >= lifeCycleCommandSet && !view.LifeCycleEnabled() && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
 	o.replay(o.member.Unapplied())
 	return p
 }
@@ -200,21 +209,22 @@ func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {
 	}
 }
 
-// addRemovals appends the effect of the closed sessions. Until the life cycle is enabled, the registry
-// has no record of deletions, so their names are discarded. The nsqds register them when they return.
+// addRemovals appends the effect of the closed sessions. It discards their names if the registry has no
+// record of the deletions since. The nsqds register those names when they return.
 func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 	p.names = make(map[keptName]uint64)
 	for n, fence := range o.names {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		m := fsm.KeepName(n.topic, n.channel, n.nsqd, fence)
-		if !view.LifeCycleEnabled() {
+		switch enabled, supported := view.LifeCycleEnabled(), commandSet >= lifeCycleCommandSet; {
+		case enabled != supported: // the name waits for EnableLifeCycle, or for the member to learn the sets
+		case enabled && view.MayKeepName(n.topic, n.channel, fence):
+			p.names[n] = fence
+			p.mutations = append(p.mutations, fsm.KeepName(n.topic, n.channel, n.nsqd, fence))
+		default:
 			delete(o.names, n)
 			o.invalidate()
-		} else if fsm.CommandSetOf(m) <= commandSet { // otherwise the member has yet to learn the sets
-			p.names[n] = fence
-			p.mutations = append(p.mutations, m)
 		}
 	}
 	for key, d := range o.disconnects {
