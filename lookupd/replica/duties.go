@@ -46,7 +46,7 @@ type duties struct {
 	term        atomic.Pointer[term] // the term that this member leads, or nil
 	graceTimers graceTimers
 	commandSets commandSets
-	liveVoters  atomic.Uint32 // live voters as the leader last counted them
+	liveVoters  atomic.Uint32 // quorum.dependableVoters as the leader last reported it
 }
 
 // A term is a Raft term in which this member is the leader and has applied an entry.

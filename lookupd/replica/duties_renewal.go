@@ -101,7 +101,7 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	d.reads.settling.report(t.number, req.Node, req.Uncommitted)
 	unsettled := d.uncommitted() || !d.reads.othersSettled() // before Applied is read
 	return &peerpb.RenewResponse{
-		Applied: d.local.view().Index(), Age: int64(age), Live: uint32(d.quorum.liveVoters()), Waits: d.graceTimers.snapshot(now),
+		Applied: d.local.view().Index(), Age: int64(age), Live: uint32(d.quorum.dependableVoters()), Waits: d.graceTimers.snapshot(now),
 		CommandSet: d.commandSet(), CommandSets: sets, Unsettled: unsettled,
 	}, nil
 }

@@ -79,11 +79,6 @@ func (p *linkProber) run(ctx context.Context) {
 	defer tick.Stop()
 	var changed time.Time
 	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 		peers, now := p.quorum.linkPeers(), time.Now()
 		p.quorum.links.track(peers, p.quorum.probeTimeout())
 		for s, t := range targets {
@@ -110,6 +105,11 @@ func (p *linkProber) run(ctx context.Context) {
 					p.probe(ctx, t)
 				})
 			}
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
 		}
 	}
 }

@@ -194,6 +194,35 @@ func TestLeaderThatHearsNoQuorumEndsNoSession(t *testing.T) {
 	})
 }
 
+func TestChainIsLedByItsMiddleAndToleratesNoFailure(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		c.survives(cuts([2]int{0, 2}))
+		if leader := c.leader(); leader.id != "n2" {
+			t.Errorf("%s is the leader, want n2", leader.id)
+		}
+		for _, id := range c.ids {
+			c.reportsLeader(id, true, 0)
+			if got := c.nodes[id].ClusterStatus(t.Context()).FailureTolerance; got != 0 {
+				t.Errorf("the status of %s has the failure tolerance %d, want 0", id, got)
+			}
+		}
+	})
+}
+
+func TestRestartedMemberHasNoBrokenLinksWhenItIsReady(t *testing.T) {
+	t.Parallel()
+	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
+		c.kill("n3")
+		time.Sleep(recoveryLimit)
+		c.reportsLinks("n2", map[string]cluster.LinkKind{"n3": cluster.LinkUnreachable})
+		c.eventually(recoveryLimit, "n3 is ready", c.start("n3").report.healthy)
+		for _, id := range c.ids {
+			c.reportsLinks(id, nil)
+		}
+	})
+}
+
 func TestLeadershipMovesToTheBestConnectedOfFiveMembers(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

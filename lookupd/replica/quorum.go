@@ -236,6 +236,24 @@ func (q *quorum) liveVoters() int {
 	return live
 }
 
+// dependableVoters returns the number of voters from which this leader derives the failure tolerance;
+// see dependable.
+func (q *quorum) dependableVoters() int {
+	voters, successor := len(q.voterIDs()), 0
+	for _, s := range q.linkPeers() {
+		if s.Suffrage == raft.Voter && q.live(s) {
+			theirs, _ := q.links.reportedBy(s.ID, voters)
+			successor = max(successor, theirs.possible)
+		}
+	}
+	return dependable(voters, q.liveVoters(), successor)
+}
+
+// dependable returns the number of voters that count towards the failure tolerance. live voters work
+// with the leader, and its best successor is connected to successor voters. Followers that are
+// connected only through the leader do not survive its failure, although they form a quorum now.
+func dependable(voters, live, successor int) int { return min(live, max(successor, voters/2+1)) }
+
 // watch follows Raft's leadership until ctx is done. It runs lead for each term that this member
 // leads, calls ended when it steps down, and notifies q.leading of leader changes.
 func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term uint64), ended func(term uint64)) {

@@ -78,8 +78,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	case r.membership.departed() != "":
 		st.Role = "removed"
 	}
-	healthy = slices.DeleteFunc(healthy, func(id string) bool { return linkBroken(st.Members, id, st.Leader) })
-	st.FailureTolerance = max(-1, len(healthy)-(st.Voters/2+1))
+	st.FailureTolerance = failureTolerance(st, healthy)
 	slices.SortFunc(st.Members, func(a, b *cluster.Member) int { return strings.Compare(a.ID, b.ID) })
 	return st
 }

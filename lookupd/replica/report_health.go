@@ -99,7 +99,7 @@ func (r *report) stats() Stats {
 	switch {
 	case !st.HasLeader:
 	case st.IsLeader:
-		live = r.quorum.liveVoters()
+		live = r.quorum.dependableVoters()
 	default:
 		live = int(r.duties.liveVoters.Load())
 	}

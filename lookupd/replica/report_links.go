@@ -29,6 +29,25 @@ func brokenLinks(st *peerpb.StatusResponse) (broken []cluster.BrokenLink) {
 	return broken
 }
 
+// failureTolerance returns st.FailureTolerance, given the IDs of the healthy voters.
+func failureTolerance(st *cluster.Status, healthy []string) int {
+	connected := func(id string) (n int) {
+		for _, other := range healthy {
+			if !linkBroken(st.Members, id, other) {
+				n++
+			}
+		}
+		return n
+	}
+	successor := 0
+	for _, id := range healthy {
+		if id != st.Leader {
+			successor = max(successor, connected(id))
+		}
+	}
+	return max(-1, dependable(st.Voters, connected(st.Leader), successor)-(st.Voters/2+1))
+}
+
 // linkBroken reports whether one of the members a and b reports a broken link to the other.
 func linkBroken(members []*cluster.Member, a, b string) bool {
 	return slices.ContainsFunc(members, func(m *cluster.Member) bool {
