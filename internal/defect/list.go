@@ -11,6 +11,7 @@ const (
 	NoGrace           Defect = "no-grace"
 	NoSync            Defect = "no-sync"
 	SameInstance      Defect = "same-instance"
+	IgnoreLinks       Defect = "ignore-links"
 
 	// nsqlookupd: responses.
 	AckFirst       Defect = "ack-first"
@@ -46,6 +47,7 @@ var All = []struct {
 	{NoGrace, "the sessions of a failed member expire immediately instead of after --session-grace"},
 	{NoSync, "the log and the commit mark are written without fsync"},
 	{SameInstance, "a member that lost its disk rejoins with its old identity and votes"},
+	{IgnoreLinks, "a leader keeps its leadership although another member is better connected"},
 	{AckFirst, "IDENTIFY, REGISTER and UNREGISTER are acknowledged before they are committed"},
 	{ReadUnverified, "a leader serves consistent reads without confirming that it is still the leader and has applied the previous leader's entries"},
 	{ReadOwnCopy, "every member serves consistent reads from its local state"},

@@ -26,6 +26,8 @@ var patches = []patch{
 		`(waited > d.opts.SessionGrace || waited > 0 && defect.On(defect.NoGrace))`},
 	before("lookupd/replica/internal/storage", `return Identity{Format: dataFormat, Node: node, Instance: RandomID(8)}`,
 		`if defect.On(defect.SameInstance) { return Identity{Format: dataFormat, Node: node, Instance: "of-old-times"} }`),
+	after("lookupd/replica", `func (s *succession) watchLinks(ctx context.Context) {`,
+		`if defect.On(defect.IgnoreLinks) { return }`),
 
 	// no-sync affects the log, the log's own mark and the commit mark.
 	after("lookupd/wal", `func (s *segment) sync() error {`,

@@ -39,7 +39,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	changes := newFinding("drill/"+name+"/leaders", false, "The leader changes no more often than the drill allows.")
 	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not fail.")
 	var gaps, leaders, recoveries spread
-	mostChanges, failed, made := 0, 0, 0
+	mostChanges, failed, lagging, made := 0, 0, 0, 0
 	for _, i := range times {
 		what, fig := episodes[i], &figures[i]
 		if !what.verified {
@@ -78,9 +78,14 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			changes.violate("unstable: %s: %s", what, numbered(fig.LeaderChanges, "new leader"))
 		}
 		made += fig.Lookups
-		failed += fig.LookupsFailed
-		if fig.LookupsFailed > 0 {
-			lookups.violate("failed: %s: %d of %d lookups failed, for up to %s", what, fig.LookupsFailed, fig.Lookups, seconds(fig.LookupGap))
+		failures := fig.LookupsFailed
+		if b.EachMember > maxLag { // the bound allows a member to lag
+			failures -= fig.LookupsLagging
+			lagging += fig.LookupsLagging
+		}
+		failed += failures
+		if failures > 0 {
+			lookups.violate("failed: %s: %d of %d lookups failed, for up to %s", what, failures, fig.Lookups, seconds(fig.LookupGap))
 		}
 	}
 	if len(recoveries.values) == 0 {
@@ -90,6 +95,9 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	gap.Observed, recovery.Observed = gaps.String(), recoveries.String()
 	changes.Observed = fmt.Sprintf("at most %d; time to a new leader: %s", mostChanges, &leaders)
 	lookups.Observed = fmt.Sprintf("%d of %d failed", failed, made)
+	if lagging > 0 {
+		lookups.Observed += fmt.Sprintf("; a lagging member returned 503 for an unknown topic %s", numbered(lagging, "time"))
+	}
 	for _, claim := range []*finding{gap, recovery, changes, lookups} {
 		claim.setEvidence("ran %s%s", numbered(len(times), "time"), e.pauseNote())
 	}

@@ -72,3 +72,25 @@ func TestMissIsNarrowOnlyCloseToItsBound(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyADrillOfBrokenLinksAllowsALaggingMembers503(t *testing.T) {
+	const at = 4 * time.Second
+	for _, tt := range []struct {
+		drill   string
+		staleMS int64
+		want    Status
+	}{
+		{"mtu-black-hole", 2500, Holds},
+		{"mtu-black-hole", 100, Missed},
+		{"leader-isolated", 2500, Missed},
+	} {
+		run := brokenLinkRun(tt.drill, "black_hole", "n1", func(*Op, time.Duration) bool { return false })
+		run.Ops = append(run.Ops,
+			Op{Kind: Lookup, Node: "n2", Topic: "t", Call: at, Return: at, Outcome: Done, Answer: &Answer{Known: true, KnownLeader: true, StaleMS: tt.staleMS}},
+			Op{Kind: Lookup, Node: "n2", Topic: "new", Call: at, Return: at, Outcome: Refused, Status: 503, Error: "NOT_READY"})
+		run.Sort()
+		if c := boundClaim(t, run, "drill/"+tt.drill+"/lookups"); c.Status != tt.want {
+			t.Errorf("%s with a data age of %d ms: got %+v, want %s", tt.drill, tt.staleMS, c, tt.want)
+		}
+	}
+}

@@ -26,6 +26,10 @@ type Figure struct {
 	LookupsFailed int           `json:"lookups_failed"`
 	LookupGap     time.Duration `json:"lookup_gap"`    // longest time for which a surviving member's default lookups failed
 	SessionsLost  int           `json:"sessions_lost"` // on surviving members, as counted by deadline/sessions
+
+	// LookupsLagging counts those of LookupsFailed that a lagging member had to answer with 503,
+	// because it did not know the topic.
+	LookupsLagging int `json:"lookups_lagging"`
 }
 
 // Figures returns the measurements of each episode of run, sorted by start time.
@@ -119,11 +123,14 @@ func (ep *episode) String() string {
 const Aftermath = time.Second
 
 // calls holds the operations that figures measures. Each list is sorted by Call.
-type calls struct{ writes, lookups, lost []*Op }
+type calls struct {
+	writes, lookups, lost []*Op
+	lag                   *lagEvidence
+}
 
 func (e *evidence) figures(episodes []*episode) []Figure {
 	run := e.run
-	var c calls
+	c := calls{lag: newLagEvidence(run)}
 	for i := range run.Ops {
 		op := &run.Ops[i]
 		switch {
@@ -189,6 +196,9 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		} else {
 			fig.LookupsFailed++
 			failing.addFailure(op)
+			if c.lag.explains(op) {
+				fig.LookupsLagging++
+			}
 		}
 	}
 	fig.LookupGap = failing.gap

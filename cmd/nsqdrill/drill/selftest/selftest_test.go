@@ -49,6 +49,7 @@ var proofs = []proof{
 	{defect.NoGrace, "leader-kill", "available/never-loses-live-nsqd", false},
 	{defect.NoSync, "power-cut", lostLog, true},
 	{defect.SameInstance, "wiped-majority", lostLog, false},
+	{defect.IgnoreLinks, "leader-firewalled", "drill/leader-firewalled/members", false},
 	{defect.AckFirst, "follower-kill", "registry/no-stale-consistent-read", false},
 	{defect.ReadUnverified, "disk-hang", "registry/no-stale-consistent-read", true},
 	{defect.ReadOwnCopy, "leader-isolated", "linear/topic", false},
@@ -180,15 +181,19 @@ func find(t *testing.T, normal, defective string, p proof) time.Duration {
 	if p.disks && d.code == 4 && strings.Contains(d.stderr, "none of the drills can run") {
 		t.Skip(d.stderr)
 	}
-	if d.code != 1 {
-		t.Fatalf("exit code %d, want 1, safety violated:\n%s\n%s", d.code, d.stdout, d.stderr)
+	code, status := 1, history.Violated
+	if strings.HasPrefix(p.claims, "drill/") { // a time bound can only be missed
+		code, status = 2, history.Missed
+	}
+	if d.code != code {
+		t.Fatalf("exit code %d, want %d, %s:\n%s\n%s", d.code, code, status, d.stdout, d.stderr)
 	}
 	for _, c := range d.report.Claims {
-		if slices.Contains(typed.List(p.claims), c.ID) && c.Status == history.Violated {
+		if slices.Contains(typed.List(p.claims), c.ID) && c.Status == status {
 			return d.took
 		}
 	}
-	t.Errorf("%s: not violated:\n%s", p.claims, d.stdout)
+	t.Errorf("%s: not %s:\n%s", p.claims, status, d.stdout)
 	return d.took
 }
 
