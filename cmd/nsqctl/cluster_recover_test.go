@@ -8,6 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"nsqraft/internal/clusterinfo"
 )
 
 // After the recovery of a member that has moved, the others must join it at its new address.
@@ -36,5 +39,27 @@ func TestRecoverMovedSurvivor(t *testing.T) {
 	code := run(t.Context(), []string{"cluster", "recover", "--yes", "--lookupd-http-address=" + survivor.Listener.Addr().String()}, strings.NewReader(""), &out, &out, noEnvironment)
 	if got := out.String(); code != exitOK || strings.Contains(got, "n1:4162") || !strings.Contains(got, "--join=new:4162") {
 		t.Errorf("code %d, output:\n%s", code, got)
+	}
+}
+
+func TestRecoverWaitsForTheSurvivorDespiteWaitingNodes(t *testing.T) {
+	t.Parallel()
+	serve := func(delay time.Duration, c *clusterinfo.Cluster) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(delay)
+			w.Header().Set("X-NSQ-Content-Type", "nsq; version=1.0")
+			json.NewEncoder(w).Encode(c)
+		}))
+		t.Cleanup(server.Close)
+		return server.Listener.Addr().String()
+	}
+	c := members("n1 candidate", "n2 unreachable", "n3 unreachable")
+	survivor, waiting := serve(2*discoveryGrace, c), serve(0, &clusterinfo.Cluster{NodeID: "n2", Members: []*clusterinfo.Member{}})
+	for _, m := range c.Members {
+		m.HTTPAddress = ""
+	}
+	c.NodeID, c.Term, c.Members[0].HTTPAddress = "n1", 2, survivor
+	if out := outputOf(t, waiting+","+survivor, "cluster recover --dry-run --timeout=30s"); !strings.Contains(out, "n1 will form a new single-member cluster") {
+		t.Errorf("output:\n%s", out)
 	}
 }

@@ -106,7 +106,8 @@ func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answe
 
 // fetchStatuses requests the cluster status from all lookupds concurrently and returns the
 // answers in the same order. It calls cancel, which must cancel ctx, discoveryGrace after the first
-// success.
+// response of a cluster member. A node that is waiting to join does not count: it responds at once,
+// while a member first waits for its unreachable peers.
 func (dc *daemonClient) fetchStatuses(ctx context.Context, cancel func(), lookupds []string) []statusResponse {
 	answers := make([]statusResponse, len(lookupds))
 	var wg sync.WaitGroup
@@ -115,7 +116,7 @@ func (dc *daemonClient) fetchStatuses(ctx context.Context, cancel func(), lookup
 		wg.Go(func() {
 			c, err := dc.client.Cluster(ctx, address)
 			answers[i] = statusResponse{address, c, err}
-			if err == nil {
+			if err == nil && c.Voters > 0 {
 				first.Do(func() { time.AfterFunc(discoveryGrace, cancel) })
 			}
 		})
