@@ -122,6 +122,23 @@ type selection struct {
 	match    pattern
 	inactive bool // only objects that no nsqd has
 	yes, dry bool
+
+	unread []string // with inactive: the missing nsqds, whose topics and channels are unknown
+}
+
+// findUnreadNSQDs sets s.unread from v, and reports that those nsqds restrict the selection.
+func (p *program) findUnreadNSQDs(s *selection, v *clusterinfo.View) {
+	if !s.inactive {
+		return
+	}
+	for _, n := range p.health.judge.Look(v).NSQDs {
+		if n.Stats == nil && !v.FailedOver(n) {
+			s.unread = append(s.unread, n.Address)
+		}
+	}
+	if s.unread != nil {
+		p.console.note("skipping the names that nsqd %s may have, because it does not respond; see nsqctl status", phrase.List(s.unread))
+	}
 }
 
 // bulk reports whether the flags select the objects, instead of names.
@@ -129,12 +146,14 @@ func (s *selection) bulk() bool { return s.match.given() || s.inactive }
 
 // selectsTopic reports whether the flags select t.
 func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
-	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || t.Inactive() && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
+	return s.bulk() && s.match.ok(t.Name) && (!s.inactive || t.Inactive() && s.unread == nil && !slices.ContainsFunc(t.Channels, onAbsentNSQD))
 }
 
 // selectsChannel reports whether the flags select c, a channel of t. name is compared with --match.
 func (s *selection) selectsChannel(t *clusterinfo.Topic, c *clusterinfo.Channel, name string) bool {
-	return s.match.ok(name) && (!s.inactive || c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c))
+	deletedByAll := c.Unregistered != nil && !c.Unregistered.Expires.IsZero()
+	unused := c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && (s.unread == nil || deletedByAll)
+	return s.match.ok(name) && (!s.inactive || unused)
 }
 
 // onAbsentNSQD reports whether the registry records that a disconnected nsqd has c.
@@ -172,6 +191,7 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			p.findUnreadNSQDs(&s, v)
 			objects := []object{}
 			for _, name := range args {
 				t, err := topicOf(v, name)
@@ -209,6 +229,7 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			p.findUnreadNSQDs(&s, v)
 			objects, err := channelObjects(v, a, &s, args)
 			if err != nil {
 				return err

@@ -174,6 +174,12 @@ func TestInactiveSkipsNamesOfMissingNSQDs(t *testing.T) {
 	if s.selectsChannel(&clusterinfo.Topic{StaleNodes: 1}, &clusterinfo.Channel{Name: "c"}, "c") {
 		t.Error("--inactive selects a channel that an unresponsive nsqd may have")
 	}
+	s.unread = []string{"queue1:4151"}
+	declared := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Declared: true}}
+	expiring := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Expires: time.Now()}}
+	if topic := new(clusterinfo.Topic); s.selectsTopic(topic) || s.selectsChannel(topic, declared, "c") || !s.selectsChannel(topic, expiring, "c") {
+		t.Error("while an nsqd is missing, --inactive must select only the channels that every nsqd has deleted")
+	}
 }
 
 func TestRestoreStatesItsEffectOnRunningNSQDs(t *testing.T) {
