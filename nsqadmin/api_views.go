@@ -154,9 +154,11 @@ func (h *api) listTopics(r *http.Request) (any, error) {
 			Message string              `json:"message"`
 		}{inactive, message}, nil
 	}
-	names := make([]string, len(v.Topics))
-	for i, t := range v.Topics {
-		names[i] = t.Name
+	names := make([]string, 0, len(v.Topics))
+	for _, t := range v.Topics {
+		if t.Registered || !t.Inactive() { // as upstream, omit an ephemeral topic of which only channels remain
+			names = append(names, t.Name)
+		}
 	}
 	return struct {
 		Topics  []string `json:"topics"`

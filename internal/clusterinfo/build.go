@@ -445,7 +445,7 @@ func (b *builder) addRegistryOnly(l *Lookupd) {
 	for i, u := range l.Unregistered {
 		t := b.entry(u.Topic).topic
 		at := t.channel(u.Channel)
-		t.Channels[at].Unregistered, t.Registered = &l.Unregistered[i], true
+		t.Channels[at].Unregistered = &l.Unregistered[i]
 	}
 	for name, channels := range l.RegistryOnly {
 		t := b.entry(name).topic

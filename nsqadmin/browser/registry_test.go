@@ -25,6 +25,8 @@ func TestRegistryOnlyChannelIsShownAndDeleted(t *testing.T) {
 	tb.button("Delete")
 	tb.see("The queue exists on no nsqd")
 	tb.shot("registry-only-confirm")
-	tb.button("Delete channel")
+	tb.fill("dialog input[name=typed]", "legacy")
+	tb.button("Delete")
+	tb.see("Inactive topics")
 	tb.gone("Inactive channels")
 }
