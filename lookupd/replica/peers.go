@@ -25,6 +25,10 @@ const (
 	// once, in up to 2.5 MB.
 	maxMessage = 4 << 20
 
+	// flowWindow is gRPC's flow control window, in bytes. It is fixed, because gRPC would otherwise
+	// follow every request and response with a ping to estimate the bandwidth.
+	flowWindow = maxMessage
+
 	// connectTimeout limits one connection attempt; see port.connectWithin. It is short so that
 	// the next attempt soon finds a link that has recovered.
 	connectTimeout = 1500 * time.Millisecond
@@ -34,6 +38,8 @@ func grpcOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxConcurrentStreams(1024),
+		grpc.StaticStreamWindowSize(flowWindow),
+		grpc.StaticConnWindowSize(flowWindow),
 		grpc.ConnectionTimeout(helloTimeout),
 	}
 }
@@ -155,6 +161,8 @@ func newClient(addr string, dial func(context.Context) (net.Conn, error)) (*grpc
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the port has its own TLS
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) }),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+		grpc.WithStaticStreamWindowSize(flowWindow),
+		grpc.WithStaticConnWindowSize(flowWindow),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 250 * time.Millisecond},
 			MinConnectTimeout: helloTimeout,
