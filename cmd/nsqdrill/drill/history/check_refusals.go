@@ -162,11 +162,11 @@ func (e *evidence) quorumCause(op *Op) cause {
 	return tolerated
 }
 
-// lossCause classifies the loss of s at t. The loss is tolerated if a command was delayed, writes
-// had stopped or the leader changed.
+// lossCause classifies the loss of s at t. The loss is tolerated if a command was delayed or
+// discarded, writes had stopped or the leader changed.
 func (e *evidence) lossCause(s *session, t time.Duration) cause {
 	from := min(s.lastDone, max(0, t-2*deadline))
-	if s.late || s.waited >= closesAfter || e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
+	if s.late || s.waited >= closesAfter || s.rejected <= t || e.standstill.overlap(from, t) || e.changedLeader(t-electedWithin, t+electedWithin) {
 		return tolerated
 	}
 	return dropped

@@ -65,6 +65,9 @@ type session struct {
 	end      *Op           // Disconnect, Vanish or Lost; nil: it stayed open
 	late     bool          // the last answer came after an upstream nsqd's deadline
 	waited   time.Duration // longest wait of an unanswered command; 0: there was none
+
+	uncommitted []*Op         // the PENDING registrations since the last one with OK
+	rejected    time.Duration // see rejectedFrom
 }
 
 // An interval is a time span that includes both endpoints.
@@ -296,6 +299,9 @@ func (e *evidence) readOps() {
 	}
 	for _, s := range e.sessions {
 		e.nsqds[s.producer] = append(e.nsqds[s.producer], s)
+		for _, op := range s.uncommitted {
+			s.rejected = min(s.rejected, of(op.Topic).rejectedFrom(op))
+		}
 		for name := range s.topics {
 			if s.end != nil {
 				of(name).ops = append(of(name).ops, s.end)
@@ -325,7 +331,7 @@ func (e *evidence) readLookup(t *topic, op *Op) {
 func (e *evidence) readSession(op *Op, of func(string) *topic) {
 	s := e.sessions[op.Session]
 	if s == nil {
-		s = &session{id: op.Session, node: op.Node, producer: op.Producer, topics: make(map[string]bool), first: op.Call}
+		s = &session{id: op.Session, node: op.Node, producer: op.Producer, topics: make(map[string]bool), first: op.Call, rejected: never}
 		e.sessions[op.Session] = s
 	}
 	switch op.Kind {
@@ -344,6 +350,11 @@ func (e *evidence) readSession(op *Op, of func(string) *topic) {
 		}
 		t.ops = append(t.ops, op)
 		s.topics[op.Topic] = true
+		if op.Outcome == Done {
+			s.uncommitted = nil
+		} else if op.Kind == Register && op.Pending {
+			s.uncommitted = append(s.uncommitted, op)
+		}
 	}
 	if s.producer == "" {
 		s.producer = op.Producer

@@ -5,12 +5,25 @@ import (
 	"time"
 )
 
+// rejectedFrom returns the earliest time at which a deletion may have made the member discard the
+// PENDING registration op, or never. The member then closes the connection, and keeps the session for
+// the grace period. The deletion may precede op, because the member's registry can lag.
+func (t *topic) rejectedFrom(op *Op) time.Duration {
+	from := never
+	for _, d := range t.ops {
+		if d.Kind == DeleteTopic || d.Kind == DeleteChannel && d.Channel == op.Channel {
+			from = min(from, max(d.Call, op.Call))
+		}
+	}
+	return from
+}
+
 // openUntil returns until when the connection of s was certainly open. An idle client can
 // notice the death of its member much later.
 func (e *evidence) openUntil(s *session) time.Duration {
-	until := never
+	until := s.rejected
 	if s.end != nil {
-		until = s.end.Call
+		until = min(until, s.end.Call)
 	}
 	deaths := e.deaths[s.node]
 	if i, _ := slices.BinarySearch(deaths, s.first); i < len(deaths) {

@@ -256,12 +256,15 @@ func (e *evidence) end(s *session) interval {
 			over.from = min(over.from, f.Begin+grace-earlyGrace) // its member may have been declared lost
 		}
 	}
+	if s.rejected < never {
+		over.from = min(over.from, s.rejected+max(0, grace-earlyGrace))
+	}
 	if s.end == nil {
 		return over
 	}
 	wait := time.Duration(0)
-	if s.waited > 0 || s.late {
-		wait = grace // a member that failed to answer in time lets the nsqd reconnect
+	if s.waited > 0 || s.late || s.rejected <= s.end.Return {
+		wait = grace // a member that answered too late or discarded a registration lets the nsqd reconnect
 	}
 	switch s.end.Kind {
 	case Disconnect:
