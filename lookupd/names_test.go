@@ -195,6 +195,23 @@ func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {
 	}
 }
 
+func TestSessionOfAnNSQDThatIsConnectedElsewhereReopensAtOnce(t *testing.T) {
+	const running = currentNSQD + `,"instance":"1"`
+	withMembers(t, func(t *testing.T, c *members) {
+		leader, n := c.leader(), c.followers()[0]
+		n.nsqd(t, "a", running, "t")
+		time.Sleep(time.Second)
+		c.net.Isolate(n.id)
+		time.Sleep(5 * time.Second)
+		leader.nsqd(t, "a", running, "t") // its replay ends the orphaned session
+		sessions := func() int { return leader.View().Counts().Sessions }
+		c.eventually(time.Second, "the orphaned session has ended", func() bool { return sessions() == 1 })
+
+		c.net.Heal()
+		c.eventually(5*time.Second, "the session is open again", func() bool { return sessions() == 2 && !n.discovery(t).marked() })
+	})
+}
+
 // sweepFor runs the hourly maintenance of v for the given time.
 func sweepFor(t *testing.T, v *v1, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(sweepInterval) {

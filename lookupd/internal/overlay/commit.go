@@ -81,8 +81,9 @@ func (o *Overlay) commit(ctx context.Context) bool {
 func (o *Overlay) candidates() (sessions []*Session, due bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	view := o.member.View()
 	for s := range o.backlogged {
-		if s.Unconfirmed() {
+		if s.Unconfirmed() && !s.connectedElsewhere(view) {
 			continue
 		}
 		if sessions = append(sessions, s); len(sessions) == maxPassSessions {
@@ -119,12 +120,16 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet uint32) *pass {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	current := len(o.member.Unapplied()) == 0 // the view includes the probes
 	view := o.member.View()
 	o.restoreLost(view)
 	p := new(pass)
 	for i, s := range sessions {
 		if found[i] == fsm.ResultNoSession && s.unopened && !s.doubted && s.absent(view) {
 			s.doubt()
+		}
+		if current && s.Unconfirmed() && s.connectedElsewhere(view) {
+			s.Confirm()
 		}
 	}
 	planned := make(map[*Session]bool)

@@ -14,7 +14,7 @@
 //   - The registrations of open connections are committed before the disconnects, so an nsqd
 //     that has reconnected is never missing in between.
 //   - A change keeps the fence with which it arrived, so it never undoes a later deletion.
-//   - A session that the registry has ended is opened again only after its nsqd has sent a command.
+//   - A session that the registry has ended is opened again only after its nsqd has shown a sign of life.
 //   - The size follows the net effect and not the number of commands, and it is bounded.
 package overlay
 

@@ -87,6 +87,16 @@ func (s *Session) Confirm() { s.unconfirmed.Store(false) }
 // registry. Merged views include the session meanwhile.
 func (s *Session) Unconfirmed() bool { return s.unconfirmed.Load() }
 
+// connectedElsewhere reports whether view shows the session's process with an active session on
+// another live member. If view is current, that is a sign of life too.
+func (s *Session) connectedElsewhere(view *fsm.View) bool {
+	p := view.Producer(s.producer)
+	return p != nil && slices.ContainsFunc(p.Sessions(), func(id fsm.SessionID) bool {
+		other := view.Session(id)
+		return id.Node != s.id.Node && !other.Orphaned && !other.Inactive && fsm.SameProcess(other.Info, s.info)
+	})
+}
+
 // absent reports whether view records an absence of the session's nsqd.
 func (s *Session) absent(view *fsm.View) bool {
 	return slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool {
