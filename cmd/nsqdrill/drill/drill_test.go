@@ -173,7 +173,11 @@ func (m *madeUp) Run(ctx context.Context) error {
 // reconnectTakes is how long the nsqds of a madeUp cluster take to register again.
 const reconnectTakes = 4 * time.Second
 
-func (m *madeUp) Reconnect() { m.reconnected = time.Now().Add(reconnectTakes) }
+func (m *madeUp) Reconnect() {
+	if time.Since(m.reconnected) > reconnectInterval { // otherwise they are already reconnecting
+		m.reconnected = time.Now().Add(reconnectTakes)
+	}
+}
 
 func (m *madeUp) Complete(context.Context) bool { return !time.Now().Before(m.reconnected) }
 

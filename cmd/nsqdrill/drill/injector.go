@@ -20,6 +20,9 @@ const (
 	recoveryTimeout = 60 * time.Second
 	// electionTimeout is how long to wait for a new leader after a fault targets the old one.
 	electionTimeout = 5 * time.Second
+	// reconnectInterval is the time between two attempts of a simulated nsqd to reconnect after a
+	// rollback.
+	reconnectInterval = time.Second
 )
 
 // errNoLeader is returned when a script targets the leader and the cluster has none.
@@ -324,10 +327,15 @@ func (b *injector) awaitReconnections(d *Drill) {
 	if b.stopped() || !b.health.stock && !d.rollsBack() {
 		return
 	}
-	if !b.health.stock { // the run against upstream NSQ measures how long its nsqds take
-		b.load.Reconnect()
-	}
-	if !await(b.ctx, recoveryTimeout, b.load.Complete) {
+	var asked time.Time
+	if !await(b.ctx, recoveryTimeout, func(ctx context.Context) bool {
+		// The run against upstream NSQ measures how long its nsqds take to reconnect by themselves.
+		if !b.health.stock && time.Since(asked) >= reconnectInterval {
+			asked = time.Now()
+			b.load.Reconnect()
+		}
+		return b.load.Complete(ctx)
+	}) {
 		b.screen.say("  some nsqds are still missing from lookups %s after %s ended", recoveryTimeout, b.drill)
 	}
 }

@@ -179,8 +179,34 @@ func (e *evidence) marks(unmarked, committed *finding) {
 		}
 	}
 	for _, node := range e.run.Header.Nodes {
-		if deadline := e.afterStalls(healed, sessionEndDeadline); !emptied[node] && last[node] > deadline {
+		if deadline := e.afterStalls(max(healed, e.confirmedBy(node)), sessionEndDeadline); !emptied[node] && last[node] > deadline {
 			committed.exceed(!e.overdue(deadline, last[node]), "overlay never emptied: all default lookups at %s from %s to %s contain uncommitted state", node, seconds(healed), seconds(last[node]))
 		}
 	}
+}
+
+// pingInterval is the longest time between two commands of a connected nsqd.
+const pingInterval = 15 * time.Second
+
+// confirmedBy returns the time by which every nsqd has sent a command to node after the registry
+// may have dropped its session there, or 0. The registry drops the session of a partitioned member
+// when its nsqd pings another member, or after the grace period. The member then keeps the session
+// in its overlay until the nsqd shows that it is alive.
+func (e *evidence) confirmedBy(node string) (by time.Duration) {
+	connected := func(op *Op) bool {
+		return slices.ContainsFunc(e.nsqds[op.Producer], func(s *session) bool {
+			return s.node == node && s.first <= op.Return && op.Call < e.openUntil(s)
+		})
+	}
+	for _, away := range merge(slices.Concat(e.out[node], e.apart[node])) {
+		dropped := away.to-away.from > e.run.Header.Grace-earlyGrace
+		for i := 0; i < len(e.run.Ops) && !dropped; i++ {
+			op := &e.run.Ops[i]
+			dropped = op.Kind == Ping && op.Node != node && op.Call <= away.to && op.Return >= away.from && connected(op)
+		}
+		if dropped {
+			by = min(away.to, never-pingInterval) + pingInterval
+		}
+	}
+	return by
 }

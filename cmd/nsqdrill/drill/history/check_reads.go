@@ -87,7 +87,9 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 		shown := l.Answer.shows(producer)
 		since := l.Call - from
 		stale := time.Duration(l.Answer.StaleMS) * time.Millisecond
-		if stale >= 0 && since > stale+tolerance {
+		// The age covers only acknowledged writes. A follower can apply and show another one before the
+		// leader has applied it.
+		if p.register.Outcome == Done && stale >= 0 && since > stale+tolerance {
 			honest.seen++
 			if !shown {
 				honest.violate("staler than reported: %s reported an age of %v at %s, but omitted %s from topic %s, acknowledged %s earlier", l.Node, stale, seconds(l.Call), producer, t.name, seconds(since))

@@ -43,6 +43,9 @@ func lostChanges() []smallHistory {
 	}
 	absent := Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{}}
 	pending := func() *script { return quietRun().fault("isolate", "n1", "x", 1_000, 9_000).pending(Register, 2_000) }
+	pingedElsewhere := func() *script {
+		return pending().op(5_000, 5_010, Op{Kind: Ping, Node: "n2", Session: 2, Producer: "p1:1"})
+	}
 	manyLate := closed()
 	for at := 3_000; at < 4_000; at += 20 {
 		manyLate.see("n2", true, at, at+10, "p1:1")
@@ -61,6 +64,9 @@ func lostChanges() []smallHistory {
 		{"commit reverted", pending().see("n2", true, 11_100, 11_110, "p1:1").op(11_200, 11_210, absent), "overlay/committed", Violated, "not reflected"},
 		{"late commit, then lost", pending().op(11_100, 11_110, absent).see("n2", true, 12_000, 12_010, "p1:1").see("n2", true, 100_000, 100_010), "registry/no-lost-registration", Violated, "lost: p1:1"},
 		{"overlay not yet empty", pending().stale(11_500, "p1:1").marked(), "overlay/committed", Missed, "never emptied"},
+		{"unacknowledged, and applied by a follower first", pending().see("n2", true, 9_500, 9_510, "p1:1").answer("n3", 9_600, 5, 60, 0), "reads/honest-age", Inconclusive, ""},
+		{"overlay awaits the nsqd's next command", pingedElsewhere().stale(20_000, "p1:1").marked(), "overlay/committed", NotTested, ""},
+		{"overlay outlasts the nsqd's next command", pingedElsewhere().stale(30_000, "p1:1").marked(), "overlay/committed", Violated, "never emptied"},
 		{"deleted topic reappears", deletedOnNSQD().see("n2", false, 3_000, 3_010).see("n2", false, 3_100, 3_110, "nsqd:1").see("n2", false, 3_200, 3_210), "registry/deleted-is-gone", Violated, "still listed"},
 	}
 }
