@@ -22,7 +22,7 @@ test race: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
-SLOWEST  := ./lookupd/replica ./nsqd ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
+SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
 # CGO_ENABLED and -trimpath match 'make build', so that nothing is compiled twice. Vet has its own

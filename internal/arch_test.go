@@ -30,6 +30,7 @@ var rules = []rule{
 	{dir: "nsqd/diskqueue", may: []string{"internal/durable"}}, // durable imports nothing
 	{dir: "lookupd", may: []string{"fsm", "internal"}, tests: []string{"internal/nsqtest", "cmd/nsqdrill/drill/history"}},
 	{dir: "nsqd/internal/replication", may: []string{"nsqd", "internal"}, tests: []string{"internal/nsqtest", "fsm"}}, // the simulation
+	{dir: "nsqd/internal/testkit", may: []string{"nsqd", "internal"}},
 	{dir: "nsqd", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
 	{dir: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
 	{dir: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},
@@ -39,8 +40,20 @@ var rules = []rule{
 	{dir: "deploy"},
 }
 
-// testsOnly must not be imported by released programs.
-const testsOnly = "internal/nsqtest"
+// testsOnly reports whether released programs must not import dir.
+func testsOnly(dir string) bool {
+	return within(dir, "internal/nsqtest") || within(dir, "nsqd/internal/testkit")
+}
+
+// nsqdLayers numbers nsqd's packages from the bottom; those that are not listed are in layer 0. A
+// package above layer 0 may be imported only from a higher layer.
+var nsqdLayers = map[string]int{
+	"nsqd/internal/queue":   1,
+	"nsqd/internal/tcp":     2,
+	"nsqd/internal/metrics": 2,
+	"nsqd/internal/httpapi": 3,
+	"nsqd":                  4,
+}
 
 // raftUsers may import hashicorp/raft and its stores.
 var raftUsers = []string{"lookupd/replica", "lookupd/raftguard", "lookupd/wal", "fsm"}
@@ -62,8 +75,14 @@ func refusal(from, path string, test bool) string {
 		switch {
 		case test && slices.ContainsFunc(r.tests, allowed):
 			return ""
-		case within(local, testsOnly) && !within(from, testsOnly):
+		case test && within(from, "nsqd/internal") && local == "nsqd": // links a whole server
+			return ""
+		case test && local == "nsqd/internal/testkit" && r.dir == "nsqd":
+			return ""
+		case testsOnly(local) && !testsOnly(from):
 			return "is for tests only"
+		case within(from, "nsqd/internal") && nsqdLayers[local] >= max(nsqdLayers[from], 1):
+			return "is not in a lower layer of nsqd"
 		case within(from, "cmd") && within(local, "cmd"):
 			if command(from) != command(local) {
 				return "belongs to another command"
@@ -173,6 +192,18 @@ func TestRefusal(t *testing.T) {
 		{from: "nsqd", path: "nsqraft/nsqd/diskqueue", allowed: true},
 		{from: "nsqd", path: "github.com/hashicorp/raft"},
 		{from: "nsqd", path: "github.com/hashicorp/go-hclog", allowed: true},
+		{from: "nsqd", path: "nsqraft/nsqd/internal/httpapi", allowed: true},
+		{from: "nsqd/internal/tcp", path: "nsqraft/nsqd/internal/queue", allowed: true},
+		{from: "nsqd/internal/tcp", path: "nsqraft/nsqd/internal/metrics"},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd/internal/lookup", allowed: true},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd/internal/tcp"},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd"},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd", test: true, allowed: true},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd/internal/testkit"},
+		{from: "nsqd/internal/queue", path: "nsqraft/nsqd/internal/testkit", test: true, allowed: true},
+		{from: "nsqd/internal/lookup", path: "nsqraft/nsqd/internal/queue"},
+		{from: "nsqd/internal/testkit", path: "nsqraft/nsqd/internal/queue"},
+		{from: "nsqd/internal/testkit", path: "nsqraft/internal/nsqtest", allowed: true},
 		{from: "nsqd/diskqueue", path: "nsqraft/internal/wire"},
 		{from: "nsqd/diskqueue", path: "nsqraft/nsqd"},
 		{from: "nsqd/diskqueue", path: "os", allowed: true},

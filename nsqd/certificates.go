@@ -61,6 +61,11 @@ func (c *certificates) client() *tls.Config { return c.Current().Anonymous }
 // includes this nsqd's certificate.
 func (c *certificates) lookupd() *tls.Config { return c.Current().Client.Clone() }
 
+// verify checks a peer's certificate against the most recently loaded CAs and revocations.
+func (c *certificates) verify(state tls.ConnectionState) error {
+	return c.Current().Trust.Verify(state)
+}
+
 // watchPeer returns a function that fails once a reload has made the peer of an established
 // connection untrusted: its chain is revoked, has expired, or does not lead to a CA in
 // --tls-root-ca-file. Calls of that function must not overlap.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"nsqraft/internal/nsqtest"
+	"nsqraft/nsqd/internal/options"
 )
 
 // load reads the certificate of a called "nsqd" for options that set may change.
@@ -75,13 +76,13 @@ func TestClientsMustMeetThePolicy(t *testing.T) {
 		client *tls.Config
 		ok     bool
 	}{
-		{"none asked for", "", tls12, client(v13), true},
+		{"none asked for", "", options.TLS12, client(v13), true},
 		{"too old", "", tls.VersionTLS13, client(v12), false},
-		{"old enough", "", tls12, client(v12), true},
-		{"any", "require", tls12, client(v13, theirs.Pair("stranger")), true},
-		{"none but any needed", "require", tls12, client(v12), false},
-		{"ours", "require-verify", tls12, client(v13, ours.Pair("friend")), true},
-		{"another's", "require-verify", tls12, client(v12, theirs.Pair("stranger")), false},
+		{"old enough", "", options.TLS12, client(v12), true},
+		{"any", "require", options.TLS12, client(v13, theirs.Pair("stranger")), true},
+		{"none but any needed", "require", options.TLS12, client(v12), false},
+		{"ours", "require-verify", options.TLS12, client(v13, ours.Pair("friend")), true},
+		{"another's", "require-verify", options.TLS12, client(v12, theirs.Pair("stranger")), false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

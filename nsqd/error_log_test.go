@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/testkit"
 )
 
 // A logBook keeps what is logged.
@@ -50,18 +52,18 @@ func TestComplaints(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
 	book := new(logBook)
-	o := testOptions(t)
+	o := testkit.Options(t)
 	o.LookupdTCPAddresses = []string{strings.TrimPrefix(web.URL, "http://")}
-	s := New(o, hclog.New(&hclog.LoggerOptions{Output: book}))
+	s := testkit.New(o, hclog.New(&hclog.LoggerOptions{Output: book}))
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
 	book.await(t, "this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address")
 
-	c := dial(t, s, sub("t", "c"), strings.Repeat("FIN 0123456789abcdef\n", 3))
-	c.want("OK")
+	c := testkit.Dial(t, s, testkit.Sub("t", "c"), strings.Repeat("FIN 0123456789abcdef\n", 3))
+	c.Want("OK")
 	book.await(t, "[ERROR]", "E_FIN_FAILED FIN 0123456789abcdef failed ID not in flight")
-	dial(t, s, "WHAT\n")
+	testkit.Dial(t, s, "WHAT\n")
 	book.await(t, "[ERROR]", "exiting ioloop", "E_INVALID")
 }

@@ -16,11 +16,13 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/internal/nsqtest"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
 )
 
 // stockProducer and stockConsumer are go-nsq's, on the server; they end with the
 // test.
-func stockProducer(t *testing.T, s *Server, config *nsq.Config) *nsq.Producer {
+func stockProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Producer {
 	t.Helper()
 	p, err := nsq.NewProducer(s.TCPAddr().String(), config)
 	if err != nil {
@@ -31,7 +33,7 @@ func stockProducer(t *testing.T, s *Server, config *nsq.Config) *nsq.Producer {
 	return p
 }
 
-func stockConsumer(t *testing.T, s *Server, config *nsq.Config, topic, channel string, handle nsq.HandlerFunc) *nsq.Consumer {
+func stockConsumer(t *testing.T, s *testkit.Server, config *nsq.Config, topic, channel string, handle nsq.HandlerFunc) *nsq.Consumer {
 	t.Helper()
 	c, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
@@ -79,7 +81,7 @@ func TestStockClient(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
-		io.WriteString(w, grants(60, everything))
+		io.WriteString(w, testkit.Grants(60, testkit.Everything))
 	}))
 	defer secrets.Close()
 	for _, tt := range []struct {
@@ -88,7 +90,7 @@ func TestStockClient(t *testing.T) {
 		client func(*nsq.Config)
 	}{
 		{"plain", func(*Options) {}, func(*nsq.Config) {}},
-		{"TLS", func(o *Options) { o.TLSRequired = tlsRequired }, func(*nsq.Config) {}},
+		{"TLS", func(o *Options) { o.TLSRequired = options.TLSRequiredForAll }, func(*nsq.Config) {}},
 		{"snappy", func(*Options) {}, func(c *nsq.Config) { c.Snappy = true }},
 		{"deflate", func(*Options) {}, func(c *nsq.Config) { c.Deflate, c.DeflateLevel = true, 3 }},
 		{"TLS and snappy", func(*Options) {}, func(c *nsq.Config) { c.Snappy = true }},
@@ -98,13 +100,13 @@ func TestStockClient(t *testing.T) {
 		{"all synced", func(o *Options) { o.SyncEvery = 1 }, func(*nsq.Config) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := startServer(t, func(o *Options) {
+			s := testkit.StartServer(t, func(o *Options) {
 				o.TLSCert, o.TLSKey = a.File("nsqd.pem"), a.File("nsqd.key")
 				tt.server(o)
 			})
 			config := nsq.NewConfig()
 			config.MaxInFlight = 20
-			config.TlsV1, config.TlsConfig = strings.Contains(tt.name, "TLS"), trusting(t, a)
+			config.TlsV1, config.TlsConfig = strings.Contains(tt.name, "TLS"), testkit.Trusting(t, a)
 			tt.client(config)
 			p := stockProducer(t, s, config)
 			var got tally
@@ -128,11 +130,11 @@ func TestStockClient(t *testing.T) {
 			if err := p.DeferredPublish("t", 50*time.Millisecond, []byte("late")); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "all messages are received", func() bool { return got.len() == 2*n+1 })
+			testkit.Eventually(t, "all messages are received", func() bool { return got.len() == 2*n+1 })
 			if d := time.Since(begun); d < 50*time.Millisecond {
 				t.Errorf("what was deferred has come after %v", d)
 			}
-			eventually(t, "all are finished", func() bool {
+			testkit.Eventually(t, "all are finished", func() bool {
 				c := s.Stats(StatsFilter{Clients: true}).Topics[0].Channels[0]
 				return len(c.Clients) == 1 && c.Clients[0].FinishCount == 2*n+1 && c.InFlightCount == 0
 			})
@@ -150,8 +152,8 @@ func TestStockClient(t *testing.T) {
 func TestStockClientIsRefused(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
-	s := startServer(t, func(o *Options) {
-		o.TLSCert, o.TLSKey, o.TLSRequired = a.File("nsqd.pem"), a.File("nsqd.key"), tlsRequired
+	s := testkit.StartServer(t, func(o *Options) {
+		o.TLSCert, o.TLSKey, o.TLSRequired = a.File("nsqd.pem"), a.File("nsqd.key"), options.TLSRequiredForAll
 	})
 	config := nsq.NewConfig()
 	p := stockProducer(t, s, config)
@@ -167,7 +169,7 @@ func TestStockClientIsRefused(t *testing.T) {
 
 // A consumer whose handler fails backs off, and gets all in the end.
 func TestStockClientBacksOff(t *testing.T) {
-	s := startServer(t, nil)
+	s := testkit.StartServer(t, nil)
 	config := nsq.NewConfig()
 	config.MaxInFlight = 5
 	config.BackoffMultiplier, config.MaxBackoffDuration = time.Millisecond, 20*time.Millisecond
@@ -187,8 +189,8 @@ func TestStockClientBacksOff(t *testing.T) {
 		got.count(string(m.Body))
 		return nil
 	})
-	eventually(t, "all messages are received", func() bool { return got.len() == n })
-	eventually(t, "ten were requeued, and all are finished", func() bool {
+	testkit.Eventually(t, "all messages are received", func() bool { return got.len() == n })
+	testkit.Eventually(t, "ten were requeued, and all are finished", func() bool {
 		c := s.Stats(StatsFilter{}).Topics[0].Channels[0]
 		return c.RequeueCount >= 10 && c.InFlightCount == 0 && c.Depth == 0 && c.DeferredCount == 0
 	})
@@ -199,8 +201,8 @@ func TestStockClientBacksOff(t *testing.T) {
 func TestStockClientOverRestart(t *testing.T) {
 	for _, memory := range []int64{10000, 0} {
 		folder, address := t.TempDir(), nsqtest.FreeAddress(t)
-		start := func() *Server {
-			return startServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = folder, address, memory })
+		start := func() *testkit.Server {
+			return testkit.StartServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = folder, address, memory })
 		}
 		s := start()
 		config := nsq.NewConfig()
@@ -233,8 +235,8 @@ func TestStockClientOverRestart(t *testing.T) {
 		s = start()
 		close(release)
 		publish(n)
-		eventually(t, "all messages are received", func() bool { return got.len() == 2*n+2 })
-		eventually(t, "all are finished", func() bool {
+		testkit.Eventually(t, "all messages are received", func() bool { return got.len() == 2*n+2 })
+		testkit.Eventually(t, "all are finished", func() bool {
 			c := s.Stats(StatsFilter{}).Topics[0].Channels[0]
 			return c.Depth == 0 && c.InFlightCount == 0 && c.DeferredCount == 0
 		})

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"nsqraft/internal/durable"
 	"nsqraft/internal/replicaset"
 )
 
@@ -24,7 +25,7 @@ func loadDataID(dir string) (string, error) {
 	id, err := os.ReadFile(path)
 	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
-		err = writeFile(path, id)
+		err = durable.WriteFile(path, id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("load or create the replication ID: %w", err)

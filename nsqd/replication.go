@@ -9,23 +9,21 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/replication/legacy"
 )
 
 // A replicator connects message replication to the other components of a server. Every server has
-// one, because an nsqd with --copies=1 can be the replica of others.
+// one, because an nsqd with --copies=1 can be the replica of others. It implements
+// tcp.Replication and httpapi.Replication.
 type replicator struct {
 	// Read-only.
-	opts     *Options
-	log      hclog.Logger
-	queues   *replicationQueues
-	drain    *drainer
-	opened   chan struct{}   // closed by run
+	queues   *queue.Broker
+	opened   chan struct{}   // closed by Run
 	stopping context.Context // cancelled when the server begins to close
 
 	// Set by Server.openReplication.
@@ -48,7 +46,7 @@ func (s *Server) openReplication() (err error) {
 		Connect: func(ctx context.Context, address string) (net.Conn, error) {
 			return s.dial(ctx, address)
 		},
-		RequireTLS: s.opts.TLSRequired != tlsNotRequired,
+		RequireTLS: s.opts.TLSRequired != options.TLSOptional,
 		Watch:      s.certs.watchPeer,
 		Secret:     s.opts.CopiesAuthSecret,
 	}
@@ -63,8 +61,8 @@ func (s *Server) openReplication() (err error) {
 		ID: id, Instance: s.instance, Self: s.node,
 		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
-		Queues: s.replication.queues, Registry: replicationRegistry{s.lookupd},
-		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.reserve.admitWrite},
+		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
+		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber,
 	}, peers, reused)
 	if err != nil {
@@ -72,24 +70,10 @@ func (s *Server) openReplication() (err error) {
 	}
 	s.replication.id, s.replication.node = id, node
 	if p := node.Primary; p != nil {
-		s.queues.replication, s.health.damaged = p, p.Damaged
-		s.queues.held.Store(true)
-		// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
-		// leap of about one to two hours avoids them, also after a repeated restore.
-		if highest := p.HighestNumber(); highest >= s.queues.ids.take(time.Now(), 1)+clockSlack {
-			s.queues.ids.last.Store(highest + idLeap + randomNumber()%idLeap)
-		} else {
-			s.queues.ids.last.Store(highest)
-		}
+		s.queues.Replicate(p, randomNumber)
 	}
 	return nil
 }
-
-// Distances between message ID numbers, which advance by about 4 million per second.
-const (
-	clockSlack = 2 * maxIDBlock // reserved blocks run ahead of a correct clock
-	idLeap     = 1 << 34
-)
 
 // node describes this nsqd as the registry lists it.
 func (s *Server) node() replicaset.Node {
@@ -106,19 +90,17 @@ func randomNumber() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// queuesLoaded starts legacy replication and the primary, if any, and marks the queues as serving.
+// queuesLoaded starts legacy replication and the primary, if any.
 // It must be called after the queues are loaded and before clients can connect.
 func (r *replicator) queuesLoaded() {
 	r.legacy.Start()
 	if p := r.node.Primary; p != nil {
-		r.queues.listed = p.Listed
 		p.Start()
 	}
-	r.queues.serving.Store(true)
 }
 
-// run starts replication. The listeners are open.
-func (r *replicator) run() {
+// Run starts replication. The listeners are open.
+func (r *replicator) Run() {
 	r.node.Run()
 	r.legacy.Run()
 	close(r.opened)
@@ -133,20 +115,48 @@ func (r *replicator) running() bool {
 	}
 }
 
-// status returns the state of this nsqd's own messages, or nil with --copies=1.
-func (r *replicator) status() *cluster.OwnCopies {
+// Status returns the state of this nsqd's own messages, or nil with --copies=1.
+func (r *replicator) Status() *cluster.OwnCopies {
 	if r.node == nil || r.node.Primary == nil {
 		return nil
 	}
 	return r.node.Primary.Status()
 }
 
-// stored lists the copies that this nsqd stores for other nsqds.
-func (r *replicator) stored() []cluster.Kept {
+// Stored lists the copies that this nsqd stores for other nsqds.
+func (r *replicator) Stored() []cluster.Kept {
 	if r.node == nil {
 		return nil
 	}
 	return append(r.node.Replica.List(), r.legacy.List()...)
+}
+
+// ID implements httpapi.Replication.
+func (r *replicator) ID() string { return r.id }
+
+// Legacy implements tcp.Replication and httpapi.Replication.
+func (r *replicator) Legacy() *legacy.Service { return r.legacy }
+
+// NewSession implements tcp.Replication.
+func (r *replicator) NewSession(allow func(topic string) error) *replication.Session {
+	return r.node.Replica.NewSession(allow)
+}
+
+// Load implements tcp.Replication. It includes this nsqd's own messages and those it stores for others.
+func (r *replicator) Load() int {
+	load := r.queues.Unfinished()
+	for _, k := range r.Stored() {
+		load += replication.LoadPerCopy + k.Messages
+	}
+	return load
+}
+
+// Takeover implements httpapi.Replication.
+func (r *replicator) Takeover(ctx context.Context, primary string) (int64, error) {
+	if r.legacy.Holds(primary) {
+		return r.legacy.Takeover(ctx, primary)
+	}
+	return r.node.Replica.Takeover(ctx, primary)
 }
 
 // beginDrain makes other nsqds move their copies elsewhere.
@@ -155,11 +165,11 @@ func (r *replicator) beginDrain() {
 	r.legacy.Drain(r.leaving.Load())
 }
 
-// handOver drains this nsqd and passes its remaining messages to its replica. See Server.HandOver.
-func (r *replicator) handOver() {
+// HandOver drains this nsqd and passes its remaining messages to its replica. See Server.HandOver.
+func (r *replicator) HandOver() {
 	r.leaving.Store(true)
 	r.beginDrain()
-	r.drain.start()
+	r.queues.Drain()
 }
 
 // placed reports whether a drain may end. In a hand-over, this nsqd first takes over the copies of
@@ -172,7 +182,7 @@ func (r *replicator) placed() bool {
 		return false
 	}
 	p := r.node.Primary
-	if status := r.status(); status == nil || status.Keeper == "" && r.queues.Unfinished() == 0 {
+	if status := r.Status(); status == nil || status.Keeper == "" && r.queues.Unfinished() == 0 {
 		return r.queues.Unfinished() == 0
 	}
 	return p.HandOver()
@@ -180,7 +190,7 @@ func (r *replicator) placed() bool {
 
 // returning reports whether other nsqds should wait for this one instead of delivering its messages.
 func (r *replicator) returning() bool {
-	return !r.leaving.Load() && r.queues.env.health.dataPathError() == nil
+	return !r.leaving.Load() && r.queues.DataPathError() == nil
 }
 
 // announceExit is the first step of a shutdown, while the nsqlookupds are still connected.
@@ -218,4 +228,14 @@ func (r *replicator) close() error {
 		return nil
 	}
 	return errors.Join(r.legacy.Close(), r.node.Close())
+}
+
+// AwaitOpen waits until this nsqd knows its own addresses.
+func (r *replicator) AwaitOpen() error {
+	select {
+	case <-r.opened:
+		return nil
+	case <-r.stopping.Done():
+		return ErrClosing
+	}
 }

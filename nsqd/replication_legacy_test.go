@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"nsqraft/nsqd/internal/testkit"
 )
 
 // The primaries in the fixtures, which the tests of package legacy describe.
@@ -43,19 +45,19 @@ func addOldCopies(t *testing.T, dir, fixture string) {
 
 func TestManualFailoverOfOldCopies(t *testing.T) {
 	for fixture, want := range map[string]string{"closed": `200 {"messages":47}`, "killed": `200 {"messages":52}`} {
-		o := testOptions(t)
+		o := testkit.Options(t)
 		addOldCopies(t, o.DataPath, fixture)
-		c := newHTTPClient(t, openServer(t, o))
-		if got := c.ask("GET /copies", nil); !strings.Contains(got, lostPrimary) {
+		c := testkit.NewHTTPClient(t, testkit.OpenServer(t, o))
+		if got := c.Ask("GET /copies", nil); !strings.Contains(got, lostPrimary) {
 			t.Errorf("%s: GET /copies: %s", fixture, got)
 		}
-		if got := c.ask("POST /copies/take?id="+lostPrimary, nil); got != want {
+		if got := c.Ask("POST /copies/take?id="+lostPrimary, nil); got != want {
 			t.Errorf("%s: got %s, want %s", fixture, got, want)
 		}
-		if b := c.stats("topic=orders&channel=b").Topics[0].Channels[0]; b.Depth+int64(b.DeferredCount) != 21 {
+		if b := c.Stats("topic=orders&channel=b").Topics[0].Channels[0]; b.Depth+int64(b.DeferredCount) != 21 {
 			t.Errorf("%s: channel b has %+v", fixture, b)
 		}
-		if got := c.ask("GET /copies/taken?id="+takenPrimary, nil); !strings.HasPrefix(got, "200 old:c 2\n") {
+		if got := c.Ask("GET /copies/taken?id="+takenPrimary, nil); !strings.HasPrefix(got, "200 old:c 2\n") {
 			t.Errorf("%s: GET /copies/taken: %q", fixture, got)
 		}
 	}
@@ -68,24 +70,24 @@ func TestOldCopiesNeedPermissionForEveryTopic(t *testing.T) {
 		{"orders", "publish", "KEEP " + takenPrimary + "\n\x00\x00\x00\x09", "E_UNAUTHORIZED"},
 		{"orders", "publish", "TAKE " + lostPrimary + "\n", "E_UNAUTHORIZED"},
 		{"orders", "publish", "TAKEN " + takenPrimary + "\n", "E_UNAUTHORIZED"},
-		{"orders|held", "publish", "KEEP " + lostPrimary + "\n" + sized(""), "OK"},
+		{"orders|held", "publish", "KEEP " + lostPrimary + "\n" + testkit.Sized(""), "OK"},
 		{"old", "publish", "TAKEN " + takenPrimary + "\n", "old:c 2"},
 		{"old", "publish", "LINEAGE A\n", "{}"},
 		{".*", "publish", "KEEP A\n\x00\x40\x00\x00", "E_BAD_BODY"},
 	} {
-		inLab(t, func(o *Options) {
+		testkit.InLab(t, func(o *Options) {
 			o.AuthHTTPAddresses, o.MaxMsgSize, o.MaxBodySize, o.MemQueueSize = []string{"auth:1"}, 1000, 10_000, 100
 			o.DataPath = t.TempDir()
 			addOldCopies(t, o.DataPath, "closed")
-		}, func(l *lab) {
-			l.replication.run()
-			f := &fakeAuth{answers: make(map[string]func(*http.Request) (*http.Response, error))}
-			l.auth.HTTP.Transport = f
-			f.says("auth:1", 200, grants(60, `{"topic":"^(`+tt.topics+`)$","channels":[".*"],"permissions":["`+tt.permission+`"]}`))
-			p := l.dial(authCommand("s"))
-			p.want(authed)
-			p.say(tt.command)
-			if _, got, err := p.frame(); err != nil || !strings.HasPrefix(string(got), tt.want) {
+		}, func(l *testkit.Lab) {
+			l.Replication.Run()
+			f := &testkit.FakeAuth{Answers: make(map[string]func(*http.Request) (*http.Response, error))}
+			l.Auth().HTTP.Transport = f
+			f.Says("auth:1", 200, testkit.Grants(60, `{"topic":"^(`+tt.topics+`)$","channels":[".*"],"permissions":["`+tt.permission+`"]}`))
+			p := l.Dial(testkit.AuthCommand("s"))
+			p.Want(testkit.Authed)
+			p.Say(tt.command)
+			if _, got, err := p.Frame(); err != nil || !strings.HasPrefix(string(got), tt.want) {
 				t.Errorf("%q with %s on %s: got %q, %v; want %s", tt.command, tt.permission, tt.topics, got, err, tt.want)
 			}
 		})

@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"maps"
-	"slices"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/access"
 	"nsqraft/internal/filewatch"
+	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 )
 
@@ -60,25 +60,14 @@ func (s *security) reload() error {
 // watch calls reload whenever a file changes, until ctx is done.
 func (s *security) watch(ctx context.Context) { s.files.Run(ctx, s.log, s.reload) }
 
-// closeRejected is a tlsHolder.
-func (s *tcpServer) closeRejected(check func(tls.ConnectionState) error) {
-	for _, c := range s.clients.list() {
-		c.mu.Lock()
-		state := c.info.tls
-		c.mu.Unlock()
-		if state == nil {
-			continue
-		}
-		if err := check(*state); err != nil {
-			s.log.Warn("closing a TLS connection", "remote", c.conn.RemoteAddr(), "why", err)
-			c.conn.Close()
-		}
-	}
-}
-
-// list returns the connected clients.
-func (cs *clients) list() []*client {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
-	return slices.Collect(maps.Keys(cs.all))
+// newAuthClient returns a client for the auth servers in o. HTTPS servers are verified against the
+// CAs in certs.
+func newAuthClient(o *Options, certs *certificates) *auth.Client {
+	return auth.New(auth.Config{
+		Addresses:      o.AuthHTTPAddresses,
+		Post:           strings.EqualFold(o.AuthHTTPMethod, "post"),
+		ConnectTimeout: o.HTTPConnectTimeout,
+		RequestTimeout: o.HTTPRequestTimeout,
+		TLS:            certs.client,
+	})
 }

@@ -5,11 +5,9 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -18,18 +16,11 @@ import (
 	netdial "nsqraft/internal/dial"
 	"nsqraft/internal/durable"
 	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/httpapi"
 	"nsqraft/nsqd/internal/lookup"
-)
-
-var (
-	// ErrClosing is returned for new operations on a server, topic or channel that is being closed,
-	// drained or deleted.
-	ErrClosing = errors.New("exiting")
-
-	// ErrTopicNotFound and ErrChannelNotFound are returned if no topic or channel has the given
-	// name.
-	ErrTopicNotFound   = errors.New("topic not found")
-	ErrChannelNotFound = errors.New("channel not found")
+	"nsqraft/nsqd/internal/metrics"
+	"nsqraft/nsqd/internal/queue"
+	"nsqraft/nsqd/internal/tcp"
 )
 
 // A Server is one nsqd. It creates its components, connects them, and starts and stops them in order.
@@ -44,19 +35,11 @@ type Server struct {
 	stop     context.CancelFunc
 
 	// The components, created by New.
-	health      health
-	reserve     *reserve // may be nil; see newReserve
-	queues      *queueEnv
-	topics      *topicTable
-	metadata    *metadataFile
-	policies    *policyFile
-	disk        *diskMonitor
-	drain       *drainer
-	stats       *statsSource
+	queues      *queue.Broker
 	lookupd     *lookup.Client
-	tcp         *tcpServer
-	http        *httpServers
-	statsd      statsd
+	tcp         *tcp.Server
+	http        *httpapi.Listeners
+	statsd      metrics.Statsd
 	replication *replicator
 	dialer      netdial.Dialer
 	dial        func(ctx context.Context, addr string) (net.Conn, error) // connects to other nsqds
@@ -68,7 +51,7 @@ type Server struct {
 	certs    *certificates
 	auth     *auth.Client
 
-	background sync.WaitGroup // the goroutines that no component waits for
+	background sync.WaitGroup // of security.watch
 	closed     sync.Once
 	closeErr   error
 }
@@ -83,36 +66,20 @@ func New(opts *Options, log hclog.Logger) *Server {
 		log:      log,
 		instance: rand.Text(),
 		failed:   make(chan error, 8),
-		health:   health{log: log, wake: make(chan struct{}, 1)},
-		reserve:  newReserve(opts),
 		domain:   failureDomain(opts),
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.queues = &queueEnv{
-		opts: opts, log: log, started: time.Now(), health: &s.health, reserve: s.reserve,
-		zoneAware:  slices.Contains(opts.EnableExperiments, experimentTopology),
-		ids:        idGenerator{node: uint64(opts.NodeID)},
-		background: &s.background, stopping: s.stopping,
-	}
-	s.topics = newTopicTable(s.queues)
-	s.policies = &policyFile{opts: opts, log: log, health: &s.health, apply: s.topics.applyPolicies, wake: make(chan struct{}, 1)}
-	s.lookupd = s.newLookupClient()
-	s.metadata = &metadataFile{
-		opts: opts, log: log, health: &s.health, reserve: s.reserve, topics: s.topics.saved, notify: s.register,
-		wake: make(chan struct{}, 1),
-	}
-	s.queues.lookupd, s.queues.metadata = s.lookupd, s.metadata
-	s.disk = &diskMonitor{opts: opts, log: log, health: &s.health, reserve: s.reserve, metadata: s.metadata, reclaimSpace: s.topics.reclaimSpace, low: &s.queues.diskLow}
-	s.health.survivesFullDisk = s.disk.survivesFullDisk
-	s.replication = &replicator{
-		opts: opts, log: log, queues: &replicationQueues{env: s.queues, topics: s.topics},
-		opened: make(chan struct{}), stopping: s.stopping,
-	}
-	s.drain = &drainer{env: s.queues, topics: s.topics, began: s.replication.beginDrain, placed: s.replication.placed, done: make(chan struct{})}
-	s.replication.drain = s.drain
-	s.tcp = &tcpServer{opts: opts, log: log, topics: s.topics, drain: s.drain, replication: s.replication, stopping: s.stopping, fail: s.fail}
-	s.http = &httpServers{opts: opts, log: log, fail: s.fail}
-	s.stats = &statsSource{started: s.queues.started, health: &s.health, topics: s.topics, clients: &s.tcp.clients, replication: s.replication}
+	s.replication = &replicator{opened: make(chan struct{}), stopping: s.stopping}
+	s.queues = queue.New(queue.Config{
+		Options: opts, Log: log, Stopping: s.stopping, OnDrain: s.replication.beginDrain, MayEndDrain: s.replication.placed,
+		NewLookupClient: func(queues *queue.Broker) *lookup.Client {
+			s.lookupd = s.newLookupClient(queues)
+			return s.lookupd
+		},
+	})
+	s.replication.queues = s.queues
+	s.tcp = tcp.New(tcp.Config{Options: opts, Log: log, Queues: s.queues, Replication: s.replication, Stopping: s.stopping, Fail: s.fail})
+	s.http = httpapi.NewListeners(opts, log, s.fail)
 	s.dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
 	}
@@ -120,21 +87,15 @@ func New(opts *Options, log hclog.Logger) *Server {
 }
 
 // newHTTPAPI returns the HTTP API of the server's components.
-func (s *Server) newHTTPAPI() (*httpAPI, error) {
-	admins, err := adminNetwork(s.opts)
-	if err != nil {
-		return nil, err
-	}
-	replication := s.replication
-	return &httpAPI{
-		opts: s.opts, log: s.log, topics: s.topics, statistics: s.stats, health: &s.health, drain: s.drain,
-		lookupd: s.lookupd, tcp: s.tcp, listeners: s.http, replication: replication, stopping: s.stopping, admins: admins,
-		guard: s.tcp.guard, policies: s.policies,
-		metrics: newMetrics(&scraper{
-			stats: s.stats, health: &s.health, disk: s.disk, drain: s.drain,
-			lookupd: s.lookupd, tcp: s.tcp, certs: s.certs, replication: replication, policies: s.policies,
+func (s *Server) newHTTPAPI() (*httpapi.API, error) {
+	return httpapi.New(httpapi.Config{
+		Options: s.opts, Log: s.log, Queues: s.queues, Stats: s.Stats, Lookupd: s.lookupd, TCP: s.tcp, Listeners: s.http,
+		Replication: s.replication, Guard: s.security.guard, Stopping: s.stopping,
+		Metrics: metrics.NewRegistry(metrics.Sources{
+			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, ConnectionsFull: s.tcp.Full,
+			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates },
 		}),
-	}, nil
+	})
 }
 
 // Open loads the data directory, opens the listeners and starts serving. After an error, nothing is
@@ -148,19 +109,19 @@ func (s *Server) Open() (err error) {
 	if err := s.openDataPath(); err != nil {
 		return err
 	}
-	if err := s.tcp.open(); err != nil {
+	if err := s.tcp.Open(); err != nil {
 		return err
 	}
 	api, err := s.newHTTPAPI()
 	if err != nil {
 		return err
 	}
-	if err := s.http.open(api.routes(), s.certs.server()); err != nil {
+	if err := s.http.Open(api.Routes(), s.certs.server()); err != nil {
 		return err
 	}
-	s.statsd.open(s.opts, s.log, s.stats, s.HTTPAddr())
+	s.statsd.Open(s.opts, s.log, s.Stats, s.HTTPAddr())
 	s.lookupd.Open()
-	s.replication.run()
+	s.replication.Run()
 	return nil
 }
 
@@ -179,38 +140,24 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	redialAuth := func(func(tls.ConnectionState) error) { s.auth.HTTP.CloseIdleConnections() } // the next handshake checks the server
-	if s.security, err = loadSecurity(s.opts, s.log, s.lookupd, s.tcp.closeRejected, s.http.closeRejected, redialAuth); err != nil {
+	if s.security, err = loadSecurity(s.opts, s.log, s.lookupd, s.tcp.CloseRejected, s.http.CloseRejected, redialAuth); err != nil {
 		return err
 	}
-	s.certs, s.tcp.guard = s.security.certs, s.security.guard
+	s.certs = s.security.certs
 	s.auth = newAuthClient(s.opts, s.certs)
 	s.background.Go(func() { s.security.watch(s.stopping) })
-	s.tcp.certs, s.tcp.auth = s.certs, s.auth
-	if _, err := s.metadata.read(); err != nil { // first, so that a directory of a later version stays unchanged
+	s.tcp.Secure(tcp.Security{TLS: s.certs.server(), Verify: s.certs.verify, Guard: s.security.guard, Auth: s.auth})
+	if err := s.queues.Prepare(); err != nil {
 		return err
 	}
-	if err := s.reserve.open(s.opts); err != nil {
-		s.log.Warn(reserveWarning, "err", err)
-		s.disk.reserveFailed = true
-	}
-	s.policies.load()
 	if err := s.openReplication(); err != nil {
 		return err
 	}
-	if err := s.topics.load(); err != nil {
+	if err := s.queues.Load(); err != nil {
 		return err
-	}
-	if err := s.topics.loadRescued(); err != nil {
-		return err
-	}
-	if err := s.metadata.persist(); err != nil && !s.metadata.found {
-		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
 	s.replication.queuesLoaded()
-	s.background.Go(func() { s.metadata.run(s.stopping) })
-	s.background.Go(func() { s.policies.run(s.stopping) })
-	s.background.Go(func() { s.disk.watchHealth(s.stopping) })
-	s.background.Go(func() { s.disk.watchDisk(s.stopping, folder, s.stateReporter()) })
+	s.queues.Start(folder)
 	return nil
 }
 
@@ -238,28 +185,25 @@ func (s *Server) close() error {
 	var errs []error
 	s.replication.announceExit()
 	s.stop()
-	s.statsd.close()
+	s.statsd.Close()
 	// Unregister first, so that no new clients are directed here.
 	s.lookupd.Close()
-	errs = append(errs, s.tcp.close())
-	s.http.close()
+	errs = append(errs, s.tcp.Close())
+	s.http.Close()
 	handedOver, err := s.replication.stop()
 	errs = append(errs, err)
-	defer s.reserve.beginSpending()()
+	defer s.queues.SpendReserve()()
 	if s.lock != nil {
-		if handedOver || s.topics.unfinishedCount() == 0 {
+		if handedOver || s.queues.Unfinished() == 0 {
 			s.lookupd.Farewell()
 		}
-		errs = append(errs, s.topics.close())
+		errs = append(errs, s.queues.CloseTopics())
 	}
 	errs = append(errs, s.replication.close())
 	s.log.Info("NSQ: stopping subsystems")
 	s.auth.Close()
 	s.background.Wait()
-	s.policies.save() // a change that arrived during the shutdown
-	if err := s.reserve.close(); err != nil {
-		s.log.Warn("cannot release the disk reserve", "err", err)
-	}
+	s.queues.Release()
 	s.dialer.Close()
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
@@ -275,34 +219,45 @@ func (s *Server) Reload() error { return s.security.reload() }
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
 // queue or a lost data directory. The error persists until a write to the same queue succeeds or
 // the directory returns.
-func (s *Server) Health() error { return s.health.err() }
+func (s *Server) Health() error { return s.queues.Health() }
 
 // StartTime returns when New was called.
-func (s *Server) StartTime() time.Time { return s.queues.started }
+func (s *Server) StartTime() time.Time { return s.queues.StartTime() }
 
 // TCPAddr returns the address of the TCP listener.
-func (s *Server) TCPAddr() net.Addr { return s.tcp.addr }
+func (s *Server) TCPAddr() net.Addr { return s.tcp.Addr() }
 
 // HTTPAddr and HTTPSAddr return the address of the listener, or nil if it is disabled.
-func (s *Server) HTTPAddr() net.Addr  { return s.http.plainAddr() }
-func (s *Server) HTTPSAddr() net.Addr { return s.http.secureAddr() }
+func (s *Server) HTTPAddr() net.Addr  { return s.http.HTTPAddr() }
+func (s *Server) HTTPSAddr() net.Addr { return s.http.HTTPSAddr() }
 
 // FindTopic returns the named topic, or nil if it does not exist.
-func (s *Server) FindTopic(name string) *Topic { return s.topics.find(name) }
+func (s *Server) FindTopic(name string) *Topic { return (*Topic)(s.queues.FindTopic(name)) }
 
 // Topic returns the named topic, and creates it if necessary. name must be valid. A new topic
 // starts with the channels that the nsqlookupds list for it, and holds its messages until they
 // respond or time out.
-func (s *Server) Topic(name string) (*Topic, error) { return s.topics.getOrCreate(name) }
+func (s *Server) Topic(name string) (*Topic, error) {
+	t, err := s.queues.Topic(name)
+	return (*Topic)(t), err
+}
 
 // DeleteTopic deletes the topic, its channels and all their messages, and disconnects their
 // consumers. The deletion is saved in nsqd.dat before DeleteTopic returns; a failed write is
 // retried in the background. It returns ErrTopicNotFound if the topic does not exist.
-func (s *Server) DeleteTopic(name string) error { return s.topics.delete(name) }
+func (s *Server) DeleteTopic(name string) error { return s.queues.DeleteTopic(name) }
 
 // Stats returns the statistics that f selects, with topics and channels sorted by name. It leaves
 // Memory nil.
-func (s *Server) Stats(f StatsFilter) Stats { return s.stats.snapshot(f) }
+func (s *Server) Stats(f StatsFilter) Stats {
+	copies, kept := s.replication.Status(), s.replication.Stored() // first, because a failover moves messages to the queues
+	snapshot := s.queues.QueueStats(f)
+	snapshot.Copies, snapshot.Kept = copies, kept
+	if f.Clients {
+		snapshot.Producers = s.tcp.Producers()
+	}
+	return snapshot
+}
 
 // Drain prepares a graceful shutdown. It unregisters all topics from the nsqlookupds, which then
 // list this nsqd as draining, and rejects new messages, topics and subscriptions. Connected
@@ -313,15 +268,15 @@ func (s *Server) Stats(f StatsFilter) Stats { return s.stats.snapshot(f) }
 // not wait for consumers: Drained is closed when they are done or Options.DrainTimeout expires.
 // Close preserves the remaining messages, such as deferred ones and those in channels without
 // consumers.
-func (s *Server) Drain() { s.drain.start() }
+func (s *Server) Drain() { s.queues.Drain() }
 
 // HandOver drains an nsqd that is being decommissioned, and passes the remaining messages to its
 // replica. These include the copies that it stores for absent primaries, which it first takes over
 // regardless of the failover delay.
-func (s *Server) HandOver() { s.replication.handOver() }
+func (s *Server) HandOver() { s.replication.HandOver() }
 
 // Draining reports whether Drain was called.
-func (s *Server) Draining() bool { return s.drain.started() }
+func (s *Server) Draining() bool { return s.queues.Draining() }
 
 // Drained returns a channel that is closed when a drain has completed or timed out.
-func (s *Server) Drained() <-chan struct{} { return s.drain.done }
+func (s *Server) Drained() <-chan struct{} { return s.queues.Drained() }

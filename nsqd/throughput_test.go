@@ -14,21 +14,25 @@ import (
 	"time"
 
 	"nsqraft/internal/policy"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/testkit"
 )
 
 // BenchmarkPipelinedPUB sends pipelined PUBs of 200 bytes to one consumer over TCP, which is the workload
 // with the least system time per message. It reports CPU time, which other processes disturb less than
 // elapsed time.
-func BenchmarkPipelinedPUB(b *testing.B) { benchmarkPipelinedPUB(b, openServer(b, testOptions(b))) }
+func BenchmarkPipelinedPUB(b *testing.B) {
+	benchmarkPipelinedPUB(b, testkit.OpenServer(b, testkit.Options(b)))
+}
 
 // BenchmarkPolicies is BenchmarkPipelinedPUB with dead letters, size limits and expiry, none of which is
 // reached.
 func BenchmarkPolicies(b *testing.B) {
 	for _, overflow := range []policy.Overflow{policy.Reject, policy.DropOldest} {
 		b.Run(string(overflow), func(b *testing.B) {
-			s := openServer(b, testOptions(b))
-			setPolicies(b, s, policy.Policy{
-				Selector: on("t", ""), MaxAttempts: 5, DeadLetterTopic: "dead", MaxAge: policy.Duration(time.Hour),
+			s := testkit.OpenServer(b, testkit.Options(b))
+			testkit.ReceivePolicies(b, s, policy.Policy{
+				Selector: testkit.On("t", ""), MaxAttempts: 5, DeadLetterTopic: "dead", MaxAge: policy.Duration(time.Hour),
 				MaxDepth: 1 << 30, MaxBytes: 1 << 40, Overflow: overflow,
 			})
 			benchmarkPipelinedPUB(b, s)
@@ -36,7 +40,7 @@ func BenchmarkPolicies(b *testing.B) {
 	}
 }
 
-func benchmarkPipelinedPUB(b *testing.B, s *Server) {
+func benchmarkPipelinedPUB(b *testing.B, s *testkit.Server) {
 	const batch = 500
 	connect := func(commands string) (net.Conn, *bufio.Reader) {
 		conn, err := net.Dial("tcp", s.TCPAddr().String())
@@ -56,10 +60,10 @@ func benchmarkPipelinedPUB(b *testing.B, s *Server) {
 		r.Discard(len(frame))
 		return frame[8:]
 	}
-	consumer, messages := connect(sub("t", "c") + "RDY 2500\n")
+	consumer, messages := connect(testkit.Sub("t", "c") + "RDY 2500\n")
 	next(messages)
 	producer, responses := connect("")
-	publishes := []byte(strings.Repeat(pub("t", strings.Repeat("x", 200)), batch))
+	publishes := []byte(strings.Repeat(testkit.Pub("t", strings.Repeat("x", 200)), batch))
 	cpu := func() time.Duration {
 		var u syscall.Rusage
 		syscall.Getrusage(syscall.RUSAGE_SELF, &u)
@@ -73,7 +77,7 @@ func benchmarkPipelinedPUB(b *testing.B, s *Server) {
 		fins = fins[:0]
 		for range batch {
 			next(responses)
-			fins = append(append(append(fins, "FIN "...), next(messages)[10:headerSize]...), '\n')
+			fins = append(append(append(fins, "FIN "...), next(messages)[10:protocol.HeaderSize]...), '\n')
 		}
 		consumer.Write(fins)
 		wg.Wait()

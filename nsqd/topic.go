@@ -1,91 +1,17 @@
 package nsqd
 
 import (
-	"errors"
-	"maps"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/wire"
-	"nsqraft/nsqd/internal/lookup"
-	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/queue"
 )
 
-// A Topic copies each published message to all of its channels. While it has no ordinary
-// channel or is paused, it queues the messages itself.
-type Topic struct {
-	// Read-only.
-	name         string
-	env          *queueEnv
-	table        *topicTable
-	ephemeral    bool
-	subscription *lookup.Subscription // changes of channels are reported to it under mu
+// A Topic copies each published message to all of its channels. While it has no ordinary channel or is
+// paused, it queues the messages itself. All lookups of one topic return the same pointer.
+type Topic queue.Topic
 
-	messages, bytes atomic.Uint64 // published
-	packer          packer
-
-	// publishing counts the publishes in progress. None starts once closing is set.
-	publishing sync.WaitGroup
-
-	// putting is read-locked from the time messages enter the replication log until they are
-	// queued in the topic or its channels. See excludePuts.
-	putting sync.RWMutex
-	ids     idBlock
-
-	mu           sync.Mutex
-	backlog      backlog
-	loans        loans
-	channels     map[string]*Channel
-	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
-	ordinary     []*Channel          // destinations without the copies; nil if there are none of those
-	busy         map[string]struct{} // channels that are being created or deleted
-	busyChanged  *sync.Cond          // broadcast when busy changes
-	paused       bool
-	starting     int  // holds that keep messages in the topic until its channels are created
-	flushing     bool // see flush
-	closing      bool
-	pumping      bool          // runPump is running
-	passing      int64         // messages that the pump has taken from the backlog and not finished yet
-	receiving    int           // moves into the topic or its channels that are in progress
-	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
-	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
-}
-
-func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, error) {
-	env := table.env
-	t := &Topic{
-		name:      name,
-		env:       env,
-		table:     table,
-		ephemeral: wire.Ephemeral(name),
-		channels:  make(map[string]*Channel),
-		busy:      make(map[string]struct{}),
-		paused:    paused,
-		pumpWake:  make(chan struct{}, 1),
-	}
-	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
-	var st *store
-	if !t.ephemeral {
-		var err error
-		if st, err = env.openStore(name, t.syncChannels); err != nil {
-			return nil, err
-		}
-	}
-	t.backlog.init(&t.mu, st, env.memoryFor(st))
-	if st != nil {
-		t.backlog.replication = queueLog{log: env.replication, queue: name}
-	}
-	if starting {
-		t.starting, t.backlog.readyCount = 1, startingCapacity
-	}
-	return t, nil
-}
-
-// startingCapacity is how many messages an ephemeral topic holds beyond --mem-queue-size while it waits
-// for its channels, which might otherwise miss them.
-const startingCapacity = 10_000
+// inner returns the same topic with the methods that only nsqd's own packages may call.
+func (t *Topic) inner() *queue.Topic { return (*queue.Topic)(t) }
 
 // Publish creates a message from each body and queues it in every channel, to be delivered after
 // delay.
@@ -93,299 +19,32 @@ const startingCapacity = 10_000
 // After ErrClosing or a refusal by a policy's size limit, nothing was published. The same holds after a disk error, unless the topic has
 // several channels: some of them may then have the messages.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
-	var s publishBatch
-	for i, b := range bodies {
-		if len(b) == 0 {
-			return errEmptyBody
-		}
-		copy(s.reserve(len(b), len(bodies)-i-1), b)
-	}
-	return t.publish(&s, delay)
+	return t.inner().Publish(bodies, delay)
 }
 
-// publish is Publish for messages that are already packed.
-func (t *Topic) publish(s *publishBatch, delay time.Duration) error {
-	if s.count == 0 {
-		return nil
-	}
-	receipt, err := t.store(s, delay)
-	if err == nil && !t.ephemeral {
-		err = t.env.opts.durability().syncMetadata(t.env.metadata.persist)
-	}
-	if err != nil {
-		return err
-	}
-	t.messages.Add(uint64(s.count))
-	t.bytes.Add(uint64(s.size))
-	if receipt != nil && !receipt.Wait() && t.env.opts.CopiesRequired > 1 {
-		return errNotCopied
-	}
-	t.env.acceptedPublish()
-	return nil
+// Channel returns the named channel, and creates it if necessary. name must be valid. A channel that
+// was copied from the registry becomes an ordinary one.
+func (t *Topic) Channel(name string) (*Channel, error) {
+	c, err := t.inner().Channel(name)
+	return (*Channel)(c), err
 }
 
-// store queues the messages locally and sends them to the replica, if there is one. The caller
-// waits on the receipt, which is nil if the messages are not subject to replication.
-func (t *Topic) store(s *publishBatch, delay time.Duration) (receipt *replication.Receipt, err error) {
-	t.putting.RLock()
-	defer t.putting.RUnlock()
-	channels, err := t.beginPublish(s)
-	if err != nil {
-		return nil, err
-	}
-	defer t.publishing.Done()
-	queues := t.replicatedQueues(channels)
-	if len(queues) > 0 {
-		if err := t.env.replication.Admit(); err != nil {
-			return nil, err
-		}
-	}
-	var buffer [4]*enforcer
-	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
-		granted, err := admitSize(limited, queueSize{int64(s.count), s.size + int64(s.count*frameHeader)}, true)
-		if err != nil {
-			return nil, err
-		}
-		defer granted.release()
-	}
-	return t.storeAdmitted(s, delay, channels, queues)
-}
+// FindChannel returns the named channel, or nil if it does not exist.
+func (t *Topic) FindChannel(name string) *Channel { return (*Channel)(t.inner().FindChannel(name)) }
 
-// storeAdmitted is the part of store after the size limits. It is a separate function because the
-// compiler inlines deferred calls only in a function with few of them.
-func (t *Topic) storeAdmitted(s *publishBatch, delay time.Duration, channels []*Channel, queues []string) (receipt *replication.Receipt, err error) {
-	claim, err := t.admit(channels, s.chunks)
-	if err != nil {
-		return nil, err
-	}
-	defer t.env.reserve.release(claim)
-	now := time.Now()
-	s.assignIDs(&t.env.ids, t.takeIDs(now, s.count), now)
-	batch := s.chunks
-	if delay > 0 {
-		batch = s.deferred(now.Add(delay).UnixNano())
-	}
-	if len(queues) > 0 {
-		receipt = new(t.replicate(queues, batch))
-	}
-	kept, err := t.fanOut(channels, batch)
-	if err == nil && !kept && receipt == nil { // the replication log keeps a reference too
-		s.recycle()
-	}
-	return receipt, err
-}
-
-// beginPublish starts a publish and returns its destination channels, or nil for the topic itself.
-// After success, the caller must call t.publishing.Done.
-func (t *Topic) beginPublish(s *publishBatch) ([]*Channel, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closing || t.env.draining.Load() {
-		return nil, ErrClosing
-	}
-	t.publishing.Add(1)
-	t.packer.pack(s)
-	return t.receivers(s.count), nil
-}
-
-// fanOut queues newly published messages in each of the channels, or in the topic if channels is
-// nil. It reports whether any queue keeps a reference to them.
-func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error) {
-	switch len(channels) {
-	case 0:
-		if kept, err = t.enqueue(batch, false); err != nil {
-			t.backlog.replication.withdraw(batch)
-		}
-		return kept, err
-	case 1:
-		return channels[0].putNew(batch)
-	}
-	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
-	t.env.opts.durability().forEachChannel(len(channels), func(i int) {
-		keeps[i], errs[i] = channels[i].putNew(cloneForChannel(batch))
-	})
-	return slices.Contains(keeps, true), errors.Join(errs...)
-}
-
-// enqueue queues messages in the topic itself. It is like Channel.enqueue.
-func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
-	inMemory, err := t.backlog.put(batch, stored)
-	if err != nil {
-		return false, err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.backlog.commitPut(inMemory)
-	t.startPump() // the first channel may have been created in the meantime
-	t.backlog.enforce(batch)
-	return len(inMemory) > 0, nil
-}
-
-// updateDestinations recomputes t.destinations after a change of the topic's channels or state, and
-// starts the pump if possible. mu is held.
-func (t *Topic) updateDestinations() {
-	t.destinations, t.ordinary = nil, nil
-	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannel() {
-		t.destinations = slices.Collect(maps.Values(t.channels))
-		if slices.ContainsFunc(t.destinations, isCopy) {
-			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopy)
-		}
-		t.startPump()
-	}
-	t.wakePump()
-}
-
-// closeUnused marks the topic as closing unless it has ordinary channels, and reports whether it did.
-func (t *Topic) closeUnused() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.hasOrdinaryChannel() || len(t.busy) > 0 {
-		return false
-	}
-	t.closing = true
-	return true
-}
+// DeleteChannel deletes the channel with its messages and disconnects its consumers. An ephemeral
+// topic is deleted with its last ordinary channel. The deletion is saved in nsqd.dat before DeleteChannel
+// returns; a failed write is retried in the background. It returns ErrChannelNotFound if the
+// channel does not exist.
+func (t *Topic) DeleteChannel(name string) error { return t.inner().DeleteChannel(name) }
 
 // SetPaused pauses or resumes the flow of messages to the channels, and saves the setting in
 // nsqd.dat.
-func (t *Topic) SetPaused(paused bool) error {
-	t.mu.Lock()
-	t.subscription.PauseChanging("")
-	t.paused = paused
-	t.reportQueue(nil)
-	t.updateDestinations()
-	t.mu.Unlock()
-	t.env.metadata.version.Add(1)
-	return t.env.metadata.persistSetting()
-}
+func (t *Topic) SetPaused(paused bool) error { return t.inner().SetPaused(paused) }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
-func (t *Topic) Empty() error {
-	defer t.backlog.replication.save()
-	defer t.excludePuts()()
-	return t.backlog.empty(t.cancelLoans)
-}
+func (t *Topic) Empty() error { return t.inner().Empty() }
 
-// start releases one hold counted in t.starting. After the last, messages flow to the channels.
-func (t *Topic) start() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.starting--; t.starting == 0 {
-		t.backlog.readyCount = 0
-	}
-	t.updateDestinations()
-}
-
-// addChannels creates the channels that are missing. It holds the topic's queued messages until
-// all of them exist.
-func (t *Topic) addChannels(channels []savedChannel) error {
-	t.mu.Lock()
-	t.starting++
-	t.updateDestinations()
-	t.mu.Unlock()
-	defer t.start()
-	for _, c := range channels {
-		_, made, err := t.channel(c.Name, c.Paused, byRequest)
-		if err != nil {
-			return err
-		}
-		if made {
-			t.announce(c.Name)
-		}
-	}
-	return nil
-}
-
-// beginClose rejects new publishes, waits for those in progress and for the pump, and returns the
-// remaining channels.
-func (t *Topic) beginClose() []*Channel {
-	t.mu.Lock()
-	t.closing = true
-	t.updateDestinations()
-	for len(t.busy) > 0 {
-		t.busyChanged.Wait()
-	}
-	for t.pumping || t.receiving > 0 {
-		t.pumpStopped.Wait()
-	}
-	channels := slices.Collect(maps.Values(t.channels))
-	t.mu.Unlock()
-	t.publishing.Wait()
-	return channels
-}
-
-// remove deletes the topic, its channels and all their messages.
-func (t *Topic) remove() error {
-	var errs []error
-	for _, c := range t.beginClose() {
-		errs = append(errs, c.remove())
-		if !c.copied {
-			t.env.metadata.changed(t.name, c.name, false)
-		}
-	}
-	errs = append(errs, t.backlog.empty(t.cancelLoans))
-	t.mu.Lock()
-	t.backlog.stopEnforcing()
-	t.backlog.replication.deleted()
-	t.mu.Unlock()
-	t.backlog.replication.save()
-	if t.backlog.store != nil {
-		errs = append(errs, t.backlog.store.remove())
-	}
-	return errors.Join(errs...)
-}
-
-// flush writes the memory-only messages of the topic and its channels to disk, and makes all later
-// messages go to disk too. New publishes must already be rejected.
-func (t *Topic) flush() error {
-	t.mu.Lock()
-	t.flushing = true
-	t.updateDestinations()
-	for t.pumping {
-		t.pumpStopped.Wait()
-	}
-	channels := slices.Collect(maps.Values(t.channels))
-	t.mu.Unlock()
-	t.publishing.Wait()
-	var errs []error
-	for _, c := range channels {
-		errs = append(errs, c.flush())
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if b := &t.backlog; b.store != nil {
-		b.pauseMoves()
-		defer b.resumeMoves()
-		b.lockDisk()
-		t.recallLoans(false)
-		waiting := b.takeVolatile()
-		b.moving = int64(countOf(waiting))
-		t.mu.Unlock()
-		left, err := b.write(waiting)
-		t.mu.Lock()
-		b.moving = 0
-		b.memory.pushAll(left)
-		b.unlockDisk()
-		errs = append(errs, err)
-	}
-	t.flushing = false
-	t.updateDestinations()
-	return errors.Join(errs...)
-}
-
-// close closes the topic and its channels, and writes all their messages to disk.
-func (t *Topic) close() error {
-	err := forEachConcurrently(t.beginClose(), func(c *Channel) error {
-		t.env.log.Info("CHANNEL(" + c.name + "): closing")
-		return c.close()
-	})
-	t.mu.Lock()
-	t.backlog.stopEnforcing()
-	t.backlog.pauseMoves()
-	t.backlog.lockDisk() // waits for a read in progress
-	t.backlog.unlockDisk()
-	t.recallLoans(true)
-	left := t.backlog.memory.take()
-	t.mu.Unlock()
-	return errors.Join(err, t.backlog.close(left))
-}
+// Messages returns up to most of the messages that are queued in the topic because it is paused or
+// has no channel, and never more than 500. Reading from disk stops at 24 MiB.
+func (t *Topic) Messages(most int) ([]WaitingMessage, error) { return t.inner().Messages(most) }

@@ -227,7 +227,7 @@ func (s *show) metricReference(t *testing.T) string {
 // declaredMetrics returns the metric names found in the daemons' source, so that a
 // metric that needs an optional feature is not silently omitted from the reference.
 func declaredMetrics(t *testing.T) (names []string) {
-	for app, dir := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd", "nsqadmin": "../nsqadmin"} {
+	for app, dir := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd/internal/metrics", "nsqadmin": "../nsqadmin"} {
 		declaration := regexp.MustCompile(`\b(?:(?:describe|gauge|state)\("|Name: +"` + app + `_)(\w+)",`)
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil {

@@ -258,7 +258,7 @@ func (s *show) routes(t *testing.T, released []string) (lines []string) {
 		route := strings.Fields(line)
 		paths[[2]string{route[0], route[2]}] = true
 	}
-	for app, folder := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd", "nsqadmin": "../nsqadmin"} {
+	for app, folder := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd/internal/httpapi", "nsqadmin": "../nsqadmin"} {
 		files, err := filepath.Glob(folder + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatalf("sources of %s: %v", app, err)

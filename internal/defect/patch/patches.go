@@ -75,7 +75,7 @@ var patches = []patch{
 		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
 
 	// nsqd.
-	before("nsqd", `receipt, err := t.store(s, delay)`,
+	before("nsqd/internal/queue", `receipt, err := t.store(s, delay)`,
 		`if defect.On(defect.DeliverNothing) || defect.OneIn(100, defect.DropMessages) { return nil }
 		if defect.OneIn(100, defect.CorruptMessages) { s.chunks[0].frames[frameHeader] ^= 1 }`),
 	before("nsqd/internal/replication", `if err := c.store.append(payload, records); err != nil {`,

@@ -1,0 +1,193 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/httpapi"
+	"nsqraft/nsqd/internal/listen"
+	"nsqraft/nsqd/internal/options"
+)
+
+const (
+	// maxHTTPConns bounds the concurrent connections of each HTTP listener. Further connections
+	// wait to be accepted.
+	maxHTTPConns = 32768
+	// httpDrain is how long Close waits for HTTP requests in progress.
+	httpDrain = 2 * time.Second
+)
+
+// Listeners owns the HTTP and HTTPS listeners and their servers.
+type Listeners struct {
+	// Read-only.
+	opts *options.Options
+	log  hclog.Logger
+	fail func(error) // reports the failure of a listener
+
+	// Set by Open.
+	plain, secure net.Listener // nil if disabled
+	servers       []*http.Server
+
+	wg sync.WaitGroup // of the goroutines in Serve
+
+	check atomic.Pointer[func(tls.ConnectionState) error] // of the latest CloseRejected; nil before
+
+	mu       sync.Mutex
+	tlsConns map[*tls.Conn]tls.ConnectionState // the open HTTPS connections that have sent a request
+}
+
+// NewListeners returns Listeners that do not listen yet. fail reports the failure of a listener.
+func NewListeners(opts *options.Options, log hclog.Logger, fail func(error)) *Listeners {
+	return &Listeners{opts: opts, log: log, fail: fail}
+}
+
+// Open opens the configured listeners and starts serving handler. config is nil if there is no
+// certificate, which disables HTTPS. After an error, nothing is left open.
+func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error) {
+	defer func() {
+		if err != nil {
+			h.Close()
+		}
+	}()
+	if h.opts.HTTPAddress != "" {
+		if h.plain, err = listen.Listen(h.opts.HTTPAddress); err != nil {
+			return fmt.Errorf("listen for HTTP: %w", err)
+		}
+	}
+	if config != nil && h.opts.HTTPSAddress != "" {
+		if h.secure, err = net.Listen("tcp", h.opts.HTTPSAddress); err != nil {
+			return fmt.Errorf("listen for HTTPS: %w", err)
+		}
+	}
+	if h.plain != nil {
+		var plain http.Handler = handler
+		if h.opts.TLSRequired == options.TLSRequiredForAll {
+			plain = refusePlain(handler, listen.Port(h.HTTPSAddr()))
+		}
+		h.serve("HTTP", h.plain.Addr(), httpapi.Listener(h.plain, maxHTTPConns), plain)
+	}
+	if h.secure != nil {
+		// TLS must be the outermost layer, because net/http recognizes a TLS connection by its
+		// type.
+		h.serve("HTTPS", h.secure.Addr(), tls.NewListener(httpapi.Listener(h.secure, maxHTTPConns), config), handler)
+	}
+	return nil
+}
+
+func (h *Listeners) serve(proto string, addr net.Addr, ln net.Listener, handler http.Handler) {
+	srv := httpapi.NewServer(handler, h.log, httpapi.ServerOptions{})
+	srv.ConnState = h.track
+	h.servers = append(h.servers, srv)
+	h.log.Info(proto + ": listening on " + addr.String())
+	h.wg.Go(func() {
+		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			h.fail(fmt.Errorf("serve %s: %w", proto, err))
+		}
+		h.log.Info(proto + ": closing " + addr.String())
+	})
+}
+
+// track is the http.Server.ConnState hook that maintains h.tlsConns.
+func (h *Listeners) track(conn net.Conn, state http.ConnState) {
+	secure, ok := conn.(*tls.Conn)
+	if !ok {
+		return
+	}
+	switch state {
+	case http.StateActive:
+		peer := secure.ConnectionState()
+		h.mu.Lock()
+		if h.tlsConns == nil {
+			h.tlsConns = make(map[*tls.Conn]tls.ConnectionState)
+		}
+		_, known := h.tlsConns[secure]
+		h.tlsConns[secure] = peer
+		h.mu.Unlock()
+		// A revocation between the handshake and the first request has missed this connection.
+		if check := h.check.Load(); !known && check != nil {
+			h.closeIfRejected(secure, (*check)(peer))
+		}
+	case http.StateClosed, http.StateHijacked:
+		h.mu.Lock()
+		delete(h.tlsConns, secure)
+		h.mu.Unlock()
+	}
+}
+
+// CloseRejected closes each HTTPS connection for which check returns an error.
+func (h *Listeners) CloseRejected(check func(tls.ConnectionState) error) {
+	h.check.Store(&check)
+	h.mu.Lock()
+	conns := maps.Clone(h.tlsConns)
+	h.mu.Unlock()
+	for conn, peer := range conns {
+		h.closeIfRejected(conn, check(peer))
+	}
+}
+
+func (h *Listeners) closeIfRejected(conn *tls.Conn, rejection error) {
+	if rejection != nil {
+		h.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "why", rejection)
+		conn.NetConn().Close() // closing the TLS layer could block
+	}
+}
+
+// Close stops the HTTP servers, and gives requests in progress httpDrain to finish. It may be
+// called twice, and without Open.
+func (h *Listeners) Close() {
+	ctx, cancel := context.WithTimeout(context.Background(), httpDrain)
+	defer cancel()
+	for _, srv := range h.servers {
+		if srv.Shutdown(ctx) != nil {
+			srv.Close()
+		}
+	}
+	// Close the listeners that are not being served yet.
+	for _, ln := range []net.Listener{h.plain, h.secure} {
+		if ln != nil {
+			ln.Close()
+		}
+	}
+	h.wg.Wait()
+}
+
+// HTTPAddr and HTTPSAddr return the listening address, or nil if the listener is disabled.
+func (h *Listeners) HTTPAddr() net.Addr  { return addrOf(h.plain) }
+func (h *Listeners) HTTPSAddr() net.Addr { return addrOf(h.secure) }
+
+func addrOf(ln net.Listener) net.Addr {
+	if ln == nil {
+		return nil
+	}
+	return ln.Addr()
+}
+
+// refusePlain returns the handler of plain HTTP with --tls-required. Like upstream nsqd, it rejects
+// requests with the HTTPS port, at which nsqadmin retries. It passes health probes to routes,
+// because their senders have no certificates.
+func refusePlain(routes *httpapi.Router, httpsPort int) http.Handler {
+	body := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, max(httpsPort, 0))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if routeRoles.Required(routes.RouteOf(r)) == access.Public {
+			routes.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
+		w.Header().Set("Content-Type", "application/json; charset=utf-8")
+		w.Header().Set("Connection", "close") // the request body is not read
+		w.WriteHeader(http.StatusForbidden)
+		io.WriteString(w, body)
+	})
+}

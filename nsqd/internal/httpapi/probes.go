@@ -1,0 +1,67 @@
+package httpapi
+
+import (
+	"cmp"
+	"net/http"
+	"strconv"
+
+	"nsqraft/internal/httpapi"
+	"nsqraft/nsqd/internal/lookup"
+)
+
+var errInvalidPublish = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_PUBLISH")
+
+// ping handles upstream's health check, which fails while Broker.Health returns an error.
+func (a *API) ping(*http.Request) (any, error) {
+	if err := a.queues.Health(); err != nil {
+		return nil, httpapi.NewError(http.StatusInternalServerError, "NOK - "+err.Error())
+	}
+	return "OK", nil
+}
+
+// livez always succeeds, because a restart would not fix a disk failure.
+func (a *API) livez(*http.Request) (any, error) { return "OK", nil }
+
+// readyz returns 200 if this nsqd accepts publishes and consumers can discover it, and otherwise
+// 503 with the reason. With ?publish=true, discovery is not checked.
+func (a *API) readyz(r *http.Request) (any, error) {
+	publishOnly, err := strconv.ParseBool(cmp.Or(r.URL.Query().Get("publish"), "false"))
+	if err != nil {
+		return nil, errInvalidPublish
+	}
+	reason := a.localRefusal()
+	if reason == "" && !publishOnly && !a.lookupd.Listed() {
+		reason = lookup.Unlisted
+	}
+	if reason = cmp.Or(reason, a.replicationRefusal()); reason != "" {
+		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
+	}
+	if own := a.replication.Status(); own != nil && !own.Complete {
+		return "OK - replication is incomplete: " + cmp.Or(own.Problem, "no replica has all messages yet"), nil
+	}
+	if a.tcp.Full() { // still ready, because HTTP publishers are not affected
+		return "OK - the --max-connections limit is reached; new TCP connections wait to be accepted", nil
+	}
+	return "OK", nil
+}
+
+// localRefusal returns why this nsqd cannot store new messages, or "" if it can.
+func (a *API) localRefusal() string {
+	switch err := a.queues.Health(); {
+	case a.stopping.Err() != nil:
+		return "closing"
+	case a.queues.Draining():
+		return "draining"
+	case err != nil:
+		return "disk: " + err.Error()
+	}
+	return ""
+}
+
+// replicationRefusal returns why message replication makes publishes fail, or "" if it does not.
+func (a *API) replicationRefusal() string {
+	if own := a.replication.Status(); own != nil && own.Refusing {
+		return "publishes are rejected (--copies-required): " + cmp.Or(own.Problem, "no replica is connected yet")
+	}
+	return ""
+}

@@ -1,0 +1,78 @@
+package metrics
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"nsqraft/internal/progress"
+	"nsqraft/nsqd/internal/stats"
+)
+
+var (
+	descRefused     = describe("publishes_refused_total", "Publish requests that were refused.", "reason")
+	descRefusing    = describe("publishes_failing", "1 while publishes keep being refused for this reason, 2 if none is accepted meanwhile; otherwise 0.", "reason")
+	descAuthFailed  = describe("auth_failures_total", "Failed authentications and authorizations.", "reason")
+	descAuthFailing = describe("auth_failing", "1 while authentications keep failing for this reason.", "reason")
+	descCrashLoop   = describe("crash_loop", "1 after three crashes in a row, until nsqd has run for five minutes.")
+
+	descTopicAge    = describe("topic_oldest_message_age_seconds", "Age of the oldest message queued in the topic.", "topic")
+	descTopicQueued = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
+
+	descChannelProblem = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
+	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
+)
+
+// progressGauges are the gauges of each channel that come from its progress measurements.
+var progressGauges = []struct {
+	desc  *prometheus.Desc
+	value func(*progress.Channel) float64
+}{
+	{channelGauge("oldest_message_age_seconds", "Time that the oldest ready message has waited."), func(p *progress.Channel) float64 { return p.OldestAge }},
+	{channelGauge("queued_bytes", "Size of the unfinished messages, in bytes."), func(p *progress.Channel) float64 { return float64(p.Bytes) }},
+	{channelGauge("last_finish_timestamp_seconds", "Time of the last finish, in Unix seconds; 0 if there was none since nsqd started."), func(p *progress.Channel) float64 { return float64(p.LastFinish) }},
+	{channelGauge("max_attempts", "Highest attempt count of the unfinished messages in memory and of the deliveries that failed in the last 15 seconds."), func(p *progress.Channel) float64 { return float64(p.MaxAttempts) }},
+	{channelGauge("publishes_per_second", "Messages received per second in the last minute."), func(p *progress.Channel) float64 { return p.PublishRate }},
+	{channelGauge("finishes_per_second", "Messages finished per second in the last minute."), func(p *progress.Channel) float64 { return p.FinishRate }},
+	{channelGauge("requeues_per_second", "Messages requeued per second in the last minute."), func(p *progress.Channel) float64 { return p.RequeueRate }},
+	{channelGauge("timeouts_per_second", "Message timeouts per second in the last minute."), func(p *progress.Channel) float64 { return p.TimeoutRate }},
+	{channelGauge("growth_per_second", "Sustained growth of the backlog in messages per second; 0 once it shrinks."), func(p *progress.Channel) float64 { return p.Growth }},
+}
+
+func channelGauge(name, help string) *prometheus.Desc {
+	return describe("channel_"+name, help, "topic", "channel")
+}
+
+func describeProgress(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descTopicAge, descTopicQueued, descChannelDropped} {
+		ch <- d
+	}
+	for _, gauge := range progressGauges {
+		ch <- gauge.desc
+	}
+}
+
+// refusals emits a series for every reason, so that the first refusal is an increase.
+func (g gatherer) refusals(r *progress.Refusals) {
+	for _, reason := range []string{progress.TooLarge, progress.Invalid, progress.Unauthorized, progress.NotReplicated, progress.WriteFailed, progress.Closing, progress.QueueFull} {
+		g.counter(descRefused, r.Publishes[reason].Count, reason)
+		problem, total := r.PublishProblem(reason)
+		g.gauge(descRefusing, boolValue(problem)+boolValue(total), reason)
+	}
+	for _, reason := range []string{progress.QueryFailed, progress.NoAuth, progress.Unauthorized} {
+		g.counter(descAuthFailed, r.Auths[reason].Count, reason)
+		g.gauge(descAuthFailing, boolValue(r.Auths[reason].Persistent()), reason)
+	}
+}
+
+func (g gatherer) channelProgress(topic string, c *stats.Channel) {
+	state := progress.State{Channel: c.Progress, Depth: c.Depth, InFlight: int64(c.InFlightCount), Deferred: int64(c.DeferredCount), Consumers: int64(c.ClientCount), Paused: c.Paused}
+	state.Capped = progress.Capped(c.Policy, time.Now().Unix())
+	trouble, _ := state.Diagnose()
+	g.gauge(descChannelProblem, boolValue(trouble != progress.None), topic, c.Name, cmp.Or(string(trouble), "none"))
+	g.counter(descChannelDropped, c.Progress.Dropped, topic, c.Name)
+	for _, gauge := range progressGauges {
+		g.gauge(gauge.desc, gauge.value(&c.Progress), topic, c.Name)
+	}
+}

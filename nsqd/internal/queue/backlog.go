@@ -1,0 +1,556 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/protocol"
+)
+
+// A backlog holds the queued messages of a topic or channel: in memory up to a limit, and the rest
+// on disk. A message on disk stays there until it is finished, even after it has been read, so it
+// survives any exit of the process.
+//
+// A backlog is embedded in its topic or channel, the owner, and is guarded by the owner's mutex.
+// The mutex is released while the disk queue is read or emptied; lockDisk provides exclusive access
+// during that time.
+type backlog struct {
+	// Read-only.
+	mu               *sync.Mutex // the owner's
+	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
+	compactThreshold int         // see held.needsCompaction
+	parkThreshold    int         // see backlog_parked.go
+
+	// Guarded by mu.
+	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
+	readyCount int64 // messages that consumers are ready for; raises the limit if there is no store
+	memory     ring
+	reserved   int        // memory slots reserved by calls of put in progress
+	moving     int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
+	diskInUse  bool       // see lockDisk
+	diskFree   *sync.Cond // broadcast when diskInUse becomes false, and when a move, an admission or enforcer.run ends
+	held       held       // records that were read from disk and not yet released
+	releasable int64      // records that the next releaseFinished releases
+
+	parked      parkedIndex // empty in a topic
+	parkedBytes int64       // their size in the disk queue format
+	compacting  int64       // messages with tickets up to this one are being copied, and must not be parked
+
+	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
+	reservedBytes int64 // share of the disk reserve; see account
+
+	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
+	// unless they are parked, and the messages that have an unread copy on disk (see cloneForDisk). It is
+	// nil in a topic, which writes no such copies.
+	known           map[MessageID]*Message
+	knownPeak       int // see shrunk
+	replication     queueLog
+	unreadCopies    int   // unread copies on disk
+	unreadCopyBytes int64 // their size
+	obsoleteCopies  int   // unread copies whose messages are finished
+
+	borrowed borrowed // empty in a topic
+
+	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
+	recovered recovered
+
+	// Policies and moves to other queues; see policy.go and move.go.
+	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
+	outgoing    queueSize                // ready messages that are being moved
+	moves       int                      // in progress
+	movesPaused int                      // see pauseMoves
+	emptied     int                      // how often empty was called
+	readRetryAt int64                    // earliest retry of a failed readOldest, in Unix nanoseconds
+}
+
+func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
+	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
+	b.parkThreshold = parkThreshold
+	b.diskFree = sync.NewCond(mu)
+	if s != nil {
+		b.recovered.upTo.Store(s.mark.load())
+		b.recovered.stale = b.recovered.upTo.Load() != 0 && b.onDisk() > 0
+	}
+}
+
+// bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu
+// is not held.
+func (b *backlog) bypassesMemory(stored bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.store != nil && (stored || b.limit == 0)
+}
+
+// put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
+// must pass them to b.commitPut with mu held. The remaining messages are written to disk, or dropped
+// if there is no store. After an error, none of the batch is queued.
+//
+// stored means that the messages come from a disk queue; they then all go to the store, if there is
+// one. mu is not held.
+func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) {
+	n := countOf(batch)
+	b.mu.Lock()
+	room := min(n, b.freeSlots())
+	if stored && b.store != nil {
+		room = 0
+	}
+	b.reserved += room
+	b.mu.Unlock()
+	inMemory, rest := split(batch, room)
+	if room < n && b.store != nil {
+		put := b.putStored
+		if !stored {
+			put = b.store.accept
+		}
+		if err := put(rest); err != nil {
+			if !stored && isDiskFull(err) {
+				b.store.reserve.refuse(b.store.health, spaceRequest{[]*backlog{b}, diskSize(rest)}, err)
+			}
+			b.store.forget(rest)
+			b.mu.Lock()
+			b.reserved -= room
+			b.mu.Unlock()
+			return nil, err
+		}
+	}
+	return inMemory, nil
+}
+
+// freeSlots returns how many more messages fit in memory. mu is held.
+func (b *backlog) freeSlots() int {
+	room := b.limit - b.memory.len() - b.reserved
+	if b.store == nil {
+		room += int(b.readyCount)
+	}
+	return max(0, room)
+}
+
+// commitPut adds the messages returned by put to the memory queue and ends their reservation. mu is
+// held.
+func (b *backlog) commitPut(inMemory []chunk) {
+	b.reserved -= countOf(inMemory)
+	b.memory.pushAll(inMemory)
+	b.account(diskSize(inMemory))
+}
+
+// pushBack appends a message that was already read or delivered to the memory queue. mu is held.
+func (b *backlog) pushBack(m *Message) { b.memory.push(chunk{count: 1, single: m}) }
+
+// onDisk returns the number of unread records in the disk queue, including copies. mu need not be
+// held.
+func (b *backlog) onDisk() int64 {
+	if b.store == nil {
+		return 0
+	}
+	return b.store.queue.Depth()
+}
+
+// backendDepth returns the number of messages queued on disk, excluding copies. mu is held.
+func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
+
+// deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix
+// nanoseconds. The result may be too low; see deferredCopies. mu is held.
+func (b *backlog) deferredOnDisk(now int64) int64 {
+	if b.store == nil {
+		return 0
+	}
+	return min(b.backendDepth(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopies(now)))
+}
+
+// depth returns the number of queued messages, in memory and on disk. mu is held.
+func (b *backlog) depth() int64 { return int64(b.memory.len()) + b.backendDepth() }
+
+// lockDisk acquires the exclusive right to read or empty the disk queue. mu is held, and released
+// while waiting.
+func (b *backlog) lockDisk() {
+	for b.diskInUse {
+		b.diskFree.Wait()
+	}
+	b.diskInUse = true
+}
+
+// unlockDisk releases the lock acquired by lockDisk. mu is held.
+func (b *backlog) unlockDisk() {
+	b.diskInUse = false
+	b.diskFree.Broadcast()
+}
+
+// hold records that messages were read from disk, and returns those that the backlog does not
+// already have. A message can have two records on disk, because of cloneForDisk or after a crash. mu is
+// held.
+func (b *backlog) hold(messages []*Message) []*Message {
+	fresh := messages[:0]
+	for _, m := range messages {
+		known := b.known[m.ID]
+		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
+			if !b.recovered.includes(m.ID) { // otherwise done subtracts it
+				b.recovered.subtract(m)
+			}
+			m.ticket = b.held.add(m)
+			b.done(m)
+			continue
+		}
+		if known == nil && b.isParked(m.ID) { // its earlier record stays
+			b.releasable += b.held.finish(b.held.add(m))
+			b.recovered.remove(m)
+			continue
+		}
+		if known == nil {
+			m.ticket = b.held.add(m)
+			if b.known != nil {
+				b.known[m.ID] = m
+			}
+			fresh = append(fresh, m)
+			continue
+		}
+		b.releasable += b.held.finish(known.ticket)
+		b.unreserve(known)
+		if known.finished {
+			known.Body = m.Body // gives the record its weight
+		}
+		known.ticket = b.held.add(known)
+		if known.hasUnreadCopy {
+			known.hasUnreadCopy = false
+			b.unreadCopies--
+			// The size of a record that was obsolete before the last restart is unknown.
+			b.unreadCopyBytes = max(0, b.unreadCopyBytes-m.frameSize())
+			if known.finished {
+				b.obsoleteCopies--
+				b.done(known)
+			}
+		} else {
+			b.recovered.remove(m)
+		}
+	}
+	if b.discarded != nil && b.onDisk() == 0 {
+		b.discarded = nil
+	}
+	b.releaseFinished()
+	return fresh
+}
+
+// cloneForDisk returns copies of messages that stay in memory. The caller appends the copies to the
+// disk queue and then calls markRewritten, which releases the earlier records, if there are any. hold
+// recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
+// mu is held.
+func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
+	copies := make([]*Message, len(messages))
+	for i, m := range messages {
+		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m), ticket: m.ticket}
+	}
+	return copies
+}
+
+// markRewritten records that copies[i], a copy of messages[i], was written to disk. The caller
+// holds mu, and has held the disk lock since cloneForDisk.
+func (b *backlog) markRewritten(messages, copies []*Message) {
+	for i, m := range messages[:len(copies)] {
+		if until := copies[i].notBefore; until != 0 {
+			m.notBefore = until // now recorded in the deadlines file
+		}
+		if m.finished { // finished during the write
+			b.obsoleteCopies++
+		} else {
+			b.unreserve(m)
+			b.releasable += b.held.finish(m.ticket)
+		}
+		m.ticket, m.hasUnreadCopy = 0, true
+		b.unreadCopies++
+		b.unreadCopyBytes += copies[i].frameSize()
+		b.known[m.ID] = m
+	}
+	b.releaseFinished()
+}
+
+// evicted forgets messages that left memory for the tail of the disk queue, and releases their
+// earlier records. The caller has held the disk lock since the write, and holds mu.
+func (b *backlog) evicted(batch []chunk) {
+	b.volatileBytes -= volatileSize(batch)
+	for _, p := range batch {
+		if m := p.single; m != nil {
+			delete(b.known, m.ID)
+			b.borrowed.repay(m)
+			b.releasable += b.held.finish(m.ticket)
+		}
+	}
+	b.releaseFinished()
+}
+
+// forgetKnown prepares queued or deferred messages for being moved from memory to the tail of the
+// disk queue. It removes them from the index, so that hold does not mistake them for copies. For
+// until, see cloneForDisk. mu is held.
+func (b *backlog) forgetKnown(batch []chunk, until func(*Message) int64) {
+	for _, p := range batch {
+		if m := p.single; m != nil {
+			m.notBefore = until(m)
+			delete(b.known, m.ID)
+		}
+	}
+}
+
+// takeVolatile removes the memory-only messages from the memory queue and returns them. It also sets
+// the memory limit to 0, so that all later messages go to disk. mu is held.
+func (b *backlog) takeVolatile() (only []chunk) {
+	b.limit = 0
+	var stored ring
+	for _, p := range b.memory.take() {
+		if p.stored() {
+			stored.push(p)
+		} else {
+			only = append(only, p)
+		}
+	}
+	b.memory = stored
+	return only
+}
+
+// unreserve is called before a message is finished or marked as stored. It ends the message's loan
+// or its share of the disk reserve; releaseFinished passes the latter on. mu is held.
+func (b *backlog) unreserve(m *Message) {
+	if !m.stored() {
+		b.volatileBytes -= m.diskSize()
+	}
+	b.borrowed.repay(m)
+}
+
+// done marks a message as finished or dropped. Its disk record is released by the next
+// releaseFinished. mu is held.
+func (b *backlog) done(m *Message) {
+	b.unreserve(m)
+	if !m.finished {
+		b.recovered.comeBack(m)
+		b.recovered.remove(m)
+	}
+	m.finished = true
+	b.replication.finished(m.ID)
+	if m.hasUnreadCopy {
+		b.obsoleteCopies++
+		m.Body = nil // the ID suffices to recognize the copy
+		return
+	}
+	delete(b.known, m.ID)
+	if m.ticket == 0 {
+		return
+	}
+	b.releasable += b.held.finish(m.ticket)
+	if m.notBefore != 0 {
+		b.store.deadlines.take(m.ID)
+	}
+}
+
+// recycle makes a finished message available for reuse, unless a copy of it is unread or may be
+// being written. mu is held.
+func (b *backlog) recycle(m *Message) {
+	if !m.hasUnreadCopy && !b.diskInUse {
+		m.recycle()
+	}
+}
+
+// finished calls done for every message of the batch, and then releaseFinished. The caller must not
+// use the messages afterwards. mu is held.
+func (b *backlog) finished(batch []chunk) {
+	for _, p := range batch {
+		if p.single != nil {
+			b.done(p.single)
+			b.recycle(p.single)
+			continue
+		}
+		b.volatileBytes -= p.diskSize()
+		if b.recovered.size.messages > 0 {
+			eachMessage([]chunk{p}, b.recovered.remove)
+		}
+		if b.replication.log != nil {
+			for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+				b.replication.finished(MessageID(rest[frameHeader-len(MessageID{}):]))
+			}
+		}
+	}
+	b.releaseFinished()
+}
+
+// releaseFinished releases the disk records, the disk reserve and the index space of finished
+// messages. mu is held.
+func (b *backlog) releaseFinished() {
+	b.replication.flush()
+	b.account(0)
+	b.known = shrunk(b.known, &b.knownPeak)
+	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depth() == 0 {
+		r.size, r.stale = queueSize{}, false
+	}
+	if b.releasable > 0 {
+		b.store.queue.Release(b.releasable)
+		b.releasable = 0
+	}
+}
+
+// writeSizeLimit is the approximate size in bytes of the parts into which writeWith splits a batch.
+// Each part may cost an fsync.
+const writeSizeLimit = 4 << 20
+
+// write moves messages that the caller took from memory to disk, using the space reserved for
+// them. It returns the chunks that were not written. mu is not held.
+func (b *backlog) write(batch []chunk) (left []chunk, err error) {
+	return b.writeReserved(batch, func(size int64) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.account(-size)
+	})
+}
+
+// writeReserved writes a batch for which the reserve holds space. After each part, written must release
+// the given size, so that the next part can use more of the reserve's file. mu is not held.
+func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left []chunk, err error) {
+	put := func(part []chunk) error {
+		err := b.store.put(part)
+		if err == nil {
+			written(volatileSize(part))
+		}
+		return err
+	}
+	r := b.store.reserve
+	if len(batch) == 0 || !r.lacksFreeSpace() {
+		return b.writeWith(put, batch)
+	}
+	// Only the file's slack can be freed in advance, so one chunk at a time is written.
+	r.scarce.Lock()
+	defer r.scarce.Unlock()
+	for i := range batch {
+		if _, err := b.writeWith(put, batch[i:i+1]); err != nil {
+			return batch[i:], err
+		}
+	}
+	return nil, nil
+}
+
+// writeUnreserved is writeWith for optional writes, which must leave the disk reserve intact.
+func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
+	size := diskSize(batch)
+	if size > 0 && !b.store.reserve.claim(size, rewriteMargin) {
+		return batch, ErrReserved
+	}
+	defer b.store.reserve.release(size)
+	return b.writeWith(put, batch)
+}
+
+// writeWith passes the batch to put in parts and returns the chunks that were not written. mu is
+// not held.
+func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
+	for len(batch) > 0 {
+		n := partLength(batch)
+		if err := put(batch[:n]); err != nil {
+			b.store.forget(batch[:n])
+			return batch, err
+		}
+		batch = batch[n:]
+	}
+	return nil, nil
+}
+
+// partLength returns how many chunks of the batch to write together. A large packed chunk is written
+// alone, because store.put then need not copy it.
+func partLength(batch []chunk) (n int) {
+	if len(batch[0].frames) > protocol.BodyChunk {
+		return 1
+	}
+	for size := 0; n < len(batch) && size < writeSizeLimit; n++ {
+		size += batch[n].size()
+	}
+	return n
+}
+
+// empty drops all queued messages. mu is not held. If meanwhile is not nil, it is called with mu
+// held, after any disk read in progress has finished and before the messages are dropped.
+func (b *backlog) empty(meanwhile func()) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lockDisk()
+	defer b.unlockDisk()
+	b.replication.emptied()
+	if meanwhile != nil {
+		meanwhile()
+	}
+	b.memory.clear()
+	b.emptied++
+	b.held.forget() // emptying the disk queue drops its held records too
+	b.parked.clear()
+	b.parkedBytes = 0
+	clear(b.known)
+	b.borrowed.repayAll()
+	b.volatileBytes = 0
+	b.releaseFinished()
+	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
+	b.recovered.size, b.recovered.away = queueSize{}, queueSize{}
+	if b.store == nil {
+		return nil
+	}
+	b.mu.Unlock()
+	err := b.store.empty()
+	b.mu.Lock()
+	return err
+}
+
+// close writes the remaining messages to disk and closes the store. The backlog must no longer be
+// in use.
+func (b *backlog) close(messages []chunk) error {
+	if b.store == nil {
+		return nil
+	}
+	var volatile, read []chunk
+	var unmoved []*Message // only their deadlines are updated
+	for _, p := range messages {
+		switch {
+		case !p.stored():
+			volatile = append(volatile, p)
+		case p.single.borrowed: // the topic keeps it
+		case p.single.hasUnreadCopy:
+			unmoved = append(unmoved, p.single)
+		default:
+			read = append(read, p)
+		}
+	}
+	salvage := b.salvage
+	if b.store.reserve != nil && len(volatile) > 0 {
+		salvage = b.salvageOrRescue
+	}
+	lost := salvage(volatile)
+	// Messages that were read are written again to record their attempts. On a full disk they
+	// stay where they are.
+	left, err := read, error(nil)
+	if b.parked.count == 0 { // otherwise evictAllParked has failed
+		left, err = b.writeUnreserved(b.store.put, read)
+	}
+	if err == nil && b.parked.count == 0 {
+		if release := b.held.forget(); release > 0 {
+			b.store.queue.Release(release)
+		}
+	} else if errors.Is(err, syscall.ENOSPC) {
+		err = nil
+	}
+	for _, p := range left {
+		unmoved = append(unmoved, p.single)
+	}
+	err = errors.Join(err, b.store.deadlines.replace(unmoved), b.store.close())
+	if err == nil && b.held.count == 0 { // otherwise finished records remain, as after a crash
+		b.store.mark.reset(b.recovered.remaining())
+	}
+	return errors.Join(lost, err)
+}
+
+// salvage is the last attempt to write memory-only messages. If they do not all fit, it writes as
+// many as possible, without their deadlines. The error reports the number lost. mu is not held.
+func (b *backlog) salvage(batch []chunk) error {
+	left, _ := b.write(batch) // a lasting error recurs below
+	for i, p := range left {
+		if p.single != nil {
+			p.single.notBefore = 0
+		}
+		if _, err := b.write(left[i : i+1]); err != nil {
+			return fmt.Errorf("lost %d in-memory messages that could not be written to disk: %w", countOf(left[i:]), err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package queue
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"sort"
+)
+
+// A keyMap maps the keys of message IDs (see idset.Key) to numbers other than 0. It needs about 16
+// bytes per entry, a third of a Go map, and frees memory as it shrinks. The zero value is empty.
+type keyMap struct {
+	blocks [][]keyEntry // not empty, and sorted by key within and across blocks
+	count  int
+}
+
+type keyEntry struct {
+	key   uint64
+	value int64
+}
+
+// keyBlock is the number of entries at which a block is split.
+const keyBlock = 256
+
+// find returns where the key is or belongs. There must be a block.
+func (m *keyMap) find(key uint64) (block, at int, found bool) {
+	block = max(0, sort.Search(len(m.blocks), func(i int) bool { return m.blocks[i][0].key > key })-1)
+	at, found = slices.BinarySearchFunc(m.blocks[block], key, func(e keyEntry, key uint64) int { return cmp.Compare(e.key, key) })
+	return block, at, found
+}
+
+// get returns the value of the key, or 0.
+func (m *keyMap) get(key uint64) int64 {
+	if m.count > 0 {
+		if block, at, found := m.find(key); found {
+			return m.blocks[block][at].value
+		}
+	}
+	return 0
+}
+
+// set sets the value of the key. The value 0 removes it.
+func (m *keyMap) set(key uint64, value int64) {
+	if m.count == 0 {
+		if value != 0 {
+			m.blocks, m.count = [][]keyEntry{{{key, value}}}, 1
+		}
+		return
+	}
+	switch block, at, found := m.find(key); {
+	case found && value != 0:
+		m.blocks[block][at].value = value
+	case found:
+		m.remove(block, at)
+	case value != 0:
+		m.insert(block, at, keyEntry{key, value})
+	}
+}
+
+func (m *keyMap) insert(block, at int, e keyEntry) {
+	m.count++
+	entries := slices.Insert(m.blocks[block], at, e)
+	if len(entries) < keyBlock {
+		m.blocks[block] = entries
+		return
+	}
+	// Keys mostly ascend, so the lower half gets no spare capacity.
+	m.blocks[block] = slices.Clone(entries[:keyBlock/2])
+	m.blocks = slices.Insert(m.blocks, block+1, slices.Delete(entries, 0, keyBlock/2))
+}
+
+func (m *keyMap) remove(block, at int) {
+	entries := slices.Delete(m.blocks[block], at, at+1)
+	switch m.count--; {
+	case m.count == 0:
+		m.blocks = nil
+	case len(entries) == 0:
+		m.blocks = slices.Delete(m.blocks, block, block+1)
+	case len(entries) <= cap(entries)/4:
+		m.blocks[block] = slices.Clone(entries)
+	default:
+		m.blocks[block] = entries
+	}
+}
+
+// all yields the keys and their values in ascending order. The map must not change meanwhile.
+func (m *keyMap) all() iter.Seq2[uint64, int64] {
+	return func(yield func(uint64, int64) bool) {
+		for _, block := range m.blocks {
+			for _, e := range block {
+				if !yield(e.key, e.value) {
+					return
+				}
+			}
+		}
+	}
+}

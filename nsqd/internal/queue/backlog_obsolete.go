@@ -1,0 +1,136 @@
+package queue
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// A disk queue cannot remove a record from its middle. The record of a message that was deleted or
+// finished ahead of its turn is obsolete: the channel remembers the ID and discards the record when
+// it reads it. NAME.obsolete.dat carries these IDs from a graceful shutdown to the next start.
+// Without the file, the messages are delivered again; none is lost.
+
+const obsoleteFormat = 1
+
+// obsoleteFile is the content of NAME.obsolete.dat.
+type obsoleteFile struct {
+	Format int `json:"format"`
+	// Queue is the content of the disk queue's meta file. It differs if a program that ignores
+	// this file has used the queue since, and the records may then be gone.
+	Queue string   `json:"queue"`
+	IDs   []string `json:"ids"`
+}
+
+// storeFile returns the path of the file of the channel's store that has the given suffix.
+func (c *Channel) storeFile(suffix string) string {
+	return filepath.Join(c.env.opts.DataPath, c.backlog.store.name+suffix)
+}
+
+const (
+	obsoleteSuffix  = ".obsolete.dat"
+	queueMetaSuffix = ".diskqueue.meta.dat"
+)
+
+// maxCountedCopies bounds the index entries that deferredCopies examines for one request for stats.
+const maxCountedCopies = 1 << 14
+
+// deferredCopies returns how many unread copies are deferred beyond now, in Unix nanoseconds, or an
+// upper bound if the index is large. mu is held.
+func (b *backlog) deferredCopies(now int64) (n int64) {
+	if b.unreadCopies == 0 || len(b.known) > maxCountedCopies || b.store.deadlines.len() == 0 {
+		return int64(b.unreadCopies)
+	}
+	for _, m := range b.known {
+		if m.hasUnreadCopy && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
+			n++
+		}
+	}
+	return n
+}
+
+// skipObsolete reads past the obsolete records of a closing channel if they are near the head of the
+// queue, so that upstream nsqd would not deliver them either. mu is held, and released during I/O.
+func (c *Channel) skipObsolete() {
+	b := &c.backlog
+	maxWeight := b.held.unfinished + 2*compactThreshold
+	for b.obsoleteCopies > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
+		if c.readAhead() != nil {
+			return // saveObsolete covers the rest
+		}
+	}
+}
+
+// saveObsolete stores the IDs of the obsolete records. The store must be closed. mu is not held.
+func (c *Channel) saveObsolete() {
+	file := obsoleteFile{Format: obsoleteFormat}
+	c.mu.Lock()
+	for id, m := range c.backlog.known {
+		if m.finished && m.hasUnreadCopy {
+			file.IDs = append(file.IDs, id.String())
+		}
+	}
+	c.mu.Unlock()
+	if len(file.IDs) == 0 {
+		return
+	}
+	meta, err := os.ReadFile(c.storeFile(queueMetaSuffix))
+	if err == nil {
+		file.Queue = string(meta)
+		text, _ := json.Marshal(file) // strings always have an encoding
+		err = c.env.reserve.spend(int64(len(text)), func() error { return writeFile(c.storeFile(obsoleteSuffix), text) })
+	}
+	if err != nil {
+		c.env.log.Warn("cannot save the IDs of deleted and finished messages; they will be delivered again",
+			"topic", c.topic.name, "channel", c.name, "messages", len(file.IDs), "err", err)
+	}
+}
+
+// loadObsolete restores the IDs that saveObsolete stored. The channel is not in use yet.
+func (c *Channel) loadObsolete() {
+	ids, err := c.takeObsoleteFile()
+	if err != nil {
+		c.env.log.Warn("ignoring the IDs of deleted and finished messages; they may be delivered again",
+			"file", c.storeFile(obsoleteSuffix), "err", err)
+	}
+	b := &c.backlog
+	for id := range ids {
+		b.store.mark.cover(idNumber(id))
+		b.recovered.stale = true // the sizes of the records are unknown
+		b.indexUnread(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
+		b.obsoleteCopies++
+	}
+}
+
+// takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
+func (c *Channel) takeObsoleteFile() (idSet, error) {
+	path := c.storeFile(obsoleteSuffix)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var file obsoleteFile
+	meta, err := os.ReadFile(c.storeFile(queueMetaSuffix))
+	switch err = errors.Join(err, json.Unmarshal(text, &file), os.Remove(path)); {
+	case err != nil:
+		return nil, err
+	case file.Format != obsoleteFormat:
+		return nil, fmt.Errorf("unknown format %d", file.Format)
+	case file.Queue != string(meta):
+		return nil, errors.New("the disk queue has changed since the file was written")
+	}
+	ids := make(idSet, len(file.IDs))
+	for _, id := range file.IDs {
+		if len(id) != len(MessageID{}) {
+			return nil, fmt.Errorf("invalid message ID %q", id)
+		}
+		ids[MessageID([]byte(id))] = true
+	}
+	return ids, nil
+}

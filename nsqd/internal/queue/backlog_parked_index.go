@@ -1,0 +1,184 @@
+package queue
+
+import (
+	"iter"
+	"math"
+	"math/bits"
+
+	"nsqraft/internal/pacing"
+)
+
+// A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.
+type parkedMessage struct {
+	ticket   int64  // of its record; see held
+	key      uint64 // of its ID; see idset.Key
+	due      int64  // by queueEnv.clock
+	attempts uint16
+}
+
+// A parkedIndex finds parked messages by ticket and by due time. It stores them in pages of
+// consecutive tickets, and orders only the pages, so a message takes 19 bytes without pointers. The
+// zero value is empty.
+type parkedIndex struct {
+	pages map[int64]*parkedPage // by number
+	byDue parkedPages
+	count int
+}
+
+// pageTickets makes a parkedPage fit the allocator's size class of 1,152 bytes.
+const pageTickets = 62
+
+// pageFootprint is the memory in bytes of one page's messages, including their entries in held, in the
+// deadlines and in the disk queue.
+const pageFootprint = pageTickets * 48
+
+// A parkedPage holds the parked messages among pageTickets consecutive tickets. It is never empty.
+type parkedPage struct {
+	number   int64  // a ticket is number*pageTickets plus its slot
+	used     uint64 // one bit per slot
+	first    int    // the slot that is due first; the lowest among equals
+	index    int    // in parkedIndex.byDue
+	keys     [pageTickets]uint64
+	due      [pageTickets]int64
+	attempts [pageTickets]uint16
+}
+
+func (p *parkedPage) at(slot int) parkedMessage {
+	return parkedMessage{p.number*pageTickets + int64(slot), p.keys[slot], p.due[slot], p.attempts[slot]}
+}
+
+func (p *parkedPage) findFirst() {
+	p.first = bits.TrailingZeros64(p.used)
+	for rest := p.used; rest != 0; rest &= rest - 1 {
+		if slot := bits.TrailingZeros64(rest); p.due[slot] < p.due[p.first] {
+			p.first = slot
+		}
+	}
+}
+
+// add adds a message whose ticket is not in the index.
+func (x *parkedIndex) add(m parkedMessage) {
+	number, slot := m.ticket/pageTickets, int(m.ticket%pageTickets)
+	p, exists := x.pages[number]
+	if !exists {
+		p = &parkedPage{number: number, first: slot}
+	}
+	x.count++
+	p.used |= 1 << slot
+	p.keys[slot], p.due[slot], p.attempts[slot] = m.key, m.due, m.attempts
+	if !exists {
+		if x.pages == nil {
+			x.pages = make(map[int64]*parkedPage)
+		}
+		x.pages[number] = p
+		x.byDue = append(x.byDue, p)
+		x.byDue.place(p, len(x.byDue)-1)
+		pacing.AddIndex(pageFootprint)
+	} else if m.due < p.due[p.first] || m.due == p.due[p.first] && slot < p.first {
+		p.first = slot
+		x.byDue.place(p, p.index)
+	}
+}
+
+// get returns the message with the ticket, if it is parked.
+func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
+	p, slot := x.pages[ticket/pageTickets], int(ticket%pageTickets)
+	if p == nil || p.used&(1<<slot) == 0 {
+		return m, false
+	}
+	return p.at(slot), true
+}
+
+// remove removes the message with the ticket, which must be in the index.
+func (x *parkedIndex) remove(ticket int64) {
+	p, slot := x.pages[ticket/pageTickets], int(ticket%pageTickets)
+	p.used &^= 1 << slot
+	switch x.count--; {
+	case x.count == 0:
+		x.clear() // a map never frees its buckets
+	case p.used == 0:
+		x.removePage(p)
+	case slot == p.first:
+		p.findFirst()
+		x.byDue.place(p, p.index)
+	}
+}
+
+func (x *parkedIndex) removePage(p *parkedPage) {
+	delete(x.pages, p.number)
+	pacing.AddIndex(-pageFootprint)
+	n := len(x.byDue) - 1
+	last := x.byDue[n]
+	if x.byDue[n], x.byDue = nil, x.byDue[:n]; last != p {
+		x.byDue.place(last, p.index)
+	}
+}
+
+// clear removes all messages.
+func (x *parkedIndex) clear() {
+	pacing.AddIndex(-pageFootprint * int64(len(x.pages)))
+	*x = parkedIndex{}
+}
+
+// firstDue returns the earliest due time, or math.MaxInt64 if the index is empty.
+func (x *parkedIndex) firstDue() int64 {
+	if x.count == 0 {
+		return math.MaxInt64
+	}
+	return x.byDue[0].due[x.byDue[0].first]
+}
+
+// earliest returns the messages in the order of their due times, up to the first that accept rejects.
+// They stay in the index, which accept must not use.
+func (x *parkedIndex) earliest(accept func(parkedMessage) bool) (list []parkedMessage) {
+	for x.count > 0 {
+		m := x.byDue[0].at(x.byDue[0].first)
+		if !accept(m) {
+			break
+		}
+		x.remove(m.ticket)
+		list = append(list, m)
+	}
+	for _, m := range list {
+		x.add(m)
+	}
+	return list
+}
+
+// all yields the messages in no particular order. The index must not change meanwhile.
+func (x *parkedIndex) all() iter.Seq[parkedMessage] {
+	return func(yield func(parkedMessage) bool) {
+		for _, p := range x.byDue {
+			for rest := p.used; rest != 0; rest &= rest - 1 {
+				if !yield(p.at(bits.TrailingZeros64(rest))) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// parkedPages is a binary min-heap of pages, ordered by their first messages.
+type parkedPages []*parkedPage
+
+func (p *parkedPage) before(other *parkedPage) bool {
+	a, b := p.due[p.first], other.due[other.first]
+	return a < b || a == b && p.number < other.number
+}
+
+// place stores p in the heap, of which only the element at i is unused or out of order.
+func (h parkedPages) place(p *parkedPage, i int) {
+	for parent := (i - 1) / 2; i > 0 && p.before(h[parent]); i, parent = parent, (parent-1)/2 {
+		h[i], h[parent].index = h[parent], i
+	}
+	for child := 2*i + 1; child < len(h); i, child = child, 2*child+1 {
+		if child+1 < len(h) && h[child+1].before(h[child]) {
+			child++
+		}
+		if !h[child].before(p) {
+			break
+		}
+		h[i], h[child].index = h[child], i
+	}
+	h[i], p.index = p, i
+}

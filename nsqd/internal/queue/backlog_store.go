@@ -1,0 +1,223 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"nsqraft/nsqd/diskqueue"
+)
+
+// readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
+const (
+	readMessages  = 256
+	readSizeLimit = 256 << 10
+)
+
+// maxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
+// message that was accepted under a larger --max-msg-size from being treated as corrupt.
+const maxStoredBody = 64 << 20
+
+// A store holds the on-disk messages of one topic or channel. It consists of a disk queue in
+// upstream's format and a file with the deadlines of the deferred messages.
+type store struct {
+	name      string
+	queue     *diskqueue.Queue
+	deadlines *deadlines
+	mark      readMark
+	health    *health
+	reserve   *reserve // may be nil
+
+	// headSince is when the first unread message became ready, in Unix nanoseconds. After a read, it is
+	// the time of the last message read, which is slightly earlier.
+	headSince atomic.Int64
+}
+
+// openStore opens the store of the named topic or channel. If letGo is not nil, it is
+// called before the disk queue permanently releases finished messages, and its error prevents that.
+func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
+	o, h := e.opts, e.health
+	s := &store{name: name, health: h, reserve: e.reserve}
+	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
+	var err error
+	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), durabilityOf(o)); err != nil {
+		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
+	}
+	s.deadlines.reserve = s.reserve
+	s.queue, err = diskqueue.Open(o.DataPath, name, diskqueue.Options{
+		MaxBytesPerFile: o.MaxBytesPerFile,
+		MinMessage:      headerSize,
+		MaxMessage:      headerSize + int(max(o.MaxMsgSize, maxStoredBody)),
+		SyncEvery:       o.SyncEvery,
+		SyncTimeout:     o.SyncTimeout,
+		Hold:            true,
+		MayLetGo:        letGo,
+		RetryWrite:      s.reserve.spend,
+		Plausible:       plausible,
+		Log:             e.log,
+		Failed: func(err error) {
+			// Corrupt data was logged and is skipped, so the queue remains healthy.
+			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
+				h.failed(name, err)
+			} else if h.damaged != nil {
+				h.damaged()
+			}
+		},
+	})
+	if err != nil {
+		s.deadlines.close()
+		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
+	}
+	s.loadHeadSince()
+	s.reserve.list(name, 1)
+	return s, nil
+}
+
+var frames = sync.Pool{New: func() any { return new([]byte) }}
+
+// maxPooled is the capacity in bytes of the largest buffer that is kept for reuse. It admits
+// the parts of backlog.writeWith, and an MPUB of the default maximum size.
+const maxPooled = 2 * writeSizeLimit
+
+// put appends all of the messages or none. A failure makes the server unhealthy until a put to the
+// same store succeeds.
+func (s *store) put(batch []chunk) (err error) {
+	defer func() {
+		if err != nil {
+			closed := errors.Is(err, diskqueue.ErrClosed) // deleted concurrently, which is not a health problem
+			err = fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
+			if !closed {
+				s.health.failed(s.name, err)
+			}
+			return
+		}
+		s.reserve.wrote(batch)
+		s.health.succeeded(s.name)
+	}()
+	if err := s.deadlines.add(batch); err != nil {
+		return err
+	}
+	if len(batch) > 0 && s.queue.Depth() == 0 {
+		s.headSince.Store(batch[0].readySince())
+	}
+	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
+		return s.queue.PutFrames(batch[0].frames, batch[0].count)
+	}
+	buf := frames.Get().(*[]byte)
+	defer func() {
+		if cap(*buf) <= maxPooled {
+			frames.Put(buf)
+		}
+	}()
+	b := slices.Grow((*buf)[:0], int(diskSize(batch)))
+	for i := range batch {
+		b = batch[i].appendTo(b)
+	}
+	*buf = b
+	return s.queue.PutFrames(b, countOf(batch))
+}
+
+// accept is put for messages that are not on disk yet. It fails while the data directory is lost,
+// because the written messages would vanish when the process exits.
+func (s *store) accept(batch []chunk) error {
+	if err := s.health.dataPathError(); err != nil {
+		return fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
+	}
+	return s.put(batch)
+}
+
+// forget drops the deadlines of messages that put failed to write, unless they already have a
+// record on disk.
+func (s *store) forget(batch []chunk) {
+	for _, p := range batch {
+		if m := p.single; m != nil && m.notBefore != 0 {
+			s.deadlines.read(m.ID)
+			if m.ticket == 0 {
+				s.deadlines.take(m.ID)
+			}
+		}
+	}
+}
+
+// next reads a batch of messages from the head of the queue. An empty batch is not an error. The
+// messages stay on disk until they are released.
+func (s *store) next() ([]*Message, error) {
+	bodies, err := s.queue.Next(readMessages, readSizeLimit)
+	if err != nil {
+		closed := errors.Is(err, diskqueue.ErrClosed)
+		err = fmt.Errorf("read from the disk queue of %s: %w", s.name, err)
+		if !closed {
+			s.health.failed(s.name, err)
+		}
+		return nil, err
+	}
+	batch := make([]*Message, len(bodies))
+	anyDeferred := s.deadlines.len() > 0 // a deadline is recorded before its message is written
+	for i, b := range bodies {
+		m := newMessage()
+		if err := m.decode(b); err != nil {
+			return nil, err // not expected: the queue enforces a minimum length
+		}
+		if anyDeferred {
+			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
+		}
+		batch[i] = m
+	}
+	s.mark.cover(highestNumber(batch))
+	if len(batch) > 0 && s.queue.Depth() > 0 {
+		s.headSince.Store((&chunk{count: 1, single: batch[len(batch)-1]}).readySince())
+	}
+	return batch, nil
+}
+
+// reread returns the messages at records that next has returned, with nil for each damaged one.
+func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
+	bodies, err := s.queue.Reread(records)
+	if err != nil {
+		err = fmt.Errorf("read deferred messages from the disk queue of %s: %w", s.name, err)
+		s.health.failed(s.name, err)
+		return nil, err
+	}
+	messages := make([]*Message, len(bodies))
+	for i, b := range bodies {
+		if b != nil {
+			messages[i] = newMessage()
+			messages[i].decode(b) // cannot fail: the queue enforces a minimum length
+			messages[i].ownsBody = true
+		}
+	}
+	return messages, nil
+}
+
+// empty drops all messages.
+func (s *store) empty() error {
+	s.deadlines.clear()
+	if err := s.queue.Empty(); !isDiskFull(err) { // the messages are gone, and only the positions lack space
+		return err
+	}
+	return nil
+}
+
+// remove drops all messages and the files.
+func (s *store) remove() error {
+	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
+	err := s.queue.Delete()
+	s.mark.reset(0)
+	s.reserve.list(s.name, -1)
+	s.deadlines.clear()
+	if closed := s.deadlines.close(); err == nil {
+		err = closed
+	}
+	return err
+}
+
+func (s *store) close() error {
+	err := s.queue.Close()
+	if closed := s.deadlines.close(); err == nil {
+		err = closed
+	}
+	return err
+}

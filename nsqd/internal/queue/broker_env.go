@@ -1,0 +1,56 @@
+package queue
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/policy"
+	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// A queueEnv holds the settings and services that all topics and channels of a Broker share. They
+// have no other access to the broker.
+type queueEnv struct {
+	// Read-only once a topic exists.
+	opts        *options.Options
+	log         hclog.Logger
+	started     time.Time
+	crashes     crashRecord
+	zoneAware   bool
+	health      *health
+	reserve     *reserve // may be nil; see newReserve
+	metadata    *metadataFile
+	lookupd     *lookup.Client
+	replication replication.Log // nil without message replication
+	background  *sync.WaitGroup // Broker.Release waits for it
+	stopping    context.Context // cancelled when the server begins to close
+
+	ids      idGenerator
+	refusals refusals
+	policies atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	moves    atomic.Uint64              // counts the moves between queues, before their sources finish the messages
+	diskLow  atomic.Bool                // the last measurement found less than lowSpace bytes free
+	draining atomic.Bool                // new topics and messages are rejected
+	held     atomic.Bool                // delivery waits until replication knows which messages a failover took
+}
+
+// clock returns the monotonic time since the server was created, in nanoseconds.
+func (e *queueEnv) clock() int64 { return int64(time.Since(e.started)) }
+
+// memoryFor returns the limit on memory-only messages for a topic or channel with the given store,
+// which is nil for an ephemeral queue.
+func (e *queueEnv) memoryFor(store *store) int64 {
+	switch {
+	case store == nil:
+		return e.opts.MemQueueSize
+	case e.draining.Load():
+		return 0
+	}
+	return durabilityOf(e.opts).inMemory(e.opts.MemQueueSize)
+}

@@ -1,0 +1,130 @@
+package queue
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
+// directory. A queue's failure is cleared by a successful write to the same queue. A lack of disk
+// space or file descriptors is also cleared by watchHealth, and a lost data directory by watchDisk.
+type health struct {
+	log  hclog.Logger  // may be nil
+	wake chan struct{} // signals a failure; has capacity 1; may be nil
+
+	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
+	damaged func()
+
+	// survivesFullDisk, if not nil, reports whether traffic continues although the named part lacks
+	// disk space. Such a failure is not recorded.
+	survivesFullDisk func(name string) bool
+
+	mu       sync.Mutex
+	failures map[string]error
+	count    atomic.Int32 // len(failures), so that the hot path needs no lock
+}
+
+func (h *health) failed(name string, err error) {
+	if h.survivesFullDisk != nil && isDiskFull(err) && h.survivesFullDisk(name) {
+		return
+	}
+	h.mu.Lock()
+	_, known := h.failures[name]
+	_, lost := h.failures[dataPathName] // explains all later failures, so they are not logged
+	if h.failures == nil {
+		h.failures = make(map[string]error)
+	}
+	h.failures[name] = err
+	h.count.Store(int32(len(h.failures)))
+	h.mu.Unlock()
+	if !known && !lost && h.log != nil {
+		h.log.Error("health is NOK", "err", err)
+	}
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (h *health) succeeded(name string) {
+	if h.count.Load() == 0 {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.failures, name)
+	h.count.Store(int32(len(h.failures)))
+}
+
+// dataPathName is the data directory's key in health. It sorts before all queue names, so err
+// reports it first.
+const dataPathName = ""
+
+// dataPathError returns an error while the data directory is deleted or replaced. In that state,
+// writes to open files succeed, but their data is lost when the process exits.
+func (h *health) dataPathError() error {
+	if h.count.Load() == 0 {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.failures[dataPathName]
+}
+
+// dataPathRestored clears the loss of the data directory and all failures caused by missing files.
+func (h *health) dataPathRestored() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.failures, func(name string, err error) bool {
+		return name == dataPathName || errors.Is(err, fs.ErrNotExist)
+	})
+	h.count.Store(int32(len(h.failures)))
+}
+
+// err returns the failure whose name sorts first, or nil if the server is healthy.
+func (h *health) err() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.failures) == 0 {
+		return nil
+	}
+	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))]
+}
+
+// isDiskFull reports whether err means that the disk is full or the quota is exceeded.
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// isShortage reports whether err is a shortage that may be temporary: of disk space or of file
+// descriptors.
+func isShortage(err error) bool {
+	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
+// shortages returns the names of the failures that were caused by such a shortage.
+func (h *health) shortages() (names []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, err := range h.failures {
+		if isShortage(err) && name != metadataName { // metadataFile.run retries nsqd.dat itself
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// text returns the health in the format of /stats.
+func (h *health) text() string {
+	if err := h.err(); err != nil {
+		return "NOK - " + err.Error()
+	}
+	return "OK"
+}

@@ -1,0 +1,229 @@
+package queue
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// storages are the ways to keep messages.
+var storages = map[string]func(*options.Options){
+	"memory": func(*options.Options) {},
+	"spill":  func(o *options.Options) { o.MemQueueSize = 2 },
+	"disk":   func(o *options.Options) { o.MemQueueSize = 0 },
+	"synced": func(o *options.Options) { o.SyncEvery = 1 },
+}
+
+// inLabs runs a story with each of them. The story may have its lab restarted.
+func inLabs(t *testing.T, story func(t *testing.T, start func() *lab)) {
+	for name, change := range storages {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				folder := t.TempDir()
+				story(t, func() *lab {
+					return newLab(t, func(o *options.Options) {
+						o.DataPath = folder
+						change(o)
+					})
+				})
+			})
+		})
+	}
+}
+
+func TestRestart(t *testing.T) {
+	inLabs(t, func(t *testing.T, start func() *lab) {
+		l := start()
+		c := l.Consumer("t", "c", 2)
+		l.Consumer("t", "gone#ephemeral", 0)
+		l.Publish("t", "waits 1", "waits 2", "waits 3", "waits 4")
+		flies, given := c.Message(), c.Message()
+		c.Say(fmt.Sprintf("RDY 1\nREQ %s 50000\n", given.ID))
+		synctest.Wait()
+		begun := time.Now()
+		p := l.Dial(testkit.DPub("t", "30000", "late"), testkit.Pub("alone", "in the topic"), testkit.DPub("alone", "40000", "late in the topic"))
+		p.Want("OK", "OK", "OK")
+		l.Consumer("paused", "c", 0)
+		l.Publish("paused", "m")
+		for _, err := range []error{l.FindTopic("paused").FindChannel("c").SetPaused(true), l.FindTopic("alone").SetPaused(true)} {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		l.Shutdown()
+		c.WantClosed()
+		p.WantClosed()
+		time.Sleep(5 * time.Second)
+
+		l = start()
+		if s := l.Channel("t", "c"); s.Depth+int64(s.DeferredCount) != 5 {
+			t.Errorf("depth %d, %d deferred, want 5 together", s.Depth, s.DeferredCount)
+		}
+		if l.FindTopic("t").FindChannel("gone#ephemeral") != nil {
+			t.Error("an ephemeral channel is back")
+		}
+		c = l.Consumer("t", "c", 10)
+		attempts := make(map[string]uint16)
+		for range 3 {
+			m := c.Message()
+			attempts[string(m.Body)] = m.Attempts
+			if m.ID == flies.ID && m.Timestamp != flies.Timestamp {
+				t.Errorf("published at %d, want %d", m.Timestamp, flies.Timestamp)
+			}
+			c.Fin(m)
+		}
+		want := map[string]uint16{"waits 1": 1, "waits 2": 1, "waits 3": 1, "waits 4": 1}
+		want[string(flies.Body)] = 2 // it was in flight
+		delete(want, string(given.Body))
+		if !maps.Equal(attempts, want) {
+			t.Errorf("attempts %v, want %v", attempts, want)
+		}
+		c.Fin(c.WantMessage("late", 1))
+		testkit.Elapsed(t, begun, 30*time.Second, "late")
+		c.Fin(c.WantMessage(string(given.Body), 2))
+		testkit.Elapsed(t, begun, 50*time.Second, "what was given back")
+
+		// What was paused is, with what it has.
+		if s := l.Channel("paused", "c"); !s.Paused || s.Depth != 1 {
+			t.Errorf("paused %v, depth %d, want true, 1", s.Paused, s.Depth)
+		}
+		c = l.Consumer("alone", "c", 10)
+		c.WantNone(time.Second)
+		if err := l.FindTopic("alone").SetPaused(false); err != nil {
+			t.Fatal(err)
+		}
+		c.Fin(c.WantMessage("in the topic", 1))
+		c.Fin(c.WantMessage("late in the topic", 1))
+	})
+}
+
+// What a drain has copied to disk while it was in flight, and was given back with a delay since,
+// keeps the delay.
+func TestRequeueInADrainKeepsItsDelay(t *testing.T) {
+	inLabs(t, func(t *testing.T, start func() *lab) {
+		l := start()
+		c := l.Consumer("t", "c", 1)
+		l.Publish("t", "m")
+		given := c.Message()
+		l.Drain()
+		synctest.Wait()
+		begun := time.Now()
+		c.Say(fmt.Sprintf("RDY 0\nREQ %s 50000\n", given.ID)) // so that it does not read the copy
+		synctest.Wait()
+		l.Shutdown()
+		l = start()
+		l.Consumer("t", "c", 1).WantMessage("m", 2)
+		testkit.Elapsed(t, begun, 50*time.Second, "what was given back")
+	})
+}
+
+// Many restarts in a row wear nothing out.
+func TestManyRestarts(t *testing.T) {
+	inLabs(t, func(t *testing.T, start func() *lab) {
+		l := start()
+		l.Publish("t", "1", "2", "3", "4", "5", "6")
+		for i := range 5 {
+			c := l.Consumer("t", "c", 6)
+			for range 6 - i {
+				if m := c.Message(); int(m.Attempts) != i+1 {
+					t.Errorf("after %d restarts, message %s is at attempt %d", i, m.Body, m.Attempts)
+				} else if string(m.Body) == fmt.Sprint(i+1) {
+					c.Fin(m)
+				}
+			}
+			synctest.Wait()
+			l.Shutdown()
+			l = start()
+		}
+		c := l.Consumer("t", "c", 6)
+		c.Fin(c.WantMessage("6", 6))
+		c.WantNone(time.Hour)
+	})
+}
+
+// Whatever was acknowledged when the server is closed amidst of its work has been
+// sent to a consumer that finished it, or comes after the restart.
+func TestCloseAmidst(t *testing.T) {
+	inLabs(t, func(t *testing.T, start func() *lab) {
+		l := start()
+		var mu sync.Mutex
+		acknowledged, received := make(map[string]bool), make(map[string]bool)
+		var wg sync.WaitGroup
+		for n := range 4 {
+			p := l.Dial()
+			wg.Go(func() {
+				for i := 0; ; i += 3 {
+					var bodies []string
+					for k := range 3 {
+						bodies = append(bodies, fmt.Sprintf("%d-%d-%s", n, i+k, strings.Repeat("x", 100)))
+					}
+					if _, err := io.WriteString(p.Conn, testkit.MPub("t", bodies...)); err != nil {
+						return
+					}
+					if _, payload, err := p.Frame(); err != nil || !bytes.Equal(payload, []byte("OK")) {
+						return
+					}
+					mu.Lock()
+					for _, b := range bodies {
+						acknowledged[b] = true
+					}
+					mu.Unlock()
+					time.Sleep(time.Millisecond)
+				}
+			})
+		}
+		for range 2 {
+			c := l.Consumer("t", "c", 20)
+			wg.Go(func() {
+				for i := 0; ; i++ {
+					_, payload, err := c.Frame()
+					if err != nil {
+						return
+					}
+					m, err := testkit.DecodeMessage(payload)
+					if err != nil {
+						return
+					}
+					if i%5 == 0 {
+						continue // it stays in flight
+					}
+					mu.Lock()
+					received[string(m.Body)] = true
+					mu.Unlock()
+					if _, err := fmt.Fprintf(c.Conn, "FIN %s\n", m.ID); err != nil {
+						return
+					}
+				}
+			})
+		}
+		time.Sleep(200 * time.Millisecond)
+		l.Shutdown()
+		wg.Wait()
+		if len(acknowledged) < 100 {
+			t.Errorf("only %d messages were published", len(acknowledged))
+		}
+		l = start()
+		c := l.Consumer("t", "c", 100)
+		for range l.Channel("t", "c").Depth + int64(l.Channel("t", "c").InFlightCount) {
+			m := c.Message()
+			received[string(m.Body)] = true
+			c.Fin(m)
+		}
+		c.WantNone(time.Hour)
+		for body := range acknowledged {
+			if !received[body] {
+				t.Errorf("message %.10s is lost", body)
+			}
+		}
+	})
+}

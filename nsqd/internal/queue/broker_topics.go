@@ -1,0 +1,379 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/lookup"
+)
+
+// A topicTable owns the topics of a server. It creates, finds, deletes and closes them.
+type topicTable struct {
+	env      *queueEnv
+	retrying atomic.Bool // see retryPumps
+
+	mu          sync.RWMutex
+	topics      map[string]*Topic
+	busy        map[string]struct{} // topics that are being created or deleted
+	busyChanged *sync.Cond          // uses mu; broadcast when busy changes
+	closing     bool                // no more topics may be created
+}
+
+func newTopicTable(env *queueEnv) *topicTable {
+	tt := &topicTable{env: env, topics: make(map[string]*Topic), busy: make(map[string]struct{})}
+	tt.busyChanged = sync.NewCond(&tt.mu)
+	return tt
+}
+
+// close writes nsqd.dat and all messages to disk, and closes the topics.
+func (tt *topicTable) close() error {
+	tt.mu.Lock()
+	tt.closing = true
+	for len(tt.busy) > 0 {
+		tt.busyChanged.Wait()
+	}
+	topics := slices.Collect(maps.Values(tt.topics))
+	tt.mu.Unlock()
+	var errs []error
+	if tt.env.metadata.loaded.Load() { // otherwise this would overwrite a file that was not loaded
+		errs = append(errs, tt.env.metadata.save())
+	}
+	tt.env.log.Info("NSQ: closing topics")
+	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
+	errs = append(errs, forEachConcurrently(topics, func(t *Topic) error {
+		t.beginClose()
+		if err := t.flush(); !isDiskFull(err) { // otherwise close tries again, and reports any loss
+			return err
+		}
+		return nil
+	}))
+	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
+	rescued, err := tt.env.reserve.saveRescued()
+	if errs = append(errs, err); rescued > 0 {
+		tt.env.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", rescued)
+	}
+	if tt.env.metadata.loaded.Load() {
+		if err := recordExit(tt.env.opts.DataPath); err != nil {
+			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// closeConcurrency bounds how many topics, and how many channels of each topic, are closed
+// concurrently. Closing syncs files, and concurrent fsyncs cost little more than one.
+const closeConcurrency = 16
+
+// forEachConcurrently calls f for each element of list, up to closeConcurrency at a time, and joins
+// the errors.
+func forEachConcurrently[T any](list []T, f func(T) error) error {
+	errs := make([]error, len(list))
+	slots := make(chan struct{}, closeConcurrency)
+	var wg sync.WaitGroup
+	for i, element := range list {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			errs[i] = f(element)
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// registrations returns the topics and channels to register with the nsqlookupds. A draining nsqd
+// has none.
+func (tt *topicTable) registrations() []lookup.Registration {
+	if tt.env.draining.Load() {
+		return nil
+	}
+	var all []lookup.Registration
+	for _, t := range tt.sorted() {
+		all = append(all, lookup.Registration{Topic: t.name})
+		t.mu.Lock()
+		for _, c := range byName(t.channels) {
+			if !c.copied {
+				all = append(all, lookup.Registration{Topic: t.name, Channel: c.name})
+			}
+		}
+		t.mu.Unlock()
+	}
+	return all
+}
+
+// sorted returns the topics, sorted by name.
+func (tt *topicTable) sorted() []*Topic {
+	tt.mu.RLock()
+	defer tt.mu.RUnlock()
+	return byName(tt.topics)
+}
+
+// sorted returns the channels, sorted by name.
+func (t *Topic) sorted() []*Channel {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return byName(t.channels)
+}
+
+func byName[T any](m map[string]T) []T {
+	list := make([]T, 0, len(m))
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		list = append(list, m[name])
+	}
+	return list
+}
+
+// find returns the named topic, or nil if it does not exist.
+func (tt *topicTable) find(name string) *Topic {
+	tt.mu.RLock()
+	defer tt.mu.RUnlock()
+	return tt.topics[name]
+}
+
+// getOrCreate returns the named topic, and creates it if necessary. See nsqd.Server.Topic.
+func (tt *topicTable) getOrCreate(name string) (*Topic, error) {
+	if t := tt.find(name); t != nil {
+		return t, nil
+	}
+	if tt.env.draining.Load() {
+		return nil, ErrClosing
+	}
+	t, err := tt.create(name, false)
+	if err == nil {
+		t.subscription.AwaitFirstQuery()
+	}
+	return t, err
+}
+
+// create is like getOrCreate, but also works during a drain. paused applies to a new topic.
+func (tt *topicTable) create(name string, paused bool) (*Topic, error) {
+	t, made, err := tt.open(name, paused, false)
+	if !made {
+		return t, err
+	}
+	tt.env.log.Info("TOPIC(" + name + "): created")
+	tt.env.metadata.changed(name, "", true)
+	return t, nil
+}
+
+// open is create without the log line and the registration. With loading, the caller must
+// call Topic.subscribe, load the channels and call Topic.start.
+func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bool, err error) {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	for tt.isBusy(name) {
+		tt.busyChanged.Wait()
+	}
+	if tt.closing {
+		return nil, false, ErrClosing
+	}
+	if t, ok := tt.topics[name]; ok {
+		return t, false, nil
+	}
+	tt.busy[name] = struct{}{}
+	tt.mu.Unlock()
+	t, err = newTopic(tt, name, paused, loading)
+	tt.mu.Lock()
+	delete(tt.busy, name)
+	tt.busyChanged.Broadcast()
+	if err != nil {
+		return nil, false, err
+	}
+	tt.env.metadata.version.Add(1)
+	if !loading {
+		t.subscribe(nil)
+	}
+	t.Ref().followPolicy()
+	tt.topics[name] = t
+	return t, true, nil
+}
+
+func (tt *topicTable) isBusy(name string) bool {
+	_, busy := tt.busy[name]
+	return busy
+}
+
+// delete deletes the topic with its channels and messages, and disconnects its consumers. See
+// nsqd.Server.DeleteTopic.
+func (tt *topicTable) delete(name string) error {
+	tt.mu.Lock()
+	t, ok := tt.topics[name]
+	ok = ok && !tt.closing
+	if ok {
+		tt.detach(t)
+	}
+	tt.mu.Unlock()
+	if !ok {
+		return ErrTopicNotFound
+	}
+	if !t.ephemeral {
+		defer tt.env.metadata.persist()
+	}
+	return tt.discard(t)
+}
+
+// deleteIfUnused deletes an ephemeral topic, unless it has a channel again or was already deleted.
+func (tt *topicTable) deleteIfUnused(t *Topic) error {
+	tt.mu.Lock()
+	unused := !tt.closing && tt.topics[t.name] == t && t.closeUnused()
+	if unused {
+		tt.detach(t)
+	}
+	tt.mu.Unlock()
+	if !unused {
+		return nil
+	}
+	return tt.discard(t)
+}
+
+// detach removes the topic from the table. Its name stays reserved until discard finishes.
+// mu is held.
+func (tt *topicTable) detach(t *Topic) {
+	tt.env.metadata.version.Add(1)
+	delete(tt.topics, t.name)
+	tt.busy[t.name] = struct{}{}
+}
+
+// discard deletes the channels and messages of a detached topic, and frees its name.
+func (tt *topicTable) discard(t *Topic) error {
+	tt.env.log.Info("TOPIC(" + t.name + "): deleting")
+	err := t.remove()
+	t.subscription.Close()
+	tt.mu.Lock()
+	delete(tt.busy, t.name)
+	tt.busyChanged.Broadcast()
+	tt.mu.Unlock()
+	tt.env.metadata.changed(t.name, "", false)
+	return err
+}
+
+// retryPumps restarts the pumps of all topics after readRetry. It is called when a topic has failed
+// to move messages to its channels.
+func (tt *topicTable) retryPumps() {
+	if tt.retrying.Swap(true) {
+		return
+	}
+	tt.env.background.Go(func() {
+		select {
+		case <-time.After(readRetry):
+		case <-tt.env.stopping.Done():
+			return
+		}
+		tt.retrying.Store(false) // first, so that a pump that fails at once is retried too
+		for _, t := range tt.sorted() {
+			t.mu.Lock()
+			t.startPump()
+			t.mu.Unlock()
+		}
+	})
+}
+
+// reclaimSpace removes the consumed segments of all disk queues, including idle ones.
+func (tt *topicTable) reclaimSpace() {
+	for _, t := range tt.sorted() {
+		if t.backlog.store != nil {
+			t.backlog.store.queue.GiveBack()
+		}
+		for _, c := range t.sorted() {
+			if c.backlog.store != nil {
+				c.backlog.store.queue.GiveBack()
+			}
+		}
+	}
+}
+
+// flush writes all memory-only messages to disk. New publishes must already be rejected.
+func (tt *topicTable) flush() error { return forEachConcurrently(tt.sorted(), (*Topic).flush) }
+
+// subscribeTries bounds how often SUB recreates a topic or channel that is deleted concurrently. An
+// ephemeral one is deleted whenever its last consumer leaves.
+const subscribeTries = 10
+
+// subscribe adds the consumer to the named channel, and creates the topic and the channel if
+// necessary.
+func (tt *topicTable) subscribe(topic, channel string, co *Consumer) error {
+	for range subscribeTries {
+		t, err := tt.getOrCreate(topic)
+		if err != nil {
+			return err
+		}
+		ch, err := t.Channel(channel)
+		if errors.Is(err, ErrClosing) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		switch err := ch.subscribe(co, tt.env.opts.MaxChannelConsumers); {
+		case err == nil:
+			return nil
+		case errors.Is(err, errTooMany):
+			return fmt.Errorf("consumers for %s:%s exceeds limit of %d", topic, channel, tt.env.opts.MaxChannelConsumers)
+		}
+	}
+	return errors.New("to deleted topic/channel")
+}
+
+// load creates the topics and channels listed in nsqd.dat.
+func (tt *topicTable) load() error {
+	topics, err := tt.env.metadata.read()
+	if err != nil {
+		return err
+	}
+	for _, saved := range topics {
+		if err := tt.loadTopic(saved); err != nil {
+			return err
+		}
+	}
+	tt.env.metadata.loaded.Store(true)
+	if tt.env.crashes, err = recordStart(tt.env.opts.DataPath, time.Now()); err != nil {
+		tt.env.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
+	}
+	return nil
+}
+
+func (tt *topicTable) loadTopic(saved savedTopic) error {
+	if !wire.ValidTopic(saved.Name) {
+		tt.env.log.Warn("skipping creation of invalid topic " + saved.Name)
+		return nil
+	}
+	t, made, err := tt.open(saved.Name, saved.Paused, true)
+	if err != nil {
+		return err
+	}
+	if made { // the file may name a topic twice
+		t.subscribe(&saved)
+		defer t.start()
+	}
+	for _, sc := range saved.Channels {
+		if !wire.ValidChannel(sc.Name) {
+			tt.env.log.Warn("skipping creation of invalid channel " + sc.Name)
+			continue
+		}
+		origin := byRequest
+		if sc.Copied {
+			origin = savedCopy
+		}
+		if _, _, err := t.channel(sc.Name, sc.Paused, origin); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saved returns the durable topics and channels in the format of nsqd.dat.
+func (tt *topicTable) saved() []savedTopic {
+	topics := []savedTopic{}
+	for _, t := range tt.sorted() {
+		if !t.ephemeral {
+			topics = append(topics, t.saved())
+		}
+	}
+	return topics
+}

@@ -1,0 +1,317 @@
+package queue
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
+)
+
+const (
+	// pageBytes bounds the bodies of one page, except that a page has room for at least one
+	// message. It admits maxListed previews.
+	pageBytes = 8 << 20
+	// memoryBatch is the number of in-memory messages that a listing selects each time it holds the
+	// mutex. It exceeds maxListed, so that most pages see the memory at a single moment.
+	memoryBatch = 1024
+)
+
+// Head returns up to limit messages in delivery order, with up to maxBody bytes of each body. See
+// Channel.Messages.
+func (q Ref) Head(limit, maxBody int) (wire.Messages, error) {
+	list := q.topic.Messages
+	if q.channel != nil {
+		list = q.channel.Messages
+	}
+	seen, err := list(limit)
+	depth, unfinished := q.browser().counts()
+	answer := wire.Messages{Depth: depth, Messages: make([]wire.Message, len(seen)), More: unfinished > int64(len(seen))}
+	for i := range seen {
+		answer.Messages[i] = seen[i].describe(maxBody)
+	}
+	return answer, err
+}
+
+// Page returns one page of a listing of all unfinished messages. It loads nothing into memory.
+func (q Ref) Page(query PageQuery) (wire.Messages, error) {
+	br := q.browser()
+	p, err := br.page(query)
+	answer := wire.Messages{Messages: p.messages, Damaged: p.damaged}
+	answer.Depth, _ = br.counts()
+	if p.next != nil {
+		answer.More, answer.Next = true, p.next.String()
+	}
+	return answer, err
+}
+
+// Find returns the unfinished messages with the given IDs, with up to maxBody bytes of each body.
+func (q Ref) Find(ctx context.Context, ids []MessageID, maxBody int) (wire.Messages, error) {
+	br := q.browser()
+	found, err := br.find(ctx, ids, maxBody)
+	depth, _ := br.counts()
+	return wire.Messages{Depth: depth, Messages: found}, err
+}
+
+// A browser reads the unfinished messages of a topic or channel without changing it. Unlike
+// Channel.Messages, it loads nothing into the memory queue.
+type browser struct {
+	backlog *backlog
+	channel *Channel // nil in a topic, where all messages count as waiting
+}
+
+func (c *Channel) browser() browser { return browser{&c.backlog, c} }
+func (q Ref) browser() browser      { return browser{q.backlog, q.channel} }
+
+// counts returns the number of queued messages, and of all unfinished ones.
+func (br browser) counts() (depth, unfinished int64) {
+	br.backlog.mu.Lock()
+	defer br.backlog.mu.Unlock()
+	depth = br.backlog.depth()
+	if c := br.channel; c != nil {
+		return depth, depth + c.deferredSize().messages + int64(c.flights.count)
+	}
+	return depth, depth
+}
+
+// eachInMemory calls visit with every message in memory. It holds the mutex during the calls.
+func (br browser) eachInMemory(visit func(*WaitingMessage)) {
+	br.backlog.mu.Lock()
+	defer br.backlog.mu.Unlock()
+	var view WaitingMessage
+	var packed Message
+	for _, p := range br.backlog.memory.all() {
+		if p.single != nil {
+			view = viewOf(p.single, stateWaiting)
+			visit(&view)
+		}
+		for rest := p.frames; len(rest) > 0; {
+			rest = packed.unpack(rest)
+			view = viewOf(&packed, stateWaiting)
+			visit(&view)
+		}
+	}
+	c := br.channel
+	if c == nil {
+		return
+	}
+	now, wall := c.env.clock(), time.Now()
+	visitTimed := func(m *Message, state string) {
+		view = viewOf(m, state)
+		view.Due = wall.Add(time.Duration(m.due - now))
+		visit(&view)
+	}
+	for _, m := range c.deferred {
+		visitTimed(m, stateDeferred)
+	}
+	for _, l := range c.flights.lists {
+		for m := l.first; m != nil; m = m.next {
+			visitTimed(m, stateInFlight)
+		}
+	}
+}
+
+// eachOnDisk calls visit with the unread records of the disk queue, until it returns false. The
+// message is valid during the call. For from and damaged, see diskqueue.Queue.Peek.
+func (br browser) eachOnDisk(from diskqueue.Position, visit func(diskqueue.Position, *WaitingMessage) bool) (damaged bool, err error) {
+	s := br.backlog.store
+	if s == nil {
+		return false, nil
+	}
+	anyDeferred, wall := br.channel != nil && s.deadlines.len() > 0, time.Now().UnixNano()
+	var view WaitingMessage
+	var m Message
+	return s.queue.Peek(from, func(at diskqueue.Position, record []byte) bool {
+		m.decode(record) // cannot fail: the queue enforces a minimum length
+		view = viewOf(&m, stateWaiting)
+		if anyDeferred {
+			if until := s.deadlines.of(m.ID); until > wall {
+				view.State, view.Due = stateDeferred, time.Unix(0, until)
+			}
+		}
+		return visit(at, &view)
+	})
+}
+
+// superseded reports whether an unread record with this ID will be discarded when it is read,
+// because its message is in memory, finished or suppressed.
+func (br browser) superseded(id MessageID) bool {
+	b := br.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	suppressed := b.discarded != nil && b.discarded.Has(idset.Key(id))
+	return suppressed || b.known[id] != nil && b.known[id].hasUnreadCopy
+}
+
+// A Cursor is the place where a listing continues. A listing has the messages in memory first, in
+// the order of their IDs, and then those on disk, in queue order. Neither order changes when other
+// messages are removed. The zero value is the start.
+type Cursor struct {
+	onDisk bool
+	id     MessageID          // unless onDisk
+	at     diskqueue.Position // if onDisk
+}
+
+// String returns the form that ParseCursor reads.
+func (c Cursor) String() string {
+	if c.onDisk {
+		return fmt.Sprintf("d%d-%d", c.at.Segment, c.at.Offset)
+	}
+	return "m" + c.id.String()
+}
+
+var errCursorSyntax = errors.New("not a cursor")
+
+// ParseCursor reads the result of Cursor.String. The empty string is the start.
+func ParseCursor(text string) (Cursor, error) {
+	if text == "" {
+		return Cursor{}, nil
+	}
+	if id, ok := strings.CutPrefix(text, "m"); ok && len(id) == len(MessageID{}) {
+		return Cursor{id: MessageID([]byte(id))}, nil
+	}
+	position, ok := strings.CutPrefix(text, "d")
+	first, second, _ := strings.Cut(position, "-")
+	segment, errSegment := strconv.ParseUint(first, 10, 62)
+	offset, errOffset := strconv.ParseUint(second, 10, 62)
+	if !ok || errSegment != nil || errOffset != nil {
+		return Cursor{}, errCursorSyntax
+	}
+	return Cursor{onDisk: true, at: diskqueue.Position{Segment: int64(segment), Offset: int64(offset)}}, nil
+}
+
+func compareIDs(a, b MessageID) int { return bytes.Compare(a[:], b[:]) }
+
+// A PageQuery describes one page of a listing.
+type PageQuery struct {
+	From     Cursor
+	Filter   wire.MessageFilter
+	Limit    int       // messages, 1 to wire.MaxMessages
+	MaxBody  int       // bytes of each body
+	Deadline time.Time // the page ends then, after at least one message was examined
+}
+
+// A page collects the result of a PageQuery.
+type page struct {
+	PageQuery
+	contains []byte
+	examined bool
+	bytes    int
+	listed   map[MessageID]bool
+
+	messages []wire.Message
+	next     *Cursor // nil if the listing is complete
+	damaged  bool    // see diskqueue.Queue.Peek
+}
+
+// page returns one page of messages.
+func (br browser) page(q PageQuery) (*page, error) {
+	p := &page{PageQuery: q, contains: []byte(q.Filter.Contains), listed: make(map[MessageID]bool), messages: []wire.Message{}}
+	if !q.From.onDisk {
+		br.fillFromMemory(p)
+	}
+	if p.next != nil || !br.diskMayHold(q.Filter.State) {
+		return p, nil
+	}
+	var err error
+	if state := q.Filter.State; state == "" || state == stateDeferred {
+		p.damaged, err = br.eachParked(q.From.at, func(at diskqueue.Position, m *WaitingMessage) bool {
+			return p.offer(Cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID])
+		})
+	}
+	if err != nil || p.next != nil {
+		return p, err
+	}
+	damaged, err := br.eachOnDisk(q.From.at, func(at diskqueue.Position, m *WaitingMessage) bool {
+		return p.offer(Cursor{onDisk: true, at: at}, m, p.matches(m) && !p.listed[m.ID] && !br.superseded(m.ID))
+	})
+	p.damaged = p.damaged || damaged
+	return p, err
+}
+
+// diskMayHold reports whether the disk queue can have a message in the state; "" is any state.
+func (br browser) diskMayHold(state string) bool {
+	if s := br.backlog.store; state == stateDeferred {
+		return br.channel != nil && s != nil && s.deadlines.len() > 0
+	}
+	return state != stateInFlight
+}
+
+func (br browser) fillFromMemory(p *page) {
+	for from := p.From.id; ; {
+		batch := br.lowestInMemory(from, p.Filter)
+		for i := range batch[:min(len(batch), memoryBatch-1)] {
+			if m := &batch[i]; !p.offer(Cursor{id: m.ID}, m, p.matches(m)) {
+				return
+			}
+		}
+		if len(batch) < memoryBatch {
+			return
+		}
+		from = batch[memoryBatch-1].ID
+	}
+}
+
+// lowestInMemory returns, in order, the memoryBatch messages with the lowest IDs from from on that
+// have the filter's state and attempts. Searching their bodies would hold the mutex for too long.
+func (br browser) lowestInMemory(from MessageID, filter wire.MessageFilter) []WaitingMessage {
+	var lowest []WaitingMessage
+	full := false
+	trim := func() {
+		slices.SortFunc(lowest, func(a, b WaitingMessage) int { return compareIDs(a.ID, b.ID) })
+		if full = len(lowest) >= memoryBatch; full {
+			lowest = lowest[:memoryBatch]
+		}
+	}
+	br.eachInMemory(func(m *WaitingMessage) {
+		if compareIDs(m.ID, from) < 0 || !filter.Admits(m.State, m.Attempts) || full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0 {
+			return
+		}
+		if lowest = append(lowest, *m); len(lowest) == 2*memoryBatch {
+			trim()
+		}
+	})
+	trim()
+	return lowest
+}
+
+func (p *page) matches(m *WaitingMessage) bool {
+	return p.Filter.Admits(m.State, m.Attempts) && bytes.Contains(m.Body, p.contains)
+}
+
+// offer adds the message at the cursor if it is wanted. If the page must end before that message,
+// offer sets p.next and returns false.
+func (p *page) offer(at Cursor, m *WaitingMessage, wanted bool) bool {
+	size := min(len(m.Body), p.MaxBody)
+	full := len(p.messages) == p.Limit || len(p.messages) > 0 && p.bytes+size > pageBytes
+	if wanted && full || p.examined && time.Until(p.Deadline) <= 0 {
+		p.next = new(at)
+		return false
+	}
+	p.examined = true
+	if wanted {
+		p.bytes += size
+		p.listed[m.ID] = true
+		p.messages = append(p.messages, m.describe(p.MaxBody))
+	}
+	return true
+}
+
+// describe returns the message for a response, with a copy of up to maxBody bytes of its body.
+func (m *WaitingMessage) describe(maxBody int) wire.Message {
+	d := wire.Message{
+		ID: m.ID.String(), Timestamp: m.Time.UnixNano(), Attempts: m.Attempts, State: m.State,
+		Size: len(m.Body), Body: bytes.Clone(m.Body[:min(len(m.Body), maxBody)]), Truncated: len(m.Body) > maxBody,
+	}
+	if !m.Due.IsZero() {
+		d.Due = m.Due.UnixNano()
+	}
+	return d
+}

@@ -1,0 +1,285 @@
+package queue
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"nsqraft/internal/wire"
+)
+
+// The states of an unfinished message.
+const (
+	stateWaiting  = wire.StateWaiting
+	stateDeferred = wire.StateDeferred
+	stateInFlight = wire.StateInFlight
+)
+
+// A WaitingMessage is a read-only view of an unfinished message.
+type WaitingMessage struct {
+	ID       MessageID
+	Time     time.Time // publish time
+	Attempts uint16    // deliveries so far
+	State    string
+	Due      time.Time // the deferral deadline or in-flight timeout; zero for a queued message
+	Body     []byte    // must not be changed
+}
+
+const (
+	// maxListed is the maximum number of messages in one listing.
+	maxListed = wire.MaxMessages
+	// maxFetched bounds the memory that listings use: while this many messages are in memory, a
+	// listing reads no more from disk.
+	maxFetched = 4 * maxListed
+	// maxFetchedBytes is the same bound in bytes. It admits the default listing of 20 messages
+	// of the default maximum size.
+	maxFetchedBytes = 24 << 20
+)
+
+// mayFetch reports whether a listing of most messages should read another batch from disk. later
+// are the owner's deferred messages. mu is held.
+func (b *backlog) mayFetch(most int, later []*Message) bool {
+	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.count >= maxFetched {
+		return false
+	}
+	return b.loadedBytes(later)+b.parkedBytes < maxFetchedBytes
+}
+
+// loadedBytes returns the size of the messages in the memory queue and in later that were read from
+// disk. mu is held.
+func (b *backlog) loadedBytes(later []*Message) int64 {
+	loaded := append(b.memory.all(), singles(later)...)
+	return diskSize(loaded) - volatileSize(loaded)
+}
+
+// Messages returns up to most of the channel's messages, and never more than 500. Queued messages
+// come first, in delivery order, then deferred messages by deadline, then in-flight messages.
+// Messages on disk are read ahead, as for a consumer, and remain queued. Reading stops at 24 MiB,
+// so fewer messages may be returned than are queued.
+func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
+	most = min(most, maxListed)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := &c.backlog
+	for !c.closing && b.mayFetch(most, c.deferred) {
+		if err := c.readAhead(); err != nil {
+			return nil, err
+		}
+	}
+	parked, _, err := c.viewParked(b.earliestParked(most-b.memory.len(), math.MaxInt64, maxFetchedBytes/weightUnit))
+	if err != nil {
+		return nil, err
+	}
+	now, wall := c.env.clock(), time.Now()
+	var seen []WaitingMessage
+	add := func(m *Message, state string) {
+		w := viewOf(m, state)
+		if m.due != 0 {
+			w.Due = wall.Add(time.Duration(m.due - now))
+		}
+		seen = append(seen, w)
+	}
+	for _, m := range b.memory.first(most) {
+		seen = append(seen, viewOf(m, stateWaiting))
+	}
+	ready := len(seen)
+	for later := slices.Clone(c.deferred); len(later) > 0 && len(seen) < most; {
+		add(later.popDue(math.MaxInt64), stateDeferred)
+	}
+	for _, p := range parked {
+		seen = append(seen, p.WaitingMessage)
+	}
+	slices.SortStableFunc(seen[ready:], func(a, b WaitingMessage) int { return a.Due.Compare(b.Due) })
+	seen = seen[:min(len(seen), most)]
+	for _, l := range c.flights.lists {
+		for m := l.first; m != nil && len(seen) < most; m = m.next {
+			add(m, stateInFlight)
+		}
+	}
+	return seen, nil
+}
+
+func viewOf(m *Message, state string) WaitingMessage {
+	return WaitingMessage{ID: m.ID, Time: time.Unix(0, m.Timestamp), Attempts: m.Attempts, State: state, Body: m.Body}
+}
+
+// Messages returns up to most of the messages that are queued in the topic because it is paused or
+// has no channel, and never more than 500. Reading from disk stops at 24 MiB.
+func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
+	most = min(most, maxListed)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	b := &t.backlog
+	for t.destinations == nil && !t.closing && b.mayFetch(most, nil) {
+		b.lockDisk()
+		t.mu.Unlock()
+		messages, err := b.store.next()
+		t.mu.Lock()
+		b.unlockDisk()
+		b.memory.pushAll(singles(b.hold(messages)))
+		if err != nil {
+			return nil, err
+		}
+	}
+	var seen []WaitingMessage
+	for _, m := range b.memory.first(most) {
+		seen = append(seen, viewOf(m, stateWaiting))
+	}
+	return seen, nil
+}
+
+// idSelection maps requested IDs to their messages. The value is nil until the message is found.
+type idSelection map[MessageID]*Message
+
+func selectIDs(ids []MessageID) idSelection {
+	w := make(idSelection, len(ids))
+	for _, id := range ids {
+		w[id] = nil
+	}
+	return w
+}
+
+// extract stores the batch's requested messages in w and returns the others.
+func (w idSelection) extract(batch []chunk) (rest []chunk) {
+	for _, p := range batch {
+		if !p.holds(w) {
+			rest = append(rest, p)
+			continue
+		}
+		for _, m := range p.unpacked() {
+			if _, ok := w[m.ID]; ok {
+				w[m.ID] = m
+			} else {
+				rest = append(rest, chunk{count: 1, single: m})
+			}
+		}
+	}
+	return rest
+}
+
+// found returns the messages that were found, in the order of ids and without duplicates.
+func (w idSelection) found(ids []MessageID) (found []*Message) {
+	for _, id := range ids {
+		if m := w[id]; m != nil {
+			found = append(found, m)
+			delete(w, id)
+		}
+	}
+	return found
+}
+
+// removeByID removes the queued or deferred messages with the given IDs from memory and returns them.
+// It skips messages that are in flight or only on disk. mu is held.
+func (c *Channel) removeByID(ids []MessageID) []*Message {
+	w := selectIDs(ids)
+	later := c.deferred
+	c.deferred, c.deferredBytes = nil, 0
+	for _, p := range w.extract(singles(later)) {
+		c.deferred.push(p.single)
+		c.deferredBytes += p.single.frameSize()
+	}
+	waiting := w.extract(c.backlog.memory.take())
+	c.backlog.memory.pushAll(waiting)
+	return w.found(ids)
+}
+
+// DeleteMessages drops the queued or deferred messages with the given IDs, as if they were
+// finished, and returns their number. It skips messages that are in flight or only on disk.
+func (c *Channel) DeleteMessages(ids []MessageID) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.deleteLoaded(ids)
+}
+
+// deleteLoaded is DeleteMessages with mu held.
+func (c *Channel) deleteLoaded(ids []MessageID) int {
+	found := c.removeByID(ids)
+	c.backlog.finished(singles(found))
+	c.noteDropped(len(found))
+	c.compactLater()
+	c.topic.wakePump()
+	return len(found)
+}
+
+// HurryMessages moves the queued or deferred messages with the given IDs to the head of the queue,
+// and returns their number.
+func (c *Channel) HurryMessages(ids []MessageID) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hurryLoaded(ids)
+}
+
+// hurryLoaded is HurryMessages with mu held.
+func (c *Channel) hurryLoaded(ids []MessageID) int {
+	found := c.removeByID(ids)
+	waiting := c.backlog.memory.take()
+	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
+	for _, m := range found {
+		if m.due = 0; m.ticket != 0 && m.notBefore != 0 { // otherwise a restart would defer it again
+			c.backlog.store.deadlines.take(m.ID)
+			m.notBefore = 0
+		}
+		c.backlog.replication.returned(m, 0)
+	}
+	c.round += len(found)
+	c.wakeConsumers(len(found))
+	return len(found)
+}
+
+var (
+	errSameTopic   = errors.New("the messages are already in this topic")
+	errLessDurable = errors.New("an ephemeral topic cannot receive the messages of a durable channel")
+)
+
+// CheckMoveTo returns an error if the channel's messages must not move to the named topic.
+func (c *Channel) CheckMoveTo(topic string) error {
+	switch {
+	case topic == c.topic.name:
+		return errSameTopic
+	case wire.Ephemeral(topic) && !c.ephemeral && !c.topic.ephemeral:
+		return errLessDurable
+	}
+	return nil
+}
+
+// MoveMessages publishes the queued or deferred messages with the given IDs to another topic of the
+// server, deletes them from the channel, and returns their number. They are synced to disk before they are
+// deleted. The topic may be ephemeral only if the channel or its topic is. A message that a consumer
+// takes in the meantime ends up in both places. After an error, the number is that of the messages moved
+// before it.
+func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
+	if err := c.CheckMoveTo(to.name); err != nil {
+		return 0, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := selectIDs(ids)
+	w.extract(slices.Concat(singles(c.deferred), c.backlog.memory.all()))
+	found := w.found(ids)
+	bodies, moved := bodiesOf(found), make([]MessageID, len(found))
+	for i, m := range found {
+		moved[i] = m.ID
+	}
+	for done := 0; done < len(moved); {
+		end, size := done, 0
+		for ; end < len(moved) && size < changeBytes; end++ { // the destination copies the bodies
+			size += len(bodies[end])
+		}
+		if err := c.transferAll(bodies[done:end], to); err != nil {
+			return done, err
+		}
+		c.deleteLoaded(moved[done:end])
+		done = end
+	}
+	return len(moved), nil
+}
+
+// transferAll is Ref.transfer for all of the bodies or none. mu is held, and released during I/O.
+func (c *Channel) transferAll(bodies [][]byte, to *Topic) error {
+	if c.closing {
+		return ErrClosing
+	}
+	_, err := c.Ref().transfer(bodies, destination{topic: to, likePublish: true})
+	return err
+}

@@ -1,0 +1,142 @@
+package queue
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// Who looks at messages takes them from nobody, whether they are in memory or on disk; and
+// some can be deleted, delivered at once, or moved.
+func TestWaitingMessages(t *testing.T) {
+	for _, memory := range []int64{10_000, 0} {
+		t.Run(fmt.Sprint("mem-queue-size ", memory), func(t *testing.T) {
+			o := testkit.Options(t)
+			o.MemQueueSize = memory
+			s := openServer(t, o)
+			c := testkit.NewHTTPClient(t, s.Server)
+			topic, err := s.Topic("t")
+			if err != nil {
+				t.Fatal(err)
+			}
+			publish := func(delay time.Duration, bodies ...string) {
+				t.Helper()
+				for _, b := range bodies {
+					if err := topic.Publish([][]byte{[]byte(b)}, delay); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			publish(0, "zero")
+			if got, answer := c.Look("topic=t"); got != "waiting zero" || answer.Depth != 1 {
+				t.Errorf("in the topic: %s, %+v", got, answer)
+			}
+			if _, err := topic.Channel("c"); err != nil {
+				t.Fatal(err)
+			}
+			consumer := testkit.Dial(t, s.Server, testkit.Sub("t", "c"), "RDY 1\n")
+			consumer.Want("OK")
+			flying := consumer.WantMessage("zero", 1)
+			publish(0, "one", "two", "three")
+			publish(time.Hour, "later")
+			got, answer := c.Look("topic=t&channel=c")
+			if got != "waiting one, waiting two, waiting three, deferred later, in_flight zero" {
+				t.Fatalf("in the channel: %s", got)
+			}
+			id := make(map[string]string)
+			for _, m := range answer.Messages {
+				id[string(m.Body)] = "&id=" + m.ID
+			}
+			if due := time.Until(time.Unix(0, answer.Messages[3].Due)); due < 55*time.Minute || due > time.Hour {
+				t.Errorf("it is deferred for %v", due)
+			}
+			if got, _ := c.Look("topic=t&channel=c&limit=2"); got != "waiting one, waiting two" {
+				t.Errorf("two: %s", got)
+			}
+			if got, _ := c.Look("topic=t&channel=c" + id["three"]); got != "waiting three" {
+				t.Errorf("one: %s", got)
+			}
+			for _, step := range []struct{ request, want string }{
+				{"/messages/delete?topic=t&channel=c" + id["two"] + id["two"] + id["zero"], `200 {"done":1,"in_flight":1}`}, // the last is in flight
+				{"/messages/hurry?topic=t&channel=c" + id["later"] + id["later"], `200 {"done":1}`},
+				{"/messages/move?topic=t&channel=c&to=u" + id["one"] + id["one"], `200 {"done":1}`},
+				{"/messages/move?topic=t&channel=c&to=t" + id["three"], `400 {"message":"INVALID_ARG_TOPIC"}`},
+				{"/messages/delete?topic=t&channel=c", `400 {"message":"INVALID_MESSAGE_ID"}`},
+				{"/messages/delete?topic=t&channel=c&id=x", `400 {"message":"INVALID_MESSAGE_ID"}`},
+				{"/messages/delete?topic=t&channel=none&id=0123456789abcdef", `404 {"message":"CHANNEL_NOT_FOUND"}`},
+			} {
+				if got := strings.TrimSpace(c.Ask("POST "+step.request, nil)); got != step.want {
+					t.Errorf("%s: %s, want %s", step.request, got, step.want)
+				}
+			}
+			if got, _ := c.Look("topic=u"); got != "waiting one" {
+				t.Errorf("moved: %s", got)
+			}
+			consumer.Fin(flying)
+			consumer.Fin(consumer.WantMessage("later", 1))
+			consumer.Fin(consumer.WantMessage("three", 1))
+			consumer.Say("CLS\n")
+			consumer.Want("CLOSE_WAIT") // so the last FIN was dealt with
+			if got, answer := c.Look("topic=t&channel=c"); got != "" || answer.Depth != 0 {
+				t.Errorf("in the end: %s, %+v", got, answer)
+			}
+		})
+	}
+}
+
+// Bodies may be anybody's secrets: they are shown to whom /config lets change it.
+func TestWaitingMessagesAreNotForAll(t *testing.T) {
+	o := testkit.Options(t)
+	o.AllowConfigFromCIDR = "10.9.8.7/32"
+	c := testkit.NewHTTPClient(t, openServer(t, o).Server)
+	for _, request := range []string{"GET /messages?topic=t", "POST /messages/delete?topic=t&channel=c&id=0123456789abcdef", "POST /messages/move?topic=t&channel=c&to=u&id=0123456789abcdef"} {
+		if got := strings.TrimSpace(c.Ask(request, nil)); got != `403 {"message":"FORBIDDEN"}` {
+			t.Errorf("%s: %s", request, got)
+		}
+	}
+}
+
+func TestListingLargeMessagesLoadsBoundedBytes(t *testing.T) {
+	for _, query := range []string{"topic=t", "topic=t&channel=c"} {
+		t.Run(query, func(t *testing.T) {
+			const total = 32 // of 1 MiB each
+			o := testkit.Options(t)
+			o.MemQueueSize = 0
+			s := openServer(t, o)
+			c := testkit.NewHTTPClient(t, s.Server)
+			topic, err := s.Topic("t")
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := &topic.backlog
+			if query != "topic=t" {
+				channel, err := topic.Channel("c")
+				if err != nil {
+					t.Fatal(err)
+				}
+				b = &channel.backlog
+			}
+			for range total {
+				if err := topic.Publish([][]byte{make([]byte, 1<<20)}, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, first := c.Look(query + "&limit=1")
+			if !first.More {
+				t.Error("the response does not report that it is incomplete")
+			}
+			for _, step := range []struct {
+				param string
+				want  int
+			}{{"&id=" + first.Messages[0].ID, 1}, {"", 20}, {"&limit=500", 24}, {"&limit=500", 24}} {
+				_, answer := c.Look(query + step.param)
+				if loaded := total - int(b.onDisk()); loaded != step.want || len(answer.Messages) != step.want || answer.Depth != total {
+					t.Errorf("%q: %d of %d messages listed and %d loaded, want %d", step.param, len(answer.Messages), answer.Depth, loaded, step.want)
+				}
+			}
+		})
+	}
+}

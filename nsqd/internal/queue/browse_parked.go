@@ -1,0 +1,112 @@
+package queue
+
+import (
+	"time"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A parkedView is a parked message and the position of its record.
+type parkedView struct {
+	WaitingMessage
+	at diskqueue.Position
+}
+
+// viewParked reads parked messages without changing the channel. It omits damaged messages, and
+// messages that have left the index meanwhile. mu is held, and released during I/O.
+func (c *Channel) viewParked(list []parkedMessage) (views []parkedView, damaged bool, err error) {
+	messages, records, err := c.backlog.readParked(list)
+	now, wall := c.env.clock(), time.Now()
+	for i, m := range messages {
+		if _, parked := c.backlog.parked.get(list[i].ticket); !parked || m == nil {
+			damaged = damaged || parked
+			continue
+		}
+		view := parkedView{viewOf(m, stateDeferred), records[i].Position}
+		view.Due = wall.Add(time.Duration(m.due - now))
+		views = append(views, view)
+	}
+	return views, damaged, err
+}
+
+// eachParked is eachOnDisk for the parked messages, whose records precede the unread ones.
+func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Position, *WaitingMessage) bool) (damaged bool, err error) {
+	b := br.backlog
+	for next := int64(0); ; {
+		var list []parkedMessage
+		b.mu.Lock()
+		if b.parked.count > 0 {
+			list = b.parkedFrom(max(next, b.ticketFrom(from)), readMessages)
+		}
+		if len(list) == 0 {
+			b.mu.Unlock()
+			return damaged, nil
+		}
+		views, skipped, err := br.channel.viewParked(list)
+		b.mu.Unlock()
+		if damaged = damaged || skipped; err != nil {
+			return damaged, err
+		}
+		for i := range views {
+			if !visit(views[i].at, &views[i].WaitingMessage) {
+				return damaged, nil
+			}
+		}
+		next = list[len(list)-1].ticket + 1
+	}
+}
+
+// findParked is findUnread for the parked messages.
+func (br browser) findParked(wanted idSet, found func(diskqueue.Position, *WaitingMessage) error) error {
+	b := br.backlog
+	for _, ticket := range br.parkedTickets(wanted) {
+		var views []parkedView
+		var err error
+		b.mu.Lock()
+		if p, parked := b.parked.get(ticket); parked {
+			views, _, err = br.channel.viewParked([]parkedMessage{p})
+		}
+		b.mu.Unlock()
+		if len(views) > 0 && wanted[views[0].ID] {
+			delete(wanted, views[0].ID)
+			err = found(views[0].at, &views[0].WaitingMessage)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// parkedTickets returns the tickets of the wanted messages that are parked.
+func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
+	b := br.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	keys := make(map[uint64]bool)
+	for id := range wanted {
+		if b.isParked(id) {
+			keys[idset.Key(id)] = true
+		}
+	}
+	for p := range b.parked.all() {
+		if len(tickets) == len(keys) {
+			break
+		}
+		if keys[p.key] {
+			tickets = append(tickets, p.ticket)
+		}
+	}
+	return tickets
+}
+
+// adoptParked moves m to the deferred heap if it is a copy of a parked message. mu is held, and the disk
+// lock is free.
+func (c *Channel) adoptParked(m unreadMessage) {
+	b := &c.backlog
+	if p, parked := b.parked.get(b.ticketFrom(m.at)); parked && p.key == idset.Key(m.ID) && b.restore(p, m.Message) {
+		c.pushDeferred(m.Message)
+	}
+	b.releaseFinished()
+}

@@ -1,0 +1,379 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"nsqraft/internal/progress"
+	"nsqraft/internal/wire"
+)
+
+var errTooMany = errors.New("too many consumers")
+
+// A Channel delivers each of its messages to one subscribed consumer, and delivers it again if that
+// consumer does not finish it in time.
+//
+// A message is either queued (in memory or on disk), deferred, in flight or finished. Consumers
+// pull messages with take, so the channel needs no goroutine. An idle channel has no timer either.
+type Channel struct {
+	// Read-only.
+	name      string
+	topic     *Topic
+	env       *queueEnv
+	ephemeral bool
+
+	// listedFrom is the first version of nsqd.dat that lists the channel. It is set before the topic
+	// has the channel.
+	listedFrom int64
+
+	// copied is set while the channel exists only because the registry lists it; see
+	// topic_subscription.go. It is guarded by the topic's mutex.
+	copied bool
+
+	mu             sync.Mutex
+	backlog        backlog
+	flights        flights
+	deferred       deferred
+	deferredBytes  int64                      // in the disk queue format
+	consumers      []*Consumer                // subscribed
+	idle           [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
+	readyConsumers [elsewhere + 1]int         // number of consumers that can accept a message, by distance
+	paused         bool
+	unparking      bool // unparkOnTimer waits for the disk or uses it
+	closing        bool
+	deleted        bool
+	timer          *time.Timer
+	armed          int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
+	latency        *latency
+	meter          *progress.Meter // nil until the first event; see meterAt
+	metered        int64           // see notePublished
+
+	round        int   // deliveries left in the current round; see channel_rounds.go
+	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
+	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
+
+	messages, finished, dropped    uint64
+	requeues, timeouts             uint64
+	zoneLocal, regionLocal, global uint64
+}
+
+func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
+	c := &Channel{
+		name:      name,
+		topic:     t,
+		env:       t.env,
+		ephemeral: wire.Ephemeral(name),
+		paused:    paused,
+		latency:   newLatency(t.env.opts),
+	}
+	var s *store
+	if !c.ephemeral {
+		var err error
+		if s, err = t.env.openStore(t.name+":"+name, nil); err != nil {
+			return nil, err
+		}
+	}
+	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
+	c.backlog.borrowed.lender, c.backlog.recovered.topic = t, &t.backlog.recovered.upTo
+	c.backlog.known = make(map[MessageID]*Message)
+	if s != nil && !t.ephemeral {
+		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
+	}
+	if s != nil {
+		c.loadObsolete()
+	}
+	return c, nil
+}
+
+// put queues a batch. stored means that the messages come from a disk queue; a durable channel then
+// writes them all to disk. After an error, none of the batch is queued.
+func (c *Channel) put(batch []chunk, stored bool) error {
+	_, err := c.enqueue(batch, stored)
+	return err
+}
+
+// enqueue is put, and also reports whether the channel keeps a reference to any of the messages.
+func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
+	if !stored && c.putInMemory(batch) {
+		return true, nil
+	}
+	now, wall := c.env.clock(), time.Now().UnixNano()
+	all := batch
+	var later []chunk
+	if !c.backlog.bypassesMemory(stored) { // otherwise they go to disk, and are deferred when they are read
+		batch, later = splitDeferred(batch, wall)
+	}
+	inMemory, err := c.backlog.put(batch, stored)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		if c.deleted {
+			return false, nil // the messages would have been deleted anyway
+		}
+		return false, err
+	}
+	c.messages += uint64(len(later))
+	if !c.deleted {
+		c.backlog.commitPut(inMemory)
+		c.backlog.account(diskSize(later))
+		for _, p := range later {
+			c.deferUntil(p.single, now+p.single.notBefore-wall)
+		}
+	}
+	c.countQueued(batch, countOf(batch))
+	c.meter.Published(len(later))
+	if c.ephemeral {
+		c.noteDropped(countOf(batch) - countOf(inMemory))
+	}
+	c.backlog.enforce(all)
+	return len(inMemory)+len(later) > 0, nil
+}
+
+// putNew is enqueue for newly published messages.
+func (c *Channel) putNew(batch []chunk) (kept bool, err error) {
+	if kept, err = c.enqueue(batch, false); err != nil {
+		c.backlog.replication.withdraw(batch)
+	}
+	return kept, err
+}
+
+// putInMemory is the fast path of put, for a batch of packed, and therefore not deferred, messages
+// that all fit in memory. It reports whether it queued the batch.
+func (c *Channel) putInMemory(batch []chunk) bool {
+	n := 0
+	for i := range batch {
+		if batch[i].single != nil {
+			return false
+		}
+		n += batch[i].count
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.deleted || c.backlog.freeSlots() < n {
+		return false
+	}
+	c.backlog.memory.pushAll(batch)
+	c.backlog.account(diskSize(batch))
+	c.countQueued(batch, n)
+	c.backlog.enforce(batch)
+	return true
+}
+
+// countQueued counts n newly queued messages and wakes consumers for them. For batch, see notePublished.
+// mu is held.
+func (c *Channel) countQueued(batch []chunk, n int) {
+	c.messages += uint64(n)
+	c.notePublished(batch, n)
+	if c.backlog.memory.chunks > packAfter && !c.topic.packer.backlogged.Load() {
+		c.topic.packer.backlogged.Store(true)
+	}
+	c.wakeConsumers(n)
+}
+
+// splitDeferred separates the messages that are deferred beyond wall, in Unix nanoseconds, from the
+// others.
+func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
+	isLater := func(p chunk) bool { return p.single != nil && p.single.notBefore > wall }
+	if !slices.ContainsFunc(batch, isLater) {
+		return batch, nil
+	}
+	for _, p := range batch {
+		if isLater(p) {
+			later = append(later, p)
+		} else {
+			now = append(now, p)
+		}
+	}
+	return now, later
+}
+
+// deferUntil defers the message until due, by queueEnv.clock. It may park the message, so the caller
+// must not use m afterwards. mu is held.
+func (c *Channel) deferUntil(m *Message, due int64) {
+	if m.due = due; c.shouldPark(m) {
+		c.park(m)
+	} else {
+		c.pushDeferred(m)
+	}
+}
+
+// pushDeferred keeps the message in memory until m.due. mu is held.
+func (c *Channel) pushDeferred(m *Message) {
+	m.detachBody()
+	c.deferred.push(m)
+	c.deferredBytes += m.frameSize()
+	c.arm(m.due)
+}
+
+// popDeferred removes and returns the earliest deferred message in memory if it is due at now, by
+// queueEnv.clock, and returns nil otherwise. mu is held.
+func (c *Channel) popDeferred(now int64) *Message {
+	m := c.deferred.popDue(now)
+	if m != nil {
+		c.deferredBytes -= m.frameSize()
+	}
+	return m
+}
+
+// arm makes the timer fire at due, by queueEnv.clock, unless it already fires earlier. mu is held.
+func (c *Channel) arm(due int64) {
+	if c.closing || c.armed != 0 && c.armed <= due {
+		return
+	}
+	c.armed = due
+	d := time.Duration(max(0, due-c.env.clock()))
+	if c.timer == nil {
+		c.timer = time.AfterFunc(d, c.onTimer)
+		return
+	}
+	c.timer.Reset(d)
+}
+
+// onTimer is the timer's callback. It requeues the in-flight messages that have timed out and the
+// deferred messages that are due, runs compaction and stores borrowed messages.
+func (c *Channel) onTimer() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing {
+		return
+	}
+	c.armed = 0
+	now := c.env.clock()
+	for _, l := range c.flights.lists {
+		for m := l.first; m != nil && m.due <= now; m = l.first {
+			c.noteTimeout(m, now)
+			c.endFlight(m)
+			m.detachBody()
+			c.backlog.replication.returned(m, 0)
+			c.timeouts++
+			if c.retain(m) {
+				c.backlog.pushBack(m)
+			}
+		}
+		if l.first != nil {
+			c.arm(l.first.due)
+		}
+	}
+	for m := c.popDeferred(now); m != nil; m = c.popDeferred(now) {
+		if c.retain(m) {
+			c.backlog.pushBack(m)
+		}
+	}
+	if len(c.deferred) > 0 {
+		c.arm(c.deferred[0].due)
+	}
+	c.wakeForBacklog()
+	c.compactOnTimer()
+	c.storeBorrowedOnTimer()
+	c.unparkOnTimer()
+}
+
+// subscribe adds a consumer. It fails if the channel already has limit consumers; 0 means no limit.
+func (c *Channel) subscribe(co *Consumer, limit int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing {
+		return ErrClosing
+	}
+	if limit > 0 && len(c.consumers) >= limit {
+		return fmt.Errorf("%w: %d", errTooMany, limit)
+	}
+	c.consumers = append(c.consumers, co)
+	co.flightList = c.flights.join(co.timeout)
+	co.channel, co.distance, co.subscribed = c, c.env.distance(co), c.env.clock()
+	c.noteService()
+	return nil
+}
+
+// unsubscribe removes a consumer. Its messages stay in flight until they time out. An ephemeral
+// channel is deleted when its last consumer leaves.
+func (c *Channel) unsubscribe(co *Consumer) {
+	c.mu.Lock()
+	i := slices.Index(c.consumers, co)
+	if i < 0 {
+		c.mu.Unlock()
+		return
+	}
+	c.consumers = slices.Delete(c.consumers, i, i+1)
+	c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], func(other *Consumer) bool { return other == co })
+	co.unsubscribed = true
+	c.noteDeparture(co)
+	c.setCounts(co, 0, co.inFlight)
+	c.flights.leave(co.flightList)
+	c.wakeForBacklog() // this consumer may have been woken for a message that another must now take
+	last := c.ephemeral && len(c.consumers) == 0 && !c.closing
+	c.mu.Unlock()
+	if last {
+		c.topic.deleteIfUnused(c)
+	}
+}
+
+// closeUnused marks the channel as closing unless it has consumers, and reports whether it did.
+func (c *Channel) closeUnused() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.consumers) > 0 {
+		return false
+	}
+	c.closing = true
+	return true
+}
+
+// setReady sets how many messages the consumer may have in flight.
+func (c *Channel) setReady(co *Consumer, n int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.setCounts(co, n, co.inFlight)
+	if co.waits == waitReady {
+		co.wakeUp()
+	}
+}
+
+// SetPaused pauses or resumes delivery to consumers, and saves the setting in nsqd.dat.
+func (c *Channel) SetPaused(paused bool) error {
+	c.topic.mu.Lock()
+	c.topic.subscription.PauseChanging(c.name)
+	c.topic.mu.Unlock()
+	c.mu.Lock()
+	c.paused = paused
+	c.noteService()
+	c.wakeForBacklog()
+	c.mu.Unlock()
+	c.topic.mu.Lock()
+	c.topic.reportQueue(c)
+	c.topic.mu.Unlock()
+	c.env.metadata.version.Add(1)
+	return c.env.metadata.persistSetting()
+}
+
+// Empty drops all queued, deferred and in-flight messages.
+func (c *Channel) Empty() error {
+	defer c.backlog.replication.save()
+	return c.empty()
+}
+
+// empty is Empty without saving the replication log.
+func (c *Channel) empty() error {
+	if !c.ephemeral {
+		defer c.topic.excludePuts()()
+	}
+	err := c.backlog.empty(c.dropUnqueued)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.topic.wakePump()
+	return err
+}
+
+// dropUnqueued counts all messages as dropped, and drops the deferred and in-flight ones. mu is held.
+func (c *Channel) dropUnqueued() {
+	c.backlog.recallPending()
+	c.noteDropped(int(c.backlog.depth()+c.deferredSize().messages) + c.flights.count)
+	c.deferred, c.deferredBytes, c.round = nil, 0, 0
+	for _, m := range c.flights.all() {
+		c.endFlight(m)
+	}
+}

@@ -1,0 +1,133 @@
+package queue
+
+import (
+	"errors"
+	"slices"
+	"time"
+)
+
+// beginClose marks the channel as closing, which stops deliveries and subscriptions, and returns its
+// consumers.
+func (c *Channel) beginClose(deleted bool) []*Consumer {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closing = true
+	c.deleted = deleted
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	return slices.Clone(c.consumers)
+}
+
+func (c *Channel) isDeleted() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.deleted
+}
+
+// remove deletes the channel with its messages and disconnects its consumers.
+func (c *Channel) remove() error {
+	for _, co := range c.beginClose(true) {
+		co.evict()
+	}
+	err := c.empty()
+	c.mu.Lock()
+	c.backlog.stopEnforcing()
+	c.backlog.replication.deleted()
+	c.mu.Unlock()
+	if c.backlog.store != nil {
+		err = errors.Join(err, c.backlog.store.remove())
+	}
+	return err
+}
+
+// flush writes the memory-only messages to disk. Queued and deferred messages leave memory and are
+// read back later. In-flight messages stay with their consumers and get a copy on disk. After
+// flush, all new messages go to disk.
+func (c *Channel) flush() error {
+	b := &c.backlog
+	if b.store == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b.pauseMoves()
+	defer b.resumeMoves()
+	b.lockDisk()
+	defer b.unlockDisk()
+	c.storeBorrowed()
+	b.recallPending()
+	waiting := b.takeVolatile()
+	var rest deferred
+	for _, m := range c.deferred {
+		if m.stored() {
+			rest.push(m)
+		} else {
+			waiting = append(waiting, chunk{count: 1, single: m})
+			c.deferredBytes -= m.frameSize()
+		}
+	}
+	c.deferred = rest
+	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
+	copies := cloneForDisk(flying, c.deferralDeadline)
+	b.forgetKnown(waiting, c.deferralDeadline)
+	b.moving = int64(countOf(waiting))
+	c.mu.Unlock()
+	b.store.mark.cover(highestNumber(copies))
+	// Write the copies of in-flight messages first, so that they are soon read and recognized.
+	var released int64 // in advance; markRewritten releases it for good
+	left, err := b.writeReserved(singles(copies), func(size int64) {
+		b.store.reserve.add(-size)
+		released += size
+	})
+	defer func() { b.store.reserve.add(released) }()
+	if err == nil {
+		waiting, err = b.write(waiting)
+	}
+	c.mu.Lock()
+	b.moving = 0
+	b.markRewritten(flying, copies[:len(copies)-len(left)])
+	for _, p := range waiting {
+		if p.single != nil && p.single.due != 0 {
+			c.deferUntil(p.single, p.single.due)
+		} else {
+			b.memory.push(p)
+		}
+	}
+	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.topic.wakePump()
+	return err
+}
+
+// deferralDeadline returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not
+// deferred. mu is held.
+func (c *Channel) deferralDeadline(m *Message) int64 {
+	if now := c.env.clock(); m.consumer == nil && m.due > now {
+		return time.Now().UnixNano() + m.due - now
+	}
+	return 0
+}
+
+// close writes all messages to disk and closes the store. All publishes to the channel must have
+// finished.
+func (c *Channel) close() error {
+	c.beginClose(false)
+	b := &c.backlog
+	c.mu.Lock()
+	b.stopEnforcing()
+	b.pauseMoves()
+	b.lockDisk() // waits for a read in progress
+	b.unlockDisk()
+	b.recallPending()
+	c.skipObsolete()
+	c.evictAllParked()
+	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
+	for _, p := range left {
+		if p.single != nil {
+			p.single.notBefore = c.deferralDeadline(p.single)
+		}
+	}
+	c.mu.Unlock()
+	defer c.saveObsolete()
+	return b.close(left)
+}

@@ -1,0 +1,284 @@
+package queue
+
+import (
+	"errors"
+	"math"
+	"math/rand/v2"
+	"time"
+)
+
+var (
+	errNotInFlight = errors.New("ID not in flight")
+	errNotOwner    = errors.New("client does not own message")
+)
+
+// MaxTake is the maximum number of messages that a consumer takes at a time.
+const MaxTake = 128
+
+// A Delivery holds the fields of a message that are sent to a consumer. They are copied because the
+// message can time out and go to another consumer during the write.
+type Delivery struct {
+	ID        MessageID
+	Timestamp int64
+	Attempts  uint16
+	Body      []byte
+}
+
+// take marks the consumer's next messages as in flight and appends them to batch. If it appends
+// none, the consumer must wait on its wake channel, or for co.retryAfter if that is set, before calling
+// again.
+//
+// Calls for the same consumer must not overlap.
+func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	co.sending, co.retryAfter = 0, 0
+	if co.waits == waitCoalesce {
+		co.waits = waitNone
+	}
+	for {
+		e := c.backlog.enforcer.Load()
+		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturated() {
+			c.waitForMessages(co)
+			return batch
+		}
+		if co.inFlight >= co.ready {
+			co.waits = waitReady
+			if len(c.consumers) > 1 {
+				c.wakeForBacklog() // another consumer may have capacity
+			}
+			return batch
+		}
+		if co.retryAfter = c.coalesceDelay(co); co.retryAfter > 0 {
+			co.waits = waitCoalesce
+			if len(c.consumers) > 1 {
+				c.wakeForBacklog() // another consumer may be idle
+			}
+			return batch
+		}
+		if c.roundDue() {
+			c.startRound()
+			continue
+		}
+		if c.backlog.memory.len() == 0 || !c.mayTake(co) {
+			c.waitForMessages(co)
+			return batch
+		}
+		if batch = c.deliver(co, batch); len(batch) > 0 {
+			return batch
+		}
+		// Sampling or a policy took all of them, and may take millions more.
+		c.mu.Unlock()
+		c.mu.Lock()
+	}
+}
+
+func (c *Channel) waitForMessages(co *Consumer) {
+	if co.waits != waitMessages {
+		co.waits = waitMessages
+		c.idle[co.distance] = append(c.idle[co.distance], co)
+	}
+}
+
+// deliver marks the consumer's share of the memory queue as in flight and appends it to batch. mu
+// is held.
+func (c *Channel) deliver(co *Consumer, batch []Delivery) []Delivery {
+	memory := &c.backlog.memory
+	// Leave a share for the other consumers. Messages on disk count towards theirs; otherwise the
+	// end of each batch read from disk would go out in writes of a few messages.
+	share := (int64(memory.len())+c.backlog.onDisk())/int64(len(c.consumers)) + 1
+	n := min(int(min(share, MaxTake)), memory.len(), int(min(co.ready-co.inFlight, MaxTake)))
+	if c.round > 0 {
+		n = min(n, c.round)
+		c.round -= n
+	}
+	now := c.env.clock()
+	due := now + co.timeout
+	e, wall := c.backlog.enforcer.Load(), int64(0)
+	if e != nil && e.policy.MaxAge > 0 {
+		wall = time.Now().UnixNano()
+	}
+	for range n {
+		m := memory.pop()
+		if e != nil && e.divert(m, wall) {
+			continue
+		}
+		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
+			c.backlog.done(m)
+			c.noteDropped(1)
+			c.topic.wakePump()
+			continue
+		}
+		m.Attempts++
+		m.consumer, m.sent, m.due = co, now, due
+		if m.ticket == 0 { // otherwise it was indexed when it was read from disk
+			c.backlog.known[m.ID] = m
+		}
+		c.flights.add(m)
+		c.backlog.recovered.leave(m)
+		batch = append(batch, Delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
+	}
+	c.backlog.releaseFinished()
+	c.armForParked() // memory may have room for them now
+	c.setCounts(co, co.ready, co.inFlight+int64(len(batch)))
+	if len(batch) > 0 {
+		co.sending = now
+		if memory.len() == 0 {
+			co.caughtUp = now
+		}
+		co.delivered += uint64(len(batch))
+		c.countLocality(co, uint64(len(batch)))
+		c.arm(due)
+		if c.env.zoneAware && memory.len() > 0 {
+			c.arm(now + int64(blockedSendTimeout)) // more distant consumers may take the rest then
+		}
+	}
+	return batch
+}
+
+// wakeConsumers wakes up to n idle consumers, the nearest first. mu is held.
+func (c *Channel) wakeConsumers(n int) {
+	if c.paused || c.closing {
+		return
+	}
+	for d, idle := range c.idle {
+		woken := min(n, len(idle))
+		if woken == 0 {
+			continue
+		}
+		for i, co := range idle[:woken] {
+			co.wakeUp()
+			idle[i] = nil
+		}
+		n -= woken
+		if c.idle[d] = idle[woken:]; len(c.idle[d]) == 0 {
+			c.idle[d] = nil
+		}
+	}
+}
+
+// wakeForBacklog wakes one idle consumer for each queued message. mu is held.
+func (c *Channel) wakeForBacklog() { c.wakeConsumers(int(min(c.backlog.depth(), math.MaxInt32))) }
+
+// setCounts sets the consumer's RDY count and in-flight count, and updates the totals that depend on
+// them. mu is held.
+func (c *Channel) setCounts(co *Consumer, ready, inFlight int64) {
+	before := co.freeSlots()
+	co.ready, co.inFlight = ready, inFlight
+	after := co.freeSlots()
+	c.backlog.readyCount += after - before
+	if c.ephemeral && after > before {
+		c.topic.wakePump()
+	}
+	switch {
+	case before == 0 && after > 0:
+		c.readyConsumers[co.distance]++
+	case before > 0 && after == 0:
+		c.readyConsumers[co.distance]--
+	}
+}
+
+// endFlight removes the message from the in-flight set, and wakes its consumer if that was at its RDY
+// limit or is no longer busy. mu is held.
+func (c *Channel) endFlight(m *Message) {
+	co := m.consumer
+	c.flights.remove(m)
+	c.backlog.recovered.comeBack(m)
+	m.consumer, m.due = nil, 0
+	c.setCounts(co, co.ready, co.inFlight-1)
+	if co.waits == waitReady || co.waits == waitCoalesce && co.inFlight < coalesceInFlight {
+		co.wakeUp()
+	}
+}
+
+// inFlight returns the message with the given ID, or an error if it is not in flight to co. mu is
+// held.
+func (c *Channel) inFlight(co *Consumer, id MessageID) (*Message, error) {
+	m := c.backlog.known[id]
+	switch {
+	case m == nil || m.consumer == nil:
+		return nil, errNotInFlight
+	case m.consumer != co:
+		return nil, errNotOwner
+	}
+	return m, nil
+}
+
+// finish finishes the messages with the given IDs. It calls failed, with mu held, for each ID that
+// is not in flight to co.
+func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, error)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var wall int64
+	if c.latency != nil {
+		wall = time.Now().UnixNano()
+	}
+	now, before := c.env.clock(), c.finished
+	meter := c.meterAt(now, 0)
+	for _, id := range ids {
+		m, err := c.inFlight(co, id)
+		if err != nil {
+			failed(id, err)
+			continue
+		}
+		c.endFlight(m)
+		c.backlog.done(m)
+		co.finished++
+		co.lastFinish = now
+		c.finished++
+		if c.latency != nil {
+			c.latency.add(wall - m.Timestamp)
+		}
+		c.backlog.recycle(m)
+	}
+	meter.Finished(time.Duration(now), int(c.finished-before))
+	c.backlog.releaseFinished()
+	c.compactLater()
+}
+
+// requeue returns an in-flight message to the channel, to be delivered again after delay.
+func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m, err := c.inFlight(co, id)
+	if err != nil {
+		return err
+	}
+	now := c.env.clock()
+	c.meterAt(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
+	c.endFlight(m)
+	m.detachBody()
+	co.requeued++
+	c.requeues++
+	var until int64
+	if delay > 0 {
+		until = time.Now().Add(delay).UnixNano()
+	}
+	c.backlog.replication.returned(m, until)
+	switch {
+	case !c.retain(m):
+	case delay > 0:
+		c.deferUntil(m, now+int64(delay))
+	default:
+		c.backlog.pushBack(m)
+		c.wakeConsumers(1)
+	}
+	return nil
+}
+
+// touch restarts the timeout of an in-flight message. The new deadline is at most max after the
+// delivery.
+func (c *Channel) touch(co *Consumer, id MessageID, max time.Duration) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m, err := c.inFlight(co, id)
+	if err != nil {
+		return err
+	}
+	c.flights.remove(m)
+	m.detachBody()
+	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))
+	c.flights.add(m)
+	c.arm(m.due)
+	return nil
+}

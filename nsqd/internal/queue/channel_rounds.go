@@ -1,0 +1,121 @@
+package queue
+
+import "time"
+
+// While a channel has a backlog on disk, it delivers in rounds. A round consists of one batch
+// from disk and at most as many messages from the memory queue, so neither starves the other.
+// A requeued message joins the tail of the memory queue and is delivered at most once per round.
+
+const (
+	// readRetry is the delay before a failed disk operation is retried.
+	readRetry = time.Second
+
+	// spillMessages bounds the messages spilled per round. It exceeds the number that a round
+	// reads, so an oversized memory queue shrinks.
+	spillMessages = 4 * readMessages
+)
+
+// roundDue reports whether the caller should start a round. mu is held.
+func (c *Channel) roundDue() bool {
+	b := &c.backlog
+	if c.round > 0 && b.memory.len() > 0 || b.diskInUse || b.onDisk() == 0 {
+		return false
+	}
+	if c.env.clock() < c.readAfter {
+		c.arm(c.readAfter)
+		return false
+	}
+	return true
+}
+
+// startRound reads the next batch from disk and schedules it. mu is held, and released during I/O.
+func (c *Channel) startRound() {
+	b := &c.backlog
+	b.lockDisk()
+	defer b.unlockDisk()
+	c.round = 0
+	c.spill()
+	c.compact()
+	ready, read, err := c.readBatch()
+	if err != nil {
+		if !c.closing {
+			c.env.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
+		}
+		c.readAfter = c.env.clock() + int64(readRetry)
+		return
+	}
+	share := read
+	if b.onDisk() == 0 { // a short last batch is no reason to reorder messages
+		share = readMessages
+	}
+	c.schedule(ready, max(share, c.round)) // messages may have been hurried during the read
+}
+
+// readAhead appends the next batch from disk to the memory queue. mu is held, and released
+// during I/O.
+func (c *Channel) readAhead() error {
+	b := &c.backlog
+	b.lockDisk()
+	defer b.unlockDisk()
+	ready, _, err := c.readBatch()
+	c.schedule(ready, b.memory.len())
+	c.wakeConsumers(1) // a consumer may have found the disk locked
+	return err
+}
+
+// readBatch reads one batch, which stays on disk until it is finished. It returns the messages
+// that are ready for delivery and the number read; deferred messages go to the heap. The caller
+// holds the disk lock and mu, which is released during I/O.
+func (c *Channel) readBatch() (ready []*Message, read int, err error) {
+	c.mu.Unlock()
+	messages, err := c.backlog.store.next()
+	c.mu.Lock()
+	wall := time.Now().UnixNano()
+	ready = messages[:0]
+	for _, m := range c.backlog.hold(messages) {
+		if m.notBefore > wall {
+			c.deferUntil(m, c.env.clock()+m.notBefore-wall)
+		} else {
+			ready = append(ready, m)
+		}
+	}
+	c.compactLater()
+	return ready, len(messages), err
+}
+
+// schedule queues messages behind at most ahead others and ends the round after them. mu is held.
+func (c *Channel) schedule(messages []*Message, ahead int) {
+	memory := &c.backlog.memory
+	ahead = min(ahead, memory.len())
+	memory.insert(ahead, messages)
+	c.round = ahead + len(messages)
+	c.wakeConsumers(memory.len())
+}
+
+// spill moves messages in excess of --mem-queue-size from the tail of the memory queue to the
+// tail of the disk queue. Without it, a consumer that requeues every message would load the whole
+// backlog into memory. The caller holds the disk lock and mu, which is released during I/O.
+func (c *Channel) spill() {
+	b := &c.backlog
+	excess := int64(b.memory.len()) - max(0, c.env.opts.MemQueueSize)
+	if excess <= 0 || b.backendDepth() == 0 || !c.mayRewrite() {
+		return
+	}
+	var batch []chunk
+	for _, p := range b.memory.popLast(int(min(excess, spillMessages))) {
+		m := p.single
+		if m != nil && m.hasUnreadCopy { // a second record would be delivered twice
+			b.memory.push(p)
+			continue
+		}
+		if m != nil && m.notBefore != 0 { // expired, or cancelled by HurryMessages
+			b.store.deadlines.take(m.ID)
+			m.notBefore = 0
+		}
+		batch = append(batch, p)
+	}
+	written := c.rewrite(batch)
+	b.evicted(batch[:written])
+	b.memory.pushAll(batch[written:])
+	c.wakeConsumers(countOf(batch[written:]))
+}

@@ -1,0 +1,109 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/policy"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
+	one := []string{"m"}
+	for name, tt := range map[string]struct {
+		options    func(*options.Options)
+		identify   string
+		channel    string // default c
+		policies   []policy.Policy
+		unfinished int
+		ready      int
+		pause      time.Duration // between the previous write and the publish
+		publish    []string
+		finish     bool // the consumer finishes a message after the publish
+		want       time.Duration
+	}{
+		"busy":                  {unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce},
+		"busy, from disk":       {options: func(o *options.Options) { o.MemQueueSize = 0 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce},
+		"part of the pause":     {unfinished: coalesceInFlight, ready: 100, pause: MaxCoalesce / 4, publish: one, want: MaxCoalesce * 3 / 4},
+		"shorter timeout":       {options: func(o *options.Options) { o.OutputBufferTimeout = MaxCoalesce / 2 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce / 2},
+		"keeps up":              {unfinished: coalesceInFlight - 1, ready: 100, publish: one},
+		"catches up":            {unfinished: coalesceInFlight, ready: 100, publish: one, finish: true},
+		"no recent write":       {unfinished: coalesceInFlight, ready: 100, pause: MaxCoalesce, publish: one},
+		"reaches its RDY count": {unfinished: coalesceInFlight, ready: coalesceInFlight + 1, publish: one},
+		"many messages":         {unfinished: coalesceInFlight, ready: 100, publish: slices.Repeat(one, coalesceMessages)},
+		"large message":         {unfinished: coalesceInFlight, ready: 100, publish: []string{strings.Repeat("m", coalesceBytes)}},
+		"ephemeral channel":     {channel: "c#ephemeral", unfinished: coalesceInFlight, ready: 100, publish: one},
+		"depth limit":           {policies: []policy.Policy{{Selector: testkit.On("t", ""), MaxDepth: 10}}, unfinished: coalesceInFlight, ready: 100, publish: one},
+		"size limit":            {policies: []policy.Policy{{Selector: testkit.On("t", ""), MaxBytes: 1000}}, unfinished: coalesceInFlight, ready: 100, publish: one},
+		"no output buffer":      {identify: `"output_buffer_size":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
+		"no buffer timeout":     {identify: `"output_buffer_timeout":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, tt.options, func(l *lab) {
+				l.setPolicies(tt.policies...)
+				c := l.Dial(testkit.Identify(tt.identify), testkit.Sub("t", cmp.Or(tt.channel, "c")), fmt.Sprintf("RDY %d\n", tt.ready))
+				c.Want("OK", "OK")
+				last := occupy(l, c, tt.unfinished)
+				time.Sleep(tt.pause)
+				begun := time.Now()
+				l.Dial(testkit.MPub("t", tt.publish...)).Want("OK")
+				synctest.Wait()
+				if tt.finish {
+					c.Fin(last)
+				}
+				for _, body := range tt.publish {
+					c.WantMessage(body, 1)
+				}
+				if got := time.Since(begun); got != tt.want {
+					t.Errorf("delivered after %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// occupy has c receive n messages of topic t, and returns the last one.
+func occupy(l *lab, c *testkit.Peer, n int) (last *testkit.Message) {
+	l.Dial(testkit.MPub("t", slices.Repeat([]string{"unfinished"}, n)...)).Want("OK")
+	for range n {
+		last = c.Message()
+	}
+	synctest.Wait()
+	return last
+}
+
+func TestBusyConsumerLeavesMessagesToAnIdleOne(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		occupy(l, l.Consumer("t", "c", 100), coalesceInFlight)
+		idle := l.Consumer("t", "c", 100)
+		synctest.Wait()
+		begun := time.Now()
+		l.Publish("t", "m")
+		idle.WantMessage("m", 1)
+		if got := time.Since(begun); got != 0 {
+			t.Errorf("delivered after %v, want no delay", got)
+		}
+	})
+}
+
+// Consumers that are not ready reduce the share that the busy one takes at a time.
+func TestCoalescingDelaysAMessageOnlyOnce(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		for range 20 {
+			l.Consumer("t", "c", 0)
+		}
+		c := l.Consumer("t", "c", 100)
+		occupy(l, c, coalesceInFlight)
+		begun := time.Now()
+		occupy(l, c, 10)
+		if got := time.Since(begun); got != MaxCoalesce {
+			t.Errorf("delivered after %v, want %v", got, MaxCoalesce)
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package queue
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"nsqraft/internal/progress"
+)
+
+// crashFile exists in the data directory from startup until a graceful exit, so finding it at startup
+// means that the previous process crashed. It is only a diagnostic: it is not synced, and nsqd runs
+// without it.
+const crashFile = "nsqd.crashes.json"
+
+// A crashRecord is the content of crashFile. Times are those of the restarts, in Unix seconds.
+type crashRecord struct {
+	Format int   `json:"format"` // 1
+	Count  int   `json:"count"`  // crashes in the current run
+	First  int64 `json:"first"`
+	Last   int64 `json:"last"`
+}
+
+// recordStart updates crashFile in dir for a start at now, and returns its new content. The record is
+// valid even if it could not be written.
+func recordStart(dir string, now time.Time) (crashRecord, error) {
+	path, r := filepath.Join(dir, crashFile), crashRecord{Format: 1}
+	if text, err := os.ReadFile(path); err == nil {
+		// A power failure may leave the file empty or damaged, which is still a crash.
+		if json.Unmarshal(text, &r) != nil || r.Format != 1 || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {
+			r = crashRecord{Format: 1, First: now.Unix()}
+		}
+		r.Count++
+		r.Last = now.Unix()
+	}
+	text, err := json.Marshal(r)
+	if err != nil {
+		return r, err
+	}
+	return r, os.WriteFile(path, text, 0o600)
+}
+
+// recordExit removes crashFile from dir.
+func recordExit(dir string) error {
+	if err := os.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// measure returns the record in the form of /stats.
+func (r crashRecord) measure(now time.Time) progress.Crashes {
+	if r.Count == 0 {
+		return progress.Crashes{}
+	}
+	return progress.Crashes{Count: r.Count, For: progress.Seconds(now.Sub(time.Unix(r.First, 0))), Since: progress.Seconds(now.Sub(time.Unix(r.Last, 0)))}
+}

@@ -1,0 +1,36 @@
+package queue
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestCrashRecord(t *testing.T) {
+	const format1 = `{"format":1,"count":2,"first":900,"last":950}`
+	for _, c := range []struct {
+		name, stored string
+		now          int64
+		want         crashRecord
+	}{
+		{"continues a run", format1, 1000, crashRecord{1, 3, 900, 1000}},
+		{"long after the last crash", format1, 5000, crashRecord{1, 1, 5000, 5000}},
+		{"empty file", "", 1000, crashRecord{1, 1, 1000, 1000}},
+		{"later format", `{"format":2,"count":9,"last":950}`, 1000, crashRecord{1, 1, 1000, 1000}},
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, crashFile), []byte(c.stored), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := recordStart(dir, time.Unix(c.now, 0)); got != c.want || err != nil {
+			t.Errorf("%s: got %+v, %v; want %+v", c.name, got, err, c.want)
+		}
+		if err := recordExit(dir); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := recordStart(dir, time.Unix(c.now, 0)); got.Count != 0 || err != nil {
+			t.Errorf("%s, after a graceful exit: got %+v, %v", c.name, got, err)
+		}
+	}
+}

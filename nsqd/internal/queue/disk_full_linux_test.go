@@ -1,0 +1,48 @@
+package queue
+
+import (
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"nsqraft/nsqd/internal/stats"
+)
+
+func TestCopiedChannelDoesNotStopTrafficOnAFullDisk(t *testing.T) {
+	inLab(t, onSharedVolume(t), func(l *lab) {
+		r := newDeliveryRig(l, 500)
+		copied, _, err := r.c.topic.channel("remote", false, savedCopy)
+		r.check(err)
+		r.put(10, 'm', 1000, 0)
+		takeFreeSpace(t, l.opts.DataPath)
+		r.sleep(2 * watchInterval)
+		for range 40 {
+			r.put(500, 'm', 1000, 0)
+			r.consume(math.MaxInt, r.fin)
+		}
+		l.wantState(200, "")
+		os.Remove(filepath.Join(l.opts.DataPath, "other"))
+		r.sleep(2 * watchInterval)
+		r.put(5, 'm', 1000, 0)
+		if got := copied.stats(stats.Filter{}, newStream(l.opts)); got.Depth != 15 || got.Progress.Dropped != 20_000 {
+			t.Errorf("the copy has %d messages and dropped %d, want 15 and 20000", got.Depth, got.Progress.Dropped)
+		}
+	})
+}
+
+func TestQueuesCanBePausedAndEmptiedOnAFullDisk(t *testing.T) {
+	volume := onSharedVolume(t)
+	inLab(t, volume, func(l *lab) {
+		r := newDeliveryRig(l, 0)
+		r.put(10, 'm', 1000, 0)
+		r.sleep(watchInterval)
+		takeFreeSpace(t, l.opts.DataPath)
+		r.check(errors.Join(r.c.SetPaused(true), r.c.topic.SetPaused(true), r.c.topic.SetPaused(false), r.c.Empty(), r.c.topic.Empty()))
+		l.Shutdown()
+		if got := newLab(l.T, volume).Channel("t", "c"); !got.Paused || got.Depth != 0 {
+			t.Errorf("after a restart, paused is %t and the depth %d, want true and 0", got.Paused, got.Depth)
+		}
+	})
+}

@@ -1,0 +1,260 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/permission"
+	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/options"
+)
+
+// A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
+type metadataFile struct {
+	// Read-only.
+	opts    *options.Options
+	log     hclog.Logger
+	health  *health
+	reserve *reserve            // may be nil
+	topics  func() []savedTopic // returns the content to write
+	notify  func(event)         // called for each event after an attempt to write it
+
+	found   bool         // the file existed when the server was opened; read-only afterwards
+	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
+	version atomic.Int64 // incremented for each change, as soon as the change is visible
+	saved   atomic.Int64 // the file includes all changes up to this version
+	written atomic.Bool  // this server has written the file
+	writing sync.Mutex   // held while the file is written
+
+	mu     sync.Mutex
+	events []event // sent to the nsqlookupds after the file is written
+
+	wake chan struct{} // signals pending work; has capacity 1
+}
+
+// An event is the creation or deletion of a topic or channel.
+type event struct {
+	topic, channel string // channel is "" for a topic
+	exists         bool
+}
+
+// savedTopic and savedChannel define upstream's format of nsqd.dat.
+type savedTopic struct {
+	Name     string         `json:"name"`
+	Paused   bool           `json:"paused"`
+	Channels []savedChannel `json:"channels"`
+
+	// Subscription is optional. Upstream nsqd and older versions ignore and drop it.
+	Subscription *lookup.State `json:"subscription,omitempty"`
+}
+
+type savedChannel struct {
+	Name   string `json:"name"`
+	Paused bool   `json:"paused"`
+	Copied bool   `json:"copied,omitempty"` // upstream nsqd and older versions ignore and drop it
+}
+
+type savedMetadata struct {
+	Topics  []savedTopic `json:"topics"`
+	Version string       `json:"version"`
+}
+
+// dataFormat is the format version of all files in the data directory. A change to the format of
+// any file must increment it, and must record it in nsqd.dat before the first file in the new
+// format is written. Format 1 consists of upstream's files plus *.deferred.dat, and is not recorded
+// in nsqd.dat.
+const dataFormat = 1
+
+// formatOf returns the format version recorded in the content of an nsqd.dat, or 0 if there is
+// none. It ignores all other fields.
+func formatOf(b []byte) int {
+	var named struct {
+		Format int `json:"format"`
+	}
+	json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &named) // decodeMetadata reports a corrupt file
+	return named.Format
+}
+
+// maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
+const maxMetadata = 256 << 20
+
+func (f *metadataFile) path() string { return filepath.Join(f.opts.DataPath, "nsqd.dat") }
+
+// read returns the topics listed in nsqd.dat, or none if the file does not exist.
+func (f *metadataFile) read() ([]savedTopic, error) {
+	path := f.path()
+	if info, err := os.Stat(path); err == nil && info.Size() > maxMetadata {
+		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
+	}
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("failed to load metadata - %w", permission.Explain(err, f.opts.DataPath))
+	}
+	if format := formatOf(b); format > dataFormat {
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
+	}
+	saved, err := decodeMetadata(b)
+	if err != nil {
+		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
+	}
+	f.found = true
+	return saved.Topics, nil
+}
+
+// byteOrderMark starts an nsqd.dat that was saved by some editors.
+var byteOrderMark = []byte("\ufeff")
+
+// decodeMetadata decodes the content of an nsqd.dat. An empty file is an error, as in upstream
+// nsqd: its content was lost, and the operator should know that before it is overwritten.
+func decodeMetadata(b []byte) (saved savedMetadata, err error) {
+	err = json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &saved)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		err = fmt.Errorf("%s must not be a JSON %s", cmp.Or(wrong.Field, "the top-level value"), wrong.Value)
+	}
+	return saved, err
+}
+
+// persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
+// and is retried in the background.
+func (f *metadataFile) persist() error {
+	if f.saved.Load() >= f.version.Load() && f.written.Load() {
+		return nil
+	}
+	err := f.save()
+	if err != nil {
+		if f.health.dataPathError() == nil { // a lost directory was already logged, and this repeats every second
+			f.log.Error("failed to persist metadata - " + err.Error())
+		}
+		f.health.failed(metadataName, err)
+		f.schedule()
+	}
+	return err
+}
+
+// metadataName is the key of nsqd.dat in health.
+const metadataName = "nsqd.dat"
+
+// save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
+// does nothing if that write included all earlier changes.
+func (f *metadataFile) save() error {
+	wanted := f.version.Load()
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.written.Load() && f.saved.Load() >= wanted {
+		return nil
+	}
+	current := f.version.Load()
+	path := f.path()
+	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
+	b, err := json.Marshal(savedMetadata{Topics: f.topics(), Version: version.Version})
+	if err != nil {
+		return err
+	}
+	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
+		return permission.Explain(err, f.opts.DataPath)
+	}
+	f.saved.Store(current)
+	f.written.Store(true)
+	f.health.succeeded(metadataName)
+	return nil
+}
+
+// hasContent reports whether the file at path holds exactly b.
+func hasContent(path string, b []byte) bool {
+	stored, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(stored, b)
+}
+
+// persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
+// an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
+func (f *metadataFile) persistSetting() error {
+	if err := f.persist(); !isDiskFull(err) || !keepsMessagesInMemory(f.opts) {
+		return err
+	}
+	return nil
+}
+
+func (t *Topic) saved() savedTopic {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	saved := savedTopic{Name: t.name, Paused: t.paused, Subscription: t.subscription.State()}
+	for _, c := range byName(t.channels) {
+		if c.ephemeral {
+			continue
+		}
+		c.mu.Lock()
+		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused, Copied: c.copied})
+		c.mu.Unlock()
+	}
+	return saved
+}
+
+// changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
+// then reported to the nsqlookupds, in this order. It does not block.
+func (f *metadataFile) changed(topic, channel string, exists bool) {
+	f.mu.Lock()
+	f.events = append(f.events, event{topic, channel, exists})
+	f.mu.Unlock()
+	f.schedule()
+}
+
+// saveSoon schedules a write of nsqd.dat in the background.
+func (f *metadataFile) saveSoon() {
+	f.version.Add(1)
+	f.schedule()
+}
+
+// schedule wakes run.
+func (f *metadataFile) schedule() {
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
+// metadataRetry is the delay before a failed write of nsqd.dat is retried.
+const metadataRetry = time.Second
+
+// run writes changes to nsqd.dat and passes their events to notify until ctx is done.
+// Changes that arrive during a write are batched into the next one.
+func (f *metadataFile) run(ctx context.Context) {
+	for {
+		select {
+		case <-f.wake:
+		case <-ctx.Done():
+			return // Close does the final write
+		}
+		f.mu.Lock()
+		events := f.events
+		f.events = nil
+		f.mu.Unlock()
+		err := f.persist()
+		for _, e := range events { // even after an error, because the topic or channel exists regardless
+			f.notify(e)
+		}
+		if err == nil {
+			continue
+		}
+		select {
+		case <-time.After(metadataRetry): // persist has already signalled the retry
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/diskspace"
+	"nsqraft/internal/durable"
+	"nsqraft/nsqd/internal/options"
+)
+
+// A diskMonitor checks the data directory and its free space, and updates the server's health.
+type diskMonitor struct {
+	// Read-only.
+	opts         *options.Options
+	log          hclog.Logger
+	health       *health
+	reserve      *reserve // may be nil
+	metadata     *metadataFile
+	reclaimSpace func() // removes the consumed segments of all disk queues
+
+	low *atomic.Bool // receives the value of queueEnv.diskLow
+
+	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
+
+	reserveFailed bool // the last adjustment of the reserve failed; owned by watchDisk
+}
+
+const (
+	// probeInterval is the interval between test writes to a full disk.
+	probeInterval = 2 * time.Second
+
+	// probeSize is the number of bytes that must fit for the disk not to count as full.
+	probeSize = 256 << 10
+
+	// lowSpace is the free space below which copied channels receive no messages.
+	lowSpace = 1 << 20
+)
+
+// watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
+// test write succeeds. Without it, a failed topic that receives no further publish would keep the
+// server unhealthy forever.
+func (d *diskMonitor) watchHealth(ctx context.Context) {
+	for {
+		select {
+		case <-d.health.wake:
+		case <-ctx.Done():
+			return
+		}
+		for names := d.health.shortages(); len(names) > 0; names = d.health.shortages() {
+			select {
+			case <-time.After(probeInterval):
+			case <-ctx.Done():
+				return
+			}
+			if !d.writable() {
+				d.reclaimSpace()
+				if d.reserve != nil && d.reserve.acceptsAgain() {
+					d.health.succeeded(reserveName)
+				}
+				continue
+			}
+			for _, name := range names {
+				d.health.succeeded(name)
+			}
+			d.log.Info("disk writes succeed again")
+		}
+	}
+}
+
+// writable reports whether a probe file can be written without using the disk reserve.
+func (d *diskMonitor) writable() bool {
+	if !d.reserve.claim(probeSize, rewriteMargin) {
+		return false
+	}
+	defer d.reserve.release(probeSize)
+	return probe(d.opts.DataPath) == nil
+}
+
+// exhausted reports whether the last measurement found less than probeSize bytes free.
+func (d *diskMonitor) exhausted() bool {
+	free := d.free.Load()
+	return free != nil && *free < probeSize
+}
+
+// full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
+func (d *diskMonitor) full() bool {
+	if d.reserve == nil {
+		return d.exhausted() && !keepsMessagesInMemory(d.opts)
+	}
+	_, inMemory := d.reserve.spare()
+	return d.exhausted() && inMemory < publishMargin+queueOverhead
+}
+
+// survivesFullDisk implements health.survivesFullDisk. With a reserve, only a refused publish counts.
+// Without one, failed writes of messages count, as in upstream nsqd.
+func (d *diskMonitor) survivesFullDisk(name string) bool {
+	if d.reserve == nil {
+		return name == metadataName && keepsMessagesInMemory(d.opts)
+	}
+	return name != reserveName
+}
+
+// watchInterval is the interval between checks of the data directory. Messages acknowledged between
+// its loss and the next check are lost too.
+const watchInterval = time.Second
+
+// watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
+// the free space, and calls reportState before each check. It runs in its own goroutine,
+// because a hung disk blocks the caller of these checks.
+func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, reportState func()) {
+	var growth <-chan struct{}
+	if d.reserve != nil {
+		growth = d.reserve.file.wake
+	}
+	for {
+		reportState()
+		err := folder.Check()
+		switch known := d.health.dataPathError() != nil; {
+		case errors.Is(err, durable.ErrLost) && !known:
+			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
+			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
+			if d.health.damaged != nil {
+				d.health.damaged()
+			}
+		case err == nil && known:
+			d.health.dataPathRestored()
+			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
+		}
+		d.checkSpace()
+		select {
+		case <-time.After(watchInterval):
+		case <-growth:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// checkSpace adjusts the reserve and measures the free space.
+func (d *diskMonitor) checkSpace() {
+	wasExhausted := d.exhausted()
+	if r := d.reserve; r != nil {
+		if r.searched.Store(wasExhausted); wasExhausted {
+			d.reclaimSpace()
+		}
+		err := r.adjust()
+		if err != nil && !d.reserveFailed && d.health.dataPathError() == nil {
+			d.log.Warn(reserveWarning, "err", err)
+		}
+		d.reserveFailed = err != nil
+	}
+	if free, err := diskspace.Free(filepath.Clean(d.opts.DataPath)); err == nil {
+		d.free.Store(&free)
+	} else {
+		d.free.Store(nil)
+	}
+	free := d.free.Load()
+	d.low.Store(free != nil && *free < lowSpace)
+	if d.exhausted() && !wasExhausted && d.reserve != nil {
+		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
+	}
+}
+
+const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"
+
+// probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
+func probe(dir string) error {
+	f, err := os.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(make([]byte, probeSize))
+	return errors.Join(err, f.Sync(), f.Close())
+}

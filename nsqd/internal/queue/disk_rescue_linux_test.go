@@ -1,0 +1,112 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// loseReserveSlack leaves the state after another program has won all the space that a shutdown may free.
+func (l *lab) loseReserveSlack() {
+	l.reserve.beginSpending() // stops the monitor from growing the file
+	l.reserve.file.shrinkBy(sharedVolumeSize, roundUp(l.reserve.reserved.Load()))
+	takeFreeSpace(l.T, l.opts.DataPath)
+}
+
+func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
+	for name, freed := range map[string]bool{"still full": false, "space has returned": true} {
+		t.Run(name, func(t *testing.T) {
+			volume := onSharedVolume(t)
+			small := func(o *options.Options) { volume(o); o.MemQueueSize = 100 }
+			inLab(t, small, func(l *lab) {
+				dir := l.opts.DataPath
+				r := newDeliveryRig(l, 50)
+				l.Publish("t", numbers(0, 50)...)
+				r.consume(50, func(Delivery) {}) // in flight
+				l.Publish("t", numbers(50, 150)...)
+				r.put(1, 'd', 1, time.Hour)
+				l.Publish("alone", "kept")
+				for range 2 {
+					l.loseReserveSlack()
+					l.Shutdown()
+					if _, err := os.Stat(filepath.Join(dir, rescueFileName)); err != nil {
+						t.Fatal(err)
+					}
+					if freed {
+						os.Remove(filepath.Join(dir, "other"))
+						l = newLab(l.T, small).killed()
+						break
+					}
+					l = newLab(l.T, small)
+				}
+				if _, err := os.Stat(filepath.Join(dir, rescueFileName)); !errors.Is(err, fs.ErrNotExist) {
+					t.Errorf("after the start, the rescue file gives %v, want it removed", err)
+				}
+				os.Remove(filepath.Join(dir, "other"))
+				if got, want := slices.Sorted(slices.Values(l.bodies("t", "c"))), slices.Sorted(slices.Values(numbers(0, 150))); !slices.Equal(got, want) {
+					t.Errorf("delivered %q, want %q", got, want)
+				}
+				if got := l.Channel("t", "c").DeferredCount; got != 1 {
+					t.Errorf("%d deferred messages, want 1", got)
+				}
+				if got := l.bodies("alone", "c"); !slices.Equal(got, []string{"kept"}) {
+					t.Errorf("the topic without a channel delivered %q, want kept", got)
+				}
+			})
+		})
+	}
+}
+
+func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
+	volume := onSharedVolume(t)
+	o := testkit.Options(t)
+	volume(o)
+	s := newServer(o, nil)
+	if err := s.Open(); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	const topics, each = 20, 60
+	for i := range topics {
+		topic, err := s.Topic(fmt.Sprint("t", i))
+		if err == nil {
+			err = topic.Publish(slices.Repeat([][]byte{make([]byte, 10_000)}, each), 0)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	takeFreeSpace(t, s.opts.DataPath)
+	other, err := os.OpenFile(filepath.Join(s.opts.DataPath, "other"), os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stop atomic.Bool
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for block := make([]byte, 64<<10); !stop.Load(); {
+			other.Write(block)
+		}
+	})
+	err = s.Close()
+	stop.Store(true)
+	writer.Wait()
+	other.Close()
+	if err != nil && !isDiskFull(err) { // the queues' positions may lack space
+		t.Error(err)
+	}
+	if got := startServer(t, volume).topics.unfinishedCount(); got != topics*each {
+		t.Errorf("%d messages after the restart, want %d", got, topics*each)
+	}
+	os.Remove(other.Name()) // the reserve may be gone, and the final shutdown writes the positions
+}

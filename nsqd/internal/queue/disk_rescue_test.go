@@ -1,0 +1,51 @@
+package queue
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestRescueFileFormat(t *testing.T) {
+	stored, err := os.ReadFile("testdata/rescued-1.dat")
+	if err != nil {
+		t.Fatal(err)
+	}
+	describe := func(queues []rescuedQueue) (text string) {
+		for _, q := range queues {
+			for _, m := range q.messages {
+				text += fmt.Sprintf("%s %s %s %d %d; ", q.name, m.ID, m.Body, m.Attempts, m.notBefore)
+			}
+		}
+		return text
+	}
+	const first, second = "t:c 0123456789abcdef one 2 0; ", "u 0123456789abcdf0 two 0 77; "
+	queues, err := decodeRescued(stored)
+	if got := describe(queues); err != nil || got != first+second {
+		t.Fatalf("got %q, %v; want %q", got, err, first+second)
+	}
+
+	path := filepath.Join(t.TempDir(), "reserve")
+	for size, want := range map[int]string{len(stored): first + second, len(stored) - 1: first} {
+		os.WriteFile(path, bytes.Repeat([]byte{0xff}, size), 0o600)
+		writeRescued(path, int64(size), queues)
+		written, _ := os.ReadFile(path)
+		if read, err := decodeRescued(written); err != nil || describe(read) != want || len(written) != size {
+			t.Errorf("a file of %d bytes has %d bytes with %q, %v; want %q", size, len(written), describe(read), err, want)
+		}
+	}
+
+	for i := len(rescueHeader); i < len(stored); i++ {
+		damaged := bytes.Clone(stored)
+		damaged[i] ^= 0x80
+		if _, err := decodeRescued(damaged); !errors.Is(err, errRescueDamaged) {
+			t.Errorf("damage at byte %d: got %v, want it reported", i, err)
+		}
+	}
+	if _, err := decodeRescued([]byte(rescueMagic + "2\n")); !errors.Is(err, errRescueFormat) {
+		t.Errorf("a later format: got %v, want a refusal", err)
+	}
+}

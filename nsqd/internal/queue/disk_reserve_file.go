@@ -1,0 +1,237 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/internal/diskspace"
+	"nsqraft/nsqd/internal/options"
+)
+
+const (
+	// reserveFileName names the file that occupies the reserved space. Its content has no meaning.
+	reserveFileName = "nsqd.reserve"
+
+	// growthTimeout bounds a publisher's wait for the file to grow, because the disk may hang.
+	growthTimeout = time.Second
+)
+
+// A reserveFile keeps other programs from using the space of a reserve. It is not held open.
+type reserveFile struct {
+	// Read-only.
+	path string
+	wake chan struct{} // asks the disk monitor to call reserve.adjust; has capacity 1
+
+	size     atomic.Int64 // allocated bytes
+	headroom atomic.Int64 // bytes to allocate beyond those that are needed; set by reserve.open
+	growing  atomic.Bool  // the last adjustment reached its target, so the next may too
+	spending atomic.Int32 // flushes in progress; see reserve.spend
+
+	filled atomic.Bool // the file system cannot allocate space without writing it
+
+	resizing sync.Mutex // held while the size changes
+
+	mu       sync.Mutex
+	wanted   int64         // bytes that waiting publishers need
+	adjusted chan struct{} // closed by the next adjustment; nil if no publisher waits
+}
+
+// open creates the file, or adopts the one that a crash or a shutdown on a full disk has left. A nil
+// reserve removes it.
+func (r *reserve) open(o *options.Options) error {
+	path := reservePath(o)
+	if info, err := os.Stat(path); err == nil && (r == nil || diskspace.IsSparse(info)) {
+		if err := os.Remove(path); err != nil {
+			return err
+		}
+	}
+	if r == nil {
+		return nil
+	}
+	headroom := o.DiskReserve
+	if total, err := diskspace.Total(o.DataPath); err == nil {
+		headroom = min(headroom, total/4)
+	}
+	r.file.path = path
+	r.file.headroom.Store(max(headroom, rewriteMargin))
+	return r.adjust()
+}
+
+// adjust resizes the file to the needed bytes plus the headroom, as far as the free space allows, and
+// measures that space. A lack of space is not an error.
+func (r *reserve) adjust() error {
+	if r == nil {
+		return nil
+	}
+	f := &r.file
+	f.mu.Lock()
+	wanted, adjusted := f.wanted, f.adjusted
+	f.wanted, f.adjusted = 0, nil
+	f.mu.Unlock()
+	if adjusted != nil {
+		defer close(adjusted)
+	}
+	f.resizing.Lock()
+	defer f.resizing.Unlock()
+	defer r.measure()
+	need, headroom := max(wanted, r.needed()), f.headroom.Load()
+	var err error
+	size, target := f.stat(), roundUp(need+headroom)
+	switch {
+	case f.spending.Load() > 0:
+	case size < target-headroom/8:
+		err = r.grow(target)
+	case size > target+headroom && r.freeBytes() > headroom: // on a full disk, the space would not return
+		if f.size.Store(target); r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
+			f.size.Store(size)
+		} else {
+			err = os.Truncate(f.path, target)
+		}
+	}
+	f.growing.Store(f.size.Load() >= target-headroom/8)
+	return err
+}
+
+// usable returns the size less a part that other programs may take while a flush frees the file.
+func (f *reserveFile) usable() int64 {
+	size := f.size.Load()
+	return size - min(size, f.headroom.Load())/8
+}
+
+func roundUp(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
+
+// stat updates and returns the size, because an operator may have deleted the file. f.resizing is held.
+func (f *reserveFile) stat() (size int64) {
+	if info, err := os.Stat(f.path); err == nil {
+		size = info.Size()
+	}
+	f.size.Store(size)
+	return size
+}
+
+// grow extends the file to at most target bytes, and leaves publishMargin free. r.file.resizing is held.
+func (r *reserve) grow(target int64) error {
+	f := &r.file
+	size := f.size.Load()
+	n := min(target-size, r.freeBytes()-publishMargin) / blockSize * blockSize
+	if n <= 0 {
+		return nil
+	}
+	err := f.allocate(size, n)
+	r.measure() // first, so that the space never counts both as free and as allocated
+	if f.stat(); isDiskFull(err) {
+		return nil
+	}
+	return err
+}
+
+// allocate occupies n bytes at the offset, which is the end of the file. f.resizing is held.
+func (f *reserveFile) allocate(offset, n int64) (err error) {
+	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	if !f.filled.Load() {
+		if err = diskspace.Allocate(file, offset, n); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+		f.filled.Store(true)
+	}
+	// A compressing file system would store zeros in no space.
+	_, err = io.CopyN(io.NewOffsetWriter(file, offset), rand.NewChaCha8([32]byte{}), n)
+	if err = errors.Join(err, file.Sync()); err != nil {
+		err = errors.Join(err, file.Truncate(offset))
+	}
+	return err
+}
+
+// requestGrowth asks for an adjustment without waiting for it.
+func (f *reserveFile) requestGrowth() {
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
+// awaitGrowth waits for an adjustment that tries to allocate at least the wanted bytes.
+func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
+	f.mu.Lock()
+	if f.wanted = max(f.wanted, wanted); f.adjusted == nil {
+		f.adjusted = make(chan struct{})
+	}
+	adjusted := f.adjusted
+	f.mu.Unlock()
+	f.requestGrowth()
+	select {
+	case <-adjusted:
+	case <-ctx.Done():
+	case <-time.After(growthTimeout):
+		f.growing.Store(false)
+	}
+}
+
+// beginSpending lets spend use the file's space until end is called.
+func (r *reserve) beginSpending() (end func()) {
+	if r == nil {
+		return func() {}
+	}
+	r.file.spending.Add(1)
+	return func() { r.file.spending.Add(-1) }
+}
+
+// spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
+// during a flush, spend frees that much of the file and tries again at once. Another program can
+// take that space, so spend leaves enough of the file for the messages in memory; see disk_rescue.go.
+func (r *reserve) spend(size int64, write func() error) error {
+	err := write()
+	if r == nil {
+		return err
+	}
+	for more := true; more && isDiskFull(err) && r.file.spending.Load() > 0; {
+		more = r.file.shrinkBy(roundUp(size)+blockSize, roundUp(r.reserved.Load()))
+		err = write()
+	}
+	if isDiskFull(err) {
+		r.measure()
+	}
+	return err
+}
+
+// shrinkBy frees up to n of the bytes beyond keep, and reports whether there were any.
+func (f *reserveFile) shrinkBy(n, keep int64) bool {
+	f.resizing.Lock()
+	defer f.resizing.Unlock()
+	size := f.stat()
+	if size <= keep {
+		return false
+	}
+	f.size.Store(max(keep, size-n))
+	return os.Truncate(f.path, max(keep, size-n)) == nil
+}
+
+// close removes the file after the last write. On a full disk it keeps the file, so that the next start
+// can accept messages.
+func (r *reserve) close() error {
+	if r == nil || r.file.path == "" {
+		return nil
+	}
+	f := &r.file
+	f.resizing.Lock()
+	defer f.resizing.Unlock()
+	if headroom := f.headroom.Load(); r.freeBytes() < headroom+publishMargin {
+		f.stat()
+		return r.grow(headroom)
+	}
+	if err := os.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

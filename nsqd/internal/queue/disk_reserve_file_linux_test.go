@@ -1,0 +1,268 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/nsqd/internal/options"
+)
+
+const sharedVolumeSize = 48 << 20
+
+// onSharedVolume returns the default options with a data path on a new tmpfs.
+func onSharedVolume(t *testing.T) func(*options.Options) {
+	volume := onTmpfs(t, sharedVolumeSize, options.Default().MemQueueSize)
+	return func(o *options.Options) {
+		volume(o)
+		o.DiskReserve = options.Default().DiskReserve
+	}
+}
+
+// takeFreeSpace acts as another program that fills the disk.
+func takeFreeSpace(t testing.TB, dir string) {
+	f, err := os.OpenFile(filepath.Join(dir, "other"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for block := make([]byte, 256<<10); err == nil; {
+		_, err = f.Write(block)
+	}
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+}
+
+func (l *lab) reserveFileSize() int64 {
+	time.Sleep(2 * watchInterval)
+	synctest.Wait()
+	return dataPathBytes(l.T, l.opts.DataPath, "nsqd.reserve")
+}
+
+// wantState checks /ping and the state that the nsqd reports to the registry.
+func (l *lab) wantState(ping int, state string) {
+	l.T.Helper()
+	time.Sleep(2 * probeInterval)
+	synctest.Wait()
+	if got := l.HTTPClient().Ask("GET /ping", nil); !strings.HasPrefix(got, fmt.Sprint(ping)) || l.State() != state {
+		l.T.Errorf("/ping returns %q and the state is %q, want %d and %q", got, l.State(), ping, state)
+	}
+}
+
+// publishUntilRefused publishes messages of the size, and returns how many were acknowledged.
+func (r *deliveryRig) publishUntilRefused(size int) (n int) {
+	r.T.Helper()
+	for ; n*size < sharedVolumeSize; n++ {
+		if err := r.c.topic.Publish([][]byte{make([]byte, size)}, 0); errors.Is(err, ErrReserved) {
+			return n
+		} else if err != nil {
+			r.T.Fatal(err)
+		}
+	}
+	r.T.Fatalf("%d messages of %d bytes were accepted", n, size)
+	return n
+}
+
+func TestTrafficContinuesOnADiskThatAnotherProgramFills(t *testing.T) {
+	for name, reserve := range map[string]int64{"default": options.Default().DiskReserve, "no reserve": 0} {
+		t.Run(name, func(t *testing.T) {
+			volume := onSharedVolume(t)
+			inLab(t, func(o *options.Options) { volume(o); o.DiskReserve = reserve }, func(l *lab) {
+				takeFreeSpace(t, l.opts.DataPath)
+				l.wantState(200, "")
+				large := strings.Repeat("x", int(l.opts.MaxMsgSize))
+				for i := range 200 {
+					topic, body, channels := fmt.Sprint("new", i), "small", []string{"a", "b", "c"}
+					if i%10 == 0 {
+						body = large
+					}
+					for _, channel := range channels {
+						queueOf(t, l.Broker, topic, channel)
+					}
+					l.Publish(topic, body)
+					for _, channel := range channels {
+						if got := (&browsedChannel{t: t, Channel: queueOf(t, l.Broker, topic, channel).channel}).consume(1, false); len(got) != 1 {
+							t.Fatalf("%s/%s delivered %d messages, want 1", topic, channel, len(got))
+						}
+					}
+				}
+				l.wantState(200, "")
+				if metrics := l.HTTPClient().Ask("GET /metrics", nil); !strings.Contains(metrics, "nsqd_disk_free_bytes 0\n") {
+					t.Error("the metrics do not report the full disk")
+				}
+				if reserve == 0 {
+					os.Remove(filepath.Join(l.opts.DataPath, "other")) // for nsqd.dat
+				}
+				l.Shutdown()
+				if topics := len(newLab(l.T, volume).topics.sorted()); topics != 200 {
+					t.Errorf("%d topics were saved, want 200", topics)
+				}
+			})
+		})
+	}
+}
+
+func TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp(t *testing.T) {
+	for name, size := range map[string]int{"reserve": 10_000, "memory queue": 10} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, onSharedVolume(t), func(l *lab) {
+				r := newDeliveryRig(l, 100)
+				r.sleep(watchInterval / 2)
+				takeFreeSpace(t, l.opts.DataPath)
+				r.sleep(watchInterval)
+				want := min(int(l.opts.MemQueueSize), int(l.opts.DiskReserve)*80/100/size)
+				for range 2 {
+					if n := r.publishUntilRefused(size); n < want {
+						t.Errorf("%d messages were accepted, want at least %d", n, want)
+					}
+					l.wantState(500, cluster.Failing)
+					r.consume(math.MaxInt, r.fin)
+					l.wantState(200, "")
+				}
+			})
+		})
+	}
+}
+
+func TestShutdownUsesTheReserve(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before int // messages that were acknowledged while the disk had space
+		topics int
+		drain  bool
+	}{
+		"empty":               {0, 1, false},
+		"beyond the headroom": {2000, 1, false},
+		"many topics":         {0, 300, false},
+		"drain":               {2000, 1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			volume := onSharedVolume(t)
+			inLab(t, volume, func(l *lab) {
+				r := newDeliveryRig(l, 100)
+				for range tt.before / 500 {
+					r.put(500, 'm', 10_000, 0)
+				}
+				synctest.Wait()
+				takeFreeSpace(t, l.opts.DataPath)
+				for i := range tt.topics {
+					r.check(queueOf(t, l.Broker, fmt.Sprint("new", i), "c").topic.Publish([][]byte{[]byte("later")}, time.Hour))
+				}
+				want := tt.before + tt.topics + r.publishUntilRefused(10_000)
+				r.consume(100, func(Delivery) {})
+				if tt.drain {
+					l.Drain()
+					if saved := l.killed().topics.unfinishedCount(); saved != want {
+						t.Errorf("the drain saved %d messages, want %d", saved, want)
+					}
+				}
+				l.Shutdown()
+				if dataPathBytes(t, l.opts.DataPath, rescueFileName) > 0 {
+					t.Error("some messages are not in upstream's format, although no other program took their space")
+				}
+				takeFreeSpace(t, l.opts.DataPath)
+				r = newDeliveryRig(newLab(l.T, volume), 100)
+				if saved := r.topics.unfinishedCount(); saved != want {
+					t.Errorf("%d messages were saved, want %d", saved, want)
+				}
+				r.consume(math.MaxInt, r.fin)
+				if finished := int(r.counts().FinishCount); finished != want-tt.topics {
+					t.Errorf("%d messages were delivered on the full disk, want %d", finished, want-tt.topics)
+				}
+				r.wantState(200, "")
+				r.put(100, 'm', 10_000, 0)
+			})
+		})
+	}
+}
+
+func TestShutdownFreesTheReserveInPieces(t *testing.T) {
+	inLab(t, onSharedVolume(t), func(l *lab) {
+		takeFreeSpace(t, l.opts.DataPath)
+		defer l.reserve.beginSpending()()
+		for i := range 50 {
+			path, body := filepath.Join(l.opts.DataPath, fmt.Sprint(i)), make([]byte, 100_000)
+			if err := l.reserve.spend(int64(len(body)), func() error { return writeFile(path, body) }); err != nil {
+				t.Fatalf("write %d: %v", i, err)
+			}
+			takeFreeSpace(t, l.opts.DataPath)
+		}
+	})
+}
+
+func TestRestartOnAFullDiskKeepsTheReserve(t *testing.T) {
+	volume := onSharedVolume(t)
+	inLab(t, volume, func(l *lab) {
+		for i := range 3 {
+			takeFreeSpace(t, l.opts.DataPath)
+			r := newDeliveryRig(l, 100)
+			r.consume(math.MaxInt, r.fin)
+			if got, want := int(r.counts().FinishCount), min(i, 1)*100; got != want {
+				t.Errorf("start %d: %d messages were delivered, want %d", i, got, want)
+			}
+			r.put(100, 'm', 10_000, 0)
+			l.wantState(200, "")
+			l.Shutdown()
+			takeFreeSpace(t, l.opts.DataPath)
+			l = newLab(l.T, volume)
+		}
+	})
+}
+
+func TestReserveFileFollowsTheMessagesInMemory(t *testing.T) {
+	for name, filled := range map[string]bool{"fallocate": false, "written": true} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, onSharedVolume(t), func(l *lab) {
+				r, idle := newDeliveryRig(l, 100), l.opts.DiskReserve
+				want := func(when string, least int64) {
+					t.Helper()
+					if size := l.reserveFileSize(); size < least || size > least+least/8 {
+						t.Errorf("%s: the file has %d bytes, want about %d", when, size, least)
+					}
+				}
+				want("idle", idle)
+				l.reserve.file.filled.Store(filled)
+				r.check(os.Remove(reservePath(l.opts)))
+				takeFreeSpace(t, l.opts.DataPath)
+				want("deleted on a full disk", 0)
+				l.wantState(200, cluster.Failing)
+				r.check(os.Remove(filepath.Join(l.opts.DataPath, "other")))
+				want("with space again", idle)
+				r.put(2000, 'm', 10_000, 0)
+				want("with messages", idle+19_200_000)
+				r.consume(math.MaxInt, r.fin)
+				want("after they were consumed", idle)
+				l.Shutdown()
+				want("after the shutdown", 0)
+			})
+		})
+	}
+}
+
+func TestModesWithoutAReserveRemoveItsFile(t *testing.T) {
+	for name, mode := range map[string]func(*options.Options){
+		"--disk-reserve=0":   func(o *options.Options) { o.DiskReserve = 0 },
+		"--mem-queue-size=0": func(o *options.Options) { o.MemQueueSize = 0 },
+		"--sync-every=1":     func(o *options.Options) { o.SyncEvery = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dir, "nsqd.reserve"), []byte("left by a crash"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			inLab(t, func(o *options.Options) { o.DataPath = dir; mode(o) }, func(l *lab) {
+				if size := l.reserveFileSize(); size != 0 {
+					t.Errorf("the file has %d bytes, want none", size)
+				}
+			})
+		})
+	}
+}

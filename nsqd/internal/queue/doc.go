@@ -1,0 +1,67 @@
+// Package queue implements nsqd's topics and channels, and their files in the data directory. It has no
+// listener: the packages tcp, httpapi and metrics call it.
+//
+// A Broker owns the topics. Its callers do four things:
+//
+//	publish      Broker.Topic, then Topic.PublishBatch with a Batch
+//	subscribe    Broker.Subscribe, then the methods of Consumer
+//	inspect      Broker.QueueStats and Broker.Health; Ref lists the messages of one queue
+//	administer   create, pause, empty and delete topics and channels; delete, hurry, move and
+//	             redrive messages; Broker.Drain
+//
+// # From publish to finish
+//
+//	Topic.PublishBatch   assigns IDs and gives each channel a copy of the messages
+//	Channel.put          queues messages in memory up to the limit and the rest on disk, and
+//	                     wakes idle consumers
+//	Consumer.Take        takes a share of the queued messages and marks them in flight
+//	Consumer.Finish      removes the finished messages
+//
+// Every step works on a batch: the messages of one MPUB, one consumer's share, or the result of
+// one disk read. There is no intermediate goroutine. The publisher's goroutine appends messages to
+// the channel. The consumer's goroutine removes them, and reads the disk once per round. An idle
+// topic or channel has no goroutine, no timer and no open file.
+//
+// A topic queues messages itself while it has no channels other than copies from the registry,
+// is paused, or is still waiting for the nsqlookupds to report its channels. A pump goroutine
+// later moves these messages to the channels, and exits when the topic is empty.
+//
+// A backlog holds the queued messages of a topic or channel: up to --mem-queue-size in memory, and
+// the rest in a store. A store is a disk queue in upstream's format plus the deadlines of its
+// deferred messages. A message on disk stays there until it is finished, even after it has been
+// read, and it moves from a topic's disk queue directly to the channels' disk queues.
+//
+// # Locks
+//
+// topicTable.mu guards the map of topics, Topic.mu the channels of a topic, and Channel.mu the
+// messages of a channel. They are acquired in this order. None is held during file or socket
+// I/O; backlog.lockDisk gives exclusive access to a backlog's disk queue instead.
+//
+// # Goroutines
+//
+//	Topic.runPump        exits when the topic is empty or closing; beginClose waits
+//	Topic.settleLoans    started by repay; Broker.Release waits
+//	metadataFile.run, policyFile.run, diskMonitor
+//	                     exit with Config.Stopping; Broker.Release waits
+//	Channel.onTimer      run by a timer that is armed while a message is in flight or deferred,
+//	                     or compaction is due; closing the channel waits for its disk lock
+//	enforcer.run         run by a timer that is armed while a policy has work; stopEnforcing waits
+//
+// # Files
+//
+// The prefix of a file's name is its part:
+//
+//	broker       the set of topics, health, drain and registration
+//	topic        fan-out, channel creation, the pump and the registry's channels
+//	channel      delivery, timeouts, deferral and compaction
+//	consumer     subscriptions, write coalescing and zones
+//	publish      batches, their durability and refusals
+//	message      the encoding of messages, and packed chunks
+//	backlog      the queued messages of one topic or channel, in memory and on disk
+//	browse       listing and changing queued messages
+//	move         durable moves between queues
+//	policy       size limits, expiry and dead letters
+//	disk         nsqd.dat, the disk reserve and the checks of the data directory
+//	replication  the changes and snapshots that message replication reads
+//	stats        counters, progress and latency
+package queue

@@ -1,0 +1,155 @@
+package queue
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/nsqd/internal/protocol"
+)
+
+// A MessageID identifies a message on one nsqd.
+type MessageID = protocol.MessageID
+
+// headerSize is the size of a message header, which is the same on the wire and on disk.
+const headerSize = protocol.HeaderSize
+
+// A Message belongs to one channel, or to a topic that has not passed it to its channels yet. The
+// copies of a message in different channels share one body.
+type Message struct {
+	// Read-only once it is published, but see detachBody. Body may be a part of a larger
+	// buffer and must not be appended to.
+	ID        MessageID
+	Timestamp int64 // publish time, in Unix nanoseconds
+	Body      []byte
+	notBefore int64 // deferral deadline, in Unix nanoseconds; 0 if not deferred
+
+	// Guarded by the mutex of the channel that holds the message.
+	Attempts      uint16
+	finished      bool      // finished or dropped
+	hasUnreadCopy bool      // an unread copy exists on disk
+	borrowed      bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
+	away          bool      // counted in recovered.away
+	ownsBody      bool      // Body shares its allocation with no other body
+	ticket        int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
+	due           int64     // if in flight or deferred: the deadline, by queueEnv.clock
+	sent          int64     // if in flight: the delivery time, by queueEnv.clock
+	consumer      *Consumer // if in flight: the recipient
+	prev, next    *Message  // if in flight: its neighbours in a flightList
+}
+
+// messagePool is a pool of finished Messages for reuse.
+var messagePool = sync.Pool{New: func() any { return new(Message) }}
+
+// newMessage returns a zero Message. Messages are never allocated as an array, because one
+// long-lived element would retain the others and their bodies.
+func newMessage() *Message { return messagePool.Get().(*Message) }
+
+// recycle returns the message to the pool. No reference to it may remain.
+func (m *Message) recycle() {
+	*m = Message{}
+	messagePool.Put(m)
+}
+
+// detachBody copies the body of a potentially long-lived message out of the buffer that it shares
+// with other messages. A body that fills at least half of the largest such buffer stays in place.
+func (m *Message) detachBody() {
+	if !m.ownsBody && len(m.Body) < readSizeLimit/2 {
+		m.Body, m.ownsBody = bytes.Clone(m.Body), true
+	}
+}
+
+// stored reports whether the message survives a shutdown without being written: it has a record or
+// an unread copy on disk, or it is borrowed.
+func (m *Message) stored() bool { return m.ticket != 0 || m.hasUnreadCopy || m.borrowed }
+
+// forChannel returns a copy of a topic's message without the state of the topic's backlog.
+func (m *Message) forChannel() *Message {
+	return &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: m.notBefore}
+}
+
+// appendHeader appends the message header to b.
+func (m *Message) appendHeader(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, uint64(m.Timestamp))
+	b = binary.BigEndian.AppendUint16(b, m.Attempts)
+	return append(b, m.ID[:]...)
+}
+
+// appendFrame appends the message in the disk queue format: an int32 size, the header and the body.
+func (m *Message) appendFrame(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(headerSize+len(m.Body)))
+	return append(m.appendHeader(b), m.Body...)
+}
+
+// decode fills m from a disk queue record without its size prefix. m.Body aliases b.
+func (m *Message) decode(b []byte) error {
+	if len(b) < headerSize {
+		return fmt.Errorf("a message of %d bytes is shorter than the message header", len(b))
+	}
+	m.Timestamp = int64(binary.BigEndian.Uint64(b))
+	m.Attempts = binary.BigEndian.Uint16(b[8:])
+	m.ID = MessageID(b[10:headerSize])
+	m.Body = b[headerSize:len(b):len(b)]
+	return nil
+}
+
+// plausible reports whether b starts with a valid message header. The disk queue uses it to find
+// the next message after a corrupt region.
+func plausible(b []byte) bool {
+	if len(b) < headerSize {
+		return false
+	}
+	for _, c := range b[10:headerSize] {
+		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
+			return false
+		}
+	}
+	return true
+}
+
+// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
+// ID and a counter, so the IDs of one nsqd sort by time.
+type idGenerator struct {
+	node uint64
+	last atomic.Uint64 // timestamp and counter of the last ID
+}
+
+const (
+	idEpoch     = 1288834974288 // Unix milliseconds, as in upstream nsqd
+	nodeIDBits  = 10
+	maxNodeID   = 1 << nodeIDBits
+	idCountBits = 12
+)
+
+// take reserves n consecutive sequence numbers and returns the first; id converts them to IDs. If
+// the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
+// ahead of the clock.
+func (g *idGenerator) take(now time.Time, n int) uint64 {
+	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
+	for {
+		last := g.last.Load()
+		first := max(last+1, floor)
+		if g.last.CompareAndSwap(last, first+uint64(n)-1) {
+			return first
+		}
+	}
+}
+
+// id returns the message ID for a sequence number reserved by take.
+func (g *idGenerator) id(number uint64) (id MessageID) {
+	const digits = "0123456789abcdef"
+	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
+	for i := len(id) - 1; i >= 0; i-- {
+		id[i] = digits[n&15]
+		n >>= 4
+	}
+	return id
+}
+
+// ErrEmptyBody is returned by Publish for a message without a body, which a disk queue could not
+// store.
+var ErrEmptyBody = errors.New("message has no body")

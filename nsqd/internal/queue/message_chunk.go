@@ -1,0 +1,132 @@
+package queue
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// frameHeader is the number of bytes before a body in a disk queue or a chunk.
+const frameHeader = 4 + headerSize
+
+// A chunk holds messages that are queued or about to be queued. Messages that were never delivered
+// are packed in the disk queue format, which costs 30 bytes each and lets all channels share them.
+// Packed bytes are immutable.
+type chunk struct {
+	count  int      // number of messages
+	frames []byte   // the packed messages
+	single *Message // set instead of frames: one message, which belongs to one topic or channel
+}
+
+// singles returns one chunk for each message.
+func singles(messages []*Message) []chunk {
+	batch := make([]chunk, len(messages))
+	for i, m := range messages {
+		batch[i] = chunk{count: 1, single: m}
+	}
+	return batch
+}
+
+// countOf returns how many messages the chunks hold.
+func countOf(batch []chunk) (n int) {
+	for i := range batch {
+		n += batch[i].count
+	}
+	return n
+}
+
+// split divides the batch after its first n messages.
+func split(batch []chunk, n int) (first, rest []chunk) {
+	for i, p := range batch {
+		if n < p.count {
+			head, tail := p.cut(n)
+			first, rest = batch[:i:i], batch[i:]
+			if n > 0 {
+				first, rest = append(first, head), slices.Concat([]chunk{tail}, batch[i+1:])
+			}
+			return first, rest
+		}
+		n -= p.count
+	}
+	return batch, nil
+}
+
+// cut divides the chunk after its first n messages. n must be less than p.count.
+func (p chunk) cut(n int) (head, tail chunk) {
+	at := 0
+	for range n {
+		at += frameSize(p.frames[at:])
+	}
+	return chunk{count: n, frames: p.frames[:at:at]}, chunk{count: p.count - n, frames: p.frames[at:]}
+}
+
+// frameSize returns the size of the first frame, including its header.
+func frameSize(frames []byte) int { return 4 + int(binary.BigEndian.Uint32(frames)) }
+
+// unpack decodes the first frame into m and returns the remaining frames.
+func (m *Message) unpack(frames []byte) (rest []byte) {
+	n := frameSize(frames)
+	m.decode(frames[4:n]) // cannot fail, because this process packed the frame
+	return frames[n:]
+}
+
+// appendTo appends the chunk to b in the disk queue format.
+func (p *chunk) appendTo(b []byte) []byte {
+	if p.single != nil {
+		return p.single.appendFrame(b)
+	}
+	return append(b, p.frames...)
+}
+
+// stored reports whether the chunk's messages have a record on disk.
+func (p *chunk) stored() bool { return p.single != nil && p.single.stored() }
+
+// size returns the number of bytes that appendTo appends.
+func (p *chunk) size() int {
+	if p.single != nil {
+		return frameHeader + len(p.single.Body)
+	}
+	return len(p.frames)
+}
+
+// unpacked returns the chunk's messages. It creates a new Message for each packed one.
+func (p chunk) unpacked() []*Message {
+	if p.single != nil {
+		return []*Message{p.single}
+	}
+	messages, rest := make([]*Message, p.count), p.frames
+	for i := range messages {
+		messages[i] = newMessage()
+		rest = messages[i].unpack(rest)
+	}
+	return messages
+}
+
+// holds reports whether the chunk contains any of the IDs in w.
+func (p chunk) holds(w idSelection) bool {
+	if p.single != nil {
+		_, ok := w[p.single.ID]
+		return ok
+	}
+	for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+		if _, ok := w[MessageID(rest[frameHeader-len(MessageID{}):])]; ok {
+			return true
+		}
+	}
+	return false
+}
+
+// cloneForChannel returns the batch for one more channel. Packed messages are shared, and the
+// others are copied.
+func cloneForChannel(batch []chunk) []chunk {
+	if !slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil }) {
+		return batch
+	}
+	batch = slices.Clone(batch)
+	for i := range batch {
+		if m := batch[i].single; m != nil {
+			one := *m
+			batch[i].single = &one
+		}
+	}
+	return batch
+}

@@ -1,0 +1,232 @@
+package queue
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"nsqraft/nsqd/internal/replication"
+)
+
+// A move transfers messages between two queues of one nsqd. The destination syncs them to disk before
+// the source finishes them, so a crash can duplicate a message but not lose it. Replication receives
+// both changes in that order.
+
+// A destination is the target of a move.
+type destination struct {
+	topic     *Topic
+	channel   *Channel // nil for all channels of the topic
+	overLimit bool     // a size limit does not refuse the messages
+
+	// likePublish applies the rules of a publish: a drain, --copies-required and a size limit refuse all
+	// of the messages.
+	likePublish bool
+
+	recovered bool // some of the messages may be duplicates from a crash; see policy_recovered.go
+}
+
+// move moves as many as possible of the messages, which the caller has taken from the queue. It calls
+// moved, if not nil, just before it finishes them. The caller must requeue the messages in left; err
+// is not nil if the destination accepted none. mayRemove is true. mu is held, and released during I/O.
+func (q Ref) move(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+	emptied := q.emptied
+	to.recovered = to.channel == nil && slices.ContainsFunc(messages, func(m *Message) bool { return q.recovered.includes(m.ID) })
+	n, err = q.transfer(bodiesOf(messages), to)
+	if n > 0 && moved != nil {
+		moved(messages[:n])
+	}
+	if q.emptied != emptied {
+		return n, nil, err
+	}
+	if n > 0 {
+		q.discard(messages[:n]...)
+	}
+	return n, messages[n:], err
+}
+
+// transfer is the first half of every move. It stores the first n bodies in the destination, and the
+// caller must then finish their messages. See destination.receive for n. mu is held, and released during I/O.
+func (q Ref) transfer(bodies [][]byte, to destination) (n int, err error) {
+	q.moves++
+	q.mu.Unlock()
+	n, err = to.receive(bodies)
+	q.mu.Lock()
+	q.topic.env.moves.Add(1)
+	q.moves--
+	q.diskFree.Broadcast()
+	if n > 0 {
+		q.replication.forwarding()
+	}
+	return n, err
+}
+
+func bodiesOf(messages []*Message) [][]byte {
+	bodies := make([][]byte, len(messages))
+	for i, m := range messages {
+		bodies[i] = m.Body
+	}
+	return bodies
+}
+
+// moveQueued is move for ready messages, which count towards the queue's size meanwhile.
+func (q Ref) moveQueued(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+	size := queueSize{messages: int64(len(messages))}
+	for _, m := range messages {
+		size.bytes += m.frameSize()
+	}
+	q.outgoing = q.outgoing.plus(size)
+	defer func() { q.outgoing = q.outgoing.minus(size) }()
+	return q.move(messages, to, moved)
+}
+
+// pauseMoves waits for the moves in progress, and allows no others until resumeMoves. mu is held, and
+// released while waiting.
+func (b *backlog) pauseMoves() {
+	for b.movesPaused++; b.moves > 0; {
+		b.diskFree.Wait()
+	}
+}
+
+func (b *backlog) resumeMoves() { b.movesPaused-- }
+
+// recallPending returns the pending dead letters to the memory queue, from which they are written to
+// disk like any other message. They are diverted again instead of being delivered. mu is held.
+func (b *backlog) recallPending() {
+	if e := b.enforcer.Load(); e != nil {
+		b.memory.insert(0, e.takePending())
+	}
+}
+
+// receive queues the first n bodies as new messages and syncs them to disk. n is 0 after an error, and
+// otherwise as many as the size limits allow, or at least half of that.
+func (d destination) receive(bodies [][]byte) (n int, err error) {
+	t := d.topic
+	if err := t.env.health.dataPathError(); err != nil {
+		return 0, err
+	}
+	if d.likePublish && t.env.draining.Load() {
+		return 0, ErrClosing
+	}
+	channels, err := t.beginReceive(d.channel)
+	if err != nil {
+		return 0, err
+	}
+	defer t.endReceive()
+	s, receipt, err := d.write(channels, bodies)
+	if err != nil {
+		return 0, err
+	}
+	errs := []error{t.env.metadata.persist()}
+	t.eachDestination(channels, func(st *store) { errs = append(errs, st.queue.Sync()) })
+	if err := errors.Join(errs...); err != nil {
+		return 0, err
+	}
+	copied := receipt.Wait() // also keeps a long series of moves from outrunning the replica
+	if d.channel == nil {
+		t.messages.Add(uint64(s.count))
+		t.bytes.Add(uint64(s.size))
+	}
+	if !copied && d.needsReplica(channels) {
+		return 0, ErrNotCopied
+	}
+	return s.count, nil
+}
+
+// needsReplica reports whether the move fails unless a replica confirms the messages.
+func (d destination) needsReplica(channels []*Channel) bool {
+	return d.likePublish && d.topic.env.opts.CopiesRequired > 1 && len(d.topic.replicatedQueues(channels)) > 0
+}
+
+func sizeOfBodies(bodies [][]byte) queueSize {
+	size := queueSize{messages: int64(len(bodies))}
+	for _, b := range bodies {
+		size.bytes += int64(frameHeader + len(b))
+	}
+	return size
+}
+
+// beginReceive is beginPublish for moved messages, which a draining nsqd still accepts. They go to a
+// durable topic's own queue unless a durable channel receives them, because an ephemeral one could drop them.
+// After success, the caller must call endReceive.
+func (t *Topic) beginReceive(only *Channel) ([]*Channel, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closing || only != nil && t.channels[only.name] != only {
+		return nil, ErrClosing
+	}
+	t.receiving++
+	switch {
+	case only != nil:
+		return []*Channel{only}, nil
+	case t.ephemeral, slices.ContainsFunc(t.destinations, func(c *Channel) bool { return !c.ephemeral }):
+		return t.destinations, nil
+	}
+	return nil, nil
+}
+
+func (t *Topic) endReceive() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.receiving--
+	t.pumpStopped.Broadcast()
+}
+
+// write appends the first bodies to the disk queues of the channels, or of the topic if channels is nil.
+func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, receipt replication.Receipt, err error) {
+	t := d.topic
+	t.putting.RLock() // before the admission, as in a publish, which may wait for that
+	defer t.putting.RUnlock()
+	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
+		return s, receipt, ErrClosing
+	}
+	if d.needsReplica(channels) {
+		if err := t.env.replication.Admit(); err != nil {
+			return s, receipt, err
+		}
+	}
+	var limited []*enforcer
+	if !d.overLimit {
+		limited = t.rejecting(nil, channels)
+	}
+	granted, err := admitSize(limited, sizeOfBodies(bodies), d.likePublish)
+	for err != nil && !d.likePublish && len(bodies) > 1 {
+		bodies = bodies[:len(bodies)/2]
+		granted, err = admitSize(limited, sizeOfBodies(bodies), false)
+	}
+	if err != nil {
+		return s, receipt, err
+	}
+	defer granted.release()
+	for i, b := range bodies {
+		copy(s.Reserve(len(b), len(bodies)-i-1), b)
+	}
+	claim, err := t.claimSpace(channels, diskSize(s.chunks), 0, rewriteMargin, straightToDisk)
+	if err != nil {
+		return s, receipt, err
+	}
+	defer t.env.reserve.release(claim)
+	now := time.Now()
+	first := t.takeIDs(now, s.count)
+	s.assignIDs(&t.env.ids, first, now)
+	if last := first + uint64(s.count) - 1; d.recovered {
+		if channels == nil {
+			t.Ref().recoverUpTo(last)
+		}
+		for _, c := range channels {
+			c.Ref().recoverUpTo(last)
+		}
+	}
+	receipt = t.replicate(t.replicatedQueues(channels), s.chunks)
+	if channels == nil {
+		if _, err = t.enqueue(s.chunks, true); err != nil {
+			t.backlog.replication.withdraw(s.chunks)
+		}
+	}
+	for _, c := range channels {
+		if failed := c.put(s.chunks, true); failed != nil {
+			c.backlog.replication.withdraw(s.chunks)
+			err = failed
+		}
+	}
+	return s, receipt, err
+}

@@ -1,0 +1,237 @@
+package queue
+
+import (
+	"sync/atomic"
+	"time"
+
+	"nsqraft/internal/policy"
+)
+
+// applyPolicies makes the set apply to all present and future queues. Calls must not overlap.
+func (tt *topicTable) applyPolicies(set *policy.Set) {
+	tt.env.policies.Store(set)
+	for _, t := range tt.sorted() {
+		t.Ref().followPolicy()
+		for _, c := range t.sorted() {
+			c.Ref().followPolicy()
+		}
+	}
+}
+
+// followPolicy makes the queue enforce its current policy. mu is not held.
+func (q Ref) followPolicy() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	var p policy.Policy
+	if found := q.topic.env.policies.Load().Resolve(q.topic.name, q.channelName()); found != nil {
+		p = *found
+	}
+	e := q.enforcer.Load()
+	if e == nil && p != (policy.Policy{}) {
+		e = &enforcer{Ref: q}
+		q.enforcer.Store(e)
+	}
+	if e == nil || e.policy == p {
+		return
+	}
+	e.policy, e.refused, e.retryAt = p, queueSize{}, 0
+	e.rejects.Store(p.Overflow == policy.Reject)
+	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
+		q.store.mark.enabled.Store(true)
+		q.topic.backlog.store.mark.enabled.Store(true) // after a crash, it passes messages on again
+		e.unmarked = true
+	}
+	e.setBlocked(nil)
+	e.reconsider(e.takePending())
+	e.checkHead = q.channel != nil && p.MaxAttempts > 0
+	e.arm(0)
+}
+
+// An enforcer applies a policy to one queue. It is created when the first policy applies, and keeps
+// its counters afterwards.
+//
+// Publishers enforce the size limits, and consumers divert the messages that they must not receive.
+// All other work runs in the callback of a timer, which is armed only while the queue has messages.
+type enforcer struct {
+	Ref                 // read-only
+	rejects atomic.Bool // the policy has a size limit that refuses publishes
+
+	// Guarded by the queue's mutex. Times are in Unix nanoseconds.
+	policy   policy.Policy // zero while none applies
+	counts   policy.Status // only its counters and Blocked
+	admitted queueSize     // publishes that have passed the size limit and are still in progress
+	refused  queueSize     // the last publish, if it was rejected
+	unmarked bool          // the read mark may not cover the reads before the limit applied
+
+	pending    ring           // messages that wait for the dead-letter topic
+	checkHead  bool           // see divertHead
+	sending    int            // messages from pending that are being moved
+	retryAt    int64          // earliest next move after a failed one
+	targetFull bool           // that move failed because of a size limit
+	blocks     policy.Counter // how often moves began to fail; limits the warnings
+
+	warnings []string // to be logged by run
+
+	timer   *time.Timer
+	armed   int64 // when the timer fires; 0 if it is not armed
+	running bool  // run is in progress; it arms the timer when it ends
+	stopped bool
+}
+
+// maxPolicyWait bounds the timer, because message ages follow the wall clock, which can be set.
+const maxPolicyWait = time.Minute
+
+// arm makes run start at due, unless it starts earlier. mu is held.
+func (e *enforcer) arm(due int64) {
+	if due = max(due, 1); e.stopped || e.running || e.armed != 0 && e.armed <= due {
+		return
+	}
+	e.armed = due
+	wait := min(time.Duration(due-time.Now().UnixNano()), maxPolicyWait)
+	if e.timer == nil {
+		e.timer = time.AfterFunc(wait, e.run)
+	} else {
+		e.timer.Reset(wait)
+	}
+}
+
+// run is the timer's callback. It does one batch of each kind of work, so that it holds mu only
+// briefly, and arms the timer for the rest.
+func (e *enforcer) run() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.stopped || e.running {
+		return
+	}
+	e.armed, e.running = 0, true
+	if e.unmarked {
+		e.unmarked = false
+		e.mu.Unlock()
+		e.store.mark.cover(0)
+		e.mu.Lock()
+	}
+	e.dropOldest(moveMessages)
+	e.expire()
+	e.divertHead()
+	e.movePending()
+	e.logWarnings()
+	e.running = false
+	e.diskFree.Broadcast()
+	e.schedule()
+}
+
+// schedule arms the timer for the next work. mu is held.
+func (e *enforcer) schedule() {
+	now := time.Now().UnixNano()
+	if len(e.warnings) > 0 || e.unmarked {
+		e.arm(0)
+	}
+	earliest := e.readRetryAt
+	if e.suspended() {
+		earliest = now + int64(readRetry)
+	}
+	if e.overflows() || e.checkHead && !e.saturated() {
+		e.arm(earliest)
+	}
+	if e.pending.len() > 0 {
+		e.arm(max(earliest, e.retryAt))
+	}
+	published, ok := e.oldestPublished()
+	expired := ok && e.policy.Expired(published, now)
+	switch {
+	case expired:
+		e.arm(max(earliest, e.retryAt))
+	case ok && e.policy.MaxAge > 0:
+		e.arm(max(published+int64(e.policy.MaxAge), now+int64(expiryInterval)))
+	}
+	if !expired && e.pending.len() == 0 {
+		e.setBlocked(nil)
+	}
+}
+
+// suspended reports whether the policy must remove no queued messages now. A topic's policy applies to
+// its own queue only while no channel is about to receive those messages. mu is held.
+func (e *enforcer) suspended() bool {
+	t := e.topic
+	return !e.mayRemove() || e.channel == nil && (t.starting > 0 || t.destinations != nil)
+}
+
+// enforce is called after a put. The publisher drops as many messages as it has added, so that it
+// cannot outrun the limit. mu is held, and may be released during I/O.
+func (b *backlog) enforce(batch []chunk) {
+	if e := b.enforcer.Load(); e != nil && len(batch) > 0 {
+		e.refused = queueSize{}
+		if e.policy.MaxAge > 0 {
+			e.arm(batch[0].published() + int64(e.policy.MaxAge))
+		}
+		if m := batch[0].single; m != nil && e.channel != nil && e.policy.Exhausted(m.Attempts) {
+			e.checkHead = true
+			e.arm(0)
+		}
+		if e.overflows() { // last, because it may recycle the batch's messages
+			e.dropOldest(countOf(batch) + moveMessages)
+		}
+	}
+}
+
+// count adds n messages to one of the counters, and logs the first of a burst. mu is held.
+func (e *enforcer) count(counter *policy.Counter, n int, action string) {
+	now := time.Now().Unix()
+	if n > 0 && !counter.Recent(now) {
+		e.warn(action)
+	}
+	counter.Add(n, now)
+}
+
+// maxWarnings bounds the warnings that wait to be logged.
+const maxWarnings = 8
+
+// warn queues a warning about an action of the policy, for run to log. mu is held.
+func (e *enforcer) warn(action string) {
+	if len(e.warnings) < maxWarnings {
+		e.warnings = append(e.warnings, "policy "+e.policy.Selector.String()+" "+action)
+		e.arm(0)
+	}
+}
+
+// logWarnings writes the warnings. mu is held, and released during I/O.
+func (e *enforcer) logWarnings() {
+	warnings := e.warnings
+	if e.warnings = nil; warnings == nil {
+		return
+	}
+	e.mu.Unlock()
+	defer e.mu.Lock()
+	for _, text := range warnings {
+		e.topic.env.log.Warn(e.describe() + ": " + text + "; for counts, run: nsqctl policy show " + e.topic.name)
+	}
+}
+
+// stopEnforcing stops the enforcer permanently. mu is held, and released while waiting.
+func (b *backlog) stopEnforcing() {
+	e := b.enforcer.Load()
+	if e == nil {
+		return
+	}
+	if e.stopped = true; e.timer != nil {
+		e.timer.Stop()
+	}
+	for e.running {
+		b.diskFree.Wait()
+	}
+}
+
+// policyStatus returns the queue's status for /stats, or nil if no policy has applied to it. mu is held.
+func (b *backlog) policyStatus() *policy.Status {
+	e := b.enforcer.Load()
+	if e == nil {
+		return nil
+	}
+	status, size := e.counts, e.size()
+	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.full(e.counted())
+	status.Pending = int64(e.pending.len() + e.sending)
+	if e.policy != (policy.Policy{}) {
+		status.Applied = new(e.policy)
+	}
+	return &status
+}

@@ -1,0 +1,216 @@
+package queue
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/policy"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// documentFrom returns the body of a successful request for a policy.Document.
+func (s *subscribedServer) documentFrom(method, addr, path, body string) string {
+	s.t.Helper()
+	req, err := http.NewRequest(method, "http://"+addr+path, strings.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	document, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		s.t.Fatalf("%s %s: %s %s, %v", method, path, resp.Status, document, err)
+	}
+	return string(document)
+}
+
+func TestPoliciesFollowTheRegistryAndSurviveRestarts(t *testing.T) {
+	s := newSubscribedServer(t)
+	enforced := func() string { return s.documentFrom("GET", s.HTTPAddr().String(), "/policies", "") }
+	change := func(path, body string) string {
+		t.Helper()
+		want := s.documentFrom("POST", s.lookupd.HTTP, path, body)
+		testkit.Eventually(t, "the nsqd enforces "+want, func() bool { return enforced() == want })
+		return want
+	}
+	s.restart()
+	if got := enforced(); got != `{"revision":0,"policies":[]}` {
+		t.Errorf("a new nsqd enforces %s", got)
+	}
+	s.restart()
+	if _, err := os.Stat(filepath.Join(s.dir, policyFileName)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the policy file before the first change: %v", err)
+	}
+
+	change("/policy/set", `{"topic":"gone","max_age":"1h"}`) // the nsqd has no topic
+	change("/policy/set", `{"topic":"t*","max_depth":10}`)
+	want := change("/policy/delete?topic=gone", "")
+	s.lookupd.Close()
+	s.restart()
+	if got, p := enforced(), s.env.policies.Load().Resolve("t", ""); got != want || p == nil || p.MaxDepth != 10 {
+		t.Errorf("without an nsqlookupd, the nsqd reports %s and applies %+v; want %s", got, p, want)
+	}
+
+	s.lookupd = lookupdtest.StartAt(t, s.lookupd.TCP, s.lookupd.HTTP)
+	s.restart()
+	s.onNSQD("/topic/create", "")
+	s.want("")
+	if got := enforced(); got != want {
+		t.Errorf("an empty registry has changed the policies to %s", got)
+	}
+	change("/policy/set", `{"topic":"u","exempt":true}`)
+	change("/policy/delete?topic=u", "")
+}
+
+// A testPolicyFile is a policyFile without a server.
+type testPolicyFile struct {
+	*policyFile
+	set    *policy.Set // last applied
+	logged bytes.Buffer
+}
+
+func newTestPolicyFile(dir string) *testPolicyFile {
+	f := new(testPolicyFile)
+	f.policyFile = &policyFile{
+		opts: &options.Options{DataPath: dir}, log: hclog.New(&hclog.LoggerOptions{Output: &f.logged}), health: new(health),
+		apply: func(set *policy.Set) { f.set = set }, wake: make(chan struct{}, 1),
+	}
+	return f
+}
+
+const policyFixture = "testdata/policies-1"
+
+func TestPolicyFileFormat(t *testing.T) {
+	f := newTestPolicyFile(policyFixture)
+	f.load()
+	want := []policy.Policy{
+		{Selector: policy.Selector{Topic: "logs.*"}, MaxDepth: 1000, MaxBytes: 1 << 30, Overflow: policy.DropOldest, MaxAge: policy.Duration(24 * time.Hour)},
+		{Selector: policy.Selector{Topic: "logs.audit"}, Exempt: true},
+		{Selector: policy.Selector{Topic: "orders", Channel: "billing"}, MaxAttempts: 5, DeadLetterTopic: "orders.dead"},
+	}
+	if d := f.enforced(); d.Cluster != "c1" || d.Revision != 42 || d.Changed != 1700000000e9 || !slices.Equal(d.Policies, want) || !slices.Equal(f.set.All(), want) {
+		t.Errorf("loaded %+v\n%s", d, &f.logged)
+	}
+	copied := newTestPolicyFile(t.TempDir())
+	copied.Replace(f.Current())
+	copied.save()
+	fixture, _ := os.ReadFile(f.path())
+	if written, err := os.ReadFile(copied.path()); err != nil || !bytes.Equal(written, fixture) {
+		t.Errorf("wrote %s, %v; want %s", written, err, fixture)
+	}
+}
+
+func TestUnusablePolicyFileIsReportedAndNotApplied(t *testing.T) {
+	content, err := os.ReadFile(filepath.Join(policyFixture, policyFileName))
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole := string(content)
+	for _, tt := range []struct{ name, content, want string }{
+		{"empty", "", "the file is corrupt"},
+		{"truncated", whole[:len(whole)/2], "the file is corrupt"},
+		{"no document", "{}", "the file is corrupt"},
+		{"wrong digit", strings.Replace(whole, `"max_depth":1000`, `"max_depth":1001`, 1), "checksum does not match"},
+		{"later format", `{"format":2,"crc32":"other"}`, "later version of nsqd (format 2"},
+	} {
+		f := newTestPolicyFile(t.TempDir())
+		if err := os.WriteFile(f.path(), []byte(tt.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		f.load()
+		f.save()
+		left, _ := os.ReadFile(f.path())
+		if log := f.logged.String(); f.set != nil || f.Current().Revision != 0 || !strings.Contains(log, tt.want) || !strings.Contains(log, f.path()) || string(left) != tt.content {
+			t.Errorf("%s: applied %v, left %q and logged %s", tt.name, f.set.All(), left, log)
+		}
+	}
+}
+
+func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "missing")
+	synctest.Test(t, func(t *testing.T) {
+		f := newTestPolicyFile(dir)
+		go f.run(t.Context())
+		f.Replace(&wire.Policies{Revision: 3, List: json.RawMessage(`[{"topic":"t","max_depth":1}]`)})
+		synctest.Wait()
+		if text := f.health.text(); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
+			t.Errorf("%d policies apply, and health is %s", f.set.Len(), text)
+		}
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(metadataRetry)
+		synctest.Wait()
+		if stored, err := readPolicyFile(f.path()); err != nil || stored.Revision != 3 || f.health.err() != nil {
+			t.Errorf("stored %+v, %v; health is %s", stored, err, f.health.text())
+		}
+	})
+}
+
+func TestPoliciesOfALaterVersion(t *testing.T) {
+	list := `[{"topic":"*","max_depth":5,"overflow":"drop-oldest"},{"topic":"key","max_depth":1,"rate":3},` +
+		`{"max_age":{"ready":"1h"},"topic":"type","channel":"c"},{"topic":"value","max_depth":1,"overflow":"spill"},{"topic":"a*b","max_depth":1},7]`
+	f := newTestPolicyFile(t.TempDir())
+	f.Replace(&wire.Policies{Revision: 1, List: json.RawMessage(list)})
+	want := []policy.Policy{
+		{Selector: policy.Selector{Topic: "*"}, MaxDepth: 5, Overflow: policy.DropOldest},
+		{Selector: policy.Selector{Topic: "key"}, Exempt: true},
+		{Selector: policy.Selector{Topic: "type", Channel: "c"}, Exempt: true},
+		{Selector: policy.Selector{Topic: "value"}, Exempt: true},
+	}
+	if !slices.Equal(f.set.All(), want) || !strings.Contains(f.logged.String(), "upgrade nsqd: policies=5") {
+		t.Errorf("applied %+v and logged %s", f.set.All(), &f.logged)
+	}
+	f.save()
+	if stored, err := readPolicyFile(f.path()); err != nil || string(stored.List) != list {
+		t.Errorf("an upgraded nsqd would load %+v, %v", stored, err)
+	}
+
+	f.Replace(&wire.Policies{Revision: 2, List: json.RawMessage(`[{"topic":"t","max_age":"1s","dead_letter_topic":"t"}]`)})
+	f.save()
+	if stored, err := readPolicyFile(f.path()); f.enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
+		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v", f.enforced().Revision, stored, err)
+	}
+}
+
+func TestLargestPolicyDocumentIsStored(t *testing.T) {
+	all := make([]policy.Policy, policy.MaxPolicies)
+	for i := range all {
+		all[i] = policy.Policy{
+			Selector: policy.Selector{Topic: fmt.Sprintf("%064d", i), Channel: strings.Repeat("c", 64)}, MaxAttempts: policy.MaxAttempts,
+			DeadLetterTopic: strings.Repeat("d", 64), MaxDepth: 1 << 62, MaxBytes: 1 << 62, Overflow: policy.DropOldest, MaxAge: policy.Duration(policy.MaxAge - 1),
+		}
+	}
+	list, _ := json.Marshal(all)
+	if limit := min(wire.MaxSubscriptionEvent, lookup.MaxAnswerBody) - 1024; len(list) > limit {
+		t.Errorf("the list has %d bytes, but only %d can be received", len(list), limit)
+	}
+	f := newTestPolicyFile(t.TempDir())
+	if err := writePolicyFile(f.path(), &wire.Policies{Revision: 1, List: list}); err != nil {
+		t.Fatal(err)
+	}
+	if f.load(); !slices.Equal(f.enforced().Policies, all) {
+		t.Errorf("loaded %d policies\n%s", f.set.Len(), &f.logged)
+	}
+}

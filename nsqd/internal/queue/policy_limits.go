@@ -1,0 +1,210 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"nsqraft/internal/policy"
+)
+
+// ErrQueueFull is wrapped by the error for messages that a policy's size limit refuses.
+var ErrQueueFull = errors.New("queue is full")
+
+// diskMargin exceeds the error of Ref.size while the disk queue is being read or rewritten.
+var diskMargin = queueSize{2 * compactWeight, 2 * maxStoredBody}
+
+func (e *enforcer) exceeds(size queueSize) bool { return e.policy.Exceeds(size.messages, size.bytes) }
+
+// exactSize returns the size that the limit counts, which is exact if that decides whether adding extra
+// exceeds a limit. mu is held, and released during I/O.
+func (e *enforcer) exactSize(extra queueSize) queueSize {
+	for {
+		switch after := e.counted().plus(extra); {
+		case e.diskInUse && e.exceeds(after.plus(diskMargin)):
+			e.diskFree.Wait()
+		case e.recovered.stale && e.exceeds(after):
+			e.recount()
+		default:
+			return e.counted()
+		}
+	}
+}
+
+// An admission is the space that one publish has reserved in the queues that have a reject limit.
+type admission struct {
+	size   queueSize
+	queues []*enforcer
+}
+
+// release ends the reservation, after the messages were queued or have failed. No mutex is held.
+func (a admission) release() {
+	for _, e := range a.queues {
+		e.mu.Lock()
+		e.admitted = e.admitted.minus(a.size)
+		e.diskFree.Broadcast()
+		e.mu.Unlock()
+	}
+}
+
+// rejecting appends the enforcers with a reject limit among the destinations of a publish: the
+// channels, or the topic itself if channels is nil. No mutex is held.
+func (t *Topic) rejecting(limited []*enforcer, channels []*Channel) []*enforcer {
+	if channels == nil {
+		if e := t.backlog.enforcer.Load(); e != nil && e.rejects.Load() {
+			limited = append(limited, e)
+		}
+		channels = t.awaitedChannels()
+	}
+	for _, c := range channels {
+		if e := c.backlog.enforcer.Load(); e != nil && e.rejects.Load() {
+			limited = append(limited, e)
+		}
+	}
+	return limited
+}
+
+// awaitedChannels returns the channels that will receive the topic's own queue without an operator's
+// action. A topic that waits for the registry must not accept messages for a channel that is full.
+func (t *Topic) awaitedChannels() (channels []*Channel) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.paused {
+		for _, c := range t.channels {
+			channels = append(channels, c)
+		}
+	}
+	return channels
+}
+
+// admitSize reserves space for messages in all of the queues, or in none. The error wraps ErrQueueFull.
+// With counted, each full queue counts the messages as rejected. No mutex is held.
+func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, error) {
+	for {
+		var contended *enforcer
+		var err error
+		reserved := 0
+		for i, e := range queues {
+			e.mu.Lock()
+			switch after := e.exactSize(size.plus(e.admitted)).plus(size); {
+			case e.rejects.Load() && e.exceeds(after):
+				if err = e.fullError(after); counted {
+					e.refused = size
+					e.count(&e.counts.Rejected, int(size.messages), "rejects publishes, because the queue is full")
+				}
+			case e.rejects.Load() && e.exceeds(after.plus(e.admitted)):
+				contended = e
+			case i == reserved:
+				e.admitted = e.admitted.plus(size)
+				reserved++
+			}
+			e.mu.Unlock()
+		}
+		granted := admission{size, queues[:reserved]}
+		if reserved == len(queues) {
+			return granted, nil
+		}
+		if granted.release(); err != nil {
+			return admission{}, err
+		}
+		// A publish in progress may already be part of the size, or may fail. Its outcome decides.
+		contended.mu.Lock()
+		if contended.admitted.messages > 0 {
+			contended.diskFree.Wait()
+		}
+		contended.mu.Unlock()
+	}
+}
+
+// fullError names the limit that the given size exceeds. mu is held.
+func (e *enforcer) fullError(size queueSize) error {
+	limit := fmt.Sprintf("max-bytes %d", e.policy.MaxBytes)
+	if e.policy.Exceeds(size.messages, 0) {
+		limit = fmt.Sprintf("max-depth %d", e.policy.MaxDepth)
+	}
+	return fmt.Errorf("%w: %s would exceed %s of policy %s", ErrQueueFull, e.describe(), limit, e.policy.Selector)
+}
+
+// full reports whether the last publish was rejected and would be again. A publish that no queue of
+// this limit could hold counts only while it recurs. mu is held.
+func (e *enforcer) full(size queueSize) bool {
+	if e.refused.messages == 0 || !e.exceeds(size.plus(e.refused)) {
+		return false
+	}
+	return !e.exceeds(e.refused) || e.counts.Rejected.Recent(time.Now().Unix())
+}
+
+// dropsOldest reports whether the queue has a drop-oldest limit. mu is held.
+func (e *enforcer) dropsOldest() bool { return e.policy.Overflow == policy.DropOldest }
+
+// overflows reports whether the queue exceeds a drop-oldest limit. mu is held.
+func (e *enforcer) overflows() bool {
+	return e.dropsOldest() && e.exceeds(e.counted().minus(e.outgoing))
+}
+
+// dropOldest discards about n messages at most while the queue exceeds a drop-oldest limit, and leaves
+// the rest to run. mu is held, and released during I/O.
+func (e *enforcer) dropOldest(n int) {
+	for n > 0 && e.overflows() {
+		size := e.exactSize(queueSize{}).minus(e.outgoing)
+		if e.suspended() || !e.overflows() {
+			break
+		}
+		if c := e.channel; c != nil && c.firstDeferredIsParked() {
+			if n -= readMessages / 2; !c.unparkFirst() {
+				e.readRetryAt = time.Now().Add(readRetry).UnixNano()
+				break
+			}
+			continue
+		}
+		if e.oldestIsOnDisk(e.deferredPublished()) {
+			if n -= readMessages / 2; !e.readOldest() { // a read may yield only deferred messages
+				break
+			}
+			continue
+		}
+		var buffer [16]*Message
+		dropped := buffer[:0]
+		for len(dropped) < n && e.exceeds(size) {
+			m := e.popOldestOrDeferred()
+			if m == nil {
+				break
+			}
+			if dropped = append(dropped, m); e.recovered.size.messages == 0 || !e.recovered.includes(m.ID) {
+				size = size.minus(queueSize{1, m.frameSize()})
+			}
+		}
+		if len(dropped) == 0 {
+			break
+		}
+		n -= len(dropped)
+		e.count(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
+		e.discard(dropped...)
+	}
+	if e.overflows() {
+		e.arm(0)
+	}
+}
+
+// deferredPublished returns the publish time of the deferred message that is due first, or
+// math.MaxInt64 if there is none. mu is held.
+func (e *enforcer) deferredPublished() int64 {
+	if c := e.channel; c != nil && len(c.deferred) > 0 {
+		return c.deferred[0].Timestamp
+	}
+	return math.MaxInt64
+}
+
+// popOldestOrDeferred removes the oldest ready message or the deferred message that is due first,
+// whichever is older. It returns nil if that requires reading the disk. mu is held.
+func (e *enforcer) popOldestOrDeferred() *Message {
+	if c := e.channel; c != nil && c.firstDeferredIsParked() {
+		return nil
+	}
+	limit := e.deferredPublished()
+	if m := e.popOldest(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDisk(limit) {
+		return m
+	}
+	return e.channel.popDeferred(math.MaxInt64)
+}

@@ -1,0 +1,213 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+)
+
+// A Ref is a channel or a topic's own queue, for the operations that treat both alike: browsing,
+// policies and redrive. The last two remove the oldest messages first, whether those are in memory or on disk.
+type Ref struct {
+	*backlog
+	topic   *Topic
+	channel *Channel // nil for the topic's own queue
+}
+
+// Ref returns the topic's own queue.
+func (t *Topic) Ref() Ref { return Ref{&t.backlog, t, nil} }
+
+// Ref returns the channel's queue.
+func (c *Channel) Ref() Ref { return Ref{&c.backlog, c.topic, c} }
+
+func (q Ref) channelName() string {
+	if q.channel == nil {
+		return ""
+	}
+	return q.channel.name
+}
+
+// describe names the queue for people.
+func (q Ref) describe() string {
+	if q.channel == nil {
+		return "topic " + q.topic.name
+	}
+	return "channel " + q.topic.name + "/" + q.channel.name
+}
+
+// A queueSize is a number of messages and their size in the disk queue format.
+type queueSize struct{ messages, bytes int64 }
+
+func (s queueSize) plus(other queueSize) queueSize {
+	return queueSize{s.messages + other.messages, s.bytes + other.bytes}
+}
+
+func (s queueSize) minus(other queueSize) queueSize {
+	return queueSize{s.messages - other.messages, s.bytes - other.bytes}
+}
+
+// orZero replaces negative values with 0.
+func (s queueSize) orZero() queueSize { return queueSize{max(0, s.messages), max(0, s.bytes)} }
+
+// frameSize returns the size of the message in the disk queue format.
+func (m *Message) frameSize() int64 { return int64(frameHeader + len(m.Body)) }
+
+// published returns the publish time of the chunk's first message, in Unix nanoseconds.
+func (p *chunk) published() int64 {
+	if p.single != nil {
+		return p.single.Timestamp
+	}
+	return int64(binary.BigEndian.Uint64(p.frames[4:]))
+}
+
+// size returns the size of the ready and deferred messages. It is exact unless diskInUse is true. mu
+// is held.
+func (q Ref) size() queueSize {
+	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing).plus(q.unreadSize())
+	if c := q.channel; c != nil {
+		size = size.plus(c.deferredSize())
+	}
+	return size
+}
+
+// unreadSize returns the size of the unread messages on disk, excluding copies. mu is held.
+func (b *backlog) unreadSize() queueSize {
+	if b.store == nil {
+		return queueSize{}
+	}
+	messages, bytes := b.store.queue.UnreadSize()
+	if messages -= int64(b.unreadCopies); messages <= 0 {
+		return queueSize{}
+	}
+	return queueSize{messages, max(0, bytes-b.unreadCopyBytes)}
+}
+
+// mayRemove reports whether queued messages may be dropped or moved. That requires the server to have
+// all its queues, and to know which messages were finished elsewhere. mu is held.
+func (q Ref) mayRemove() bool {
+	env := q.topic.env
+	closing := q.channel == nil && q.topic.closing || q.channel != nil && q.channel.closing
+	return !closing && q.movesPaused == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
+}
+
+// heads returns the publish time of the first message in memory, and an estimate of that of the first
+// one on disk. Either is math.MaxInt64 if there is no such message. mu is held.
+func (q Ref) heads() (inMemory, onDisk int64) {
+	inMemory, onDisk = math.MaxInt64, math.MaxInt64
+	if q.memory.len() > 0 {
+		inMemory = q.memory.buf[q.memory.head].published()
+	}
+	if q.onDisk() > 0 {
+		onDisk = q.store.headSince.Load()
+	}
+	return inMemory, onDisk
+}
+
+// oldestPublished estimates the publish time of the oldest ready message without I/O. mu is held.
+func (q Ref) oldestPublished() (published int64, ok bool) {
+	published = min(q.heads())
+	return published, published != math.MaxInt64
+}
+
+// oldestIsOnDisk reports whether readOldest must precede the removal of the oldest message, given that
+// only messages published up to limit are wanted. mu is held.
+func (q Ref) oldestIsOnDisk(limit int64) bool {
+	inMemory, onDisk := q.heads()
+	return onDisk < inMemory && onDisk <= limit
+}
+
+// popOldest removes the first message in memory if it was published up to limit and no older one is on
+// disk. It returns nil otherwise. mu is held.
+func (q Ref) popOldest(limit int64) *Message {
+	if inMemory, onDisk := q.heads(); inMemory > min(limit, onDisk) {
+		return nil
+	}
+	return q.memory.pop()
+}
+
+// readOldest merges the next batch from disk into the head of the memory queue by publish time. It
+// reports whether it read anything. mu is held, and released during I/O.
+func (q Ref) readOldest() bool {
+	if time.Now().UnixNano() < q.readRetryAt {
+		return false
+	}
+	q.lockDisk()
+	defer q.unlockDisk()
+	if !q.mayRemove() || q.onDisk() == 0 {
+		return false
+	}
+	ready, read, err := q.readBatch()
+	if err != nil || read == 0 { // the store has reported the cause
+		q.readRetryAt = time.Now().Add(readRetry).UnixNano()
+	}
+	if len(ready) > 0 {
+		last := ready[len(ready)-1].Timestamp
+		for n := 0; n < moveMessages && q.memory.len() > 0 && q.memory.buf[q.memory.head].published() < last; n++ {
+			ready = append(ready, q.memory.pop())
+		}
+		slices.SortStableFunc(ready, func(a, b *Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	}
+	q.putBack(ready)
+	return read > 0
+}
+
+// readBatch is Channel.readBatch for either kind of queue.
+func (q Ref) readBatch() (ready []*Message, read int, err error) {
+	if q.channel != nil {
+		return q.channel.readBatch()
+	}
+	q.mu.Unlock()
+	messages, err := q.store.next()
+	q.mu.Lock()
+	return q.hold(messages), len(messages), err
+}
+
+// putBack queues messages at the head of the memory queue, and resumes delivery. mu is held.
+func (q Ref) putBack(messages []*Message) {
+	q.memory.insert(0, messages)
+	if c := q.channel; c != nil {
+		c.round = min(c.round+len(messages), q.memory.len()) // otherwise the next round would spill them
+		c.wakeForBacklog()
+	} else {
+		q.topic.startPump()
+	}
+}
+
+// The bounds of one batch of dropped or moved messages.
+const (
+	moveMessages = 1024
+	moveBytes    = 4 << 20
+)
+
+// takeOldest removes and returns one batch of at most n of the oldest ready messages that were
+// published up to limit. The batch can be empty although such messages remain on disk. mu is held, and
+// released during I/O.
+func (q Ref) takeOldest(n int, limit int64) (batch []*Message) {
+	if q.mayRemove() && q.oldestIsOnDisk(limit) {
+		q.readOldest()
+	}
+	for size := int64(0); q.mayRemove() && len(batch) < min(n, moveMessages) && size < moveBytes; {
+		m := q.popOldest(limit)
+		if m == nil {
+			break
+		}
+		batch, size = append(batch, m), size+m.frameSize()
+	}
+	return batch
+}
+
+// discard finishes messages that were removed from the queue without being delivered. mu is held.
+func (q Ref) discard(messages ...*Message) {
+	for _, m := range messages {
+		q.done(m)
+		q.recycle(m)
+	}
+	q.releaseFinished()
+	q.store.queue.Trim()
+	if c := q.channel; c != nil {
+		c.noteDropped(len(messages))
+		c.compactLater()
+	}
+}

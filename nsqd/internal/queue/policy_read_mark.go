@@ -1,0 +1,121 @@
+package queue
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/nsqd/internal/idset"
+)
+
+const (
+	readMarkSuffix = ".read.dat"
+	readMarkFormat = 1
+
+	// secondOfIDs is the approximate distance between ID numbers that were assigned a second apart.
+	secondOfIDs = 1000 << idCountBits
+
+	// markInterval is the interval that a busy queue's writes of its read mark approach.
+	markInterval = 2 * time.Second
+)
+
+// A readMark maintains NAME.read.dat for a queue that has a size limit or a dead-letter topic. The file
+// holds an ID number above which no record of the queue can belong to a delivered, finished or deleted
+// message. It is synced before such a message is used, so it is correct after any crash. See policy_recovered.go.
+type readMark struct {
+	// Read-only.
+	path string
+	ids  *idGenerator
+
+	enabled atomic.Bool // the file is kept up to date
+
+	writing sync.Mutex // guards the following fields, and is held while the file is written
+	exists  bool
+	highest uint64 // number that the file must cover
+	saved   uint64 // number in the file
+	lead    uint64 // how far saved was ahead of highest, so that most reads need no write
+	savedAt time.Time
+}
+
+// readMarkFile is the content of NAME.read.dat.
+type readMarkFile struct {
+	Format int    `json:"format"`
+	Number uint64 `json:"number"`
+}
+
+// idNumber returns the idset.Number of a message ID. It increases with each message of an nsqd.
+func idNumber(id MessageID) uint64 { return idset.Number(idset.Key(id)) }
+
+// highestNumber returns the idNumber of the newest of the messages, or 0 if there are none.
+func highestNumber(messages []*Message) uint64 {
+	if len(messages) == 0 {
+		return 0
+	}
+	newest := messages[len(messages)-1]
+	for _, m := range messages {
+		if string(m.ID[:]) > string(newest.ID[:]) {
+			newest = m
+		}
+	}
+	return idNumber(newest.ID)
+}
+
+// load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
+// messages. New messages get higher numbers.
+func (r *readMark) load() uint64 {
+	text, err := os.ReadFile(r.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0
+	}
+	var file readMarkFile
+	if json.Unmarshal(text, &file) != nil || file.Format != readMarkFormat || file.Number != idset.Number(file.Number) {
+		file.Number = r.ids.take(time.Now(), 1)
+	}
+	for last := r.ids.last.Load(); last < file.Number && !r.ids.last.CompareAndSwap(last, file.Number); {
+		last = r.ids.last.Load()
+	}
+	r.exists, r.saved = true, file.Number
+	return file.Number
+}
+
+// cover makes the file cover the number and those of all earlier calls, if the mark is enabled. The
+// queue's mutex is not held.
+func (r *readMark) cover(number uint64) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	if r.highest = max(r.highest, number); r.highest <= r.saved || !r.enabled.Load() {
+		return
+	}
+	if time.Since(r.savedAt) < markInterval {
+		r.lead = max(min(2*r.lead, r.highest), secondOfIDs/1000)
+	} else {
+		r.lead = 0
+	}
+	r.save(max(r.highest, min(r.highest+r.lead, r.ids.last.Load()+secondOfIDs)))
+}
+
+// save writes the file. If that fails, it leaves an empty file, which needs no disk space, because
+// consumers must continue on a full disk. r.writing is held.
+func (r *readMark) save(number uint64) {
+	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
+	if writeFile(r.path, text) != nil {
+		os.WriteFile(r.path, nil, 0o600) // the disk queue reports a failing disk
+	}
+	r.exists, r.saved, r.savedAt = true, number, time.Now()
+}
+
+// reset lowers the mark of a closed queue to the number, and removes the file if that is 0.
+func (r *readMark) reset(number uint64) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	switch {
+	case number == 0 && r.exists:
+		os.Remove(r.path) // a remaining file only exempts some messages from the limit
+	case number != r.saved:
+		r.save(number)
+	}
+}

@@ -1,0 +1,25 @@
+package queue
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// The stored text of format 1 is a fixture: later versions must read it.
+func TestReadMarkFormat(t *testing.T) {
+	const number = 123456789
+	for stored, readable := range map[string]bool{
+		`{"format":1,"number":123456789}`: true,
+		`{"format":2,"number":123456789}`: false,
+		`{"format":1,"num`:                false,
+	} {
+		mark := readMark{path: filepath.Join(t.TempDir(), "t:c.read.dat"), ids: new(idGenerator)}
+		if err := os.WriteFile(mark.path, []byte(stored), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := mark.load(); readable && got != number || !readable && got <= number {
+			t.Errorf("%s: got %d, want %d if it is readable, and otherwise a current number", stored, got, number)
+		}
+	}
+}

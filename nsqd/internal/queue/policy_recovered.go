@@ -1,0 +1,196 @@
+package queue
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A crash brings back records that a size limit did not count before: finished, dropped and in-flight
+// messages, and duplicates. They cannot be told from the queued messages between them. The limit therefore
+// counts no message up to the queue's readMark. These recovered messages are the oldest, so drop-oldest
+// discards them only when the newer messages alone exceed the limit.
+
+// recovered tracks the messages of a backlog that its size limit does not count. It is guarded by the
+// backlog's mutex.
+type recovered struct {
+	upTo     atomic.Uint64  // their highest idNumber; may be read without the mutex
+	topic    *atomic.Uint64 // upTo of a channel's topic, which passes such messages on; read-only
+	size     queueSize      // includes the unread ones in backlog.discarded
+	away     queueSize      // the part of size that is in flight or waits for the dead-letter topic
+	arriving queueSize      // those that are being written
+	stale    bool           // size may be too low; see recount
+}
+
+func (r *recovered) includes(id MessageID) bool { return idNumber(id) <= r.upTo.Load() }
+
+// remove is called when a message or a duplicate record leaves the backlog.
+func (r *recovered) remove(m *Message) {
+	if r.size.messages > 0 && r.includes(m.ID) {
+		r.subtract(m)
+	}
+}
+
+func (r *recovered) subtract(m *Message) { r.size = r.size.minus(queueSize{1, m.frameSize()}).orZero() }
+
+// leave is called when a message goes to a consumer or starts to wait for the dead-letter topic. The
+// queue's size then omits it until comeBack.
+func (r *recovered) leave(m *Message) {
+	if !m.away && r.upTo.Load() != 0 && r.includes(m.ID) {
+		m.away, r.away = true, r.away.plus(queueSize{1, m.frameSize()})
+	}
+}
+
+// comeBack undoes leave, if that has applied to the message.
+func (r *recovered) comeBack(m *Message) {
+	if m.away {
+		m.away, r.away = false, r.away.minus(queueSize{1, m.frameSize()}).orZero()
+	}
+}
+
+// inherit includes the recovered messages of the channel's topic, if the message is one of them.
+func (r *recovered) inherit(id MessageID) {
+	if r.topic == nil {
+		return
+	}
+	if upTo := r.topic.Load(); upTo > r.upTo.Load() && idNumber(id) <= upTo {
+		r.upTo.Store(upTo)
+		r.stale = true
+	}
+}
+
+// remaining returns upTo, or 0 if no recovered message is left.
+func (r *recovered) remaining() uint64 {
+	if r.stale || r.size.messages > 0 {
+		return r.upTo.Load()
+	}
+	return 0
+}
+
+// counted returns the part of the queue's size that its limit counts. Only exactSize is sure not to
+// exceed that. mu is held.
+func (q Ref) counted() queueSize {
+	r := &q.recovered
+	return q.size().minus(r.size.minus(r.away).orZero()).minus(r.arriving).orZero()
+}
+
+// putStored is store.put for a batch from another queue, which may have recovered messages. mu is not held.
+func (b *backlog) putStored(batch []chunk) error {
+	r := &b.recovered
+	if r.upTo.Load() == 0 && (r.topic == nil || r.topic.Load() == 0) {
+		return b.store.put(batch)
+	}
+	var size queueSize
+	b.mu.Lock()
+	eachMessage(batch, func(m *Message) {
+		if r.inherit(m.ID); r.includes(m.ID) {
+			size = size.plus(queueSize{1, m.frameSize()})
+		}
+	})
+	r.arriving = r.arriving.plus(size)
+	b.mu.Unlock()
+	b.store.mark.cover(r.upTo.Load())
+	err := b.store.put(batch)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r.arriving = r.arriving.minus(size); err == nil {
+		r.size = r.size.plus(size)
+	}
+	return err
+}
+
+// eachMessage calls visit with each message of the batch. The message is valid during the call.
+func eachMessage(batch []chunk, visit func(*Message)) {
+	var packed Message
+	for _, p := range batch {
+		if p.single != nil {
+			visit(p.single)
+		}
+		for rest := p.frames; len(rest) > 0; {
+			rest = packed.unpack(rest)
+			visit(&packed)
+		}
+	}
+}
+
+// recoverUpTo precedes the put of messages that a crash sends to this queue with new IDs, of which
+// number is the highest. Under a drop-oldest limit, they and all older messages become recovered ones. mu
+// is not held.
+func (q Ref) recoverUpTo(number uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.enforcer.Load(); e == nil || !e.dropsOldest() {
+		return
+	}
+	q.lockDisk()
+	q.unlockDisk()
+	q.recovered.upTo.Store(max(q.recovered.upTo.Load(), number))
+	q.recovered.size = q.loadedRecovered().plus(q.unreadSize())
+}
+
+// loadedRecovered returns the size of the recovered messages that are in memory or parked. mu is held.
+func (q Ref) loadedRecovered() (size queueSize) {
+	inMemory := q.topic.inMemory
+	if q.channel != nil {
+		inMemory = q.channel.inMemory
+	}
+	packed := slices.DeleteFunc(q.memory.all(), func(p chunk) bool { return p.single != nil })
+	loaded := append(packed, singles(inMemory())...)
+	eachMessage(loaded, func(m *Message) {
+		if q.recovered.includes(m.ID) {
+			size = size.plus(queueSize{1, m.frameSize()})
+		}
+	})
+	for p := range q.parked.all() {
+		if q.recovered.includes(idset.ID(p.key)) {
+			size = size.plus(queueSize{1, int64(frameHeader - headerSize + q.recordOf(p.ticket).Length)})
+		}
+	}
+	return size
+}
+
+// recount measures the recovered messages and the unread copies. It reads the whole disk queue, so it
+// runs only when a limit would otherwise act. mu is held, and released during I/O.
+func (q Ref) recount() {
+	r := &q.recovered
+	q.lockDisk()
+	defer q.putBack(nil) // a consumer may have found the disk locked
+	defer q.unlockDisk()
+	if !r.stale {
+		return
+	}
+	r.size, r.stale = q.loadedRecovered(), false
+	copies, discarded := make(idSet), new(idset.Set)
+	for id, m := range q.known {
+		if m.hasUnreadCopy {
+			copies[id] = true
+		}
+	}
+	if q.discarded != nil {
+		discarded = q.discarded.Clone()
+	}
+	var found queueSize
+	var copyBytes int64
+	var m Message
+	q.mu.Unlock()
+	_, err := q.store.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
+		m.decode(record) // cannot fail: the queue enforces a minimum length
+		switch {
+		case copies[m.ID]:
+			delete(copies, m.ID)
+			copyBytes += m.frameSize()
+		case r.includes(m.ID) || discarded.Has(idset.Key(m.ID)):
+			found = found.plus(queueSize{1, m.frameSize()})
+		}
+		return true
+	})
+	q.mu.Lock()
+	if err == nil {
+		q.unreadCopyBytes = copyBytes
+	} else { // any unread message may be a recovered one
+		found = q.unreadSize()
+	}
+	r.size = r.size.plus(found)
+}

@@ -1,0 +1,91 @@
+package queue
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"time"
+
+	"nsqraft/nsqd/internal/protocol"
+)
+
+// A Batch is the batch of one publish. Its bodies are packed as they arrive. The zero value is
+// empty.
+type Batch struct {
+	chunks []chunk
+	count  int
+	size   int64     // total bytes of the bodies
+	pooled []*[]byte // see newBuffer
+}
+
+// Len returns the number of messages.
+func (s *Batch) Len() int { return s.count }
+
+// Reserve appends a message and returns the n bytes into which the caller copies its body. others is
+// the number of similar messages expected to follow; space for them is allocated too, up to
+// protocol.BodyChunk.
+func (s *Batch) Reserve(n, others int) []byte {
+	need := frameHeader + n
+	last := len(s.chunks) - 1
+	if last < 0 || cap(s.chunks[last].frames)-len(s.chunks[last].frames) < need {
+		size := need
+		if need <= protocol.BodyChunk/8 { // larger ones would leave much of a chunk empty
+			size = min(need*(1+others), protocol.BodyChunk)
+		}
+		s.chunks = append(s.chunks, chunk{frames: s.newBuffer(size)})
+		last++
+	}
+	p := &s.chunks[last]
+	at := len(p.frames)
+	p.frames = p.frames[:at+need]
+	clear(p.frames[at : at+frameHeader])
+	binary.BigEndian.PutUint32(p.frames[at:], uint32(headerSize+n))
+	p.count++
+	s.count++
+	s.size += int64(n)
+	return p.frames[at+frameHeader:]
+}
+
+// Read appends a message with a body of n bytes from r. For others, see Reserve.
+func (s *Batch) Read(r *bufio.Reader, n, others int) error {
+	if frameHeader+n <= protocol.BodyChunk {
+		_, err := io.ReadFull(r, s.Reserve(n, others))
+		return err
+	}
+	frame, err := protocol.ReadWithHeader(r, frameHeader, n)
+	if err != nil {
+		return err
+	}
+	binary.BigEndian.PutUint32(frame, uint32(headerSize+n))
+	s.chunks = append(s.chunks, chunk{count: 1, frames: frame})
+	s.count++
+	s.size += int64(n)
+	return nil
+}
+
+// assignIDs assigns the messages their publish time, and the IDs that g reserved from number on.
+func (s *Batch) assignIDs(g *idGenerator, number uint64, now time.Time) {
+	timestamp := uint64(now.UnixNano())
+	for _, p := range s.chunks {
+		for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
+			binary.BigEndian.PutUint64(rest[4:], timestamp)
+			id := g.id(number)
+			copy(rest[frameHeader-len(id):], id[:])
+			number++
+		}
+	}
+}
+
+// deferred returns one chunk for each message, deferred until the given time in Unix nanoseconds.
+func (s *Batch) deferred(until int64) []chunk {
+	batch := make([]chunk, 0, s.count)
+	for _, p := range s.chunks {
+		for _, m := range p.unpacked() {
+			m.notBefore = until
+			m.ownsBody = p.count == 1 && len(p.frames) == cap(p.frames)
+			m.detachBody() // before the fan-out, so that all channels share one copy
+			batch = append(batch, chunk{count: 1, single: m})
+		}
+	}
+	return batch
+}

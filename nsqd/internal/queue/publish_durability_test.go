@@ -1,0 +1,619 @@
+package queue
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/stats"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// With --sync-every=1 a message that is acknowledged is in a topic and channel that
+// nsqd.dat names: else a crash forgets both, and their files with them.
+func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
+	o := options.Default()
+	o.DataPath, o.SyncEvery = t.TempDir(), 1
+	s := newServer(o, hclog.NewNullLogger()) // whose metadataFile.run does not run
+	topic, _, err := s.topics.open("t", false, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := topic.Channel("c"); err != nil {
+		t.Fatal(err)
+	}
+	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(s.metadata.path())
+	if err != nil {
+		t.Fatal(err)
+	}
+	saved, err := decodeMetadata(b)
+	if err != nil || len(saved.Topics) != 1 || len(saved.Topics[0].Channels) != 1 {
+		t.Errorf("nsqd.dat is %s, %v", b, err)
+	}
+	if err := s.topics.close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A message that cannot be named there is not acknowledged; nsqd.dat is tried again,
+// and until then the server is ill.
+func TestMetadataThatCannotBeWritten(t *testing.T) {
+	o := options.Default()
+	o.DataPath, o.SyncEvery = t.TempDir(), 1
+	s := newServer(o, hclog.NewNullLogger())
+	topic, _, err := s.topics.open("t", false, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(s.metadata.path(), 0o700); err != nil { // no file can take its name
+		t.Fatal(err)
+	}
+	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == nil {
+		t.Error("a message is acknowledged whose topic nsqd.dat does not name")
+	}
+	if s.Health() == nil {
+		t.Error("health is OK")
+	}
+	if err := os.Remove(s.metadata.path()); err != nil {
+		t.Fatal(err)
+	}
+	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
+		t.Error(err)
+	}
+	if err := s.Health(); err != nil {
+		t.Errorf("health is %v", err)
+	}
+	if err := s.topics.close(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestMetadataThatIsNone(t *testing.T) {
+	for content, want := range map[string]string{
+		"":               "unexpected end of JSON input",
+		`{"topics":12}`:  "topics must not be a JSON number",
+		`{"topics":[{]}`: "invalid character",
+	} {
+		o := options.Default()
+		o.DataPath = t.TempDir()
+		s := newServer(o, hclog.NewNullLogger())
+		if err := os.WriteFile(s.metadata.path(), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.topics.load(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: error %v, want %q in it", content, err, want)
+		}
+	}
+}
+
+// os.CreateTemp would take "" for another folder, perhaps on another disk.
+func TestProbeIsInTheWorkingDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	if err := probe(""); err != nil {
+		t.Error(err)
+	}
+}
+
+// What is ill for the want of room is well again when there is room, even if nobody
+// writes to it; what is ill for another reason is not.
+func TestHealthEndsWithTheWant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := options.Default()
+		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
+		o.MemQueueSize = 0 // with a disk reserve, only a refused publish is a failure
+		s := newServer(o, hclog.NewNullLogger())
+		s.background.Go(func() { s.disk.watchHealth(s.env.stopping) })
+		s.health.failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})
+		time.Sleep(time.Minute)
+		if s.Health() == nil {
+			t.Error("health is OK while nothing can be written")
+		}
+		if err := os.Mkdir(o.DataPath, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * probeInterval)
+		if err := s.Health(); err != nil {
+			t.Errorf("health is %v", err)
+		}
+		broken := errors.New("input/output error")
+		s.health.failed("broken", broken)
+		time.Sleep(time.Minute)
+		if s.Health() != broken {
+			t.Errorf("health is %v, want %v", s.Health(), broken)
+		}
+		s.Stop()
+		s.background.Wait()
+	})
+}
+
+// One message that is not finished for long does not keep all others on disk, and a
+// crash does not bring those back. It comes back itself.
+func TestOneUnfinishedMessageHoldsUpNobody(t *testing.T) { synctest.Test(t, holdsUpNobody) }
+
+func holdsUpNobody(t *testing.T) {
+	o := options.Default()
+	o.DataPath, o.SyncEvery = t.TempDir(), 1
+	s := newServer(o, hclog.NewNullLogger())
+	topic, _, err := s.topics.open("t", false, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := topic.Channel("c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const finished = 3 * compactThreshold
+	bodies := make([][]byte, finished+1)
+	for i := range bodies {
+		bodies[i] = []byte("m")
+	}
+	bodies[0] = []byte("late")
+	co := &Consumer{timeout: int64(time.Hour), wake: make(chan struct{}, 1)}
+	if err := c.subscribe(co, 0); err != nil {
+		t.Fatal(err)
+	}
+	c.setReady(co, 2500)
+	if err := topic.Publish(bodies, 0); err != nil {
+		t.Fatal(err)
+	}
+	var late MessageID
+	for n := 0; n < len(bodies); {
+		batch := c.take(co, nil)
+		if len(batch) == 0 {
+			t.Fatalf("%d of %d messages were delivered", n, len(bodies))
+		}
+		n += len(batch)
+		var ids []MessageID
+		for _, d := range batch {
+			if string(d.Body) == "late" {
+				late = d.ID
+			} else {
+				ids = append(ids, d.ID)
+			}
+		}
+		c.finish(co, ids, func(_ MessageID, err error) { t.Error(err) })
+	}
+	if err := c.requeue(co, late, time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	c.take(co, nil) // takes nothing, and lets go of what can go
+	time.Sleep(2 * o.SyncTimeout)
+	crashed := filepath.Join(t.TempDir(), "crashed")
+	if err := os.CopyFS(crashed, os.DirFS(o.DataPath)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.topics.close(); err != nil {
+		t.Error(err)
+	}
+	again := *o
+	again.DataPath = crashed
+	r := newServer(&again, hclog.NewNullLogger())
+	if err := r.topics.load(); err != nil {
+		t.Fatal(err)
+	}
+	// What was read since the positions were written comes again, but not all of it.
+	if depth := r.FindTopic("t").FindChannel("c").stats(stats.Filter{}, newStream(o)).Depth; depth < 1 || depth > 2*compactThreshold {
+		t.Errorf("after a crash %d messages come again, of %d", depth, finished)
+	}
+	if err := r.topics.close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A publish that comes too late for a channel that is being deleted misses it, and
+// nobody is ill.
+func TestDeletedChannelIsNotIll(t *testing.T) {
+	o := options.Default()
+	o.DataPath, o.MemQueueSize = t.TempDir(), 0
+	s := newServer(o, hclog.NewNullLogger())
+	topic, _, err := s.topics.open("t", false, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := topic.Channel("c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := topic.DeleteChannel("c"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := topic.fanOut([]*Channel{c}, packed("m")); err != nil {
+		t.Errorf("publish to a deleted channel: %v", err)
+	}
+	if err := s.Health(); err != nil {
+		t.Errorf("health is %v", err)
+	}
+	if err := s.topics.close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A deferred message keeps its time over crashes at any moment: after it was moved
+// and before the positions say so, and after other deadlines have been written.
+func TestDeferredMessageOverCrashes(t *testing.T) {
+	for name, pins := range map[string]int{"moved": 20, "in its place": compactThreshold} {
+		t.Run(name, func(t *testing.T) { deferredOverCrashes(t, pins) })
+	}
+}
+
+func deferredOverCrashes(t *testing.T, pins int) {
+	synctest.Test(t, func(t *testing.T) {
+		o := options.Default()
+		o.DataPath, o.SyncEvery = t.TempDir(), 1
+		dir := t.TempDir()
+		begin := func(n int) (*testServer, *Topic, *Channel, *Consumer) {
+			t.Helper()
+			if n > 0 { // the one before is not closed: it crashes
+				crashed := filepath.Join(dir, strings.Repeat("x", n))
+				if err := os.CopyFS(crashed, os.DirFS(o.DataPath)); err != nil {
+					t.Fatal(err)
+				}
+				o.DataPath = crashed
+			}
+			opts := *o
+			s := newServer(&opts, hclog.NewNullLogger())
+			if err := s.topics.load(); err != nil {
+				t.Fatal(err)
+			}
+			topic, _, err := s.topics.open("t", false, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c, err := topic.Channel("c")
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.backlog.compactThreshold = pins
+			co := &Consumer{timeout: int64(time.Minute), wake: make(chan struct{}, 1)}
+			if err := c.subscribe(co, 0); err != nil {
+				t.Fatal(err)
+			}
+			c.setReady(co, 2500)
+			t.Cleanup(func() { s.topics.close() })
+			return s, topic, c, co
+		}
+		publish := func(topic *Topic, n int, body string, delay time.Duration) {
+			t.Helper()
+			for range n {
+				if err := topic.Publish([][]byte{[]byte(body)}, delay); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		// drain finishes what is delivered, and returns how often that was the late one.
+		drain := func(c *Channel, co *Consumer) (late int) {
+			for batch := c.take(co, nil); len(batch) > 0; batch = c.take(co, nil) {
+				for _, d := range batch {
+					if string(d.Body) == "late" {
+						late++
+					}
+					c.finish(co, []MessageID{d.ID}, func(_ MessageID, err error) { t.Error(err) })
+				}
+			}
+			return late
+		}
+
+		_, topic, c, co := begin(0)
+		publish(topic, 1, "late", time.Hour)
+		for n := 1; n <= 3; n++ {
+			publish(topic, 100, "m", 0)
+			if drain(c, co) > 0 {
+				t.Fatalf("the deferred message is delivered early, after %d crashes", n-1)
+			}
+			for range 4 { // more deadlines, which make their file be written anew
+				publish(topic, 1, "soon", time.Millisecond)
+			}
+			if drain(c, co) > 0 {
+				t.Fatalf("the deferred message is delivered early, after %d crashes", n-1)
+			}
+			_, topic, c, co = begin(n)
+		}
+		if drain(c, co) > 0 {
+			t.Fatal("the deferred message is delivered early")
+		}
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if late := drain(c, co); late != 1 {
+			t.Errorf("after its time the deferred message is delivered %d times, want once", late)
+		}
+	})
+}
+
+// A deadline that is not written whole spoils none of those that are written later;
+// and what was not taken is not remembered.
+func TestDeadlineThatIsNotWritten(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "deadlines")
+	d, err := openDeadlines(path, synced{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	message := func(id string) []chunk {
+		return singles([]*Message{{ID: MessageID([]byte(id)), notBefore: 7}})
+	}
+	if err := d.add(message("0000000000000001")); err != nil {
+		t.Fatal(err)
+	}
+	whole := d.file
+	if _, err := whole.Write([]byte("half")); err != nil {
+		t.Fatal(err)
+	}
+	whole.Close() // the next write fails behind half a record
+	if err := d.add(message("0000000000000002")); err == nil {
+		t.Fatal("a write to a closed file is no error")
+	}
+	(&store{deadlines: d}).forget(message("0000000000000002"))
+	if err := d.add(message("0000000000000003")); err != nil {
+		t.Fatal(err)
+	}
+	read, err := openDeadlines(path, synced{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for id, want := range map[string]int64{"0000000000000001": 7, "0000000000000002": 0, "0000000000000003": 7} {
+		if got := read.read(MessageID([]byte(id))); got != want {
+			t.Errorf("%s is deferred until %d, want %d", id, got, want)
+		}
+	}
+	if err := d.close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// killed returns a server on the lab's files as they are at this moment: what is there
+// if somebody kills it.
+func (l *lab) killed() *lab {
+	l.T.Helper()
+	synctest.Wait() // what is being written is written
+	folder := l.T.TempDir()
+	if err := os.CopyFS(folder, os.DirFS(l.opts.DataPath)); err != nil {
+		l.T.Fatal(err)
+	}
+	return newLab(l.T, func(o *options.Options) { o.DataPath, o.MemQueueSize = folder, l.opts.MemQueueSize })
+}
+
+// bodies returns what a consumer of the channel is sent, and finishes it.
+func (l *lab) bodies(topic, channel string) (all []string) {
+	l.T.Helper()
+	c := l.Consumer(topic, channel, 100)
+	c.Patience = time.Second
+	for {
+		_, payload, err := c.Next()
+		if err != nil {
+			return all
+		}
+		m, err := testkit.DecodeMessage(payload)
+		if err != nil {
+			l.T.Fatal(err)
+		}
+		all = append(all, string(m.Body))
+		c.Fin(m)
+	}
+}
+
+func numbers(from, to int) (all []string) {
+	for i := from; i < to; i++ {
+		all = append(all, fmt.Sprint(i))
+	}
+	return all
+}
+
+// A kill brings back what was on disk and is not finished, whatever was read ahead, and
+// nothing else.
+func TestReadAheadIsNotLost(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		c := l.Consumer("t", "c", 1)
+		l.Publish("t", numbers(0, 1000)...)
+		for range 30 {
+			c.Fin(c.Message())
+		}
+		c.Message() // is in flight
+		time.Sleep(2 * l.opts.SyncTimeout)
+		if got := l.killed().bodies("t", "c"); !slices.Equal(got, numbers(30, 1000)) {
+			t.Errorf("after a kill %d messages come: %.100q", len(got), got)
+		}
+	})
+}
+
+// What was on disk in a topic stays on disk when its channels get it.
+func TestTopicHandsOverOnDisk(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
+		l.Publish("t", numbers(0, 100)...)
+		topic := l.FindTopic("t")
+		for _, name := range []string{"a", "b"} { // the first gets all, the other nothing
+			if _, err := topic.Channel(name); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		time.Sleep(2 * l.opts.SyncTimeout)
+		k := l.killed()
+		got := k.bodies("t", "a")
+		slices.SortFunc(got, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
+		if want := numbers(10, 100); !slices.Equal(got, want) {
+			t.Errorf("after a kill %d messages come, want the %d that were on disk: %.100q", len(got), len(want), got)
+		}
+		if got := k.bodies("t", "b"); len(got) > 0 {
+			t.Errorf("a channel that came later has %q", got)
+		}
+	})
+}
+
+// From its beginning on a drain may be killed: what is not finished is on disk.
+func TestDrainIsCutShort(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		slow := l.Consumer("t", "slow", 5)
+		if _, err := l.FindTopic("t").Channel("idle"); err != nil {
+			t.Fatal(err)
+		}
+		l.Publish("t", numbers(0, 100)...)
+		l.Publish("alone", "in the topic")
+		l.Dial(testkit.DPub("t", "3600000", "late")).Want("OK")
+		var has []*testkit.Message
+		for range 5 {
+			has = append(has, slow.Message())
+		}
+		l.Drain()
+
+		k := l.killed()
+		for channel, want := range map[string]int{"slow": 101, "idle": 101} {
+			if c := k.Channel("t", channel); c.Depth+int64(c.DeferredCount) != int64(want) || c.DeferredCount != 1 {
+				t.Errorf("killed at once, %s has %d messages and %d deferred, want %d in all", channel, c.Depth, c.DeferredCount, want)
+			}
+		}
+		if got := k.bodies("alone", "new"); !slices.Equal(got, []string{"in the topic"}) {
+			t.Errorf("killed at once, the topic without channels has %q", got)
+		}
+
+		finished := make(map[string]bool)
+		for len(finished) < 20 {
+			m := has[0]
+			slow.Fin(m)
+			finished[string(m.Body)] = true
+			has = append(has[1:], slow.Message())
+		}
+		time.Sleep(2 * l.opts.SyncTimeout)
+		k = l.killed()
+		got := k.bodies("t", "slow")
+		for _, body := range got {
+			if finished[body] || body == "late" {
+				t.Errorf("killed later, %s is delivered", body)
+			}
+		}
+		if len(got) != 80 || k.Channel("t", "slow").DeferredCount != 1 {
+			t.Errorf("killed later, %d messages come, want 80, and one more later", len(got))
+		}
+	})
+}
+
+// What nsqd has no room for, an ephemeral channel drops; what its consumers are ready
+// for finds room, in a topic of any kind. An ordinary channel of an ephemeral topic has
+// all the room there is.
+func TestEphemeralWithoutMemory(t *testing.T) {
+	for _, tt := range []struct {
+		topic, channel string
+		memory         int64
+		want           int
+	}{
+		{"t", "c#ephemeral", 0, 5}, {"t", "c#ephemeral", 2, 7},
+		{"t#ephemeral", "c#ephemeral", 0, 5}, {"t#ephemeral", "c#ephemeral", 2, 7},
+		{"t#ephemeral", "c", 0, 20}, {"t#ephemeral", "c", 2, 20},
+	} {
+		t.Run(fmt.Sprint(tt.topic, " ", tt.channel, " ", tt.memory), func(t *testing.T) {
+			inLab(t, func(o *options.Options) { o.MemQueueSize = tt.memory }, func(l *lab) {
+				c := l.Consumer(tt.topic, tt.channel, 5)
+				for range 3 {
+					l.Publish(tt.topic, "alone")
+					c.Fin(c.WantMessage("alone", 1))
+					synctest.Wait()
+				}
+				l.Publish(tt.topic, numbers(0, 20)...)
+				for i := range tt.want {
+					c.Fin(c.WantMessage(fmt.Sprint(i), 1))
+				}
+				c.WantNone(time.Hour)
+			})
+		})
+	}
+}
+
+// What is published while the lookupds are asked for the channels of a new topic is for
+// those channels too.
+func TestEphemeralTopicThatStarts(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		topic, _, err := l.topics.open("t#ephemeral", false, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		topic.subscribe(nil)
+		c := l.Consumer(topic.name, "c#ephemeral", 5)
+		l.Publish(topic.name, "early")
+		topic.start()
+		c.Fin(c.WantMessage("early", 1))
+		c.WantNone(time.Hour)
+	})
+}
+
+// What waits in a topic stays there until an ephemeral channel has room for it: who looks
+// at the topic for a moment takes what is sent to it, and no more.
+func TestEphemeralReadsWhatHasWaited(t *testing.T) {
+	for _, memory := range []int64{0, 3, 10_000} {
+		t.Run(fmt.Sprint(memory), func(t *testing.T) {
+			inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
+				l.Publish("t", numbers(0, 1000)...)
+				c := l.Consumer("t", "c#ephemeral", 5)
+				for i := range 1000 {
+					c.Fin(c.WantMessage(fmt.Sprint(i), 1))
+				}
+				c.WantNone(time.Hour)
+			})
+		})
+	}
+	t.Run("for a moment", func(t *testing.T) {
+		inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+			l.Publish("t", numbers(0, 1000)...)
+			c := l.Consumer("t", "c#ephemeral", 5)
+			for i := range 500 {
+				c.Fin(c.WantMessage(fmt.Sprint(i), 1))
+			}
+			synctest.Wait()
+			c.Conn.Close()
+			time.Sleep(time.Second)
+			c = l.Consumer("t", "c", 5)
+			for i := 505; i < 1000; i++ {
+				c.Fin(c.WantMessage(fmt.Sprint(i), 1))
+			}
+			c.WantNone(time.Hour)
+		})
+	})
+}
+
+// Room comes without a FIN too: from messages that are sampled away, and from a channel that
+// is emptied.
+func TestEphemeralFindsRoomWithoutAFin(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		l.Publish("t", numbers(0, 5000)...)
+		c := l.Dial(testkit.Identify(`"sample_rate":10,"msg_timeout":900000`), testkit.Sub("t", "c#ephemeral"), "RDY 1000\n")
+		c.Want("OK", "OK")
+		time.Sleep(time.Second)
+		if depth := l.FindTopic("t").backlogDepth(); depth != 0 {
+			t.Errorf("%d messages still wait for a consumer that wants a tenth of them", depth)
+		}
+	})
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
+		l.Publish("t", numbers(0, 25)...)
+		channel, err := l.FindTopic("t").Channel("c#ephemeral")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []int64{15, 5, 0} {
+			synctest.Wait()
+			if depth := l.FindTopic("t").backlogDepth(); depth != want {
+				t.Errorf("%d messages wait in the topic, want %d", depth, want)
+			}
+			if err := channel.Empty(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
+func (t *Topic) backlogDepth() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.backlog.depth()
+}

@@ -1,0 +1,56 @@
+package queue
+
+import (
+	"sync/atomic"
+	"weak"
+)
+
+// packAfter is the number of chunks in a channel's memory queue above which singly published
+// messages are packed into shared buffers too.
+const packAfter = 64
+
+// A packBuffer is a buffer shared by singly published messages.
+type packBuffer struct {
+	used  int
+	bytes [16<<10 - 8]byte
+}
+
+// A packer stores singly published messages contiguously while a channel has a backlog. Otherwise
+// each message needs its own chunk in every channel, which is larger than the message header. The
+// zero value is ready to use.
+type packer struct {
+	backlogged atomic.Bool // a channel has more than packAfter chunks
+
+	// Guarded by the topic's mutex. The pointer is weak, so that only its messages keep a buffer
+	// alive.
+	buffer weak.Pointer[packBuffer]
+}
+
+// pack copies a single small message into the current buffer, directly after the previous one. It
+// does nothing unless a channel is backlogged. The topic's mutex is held.
+func (k *packer) pack(s *Batch) {
+	if s.count != 1 || !k.backlogged.Load() || len(s.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
+		return
+	}
+	frame := s.chunks[0].frames
+	c := k.buffer.Value()
+	if c == nil || len(c.bytes)-c.used < len(frame) {
+		k.backlogged.Store(false) // a channel that is still backlogged sets it again
+		c = new(packBuffer)
+		k.buffer = weak.Make(c)
+	}
+	from := c.used
+	c.used += copy(c.bytes[from:], frame)
+	s.chunks[0].frames = c.bytes[from:c.used]
+}
+
+// join extends p by next if their messages are adjacent in memory, and reports whether it did.
+func (p *chunk) join(next *chunk) bool {
+	n := len(p.frames)
+	if n == 0 || len(next.frames) == 0 || cap(p.frames) == n || &p.frames[:n+1][n] != &next.frames[0] {
+		return false
+	}
+	p.frames = p.frames[:n+len(next.frames)]
+	p.count += next.count
+	return true
+}

@@ -1,0 +1,109 @@
+package queue
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/internal/progress"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// refusals counts refused publishes and failed authentications by reason. The zero value is ready to
+// use. It is safe for concurrent use.
+type refusals struct {
+	consecutive atomic.Uint64 // refused publishes since the last accepted one
+
+	mu               sync.Mutex
+	publishes, auths tallies
+}
+
+// tallies are keyed by the reasons in package progress.
+type tallies map[string]*progress.Tally
+
+func (ts *tallies) add(now int64, reason, topic, client string) {
+	if *ts == nil {
+		*ts = make(tallies)
+	}
+	if (*ts)[reason] == nil {
+		(*ts)[reason] = new(progress.Tally)
+	}
+	(*ts)[reason].Add(time.Duration(now), topic, client)
+}
+
+func (ts tallies) read(now int64) map[string]progress.Refused {
+	all := make(map[string]progress.Refused, len(ts))
+	for reason, t := range ts {
+		all[reason] = t.Read(time.Duration(now))
+	}
+	return all
+}
+
+// acceptedPublish ends a run of refused publishes.
+func (e *queueEnv) acceptedPublish() {
+	if e.refusals.consecutive.Load() != 0 { // publishers do not contend for a value that they only read
+		e.refusals.consecutive.Store(0)
+	}
+}
+
+// CountRefusedPublish counts a refused publish. An invalid topic name is not recorded.
+// reason is one of those in package progress, and client is the publisher's address.
+func (b *Broker) CountRefusedPublish(reason, topic, client string) {
+	if !wire.ValidTopic(topic) {
+		topic = ""
+	}
+	r := &b.env.refusals
+	if reason != progress.QueueFull { // says nothing about other queues
+		r.consecutive.Add(1)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.publishes.add(b.env.clock(), reason, topic, client)
+}
+
+// CountAuthFailure counts a failed authentication. For the parameters, see CountRefusedPublish.
+func (b *Broker) CountAuthFailure(reason, client string) {
+	r := &b.env.refusals
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.auths.add(b.env.clock(), reason, "", client)
+}
+
+// refused returns the counts for /stats.
+func (e *queueEnv) refused() *progress.Refusals {
+	r := &e.refusals
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := e.clock()
+	return &progress.Refusals{Publishes: r.publishes.read(now), Auths: r.auths.read(now), Consecutive: r.consecutive.Load()}
+}
+
+// A Refusal is a publish error with its reason, one of those in package progress.
+type Refusal struct {
+	error
+	Reason string
+}
+
+// Refuse returns err as a Refusal with the given reason.
+func Refuse(err error, reason string) error { return Refusal{err, reason} }
+
+// Unwrap returns the error without its reason.
+func (r Refusal) Unwrap() error { return r.error }
+
+// TooLarge marks err as the refusal of an oversized message or body.
+func TooLarge(err error) error { return Refusal{err, progress.TooLarge} }
+
+// RefusalReason returns the reason for an error of Topic.PublishBatch or Broker.Topic.
+func RefusalReason(err error) string {
+	switch {
+	case errors.Is(err, ErrClosing):
+		return progress.Closing
+	case errors.Is(err, ErrQueueFull):
+		return progress.QueueFull
+	case errors.Is(err, ErrNotCopied), errors.Is(err, replication.ErrNoReplica):
+		return progress.NotReplicated
+	}
+	return progress.WriteFailed
+}

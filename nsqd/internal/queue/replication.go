@@ -1,0 +1,49 @@
+package queue
+
+import (
+	"time"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// ReplicationQueues returns the topics and channels as message replication uses them.
+func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
+
+// Replicate makes the queues report their changes to p, and holds their deliveries until p resumes
+// them. It must precede Load. random returns a random number.
+func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
+	b.env.replication, b.health.damaged, b.replication.listed = p, p.Damaged, p.Listed
+	b.env.held.Store(true)
+	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
+	// leap of about one to two hours avoids them, also after a repeated restore.
+	if highest := p.HighestNumber(); highest >= b.env.ids.take(time.Now(), 1)+clockSlack {
+		b.env.ids.last.Store(highest + idLeap + random()%idLeap)
+	} else {
+		b.env.ids.last.Store(highest)
+	}
+}
+
+// AdmitWrite returns an error if writing size bytes to the data directory would take the disk
+// reserve. Otherwise the caller must call done after the write.
+func (b *Broker) AdmitWrite(size int64) (done func(), err error) { return b.reserve.admitWrite(size) }
+
+// LegacyStoreOptions returns the options of the disk queues in which replicas of version 0.4.0 and
+// earlier store messages.
+func (b *Broker) LegacyStoreOptions() diskqueue.Options {
+	return diskqueue.Options{
+		MaxBytesPerFile: b.opts.MaxBytesPerFile,
+		MaxMessage:      headerSize + int(max(b.opts.MaxMsgSize, maxStoredBody)),
+		SyncEvery:       b.opts.SyncEvery,
+		SyncTimeout:     b.opts.SyncTimeout,
+		Admit:           b.reserve.admitWrite,
+		Plausible:       plausible,
+		Log:             b.log,
+	}
+}
+
+// Distances between message ID numbers, which advance by about 4 million per second.
+const (
+	clockSlack = 2 * maxIDBlock // reserved blocks run ahead of a correct clock
+	idLeap     = 1 << 34
+)

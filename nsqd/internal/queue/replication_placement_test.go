@@ -1,0 +1,161 @@
+package queue
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/nsqtest"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func TestReplicaPlacement(t *testing.T) {
+	type candidate struct {
+		zone, domain string
+		messages     int
+		unreachable  bool
+	}
+	// The last candidate is the best one. The primary is in zone a and domain a1.
+	runTogether(t, map[string][]candidate{
+		"the least loaded":           {{messages: 200}, {messages: 300}, {messages: 100}},
+		"one that responds":          {{unreachable: true}, {unreachable: true}, {messages: 900}},
+		"another domain before load": {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2", messages: 900}},
+		"another zone before load":   {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2"}, {zone: "b", domain: "b1", messages: 900}},
+	}, func(t *testing.T, candidates []candidate) {
+		r := newReplicationRig(t)
+		for i, c := range candidates {
+			r.replica = r.start(func(o *options.Options) {
+				if o.TopologyZone, o.FailureDomain = c.zone, c.domain; c.unreachable {
+					address, err := net.ResolveTCPAddr("tcp", nsqtest.FreeAddress(t))
+					r.must(err)
+					o.BroadcastTCPPort = address.Port
+				}
+			})
+			topic, _ := r.queue(r.replica, fmt.Sprint("t", i), "c")
+			r.publish(topic, 0, c.messages, 0)
+		}
+		r.primary = r.start(withReplica, func(o *options.Options) { o.TopologyZone, o.FailureDomain = "a", "a1" })
+		r.awaitSync()
+	})
+}
+
+// The previous replica needs only the difference, so it is preferred to a less loaded nsqd.
+func TestPrimaryReturnsToItsReplica(t *testing.T) {
+	t.Parallel()
+	r := newReplicatedPair(t)
+	topic, _ := r.queue(r.primary, "t", "c")
+	r.publish(topic, 0, 10, 0)
+	testkit.Dial(t, r.replica.Server, "LOAD\n").Want(fmt.Sprint(replication.LoadPerCopy + 10))
+	r.start()
+	r.must(r.primary.Close())
+	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))
+	r.awaitSync()
+}
+
+func TestSameDomainIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	r := newReplicationRig(t)
+	in := func(domain string) func(*options.Options) {
+		return func(o *options.Options) { o.FailureDomain = domain }
+	}
+	r.primary = r.start(withReplica, in("near"))
+	topic, _ := r.queue(r.primary, "t", "c")
+	for _, step := range []struct {
+		domain   string
+		warnings int // so far
+	}{{"near", 1}, {"near", 1}, {"far", 1}, {"near", 2}} {
+		previous := r.replica
+		if r.replica = r.start(in(step.domain)); previous != nil {
+			previous.Node().Replica.Drain(false) // spares the wait for its return
+			r.publish(topic, 0, 1, 0)
+			r.awaitSync()
+			r.must(previous.Close())
+		}
+		r.awaitSync()
+		if got := strings.Count(r.log.String(), "all candidate replicas are on this host"); got != step.warnings {
+			t.Fatalf("%d warnings were logged, want %d", got, step.warnings)
+		}
+	}
+}
+
+// replicationAuthServer returns the address of an auth server. The secret "all" may publish to every
+// topic, "orders" to that topic, and "reader" may only subscribe.
+func replicationAuthServer(t *testing.T) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		grant, known := map[string][2]string{"all": {".*", "publish"}, "orders": {"^orders$", "publish"}, "reader": {".*", "subscribe"}}[r.FormValue("secret")]
+		if !known {
+			http.Error(w, "unknown secret", http.StatusForbidden)
+			return
+		}
+		fmt.Fprint(w, testkit.Grants(3600, fmt.Sprintf(`{"topic":%q,"channels":[".*"],"permissions":[%q]}`, grant[0], grant[1])))
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// Replication works over TLS and with an auth server. The primary explains each misconfiguration.
+func TestReplicationSecurityOptions(t *testing.T) {
+	ca, other := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
+	for _, a := range []*nsqtest.Authority{ca, other} {
+		a.Leaf("primary")
+		a.Leaf("replica")
+	}
+	ca.Leaf("elsewhere", func(c *x509.Certificate) { c.IPAddresses = nil })
+	server := replicationAuthServer(t)
+	type changes = []func(*options.Options)
+	cert := func(a *nsqtest.Authority, name string) func(*options.Options) {
+		return func(o *options.Options) { o.TLSCert, o.TLSKey = a.File(name+".pem"), a.File(name+".key") }
+	}
+	trust := func(a *nsqtest.Authority) func(*options.Options) {
+		return func(o *options.Options) { o.TLSRootCAFile = a.File("ca.pem") }
+	}
+	secret := func(text string) func(*options.Options) {
+		return func(o *options.Options) { o.CopiesAuthSecret = text }
+	}
+	required := func(o *options.Options) { o.TLSRequired = options.TLSRequiredForTCP }
+	verify := func(o *options.Options) { o.TLSClientAuthPolicy, o.TLSRootCAFile = "require-verify", ca.File("ca.pem") }
+	auth := func(o *options.Options) { o.AuthHTTPAddresses, o.LookupdTrust = []string{server}, true }
+	secure, mutual := changes{cert(ca, "replica"), required}, changes{cert(ca, "replica"), required, verify}
+	type setup struct {
+		replica, primary changes
+		problem          string // empty if replication works
+	}
+	runTogether(t, map[string]setup{
+		"TLS":                              {secure, changes{trust(ca)}, ""},
+		"a primary without TLS":            {secure, nil, "TLS required"},
+		"a replica without TLS":            {nil, changes{cert(ca, "primary"), required}, "offers no TLS"},
+		"an untrusted replica":             {secure, changes{trust(other)}, "certificate signed by unknown authority"},
+		"a certificate for another host":   {changes{cert(ca, "elsewhere"), required}, changes{trust(ca)}, "cannot validate certificate for 127.0.0.1"},
+		"mutual TLS":                       {mutual, changes{trust(ca), cert(ca, "primary")}, ""},
+		"a primary without a certificate":  {mutual, changes{trust(ca)}, "certificate required"},
+		"an untrusted primary":             {mutual, changes{trust(ca), cert(other, "primary")}, "certificate"},
+		"a secret":                         {changes{auth}, changes{secret("all")}, ""},
+		"a secret over TLS":                {append(changes{auth}, secure...), changes{trust(ca), secret("all")}, ""},
+		"a secret for a replica in plain":  {changes{auth}, changes{trust(ca), secret("all")}, "--copies-auth-secret is not sent"},
+		"no secret":                        {changes{auth}, nil, "set --copies-auth-secret on this nsqd"},
+		"a wrong secret":                   {changes{auth}, changes{secret("x")}, "AUTH failed"},
+		"a secret for another topic":       {changes{auth}, changes{secret("orders")}, `AUTH failed for REPLICATE on "payments"`},
+		"a secret that may only subscribe": {changes{auth}, changes{secret("reader")}, "may not publish"},
+	}, func(t *testing.T, c setup) {
+		r := newReplicationRig(t)
+		r.replica = r.start(c.replica...)
+		r.primary = r.start(append(changes{withReplica}, c.primary...)...)
+		topic, _ := r.queue(r.primary, "payments", "c")
+		r.publish(topic, 0, 10, 0)
+		if c.problem == "" {
+			r.awaitSync()
+			r.failOver(10)
+			return
+		}
+		r.awaitProblem(c.problem)
+		if n := r.held().Messages; n > 0 {
+			t.Errorf("the replica has %d messages", n)
+		}
+	})
+}

@@ -1,0 +1,209 @@
+package queue
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// replicationQueues implements replication.Queues for a server's topics and channels.
+type replicationQueues struct {
+	env     *queueEnv
+	topics  *topicTable
+	listed  func(queue string) int64 // the unfinished messages in the ledger; set before Resume
+	serving atomic.Bool              // the server has finished loading
+}
+
+// find returns the named topic or channel. c is nil for a topic, and both are nil if the queue does
+// not exist.
+func (q *replicationQueues) find(queue string) (t *Topic, c *Channel) {
+	topic, channel, isChannel := strings.Cut(queue, ":")
+	if t = q.topics.find(topic); t == nil || !isChannel {
+		return t, nil
+	}
+	if c = t.FindChannel(channel); c == nil {
+		return nil, nil
+	}
+	return t, c
+}
+
+// Create implements replication.Queues.
+func (q *replicationQueues) Create(queues []replication.Queue) error {
+	topics, channels := make(map[string]bool), make(map[string][]savedChannel)
+	for _, queue := range queues {
+		topic, channel, isChannel := strings.Cut(queue.Name, ":")
+		if topics[topic] = topics[topic] || !isChannel && queue.Paused; isChannel {
+			channels[topic] = append(channels[topic], savedChannel{Name: channel, Paused: queue.Paused})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		t, err := q.topics.create(name, topics[name])
+		if err == nil && len(channels[name]) > 0 {
+			err = t.addChannels(channels[name])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Restore implements replication.Queues.
+func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
+
+// Import implements replication.Queues.
+func (q *replicationQueues) Import(batches []replication.Batch) error { return q.add(batches, true) }
+
+// add queues the batches and syncs their queues. With foreign, the messages get new IDs.
+func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error {
+	if err := q.env.health.dataPathError(); err != nil {
+		return err
+	}
+	messages := make(map[string][]*Message)
+	for _, b := range batches {
+		for rest := b.Frames; len(rest) > 0; {
+			m := &Message{notBefore: b.Until}
+			rest = m.unpack(rest)
+			messages[b.Queues[0]] = append(messages[b.Queues[0]], m)
+		}
+	}
+	var stores []*store
+	for _, queue := range slices.Sorted(maps.Keys(messages)) {
+		s, err := q.put(queue, messages[queue], foreign)
+		if err != nil {
+			return err
+		}
+		if s != nil {
+			stores = append(stores, s)
+		}
+	}
+	return errors.Join(forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() }), q.env.metadata.persist())
+}
+
+// put writes messages to the disk queue of a topic or channel, which it creates if necessary, and
+// returns that queue's store.
+func (q *replicationQueues) put(queue string, messages []*Message, foreign bool) (*store, error) {
+	topic, channel, isChannel := strings.Cut(queue, ":")
+	t, err := q.topics.create(topic, false)
+	if err != nil {
+		return nil, err
+	}
+	b, put := t.Ref(), t.enqueue
+	var channels []*Channel
+	if isChannel {
+		c := t.FindChannel(channel)
+		if c == nil || foreign { // a copy must not be removed with the messages of a failover
+			if c, err = t.Channel(channel); err != nil {
+				return nil, err
+			}
+		}
+		b, put, channels = c.Ref(), c.enqueue, []*Channel{c}
+	}
+	if foreign {
+		number := t.takeIDs(time.Now(), len(messages))
+		for i, m := range messages {
+			m.ID = q.env.ids.id(number + uint64(i))
+		}
+		b.recoverUpTo(highestNumber(messages))
+	}
+	batch := singles(messages)
+	size := diskSize(batch)
+	if !q.env.reserve.claim(size, rewriteMargin) {
+		return nil, ErrReserved
+	}
+	defer q.env.reserve.release(size)
+	t.putting.RLock()
+	defer t.putting.RUnlock()
+	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
+		return nil, ErrClosing
+	}
+	t.replicate(t.replicatedQueues(channels), batch)
+	if _, err = put(batch, true); err != nil && foreign {
+		b.replication.withdraw(batch)
+	}
+	return b.store, err
+}
+
+// Discard implements replication.Queues.
+func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
+	t, c := q.find(queue)
+	if t == nil {
+		return
+	}
+	b := &t.backlog
+	if c != nil {
+		b = &c.backlog
+	} else if b.store != nil {
+		// After a crash, the ledger drops a channel's messages again, but not a topic's.
+		defer b.store.queue.Sync() // the store reports a failure
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.onDisk() == 0 {
+		return
+	}
+	if b.discarded != nil {
+		keys.AddAll(b.discarded)
+	}
+	b.discarded, b.recovered.stale = keys, true
+	if q.serving.Load() { // otherwise see skipFinished
+		skipDiscarded(t, c)
+	}
+}
+
+// skipDiscarded reads a channel, or the topic if c is nil, up to its first message that is not
+// discarded. That corrects the depth without a consumer. The queue's mutex is held, and released
+// during I/O.
+func skipDiscarded(t *Topic, c *Channel) {
+	b, read := &t.backlog, t.readAhead
+	if c != nil {
+		b, read = &c.backlog, c.readAhead
+	}
+	for unfinished := b.held.unfinished; b.discarded != nil && b.held.unfinished <= unfinished && b.onDisk() > 0; {
+		if read() != nil { // the store has reported it
+			return
+		}
+	}
+}
+
+// skipFinished calls skipDiscarded for the channels in which a crash has left finished messages.
+// It must not precede Resume, because Discard does not reach the messages that it has read.
+func (q *replicationQueues) skipFinished() {
+	for _, t := range q.topics.sorted() {
+		for _, c := range t.sorted() {
+			c.mu.Lock()
+			if !c.closing && c.backlog.onDisk() > q.listed(c.backlog.replication.queue) {
+				skipDiscarded(t, c)
+			}
+			c.mu.Unlock()
+		}
+	}
+}
+
+// Resume implements replication.Queues.
+func (q *replicationQueues) Resume() {
+	q.env.held.Store(false)
+	q.env.background.Go(q.skipFinished)
+	for _, t := range q.topics.sorted() {
+		t.mu.Lock()
+		t.startPump()
+		t.mu.Unlock()
+		for _, c := range t.sorted() {
+			c.mu.Lock()
+			c.wakeForBacklog()
+			c.mu.Unlock()
+		}
+	}
+}
+
+// Unfinished implements replication.Queues.
+func (q *replicationQueues) Unfinished() int { return q.topics.unfinishedCount() }
+
+// Health implements replication.Queues.
+func (q *replicationQueues) Health() error { return q.env.health.err() }

@@ -1,0 +1,257 @@
+package queue
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/cluster"
+	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/replicaset"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+// A replicationRig runs nsqds and an nsqlookupd on real sockets.
+type replicationRig struct {
+	t                *testing.T
+	lookupd          *lookupdtest.Lookupd
+	log              nsqtest.Output // of all nsqds
+	primary, replica *testServer
+}
+
+func newReplicationRig(t *testing.T) *replicationRig {
+	r := &replicationRig{t: t, lookupd: lookupdtest.Start(t)}
+	r.log.ShowIfFailed(t)
+	return r
+}
+
+// newReplicatedPair returns a rig whose primary is in sync. changes apply to the primary.
+func newReplicatedPair(t *testing.T, changes ...func(*options.Options)) *replicationRig {
+	t.Helper()
+	r := newReplicationRig(t)
+	r.replica = r.start()
+	r.primary = r.start(append([]func(*options.Options){withReplica}, changes...)...)
+	r.awaitSync()
+	return r
+}
+
+// withReplica enables replication without automatic failover.
+func withReplica(o *options.Options) { o.Copies, o.TakeoverAfter = 2, time.Hour }
+
+func inDir(dir string) func(*options.Options) { return func(o *options.Options) { o.DataPath = dir } }
+
+// runTogether runs subtests at the same time, regardless of -parallel, because they mostly wait.
+func runTogether[T any](t *testing.T, cases map[string]T, run func(*testing.T, T)) {
+	t.Parallel()
+	var all sync.WaitGroup
+	for name, c := range cases {
+		all.Go(func() { t.Run(name, func(t *testing.T) { run(t, c) }) })
+	}
+	all.Wait()
+}
+
+// start starts an nsqd and waits until it is registered. A nil change is ignored.
+func (r *replicationRig) start(changes ...func(*options.Options)) *testServer {
+	r.t.Helper()
+	o := testkit.Options(r.t)
+	o.BroadcastAddress, o.LookupdTCPAddresses = "127.0.0.1", []string{r.lookupd.TCP}
+	for _, change := range changes {
+		if change != nil {
+			change(o)
+		}
+	}
+	r.must(o.Validate())
+	s := newServer(o, hclog.New(&hclog.LoggerOptions{Output: &r.log, Name: o.DataPath[len(o.DataPath)-3:]}))
+	r.must(s.Open())
+	r.t.Cleanup(func() { s.Close() }) // some scenarios make it fail
+	r.await("the nsqd is registered", func() bool {
+		nodes, _ := s.Registry.Nodes(r.t.Context())
+		return slices.Contains(nodes, s.Self())
+	})
+	return s
+}
+
+func (r *replicationRig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *replicationRig) await(what string, ok func() bool) {
+	r.t.Helper()
+	nsqtest.Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}.Until(r.t, what, ok)
+}
+
+// awaitSync waits until r.replica is the in-sync replica of r.primary.
+func (r *replicationRig) awaitSync() {
+	r.t.Helper()
+	r.await("the replica is in sync", func() bool {
+		own := r.primary.Replication.Status()
+		return own.Complete && own.KeeperID == r.replica.Replication.ID()
+	})
+}
+
+// awaitProblem waits until /readyz explains why the primary has no replica. The primary must be
+// ready unless it refuses publishes.
+func (r *replicationRig) awaitProblem(want string) {
+	r.t.Helper()
+	routes := testkit.Routes(r.t, r.primary.Server)
+	r.await("the primary reports "+want, func() bool {
+		answer := httptest.NewRecorder()
+		routes.ServeHTTP(answer, httptest.NewRequest("GET", "/readyz", nil))
+		return (answer.Code == http.StatusOK) == (r.primary.opts.CopiesRequired == 1) && strings.Contains(answer.Body.String(), want)
+	})
+}
+
+// held returns the status of the primary's copy on r.replica, or the zero value.
+func (r *replicationRig) held() cluster.Kept {
+	for _, k := range r.replica.Replication.Stored() {
+		if k.ID == r.primary.Replication.ID() {
+			return k
+		}
+	}
+	return cluster.Kept{}
+}
+
+func (r *replicationRig) awaitHeld(messages int) {
+	r.t.Helper()
+	r.await(fmt.Sprintf("the copy has %d messages", messages), func() bool { return r.held().Messages == messages })
+}
+
+// record returns the registry's record of the primary.
+func (r *replicationRig) record() replicaset.Status {
+	r.t.Helper()
+	status, err := r.replica.Registry.Get(r.t.Context(), r.primary.Replication.ID())
+	r.must(err)
+	return status
+}
+
+// queue returns a topic and a channel, and creates them if necessary.
+func (r *replicationRig) queue(s *testServer, topic, channel string) (*Topic, *Channel) {
+	r.t.Helper()
+	t, err := s.Topic(topic)
+	r.must(err)
+	c, err := t.Channel(channel)
+	r.must(err)
+	r.await("the topic passes messages straight to its channels", func() bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.starting == 0
+	})
+	return t, c
+}
+
+// publish publishes the bodies of sortedNumbers(from, to).
+func (r *replicationRig) publish(t *Topic, from, to int, delay time.Duration) {
+	r.t.Helper()
+	for first := from; first < to; first += 50 {
+		var bodies [][]byte
+		for i := first; i < min(to, first+50); i++ {
+			bodies = append(bodies, fmt.Append(nil, i))
+		}
+		r.must(t.Publish(bodies, delay))
+	}
+}
+
+func sortedNumbers(from, to int) (all []string) {
+	for i := from; i < to; i++ {
+		all = append(all, fmt.Sprint(i))
+	}
+	slices.Sort(all)
+	return all
+}
+
+func (r *replicationRig) subscribe(c *Channel) *Consumer {
+	r.t.Helper()
+	co := &Consumer{timeout: int64(time.Hour), wake: make(chan struct{}, 1), evict: func() {}}
+	r.must(c.subscribe(co, 0))
+	c.setReady(co, 1<<30)
+	return co
+}
+
+// consume receives at least n messages, and finishes those that finish selects. It returns the
+// sorted bodies and the highest attempts.
+func (r *replicationRig) consume(c *Channel, n int, finish func(body string) bool) (bodies []string, attempts uint16) {
+	r.t.Helper()
+	co := r.subscribe(c)
+	r.await(fmt.Sprintf("channel %s delivers %d messages", c.name, n), func() bool {
+		for batch := c.take(co, nil); len(batch) > 0; batch = c.take(co, nil) {
+			for _, d := range batch {
+				bodies, attempts = append(bodies, string(d.Body)), max(attempts, d.Attempts)
+				if finish(string(d.Body)) {
+					c.finish(co, []MessageID{d.ID}, func(_ MessageID, err error) { r.t.Error(err) })
+				}
+			}
+		}
+		return len(bodies) >= n
+	})
+	slices.Sort(bodies)
+	return bodies, attempts
+}
+
+func everyBody(string) bool { return true }
+
+// shorterThan selects the numbers with fewer digits.
+func shorterThan(digits int) func(string) bool {
+	return func(body string) bool { return len(body) < digits }
+}
+
+// wantDelivered consumes a channel, which must deliver exactly the given sorted bodies.
+func (r *replicationRig) wantDelivered(s *testServer, topic, channel string, want []string) (attempts uint16) {
+	r.t.Helper()
+	_, c := r.queue(s, topic, channel)
+	got, attempts := r.consume(c, len(want), everyBody)
+	if !slices.Equal(got, want) {
+		r.t.Errorf("%s:%s delivers %d messages, want %d: %.20q", topic, channel, len(got), len(want), got[:min(len(got), 20)])
+	}
+	return attempts
+}
+
+func (r *replicationRig) wantUnfinished(s *testServer, want int) {
+	r.t.Helper()
+	if got := s.topics.unfinishedCount(); got != want {
+		r.t.Errorf("%d messages are unfinished, want %d", got, want)
+	}
+}
+
+// crash ends the primary without a word to its replica or the registry. It returns a directory with
+// what kill -9 would leave.
+func (r *replicationRig) crash() (dir string) {
+	r.t.Helper()
+	r.primary.Node().Stop()
+	r.await("no file is removed during the copy", func() bool {
+		dir = r.t.TempDir()
+		return os.CopyFS(dir, os.DirFS(r.primary.opts.DataPath)) == nil
+	})
+	r.must(r.primary.Close())
+	r.await("the primary is disconnected", func() bool { return !r.held().Connected })
+	return dir
+}
+
+// takeOver has the replica deliver the copy, which must have that many messages.
+func (r *replicationRig) takeOver(want int) {
+	r.t.Helper()
+	got, err := r.replica.Node().Replica.Takeover(r.t.Context(), r.primary.Replication.ID())
+	if err != nil || got != int64(want) {
+		r.t.Fatalf("%d messages were taken over, want %d; error %v", got, want, err)
+	}
+}
+
+// failOver is crash and takeOver.
+func (r *replicationRig) failOver(want int) (dir string) {
+	r.t.Helper()
+	dir = r.crash()
+	r.takeOver(want)
+	return dir
+}

@@ -1,0 +1,193 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// A queueSnapshot holds the unfinished messages of a topic or channel. It implements
+// replication.Cursor. The zero value is empty.
+type queueSnapshot struct {
+	queues    []string // its name
+	memory    []chunk
+	parked    *parkedSnapshot // nil if no message is parked
+	disk      *diskqueue.Snapshot
+	deadlines *deadlines
+	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
+	stop      func()
+}
+
+// Snapshot implements replication.Queues.
+func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication.Cursor {
+	t, c := q.find(queue)
+	if t == nil || t.backlog.store == nil || c != nil && c.backlog.store == nil {
+		return new(queueSnapshot)
+	}
+	t.excludePuts()()
+	b, inMemory := &t.backlog, t.inMemory
+	if c != nil {
+		b, inMemory = &c.backlog, c.inMemory
+	}
+	b.mu.Lock()
+	b.lockDisk()
+	messages := inMemory()
+	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
+	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines}
+	if b.parked.count > 0 {
+		s.parked = c.snapshotParked()
+	}
+	b.unlockDisk()
+	b.mu.Unlock()
+	slices.SortFunc(messages, func(a, b *Message) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	s.memory = append(singles(messages), packed...)
+	if newestFirst {
+		s.disk.Reverse()
+	}
+	return s
+}
+
+// inMemory returns copies of the unfinished messages that are in memory and not packed. mu is held.
+func (c *Channel) inMemory() []*Message {
+	b := &c.backlog
+	messages := slices.DeleteFunc(slices.Collect(maps.Values(b.known)), func(m *Message) bool { return m.finished })
+	for _, p := range append(b.memory.all(), singles(c.deferred)...) {
+		if p.single != nil && b.known[p.single.ID] == nil {
+			messages = append(messages, p.single)
+		}
+	}
+	return cloneForDisk(messages, c.deferralDeadline)
+}
+
+// inMemory is like Channel.inMemory. It includes the messages that the pump is moving.
+func (t *Topic) inMemory() []*Message {
+	var messages []*Message
+	for _, r := range t.backlog.held.from(0) {
+		if r.message != nil {
+			messages = append(messages, r.message)
+		}
+	}
+	for _, p := range t.backlog.memory.all() {
+		if p.single != nil && p.single.ticket == 0 {
+			messages = append(messages, p.single)
+		}
+	}
+	return cloneForDisk(messages, func(m *Message) int64 { return m.notBefore })
+}
+
+// Next implements replication.Cursor.
+func (s *queueSnapshot) Next() ([]replication.Batch, error) {
+	if len(s.memory) > 0 {
+		n := 0
+		for size := 0; n < len(s.memory) && size < protocol.BodyChunk; n++ {
+			size += s.memory[n].size()
+		}
+		part := s.memory[:n]
+		s.memory = s.memory[n:]
+		return toBatches(s.queues, part), nil
+	}
+	if s.disk == nil {
+		return nil, io.EOF
+	}
+	if s.next == nil {
+		s.next, s.stop = iter.Pull2(s.readDisk)
+	}
+	batch, err, ok := s.next()
+	switch {
+	case !ok:
+		return nil, io.EOF
+	case err != nil:
+		return nil, err
+	}
+	return toBatches(s.queues, batch), nil
+}
+
+// withDeadlines returns unread messages with their deadlines.
+func (s *queueSnapshot) withDeadlines(p chunk) []chunk {
+	if s.deadlines.len() == 0 {
+		return []chunk{p}
+	}
+	messages := p.unpacked()
+	for _, m := range messages {
+		m.notBefore = s.deadlines.of(m.ID)
+	}
+	return singles(messages)
+}
+
+var errSnapshotClosed = errors.New("the snapshot was closed")
+
+func (s *queueSnapshot) readDisk(yield func([]chunk, error) bool) {
+	read := func(from *diskqueue.Snapshot, convert func(chunk) []chunk) bool {
+		_, err := from.Read(func(frames []byte, n int) error { // replication notices missing messages itself
+			if batch := convert(chunk{count: n, frames: frames}); len(batch) > 0 && !yield(batch, nil) {
+				return errSnapshotClosed
+			}
+			return nil
+		})
+		if err != nil && err != errSnapshotClosed {
+			yield(nil, err)
+		}
+		return err == nil
+	}
+	if s.parked == nil || read(s.parked.held, s.parked.selectFrom) {
+		read(s.disk, s.withDeadlines)
+	}
+}
+
+// Close implements replication.Cursor.
+func (s *queueSnapshot) Close() {
+	if s.stop != nil {
+		s.stop()
+	}
+	if s.disk != nil {
+		s.disk.Close()
+	}
+	if s.parked != nil {
+		s.parked.held.Close()
+	}
+}
+
+// A parkedSnapshot holds the parked messages of a channel. Their records lie among finished ones.
+type parkedSnapshot struct {
+	held     *diskqueue.Snapshot
+	messages []parkedMessage // the ticket is 0 once selected
+	sorted   bool            // by key
+	epoch    int64           // when queueEnv.clock was 0, in Unix nanoseconds
+}
+
+// snapshotParked returns the parked messages. The caller holds the disk lock and mu.
+func (c *Channel) snapshotParked() *parkedSnapshot {
+	b, now := &c.backlog, c.env.clock()
+	return &parkedSnapshot{
+		epoch:    time.Now().UnixNano() - now,
+		held:     b.store.queue.SnapshotHeld(),
+		messages: slices.AppendSeq(make([]parkedMessage, 0, b.parked.count), b.parked.all()),
+	}
+}
+
+// selectFrom returns the parked messages among held records, with their attempts and deadlines.
+func (s *parkedSnapshot) selectFrom(records chunk) (batch []chunk) {
+	if !s.sorted {
+		slices.SortFunc(s.messages, func(a, b parkedMessage) int { return cmp.Compare(a.key, b.key) })
+		s.sorted = true
+	}
+	for _, m := range records.unpacked() {
+		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkedMessage, key uint64) int { return cmp.Compare(p.key, key) })
+		if found && s.messages[i].ticket != 0 {
+			p := &s.messages[i]
+			m.Attempts, m.notBefore, p.ticket = p.attempts, s.epoch+p.due, 0
+			batch = append(batch, chunk{count: 1, single: m})
+		}
+	}
+	return batch
+}

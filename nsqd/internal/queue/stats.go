@@ -1,0 +1,141 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/beorn7/perks/quantile"
+
+	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/stats"
+)
+
+// QueueStats returns the statistics that f selects, with topics and channels sorted by name. It leaves
+// out the producers, message replication and memory, which the broker does not know.
+func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
+	return stats.Stats{
+		Version: version.Version, Health: b.health.text(), StartTime: b.env.started.Unix(),
+		Topics: b.topics.stats(f), Refusals: b.env.refused(),
+		Crashes: b.env.crashes.measure(time.Now()), UntrustedLookupds: b.env.lookupd.Untrusted(),
+	}
+}
+
+// stats returns the statistics of the topics that f selects, sorted by name.
+func (tt *topicTable) stats(f stats.Filter) (topics []stats.Topic) {
+	if f.Topic == "" {
+		topics = []stats.Topic{} // stays null in JSON if a requested topic does not exist
+	}
+	for _, t := range tt.sorted() {
+		if f.Topic != "" && f.Topic != t.name {
+			continue
+		}
+		if f.Channel != "" && t.FindChannel(f.Channel) == nil {
+			if topics == nil {
+				topics = []stats.Topic{} // as in upstream nsqd
+			}
+			continue
+		}
+		topics = append(topics, t.stats(f))
+	}
+	return topics
+}
+
+func (t *Topic) stats(f stats.Filter) stats.Topic {
+	all := newStream(t.env.opts)
+	channels := []stats.Channel{}
+	for _, c := range t.sorted() {
+		stats := c.stats(f, all)
+		if f.Channel == "" || f.Channel == c.name {
+			channels = append(channels, stats)
+		}
+	}
+	latency := latencyStats(t.env.opts, all)
+	if len(channels) == 0 {
+		latency = stats.Latency{} // without channels, there are no samples
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	queue, _ := t.backlog.measure(time.Now(), t.env.clock(), t.backlog.backendDepth() > 0)
+	depth := t.backlog.depth() + t.passing + t.backlog.moving + t.backlog.outgoing.messages
+	keeps := !t.paused && !t.hasOrdinaryChannel()
+	for i := range channels {
+		stats := &channels[i]
+		if c := t.channels[stats.Name]; c != nil && c.copied {
+			if stats.Copied = true; keeps {
+				stats.Depth, stats.TopicDepth = stats.Depth+depth, depth
+			}
+		}
+	}
+	return stats.Topic{
+		Progress:     queue,
+		Policy:       t.backlog.policyStatus(),
+		Name:         t.name,
+		Channels:     channels,
+		Depth:        depth,
+		BackendDepth: t.backlog.backendDepth(),
+		MessageCount: t.messages.Load(),
+		MessageBytes: t.bytes.Load(),
+		Paused:       t.paused,
+		E2ELatency:   latency,
+	}
+}
+
+// stats returns the channel's statistics, and merges its latency samples into topic.
+func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
+	own := newStream(c.env.opts)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.latency.mergeInto(own)
+	c.latency.mergeInto(topic)
+	wall := time.Now()
+	later := c.backlog.deferredOnDisk(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
+	result := stats.Channel{
+		Name:             c.name,
+		Depth:            c.backlog.depth() + c.backlog.moving + c.backlog.outgoing.messages - later,
+		BackendDepth:     c.backlog.backendDepth() - later,
+		InFlightCount:    c.flights.count,
+		DeferredCount:    int(c.deferredSize().messages + later),
+		MessageCount:     c.messages,
+		RequeueCount:     c.requeues,
+		TimeoutCount:     c.timeouts,
+		FinishCount:      c.finished,
+		ClientCount:      len(c.consumers),
+		Paused:           c.paused,
+		E2ELatency:       latencyStats(c.env.opts, own),
+		ZoneLocalCount:   c.zoneLocal,
+		RegionLocalCount: c.regionLocal,
+		GlobalCount:      c.global,
+		Policy:           c.backlog.policyStatus(),
+	}
+	result.Progress = c.measure(wall, result.BackendDepth > 0)
+	for _, co := range c.consumers {
+		if f.Unready && co.ready == 0 {
+			result.UnreadyCount++
+		}
+	}
+	if f.Clients {
+		result.Clients = make([]stats.Client, 0, len(c.consumers))
+		for _, co := range c.consumers {
+			client := co.describe()
+			co.count(&client, c.env.started)
+			result.Clients = append(result.Clients, client)
+		}
+	}
+	return result
+}
+
+// AddCounts adds the consumer's message counts to the statistics of its client.
+func (co *Consumer) AddCounts(client *stats.Client) {
+	c := co.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	co.count(client, c.env.started)
+}
+
+// count is AddCounts for a caller that holds the channel's mutex. started is queueEnv.started.
+func (co *Consumer) count(client *stats.Client, started time.Time) {
+	if co.finished > 0 {
+		client.LastFinishTime = time.Now().Add(time.Duration(co.lastFinish) - time.Since(started)).Unix()
+	}
+	client.ReadyCount, client.InFlightCount = co.ready, co.inFlight
+	client.MessageCount, client.FinishCount, client.RequeueCount = co.delivered, co.finished, co.requeued
+}

@@ -1,0 +1,175 @@
+package queue
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"nsqraft/internal/progress"
+)
+
+// maxScanned bounds the chunks and messages of each kind that one measurement visits while it holds a
+// queue's mutex. Beyond it, ages and attempt counts are lower bounds.
+const maxScanned = 2048
+
+// meterAt returns the channel's meter, advanced to now by queueEnv.clock. added is the number of
+// messages that the current event has already queued. mu is held.
+func (c *Channel) meterAt(now int64, added int) *progress.Meter {
+	switch {
+	case c.meter == nil:
+		c.meter = progress.NewMeter(time.Duration(now))
+	case c.meter.Due(time.Duration(now)):
+		c.meter.Advance(time.Duration(now), c.backlog.depth()+int64(c.flights.count-added))
+	}
+	return c.meter
+}
+
+// meterResolution is how far apart, in nanoseconds, publishes may be and still share one clock reading.
+const meterResolution = int64(10 * time.Millisecond)
+
+// notePublished records that n messages were queued; batch holds them, or is nil. Reading the clock would cost 3% of a
+// pipelined PUB, so it is skipped while the publish times stay close to c.metered, that of the last
+// batch that read it. mu is held.
+func (c *Channel) notePublished(batch []chunk, n int) {
+	var published int64
+	if len(batch) > 0 {
+		published = batch[0].readySince()
+	}
+	if since := published - c.metered; published == 0 || since < 0 || since >= meterResolution || c.meter == nil {
+		c.metered = published
+		c.meterAt(c.env.clock(), n)
+	}
+	c.meter.Published(n)
+}
+
+// noteService records a change of the consumers or of the pause. mu is held.
+func (c *Channel) noteService() {
+	now := c.env.clock()
+	c.meterAt(now, 0).SetServed(time.Duration(now), len(c.consumers) > 0 && !c.paused)
+}
+
+// noteDeparture records that co has unsubscribed. A consumer that finished messages and then sent CLS
+// has not crashed, even if it leaves prefetched messages in flight. mu is held.
+func (c *Channel) noteDeparture(co *Consumer) {
+	c.noteService()
+	graceful := co.closing && co.finished > 0
+	if now := c.env.clock(); !graceful && co.inFlight > 0 && now-co.subscribed < int64(progress.Window) {
+		c.meter.Abandoned(time.Duration(now))
+	}
+}
+
+// noteTimeout records that the in-flight message m timed out at now. mu is held.
+func (c *Channel) noteTimeout(m *Message, now int64) {
+	c.meterAt(now, 0).Failed(time.Duration(now), 0, 1, m.Attempts)
+	if m.consumer.lastFinish <= m.sent {
+		m.consumer.hungAt = now
+	}
+}
+
+// noteDropped counts n messages that leave the channel without being finished. mu is held.
+func (c *Channel) noteDropped(n int) {
+	if n > 0 {
+		c.dropped += uint64(n)
+		c.meterAt(c.env.clock(), 0).Dropped(n)
+	}
+}
+
+// hung reports whether the consumer recently let a message time out, and has finished nothing since
+// that message was sent. A consumer that takes no more messages does no harm.
+func (co *Consumer) hung(now int64) bool {
+	return co.ready+co.inFlight > 0 && co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
+}
+
+// measure returns the channel's measurements. mu is held.
+func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
+	now := c.env.clock()
+	p := progress.Channel{Finished: c.finished, Dropped: c.dropped}
+	p.Queue, p.MaxAttempts = c.backlog.measure(wall, now, readyOnDisk)
+	for _, m := range c.deferred[:min(len(c.deferred), maxScanned)] {
+		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
+	}
+	scanned := 0
+	for m := range c.backlog.parked.all() {
+		p.MaxAttempts = max(p.MaxAttempts, int(m.attempts))
+		if scanned++; scanned == maxScanned {
+			break
+		}
+	}
+	for _, l := range c.flights.lists {
+		for m, n := l.first, 0; m != nil && n < maxScanned; m, n = m.next, n+1 {
+			p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
+			p.OldestInFlight = max(p.OldestInFlight, progress.Seconds(time.Duration(now-m.sent)))
+		}
+	}
+	for _, co := range c.consumers {
+		if co.hung(now) {
+			if p.HungConsumers++; p.HungConsumers == 1 && co.describe != nil {
+				p.HungConsumer = co.describe().RemoteAddress
+			}
+		}
+	}
+	if c.meter != nil {
+		m := c.meterAt(now, 0)
+		if c.backlog.depth() == 0 && c.flights.count == 0 && c.deferredSize().messages == 0 {
+			m.Cleared()
+		}
+		m.Read(time.Duration(now), wall, &p)
+		m.ReadLagging(&p)
+	}
+	return p
+}
+
+// measure returns the age and size of the backlog, and the highest attempt count in its memory queue.
+// now is wall by queueEnv.clock. readyOnDisk tells whether the disk queue has a message that is not
+// deferred. mu is held.
+func (b *backlog) measure(wall time.Time, now int64, readyOnDisk bool) (q progress.Queue, attempts int) {
+	oldest := wall.UnixNano()
+	for i := range min(b.memory.chunks, maxScanned) {
+		p := &b.memory.buf[(b.memory.head+i)&(len(b.memory.buf)-1)]
+		ready := p.readySince()
+		if m := p.single; m != nil {
+			attempts = max(attempts, int(m.Attempts))
+			if m.due != 0 { // it was deferred until then
+				ready = wall.UnixNano() - (now - m.due)
+			}
+		}
+		oldest = min(oldest, ready)
+	}
+	if b.store != nil {
+		if head := b.store.headSince.Load(); readyOnDisk && head != 0 {
+			oldest = min(oldest, head)
+		}
+		q.DiskBytes = b.store.queue.Bytes()
+	}
+	q.OldestAge = progress.Seconds(time.Duration(wall.UnixNano() - oldest))
+	q.Bytes = q.DiskBytes + b.volatileBytes
+	return q, attempts
+}
+
+// readySince returns when the chunk's first message was published or its initial delay ended, in Unix
+// nanoseconds. It is the publish time while the delay lasts.
+func (p *chunk) readySince() int64 {
+	m := p.single
+	switch {
+	case m == nil:
+		return int64(binary.BigEndian.Uint64(p.frames[4:]))
+	case m.notBefore != 0 && m.notBefore <= time.Now().UnixNano():
+		return m.notBefore
+	}
+	return m.Timestamp
+}
+
+// loadHeadSince reads the publish time of the first message of a newly opened store. Afterwards, put
+// and next maintain it, so that statistics never wait for the disk.
+func (s *store) loadHeadSince() {
+	if s.queue.Depth() == 0 {
+		return
+	}
+	// A read error leaves the age unknown. The first consumer's read reports it.
+	s.queue.Unread()(func(frames []byte, n int) error {
+		s.headSince.Store((&chunk{count: n, frames: frames}).readySince())
+		return errHeadFound
+	})
+}
+
+var errHeadFound = errors.New("found the first message")

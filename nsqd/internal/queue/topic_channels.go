@@ -1,0 +1,157 @@
+package queue
+
+import "errors"
+
+// Channel returns the named channel, and creates it if necessary. name must be valid. A channel that
+// was copied from the registry becomes an ordinary one.
+func (t *Topic) Channel(name string) (*Channel, error) {
+	c, made, err := t.channel(name, false, byRequest)
+	if made {
+		t.announce(name)
+	}
+	return c, err
+}
+
+// announce logs, stores and registers a new ordinary channel.
+func (t *Topic) announce(channel string) {
+	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
+	t.env.metadata.changed(t.name, channel, true)
+}
+
+// A channelOrigin is the reason for creating a channel.
+type channelOrigin int
+
+const (
+	byRequest  channelOrigin = iota // overrides an earlier deletion, and makes a copy ordinary
+	byRegistry                      // fails with ErrClosing after a deletion; the subscription decides whether it is a copy
+	savedCopy                       // nsqd.dat lists it as a copy
+)
+
+// channel is Channel without announce. made reports that the topic has a new ordinary channel.
+func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Channel, made bool, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.isBusy(name) {
+		t.busyChanged.Wait()
+	}
+	if t.closing {
+		return nil, false, ErrClosing
+	}
+	if c, ok := t.channels[name]; ok {
+		if made = c.copied && origin == byRequest; made {
+			t.adopt(c)
+		}
+		return c, made, nil
+	}
+	copied := origin == savedCopy
+	if origin == byRegistry {
+		var wanted bool
+		if wanted, copied = t.subscription.Wants(name); !wanted {
+			return nil, false, ErrClosing
+		}
+	}
+	t.busy[name] = struct{}{}
+	t.mu.Unlock()
+	c, err = newChannel(t, name, paused)
+	t.mu.Lock()
+	delete(t.busy, name)
+	t.busyChanged.Broadcast()
+	if err != nil {
+		return nil, false, err
+	}
+	if version := t.env.metadata.version.Add(1); t.env.metadata.loaded.Load() {
+		c.listedFrom = version
+	}
+	t.channels[name], c.copied = c, copied
+	c.Ref().followPolicy()
+	if t.subscription.ChannelCreated(name, copied) {
+		t.followPause(name, true)
+	}
+	t.reportQueue(c)
+	t.updateDestinations()
+	return c, !copied, nil
+}
+
+func (t *Topic) isBusy(name string) bool {
+	_, busy := t.busy[name]
+	return busy
+}
+
+// FindChannel returns the named channel, or nil if it does not exist.
+func (t *Topic) FindChannel(name string) *Channel {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.channels[name]
+}
+
+// DeleteChannel deletes the channel with its messages and disconnects its consumers. An ephemeral
+// topic is deleted with its last ordinary channel. The deletion is saved in nsqd.dat before DeleteChannel
+// returns; a failed write is retried in the background. It returns ErrChannelNotFound if the
+// channel does not exist.
+func (t *Topic) DeleteChannel(name string) error {
+	t.mu.Lock()
+	for t.isBusy(name) {
+		t.busyChanged.Wait()
+	}
+	// Also if there is no such channel: the subscription may be about to create it.
+	t.subscription.ChannelDeleted(name)
+	c, ok := t.channels[name]
+	ok = ok && !t.closing
+	if !t.closing && !t.ephemeral {
+		defer t.env.metadata.persist()
+	}
+	if ok {
+		t.detach(c)
+	}
+	t.mu.Unlock()
+	if !ok {
+		t.env.metadata.saveSoon()
+		return ErrChannelNotFound
+	}
+	return t.discard(c)
+}
+
+// deleteIfUnused deletes an ephemeral channel, unless it has a consumer again or was already deleted.
+func (t *Topic) deleteIfUnused(c *Channel) {
+	t.mu.Lock()
+	unused := !t.closing && t.channels[c.name] == c && c.closeUnused()
+	if unused {
+		t.detach(c)
+	}
+	t.mu.Unlock()
+	if !unused {
+		return
+	}
+	if err := t.discard(c); err != nil {
+		t.env.log.Error(err.Error(), "topic", t.name, "channel", c.name)
+	}
+}
+
+// detach removes the channel from the topic's map. Its name stays reserved until discard finishes.
+// mu is held.
+func (t *Topic) detach(c *Channel) {
+	t.env.metadata.version.Add(1)
+	delete(t.channels, c.name)
+	t.busy[c.name] = struct{}{}
+	t.updateDestinations()
+}
+
+// discard deletes the messages of a detached channel, disconnects its consumers and frees its name.
+func (t *Topic) discard(c *Channel) error {
+	t.env.log.Info("CHANNEL(" + c.name + "): deleting")
+	err := c.remove()
+	c.backlog.replication.save()
+	t.mu.Lock()
+	delete(t.busy, c.name)
+	t.busyChanged.Broadcast()
+	t.mu.Unlock()
+	if c.copied { // no longer changes, because c is detached
+		t.env.metadata.saveSoon()
+		return err
+	}
+	t.env.metadata.changed(t.name, c.name, false)
+	if t.ephemeral {
+		err = errors.Join(err, t.table.deleteIfUnused(t))
+	}
+	return err
+}

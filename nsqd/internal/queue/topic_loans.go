@@ -1,0 +1,218 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// On a full disk, a topic cannot move its backlog to the disk queues of its channels, although
+// only consuming that backlog frees space. The topic then lends the messages: each channel gets
+// a copy in memory, and the topic keeps its disk record or its share of the disk reserve until
+// every channel has finished the copy or written it to its own disk queue.
+
+// A loan is a message of a topic that channels hold in memory only.
+type loan struct {
+	message   *Message // the topic's
+	borrowers int      // channels that still depend on the message; guarded by loans.mu
+}
+
+// loans tracks the messages that a topic has lent. The zero value is ready to use.
+type loans struct {
+	open map[*loan]struct{} // guarded by the topic's mutex
+
+	mu     sync.Mutex // acquired after the mutexes of the topic and its channels
+	repaid []*loan    // have no borrowers left, and wait for settleLoans
+}
+
+// mayLend reports whether fewer messages are lent than may be kept in memory. mu is held.
+func (t *Topic) mayLend() bool {
+	return int64(len(t.loans.open)) < max(t.env.opts.MemQueueSize, readMessages)
+}
+
+// lend queues a batch from the topic's backlog in the memory of the channels. mu is held.
+func (t *Topic) lend(channels []*Channel, batch []chunk) {
+	if t.loans.open == nil {
+		t.loans.open = make(map[*loan]struct{})
+	}
+	var lent []*loan
+	for _, p := range batch {
+		for _, m := range p.unpacked() {
+			l := &loan{message: m, borrowers: len(channels)}
+			t.loans.open[l] = struct{}{}
+			lent = append(lent, l)
+		}
+	}
+	for _, c := range channels {
+		c.borrow(lent)
+	}
+}
+
+// repay records that one channel no longer depends on the loan. The caller may hold any mutex of
+// the topic or its channels.
+func (t *Topic) repay(l *loan) {
+	t.loans.mu.Lock()
+	defer t.loans.mu.Unlock()
+	if l.borrowers--; l.borrowers > 0 {
+		return
+	}
+	if t.loans.repaid = append(t.loans.repaid, l); len(t.loans.repaid) == 1 {
+		t.env.background.Go(func() {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.settleLoans()
+		})
+	}
+}
+
+// settleLoans finishes the topic's messages that all channels have repaid, and wakes the pump. mu
+// is held.
+func (t *Topic) settleLoans() {
+	t.loans.mu.Lock()
+	repaid := t.loans.repaid
+	t.loans.repaid = nil
+	t.loans.mu.Unlock()
+	var finished []*Message
+	for _, l := range repaid {
+		if _, open := t.loans.open[l]; open {
+			delete(t.loans.open, l)
+			finished = append(finished, l.message)
+		}
+	}
+	if len(t.loans.open) == 0 {
+		t.loans.open = nil
+	}
+	if len(finished) > 0 {
+		t.backlog.finished(singles(finished))
+		t.wakePump()
+	}
+}
+
+// recallLoans returns lent messages to the topic's memory queue: the memory-only ones, or all of
+// them. Channels keep their copies, so these messages may be delivered twice. mu is held.
+func (t *Topic) recallLoans(all bool) {
+	t.settleLoans()
+	for l := range t.loans.open {
+		if all || !l.message.stored() {
+			delete(t.loans.open, l)
+			t.backlog.pushBack(l.message)
+		}
+	}
+}
+
+// cancelLoans forgets all loans, because the topic is being emptied. mu is held.
+func (t *Topic) cancelLoans() {
+	t.loans.open = nil
+	t.wakePump()
+}
+
+// borrowed maps a channel's copies of lent messages to their loans. It is guarded by the channel's
+// mutex.
+type borrowed struct {
+	lender *Topic
+	loans  map[*Message]*loan
+}
+
+// add records that m depends on the loan.
+func (b *borrowed) add(m *Message, l *loan) {
+	if b.loans == nil {
+		b.loans = make(map[*Message]*loan)
+	}
+	m.borrowed, b.loans[m] = true, l
+}
+
+// repay ends the loan of m, if m is borrowed.
+func (b *borrowed) repay(m *Message) {
+	if !m.borrowed {
+		return
+	}
+	m.borrowed = false
+	b.lender.repay(b.loans[m])
+	if delete(b.loans, m); len(b.loans) == 0 {
+		b.loans = nil
+	}
+}
+
+// repayAll ends all loans.
+func (b *borrowed) repayAll() {
+	for m := range b.loans {
+		b.repay(m)
+	}
+}
+
+// borrow queues a copy of each lent message in memory, regardless of --mem-queue-size. The topic's
+// mutex is held.
+func (c *Channel) borrow(lent []*loan) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.deleted {
+		for _, l := range lent {
+			c.topic.repay(l)
+		}
+		return
+	}
+	b := &c.backlog
+	now, wall := c.env.clock(), time.Now().UnixNano()
+	for _, l := range lent {
+		// After a restart or a drain, the channel may already have the message.
+		switch m := b.known[l.message.ID]; {
+		case m == nil && b.isParked(l.message.ID):
+			c.topic.repay(l)
+		case m == nil:
+			m = l.message.forChannel()
+			if b.recovered.inherit(m.ID); b.recovered.includes(m.ID) {
+				b.recovered.size = b.recovered.size.plus(queueSize{1, m.frameSize()})
+			}
+			b.borrowed.add(m, l)
+			b.known[m.ID] = m
+			if m.notBefore > wall {
+				c.deferUntil(m, now+m.notBefore-wall)
+			} else {
+				b.pushBack(m)
+			}
+		case m.borrowed:
+			b.borrowed.repay(m)
+			b.borrowed.add(m, l)
+		default:
+			c.topic.repay(l)
+		}
+	}
+	c.countQueued(nil, len(lent))
+	if e := b.enforcer.Load(); e != nil {
+		e.arm(0)
+	}
+	c.arm(now + int64(readRetry))
+}
+
+// storeBorrowed writes copies of the borrowed messages to the channel's disk queue if they fit,
+// which ends their loans. The caller holds the disk lock and mu, which is released during I/O.
+func (c *Channel) storeBorrowed() {
+	b := &c.backlog
+	if len(b.borrowed.loans) == 0 {
+		return
+	}
+	messages := slices.SortedFunc(maps.Keys(b.borrowed.loans), func(x, y *Message) int {
+		return slices.Compare(x.ID[:], y.ID[:])
+	})
+	copies := cloneForDisk(messages, c.deferralDeadline)
+	c.mu.Unlock()
+	b.store.mark.cover(max(highestNumber(copies), b.recovered.upTo.Load()))
+	c.mu.Lock()
+	b.markRewritten(messages, copies[:c.rewrite(singles(copies))])
+}
+
+// storeBorrowedOnTimer calls storeBorrowed, and schedules a retry while loans remain. mu is held,
+// and released during I/O.
+func (c *Channel) storeBorrowedOnTimer() {
+	b := &c.backlog
+	if len(b.borrowed.loans) > 0 && !b.diskInUse && !c.closing && c.mayRewrite() {
+		b.lockDisk()
+		c.storeBorrowed()
+		b.unlockDisk()
+		c.wakeConsumers(1) // a consumer may have found the disk locked
+	}
+	if len(b.borrowed.loans) > 0 {
+		c.arm(c.env.clock() + int64(readRetry))
+	}
+}

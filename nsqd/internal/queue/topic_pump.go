@@ -1,0 +1,166 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// wakePump wakes a pump that is waiting for capacity in the channels.
+func (t *Topic) wakePump() {
+	select {
+	case t.pumpWake <- struct{}{}:
+	default:
+	}
+}
+
+// capacityOf returns how many messages can move to the channels without being dropped by all ordinary
+// ones. That is unlimited if any of those is durable, and otherwise the largest free capacity. The
+// topic's mutex is held.
+func capacityOf(channels []*Channel) (most int) {
+	for _, c := range channels {
+		if c.copied {
+			continue
+		}
+		if !c.ephemeral {
+			return math.MaxInt
+		}
+		c.mu.Lock()
+		most = max(most, c.backlog.freeSlots())
+		c.mu.Unlock()
+	}
+	return most
+}
+
+// startPump starts runPump if the topic has queued messages and channels to receive them. mu is held.
+func (t *Topic) startPump() {
+	if t.pumping || t.destinations == nil || t.env.held.Load() || t.backlog.depth() == 0 {
+		return
+	}
+	t.pumping = true
+	t.env.background.Go(t.runPump)
+}
+
+// runPump moves the topic's queued messages to its channels, until the topic is empty or has no
+// destination. The messages are safe in the topic, so it waits for capacity instead of letting
+// ephemeral channels drop them.
+func (t *Topic) runPump() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	defer func() {
+		t.pumping = false
+		t.pumpStopped.Broadcast()
+	}()
+	b := &t.backlog
+	for t.destinations != nil && !t.closing && b.depth() > 0 {
+		var err error
+		switch room := capacityOf(t.destinations); {
+		case room == 0 || !t.mayLend():
+			t.mu.Unlock()
+			<-t.pumpWake
+			t.mu.Lock()
+		case b.memory.len() == 0:
+			err = t.readAhead()
+		default:
+			batch := b.memory.popSome(min(room, readMessages))
+			channels := t.receivers(countOf(batch))
+			t.passing = int64(countOf(batch))
+			t.mu.Unlock()
+			err = t.moveToChannels(channels, batch)
+			t.mu.Lock()
+			if t.passing = 0; err != nil {
+				b.memory.pushAll(batch)
+			}
+		}
+		if err != nil { // the next publish or retryPumps restarts the pump
+			t.env.log.Error(err.Error(), "topic", t.name)
+			t.table.retryPumps()
+			return
+		}
+	}
+}
+
+// readAhead appends the next batch from disk to the memory queue. mu is held, and released during
+// I/O.
+func (t *Topic) readAhead() error {
+	b := &t.backlog
+	b.lockDisk()
+	t.mu.Unlock()
+	messages, err := b.store.next()
+	t.mu.Lock()
+	b.unlockDisk()
+	b.memory.pushAll(singles(b.hold(messages)))
+	return err
+}
+
+// moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and
+// finishes the batch in the topic. If a channel lacks disk space, the topic lends it the batch instead.
+// After an error, the caller still owns the batch. mu is not held.
+func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
+	claim, refused := t.admitQueued(channels, batch)
+	defer t.env.reserve.release(claim)
+	given, stored := slices.Clone(batch), false
+	for i := range given {
+		if m := given[i].single; m != nil {
+			stored = stored || m.ticket != 0
+			given[i].single = m.forChannel()
+		}
+	}
+	t.putting.RLock()
+	defer t.putting.RUnlock()
+	if t.backlog.replication.log != nil { // a channel may have been deleted since the pump chose it
+		t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given)
+	}
+	errs := make([]error, len(channels))
+	durabilityOf(t.env.opts).forEachChannel(len(channels), func(i int) {
+		switch c := channels[i]; {
+		case refused != nil && !c.ephemeral:
+			errs[i] = refused
+		case len(channels) == 1:
+			errs[i] = c.put(given, stored)
+		default:
+			errs[i] = c.put(cloneForChannel(given), stored)
+		}
+	})
+	var borrowers []*Channel
+	for i, err := range errs {
+		if isShortage(err) {
+			borrowers = append(borrowers, channels[i])
+		} else if err != nil {
+			return errors.Join(errs...)
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.passing = 0
+	if borrowers != nil {
+		t.lend(borrowers, batch)
+	} else {
+		t.backlog.finished(batch)
+	}
+	return nil
+}
+
+// syncChannels writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it
+// before releasing messages that were moved to the channels, and keeps them after an error. A channel
+// whose messages are all finished causes no error, so that consumers can free a full disk.
+func (t *Topic) syncChannels() error {
+	metadata := t.env.metadata
+	var unsaved error
+	if metadata.loaded.Load() {
+		unsaved = metadata.persist()
+	}
+	var errs []error
+	for _, c := range t.sorted() {
+		if c.backlog.store == nil {
+			continue
+		}
+		queue := c.backlog.store.queue
+		errs = append(errs, queue.Durable())
+		if unsaved != nil && metadata.saved.Load() < c.listedFrom && !queue.Drained() {
+			errs = append(errs, fmt.Errorf("nsqd.dat does not list channel %s yet: %w", c.name, unsaved))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,207 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"nsqraft/nsqd/internal/lookup"
+)
+
+// A channel that the registry adds to an existing topic is a copy: upstream nsqd would not have it. A
+// copy must take nothing from the other channels. It therefore receives messages only together with an
+// ordinary channel, and until the topic has one, the topic keeps its backlog. A subscription or a
+// request to create the channel makes it ordinary. Otherwise it is removed with its name in the registry.
+
+// hasOrdinaryChannel reports whether any channel is not a copy. mu is held.
+func (t *Topic) hasOrdinaryChannel() bool {
+	for _, c := range t.channels {
+		if !c.copied {
+			return true
+		}
+	}
+	return false
+}
+
+// isCopy reports whether c is a copy. The topic's mutex is held.
+func isCopy(c *Channel) bool { return c.copied }
+
+// receivers returns the destinations of n messages. On a nearly full disk, the copies do not receive them,
+// and count them as dropped. A copy has no consumer, so it would use up the reserve and stop all
+// publishes. mu is held.
+func (t *Topic) receivers(n int) []*Channel {
+	if t.ordinary == nil || !t.env.diskLow.Load() {
+		return t.destinations
+	}
+	for _, c := range t.destinations {
+		if c.copied {
+			c.mu.Lock()
+			c.noteDropped(n)
+			c.mu.Unlock()
+		}
+	}
+	return t.ordinary
+}
+
+// adopt makes a copy an ordinary channel. mu is held.
+func (t *Topic) adopt(c *Channel) {
+	c.copied = false
+	t.env.metadata.version.Add(1)
+	t.subscription.ChannelCreated(c.name, false)
+	t.updateDestinations()
+}
+
+// subscribe makes the topic follow the registry. saved is nil for a new topic.
+func (t *Topic) subscribe(saved *savedTopic) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var held bool
+	if saved == nil {
+		t.subscription, held = t.env.lookupd.Subscribe(t.name, follower{t})
+	} else {
+		t.subscription, held = t.env.lookupd.Resume(t.name, follower{t}, saved.Subscription)
+	}
+	t.reportQueue(nil)
+	if held {
+		t.starting++
+		t.backlog.readyCount = startingCapacity
+	}
+}
+
+// A follower applies the registry's channels and pauses to a Topic.
+type follower struct{ topic *Topic }
+
+// Release implements lookup.Topic.
+func (f follower) Release() { f.topic.start() }
+
+// Apply implements lookup.Topic.
+func (f follower) Apply(next func() lookup.Update) error {
+	t := f.topic
+	t.mu.Lock()
+	u := next()
+	if t.destinations == nil { // the topic's backlog must reach all of the new channels
+		t.starting++
+		defer t.start()
+	}
+	var unlisted []*Channel
+	for _, name := range u.Remove {
+		if c := t.channels[name]; c != nil && !t.closing {
+			t.detach(c)
+			unlisted = append(unlisted, c)
+		}
+	}
+	for name, paused := range u.Paused {
+		if !t.followPause(name, paused) {
+			delete(u.Paused, name)
+		}
+	}
+	if t.backlog.replication.log != nil { // the registry may now hold a pause that was local
+		t.reportQueue(nil)
+		for _, c := range t.channels {
+			t.reportQueue(c)
+		}
+	}
+	t.mu.Unlock()
+
+	for name, paused := range u.Paused {
+		t.logPause(name, paused)
+	}
+	if len(u.Skipped) > 0 {
+		t.env.log.Warn("TOPIC("+t.name+"): the registry lists channels that may have been deleted on this nsqd; create them here if they are needed",
+			"channels", strings.Join(u.Skipped, ","))
+	}
+	for _, c := range unlisted {
+		t.removeCopy(c)
+	}
+	var errs []error
+	for _, name := range u.Create {
+		errs = append(errs, t.createListed(name))
+	}
+	if !t.ephemeral && (u.Save || len(u.Paused) > 0 || len(u.Create) > 0) {
+		t.env.metadata.saveSoon()
+	}
+	return errors.Join(errs...)
+}
+
+// createListed creates a channel of the registry, unless it was deleted in the meantime.
+func (t *Topic) createListed(name string) error {
+	c, ordinary, err := t.channel(name, false, byRegistry)
+	if errors.Is(err, ErrClosing) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	copied := c.copied
+	t.mu.Unlock()
+	switch {
+	case ordinary:
+		t.announce(name)
+	case copied:
+		t.env.log.Info("TOPIC(" + t.name + "): channel(" + name + ") is copied from the registry")
+	default: // a client has created it first
+		return nil
+	}
+	if t.subscription.Paused(name) {
+		t.logPause(name, true)
+	}
+	return nil
+}
+
+// removeCopy deletes a detached copy that the registry no longer lists.
+func (t *Topic) removeCopy(c *Channel) {
+	t.env.log.Info("TOPIC("+t.name+"): removing channel("+c.name+"), because the registry no longer lists it and it never had a consumer on this nsqd",
+		"messages", c.unfinished())
+	if err := t.discard(c); err != nil {
+		t.env.log.Error(err.Error(), "topic", t.name, "channel", c.name)
+	}
+}
+
+// followPause sets the pause of a channel, or of the topic if channel is empty, and reports
+// whether it changed. mu is held.
+func (t *Topic) followPause(channel string, paused bool) (changed bool) {
+	if channel == "" {
+		changed, t.paused = t.paused != paused, paused
+		t.updateDestinations()
+	} else if c := t.channels[channel]; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		changed, c.paused = c.paused != paused, paused
+		c.noteService()
+		c.wakeForBacklog()
+	}
+	return changed
+}
+
+func (t *Topic) logPause(channel string, paused bool) {
+	subject, fix := t.describePause(channel)
+	if paused {
+		t.env.log.Warn(subject + " is paused because the registry has a pause for it; to resume, run: " + fix)
+	} else {
+		t.env.log.Info(subject + " is unpaused because it was unpaused in the registry")
+	}
+}
+
+// LogLocalUnpause logs how to clear the registry's pause of the topic, if it has one. It is called for a
+// local unpause, which does not change the registry.
+func (t *Topic) LogLocalUnpause() { t.logLocalUnpause("") }
+
+// LogLocalUnpause is Topic.LogLocalUnpause for a channel.
+func (c *Channel) LogLocalUnpause() { c.topic.logLocalUnpause(c.name) }
+
+// logLocalUnpause is called after a local unpause, which does not change the registry.
+func (t *Topic) logLocalUnpause(channel string) {
+	if t.subscription.Paused(channel) {
+		subject, fix := t.describePause(channel)
+		t.env.log.Info(subject + " is unpaused on this nsqd; while the registry has a pause for it, new nsqds start it paused. To clear that pause, run: " + fix)
+	}
+}
+
+// describePause returns the subject of a log line and the command that unpauses it everywhere.
+func (t *Topic) describePause(channel string) (subject, fix string) {
+	if channel == "" {
+		return fmt.Sprintf("TOPIC(%s): topic", t.name), "nsqctl topic unpause " + t.name
+	}
+	return fmt.Sprintf("TOPIC(%s): channel(%s)", t.name, channel), "nsqctl channel unpause " + t.name + " " + channel
+}

@@ -1,0 +1,24 @@
+package tcp
+
+import (
+	"strings"
+	"testing"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func TestEveryCommandHasARole(t *testing.T) {
+	s, ca := testkit.OpenSecured(t, nil)
+	accesstest.Declared(t, commandRoles, append(accesstest.Commands(t, "commands.go", "run"), "IDENTIFY"))
+	for command, required := range commandRoles {
+		for role := access.Public; required != access.Public && role <= access.Member; role++ {
+			got := testkit.Exchange(t, testkit.DialTLS(t, s, testkit.Presenting(ca, role.String())), command+"\n\x00\x00\x00\x00") // REPLICATE needs a body size
+			if strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < required) {
+				t.Errorf("%s with %s: %q", command, role, got)
+			}
+		}
+	}
+	testkit.Dial(t, s, testkit.Pub("t", "roles do not restrict upstream's commands")).Want("OK")
+}

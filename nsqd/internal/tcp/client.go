@@ -1,0 +1,385 @@
+package tcp
+
+import (
+	"bufio"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue"
+)
+
+const (
+	// maxResponses bounds the bytes of responses that are buffered while more commands are read.
+	maxResponses = 16 << 10
+
+	// maxResponseDelay is the time after which buffered responses are written between two commands.
+	maxResponseDelay = 10 * time.Millisecond
+
+	// maxWrite is the approximate number of message bytes per write.
+	maxWrite = 64 << 10
+
+	// disconnectTimeout bounds the time for processing the remaining commands of a client that is being
+	// disconnected.
+	disconnectTimeout = time.Second
+
+	// lingerTimeout bounds the time for which input is discarded after a fatal error.
+	lingerTimeout = 2 * time.Second
+
+	// unlimitedWrite is the write timeout for a client that has disabled heartbeats.
+	unlimitedWrite = time.Minute
+)
+
+// clientState is a client's protocol state. The numeric values appear in /stats.
+type clientState int32
+
+const (
+	stateInit       clientState = 0
+	stateSubscribed clientState = 3
+	stateClosing    clientState = 4
+)
+
+// A client is one TCP connection. The goroutine in serve reads its commands and responds to them.
+// After SUB, a second goroutine, in deliver, sends it messages.
+type client struct {
+	// Read-only.
+	srv       *Server
+	conn      net.Conn
+	connected time.Time
+
+	// Owned by the goroutine in serve.
+	layer          io.ReadWriter // the connection, or TLS over it
+	in             *bufio.Reader // reads from layer, through a decompressor if one was negotiated
+	responses      []byte        // buffered, see read
+	lastCommand    time.Time
+	lastFlush      time.Time // the value of lastCommand when responses were last written
+	interrupted    error     // why nsqd stopped reading, unless the client timed out; see read
+	matchesInOrder bool      // see features.matchesInOrder
+	nextBeat       time.Time
+	deadline       time.Time       // conn's current read deadline
+	upgrading      bool            // a TLS handshake is in progress, so heartbeats must not be sent
+	topic          *queue.Topic    // the topic of the last publish
+	target         string          // the topic name of the publish in progress; see countRefusal
+	consumer       *queue.Consumer // nil until SUB
+	delivering     sync.WaitGroup
+	fins           []protocol.MessageID
+	unloggedErrors int       // see logProtocolError
+	lastErrorLog   time.Time // when logProtocolError last logged
+	sampleRate     int32
+	timeout        time.Duration       // message timeout
+	coalesce       time.Duration       // see queue.ConsumerConfig
+	replica        *replicationSession // nil until REPLICATE
+	legacy         legacySession
+
+	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
+	disconnecting atomic.Pointer[disconnection] // nil until disconnect
+	done          chan struct{}
+	idle          chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
+
+	// writing is held while a frame is written, so that frames do not interleave. Each write times
+	// out after the heartbeat interval.
+	writing     sync.Mutex
+	out         io.Writer
+	flush       func() error // flushes the compressor after a write; nil without compression
+	writeFailed bool         // a write has failed, so further writes are skipped
+
+	mu   sync.Mutex // guards info, which other goroutines read: see stats
+	info clientInfo
+}
+
+// clientInfo holds the client's metadata and the state that /stats reports.
+type clientInfo struct {
+	id, hostname, agent string
+	zone, region        string
+	state               clientState
+	sampleRate          int32
+	snappy, deflate     bool
+	tls                 *tls.ConnectionState // nil without TLS
+	auth                *auth.State
+	consumer            *queue.Consumer   // nil until SUB
+	published           map[string]uint64 // by topic
+}
+
+// A disconnection holds the reason for disconnecting a client and the deadline for reading its
+// remaining commands.
+type disconnection struct {
+	reason error
+	until  time.Time
+}
+
+// disconnect closes the connection after the commands already received have been processed, because
+// discarding a FIN would cause a duplicate delivery. It does not block.
+func (c *client) disconnect(why error) {
+	last := &disconnection{why, time.Now().Add(disconnectTimeout)}
+	if !c.disconnecting.CompareAndSwap(nil, last) {
+		return
+	}
+	c.conn.SetWriteDeadline(last.until)
+	// After CloseRead, data already received can still be read, followed by EOF. An error means
+	// that the connection is already closed.
+	if half, ok := c.conn.(interface{ CloseRead() error }); ok {
+		half.CloseRead()
+	} else {
+		c.conn.Close()
+	}
+}
+
+// end releases the client's replication session and subscription, and waits for deliver to exit.
+// reason is the result of serve. closeWrite must have been called.
+func (c *client) end(reason error) {
+	close(c.done)
+	c.legacy.close()
+	if c.replica != nil {
+		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))
+	}
+	if c.consumer == nil {
+		return
+	}
+	c.delivering.Wait()
+	c.consumer.Unsubscribe(c.state() == stateClosing)
+}
+
+// closeWrite ends the stream of frames, and interrupts a write in deliver. After an error frame, it
+// leaves the connection open for reading if possible, and then returns true: see discardInput.
+func (c *client) closeWrite(reason error) (lingers bool) {
+	_, refused := errors.AsType[*wire.Error](reason)
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && refused {
+		// The interrupted write calls disconnect, which must not stop the reading.
+		c.disconnecting.CompareAndSwap(nil, &disconnection{reason, time.Now()})
+		if half.CloseWrite() == nil {
+			return true
+		}
+	}
+	if c.consumer != nil {
+		c.conn.Close()
+	}
+	return false
+}
+
+// discardInput reads from conn until the client closes it, for at most lingerTimeout. Closing a
+// socket with unread input resets the connection, and a client that is still sending commands could
+// then lose the error frame and the responses before it.
+func discardInput(conn net.Conn) {
+	if conn.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
+		io.Copy(io.Discard, conn)
+	}
+}
+
+func hostOf(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		return host
+	}
+	return address
+}
+
+// setHeartbeat sets the heartbeat interval; 0 disables heartbeats.
+func (c *client) setHeartbeat(interval time.Duration) {
+	c.heartbeat.Store(int64(interval))
+	c.nextBeat = time.Now().Add(interval)
+	c.deadline = time.Time{}.Add(1) // differs from every real deadline, so armRead sets a new one
+}
+
+// read reads from the connection on behalf of the layers above it: TLS, a decompressor and the
+// command buffer. Before it blocks, it writes the buffered responses. While it blocks, it sends
+// heartbeats. It disconnects a client that completes no command within two heartbeat intervals.
+func (c *client) read(p []byte) (int, error) {
+	c.flushResponses()
+	for {
+		if err := c.armRead(); err != nil {
+			return 0, err
+		}
+		n, err := c.conn.Read(p)
+		if n > 0 || err == nil {
+			return n, err
+		}
+		if last := c.disconnecting.Load(); last != nil {
+			if !errors.Is(last.reason, os.ErrDeadlineExceeded) {
+				c.interrupted = last.reason
+			}
+			return 0, last.reason
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) || c.upgrading {
+			return 0, err
+		}
+		interval := time.Duration(c.heartbeat.Load())
+		now := time.Now()
+		if !now.Before(c.nextBeat) {
+			c.writeFrame(protocol.FrameResponse, protocol.Heartbeat)
+			c.nextBeat = now.Add(interval)
+		}
+		if now.Sub(c.lastCommand) >= 2*interval {
+			c.disconnect(fmt.Errorf("the client sent no command for two heartbeat intervals of %v: %w", interval, err))
+		}
+	}
+}
+
+// armRead updates the read deadline if necessary.
+func (c *client) armRead() error {
+	if c.upgrading {
+		return nil // upgradeTLS has set the deadline
+	}
+	if last := c.disconnecting.Load(); last != nil {
+		return c.conn.SetReadDeadline(last.until)
+	}
+	interval := time.Duration(c.heartbeat.Load())
+	want := time.Time{}
+	if interval > 0 {
+		want = c.nextBeat
+		if patience := c.lastCommand.Add(2 * interval); patience.Before(want) {
+			want = patience
+		}
+	}
+	// Keep a deadline that is too early. It costs one more iteration of the loop in read, which is
+	// cheaper than moving the deadline for every command.
+	if c.deadline.Equal(want) || interval > 0 && c.deadline.After(time.Now()) && c.deadline.Before(want) {
+		return nil
+	}
+	c.deadline = want
+	return c.conn.SetReadDeadline(want)
+}
+
+// write writes whole frames.
+func (c *client) write(p []byte) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.writePart(p)
+	c.flushWritten()
+}
+
+// writePart writes part of a frame, and disconnects the client if that fails. c.writing is held.
+func (c *client) writePart(p []byte) {
+	if c.writeFailed {
+		return
+	}
+	if _, err := c.out.Write(p); err != nil {
+		c.writeFailed = true
+		c.disconnect(err)
+	}
+}
+
+// flushWritten flushes the compressor after a series of writePart calls. c.writing is held.
+func (c *client) flushWritten() {
+	if c.writeFailed || c.flush == nil {
+		return
+	}
+	if err := c.flush(); err != nil {
+		c.writeFailed = true
+		c.disconnect(err)
+	}
+}
+
+func appendFrame(b []byte, kind uint32, payload []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)+4))
+	b = binary.BigEndian.AppendUint32(b, kind)
+	return append(b, payload...)
+}
+
+func (c *client) writeFrame(kind uint32, payload []byte) {
+	c.write(appendFrame(make([]byte, 0, 8+len(payload)), kind, payload))
+}
+
+// respond buffers the response to a command. Buffered responses are written together, at the latest
+// before the next read from the connection.
+func (c *client) respond(kind uint32, payload []byte) {
+	c.responses = appendFrame(c.responses, kind, payload)
+	if len(c.responses) > maxResponses {
+		c.flushResponses()
+	}
+}
+
+func (c *client) flushResponses() {
+	if len(c.responses) > 0 {
+		c.write(c.responses)
+		c.responses, c.lastFlush = c.responses[:0], c.lastCommand
+	}
+}
+
+// flushOverdue writes the buffered responses if none were written for maxResponseDelay. One read can
+// hold hundreds of publishes that each wait for a disk or a replica. Without responses or heartbeats
+// during that time, the client would time out.
+func (c *client) flushOverdue() {
+	if len(c.responses) > 0 && c.lastCommand.Sub(c.lastFlush) >= maxResponseDelay {
+		c.flushResponses()
+	}
+}
+
+// deliver sends the channel's messages to the client until the client disconnects or c.disconnect is
+// called.
+func (c *client) deliver() {
+	defer close(c.idle)
+	batch := make([]queue.Delivery, 0, queue.MaxTake)
+	retry := time.NewTimer(0)
+	defer retry.Stop()
+	for c.disconnecting.Load() == nil {
+		batch = c.consumer.Take(batch[:0])
+		if len(batch) == 0 {
+			var due <-chan time.Time
+			wake, retryAfter := c.consumer.Wait()
+			if retryAfter > 0 {
+				retry.Reset(retryAfter)
+				due = retry.C
+			}
+			select {
+			case <-wake:
+				retry.Stop()
+			case <-due:
+			case c.idle <- struct{}{}:
+			case <-c.done:
+				return
+			}
+			continue
+		}
+		c.send(batch)
+		clear(batch)      // do not retain the bodies while idle
+		runtime.Gosched() // let the other woken consumers take their share first
+	}
+}
+
+var writeBuffers = sync.Pool{New: func() any {
+	b := make([]byte, 0, maxWrite)
+	return &b
+}}
+
+// send writes messages to the client, in one write if they fit in maxWrite bytes.
+func (c *client) send(batch []queue.Delivery) {
+	pooled := writeBuffers.Get().(*[]byte)
+	defer writeBuffers.Put(pooled)
+	b := (*pooled)[:0]
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	for i := range batch {
+		d := &batch[i]
+		b = binary.BigEndian.AppendUint32(b, uint32(4+protocol.HeaderSize+len(d.Body)))
+		b = binary.BigEndian.AppendUint32(b, protocol.FrameMessage)
+		b = binary.BigEndian.AppendUint64(b, uint64(d.Timestamp))
+		b = binary.BigEndian.AppendUint16(b, d.Attempts)
+		b = append(b, d.ID[:]...)
+		if len(b)+len(d.Body) <= cap(b) {
+			b = append(b, d.Body...)
+		} else {
+			c.writePart(b)
+			b = b[:0]
+			c.writePart(d.Body)
+		}
+		if cap(b)-len(b) < 8+protocol.HeaderSize {
+			c.writePart(b)
+			b = b[:0]
+		}
+	}
+	if len(b) > 0 {
+		c.writePart(b)
+	}
+	c.flushWritten()
+}

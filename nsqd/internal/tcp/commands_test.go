@@ -1,0 +1,223 @@
+package tcp
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/stats"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func TestHeartbeats(t *testing.T) {
+	testkit.InLab(t, func(o *options.Options) { o.ClientTimeout = time.Minute }, func(l *testkit.Lab) {
+		// Who does not answer is closed with the second.
+		p, begun := l.Dial(), time.Now()
+		p.WantHeartbeat()
+		testkit.Elapsed(t, begun, 30*time.Second, "a heartbeat")
+		p.WantHeartbeat()
+		if _, _, err := p.Next(); err == nil {
+			t.Error("a client that answers no heartbeat gets more")
+		}
+		testkit.Elapsed(t, begun, 60*time.Second, "the end")
+
+		// Who answers stays, at any pace.
+		p, begun = l.Dial(testkit.Identify(`"heartbeat_interval":1000`)), time.Now()
+		p.Want("OK")
+		for i := range 10 {
+			p.WantHeartbeat()
+			testkit.Elapsed(t, begun, time.Duration(i+1)*time.Second, "a heartbeat")
+			p.Say("NOP\n")
+		}
+		p.WantHeartbeat()
+		p.WantHeartbeat()
+		p.WantClosed()
+
+		// A client that is never silent gets them all the same.
+		p = l.Dial(testkit.Identify(`"heartbeat_interval":1000`))
+		p.Want("OK")
+		beats := 0
+		for range 50 {
+			time.Sleep(100 * time.Millisecond)
+			p.Say(testkit.Pub("busy#ephemeral", "x"))
+			for answered := false; !answered; {
+				_, payload, err := p.Next()
+				if err != nil {
+					t.Fatal(err)
+				}
+				if answered = string(payload) == "OK"; !answered {
+					beats++
+				}
+			}
+		}
+		if beats < 4 || beats > 5 {
+			t.Errorf("%d heartbeats in 5 s, want one each", beats)
+		}
+		if err := serverOf(l.TCP).queues.FindTopic("busy#ephemeral").Empty(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestWithoutHeartbeats(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		p := l.Dial(testkit.Identify(`"heartbeat_interval":-1`))
+		p.Want("OK")
+		p.Patience = 3 * time.Hour
+		if _, payload, err := p.Next(); err == nil {
+			t.Errorf("got %q, want nothing for hours", payload)
+		}
+		p.Say(testkit.Sub("t", "c"))
+		p.Want("E_INVALID cannot SUB with heartbeats disabled")
+		p.WantClosed()
+	})
+}
+
+func TestStartClose(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		p := l.Consumer("t", "c", 2)
+		l.Publish("t", "1", "2", "3")
+		one, two := p.WantMessage("1", 1), p.WantMessage("2", 1)
+		p.Say("CLS\n")
+		p.Want("CLOSE_WAIT")
+		if c := l.Channel("t", "c"); c.Clients[0].State != 4 {
+			t.Errorf("state %d, want 4", c.Clients[0].State)
+		}
+		p.Say(fmt.Sprintf("RDY 5\nTOUCH %s\n", one.ID))
+		p.Fin(one)
+		p.Say(fmt.Sprintf("REQ %s 0\n", two.ID))
+		p.WantNone(time.Minute)
+		other := l.Consumer("t", "c", 10)
+		other.Fin(other.WantMessage("3", 1))
+		other.Fin(other.WantMessage("2", 2))
+		p.Say("CLS\n")
+		p.Want("E_INVALID cannot CLS in current state")
+		p.WantClosed()
+		p = l.Dial("CLS\n")
+		p.Want("E_INVALID cannot CLS in current state")
+		p.WantClosed()
+	})
+}
+
+// Answers come in the order of the commands, however they arrive.
+func TestPipelining(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		var say strings.Builder
+		var want []string
+		for range 2000 {
+			say.WriteString(testkit.Pub("t#ephemeral", "m"))
+			want = append(want, "OK")
+		}
+		say.WriteString("NOP\r\n" + testkit.DPub("t#ephemeral", "", "m") + "PUB t$\n")
+		want = append(want, "OK", `E_BAD_TOPIC PUB topic name "t$" is not valid`)
+		p := l.Dial(say.String())
+		p.Want(want...)
+		p.WantClosed()
+
+		p = l.Dial()
+		for _, b := range []byte(testkit.Pub("t#ephemeral", "m") + "SUB t#ephemeral c\n") { // byte by byte
+			p.Say(string(b))
+			synctest.Wait()
+		}
+		p.Want("OK", "OK")
+	})
+}
+
+// The answer to SUB is the first a consumer hears.
+func TestAnswerBeforeTheFirstMessage(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		for range 20 {
+			l.Publish("t", "m")
+			p := l.Dial(testkit.Sub("t", "c"), "RDY 1\n")
+			p.Want("OK")
+			p.Fin(p.WantMessage("m", 1))
+			synctest.Wait()
+			p.Conn.Close()
+			synctest.Wait()
+		}
+	})
+}
+
+func TestSubscribeErrors(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		id := " 0123456789abcdef"
+		for say, want := range map[string]string{
+			"SUB t\n":                          "E_INVALID SUB insufficient number of parameters",
+			"SUB t$ c\n":                       `E_BAD_TOPIC SUB topic name "t$" is not valid`,
+			"SUB t c$\n":                       `E_BAD_CHANNEL SUB channel name "c$" is not valid`,
+			"SUB t c\nSUB t c\n":               "E_INVALID cannot SUB in current state",
+			"SUB t c\n" + testkit.Identify(""): "E_INVALID cannot IDENTIFY in current state",
+			"SUB t c\nAUTH\n":                  "E_INVALID cannot AUTH in current state",
+			"FIN" + id + "\n":                  "E_INVALID cannot FIN in current state",
+			"REQ" + id + " 0\n":                "E_INVALID cannot REQ in current state",
+			"TOUCH" + id + "\n":                "E_INVALID cannot TOUCH in current state",
+			"SUB t c\nFIN\n":                   "E_INVALID FIN insufficient number of params",
+			"SUB t c\nREQ" + id + "\n":         "E_INVALID REQ insufficient number of params",
+			"SUB t c\nTOUCH\n":                 "E_INVALID TOUCH insufficient number of params",
+			"SUB t c\nFIN 1234\n":              "E_INVALID invalid message ID",
+			"SUB t c\nREQ" + id + "0 0\n":      "E_INVALID invalid message ID",
+			"AUTH x\n":                         "E_INVALID AUTH invalid number of parameters",
+			"AUTH\n" + testkit.Sized("secret"): "E_AUTH_DISABLED AUTH disabled",
+			"hello\n":                          "E_INVALID invalid command hello",
+			"\n":                               "E_INVALID invalid command ",
+			"PUB\n":                            "E_INVALID PUB insufficient number of parameters",
+			"MPUB\n":                           "E_INVALID MPUB insufficient number of parameters",
+			"MPUB t$\n":                        `E_BAD_TOPIC E_BAD_TOPIC MPUB topic name "t$" is not valid`,
+		} {
+			p := l.Dial(say)
+			if strings.HasPrefix(say, "SUB t c\n") {
+				p.Want("OK")
+			}
+			p.Want(want)
+			p.WantClosed()
+		}
+		p := l.Connect()
+		p.Say("  V1")
+		p.Want("E_BAD_PROTOCOL")
+		p.WantClosed()
+	})
+}
+
+func TestStatsOfClients(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		begun := time.Now().Unix()
+		p := l.Dial(testkit.Identify(`"client_id":"id","hostname":"host","user_agent":"agent/1"`), testkit.MPub("b", "1", "2"), testkit.Pub("a", "1"), testkit.Pub("c", "1"), testkit.Pub("a", "2"))
+		p.Want("OK", "OK", "OK", "OK", "OK")
+		c := l.Consumer("a", "x", 10)
+		m := c.WantMessage("1", 1)
+		c.WantMessage("2", 1)
+		c.Fin(m)
+		time.Sleep(time.Second)
+		s := l.Stats(stats.Filter{Clients: true})
+		if len(s.Producers) != 1 {
+			t.Fatalf("%d producers, want 1", len(s.Producers))
+		}
+		got := s.Producers[0]
+		if want := []stats.PubCount{{Topic: "a", Count: 2}, {Topic: "b", Count: 2}, {Topic: "c", Count: 1}}; !slices.Equal(got.PubCounts, want) {
+			t.Errorf("pub_counts %v, want %v", got.PubCounts, want)
+		}
+		if got.ClientID != "id" || got.Hostname != "host" || got.UserAgent != "agent/1" || got.Version != "V2" || got.State != 0 ||
+			got.RemoteAddress != p.Conn.LocalAddr().String() || got.ConnectTime != begun {
+			t.Errorf("of the producer: %+v", got)
+		}
+		got = l.Channel("a", "x").Clients[0]
+		if got.ClientID != "peer" || got.Hostname != "peer" || got.State != 3 || got.ReadyCount != 10 || got.InFlightCount != 1 ||
+			got.MessageCount != 2 || got.FinishCount != 1 || got.RequeueCount != 0 || got.PubCounts != nil {
+			t.Errorf("of the consumer: %+v", got)
+		}
+		p.Conn.Close()
+		synctest.Wait()
+		if s := l.Stats(stats.Filter{Clients: true}); s.Producers != nil {
+			t.Errorf("producers that are gone: %v", s.Producers)
+		}
+		for _, topic := range []string{"a", "b", "c"} {
+			if err := l.DeleteTopic(topic); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

@@ -1,0 +1,10 @@
+// Package tcp serves protocol V2: the commands of publishers and consumers, TLS and compression, and
+// the commands with which other nsqds replicate messages. Package queue stores and schedules the messages.
+//
+// A client is one connection. The goroutine in client.serve reads its commands and buffers their
+// responses. It collects the FINs that arrived together, and finishes them in one call. After SUB, the
+// goroutine in client.deliver takes batches of messages and writes them; client.end waits for it.
+// Server.Close waits for all connections.
+//
+// client.writing is held while a frame is written, and its holder blocks only on that client.
+package tcp

@@ -1,0 +1,13 @@
+package tcp_test
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	_ "nsqraft/nsqd" // sets testhook.New
+)
+
+// sets testhook.New
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -1,0 +1,135 @@
+package tcp
+
+import (
+	"errors"
+	"time"
+
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue"
+)
+
+// publish handles PUB.
+func (c *client) publish(params [][]byte) ([]byte, error) { return c.countRefusal(c.runPUB(params)) }
+
+// publishDeferred handles DPUB.
+func (c *client) publishDeferred(params [][]byte) ([]byte, error) {
+	return c.countRefusal(c.runDPUB(params))
+}
+
+// publishMany handles MPUB.
+func (c *client) publishMany(params [][]byte) ([]byte, error) {
+	return c.countRefusal(c.runMPUB(params))
+}
+
+func (c *client) runPUB(params [][]byte) ([]byte, error) {
+	if len(params) < 2 {
+		return nil, invalid("PUB insufficient number of parameters")
+	}
+	return c.publishOne("PUB", params[1], 0)
+}
+
+func (c *client) runDPUB(params [][]byte) ([]byte, error) {
+	if len(params) < 3 {
+		return nil, invalid("DPUB insufficient number of parameters")
+	}
+	if !wire.ValidTopic(string(params[1])) {
+		return nil, protocol.Errorf("E_BAD_TOPIC", "DPUB topic name %q is not valid", params[1])
+	}
+	delay, err := parseDelay(params[2])
+	if err != nil {
+		return nil, invalid("DPUB could not parse timeout %s", params[2])
+	}
+	if most := options.MaxDefer(c.srv.opts); delay > most {
+		return nil, invalid("DPUB timeout %s out of range 0-%d", params[2], most.Milliseconds())
+	}
+	return c.publishOne("DPUB", params[1], delay)
+}
+
+func (c *client) publishOne(command string, topic []byte, delay time.Duration) ([]byte, error) {
+	if !wire.ValidTopic(string(topic)) {
+		return nil, protocol.Errorf("E_BAD_TOPIC", "%s topic name %q is not valid", command, topic)
+	}
+	name := string(topic)
+	c.target = name
+	size, err := protocol.ReadSize(c.in)
+	if err != nil {
+		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body size", command)
+	}
+	if size <= 0 {
+		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s invalid message body size %d", command, size)
+	}
+	if most := c.srv.opts.MaxMsgSize; int64(size) > most {
+		return nil, queue.TooLarge(protocol.Errorf("E_BAD_MESSAGE", "%s message too big %d > %d", command, size, most))
+	}
+	var one queue.Batch
+	if err := one.Read(c.in, int(size), 0); err != nil {
+		return nil, protocol.Errorf("E_BAD_MESSAGE", "%s failed to read message body", command)
+	}
+	if err := c.authorize(command, name, ""); err != nil {
+		return nil, err
+	}
+	if err := c.put(name, &one, delay); err != nil {
+		return nil, queue.Refuse(protocol.Errorf("E_"+command+"_FAILED", "%s failed %v", command, err), queue.RefusalReason(err))
+	}
+	return okText, nil
+}
+
+// put publishes to the named topic, and creates it if necessary.
+func (c *client) put(name string, s *queue.Batch, delay time.Duration) error {
+	if c.topic == nil || c.topic.Name() != name {
+		t, err := c.srv.queues.Topic(name)
+		if err != nil {
+			return err
+		}
+		c.topic = t
+	}
+	err := c.topic.PublishBatch(s, delay)
+	if errors.Is(err, queue.ErrClosing) { // the topic was deleted: recreate it, unless the server is closing
+		if c.topic, err = c.srv.queues.Topic(name); err != nil {
+			return err
+		}
+		err = c.topic.PublishBatch(s, delay)
+	}
+	if err == nil {
+		c.countPublished(name, s.Len())
+	}
+	return err
+}
+
+func (c *client) runMPUB(params [][]byte) ([]byte, error) {
+	if len(params) < 2 {
+		return nil, invalid("MPUB insufficient number of parameters")
+	}
+	name := string(params[1])
+	c.target = name
+	if !wire.ValidTopic(name) {
+		// The code is repeated, as in upstream's text, which clients may match.
+		return nil, protocol.Errorf("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
+	}
+	if err := c.authorize("MPUB", name, ""); err != nil {
+		return nil, err
+	}
+	if _, err := c.srv.queues.Topic(name); err != nil {
+		return nil, queue.Refuse(protocol.Errorf("E_MPUB_FAILED", "MPUB failed %v", err), queue.RefusalReason(err))
+	}
+	size, err := protocol.ReadSize(c.in)
+	if err != nil {
+		return nil, protocol.Errorf("E_BAD_BODY", "MPUB failed to read body size")
+	}
+	if size <= 0 {
+		return nil, protocol.Errorf("E_BAD_BODY", "MPUB invalid body size %d", size)
+	}
+	if most := c.srv.opts.MaxBodySize; int64(size) > most {
+		return nil, queue.TooLarge(protocol.Errorf("E_BAD_BODY", "MPUB body too big %d > %d", size, most))
+	}
+	many, err := queue.ReadBatch(c.in, c.srv.opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.put(name, many, 0); err != nil {
+		return nil, queue.Refuse(protocol.Errorf("E_MPUB_FAILED", "MPUB failed %v", err), queue.RefusalReason(err))
+	}
+	return okText, nil
+}

@@ -1,0 +1,46 @@
+package tcp
+
+import (
+	"errors"
+
+	"nsqraft/internal/progress"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/queue"
+)
+
+// isQueueFull reports whether err is the refusal of a publish by a size limit.
+func isQueueFull(err error) bool {
+	marked, ok := errors.AsType[queue.Refusal](err)
+	return ok && marked.Reason == progress.QueueFull
+}
+
+// authReasons maps the protocol's error codes to the reasons for failed authentications.
+var authReasons = map[string]string{
+	"E_AUTH_FAILED":  progress.QueryFailed,
+	"E_AUTH_FIRST":   progress.NoAuth,
+	"E_UNAUTHORIZED": progress.Unauthorized,
+}
+
+// countAuthFailure counts a protocol error with the given code if it is a failed authentication.
+func (c *client) countAuthFailure(code string) {
+	if reason, ok := authReasons[code]; ok {
+		c.srv.queues.CountAuthFailure(reason, c.conn.RemoteAddr().String())
+	}
+}
+
+// countRefusal returns the result of a publish command unchanged, and counts it if it is an error.
+func (c *client) countRefusal(response []byte, err error) ([]byte, error) {
+	topic := c.target
+	c.target = ""
+	if err == nil {
+		return response, nil
+	}
+	reason := progress.Invalid
+	if marked, ok := errors.AsType[queue.Refusal](err); ok {
+		reason = marked.Reason
+	} else if e, ok := errors.AsType[*wire.Error](err); ok && authReasons[e.Code] != "" {
+		reason = progress.Unauthorized
+	}
+	c.srv.queues.CountRefusedPublish(reason, topic, c.conn.RemoteAddr().String())
+	return nil, err
+}

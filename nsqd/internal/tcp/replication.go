@@ -1,0 +1,87 @@
+package tcp
+
+import (
+	"io"
+	"strconv"
+
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/replication/legacy"
+)
+
+// Replication is the part of message replication that serves the commands of other nsqds.
+type Replication interface {
+	// AwaitOpen waits until replication runs. It fails if the server closes first.
+	AwaitOpen() error
+	// NewSession returns the replica's end of a connection from a primary. allow authorizes a topic.
+	NewSession(allow func(topic string) error) *replication.Session
+	// Load returns the number by which a primary compares its candidate replicas.
+	Load() int
+	// Legacy returns the replica for primaries of version 0.4.0 and earlier.
+	Legacy() *legacy.Service
+}
+
+// maxReusedRequest is the size in bytes of the largest request buffer that a connection retains.
+const maxReusedRequest = 1 << 20
+
+// A replicationSession is the state of a connection from a primary.
+type replicationSession struct {
+	session *replication.Session
+	buffer  []byte
+}
+
+// replicate handles REPLICATE. The client is authorized before its request is read.
+func (c *client) replicate() ([]byte, error) {
+	if err := c.authorizePeer("REPLICATE"); err != nil {
+		return nil, err
+	}
+	if c.replica == nil {
+		if err := c.srv.replication.AwaitOpen(); err != nil {
+			return nil, protocol.Errorf(replication.CodeFailed, "REPLICATE failed: %v", err)
+		}
+		allow := func(topic string) error { return c.authorize("REPLICATE", topic, "") }
+		c.replica = &replicationSession{session: c.srv.replication.NewSession(allow)}
+	}
+	size, err := protocol.ReadSize(c.in)
+	if err != nil {
+		return nil, err
+	}
+	limit := int64(replication.MaxHello)
+	if c.replica.session.Greeted() {
+		limit = c.srv.maxRequest()
+	}
+	if size < 0 || int64(size) > limit {
+		return nil, protocol.Errorf("E_BAD_BODY", "REPLICATE body of %d bytes exceeds %d; raise --max-msg-size on the replica to the primary's value", size, limit)
+	}
+	request, err := readReusing(c, &c.replica.buffer, int(size))
+	if err != nil {
+		return nil, err
+	}
+	return c.replica.session.Handle(request)
+}
+
+// maxRequest returns the size in bytes of the largest replication request that this nsqd accepts.
+func (s *Server) maxRequest() int64 {
+	return replication.RequestOverhead + max(s.opts.MaxMsgSize, s.opts.MaxBodySize)
+}
+
+// readReusing reads n bytes from the client into a reused buffer. The result is valid until the next
+// call.
+func readReusing(c *client, buffer *[]byte, n int) (b []byte, err error) {
+	if n <= cap(*buffer) {
+		_, err = io.ReadFull(c.in, (*buffer)[:n])
+		return (*buffer)[:n], err
+	}
+	if b, err = protocol.ReadBytes(c.in, n); n <= maxReusedRequest {
+		*buffer = b
+	}
+	return b, err
+}
+
+// load handles LOAD, with which a primary that is selecting a replica asks for this nsqd's load.
+func (c *client) load() ([]byte, error) {
+	if err := c.authorizePeer("LOAD"); err != nil {
+		return nil, err
+	}
+	return strconv.AppendInt(nil, int64(c.srv.replication.Load()), 10), nil
+}

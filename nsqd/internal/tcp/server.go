@@ -1,0 +1,162 @@
+package tcp
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/access"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/listen"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue"
+	"nsqraft/nsqd/internal/stats"
+)
+
+// Config holds the dependencies of a Server. All fields are required.
+type Config struct {
+	Options     *options.Options
+	Log         hclog.Logger
+	Queues      *queue.Broker
+	Replication Replication
+	Stopping    context.Context // cancels queries of the auth servers, and failovers
+	Fail        func(error)     // reports the failure of the listener
+}
+
+// Security holds the means to encrypt connections and to authorize clients.
+type Security struct {
+	TLS    *tls.Config                     // nil disables TLS
+	Verify func(tls.ConnectionState) error // checks a client's certificate after the handshake
+	Guard  *access.Guard                   // nil without --auth-file
+	Auth   *auth.Client
+}
+
+// A Server serves protocol V2 on the TCP port.
+type Server struct {
+	// Read-only once a client can connect.
+	opts        *options.Options
+	log         hclog.Logger
+	queues      *queue.Broker
+	replication Replication
+	stopping    context.Context
+	fail        func(error)
+	security    Security
+
+	// Set by Accept.
+	conns *wire.Server
+	addr  net.Addr
+
+	accepting sync.WaitGroup
+	clients   clients
+}
+
+// New returns a Server that does not listen yet.
+func New(c Config) *Server {
+	return &Server{opts: c.Options, log: c.Log, queues: c.Queues, replication: c.Replication, stopping: c.Stopping, fail: c.Fail}
+}
+
+// Secure sets the server's Security. It must precede Open and Accept.
+func (s *Server) Secure(security Security) { s.security = security }
+
+// Addr returns the address of the listener, or nil before Open.
+func (s *Server) Addr() net.Addr { return s.addr }
+
+// Full reports whether --max-connections is reached.
+func (s *Server) Full() bool { return s.conns.Full() }
+
+// Producers returns the statistics of the clients that have published, sorted by address, or nil if
+// there are none.
+func (s *Server) Producers() []stats.Client { return s.clients.producers() }
+
+// Open opens the listener and starts serving.
+func (s *Server) Open() error {
+	ln, err := listen.Listen(s.opts.TCPAddress)
+	if err != nil {
+		return fmt.Errorf("listen (%s) failed - %w", s.opts.TCPAddress, err)
+	}
+	s.Accept(ln)
+	return nil
+}
+
+// Accept starts serving the clients of ln.
+func (s *Server) Accept(ln net.Listener) {
+	s.log.Info("TCP: listening on " + ln.Addr().String())
+	s.addr = ln.Addr()
+	s.conns = wire.NewServer(wire.ServerOptions{Handler: s.serve, Logger: s.log, MaxConns: s.opts.MaxConnections})
+	s.accepting.Go(func() {
+		if err := s.conns.Serve(ln); err != nil {
+			s.fail(err)
+		}
+	})
+}
+
+// Close closes the listener, and disconnects the clients after their received commands have been
+// processed. It does nothing if the server was not opened.
+func (s *Server) Close() error {
+	if s.conns == nil {
+		return nil
+	}
+	s.log.Info("TCP: closing " + s.addr.String())
+	err := s.conns.StopAccepting()
+	s.clients.disconnectAll(queue.ErrClosing)
+	s.conns.Close()
+	s.accepting.Wait()
+	return err
+}
+
+// serve serves one connection. The caller closes the connection when it returns.
+func (s *Server) serve(conn net.Conn) {
+	if lingers := s.serveClient(conn); lingers {
+		discardInput(conn)
+	}
+}
+
+// serveClient runs the commands of a connection and releases the client's state. It returns the
+// result of client.closeWrite.
+func (s *Server) serveClient(conn net.Conn) (lingers bool) {
+	remote := conn.RemoteAddr().String()
+	s.log.Info("TCP: new client(" + remote + ")")
+	c := &client{
+		srv:         s,
+		conn:        conn,
+		connected:   time.Now(),
+		lastCommand: time.Now(),
+		timeout:     s.opts.MsgTimeout,
+		coalesce:    new(features).coalesceLimit(s.opts),
+		done:        make(chan struct{}),
+	}
+	c.lastFlush = c.lastCommand
+	host := hostOf(remote)
+	c.info = clientInfo{id: host, hostname: host}
+	c.layer = baseConn{c}
+	c.out = c.layer
+	c.setHeartbeat(s.opts.ClientTimeout / 2)
+	c.in = bufio.NewReaderSize(c.layer, protocol.ReadBuffer)
+	s.clients.add(c)
+	defer s.clients.remove(c)
+	var err error
+	defer func() {
+		lingers = c.closeWrite(err)
+		c.end(err)
+	}()
+
+	err = c.serve()
+	c.flushResponses() // a failure means that the client has already disconnected
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
+		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")
+	default:
+		s.log.Error("PROTOCOL(V2): ["+remote+"] exiting ioloop", "err", err)
+	}
+	return
+}

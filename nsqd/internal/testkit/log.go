@@ -1,0 +1,42 @@
+package testkit
+
+import (
+	"bytes"
+	"os"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/logline"
+)
+
+// LogBuffer is what has been logged.
+type LogBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (l *LogBuffer) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.buf.Write(p)
+}
+
+func (l *LogBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.buf.String()
+}
+
+// Log shows what is worth a warning, or all with -v and NSQD_LOG set.
+func Log(t interface{ Fatal(...any) }) hclog.Logger {
+	level := hclog.Error
+	if os.Getenv("NSQD_LOG") != "" {
+		level = hclog.Debug
+	}
+	log, err := logline.New(logline.Options{Level: logline.Level(level), Output: os.Stderr})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return log
+}

@@ -1,0 +1,98 @@
+// Package testkit has the helpers that the tests of nsqd and its internal packages share: servers on real
+// sockets or on a simulated network, TCP and HTTP clients, and a fake auth server.
+//
+// A test binary must link package nsqd; see package testhook. This package must not import queue.
+package testkit
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/httpapi"
+	"nsqraft/internal/policy"
+	"nsqraft/internal/wire"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testhook"
+)
+
+// A Server is an nsqd and its components.
+type Server = testhook.Server
+
+// New returns a Server that is not open yet.
+func New(o *options.Options, log hclog.Logger) *Server { return testhook.New(o, log) }
+
+// Routes returns the server's HTTP handlers, to be called without a listener.
+func Routes(t testing.TB, s *Server) *httpapi.Router {
+	t.Helper()
+	routes, err := s.Routes()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return routes
+}
+
+// ReceivePolicies applies policies as if the registry had sent them.
+func ReceivePolicies(t testing.TB, s *Server, policies ...policy.Policy) {
+	t.Helper()
+	list, err := json.Marshal(policies)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Policies.Replace(&wire.Policies{Revision: s.Policies.Current().Revision + 1, List: list})
+}
+
+// Options listen on ports that are free and keep data in a folder of the test.
+func Options(t testing.TB) *options.Options {
+	o := options.Default()
+	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	o.DataPath = t.TempDir()
+	return o
+}
+
+// OpenServer opens a Server that the end of the test closes.
+func OpenServer(t testing.TB, o *options.Options) *Server {
+	t.Helper()
+	if err := o.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	s := New(o, hclog.NewNullLogger())
+	if err := s.Open(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+// StartServer starts a server on free ports, with its data in a folder of the
+// test's own unless change says otherwise, and closes it with the test.
+func StartServer(t testing.TB, change func(*options.Options)) *Server {
+	t.Helper()
+	o := options.Default()
+	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	o.BroadcastAddress = "127.0.0.1"
+	if change != nil {
+		change(o)
+	}
+	if o.DataPath == "" {
+		o.DataPath = t.TempDir()
+	}
+	if err := o.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	s := New(o, Log(t))
+	if err := s.Open(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package nsqd
-
-// prefault does nothing, because only Linux can make a range of pages resident in one call.
-func prefault([]byte) {}

@@ -1,0 +1,130 @@
+package nsqd
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/listen"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func TestPublishToFinish(t *testing.T) {
+	s := testkit.StartServer(t, nil)
+	p := testkit.Dial(t, s, testkit.Pub("orders", "one"), testkit.MPub("orders", "two", "three"))
+	p.Want("OK", "OK")
+	c := testkit.Dial(t, s, testkit.Sub("orders", "archive"), "RDY 10\n")
+	c.Want("OK")
+	for i, want := range []string{"one", "two", "three"} {
+		m := c.Message()
+		if string(m.Body) != want || m.Attempts != 1 {
+			t.Errorf("message %d: %q, attempt %d; want %q, 1", i, m.Body, m.Attempts, want)
+		}
+		c.Fin(m)
+	}
+	c.Say("FIN 0123456789abcdef\n")
+	c.Want("E_FIN_FAILED FIN 0123456789abcdef failed ID not in flight")
+	st := s.Stats(StatsFilter{Clients: true})
+	if got := fmt.Sprint(st.Topics[0].Channels[0].Clients[0].FinishCount); got != "3" {
+		t.Errorf("%s finished", got)
+	}
+}
+
+// A server pushes what it knows, under its own address.
+func TestStatsdOfAServer(t *testing.T) {
+	daemon, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer daemon.Close()
+	o := testkit.Options(t)
+	o.StatsdAddress, o.StatsdInterval, o.BroadcastAddress = daemon.LocalAddr().String(), 100*time.Millisecond, "a.b"
+	s := testkit.OpenServer(t, o)
+	if _, err := s.API.(*Server).Topic("t"); err != nil {
+		t.Fatal(err)
+	}
+	want := fmt.Sprintf("nsq.a_b_%d.topic.t.depth:0|g\n", listen.Port(s.HTTPAddr()))
+	buf := make([]byte, 1000)
+	daemon.SetReadDeadline(time.Now().Add(10 * time.Second))
+	for {
+		n, _, err := daemon.ReadFrom(buf)
+		if err != nil {
+			t.Fatalf("%v before %q came", err, want)
+		}
+		if n > o.StatsdUDPPacketSize {
+			t.Errorf("a packet of %d bytes", n)
+		}
+		if strings.Contains(string(buf[:n]), want) {
+			break
+		}
+	}
+}
+
+func TestTopicsAndChannelsKeepTheirIdentity(t *testing.T) {
+	s := testkit.StartServer(t, nil).API.(*Server)
+	if topic := s.FindTopic("t"); topic != nil {
+		t.Errorf("FindTopic of a missing topic returned %p, want nil", topic)
+	}
+	topic, err := s.Topic("t")
+	if found := s.FindTopic("t"); err != nil || topic == nil || found != topic {
+		t.Fatalf("Topic returned %p, %v, and FindTopic %p", topic, err, found)
+	}
+	if c := topic.FindChannel("c"); c != nil {
+		t.Errorf("FindChannel of a missing channel returned %p, want nil", c)
+	}
+	c, err := topic.Channel("c")
+	if found := topic.FindChannel("c"); err != nil || c == nil || found != c {
+		t.Errorf("Channel returned %p, %v, and FindChannel %p", c, err, found)
+	}
+}
+
+func TestTopicAndChannelForwardTheirMethods(t *testing.T) {
+	s := testkit.StartServer(t, nil).API.(*Server)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := func(list func(int) ([]WaitingMessage, error), bodies string) (ids []MessageID) {
+		t.Helper()
+		messages, err := list(10)
+		must(err)
+		got := ""
+		for _, m := range messages {
+			got, ids = got+string(m.Body), append(ids, m.ID)
+		}
+		if got != bodies {
+			t.Fatalf("the queue has %q, want %q", got, bodies)
+		}
+		return ids
+	}
+	from, err := s.Topic("from")
+	must(err)
+	to, err := s.Topic("to")
+	must(err)
+	c, err := from.Channel("c")
+	must(err)
+	must(from.Publish([][]byte{{'a'}, {'b'}, {'c'}, {'d'}}, 0))
+	ids := want(c.Messages, "abcd")
+	moved, err := c.MoveMessages(ids[:1], to)
+	must(err)
+	if deleted, hurried := c.DeleteMessages(ids[1:2]), c.HurryMessages(ids[3:]); moved != 1 || deleted != 1 || hurried != 1 {
+		t.Errorf("%d messages were moved, %d deleted and %d hurried, want 1 each", moved, deleted, hurried)
+	}
+	want(c.Messages, "dc")
+	want(to.Messages, "a")
+	must(errors.Join(c.Empty(), to.Empty(), c.SetPaused(true), from.SetPaused(true)))
+	want(c.Messages, "")
+	want(to.Messages, "")
+	if got := s.Stats(StatsFilter{Topic: "from"}).Topics[0]; !got.Paused || !got.Channels[0].Paused {
+		t.Errorf("paused is %t for the topic and %t for the channel, want both", got.Paused, got.Channels[0].Paused)
+	}
+	must(from.DeleteChannel("c"))
+	if err := from.DeleteChannel("c"); err != ErrChannelNotFound {
+		t.Errorf("the second deletion returned %v, want %v", err, ErrChannelNotFound)
+	}
+}

@@ -1,0 +1,31 @@
+package nsqd
+
+import (
+	"github.com/hashicorp/go-hclog"
+
+	routing "nsqraft/internal/httpapi"
+	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/replication"
+	"nsqraft/nsqd/internal/testhook"
+)
+
+func init() { testhook.New = newForTests }
+
+// newForTests implements testhook.New.
+func newForTests(opts *Options, log hclog.Logger) *testhook.Server {
+	s := New(opts, log)
+	return &testhook.Server{
+		API: s, Options: opts, Queues: s.queues, TCP: s.tcp, Lookupd: s.lookupd, Policies: s.queues.PolicyStore(),
+		Replication: s.replication, Registry: replicationRegistry{s.lookupd},
+		OpenDataPath: s.openDataPath, Stop: s.stop, Self: s.node,
+		Auth: func() *auth.Client { return s.auth },
+		Node: func() *replication.Node { return s.replication.node },
+		Routes: func() (*routing.Router, error) {
+			api, err := s.newHTTPAPI()
+			if err != nil {
+				return nil, err
+			}
+			return api.Routes(), nil
+		},
+	}
+}
