@@ -16,7 +16,7 @@ import (
 // survives any exit of the process.
 //
 // A backlog is embedded in its topic or channel, the owner, and is guarded by the owner's mutex.
-// The mutex is released while the disk queue is read or emptied; lockDisk provides exclusive access
+// The mutex is released while the disk queue is read or emptied; acquireDisk provides exclusive access
 // during that time.
 type backlog struct {
 	// Read-only.
@@ -31,7 +31,7 @@ type backlog struct {
 	memory     ring
 	reserved   int        // memory slots reserved by calls of put in progress
 	moving     int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
-	diskInUse  bool       // see lockDisk
+	diskInUse  bool       // see acquireDisk
 	diskFree   *sync.Cond // broadcast when diskInUse becomes false, and when a move, an admission or enforcer.run ends
 	held       held       // records that were read from disk and not yet released
 	releasable int64      // records that the next releaseFinished releases
@@ -94,7 +94,7 @@ func (b *backlog) bypassesMemory(stored bool) bool {
 func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) {
 	n := countOf(batch)
 	b.mu.Lock()
-	room := min(n, b.freeSlots())
+	room := min(n, b.freeSlotsLocked())
 	if stored && b.store != nil {
 		room = 0
 	}
@@ -120,8 +120,8 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 	return inMemory, nil
 }
 
-// freeSlots returns how many more messages fit in memory. mu is held.
-func (b *backlog) freeSlots() int {
+// freeSlotsLocked returns how many more messages fit in memory.
+func (b *backlog) freeSlotsLocked() int {
 	room := b.limit - b.memory.len() - b.reserved
 	if b.store == nil {
 		room += int(b.readyCount)
@@ -129,16 +129,15 @@ func (b *backlog) freeSlots() int {
 	return max(0, room)
 }
 
-// commitPut adds the messages returned by put to the memory queue and ends their reservation. mu is
-// held.
-func (b *backlog) commitPut(inMemory []chunk) {
+// commitPutLocked adds the messages returned by put to the memory queue and ends their reservation.
+func (b *backlog) commitPutLocked(inMemory []chunk) {
 	b.reserved -= countOf(inMemory)
 	b.memory.pushAll(inMemory)
-	b.account(diskSize(inMemory))
+	b.accountLocked(diskSize(inMemory))
 }
 
-// pushBack appends a message that was already read or delivered to the memory queue. mu is held.
-func (b *backlog) pushBack(m *Message) { b.memory.push(chunk{count: 1, single: m}) }
+// pushBackLocked appends a message that was already read or delivered to the memory queue.
+func (b *backlog) pushBackLocked(m *Message) { b.memory.push(chunk{count: 1, single: m}) }
 
 // onDisk returns the number of unread records in the disk queue, including copies. mu need not be
 // held.
@@ -149,40 +148,38 @@ func (b *backlog) onDisk() int64 {
 	return b.store.queue.Depth()
 }
 
-// backendDepth returns the number of messages queued on disk, excluding copies. mu is held.
-func (b *backlog) backendDepth() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
+// backendDepthLocked returns the number of messages queued on disk, excluding copies.
+func (b *backlog) backendDepthLocked() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
 
-// deferredOnDisk returns how many messages queued on disk are deferred beyond now, in Unix
-// nanoseconds. The result may be too low; see deferredCopies. mu is held.
-func (b *backlog) deferredOnDisk(now int64) int64 {
+// deferredOnDiskLocked returns how many messages queued on disk are deferred beyond now, in Unix
+// nanoseconds. The result may be too low; see deferredCopies.
+func (b *backlog) deferredOnDiskLocked(now int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	return min(b.backendDepth(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopies(now)))
+	return min(b.backendDepthLocked(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopiesLocked(now)))
 }
 
-// depth returns the number of queued messages, in memory and on disk. mu is held.
-func (b *backlog) depth() int64 { return int64(b.memory.len()) + b.backendDepth() }
+// depthLocked returns the number of queued messages, in memory and on disk.
+func (b *backlog) depthLocked() int64 { return int64(b.memory.len()) + b.backendDepthLocked() }
 
-// lockDisk acquires the exclusive right to read or empty the disk queue. mu is held, and released
-// while waiting.
-func (b *backlog) lockDisk() {
+// acquireDiskUnlocking acquires the disk lock: the exclusive right to read or empty the disk queue.
+func (b *backlog) acquireDiskUnlocking() {
 	for b.diskInUse {
 		b.diskFree.Wait()
 	}
 	b.diskInUse = true
 }
 
-// unlockDisk releases the lock acquired by lockDisk. mu is held.
-func (b *backlog) unlockDisk() {
+// releaseDiskLocked releases the lock acquired by acquireDisk.
+func (b *backlog) releaseDiskLocked() {
 	b.diskInUse = false
 	b.diskFree.Broadcast()
 }
 
-// hold records that messages were read from disk, and returns those that the backlog does not
-// already have. A message can have two records on disk, because of cloneForDisk or after a crash. mu is
-// held.
-func (b *backlog) hold(messages []*Message) []*Message {
+// holdLocked records that messages were read from disk, and returns those that the backlog does not
+// already have. A message can have two records on disk, because of cloneForDisk or after a crash.
+func (b *backlog) holdLocked(messages []*Message) []*Message {
 	fresh := messages[:0]
 	for _, m := range messages {
 		known := b.known[m.ID]
@@ -191,10 +188,10 @@ func (b *backlog) hold(messages []*Message) []*Message {
 				b.recovered.subtract(m)
 			}
 			m.ticket = b.held.add(m)
-			b.done(m)
+			b.doneLocked(m)
 			continue
 		}
-		if known == nil && b.isParked(m.ID) { // its earlier record stays
+		if known == nil && b.isParkedLocked(m.ID) { // its earlier record stays
 			b.releasable += b.held.finish(b.held.add(m))
 			b.recovered.remove(m)
 			continue
@@ -208,7 +205,7 @@ func (b *backlog) hold(messages []*Message) []*Message {
 			continue
 		}
 		b.releasable += b.held.finish(known.ticket)
-		b.unreserve(known)
+		b.unreserveLocked(known)
 		if known.finished {
 			known.Body = m.Body // gives the record its weight
 		}
@@ -220,7 +217,7 @@ func (b *backlog) hold(messages []*Message) []*Message {
 			b.unreadCopyBytes = max(0, b.unreadCopyBytes-m.frameSize())
 			if known.finished {
 				b.obsoleteCopies--
-				b.done(known)
+				b.doneLocked(known)
 			}
 		} else {
 			b.recovered.remove(m)
@@ -229,15 +226,14 @@ func (b *backlog) hold(messages []*Message) []*Message {
 	if b.discarded != nil && b.onDisk() == 0 {
 		b.discarded = nil
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 	return fresh
 }
 
-// cloneForDisk returns copies of messages that stay in memory. The caller appends the copies to the
-// disk queue and then calls markRewritten, which releases the earlier records, if there are any. hold
-// recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
-// mu is held.
-func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
+// cloneForDiskLocked returns copies of messages that stay in memory. The caller appends the copies to
+// the disk queue and then calls markRewritten, which releases the earlier records, if there are any.
+// hold recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
+func cloneForDiskLocked(messages []*Message, until func(*Message) int64) []*Message {
 	copies := make([]*Message, len(messages))
 	for i, m := range messages {
 		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m), ticket: m.ticket}
@@ -245,9 +241,9 @@ func cloneForDisk(messages []*Message, until func(*Message) int64) []*Message {
 	return copies
 }
 
-// markRewritten records that copies[i], a copy of messages[i], was written to disk. The caller
+// markRewrittenLocked records that copies[i], a copy of messages[i], was written to disk. The caller
 // holds mu, and has held the disk lock since cloneForDisk.
-func (b *backlog) markRewritten(messages, copies []*Message) {
+func (b *backlog) markRewrittenLocked(messages, copies []*Message) {
 	for i, m := range messages[:len(copies)] {
 		if until := copies[i].notBefore; until != 0 {
 			m.notBefore = until // now recorded in the deadlines file
@@ -255,7 +251,7 @@ func (b *backlog) markRewritten(messages, copies []*Message) {
 		if m.finished { // finished during the write
 			b.obsoleteCopies++
 		} else {
-			b.unreserve(m)
+			b.unreserveLocked(m)
 			b.releasable += b.held.finish(m.ticket)
 		}
 		m.ticket, m.hasUnreadCopy = 0, true
@@ -263,12 +259,12 @@ func (b *backlog) markRewritten(messages, copies []*Message) {
 		b.unreadCopyBytes += copies[i].frameSize()
 		b.known[m.ID] = m
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 }
 
-// evicted forgets messages that left memory for the tail of the disk queue, and releases their
+// evictedLocked forgets messages that left memory for the tail of the disk queue, and releases their
 // earlier records. The caller has held the disk lock since the write, and holds mu.
-func (b *backlog) evicted(batch []chunk) {
+func (b *backlog) evictedLocked(batch []chunk) {
 	b.volatileBytes -= volatileSize(batch)
 	for _, p := range batch {
 		if m := p.single; m != nil {
@@ -277,13 +273,13 @@ func (b *backlog) evicted(batch []chunk) {
 			b.releasable += b.held.finish(m.ticket)
 		}
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 }
 
-// forgetKnown prepares queued or deferred messages for being moved from memory to the tail of the
-// disk queue. It removes them from the index, so that hold does not mistake them for copies. For
-// until, see cloneForDisk. mu is held.
-func (b *backlog) forgetKnown(batch []chunk, until func(*Message) int64) {
+// forgetKnownLocked prepares queued or deferred messages for being moved from memory to the tail of the
+// disk queue. It removes them from the index, so that hold does not mistake them for copies. For until,
+// see cloneForDisk.
+func (b *backlog) forgetKnownLocked(batch []chunk, until func(*Message) int64) {
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			m.notBefore = until(m)
@@ -292,9 +288,9 @@ func (b *backlog) forgetKnown(batch []chunk, until func(*Message) int64) {
 	}
 }
 
-// takeVolatile removes the memory-only messages from the memory queue and returns them. It also sets
-// the memory limit to 0, so that all later messages go to disk. mu is held.
-func (b *backlog) takeVolatile() (only []chunk) {
+// takeVolatileLocked removes the memory-only messages from the memory queue and returns them. It also
+// sets the memory limit to 0, so that all later messages go to disk.
+func (b *backlog) takeVolatileLocked() (only []chunk) {
 	b.limit = 0
 	var stored ring
 	for _, p := range b.memory.take() {
@@ -308,19 +304,19 @@ func (b *backlog) takeVolatile() (only []chunk) {
 	return only
 }
 
-// unreserve is called before a message is finished or marked as stored. It ends the message's loan
-// or its share of the disk reserve; releaseFinished passes the latter on. mu is held.
-func (b *backlog) unreserve(m *Message) {
+// unreserveLocked is called before a message is finished or marked as stored. It ends the message's loan
+// or its share of the disk reserve; releaseFinished passes the latter on.
+func (b *backlog) unreserveLocked(m *Message) {
 	if !m.stored() {
 		b.volatileBytes -= m.diskSize()
 	}
 	b.borrowed.repay(m)
 }
 
-// done marks a message as finished or dropped. Its disk record is released by the next
-// releaseFinished. mu is held.
-func (b *backlog) done(m *Message) {
-	b.unreserve(m)
+// doneLocked marks a message as finished or dropped. Its disk record is released by the next
+// releaseFinished.
+func (b *backlog) doneLocked(m *Message) {
+	b.unreserveLocked(m)
 	if !m.finished {
 		b.recovered.comeBack(m)
 		b.recovered.remove(m)
@@ -342,21 +338,21 @@ func (b *backlog) done(m *Message) {
 	}
 }
 
-// recycle makes a finished message available for reuse, unless a copy of it is unread or may be
-// being written. mu is held.
-func (b *backlog) recycle(m *Message) {
+// recycleLocked makes a finished message available for reuse, unless a copy of it is unread or may be
+// being written.
+func (b *backlog) recycleLocked(m *Message) {
 	if !m.hasUnreadCopy && !b.diskInUse {
 		m.recycle()
 	}
 }
 
-// finished calls done for every message of the batch, and then releaseFinished. The caller must not
-// use the messages afterwards. mu is held.
-func (b *backlog) finished(batch []chunk) {
+// finishedLocked calls done for every message of the batch, and then releaseFinished. The caller must
+// not use the messages afterwards.
+func (b *backlog) finishedLocked(batch []chunk) {
 	for _, p := range batch {
 		if p.single != nil {
-			b.done(p.single)
-			b.recycle(p.single)
+			b.doneLocked(p.single)
+			b.recycleLocked(p.single)
 			continue
 		}
 		b.volatileBytes -= p.diskSize()
@@ -369,16 +365,16 @@ func (b *backlog) finished(batch []chunk) {
 			}
 		}
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 }
 
-// releaseFinished releases the disk records, the disk reserve and the index space of finished
-// messages. mu is held.
-func (b *backlog) releaseFinished() {
+// releaseFinishedLocked releases the disk records, the disk reserve and the index space of finished
+// messages.
+func (b *backlog) releaseFinishedLocked() {
 	b.replication.flush()
-	b.account(0)
+	b.accountLocked(0)
 	b.known = shrunk(b.known, &b.knownPeak)
-	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depth() == 0 {
+	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
 		r.size, r.stale = queueSize{}, false
 	}
 	if b.releasable > 0 {
@@ -397,7 +393,7 @@ func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 	return b.writeReserved(batch, func(size int64) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.account(-size)
+		b.accountLocked(-size)
 	})
 }
 
@@ -467,8 +463,8 @@ func partLength(batch []chunk) (n int) {
 func (b *backlog) empty(meanwhile func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.lockDisk()
-	defer b.unlockDisk()
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
 	b.replication.emptied()
 	if meanwhile != nil {
 		meanwhile()
@@ -481,7 +477,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	clear(b.known)
 	b.borrowed.repayAll()
 	b.volatileBytes = 0
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
 	b.recovered.size, b.recovered.away = queueSize{}, queueSize{}
 	if b.store == nil {

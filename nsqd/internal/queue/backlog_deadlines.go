@@ -160,11 +160,11 @@ func (d *deadlines) len() int {
 func (d *deadlines) of(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.get(id)
+	return d.getLocked(id)
 }
 
-// get is of with mu held.
-func (d *deadlines) get(id MessageID) int64 {
+// getLocked is of with mu held.
+func (d *deadlines) getLocked(id MessageID) int64 {
 	until := d.byID.get(idset.Key(id))
 	return max(until, -until)
 }
@@ -181,7 +181,7 @@ func (d *deadlines) park(id MessageID, until int64) {
 func (d *deadlines) unpark(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	until := d.get(id)
+	until := d.getLocked(id)
 	d.byID.set(idset.Key(id), until)
 	return until
 }
@@ -198,7 +198,7 @@ func (d *deadlines) isParked(id MessageID) bool {
 func (d *deadlines) read(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	until := d.get(id)
+	until := d.getLocked(id)
 	if second := until / 1e9; d.unread[second] > 1 {
 		d.unread[second]--
 	} else if until != 0 {
@@ -226,7 +226,7 @@ func (d *deadlines) countAfter(now int64) (n int64) {
 func (d *deadlines) take(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	until := d.get(id)
+	until := d.getLocked(id)
 	d.byID.set(idset.Key(id), 0)
 	return until
 }

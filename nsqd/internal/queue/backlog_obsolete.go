@@ -38,9 +38,9 @@ const (
 // maxCountedCopies bounds the index entries that deferredCopies examines for one request for stats.
 const maxCountedCopies = 1 << 14
 
-// deferredCopies returns how many unread copies are deferred beyond now, in Unix nanoseconds, or an
-// upper bound if the index is large. mu is held.
-func (b *backlog) deferredCopies(now int64) (n int64) {
+// deferredCopiesLocked returns how many unread copies are deferred beyond now, in Unix nanoseconds, or
+// an upper bound if the index is large.
+func (b *backlog) deferredCopiesLocked(now int64) (n int64) {
 	if b.unreadCopies == 0 || len(b.known) > maxCountedCopies || b.store.deadlines.len() == 0 {
 		return int64(b.unreadCopies)
 	}
@@ -52,13 +52,13 @@ func (b *backlog) deferredCopies(now int64) (n int64) {
 	return n
 }
 
-// skipObsolete reads past the obsolete records of a closing channel if they are near the head of the
-// queue, so that upstream nsqd would not deliver them either. mu is held, and released during I/O.
-func (c *Channel) skipObsolete() {
+// skipObsoleteUnlocking reads past the obsolete records of a closing channel if they are near the head
+// of the queue, so that upstream nsqd would not deliver them either.
+func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
 	for b.obsoleteCopies > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
-		if c.readAhead() != nil {
+		if c.readAheadUnlocking() != nil {
 			return // saveObsolete covers the rest
 		}
 	}
@@ -99,9 +99,11 @@ func (c *Channel) loadObsolete() {
 	b := &c.backlog
 	for id := range ids {
 		b.store.mark.cover(idNumber(id))
+		c.mu.Lock()
 		b.recovered.stale = true // the sizes of the records are unknown
-		b.indexUnread(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
+		b.indexUnreadLocked(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
 		b.obsoleteCopies++
+		c.mu.Unlock()
 	}
 }
 

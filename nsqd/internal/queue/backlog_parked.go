@@ -21,20 +21,20 @@ import (
 // memory queue that such a batch may join.
 const parkThreshold = 4096
 
-// deferredSize returns the size of the deferred messages that are in memory or parked. mu is held.
-func (c *Channel) deferredSize() queueSize {
+// deferredSizeLocked returns the size of the deferred messages that are in memory or parked.
+func (c *Channel) deferredSizeLocked() queueSize {
 	b := &c.backlog
 	return queueSize{int64(len(c.deferred) + b.parked.count), c.deferredBytes + b.parkedBytes}
 }
 
-// shouldPark reports whether a message that is being deferred must be parked. mu is held.
-func (c *Channel) shouldPark(m *Message) bool {
+// shouldParkLocked reports whether a message that is being deferred must be parked.
+func (c *Channel) shouldParkLocked(m *Message) bool {
 	b := &c.backlog
 	return m.ticket > b.compacting && weightOf(len(c.deferred), c.deferredBytes) >= b.parkThreshold
 }
 
-// park parks m, which has a ticket, until m.due. mu is held.
-func (c *Channel) park(m *Message) {
+// parkLocked parks m, which has a ticket, until m.due.
+func (c *Channel) parkLocked(m *Message) {
 	b := &c.backlog
 	delay := m.due - c.env.clock()
 	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
@@ -42,28 +42,28 @@ func (c *Channel) park(m *Message) {
 	b.parkedBytes += m.frameSize()
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
-	c.armForParked()
+	c.armForParkedLocked()
 }
 
-// isParked reports whether the message with the ID is parked. mu is held.
-func (b *backlog) isParked(id MessageID) bool {
+// isParkedLocked reports whether the message with the ID is parked.
+func (b *backlog) isParkedLocked(id MessageID) bool {
 	return b.parked.count > 0 && b.store.deadlines.isParked(id)
 }
 
-// recordOf returns the location of an unreleased record. mu is held.
-func (b *backlog) recordOf(ticket int64) diskqueue.Record {
+// recordOfLocked returns the location of an unreleased record.
+func (b *backlog) recordOfLocked(ticket int64) diskqueue.Record {
 	return b.store.queue.Held(ticket - b.held.first + b.releasable)
 }
 
-// ticketFrom returns the ticket of the first unreleased record at or after the position. If there is
-// none, the result exceeds all tickets. mu is held.
-func (b *backlog) ticketFrom(at diskqueue.Position) int64 {
+// ticketFromLocked returns the ticket of the first unreleased record at or after the position. If there
+// is none, the result exceeds all tickets.
+func (b *backlog) ticketFromLocked(at diskqueue.Position) int64 {
 	return b.held.first + max(0, b.store.queue.HeldBefore(at)-b.releasable)
 }
 
-// earliestParked returns the parked messages that are due first: at most n, none that is due after
-// until, and no more once they reach the weight. mu is held.
-func (b *backlog) earliestParked(n int, until int64, weight int) []parkedMessage {
+// earliestParkedLocked returns the parked messages that are due first: at most n, none that is due after
+// until, and no more once they reach the weight.
+func (b *backlog) earliestParkedLocked(n int, until int64, weight int) []parkedMessage {
 	weight = max(weight, 1)
 	return b.parked.earliest(func(p parkedMessage) bool {
 		accepted := n > 0 && weight > 0 && p.due <= until
@@ -72,15 +72,15 @@ func (b *backlog) earliestParked(n int, until int64, weight int) []parkedMessage
 	})
 }
 
-// readParked returns private copies of parked messages, with nil for each damaged one, and their
-// records. mu is held, and released during I/O.
-func (b *backlog) readParked(list []parkedMessage) ([]*Message, []diskqueue.Record, error) {
+// readParkedUnlocking returns private copies of parked messages, with nil for each damaged one, and
+// their records.
+func (b *backlog) readParkedUnlocking(list []parkedMessage) ([]*Message, []diskqueue.Record, error) {
 	if len(list) == 0 {
 		return nil, nil, nil
 	}
 	records := make([]diskqueue.Record, len(list))
 	for i, p := range list {
-		records[i] = b.recordOf(p.ticket)
+		records[i] = b.recordOfLocked(p.ticket)
 	}
 	b.mu.Unlock()
 	defer b.mu.Lock()
@@ -93,14 +93,14 @@ func (b *backlog) readParked(list []parkedMessage) ([]*Message, []diskqueue.Reco
 	return messages, records, err
 }
 
-// restore removes p from the parked messages and makes m, a copy of its record, take its place. The
-// caller must then queue or defer m. If m is nil because the record is damaged, or if the channel has the
-// message already, restore finishes the record and returns false. mu is held, and the disk lock is free or
-// the caller's.
-func (b *backlog) restore(p parkedMessage, m *Message) bool {
+// restoreLocked removes p from the parked messages and makes m, a copy of its record, take its place.
+// The caller must then queue or defer m. If m is nil because the record is damaged, or if the channel
+// has the message already, restore finishes the record and returns false. The disk lock is free or the
+// caller's.
+func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 	id := MessageID(idset.ID(p.key))
 	b.parked.remove(p.ticket)
-	b.parkedBytes -= int64(frameHeader - headerSize + b.recordOf(p.ticket).Length)
+	b.parkedBytes -= int64(frameHeader - headerSize + b.recordOfLocked(p.ticket).Length)
 	until := b.store.deadlines.unpark(id)
 	if b.known[id] == nil {
 		if m != nil {
@@ -115,11 +115,11 @@ func (b *backlog) restore(p parkedMessage, m *Message) bool {
 	return false
 }
 
-// unpark reads parked messages back into memory. The caller must queue or defer the result. After an
-// error, they stay parked. The caller holds the disk lock and mu, which is released during I/O.
-func (c *Channel) unpark(list []parkedMessage) (restored []*Message, err error) {
+// unparkUnlocking reads parked messages back into memory. The caller must queue or defer the result.
+// After an error, they stay parked. The caller holds the disk lock.
+func (c *Channel) unparkUnlocking(list []parkedMessage) (restored []*Message, err error) {
 	b := &c.backlog
-	messages, _, err := b.readParked(list)
+	messages, _, err := b.readParkedUnlocking(list)
 	if err != nil {
 		c.readAfter = c.env.clock() + int64(readRetry)
 		c.rewriteAfter = c.readAfter
@@ -127,61 +127,60 @@ func (c *Channel) unpark(list []parkedMessage) (restored []*Message, err error) 
 	}
 	restored = messages[:0]
 	for i, m := range messages {
-		if b.restore(list[i], m) {
+		if b.restoreLocked(list[i], m) {
 			restored = append(restored, m)
 		}
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 	return restored, nil
 }
 
-// evictParked moves parked messages to the tail of the disk queue, with their attempt counts and
-// deadlines, and reports whether all of them moved. The others stay parked. The caller holds the disk
-// lock and mu, which is released during I/O.
-func (c *Channel) evictParked(list []parkedMessage) bool {
+// evictParkedUnlocking moves parked messages to the tail of the disk queue, with their attempt counts
+// and deadlines, and reports whether all of them moved. The others stay parked. The caller holds the
+// disk lock.
+func (c *Channel) evictParkedUnlocking(list []parkedMessage) bool {
 	b := &c.backlog
-	messages, err := c.unpark(list)
+	messages, err := c.unparkUnlocking(list)
 	if len(messages) == 0 {
 		return err == nil
 	}
 	for _, m := range messages {
-		if m.notBefore = c.deferralDeadline(m); m.notBefore == 0 {
+		if m.notBefore = c.deferralDeadlineLocked(m); m.notBefore == 0 {
 			b.store.deadlines.take(m.ID)
 		}
 	}
 	batch := singles(messages)
 	b.moving = int64(len(batch))
-	written := c.rewrite(batch)
+	written := c.rewriteUnlocking(batch)
 	b.moving = 0
-	b.evicted(batch[:written])
+	b.evictedLocked(batch[:written])
 	for _, m := range messages[written:] {
-		c.park(m)
+		c.parkLocked(m)
 	}
 	if e := b.enforcer.Load(); e != nil {
-		e.arm(0) // they may expire without a consumer
+		e.armLocked(0) // they may expire without a consumer
 	}
 	return written == len(batch)
 }
 
-// evictAllParked is evictParked for all parked messages of a closing channel, whose records must be
-// released with the finished ones between them. It stops at the first failure. mu is held, and released
-// during I/O.
-func (c *Channel) evictAllParked() {
+// evictAllParkedUnlocking is evictParked for all parked messages of a closing channel, whose records
+// must be released with the finished ones between them. It stops at the first failure.
+func (c *Channel) evictAllParkedUnlocking() {
 	b := &c.backlog
-	b.lockDisk()
-	defer b.unlockDisk()
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
 	for from := b.held.first; b.parked.count > 0; {
-		list := b.parkedFrom(from, parkThreshold)
-		if !c.evictParked(list) {
+		list := b.parkedFromLocked(from, parkThreshold)
+		if !c.evictParkedUnlocking(list) {
 			return
 		}
 		from = list[len(list)-1].ticket + 1
 	}
 }
 
-// parkedFrom returns the parked messages in queue order, from the ticket on, until they reach the
-// weight. mu is held.
-func (b *backlog) parkedFrom(ticket int64, weight int) (list []parkedMessage) {
+// parkedFromLocked returns the parked messages in queue order, from the ticket on, until they reach the
+// weight.
+func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkedMessage) {
 	for ticket, r := range b.held.from(ticket) {
 		if !r.parked() {
 			continue
@@ -195,9 +194,9 @@ func (b *backlog) parkedFrom(ticket int64, weight int) (list []parkedMessage) {
 	return list
 }
 
-// crowded reports whether so many messages wait in memory, for a consumer or for the dead-letter topic,
-// that parked ones must not join them. mu is held.
-func (c *Channel) crowded() bool {
+// crowdedLocked reports whether so many messages wait in memory, for a consumer or for the dead-letter
+// topic, that parked ones must not join them.
+func (c *Channel) crowdedLocked() bool {
 	b := &c.backlog
 	weight := weightOf(b.memory.len(), b.memory.bytes)
 	if e := b.enforcer.Load(); e != nil {
@@ -206,76 +205,75 @@ func (c *Channel) crowded() bool {
 	return weight > b.parkThreshold
 }
 
-// unparkAt returns when unparkOnTimer has work, by queueEnv.clock. mu is held.
-func (c *Channel) unparkAt() int64 {
+// unparkAtLocked returns when unparkOnTimer has work, by queueEnv.clock.
+func (c *Channel) unparkAtLocked() int64 {
 	at := max(c.backlog.parked.firstDue(), c.readAfter)
-	if c.crowded() {
+	if c.crowdedLocked() {
 		return max(at, c.rewriteAfter)
 	}
 	return at
 }
 
-// armForParked arms the timer for the parked messages. mu is held.
-func (c *Channel) armForParked() {
+// armForParkedLocked arms the timer for the parked messages.
+func (c *Channel) armForParkedLocked() {
 	if c.backlog.parked.count > 0 && !c.unparking {
-		c.arm(c.unparkAt())
+		c.armLocked(c.unparkAtLocked())
 	}
 }
 
-// unparkOnTimer queues one batch of the parked messages that are due, and schedules the next. If the
-// consumers do not keep up, the batch goes to the tail of the disk queue; on a full disk, it waits for
-// them. mu is held, and released during I/O.
-func (c *Channel) unparkOnTimer() {
-	defer c.armForParked()
-	if c.unparking || c.unparkAt() > c.env.clock() {
+// unparkOnTimerUnlocking queues one batch of the parked messages that are due, and schedules the next.
+// If the consumers do not keep up, the batch goes to the tail of the disk queue; on a full disk, it
+// waits for them.
+func (c *Channel) unparkOnTimerUnlocking() {
+	defer c.armForParkedLocked()
+	if c.unparking || c.unparkAtLocked() > c.env.clock() {
 		return
 	}
 	b := &c.backlog
 	c.unparking = true
-	b.lockDisk()
-	if now := c.env.clock(); !c.closing && c.unparkAt() <= now {
-		c.queueParked(b.earliestParked(math.MaxInt, now, b.parkThreshold))
+	b.acquireDiskUnlocking()
+	if now := c.env.clock(); !c.closing && c.unparkAtLocked() <= now {
+		c.queueParkedUnlocking(b.earliestParkedLocked(math.MaxInt, now, b.parkThreshold))
 	}
-	b.unlockDisk()
+	b.releaseDiskLocked()
 	c.unparking = false
-	c.compactLater()
-	c.wakeForBacklog()
+	c.compactLaterLocked()
+	c.wakeForBacklogLocked()
 }
 
-// queueParked makes due parked messages ready. The caller holds the disk lock and mu, which is released
-// during I/O.
-func (c *Channel) queueParked(list []parkedMessage) {
-	if c.crowded() {
-		c.evictParked(list)
+// queueParkedUnlocking makes due parked messages ready. The caller holds the disk lock.
+func (c *Channel) queueParkedUnlocking(list []parkedMessage) {
+	if c.crowdedLocked() {
+		c.evictParkedUnlocking(list)
 		return
 	}
-	messages, _ := c.unpark(list) // the store reports an error
+	messages, _ := c.unparkUnlocking(list) // the store reports an error
 	for _, m := range messages {
-		if c.retain(m) {
-			c.backlog.pushBack(m)
+		if c.retainLocked(m) {
+			c.backlog.pushBackLocked(m)
 		}
 	}
 }
 
-// firstDeferredIsParked reports whether unparkFirst must precede the removal of the deferred message that
-// is due first. mu is held.
-func (c *Channel) firstDeferredIsParked() bool {
+// firstDeferredIsParkedLocked reports whether unparkFirst must precede the removal of the deferred
+// message that is due first.
+func (c *Channel) firstDeferredIsParkedLocked() bool {
 	return c.backlog.parked.firstDue() < c.deferred.firstDue()
 }
 
-// unparkFirst moves a few parked messages that are due before all others to the deferred heap, and reports
-// whether it could read them. mu is held, and released during I/O.
-func (c *Channel) unparkFirst() bool {
+// unparkFirstUnlocking moves a few parked messages that are due before all others to the deferred heap,
+// and reports whether it could read them.
+func (c *Channel) unparkFirstUnlocking() bool {
 	b := &c.backlog
-	b.lockDisk()
-	defer b.unlockDisk()
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
 	if c.closing || c.env.clock() < c.readAfter {
 		return false
 	}
-	messages, err := c.unpark(b.earliestParked(readMessages, c.deferred.firstDue(), readMessages))
+	messages, err := c.unparkUnlocking(b.earliestParkedLocked(readMessages, c.deferred.firstDue(), readMessages))
 	for _, m := range messages {
-		c.pushDeferred(m)
+		c.pushDeferredLocked(m)
 	}
-	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.wakeForBacklogLocked() // a consumer may have found the disk locked
 	return err == nil
 }

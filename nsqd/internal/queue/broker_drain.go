@@ -65,7 +65,7 @@ func (d *drainer) awaitIdle() {
 func (d *drainer) idle() bool {
 	for _, t := range d.topics.sorted() {
 		t.mu.Lock()
-		feeding := t.pumping && t.mayLend()
+		feeding := t.pumping && t.mayLendLocked()
 		t.mu.Unlock()
 		for _, c := range t.sorted() {
 			if c.active(feeding) {
@@ -81,5 +81,5 @@ func (d *drainer) idle() bool {
 func (c *Channel) active(feeding bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.flights.count > 0 || len(c.consumers) > 0 && !c.paused && (feeding || c.backlog.depth() > 0 || c.backlog.diskInUse)
+	return c.flights.count > 0 || len(c.consumers) > 0 && !c.paused && (feeding || c.backlog.depthLocked() > 0 || c.backlog.diskInUse)
 }

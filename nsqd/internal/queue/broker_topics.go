@@ -206,7 +206,7 @@ func (tt *topicTable) delete(name string) error {
 	t, ok := tt.topics[name]
 	ok = ok && !tt.closing
 	if ok {
-		tt.detach(t)
+		tt.detachLocked(t)
 	}
 	tt.mu.Unlock()
 	if !ok {
@@ -223,7 +223,7 @@ func (tt *topicTable) deleteIfUnused(t *Topic) error {
 	tt.mu.Lock()
 	unused := !tt.closing && tt.topics[t.name] == t && t.closeUnused()
 	if unused {
-		tt.detach(t)
+		tt.detachLocked(t)
 	}
 	tt.mu.Unlock()
 	if !unused {
@@ -232,9 +232,8 @@ func (tt *topicTable) deleteIfUnused(t *Topic) error {
 	return tt.discard(t)
 }
 
-// detach removes the topic from the table. Its name stays reserved until discard finishes.
-// mu is held.
-func (tt *topicTable) detach(t *Topic) {
+// detachLocked removes the topic from the table. Its name stays reserved until discard finishes.
+func (tt *topicTable) detachLocked(t *Topic) {
 	tt.env.metadata.version.Add(1)
 	delete(tt.topics, t.name)
 	tt.busy[t.name] = struct{}{}
@@ -268,7 +267,7 @@ func (tt *topicTable) retryPumps() {
 		tt.retrying.Store(false) // first, so that a pump that fails at once is retried too
 		for _, t := range tt.sorted() {
 			t.mu.Lock()
-			t.startPump()
+			t.startPumpLocked()
 			t.mu.Unlock()
 		}
 	})

@@ -23,23 +23,23 @@ func (tt *topicTable) unfinishedCount() int {
 func (t *Topic) unfinished() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.backlog.unfinished(t.passing)
+	return t.backlog.unfinishedLocked(t.passing)
 }
 
 // unfinished returns the number of a durable channel's messages.
 func (c *Channel) unfinished() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.backlog.unfinished(int64(c.flights.count) + c.deferredSize().messages)
+	return c.backlog.unfinishedLocked(int64(c.flights.count) + c.deferredSizeLocked().messages)
 }
 
-// unfinished returns the number of messages in a backlog with a store, plus the given number that its
-// owner holds. mu is held.
-func (b *backlog) unfinished(withOwner int64) int64 {
+// unfinishedLocked returns the number of messages in a backlog with a store, plus the given number that
+// its owner holds.
+func (b *backlog) unfinishedLocked(withOwner int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	n := withOwner + b.depth() + b.moving + b.outgoing.messages
+	n := withOwner + b.depthLocked() + b.moving + b.outgoing.messages
 	if e := b.enforcer.Load(); e != nil {
 		n += int64(e.pending.len() + e.sending)
 	}

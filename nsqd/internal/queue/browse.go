@@ -74,9 +74,9 @@ func (q Ref) browser() browser      { return browser{q.backlog, q.channel} }
 func (br browser) counts() (depth, unfinished int64) {
 	br.backlog.mu.Lock()
 	defer br.backlog.mu.Unlock()
-	depth = br.backlog.depth()
+	depth = br.backlog.depthLocked()
 	if c := br.channel; c != nil {
-		return depth, depth + c.deferredSize().messages + int64(c.flights.count)
+		return depth, depth + c.deferredSizeLocked().messages + int64(c.flights.count)
 	}
 	return depth, depth
 }

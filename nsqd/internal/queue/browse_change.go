@@ -100,8 +100,8 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	b.store.mark.cover(highest)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b.lockDisk() // waits for a read in progress, whose messages are not indexed yet
-	b.unlockDisk()
+	b.acquireDiskUnlocking() // waits for a read in progress, whose messages are not indexed yet
+	b.releaseDiskLocked()
 	if c.closing {
 		return 0, ErrClosing
 	}
@@ -109,18 +109,18 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	for i, m := range batch {
 		ids[i] = m.ID
 		if !b.store.queue.IsUnread(m.at) {
-			c.adoptParked(m)
+			c.adoptParkedLocked(m)
 		} else if b.known[m.ID] == nil {
 			m.notBefore = b.store.deadlines.of(m.ID)
-			b.indexUnread(m.Message)
-			b.pushBack(m.Message)
+			b.indexUnreadLocked(m.Message)
+			b.pushBackLocked(m.Message)
 		}
 	}
 	return apply(ids), nil
 }
 
-// indexUnread records that m has an unread record on disk, which hold must recognize. mu is held.
-func (b *backlog) indexUnread(m *Message) {
+// indexUnreadLocked records that m has an unread record on disk, which hold must recognize.
+func (b *backlog) indexUnreadLocked(m *Message) {
 	m.hasUnreadCopy = true
 	b.unreadCopies++
 	b.unreadCopyBytes += m.frameSize()
@@ -135,7 +135,7 @@ func (c *Channel) deletion() messageChange {
 			return nil
 		},
 		onDisk: func(batch []unreadMessage, result *wire.Changed) error {
-			n, err := c.withAdopted(batch, c.deleteLoaded)
+			n, err := c.withAdopted(batch, c.deleteLoadedLocked)
 			result.Done += n
 			return err
 		},
@@ -152,13 +152,13 @@ func (c *Channel) hurrying() messageChange {
 		},
 		onDisk: func(batch []unreadMessage, result *wire.Changed) error {
 			c.mu.Lock()
-			loaded := c.backlog.loadedBytes(nil)
+			loaded := c.backlog.loadedBytesLocked(nil)
 			c.mu.Unlock()
 			if loaded >= maxFetchedBytes {
 				result.OverMemoryLimit += len(batch)
 				return nil
 			}
-			n, err := c.withAdopted(batch, c.hurryLoaded)
+			n, err := c.withAdopted(batch, c.hurryLoadedLocked)
 			result.Done += n
 			return err
 		},
@@ -179,13 +179,13 @@ func (c *Channel) moving(to *Topic) messageChange {
 				bodies[i] = m.Body
 			}
 			c.mu.Lock()
-			err := c.transferAll(bodies, to)
+			err := c.transferAllUnlocking(bodies, to)
 			c.mu.Unlock()
 			if err != nil {
 				return err
 			}
 			result.Done += len(batch)
-			_, err = c.withAdopted(batch, c.deleteLoaded)
+			_, err = c.withAdopted(batch, c.deleteLoadedLocked)
 			return err
 		},
 	}

@@ -37,18 +37,18 @@ const (
 	maxFetchedBytes = 24 << 20
 )
 
-// mayFetch reports whether a listing of most messages should read another batch from disk. later
-// are the owner's deferred messages. mu is held.
-func (b *backlog) mayFetch(most int, later []*Message) bool {
+// mayFetchLocked reports whether a listing of most messages should read another batch from disk. later
+// are the owner's deferred messages.
+func (b *backlog) mayFetchLocked(most int, later []*Message) bool {
 	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.count >= maxFetched {
 		return false
 	}
-	return b.loadedBytes(later)+b.parkedBytes < maxFetchedBytes
+	return b.loadedBytesLocked(later)+b.parkedBytes < maxFetchedBytes
 }
 
-// loadedBytes returns the size of the messages in the memory queue and in later that were read from
-// disk. mu is held.
-func (b *backlog) loadedBytes(later []*Message) int64 {
+// loadedBytesLocked returns the size of the messages in the memory queue and in later that were read
+// from disk.
+func (b *backlog) loadedBytesLocked(later []*Message) int64 {
 	loaded := append(b.memory.all(), singles(later)...)
 	return diskSize(loaded) - volatileSize(loaded)
 }
@@ -62,12 +62,12 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
-	for !c.closing && b.mayFetch(most, c.deferred) {
-		if err := c.readAhead(); err != nil {
+	for !c.closing && b.mayFetchLocked(most, c.deferred) {
+		if err := c.readAheadUnlocking(); err != nil {
 			return nil, err
 		}
 	}
-	parked, _, err := c.viewParked(b.earliestParked(most-b.memory.len(), math.MaxInt64, maxFetchedBytes/weightUnit))
+	parked, _, err := c.viewParkedUnlocking(b.earliestParkedLocked(most-b.memory.len(), math.MaxInt64, maxFetchedBytes/weightUnit))
 	if err != nil {
 		return nil, err
 	}
@@ -111,13 +111,13 @@ func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := &t.backlog
-	for t.destinations == nil && !t.closing && b.mayFetch(most, nil) {
-		b.lockDisk()
+	for t.destinations == nil && !t.closing && b.mayFetchLocked(most, nil) {
+		b.acquireDiskUnlocking()
 		t.mu.Unlock()
 		messages, err := b.store.next()
 		t.mu.Lock()
-		b.unlockDisk()
-		b.memory.pushAll(singles(b.hold(messages)))
+		b.releaseDiskLocked()
+		b.memory.pushAll(singles(b.holdLocked(messages)))
 		if err != nil {
 			return nil, err
 		}
@@ -169,9 +169,9 @@ func (w idSelection) found(ids []MessageID) (found []*Message) {
 	return found
 }
 
-// removeByID removes the queued or deferred messages with the given IDs from memory and returns them.
-// It skips messages that are in flight or only on disk. mu is held.
-func (c *Channel) removeByID(ids []MessageID) []*Message {
+// removeByIDLocked removes the queued or deferred messages with the given IDs from memory and returns
+// them. It skips messages that are in flight or only on disk.
+func (c *Channel) removeByIDLocked(ids []MessageID) []*Message {
 	w := selectIDs(ids)
 	later := c.deferred
 	c.deferred, c.deferredBytes = nil, 0
@@ -189,15 +189,15 @@ func (c *Channel) removeByID(ids []MessageID) []*Message {
 func (c *Channel) DeleteMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.deleteLoaded(ids)
+	return c.deleteLoadedLocked(ids)
 }
 
-// deleteLoaded is DeleteMessages with mu held.
-func (c *Channel) deleteLoaded(ids []MessageID) int {
-	found := c.removeByID(ids)
-	c.backlog.finished(singles(found))
-	c.noteDropped(len(found))
-	c.compactLater()
+// deleteLoadedLocked is DeleteMessages with mu held.
+func (c *Channel) deleteLoadedLocked(ids []MessageID) int {
+	found := c.removeByIDLocked(ids)
+	c.backlog.finishedLocked(singles(found))
+	c.noteDroppedLocked(len(found))
+	c.compactLaterLocked()
 	c.topic.wakePump()
 	return len(found)
 }
@@ -207,12 +207,12 @@ func (c *Channel) deleteLoaded(ids []MessageID) int {
 func (c *Channel) HurryMessages(ids []MessageID) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.hurryLoaded(ids)
+	return c.hurryLoadedLocked(ids)
 }
 
-// hurryLoaded is HurryMessages with mu held.
-func (c *Channel) hurryLoaded(ids []MessageID) int {
-	found := c.removeByID(ids)
+// hurryLoadedLocked is HurryMessages with mu held.
+func (c *Channel) hurryLoadedLocked(ids []MessageID) int {
+	found := c.removeByIDLocked(ids)
 	waiting := c.backlog.memory.take()
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
@@ -223,7 +223,7 @@ func (c *Channel) hurryLoaded(ids []MessageID) int {
 		c.backlog.replication.returned(m, 0)
 	}
 	c.round += len(found)
-	c.wakeConsumers(len(found))
+	c.wakeConsumersLocked(len(found))
 	return len(found)
 }
 
@@ -266,20 +266,20 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 		for ; end < len(moved) && size < changeBytes; end++ { // the destination copies the bodies
 			size += len(bodies[end])
 		}
-		if err := c.transferAll(bodies[done:end], to); err != nil {
+		if err := c.transferAllUnlocking(bodies[done:end], to); err != nil {
 			return done, err
 		}
-		c.deleteLoaded(moved[done:end])
+		c.deleteLoadedLocked(moved[done:end])
 		done = end
 	}
 	return len(moved), nil
 }
 
-// transferAll is Ref.transfer for all of the bodies or none. mu is held, and released during I/O.
-func (c *Channel) transferAll(bodies [][]byte, to *Topic) error {
+// transferAllUnlocking is Ref.transfer for all of the bodies or none.
+func (c *Channel) transferAllUnlocking(bodies [][]byte, to *Topic) error {
 	if c.closing {
 		return ErrClosing
 	}
-	_, err := c.Ref().transfer(bodies, destination{topic: to, likePublish: true})
+	_, err := c.Ref().transferUnlocking(bodies, destination{topic: to, likePublish: true})
 	return err
 }

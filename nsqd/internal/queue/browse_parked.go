@@ -13,10 +13,10 @@ type parkedView struct {
 	at diskqueue.Position
 }
 
-// viewParked reads parked messages without changing the channel. It omits damaged messages, and
-// messages that have left the index meanwhile. mu is held, and released during I/O.
-func (c *Channel) viewParked(list []parkedMessage) (views []parkedView, damaged bool, err error) {
-	messages, records, err := c.backlog.readParked(list)
+// viewParkedUnlocking reads parked messages without changing the channel. It omits damaged messages, and
+// messages that have left the index meanwhile.
+func (c *Channel) viewParkedUnlocking(list []parkedMessage) (views []parkedView, damaged bool, err error) {
+	messages, records, err := c.backlog.readParkedUnlocking(list)
 	now, wall := c.env.clock(), time.Now()
 	for i, m := range messages {
 		if _, parked := c.backlog.parked.get(list[i].ticket); !parked || m == nil {
@@ -37,13 +37,13 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 		var list []parkedMessage
 		b.mu.Lock()
 		if b.parked.count > 0 {
-			list = b.parkedFrom(max(next, b.ticketFrom(from)), readMessages)
+			list = b.parkedFromLocked(max(next, b.ticketFromLocked(from)), readMessages)
 		}
 		if len(list) == 0 {
 			b.mu.Unlock()
 			return damaged, nil
 		}
-		views, skipped, err := br.channel.viewParked(list)
+		views, skipped, err := br.channel.viewParkedUnlocking(list)
 		b.mu.Unlock()
 		if damaged = damaged || skipped; err != nil {
 			return damaged, err
@@ -65,7 +65,7 @@ func (br browser) findParked(wanted idSet, found func(diskqueue.Position, *Waiti
 		var err error
 		b.mu.Lock()
 		if p, parked := b.parked.get(ticket); parked {
-			views, _, err = br.channel.viewParked([]parkedMessage{p})
+			views, _, err = br.channel.viewParkedUnlocking([]parkedMessage{p})
 		}
 		b.mu.Unlock()
 		if len(views) > 0 && wanted[views[0].ID] {
@@ -86,7 +86,7 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 	defer b.mu.Unlock()
 	keys := make(map[uint64]bool)
 	for id := range wanted {
-		if b.isParked(id) {
+		if b.isParkedLocked(id) {
 			keys[idset.Key(id)] = true
 		}
 	}
@@ -101,12 +101,12 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 	return tickets
 }
 
-// adoptParked moves m to the deferred heap if it is a copy of a parked message. mu is held, and the disk
-// lock is free.
-func (c *Channel) adoptParked(m unreadMessage) {
+// adoptParkedLocked moves m to the deferred heap if it is a copy of a parked message. The disk lock is
+// free.
+func (c *Channel) adoptParkedLocked(m unreadMessage) {
 	b := &c.backlog
-	if p, parked := b.parked.get(b.ticketFrom(m.at)); parked && p.key == idset.Key(m.ID) && b.restore(p, m.Message) {
-		c.pushDeferred(m.Message)
+	if p, parked := b.parked.get(b.ticketFromLocked(m.at)); parked && p.key == idset.Key(m.ID) && b.restoreLocked(p, m.Message) {
+		c.pushDeferredLocked(m.Message)
 	}
-	b.releaseFinished()
+	b.releaseFinishedLocked()
 }

@@ -118,10 +118,10 @@ func (b *browsedChannel) consume(n int, requeue bool) (bodies []string) {
 func (b *browsedChannel) completeCompaction() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.backlog.lockDisk()
-	defer b.backlog.unlockDisk()
+	b.backlog.acquireDiskUnlocking()
+	defer b.backlog.releaseDiskLocked()
 	for b.backlog.held.needsCompaction(b.backlog.compactThreshold) {
-		b.compact()
+		b.compactUnlocking()
 	}
 }
 
@@ -232,7 +232,7 @@ func TestBrowserFiltersReachBehindBacklog(t *testing.T) {
 	first := listAll(t, b.browser(), unhurried(1, wire.MessageFilter{Contains: "message 0"}))[0]
 	_, err := b.change(t.Context(), []MessageID{MessageID([]byte(first.ID))}, b.deletion())
 	b.must(err)
-	if n := b.backlog.deferredOnDisk(time.Now().UnixNano()); n != 1 {
+	if n := b.backlog.deferredOnDiskLocked(time.Now().UnixNano()); n != 1 {
 		t.Errorf("%d deferred messages are counted after deleting a queued one, want 1", n)
 	}
 }

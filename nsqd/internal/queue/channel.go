@@ -117,18 +117,18 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	}
 	c.messages += uint64(len(later))
 	if !c.deleted {
-		c.backlog.commitPut(inMemory)
-		c.backlog.account(diskSize(later))
+		c.backlog.commitPutLocked(inMemory)
+		c.backlog.accountLocked(diskSize(later))
 		for _, p := range later {
-			c.deferUntil(p.single, now+p.single.notBefore-wall)
+			c.deferUntilLocked(p.single, now+p.single.notBefore-wall)
 		}
 	}
-	c.countQueued(batch, countOf(batch))
+	c.countQueuedLocked(batch, countOf(batch))
 	c.meter.Published(len(later))
 	if c.ephemeral {
-		c.noteDropped(countOf(batch) - countOf(inMemory))
+		c.noteDroppedLocked(countOf(batch) - countOf(inMemory))
 	}
-	c.backlog.enforce(all)
+	c.backlog.enforceUnlocking(all)
 	return len(inMemory)+len(later) > 0, nil
 }
 
@@ -152,25 +152,25 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deleted || c.backlog.freeSlots() < n {
+	if c.deleted || c.backlog.freeSlotsLocked() < n {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
-	c.backlog.account(diskSize(batch))
-	c.countQueued(batch, n)
-	c.backlog.enforce(batch)
+	c.backlog.accountLocked(diskSize(batch))
+	c.countQueuedLocked(batch, n)
+	c.backlog.enforceUnlocking(batch)
 	return true
 }
 
-// countQueued counts n newly queued messages and wakes consumers for them. For batch, see notePublished.
-// mu is held.
-func (c *Channel) countQueued(batch []chunk, n int) {
+// countQueuedLocked counts n newly queued messages and wakes consumers for them. For batch, see
+// notePublished.
+func (c *Channel) countQueuedLocked(batch []chunk, n int) {
 	c.messages += uint64(n)
-	c.notePublished(batch, n)
+	c.notePublishedLocked(batch, n)
 	if c.backlog.memory.chunks > packAfter && !c.topic.packer.backlogged.Load() {
 		c.topic.packer.backlogged.Store(true)
 	}
-	c.wakeConsumers(n)
+	c.wakeConsumersLocked(n)
 }
 
 // splitDeferred separates the messages that are deferred beyond wall, in Unix nanoseconds, from the
@@ -190,27 +190,27 @@ func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
 	return now, later
 }
 
-// deferUntil defers the message until due, by queueEnv.clock. It may park the message, so the caller
-// must not use m afterwards. mu is held.
-func (c *Channel) deferUntil(m *Message, due int64) {
-	if m.due = due; c.shouldPark(m) {
-		c.park(m)
+// deferUntilLocked defers the message until due, by queueEnv.clock. It may park the message, so the
+// caller must not use m afterwards.
+func (c *Channel) deferUntilLocked(m *Message, due int64) {
+	if m.due = due; c.shouldParkLocked(m) {
+		c.parkLocked(m)
 	} else {
-		c.pushDeferred(m)
+		c.pushDeferredLocked(m)
 	}
 }
 
-// pushDeferred keeps the message in memory until m.due. mu is held.
-func (c *Channel) pushDeferred(m *Message) {
+// pushDeferredLocked keeps the message in memory until m.due.
+func (c *Channel) pushDeferredLocked(m *Message) {
 	m.detachBody()
 	c.deferred.push(m)
 	c.deferredBytes += m.frameSize()
-	c.arm(m.due)
+	c.armLocked(m.due)
 }
 
-// popDeferred removes and returns the earliest deferred message in memory if it is due at now, by
-// queueEnv.clock, and returns nil otherwise. mu is held.
-func (c *Channel) popDeferred(now int64) *Message {
+// popDeferredLocked removes and returns the earliest deferred message in memory if it is due at now, by
+// queueEnv.clock, and returns nil otherwise.
+func (c *Channel) popDeferredLocked(now int64) *Message {
 	m := c.deferred.popDue(now)
 	if m != nil {
 		c.deferredBytes -= m.frameSize()
@@ -218,8 +218,8 @@ func (c *Channel) popDeferred(now int64) *Message {
 	return m
 }
 
-// arm makes the timer fire at due, by queueEnv.clock, unless it already fires earlier. mu is held.
-func (c *Channel) arm(due int64) {
+// armLocked makes the timer fire at due, by queueEnv.clock, unless it already fires earlier.
+func (c *Channel) armLocked(due int64) {
 	if c.closing || c.armed != 0 && c.armed <= due {
 		return
 	}
@@ -244,31 +244,31 @@ func (c *Channel) onTimer() {
 	now := c.env.clock()
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
-			c.noteTimeout(m, now)
-			c.endFlight(m)
+			c.noteTimeoutLocked(m, now)
+			c.endFlightLocked(m)
 			m.detachBody()
 			c.backlog.replication.returned(m, 0)
 			c.timeouts++
-			if c.retain(m) {
-				c.backlog.pushBack(m)
+			if c.retainLocked(m) {
+				c.backlog.pushBackLocked(m)
 			}
 		}
 		if l.first != nil {
-			c.arm(l.first.due)
+			c.armLocked(l.first.due)
 		}
 	}
-	for m := c.popDeferred(now); m != nil; m = c.popDeferred(now) {
-		if c.retain(m) {
-			c.backlog.pushBack(m)
+	for m := c.popDeferredLocked(now); m != nil; m = c.popDeferredLocked(now) {
+		if c.retainLocked(m) {
+			c.backlog.pushBackLocked(m)
 		}
 	}
 	if len(c.deferred) > 0 {
-		c.arm(c.deferred[0].due)
+		c.armLocked(c.deferred[0].due)
 	}
-	c.wakeForBacklog()
-	c.compactOnTimer()
-	c.storeBorrowedOnTimer()
-	c.unparkOnTimer()
+	c.wakeForBacklogLocked()
+	c.compactOnTimerUnlocking()
+	c.storeBorrowedOnTimerUnlocking()
+	c.unparkOnTimerUnlocking()
 }
 
 // subscribe adds a consumer. It fails if the channel already has limit consumers; 0 means no limit.
@@ -284,7 +284,7 @@ func (c *Channel) subscribe(co *Consumer, limit int) error {
 	c.consumers = append(c.consumers, co)
 	co.flightList = c.flights.join(co.timeout)
 	co.channel, co.distance, co.subscribed = c, c.env.distance(co), c.env.clock()
-	c.noteService()
+	c.noteServiceLocked()
 	return nil
 }
 
@@ -300,10 +300,10 @@ func (c *Channel) unsubscribe(co *Consumer) {
 	c.consumers = slices.Delete(c.consumers, i, i+1)
 	c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], func(other *Consumer) bool { return other == co })
 	co.unsubscribed = true
-	c.noteDeparture(co)
-	c.setCounts(co, 0, co.inFlight)
+	c.noteDepartureLocked(co)
+	c.setCountsLocked(co, 0, co.inFlight)
 	c.flights.leave(co.flightList)
-	c.wakeForBacklog() // this consumer may have been woken for a message that another must now take
+	c.wakeForBacklogLocked() // this consumer may have been woken for a message that another must now take
 	last := c.ephemeral && len(c.consumers) == 0 && !c.closing
 	c.mu.Unlock()
 	if last {
@@ -326,7 +326,7 @@ func (c *Channel) closeUnused() bool {
 func (c *Channel) setReady(co *Consumer, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setCounts(co, n, co.inFlight)
+	c.setCountsLocked(co, n, co.inFlight)
 	if co.waits == waitReady {
 		co.wakeUp()
 	}
@@ -339,11 +339,11 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused = paused
-	c.noteService()
-	c.wakeForBacklog()
+	c.noteServiceLocked()
+	c.wakeForBacklogLocked()
 	c.mu.Unlock()
 	c.topic.mu.Lock()
-	c.topic.reportQueue(c)
+	c.topic.reportQueueLocked(c)
 	c.topic.mu.Unlock()
 	c.env.metadata.version.Add(1)
 	return c.env.metadata.persistSetting()
@@ -360,20 +360,20 @@ func (c *Channel) empty() error {
 	if !c.ephemeral {
 		defer c.topic.excludePuts()()
 	}
-	err := c.backlog.empty(c.dropUnqueued)
+	err := c.backlog.empty(c.dropUnqueuedLocked)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.wakeForBacklogLocked() // a consumer may have found the disk locked
 	c.topic.wakePump()
 	return err
 }
 
-// dropUnqueued counts all messages as dropped, and drops the deferred and in-flight ones. mu is held.
-func (c *Channel) dropUnqueued() {
-	c.backlog.recallPending()
-	c.noteDropped(int(c.backlog.depth()+c.deferredSize().messages) + c.flights.count)
+// dropUnqueuedLocked counts all messages as dropped, and drops the deferred and in-flight ones.
+func (c *Channel) dropUnqueuedLocked() {
+	c.backlog.recallPendingLocked()
+	c.noteDroppedLocked(int(c.backlog.depthLocked()+c.deferredSizeLocked().messages) + c.flights.count)
 	c.deferred, c.deferredBytes, c.round = nil, 0, 0
 	for _, m := range c.flights.all() {
-		c.endFlight(m)
+		c.endFlightLocked(m)
 	}
 }

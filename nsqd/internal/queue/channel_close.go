@@ -32,7 +32,7 @@ func (c *Channel) remove() error {
 	}
 	err := c.empty()
 	c.mu.Lock()
-	c.backlog.stopEnforcing()
+	c.backlog.stopEnforcingUnlocking()
 	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
@@ -51,13 +51,13 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b.pauseMoves()
-	defer b.resumeMoves()
-	b.lockDisk()
-	defer b.unlockDisk()
-	c.storeBorrowed()
-	b.recallPending()
-	waiting := b.takeVolatile()
+	b.pauseMovesUnlocking()
+	defer b.resumeMovesLocked()
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
+	c.storeBorrowedUnlocking()
+	b.recallPendingLocked()
+	waiting := b.takeVolatileLocked()
 	var rest deferred
 	for _, m := range c.deferred {
 		if m.stored() {
@@ -69,8 +69,8 @@ func (c *Channel) flush() error {
 	}
 	c.deferred = rest
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
-	copies := cloneForDisk(flying, c.deferralDeadline)
-	b.forgetKnown(waiting, c.deferralDeadline)
+	copies := cloneForDiskLocked(flying, c.deferralDeadlineLocked)
+	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.moving = int64(countOf(waiting))
 	c.mu.Unlock()
 	b.store.mark.cover(highestNumber(copies))
@@ -86,22 +86,22 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	b.moving = 0
-	b.markRewritten(flying, copies[:len(copies)-len(left)])
+	b.markRewrittenLocked(flying, copies[:len(copies)-len(left)])
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
-			c.deferUntil(p.single, p.single.due)
+			c.deferUntilLocked(p.single, p.single.due)
 		} else {
 			b.memory.push(p)
 		}
 	}
-	c.wakeForBacklog() // a consumer may have found the disk locked
+	c.wakeForBacklogLocked() // a consumer may have found the disk locked
 	c.topic.wakePump()
 	return err
 }
 
-// deferralDeadline returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not
-// deferred. mu is held.
-func (c *Channel) deferralDeadline(m *Message) int64 {
+// deferralDeadlineLocked returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not
+// deferred.
+func (c *Channel) deferralDeadlineLocked(m *Message) int64 {
 	if now := c.env.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now
 	}
@@ -114,17 +114,17 @@ func (c *Channel) close() error {
 	c.beginClose(false)
 	b := &c.backlog
 	c.mu.Lock()
-	b.stopEnforcing()
-	b.pauseMoves()
-	b.lockDisk() // waits for a read in progress
-	b.unlockDisk()
-	b.recallPending()
-	c.skipObsolete()
-	c.evictAllParked()
+	b.stopEnforcingUnlocking()
+	b.pauseMovesUnlocking()
+	b.acquireDiskUnlocking() // waits for a read in progress
+	b.releaseDiskLocked()
+	b.recallPendingLocked()
+	c.skipObsoleteUnlocking()
+	c.evictAllParkedUnlocking()
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
 	for _, p := range left {
 		if p.single != nil {
-			p.single.notBefore = c.deferralDeadline(p.single)
+			p.single.notBefore = c.deferralDeadlineLocked(p.single)
 		}
 	}
 	c.mu.Unlock()

@@ -9,11 +9,10 @@ import "time"
 // compactDelay is how long compaction waits for a round to perform it before the timer does.
 const compactDelay = 100 * time.Millisecond
 
-// compact moves one batch of messages, if necessary. The caller holds the disk lock and mu, which
-// is released during I/O.
-func (c *Channel) compact() {
+// compactUnlocking moves one batch of messages, if necessary. The caller holds the disk lock.
+func (c *Channel) compactUnlocking() {
 	b := &c.backlog
-	if !b.held.needsCompaction(b.compactThreshold) || !c.mayRewrite() {
+	if !b.held.needsCompaction(b.compactThreshold) || !c.mayRewriteLocked() {
 		return
 	}
 	stuck, tickets := b.held.oldestUnfinished(b.compactThreshold)
@@ -21,45 +20,45 @@ func (c *Channel) compact() {
 		m.detachBody()
 		b.compacting = m.ticket
 	}
-	copies := cloneForDisk(stuck, c.deferralDeadline)
-	b.markRewritten(stuck, copies[:c.rewrite(singles(copies))])
+	copies := cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
+	b.markRewrittenLocked(stuck, copies[:c.rewriteUnlocking(singles(copies))])
 	b.compacting = 0
-	if c.mayRewrite() {
+	if c.mayRewriteLocked() {
 		parked := make([]parkedMessage, len(tickets))
 		for i, ticket := range tickets {
 			parked[i], _ = b.parked.get(ticket)
 		}
-		c.evictParked(parked)
+		c.evictParkedUnlocking(parked)
 	}
 }
 
-// compactLater arms the timer if compaction is necessary, because an idle channel starts no
-// rounds. mu is held.
-func (c *Channel) compactLater() {
+// compactLaterLocked arms the timer if compaction is necessary, because an idle channel starts no
+// rounds.
+func (c *Channel) compactLaterLocked() {
 	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) {
-		c.arm(max(c.env.clock()+int64(compactDelay), c.rewriteAfter))
+		c.armLocked(max(c.env.clock()+int64(compactDelay), c.rewriteAfter))
 	}
 }
 
-// compactOnTimer moves one batch and schedules the next. Closing the channel waits for it by
-// taking the disk lock. mu is held, and released during I/O.
-func (c *Channel) compactOnTimer() {
+// compactOnTimerUnlocking moves one batch and schedules the next. Closing the channel waits for it by
+// taking the disk lock.
+func (c *Channel) compactOnTimerUnlocking() {
 	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) && !b.diskInUse {
-		b.lockDisk()
-		c.compact()
-		b.unlockDisk()
-		c.wakeConsumers(1) // a consumer may have found the disk locked
+		b.acquireDiskUnlocking()
+		c.compactUnlocking()
+		b.releaseDiskLocked()
+		c.wakeConsumersLocked(1) // a consumer may have found the disk locked
 	}
-	c.compactLater()
+	c.compactLaterLocked()
 }
 
-// mayRewrite reports whether the retry delay after a failed rewrite has passed. mu is held.
-func (c *Channel) mayRewrite() bool { return c.env.clock() >= c.rewriteAfter }
+// mayRewriteLocked reports whether the retry delay after a failed rewrite has passed.
+func (c *Channel) mayRewriteLocked() bool { return c.env.clock() >= c.rewriteAfter }
 
-// rewrite appends messages that the channel already owns to its disk queue and returns the number
-// of chunks written. A failure loses nothing, and the store reports disk errors to the server's
-// health. The caller holds the disk lock and mu, which is released during I/O.
-func (c *Channel) rewrite(batch []chunk) int {
+// rewriteUnlocking appends messages that the channel already owns to its disk queue and returns the
+// number of chunks written. A failure loses nothing, and the store reports disk errors to the server's
+// health. The caller holds the disk lock.
+func (c *Channel) rewriteUnlocking(batch []chunk) int {
 	c.mu.Unlock()
 	left, err := c.backlog.writeUnreserved(c.backlog.store.accept, batch)
 	c.mu.Lock()

@@ -38,33 +38,33 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	}
 	for {
 		e := c.backlog.enforcer.Load()
-		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturated() {
-			c.waitForMessages(co)
+		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturatedLocked() {
+			c.waitForMessagesLocked(co)
 			return batch
 		}
 		if co.inFlight >= co.ready {
 			co.waits = waitReady
 			if len(c.consumers) > 1 {
-				c.wakeForBacklog() // another consumer may have capacity
+				c.wakeForBacklogLocked() // another consumer may have capacity
 			}
 			return batch
 		}
-		if co.retryAfter = c.coalesceDelay(co); co.retryAfter > 0 {
+		if co.retryAfter = c.coalesceDelayLocked(co); co.retryAfter > 0 {
 			co.waits = waitCoalesce
 			if len(c.consumers) > 1 {
-				c.wakeForBacklog() // another consumer may be idle
+				c.wakeForBacklogLocked() // another consumer may be idle
 			}
 			return batch
 		}
-		if c.roundDue() {
-			c.startRound()
+		if c.roundDueLocked() {
+			c.startRoundUnlocking()
 			continue
 		}
-		if c.backlog.memory.len() == 0 || !c.mayTake(co) {
-			c.waitForMessages(co)
+		if c.backlog.memory.len() == 0 || !c.mayTakeLocked(co) {
+			c.waitForMessagesLocked(co)
 			return batch
 		}
-		if batch = c.deliver(co, batch); len(batch) > 0 {
+		if batch = c.deliverLocked(co, batch); len(batch) > 0 {
 			return batch
 		}
 		// Sampling or a policy took all of them, and may take millions more.
@@ -73,16 +73,16 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	}
 }
 
-func (c *Channel) waitForMessages(co *Consumer) {
+// waitForMessagesLocked adds the consumer to the idle ones, unless it is one already.
+func (c *Channel) waitForMessagesLocked(co *Consumer) {
 	if co.waits != waitMessages {
 		co.waits = waitMessages
 		c.idle[co.distance] = append(c.idle[co.distance], co)
 	}
 }
 
-// deliver marks the consumer's share of the memory queue as in flight and appends it to batch. mu
-// is held.
-func (c *Channel) deliver(co *Consumer, batch []Delivery) []Delivery {
+// deliverLocked marks the consumer's share of the memory queue as in flight and appends it to batch.
+func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	memory := &c.backlog.memory
 	// Leave a share for the other consumers. Messages on disk count towards theirs; otherwise the
 	// end of each batch read from disk would go out in writes of a few messages.
@@ -100,12 +100,12 @@ func (c *Channel) deliver(co *Consumer, batch []Delivery) []Delivery {
 	}
 	for range n {
 		m := memory.pop()
-		if e != nil && e.divert(m, wall) {
+		if e != nil && e.divertLocked(m, wall) {
 			continue
 		}
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
-			c.backlog.done(m)
-			c.noteDropped(1)
+			c.backlog.doneLocked(m)
+			c.noteDroppedLocked(1)
 			c.topic.wakePump()
 			continue
 		}
@@ -118,26 +118,26 @@ func (c *Channel) deliver(co *Consumer, batch []Delivery) []Delivery {
 		c.backlog.recovered.leave(m)
 		batch = append(batch, Delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
 	}
-	c.backlog.releaseFinished()
-	c.armForParked() // memory may have room for them now
-	c.setCounts(co, co.ready, co.inFlight+int64(len(batch)))
+	c.backlog.releaseFinishedLocked()
+	c.armForParkedLocked() // memory may have room for them now
+	c.setCountsLocked(co, co.ready, co.inFlight+int64(len(batch)))
 	if len(batch) > 0 {
 		co.sending = now
 		if memory.len() == 0 {
 			co.caughtUp = now
 		}
 		co.delivered += uint64(len(batch))
-		c.countLocality(co, uint64(len(batch)))
-		c.arm(due)
+		c.countLocalityLocked(co, uint64(len(batch)))
+		c.armLocked(due)
 		if c.env.zoneAware && memory.len() > 0 {
-			c.arm(now + int64(blockedSendTimeout)) // more distant consumers may take the rest then
+			c.armLocked(now + int64(blockedSendTimeout)) // more distant consumers may take the rest then
 		}
 	}
 	return batch
 }
 
-// wakeConsumers wakes up to n idle consumers, the nearest first. mu is held.
-func (c *Channel) wakeConsumers(n int) {
+// wakeConsumersLocked wakes up to n idle consumers, the nearest first.
+func (c *Channel) wakeConsumersLocked(n int) {
 	if c.paused || c.closing {
 		return
 	}
@@ -157,12 +157,14 @@ func (c *Channel) wakeConsumers(n int) {
 	}
 }
 
-// wakeForBacklog wakes one idle consumer for each queued message. mu is held.
-func (c *Channel) wakeForBacklog() { c.wakeConsumers(int(min(c.backlog.depth(), math.MaxInt32))) }
+// wakeForBacklogLocked wakes one idle consumer for each queued message.
+func (c *Channel) wakeForBacklogLocked() {
+	c.wakeConsumersLocked(int(min(c.backlog.depthLocked(), math.MaxInt32)))
+}
 
-// setCounts sets the consumer's RDY count and in-flight count, and updates the totals that depend on
-// them. mu is held.
-func (c *Channel) setCounts(co *Consumer, ready, inFlight int64) {
+// setCountsLocked sets the consumer's RDY count and in-flight count, and updates the totals that depend
+// on them.
+func (c *Channel) setCountsLocked(co *Consumer, ready, inFlight int64) {
 	before := co.freeSlots()
 	co.ready, co.inFlight = ready, inFlight
 	after := co.freeSlots()
@@ -178,22 +180,21 @@ func (c *Channel) setCounts(co *Consumer, ready, inFlight int64) {
 	}
 }
 
-// endFlight removes the message from the in-flight set, and wakes its consumer if that was at its RDY
-// limit or is no longer busy. mu is held.
-func (c *Channel) endFlight(m *Message) {
+// endFlightLocked removes the message from the in-flight set, and wakes its consumer if that was at its
+// RDY limit or is no longer busy.
+func (c *Channel) endFlightLocked(m *Message) {
 	co := m.consumer
 	c.flights.remove(m)
 	c.backlog.recovered.comeBack(m)
 	m.consumer, m.due = nil, 0
-	c.setCounts(co, co.ready, co.inFlight-1)
+	c.setCountsLocked(co, co.ready, co.inFlight-1)
 	if co.waits == waitReady || co.waits == waitCoalesce && co.inFlight < coalesceInFlight {
 		co.wakeUp()
 	}
 }
 
-// inFlight returns the message with the given ID, or an error if it is not in flight to co. mu is
-// held.
-func (c *Channel) inFlight(co *Consumer, id MessageID) (*Message, error) {
+// inFlightLocked returns the message with the given ID, or an error if it is not in flight to co.
+func (c *Channel) inFlightLocked(co *Consumer, id MessageID) (*Message, error) {
 	m := c.backlog.known[id]
 	switch {
 	case m == nil || m.consumer == nil:
@@ -214,39 +215,39 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		wall = time.Now().UnixNano()
 	}
 	now, before := c.env.clock(), c.finished
-	meter := c.meterAt(now, 0)
+	meter := c.meterAtLocked(now, 0)
 	for _, id := range ids {
-		m, err := c.inFlight(co, id)
+		m, err := c.inFlightLocked(co, id)
 		if err != nil {
 			failed(id, err)
 			continue
 		}
-		c.endFlight(m)
-		c.backlog.done(m)
+		c.endFlightLocked(m)
+		c.backlog.doneLocked(m)
 		co.finished++
 		co.lastFinish = now
 		c.finished++
 		if c.latency != nil {
 			c.latency.add(wall - m.Timestamp)
 		}
-		c.backlog.recycle(m)
+		c.backlog.recycleLocked(m)
 	}
 	meter.Finished(time.Duration(now), int(c.finished-before))
-	c.backlog.releaseFinished()
-	c.compactLater()
+	c.backlog.releaseFinishedLocked()
+	c.compactLaterLocked()
 }
 
 // requeue returns an in-flight message to the channel, to be delivered again after delay.
 func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m, err := c.inFlight(co, id)
+	m, err := c.inFlightLocked(co, id)
 	if err != nil {
 		return err
 	}
 	now := c.env.clock()
-	c.meterAt(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
-	c.endFlight(m)
+	c.meterAtLocked(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
+	c.endFlightLocked(m)
 	m.detachBody()
 	co.requeued++
 	c.requeues++
@@ -256,12 +257,12 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	}
 	c.backlog.replication.returned(m, until)
 	switch {
-	case !c.retain(m):
+	case !c.retainLocked(m):
 	case delay > 0:
-		c.deferUntil(m, now+int64(delay))
+		c.deferUntilLocked(m, now+int64(delay))
 	default:
-		c.backlog.pushBack(m)
-		c.wakeConsumers(1)
+		c.backlog.pushBackLocked(m)
+		c.wakeConsumersLocked(1)
 	}
 	return nil
 }
@@ -271,7 +272,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 func (c *Channel) touch(co *Consumer, id MessageID, max time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m, err := c.inFlight(co, id)
+	m, err := c.inFlightLocked(co, id)
 	if err != nil {
 		return err
 	}
@@ -279,6 +280,6 @@ func (c *Channel) touch(co *Consumer, id MessageID, max time.Duration) error {
 	m.detachBody()
 	m.due = min(c.env.clock()+co.timeout, m.sent+int64(max))
 	c.flights.add(m)
-	c.arm(m.due)
+	c.armLocked(m.due)
 	return nil
 }

@@ -126,7 +126,7 @@ func checkParked(b *backlog) error {
 		if _, ok := b.parked.get(ticket); !ok {
 			return fmt.Errorf("parked record %d is not in the index", ticket)
 		}
-		count, bytes = count+1, bytes+int64(4+b.recordOf(ticket).Length)
+		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
 	}
 	if count != b.parked.count || bytes != b.parkedBytes {
 		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parkedBytes)

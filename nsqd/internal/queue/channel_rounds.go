@@ -15,28 +15,28 @@ const (
 	spillMessages = 4 * readMessages
 )
 
-// roundDue reports whether the caller should start a round. mu is held.
-func (c *Channel) roundDue() bool {
+// roundDueLocked reports whether the caller should start a round.
+func (c *Channel) roundDueLocked() bool {
 	b := &c.backlog
 	if c.round > 0 && b.memory.len() > 0 || b.diskInUse || b.onDisk() == 0 {
 		return false
 	}
 	if c.env.clock() < c.readAfter {
-		c.arm(c.readAfter)
+		c.armLocked(c.readAfter)
 		return false
 	}
 	return true
 }
 
-// startRound reads the next batch from disk and schedules it. mu is held, and released during I/O.
-func (c *Channel) startRound() {
+// startRoundUnlocking reads the next batch from disk and schedules it.
+func (c *Channel) startRoundUnlocking() {
 	b := &c.backlog
-	b.lockDisk()
-	defer b.unlockDisk()
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
 	c.round = 0
-	c.spill()
-	c.compact()
-	ready, read, err := c.readBatch()
+	c.spillUnlocking()
+	c.compactUnlocking()
+	ready, read, err := c.readBatchUnlocking()
 	if err != nil {
 		if !c.closing {
 			c.env.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
@@ -48,57 +48,56 @@ func (c *Channel) startRound() {
 	if b.onDisk() == 0 { // a short last batch is no reason to reorder messages
 		share = readMessages
 	}
-	c.schedule(ready, max(share, c.round)) // messages may have been hurried during the read
+	c.scheduleLocked(ready, max(share, c.round)) // messages may have been hurried during the read
 }
 
-// readAhead appends the next batch from disk to the memory queue. mu is held, and released
-// during I/O.
-func (c *Channel) readAhead() error {
+// readAheadUnlocking appends the next batch from disk to the memory queue.
+func (c *Channel) readAheadUnlocking() error {
 	b := &c.backlog
-	b.lockDisk()
-	defer b.unlockDisk()
-	ready, _, err := c.readBatch()
-	c.schedule(ready, b.memory.len())
-	c.wakeConsumers(1) // a consumer may have found the disk locked
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
+	ready, _, err := c.readBatchUnlocking()
+	c.scheduleLocked(ready, b.memory.len())
+	c.wakeConsumersLocked(1) // a consumer may have found the disk locked
 	return err
 }
 
-// readBatch reads one batch, which stays on disk until it is finished. It returns the messages
-// that are ready for delivery and the number read; deferred messages go to the heap. The caller
-// holds the disk lock and mu, which is released during I/O.
-func (c *Channel) readBatch() (ready []*Message, read int, err error) {
+// readBatchUnlocking reads one batch, which stays on disk until it is finished. It returns the messages
+// that are ready for delivery and the number read; deferred messages go to the heap. The caller holds
+// the disk lock.
+func (c *Channel) readBatchUnlocking() (ready []*Message, read int, err error) {
 	c.mu.Unlock()
 	messages, err := c.backlog.store.next()
 	c.mu.Lock()
 	wall := time.Now().UnixNano()
 	ready = messages[:0]
-	for _, m := range c.backlog.hold(messages) {
+	for _, m := range c.backlog.holdLocked(messages) {
 		if m.notBefore > wall {
-			c.deferUntil(m, c.env.clock()+m.notBefore-wall)
+			c.deferUntilLocked(m, c.env.clock()+m.notBefore-wall)
 		} else {
 			ready = append(ready, m)
 		}
 	}
-	c.compactLater()
+	c.compactLaterLocked()
 	return ready, len(messages), err
 }
 
-// schedule queues messages behind at most ahead others and ends the round after them. mu is held.
-func (c *Channel) schedule(messages []*Message, ahead int) {
+// scheduleLocked queues messages behind at most ahead others and ends the round after them.
+func (c *Channel) scheduleLocked(messages []*Message, ahead int) {
 	memory := &c.backlog.memory
 	ahead = min(ahead, memory.len())
 	memory.insert(ahead, messages)
 	c.round = ahead + len(messages)
-	c.wakeConsumers(memory.len())
+	c.wakeConsumersLocked(memory.len())
 }
 
-// spill moves messages in excess of --mem-queue-size from the tail of the memory queue to the
+// spillUnlocking moves messages in excess of --mem-queue-size from the tail of the memory queue to the
 // tail of the disk queue. Without it, a consumer that requeues every message would load the whole
-// backlog into memory. The caller holds the disk lock and mu, which is released during I/O.
-func (c *Channel) spill() {
+// backlog into memory. The caller holds the disk lock.
+func (c *Channel) spillUnlocking() {
 	b := &c.backlog
 	excess := int64(b.memory.len()) - max(0, c.env.opts.MemQueueSize)
-	if excess <= 0 || b.backendDepth() == 0 || !c.mayRewrite() {
+	if excess <= 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() {
 		return
 	}
 	var batch []chunk
@@ -114,8 +113,8 @@ func (c *Channel) spill() {
 		}
 		batch = append(batch, p)
 	}
-	written := c.rewrite(batch)
-	b.evicted(batch[:written])
+	written := c.rewriteUnlocking(batch)
+	b.evictedLocked(batch[:written])
 	b.memory.pushAll(batch[written:])
-	c.wakeConsumers(countOf(batch[written:]))
+	c.wakeConsumersLocked(countOf(batch[written:]))
 }

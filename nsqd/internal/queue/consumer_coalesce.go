@@ -18,9 +18,9 @@ const (
 	coalesceBytes    = 16 << 10
 )
 
-// coalesceDelay returns how long the consumer should wait for more messages before its next write, or 0.
-// mu is held.
-func (c *Channel) coalesceDelay(co *Consumer) time.Duration {
+// coalesceDelayLocked returns how long the consumer should wait for more messages before its next write,
+// or 0.
+func (c *Channel) coalesceDelayLocked(co *Consumer) time.Duration {
 	if co.coalesce == 0 || co.inFlight < coalesceInFlight || c.backlog.memory.bytes >= coalesceBytes {
 		return 0
 	}
@@ -28,7 +28,7 @@ func (c *Channel) coalesceDelay(co *Consumer) time.Duration {
 	if e := c.backlog.enforcer.Load(); c.ephemeral || c.topic.ephemeral || e != nil && e.policy.Limited() {
 		return 0
 	}
-	if queued := c.backlog.depth(); queued == 0 || queued >= min(coalesceMessages, co.freeSlots()) {
+	if queued := c.backlog.depthLocked(); queued == 0 || queued >= min(coalesceMessages, co.freeSlots()) {
 		return 0
 	}
 	return time.Duration(max(0, co.caughtUp+co.coalesce-c.env.clock()))

@@ -84,7 +84,7 @@ func wakeFew(t *testing.T, change func(*options.Options)) {
 	idle := func(co *Consumer) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.waitForMessages(co)
+		c.waitForMessagesLocked(co)
 	}
 	publish := func(delay time.Duration) {
 		t.Helper()

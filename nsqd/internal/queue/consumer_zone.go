@@ -29,9 +29,9 @@ func (e *queueEnv) distance(co *Consumer) distance {
 // writing to its client.
 const blockedSendTimeout = 50 * time.Millisecond
 
-// mayTake reports whether no nearer consumer is ready for messages. A nearer consumer wakes the
-// others when it reaches its RDY limit. mu is held.
-func (c *Channel) mayTake(co *Consumer) bool {
+// mayTakeLocked reports whether no nearer consumer is ready for messages. A nearer consumer wakes the
+// others when it reaches its RDY limit.
+func (c *Channel) mayTakeLocked(co *Consumer) bool {
 	nearer := 0
 	for _, n := range c.readyConsumers[:co.distance] {
 		nearer += n
@@ -46,7 +46,7 @@ func (c *Channel) mayTake(co *Consumer) bool {
 		}
 		if patience := other.sending + int64(blockedSendTimeout); other.sending == 0 || now < patience {
 			if other.sending != 0 {
-				c.arm(patience)
+				c.armLocked(patience)
 			}
 			return false
 		}
@@ -54,8 +54,8 @@ func (c *Channel) mayTake(co *Consumer) bool {
 	return true
 }
 
-// countLocality counts n messages delivered to the consumer. mu is held.
-func (c *Channel) countLocality(co *Consumer, n uint64) {
+// countLocalityLocked counts n messages delivered to the consumer.
+func (c *Channel) countLocalityLocked(co *Consumer, n uint64) {
 	if !c.env.zoneAware {
 		return
 	}

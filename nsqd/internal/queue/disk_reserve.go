@@ -193,7 +193,7 @@ func freeSlotsOf(queues []*backlog) (least, most int) {
 	least = math.MaxInt
 	for _, b := range queues {
 		b.mu.Lock()
-		n := b.freeSlots()
+		n := b.freeSlotsLocked()
 		b.mu.Unlock()
 		least, most = min(least, n), max(most, n)
 	}
@@ -246,8 +246,8 @@ func volatileSize(batch []chunk) (n int64) {
 	return n
 }
 
-// account adds delta to the size of the memory-only messages and updates the reserve. mu is held.
-func (b *backlog) account(delta int64) {
+// accountLocked adds delta to the size of the memory-only messages and updates the reserve.
+func (b *backlog) accountLocked(delta int64) {
 	// A topic can be emptied while its pump holds a batch, which is then subtracted twice.
 	b.volatileBytes = max(0, b.volatileBytes+delta)
 	if b.store == nil {

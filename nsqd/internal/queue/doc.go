@@ -35,7 +35,16 @@
 //
 // topicTable.mu guards the map of topics, Topic.mu the channels of a topic, and Channel.mu the
 // messages of a channel. They are acquired in this order. None is held during file or socket
-// I/O; backlog.lockDisk gives exclusive access to a backlog's disk queue instead.
+// I/O; backlog.acquireDisk gives exclusive access to a backlog's disk queue instead.
+//
+// A function's suffix states what it requires of the mutex that guards its receiver:
+//
+//	Locked      the caller holds the mutex, and the function keeps it
+//	Unlocking   the caller holds the mutex, and the function may release it during I/O or a wait;
+//	            it is held again on return, but the guarded state may have changed
+//
+// Comments omit these suffixes. TestLockSuffixes checks the calls. Types that are only parts of a
+// queue, such as ring and flights, have no suffixes: their owner's mutex guards all their methods.
 //
 // # Goroutines
 //

@@ -25,13 +25,13 @@ type destination struct {
 	recovered bool // some of the messages may be duplicates from a crash; see policy_recovered.go
 }
 
-// move moves as many as possible of the messages, which the caller has taken from the queue. It calls
-// moved, if not nil, just before it finishes them. The caller must requeue the messages in left; err
-// is not nil if the destination accepted none. mayRemove is true. mu is held, and released during I/O.
-func (q Ref) move(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+// moveUnlocking moves as many as possible of the messages, which the caller has taken from the queue. It
+// calls moved, if not nil, just before it finishes them. The caller must requeue the messages in left;
+// err is not nil if the destination accepted none. mayRemove is true.
+func (q Ref) moveUnlocking(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
 	emptied := q.emptied
 	to.recovered = to.channel == nil && slices.ContainsFunc(messages, func(m *Message) bool { return q.recovered.includes(m.ID) })
-	n, err = q.transfer(bodiesOf(messages), to)
+	n, err = q.transferUnlocking(bodiesOf(messages), to)
 	if n > 0 && moved != nil {
 		moved(messages[:n])
 	}
@@ -39,14 +39,14 @@ func (q Ref) move(messages []*Message, to destination, moved func([]*Message)) (
 		return n, nil, err
 	}
 	if n > 0 {
-		q.discard(messages[:n]...)
+		q.discardLocked(messages[:n]...)
 	}
 	return n, messages[n:], err
 }
 
-// transfer is the first half of every move. It stores the first n bodies in the destination, and the
-// caller must then finish their messages. See destination.receive for n. mu is held, and released during I/O.
-func (q Ref) transfer(bodies [][]byte, to destination) (n int, err error) {
+// transferUnlocking is the first half of every move. It stores the first n bodies in the destination,
+// and the caller must then finish their messages. See destination.receive for n.
+func (q Ref) transferUnlocking(bodies [][]byte, to destination) (n int, err error) {
 	q.moves++
 	q.mu.Unlock()
 	n, err = to.receive(bodies)
@@ -68,32 +68,32 @@ func bodiesOf(messages []*Message) [][]byte {
 	return bodies
 }
 
-// moveQueued is move for ready messages, which count towards the queue's size meanwhile.
-func (q Ref) moveQueued(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+// moveQueuedUnlocking is move for ready messages, which count towards the queue's size meanwhile.
+func (q Ref) moveQueuedUnlocking(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
 	size := queueSize{messages: int64(len(messages))}
 	for _, m := range messages {
 		size.bytes += m.frameSize()
 	}
 	q.outgoing = q.outgoing.plus(size)
 	defer func() { q.outgoing = q.outgoing.minus(size) }()
-	return q.move(messages, to, moved)
+	return q.moveUnlocking(messages, to, moved)
 }
 
-// pauseMoves waits for the moves in progress, and allows no others until resumeMoves. mu is held, and
-// released while waiting.
-func (b *backlog) pauseMoves() {
+// pauseMovesUnlocking waits for the moves in progress, and allows no others until resumeMoves.
+func (b *backlog) pauseMovesUnlocking() {
 	for b.movesPaused++; b.moves > 0; {
 		b.diskFree.Wait()
 	}
 }
 
-func (b *backlog) resumeMoves() { b.movesPaused-- }
+// resumeMovesLocked undoes one pauseMoves.
+func (b *backlog) resumeMovesLocked() { b.movesPaused-- }
 
-// recallPending returns the pending dead letters to the memory queue, from which they are written to
-// disk like any other message. They are diverted again instead of being delivered. mu is held.
-func (b *backlog) recallPending() {
+// recallPendingLocked returns the pending dead letters to the memory queue, from which they are written
+// to disk like any other message. They are diverted again instead of being delivered.
+func (b *backlog) recallPendingLocked() {
 	if e := b.enforcer.Load(); e != nil {
-		b.memory.insert(0, e.takePending())
+		b.memory.insert(0, e.takePendingLocked())
 	}
 }
 

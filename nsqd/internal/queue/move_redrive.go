@@ -30,15 +30,17 @@ func (q Ref) Redrive(ctx context.Context, to *Channel, limit int) policy.Redrive
 func (q Ref) redrive(ctx context.Context, to destination, limit int) (result policy.Redriven) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	ready := func() int64 { return q.depth() + q.outgoing.messages }
+	ready := func() int64 { return q.depthLocked() + q.outgoing.messages }
 	if q.channel != nil {
-		ready = func() int64 { return q.depth() + q.outgoing.messages - q.deferredOnDisk(time.Now().UnixNano()) }
+		ready = func() int64 {
+			return q.depthLocked() + q.outgoing.messages - q.deferredOnDiskLocked(time.Now().UnixNano())
+		}
 	}
 	var err error
-	for err == nil && limit > 0 && q.depth() > 0 && (result.Moved == 0 || ctx.Err() == nil) {
-		batch := q.takeOldest(limit, math.MaxInt64)
+	for err == nil && limit > 0 && q.depthLocked() > 0 && (result.Moved == 0 || ctx.Err() == nil) {
+		batch := q.takeOldestUnlocking(limit, math.MaxInt64)
 		if len(batch) == 0 {
-			if !q.mayRemove() || time.Now().UnixNano() < q.readRetryAt {
+			if !q.mayRemoveLocked() || time.Now().UnixNano() < q.readRetryAt {
 				err = errRedriveLater
 			} else if ctx.Err() != nil {
 				break
@@ -46,8 +48,8 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 			continue
 		}
 		var n int
-		n, batch, err = q.moveQueued(batch, to, nil)
-		q.putBack(batch)
+		n, batch, err = q.moveQueuedUnlocking(batch, to, nil)
+		q.putBackLocked(batch)
 		result.Moved, limit = result.Moved+int64(n), limit-n
 	}
 	if result.Remaining = ready(); err != nil {

@@ -41,10 +41,10 @@ func (q Ref) followPolicy() {
 		q.topic.backlog.store.mark.enabled.Store(true) // after a crash, it passes messages on again
 		e.unmarked = true
 	}
-	e.setBlocked(nil)
-	e.reconsider(e.takePending())
+	e.setBlockedLocked(nil)
+	e.reconsiderLocked(e.takePendingLocked())
 	e.checkHead = q.channel != nil && p.MaxAttempts > 0
-	e.arm(0)
+	e.armLocked(0)
 }
 
 // An enforcer applies a policy to one queue. It is created when the first policy applies, and keeps
@@ -81,8 +81,8 @@ type enforcer struct {
 // maxPolicyWait bounds the timer, because message ages follow the wall clock, which can be set.
 const maxPolicyWait = time.Minute
 
-// arm makes run start at due, unless it starts earlier. mu is held.
-func (e *enforcer) arm(due int64) {
+// armLocked makes run start at due, unless it starts earlier.
+func (e *enforcer) armLocked(due int64) {
 	if due = max(due, 1); e.stopped || e.running || e.armed != 0 && e.armed <= due {
 		return
 	}
@@ -110,75 +110,75 @@ func (e *enforcer) run() {
 		e.store.mark.cover(0)
 		e.mu.Lock()
 	}
-	e.dropOldest(moveMessages)
-	e.expire()
-	e.divertHead()
-	e.movePending()
-	e.logWarnings()
+	e.dropOldestUnlocking(moveMessages)
+	e.expireUnlocking()
+	e.divertHeadUnlocking()
+	e.movePendingUnlocking()
+	e.logWarningsUnlocking()
 	e.running = false
 	e.diskFree.Broadcast()
-	e.schedule()
+	e.scheduleLocked()
 }
 
-// schedule arms the timer for the next work. mu is held.
-func (e *enforcer) schedule() {
+// scheduleLocked arms the timer for the next work.
+func (e *enforcer) scheduleLocked() {
 	now := time.Now().UnixNano()
 	if len(e.warnings) > 0 || e.unmarked {
-		e.arm(0)
+		e.armLocked(0)
 	}
 	earliest := e.readRetryAt
-	if e.suspended() {
+	if e.suspendedLocked() {
 		earliest = now + int64(readRetry)
 	}
-	if e.overflows() || e.checkHead && !e.saturated() {
-		e.arm(earliest)
+	if e.overflowsLocked() || e.checkHead && !e.saturatedLocked() {
+		e.armLocked(earliest)
 	}
 	if e.pending.len() > 0 {
-		e.arm(max(earliest, e.retryAt))
+		e.armLocked(max(earliest, e.retryAt))
 	}
-	published, ok := e.oldestPublished()
+	published, ok := e.oldestPublishedLocked()
 	expired := ok && e.policy.Expired(published, now)
 	switch {
 	case expired:
-		e.arm(max(earliest, e.retryAt))
+		e.armLocked(max(earliest, e.retryAt))
 	case ok && e.policy.MaxAge > 0:
-		e.arm(max(published+int64(e.policy.MaxAge), now+int64(expiryInterval)))
+		e.armLocked(max(published+int64(e.policy.MaxAge), now+int64(expiryInterval)))
 	}
 	if !expired && e.pending.len() == 0 {
-		e.setBlocked(nil)
+		e.setBlockedLocked(nil)
 	}
 }
 
-// suspended reports whether the policy must remove no queued messages now. A topic's policy applies to
-// its own queue only while no channel is about to receive those messages. mu is held.
-func (e *enforcer) suspended() bool {
+// suspendedLocked reports whether the policy must remove no queued messages now. A topic's policy
+// applies to its own queue only while no channel is about to receive those messages.
+func (e *enforcer) suspendedLocked() bool {
 	t := e.topic
-	return !e.mayRemove() || e.channel == nil && (t.starting > 0 || t.destinations != nil)
+	return !e.mayRemoveLocked() || e.channel == nil && (t.starting > 0 || t.destinations != nil)
 }
 
-// enforce is called after a put. The publisher drops as many messages as it has added, so that it
-// cannot outrun the limit. mu is held, and may be released during I/O.
-func (b *backlog) enforce(batch []chunk) {
+// enforceUnlocking is called after a put. The publisher drops as many messages as it has added, so that
+// it cannot outrun the limit.
+func (b *backlog) enforceUnlocking(batch []chunk) {
 	if e := b.enforcer.Load(); e != nil && len(batch) > 0 {
 		e.refused = queueSize{}
 		if e.policy.MaxAge > 0 {
-			e.arm(batch[0].published() + int64(e.policy.MaxAge))
+			e.armLocked(batch[0].published() + int64(e.policy.MaxAge))
 		}
 		if m := batch[0].single; m != nil && e.channel != nil && e.policy.Exhausted(m.Attempts) {
 			e.checkHead = true
-			e.arm(0)
+			e.armLocked(0)
 		}
-		if e.overflows() { // last, because it may recycle the batch's messages
-			e.dropOldest(countOf(batch) + moveMessages)
+		if e.overflowsLocked() { // last, because it may recycle the batch's messages
+			e.dropOldestUnlocking(countOf(batch) + moveMessages)
 		}
 	}
 }
 
-// count adds n messages to one of the counters, and logs the first of a burst. mu is held.
-func (e *enforcer) count(counter *policy.Counter, n int, action string) {
+// countLocked adds n messages to one of the counters, and logs the first of a burst.
+func (e *enforcer) countLocked(counter *policy.Counter, n int, action string) {
 	now := time.Now().Unix()
 	if n > 0 && !counter.Recent(now) {
-		e.warn(action)
+		e.warnLocked(action)
 	}
 	counter.Add(n, now)
 }
@@ -186,16 +186,16 @@ func (e *enforcer) count(counter *policy.Counter, n int, action string) {
 // maxWarnings bounds the warnings that wait to be logged.
 const maxWarnings = 8
 
-// warn queues a warning about an action of the policy, for run to log. mu is held.
-func (e *enforcer) warn(action string) {
+// warnLocked queues a warning about an action of the policy, for run to log.
+func (e *enforcer) warnLocked(action string) {
 	if len(e.warnings) < maxWarnings {
 		e.warnings = append(e.warnings, "policy "+e.policy.Selector.String()+" "+action)
-		e.arm(0)
+		e.armLocked(0)
 	}
 }
 
-// logWarnings writes the warnings. mu is held, and released during I/O.
-func (e *enforcer) logWarnings() {
+// logWarningsUnlocking writes the warnings.
+func (e *enforcer) logWarningsUnlocking() {
 	warnings := e.warnings
 	if e.warnings = nil; warnings == nil {
 		return
@@ -207,8 +207,8 @@ func (e *enforcer) logWarnings() {
 	}
 }
 
-// stopEnforcing stops the enforcer permanently. mu is held, and released while waiting.
-func (b *backlog) stopEnforcing() {
+// stopEnforcingUnlocking stops the enforcer permanently.
+func (b *backlog) stopEnforcingUnlocking() {
 	e := b.enforcer.Load()
 	if e == nil {
 		return
@@ -221,14 +221,14 @@ func (b *backlog) stopEnforcing() {
 	}
 }
 
-// policyStatus returns the queue's status for /stats, or nil if no policy has applied to it. mu is held.
-func (b *backlog) policyStatus() *policy.Status {
+// policyStatusLocked returns the queue's status for /stats, or nil if no policy has applied to it.
+func (b *backlog) policyStatusLocked() *policy.Status {
 	e := b.enforcer.Load()
 	if e == nil {
 		return nil
 	}
-	status, size := e.counts, e.size()
-	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.full(e.counted())
+	status, size := e.counts, e.sizeLocked()
+	status.Depth, status.Bytes, status.Full = size.messages, size.bytes, e.fullLocked(e.countedLocked())
 	status.Pending = int64(e.pending.len() + e.sending)
 	if e.policy != (policy.Policy{}) {
 		status.Applied = new(e.policy)

@@ -17,17 +17,17 @@ var diskMargin = queueSize{2 * compactWeight, 2 * maxStoredBody}
 
 func (e *enforcer) exceeds(size queueSize) bool { return e.policy.Exceeds(size.messages, size.bytes) }
 
-// exactSize returns the size that the limit counts, which is exact if that decides whether adding extra
-// exceeds a limit. mu is held, and released during I/O.
-func (e *enforcer) exactSize(extra queueSize) queueSize {
+// exactSizeUnlocking returns the size that the limit counts, which is exact if that decides whether
+// adding extra exceeds a limit.
+func (e *enforcer) exactSizeUnlocking(extra queueSize) queueSize {
 	for {
-		switch after := e.counted().plus(extra); {
+		switch after := e.countedLocked().plus(extra); {
 		case e.diskInUse && e.exceeds(after.plus(diskMargin)):
 			e.diskFree.Wait()
 		case e.recovered.stale && e.exceeds(after):
-			e.recount()
+			e.recountUnlocking()
 		default:
-			return e.counted()
+			return e.countedLocked()
 		}
 	}
 }
@@ -87,11 +87,11 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 		reserved := 0
 		for i, e := range queues {
 			e.mu.Lock()
-			switch after := e.exactSize(size.plus(e.admitted)).plus(size); {
+			switch after := e.exactSizeUnlocking(size.plus(e.admitted)).plus(size); {
 			case e.rejects.Load() && e.exceeds(after):
-				if err = e.fullError(after); counted {
+				if err = e.fullErrorLocked(after); counted {
 					e.refused = size
-					e.count(&e.counts.Rejected, int(size.messages), "rejects publishes, because the queue is full")
+					e.countLocked(&e.counts.Rejected, int(size.messages), "rejects publishes, because the queue is full")
 				}
 			case e.rejects.Load() && e.exceeds(after.plus(e.admitted)):
 				contended = e
@@ -117,8 +117,8 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 	}
 }
 
-// fullError names the limit that the given size exceeds. mu is held.
-func (e *enforcer) fullError(size queueSize) error {
+// fullErrorLocked names the limit that the given size exceeds.
+func (e *enforcer) fullErrorLocked(size queueSize) error {
 	limit := fmt.Sprintf("max-bytes %d", e.policy.MaxBytes)
 	if e.policy.Exceeds(size.messages, 0) {
 		limit = fmt.Sprintf("max-depth %d", e.policy.MaxDepth)
@@ -126,40 +126,40 @@ func (e *enforcer) fullError(size queueSize) error {
 	return fmt.Errorf("%w: %s would exceed %s of policy %s", ErrQueueFull, e.describe(), limit, e.policy.Selector)
 }
 
-// full reports whether the last publish was rejected and would be again. A publish that no queue of
-// this limit could hold counts only while it recurs. mu is held.
-func (e *enforcer) full(size queueSize) bool {
+// fullLocked reports whether the last publish was rejected and would be again. A publish that no queue
+// of this limit could hold counts only while it recurs.
+func (e *enforcer) fullLocked(size queueSize) bool {
 	if e.refused.messages == 0 || !e.exceeds(size.plus(e.refused)) {
 		return false
 	}
 	return !e.exceeds(e.refused) || e.counts.Rejected.Recent(time.Now().Unix())
 }
 
-// dropsOldest reports whether the queue has a drop-oldest limit. mu is held.
-func (e *enforcer) dropsOldest() bool { return e.policy.Overflow == policy.DropOldest }
+// dropsOldestLocked reports whether the queue has a drop-oldest limit.
+func (e *enforcer) dropsOldestLocked() bool { return e.policy.Overflow == policy.DropOldest }
 
-// overflows reports whether the queue exceeds a drop-oldest limit. mu is held.
-func (e *enforcer) overflows() bool {
-	return e.dropsOldest() && e.exceeds(e.counted().minus(e.outgoing))
+// overflowsLocked reports whether the queue exceeds a drop-oldest limit.
+func (e *enforcer) overflowsLocked() bool {
+	return e.dropsOldestLocked() && e.exceeds(e.countedLocked().minus(e.outgoing))
 }
 
-// dropOldest discards about n messages at most while the queue exceeds a drop-oldest limit, and leaves
-// the rest to run. mu is held, and released during I/O.
-func (e *enforcer) dropOldest(n int) {
-	for n > 0 && e.overflows() {
-		size := e.exactSize(queueSize{}).minus(e.outgoing)
-		if e.suspended() || !e.overflows() {
+// dropOldestUnlocking discards about n messages at most while the queue exceeds a drop-oldest limit, and
+// leaves the rest to run.
+func (e *enforcer) dropOldestUnlocking(n int) {
+	for n > 0 && e.overflowsLocked() {
+		size := e.exactSizeUnlocking(queueSize{}).minus(e.outgoing)
+		if e.suspendedLocked() || !e.overflowsLocked() {
 			break
 		}
-		if c := e.channel; c != nil && c.firstDeferredIsParked() {
-			if n -= readMessages / 2; !c.unparkFirst() {
+		if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
+			if n -= readMessages / 2; !c.unparkFirstUnlocking() {
 				e.readRetryAt = time.Now().Add(readRetry).UnixNano()
 				break
 			}
 			continue
 		}
-		if e.oldestIsOnDisk(e.deferredPublished()) {
-			if n -= readMessages / 2; !e.readOldest() { // a read may yield only deferred messages
+		if e.oldestIsOnDiskLocked(e.deferredPublishedLocked()) {
+			if n -= readMessages / 2; !e.readOldestUnlocking() { // a read may yield only deferred messages
 				break
 			}
 			continue
@@ -167,7 +167,7 @@ func (e *enforcer) dropOldest(n int) {
 		var buffer [16]*Message
 		dropped := buffer[:0]
 		for len(dropped) < n && e.exceeds(size) {
-			m := e.popOldestOrDeferred()
+			m := e.popOldestOrDeferredLocked()
 			if m == nil {
 				break
 			}
@@ -179,32 +179,32 @@ func (e *enforcer) dropOldest(n int) {
 			break
 		}
 		n -= len(dropped)
-		e.count(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
-		e.discard(dropped...)
+		e.countLocked(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
+		e.discardLocked(dropped...)
 	}
-	if e.overflows() {
-		e.arm(0)
+	if e.overflowsLocked() {
+		e.armLocked(0)
 	}
 }
 
-// deferredPublished returns the publish time of the deferred message that is due first, or
-// math.MaxInt64 if there is none. mu is held.
-func (e *enforcer) deferredPublished() int64 {
+// deferredPublishedLocked returns the publish time of the deferred message that is due first, or
+// math.MaxInt64 if there is none.
+func (e *enforcer) deferredPublishedLocked() int64 {
 	if c := e.channel; c != nil && len(c.deferred) > 0 {
 		return c.deferred[0].Timestamp
 	}
 	return math.MaxInt64
 }
 
-// popOldestOrDeferred removes the oldest ready message or the deferred message that is due first,
-// whichever is older. It returns nil if that requires reading the disk. mu is held.
-func (e *enforcer) popOldestOrDeferred() *Message {
-	if c := e.channel; c != nil && c.firstDeferredIsParked() {
+// popOldestOrDeferredLocked removes the oldest ready message or the deferred message that is due first,
+// whichever is older. It returns nil if that requires reading the disk.
+func (e *enforcer) popOldestOrDeferredLocked() *Message {
+	if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
 		return nil
 	}
-	limit := e.deferredPublished()
-	if m := e.popOldest(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDisk(limit) {
+	limit := e.deferredPublishedLocked()
+	if m := e.popOldestLocked(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDiskLocked(limit) {
 		return m
 	}
-	return e.channel.popDeferred(math.MaxInt64)
+	return e.channel.popDeferredLocked(math.MaxInt64)
 }

@@ -237,9 +237,9 @@ func (m *policyModel) redrive() {
 func (m *policyModel) consumeDeadLetters() {
 	m.dead.mu.Lock()
 	defer m.dead.mu.Unlock()
-	for _, message := range m.dead.takeOldest(3, time.Now().UnixNano()) {
+	for _, message := range m.dead.takeOldestUnlocking(3, time.Now().UnixNano()) {
 		m.settled[numberOf(message.Body)]++
-		m.dead.discard(message)
+		m.dead.discardLocked(message)
 	}
 }
 

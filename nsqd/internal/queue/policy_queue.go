@@ -62,18 +62,17 @@ func (p *chunk) published() int64 {
 	return int64(binary.BigEndian.Uint64(p.frames[4:]))
 }
 
-// size returns the size of the ready and deferred messages. It is exact unless diskInUse is true. mu
-// is held.
-func (q Ref) size() queueSize {
-	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing).plus(q.unreadSize())
+// sizeLocked returns the size of the ready and deferred messages. It is exact unless diskInUse is true.
+func (q Ref) sizeLocked() queueSize {
+	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing).plus(q.unreadSizeLocked())
 	if c := q.channel; c != nil {
-		size = size.plus(c.deferredSize())
+		size = size.plus(c.deferredSizeLocked())
 	}
 	return size
 }
 
-// unreadSize returns the size of the unread messages on disk, excluding copies. mu is held.
-func (b *backlog) unreadSize() queueSize {
+// unreadSizeLocked returns the size of the unread messages on disk, excluding copies.
+func (b *backlog) unreadSizeLocked() queueSize {
 	if b.store == nil {
 		return queueSize{}
 	}
@@ -84,17 +83,17 @@ func (b *backlog) unreadSize() queueSize {
 	return queueSize{messages, max(0, bytes-b.unreadCopyBytes)}
 }
 
-// mayRemove reports whether queued messages may be dropped or moved. That requires the server to have
-// all its queues, and to know which messages were finished elsewhere. mu is held.
-func (q Ref) mayRemove() bool {
+// mayRemoveLocked reports whether queued messages may be dropped or moved. That requires the server to
+// have all its queues, and to know which messages were finished elsewhere.
+func (q Ref) mayRemoveLocked() bool {
 	env := q.topic.env
 	closing := q.channel == nil && q.topic.closing || q.channel != nil && q.channel.closing
 	return !closing && q.movesPaused == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
 }
 
-// heads returns the publish time of the first message in memory, and an estimate of that of the first
-// one on disk. Either is math.MaxInt64 if there is no such message. mu is held.
-func (q Ref) heads() (inMemory, onDisk int64) {
+// headsLocked returns the publish time of the first message in memory, and an estimate of that of the
+// first one on disk. Either is math.MaxInt64 if there is no such message.
+func (q Ref) headsLocked() (inMemory, onDisk int64) {
 	inMemory, onDisk = math.MaxInt64, math.MaxInt64
 	if q.memory.len() > 0 {
 		inMemory = q.memory.buf[q.memory.head].published()
@@ -105,40 +104,40 @@ func (q Ref) heads() (inMemory, onDisk int64) {
 	return inMemory, onDisk
 }
 
-// oldestPublished estimates the publish time of the oldest ready message without I/O. mu is held.
-func (q Ref) oldestPublished() (published int64, ok bool) {
-	published = min(q.heads())
+// oldestPublishedLocked estimates the publish time of the oldest ready message without I/O.
+func (q Ref) oldestPublishedLocked() (published int64, ok bool) {
+	published = min(q.headsLocked())
 	return published, published != math.MaxInt64
 }
 
-// oldestIsOnDisk reports whether readOldest must precede the removal of the oldest message, given that
-// only messages published up to limit are wanted. mu is held.
-func (q Ref) oldestIsOnDisk(limit int64) bool {
-	inMemory, onDisk := q.heads()
+// oldestIsOnDiskLocked reports whether readOldest must precede the removal of the oldest message, given
+// that only messages published up to limit are wanted.
+func (q Ref) oldestIsOnDiskLocked(limit int64) bool {
+	inMemory, onDisk := q.headsLocked()
 	return onDisk < inMemory && onDisk <= limit
 }
 
-// popOldest removes the first message in memory if it was published up to limit and no older one is on
-// disk. It returns nil otherwise. mu is held.
-func (q Ref) popOldest(limit int64) *Message {
-	if inMemory, onDisk := q.heads(); inMemory > min(limit, onDisk) {
+// popOldestLocked removes the first message in memory if it was published up to limit and no older one
+// is on disk. It returns nil otherwise.
+func (q Ref) popOldestLocked(limit int64) *Message {
+	if inMemory, onDisk := q.headsLocked(); inMemory > min(limit, onDisk) {
 		return nil
 	}
 	return q.memory.pop()
 }
 
-// readOldest merges the next batch from disk into the head of the memory queue by publish time. It
-// reports whether it read anything. mu is held, and released during I/O.
-func (q Ref) readOldest() bool {
+// readOldestUnlocking merges the next batch from disk into the head of the memory queue by publish time.
+// It reports whether it read anything.
+func (q Ref) readOldestUnlocking() bool {
 	if time.Now().UnixNano() < q.readRetryAt {
 		return false
 	}
-	q.lockDisk()
-	defer q.unlockDisk()
-	if !q.mayRemove() || q.onDisk() == 0 {
+	q.acquireDiskUnlocking()
+	defer q.releaseDiskLocked()
+	if !q.mayRemoveLocked() || q.onDisk() == 0 {
 		return false
 	}
-	ready, read, err := q.readBatch()
+	ready, read, err := q.readBatchUnlocking()
 	if err != nil || read == 0 { // the store has reported the cause
 		q.readRetryAt = time.Now().Add(readRetry).UnixNano()
 	}
@@ -149,29 +148,29 @@ func (q Ref) readOldest() bool {
 		}
 		slices.SortStableFunc(ready, func(a, b *Message) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
 	}
-	q.putBack(ready)
+	q.putBackLocked(ready)
 	return read > 0
 }
 
-// readBatch is Channel.readBatch for either kind of queue.
-func (q Ref) readBatch() (ready []*Message, read int, err error) {
+// readBatchUnlocking is Channel.readBatch for either kind of queue.
+func (q Ref) readBatchUnlocking() (ready []*Message, read int, err error) {
 	if q.channel != nil {
-		return q.channel.readBatch()
+		return q.channel.readBatchUnlocking()
 	}
 	q.mu.Unlock()
 	messages, err := q.store.next()
 	q.mu.Lock()
-	return q.hold(messages), len(messages), err
+	return q.holdLocked(messages), len(messages), err
 }
 
-// putBack queues messages at the head of the memory queue, and resumes delivery. mu is held.
-func (q Ref) putBack(messages []*Message) {
+// putBackLocked queues messages at the head of the memory queue, and resumes delivery.
+func (q Ref) putBackLocked(messages []*Message) {
 	q.memory.insert(0, messages)
 	if c := q.channel; c != nil {
 		c.round = min(c.round+len(messages), q.memory.len()) // otherwise the next round would spill them
-		c.wakeForBacklog()
+		c.wakeForBacklogLocked()
 	} else {
-		q.topic.startPump()
+		q.topic.startPumpLocked()
 	}
 }
 
@@ -181,15 +180,14 @@ const (
 	moveBytes    = 4 << 20
 )
 
-// takeOldest removes and returns one batch of at most n of the oldest ready messages that were
-// published up to limit. The batch can be empty although such messages remain on disk. mu is held, and
-// released during I/O.
-func (q Ref) takeOldest(n int, limit int64) (batch []*Message) {
-	if q.mayRemove() && q.oldestIsOnDisk(limit) {
-		q.readOldest()
+// takeOldestUnlocking removes and returns one batch of at most n of the oldest ready messages that were
+// published up to limit. The batch can be empty although such messages remain on disk.
+func (q Ref) takeOldestUnlocking(n int, limit int64) (batch []*Message) {
+	if q.mayRemoveLocked() && q.oldestIsOnDiskLocked(limit) {
+		q.readOldestUnlocking()
 	}
-	for size := int64(0); q.mayRemove() && len(batch) < min(n, moveMessages) && size < moveBytes; {
-		m := q.popOldest(limit)
+	for size := int64(0); q.mayRemoveLocked() && len(batch) < min(n, moveMessages) && size < moveBytes; {
+		m := q.popOldestLocked(limit)
 		if m == nil {
 			break
 		}
@@ -198,16 +196,16 @@ func (q Ref) takeOldest(n int, limit int64) (batch []*Message) {
 	return batch
 }
 
-// discard finishes messages that were removed from the queue without being delivered. mu is held.
-func (q Ref) discard(messages ...*Message) {
+// discardLocked finishes messages that were removed from the queue without being delivered.
+func (q Ref) discardLocked(messages ...*Message) {
 	for _, m := range messages {
-		q.done(m)
-		q.recycle(m)
+		q.doneLocked(m)
+		q.recycleLocked(m)
 	}
-	q.releaseFinished()
+	q.releaseFinishedLocked()
 	q.store.queue.Trim()
 	if c := q.channel; c != nil {
-		c.noteDropped(len(messages))
-		c.compactLater()
+		c.noteDroppedLocked(len(messages))
+		c.compactLaterLocked()
 	}
 }

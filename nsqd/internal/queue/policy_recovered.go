@@ -69,11 +69,11 @@ func (r *recovered) remaining() uint64 {
 	return 0
 }
 
-// counted returns the part of the queue's size that its limit counts. Only exactSize is sure not to
-// exceed that. mu is held.
-func (q Ref) counted() queueSize {
+// countedLocked returns the part of the queue's size that its limit counts. Only exactSize is sure not
+// to exceed that.
+func (q Ref) countedLocked() queueSize {
 	r := &q.recovered
-	return q.size().minus(r.size.minus(r.away).orZero()).minus(r.arriving).orZero()
+	return q.sizeLocked().minus(r.size.minus(r.away).orZero()).minus(r.arriving).orZero()
 }
 
 // putStored is store.put for a batch from another queue, which may have recovered messages. mu is not held.
@@ -121,20 +121,20 @@ func eachMessage(batch []chunk, visit func(*Message)) {
 func (q Ref) recoverUpTo(number uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if e := q.enforcer.Load(); e == nil || !e.dropsOldest() {
+	if e := q.enforcer.Load(); e == nil || !e.dropsOldestLocked() {
 		return
 	}
-	q.lockDisk()
-	q.unlockDisk()
+	q.acquireDiskUnlocking()
+	q.releaseDiskLocked()
 	q.recovered.upTo.Store(max(q.recovered.upTo.Load(), number))
-	q.recovered.size = q.loadedRecovered().plus(q.unreadSize())
+	q.recovered.size = q.loadedRecoveredLocked().plus(q.unreadSizeLocked())
 }
 
-// loadedRecovered returns the size of the recovered messages that are in memory or parked. mu is held.
-func (q Ref) loadedRecovered() (size queueSize) {
-	inMemory := q.topic.inMemory
+// loadedRecoveredLocked returns the size of the recovered messages that are in memory or parked.
+func (q Ref) loadedRecoveredLocked() (size queueSize) {
+	inMemory := q.topic.inMemoryLocked
 	if q.channel != nil {
-		inMemory = q.channel.inMemory
+		inMemory = q.channel.inMemoryLocked
 	}
 	packed := slices.DeleteFunc(q.memory.all(), func(p chunk) bool { return p.single != nil })
 	loaded := append(packed, singles(inMemory())...)
@@ -145,23 +145,23 @@ func (q Ref) loadedRecovered() (size queueSize) {
 	})
 	for p := range q.parked.all() {
 		if q.recovered.includes(idset.ID(p.key)) {
-			size = size.plus(queueSize{1, int64(frameHeader - headerSize + q.recordOf(p.ticket).Length)})
+			size = size.plus(queueSize{1, int64(frameHeader - headerSize + q.recordOfLocked(p.ticket).Length)})
 		}
 	}
 	return size
 }
 
-// recount measures the recovered messages and the unread copies. It reads the whole disk queue, so it
-// runs only when a limit would otherwise act. mu is held, and released during I/O.
-func (q Ref) recount() {
+// recountUnlocking measures the recovered messages and the unread copies. It reads the whole disk queue,
+// so it runs only when a limit would otherwise act.
+func (q Ref) recountUnlocking() {
 	r := &q.recovered
-	q.lockDisk()
-	defer q.putBack(nil) // a consumer may have found the disk locked
-	defer q.unlockDisk()
+	q.acquireDiskUnlocking()
+	defer q.putBackLocked(nil) // a consumer may have found the disk locked
+	defer q.releaseDiskLocked()
 	if !r.stale {
 		return
 	}
-	r.size, r.stale = q.loadedRecovered(), false
+	r.size, r.stale = q.loadedRecoveredLocked(), false
 	copies, discarded := make(idSet), new(idset.Set)
 	for id, m := range q.known {
 		if m.hasUnreadCopy {
@@ -190,7 +190,7 @@ func (q Ref) recount() {
 	if err == nil {
 		q.unreadCopyBytes = copyBytes
 	} else { // any unread message may be a recovered one
-		found = q.unreadSize()
+		found = q.unreadSizeLocked()
 	}
 	r.size = r.size.plus(found)
 }

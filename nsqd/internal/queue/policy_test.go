@@ -61,7 +61,7 @@ func (l *lab) status(topic, channel string) policy.Status {
 func statusOf(q Ref) policy.Status {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if s := q.policyStatus(); s != nil {
+	if s := q.policyStatusLocked(); s != nil {
 		return *s
 	}
 	return policy.Status{}
@@ -223,7 +223,7 @@ func TestFullChannelRejectsWhileItsTopicWaitsForTheRegistry(t *testing.T) {
 		l.Publish("t", "a", "b")
 		topic.mu.Lock()
 		topic.starting++
-		topic.updateDestinations()
+		topic.updateDestinationsLocked()
 		topic.mu.Unlock()
 		defer topic.start()
 		l.Dial(testkit.Pub("t", "x")).Want("E_PUB_FAILED PUB failed queue is full: channel t/c would exceed max-depth 2 of policy t")
@@ -491,8 +491,8 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	}
 	// A dead letter can be redriven and finished before the move that copied it releases the original.
 	c.mu.Lock()
-	c.backlog.pauseMoves()
-	c.backlog.resumeMoves()
+	c.backlog.pauseMovesUnlocking()
+	c.backlog.resumeMovesLocked()
 	c.mu.Unlock()
 	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
 		t.Errorf("%d messages are left after %d dead letters", left, moved)

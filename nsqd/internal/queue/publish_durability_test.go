@@ -615,5 +615,5 @@ func TestEphemeralFindsRoomWithoutAFin(t *testing.T) {
 func (t *Topic) backlogDepth() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.backlog.depth()
+	return t.backlog.depthLocked()
 }

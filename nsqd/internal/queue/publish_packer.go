@@ -26,9 +26,9 @@ type packer struct {
 	buffer weak.Pointer[packBuffer]
 }
 
-// pack copies a single small message into the current buffer, directly after the previous one. It
+// packLocked copies a single small message into the current buffer, directly after the previous one. It
 // does nothing unless a channel is backlogged. The topic's mutex is held.
-func (k *packer) pack(s *Batch) {
+func (k *packer) packLocked(s *Batch) {
 	if s.count != 1 || !k.backlogged.Load() || len(s.chunks[0].frames) > len(packBuffer{}.bytes)/8 {
 		return
 	}

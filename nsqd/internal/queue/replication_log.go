@@ -86,9 +86,9 @@ func (q *queueLog) save() {
 	}
 }
 
-// reportQueue reports that a channel exists, or the topic if c is nil, and whether it is paused on
-// this nsqd alone. mu is held.
-func (t *Topic) reportQueue(c *Channel) {
+// reportQueueLocked reports that a channel exists, or the topic if c is nil, and whether it is paused on
+// this nsqd alone.
+func (t *Topic) reportQueueLocked(c *Channel) {
 	q, name, paused := &t.backlog.replication, "", t.paused
 	if c != nil {
 		c.mu.Lock()

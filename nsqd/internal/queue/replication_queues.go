@@ -153,17 +153,17 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	}
 	b.discarded, b.recovered.stale = keys, true
 	if q.serving.Load() { // otherwise see skipFinished
-		skipDiscarded(t, c)
+		skipDiscardedUnlocking(t, c)
 	}
 }
 
-// skipDiscarded reads a channel, or the topic if c is nil, up to its first message that is not
+// skipDiscardedUnlocking reads a channel, or the topic if c is nil, up to its first message that is not
 // discarded. That corrects the depth without a consumer. The queue's mutex is held, and released
 // during I/O.
-func skipDiscarded(t *Topic, c *Channel) {
-	b, read := &t.backlog, t.readAhead
+func skipDiscardedUnlocking(t *Topic, c *Channel) {
+	b, read := &t.backlog, t.readAheadUnlocking
 	if c != nil {
-		b, read = &c.backlog, c.readAhead
+		b, read = &c.backlog, c.readAheadUnlocking
 	}
 	for unfinished := b.held.unfinished; b.discarded != nil && b.held.unfinished <= unfinished && b.onDisk() > 0; {
 		if read() != nil { // the store has reported it
@@ -179,7 +179,7 @@ func (q *replicationQueues) skipFinished() {
 		for _, c := range t.sorted() {
 			c.mu.Lock()
 			if !c.closing && c.backlog.onDisk() > q.listed(c.backlog.replication.queue) {
-				skipDiscarded(t, c)
+				skipDiscardedUnlocking(t, c)
 			}
 			c.mu.Unlock()
 		}
@@ -192,11 +192,11 @@ func (q *replicationQueues) Resume() {
 	q.env.background.Go(q.skipFinished)
 	for _, t := range q.topics.sorted() {
 		t.mu.Lock()
-		t.startPump()
+		t.startPumpLocked()
 		t.mu.Unlock()
 		for _, c := range t.sorted() {
 			c.mu.Lock()
-			c.wakeForBacklog()
+			c.wakeForBacklogLocked()
 			c.mu.Unlock()
 		}
 	}

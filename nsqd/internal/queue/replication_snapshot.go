@@ -35,19 +35,19 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 		return new(queueSnapshot)
 	}
 	t.excludePuts()()
-	b, inMemory := &t.backlog, t.inMemory
+	b, inMemory := &t.backlog, t.inMemoryLocked
 	if c != nil {
-		b, inMemory = &c.backlog, c.inMemory
+		b, inMemory = &c.backlog, c.inMemoryLocked
 	}
 	b.mu.Lock()
-	b.lockDisk()
+	b.acquireDiskUnlocking()
 	messages := inMemory()
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
 	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines}
 	if b.parked.count > 0 {
-		s.parked = c.snapshotParked()
+		s.parked = c.snapshotParkedLocked()
 	}
-	b.unlockDisk()
+	b.releaseDiskLocked()
 	b.mu.Unlock()
 	slices.SortFunc(messages, func(a, b *Message) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	s.memory = append(singles(messages), packed...)
@@ -57,8 +57,8 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	return s
 }
 
-// inMemory returns copies of the unfinished messages that are in memory and not packed. mu is held.
-func (c *Channel) inMemory() []*Message {
+// inMemoryLocked returns copies of the unfinished messages that are in memory and not packed.
+func (c *Channel) inMemoryLocked() []*Message {
 	b := &c.backlog
 	messages := slices.DeleteFunc(slices.Collect(maps.Values(b.known)), func(m *Message) bool { return m.finished })
 	for _, p := range append(b.memory.all(), singles(c.deferred)...) {
@@ -66,11 +66,11 @@ func (c *Channel) inMemory() []*Message {
 			messages = append(messages, p.single)
 		}
 	}
-	return cloneForDisk(messages, c.deferralDeadline)
+	return cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 }
 
-// inMemory is like Channel.inMemory. It includes the messages that the pump is moving.
-func (t *Topic) inMemory() []*Message {
+// inMemoryLocked is like Channel.inMemory. It includes the messages that the pump is moving.
+func (t *Topic) inMemoryLocked() []*Message {
 	var messages []*Message
 	for _, r := range t.backlog.held.from(0) {
 		if r.message != nil {
@@ -82,7 +82,7 @@ func (t *Topic) inMemory() []*Message {
 			messages = append(messages, p.single)
 		}
 	}
-	return cloneForDisk(messages, func(m *Message) int64 { return m.notBefore })
+	return cloneForDiskLocked(messages, func(m *Message) int64 { return m.notBefore })
 }
 
 // Next implements replication.Cursor.
@@ -165,8 +165,8 @@ type parkedSnapshot struct {
 	epoch    int64           // when queueEnv.clock was 0, in Unix nanoseconds
 }
 
-// snapshotParked returns the parked messages. The caller holds the disk lock and mu.
-func (c *Channel) snapshotParked() *parkedSnapshot {
+// snapshotParkedLocked returns the parked messages. The caller holds the disk lock.
+func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
 	b, now := &c.backlog, c.env.clock()
 	return &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,

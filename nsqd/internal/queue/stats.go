@@ -54,9 +54,9 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	queue, _ := t.backlog.measure(time.Now(), t.env.clock(), t.backlog.backendDepth() > 0)
-	depth := t.backlog.depth() + t.passing + t.backlog.moving + t.backlog.outgoing.messages
-	keeps := !t.paused && !t.hasOrdinaryChannel()
+	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
+	depth := t.backlog.depthLocked() + t.passing + t.backlog.moving + t.backlog.outgoing.messages
+	keeps := !t.paused && !t.hasOrdinaryChannelLocked()
 	for i := range channels {
 		stats := &channels[i]
 		if c := t.channels[stats.Name]; c != nil && c.copied {
@@ -67,11 +67,11 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	}
 	return stats.Topic{
 		Progress:     queue,
-		Policy:       t.backlog.policyStatus(),
+		Policy:       t.backlog.policyStatusLocked(),
 		Name:         t.name,
 		Channels:     channels,
 		Depth:        depth,
-		BackendDepth: t.backlog.backendDepth(),
+		BackendDepth: t.backlog.backendDepthLocked(),
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),
 		Paused:       t.paused,
@@ -87,13 +87,13 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 	c.latency.mergeInto(own)
 	c.latency.mergeInto(topic)
 	wall := time.Now()
-	later := c.backlog.deferredOnDisk(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
+	later := c.backlog.deferredOnDiskLocked(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	result := stats.Channel{
 		Name:             c.name,
-		Depth:            c.backlog.depth() + c.backlog.moving + c.backlog.outgoing.messages - later,
-		BackendDepth:     c.backlog.backendDepth() - later,
+		Depth:            c.backlog.depthLocked() + c.backlog.moving + c.backlog.outgoing.messages - later,
+		BackendDepth:     c.backlog.backendDepthLocked() - later,
 		InFlightCount:    c.flights.count,
-		DeferredCount:    int(c.deferredSize().messages + later),
+		DeferredCount:    int(c.deferredSizeLocked().messages + later),
 		MessageCount:     c.messages,
 		RequeueCount:     c.requeues,
 		TimeoutCount:     c.timeouts,
@@ -104,9 +104,9 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		ZoneLocalCount:   c.zoneLocal,
 		RegionLocalCount: c.regionLocal,
 		GlobalCount:      c.global,
-		Policy:           c.backlog.policyStatus(),
+		Policy:           c.backlog.policyStatusLocked(),
 	}
-	result.Progress = c.measure(wall, result.BackendDepth > 0)
+	result.Progress = c.measureLocked(wall, result.BackendDepth > 0)
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {
 			result.UnreadyCount++
@@ -116,7 +116,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		result.Clients = make([]stats.Client, 0, len(c.consumers))
 		for _, co := range c.consumers {
 			client := co.describe()
-			co.count(&client, c.env.started)
+			co.countLocked(&client, c.env.started)
 			result.Clients = append(result.Clients, client)
 		}
 	}
@@ -128,11 +128,11 @@ func (co *Consumer) AddCounts(client *stats.Client) {
 	c := co.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co.count(client, c.env.started)
+	co.countLocked(client, c.env.started)
 }
 
-// count is AddCounts for a caller that holds the channel's mutex. started is queueEnv.started.
-func (co *Consumer) count(client *stats.Client, started time.Time) {
+// countLocked is AddCounts for a caller that holds the channel's mutex. started is queueEnv.started.
+func (co *Consumer) countLocked(client *stats.Client, started time.Time) {
 	if co.finished > 0 {
 		client.LastFinishTime = time.Now().Add(time.Duration(co.lastFinish) - time.Since(started)).Unix()
 	}

@@ -12,14 +12,14 @@ import (
 // queue's mutex. Beyond it, ages and attempt counts are lower bounds.
 const maxScanned = 2048
 
-// meterAt returns the channel's meter, advanced to now by queueEnv.clock. added is the number of
-// messages that the current event has already queued. mu is held.
-func (c *Channel) meterAt(now int64, added int) *progress.Meter {
+// meterAtLocked returns the channel's meter, advanced to now by queueEnv.clock. added is the number of
+// messages that the current event has already queued.
+func (c *Channel) meterAtLocked(now int64, added int) *progress.Meter {
 	switch {
 	case c.meter == nil:
 		c.meter = progress.NewMeter(time.Duration(now))
 	case c.meter.Due(time.Duration(now)):
-		c.meter.Advance(time.Duration(now), c.backlog.depth()+int64(c.flights.count-added))
+		c.meter.Advance(time.Duration(now), c.backlog.depthLocked()+int64(c.flights.count-added))
 	}
 	return c.meter
 }
@@ -27,50 +27,50 @@ func (c *Channel) meterAt(now int64, added int) *progress.Meter {
 // meterResolution is how far apart, in nanoseconds, publishes may be and still share one clock reading.
 const meterResolution = int64(10 * time.Millisecond)
 
-// notePublished records that n messages were queued; batch holds them, or is nil. Reading the clock would cost 3% of a
-// pipelined PUB, so it is skipped while the publish times stay close to c.metered, that of the last
-// batch that read it. mu is held.
-func (c *Channel) notePublished(batch []chunk, n int) {
+// notePublishedLocked records that n messages were queued; batch holds them, or is nil. Reading the
+// clock would cost 3% of a pipelined PUB, so it is skipped while the publish times stay close to
+// c.metered, that of the last batch that read it.
+func (c *Channel) notePublishedLocked(batch []chunk, n int) {
 	var published int64
 	if len(batch) > 0 {
 		published = batch[0].readySince()
 	}
 	if since := published - c.metered; published == 0 || since < 0 || since >= meterResolution || c.meter == nil {
 		c.metered = published
-		c.meterAt(c.env.clock(), n)
+		c.meterAtLocked(c.env.clock(), n)
 	}
 	c.meter.Published(n)
 }
 
-// noteService records a change of the consumers or of the pause. mu is held.
-func (c *Channel) noteService() {
+// noteServiceLocked records a change of the consumers or of the pause.
+func (c *Channel) noteServiceLocked() {
 	now := c.env.clock()
-	c.meterAt(now, 0).SetServed(time.Duration(now), len(c.consumers) > 0 && !c.paused)
+	c.meterAtLocked(now, 0).SetServed(time.Duration(now), len(c.consumers) > 0 && !c.paused)
 }
 
-// noteDeparture records that co has unsubscribed. A consumer that finished messages and then sent CLS
-// has not crashed, even if it leaves prefetched messages in flight. mu is held.
-func (c *Channel) noteDeparture(co *Consumer) {
-	c.noteService()
+// noteDepartureLocked records that co has unsubscribed. A consumer that finished messages and then sent
+// CLS has not crashed, even if it leaves prefetched messages in flight.
+func (c *Channel) noteDepartureLocked(co *Consumer) {
+	c.noteServiceLocked()
 	graceful := co.closing && co.finished > 0
 	if now := c.env.clock(); !graceful && co.inFlight > 0 && now-co.subscribed < int64(progress.Window) {
 		c.meter.Abandoned(time.Duration(now))
 	}
 }
 
-// noteTimeout records that the in-flight message m timed out at now. mu is held.
-func (c *Channel) noteTimeout(m *Message, now int64) {
-	c.meterAt(now, 0).Failed(time.Duration(now), 0, 1, m.Attempts)
+// noteTimeoutLocked records that the in-flight message m timed out at now.
+func (c *Channel) noteTimeoutLocked(m *Message, now int64) {
+	c.meterAtLocked(now, 0).Failed(time.Duration(now), 0, 1, m.Attempts)
 	if m.consumer.lastFinish <= m.sent {
 		m.consumer.hungAt = now
 	}
 }
 
-// noteDropped counts n messages that leave the channel without being finished. mu is held.
-func (c *Channel) noteDropped(n int) {
+// noteDroppedLocked counts n messages that leave the channel without being finished.
+func (c *Channel) noteDroppedLocked(n int) {
 	if n > 0 {
 		c.dropped += uint64(n)
-		c.meterAt(c.env.clock(), 0).Dropped(n)
+		c.meterAtLocked(c.env.clock(), 0).Dropped(n)
 	}
 }
 
@@ -80,11 +80,11 @@ func (co *Consumer) hung(now int64) bool {
 	return co.ready+co.inFlight > 0 && co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
 }
 
-// measure returns the channel's measurements. mu is held.
-func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
+// measureLocked returns the channel's measurements.
+func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool) progress.Channel {
 	now := c.env.clock()
 	p := progress.Channel{Finished: c.finished, Dropped: c.dropped}
-	p.Queue, p.MaxAttempts = c.backlog.measure(wall, now, readyOnDisk)
+	p.Queue, p.MaxAttempts = c.backlog.measureLocked(wall, now, readyOnDisk)
 	for _, m := range c.deferred[:min(len(c.deferred), maxScanned)] {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 	}
@@ -109,8 +109,8 @@ func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
 		}
 	}
 	if c.meter != nil {
-		m := c.meterAt(now, 0)
-		if c.backlog.depth() == 0 && c.flights.count == 0 && c.deferredSize().messages == 0 {
+		m := c.meterAtLocked(now, 0)
+		if c.backlog.depthLocked() == 0 && c.flights.count == 0 && c.deferredSizeLocked().messages == 0 {
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)
@@ -119,10 +119,10 @@ func (c *Channel) measure(wall time.Time, readyOnDisk bool) progress.Channel {
 	return p
 }
 
-// measure returns the age and size of the backlog, and the highest attempt count in its memory queue.
-// now is wall by queueEnv.clock. readyOnDisk tells whether the disk queue has a message that is not
-// deferred. mu is held.
-func (b *backlog) measure(wall time.Time, now int64, readyOnDisk bool) (q progress.Queue, attempts int) {
+// measureLocked returns the age and size of the backlog, and the highest attempt count in its memory
+// queue. now is wall by queueEnv.clock. readyOnDisk tells whether the disk queue has a message that is
+// not deferred.
+func (b *backlog) measureLocked(wall time.Time, now int64, readyOnDisk bool) (q progress.Queue, attempts int) {
 	oldest := wall.UnixNano()
 	for i := range min(b.memory.chunks, maxScanned) {
 		p := &b.memory.buf[(b.memory.head+i)&(len(b.memory.buf)-1)]

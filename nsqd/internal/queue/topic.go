@@ -187,8 +187,8 @@ func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
 		return nil, ErrClosing
 	}
 	t.publishing.Add(1)
-	t.packer.pack(s)
-	return t.receivers(s.count), nil
+	t.packer.packLocked(s)
+	return t.receiversLocked(s.count), nil
 }
 
 // fanOut queues newly published messages in each of the channels, or in the topic if channels is
@@ -218,22 +218,22 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.backlog.commitPut(inMemory)
-	t.startPump() // the first channel may have been created in the meantime
-	t.backlog.enforce(batch)
+	t.backlog.commitPutLocked(inMemory)
+	t.startPumpLocked() // the first channel may have been created in the meantime
+	t.backlog.enforceUnlocking(batch)
 	return len(inMemory) > 0, nil
 }
 
-// updateDestinations recomputes t.destinations after a change of the topic's channels or state, and
-// starts the pump if possible. mu is held.
-func (t *Topic) updateDestinations() {
+// updateDestinationsLocked recomputes t.destinations after a change of the topic's channels or state,
+// and starts the pump if possible.
+func (t *Topic) updateDestinationsLocked() {
 	t.destinations, t.ordinary = nil, nil
-	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannel() {
+	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannelLocked() {
 		t.destinations = slices.Collect(maps.Values(t.channels))
-		if slices.ContainsFunc(t.destinations, isCopy) {
-			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopy)
+		if slices.ContainsFunc(t.destinations, isCopyLocked) {
+			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopyLocked)
 		}
-		t.startPump()
+		t.startPumpLocked()
 	}
 	t.wakePump()
 }
@@ -242,7 +242,7 @@ func (t *Topic) updateDestinations() {
 func (t *Topic) closeUnused() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.hasOrdinaryChannel() || len(t.busy) > 0 {
+	if t.hasOrdinaryChannelLocked() || len(t.busy) > 0 {
 		return false
 	}
 	t.closing = true
@@ -255,8 +255,8 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.mu.Lock()
 	t.subscription.PauseChanging("")
 	t.paused = paused
-	t.reportQueue(nil)
-	t.updateDestinations()
+	t.reportQueueLocked(nil)
+	t.updateDestinationsLocked()
 	t.mu.Unlock()
 	t.env.metadata.version.Add(1)
 	return t.env.metadata.persistSetting()
@@ -266,7 +266,7 @@ func (t *Topic) SetPaused(paused bool) error {
 func (t *Topic) Empty() error {
 	defer t.backlog.replication.save()
 	defer t.excludePuts()()
-	return t.backlog.empty(t.cancelLoans)
+	return t.backlog.empty(t.cancelLoansLocked)
 }
 
 // start releases one hold counted in t.starting. After the last, messages flow to the channels.
@@ -276,7 +276,7 @@ func (t *Topic) start() {
 	if t.starting--; t.starting == 0 {
 		t.backlog.readyCount = 0
 	}
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 }
 
 // addChannels creates the channels that are missing. It holds the topic's queued messages until
@@ -284,7 +284,7 @@ func (t *Topic) start() {
 func (t *Topic) addChannels(channels []savedChannel) error {
 	t.mu.Lock()
 	t.starting++
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 	t.mu.Unlock()
 	defer t.start()
 	for _, c := range channels {
@@ -304,7 +304,7 @@ func (t *Topic) addChannels(channels []savedChannel) error {
 func (t *Topic) beginClose() []*Channel {
 	t.mu.Lock()
 	t.closing = true
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 	for len(t.busy) > 0 {
 		t.busyChanged.Wait()
 	}
@@ -326,9 +326,9 @@ func (t *Topic) remove() error {
 			t.env.metadata.changed(t.name, c.name, false)
 		}
 	}
-	errs = append(errs, t.backlog.empty(t.cancelLoans))
+	errs = append(errs, t.backlog.empty(t.cancelLoansLocked))
 	t.mu.Lock()
-	t.backlog.stopEnforcing()
+	t.backlog.stopEnforcingUnlocking()
 	t.backlog.replication.deleted()
 	t.mu.Unlock()
 	t.backlog.replication.save()
@@ -343,7 +343,7 @@ func (t *Topic) remove() error {
 func (t *Topic) flush() error {
 	t.mu.Lock()
 	t.flushing = true
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 	for t.pumping {
 		t.pumpStopped.Wait()
 	}
@@ -357,22 +357,22 @@ func (t *Topic) flush() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := &t.backlog; b.store != nil {
-		b.pauseMoves()
-		defer b.resumeMoves()
-		b.lockDisk()
-		t.recallLoans(false)
-		waiting := b.takeVolatile()
+		b.pauseMovesUnlocking()
+		defer b.resumeMovesLocked()
+		b.acquireDiskUnlocking()
+		t.recallLoansLocked(false)
+		waiting := b.takeVolatileLocked()
 		b.moving = int64(countOf(waiting))
 		t.mu.Unlock()
 		left, err := b.write(waiting)
 		t.mu.Lock()
 		b.moving = 0
 		b.memory.pushAll(left)
-		b.unlockDisk()
+		b.releaseDiskLocked()
 		errs = append(errs, err)
 	}
 	t.flushing = false
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 	return errors.Join(errs...)
 }
 
@@ -383,11 +383,11 @@ func (t *Topic) close() error {
 		return c.close()
 	})
 	t.mu.Lock()
-	t.backlog.stopEnforcing()
-	t.backlog.pauseMoves()
-	t.backlog.lockDisk() // waits for a read in progress
-	t.backlog.unlockDisk()
-	t.recallLoans(true)
+	t.backlog.stopEnforcingUnlocking()
+	t.backlog.pauseMovesUnlocking()
+	t.backlog.acquireDiskUnlocking() // waits for a read in progress
+	t.backlog.releaseDiskLocked()
+	t.recallLoansLocked(true)
 	left := t.backlog.memory.take()
 	t.mu.Unlock()
 	return errors.Join(err, t.backlog.close(left))

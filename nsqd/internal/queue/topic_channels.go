@@ -39,7 +39,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	}
 	if c, ok := t.channels[name]; ok {
 		if made = c.copied && origin == byRequest; made {
-			t.adopt(c)
+			t.adoptLocked(c)
 		}
 		return c, made, nil
 	}
@@ -65,10 +65,10 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	t.channels[name], c.copied = c, copied
 	c.Ref().followPolicy()
 	if t.subscription.ChannelCreated(name, copied) {
-		t.followPause(name, true)
+		t.followPauseLocked(name, true)
 	}
-	t.reportQueue(c)
-	t.updateDestinations()
+	t.reportQueueLocked(c)
+	t.updateDestinationsLocked()
 	return c, !copied, nil
 }
 
@@ -101,7 +101,7 @@ func (t *Topic) DeleteChannel(name string) error {
 		defer t.env.metadata.persist()
 	}
 	if ok {
-		t.detach(c)
+		t.detachLocked(c)
 	}
 	t.mu.Unlock()
 	if !ok {
@@ -116,7 +116,7 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 	t.mu.Lock()
 	unused := !t.closing && t.channels[c.name] == c && c.closeUnused()
 	if unused {
-		t.detach(c)
+		t.detachLocked(c)
 	}
 	t.mu.Unlock()
 	if !unused {
@@ -127,13 +127,12 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 	}
 }
 
-// detach removes the channel from the topic's map. Its name stays reserved until discard finishes.
-// mu is held.
-func (t *Topic) detach(c *Channel) {
+// detachLocked removes the channel from the topic's map. Its name stays reserved until discard finishes.
+func (t *Topic) detachLocked(c *Channel) {
 	t.env.metadata.version.Add(1)
 	delete(t.channels, c.name)
 	t.busy[c.name] = struct{}{}
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 }
 
 // discard deletes the messages of a detached channel, disconnects its consumers and frees its name.

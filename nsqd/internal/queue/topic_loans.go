@@ -26,13 +26,13 @@ type loans struct {
 	repaid []*loan    // have no borrowers left, and wait for settleLoans
 }
 
-// mayLend reports whether fewer messages are lent than may be kept in memory. mu is held.
-func (t *Topic) mayLend() bool {
+// mayLendLocked reports whether fewer messages are lent than may be kept in memory.
+func (t *Topic) mayLendLocked() bool {
 	return int64(len(t.loans.open)) < max(t.env.opts.MemQueueSize, readMessages)
 }
 
-// lend queues a batch from the topic's backlog in the memory of the channels. mu is held.
-func (t *Topic) lend(channels []*Channel, batch []chunk) {
+// lendLocked queues a batch from the topic's backlog in the memory of the channels.
+func (t *Topic) lendLocked(channels []*Channel, batch []chunk) {
 	if t.loans.open == nil {
 		t.loans.open = make(map[*loan]struct{})
 	}
@@ -45,7 +45,7 @@ func (t *Topic) lend(channels []*Channel, batch []chunk) {
 		}
 	}
 	for _, c := range channels {
-		c.borrow(lent)
+		c.borrowLocked(lent)
 	}
 }
 
@@ -61,14 +61,13 @@ func (t *Topic) repay(l *loan) {
 		t.env.background.Go(func() {
 			t.mu.Lock()
 			defer t.mu.Unlock()
-			t.settleLoans()
+			t.settleLoansLocked()
 		})
 	}
 }
 
-// settleLoans finishes the topic's messages that all channels have repaid, and wakes the pump. mu
-// is held.
-func (t *Topic) settleLoans() {
+// settleLoansLocked finishes the topic's messages that all channels have repaid, and wakes the pump.
+func (t *Topic) settleLoansLocked() {
 	t.loans.mu.Lock()
 	repaid := t.loans.repaid
 	t.loans.repaid = nil
@@ -84,25 +83,25 @@ func (t *Topic) settleLoans() {
 		t.loans.open = nil
 	}
 	if len(finished) > 0 {
-		t.backlog.finished(singles(finished))
+		t.backlog.finishedLocked(singles(finished))
 		t.wakePump()
 	}
 }
 
-// recallLoans returns lent messages to the topic's memory queue: the memory-only ones, or all of
-// them. Channels keep their copies, so these messages may be delivered twice. mu is held.
-func (t *Topic) recallLoans(all bool) {
-	t.settleLoans()
+// recallLoansLocked returns lent messages to the topic's memory queue: the memory-only ones, or all of
+// them. Channels keep their copies, so these messages may be delivered twice.
+func (t *Topic) recallLoansLocked(all bool) {
+	t.settleLoansLocked()
 	for l := range t.loans.open {
 		if all || !l.message.stored() {
 			delete(t.loans.open, l)
-			t.backlog.pushBack(l.message)
+			t.backlog.pushBackLocked(l.message)
 		}
 	}
 }
 
-// cancelLoans forgets all loans, because the topic is being emptied. mu is held.
-func (t *Topic) cancelLoans() {
+// cancelLoansLocked forgets all loans, because the topic is being emptied.
+func (t *Topic) cancelLoansLocked() {
 	t.loans.open = nil
 	t.wakePump()
 }
@@ -141,9 +140,9 @@ func (b *borrowed) repayAll() {
 	}
 }
 
-// borrow queues a copy of each lent message in memory, regardless of --mem-queue-size. The topic's
+// borrowLocked queues a copy of each lent message in memory, regardless of --mem-queue-size. The topic's
 // mutex is held.
-func (c *Channel) borrow(lent []*loan) {
+func (c *Channel) borrowLocked(lent []*loan) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.deleted {
@@ -157,7 +156,7 @@ func (c *Channel) borrow(lent []*loan) {
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.
 		switch m := b.known[l.message.ID]; {
-		case m == nil && b.isParked(l.message.ID):
+		case m == nil && b.isParkedLocked(l.message.ID):
 			c.topic.repay(l)
 		case m == nil:
 			m = l.message.forChannel()
@@ -167,9 +166,9 @@ func (c *Channel) borrow(lent []*loan) {
 			b.borrowed.add(m, l)
 			b.known[m.ID] = m
 			if m.notBefore > wall {
-				c.deferUntil(m, now+m.notBefore-wall)
+				c.deferUntilLocked(m, now+m.notBefore-wall)
 			} else {
-				b.pushBack(m)
+				b.pushBackLocked(m)
 			}
 		case m.borrowed:
 			b.borrowed.repay(m)
@@ -178,16 +177,16 @@ func (c *Channel) borrow(lent []*loan) {
 			c.topic.repay(l)
 		}
 	}
-	c.countQueued(nil, len(lent))
+	c.countQueuedLocked(nil, len(lent))
 	if e := b.enforcer.Load(); e != nil {
-		e.arm(0)
+		e.armLocked(0)
 	}
-	c.arm(now + int64(readRetry))
+	c.armLocked(now + int64(readRetry))
 }
 
-// storeBorrowed writes copies of the borrowed messages to the channel's disk queue if they fit,
-// which ends their loans. The caller holds the disk lock and mu, which is released during I/O.
-func (c *Channel) storeBorrowed() {
+// storeBorrowedUnlocking writes copies of the borrowed messages to the channel's disk queue if they fit,
+// which ends their loans. The caller holds the disk lock.
+func (c *Channel) storeBorrowedUnlocking() {
 	b := &c.backlog
 	if len(b.borrowed.loans) == 0 {
 		return
@@ -195,24 +194,23 @@ func (c *Channel) storeBorrowed() {
 	messages := slices.SortedFunc(maps.Keys(b.borrowed.loans), func(x, y *Message) int {
 		return slices.Compare(x.ID[:], y.ID[:])
 	})
-	copies := cloneForDisk(messages, c.deferralDeadline)
+	copies := cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 	c.mu.Unlock()
 	b.store.mark.cover(max(highestNumber(copies), b.recovered.upTo.Load()))
 	c.mu.Lock()
-	b.markRewritten(messages, copies[:c.rewrite(singles(copies))])
+	b.markRewrittenLocked(messages, copies[:c.rewriteUnlocking(singles(copies))])
 }
 
-// storeBorrowedOnTimer calls storeBorrowed, and schedules a retry while loans remain. mu is held,
-// and released during I/O.
-func (c *Channel) storeBorrowedOnTimer() {
+// storeBorrowedOnTimerUnlocking calls storeBorrowed, and schedules a retry while loans remain.
+func (c *Channel) storeBorrowedOnTimerUnlocking() {
 	b := &c.backlog
-	if len(b.borrowed.loans) > 0 && !b.diskInUse && !c.closing && c.mayRewrite() {
-		b.lockDisk()
-		c.storeBorrowed()
-		b.unlockDisk()
-		c.wakeConsumers(1) // a consumer may have found the disk locked
+	if len(b.borrowed.loans) > 0 && !b.diskInUse && !c.closing && c.mayRewriteLocked() {
+		b.acquireDiskUnlocking()
+		c.storeBorrowedUnlocking()
+		b.releaseDiskLocked()
+		c.wakeConsumersLocked(1) // a consumer may have found the disk locked
 	}
 	if len(b.borrowed.loans) > 0 {
-		c.arm(c.env.clock() + int64(readRetry))
+		c.armLocked(c.env.clock() + int64(readRetry))
 	}
 }

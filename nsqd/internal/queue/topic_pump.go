@@ -15,10 +15,10 @@ func (t *Topic) wakePump() {
 	}
 }
 
-// capacityOf returns how many messages can move to the channels without being dropped by all ordinary
+// capacityOfLocked returns how many messages can move to the channels without being dropped by all ordinary
 // ones. That is unlimited if any of those is durable, and otherwise the largest free capacity. The
 // topic's mutex is held.
-func capacityOf(channels []*Channel) (most int) {
+func capacityOfLocked(channels []*Channel) (most int) {
 	for _, c := range channels {
 		if c.copied {
 			continue
@@ -27,15 +27,15 @@ func capacityOf(channels []*Channel) (most int) {
 			return math.MaxInt
 		}
 		c.mu.Lock()
-		most = max(most, c.backlog.freeSlots())
+		most = max(most, c.backlog.freeSlotsLocked())
 		c.mu.Unlock()
 	}
 	return most
 }
 
-// startPump starts runPump if the topic has queued messages and channels to receive them. mu is held.
-func (t *Topic) startPump() {
-	if t.pumping || t.destinations == nil || t.env.held.Load() || t.backlog.depth() == 0 {
+// startPumpLocked starts runPump if the topic has queued messages and channels to receive them.
+func (t *Topic) startPumpLocked() {
+	if t.pumping || t.destinations == nil || t.env.held.Load() || t.backlog.depthLocked() == 0 {
 		return
 	}
 	t.pumping = true
@@ -53,18 +53,18 @@ func (t *Topic) runPump() {
 		t.pumpStopped.Broadcast()
 	}()
 	b := &t.backlog
-	for t.destinations != nil && !t.closing && b.depth() > 0 {
+	for t.destinations != nil && !t.closing && b.depthLocked() > 0 {
 		var err error
-		switch room := capacityOf(t.destinations); {
-		case room == 0 || !t.mayLend():
+		switch room := capacityOfLocked(t.destinations); {
+		case room == 0 || !t.mayLendLocked():
 			t.mu.Unlock()
 			<-t.pumpWake
 			t.mu.Lock()
 		case b.memory.len() == 0:
-			err = t.readAhead()
+			err = t.readAheadUnlocking()
 		default:
 			batch := b.memory.popSome(min(room, readMessages))
-			channels := t.receivers(countOf(batch))
+			channels := t.receiversLocked(countOf(batch))
 			t.passing = int64(countOf(batch))
 			t.mu.Unlock()
 			err = t.moveToChannels(channels, batch)
@@ -81,16 +81,15 @@ func (t *Topic) runPump() {
 	}
 }
 
-// readAhead appends the next batch from disk to the memory queue. mu is held, and released during
-// I/O.
-func (t *Topic) readAhead() error {
+// readAheadUnlocking appends the next batch from disk to the memory queue.
+func (t *Topic) readAheadUnlocking() error {
 	b := &t.backlog
-	b.lockDisk()
+	b.acquireDiskUnlocking()
 	t.mu.Unlock()
 	messages, err := b.store.next()
 	t.mu.Lock()
-	b.unlockDisk()
-	b.memory.pushAll(singles(b.hold(messages)))
+	b.releaseDiskLocked()
+	b.memory.pushAll(singles(b.holdLocked(messages)))
 	return err
 }
 
@@ -135,9 +134,9 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	defer t.mu.Unlock()
 	t.passing = 0
 	if borrowers != nil {
-		t.lend(borrowers, batch)
+		t.lendLocked(borrowers, batch)
 	} else {
-		t.backlog.finished(batch)
+		t.backlog.finishedLocked(batch)
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 // ordinary channel, and until the topic has one, the topic keeps its backlog. A subscription or a
 // request to create the channel makes it ordinary. Otherwise it is removed with its name in the registry.
 
-// hasOrdinaryChannel reports whether any channel is not a copy. mu is held.
-func (t *Topic) hasOrdinaryChannel() bool {
+// hasOrdinaryChannelLocked reports whether any channel is not a copy.
+func (t *Topic) hasOrdinaryChannelLocked() bool {
 	for _, c := range t.channels {
 		if !c.copied {
 			return true
@@ -23,32 +23,32 @@ func (t *Topic) hasOrdinaryChannel() bool {
 	return false
 }
 
-// isCopy reports whether c is a copy. The topic's mutex is held.
-func isCopy(c *Channel) bool { return c.copied }
+// isCopyLocked reports whether c is a copy. The topic's mutex is held.
+func isCopyLocked(c *Channel) bool { return c.copied }
 
-// receivers returns the destinations of n messages. On a nearly full disk, the copies do not receive them,
-// and count them as dropped. A copy has no consumer, so it would use up the reserve and stop all
-// publishes. mu is held.
-func (t *Topic) receivers(n int) []*Channel {
+// receiversLocked returns the destinations of n messages. On a nearly full disk, the copies do not
+// receive them, and count them as dropped. A copy has no consumer, so it would use up the reserve and
+// stop all publishes.
+func (t *Topic) receiversLocked(n int) []*Channel {
 	if t.ordinary == nil || !t.env.diskLow.Load() {
 		return t.destinations
 	}
 	for _, c := range t.destinations {
 		if c.copied {
 			c.mu.Lock()
-			c.noteDropped(n)
+			c.noteDroppedLocked(n)
 			c.mu.Unlock()
 		}
 	}
 	return t.ordinary
 }
 
-// adopt makes a copy an ordinary channel. mu is held.
-func (t *Topic) adopt(c *Channel) {
+// adoptLocked makes a copy an ordinary channel.
+func (t *Topic) adoptLocked(c *Channel) {
 	c.copied = false
 	t.env.metadata.version.Add(1)
 	t.subscription.ChannelCreated(c.name, false)
-	t.updateDestinations()
+	t.updateDestinationsLocked()
 }
 
 // subscribe makes the topic follow the registry. saved is nil for a new topic.
@@ -61,7 +61,7 @@ func (t *Topic) subscribe(saved *savedTopic) {
 	} else {
 		t.subscription, held = t.env.lookupd.Resume(t.name, follower{t}, saved.Subscription)
 	}
-	t.reportQueue(nil)
+	t.reportQueueLocked(nil)
 	if held {
 		t.starting++
 		t.backlog.readyCount = startingCapacity
@@ -86,19 +86,19 @@ func (f follower) Apply(next func() lookup.Update) error {
 	var unlisted []*Channel
 	for _, name := range u.Remove {
 		if c := t.channels[name]; c != nil && !t.closing {
-			t.detach(c)
+			t.detachLocked(c)
 			unlisted = append(unlisted, c)
 		}
 	}
 	for name, paused := range u.Paused {
-		if !t.followPause(name, paused) {
+		if !t.followPauseLocked(name, paused) {
 			delete(u.Paused, name)
 		}
 	}
 	if t.backlog.replication.log != nil { // the registry may now hold a pause that was local
-		t.reportQueue(nil)
+		t.reportQueueLocked(nil)
 		for _, c := range t.channels {
-			t.reportQueue(c)
+			t.reportQueueLocked(c)
 		}
 	}
 	t.mu.Unlock()
@@ -158,18 +158,18 @@ func (t *Topic) removeCopy(c *Channel) {
 	}
 }
 
-// followPause sets the pause of a channel, or of the topic if channel is empty, and reports
-// whether it changed. mu is held.
-func (t *Topic) followPause(channel string, paused bool) (changed bool) {
+// followPauseLocked sets the pause of a channel, or of the topic if channel is empty, and reports
+// whether it changed.
+func (t *Topic) followPauseLocked(channel string, paused bool) (changed bool) {
 	if channel == "" {
 		changed, t.paused = t.paused != paused, paused
-		t.updateDestinations()
+		t.updateDestinationsLocked()
 	} else if c := t.channels[channel]; c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		changed, c.paused = c.paused != paused, paused
-		c.noteService()
-		c.wakeForBacklog()
+		c.noteServiceLocked()
+		c.wakeForBacklogLocked()
 	}
 	return changed
 }
