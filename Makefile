@@ -18,14 +18,15 @@ build: ## build static binaries into bin/
 	@[ -e bin/nsqctl ] || echo "building all programs; the first build takes a few minutes"
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
-test race: export GOFLAGS := -trimpath $(GOFLAGS)
+# The tag makes nsqd's queues check their invariants.
+test race: export GOFLAGS := -trimpath -tags=invariants $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
 SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-# CGO_ENABLED and -trimpath match 'make build', so that nothing is compiled twice. Vet has its own
+# CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice. Vet has its own
 # target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
 UNIT := CGO_ENABLED=0 GOGC=$${GOGC:-400} go test -vet=off -timeout 15m -p 6
 

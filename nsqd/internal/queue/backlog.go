@@ -20,7 +20,7 @@ import (
 // during that time.
 type backlog struct {
 	// Read-only.
-	mu               *sync.Mutex // the owner's
+	mu               *queueMutex // the owner's
 	store            *store      // nil if ephemeral: messages that do not fit in memory are dropped
 	compactThreshold int         // see held.needsCompaction
 	parkThreshold    int         // see backlog_parked.go
@@ -67,7 +67,7 @@ type backlog struct {
 	readRetryAt int64                    // earliest retry of a failed readOldest, in Unix nanoseconds
 }
 
-func (b *backlog) init(mu *sync.Mutex, s *store, limit int64) {
+func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
 	b.parkThreshold = parkThreshold
 	b.diskFree = sync.NewCond(mu)

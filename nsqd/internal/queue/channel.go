@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"nsqraft/internal/progress"
@@ -33,7 +32,7 @@ type Channel struct {
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
 
-	mu             sync.Mutex
+	mu             queueMutex
 	backlog        backlog
 	flights        flights
 	deferred       deferred
@@ -76,6 +75,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 			return nil, err
 		}
 	}
+	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	c.backlog.borrowed.lender, c.backlog.recovered.topic = t, &t.backlog.recovered.upTo
 	c.backlog.known = make(map[MessageID]*Message)

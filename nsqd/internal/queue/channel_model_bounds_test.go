@@ -99,7 +99,7 @@ func (m *model) checkResources() error {
 	if len(b.known) > countOf(loaded)+b.obsoleteCopies {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory", len(b.known), countOf(loaded))
 	}
-	if err := checkParked(b); err != nil {
+	if err := b.checkParkedLocked(); err != nil {
 		return err
 	}
 	var need int64
@@ -110,37 +110,6 @@ func (m *model) checkResources() error {
 	}
 	if r := m.server.reserve; r != nil && r.reserved.Load() != need {
 		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.reserved.Load(), need)
-	}
-	return nil
-}
-
-// checkParked checks that the index, the held records and the deadlines agree on the parked messages. mu
-// is held.
-func checkParked(b *backlog) error {
-	var count int
-	var bytes int64
-	for ticket, r := range b.held.from(0) {
-		if !r.parked() {
-			continue
-		}
-		if _, ok := b.parked.get(ticket); !ok {
-			return fmt.Errorf("parked record %d is not in the index", ticket)
-		}
-		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
-	}
-	if count != b.parked.count || bytes != b.parkedBytes {
-		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parkedBytes)
-	}
-	keys := make(map[uint64]bool)
-	for p := range b.parked.all() {
-		keys[p.key] = true
-	}
-	b.store.deadlines.mu.Lock()
-	defer b.store.deadlines.mu.Unlock()
-	for key, until := range b.store.deadlines.byID.all() {
-		if keys[key] != (until < 0) {
-			return fmt.Errorf("message %x has the deadline %d, and parked is %v", key, until, keys[key])
-		}
 	}
 	return nil
 }

@@ -73,4 +73,5 @@
 //	disk         nsqd.dat, the disk reserve and the checks of the data directory
 //	replication  the changes and snapshots that message replication reads
 //	stats        counters, progress and latency
+//	invariants   the checks that the build tag "invariants" enables
 package queue

@@ -34,7 +34,7 @@ type Topic struct {
 	putting sync.RWMutex
 	ids     idBlock
 
-	mu           sync.Mutex
+	mu           queueMutex
 	backlog      backlog
 	loans        loans
 	channels     map[string]*Channel
@@ -73,6 +73,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 			return nil, err
 		}
 	}
+	checkOnUnlock(&t.mu, t.checkLocked)
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
 	if st != nil {
 		t.backlog.replication = queueLog{log: env.replication, queue: name}
