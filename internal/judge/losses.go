@@ -8,6 +8,7 @@ import (
 	"nsqraft/internal/cluster"
 	"nsqraft/internal/clusterinfo"
 	"nsqraft/internal/phrase"
+	"nsqraft/internal/wire"
 )
 
 // A nsqdCounters holds the counters of an nsqd from one stats response.
@@ -15,7 +16,7 @@ type nsqdCounters struct {
 	start, finished int64 // start time in Unix seconds; number of finished messages
 	dropped         int64 // messages that were removed without being finished
 	removed         int64 // messages that a policy removed
-	left            int64 // messages that should survive a restart, which excludes ephemeral queues
+	left            int64 // messages that should survive a restart, which excludes ephemeral queues and copied channels
 	calm            bool  // no message was finished or removed by a policy since the previous response
 }
 
@@ -53,7 +54,7 @@ func (l *evaluation) losses() {
 			}
 			continue
 		}
-		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left()}
+		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left() - inCopies(n.Stats)}
 		now.dropped, now.removed = droppedMessages(n)
 		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
 		accounts[n.Address] = now
@@ -71,6 +72,19 @@ func (l *evaluation) losses() {
 		}
 	}
 	l.judge.counters, l.judge.lost = accounts, lost
+}
+
+// inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a
+// channel, also at its start, when the registry no longer lists it.
+func inCopies(s *clusterinfo.NodeStats) (messages int64) {
+	for _, t := range s.Topics {
+		for _, c := range t.Channels {
+			if c.Copied && !wire.Ephemeral(t.Name) {
+				messages += c.Unfinished()
+			}
+		}
+	}
+	return messages
 }
 
 // failedOverSince reports whether a replica took over the messages of the nsqd at address at or after
