@@ -135,6 +135,9 @@ func (p *pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, c
 		c.emptying(t, channel, nodes)
 	case "delete":
 		c.deleting(t, channel, nodes)
+		if onNoNSQD(t, channel) {
+			c.Fields = append(c.Fields, field{"inactive", "1"})
+		}
 	case "tombstone":
 		c.Title = fmt.Sprintf("Tombstone topic %s on nsqd %s?", topic, nodes[0])
 		c.Effects, c.Beware = tombstoning(t, nodes[0])
@@ -224,6 +227,15 @@ func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []st
 	c.silent(hs)
 }
 
+// onNoNSQD reports whether only the registry has the named channel of t, or t itself if channel is empty.
+func onNoNSQD(t *clusterinfo.Topic, channel string) bool {
+	if channel == "" {
+		return t.Inactive()
+	}
+	c := t.Channel(channel)
+	return c == nil || c.Inactive()
+}
+
 // isLastChannel reports whether the named channel is the only one that receives the messages of t.
 func isLastChannel(t *clusterinfo.Topic, name string) bool {
 	receivers := t.Receivers()
@@ -286,6 +298,9 @@ func (p *pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 	}
 	if d.typed && r.PostForm.Get("typed") != own {
 		return p.confirmPage(r, v, name, topic, channel, nodes, "The name does not match. Nothing was done.")
+	}
+	if r.PostForm.Get("inactive") != "" && !onNoNSQD(v.Topic(topic), channel) {
+		return p.confirmPage(r, v, name, topic, channel, nodes, "An nsqd has created it since the confirmation was shown. Nothing was done.")
 	}
 	a := action{name: actionName(name, channel), topic: topic, channel: channel, nodes: nodes}
 	if name == "tombstone" {

@@ -531,6 +531,11 @@ func TestDestructiveActionsAskFirst(t *testing.T) {
 	if got := s.get("/topics/new?confirm=delete&back=lookup"); !strings.Contains(got.body, `name="back" value="lookup"`) || !strings.Contains(got.body, `href="/lookup" data-cancel`) {
 		t.Errorf("it does not lead back to where one came from:\n%s", got.body)
 	}
+	if got := s.get("/topics/new?confirm=delete"); !strings.Contains(got.body, `name="inactive" value="1"`) {
+		t.Errorf("the confirmation does not record that no nsqd has the topic:\n%s", got.body)
+	}
+	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders", "inactive", "1").want(t, 422, "An nsqd has created it since", "Drops ")
+	s.post("/topics/orders/billing", "action", "delete", "confirmed", "1", "typed", "billing", "inactive", "1").want(t, 422, "An nsqd has created it since")
 	if len(s.done) != 0 {
 		t.Fatalf("done without a confirmation: %+v", s.done)
 	}

@@ -76,6 +76,9 @@ type object struct {
 	kept     int64 // see clusterinfo.Channel.KeptByTopic
 }
 
+// name returns "topic" or "topic/channel".
+func (o object) name() string { return strings.TrimSuffix(o.Topic+"/"+o.Channel, "/") }
+
 var objectColumns = []render.Column[object]{
 	{Name: "WOULD", Cell: func(o object) render.Cell { return render.Cell{Text: o.Action} }},
 	{Name: "TOPIC", Cell: func(o object) render.Cell { return render.Cell{Text: o.Topic} }},
@@ -131,6 +134,7 @@ func (p *program) findUnreadNSQDs(s *selection, v *clusterinfo.View) {
 	if !s.inactive {
 		return
 	}
+	s.unread = nil
 	for _, n := range p.health.judge.Look(v).NSQDs {
 		if n.Stats == nil && !v.FailedOver(n) {
 			s.unread = append(s.unread, n.Address)
@@ -187,25 +191,15 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := p.view(cmd.Context())
-			if err != nil {
-				return err
-			}
-			p.findUnreadNSQDs(&s, v)
-			objects := []object{}
-			for _, name := range args {
-				t, err := topicOf(v, name)
+			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []object, error) {
+				v, err := p.view(ctx)
 				if err != nil {
-					return err
+					return nil, nil, err
 				}
-				objects = append(objects, topicObject(a, t))
-			}
-			for _, t := range v.Topics {
-				if s.selectsTopic(t) {
-					objects = append(objects, topicObject(a, t))
-				}
-			}
-			return p.act(cmd.Context(), a, s, v, objects)
+				p.findUnreadNSQDs(&s, v)
+				objects, err := topicObjects(v, a, &s, args)
+				return v, objects, err
+			})
 		},
 	}
 	s.flags(cmd, a, "select all topics whose whole name matches this regular `expression`")
@@ -225,20 +219,37 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := p.channelView(cmd.Context(), args...)
-			if err != nil {
-				return err
-			}
-			p.findUnreadNSQDs(&s, v)
-			objects, err := channelObjects(v, a, &s, args)
-			if err != nil {
-				return err
-			}
-			return p.act(cmd.Context(), a, s, v, objects)
+			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []object, error) {
+				v, err := p.channelView(ctx, args...)
+				if err != nil {
+					return nil, nil, err
+				}
+				p.findUnreadNSQDs(&s, v)
+				objects, err := channelObjects(v, a, &s, args)
+				return v, objects, err
+			})
 		},
 	}
 	s.flags(cmd, a, "select all channels of TOPIC whose whole name matches this regular `expression`; without TOPIC, match against topic/channel")
 	return cmd
+}
+
+// topicObjects returns the topics that are named in args or selected by s.
+func topicObjects(v *clusterinfo.View, a action, s *selection, args []string) ([]object, error) {
+	objects := []object{}
+	for _, name := range args {
+		t, err := topicOf(v, name)
+		if err != nil {
+			return nil, err
+		}
+		objects = append(objects, topicObject(a, t))
+	}
+	for _, t := range v.Topics {
+		if s.selectsTopic(t) {
+			objects = append(objects, topicObject(a, t))
+		}
+	}
+	return objects, nil
 }
 
 // channelObjects returns the channels that are named in args or selected by s.
@@ -277,9 +288,16 @@ func channelObjects(v *clusterinfo.View, a action, s *selection, args []string) 
 	return objects, nil
 }
 
-// act applies a to objects and prints the results. Destructive actions require confirmation.
-// With --dry-run, it only lists the objects.
-func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo.View, objects []object) error {
+// An objectFinder reads the cluster's current state, and returns it with the selected objects.
+type objectFinder func(context.Context) (*clusterinfo.View, []object, error)
+
+// act applies a to the objects that find returns, and prints the results. Destructive actions require
+// confirmation. With --dry-run, it only lists the objects.
+func (p *program) act(ctx context.Context, a action, s *selection, find objectFinder) error {
+	v, objects, err := find(ctx)
+	if err != nil {
+		return err
+	}
 	if s.dry {
 		p.console.note("nothing was changed (--dry-run)")
 		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
@@ -295,6 +313,11 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 	if a.takes {
 		if err := p.console.confirm(ctx, s.yes, confirmationPrompt(a, objects)); err != nil {
 			return err
+		}
+		if !s.yes { // the prompt may have been open for long
+			if err := checkStillInactive(ctx, objects, find); err != nil {
+				return err
+			}
 		}
 	}
 	var all []actionResult
@@ -318,6 +341,29 @@ func (p *program) act(ctx context.Context, a action, s selection, v *clusterinfo
 	return p.console.showResults(all)
 }
 
+// checkStillInactive returns an error if an object that was on no nsqd has since appeared on one, or is
+// no longer selected. Its deletion would hide a queue that is in use from discovery.
+func checkStillInactive(ctx context.Context, confirmed []object, find objectFinder) error {
+	onNSQD := func(o object) bool { return len(o.Nodes) > 0 }
+	if confirmed = slices.DeleteFunc(slices.Clone(confirmed), onNSQD); len(confirmed) == 0 {
+		return nil
+	}
+	_, current, err := find(ctx)
+	if err != nil {
+		return err
+	}
+	inactive := make(map[string]bool)
+	for _, o := range current {
+		inactive[o.name()] = !onNSQD(o)
+	}
+	for _, o := range confirmed {
+		if !inactive[o.name()] {
+			return &failure{exitFailed, fmt.Errorf("%s is no longer only in the registry; nothing was changed", o.name()), "run the command again to see the current state"}
+		}
+	}
+	return nil
+}
+
 // confirmationPrompt returns the confirmation prompt for a, including the number of affected
 // messages and consumers.
 func confirmationPrompt(a action, objects []object) string {
@@ -330,7 +376,7 @@ func confirmationPrompt(a action, objects []object) string {
 		for _, n := range o.Nodes {
 			nsqds[n] = true
 		}
-		names = append(names, strings.TrimSuffix(o.Topic+"/"+o.Channel, "/"))
+		names = append(names, o.name())
 	}
 	what := strings.Join(names, ", ")
 	if len(names) > 5 {

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/nsqtest/nsqdtest"
+)
+
+func TestDeleteRefusesANameThatBecameActiveDuringThePrompt(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		command   string
+		activated bool
+		want      int
+	}{
+		{"topic delete --inactive", true, exitFailed},
+		{"channel delete --inactive", true, exitFailed},
+		{"topic delete orders", true, exitFailed},
+		{"topic delete --inactive", false, exitOK},
+	} {
+		t.Run(tt.command, func(t *testing.T) {
+			l := lookupdtest.Start(t)
+			n := nsqdtest.Start(t, l.TCP)
+			postTo(t, l.HTTP+"/channel/create?topic=orders&channel=billing")
+			person, program := openTerminal(t)
+			defer time.AfterFunc(time.Minute, func() { program.Close() }).Stop() // ends a blocking read of person
+			code := make(chan int, 1)
+			go func() {
+				code <- run(t.Context(), append(strings.Fields(tt.command), "--lookupd-http-address="+l.HTTP), program, new(bytes.Buffer), program, noEnvironment)
+			}()
+			if prompt, err := bufio.NewReader(person).ReadString('?'); err != nil {
+				t.Fatalf("no prompt: %v after %q", err, prompt)
+			}
+			if tt.activated {
+				postTo(t, n.HTTP+"/topic/create?topic=orders")
+				postTo(t, n.HTTP+"/channel/create?topic=orders&channel=billing")
+				l.AwaitProducers("orders", 1)
+			}
+			io.WriteString(person, "yes\n")
+			if got := <-code; got != tt.want {
+				t.Errorf("exit code %d, want %d", got, tt.want)
+			}
+			if listed := strings.Contains(outputOf(t, l.HTTP, "channel ls"), "billing"); listed != tt.activated {
+				t.Errorf("the channel is listed: %t, want %t", listed, tt.activated)
+			}
+		})
+	}
+}
