@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
           description: >-
-            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member.
+            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass.
 
       - alert: NSQLookupdLinkStalled
         expr: nsqlookupd_peer_link_broken{kind="stalled"} == 1
