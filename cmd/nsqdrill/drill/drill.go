@@ -59,6 +59,8 @@ type Options struct {
 	Terminal bool            // Screen is a terminal, so status lines are overwritten
 	Runnable func() int      // samples the number of runnable threads on the machine; may be nil
 	Header   history.Header  // fields set by the caller: command, versions, machine
+
+	checkNSQDs func(context.Context, env.Env) error // the preflight check of the nsqds; set by Run
 }
 
 // ErrLeft reports that the run could not undo a fault or remove something that it created.
@@ -82,6 +84,7 @@ func Run(ctx context.Context, e env.Env, o Options) (*history.Run, error) {
 		ConnectTimeout: statusTimeout, RequestTimeout: statusTimeout, UserAgent: "nsqdrill", TLS: shown.TLS, LookupdToken: shown.LookupdToken,
 	})
 	o.Header.Versions = withVersions(ctx, o.Header.Versions, e, client)
+	o.checkNSQDs = workload.Preflight
 	return run(ctx, e, o, client, func(r *history.Recorder) load { return workload.New(e, r, o.Load) })
 }
 
@@ -131,6 +134,7 @@ type load interface {
 	Reconnect()
 	Complete(context.Context) bool
 	LastReads(context.Context) error
+	Backlog(context.Context) []history.Backlog
 	Remove(context.Context) error
 	Progress() workload.Progress
 }
@@ -149,6 +153,11 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	if o.GoesOn {
 		if err := h.preflight(ctx, !o.Watch); err != nil {
 			return nil, fmt.Errorf("the preflight check failed, and the cluster was not changed: %w", err)
+		}
+		if !o.Watch {
+			if err := o.checkNSQDs(ctx, e); err != nil {
+				return nil, fmt.Errorf("the preflight check failed, and no fault was injected: %w", cmp.Or(ctx.Err(), err))
+			}
 		}
 	}
 	if !await(ctx, readyWithin, h.healthy) {
@@ -181,7 +190,11 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 		// The final reads must run while the sessions are still registered.
 		last, cancel := context.WithTimeout(ctx, lastReadsWithin)
 		defer cancel()
-		return load.LastReads(last)
+		err := load.LastReads(last)
+		if err != nil {
+			head.Backlog = load.Backlog(ctx)
+		}
+		return err
 	})
 	head.Runnable, head.Ran = meanRunnable(), b.ran
 	if o.GoesOn && !o.Watch {

@@ -33,6 +33,8 @@ type madeUp struct {
 	stuck     error               // of Heal
 	loadErr   error               // of the clients, at once
 	leaves    time.Time           // from when on nobody leads for twice recoveryTimeout
+	lastErr   error               // of the final reads
+	nsqdErr   error               // of the preflight check of the nsqds
 	noNSQDs   bool
 	older     string // a member that does not know simulated nsqds
 	simulated int    // nsqds of another drill
@@ -203,7 +205,11 @@ func (m *madeUp) Held(_ context.Context, nsqd string) ([]history.Held, error) {
 	return []history.Held{{At: m.rec.Now(), Node: nsqd, Topic: "m", Channel: "c", Messages: 7}}, nil
 }
 
-func (m *madeUp) LastReads(context.Context) error { return nil }
+func (m *madeUp) LastReads(context.Context) error { return m.lastErr }
+
+func (m *madeUp) Backlog(context.Context) []history.Backlog {
+	return []history.Backlog{{Node: "nsqd1", Topic: "m", Channel: "c", Messages: 7}}
+}
 
 func (m *madeUp) Remove(context.Context) error {
 	m.removed = true
@@ -218,6 +224,7 @@ func (m *madeUp) Progress() workload.Progress {
 func (m *madeUp) drill(ctx context.Context, t *testing.T, o Options) (*history.Run, error) {
 	t.Helper()
 	o.Dir = t.TempDir()
+	o.checkNSQDs = func(context.Context, env.Env) error { return m.nsqdErr }
 	return run(ctx, m, o, m, func(r *history.Recorder) load {
 		m.rec = r
 		return m
@@ -257,6 +264,28 @@ func TestRun(t *testing.T) {
 		}
 		if h := run.Header; h.Quiet == 0 || h.Ended != "" || h.Interrupted || h.Length < h.Quiet {
 			t.Errorf("the header is %+v", h)
+		}
+	})
+}
+
+func TestPreflightRefusesAnUnusableNSQDBeforeAnyFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMadeUp()
+		m.nsqdErr = errors.New("status 403")
+		o := Options{Drills: []string{"leader-kill"}, GoesOn: true}
+		if run, err := m.drill(t.Context(), t, o); run != nil || !errors.Is(err, m.nsqdErr) || len(m.begun) > 0 {
+			t.Errorf("the run returned %v after the faults %v", err, m.begun)
+		}
+	})
+}
+
+func TestBacklogIsRecordedIfTheFinalReadsFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMadeUp()
+		m.lastErr = errors.New("7 messages are still to be delivered")
+		run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}})
+		if !errors.Is(err, m.lastErr) || len(run.Header.Backlog) != 1 {
+			t.Errorf("the run returned %v with the backlog %v", err, run.Header.Backlog)
 		}
 	})
 }

@@ -40,6 +40,7 @@
 //	switch_process_linux.go the process that runs the switch, and its control protocol
 //	firewall_linux.go       partitions between containers, and around an nsqd's namespace
 //	hooks.go       Hooks
+//	hooks_nsqd.go  the addresses that a running nsqd reports
 //	compose*.go    Compose
 //	guardian_*.go  cleanup after this process is killed
 //

@@ -3,6 +3,7 @@ package env
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -51,8 +52,8 @@ type Hooks struct {
 	breakages activeFaults
 }
 
-// OpenHooks validates the commands and queries the members' names. It does not change the
-// cluster.
+// OpenHooks validates the commands and queries the members' names and the nsqds' ports. It does
+// not change the cluster.
 func OpenHooks(ctx context.Context, o HooksOptions) (*Hooks, error) {
 	if len(o.Lookupds) == 0 {
 		return nil, errors.New("testing a running cluster requires the HTTP addresses of its nsqlookupds")
@@ -97,6 +98,12 @@ func (e *Hooks) find(ctx context.Context) error {
 	for i, addr := range o.NSQDs {
 		if err := e.add(&e.nsqds, fmt.Sprintf("nsqd%d", i+1), addr, credentials.Credentials{TLS: o.Shown.TLS}); err != nil {
 			return err
+		}
+		e.nsqds[i] = locateNSQD(ctx, e.nsqds[i])
+	}
+	if o.Shown.TLS == nil && slices.ContainsFunc(e.nsqds, Node.Secure) {
+		for i := range e.nsqds {
+			e.nsqds[i].Shown.TLS = new(tls.Config) // TCP clients trust the system's CAs, as HTTPS clients do
 		}
 	}
 	return nil

@@ -208,6 +208,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 	}
 	taken := &losses{left: make(map[*Held]int), stated: make(map[string]int), open: make(map[string]int)}
 	nobody := make(map[channelAt]int)
+	backlog := newFinalBacklog(e.run.Header.Backlog)
 	var missing []string
 	for _, op := range slices.Backward(m.order) {
 		if op.Outcome != Done {
@@ -228,6 +229,9 @@ func (m *messages) lost(e *evidence, f *finding) {
 			if !e.run.Header.Copies && taken.excuses(e, op, c) { // with replication, no loss is tolerated
 				continue
 			}
+			if backlog.excuses(c) {
+				continue
+			}
 			missing = append(missing, fmt.Sprintf("message %s of topic %s, acknowledged by %s at %s, never reached channel %s", op.Message, op.Topic, op.Node, seconds(op.Return), c.channel))
 		}
 	}
@@ -244,6 +248,7 @@ func (m *messages) lost(e *evidence, f *finding) {
 	stated := taken.stated
 	f.setEvidence("%d deliveries were expected", f.seen)
 	f.Observed = fmt.Sprintf("%d lost", f.violations)
+	backlog.report(f)
 	if len(stated) > 0 {
 		var names []string
 		total := 0

@@ -346,6 +346,14 @@ func TestSmallHistories(t *testing.T) {
 		{"more lost than was held", quietRun().op(1, 2, channel).op(3, 4, published).op(3, 4, Op{Kind: Publish, Node: "nsqd1", Topic: "m", Message: "b-1"}).fault("kill", "nsqd1", "nsqd-kill", 1_000, 1_020).holds(990, 1), "messages/delivered", Violated, "lost: message a-1"},
 		{"acknowledged just before the nsqd told", quietRun().op(1, 2, channel).op(900, 901, published).fault("kill", "nsqd1", "nsqd-kill", 1_000, 1_020).holds(990, 0), "messages/delivered", Holds, ""},
 		{"acknowledged after the nsqd told", quietRun().op(1, 2, channel).op(995, 996, published).fault("kill", "nsqd1", "nsqd-kill", 1_000, 1_020).holds(990, 0), "messages/delivered", Holds, ""},
+		{"still queued", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) {
+			h.Backlog = []Backlog{{Node: "nsqd1", Topic: "m", Channel: channel.Channel, Messages: 1}}
+		}), "messages/delivered", Inconclusive, "still queued"},
+		{"backlog unknown", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) { h.Backlog = []Backlog{{Node: "nsqd1", Error: "status 403"}} }), "messages/delivered", Inconclusive, "may still be queued"},
+		{"more missing than queued", quietRun().op(1, 2, channel).op(3, 4, published).op(3, 4, Op{Kind: Publish, Node: "nsqd1", Topic: "m", Message: "b-1"}).header(func(h *Header) {
+			h.Backlog = []Backlog{{Node: "nsqd1", Topic: "m", Channel: channel.Channel, Messages: 1}}
+		}), "messages/delivered", Violated, "lost: message a-1"},
+		{"queued on another channel", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) { h.Backlog = []Backlog{{Node: "nsqd1", Topic: "m", Channel: "other", Messages: 1}} }), "messages/delivered", Violated, "lost: message a-1"},
 		{"not delivered when the run was interrupted", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) { h.Quiet, h.Interrupted = 0, true }), "messages/delivered", Inconclusive, "still outstanding"},
 		{"finished, and back after a restart", finishedOnce().op(9_000, 9_000, received), "messages/finished-stay-finished", Violated, "redelivered: message a-1"},
 		{"finished, and gone", finishedOnce(), "messages/finished-stay-finished", Holds, ""},

@@ -37,6 +37,7 @@
 //	check_members.go        replaced and removed members
 //	check_exits.go          no process exits unexpectedly
 //	check_messages.go       at-least-once delivery to each channel
+//	backlog.go              messages that were still queued when the run ended
 //	check_publishing.go     publishing depends only on the nsqd
 //	check_refusals.go       daemons without a fault refuse no request
 //	probe.go                Probe: discovery and delivery times, and their bounds

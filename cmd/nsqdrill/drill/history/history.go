@@ -232,6 +232,9 @@ type Header struct {
 	// after a replica has stored it.
 	Copies bool `json:"copies,omitempty"`
 
+	// Backlog is what the nsqds still had to deliver. It is recorded only if the final reads failed.
+	Backlog []Backlog `json:"backlog,omitempty"`
+
 	// Watched reports that the environment detects unexpected process exits. Exits lists them.
 	Watched bool   `json:"watched,omitempty"`
 	Exits   []Exit `json:"exits,omitempty"`

@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -51,7 +52,7 @@ func (w *Workload) consumeAll() {
 	find := func() {
 		n := w.nodes[turn%len(w.nodes)]
 		turn++
-		for _, addr := range w.find(n) {
+		for _, addr := range w.find(w.run, n) {
 			if !known[addr] {
 				known[addr] = true
 				consumers.Go(func() { w.consumeFrom(addr) })
@@ -63,8 +64,8 @@ func (w *Workload) consumeAll() {
 }
 
 // find returns the TCP addresses of the nsqds that member n lists for the message topic.
-func (w *Workload) find(n *daemon) []string {
-	r, err := n.api.do(w.run, http.MethodGet, "/lookup?topic="+url.QueryEscape(w.names.messages()), "")
+func (w *Workload) find(ctx context.Context, n *daemon) []string {
+	r, err := n.api.do(ctx, http.MethodGet, "/lookup?topic="+url.QueryEscape(w.names.messages()), "")
 	if err != nil || r.Status != http.StatusOK {
 		return nil
 	}
@@ -117,7 +118,7 @@ func (r *addressMap) learn(ctx context.Context, n *daemon) error {
 func (w *Workload) consumeFrom(addr string) {
 	client := w.rec.Client()
 	for w.run.Err() == nil {
-		if q, err := dialQueue(w.run, addr, true, w.credentials().TLS); err == nil {
+		if q, err := dialQueue(w.run, addr, true, w.consumerTLS()); err == nil {
 			w.consumeOver(q, client)
 			q.close()
 		}
@@ -184,7 +185,7 @@ func (w *Workload) consumeWithGoNSQ() {
 	config.LookupdPollInterval, config.LookupdPollTimeout = findInterval, requestTimeout
 	config.HeartbeatInterval, config.ReadTimeout, config.WriteTimeout = heartbeat, heartbeat*3/2, heartbeat
 	config.MsgTimeout, config.MaxAttempts = messageTimeout, 0
-	config.TlsConfig = w.credentials().TLS
+	config.TlsConfig = w.consumerTLS()
 	config.TlsV1 = config.TlsConfig != nil
 	c, err := nsq.NewConsumer(w.names.messages(), gonsqChannel, config)
 	if err != nil {
@@ -269,9 +270,13 @@ func (w *Workload) untilEnd() *http.Client {
 	}}}
 }
 
-// credentials returns the clients' credentials for nsqlookupds. Its TLS configuration is also used
-// for nsqds.
+// credentials returns the clients' credentials for nsqlookupds.
 func (w *Workload) credentials() credentials.Credentials { return w.nodes[0].Shown }
+
+// consumerTLS returns the consumers' TLS configuration, or nil. There must be at least one nsqd.
+func (w *Workload) consumerTLS() *tls.Config {
+	return cmp.Or(w.nsqds[0].Shown.TLS, w.credentials().TLS)
+}
 
 // An authorized transport adds the token to each request.
 type authorized struct {

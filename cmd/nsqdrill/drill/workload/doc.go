@@ -26,6 +26,7 @@
 //	queue.go      a connection to an nsqd
 //	publisher.go  publishing messages
 //	consumer.go   consuming messages
+//	preflight.go  checking that the nsqds accept the workload
 //	final.go      final reads and cleanup
 //	progress.go   statistics for the progress output
 //

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
 
@@ -71,9 +70,7 @@ func (w *Workload) Remove(ctx context.Context) error {
 	for _, topic := range topics {
 		note(remove(ctx, w.nodes, topic))
 	}
-	for _, d := range slices.Concat(w.nodes, w.nsqds) {
-		d.api.close()
-	}
+	w.closeIdle()
 	if left > 0 {
 		return fmt.Errorf("%d of %d topics could not be deleted; first error: %w", left, len(topics), first)
 	}
@@ -163,13 +160,16 @@ func (w *Workload) drain(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	var errs []error
-	for _, n := range w.nsqds {
-		err := w.awaitEmpty(ctx, n)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
-		}
+	errs := make([]error, len(w.nsqds))
+	var all sync.WaitGroup
+	for i, n := range w.nsqds {
+		all.Go(func() {
+			if err := w.awaitEmpty(ctx, n); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", n.Name, err)
+			}
+		})
 	}
+	all.Wait()
 	return errors.Join(errs...)
 }
 
@@ -200,6 +200,27 @@ func (w *Workload) backlog(ctx context.Context, n *daemon) (int, error) {
 		}
 	}
 	return left, err
+}
+
+// Backlog returns what each nsqd still has to deliver on each channel of the message topic. An
+// nsqd whose statistics cannot be read has one entry, with the error.
+func (w *Workload) Backlog(ctx context.Context) (all []history.Backlog) {
+	if w.opts.Messages == 0 {
+		return nil
+	}
+	for _, n := range w.nsqds {
+		topics, err := statsOf(ctx, n, w.names.messages())
+		if err != nil {
+			all = append(all, history.Backlog{Node: n.Name, Error: err.Error()})
+		}
+		for _, t := range topics {
+			for _, c := range t.Channels {
+				all = append(all, history.Backlog{Node: n.Name, Topic: t.Name, Channel: c.Name,
+					Messages: t.Depth + c.Depth + c.InFlight + c.Deferred})
+			}
+		}
+	}
+	return all
 }
 
 // Held returns the number of messages that an nsqd reports in memory for each channel of the
@@ -244,7 +265,7 @@ func statsOf(ctx context.Context, n *daemon, topic string) ([]topicStats, error)
 		Topics []topicStats `json:"topics"`
 	}
 	if r.Status != http.StatusOK {
-		return nil, fmt.Errorf("/stats: status %d", r.Status)
+		return nil, fmt.Errorf("/stats: status %d: %.200s", r.Status, r.Body)
 	}
 	if err := json.Unmarshal(r.Body, &stats); err != nil {
 		return nil, fmt.Errorf("/stats: %w", err)

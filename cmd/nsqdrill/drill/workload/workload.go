@@ -174,10 +174,15 @@ func (w *Workload) Run(ctx context.Context) error {
 	w.mu.Unlock()
 	w.stopLoad()
 	w.clients.Wait()
+	w.closeIdle()
+	return nil
+}
+
+// closeIdle closes the idle HTTP connections to all daemons.
+func (w *Workload) closeIdle() {
 	for _, d := range slices.Concat(w.nodes, w.nsqds) {
 		d.api.close()
 	}
-	return nil
 }
 
 func (w *Workload) validate() error {
@@ -190,7 +195,8 @@ func (w *Workload) validate() error {
 	}
 	daemons := slices.Concat(w.nodes, w.nsqds)
 	for _, d := range daemons {
-		if err := typed.Address(d.TCP); err != nil {
+		usesTCP := w.opts.Messages > 0 || slices.Contains(w.nodes, d)
+		if err := typed.Address(d.TCP); err != nil && usesTCP {
 			return fmt.Errorf("TCP address of %s: %w", d.Name, err)
 		}
 		if err := typed.Endpoint(d.HTTP); err != nil {
