@@ -115,6 +115,22 @@ func TestCommandAfterADeletionSucceedsOnALaggingMember(t *testing.T) {
 	})
 }
 
+func TestLaggingMemberDoesNotShowARejectedCreateRequest(t *testing.T) {
+	withMembers(t, func(t *testing.T, c *members) {
+		leader, n := c.leader(), c.followers()[0]
+		majority, lagging := leader.discovery(t), n.discovery(t)
+		majority.wantStatus("POST /channel/create?topic=t&channel=kept", http.StatusOK)
+		time.Sleep(time.Second)
+		c.net.Block(leader.id, n.id) // its proposals still arrive
+		ask(majority, "POST /channel/delete?topic=t&channel=c")
+		lagging.wantStatus("POST /channel/create?topic=t&channel=c", http.StatusServiceUnavailable)
+		for range 10 {
+			time.Sleep(100 * time.Millisecond)
+			lagging.wantChannels("t", "kept")
+		}
+	})
+}
+
 func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := newFakeRegistry()

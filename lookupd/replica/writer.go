@@ -158,7 +158,7 @@ func (w *writer) run(ctx context.Context) {
 		switch {
 		case err == nil:
 			if outcome.Status == fsm.StatusApplied {
-				w.unapplied.add(outcome.Index, batch)
+				w.unapplied.add(outcome.Index, withoutRejected(batch, outcome.Results))
 			}
 			w.settle(ctx, outcome)
 		case errors.Is(err, ErrNotLeader):

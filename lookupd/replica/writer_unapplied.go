@@ -5,6 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 )
 
@@ -14,8 +17,24 @@ const maxUnapplied = 1 << 16
 // A CommittedBatch is a batch of this member that the cluster has committed.
 type CommittedBatch struct {
 	Index uint64
-	At    time.Time // when this member learned of the commit
-	Batch *fsmpb.Batch
+	At    time.Time    // when this member learned of the commit
+	Batch *fsmpb.Batch // without the mutations that were rejected as stale
+}
+
+// withoutRejected returns batch without the mutations whose result is fsm.ResultStale. The local registry
+// may lack the deletion that rejected them, so a replay would apply them.
+func withoutRejected(batch *fsmpb.Batch, results []fsm.Result) *fsmpb.Batch {
+	if len(results) != len(batch.Mutations) || !slices.Contains(results, fsm.ResultStale) {
+		return batch
+	}
+	effective := proto.CloneOf(batch)
+	effective.Mutations = nil
+	for i, m := range batch.Mutations {
+		if results[i] != fsm.ResultStale {
+			effective.Mutations = append(effective.Mutations, m)
+		}
+	}
+	return effective
 }
 
 // Unapplied returns this member's committed batches that View does not show yet, oldest
