@@ -10,6 +10,7 @@ type Bound struct {
 	LeaderChanges int           // -1: no limit
 	Registered    time.Duration // for a reconnect storm: the time until all nsqds are registered
 	EachMember    time.Duration // for broken links: the longest outage on any member of a connected majority
+	RandomLoss    bool          // TCP's retransmission backoff can stall the replication to a member for seconds
 }
 
 // BoundOf returns the bounds of a drill. ok is false if the drill has none.
@@ -45,7 +46,7 @@ var bounds = map[string]Bound{
 	"slow-link":            {WriteGap: time.Second, LeaderChanges: 0},
 	"thin-link":            {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
 	"far-node":             {WriteGap: 250 * time.Millisecond, LeaderChanges: 0},
-	"lossy-link":           {WriteGap: 3 * time.Second, LeaderChanges: 2},
+	"lossy-link":           {WriteGap: 3 * time.Second, LeaderChanges: 2, RandomLoss: true},
 	"reordering-link":      {WriteGap: time.Second, LeaderChanges: 0},
 	"rolling-restart":      {WriteGap: 150 * time.Millisecond, LeaderChanges: 1},
 	"kill-all":             {Recovery: 2 * time.Second, LeaderChanges: anyNumber},

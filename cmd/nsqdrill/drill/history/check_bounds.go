@@ -79,7 +79,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 		}
 		made += fig.Lookups
 		failures := fig.LookupsFailed
-		if b.EachMember > maxLag { // the bound allows a member to lag
+		if b.EachMember > maxLag || b.RandomLoss { // the bound allows a member to lag
 			failures -= fig.LookupsLagging
 			lagging += fig.LookupsLagging
 		}

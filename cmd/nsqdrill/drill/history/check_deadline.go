@@ -76,6 +76,10 @@ func (e *evidence) sessionLossTolerated(s *session, b time.Duration) bool {
 	if e.out[s.node].overlap(a, b) || e.apart[s.node].overlap(a, b) || e.down[s.node].overlap(a, b) || e.noQuorum.overlap(a, b) {
 		return true
 	}
+	// A member closes the connection if a deletion has rejected a delayed registration.
+	if s.rejected <= b && slices.ContainsFunc(s.uncommitted, func(op *Op) bool { return e.delays(s.node, op.Call-deadline, op.Return) }) {
+		return true
+	}
 	return s.waited >= closesAfter && e.delays(s.node, b-2*deadline, b)
 }
 

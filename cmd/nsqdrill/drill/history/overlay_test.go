@@ -41,12 +41,21 @@ func overlayHistories() []smallHistory {
 		return s
 	}
 	afterDeletion := func() *script { return added().op(900, 910, Op{Kind: DeleteTopic, Node: "n2", Topic: "t"}) }
+	slowAndLost := func(deleted bool) *script {
+		s := quietRun().fault("delay", "n1,n2,n3", "x", 1_000, 9_000).session(Register, 1, 10, 20, Done).pending(Register, 2_000)
+		if deleted {
+			s.op(2_100, 2_400, Op{Kind: DeleteTopic, Node: "n2", Topic: "t"})
+		}
+		return s.session(Lost, 1, 3_000, 4_000, Unknown)
+	}
 	closed := func(s *script) *script { return s.session(Disconnect, 1, 12_000, 12_001, Unknown) }
 	return []smallHistory{
 		{"pending registration discarded after a deletion", afterDeletion().op(14_100, 14_110, absent), "overlay/committed", NotTested, ""},
 		{"not discarded if a later one got OK", afterDeletion().op(14_100, 14_110, absent).op(10_000, 10_010, Op{Kind: Register, Node: "n1", Topic: "u", Session: 1, Producer: "p1:1"}), "overlay/committed", Missed, "late commit"},
 		{"session of a discarded registration within the grace", closed(afterDeletion()).see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 70_000, 70_010), "registry/no-phantom", Holds, ""},
 		{"session of a discarded registration after the grace", closed(afterDeletion()).see("n2", true, 70_000, 70_010, "p1:1"), "registry/no-phantom", Violated, ""},
+		{"session lost after a delayed registration met a deletion", slowAndLost(true), "deadline/sessions", Holds, ""},
+		{"session lost after a delayed registration without a deletion", slowAndLost(false), "deadline/sessions", Missed, "lost: session 1"},
 		{"closed session without a deletion", closed(added()).see("n2", true, 40_000, 40_010, "p1:1"), "registry/no-phantom", Violated, ""},
 		{"transient nsqds leave their topic", transient().op(8_000, 8_010, absent).see("n2", true, 20_000, 20_010), "linear/topic", Holds, ""},
 		{"the topic of transient nsqds disappears", transient().see("n2", true, 9_500, 9_510).op(20_000, 20_010, absent), "linear/topic", Violated, ""},
