@@ -96,7 +96,8 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 			}
 		}
 		heard := time.Duration(l.Answer.ContactMS) * time.Millisecond
-		if heard >= 0 && heard <= contact && l.Answer.KnownLeader && since > replication+tolerance && !e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return) && !e.loses.overlap(l.Call-2*Aftermath, l.Return) {
+		if heard >= 0 && heard <= contact && l.Answer.KnownLeader && since > replication+tolerance && !e.hit[l.Node].overlap(l.Call-2*Aftermath, l.Return) && !e.loses.overlap(l.Call-2*Aftermath, l.Return) &&
+			(shown || !e.leaderOut(interval{l.Call - heard, l.Return})) {
 			fresh.seen++
 			if !shown {
 				oldest.add(since)
@@ -104,6 +105,17 @@ func (e *evidence) age(t *topic, producer string, p *presence, honest, fresh *fi
 			}
 		}
 	}
+}
+
+// leaderOut reports whether a member that led during span could not take part in the cluster at that
+// time. Its followers then lack its last commits, although they have not yet noticed the failure.
+func (e *evidence) leaderOut(span interval) bool {
+	for node, out := range e.out {
+		if out.overlap(span.from, span.to) && e.led(node, span) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkProducerAges checks that every producer in a default lookup of t could have been present at
