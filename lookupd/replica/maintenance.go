@@ -48,7 +48,7 @@ func (u *maintenance) tick() {
 		}
 	}
 	if sets := u.memberSets(); len(sets) > 0 {
-		if err := u.store.ChangeIdentity(func(id *storage.Identity) { id.CommandSets = sets }); err != nil {
+		if err := u.store.SaveCommandSets(sets); err != nil {
 			u.log.Debug("cannot record the versions of the other members on disk", "err", err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -76,6 +77,8 @@ func (s *Store) SetClusterID(cluster string) error {
 // ChangeIdentity applies change to the identity and saves it. It holds the lock during the disk
 // write, because blocking readers is better than reporting two different cluster IDs.
 func (s *Store) ChangeIdentity(change func(*Identity)) error {
+	s.identitySave.Lock()
+	defer s.identitySave.Unlock()
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	id := s.identity
@@ -86,6 +89,25 @@ func (s *Store) ChangeIdentity(change func(*Identity)) error {
 		return err
 	}
 	s.identity = id
+	return nil
+}
+
+// SaveCommandSets saves Identity.CommandSets. Unlike ChangeIdentity, it does not block readers, because
+// it runs on a member that must keep responding if its disk hangs.
+func (s *Store) SaveCommandSets(sets map[string]uint32) error {
+	s.identitySave.Lock()
+	defer s.identitySave.Unlock()
+	id := s.Identity()
+	if maps.Equal(id.CommandSets, sets) {
+		return nil
+	}
+	id.CommandSets = sets
+	if err := s.Dir.SaveIdentity(id); err != nil {
+		return err
+	}
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
+	s.identity.CommandSets = sets
 	return nil
 }
 

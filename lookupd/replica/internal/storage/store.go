@@ -30,6 +30,8 @@ type Store struct {
 	contiguousFrom uint64 // at startup, the log had no gaps from this index on; 0 if it was empty
 	close          func() error
 
+	identitySave sync.Mutex // serializes the writes of the identity; taken before identityMu
+
 	identityMu sync.Mutex
 	identity   Identity // as stored on disk
 }
