@@ -72,8 +72,8 @@
 //  8. lookupd/replica rejects the mutation until all members support its CommandSet. Code
 //     that has a fallback must check lookupd's Registry.CommandSet first.
 //
-// A new field of /nodes or /lookup is declared in internal/cluster/listing.go, written in
-// lookupd/http_lookup.go and read in internal/clusterinfo/lookupd.go. lookupd/http_test.go
+// A new field of /nodes or /lookup is declared in internal/api/cluster/listing.go, written in
+// lookupd/http_lookup.go and read in internal/admin/clusterinfo/lookupd.go. lookupd/http_test.go
 // checks the exact bytes.
 //
 // # Tests

@@ -13,7 +13,7 @@ import (
 )
 
 // Queue policies are independent of the topics that exist. The proposer validates the whole set that
-// results from a change (see internal/policy), and the registry only orders changes by revision.
+// results from a change (see internal/api/policy), and the registry only orders changes by revision.
 
 // maxPolicySize is the maximum encoded size of a policy in bytes.
 const maxPolicySize = 1 << 10

@@ -10,7 +10,7 @@ import (
 )
 
 // A replica set is the replication record of one primary nsqd. The proposer computes each
-// transition (see internal/replicaset), and the registry only orders them by their epochs.
+// transition (see internal/api/replicaset), and the registry only orders them by their epochs.
 
 // maxReplicaSetSize is the maximum encoded size of a replica set in bytes.
 const maxReplicaSetSize = 32 << 10

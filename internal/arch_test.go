@@ -27,22 +27,38 @@ type rule struct {
 // rules are in order of precedence: a subdirectory comes before its parent.
 var rules = []rule{
 	{dir: "fsm"},
-	{dir: "nsqd/diskqueue", may: []string{"internal/durable"}}, // durable imports nothing
-	{dir: "lookupd", may: []string{"fsm", "internal"}, tests: []string{"internal/nsqtest", "cmd/nsqdrill/drill/history"}},
-	{dir: "nsqd/internal/replication", may: []string{"nsqd", "internal"}, tests: []string{"internal/nsqtest", "fsm"}}, // the simulation
+	{dir: "nsqd/diskqueue", may: []string{"internal/fsutil"}},
+	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "cmd/nsqdrill/drill/history"}},
+	{dir: "nsqd/internal/replication", may: append(shared("server", "cli", "api"), "nsqd"), tests: []string{"internal/testing/nsqtest", "fsm"}}, // the simulation
 	{dir: "nsqd/internal/testkit", may: []string{"nsqd", "internal"}},
-	{dir: "nsqd", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
-	{dir: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/nsqtest"}},
-	{dir: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/nsqtest"}},
-	{dir: "internal/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
-	{dir: "internal/replicaset/stored", may: []string{"fsm", "internal/replicaset"}},
-	{dir: "internal", tests: []string{"internal/nsqtest"}},
+	{dir: "nsqd", may: shared("server", "cli", "api"), tests: []string{"internal/admin", "internal/testing/nsqtest"}},
+	{dir: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/testing/nsqtest"}},
+	{dir: "cmd", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}, tests: []string{"internal/testing"}},
+	{dir: "internal/testing/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
+	{dir: "internal/api/replicaset/stored", may: []string{"fsm", "internal/api/replicaset"}},
+	{dir: "internal/testing/defect"},
+	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
+	{dir: "internal/server", may: shared("cli", "api"), tests: []string{"internal/testing/nsqtest"}},
+	{dir: "internal/cli", may: shared(), tests: []string{"internal/testing/nsqtest"}},
+	{dir: "internal/api", tests: []string{"internal/testing/nsqtest"}},
+	{dir: "internal/ctxtime"},
+	{dir: "internal/fsutil"},
+	{dir: "internal/version"},
 	{dir: "deploy"},
+}
+
+// shared returns the named groups of internal/, and the leaf packages beside them.
+func shared(groups ...string) []string {
+	dirs := []string{"internal/ctxtime", "internal/fsutil", "internal/version"}
+	for _, group := range groups {
+		dirs = append(dirs, "internal/"+group)
+	}
+	return dirs
 }
 
 // testsOnly reports whether released programs must not import dir.
 func testsOnly(dir string) bool {
-	return within(dir, "internal/nsqtest") || within(dir, "nsqd/internal/testkit")
+	return within(dir, "internal/testing") || within(dir, "nsqd/internal/testkit")
 }
 
 // nsqdLayers numbers nsqd's packages from the bottom; those that are not listed are in layer 0. A
@@ -84,7 +100,7 @@ func refusal(from, path string, test bool) string {
 		case within(from, "nsqd/internal") && nsqdLayers[local] >= max(nsqdLayers[from], 1):
 			return "is not in a lower layer of nsqd"
 		case within(from, "cmd") && within(local, "cmd"):
-			if command(from) != command(local) {
+			if command(from) != command(local) && command(local) != "internal" {
 				return "belongs to another command"
 			}
 			return ""
@@ -132,7 +148,7 @@ func TestImportRules(t *testing.T) {
 			}
 			return nil
 		}
-		if !strings.HasSuffix(name, ".go") {
+		if !strings.HasSuffix(name, ".go") || name == filepath.Join(root, "internal", "arch_test.go") {
 			return nil
 		}
 		files++
@@ -171,17 +187,17 @@ func TestRefusal(t *testing.T) {
 		allowed    bool
 	}{
 		{from: "cmd/nsqlookupd", path: "nsqraft/lookupd", allowed: true},
-		{from: "cmd/nsqlookupd", path: "nsqraft/internal/config", allowed: true},
+		{from: "cmd/nsqlookupd", path: "nsqraft/internal/server/config", allowed: true},
 		{from: "cmd/nsqlookupd", path: "nsqraft/fsm"},
 		{from: "cmd/nsqd", path: "nsqraft/nsqd", allowed: true},
 		{from: "cmd/nsqd", path: "nsqraft/nsqd/diskqueue"},
 		{from: "cmd/nsqctl", path: "nsqraft/cmd/nsqctl/table", allowed: true},
 		{from: "cmd/nsqctl", path: "nsqraft/cmd/nsqdrill/plan"},
-		{from: "cmd/nsqctl", path: "nsqraft/internal/nsqtest"},
-		{from: "cmd/nsqctl", path: "nsqraft/internal/nsqtest", test: true, allowed: true},
+		{from: "cmd/nsqctl", path: "nsqraft/internal/testing/nsqtest"},
+		{from: "cmd/nsqctl", path: "nsqraft/internal/testing/nsqtest", test: true, allowed: true},
 		{from: "cmd/nsqctl", path: "github.com/hashicorp/raft"},
 		{from: "lookupd", path: "nsqraft/fsm", allowed: true},
-		{from: "lookupd", path: "nsqraft/internal/wire", allowed: true},
+		{from: "lookupd", path: "nsqraft/internal/api/wire", allowed: true},
 		{from: "lookupd", path: "nsqraft/lookupd/replica", allowed: true},
 		{from: "lookupd/replica", path: "github.com/hashicorp/raft", allowed: true},
 		{from: "lookupd", path: "github.com/hashicorp/raft"},
@@ -203,22 +219,33 @@ func TestRefusal(t *testing.T) {
 		{from: "nsqd/internal/queue", path: "nsqraft/nsqd/internal/testkit", test: true, allowed: true},
 		{from: "nsqd/internal/lookup", path: "nsqraft/nsqd/internal/queue"},
 		{from: "nsqd/internal/testkit", path: "nsqraft/nsqd/internal/queue"},
-		{from: "nsqd/internal/testkit", path: "nsqraft/internal/nsqtest", allowed: true},
-		{from: "nsqd/diskqueue", path: "nsqraft/internal/wire"},
+		{from: "nsqd/internal/testkit", path: "nsqraft/internal/testing/nsqtest", allowed: true},
+		{from: "nsqd/diskqueue", path: "nsqraft/internal/api/wire"},
 		{from: "nsqd/diskqueue", path: "nsqraft/nsqd"},
 		{from: "nsqd/diskqueue", path: "os", allowed: true},
-		{from: "nsqadmin", path: "nsqraft/internal/clusterinfo", allowed: true},
+		{from: "nsqadmin", path: "nsqraft/internal/admin/clusterinfo", allowed: true},
 		{from: "nsqadmin", path: "nsqraft/nsqd"},
 		{from: "fsm", path: "github.com/hashicorp/raft", allowed: true},
-		{from: "fsm", path: "nsqraft/internal/wire"},
+		{from: "fsm", path: "nsqraft/internal/api/wire"},
 		{from: "fsm", path: "os"},
 		{from: "fsm", path: "math/rand/v2"},
 		{from: "fsm", path: "os", test: true, allowed: true},
-		{from: "internal/wire", path: "nsqraft/lookupd"},
-		{from: "internal/httpapi", path: "nsqraft/internal/wire", allowed: true},
-		{from: "internal/httpapi", path: "nsqraft/internal/nsqtest"},
-		{from: "internal/nsqtest", path: "nsqraft/lookupd", allowed: true},
-		{from: "internal/nsqtest", path: "nsqraft/internal/wire", allowed: true},
+		{from: "internal/api/wire", path: "nsqraft/lookupd"},
+		{from: "internal/server/httpapi", path: "nsqraft/internal/api/wire", allowed: true},
+		{from: "internal/server/httpapi", path: "nsqraft/internal/testing/nsqtest"},
+		{from: "internal/testing/nsqtest", path: "nsqraft/lookupd", allowed: true},
+		{from: "internal/testing/nsqtest", path: "nsqraft/internal/api/wire", allowed: true},
+		{from: "cmd/nsq_tail", path: "nsqraft/cmd/internal/consume", allowed: true},
+		{from: "cmd/internal/consume", path: "nsqraft/cmd/nsqctl"},
+		{from: "nsqd", path: "nsqraft/internal/admin/health"},
+		{from: "lookupd", path: "nsqraft/internal/admin/clusterinfo"},
+		{from: "lookupd", path: "nsqraft/internal/testing/defect"},
+		{from: "internal/admin/health", path: "nsqraft/internal/server/tlsconfig", allowed: true},
+		{from: "internal/server/access", path: "nsqraft/internal/admin/format"},
+		{from: "internal/cli/command", path: "nsqraft/internal/server/config"},
+		{from: "internal/api/policy", path: "nsqraft/internal/fsutil"},
+		{from: "internal/fsutil", path: "nsqraft/internal/version"},
+		{from: "internal/ungrouped", path: "fmt"},
 		{from: "util", path: "fmt"},
 	}
 	for _, tt := range tests {

@@ -8,9 +8,9 @@ import (
 	"net"
 	"net/http"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 )
 
 // routeRoles declares the role that each HTTP route requires with --auth-file. Public routes are

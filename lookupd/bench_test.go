@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 )
 
 // bareHandler writes body with the headers that every JSON answer has.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // scriptedConn is a connection whose peer has sent all it ever will.

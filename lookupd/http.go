@@ -19,9 +19,9 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/version"
-	"nsqraft/internal/wire"
 	"nsqraft/lookupd/replica"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 )
 
 // restorePolicies adds the policies of then whose selectors now lacks. It restores all or none, in one

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/replica"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/replica"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 )
 
 // registration is one producer of a topic or channel in /debug. The fields are in alphabetical

@@ -12,8 +12,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
 )
 
 var (

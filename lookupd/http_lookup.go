@@ -9,8 +9,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/presence"
 )
 

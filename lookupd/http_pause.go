@@ -6,7 +6,7 @@ import (
 	"net/url"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 )
 
 // The registry records pauses, and nsqds that subscribe to it apply them. Upstream and older

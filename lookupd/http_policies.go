@@ -20,8 +20,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
 	"nsqraft/lookupd/replica"
 )
 

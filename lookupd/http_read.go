@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )

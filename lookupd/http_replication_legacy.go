@@ -12,10 +12,10 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )

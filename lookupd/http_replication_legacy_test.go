@@ -12,9 +12,9 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )

@@ -6,7 +6,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 func TestSimulatedNSQDsAreListedOnlyForTheirOwnTopics(t *testing.T) {

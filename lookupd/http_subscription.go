@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A subscriptionConn is an nsqd's end of a subscription.

@@ -3,9 +3,9 @@ package lookupd
 import (
 	"net/http"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 )
 
 // listUnregistered serves GET /unregistered. It does not support blocking queries.

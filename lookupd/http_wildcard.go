@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
 )
 

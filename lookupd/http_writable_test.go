@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // What speaks for an nsqd, the strongest first: it is where the question comes from (which is

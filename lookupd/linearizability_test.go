@@ -14,7 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 var nameSeeds = flag.Int("name-seeds", 4, "number of random histories in TestNamesAreLinearizable")

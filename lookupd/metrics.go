@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/replica"
 )
 

@@ -3,7 +3,7 @@ package lookupd
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )

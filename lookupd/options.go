@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/logline"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/logline"
 	"nsqraft/lookupd/replica"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // This file converts queue policies between their stored and their public forms.

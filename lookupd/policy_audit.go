@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
 )
 
 // A policyEvent is the audit log entry of a policy change.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 )
 
 // An nsqd with access control obeys only a registry that authenticates changes, so each member

@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // reloadUsers replaces the --auth-file with one that has only the given role for anonymous clients.

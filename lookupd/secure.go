@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // clientCertificates holds the server certificate for nsqds and HTTP clients, and the CAs that

@@ -13,13 +13,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/daemon"
-	"nsqraft/internal/dial"
-	"nsqraft/internal/filewatch"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/tlsconfig"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/daemon"
+	"nsqraft/internal/server/dial"
+	"nsqraft/internal/server/filewatch"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )

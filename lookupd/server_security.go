@@ -6,9 +6,9 @@ import (
 	"errors"
 	"net/http"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/filewatch"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/filewatch"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // loadSecurity reads the certificates for clients and for the Raft port, and --auth-file, if they

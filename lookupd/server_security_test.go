@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/accesstest"
 )
 
 var securityPoll = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 10 * time.Millisecond}

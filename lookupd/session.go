@@ -17,8 +17,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/replica"
 )
 

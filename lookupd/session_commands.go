@@ -14,8 +14,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/replica"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/replica"
 )
 

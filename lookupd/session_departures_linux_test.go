@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A departure ends an nsqd's sessions on failed members, so a timeout must not count as one.

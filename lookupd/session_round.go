@@ -7,7 +7,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/replica"
 )
 

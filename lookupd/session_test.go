@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/replica"
 )
 

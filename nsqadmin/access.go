@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/access"
+	"nsqraft/internal/server/access"
 	"nsqraft/nsqadmin/internal/auth"
 )
 

@@ -14,13 +14,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/series"
@@ -49,7 +49,7 @@ type action struct {
 	messages       []string // queued messages, each as "nsqd id"
 	to             string   // destination topic of move_messages
 	problems       []string // IDs of the problems to silence or unsilence
-	silence        *judge.Notice
+	silence        *health.Notice
 	policy         *clusterinfo.PolicyChange
 }
 
@@ -276,13 +276,13 @@ func (a *action) auditText(kind actionKind, user string, results []clusterinfo.R
 			name += " (was " + clusterinfo.PolicySettings(a.policy.Old) + ")"
 		}
 	case aProblem:
-		name = phrase.Count(len(a.problems), "problem")
+		name = format.Count(len(a.problems), "problem")
 		if a.silence != nil && a.silence.Why != "" {
 			name += " (" + a.silence.Why + ")"
 		}
 	}
 	if a.messages != nil {
-		name = phrase.Count(len(a.messages), "message") + " of channel " + name
+		name = format.Count(len(a.messages), "message") + " of channel " + name
 	}
 	if a.messages != nil && a.to != "" {
 		name += " to topic " + a.to

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // The address of an nsqd comes from a form: only those that have the topic are asked.

@@ -10,9 +10,8 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/httpapi"
 )
 
 // maxBody limits the JSON body of a request, in bytes. A publish request contains a message,
@@ -73,7 +72,7 @@ func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 		if l.State == clusterinfo.Up {
 			answered = true
 		} else if l.Err != nil {
-			warnings = append(warnings, "nsqlookupd "+l.Address+": "+format.Cause(l.Err))
+			warnings = append(warnings, "nsqlookupd "+l.Address+": "+clusterinfo.Cause(l.Err))
 		}
 	}
 	for _, n := range v.Nodes {
@@ -89,10 +88,10 @@ func daemonWarnings(v *clusterinfo.View) (warnings []string, answered bool) {
 // staleNode returns a warning with the error of n and the age of its statistics.
 func staleNode(n *clusterinfo.Node, now time.Time) string {
 	if n.StatsAt.IsZero() {
-		return "nsqd " + n.Address + ": " + format.Cause(n.Err)
+		return "nsqd " + n.Address + ": " + clusterinfo.Cause(n.Err)
 	}
 	age := now.Sub(n.StatsAt).Round(time.Second)
-	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + format.Cause(n.Err)
+	return "nsqd " + n.Address + " (statistics are " + age.String() + " old): " + clusterinfo.Cause(n.Err)
 }
 
 // maxWarnings limits the number of warnings in one message.
@@ -128,7 +127,7 @@ func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 	}
 	for _, r := range results {
 		if r.Err != nil {
-			failed = append(failed, r.Kind+" "+r.Address+": "+format.Cause(r.Err))
+			failed = append(failed, r.Kind+" "+r.Address+": "+clusterinfo.Cause(r.Err))
 		}
 	}
 	if len(results) > 0 && len(failed) == len(results) {

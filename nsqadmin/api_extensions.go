@@ -12,12 +12,11 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -187,7 +186,7 @@ func newLookupd(l *clusterinfo.Lookupd) *lookupdJSON {
 		Topics:     len(l.Channels),
 	}
 	if l.Err != nil {
-		row.Error = format.Cause(l.Err)
+		row.Error = clusterinfo.Cause(l.Err)
 	}
 	if l.Cluster != nil {
 		row.NodeID = l.Cluster.NodeID
@@ -321,7 +320,7 @@ var topicSorts = map[string]func(rec *recorder, t *clusterinfo.Topic) float64{
 
 var topicFilters = map[string]func(t *clusterinfo.Topic) bool{
 	"":            func(*clusterinfo.Topic) bool { return true },
-	"backlog":     judge.HasBacklog,
+	"backlog":     health.HasBacklog,
 	"no_consumer": func(t *clusterinfo.Topic) bool { return t.Clients == 0 && !t.Inactive() },
 	"paused":      func(t *clusterinfo.Topic) bool { return t.Paused },
 	"inactive":    (*clusterinfo.Topic).Inactive,

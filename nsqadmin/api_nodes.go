@@ -10,8 +10,7 @@ import (
 	"github.com/go-chi/chi/v5"
 	"golang.org/x/mod/semver"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A nodeJSON is an nsqd in the node list of the upstream API.
@@ -101,7 +100,7 @@ func (h *api) newNode(n *clusterinfo.Node) *nodeJSON {
 		row.Published, row.Finished = &f.Published, &f.Finished
 	}
 	if n.Err != nil {
-		row.Error = format.Cause(n.Err)
+		row.Error = clusterinfo.Cause(n.Err)
 	}
 	return row
 }

@@ -3,9 +3,9 @@ package nsqadmin
 import (
 	"net/http"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
 )
 
 // policiesJSON is the response to GET /api/policies.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 func TestPolicyIsStoredAndAuditedOnce(t *testing.T) {

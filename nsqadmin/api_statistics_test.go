@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 // listing returns the address of an nsqlookupd that lists topic t on the nsqds at the HTTP addresses.

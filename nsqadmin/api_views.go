@@ -10,10 +10,9 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/policy"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
 )
 
 // A topicJSON is a topic, either aggregated over all nsqds or on one of its Nodes. A
@@ -182,7 +181,7 @@ func requireStatistics(nodes []*clusterinfo.Node) error {
 		if hasResponded(n) {
 			return nil
 		}
-		warnings = append(warnings, "nsqd "+n.Address+": "+format.Cause(cmp.Or(n.Err, errNotPolled)))
+		warnings = append(warnings, "nsqd "+n.Address+": "+clusterinfo.Cause(cmp.Or(n.Err, errNotPolled)))
 	}
 	if warnings == nil {
 		return nil

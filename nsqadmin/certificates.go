@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // A certificate is a TLS certificate that nsqadmin presents to its clients or to daemons. It

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 const (

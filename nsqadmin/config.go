@@ -10,9 +10,9 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/logline"
 )
 
 // maxConfigValue bounds the body of a PUT /config.

@@ -31,7 +31,6 @@
 //	internal/audit   the audit log, shared through the nsqlookupds' journal
 //	internal/auth    authentication and roles
 //	internal/chart   sparklines, charts and leader lanes as SVG
-//	internal/format  formatting of numbers, sizes and durations
 //	templates/       html/template files: layout.html, parts.html, and one for each page
 //	assets/          one stylesheet, one script and one icon
 //

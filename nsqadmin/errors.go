@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"strings"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
 )
 

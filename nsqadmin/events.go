@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 )
 

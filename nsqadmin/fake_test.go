@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/series"
@@ -37,7 +37,7 @@ type fake struct {
 	missing  []string
 	messages []*peekedMessage
 	waits    []*queuedMessage
-	notices  map[string]judge.Notice
+	notices  map[string]health.Notice
 
 	mu      sync.Mutex // of done
 	done    []action
@@ -148,7 +148,7 @@ func (f *fake) peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*p
 	return f.messages[:min(count, len(f.messages))], f.err
 }
 
-func (f *fake) activeSilences() map[string]judge.Notice { return f.notices }
+func (f *fake) activeSilences() map[string]health.Notice { return f.notices }
 
 func (f *fake) config() *pageConfig {
 	if f.options != nil {

@@ -15,10 +15,9 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 )
 
 const (
@@ -243,7 +242,7 @@ func (mr *messageReader) skipReason(ctx context.Context, on *clusterinfo.TopicOn
 	stats, err := mr.client.Stats(ctx, on.Node.Address, clusterinfo.StatsFilter{Topic: topic})
 	switch {
 	case err != nil:
-		return format.Cause(err)
+		return clusterinfo.Cause(err)
 	case !hasChannel(stats, topic):
 		return "the topic has no channel on this nsqd, so peeking would consume its queued messages"
 	}

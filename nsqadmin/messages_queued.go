@@ -8,10 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 )
 
 // queuedSearchTime is the time after which a page of queued messages sends no further request.
@@ -128,7 +127,7 @@ func (l *queuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 			err = page.Incomplete
 		}
 		if err != nil {
-			l.left = append(l.left, "nsqd "+q.from+": "+format.Cause(err))
+			l.left = append(l.left, "nsqd "+q.from+": "+clusterinfo.Cause(err))
 		}
 		for _, m := range page.Messages {
 			l.messages = append(l.messages, newQueuedMessage(q.from, m))

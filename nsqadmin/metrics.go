@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqadmin/internal/series"
 )
 

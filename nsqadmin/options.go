@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/logline"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/logline"
 )
 
 // Options configures a Server. The tag of each field names its flag. The key in the

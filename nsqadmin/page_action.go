@@ -8,11 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 )
 
 // A confirmation is the page that asks the user to confirm an irreversible action. With
@@ -213,7 +212,7 @@ func drops(hs []holding, rest string) string {
 	for i, h := range hs {
 		parts[i] = h.node.Address + " (" + format.Integer(h.depth) + ")"
 	}
-	return fmt.Sprintf("Drops %s on %s: %s.%s", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.List(parts), rest)
+	return fmt.Sprintf("Drops %s on %s: %s.%s", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.List(parts), rest)
 }
 
 func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []string) {
@@ -246,7 +245,7 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 	if channel != "" {
 		c.Effects = append(c.Effects, drops(holdings(t, channel, nodes), ""))
 		if ch := t.Channel(channel); ch != nil && ch.Clients > 0 {
-			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", phrase.Count(ch.Clients, "consumer")))
+			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", format.Count(ch.Clients, "consumer")))
 		}
 		if isLastChannel(t, channel) {
 			c.Beware = append(c.Beware, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", t.Name))
@@ -255,9 +254,9 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 		return
 	}
 	hs := everything(t, nodes)
-	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", phrase.Count(total(hs), "message"), phrase.Count(len(hs), "nsqd"), phrase.Count(len(t.Channels), "channel")))
+	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.Count(len(t.Channels), "channel")))
 	if t.Clients > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the topic, without its messages.", phrase.Count(t.Clients, "consumer")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the topic, without its messages.", format.Count(t.Clients, "consumer")))
 	}
 	c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
 	c.silent(hs)
@@ -267,7 +266,7 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 func (c *confirmation) silent(hs []holding) {
 	for _, h := range hs {
 		if h.node.Stale() && h.node.State != clusterinfo.Unknown {
-			c.Beware = append(c.Beware, fmt.Sprintf("%s is unreachable and keeps its %s. Repeat the action when it is reachable.", h.node.Address, phrase.Count(h.depth, "message")))
+			c.Beware = append(c.Beware, fmt.Sprintf("%s is unreachable and keeps its %s. Repeat the action when it is reachable.", h.node.Address, format.Count(h.depth, "message")))
 		}
 	}
 }
@@ -277,7 +276,7 @@ func tombstoning(t *clusterinfo.Topic, node string) (effects, beware []string) {
 		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", t.Name, node),
 		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
 	}
-	effects = append(effects, "Drops "+phrase.Count(total(everything(t, []string{node})), "message")+", including in-flight and deferred messages.")
+	effects = append(effects, "Drops "+format.Count(total(everything(t, []string{node})), "message")+", including in-flight and deferred messages.")
 	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
 }
 
@@ -363,11 +362,11 @@ func (p *pages) finish(text string, results []clusterinfo.Result, again []field,
 		var where []string
 		for _, kind := range []string{"nsqd", "nsqlookupd"} {
 			if done[kind] > 0 {
-				where = append(where, phrase.Count(done[kind], kind))
+				where = append(where, format.Count(done[kind], kind))
 			}
 		}
 		if len(where) > 0 {
-			text += " on " + phrase.List(where)
+			text += " on " + format.List(where)
 		}
 		return &page{redirect: back, flash: text + "."}
 	}

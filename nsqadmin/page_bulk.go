@@ -9,11 +9,10 @@ import (
 	"net/url"
 	"sync"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 )
 
 // maxBulk bounds the topics of one bulk action.
@@ -81,7 +80,7 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, w
 		return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
 	}
 	c := &confirmation{
-		Title: d.verb + " " + phrase.Count(len(rows), "topic") + "?", Button: d.button(phrase.Count(len(rows), "topic")), Danger: d.needs == auth.Admin, Err: wrong,
+		Title: d.verb + " " + format.Count(len(rows), "topic") + "?", Button: d.button(format.Count(len(rows), "topic")), Danger: d.needs == auth.Admin, Err: wrong,
 		To: p.base + "/topics", Back: back,
 		Fields: []field{{"action", name}, {"confirmed", "1"}, {"q", r.FormValue("q")}, {"f", r.FormValue("f")}, {"expect", fingerprint(rows)}},
 	}
@@ -100,13 +99,13 @@ func (p *pages) previewBulk(r *http.Request, name string, rows []*topicHealth, w
 	if r.Form.Has("all") {
 		c.Fields = append(c.Fields, field{"all", "1"})
 	}
-	c.Effects = []string{"Topics: " + phrase.List(names) + "."}
+	c.Effects = []string{"Topics: " + format.List(names) + "."}
 	switch name {
 	case "delete":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", phrase.Count(waiting, "message"), phrase.Count(consumers, "consumer")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", format.Count(waiting, "message"), format.Count(consumers, "consumer")))
 		c.Beware = []string{"Publishing to a deleted topic recreates it."}
 	case "empty":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", phrase.Count(inTopics, "message")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", format.Count(inTopics, "message")))
 	case "pause":
 		c.Effects = append(c.Effects, "Messages are queued in the topics and are not passed to channels until you unpause the topics.")
 	case "unpause":
@@ -193,12 +192,12 @@ func (p *pages) bulk(r *http.Request, name string, d formAction, rows []*topicHe
 			o.Succeed++
 		}
 	}
-	text := d.done + " " + phrase.Count(o.Succeed, "topic")
+	text := d.done + " " + format.Count(o.Succeed, "topic")
 	if len(nobody) > 0 {
 		if len(nobody) == len(rows) {
 			return p.finish(text, nil, nil, o.To, back), nil
 		}
-		text += fmt.Sprintf("; skipped %s, which no nsqd has yet", phrase.List(nobody))
+		text += fmt.Sprintf("; skipped %s, which no nsqd has yet", format.List(nobody))
 	}
 	if o.Failed == 0 {
 		return &page{redirect: back, flash: text + "."}, nil

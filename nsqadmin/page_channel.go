@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 	"nsqraft/nsqadmin/internal/chart"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -114,7 +114,7 @@ func (p *pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	data.Plots = p.plots(k, length)
 	data.Plots[0].Title = "Received"
 	for _, n := range c.Nodes {
-		row := channelNode{ChannelOnNode: n, State: statusOf(judge.NSQDState(n.Node, v.At)), Age: age(n.Node, v.At)}
+		row := channelNode{ChannelOnNode: n, State: statusOf(health.NSQDState(n.Node, v.At)), Age: age(n.Node, v.At)}
 		if n.Node.Stale() {
 			data.Stale = append(data.Stale, n.Node)
 		} else if n.Stats.Paused {
@@ -163,7 +163,7 @@ func drainTime(depth int64, pub, fin float64) (text, why string) {
 	if seconds > 365*24*3600 {
 		return "over a year", "at the current rates"
 	}
-	return phrase.Span(time.Duration(math.Ceil(seconds)) * time.Second), "at the current rates"
+	return format.Span(time.Duration(math.Ceil(seconds)) * time.Second), "at the current rates"
 }
 
 // consumers returns the consumers of a topic, of one of its channels, or of an nsqd.
@@ -223,5 +223,5 @@ func backoffHint(rows []clientRow) string {
 	if idle == 0 {
 		return ""
 	}
-	return fmt.Sprintf("RDY 0 on %d of %s: the consumers are backing off after failures, or their max_in_flight is less than the number of nsqds.", idle, phrase.Count(len(rows), "connection"))
+	return fmt.Sprintf("RDY 0 on %d of %s: the consumers are backing off after failures, or their max_in_flight is less than the number of nsqds.", idle, format.Count(len(rows), "connection"))
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/chart"
@@ -96,7 +96,7 @@ func (p *pages) cluster(w http.ResponseWriter, r *http.Request) (*page, error) {
 	now := p.now()
 	data := &clusterPage{From1h: now.Add(-time.Hour), To: now, Asked: len(v.Lookupds)}
 	for _, l := range v.Lookupds {
-		data.Lookupds = append(data.Lookupds, lookupdRow{l, statusOf(judge.LookupdState(l, v.At))})
+		data.Lookupds = append(data.Lookupds, lookupdRow{l, statusOf(health.LookupdState(l, v.At))})
 	}
 	c, from := v.Cluster()
 	if c != nil {
@@ -114,7 +114,7 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	var nodes []string
 	for _, m := range c.Members {
 		nodes = append(nodes, m.ID)
-		row := memberRow{Member: m, State: statusOf(judge.MemberState(m)), Uptime: time.Duration(m.UptimeSeconds) * time.Second, Since: -1}
+		row := memberRow{Member: m, State: statusOf(health.MemberState(m)), Uptime: time.Duration(m.UptimeSeconds) * time.Second, Since: -1}
 		if m.SnapshotIndex > 0 && m.AppliedIndex >= m.SnapshotIndex {
 			row.Since = int64(m.AppliedIndex - m.SnapshotIndex)
 		}
@@ -139,7 +139,7 @@ func (d *clusterPage) describe(p *pages, v *clusterinfo.View, c *clusterinfo.Clu
 	for i := range d.Lanes {
 		d.Lanes[i].Now = c.Leader != "" && d.Lanes[i].Node == c.Leader
 	}
-	same, differ, _ := judge.Registry(c)
+	same, differ, _ := health.Registry(c)
 	if d.Same, d.SameLevel = same, good; differ {
 		d.SameLevel = bad
 	}
@@ -164,13 +164,13 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 		}
 	}
 	switch {
-	case c.Role == "alone" && judge.Standalone(v) > 1:
-		d.Level, d.Summary = notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", judge.Standalone(v))
+	case c.Role == "alone" && health.Standalone(v) > 1:
+		d.Level, d.Summary = notice, fmt.Sprintf("%d nsqlookupds run without a cluster: each has its own registry.", health.Standalone(v))
 	case c.Role == "alone":
 		d.Level, d.Summary = notice, "One standalone nsqlookupd: if it fails, consumers cannot discover nsqds."
 	case c.Leader != "" && c.FailureTolerance < 0:
 		d.Level = bad
-		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).", healthy, phrase.Count(c.Voters, "voter"), judge.Quorum(c.Voters), c.Leader, c.Term)
+		d.Summary = fmt.Sprintf("%d of %s healthy; a quorum requires %d. Leader: %s (term %d).", healthy, format.Count(c.Voters, "voter"), health.Quorum(c.Voters), c.Leader, c.Term)
 	case c.Leader == "":
 		d.Level = bad
 		d.Lost = &lostLeader{Since: v.At, Stale: staleness(v), Quorum: c.Voters/2 + 1, Uncommitted: c.ServesUncommitted}
@@ -186,8 +186,8 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 				d.Lost.Healthy++
 			}
 		}
-		d.Summary = fmt.Sprintf("%d of %s %s reachable; a quorum requires %d. No leader for %s (term %d).", d.Lost.Healthy, phrase.Count(c.Voters, "voter"),
-			phrase.Verb(d.Lost.Healthy, "is", "are"), d.Lost.Quorum, phrase.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
+		d.Summary = fmt.Sprintf("%d of %s %s reachable; a quorum requires %d. No leader for %s (term %d).", d.Lost.Healthy, format.Count(c.Voters, "voter"),
+			format.Verb(d.Lost.Healthy, "is", "are"), d.Lost.Quorum, format.Span(d.To.Sub(d.Lost.Since).Round(time.Second)), c.Term)
 	default:
 		d.Level = good
 		if healthy < c.Voters || c.FailureTolerance == 0 && c.Voters > 2 {
@@ -199,12 +199,12 @@ func (d *clusterPage) summarize(p *pages, v *clusterinfo.View, c *clusterinfo.Cl
 		}
 		since := ""
 		if !d.LeaderSince.IsZero() {
-			since = " for " + phrase.Span(d.To.Sub(d.LeaderSince).Round(time.Second))
+			since = " for " + format.Span(d.To.Sub(d.LeaderSince).Round(time.Second))
 		}
-		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).", healthy, phrase.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
+		d.Summary = fmt.Sprintf("%d of %s healthy; the cluster %s. Leader: %s%s (term %d).", healthy, format.Count(c.Voters, "voter"), lose, c.Leader, since, c.Term)
 	}
-	if links := judge.BrokenLinks(c); len(links) > 0 {
-		d.Summary += " Broken links: " + judge.LinkNames(links) + "."
+	if links := health.BrokenLinks(c); len(links) > 0 {
+		d.Summary += " Broken links: " + health.LinkNames(links) + "."
 		if d.Level == good {
 			d.Level = caution
 		}
@@ -272,7 +272,7 @@ func removal(c *clusterinfo.Cluster, m *clusterinfo.Member) (effects, beware []s
 	}
 	quorum := voters/2 + 1
 	effects = []string{
-		fmt.Sprintf("The cluster will have %s (%d healthy). A quorum will require %d.", phrase.Count(voters, "voter"), healthy, quorum),
+		fmt.Sprintf("The cluster will have %s (%d healthy). A quorum will require %d.", format.Count(voters, "voter"), healthy, quorum),
 		"Do not restart the removed member with its old data. To rejoin, start it with an empty --data-path.",
 	}
 	switch {

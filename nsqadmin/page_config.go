@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"strings"
 
-	"nsqraft/internal/mask"
+	"nsqraft/internal/cli/mask"
 )
 
 // A pageConfig holds the options that pages need. It does not change after Open.

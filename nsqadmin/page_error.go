@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/httpapi"
 )
 
 // An errorPage is the content of an error page.

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 )
 
 // foundShown is the number of results of each kind in a combined search.
@@ -81,7 +80,7 @@ func foundTopics(w *verdict, match func(string) bool) (rows []foundRow) {
 	for i := range w.topics {
 		if t := &w.topics[i]; match(t.Name) {
 			rows = append(rows, foundRow{Path: []string{"topics", t.Name}, Name: t.Name, State: topicStatus(t),
-				Facts: fmt.Sprintf("%s, %s queued", phrase.Count(len(t.Channels), "channel"), phrase.Count(t.Total(), "message"))})
+				Facts: fmt.Sprintf("%s, %s queued", format.Count(len(t.Channels), "channel"), format.Count(t.Total(), "message"))})
 		}
 	}
 	return rows
@@ -93,7 +92,7 @@ func foundChannels(w *verdict, match func(string) bool) (rows []foundRow) {
 		for j, c := range t.Channels {
 			if match(c.Name) {
 				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name, Where: "topic " + t.Name, State: statusOf(t.channels[j].State),
-					Facts: fmt.Sprintf("%s, %s queued", phrase.Count(c.Clients, "consumer"), phrase.Count(c.Depth, "message"))})
+					Facts: fmt.Sprintf("%s, %s queued", format.Count(c.Clients, "consumer"), format.Count(c.Depth, "message"))})
 			}
 		}
 	}
@@ -103,8 +102,8 @@ func foundChannels(w *verdict, match func(string) bool) (rows []foundRow) {
 func foundNSQDs(v *clusterinfo.View, match func(string) bool) (rows []foundRow) {
 	for _, n := range v.Nodes {
 		if match(n.Address) || match(n.Hostname) || match(n.TCPAddress()) {
-			rows = append(rows, foundRow{Path: []string{"nodes", n.Address}, Name: n.Address, Where: n.Hostname, State: statusOf(judge.NSQDState(n, v.At)),
-				Facts: fmt.Sprintf("%s, %s queued", phrase.Count(n.Clients, "consumer"), phrase.Count(n.Depth, "message"))})
+			rows = append(rows, foundRow{Path: []string{"nodes", n.Address}, Name: n.Address, Where: n.Hostname, State: statusOf(health.NSQDState(n, v.At)),
+				Facts: fmt.Sprintf("%s, %s queued", format.Count(n.Clients, "consumer"), format.Count(n.Depth, "message"))})
 		}
 	}
 	return rows

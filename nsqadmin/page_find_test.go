@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // One search finds topics, channels, nsqds and consumers.

@@ -5,15 +5,14 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 )
 
 // checkStatus returns the answer of a health check as a status.
-func checkStatus(c judge.Check) status {
-	levels := map[judge.Answer]level{judge.Healthy: good, judge.Impaired: caution, judge.Failing: bad, judge.Unknown: neutral}
+func checkStatus(c health.Check) status {
+	levels := map[health.Answer]level{health.Healthy: good, health.Impaired: caution, health.Failing: bad, health.Unknown: neutral}
 	return status{levels[c.Answer], string(c.Answer), c.Evidence}
 }
 
@@ -37,7 +36,7 @@ func oldestAge(b clusterinfo.Backlog) string {
 	case b.OldestAge < time.Second:
 		return "0 s"
 	}
-	return phrase.Span(b.OldestAge.Round(time.Second))
+	return format.Span(b.OldestAge.Round(time.Second))
 }
 
 // backlogSize formats the size of a backlog.
@@ -45,11 +44,11 @@ func backlogSize(b clusterinfo.Backlog) string {
 	if !b.Known {
 		return format.Unknown
 	}
-	return phrase.Size(b.Bytes)
+	return format.Size(b.Bytes)
 }
 
 // ReplicationState returns the state of the replication of the nsqd's own messages.
-func (n nodeRow) ReplicationState() status { return statusOf(judge.ReplicationState(n.Node)) }
+func (n nodeRow) ReplicationState() status { return statusOf(health.ReplicationState(n.Node)) }
 
 // Lag returns the number of messages that the nsqd's replica has yet to acknowledge, or -1 if it is
 // unknown or there is no replication.

@@ -6,10 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -108,7 +107,7 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 	row := newTopicNode(topic.Nodes[0], time.Time{})
 	s := newSite(t, &fake{v: v, role: auth.Admin}, "")
 	s.get("/topics/orders").want(t, 200, "up "+format.Integer(row.Depth)+" 126 1.20M")
-	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+phrase.Count(row.Depth+3*12, "message")+", including in-flight")
+	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+format.Count(row.Depth+3*12, "message")+", including in-flight")
 }
 
 func TestTheTopicsOfAnNsqlookupdAreAllOfThem(t *testing.T) {

@@ -5,11 +5,11 @@ import (
 	"net/url"
 	"strings"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -29,7 +29,7 @@ func (p *pages) lookup(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.view()
 	data := &lookupPage{Topic: r.FormValue("topic")}
 	for _, l := range v.Lookupds {
-		data.Lookupds = append(data.Lookupds, lookupdRow{l, statusOf(judge.LookupdState(l, v.At))})
+		data.Lookupds = append(data.Lookupds, lookupdRow{l, statusOf(health.LookupdState(l, v.At))})
 	}
 	for _, t := range v.Topics {
 		if t.Inactive() {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -61,7 +61,7 @@ func (n nodeRow) TopicCount() int {
 }
 
 func (p *pages) nodeRow(n *clusterinfo.Node, now time.Time) nodeRow {
-	row := nodeRow{Node: n, Pub: math.NaN(), Fin: math.NaN(), State: statusOf(judge.NSQDState(n, now)), Age: age(n, now), Zone: strings.Trim(n.TopologyRegion+" / "+n.TopologyZone, " /")}
+	row := nodeRow{Node: n, Pub: math.NaN(), Fin: math.NaN(), State: statusOf(health.NSQDState(n, now)), Age: age(n, now), Zone: strings.Trim(n.TopologyRegion+" / "+n.TopologyZone, " /")}
 	if n.Stats != nil && n.Stats.StartTime > 0 && !n.Stale() {
 		row.Uptime = now.Sub(time.Unix(n.Stats.StartTime, 0))
 	}
@@ -241,12 +241,12 @@ func (p *pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error
 		Fields: []field{{"action", "drain"}, {"confirmed", "1"}},
 		Effects: []string{
 			"The nsqd rejects new messages. Producers get an error and must publish to another nsqd.",
-			"The nsqd continues to deliver its " + phrase.Count(n.Depth+n.InFlight, "message") + " and unregisters when it is empty.",
+			"The nsqd continues to deliver its " + format.Count(n.Depth+n.InFlight, "message") + " and unregisters when it is empty.",
 		},
 		Beware: []string{"To cancel the drain, restart the nsqd."},
 	}
 	if pending := n.PendingDeadLetters(); pending > 0 {
-		c.Beware = append(c.Beware, "The nsqd also has "+phrase.Count(pending, "pending dead letter")+", which a drain does not deliver.")
+		c.Beware = append(c.Beware, "The nsqd also has "+format.Count(pending, "pending dead letter")+", which a drain does not deliver.")
 	}
 	if n.Clients == 0 && n.Depth > 0 {
 		c.Beware = append(c.Beware, "The nsqd has no consumers. The drain cannot finish until a consumer connects.")

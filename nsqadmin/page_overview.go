@@ -9,11 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/chart"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -156,7 +155,7 @@ func (p *pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 	}
 	grown := ""
 	if g, ok := p.src.growth(series.Key{}, growthSpan); ok && math.Abs(g) >= 0.005 {
-		grown = format.SignedRate(g) + "/s over " + phrase.Span(p.recordedSpan(growthSpan))
+		grown = format.SignedRate(g) + "/s over " + format.Span(p.recordedSpan(growthSpan))
 	}
 	if of != "" {
 		grown = of
@@ -180,7 +179,7 @@ func nodeCard(by map[clusterinfo.State]int, nodes int) card {
 			notes = append(notes, fmt.Sprintf("%d %s", by[s], s))
 		}
 	}
-	c.Note = phrase.List(notes)
+	c.Note = format.List(notes)
 	switch {
 	case by[clusterinfo.Down] > 0:
 		c.Level = bad

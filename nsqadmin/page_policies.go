@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/policy"
 )
 
 // A policiesPage is the list of policies.

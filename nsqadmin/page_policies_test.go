@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/progress"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
 	"nsqraft/nsqadmin/internal/auth"
 )
 
@@ -88,7 +88,7 @@ func TestConfirmationsCountPendingDeadLetters(t *testing.T) {
 	}
 	newSite(t, f, "").get("/nodes/"+on.Node.Address+"?confirm=drain").want(t, 200, "45 pending dead letters")
 
-	drops := "Drops " + phrase.Count(total(everything(f.v.Topic("orders"), nil)), "message")
+	drops := "Drops " + format.Count(total(everything(f.v.Topic("orders"), nil)), "message")
 	newSite(t, f, "").post("/topics", "action", "delete", "name", "orders").want(t, 200, drops+", including the messages in all channels")
 }
 

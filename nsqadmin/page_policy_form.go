@@ -8,11 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 )
 
 // A policyForm holds the fields of the policy form as the user typed them.
@@ -52,7 +51,7 @@ func (f *policyForm) fill(p *policy.Policy) {
 		return ""
 	}
 	f.MaxAttempts, f.DeadLetterTopic = text(p.MaxAttempts > 0, strconv.Itoa(p.MaxAttempts)), p.DeadLetterTopic
-	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, phrase.ExactSize(p.MaxBytes))
+	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, format.ExactSize(p.MaxBytes))
 	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
 }
 
@@ -69,7 +68,7 @@ func (f *policyForm) parse() (p policy.Policy, err error) {
 		return p, err
 	}
 	if f.MaxBytes != "" {
-		if p.MaxBytes, err = phrase.ParseSize(f.MaxBytes); err != nil {
+		if p.MaxBytes, err = format.ParseSize(f.MaxBytes); err != nil {
 			return p, fmt.Errorf("%w: max-bytes: %w", policy.ErrInvalid, err)
 		}
 	}
@@ -167,7 +166,7 @@ func (p *pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	case errors.Is(result.Err, clusterinfo.ErrPolicyConflict):
 		return refuse(http.StatusConflict, policyConflictText), nil
 	case result.Err != nil && !result.Unknown():
-		return refuse(http.StatusBadGateway, "The request to nsqlookupd failed: "+sentence(format.Cause(result.Err))), nil
+		return refuse(http.StatusBadGateway, "The request to nsqlookupd failed: "+sentence(clusterinfo.Cause(result.Err))), nil
 	}
 	text := "Set policy " + f.String()
 	if verb == "delete" {
@@ -214,7 +213,7 @@ func (p *pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	if change.Old != nil {
 		c.Effects = append(c.Effects, "Current settings: "+clusterinfo.PolicySettings(change.Old))
 	}
-	c.Effects = append(c.Effects, "The policy of "+phrase.Count(preview.Queues, "existing queue")+" changes.")
+	c.Effects = append(c.Effects, "The policy of "+format.Count(preview.Queues, "existing queue")+" changes.")
 	c.Effects = append(c.Effects, overlapSentences(change)...)
 	if preview.Discards() {
 		c.Button += " and discard messages"
@@ -234,7 +233,7 @@ func overlapSentences(change *clusterinfo.PolicyChange) (sentences []string) {
 		for i, p := range policies {
 			list[i] = p.String()
 		}
-		return phrase.List(list)
+		return format.List(list)
 	}
 	broader, narrower := change.Overlaps()
 	switch {

@@ -10,25 +10,25 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqadmin/internal/audit"
 )
 
 // everyProblem returns one problem of each kind that the judge tells of in its situations,
 // about topic t, its channel c, or nsqd a:4151.
-func everyProblem(t *testing.T) []judge.Problem {
+func everyProblem(t *testing.T) []health.Problem {
 	t.Helper()
-	text, err := os.ReadFile("../internal/judge/testdata/situations.txt")
+	text, err := os.ReadFile("../internal/admin/health/testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	severities := map[string]judge.Severity{"note": judge.Note, "degraded": judge.Degraded, "down": judge.Down}
+	severities := map[string]health.Severity{"note": health.Note, "degraded": health.Degraded, "down": health.Down}
 	seen := make(map[string]bool)
-	var problems []judge.Problem
+	var problems []health.Problem
 	for _, m := range regexp.MustCompile(`(?m)^(note|degraded|down) ([a-z-]+): (.*?\.)( |$)`).FindAllStringSubmatch(string(text), -1) {
-		p := judge.Problem{Severity: severities[m[1]], Kind: m[2], What: m[3]}
+		p := health.Problem{Severity: severities[m[1]], Kind: m[2], What: m[3]}
 		if seen[p.Kind] {
 			continue
 		}
@@ -52,7 +52,7 @@ func everyProblem(t *testing.T) []judge.Problem {
 // Whoever sees the first page for the first time reads there what is the matter, and its link
 // leads to a page that says so, too. That is more than its banner, which has the worst only.
 func TestEveryProblemIsOnTheFirstPageAndOnItsOwn(t *testing.T) {
-	worst := judge.Problem{Kind: "worst", Severity: judge.Down, What: "Something else is worse."}
+	worst := health.Problem{Kind: "worst", Severity: health.Down, What: "Something else is worse."}
 	for _, cluster := range []func() *fake{healthyFake, stockFake} {
 		for _, p := range everyProblem(t) {
 			s := troubled(t, cluster(), worst, p)
@@ -73,7 +73,7 @@ func TestEveryProblemIsOnTheFirstPageAndOnItsOwn(t *testing.T) {
 // and the next to one of them.
 func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
 	for _, p := range everyProblem(t) {
-		var many []judge.Problem
+		var many []health.Problem
 		for i := range 6 {
 			one := p
 			if one.Topic != "" {
@@ -85,7 +85,7 @@ func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
 			one.What = strings.Replace(p.What, "a:4151", one.NSQD, 1)
 			many = append(many, one)
 		}
-		if groups := judge.Grouped(many); len(groups) > 1 || p.Topic == "" && p.NSQD == "" {
+		if groups := health.Grouped(many); len(groups) > 1 || p.Topic == "" && p.NSQD == "" {
 			continue // they are told one by one
 		}
 		s := troubled(t, healthyFake(), many...)
@@ -101,14 +101,14 @@ func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
 				t.Errorf("%s: %s has nothing of %q", p.Kind, to, one.What)
 			}
 		}
-		if banner := s.get("/").body; !strings.Contains(banner, `<a href="`+link[1]+`">Details</a>`) && p.Severity != judge.Note {
+		if banner := s.get("/").body; !strings.Contains(banner, `<a href="`+link[1]+`">Details</a>`) && p.Severity != health.Note {
 			t.Errorf("%s: the banner does not lead to %s", p.Kind, to)
 		}
 	}
 }
 
 // troubled returns a site whose judge has found these problems, of topics and nsqds that there are.
-func troubled(t *testing.T, f *fake, problems ...judge.Problem) *site {
+func troubled(t *testing.T, f *fake, problems ...health.Problem) *site {
 	t.Helper()
 	for _, p := range problems {
 		if p.Topic != "" && f.v.Topic(p.Topic) == nil {

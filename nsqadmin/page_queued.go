@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/wire"
 )
 
 // queuedPageSizes are the page sizes that the form offers. The first is the default.
@@ -241,7 +241,7 @@ func (p *pages) rejectSelection(r *http.Request, q queuedQuery, a action, proble
 
 // selectionTitle names the messages of a, and their destination if it has one.
 func selectionTitle(a action) string {
-	title := phrase.Count(len(a.messages), "message") + " of " + titleOf(a.topic, a.channel)
+	title := format.Count(len(a.messages), "message") + " of " + titleOf(a.topic, a.channel)
 	if a.to != "" {
 		title += " to topic " + a.to
 	}
@@ -250,7 +250,7 @@ func selectionTitle(a action) string {
 
 // confirmSelection returns the confirmation for deleting or moving the messages of a.
 func (p *pages) confirmSelection(verb string, a action, self string) *page {
-	subject := "The " + phrase.Verb(len(a.messages), "message is", "messages are")
+	subject := "The " + format.Verb(len(a.messages), "message is", "messages are")
 	c := &confirmation{
 		Title: "Delete " + selectionTitle(a) + "?", Button: "Delete", Danger: true, To: self, Back: self,
 		Effects: []string{subject + " permanently removed from this channel."},

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
 )
 
@@ -40,7 +40,7 @@ var (
 )
 
 // setLimits parses the optional limits of a silence into n.
-func setLimits(n *judge.Notice, messages, age string) (err error) {
+func setLimits(n *health.Notice, messages, age string) (err error) {
 	if messages = strings.TrimSpace(messages); messages != "" {
 		if n.MaxMessages, err = strconv.ParseInt(messages, 10, 64); err != nil || n.MaxMessages < 0 {
 			return errSilenceLimit
@@ -91,7 +91,7 @@ func (p *pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 	if i < 0 || len(problems) == 0 {
 		return nil, errInvalidAction
 	}
-	a.silence = &judge.Notice{Until: silenceDurations[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
+	a.silence = &health.Notice{Until: silenceDurations[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
 	if err := setLimits(a.silence, f.Get("max_messages"), f.Get("max_age")); err != nil {
 		return nil, err
 	}
@@ -100,11 +100,11 @@ func (p *pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 			return nil, errLimitExceeded
 		}
 		a.problems = append(a.problems, x.ID())
-		a.silence.Cover([]judge.Problem{x.Problem})
+		a.silence.Cover([]health.Problem{x.Problem})
 	}
 	results, err := p.src.execute(r, a)
 	if err != nil {
 		return nil, err
 	}
-	return p.finish("Silenced "+phrase.Count(len(problems), "problem"), results, nil, self, self), nil
+	return p.finish("Silenced "+format.Count(len(problems), "problem"), results, nil, self, self), nil
 }

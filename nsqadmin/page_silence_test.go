@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/health"
 )
 
 // Who knows of a problem sets it aside, until then, for everybody.
@@ -26,14 +26,14 @@ func TestKnownProblems(t *testing.T) {
 	}
 	a := f.done[0]
 	monday := time.Date(2026, 3, 16, 6, 0, 0, 0, time.UTC)
-	if a.name != "acknowledge_problem" || len(a.problems) != 1 || a.problems[0] != id || a.silence == nil || !a.silence.Until.Equal(monday) || a.silence.Severity != judge.Degraded || a.silence.Why != "cold storage" {
+	if a.name != "acknowledge_problem" || len(a.problems) != 1 || a.problems[0] != id || a.silence == nil || !a.silence.Until.Equal(monday) || a.silence.Severity != health.Degraded || a.silence.Why != "cold storage" {
 		t.Errorf("did %+v, notice %+v", a, a.silence)
 	}
 	if got := s.post("/known", "id", id, "for", "ever"); got.status != 400 {
 		t.Errorf("for ever: %d", got.status)
 	}
 
-	f.notices = map[string]judge.Notice{id: *a.silence}
+	f.notices = map[string]health.Notice{id: *a.silence}
 	got = s.get("/")
 	got.want(t, 200, "Nothing new is wrong, and 1 problem is silenced: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
 	if fs := faults(got.body, ""); fs != nil {

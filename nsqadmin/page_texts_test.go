@@ -2,11 +2,11 @@ package nsqadmin
 
 import (
 	"fmt"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/health"
 	"strings"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 func TestTheOverviewLeadsToAllThatNeedsSomebody(t *testing.T) {
@@ -58,11 +58,11 @@ func TestABacklogIsTheSameEverywhere(t *testing.T) {
 	put(f.v, "z-edge", f.v.Nodes[:1], map[string][2]int64{"c": {1000, 1}})
 	put(f.v, "z-over", f.v.Nodes[:1], map[string][2]int64{"c": {1001, 1}})
 	for _, row := range new(verdictCache).evaluate(f, f.v).topics {
-		if row.backlog != judge.HasBacklog(row.Topic) {
-			t.Errorf("%s: the page says %t, the API %t", row.Name, row.backlog, judge.HasBacklog(row.Topic))
+		if row.backlog != health.HasBacklog(row.Topic) {
+			t.Errorf("%s: the page says %t, the API %t", row.Name, row.backlog, health.HasBacklog(row.Topic))
 		}
 	}
-	if judge.HasBacklog(f.v.Topic("z-edge")) || !judge.HasBacklog(f.v.Topic("z-over")) {
+	if health.HasBacklog(f.v.Topic("z-edge")) || !health.HasBacklog(f.v.Topic("z-over")) {
 		t.Error("a backlog is more than 1,000")
 	}
 }

@@ -14,14 +14,13 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/chart"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -61,7 +60,7 @@ type topicNode struct {
 }
 
 func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
-	row := topicNode{TopicOnNode: n, State: statusOf(judge.NSQDState(n.Node, now)), Age: age(n.Node, now), Depth: n.Stats.Depth, OnDisk: n.Stats.BackendDepth}
+	row := topicNode{TopicOnNode: n, State: statusOf(health.NSQDState(n.Node, now)), Age: age(n.Node, now), Depth: n.Stats.Depth, OnDisk: n.Stats.BackendDepth}
 	for _, c := range n.Stats.Channels {
 		row.Depth, row.OnDisk = row.Depth+c.Depth, row.OnDisk+c.BackendDepth
 	}
@@ -251,7 +250,7 @@ type pause struct {
 }
 
 // pauseOf returns who paused a topic or channel, and when, or nil if it is not paused. at is
-// the pause time from judge.Topic. The user is known only if the pause was requested through an
+// the pause time from health.Topic. The user is known only if the pause was requested through an
 // nsqadmin and has not been repeated by other means since.
 func (p *pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause {
 	if !paused {
@@ -289,10 +288,10 @@ func staleStatsNotes(nodes []*clusterinfo.Node) (out []string) {
 		}
 	}
 	if len(old) > 0 {
-		out = append(out, "Statistics from "+phrase.List(old)+" are out of date. Totals include the last reported values.")
+		out = append(out, "Statistics from "+format.List(old)+" are out of date. Totals include the last reported values.")
 	}
 	if len(never) > 0 {
-		out = append(out, "Statistics from "+phrase.List(never)+" were never received. Totals exclude them.")
+		out = append(out, "Statistics from "+format.List(never)+" were never received. Totals exclude them.")
 	}
 	return out
 }
@@ -305,7 +304,7 @@ func age(n *clusterinfo.Node, now time.Time) string {
 	case n.StatsAt.IsZero():
 		return "unknown"
 	}
-	return phrase.Span(now.Sub(n.StatsAt)) + " ago"
+	return format.Span(now.Sub(n.StatsAt)) + " ago"
 }
 
 // latencies is a table of latency percentiles with a row for each nsqd. nsqds may be configured
@@ -507,6 +506,6 @@ func (p *pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 		return nil, err
 	}
 	self := p.base + link("topics", t.Name)
-	return p.finish("Published "+phrase.Count(m.Times, "message")+" to topic "+t.Name, results,
+	return p.finish("Published "+format.Count(m.Times, "message")+" to topic "+t.Name, results,
 		[]field{{"action", "publish"}, {"body", m.Body}, {"times", strconv.Itoa(m.Times)}, {"defer", m.Defer}}, self, self+"?tab=messages"), nil
 }

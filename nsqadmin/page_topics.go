@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/nsqadmin/internal/chart"
 	"nsqraft/nsqadmin/internal/series"
 )

@@ -25,12 +25,11 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -276,7 +275,7 @@ func link(elements ...string) string {
 // tooltip.
 func (s scope) Ago(unix int64) template.HTML {
 	t := time.Unix(unix, 0).UTC()
-	return template.HTML(`<span title="` + t.Format("2006-01-02 15:04:05") + ` UTC">` + phrase.Span(max(0, s.Now.Sub(t))) + `</span>`)
+	return template.HTML(`<span title="` + t.Format("2006-01-02 15:04:05") + ` UTC">` + format.Span(max(0, s.Now.Sub(t))) + `</span>`)
 }
 
 // maxProblemsListed limits the problems that are listed on the page of their subject.
@@ -410,12 +409,12 @@ var functions = template.FuncMap{
 	"rate":     format.Rate,
 	"signed":   format.SignedRate,
 	"size":     formatSize,
-	"span":     phrase.Span,
+	"span":     format.Span,
 	"latency":  format.Latency,
 	"quantile": format.Quantile,
 	"unit":     withUnit,
 	"count":    formatCount,
-	"list":     phrase.List,
+	"list":     format.List,
 	"when":     when,
 	"day":      func(t time.Time) string { return t.UTC().Format("Monday 2 January 15:04 UTC") },
 	"ms":       func(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond },
@@ -486,7 +485,7 @@ func formatSize(v any) string {
 	return format.Bytes(toInt64(v))
 }
 
-func formatCount(v any, noun string) string { return phrase.Count(toInt64(v), noun) }
+func formatCount(v any, noun string) string { return format.Count(toInt64(v), noun) }
 
 // number formats an integer for a table. It is exact below one million, and otherwise
 // abbreviated with the exact value as a tooltip.

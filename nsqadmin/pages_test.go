@@ -21,9 +21,9 @@ import (
 	"github.com/go-chi/chi/v5"
 	"golang.org/x/net/html"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -95,7 +95,7 @@ func (rec *recorder) events(limit int, keep func(*audit.Event) bool) []*audit.Ev
 }
 
 // activeSilences returns the silences, keyed by problem ID.
-func (rec *recorder) activeSilences() map[string]judge.Notice { return rec.silences.all() }
+func (rec *recorder) activeSilences() map[string]health.Notice { return rec.silences.all() }
 
 // verdict returns the result of the health check for v.
 func (rec *recorder) verdict(v *clusterinfo.View) *verdict { return rec.verdicts.evaluate(rec, v) }

@@ -1,9 +1,8 @@
 package nsqadmin
 
 import (
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // resultJSON is the JSON form of a clusterinfo.Result.
@@ -14,7 +13,7 @@ func resultsJSON(results []clusterinfo.Result) []resultJSON {
 	for i, r := range results {
 		list[i] = resultJSON{Address: r.Address, Kind: r.Kind, Outcome: outcomeOf(&r), TookMS: r.Took.Milliseconds()}
 		if r.Err != nil {
-			list[i].Error = format.Cause(r.Err)
+			list[i].Error = clusterinfo.Cause(r.Err)
 		}
 	}
 	return list

@@ -11,8 +11,8 @@ import (
 
 	"github.com/go-chi/chi/v5"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqadmin/internal/auth"
 )
 

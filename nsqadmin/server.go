@@ -14,10 +14,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/filewatch"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/filewatch"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/auth"

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqadmin/internal/series"
 )
 

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -32,8 +32,8 @@ const (
 
 func (l level) rank() int { return slices.Index([]level{good, neutral, notice, caution, bad}, l) }
 
-func levelOf(s judge.Severity) level {
-	return map[judge.Severity]level{judge.Fine: good, judge.Note: notice, judge.Degraded: caution, judge.Down: bad}[s]
+func levelOf(s health.Severity) level {
+	return map[health.Severity]level{health.Fine: good, health.Note: notice, health.Degraded: caution, health.Down: bad}[s]
 }
 
 // A status is the one-word state of an object, with its level and explanation.
@@ -43,7 +43,7 @@ type status struct {
 	Why   string
 }
 
-func statusOf(s judge.State) status {
+func statusOf(s health.State) status {
 	if s.Idle {
 		return status{neutral, s.Word, s.Why}
 	}
@@ -52,7 +52,7 @@ func statusOf(s judge.State) status {
 
 // A problem is one finding of the health check, or a group of findings of one kind.
 type problem struct {
-	judge.Group
+	health.Group
 	Level level
 	Path  []string // path elements of the page with the details
 	Query string   // query string for that page, such as "?f=attention"
@@ -61,7 +61,7 @@ type problem struct {
 // A silencedProblem is a silenced problem.
 type silencedProblem struct {
 	problem
-	Notice judge.Notice
+	Notice health.Notice
 }
 
 // A verdict is the health check's result for a View, prepared for the pages.
@@ -73,10 +73,10 @@ type verdict struct {
 	Path      []string
 	Query     string
 	LinkText  string
-	Checks    []judge.Check
+	Checks    []health.Check
 	Problems  []problem           // not silenced; worst first, and grouped by kind
 	Known     []silencedProblem   // silenced
-	NSQDs     []*clusterinfo.Node // as in judge.Verdict
+	NSQDs     []*clusterinfo.Node // as in health.Verdict
 	ungrouped []problem           // all problems, ungrouped
 	topics    []topicHealth       // parallel to View.Topics
 }
@@ -91,7 +91,7 @@ type topicHealth struct {
 	paused           bool    // the topic or one of its channels is paused
 	hasProblem       bool    // a problem concerns the topic
 	pausedAt         time.Time
-	channels         []judge.Channel
+	channels         []health.Channel
 }
 
 // State and SomePaused are for templates.
@@ -106,18 +106,18 @@ type healthSource interface {
 	latest(k series.Key, m series.Metric) (value float64, ok bool)
 	growth(k series.Key, span time.Duration) (perSecond float64, ok bool)
 	leaderPeriods(span time.Duration) []series.LeaderPeriod
-	activeSilences() map[string]judge.Notice
+	activeSilences() map[string]health.Notice
 	events(limit int, keep func(*audit.Event) bool) []*audit.Event
 }
 
 // verdictCache runs the health check once for each View and caches the result. The zero value is
 // ready to use. It is safe for concurrent use.
 type verdictCache struct {
-	judge judge.Judge
+	judge health.Judge
 
 	mu     sync.Mutex
-	of     *judge.Verdict // of and with are the inputs from which latest was built
-	with   map[string]judge.Notice
+	of     *health.Verdict // of and with are the inputs from which latest was built
+	with   map[string]health.Notice
 	latest *verdict
 }
 
@@ -151,7 +151,7 @@ func pauses(src healthSource) (done []cluster.Event) {
 	return done
 }
 
-func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, notices map[string]judge.Notice) *verdict {
+func newVerdict(src healthSource, v *clusterinfo.View, found *health.Verdict, notices map[string]health.Notice) *verdict {
 	w := &verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, topics: make([]topicHealth, len(found.Topics))}
 	for i, t := range found.Topics {
 		k := series.Key{Topic: v.Topics[i].Name}
@@ -159,14 +159,14 @@ func newVerdict(src healthSource, v *clusterinfo.View, found *judge.Verdict, not
 			growth: growthOf(src, k), noConsumer: t.NoConsumer, backlog: t.Backlog, paused: t.SomePaused, pausedAt: t.PausedAt, channels: t.Channels}
 	}
 	open, aside := found.Aside(notices)
-	for _, g := range judge.Grouped(open) {
+	for _, g := range health.Grouped(open) {
 		w.Problems = append(w.Problems, newProblem(src, v, g))
 	}
 	for _, k := range aside {
-		w.Known = append(w.Known, silencedProblem{newProblem(src, v, judge.Group{Problem: k.Problem}), k.Notice})
+		w.Known = append(w.Known, silencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Notice})
 	}
 	for _, p := range found.Problems {
-		w.ungrouped = append(w.ungrouped, newProblem(src, v, judge.Group{Problem: p}))
+		w.ungrouped = append(w.ungrouped, newProblem(src, v, health.Group{Problem: p}))
 		if i, ok := w.index(p.Topic); ok {
 			w.topics[i].hasProblem = true
 		}
@@ -183,7 +183,7 @@ func (p problem) About() string {
 	return "?" + url.Values{"id": {p.ID()}}.Encode()
 }
 
-func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
+func newProblem(src healthSource, v *clusterinfo.View, g health.Group) problem {
 	p := problem{Group: g, Level: levelOf(g.Severity)}
 	one := g.Problem
 	if len(g.Members) > 0 {
@@ -199,7 +199,7 @@ func newProblem(src healthSource, v *clusterinfo.View, g judge.Group) problem {
 		p.Path = []string{"nodes", one.NSQD}
 	case one.Subject() == "nsqds":
 		p.Path = []string{"nodes"}
-	case judge.Replicated(v):
+	case health.Replicated(v):
 		p.Path = []string{"cluster"}
 	default:
 		p.Path = []string{"lookup"}
@@ -230,8 +230,8 @@ func growthOf(src healthSource, k series.Key) float64 {
 }
 
 // findings returns all problems, including silenced ones, as the health check reported them.
-func (w *verdict) findings() []judge.Problem {
-	found := make([]judge.Problem, len(w.ungrouped))
+func (w *verdict) findings() []health.Problem {
+	found := make([]health.Problem, len(w.ungrouped))
 	for i, p := range w.ungrouped {
 		found[i] = p.Problem
 	}
@@ -243,7 +243,7 @@ func (w *verdict) index(topic string) (i int, ok bool) {
 	return slices.BinarySearchFunc(w.topics, topic, func(t topicHealth, name string) int { return strings.Compare(t.Name, name) })
 }
 
-// pausedAt returns when a topic, or one of its channels, was paused according to judge.Topic.
+// pausedAt returns when a topic, or one of its channels, was paused according to health.Topic.
 func (w *verdict) pausedAt(topic, channel string) time.Time {
 	i, ok := w.index(topic)
 	switch {
@@ -275,7 +275,7 @@ func (w *verdict) channel(topic, channel string) status {
 }
 
 // setBanner sets the health banner of every page from the worst problem.
-func (w *verdict) setBanner(v *clusterinfo.View, found *judge.Verdict, known []judge.Known) {
+func (w *verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Known) {
 	switch {
 	case v.At.IsZero():
 		w.Level, w.Text, w.Do = neutral, "Starting.", "Waiting for the first response from a daemon."
@@ -287,7 +287,7 @@ func (w *verdict) setBanner(v *clusterinfo.View, found *judge.Verdict, known []j
 			w.Level, w.LinkText = notice, "Details"
 		}
 		if n := len(w.Problems); n > 0 {
-			w.LinkText = phrase.Count(n, "hint")
+			w.LinkText = format.Count(n, "hint")
 		}
 		return
 	}
@@ -317,26 +317,26 @@ func (w *verdict) Spoken() string {
 // healthySummary returns a one-sentence summary of the daemons.
 func (w *verdict) healthySummary(v *clusterinfo.View) string {
 	stale := len(filter(w.NSQDs, (*clusterinfo.Node).Stale))
-	text := phrase.Count(len(w.NSQDs), "nsqd") + " up"
+	text := format.Count(len(w.NSQDs), "nsqd") + " up"
 	if stale > 0 {
-		text = fmt.Sprintf("%d of %s up", len(w.NSQDs)-stale, phrase.Count(len(w.NSQDs), "nsqd"))
+		text = fmt.Sprintf("%d of %s up", len(w.NSQDs)-stale, format.Count(len(w.NSQDs), "nsqd"))
 	}
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		return fmt.Sprintf("%s; %s leads %s, %s.", text, c.Leader, phrase.Count(c.Voters, "voter"), judge.Tolerance(c.FailureTolerance))
+		return fmt.Sprintf("%s; %s leads %s, %s.", text, c.Leader, format.Count(c.Voters, "voter"), health.Tolerance(c.FailureTolerance))
 	}
 	if len(v.Lookupds) > 0 {
-		return fmt.Sprintf("%s, %s up.", text, phrase.Count(len(v.Lookupds), "nsqlookupd"))
+		return fmt.Sprintf("%s, %s up.", text, format.Count(len(v.Lookupds), "nsqlookupd"))
 	}
 	return text + "."
 }
 
 // A verdictJSON is a verdict in the API.
 type verdictJSON struct {
-	Level    level         `json:"level"` // ok, off (no data yet), warn or bad; ignores silenced problems
-	Text     string        `json:"text"`
-	Do       string        `json:"do"`
-	Problems []problemJSON `json:"problems"` // worst first
-	Checks   []judge.Check `json:"checks"`
+	Level    level          `json:"level"` // ok, off (no data yet), warn or bad; ignores silenced problems
+	Text     string         `json:"text"`
+	Do       string         `json:"do"`
+	Problems []problemJSON  `json:"problems"` // worst first
+	Checks   []health.Check `json:"checks"`
 }
 
 type problemJSON struct {
@@ -422,7 +422,7 @@ func staleness(v *clusterinfo.View) string {
 	if oldest < 500 { // includes -1, for unknown
 		return ""
 	}
-	return " (" + phrase.Span((time.Duration(oldest) * time.Millisecond).Round(time.Second)) + " old)"
+	return " (" + format.Span((time.Duration(oldest) * time.Millisecond).Round(time.Second)) + " old)"
 }
 
 // sentence appends a period to external text that lacks one.

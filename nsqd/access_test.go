@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // certificates holds the certificate that this nsqd presents and the CAs that it trusts. They can

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
 )
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"nsqraft/internal/permission"
+	"nsqraft/internal/fsutil"
 )
 
 // lockDataPath locks dir, or the working directory if dir is empty, until the result is closed or
@@ -17,7 +17,7 @@ func lockDataPath(dir string) (io.Closer, error) {
 	}
 	f, err := os.Open(dir)
 	if err != nil {
-		return nil, fmt.Errorf("failed to lock data-path: %w", permission.Explain(err, dir))
+		return nil, fmt.Errorf("failed to lock data-path: %w", fsutil.ExplainPermission(err, dir))
 	}
 	if info, err := f.Stat(); err != nil || !info.IsDir() {
 		f.Close()

@@ -15,7 +15,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )

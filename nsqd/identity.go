@@ -10,8 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/durable"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/fsutil"
 )
 
 // dataIDFile holds the ID of the data directory. The name dates from when only replication had one.
@@ -25,7 +25,7 @@ func loadDataID(dir string) (string, error) {
 	id, err := os.ReadFile(path)
 	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
-		err = durable.WriteFile(path, id)
+		err = fsutil.WriteFile(path, id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("load or create the replication ID: %w", err)

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"os"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/queue"

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/replication"

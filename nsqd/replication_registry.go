@@ -9,8 +9,8 @@ import (
 	"net/url"
 	"strconv"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )

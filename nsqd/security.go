@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/filewatch"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/filewatch"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 )

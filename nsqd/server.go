@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	netdial "nsqraft/internal/dial"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
+	netdial "nsqraft/internal/server/dial"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/httpapi"
 	"nsqraft/nsqd/internal/lookup"
@@ -135,7 +135,7 @@ func (s *Server) openDataPath() (err error) {
 	if s.lock, err = lockDataPath(s.opts.DataPath); err != nil {
 		return err
 	}
-	folder, err := durable.NoteFolder(s.opts.DataPath)
+	folder, err := fsutil.NoteFolder(s.opts.DataPath)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@ package nsqd
 import (
 	"github.com/hashicorp/go-hclog"
 
-	routing "nsqraft/internal/httpapi"
+	routing "nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testhook"

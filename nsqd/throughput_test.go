@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/testkit"
 )

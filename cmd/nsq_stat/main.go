@@ -20,10 +20,10 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/typed"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 const app = "nsq_stat"

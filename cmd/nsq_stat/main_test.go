@@ -12,10 +12,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/commandtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqd"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // counts holds the statistics of the selected topics and channels, for one nsqd or summed over

@@ -13,9 +13,9 @@ import (
 	"log"
 	"math/rand/v2"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/typed"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 const app = "nsq_tail"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/consume"
+	"nsqraft/cmd/internal/consume"
 )
 
 // tail prints messages until ctx is canceled, one topic reaches the -n limit, or a write to

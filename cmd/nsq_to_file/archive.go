@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // An archive runs one recorder for each topic.

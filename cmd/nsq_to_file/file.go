@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 const (
@@ -58,7 +58,7 @@ func createFile(path string) (*file, error) {
 		f.Close()
 		return nil, errTaken
 	}
-	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
+	if err := fsutil.SyncDir(filepath.Dir(path)); err != nil {
 		return nil, errors.Join(err, os.Remove(path), f.Close())
 	}
 	return &file{File: f, exclusive: true}, nil
@@ -73,7 +73,7 @@ func appendTo(path string) (*file, error) {
 	}
 	info, err := f.Stat()
 	if err == nil {
-		err = durable.SyncDir(filepath.Dir(path))
+		err = fsutil.SyncDir(filepath.Dir(path))
 	}
 	out := &file{File: f}
 	if err == nil && info.Mode().IsRegular() && info.Size() > 0 {
@@ -203,5 +203,5 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return durable.SyncDir(parent)
+	return fsutil.SyncDir(parent)
 }

@@ -8,12 +8,12 @@ import (
 	"os/signal"
 	"syscall"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	_ "nsqraft/internal/localtime" // file names use local time
-	"nsqraft/internal/logline"
-	"nsqraft/internal/permission"
-	"nsqraft/internal/typed"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/fsutil"
+	_ "nsqraft/internal/server/localtime" // file names use local time
+	"nsqraft/internal/server/logline"
 	"nsqraft/internal/version"
 )
 
@@ -59,7 +59,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 		err = o.prepare(&warnings)
 	}
 	if err != nil {
-		log.Log(logline.Fatal, permission.Explain(err, "").Error())
+		log.Log(logline.Fatal, fsutil.ExplainPermission(err, "").Error())
 		return 1
 	}
 	for _, warning := range warnings {
@@ -67,7 +67,7 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	}
 	log.Info(app + " v" + version.Version)
 	if err := newArchive(&o, log).run(ctx, hup); err != nil {
-		log.Log(logline.Fatal, permission.Explain(err, "").Error())
+		log.Log(logline.Fatal, fsutil.ExplainPermission(err, "").Error())
 		return 1
 	}
 	return 0

@@ -13,10 +13,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/logline"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/server/logline"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 // Names have the local time, which is 03:00 here when a bubble of synctest begins,

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // move moves revision rev of a file from --work-dir to --output-dir, using the first free
@@ -46,7 +46,7 @@ func moveFile(from string, next func() string) (to string, err error) {
 			err = nil // an earlier move crashed before removing from
 		}
 		if err == nil {
-			err = durable.SyncDir(filepath.Dir(to))
+			err = fsutil.SyncDir(filepath.Dir(to))
 		}
 		if err != nil {
 			return "", err

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/permission"
-	"nsqraft/internal/typed"
-	"nsqraft/internal/wire"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/fsutil"
 )
 
 // options are the flags.
@@ -195,7 +195,7 @@ func (o *options) tryFolders() error {
 	for i, dir := range dirs {
 		f, err := os.CreateTemp(dir, ".nsq_to_file-")
 		if err != nil {
-			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], permission.Explain(err, dir))
+			return fmt.Errorf("cannot write to %s: %w", []string{"--output-dir", "--work-dir"}[i], fsutil.ExplainPermission(err, dir))
 		}
 		name = f.Name()
 		defer os.Remove(name)

@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/cli/command"
 )
 
 // A feed stands for the consumer of a recorder, and keeps what became of its messages.

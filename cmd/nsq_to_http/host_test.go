@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestHostHeader(t *testing.T) {

@@ -21,10 +21,10 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/forward"
-	"nsqraft/internal/typed"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/cmd/internal/forward"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/version"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/nsqtest/commandtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/internal/version"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/forward"
-	"nsqraft/internal/mask"
+	"nsqraft/cmd/internal/forward"
+	"nsqraft/internal/cli/mask"
 )
 
 // maxAnswer is the maximum number of response bytes that are read and discarded so that the

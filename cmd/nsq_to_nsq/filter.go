@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 // A filter selects JSON messages and their fields. If no field is configured, it passes every

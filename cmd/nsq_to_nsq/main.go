@@ -16,11 +16,11 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/forward"
-	"nsqraft/internal/typed"
-	"nsqraft/internal/wire"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/cmd/internal/forward"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 const app = "nsq_to_nsq"

@@ -7,9 +7,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/commandtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

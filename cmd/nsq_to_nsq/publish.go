@@ -9,8 +9,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/consume"
-	"nsqraft/internal/forward"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/cmd/internal/forward"
 )
 
 // republish forwards messages until ctx is canceled, and then waits for the publishes in

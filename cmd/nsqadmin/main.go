@@ -11,7 +11,7 @@ package main
 import (
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/daemon"
+	"nsqraft/internal/server/daemon"
 	"nsqraft/nsqadmin"
 )
 

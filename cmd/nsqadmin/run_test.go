@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 // The life of an nsqadmin, as far as signals tell it.

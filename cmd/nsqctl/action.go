@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/suggest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/suggest"
 )
 
 // An action is an operation on existing topics or channels, such as pause or delete.
@@ -141,7 +141,7 @@ func (p *program) findUnreadNSQDs(s *selection, v *clusterinfo.View) {
 		}
 	}
 	if s.unread != nil {
-		p.console.note("skipping the names that nsqd %s may have, because it does not respond; see nsqctl status", phrase.List(s.unread))
+		p.console.note("skipping the names that nsqd %s may have, because it does not respond; see nsqctl status", format.List(s.unread))
 	}
 }
 
@@ -332,7 +332,7 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 	for _, o := range objects {
 		if a.takes && o.kept > 0 {
 			p.console.note("note: Topic %s still keeps %s for its first consumer, because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
-				o.Topic, render.Plural(int(o.kept), "message"), o.Channel, phrase.Word(o.Topic))
+				o.Topic, render.Plural(int(o.kept), "message"), o.Channel, format.Word(o.Topic))
 		}
 	}
 	if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" && a.name == pauseAction.name {

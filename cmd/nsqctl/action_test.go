@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // An nsqd that hangs does not say which channels it has. One that it may have is asked for there,

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 const (

@@ -20,9 +20,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/config"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/cli/mask"
+	"nsqraft/internal/server/config"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd"
 )

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // serveClusterStatus serves what the leader of a cluster says at each look, the first being 1.

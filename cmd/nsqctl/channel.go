@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/wire"
 )
 
 func newChannelCommand(p *program) *cobra.Command {
@@ -109,7 +109,7 @@ type channelRow struct {
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
-func newChannelRow(c *clusterinfo.Channel, judged judge.Channel) channelRow {
+func newChannelRow(c *clusterinfo.Channel, judged health.Channel) channelRow {
 	r := channelRow{
 		Topic: c.Topic, Channel: c.Name, State: pauseState(c.PausedOn, len(c.Nodes)),
 		Depth: c.Depth, MemoryDepth: c.MemoryDepth, BackendDepth: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred,
@@ -271,7 +271,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
 		if c.Inactive() && t.StaleNodes == 0 {
-			out.Line(render.Plain, "Only the registry has it. %s", judge.RegistryOnly(c, v.At))
+			out.Line(render.Plain, "Only the registry has it. %s", health.RegistryOnly(c, v.At))
 		}
 		writeRegistryPause(out, v, c.PausedInRegistry, c.Paused)
 		if writeAppliedPolicy(out, c.Policy); c.Policy != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
 )
 
 // clusterCommands implements the subcommands of nsqctl cluster.
@@ -283,7 +283,7 @@ func (cc *clusterCommands) planRemoval(ctx context.Context, member string, force
 			return "", nil, "", leftBehind(c)
 		case c.Leader == "":
 			err = &failure{exitFailed, errors.New("cannot remove a member: the cluster has no leader"),
-				fmt.Sprintf("restart members until %d of %d are reachable; if they are permanently lost, see nsqctl cluster recover --help", judge.Quorum(c.Voters), c.Voters)}
+				fmt.Sprintf("restart members until %d of %d are reachable; if they are permanently lost, see nsqctl cluster recover --help", health.Quorum(c.Voters), c.Voters)}
 		case err == nil || force:
 			return plan, c, at, nil
 		}
@@ -349,8 +349,8 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 			}
 		}
 	}
-	spare := healthy - judge.Quorum(voters)
-	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, render.Plural(voters, "voter"), healthy, judge.Quorum(voters), tolerance(spare))
+	spare := healthy - health.Quorum(voters)
+	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, render.Plural(voters, "voter"), healthy, health.Quorum(voters), tolerance(spare))
 	if gone.Voter && voters == 0 {
 		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member), "add another member first, or stop this member instead of removing it"}
 	}

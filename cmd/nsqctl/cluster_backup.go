@@ -17,10 +17,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/command"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/fsutil"
 )
 
 func newClusterBackupCommand(cc *clusterCommands) *cobra.Command {
@@ -74,7 +74,7 @@ func (cc *clusterCommands) backup(ctx context.Context, name string) error {
 	if err := os.Rename(unfinished.Name(), name); err != nil {
 		return err
 	}
-	return durable.SyncDir(filepath.Dir(name))
+	return fsutil.SyncDir(filepath.Dir(name))
 }
 
 // backupWriteError returns the error for a failed write of the backup name. It drops the path from

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 // An importRow is a topic or channel that the source has and the destination lacks.

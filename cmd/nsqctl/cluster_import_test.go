@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 func TestImportDoesNotSendTheTokenToSources(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 )
 
 // clusterSummary returns a one-line summary of the cluster's health, and its tone.
@@ -21,12 +21,12 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		}
 	}
 	registry := registrySummary(c)
-	if links := judge.BrokenLinks(c); len(links) > 0 {
-		registry.Text = strings.TrimSpace("Broken links: " + judge.LinkNames(links) + ". " + registry.Text)
+	if links := health.BrokenLinks(c); len(links) > 0 {
+		registry.Text = strings.TrimSpace("Broken links: " + health.LinkNames(links) + ". " + registry.Text)
 	}
 	service := "Lookups are served from the stored registry; new registrations wait for a leader."
 	if c.ServesUncommitted {
-		service = judge.Uncommitted
+		service = health.Uncommitted
 	}
 	switch {
 	case c.Role == "removed":
@@ -41,10 +41,10 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
 		return render.Bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
-			judge.Answering(c), render.Plural(c.Voters, "voter"), judge.Quorum(c.Voters), service, registry.Text)
+			health.Answering(c), render.Plural(c.Voters, "voter"), health.Quorum(c.Voters), service, registry.Text)
 	case c.FailureTolerance < 0:
 		return render.Bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
-			up, c.Voters, judge.Quorum(c.Voters), service, registry.Text)
+			up, c.Voters, health.Quorum(c.Voters), service, registry.Text)
 	}
 	state, mood, silent := "Healthy", render.Good, ""
 	if joining := joiningMembers(c); len(joining) > 0 {
@@ -55,12 +55,12 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 	case c.RecoveredBy != "":
 		split = fmt.Sprintf(" There are two clusters: the one at %s was recovered from this one. Run nsqctl status for instructions.", c.RecoveredBy)
 	case len(c.LeftBehind) > 0:
-		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with the old data. Run nsqctl status for instructions.", phrase.List(c.LeftBehind), phrase.Verb(len(c.LeftBehind), "runs", "run"))
+		split = fmt.Sprintf(" This cluster was recovered, and %s still %s with the old data. Run nsqctl status for instructions.", format.List(c.LeftBehind), format.Verb(len(c.LeftBehind), "runs", "run"))
 	}
 	switch {
 	case split != "":
 		state, mood = "Split", render.Warning
-	case up < c.Voters, len(judge.BrokenLinks(c)) > 0, registry.Tone == render.Bad:
+	case up < c.Voters, len(health.BrokenLinks(c)) > 0, registry.Tone == render.Bad:
 		state, mood = "Degraded", render.Warning
 	case !c.Whole():
 		state, mood = "Joining", render.Warning
@@ -135,7 +135,7 @@ func tolerance(n int) string {
 // registrySummary reports whether the members' registries match. The tone is good only if all
 // are known to match.
 func registrySummary(c *clusterinfo.Cluster) render.Cell {
-	text, differ, whole := judge.Registry(c)
+	text, differ, whole := health.Registry(c)
 	switch {
 	case differ:
 		return render.Cell{Text: text, Tone: render.Bad}
@@ -147,11 +147,11 @@ func registrySummary(c *clusterinfo.Cluster) render.Cell {
 
 // memberHealth is the member's state in a word or two.
 func memberHealth(m *clusterinfo.Member) render.Cell {
-	st := judge.MemberState(m)
+	st := health.MemberState(m)
 	switch {
 	case st.Word == "down":
 		return render.Cell{Text: st.Word, Tone: render.Bad}
-	case st.Severity != judge.Fine:
+	case st.Severity != health.Fine:
 		return render.Cell{Text: st.Word, Tone: render.Warning}
 	}
 	return render.Cell{Text: st.Word, Tone: render.Good}

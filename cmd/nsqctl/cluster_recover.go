@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
 )
 
 func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
@@ -32,7 +32,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 			ctx := cmd.Context()
 			// A leader that has just lost its quorum takes a moment to step down.
 			c, err := cc.daemons.clusterWhen(ctx, cc.daemons.timeout, func(c *clusterinfo.Cluster) string {
-				if c.Leader != "" && judge.Answering(c) < judge.Quorum(c.Voters) {
+				if c.Leader != "" && health.Answering(c) < health.Quorum(c.Voters) {
 					return c.Leader + " still reports itself as the leader, although no quorum is reachable"
 				}
 				return ""
@@ -100,8 +100,8 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	switch {
 	case c.Voters == 1 && len(alive) == 1:
 		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
-	case c.Leader != "" || len(alive) >= judge.Quorum(c.Voters):
-		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), render.Plural(c.Voters, "voter"), judge.Quorum(c.Voters)),
+	case c.Leader != "" || len(alive) >= health.Quorum(c.Voters):
+		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), render.Plural(c.Voters, "voter"), health.Quorum(c.Voters)),
 			"see nsqctl cluster status"}
 	case len(alive) == 0:
 		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", render.Plural(c.Voters, "voter")),

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // After the recovery of a member that has moved, the others must join it at its new address.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // errorText is what a user reads of err.

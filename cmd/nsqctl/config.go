@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/config"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/cli/mask"
+	"nsqraft/internal/server/config"
 	"nsqraft/lookupd"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqd"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/config"
+	"nsqraft/internal/server/config"
 )
 
 // configProblems returns the result of nsqctl config check for a file whose name reveals no daemon.

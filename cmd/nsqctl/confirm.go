@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/command"
+	"nsqraft/internal/cli/command"
 )
 
 // addConfirmFlags adds the --yes and --dry-run flags of destructive commands.

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/credentials"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/admin/health"
 	"nsqraft/internal/version"
 )
 
@@ -149,7 +149,7 @@ func unreachableError(answers []statusResponse) error {
 			hint = "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS"
 		}
 		if notReady, ok := errors.AsType[*clusterinfo.NotReadyError](a.err); ok {
-			why, do := judge.NotReady(notReady.Cluster)
+			why, do := health.NotReady(notReady.Cluster)
 			hint = why + ". " + do
 		}
 		if errors.As(a.err, new(*tls.CertificateVerificationError)) {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/cli/mask"
 )
 
 // A console holds the standard streams, the environment and the output flags of one run.

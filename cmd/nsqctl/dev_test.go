@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // devLimit only tells a slow machine from a cluster that does not work.

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/command"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/mask"
 )
 
 // A finding is the result of one doctor check.
@@ -159,7 +159,7 @@ func (d *doctor) addProblems(v *clusterinfo.View) {
 	open, known := d.health.judge.Look(v).Aside(d.health.silences)
 	for _, p := range open {
 		add := d.fail
-		if p.Severity == judge.Note {
+		if p.Severity == health.Note {
 			add = d.warn
 		}
 		add(cmp.Or(checks[p.Kind], "messages"), p.Subject(), p.Do, "%s", strings.TrimSpace(p.What+" "+p.Why))

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/access"
 )
 
 // A daemonPorts is one daemon's response to the access check.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/access"
+	"nsqraft/internal/server/access"
 )
 
 func TestDoctorReportsUnauthenticatedPorts(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
 )
 
 // checkBroadcast checks that each nsqd's advertised TCP address is reachable.
@@ -97,7 +97,7 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 	forEachConcurrently(len(addresses), func(i int) { skews[i], known[i] = d.daemons.skew(ctx, addresses[i]) })
 	wrong := false
 	for i, subject := range subjects {
-		if known[i] && skews[i].Abs() > judge.DateSkew {
+		if known[i] && skews[i].Abs() > health.DateSkew {
 			direction := "ahead of"
 			if skews[i] < 0 {
 				direction = "behind"
@@ -108,7 +108,7 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 		}
 	}
 	if !wrong && len(subjects) > 0 {
-		d.ok("clocks", "all daemons", "all clocks are within %s of this host's clock", render.Duration(judge.DateSkew))
+		d.ok("clocks", "all daemons", "all clocks are within %s of this host's clock", render.Duration(health.DateSkew))
 	}
 }
 
@@ -145,7 +145,7 @@ func (d *doctor) checkFsync(name string) {
 	worst := costs[len(costs)-1]
 	text := fmt.Sprintf("median %s, worst %s of %d", render.Millis(ms(costs[len(costs)/2])), render.Millis(ms(worst)), len(costs))
 	switch {
-	case judge.Slow(worst):
+	case health.Slow(worst):
 		d.warn("fsync", subject, "this disk is too slow for a member's Raft log; measure again in case it was busy, or use a faster disk", "%s", text)
 	default:
 		d.ok("fsync", subject, "%s", text)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/httpclient"
+	"nsqraft/internal/admin/httpclient"
 	"nsqraft/internal/version"
 )
 

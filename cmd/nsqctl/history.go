@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // loadHistory reads from the audit log when the paused topics and channels in v were paused, which a

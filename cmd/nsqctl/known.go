@@ -12,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
 )
 
 func newKnownCommand(p *program) *cobra.Command {
-	var n judge.Notice
+	var n health.Notice
 	var span time.Duration
 	var withdraw bool
 	cmd := &cobra.Command{
@@ -72,7 +72,7 @@ func joinChannel(args []string) []string {
 	return args
 }
 
-// subjectOf returns the subject that args name, in the spelling of judge.Problem.Subject. The word
+// subjectOf returns the subject that args name, in the spelling of health.Problem.Subject. The word
 // "channel" is optional.
 func subjectOf(args []string) string {
 	subject := strings.ReplaceAll(strings.Join(args, " "), " / ", "/")
@@ -84,14 +84,14 @@ func subjectOf(args []string) string {
 
 // problems returns the current problems, split into unsilenced and silenced ones. known also has the
 // silences that do not currently apply.
-func (p *program) problems(ctx context.Context) (open []judge.Problem, known []judge.Known, v *clusterinfo.View, err error) {
+func (p *program) problems(ctx context.Context) (open []health.Problem, known []health.Known, v *clusterinfo.View, err error) {
 	if v, err = p.healthView(ctx, nil); err != nil {
 		return nil, nil, nil, err
 	}
 	p.health.loadSilences(ctx)
 	p.health.loadHistory(ctx, v)
 	open, known = p.health.judge.Look(v).Aside(p.health.silences)
-	return open, append(known, judge.Dormant(p.health.silences, known, v.At)...), v, nil
+	return open, append(known, health.Dormant(p.health.silences, known, v.At)...), v, nil
 }
 
 func (p *program) silencesPage(ctx context.Context) (*render.Page, error) {
@@ -122,7 +122,7 @@ var silenceColumns = []render.Column[silencedProblem]{
 
 // silence applies the silence n to all current problems of subject, or removes their silences
 // if withdraw is set.
-func (p *program) silence(ctx context.Context, subject string, n judge.Notice, withdraw bool) error {
+func (p *program) silence(ctx context.Context, subject string, n health.Notice, withdraw bool) error {
 	open, known, v, err := p.problems(ctx)
 	if err != nil {
 		return err
@@ -134,11 +134,11 @@ func (p *program) silence(ctx context.Context, subject string, n judge.Notice, w
 			all = append(all, k.Problem)
 		}
 	}
-	all = slices.DeleteFunc(all, func(x judge.Problem) bool { return x.Subject() != subject })
+	all = slices.DeleteFunc(all, func(x health.Problem) bool { return x.Subject() != subject })
 	if len(all) == 0 {
 		return &failure{exitFailed, fmt.Errorf("%s has no %s problem", subject, map[bool]string{false: "unsilenced", true: "silenced"}[withdraw]), "see nsqctl status"}
 	}
-	if i := slices.IndexFunc(all, func(x judge.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 && !withdraw {
+	if i := slices.IndexFunc(all, func(x health.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 && !withdraw {
 		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", all[i].What, all[i].Why), "raise --max-messages or --max-age"}
 	}
 	n.Cover(all)

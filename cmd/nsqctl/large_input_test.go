@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // zeros is an endless input.

@@ -22,7 +22,7 @@
 //	policy_edit.go   the preview, confirmation and commit of policy set and rm
 //	redrive_plan.go  the source and the message counts of a redrive
 //	cluster_page.go  the cluster's health summary and member table
-//	problems.go      problems reported by package judge, with suggested fixes
+//	problems.go      problems reported by package health, with suggested fixes
 //	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency
 //	top_rates.go     message rates; top_rows.go: the lists; top_screen.go: the terminal UI
 //
@@ -38,7 +38,7 @@ import (
 	"io"
 	"os"
 
-	"nsqraft/internal/command"
+	"nsqraft/internal/cli/command"
 )
 
 func main() {

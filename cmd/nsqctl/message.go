@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 func newMessageCommand(p *program) *cobra.Command {

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/suggest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/suggest"
 )
 
 // A messageAction is an operation on selected messages of a channel.

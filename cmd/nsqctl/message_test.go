@@ -13,8 +13,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
 )
 
 // bigFile is the script command "bigfile NAME BYTES".

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/suggest"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/cli/suggest"
 )
 
 // newNSQDCommand returns the nsqd command group under the given name: "nsqd", or its alias
@@ -183,7 +183,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 			here.Topics = append(here.Topics, t)
 		}
 	}
-	judged := new(judge.Judge).Look(here).Topics
+	judged := new(health.Judge).Look(here).Topics
 	for i, t := range here.Topics {
 		value.TopicRows = append(value.TopicRows, newTopicRow(t, judged[i]))
 		for j, c := range t.Channels {

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 )
 
 func TestBestCopy(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
 )
 
 // enforcementWait is how long nsqds get to apply the current policies, unless --timeout is shorter.
@@ -29,7 +29,7 @@ func newPolicyCommand(p *program) *cobra.Command {
 func oneSelector(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return usageError("quote a pattern, as in 'logs.*', so that the shell does not replace it with file names; name a channel with --channel",
-			"expected one topic or pattern, but got %s", phrase.List(args))
+			"expected one topic or pattern, but got %s", format.List(args))
 	}
 	return exactly("TOPIC")(cmd, args)
 }
@@ -74,9 +74,9 @@ func selectorOf(cmd *cobra.Command, topic string) (policy.Selector, error) {
 // selectorArguments returns s as it is typed in a shell.
 func selectorArguments(s policy.Selector) string {
 	if s.Channel == "" {
-		return phrase.Word(s.Topic)
+		return format.Word(s.Topic)
 	}
-	return phrase.Word(s.Topic) + " --channel=" + s.Channel
+	return format.Word(s.Topic) + " --channel=" + s.Channel
 }
 
 // clusterPolicies is the state that the policy commands work on.
@@ -96,7 +96,7 @@ func (p *program) policies(ctx context.Context) (*clusterPolicies, error) {
 	cp := &clusterPolicies{view: v, lookupds: targets(v)}
 	if _, from := v.Cluster(); from != nil {
 		if len(cp.lookupds) > 1 {
-			p.console.note("warning: using the policies of %s; they are not shared with %s, outside its cluster", from.Address, phrase.List(cp.lookupds[1:]))
+			p.console.note("warning: using the policies of %s; they are not shared with %s, outside its cluster", from.Address, format.List(cp.lookupds[1:]))
 		}
 		cp.lookupds = []string{from.Address}
 	}

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
 )
 
 // conflictBackoff is the longest pause before a change is planned again after a concurrent change.
@@ -162,12 +162,12 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 		}
 	}
 	if len(r.Overrides) > 0 && c.New == nil {
-		con.note("note: Its queues may now be subject to %s.", phrase.List(r.Overrides))
+		con.note("note: Its queues may now be subject to %s.", format.List(r.Overrides))
 	} else if len(r.Overrides) > 0 {
-		con.note("note: This policy overrides %s where both match. Settings are not combined.", phrase.List(r.Overrides))
+		con.note("note: This policy overrides %s where both match. Settings are not combined.", format.List(r.Overrides))
 	}
 	if len(r.OverriddenBy) > 0 && c.New != nil {
-		con.note("note: This policy is overridden by %s where both match. Settings are not combined.", phrase.List(r.OverriddenBy))
+		con.note("note: This policy is overridden by %s where both match. Settings are not combined.", format.List(r.OverriddenBy))
 	}
 	if plan.expanded {
 		con.note("warning: %s is a file in this directory, and no such topic exists. If you typed a pattern, the shell has replaced it; quote it, as in 'logs.*'.", c.Topic)
@@ -175,7 +175,7 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 		con.note("note: No existing queue matches %s. The policy applies once one is created.", c.Selector)
 	}
 	if plan.orphaned != nil {
-		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", phrase.List(plan.orphaned))
+		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", format.List(plan.orphaned))
 	}
 	if warning := clusterinfo.AttemptsWarning(c.New); warning != "" {
 		con.note("warning: %s", warning)

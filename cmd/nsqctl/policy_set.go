@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/suggest"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/cli/suggest"
 )
 
 // policyFlags holds the settings of policy set.
@@ -85,7 +85,7 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 		return usageError(omit, "--max-depth must be at least 1, not %d", f.MaxDepth)
 	}
 	if given("max-bytes") {
-		if f.MaxBytes, err = phrase.ParseSize(f.maxBytes); err != nil {
+		if f.MaxBytes, err = format.ParseSize(f.maxBytes); err != nil {
 			return usageError(omit, "--max-bytes: %w", err)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/policy"
 )
 
 func newPolicyShowCommand(p *program) *cobra.Command {

@@ -5,26 +5,26 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
 )
 
-// A healthChecker runs the health checks of package judge. It loads the silences and the
+// A healthChecker runs the health checks of package health. It loads the silences and the
 // history that the checks need from the daemons.
 type healthChecker struct {
 	daemons  *daemonClient
-	judge    judge.Judge             // keeps its history across --watch refreshes
-	silences map[string]judge.Notice // silences, by problem ID
+	judge    health.Judge             // keeps its history across --watch refreshes
+	silences map[string]health.Notice // silences, by problem ID
 }
 
 // A problem is the output form of a problem that the judge found.
 type problem struct {
-	Severity judge.Severity `json:"severity"` // note, degraded or down
-	Subject  string         `json:"subject"`
-	Text     string         `json:"text"`
-	Hint     string         `json:"hint"`
-	Kind     string         `json:"kind"`  // stable identifier, such as no-consumer
-	Since    time.Time      `json:"since"` // start time or, if that is unknown, when it was first seen
+	Severity health.Severity `json:"severity"` // note, degraded or down
+	Subject  string          `json:"subject"`
+	Text     string          `json:"text"`
+	Hint     string          `json:"hint"`
+	Kind     string          `json:"kind"`  // stable identifier, such as no-consumer
+	Since    time.Time       `json:"since"` // start time or, if that is unknown, when it was first seen
 
 	problemParts `csv:"-"`
 }
@@ -41,7 +41,7 @@ type problemParts struct {
 // less than a second ago, because its start is then unknown.
 func (p *problem) start(now time.Time) string {
 	if d := now.Sub(p.Since); !p.Since.IsZero() && d >= time.Second {
-		return p.Since.UTC().Format("2006-01-02 15:04:05 MST") + " (" + phrase.Span(d.Round(time.Second)) + " ago)"
+		return p.Since.UTC().Format("2006-01-02 15:04:05 MST") + " (" + format.Span(d.Round(time.Second)) + " ago)"
 	}
 	return ""
 }
@@ -61,7 +61,7 @@ type silenceLimits struct {
 	MaxMessages int64   `json:"max_messages,omitempty"`
 	MaxAge      float64 `json:"max_age_seconds,omitempty"`
 
-	text string // see judge.Notice.Limits
+	text string // see health.Notice.Limits
 }
 
 // describeSilence formats the silence's author, expiry and reason.
@@ -82,7 +82,7 @@ func (k *silencedProblem) describeSilence() string {
 	return text
 }
 
-func newProblem(g judge.Group) problem {
+func newProblem(g health.Group) problem {
 	subject := g.Subject()
 	if len(g.Members) > 0 {
 		subject, _, _ = strings.Cut(g.Members[0].Subject(), " ")
@@ -95,25 +95,25 @@ func newProblem(g judge.Group) problem {
 // upstream nsqlookupd has no silences.
 func (hc *healthChecker) loadSilences(ctx context.Context) {
 	if kept, err := hc.daemons.client.Notices(ctx, hc.daemons.lookupds); err == nil {
-		hc.silences = judge.Notices(kept)
+		hc.silences = health.Notices(kept)
 		hc.judge.Noticed(hc.silences)
 	}
 }
 
 // reportedProblems converts unsilenced problems for output, merging many problems of one kind into one
 // entry.
-func reportedProblems(open []judge.Problem) []problem {
+func reportedProblems(open []health.Problem) []problem {
 	list := []problem{}
-	for _, g := range judge.Grouped(open) {
+	for _, g := range health.Grouped(open) {
 		list = append(list, newProblem(g))
 	}
 	return list
 }
 
-func silencedProblems(known []judge.Known) []silencedProblem {
+func silencedProblems(known []health.Known) []silencedProblem {
 	list := []silencedProblem{}
 	for _, k := range known {
-		list = append(list, silencedProblem{newProblem(judge.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why,
+		list = append(list, silencedProblem{newProblem(health.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why,
 			silenceLimits{k.Notice.MaxMessages, k.Notice.MaxAge.Seconds(), k.Notice.Limits()}})
 	}
 	return list

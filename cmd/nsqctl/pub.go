@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/command"
-	"nsqraft/internal/typed"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 // maxLine is the maximum size of an input message, in bytes. nsqd's own limit is usually

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/wire"
 )
 
 // progressInterval is the time between two progress lines of a redrive.
@@ -138,7 +138,7 @@ func (pl *redrivePlan) totals() (selected, moved int64) {
 
 // describe names n messages with their source and destination.
 func (pl *redrivePlan) describe(n int64) string {
-	return fmt.Sprintf("%s from %s to %s", phrase.Count(n, "message"), pl.Topic, pl.destination())
+	return fmt.Sprintf("%s from %s to %s", format.Count(n, "message"), pl.Topic, pl.destination())
 }
 
 func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
@@ -181,7 +181,7 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 	finished := make(chan struct{})
 	reporter.Go(func() {
 		for ctxtime.SleepOrStop(finished, progressInterval) {
-			p.console.note("moved %s of %s", render.Count(moved.Load()), phrase.Count(selected, "message"))
+			p.console.note("moved %s of %s", render.Count(moved.Load()), format.Count(selected, "message"))
 		}
 	})
 	forEachConcurrently(len(plan.results), func(i int) {

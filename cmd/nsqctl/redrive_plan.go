@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 // A redrivePlan fixes how many messages a redrive moves on each nsqd. Messages that arrive later
@@ -65,10 +65,10 @@ func planRedrive(v *clusterinfo.View, o *redriveOptions) (*redrivePlan, error) {
 		pl.results = append(pl.results, r)
 	}
 	if unready > 0 {
-		pl.notes = append(pl.notes, fmt.Sprintf("note: The source also has %s in flight or deferred. Only ready messages are moved.", phrase.Count(unready, "message")))
+		pl.notes = append(pl.notes, fmt.Sprintf("note: The source also has %s in flight or deferred. Only ready messages are moved.", format.Count(unready, "message")))
 	}
 	if pl.discards > 0 {
-		pl.notes = append(pl.notes, fmt.Sprintf("warning: The drop-oldest limit of %s may discard about %s. Use --limit to move fewer.", pl.destination(), phrase.Count(pl.discards, "message")))
+		pl.notes = append(pl.notes, fmt.Sprintf("warning: The drop-oldest limit of %s may discard about %s. Use --limit to move fewer.", pl.destination(), format.Count(pl.discards, "message")))
 	}
 	return pl, nil
 }
@@ -88,7 +88,7 @@ func (pl *redrivePlan) selectQueues(v *clusterinfo.View, source *clusterinfo.Top
 		}
 		pl.Queues = []string{from}
 		if source.Depth > 0 {
-			pl.notes = append(pl.notes, fmt.Sprintf("note: Topic %s also has %s not yet passed to its channels. Only those in %s are moved.", source.Name, phrase.Count(source.Depth, "message"), from))
+			pl.notes = append(pl.notes, fmt.Sprintf("note: Topic %s also has %s not yet passed to its channels. Only those in %s are moved.", source.Name, format.Count(source.Depth, "message"), from))
 		}
 	case len(durable) == 0:
 		pl.Queues = []string{""}
@@ -97,7 +97,7 @@ func (pl *redrivePlan) selectQueues(v *clusterinfo.View, source *clusterinfo.Top
 		pl.notes = append(pl.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", durable[0], source.Name))
 	default:
 		return usageError("select one with --from-channel", "topic %s has %s (%s), and each has its own copy of the messages",
-			source.Name, render.Plural(len(durable), "channel"), phrase.List(durable))
+			source.Name, render.Plural(len(durable), "channel"), format.List(durable))
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (pl *redrivePlan) noteOtherOrigins(v *clusterinfo.View) {
 		}
 	}
 	if others != nil {
-		pl.notes = append(pl.notes, fmt.Sprintf("warning: %s also receives the dead letters of %s. They are moved to %s as well.", pl.Topic, phrase.List(others), pl.destination()))
+		pl.notes = append(pl.notes, fmt.Sprintf("warning: %s also receives the dead letters of %s. They are moved to %s as well.", pl.Topic, format.List(others), pl.destination()))
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestDeleteRefusesANameThatBecameActiveDuringThePrompt(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // An actionResult is the result of one action on one topic or channel, across all daemons.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // What only the registry has noted is told as that.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/credentials"
-	"nsqraft/internal/daemon"
-	"nsqraft/internal/suggest"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/suggest"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/daemon"
 	"nsqraft/internal/version"
 )
 

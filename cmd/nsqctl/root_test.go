@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 // Every command has a one-line description and an example, and validates its arguments.

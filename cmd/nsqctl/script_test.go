@@ -20,12 +20,12 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/internal/version"
-	"nsqraft/internal/wire"
 	"nsqraft/nsqd"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
 )
 
 func newStatusCommand(p *program) *cobra.Command {
@@ -44,7 +44,7 @@ func newStatusCommand(p *program) *cobra.Command {
 // A statusReport is the output of status.
 type statusReport struct {
 	State    string               `json:"state"` // ok, degraded or down, derived from Problems
-	Checks   []judge.Check        `json:"checks"`
+	Checks   []health.Check       `json:"checks"`
 	Problems []problem            `json:"problems"`
 	Known    []silencedProblem    `json:"known"`   // silenced problems
 	Cluster  *clusterinfo.Cluster `json:"cluster"` // null: not replicated
@@ -131,13 +131,13 @@ var lookupdColumns = []render.Column[lookupdRow]{
 	{Name: "VERSION", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
 }
 
-var checkColumns = []render.Column[judge.Check]{
-	{Name: "CHECK", Cell: func(c judge.Check) render.Cell { return render.Cell{Text: c.Title} }},
-	{Name: "STATE", Cell: func(c judge.Check) render.Cell {
-		tones := map[judge.Answer]render.Tone{judge.Healthy: render.Good, judge.Impaired: render.Warning, judge.Failing: render.Bad, judge.Unknown: render.Plain}
+var checkColumns = []render.Column[health.Check]{
+	{Name: "CHECK", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Title} }},
+	{Name: "STATE", Cell: func(c health.Check) render.Cell {
+		tones := map[health.Answer]render.Tone{health.Healthy: render.Good, health.Impaired: render.Warning, health.Failing: render.Bad, health.Unknown: render.Plain}
 		return render.Cell{Text: string(c.Answer), Tone: tones[c.Answer]}
 	}},
-	{Name: "EVIDENCE", Cell: func(c judge.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
+	{Name: "EVIDENCE", Cell: func(c health.Check) render.Cell { return render.Cell{Text: c.Evidence} }},
 }
 
 // statusPage returns the output of status.
@@ -152,11 +152,11 @@ func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 		r.Lookupds = append(r.Lookupds, newLookupdRow(l))
 	}
 	r.Cluster, _ = v.Cluster()
-	r.independent = !judge.Replicated(v) && judge.Standalone(v) > 1
+	r.independent = !health.Replicated(v) && health.Standalone(v) > 1
 	pg := &render.Page{Value: r, Rows: r.Problems}
 	// Problems are sorted with the most severe first.
 	if len(r.Problems) > 0 {
-		if worst := r.Problems[0].Severity; worst != judge.Note {
+		if worst := r.Problems[0].Severity; worst != health.Note {
 			r.State, pg.Err = string(worst), &failure{code: exitFailed}
 		}
 		pg.Value = r
@@ -212,7 +212,7 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		if i == 0 {
 			t.Blank()
 		}
-		mood := map[judge.Severity]render.Tone{judge.Down: render.Bad, judge.Degraded: render.Warning, judge.Note: render.Plain}[problem.Severity]
+		mood := map[health.Severity]render.Tone{health.Down: render.Bad, health.Degraded: render.Warning, health.Note: render.Plain}[problem.Severity]
 		t.Line(mood, "%s: %s", problem.Severity, problem.Title)
 		for _, part := range [][2]string{{"evidence:", problem.Evidence}, {"since:", problem.start(r.at)}, {"hint:", problem.Hint}, {"run:", problem.Command}} {
 			if part[1] != "" {

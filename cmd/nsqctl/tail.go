@@ -18,10 +18,10 @@ import (
 	"github.com/nsqio/go-nsq"
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/internal/consume"
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/wire"
 )
 
 const tailHelp = "The command subscribes with an ephemeral channel, so other channels are not\n" +

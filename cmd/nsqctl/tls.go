@@ -13,7 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/ca"
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/access"
+	"nsqraft/internal/server/access"
 )
 
 const day = 24 * time.Hour

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // rates computes the messages per second of topics and channels from consecutive responses of

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A topRow is one row of top: a topic, channel, nsqd or consumer. Fields that do not apply to

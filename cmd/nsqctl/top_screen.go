@@ -12,7 +12,7 @@ import (
 	"github.com/charmbracelet/x/ansi"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A screen is the Bubble Tea model of top's terminal UI. Update and View are called

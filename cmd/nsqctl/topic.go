@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/wire"
 )
 
 func newTopicCommand(p *program) *cobra.Command {
@@ -107,7 +107,7 @@ type topicRow struct {
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
-func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
+func newTopicRow(t *clusterinfo.Topic, judged health.Topic) topicRow {
 	r := topicRow{
 		Topic: t.Name, State: pauseState(t.PausedOn, len(t.Nodes)), Depth: t.Depth, MemoryDepth: t.MemoryDepth, BackendDepth: t.BackendDepth,
 		InFlight: t.InFlight, Deferred: t.Deferred, Requeued: t.Requeued, TimedOut: t.TimedOut, Messages: t.MessageCount, Bytes: t.MessageBytes,
@@ -121,16 +121,16 @@ func newTopicRow(t *clusterinfo.Topic, judged judge.Topic) topicRow {
 }
 
 // topicHealth returns the judge's assessment of t, which must be in v.Topics.
-func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) judge.Topic {
+func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) health.Topic {
 	return hc.judge.Look(v).Topics[slices.Index(v.Topics, t)]
 }
 
 // condition combines the pause state of a topic or channel with its health.
-func condition(pause string, judged judge.State) string {
+func condition(pause string, judged health.State) string {
 	switch {
 	case pause == "ok":
 		return judged.Word
-	case judged.Severity == judge.Fine, strings.HasPrefix(pause, judged.Word):
+	case judged.Severity == health.Fine, strings.HasPrefix(pause, judged.Word):
 		return pause
 	}
 	return pause + ", " + judged.Word

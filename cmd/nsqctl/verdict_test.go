@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
 )
 
 // members makes a cluster of words: "n1 leader up", "n2 follower up", "n3 unreachable",
@@ -36,7 +36,7 @@ func members(words ...string) *clusterinfo.Cluster {
 		}
 		c.Members = append(c.Members, m)
 	}
-	c.FailureTolerance = max(-1, healthy-judge.Quorum(c.Voters))
+	c.FailureTolerance = max(-1, healthy-health.Quorum(c.Voters))
 	return c
 }
 
@@ -333,7 +333,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
-	hc := &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down, Until: time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC), By: "ann", Why: "a new disk comes"}}}
+	hc := &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down, Until: time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC), By: "ann", Why: "a new disk comes"}}}
 	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
@@ -359,7 +359,7 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	}
 
 	// Without an expiry, the nsqd is permanently lost and no longer expected.
-	hc = &healthChecker{silences: map[string]judge.Notice{"nsqd-gone|||a:4151|": {Severity: judge.Down}}}
+	hc = &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
 	hc.judge.Noticed(hc.silences)
 	if report = hc.statusPage(v).Value.(statusReport); report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
 		t.Errorf("%q, %+v", report.summary, report.Totals)

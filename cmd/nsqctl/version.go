@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/daemon"
+	"nsqraft/internal/server/daemon"
 	"nsqraft/internal/version"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/command"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/cli/command"
 )
 
 // view returns the current state of all nsqds. It queries one member of the nsqlookupd
@@ -143,7 +143,7 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 // settledView is viewAll, but gives the nsqds time to register the topics that are not listed yet.
 func (p *program) settledView(ctx context.Context) (*clusterinfo.View, error) {
 	v, err := p.viewAll(ctx)
-	for _, pause := range []time.Duration{100 * time.Millisecond, judge.ListingGrace} {
+	for _, pause := range []time.Duration{100 * time.Millisecond, health.ListingGrace} {
 		if err != nil || !p.health.judge.Unsettled(v) {
 			break
 		}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqd"
 )
 

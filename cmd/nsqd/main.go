@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/daemon"
+	"nsqraft/internal/server/daemon"
 	"nsqraft/nsqd"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/config"
+	"nsqraft/internal/server/config"
 	"nsqraft/nsqd"
 )
 

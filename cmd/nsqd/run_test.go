@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 // The life of an nsqd, as far as signals tell it, with an nsqlookupd.

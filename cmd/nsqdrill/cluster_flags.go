@@ -13,9 +13,9 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill"
 	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/internal/command"
-	"nsqraft/internal/credentials"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/cli/command"
 )
 
 // Expiry settings for the members that nsqdrill starts. They are shorter than the defaults,

@@ -25,7 +25,7 @@ import (
 	"context"
 	"io"
 
-	"nsqraft/internal/command"
+	"nsqraft/internal/cli/command"
 )
 
 func main() { command.Main(run) }

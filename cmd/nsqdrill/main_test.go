@@ -13,7 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // binDir is the flag that names the daemons as they are in the source.

@@ -15,7 +15,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
-	"nsqraft/internal/command"
+	"nsqraft/internal/cli/command"
 	"nsqraft/internal/version"
 )
 

@@ -20,7 +20,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/version"
 )
 
@@ -307,7 +307,7 @@ func (t *runFlags) repeatCommand(cmd *cobra.Command) string {
 		for _, v := range values {
 			// The token is a secret and must not appear in the report.
 			if f.Name != "seed" && f.Name != "out" && f.Name != "lookupd-token" {
-				words = append(words, phrase.Word("--"+f.Name+"="+v))
+				words = append(words, format.Word("--"+f.Name+"="+v))
 			}
 		}
 	})

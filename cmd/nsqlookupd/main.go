@@ -12,7 +12,7 @@ package main
 import (
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/daemon"
+	"nsqraft/internal/server/daemon"
 	"nsqraft/lookupd"
 	"nsqraft/lookupd/replica"
 )

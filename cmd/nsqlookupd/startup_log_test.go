@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"nsqraft/internal/ports"
+	"nsqraft/internal/admin/ports"
 )
 
 func TestStandaloneStartLogsNoRaftMessageOrWarning(t *testing.T) {

@@ -18,10 +18,10 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/command"
-	"nsqraft/internal/consume"
-	"nsqraft/internal/typed"
-	"nsqraft/internal/wire"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/cli/typed"
 )
 
 const app = "to_nsq"

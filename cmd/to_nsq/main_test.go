@@ -15,10 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/commandtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestWrongFlags(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/consume"
+	"nsqraft/cmd/internal/consume"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // pingPatience is the timeout for pinging a discovered nsqd.

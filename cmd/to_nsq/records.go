@@ -10,8 +10,8 @@ import (
 	"log"
 	"time"
 
+	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/typed"
 )
 
 const (

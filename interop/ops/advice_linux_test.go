@@ -86,7 +86,7 @@ var unheeded = map[string]string{
 
 // wantAllHeeded wants all advice that the judge's situations end with to be in heeded or unheeded.
 func wantAllHeeded(t *testing.T, heeded *sync.Map) {
-	situations, err := os.ReadFile("../internal/judge/testdata/situations.txt")
+	situations, err := os.ReadFile("../internal/admin/health/testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // What a peer has acknowledged it hears again only after a while; all else it hears at once.

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // lockTimeout is how long OpenBolt waits for the file lock. It is long enough for a previous
@@ -41,7 +41,7 @@ func OpenBolt(path string) (*raftboltdb.BoltStore, error) {
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
 	}
 	// bbolt syncs the file, but not its new directory entry.
-	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
+	if err := fsutil.SyncDir(filepath.Dir(path)); err != nil {
 		store.Close()
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // Even at the wrong moment it costs one election, and no entry.

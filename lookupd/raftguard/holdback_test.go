@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestHoldBackAsksForNoPreVote(t *testing.T) {

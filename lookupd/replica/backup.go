@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // Backup returns a view of the registry and the header for its backup file. With a leader, the

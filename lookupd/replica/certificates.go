@@ -3,7 +3,7 @@ package replica
 import (
 	"crypto/tls"
 
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // Certificates holds the certificate and the CA for mutual TLS between members. Both sides of a

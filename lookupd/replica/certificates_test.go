@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // certificatesOf returns those of a node that the authority has signed anew.

@@ -19,7 +19,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"

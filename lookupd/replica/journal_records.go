@@ -5,7 +5,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 const movingLeadership = "moving leadership to a better-connected member"

@@ -16,7 +16,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/storage"

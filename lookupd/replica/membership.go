@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/storage"
 )

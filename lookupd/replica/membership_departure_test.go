@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/peerpb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/status"
 
-	"nsqraft/internal/dial"
+	"nsqraft/internal/server/dial"
 	"nsqraft/lookupd/peerpb"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 )
 
 // Options configures a Raft member. The fields correspond to the nsqlookupd flags of the same

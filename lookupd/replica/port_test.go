@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // openPort returns an internal port at host:4162 for server of cluster.

@@ -8,7 +8,7 @@ import (
 	"net"
 	"syscall"
 
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // A tlsSession describes the handshake of a connection.

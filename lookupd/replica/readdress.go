@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
 )
 

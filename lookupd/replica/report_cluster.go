@@ -12,7 +12,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/peerpb"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // A Check is one readiness condition. It passes if Err is nil.

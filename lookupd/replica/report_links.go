@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/peerpb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // What is written while a cluster does not form is all that its operator has to go by.

@@ -10,8 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/dirlist"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // ErrNotOwn is wrapped by the error of Open if the log belongs to another owner.
@@ -33,7 +32,7 @@ const (
 type Log struct {
 	// Read-only after Open.
 	dir, owner string
-	mark       *durable.Mark // number of the last synced frame
+	mark       *fsutil.Mark // number of the last synced frame
 
 	writing  sync.Mutex // held during a write; guards what follows
 	segments []*segment // oldest first; appends go to the last
@@ -59,7 +58,7 @@ func Create(dir, owner string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.file.Close(), durable.SyncDir(filepath.Dir(dir)))
+	return errors.Join(s.file.Close(), fsutil.SyncDir(filepath.Dir(dir)))
 }
 
 // Open opens and reads the whole log of owner in dir. It drops a torn last write, and returns an
@@ -67,7 +66,7 @@ func Create(dir, owner string) error {
 // process has the log open.
 func Open(dir, owner string, verify func(*raft.Log) error) (_ *Log, err error) {
 	l := &Log{dir: dir, owner: owner}
-	if l.mark, err = durable.OpenMark(filepath.Join(dir, MarkFile)); err != nil {
+	if l.mark, err = fsutil.OpenMark(filepath.Join(dir, MarkFile)); err != nil {
 		return nil, err
 	}
 	mark, err := l.mark.Load()
@@ -78,7 +77,7 @@ func Open(dir, owner string, verify func(*raft.Log) error) (_ *Log, err error) {
 		l.Close()
 		return nil, err
 	}
-	if left, err := dirlist.Match(dir, "*.tmp"); err == nil {
+	if left, err := fsutil.Match(dir, "*.tmp"); err == nil {
 		for _, path := range left { // temporary files of an interrupted newSegment
 			os.Remove(path)
 		}

@@ -10,13 +10,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/dirlist"
+	"nsqraft/internal/fsutil"
 )
 
 // load reads all segments and prepares the last one for appends. mark is the number of a frame
 // that is known to have been synced.
 func (l *Log) load(mark uint64, verify func(*raft.Log) error) error {
-	paths, err := dirlist.Match(l.dir, "*"+segmentSuffix)
+	paths, err := fsutil.Match(l.dir, "*"+segmentSuffix)
 	if err != nil {
 		return err
 	}

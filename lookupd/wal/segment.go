@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 )
 
@@ -53,7 +53,7 @@ func newSegment(dir, owner string, first uint64) (*segment, error) {
 	b = b[:sector]
 	binary.BigEndian.PutUint32(b[sector-4:], crc32.Checksum(b[:sector-4], castagnoli))
 	path := segmentPath(dir, first)
-	if err := durable.WriteFile(path, b); err != nil {
+	if err := fsutil.WriteFile(path, b); err != nil {
 		return nil, wrapNoSpace(err)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -121,7 +121,7 @@ const page = 4 << 10
 var zeros [page]byte
 
 func (s *segment) sync() error {
-	return durable.SyncData(s.file)
+	return fsutil.SyncData(s.file)
 }
 
 // rewrite writes and syncs the whole segment again: the valid frames in b, then zeros. After a

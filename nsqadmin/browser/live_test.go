@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // stay notes that the tab has not left its page; stayed checks it.

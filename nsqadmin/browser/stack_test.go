@@ -14,8 +14,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/localcluster"
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A stack is what a test looks at: three nsqlookupds, two nsqds and nsqadmin, as

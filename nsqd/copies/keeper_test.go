@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/diskqueue"
 )
 

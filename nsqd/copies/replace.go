@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // syncers is the number of queues that are synced concurrently.
@@ -50,7 +50,7 @@ func (s *shelf) sync() error {
 	all.Wait()
 	err := s.failure()
 	for _, dir := range []string{s.path(s.folder), s.dir, filepath.Dir(s.dir), filepath.Dir(filepath.Dir(s.dir))} {
-		err = errors.Join(err, durable.SyncDir(dir))
+		err = errors.Join(err, fsutil.SyncDir(dir))
 	}
 	return err
 }

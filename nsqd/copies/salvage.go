@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 const (
@@ -34,7 +34,7 @@ func (s *shelf) setAside(folder int) error {
 		b = q.early.appendGroups(q.unfinished.appendGroups(b))
 	}
 	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(b[4:]))
-	if err := durable.WriteFile(filepath.Join(dir, resentFile), b); err != nil {
+	if err := fsutil.WriteFile(filepath.Join(dir, resentFile), b); err != nil {
 		return err
 	}
 	return os.Rename(dir, s.dir+salvageInfix+rand.Text())

@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/diskqueue"
 )
 
@@ -287,7 +287,7 @@ func (s *shelf) note(change func(*cluster.Kept)) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(s.dir, aboutFile), b)
+	return fsutil.WriteFile(filepath.Join(s.dir, aboutFile), b)
 }
 
 // close writes the current copy to disk and closes its queues.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // A file is an open segment, or the meta file while it is being written.
@@ -95,4 +95,4 @@ func (d osDisk) List() ([]string, error) {
 	return f.Readdirnames(-1)
 }
 
-func (d osDisk) Sync() error { return durable.SyncDir(string(d)) }
+func (d osDisk) Sync() error { return fsutil.SyncDir(string(d)) }

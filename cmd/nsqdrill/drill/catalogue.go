@@ -9,7 +9,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/suggest"
+	"nsqraft/internal/cli/suggest"
 )
 
 // A Drill is a named fault scenario.

@@ -15,7 +15,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/workload"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 const (

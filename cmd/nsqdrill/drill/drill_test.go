@@ -17,8 +17,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
 	"nsqraft/cmd/nsqdrill/drill/workload"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // electionTakes is how long nobody leads a madeUp cluster whose leader is broken.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/env"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A laggingCluster is ready and whole, but n2 lacks committed entries until caughtUp.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/workload"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 const (

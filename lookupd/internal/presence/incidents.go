@@ -9,8 +9,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // The audit log holds state while some member lacks command set 7, and for the failovers of older

@@ -8,7 +8,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // An entry that is written anew does not undo what was said of its nsqd since.

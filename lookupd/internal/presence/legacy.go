@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset/stored"
 )
 
 // This file reports on nsqds of version 0.4.0 and earlier. Their replica assignments are fsm.Copy

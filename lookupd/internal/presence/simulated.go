@@ -3,7 +3,7 @@ package presence
 import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // Simulated reports whether p is one of nsqdrill's simulated nsqds. Such an nsqd accepts no

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
 )
 
 // A failover is the latest failover of a primary.

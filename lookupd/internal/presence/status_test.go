@@ -9,9 +9,9 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
 )
 
 type log = []*fsmpb.Mutation

@@ -3,9 +3,9 @@ package audit
 import (
 	"fmt"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
 )
 
 // observeFailovers records each failover that the registry reports. The key is the same in every
@@ -25,7 +25,7 @@ func (w *Observer) observeFailovers(v *clusterinfo.View) {
 		}
 		text := fmt.Sprintf("nsqd %s took over the messages of nsqd %s", f.Keeper, f.NSQD)
 		if f.Imported {
-			text += fmt.Sprintf(" (%s, completeness: %s)", phrase.Count(f.Messages, "message"), f.Completeness)
+			text += fmt.Sprintf(" (%s, completeness: %s)", format.Count(f.Messages, "message"), f.Completeness)
 		}
 		w.activity.Add(&Event{Event: cluster.Event{At: f.Since, Kind: "nsqd", Node: f.NSQD, Text: text}, key: key})
 	}

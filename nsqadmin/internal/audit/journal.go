@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // Each nsqadmin writes its events to the journal that nsqraft's nsqlookupds store, and reads

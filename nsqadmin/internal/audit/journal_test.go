@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
 )
 
 // texts returns what events say, the newest first.
@@ -185,9 +185,9 @@ func TestActionsAreLogged(t *testing.T) {
 func TestProblemIsRecordedOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	since := now.Add(-time.Minute)
-	found := []judge.Problem{
-		{Severity: judge.Degraded, Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7},
-		{Severity: judge.Down, Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9},
+	found := []health.Problem{
+		{Severity: health.Degraded, Kind: "messages-lost", NSQD: "x:1", Since: since, Size: 7},
+		{Severity: health.Down, Kind: "nsqd-gone", NSQD: "y:1", Since: since, Size: 9},
 	}
 	viewOf := func(c *clusterinfo.Cluster) *clusterinfo.View {
 		stock := &clusterinfo.Node{Address: "y:1", Producer: clusterinfo.Producer{Version: "1.3.0"}}
@@ -219,7 +219,7 @@ func TestProblemIsRecordedOnce(t *testing.T) {
 // Whether an nsqd of ours is missed its last word says; how many messages are on it is told after that.
 func TestAbsenceWaitsForTheNSQLookupds(t *testing.T) {
 	now := time.Unix(1000, 0)
-	p := judge.Problem{Severity: judge.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
+	p := health.Problem{Severity: health.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
 	n := &clusterinfo.Node{Address: "x:1", Producer: clusterinfo.Producer{Version: "1.3.0+raft.1"}}
 	for _, tt := range []struct {
 		absent []cluster.Absence

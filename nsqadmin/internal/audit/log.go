@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // An Event is an entry of the audit log: an administrative action or an observed change.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 func TestActivityIsBoundedAndOrdered(t *testing.T) {

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // An Observer compares each View with the previous one and records the changes as events.
@@ -65,7 +64,7 @@ func (w *Observer) observeDaemon(kind string, states map[string]clusterinfo.Stat
 	case state == clusterinfo.Down && was != clusterinfo.Down:
 		text := kind + " " + address + " is unreachable"
 		if err != nil {
-			text += ": " + format.Cause(err)
+			text += ": " + clusterinfo.Cause(err)
 		}
 		w.recordDaemonEvent(now, kind, address, "down", text)
 	case was == clusterinfo.Down && state != clusterinfo.Down:

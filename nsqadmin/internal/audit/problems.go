@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
-	"nsqraft/internal/phrase"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
 )
 
 // absenceDelay is the time within which the nsqlookupds have recorded the absence of an nsqraft
@@ -19,7 +19,7 @@ const absenceDelay = 10 * time.Second
 // RecordProblems stores in the registry how many messages an unreachable nsqd holds, or how many
 // were missing when it returned. Clients that never saw the nsqd, such as nsqctl, can then report
 // the number too.
-func (w *Observer) RecordProblems(found []judge.Problem, v *clusterinfo.View, now time.Time) {
+func (w *Observer) RecordProblems(found []health.Problem, v *clusterinfo.View, now time.Time) {
 	c, _ := v.Cluster()
 	if c == nil {
 		c = new(clusterinfo.Cluster)
@@ -32,7 +32,7 @@ func (w *Observer) RecordProblems(found []judge.Problem, v *clusterinfo.View, no
 		switch {
 		case p.Kind == "messages-lost":
 			e = lossEvent(&p, c)
-		case p.Kind == "nsqd-gone" && p.Severity == judge.Down:
+		case p.Kind == "nsqd-gone" && p.Severity == health.Down:
 			e = absenceEvent(&p, v.Node(p.NSQD), c, now)
 		}
 		if e != nil {
@@ -43,25 +43,25 @@ func (w *Observer) RecordProblems(found []judge.Problem, v *clusterinfo.View, no
 }
 
 // lossEvent returns the event that records lost messages, or nil if the cluster already has it.
-func lossEvent(p *judge.Problem, c *clusterinfo.Cluster) *Event {
+func lossEvent(p *health.Problem, c *clusterinfo.Cluster) *Event {
 	lost := cluster.Loss{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
 	if slices.ContainsFunc(c.Lost, func(l cluster.Loss) bool { return l.NSQD == lost.NSQD && l.Since.Equal(lost.Since) }) {
 		return nil
 	}
-	return &Event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, phrase.Count(p.Size, "message"))},
+	return &Event{Event: cluster.Event{At: lost.Since, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s restarted and lost %s", p.NSQD, format.Count(p.Size, "message"))},
 		key: fmt.Sprintf("%s%s/%d", cluster.LossPrefix, p.NSQD, lost.Since.Unix()), extra: lost}
 }
 
 // absenceEvent returns the event that records an unreachable nsqd that holds messages. It returns
 // nil if the cluster already has the record, or if the absence is not certain. For an nsqraft
 // nsqd, the nsqlookupds decide whether it is absent, because they receive its shutdown notice.
-func absenceEvent(p *judge.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *Event {
+func absenceEvent(p *health.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *Event {
 	known, found := clusterinfo.LatestAbsence(c, p.NSQD)
 	ours := n != nil && strings.Contains(n.Version, "+raft")
 	if known.Messages > 0 || ours && (!found || now.Sub(known.Since) < absenceDelay) {
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}
-	return &Event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, phrase.Count(p.Size, "message"))},
+	return &Event{Event: cluster.Event{At: now, Kind: "nsqd", Node: p.NSQD, Text: fmt.Sprintf("nsqd %s is unreachable and holds %s", p.NSQD, format.Count(p.Size, "message"))},
 		key: fmt.Sprintf("%s%s/%d", cluster.AbsencePrefix, p.NSQD, p.Since.Unix()/60), extra: absence}
 }

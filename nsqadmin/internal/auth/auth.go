@@ -16,8 +16,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/crypto/bcrypt"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 )
 
 // A Role is a permission level. Each role includes the permissions of the preceding ones.

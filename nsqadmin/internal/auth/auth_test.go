@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/crypto/bcrypt"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 )
 
 // usersFile writes a users file in which a (admin) has the password "secret" and b

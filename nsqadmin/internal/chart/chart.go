@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/phrase"
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -50,7 +49,7 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 			from = earliest
 		}
 	}
-	p := &Plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + phrase.Span(to.Sub(from).Round(time.Second))}
+	p := &Plot{Title: title, Unit: unit, Class: class, From: from, To: to, LongAgo: "−" + format.Span(to.Sub(from).Round(time.Second))}
 	top, known := maxValue(points)
 	p.Nothing = !known
 	p.Now = format.Unknown
@@ -62,7 +61,7 @@ func NewPlot(title, unit, class string, points []series.Point, from, to time.Tim
 	if top < 10 {
 		p.Top = format.Rate(top)
 	}
-	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s", title, phrase.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
+	p.Describe = fmt.Sprintf("%s over the last %s: now %s%s, at most %s%s", title, format.Span(to.Sub(from).Round(time.Second)), p.Now, unit, p.Top, unit)
 	p.Values = values(points, from, to)
 	line, area := paths(points, from, to, top, plotWidth, plotHeight)
 	p.SVG = template.HTML(fmt.Sprintf(`<svg class="plot %s" viewBox="0 0 %d %d" preserveAspectRatio="none" aria-hidden="true">`+
@@ -272,12 +271,12 @@ func periodText(r series.LeaderPeriod, now time.Time) string {
 	if end.IsZero() {
 		end, until = now, ", until now"
 	} else {
-		until = ", until " + phrase.Span(now.Sub(end)) + " ago"
+		until = ", until " + format.Span(now.Sub(end)) + " ago"
 	}
 	if r.Node == "" {
-		return "no leader for " + phrase.Span(end.Sub(r.From)) + until
+		return "no leader for " + format.Span(end.Sub(r.From)) + until
 	}
-	return fmt.Sprintf("%s led term %d for %s%s", r.Node, r.Term, phrase.Span(end.Sub(r.From)), until)
+	return fmt.Sprintf("%s led term %d for %s%s", r.Node, r.Term, format.Span(end.Sub(r.From)), until)
 }
 
 // StackedBar draws parts as one stacked bar. classes gives the colour of each part.

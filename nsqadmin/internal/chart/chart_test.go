@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/nsqadmin/internal/format"
+	"nsqraft/internal/admin/format"
 	"nsqraft/nsqadmin/internal/series"
 )
 

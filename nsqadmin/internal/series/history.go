@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A Metric is a quantity whose history is recorded.

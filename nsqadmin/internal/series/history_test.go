@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A scene is a cluster whose counters a test moves, second by second.

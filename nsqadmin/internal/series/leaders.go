@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // A LeaderPeriod is one member's period as leader. To is zero while it is ongoing, and Node is

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 func TestLeaderPeriods(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
+	"nsqraft/internal/admin/clusterinfo"
 )
 
 // minRateInterval is the minimum interval between two responses from which a rate is computed. Over

@@ -18,8 +18,8 @@ import (
 	"strings"
 	"time"
 
-	netdial "nsqraft/internal/dial"
-	"nsqraft/internal/mask"
+	"nsqraft/internal/cli/mask"
+	netdial "nsqraft/internal/server/dial"
 )
 
 // Config describes the auth servers.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strconv"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 )

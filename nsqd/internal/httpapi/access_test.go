@@ -3,7 +3,7 @@ package httpapi
 import (
 	"testing"
 
-	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/version"
-	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/metrics"

@@ -18,8 +18,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/fsutil"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
@@ -348,7 +348,7 @@ func TestHTTPMetrics(t *testing.T) {
 	c.Ask("POST /channel/create?topic=t&channel=c", nil)
 	c.Ask("POST /topic/create?topic=x%23ephemeral", nil)
 	c.Ask("POST /pub?topic=", strings.NewReader("x"))
-	if _, err := diskspace.Free(s.Options.DataPath); err == nil {
+	if _, err := fsutil.FreeSpace(s.Options.DataPath); err == nil {
 		testkit.Eventually(t, "the free space is measured", func() bool {
 			_, known := s.Queues.(*queue.Broker).DiskFree()
 			return known

@@ -10,9 +10,9 @@ import (
 	"github.com/go-chi/chi/v5"
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/metrics"
 	"nsqraft/nsqd/internal/options"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/options"
 )
 

@@ -7,7 +7,7 @@ import (
 	"runtime/debug"
 	"strconv"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 )
 
 // debugRoutes adds the routes for profiling and for controlling the Go runtime.

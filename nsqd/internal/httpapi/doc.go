@@ -3,5 +3,5 @@
 // Listeners owns the HTTP and HTTPS ports.
 //
 // The handlers parse parameters and map errors; package queue does the work. The router is in
-// nsqraft/internal/httpapi, which the name httpapi refers to in this package's files.
+// nsqraft/internal/server/httpapi, which the name httpapi refers to in this package's files.
 package httpapi

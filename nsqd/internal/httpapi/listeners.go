@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 )

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"
 )

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/lookup"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/progress"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"

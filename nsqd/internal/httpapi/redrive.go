@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strconv"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 )
 
 // The default and the maximum of the parameter limit of POST /messages/redrive.

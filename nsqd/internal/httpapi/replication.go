@@ -5,8 +5,8 @@ import (
 	"errors"
 	"net/http"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/replication/legacy"
 )

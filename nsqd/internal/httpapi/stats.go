@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/httpapi"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/stats"
 )
 

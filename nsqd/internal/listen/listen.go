@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 )
 
 // Listen listens on <host>:<port> or on the path of a unix socket. The umask determines the

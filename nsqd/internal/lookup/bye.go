@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // farewellTimeout bounds how long an exiting nsqd waits for the nsqlookupds.

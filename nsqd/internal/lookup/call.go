@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // callTimeout bounds one attempt of Call, so that a hung nsqlookupd leaves time for the next.

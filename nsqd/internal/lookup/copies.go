@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A copy is a channel that upstream nsqd would not have: the registry listed it after the topic's

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 const (

@@ -19,10 +19,10 @@ import (
 
 	"pgregory.net/rapid"
 
-	"nsqraft/internal/dial"
-	"nsqraft/internal/logline"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/dial"
+	"nsqraft/internal/server/logline"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // having is what an nsqd has, and may be changed while it is linked.

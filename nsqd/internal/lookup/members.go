@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/fsutil"
 )
 
 // With --lookupd-follow, an nsqd connects to every member of the cluster and tracks changes
@@ -98,7 +98,7 @@ func (l *Client) saveMembers(file string, m membership) {
 	m.Given = l.config.Addresses // the next start does not know of SetAddresses
 	text, err := json.Marshal(m)
 	if err == nil {
-		err = durable.WriteFile(file, text)
+		err = fsutil.WriteFile(file, text)
 	}
 	if err != nil {
 		l.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)

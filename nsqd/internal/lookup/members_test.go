@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // What is remembered of a cluster counts only for the nsqlookupds by which it was found.

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // forward passes an event of k to the topics. q is the question that it answers, or zero.

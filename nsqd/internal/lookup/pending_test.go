@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {

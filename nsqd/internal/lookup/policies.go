@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A PolicyStore holds the queue policies that the nsqd follows. The Client's calls do not overlap.

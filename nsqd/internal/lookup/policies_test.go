@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 // parseOffer parses a cluster's letter, the time of its last change, and "!" if it is confirmed. "-" is

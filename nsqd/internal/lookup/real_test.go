@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
 var eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until

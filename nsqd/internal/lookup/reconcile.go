@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // event returns an answer. A channel is written "c", "c!" (paused), "c?" (pending) or "c@5"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // renewInterval is the time that a link has to register again before the next one is replaced.

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {

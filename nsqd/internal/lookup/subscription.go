@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A Topic is the nsqd's side of a Subscription. One goroutine calls all Topics.

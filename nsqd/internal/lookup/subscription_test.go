@@ -18,9 +18,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // A fakeTopic records the channels that its Subscription creates.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 )
 
 // With Config.Guarded, the registry must not be a way around the nsqd's access control. Policies can

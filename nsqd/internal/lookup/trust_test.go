@@ -17,7 +17,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // doOrIgnore is model.do, with the steps "ignore CLUSTER INDEX CHANNEL..." and "ignore-poll

@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
-	"nsqraft/internal/wire"
 	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/stats"
 )

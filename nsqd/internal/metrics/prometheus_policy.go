@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/queue"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/progress"
 	"nsqraft/nsqd/internal/stats"
 )
 

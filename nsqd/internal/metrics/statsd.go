@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/stats"

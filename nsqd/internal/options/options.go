@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/logline"
 )
 
 // Options configure an nsqd. The tag of each field names its flag. The key in the configuration

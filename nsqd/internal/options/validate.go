@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/mask"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/mask"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/access"
 	"nsqraft/nsqd/internal/lookup"
 )
 

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // Frame types of protocol V2.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"math/bits"
 
-	"nsqraft/internal/pacing"
+	"nsqraft/internal/server/pacing"
 )
 
 // A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.

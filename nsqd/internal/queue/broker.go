@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/durable"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 )
@@ -115,7 +115,7 @@ func (b *Broker) Load() error {
 
 // Start starts the goroutines that maintain the data directory, which dataPath identifies. It must
 // precede the first client.
-func (b *Broker) Start(dataPath *durable.Folder) {
+func (b *Broker) Start(dataPath *fsutil.Folder) {
 	b.replication.serving.Store(true)
 	ctx := b.env.stopping
 	b.background.Go(func() { b.metadata.run(ctx) })

@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/lookup"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/lookup"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 )

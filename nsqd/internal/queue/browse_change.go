@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // The states of an unfinished message.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/progress"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
 )
 
 var errTooMany = errors.New("too many consumers")

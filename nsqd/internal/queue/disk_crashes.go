@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/progress"
 )
 
 // crashFile exists in the data directory from startup until a graceful exit, so finding it at startup

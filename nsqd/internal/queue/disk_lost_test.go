@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"

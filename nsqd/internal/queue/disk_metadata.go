@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/permission"
+	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
@@ -104,7 +104,7 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("failed to load metadata - %w", permission.Explain(err, f.opts.DataPath))
+		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, f.opts.DataPath))
 	}
 	if format := formatOf(b); format > dataFormat {
 		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
@@ -167,7 +167,7 @@ func (f *metadataFile) save() error {
 		return err
 	}
 	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
-		return permission.Explain(err, f.opts.DataPath)
+		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
 	f.saved.Store(current)
 	f.written.Store(true)

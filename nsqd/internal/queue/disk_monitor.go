@@ -11,8 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -115,7 +114,7 @@ const watchInterval = time.Second
 // watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
 // the free space, and calls reportState before each check. It runs in its own goroutine,
 // because a hung disk blocks the caller of these checks.
-func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, reportState func()) {
+func (d *diskMonitor) watchDisk(ctx context.Context, folder *fsutil.Folder, reportState func()) {
 	var growth <-chan struct{}
 	if d.reserve != nil {
 		growth = d.reserve.file.wake
@@ -124,7 +123,7 @@ func (d *diskMonitor) watchDisk(ctx context.Context, folder *durable.Folder, rep
 		reportState()
 		err := folder.Check()
 		switch known := d.health.dataPathError() != nil; {
-		case errors.Is(err, durable.ErrLost) && !known:
+		case errors.Is(err, fsutil.ErrLost) && !known:
 			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
 			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
 			if d.health.damaged != nil {
@@ -157,7 +156,7 @@ func (d *diskMonitor) checkSpace() {
 		}
 		d.reserveFailed = err != nil
 	}
-	if free, err := diskspace.Free(filepath.Clean(d.opts.DataPath)); err == nil {
+	if free, err := fsutil.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
 		d.free.Store(&free)
 	} else {
 		d.free.Store(nil)

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"nsqraft/internal/diskspace"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -74,7 +74,7 @@ func newReserve(o *options.Options) *reserve {
 		return nil
 	}
 	return &reserve{
-		free:        func() (int64, error) { return diskspace.Free(filepath.Clean(o.DataPath)) },
+		free:        func() (int64, error) { return fsutil.FreeSpace(filepath.Clean(o.DataPath)) },
 		segmentSize: o.MaxBytesPerFile,
 		file:        reserveFile{wake: make(chan struct{}, 1)},
 	}

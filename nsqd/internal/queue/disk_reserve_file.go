@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/diskspace"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -47,7 +47,7 @@ type reserveFile struct {
 // reserve removes it.
 func (r *reserve) open(o *options.Options) error {
 	path := reservePath(o)
-	if info, err := os.Stat(path); err == nil && (r == nil || diskspace.IsSparse(info)) {
+	if info, err := os.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
 		if err := os.Remove(path); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (r *reserve) open(o *options.Options) error {
 		return nil
 	}
 	headroom := o.DiskReserve
-	if total, err := diskspace.Total(o.DataPath); err == nil {
+	if total, err := fsutil.TotalSpace(o.DataPath); err == nil {
 		headroom = min(headroom, total/4)
 	}
 	r.file.path = path
@@ -140,7 +140,7 @@ func (f *reserveFile) allocate(offset, n int64) (err error) {
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	if !f.filled.Load() {
-		if err = diskspace.Allocate(file, offset, n); !errors.Is(err, errors.ErrUnsupported) {
+		if err = fsutil.Allocate(file, offset, n); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
 		f.filled.Store(true)

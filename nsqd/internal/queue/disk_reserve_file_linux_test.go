@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/options"
 )
 

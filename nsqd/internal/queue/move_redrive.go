@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 )
 
 var errRedriveLater = errors.New("the queue is starting, draining or closing, or its disk queue cannot be read")

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 )
 
 // applyPolicies makes the set apply to all present and future queues. Calls must not overlap.

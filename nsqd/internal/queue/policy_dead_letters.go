@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/permission"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -51,7 +51,7 @@ func (f *policyFile) load() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		f.log.Error("failed to load the queue policies; none applies until an nsqlookupd sends them", "path", f.path(), "err", permission.Explain(err, f.opts.DataPath))
+		f.log.Error("failed to load the queue policies; none applies until an nsqlookupd sends them", "path", f.path(), "err", fsutil.ExplainPermission(err, f.opts.DataPath))
 	default:
 		f.saved = stored
 		f.Replace(stored)
@@ -115,7 +115,7 @@ func (f *policyFile) save() bool {
 		return true
 	}
 	if err := writePolicyFile(f.path(), applied.encoded); err != nil {
-		f.health.failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", permission.Explain(err, f.opts.DataPath)))
+		f.health.failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
 		return false
 	}
 	f.saved = applied.encoded

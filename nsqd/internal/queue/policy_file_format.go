@@ -8,8 +8,8 @@ import (
 	"hash/crc32"
 	"os"
 
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
 )
 
 const (

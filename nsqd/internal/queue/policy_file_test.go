@@ -18,9 +18,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"

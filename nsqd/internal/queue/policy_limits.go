@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 )
 
 // ErrQueueFull is wrapped by the error for messages that a policy's size limit refuses.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )

@@ -14,7 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )

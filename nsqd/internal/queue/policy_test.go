@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/policy"
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"

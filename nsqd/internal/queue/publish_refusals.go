@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/progress"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/stats"

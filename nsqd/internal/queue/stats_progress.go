@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/progress"
 )
 
 // maxScanned bounds the chunks and messages of each kind that one measurement visits while it holds a

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/progress"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/clusterinfo"
-	"nsqraft/internal/judge"
+	"nsqraft/internal/admin/clusterinfo"
+	checks "nsqraft/internal/admin/health"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
@@ -140,7 +140,7 @@ func (w *workload) consume(co *Consumer, b behaviour, capacity int) int {
 
 // alarms returns the kinds of the problems that j finds in the JSON of /stats. With upstream, it removes
 // the measurements first.
-func (w *workload) alarms(j *judge.Judge, upstream bool) (kinds []string) {
+func (w *workload) alarms(j *checks.Judge, upstream bool) (kinds []string) {
 	answer := httptest.NewRecorder()
 	w.routes.ServeHTTP(answer, httptest.NewRequest("GET", "/stats?format=json&include_clients=false&include_mem=false", nil))
 	stats := new(clusterinfo.NodeStats)
@@ -152,7 +152,7 @@ func (w *workload) alarms(j *judge.Judge, upstream bool) (kinds []string) {
 	}
 	node := &clusterinfo.Node{Address: "nsqd:4151", State: clusterinfo.Up, Stats: stats, StatsAt: time.Now(), DiskFreeBytes: -1}
 	for _, p := range j.Look(clusterinfo.NewView(time.Now(), nil, []*clusterinfo.Node{node})).Problems {
-		if p.Severity != judge.Note {
+		if p.Severity != checks.Note {
 			kinds = append(kinds, p.Kind)
 		}
 	}
@@ -194,7 +194,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 
 func (w *workload) verify(phases []behaviour) {
 	t := w.T
-	var running, estimating judge.Judge
+	var running, estimating checks.Judge
 	for _, b := range phases {
 		began, raised := time.Now(), false
 		for n := range 240 + w.rand.IntN(120) {
@@ -202,7 +202,7 @@ func (w *workload) verify(phases []behaviour) {
 			if n%4 != 0 {
 				continue
 			}
-			alarms := w.alarms(new(judge.Judge), false)
+			alarms := w.alarms(new(checks.Judge), false)
 			if other := w.alarms(&running, false); !slices.Equal(alarms, other) {
 				t.Fatalf("%s for %d s: a new judge finds %q, and a running one %q", b, n, alarms, other)
 			}

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 )
 
 const factsFile = "state.json"

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // A Disk is an nsqd's data directory. Names are relative to it and use slashes.
@@ -69,7 +69,7 @@ func (d Dir) WriteFile(name string, content []byte) error {
 	if err := d.makeDir(filepath.Dir(name)); err != nil {
 		return err
 	}
-	return durable.WriteFile(d.path(name), content)
+	return fsutil.WriteFile(d.path(name), content)
 }
 
 // makeDir never creates the data directory itself, whose loss must be noticed.
@@ -98,7 +98,7 @@ func (d Dir) Create(name string) (File, error) {
 }
 
 // SyncDir implements Disk.
-func (d Dir) SyncDir(dir string) error { return durable.SyncDir(d.path(dir)) }
+func (d Dir) SyncDir(dir string) error { return fsutil.SyncDir(d.path(dir)) }
 
 // Remove implements Disk.
 func (d Dir) Remove(name string) error { return os.RemoveAll(d.path(name)) }
@@ -117,4 +117,4 @@ func (f admittedFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-func (f admittedFile) Sync() error { return durable.SyncData(f.File) }
+func (f admittedFile) Sync() error { return fsutil.SyncData(f.File) }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 )
 
 const (

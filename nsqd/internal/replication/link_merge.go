@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 )
 
 // Options configure the replication of one nsqd.

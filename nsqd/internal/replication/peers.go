@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 )
 
 const (

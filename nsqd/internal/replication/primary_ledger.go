@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
 )
 

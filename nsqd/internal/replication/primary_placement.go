@@ -12,8 +12,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/wire"
 )
 
 const (

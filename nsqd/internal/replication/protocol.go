@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // A primary sends requests as bodies of the protocol V2 command REPLICATE, and may pipeline them. A

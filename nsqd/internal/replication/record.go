@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 )
 
 // A scenario is a simulation without random clients and faults. a is a primary and b its replica.

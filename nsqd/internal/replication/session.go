@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 )
 
 var (

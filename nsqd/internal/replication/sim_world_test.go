@@ -18,8 +18,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/replicaset"
-	"nsqraft/internal/replicaset/stored"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
 )
 
 // A world runs nsqds, their network and the registry on one goroutine and a virtual clock.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
 )
 

@@ -2,9 +2,9 @@
 package stats
 
 import (
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/progress"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
 )
 
 // Stats is a snapshot of an nsqd's topics and clients. Its JSON encoding is that of /stats in upstream

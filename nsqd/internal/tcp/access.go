@@ -3,8 +3,8 @@ package tcp
 import (
 	"crypto/tls"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqd/internal/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/stats"

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"

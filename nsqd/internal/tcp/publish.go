@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"

@@ -3,8 +3,8 @@ package tcp
 import (
 	"errors"
 
-	"nsqraft/internal/progress"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/queue"
 )
 

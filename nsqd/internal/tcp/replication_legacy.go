@@ -3,7 +3,7 @@ package tcp
 import (
 	"errors"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/replication/legacy"

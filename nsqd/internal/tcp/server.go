@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/stats"
 )
 

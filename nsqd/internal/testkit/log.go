@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/logline"
+	"nsqraft/internal/server/logline"
 )
 
 // LogBuffer is what has been logged.

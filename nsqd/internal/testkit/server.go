@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/httpapi"
-	"nsqraft/internal/policy"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testhook"
 )

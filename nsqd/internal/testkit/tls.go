@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/accesstest"
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/accesstest"
 	"nsqraft/nsqd/internal/options"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/policy"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/stats"
 )

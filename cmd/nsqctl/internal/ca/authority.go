@@ -21,8 +21,8 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/tlsconfig"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // An Authority is a certificate authority (CA), stored as ca.pem and ca.key in dir.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // ReadChain returns the certificates in a PEM file. It fails if there are none.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/durable"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/fsutil"
+	"nsqraft/internal/server/tlsconfig"
 )
 
 // Revoke adds the certificate in file to the revocation list in ca.pem and returns its common
@@ -47,7 +47,7 @@ func (a *Authority) Revoke(file string) (string, error) {
 		return "", fmt.Errorf("sign the certificate revocation list: %w", err)
 	}
 	kept = append(kept, pem.EncodeToMemory(&pem.Block{Type: tlsconfig.RevocationBlock, Bytes: der})...)
-	if err := durable.WriteFile(a.Path("ca.pem"), kept); err != nil {
+	if err := fsutil.WriteFile(a.Path("ca.pem"), kept); err != nil {
 		return "", err
 	}
 	return c.Subject.CommonName, os.Chmod(a.Path("ca.pem"), 0o644)

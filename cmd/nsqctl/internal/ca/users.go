@@ -9,9 +9,9 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/durable"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/fsutil"
+	"nsqraft/internal/server/access"
 )
 
 // UsersFile is the name of the --auth-file in the CA's directory.
@@ -55,5 +55,5 @@ func (a *Authority) Grant(name string, role access.Role) error {
 		return err
 	}
 	text = fmt.Appendf(text, "[%s]\nrole = %q\n%s", toml.Key{"users", name}, role, certificate)
-	return durable.WriteFile(a.Path(UsersFile), text)
+	return fsutil.WriteFile(a.Path(UsersFile), text)
 }

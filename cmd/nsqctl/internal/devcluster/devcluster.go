@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqctl/internal/render"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // readyTimeout is the minimum time that nsqctl dev waits for the cluster to become ready. It is

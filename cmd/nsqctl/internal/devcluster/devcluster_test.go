@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/access"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/server/access"
 )
 
 func TestOptions(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"nsqraft/internal/admin/localcluster"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/localcluster"
 )
 
 // To measure the effect of a failure, nsqctl dev acts as a client. It sends one write at a

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"nsqraft/cmd/nsqctl/internal/ca"
-	"nsqraft/internal/access"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/server/access"
 )
 
 // certificateValidity is the validity of all development certificates. It is as long as a CA's, so

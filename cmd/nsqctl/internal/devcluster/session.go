@@ -16,9 +16,9 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/admin/localcluster"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/localcluster"
-	"nsqraft/internal/phrase"
 )
 
 // A session is an interactive session with a running development cluster.
@@ -63,7 +63,7 @@ func (s *session) printBanner(took time.Duration, dir string, kept bool) {
 	}
 	fmt.Fprintf(s.out, "  Try   export NSQ_LOOKUPD_HTTP_ADDRESSES=%s\n", strings.Join(all, ","))
 	if s.secrets != "" {
-		file := func(name string) string { return phrase.Word(filepath.Join(s.secrets, name)) }
+		file := func(name string) string { return format.Word(filepath.Join(s.secrets, name)) }
 		fmt.Fprintf(s.out, "        export NSQ_TLS_ROOT_CA_FILE=%s\n        export NSQ_TLS_CERT=%s NSQ_TLS_KEY=%s\n",
 			file("ca.pem"), file(localcluster.OperatorName+".pem"), file(localcluster.OperatorName+".key"))
 	}

@@ -8,8 +8,8 @@ import (
 	"os"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // wipe simulates the loss of an nsqd's host: it kills p, deletes its data, and reports the

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // clockMissing returns the reason why a process's clock cannot be changed.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/credentials"
+	"nsqraft/internal/admin/credentials"
 )
 
 // ComposeOptions select the Docker Compose project to test.

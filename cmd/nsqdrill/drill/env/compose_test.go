@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/internal/credentials"
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 // The project in deploy/compose, brought up, broken, and taken down. It takes the image

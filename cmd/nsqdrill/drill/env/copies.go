@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // copyOf returns the path of the copy of p's data directory, next to the original.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"nsqraft/internal/dirlist"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/fsutil"
 )
 
 // entryFiles matches the Raft log segments in a member's log directory. They sort by name, and
@@ -28,7 +28,7 @@ func (e *Processes) damage(ctx context.Context, p *localcluster.Process, k Kind,
 	if err != nil {
 		return undo, false, err
 	}
-	files, err := dirlist.Match(filepath.Join(p.Data, "log"), entryFiles)
+	files, err := fsutil.Match(filepath.Join(p.Data, "log"), entryFiles)
 	if err == nil && len(files) == 0 {
 		err = errors.New("no log file found")
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // fillDisk fills p's disk. If p has no volume, it makes p's log writes fail with ENOSPC

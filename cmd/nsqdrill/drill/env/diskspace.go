@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"path/filepath"
 
-	"nsqraft/internal/dirlist"
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
+	"nsqraft/internal/fsutil"
 )
 
 // minSnapshot is the minimum snapshot size in bytes. Half of it must be enough free space
@@ -36,7 +36,7 @@ func limitDiskSpace(ctx context.Context, p *localcluster.Process, disk *volume) 
 
 // newestSnapshot returns the size in bytes of the newest snapshot in a data directory.
 func newestSnapshot(data string) int64 {
-	all, _ := dirlist.Match(filepath.Join(data, "snapshots"), "*-*-*") // a missing directory has none
+	all, _ := fsutil.Match(filepath.Join(data, "snapshots"), "*-*-*") // a missing directory has none
 	size, newest := int64(0), int64(0)
 	for _, dir := range all {
 		var term, index, at int64
@@ -49,7 +49,7 @@ func newestSnapshot(data string) int64 {
 
 // Unfinished returns the total size in bytes of a member's incomplete snapshots.
 func (e *Processes) Unfinished(node string) (size int64) {
-	all, _ := dirlist.Match(filepath.Join(e.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
+	all, _ := fsutil.Match(filepath.Join(e.cluster.Process(node).Data, "snapshots"), "*.tmp") // a missing directory has none
 	for _, dir := range all {
 		size += bytesIn(dir)
 	}

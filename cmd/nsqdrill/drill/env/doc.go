@@ -44,7 +44,7 @@
 //	compose*.go    Compose
 //	guardian_*.go  cleanup after this process is killed
 //
-// Goroutines: those of internal/localcluster, and one that reads strace's output during a
+// Goroutines: those of internal/admin/localcluster, and one that reads strace's output during a
 // system call fault. All have exited when Close returns, as has the switch process of
 // OpenNetns, which is a re-execution of this program.
 package env

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/credentials"
+	"nsqraft/internal/admin/credentials"
 )
 
 // A Kind is a type of fault. Its string is the name used in flags, histories and reports.

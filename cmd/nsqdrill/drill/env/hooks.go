@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/credentials"
+	"nsqraft/internal/admin/credentials"
 )
 
 // HooksOptions give the addresses of a running cluster and the commands that inject faults

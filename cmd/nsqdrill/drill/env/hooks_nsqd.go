@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 // locateNSQD returns n with the addresses that the nsqd reports. HTTP becomes the HTTPS address

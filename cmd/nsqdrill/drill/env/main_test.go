@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"nsqraft/internal/nsqtest"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 func TestMain(m *testing.M) {

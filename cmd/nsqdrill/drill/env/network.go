@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // A network carries the traffic between members, and between members and clients.

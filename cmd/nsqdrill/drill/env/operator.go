@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // ctl runs "nsqctl cluster" with args against all members other than except.

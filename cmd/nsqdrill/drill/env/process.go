@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // stopWithin is the timeout for a process to exit after SIGTERM.

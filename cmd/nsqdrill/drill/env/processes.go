@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // ProcessesOptions configure a local cluster.

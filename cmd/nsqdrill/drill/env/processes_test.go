@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 func startProcesses(t *testing.T, change func(*ProcessesOptions)) *Processes {

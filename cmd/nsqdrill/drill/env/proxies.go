@@ -3,7 +3,7 @@ package env
 import (
 	"fmt"
 
-	"nsqraft/internal/localcluster"
+	"nsqraft/internal/admin/localcluster"
 )
 
 // proxies implements network with TCP proxies, for a cluster on loopback.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"nsqraft/internal/httpclient"
+	"nsqraft/internal/admin/httpclient"
 )
 
 const (

@@ -20,10 +20,10 @@ import (
 	nsqdrill "nsqraft/cmd/nsqdrill/drill"
 	"nsqraft/cmd/nsqdrill/drill/history"
 	"nsqraft/cmd/nsqdrill/drill/report"
-	"nsqraft/internal/defect"
-	"nsqraft/internal/defect/patch"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/testing/defect"
+	"nsqraft/internal/testing/defect/patch"
+	"nsqraft/internal/testing/nsqtest"
 )
 
 var drills = flag.Bool("drills", false, "make builds with defects and drill them: make drill-selftest")
@@ -78,7 +78,7 @@ func TestEveryDefectHasAProof(t *testing.T) {
 
 // An ordinary build contains neither a defect nor the code that selects one.
 func TestOrdinaryBuildsHaveNoTrace(t *testing.T) {
-	traces := []string{"internal/defect", "SEEDED_DEFECT"}
+	traces := []string{"internal/testing/defect", "SEEDED_DEFECT"}
 	for _, d := range defect.All {
 		traces = append(traces, d.Explain)
 	}

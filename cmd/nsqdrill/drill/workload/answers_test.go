@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/httpclient"
-	"nsqraft/internal/wire"
+	"nsqraft/internal/admin/httpclient"
+	"nsqraft/internal/api/wire"
 )
 
 func TestSettle(t *testing.T) {

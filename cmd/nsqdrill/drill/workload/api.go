@@ -12,7 +12,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/httpclient"
+	"nsqraft/internal/admin/httpclient"
 )
 
 const (

@@ -8,11 +8,11 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/credentials"
-	"nsqraft/internal/nsqtest"
-	"nsqraft/internal/nsqtest/lookupdtest"
-	"nsqraft/internal/nsqtest/nsqdtest"
-	"nsqraft/internal/tlsconfig"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqd"
 )
 

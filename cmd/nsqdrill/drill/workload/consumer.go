@@ -18,9 +18,9 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/credentials"
+	"nsqraft/internal/admin/credentials"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/wire"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/wire"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 // longLivedProducers returns the addresses of the long-lived simulated nsqds that connect to n, by

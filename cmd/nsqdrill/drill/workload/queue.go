@@ -14,7 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 )
 
 const (

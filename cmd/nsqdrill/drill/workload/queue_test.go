@@ -6,7 +6,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"nsqraft/internal/nsqtest/nsqdtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 // Who publishes seldom is not cut off in between, for which the nsqd would be blamed.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/admin/httpclient"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/httpclient"
 )
 
 const (

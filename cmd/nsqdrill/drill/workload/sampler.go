@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
-	"nsqraft/internal/wire"
 )
 
 const (

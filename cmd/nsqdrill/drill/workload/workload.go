@@ -13,7 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqdrill/drill/env"
 	"nsqraft/cmd/nsqdrill/drill/history"
-	"nsqraft/internal/typed"
+	"nsqraft/internal/cli/typed"
 )
 
 // Options configure the workload. For counts and rates, zero selects the default and a

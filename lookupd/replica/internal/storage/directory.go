@@ -8,8 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/wal"
 )
 
@@ -46,7 +45,7 @@ type Usage struct {
 // A diskDirectory is a Directory on disk. After it was deleted or replaced, no file is written by
 // path, because the file would go into the replacement, which may be a backup.
 type diskDirectory struct {
-	files     *durable.Folder
+	files     *fsutil.Folder
 	dir       string
 	snapshots *snapshotStore
 	log       hclog.Logger
@@ -60,7 +59,7 @@ func watchDirectory(dir string, store LogStore, snapshots *snapshotStore, log hc
 	if store == LogStoreWAL {
 		names = append(names, logDir, filepath.Join(logDir, wal.MarkFile))
 	}
-	files, err := durable.NoteFolder(dir, names...)
+	files, err := fsutil.NoteFolder(dir, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +88,7 @@ func (d *diskDirectory) CheckSpace(size int64) error {
 // Usage also logs each change of d.lost.
 func (d *diskDirectory) Usage() (Usage, error) {
 	err := d.files.Check()
-	lost := errors.Is(err, durable.ErrLost)
+	lost := errors.Is(err, fsutil.ErrLost)
 	if was := d.lost.Swap(lost); lost && !was {
 		d.log.Error("this member keeps running without its data directory and will lose its data when it exits; restart it with an empty --data-path while the other members are running, so that it catches up from them; without other members, only the registrations that nsqds send again are recovered", "err", err)
 	} else if was && !lost && err == nil {
@@ -118,8 +117,8 @@ func usageOf(dir string) (u Usage, err error) {
 	if err != nil {
 		return u, err
 	}
-	free, err := diskspace.Free(dir)
-	if errors.Is(err, diskspace.ErrUnknown) {
+	free, err := fsutil.FreeSpace(dir)
+	if errors.Is(err, fsutil.ErrSpaceUnknown) {
 		return u, nil
 	}
 	u.Free = max(free, 1) // 0 means unknown

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 )
 
@@ -175,7 +175,7 @@ func writeIdentity(dir string, id Identity) error {
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(filepath.Join(dir, identityFile), append(data, '\n')); err != nil {
+	if err := fsutil.WriteFile(filepath.Join(dir, identityFile), append(data, '\n')); err != nil {
 		return fmt.Errorf("write identity: %w", err)
 	}
 	return nil

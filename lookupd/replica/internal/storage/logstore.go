@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/diskspace"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -176,7 +176,7 @@ func (o *logOpener) checkSpace(size int64) error {
 		return nil
 	}
 	switch free, err := o.free(o.dir); {
-	case errors.Is(err, diskspace.ErrUnknown):
+	case errors.Is(err, fsutil.ErrSpaceUnknown):
 	case err != nil:
 		return fmt.Errorf("measure free disk space: %w", err)
 	case free < size+logReserve:

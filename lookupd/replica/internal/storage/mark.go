@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 )
 
 // A CommitMark stores the highest index that this member has applied. After a restart without a
@@ -15,8 +15,8 @@ type CommitMark interface {
 	Sync() error // makes the stored index survive a power failure
 }
 
-func openMark(path string) (*durable.Mark, error) {
-	m, err := durable.OpenMark(path)
+func openMark(path string) (*fsutil.Mark, error) {
+	m, err := fsutil.OpenMark(path)
 	if err != nil {
 		return nil, fmt.Errorf("open commit mark: %w", err)
 	}

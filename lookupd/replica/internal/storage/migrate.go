@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/diskspace"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -169,7 +169,7 @@ func Revert(dir string) error {
 	if err := bindIdentity(values, id, dir, false); err != nil {
 		return err
 	}
-	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: diskspace.Free}
+	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: fsutil.FreeSpace}
 	entries, _, err := opener.open(LogStoreBoltDB, hclog.NewNullLogger())
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/diskspace"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -95,7 +95,7 @@ func withOpener(t *testing.T, dir string, use func(*logOpener) error) {
 		t.Fatal(err)
 	}
 	defer bolt.Close()
-	if err := use(&logOpener{dir: dir, id: &id, bolt: checksummedValues{bolt}, boltFrom: from, free: diskspace.Free}); err != nil {
+	if err := use(&logOpener{dir: dir, id: &id, bolt: checksummedValues{bolt}, boltFrom: from, free: fsutil.FreeSpace}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -22,8 +22,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/durable"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 )
 
@@ -76,7 +75,7 @@ var ecma = crc64.MakeTable(crc64.ECMA)
 // openSnapshots opens or creates the snapshot store in the data directory dataPath, and removes
 // unfinished snapshots.
 func openSnapshots(dataPath string, log hclog.Logger) (*snapshotStore, error) {
-	s := &snapshotStore{dir: filepath.Join(dataPath, snapshotsDir), log: log, free: diskspace.Free}
+	s := &snapshotStore{dir: filepath.Join(dataPath, snapshotsDir), log: log, free: fsutil.FreeSpace}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
@@ -244,7 +243,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 func (s *snapshotStore) checkSpace(size int64) error {
 	fits := func() (free int64, ok bool, err error) {
 		free, err = s.free(s.dir)
-		if errors.Is(err, diskspace.ErrUnknown) {
+		if errors.Is(err, fsutil.ErrSpaceUnknown) {
 			return 0, true, nil
 		}
 		return free, free >= size+logReserve, err
@@ -378,7 +377,7 @@ func (k *snapshotSink) steps() []func() error {
 			defer k.store.mu.Unlock()
 			return os.Rename(k.path(), strings.TrimSuffix(k.path(), unfinishedSuffix))
 		},
-		func() error { return durable.SyncDir(k.store.dir) },
+		func() error { return fsutil.SyncDir(k.store.dir) },
 		func() error { k.store.reap(retainedSnapshots); return nil },
 	}
 }
@@ -417,7 +416,7 @@ func writeSum(dir string) error {
 	if err := writeSynced(filepath.Join(dir, snapshotSumFile), []byte(sum)); err != nil {
 		return err
 	}
-	return durable.SyncDir(dir)
+	return fsutil.SyncDir(dir)
 }
 
 // checkSum verifies meta.json against meta.crc for the snapshot in dir.

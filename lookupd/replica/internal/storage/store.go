@@ -12,9 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"nsqraft/internal/dirlist"
-	"nsqraft/internal/diskspace"
-	"nsqraft/internal/permission"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/wal"
 )
@@ -60,7 +58,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err := store.Validate(); err != nil {
 		return nil, err
 	}
-	defer func() { err = permission.Explain(err, dir) }()
+	defer func() { err = fsutil.ExplainPermission(err, dir) }()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
 	}
@@ -93,7 +91,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err := bindIdentity(values, id, dir, fresh); err != nil {
 		return nil, err
 	}
-	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: diskspace.Free}
+	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: fsutil.FreeSpace}
 	entries, wholeFrom, err := opener.open(store, log)
 	if err != nil {
 		return nil, err
@@ -119,7 +117,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		contiguousFrom: wholeFrom,
 		close:          closeAll,
 	}
-	if left, err := dirlist.Match(dir, identityFile+".*.tmp"); err == nil {
+	if left, err := fsutil.Match(dir, identityFile+".*.tmp"); err == nil {
 		for _, path := range left { // temporary files of an interrupted writeIdentity
 			os.Remove(path)
 		}

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/replication"
 )

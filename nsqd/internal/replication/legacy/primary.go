@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/durable"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -73,7 +73,7 @@ func (p *Primary) mark() error {
 	if p.marked {
 		return nil
 	}
-	err := durable.WriteFile(p.o.path(bootFile), p.boot)
+	err := fsutil.WriteFile(p.o.path(bootFile), p.boot)
 	p.marked = err == nil
 	return err
 }
@@ -231,7 +231,7 @@ func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last 
 		return nil
 	}
 	before, _ := os.ReadFile(p.o.path(takenFile)) // Start has reported an error
-	return durable.WriteFile(p.o.path(takenFile), append(before, list...))
+	return fsutil.WriteFile(p.o.path(takenFile), append(before, list...))
 }
 
 // withdraw tells the registry that this nsqd, which runs with --copies=1, needs no copy in format

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/cluster"
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/replication"
 )

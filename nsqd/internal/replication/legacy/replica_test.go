@@ -19,8 +19,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/cluster"
-	"nsqraft/internal/replicaset"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/lookup"

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"nsqraft/internal/wire"
+	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/copies"
 	"nsqraft/nsqd/internal/idset"
 )

@@ -1,0 +1,149 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"log"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/internal/admin/clusterinfo"
+)
+
+// steady is how long a connection must last to reset the reconnect backoff.
+const steady = 10 * time.Second
+
+// watch keeps the set of nsqds in line with the topic's producers until ctx is canceled.
+func (c *Consumer) watch(ctx context.Context) {
+	changed := func(producers []*clusterinfo.Producer) {
+		addrs := make([]string, len(producers))
+		for i, p := range producers {
+			addrs[i] = c.opts.Client().Dialled(ctx, p)
+		}
+		c.list(ctx, addrs)
+	}
+	failed := func(err error) { c.opts.log.Printf("ERROR: topic %s: nsqlookupd: %v", c.topic, err) }
+	c.opts.Client().WatchProducers(ctx, c.opts.Lookupds, c.topic, c.opts.Config.LookupdPollInterval, changed, failed)
+}
+
+// list sets the nsqds to which the consumer reconnects. Existing connections to other nsqds
+// stay open, but are not re-established.
+func (c *Consumer) list(ctx context.Context, addrs []string) {
+	now := make(map[string]bool, len(addrs))
+	for _, addr := range addrs {
+		now[addr] = true
+		if c.listed[addr] == nil {
+			kept, cancel := context.WithCancel(ctx)
+			c.listed[addr] = cancel
+			c.keeping.Go(func() { c.keep(kept, addr) })
+		}
+	}
+	for addr, cancel := range c.listed {
+		if !now[addr] {
+			cancel()
+			delete(c.listed, addr)
+		}
+	}
+}
+
+// keep connects to the nsqd at addr and reconnects with backoff until ctx is canceled.
+func (c *Consumer) keep(ctx context.Context, addr string) {
+	var since time.Time // when the last connection was established
+	pause := c.pause
+	for ctx.Err() == nil {
+		lost := c.losses.next()
+		err := c.nsq.ConnectToNSQD(addr)
+		connected := err == nil || errors.Is(err, nsq.ErrAlreadyConnected)
+		if err == nil {
+			c.shareOut()
+			if time.Since(since) > steady+pause {
+				pause = c.pause
+			}
+			since = time.Now()
+		}
+		if !connected {
+			c.opts.log.Printf("ERROR: topic %s: connect to nsqd %s: %v; retrying in %v", c.topic, addr, err, pause)
+		} else if !wait(ctx, lost) {
+			return
+		}
+		if !wait(ctx, time.After(pause)) {
+			return
+		}
+		if !errors.Is(err, nsq.ErrAlreadyConnected) {
+			pause = min(2*pause, max(c.pause, c.opts.Config.LookupdPollInterval))
+		}
+	}
+}
+
+// shareOut redistributes max-in-flight after a new connection. go-nsq lowers the RDY counts of
+// the other connections itself. If it updates the new connection first, however, no capacity
+// is left for it, and it gets its share only five seconds later. If max-in-flight is below the
+// number of connections, go-nsq rotates RDY among them.
+func (c *Consumer) shareOut() {
+	c.sharing.Lock()
+	defer c.sharing.Unlock()
+	if connected := c.nsq.Stats().Connections; connected > 1 && c.maxInFlight >= connected {
+		// go-nsq updates all connections only when the value changes.
+		c.nsq.ChangeMaxInFlight(c.maxInFlight - 1)
+		c.nsq.ChangeMaxInFlight(c.maxInFlight)
+	}
+}
+
+// wait blocks until it receives a value. It returns false if ctx is canceled first.
+func wait[T any](ctx context.Context, received <-chan T) bool {
+	select {
+	case <-received:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// lossAddress is the address of the fake nsqlookupd that losses implements.
+const lossAddress = "connection-lost:1"
+
+// losses detects lost connections. go-nsq has no callback for them, but it queries an
+// nsqlookupd immediately after each loss. losses is the HTTP transport for those queries, and
+// returns an empty response.
+type losses struct {
+	mu   sync.Mutex
+	lost chan struct{} // closed at the next loss
+}
+
+func (l *losses) init() { l.lost = make(chan struct{}) }
+
+// next returns a channel that is closed when a connection is lost after the call.
+func (l *losses) next() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lost
+}
+
+// RoundTrip implements http.RoundTripper.
+func (l *losses) RoundTrip(req *http.Request) (*http.Response, error) {
+	l.mu.Lock()
+	close(l.lost)
+	l.lost = make(chan struct{})
+	l.mu.Unlock()
+	return &http.Response{
+		Status: "200 OK", StatusCode: http.StatusOK,
+		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Header:  http.Header{"X-Nsq-Content-Type": {"nsq; version=1.0"}},
+		Body:    http.NoBody,
+		Request: req,
+	}, nil
+}
+
+// logger forwards go-nsq's log, except for lines about the fake nsqlookupd.
+type logger struct{ *log.Logger }
+
+func (l logger) Output(depth int, line string) error {
+	if strings.Contains(line, lossAddress) {
+		return nil
+	}
+	return l.Logger.Output(depth+1, line)
+}

@@ -1,0 +1,356 @@
+package clusterinfo
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+)
+
+// memberTimeout is the timeout for membership changes. It is long because a new member must catch up
+// first.
+const memberTimeout = 30 * time.Second
+
+// A Result is the outcome of an action on one daemon.
+type Result struct {
+	Address string
+	Kind    string // "nsqlookupd" or "nsqd"
+	Err     error  // nil on success, which includes deleting something that does not exist
+	Took    time.Duration
+}
+
+// Unknown reports whether the action may have taken effect, or may still do so, despite the error. See
+// ErrUnknownOutcome.
+func (r *Result) Unknown() bool { return errors.Is(r.Err, ErrUnknownOutcome) }
+
+// Targets are the daemons that an action is sent to.
+type Targets struct {
+	Lookupds []string // a cluster member replicates the change; sending it to every member is harmless
+	NSQDs    []string // HTTP addresses
+}
+
+// each runs an action on all nsqlookupds concurrently, and then on all nsqds concurrently. A failure
+// does not stop the other requests, except that the nsqds are skipped if an nsqlookupd denies the
+// action.
+func (t Targets) each(lookupd, nsqd func(address string) error) []Result {
+	results := onEach("nsqlookupd", t.Lookupds, lookupd)
+	return append(results, t.onNSQDs(results, nsqd)...)
+}
+
+// onNSQDs runs do on the nsqds, unless an nsqlookupd's result in asked denies the action. An nsqd
+// without --auth-file would accept the action from any client.
+func (t Targets) onNSQDs(asked []Result, do func(address string) error) []Result {
+	if i := slices.IndexFunc(asked, denied); i >= 0 {
+		err := fmt.Errorf("skipped because nsqlookupd %s denied the action", asked[i].Address)
+		do = func(string) error { return err }
+	}
+	return onEach("nsqd", t.NSQDs, do)
+}
+
+// denied reports whether r is an authentication or authorization failure (401 or 403).
+func denied(r Result) bool {
+	e, answered := errors.AsType[*StatusError](r.Err)
+	return answered && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)
+}
+
+func onEach(kind string, addresses []string, do func(address string) error) []Result {
+	results := make([]Result, len(addresses))
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() {
+			start := time.Now()
+			err := do(address)
+			results[i] = Result{address, kind, err, time.Since(start)}
+		})
+	}
+	wg.Wait()
+	return results
+}
+
+// An object is the topic or channel that an action applies to.
+type object struct {
+	topic   string
+	channel string // "": the topic itself
+}
+
+// check validates the names. Invalid names must never be sent to a daemon: upstream nsqlookupd treats
+// * as all topics.
+func (o object) check() error {
+	if !wire.ValidTopic(o.topic) {
+		return fmt.Errorf("%q is not a valid topic name", o.topic)
+	}
+	if o.channel != "" && !wire.ValidChannel(o.channel) {
+		return fmt.Errorf("%q is not a valid channel name", o.channel)
+	}
+	return nil
+}
+
+// path returns the path of a verb: /topic/pause or /channel/pause.
+func (o object) path(verb string) string {
+	if o.channel != "" {
+		return "/channel/" + verb
+	}
+	return "/topic/" + verb
+}
+
+// change applies verb to o on the daemon at address.
+func (c *Client) change(ctx context.Context, address string, o object, verb string) error {
+	if err := o.check(); err != nil {
+		return err
+	}
+	query := url.Values{"topic": {o.topic}}
+	if o.channel != "" {
+		query.Set("channel", o.channel)
+	}
+	return c.do(ctx, address, &request{method: http.MethodPost, path: o.path(verb), query: query, again: true})
+}
+
+// delete deletes o on the daemon at address. It succeeds if o does not exist.
+func (c *Client) delete(ctx context.Context, address string, o object) error {
+	err := c.change(ctx, address, o, "delete")
+	if e, ok := errors.AsType[*StatusError](err); ok && (e.is(http.StatusNotFound, "TOPIC_NOT_FOUND") || e.is(http.StatusNotFound, "CHANNEL_NOT_FOUND")) {
+		return nil
+	}
+	return err
+}
+
+// CreateTopic creates topic on all nsqlookupds and nsqds in t.
+//
+// Each action returns one Result per daemon, in the order of the targets, nsqlookupds first. An
+// invalid name is not sent and yields an error for every daemon. If an nsqlookupd returns 401 or 403,
+// the action is not sent to any nsqd, and each nsqd's Result has an error.
+func (c *Client) CreateTopic(ctx context.Context, t Targets, topic string) []Result {
+	create := func(address string) error { return c.change(ctx, address, object{topic: topic}, "create") }
+	return t.each(create, create)
+}
+
+// CreateChannel creates topic and channel.
+func (c *Client) CreateChannel(ctx context.Context, t Targets, topic, channel string) []Result {
+	if channel == "" {
+		err := errors.New("a channel name is required")
+		return t.each(func(string) error { return err }, func(string) error { return err })
+	}
+	create := func(address string) error { return c.change(ctx, address, object{topic, channel}, "create") }
+	return t.each(create, func(address string) error {
+		// Unlike nsqlookupd, nsqd does not create a channel's topic implicitly.
+		if err := (object{topic, channel}).check(); err != nil {
+			return err
+		}
+		if err := c.change(ctx, address, object{topic: topic}, "create"); err != nil {
+			return err
+		}
+		return create(address)
+	})
+}
+
+// DeleteTopic deletes topic and its channels. The nsqlookupds come first, so that an nsqd that was not
+// reached cannot restore the topic from the registry.
+func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Result {
+	remove := func(address string) error { return c.delete(ctx, address, object{topic: topic}) }
+	return t.each(remove, remove)
+}
+
+// DeleteChannel deletes one channel.
+func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel string) []Result {
+	remove := func(address string) error {
+		if channel == "" { // an empty name would delete the topic
+			return errors.New("a channel name is required")
+		}
+		return c.delete(ctx, address, object{topic, channel})
+	}
+	return t.each(remove, remove)
+}
+
+// Pause pauses a topic, or one of its channels if channel is not empty. With paused false, it unpauses
+// it. The nsqlookupds record the pause for nsqds that create the topic later. They have a Result only
+// if they fail to record it, or if t has no nsqds.
+func (c *Client) Pause(ctx context.Context, t Targets, topic, channel string, paused bool) []Result {
+	verb := "unpause"
+	if paused {
+		verb = "pause"
+	}
+	change := func(address string) error { return c.change(ctx, address, object{topic, channel}, verb) }
+	noted := onEach("nsqlookupd", t.Lookupds, change)
+	results := t.onNSQDs(noted, change)
+	if len(results) == 0 {
+		if done := slices.DeleteFunc(slices.Clone(noted), func(r Result) bool { return r.Err != nil }); len(done) > 0 {
+			return done
+		}
+	}
+	return append(pauseFailure(noted), results...)
+}
+
+// pauseFailure returns the nsqlookupd failure to report for a pause: the first denial, or else the first
+// refusal if no nsqlookupd recorded the pause. A 404 is not a failure, because upstream nsqlookupd has
+// no such endpoint. Neither is an unreachable nsqlookupd, because no nsqd learns of topics from it.
+func pauseFailure(noted []Result) (refused []Result) {
+	if i := slices.IndexFunc(noted, denied); i >= 0 {
+		return noted[i : i+1]
+	}
+	for _, r := range noted {
+		e, answered := errors.AsType[*StatusError](r.Err)
+		switch {
+		case r.Err == nil, answered && e.Status == http.StatusNotFound:
+			return nil
+		case len(refused) == 0 && (answered || r.Unknown()):
+			refused = append(refused, r)
+		}
+	}
+	return refused
+}
+
+// Empty discards the messages of a channel or, if channel is empty, the topic's messages that have not
+// been copied to a channel. It changes only nsqds. The nsqlookupds are asked for authorization, and
+// have a Result only if they deny the action.
+func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []Result {
+	o := object{topic, channel}
+	var asked []Result
+	if o.check() == nil {
+		asked = onEach("nsqlookupd", t.Lookupds, func(address string) error { return c.mayChange(ctx, address) })
+		asked = slices.DeleteFunc(asked, func(r Result) bool { return !denied(r) })
+	}
+	return append(asked, t.onNSQDs(asked, func(address string) error { return c.change(ctx, address, o, "empty") })...)
+}
+
+// mayChange checks whether the client may change topics, by sending /topic/create without a name. An
+// unauthorized client gets 401 or 403; an authorized one gets an error about the missing name.
+func (c *Client) mayChange(ctx context.Context, lookupd string) error {
+	return c.do(ctx, lookupd, &request{method: http.MethodPost, path: "/topic/create", again: true})
+}
+
+// Tombstone hides the producer node (its HTTP address) of topic from consumers for the
+// nsqlookupds' --tombstone-lifetime, and deletes the topic on that nsqd.
+func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic string) []Result {
+	o := object{topic: topic}
+	listedAs := node
+	if base, err := parseAddress(node); err == nil {
+		listedAs = base.Host
+	}
+	return Targets{lookupds, []string{node}}.each(func(address string) error {
+		if err := o.check(); err != nil {
+			return err
+		}
+		query := url.Values{"topic": {topic}, "node": {listedAs}}
+		return c.do(ctx, address, &request{method: http.MethodPost, path: "/topic/tombstone", query: query, again: true})
+	}, func(address string) error { return c.delete(ctx, address, o) })
+}
+
+// Publish publishes one message to one nsqd. deferred is truncated to milliseconds. If the error wraps
+// ErrUnknownOutcome, the message may have been published.
+func (c *Client) Publish(ctx context.Context, nsqd, topic string, body []byte, deferred time.Duration) error {
+	if err := (object{topic: topic}).check(); err != nil {
+		return err
+	}
+	query := url.Values{"topic": {topic}}
+	if deferred != 0 {
+		query.Set("defer", strconv.FormatInt(deferred.Milliseconds(), 10))
+	}
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/pub", query: query, body: body}))
+}
+
+// Drain starts draining an nsqd (PUT /config/drain). An upstream nsqd causes a *StatusError.
+func (c *Client) Drain(ctx context.Context, nsqd string) error {
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("true"), again: true}))
+}
+
+// MayDrain returns the error with which an nsqd would deny Drain, or nil. It changes nothing: it
+// sets an option that does not exist, which an nsqd rejects after it has checked access.
+func (c *Client) MayDrain(ctx context.Context, nsqd string) error {
+	err := c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/none", body: []byte("none"), again: true})
+	if !denied(Result{Err: err}) {
+		return nil
+	}
+	return wrapDaemonError(nsqd, err)
+}
+
+// Advertised returns the HTTP address under which the nsqd at address registers.
+func (c *Client) Advertised(ctx context.Context, nsqd string) (string, error) {
+	p, err := c.infoOf(ctx, nsqd)
+	if err != nil {
+		return "", wrapDaemonError(nsqd, err)
+	}
+	return p.HTTPAddress(), nil
+}
+
+// HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.
+func (c *Client) HandOver(ctx context.Context, nsqd string) error {
+	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
+}
+
+// Copies returns the replication state of an nsqraft nsqd, both as a primary and as a replica.
+func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, error) {
+	copies := new(cluster.Copies)
+	err := c.do(ctx, nsqd, &request{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
+	if err != nil {
+		return nil, wrapDaemonError(nsqd, err)
+	}
+	return copies, nil
+}
+
+// TakeCopies triggers a failover: the replica nsqd starts delivering the messages of the primary with
+// the given ID. It returns the number of those messages.
+func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
+	var taken struct {
+		Messages int `json:"messages"`
+	}
+	err := c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/copies/take", query: url.Values{"id": {id}}, read: func(body io.Reader, _ http.Header) error {
+		return json.NewDecoder(body).Decode(&taken)
+	}})
+	return taken.Messages, wrapDaemonError(nsqd, err)
+}
+
+// TransferLeadership makes node the leader of lookupd's cluster. An empty node selects the most
+// up-to-date member.
+func (c *Client) TransferLeadership(ctx context.Context, lookupd, node string) error {
+	query := make(url.Values)
+	if node != "" {
+		query.Set("to", node)
+	}
+	return c.member(ctx, lookupd, "/cluster/transfer", query)
+}
+
+// RemoveMember removes a member from lookupd's cluster.
+func (c *Client) RemoveMember(ctx context.Context, lookupd, node string) error {
+	return c.member(ctx, lookupd, "/cluster/remove", url.Values{"node": {node}})
+}
+
+// AddMember adds the node with the given Raft address to lookupd's cluster (POST /cluster/add). The
+// node must be waiting to join.
+func (c *Client) AddMember(ctx context.Context, lookupd, address string) error {
+	return c.member(ctx, lookupd, "/cluster/add", url.Values{"address": {address}})
+}
+
+// SnapshotMember makes that nsqlookupd write a snapshot now: POST /cluster/snapshot.
+func (c *Client) SnapshotMember(ctx context.Context, lookupd string) error {
+	return c.member(ctx, lookupd, "/cluster/snapshot", nil)
+}
+
+// RecoverMember forces a new single-member cluster from lookupd after a permanent quorum loss (POST
+// /cluster/recover). The member then restarts and is briefly unavailable.
+func (c *Client) RecoverMember(ctx context.Context, lookupd string) error {
+	return c.member(ctx, lookupd, "/cluster/recover", nil)
+}
+
+// member sends a POST to an endpoint that only a cluster member has.
+func (c *Client) member(ctx context.Context, lookupd, path string, query url.Values) error {
+	err := c.do(ctx, lookupd, &request{method: http.MethodPost, path: path, query: query, timeout: memberTimeout})
+	return wrapDaemonError(lookupd, clustered(err))
+}
+
+// wrapDaemonError wraps err in a *DaemonError for address. It returns nil if err is nil.
+func wrapDaemonError(address string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &DaemonError{address, err}
+}

@@ -1,0 +1,108 @@
+package clusterinfo
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/internal/testing/nsqtest/lookupdtest"
+)
+
+func watchJournal(t *testing.T, lookupds ...string) (ids chan string, failed chan error) {
+	ids, failed = make(chan string, 100), make(chan error, 100)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		newClient().WatchJournal(ctx, lookupds, time.Hour, func(entries []JournalEntry) {
+			var all []string
+			for _, e := range entries {
+				all = append(all, e.ID+string(e.Text))
+			}
+			ids <- strings.Join(all, " ")
+		}, func(err error) { failed <- err })
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
+	return ids, failed
+}
+
+func record(t *testing.T, lookupds []string, id, entry string) {
+	t.Helper()
+	if err := newClient().Record(t.Context(), lookupds, id, []byte(entry)); err != nil {
+		t.Fatalf("record %s: %v", id, err)
+	}
+}
+
+func is(want string) func(string) bool { return func(got string) bool { return got == want } }
+
+// Each member has all entries, in whatever order they are asked, and one that is away
+// keeps nobody from it.
+func TestJournalOfACluster(t *testing.T) {
+	members := lookupdtest.StartCluster(t, 3)
+	all := []string{dead(t), members[0].HTTP, members[1].HTTP, members[2].HTTP}
+	seen, _ := watchJournal(t, all...)
+	until(t, seen, "at first", is(""))
+	record(t, all, "a", `{"n":1}`)
+	until(t, seen, "one", is(`a{"n":1}`))
+	record(t, all, "b", `{}`)
+	record(t, all[3:], "a", `{"n":2}`)
+	record(t, all[2:], "c", `{}`)
+	until(t, seen, "three", is(`a{"n":1} b{} c{}`))
+
+	c := newClient()
+	if err := errors.Join(c.Acknowledge(t.Context(), all, "disk", []byte(`{"by":"ann"}`)), c.Acknowledge(t.Context(), all, "lag", []byte(`{}`)),
+		c.WithdrawNotice(t.Context(), all, "lag")); err != nil {
+		t.Error(err)
+	}
+	notices, err := c.Notices(t.Context(), all[1:2])
+	if err != nil || len(notices) != 1 || notices[0].Problem != "disk" || string(notices[0].Text) != `{"by":"ann"}` {
+		t.Errorf("notices %s, %v", notices, err)
+	}
+	if err := c.Record(t.Context(), all, "d", []byte(`nothing`)); err == nil || errors.Is(err, ErrNoJournal) {
+		t.Errorf("an entry that is no JSON: %v", err)
+	}
+}
+
+// Nsqlookupds that are not in one cluster have a journal each, and all of them count.
+func TestJournalsOfSeveral(t *testing.T) {
+	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
+	record(t, []string{a.HTTP}, "a", `{}`)
+	record(t, []string{b.HTTP}, "b", `{}`)
+	seen, _ := watchJournal(t, a.HTTP, b.HTTP)
+	until(t, seen, "both", is("a{} b{}"))
+	a.Close()
+	until(t, seen, "one", is("b{}"))
+	a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
+	record(t, []string{a.HTTP}, "c", `{}`)
+	until(t, seen, "started anew", is("c{} b{}"))
+}
+
+func TestNoJournal(t *testing.T) {
+	stock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
+		http.Error(w, `{"message":"NOT_FOUND"}`, http.StatusNotFound)
+	}))
+	defer stock.Close()
+	c := newClient()
+	for _, lookupds := range [][]string{nil, {stock.URL}} {
+		_, err := c.Notices(t.Context(), lookupds)
+		for _, err := range []error{err, c.Record(t.Context(), lookupds, "a", nil), c.Acknowledge(t.Context(), lookupds, "a", nil)} {
+			if !errors.Is(err, ErrNoJournal) {
+				t.Errorf("with %q: %v, want %v", lookupds, err, ErrNoJournal)
+			}
+		}
+	}
+	_, failed := watchJournal(t, stock.URL)
+	until(t, failed, "a watch", func(err error) bool { return errors.Is(err, ErrNoJournal) })
+	// One that is away may keep one.
+	if err := c.Record(t.Context(), []string{stock.URL, dead(t)}, "a", nil); err == nil || errors.Is(err, ErrNoJournal) {
+		t.Errorf("while one does not answer: %v", err)
+	}
+}

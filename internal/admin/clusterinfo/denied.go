@@ -1,0 +1,116 @@
+package clusterinfo
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"nsqraft/internal/server/access"
+)
+
+// retryDenied repeats a request that an nsqd has denied with resp, if the Client can remove the
+// cause: it presents its certificate on the HTTPS port, sends NSQDToken, or connects from loopback.
+// It returns the last response and closes the others.
+func (c *Client) retryDenied(ctx context.Context, address string, base *url.URL, q *request, resp *http.Response) (_ *http.Response, err error) {
+	if secure := httpsURL(base, resp); secure != nil && c.hasTLS() {
+		resp.Body.Close()
+		if resp, err = c.send(ctx, secure, q); err != nil {
+			return nil, err
+		}
+		base = secure
+		c.setAlternativeURL(address, secure)
+	}
+	if c.noteChallenge(address, base, resp) {
+		resp.Body.Close()
+		if resp, err = c.send(ctx, base, q); err != nil {
+			return nil, err
+		}
+	}
+	if !deniesAddress(resp) || !q.onHost.Load() {
+		return resp, nil
+	}
+	// The nsqd runs on this host, and --allow-config-from-cidr allows only loopback by default. The
+	// destination stays the same, because the nsqd may not listen on loopback, and its certificate
+	// may not list it.
+	local, err := c.send(context.WithValue(ctx, fromLoopbackKey{}, true), base, q)
+	if err != nil && !q.sent.Load() {
+		return resp, nil // the denial is the more useful error
+	}
+	resp.Body.Close()
+	return local, err
+}
+
+// httpsURL returns the URL at which the nsqd that sent resp from base accepts certificates, or nil
+// if resp names none.
+func httpsURL(base *url.URL, resp *http.Response) *url.URL {
+	port := resp.Header.Get(access.HTTPSPortHeader)
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil || resp.StatusCode != http.StatusUnauthorized {
+		return nil
+	}
+	secure := *base
+	secure.Scheme, secure.Host = "https", net.JoinHostPort(base.Hostname(), port)
+	return &secure
+}
+
+// noteChallenge reports whether resp denies a request to an nsqd that NSQDToken was not sent with.
+// If so, later requests to base carry that token. An nsqd that requires TLS never issues such a
+// denial in plaintext, so it never receives the token in plaintext.
+func (c *Client) noteChallenge(address string, base *url.URL, resp *http.Response) bool {
+	denied := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden && !deniesAddress(resp)
+	if !denied || c.opts.NSQDToken == "" || resp.Request.Header.Get("Authorization") != "" || c.isLookupd(address, "") {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.challenged) >= maxAlternativeURLs {
+		clear(c.challenged)
+	}
+	c.challenged[base.Host] = true
+	return true
+}
+
+// wantsNSQDToken reports whether the nsqd at base has asked for credentials.
+func (c *Client) wantsNSQDToken(base *url.URL) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.opts.NSQDToken != "" && c.challenged[base.Host]
+}
+
+// reasonHeader is set by an nsqd that denies a request because of --allow-config-from-cidr.
+const reasonHeader = "X-Nsq-Reason"
+
+func deniesAddress(resp *http.Response) bool {
+	return resp.StatusCode == http.StatusForbidden && resp.Header.Get(reasonHeader) != ""
+}
+
+// DeniedRole reports whether err is a denial because of the client's role in an --auth-file.
+func DeniedRole(err error) bool {
+	e, ok := errors.AsType[*StatusError](err)
+	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
+}
+
+// withinHost reports whether conn leads to one of this host's addresses other than loopback. The
+// system then selects that address as the source too.
+func withinHost(conn net.Conn) bool {
+	local, _ := conn.LocalAddr().(*net.TCPAddr)
+	remote, _ := conn.RemoteAddr().(*net.TCPAddr)
+	return local != nil && remote != nil && local.IP.Equal(remote.IP) && !local.IP.IsLoopback()
+}
+
+// fromLoopbackKey marks the context of a request whose source address must be loopback.
+type fromLoopbackKey struct{}
+
+// dialFromLoopback connects from 127.0.0.1, or from ::1, to one of this host's addresses.
+func dialFromLoopback(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	for _, source := range []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback} {
+		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: source}}
+		if conn, err = dialer.DialContext(ctx, network, address); err == nil {
+			break
+		}
+	}
+	return conn, err
+}

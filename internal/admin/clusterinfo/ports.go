@@ -1,0 +1,73 @@
+package clusterinfo
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/server/access"
+)
+
+// ErrNoAccessReport is returned for a daemon without GET /access: upstream NSQ or an older nsqraft.
+var ErrNoAccessReport = errors.New("this daemon does not report how its ports are protected")
+
+// Ports returns how the nsqlookupd or nsqadmin at address protects its ports. path is the daemon's
+// route for that report.
+func (c *Client) Ports(ctx context.Context, address, path string) ([]access.Port, error) {
+	var report access.Report
+	_, err := c.getJSON(ctx, address, path, nil, 0, &report)
+	if e, ok := errors.AsType[*StatusError](err); ok && e.Status == http.StatusNotFound {
+		err = ErrNoAccessReport
+	}
+	return report.Ports, err
+}
+
+// NSQDPorts is Ports for an nsqd. For one without the report, it derives the result from the nsqd's
+// options.
+func (c *Client) NSQDPorts(ctx context.Context, nsqd string) ([]access.Port, error) {
+	ports, err := c.Ports(ctx, nsqd, "/access")
+	if !errors.Is(err, ErrNoAccessReport) {
+		return ports, err
+	}
+	option := make(map[string]string)
+	for _, key := range []string{"tcp_address", "http_address", "https_address", "tls_cert", "tls_required", "tls_client_auth_policy", "auth_http_addresses"} {
+		err := c.do(ctx, nsqd, &request{path: "/config/" + key, read: func(body io.Reader, _ http.Header) error {
+			value, err := io.ReadAll(body)
+			option[key] = strings.TrimSpace(string(value))
+			return err
+		}})
+		if err != nil {
+			return nil, err
+		}
+	}
+	servers := option["auth_http_addresses"]
+	return access.NSQDListeners{
+		TCP: option["tcp_address"], HTTP: option["http_address"], HTTPS: option["https_address"],
+		HasCertificate: option["tls_cert"] != "",
+		TCPRequiresTLS: option["tls_required"] != "0", HTTPRequiresTLS: option["tls_required"] == "2",
+		VerifiesClients: option["tls_client_auth_policy"] == "require-verify",
+		HasAuthServer:   servers != "[]" && servers != "null",
+	}.Ports(nil), nil
+}
+
+// WithoutTokens returns a Client like c that sends no tokens.
+func (c *Client) WithoutTokens() *Client {
+	opts := c.opts
+	opts.LookupdToken, opts.NSQDToken = "", ""
+	return &Client{opts: opts, http: c.http, connections: c.connections, discoveryCache: c.discoveryCache}
+}
+
+// ConsumerTLS returns the TLS configuration for a TCP connection to the nsqd with that HTTP address.
+// It returns nil unless the nsqd reports that it requires TLS there. The result must not be changed.
+func (c *Client) ConsumerTLS(ctx context.Context, nsqd string) *tls.Config {
+	ports, _ := c.NSQDPorts(ctx, nsqd) // without a report, the connection shows whether plaintext works
+	if !slices.ContainsFunc(ports, func(p access.Port) bool { return p.Name == "tcp" && p.TLS == access.TLSRequired }) {
+		return nil
+	}
+	return cmp.Or(c.connections.current.Load().TLSClientConfig, new(tls.Config))
+}

@@ -1,0 +1,113 @@
+package format
+
+import (
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+// Unknown is the placeholder for an unknown number.
+const Unknown = "–"
+
+// Integer writes 10206 as "10,206".
+func Integer[T int | int32 | int64 | uint32 | uint64](n T) string {
+	if uint64(n) > math.MaxInt64 && n > 0 {
+		return humanize.BigComma(new(big.Int).SetUint64(uint64(n)))
+	}
+	return humanize.Comma(int64(n))
+}
+
+// Short formats a number in at most five characters: 9,999, 12.3k, 4.56M. It returns Unknown
+// for NaN and infinities.
+func Short(v float64) string {
+	a := math.Abs(v)
+	switch {
+	case math.IsNaN(v) || math.IsInf(v, 0):
+		return Unknown
+	case a < 9999.5:
+		return humanize.Comma(int64(math.Round(v)))
+	}
+	for _, unit := range []string{"k", "M", "G", "T", "P", "E"} {
+		v, a = v/1000, a/1000
+		switch {
+		case a < 9.995:
+			return strconv.FormatFloat(v, 'f', 2, 64) + unit
+		case a < 99.95:
+			return strconv.FormatFloat(v, 'f', 1, 64) + unit
+		case a < 999.5:
+			return strconv.FormatFloat(v, 'f', 0, 64) + unit
+		}
+	}
+	return strconv.FormatFloat(v*1e18, 'e', 1, 64)
+}
+
+// Rate writes a rate: 0.25, 7.5, 120, 12.3k. The unit is in the heading.
+func Rate(v float64) string {
+	a := math.Abs(v)
+	switch {
+	case math.IsNaN(v) || math.IsInf(v, 0):
+		return Unknown
+	case a < 0.005:
+		return "0"
+	case a < 1:
+		return strconv.FormatFloat(v, 'f', 2, 64)
+	case a < 10:
+		return strings.TrimSuffix(strconv.FormatFloat(v, 'f', 1, 64), ".0")
+	}
+	return Short(v)
+}
+
+// SignedRate formats a rate of change like Rate, with a sign. It uses the Unicode minus, which
+// is as wide as the plus.
+func SignedRate(v float64) string {
+	text := Rate(math.Abs(v))
+	switch {
+	case text == "0" || text == Unknown:
+		return text
+	case v < 0:
+		return "−" + text
+	}
+	return "+" + text
+}
+
+// Bytes formats a byte count, such as 1.9 MiB. It returns Unknown for a negative n.
+func Bytes[T int | int64 | uint64](n T) string {
+	if n < 0 {
+		return Unknown
+	}
+	return humanize.IBytes(uint64(n))
+}
+
+// Latency formats a duration given in nanoseconds: 420 µs, 33.5 ms, 1m0.3s.
+func Latency(ns float64) string {
+	d := time.Duration(ns)
+	switch {
+	case math.IsNaN(ns) || ns < 0:
+		return Unknown
+	case d == 0:
+		return "0 ms"
+	case d < time.Millisecond:
+		return strconv.FormatInt(d.Microseconds(), 10) + " µs"
+	case d < 100*time.Millisecond:
+		return strings.TrimSuffix(strconv.FormatFloat(float64(d)/1e6, 'f', 1, 64), ".0") + " ms"
+	case d < time.Second:
+		return strconv.FormatFloat(float64(d)/1e6, 'f', 0, 64) + " ms"
+	case d < time.Minute:
+		return strings.TrimSuffix(strconv.FormatFloat(d.Seconds(), 'f', 2, 64), ".00") + " s"
+	}
+	return d.Round(100 * time.Millisecond).String() // 1m0.3s
+}
+
+// Quantile writes 0.999 as "p99.9".
+func Quantile(q float64) string {
+	return "p" + strconv.FormatFloat(math.Round(q*1e6)/1e4, 'f', -1, 64)
+}
+
+// ShellQuote quotes text for a POSIX shell.
+func ShellQuote(text string) string {
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

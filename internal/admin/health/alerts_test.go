@@ -1,0 +1,108 @@
+package health
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"nsqraft/internal/api/policy"
+)
+
+// The alerts for Prometheus are no second judge: each says what this one says in one of its
+// situations, and advises the same. The exception is how to silence a problem: a silence set in
+// nsqctl or nsqadmin does not affect an alert's expression.
+func TestAlertsSayTheSame(t *testing.T) {
+	text, err := os.ReadFile("testdata/situations.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	said := string(text)
+	const (
+		silenceAlert   = "silence this alert in Alertmanager."
+		silenceProblem = "silence this problem in nsqadmin or with `nsqctl known`."
+	)
+	for name, a := range alerts(t) {
+		if strings.Contains(a.Annotations["description"], "nsqctl known") {
+			t.Errorf("%s advises nsqctl known, which cannot resolve an alert", name)
+		}
+		advice := strings.Replace(a.Annotations["description"], silenceAlert, silenceProblem, 1)
+		if strings.HasPrefix(advice, "The label reason") { // the advice depends on the reason
+			advice = "{{}}"
+		}
+		told := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(advice))
+		if !regexp.MustCompile(told).MatchString(said) {
+			t.Errorf("%s: in no situation it is said\n%s", name, told)
+		}
+	}
+}
+
+// pattern matches what an annotation may become.
+func pattern(annotation string) string {
+	loops := regexp.MustCompile(`\{\{ range .*\{\{ end \}\}`).ReplaceAllString(annotation, "{{}} ")
+	loops = regexp.MustCompile(`\{\{ with .*\{\{ end \}\}`).ReplaceAllString(loops, "{{}}")
+	fixed := regexp.MustCompile(`\{\{.*?\}\}`).Split(loops, -1)
+	for i := range fixed {
+		fixed[i] = regexp.QuoteMeta(fixed[i])
+	}
+	return strings.Join(fixed, ".+")
+}
+
+// They begin where this one does.
+func TestAlertsHaveTheSameLimits(t *testing.T) {
+	seconds := func(d time.Duration) string { return fmt.Sprint(d.Seconds()) }
+	days := func(d time.Duration) string { return fmt.Sprintf("%d * 86400", d/(24*time.Hour)) }
+	span := func(d time.Duration) string { return regexp.MustCompile(`^\d+[hm]`).FindString(d.String()) } // of whole ones
+	all := alerts(t)
+	for name, limits := range map[string][]string{
+		"NSQElections":              {fmt.Sprint(">= ", manyElections), "[" + span(electionSpan) + ":"},
+		"NSQLookupdSlowDisk":        {">= " + seconds(fatalFsync)},
+		"NSQLookupdDiskNearlyFull":  {fmt.Sprintf("%d * clamp_min(nsqlookupd_data_path_bytes, %d), %d)", memberDiskFactor, minDataBytes, lowDiskBytes)},
+		"NSQDDiskNearlyFull":        {fmt.Sprintf("< %d >= %.1f", lowDiskBytes, lowDiskBytes/10.)},
+		"NSQDDiskFull":              {fmt.Sprintf("< %.1f", lowDiskBytes/10.)},
+		"NSQDDiskFills":             {fmt.Sprintf("%d * (", diskSoon/diskTrend), "offset " + span(diskTrend), fmt.Sprint(">= ", lowDiskBytes)},
+		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},
+		"NSQTopicPaused":            {"for " + span(longPause)},
+		"NSQChannelPaused":          {"for " + span(longPause)},
+		"NSQPolicyRemovals":         {"[" + span(removalReportedFor) + "]"},
+		"NSQQueueFull":              {"offset " + span(policy.BurstGap*time.Second)},
+		"NSQCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},
+		"NSQCertificateExpires":     {"< " + days(certificateLate)},
+	} {
+		condition := all[name].Expr + "\nfor " + all[name].For
+		for _, limit := range limits {
+			if !strings.Contains(condition, limit) {
+				t.Errorf("%s: want %q in\n%s", name, limit, condition)
+			}
+		}
+	}
+}
+
+type alert struct {
+	Alert, Expr, For    string
+	Labels, Annotations map[string]string
+}
+
+// alerts returns those of deploy/watching, by name.
+func alerts(t *testing.T) map[string]alert {
+	t.Helper()
+	text, err := os.ReadFile("../../../deploy/watching/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file struct{ Groups []struct{ Rules []alert } }
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		t.Fatal(err)
+	}
+	all := make(map[string]alert)
+	for _, g := range file.Groups {
+		for _, a := range g.Rules {
+			all[a.Alert] = a
+		}
+	}
+	return all
+}

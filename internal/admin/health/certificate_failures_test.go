@@ -1,0 +1,26 @@
+package health
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/server/tlsconfig"
+)
+
+func TestCertificateFailuresHaveTheirOwnAdvice(t *testing.T) {
+	const certificateRequired = 116
+	for _, tt := range []struct {
+		err     error
+		why, do string
+	}{
+		{&tlsconfig.RevokedError{Name: "queue2"}, "queue2 was revoked", "install a new certificate"},
+		{&net.OpError{Op: "remote error", Err: tls.AlertError(certificateRequired)}, "requires a client certificate", "--tls-cert"},
+	} {
+		if why, do := explainFailure(fmt.Errorf("get: %w", tt.err), "Start it."); !strings.Contains(why, tt.why) || !strings.Contains(do, tt.do) {
+			t.Errorf("%v: %q, %q", tt.err, why, do)
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/wire"
+)
+
+// A Channel is the health of a channel.
+type Channel struct {
+	State
+	PausedAt time.Time // see Topic.PausedAt
+}
+
+// A diagnosis is the result of the progress rule for a channel on one nsqd, or on all of its upstream
+// nsqds together.
+type diagnosis struct {
+	progress.State
+	trouble progress.Trouble
+	lasted  time.Duration
+	nsqd    string // "" if the state is estimated
+}
+
+// A survey summarizes a channel on the nsqds that respond.
+type survey struct {
+	worst    diagnosis // the first of progress.Troubles that any nsqd has, apart from NoConsumer
+	affected int       // number of nsqds with that trouble
+
+	consumers int64
+	servedFor time.Duration // longest time that any nsqd has had a consumer
+	finishing bool          // some nsqd finished messages recently
+	dropped   int64         // recently
+
+	// The nsqds that have ready messages and no consumer, and those messages.
+	unattended    []string
+	waiting       int64
+	unattendedFor time.Duration // 0 if unknown
+	leftFor       time.Duration // since the last consumer left; 0 if there was none
+	timedOut      uint64        // since the last finish
+	copied        copiedChannels
+}
+
+func (s *survey) add(d diagnosis) {
+	d.trouble, d.lasted = d.Diagnose()
+	s.consumers += d.Consumers
+	s.servedFor = max(s.servedFor, progress.Duration(d.ServedFor))
+	s.finishing = s.finishing || d.FinishRate > 0
+	s.dropped += d.Recent(d.DropRate)
+	if left := progress.Duration(d.UnservedFor); left > 0 && (s.leftFor == 0 || left < s.leftFor) {
+		s.leftFor = left
+	}
+	switch {
+	case d.trouble == progress.None:
+	case d.trouble == progress.NoConsumer:
+		s.timedOut += d.TimeoutsSinceFinish
+		if d.nsqd != "" {
+			s.unattendedFor = max(s.unattendedFor, d.lasted)
+		}
+	case d.trouble == s.worst.trouble:
+		if s.affected++; d.lasted > s.worst.lasted {
+			s.worst = d
+		}
+	case s.affected == 0 || precedes(d.trouble, s.worst.trouble):
+		s.worst, s.affected = d, 1
+	}
+}
+
+func precedes(a, b progress.Trouble) bool {
+	return slices.Index(progress.Troubles, a) < slices.Index(progress.Troubles, b)
+}
+
+// survey applies the progress rule to c on each responding nsqd.
+func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s survey) {
+	var upstream reading
+	for _, on := range c.Nodes {
+		switch {
+		case on.Node.Stale() || on.Stats.Paused:
+			continue
+		case on.Node.Measures():
+			state := on.Stats.State()
+			state.Capped = progress.Capped(on.Stats.Policy, on.Node.Clock())
+			s.add(diagnosis{State: state, nsqd: on.Node.Address})
+		default:
+			upstream.add(on.Node, on.Stats)
+		}
+		if depth := on.Stats.Depth + on.Stats.TopicDepth; on.Stats.ClientCount == 0 && depth > 0 {
+			s.unattended, s.waiting = append(s.unattended, on.Node.Address), s.waiting+depth
+			s.copied.add(c.Topic, on)
+			s.unattendedFor = max(s.unattendedFor, s.copied.oldest)
+			if !on.Node.Measures() && c.Clients > 0 {
+				upstream.depth -= on.Stats.Depth // the consumers of other nsqds cannot take these
+			}
+		}
+	}
+	if upstream.nsqds == 0 {
+		past.estimator = nil
+		return s
+	}
+	if past.estimator == nil {
+		past.estimator = newEstimator(l.view.At, upstream)
+	}
+	s.add(diagnosis{State: past.estimator.observe(l.view.At, upstream)})
+	return s
+}
+
+// channel evaluates a channel and reports at most one problem.
+func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
+	past := l.history(queueKey{c.Topic, c.Name}, c.Paused)
+	s, backlog := l.survey(c, past), c.Backlog()
+	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
+	var word string
+	switch {
+	case c.Paused:
+		word = l.pausedChannel(&p, c, past)
+	case s.affected > 0 && (s.unattended == nil || s.consumers > 0 && s.worst.trouble != progress.Stuck || precedes(s.worst.trouble, progress.NoConsumer)):
+		word = l.troubled(&p, c, &s)
+	case s.unattended != nil && s.consumers == 0:
+		word = l.noConsumer(&p, &s)
+		s.copied.explain(&p, len(s.unattended))
+	case s.unattended != nil:
+		word, p.Kind = "consumers elsewhere", "consumers-elsewhere"
+		p.What = fmt.Sprintf("Channel %s has no consumer on nsqd %s.", p.name(), format.List(s.unattended))
+		p.Why = format.Count(s.waiting, "message") + " " + format.Verb(s.waiting, "is", "are") + " queued"
+		l.undiscovered(&p, min(s.unattendedFor, s.servedFor))
+		s.copied.explain(&p, len(s.unattended))
+	}
+	out := Channel{State: calmState(c, &s, backlog), PausedAt: past.pausedAt()}
+	if p.Kind != "" {
+		out.State = State{p.Severity, false, word, p.Why}
+		p.Why = capitalize(p.Why) + "."
+		l.add(p)
+	}
+	out.State = l.channelPolicy(c, out.State)
+	return out
+}
+
+// calmState returns the state of a channel that has no problem.
+func calmState(c *clusterinfo.Channel, s *survey, backlog clusterinfo.Backlog) State {
+	switch {
+	case c.Paused:
+		return State{Note, false, "paused", "its consumers receive no messages"}
+	case len(c.Nodes) == 0:
+		return State{Fine, true, "inactive", "not on any nsqd"}
+	case c.StaleNodes == len(c.Nodes):
+		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
+	case c.StaleNodes > 0:
+		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", c.StaleNodes, len(c.Nodes))}
+	case s.dropped > 0 && (wire.Ephemeral(c.Name) || wire.Ephemeral(c.Topic)):
+		return State{Note, false, "dropping", format.Count(s.dropped, "message") + " dropped in the last minute"}
+	case c.Depth > backlogDepth:
+		return State{Note, false, "backlog", queued(c.Depth, backlog.OldestAge)}
+	case c.Clients == 0:
+		return State{Fine, true, "idle", "no consumers and no queued messages"}
+	}
+	return State{Fine, false, "ok", "no problems detected"}
+}
+
+// queued describes a backlog, with the age of its oldest message if that is known and significant.
+func queued(depth int64, age time.Duration) string {
+	text := format.Count(depth, "message") + " queued"
+	if age >= notableAge {
+		text += ", the oldest for " + format.Span(age.Round(time.Second))
+	}
+	return text
+}
+
+// noConsumer completes p for a channel that has messages and no consumer, and returns its state word.
+func (l *evaluation) noConsumer(p *Problem, s *survey) string {
+	p.Kind, p.What, p.Why = string(progress.NoConsumer), "Channel "+p.name()+" has messages and no consumer.", queued(p.Size, p.Age)
+	p.Since = l.ago(s.unattendedFor)
+	if p.Bytes >= notableBytes {
+		p.Why += " (" + format.Size(p.Bytes) + ")"
+	}
+	if s.timedOut > 0 && s.leftFor > 0 {
+		p.Why += fmt.Sprintf("; %s timed out after the last finish", format.Count(int64(s.timedOut), "message"))
+	}
+	switch {
+	case s.leftFor == 0:
+		p.Do = "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic."
+	case s.leftFor < restartGrace:
+		p.Severity, p.Do = Note, "Its last consumer has just disconnected. No action is needed if it is restarting."
+	default:
+		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, silence this problem with a limit, such as `nsqctl known --max-age`."
+	}
+	return "no consumer"
+}
+
+// troubled completes p for the worst trouble in s, and returns the channel's state word.
+func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (word string) {
+	d, name := &s.worst, p.name()
+	p.Kind, p.Since = string(d.trouble), l.ago(d.lasted)
+	switch d.trouble {
+	case progress.Crashing:
+		word, p.What = "consumers crash", "The consumers of channel "+name+" keep disconnecting."
+		p.Why = fmt.Sprintf("%d consumers disconnected with messages in flight, each within a minute of subscribing", d.Abandons)
+		p.Do = "The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash."
+	case progress.Requeuing:
+		word, p.What = "consumers fail", "The consumers of channel "+name+" are failing."
+		p.Why = d.failures("requeued", d.RequeuesSinceFinish, d.RequeueRate)
+		p.Do = "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help."
+	case progress.TimingOut:
+		word, p.What = "time-outs", "Messages of channel "+name+" are timing out."
+		p.Why = d.failures("timed out", d.TimeoutsSinceFinish, d.TimeoutRate)
+		if d.HungConsumers > 0 {
+			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s", d.HungConsumers, format.Count(d.Consumers, "consumer"), d.HungConsumer)
+		}
+		p.Do = "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout."
+	case progress.NotReady:
+		word, p.What = "not ready", "The consumers of channel "+name+" are not ready to receive messages."
+		p.Why = fmt.Sprintf("%s, and %s at RDY 0", queued(p.Size, p.Age), format.Count(d.Consumers, "consumer"))
+		p.Do = "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs."
+		if s.finishing && len(c.Nodes) > 1 && d.nsqd != "" && d.lasted < discoveryGrace {
+			p.Severity = Note // a consumer with a low max-in-flight serves its nsqds in turn
+		}
+	case progress.Poison:
+		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
+		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
+		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
+		p.Command = l.nsqctl("peek --waiting --channel="+format.Word(c.Name), c.Topic)
+	case progress.Growing:
+		word, p.What = "growing", "Channel "+name+" has a growing backlog."
+		p.Why = fmt.Sprintf("%s, growing by %.*f per second", queued(p.Size, p.Age), decimals(d.Growth), d.Growth)
+		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
+	case progress.Stuck:
+		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
+		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s", format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
+		p.Do = "This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung."
+	}
+	if d.nsqd != "" && len(c.Nodes) > 1 {
+		p.Why += fmt.Sprintf(" (measured on nsqd %s; %d of %d nsqds affected)", d.nsqd, s.affected, len(c.Nodes))
+	}
+	return word
+}
+
+// failures describes the failed deliveries of one kind: those since the last finish if there has been
+// none for a while, and otherwise the recent ones.
+func (d *diagnosis) failures(what string, sinceFinish uint64, rate float64) string {
+	n, finished, seconds := d.Recent(rate), d.Recent(d.FinishRate), d.Span
+	if sinceFinish > 0 && (finished == 0 || 2*int64(sinceFinish) > n) {
+		n, finished, seconds = int64(sinceFinish), 0, d.FailingFor
+	}
+	if d.nsqd == "" && d.LastFinish == 0 && n > 0 { // the counts may predate the first reading
+		return fmt.Sprintf("%s %s and none finished", format.Count(n, "message"), what)
+	}
+	return fmt.Sprintf("%s %s and %d finished in the last %s", format.Count(n, "message"), what, finished, format.Span(max(time.Second, progress.Duration(seconds).Round(time.Second))))
+}
+
+// decimals returns the number of decimal places that shows a rate without rounding it to 0.
+func decimals(rate float64) int {
+	if rate < 1 {
+		return 2
+	}
+	return 0
+}

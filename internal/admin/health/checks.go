@@ -1,0 +1,189 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+)
+
+// An Answer is the result of a Check.
+type Answer string
+
+const (
+	Healthy  Answer = "healthy"
+	Impaired Answer = "degraded"
+	Failing  Answer = "down"
+	Unknown  Answer = "unknown" // no problem was found, but data is missing
+)
+
+// A Check is one of the general questions about a deployment. Every problem belongs to one Check.
+type Check struct {
+	Name     string `json:"name"` // publish, discovery, progress, durability or resources
+	Title    string `json:"title"`
+	Answer   Answer `json:"state"`
+	Evidence string `json:"evidence"`
+}
+
+// checks lists the questions. kinds are the kinds of their problems, and basis returns the answer and the
+// evidence in the absence of problems.
+var checks = []struct {
+	name, title string
+	kinds       []string
+	basis       func(*evaluation) (Answer, string)
+}{
+	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused queue-full auth-fails draining versions"), (*evaluation).publishBasis},
+	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
+	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
+	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies replication-untrusted copies-left clones messages-lost messages-missing nsqd-crashed policy-removals"), (*evaluation).durabilityBasis},
+	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate policies-not-enforced"), (*evaluation).resourceBasis},
+}
+
+// Check returns the name of the check that p belongs to.
+func (p *Problem) Check() string {
+	for _, c := range checks {
+		if slices.Contains(c.kinds, p.Kind) {
+			return c.name
+		}
+	}
+	return "discovery"
+}
+
+// checks answers each question from the problems, which must be sorted. Silences do not affect the answers.
+func (l *evaluation) checks() (all []Check) {
+	for _, c := range checks {
+		answer, evidence := c.basis(l)
+		found := slices.DeleteFunc(slices.Clone(l.verdict.Problems), func(p Problem) bool { return p.Severity == Note || p.Check() != c.name })
+		if len(found) > 0 {
+			answer, evidence = map[Severity]Answer{Degraded: Impaired, Down: Failing}[found[0].Severity], found[0].What
+		}
+		if len(found) > 1 {
+			evidence += " " + format.Count(len(found)-1, "more problem") + "."
+		}
+		all = append(all, Check{c.name, c.title, answer, evidence})
+	}
+	return all
+}
+
+// countNSQDs returns the number of expected nsqds for which is returns true.
+func (l *evaluation) countNSQDs(is func(*clusterinfo.Node) bool) (count int) {
+	for _, n := range l.verdict.NSQDs {
+		if is(n) && (responds(n) || !l.delivered(n)) {
+			count++
+		}
+	}
+	return count
+}
+
+// missingData returns why the nsqds' statistics cannot support a healthy answer, or "". lacks tells
+// whether a responding nsqd omits what the check needs, which is named by what.
+func (l *evaluation) missingData(what string, lacks func(*clusterinfo.Node) bool) string {
+	stale := l.countNSQDs((*clusterinfo.Node).Stale)
+	old := l.countNSQDs(func(n *clusterinfo.Node) bool { return !n.Stale() && lacks(n) })
+	switch {
+	case stale > 0:
+		return fmt.Sprintf("%s %s not respond.", format.Count(stale, "nsqd"), format.Verb(stale, "does", "do"))
+	case l.countNSQDs(responds) == 0:
+		return "No nsqd is running."
+	case old > 0:
+		return fmt.Sprintf("%s %s not report %s.", format.Count(old, "nsqd"), format.Verb(old, "does", "do"), what)
+	}
+	return ""
+}
+
+func responds(n *clusterinfo.Node) bool   { return !n.Stale() }
+func unmeasured(n *clusterinfo.Node) bool { return !n.Measures() }
+
+func (l *evaluation) publishBasis() (Answer, string) {
+	if why := l.missingData("refused publishes", unmeasured); why != "" {
+		return Unknown, why
+	}
+	n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up })
+	if n == 0 {
+		return Unknown, "The last nsqd is exiting."
+	}
+	return Healthy, fmt.Sprintf("%s %s publishes.", format.Count(n, "nsqd"), format.Verb(n, "accepts", "accept"))
+}
+
+func (l *evaluation) discoveryBasis() (Answer, string) {
+	up := 0
+	for _, u := range l.view.Lookupds {
+		if u.State == clusterinfo.Up {
+			up++
+		}
+	}
+	if up == 0 {
+		return Unknown, "No nsqlookupd was queried successfully."
+	}
+	listed := l.countNSQDs(func(n *clusterinfo.Node) bool { return len(n.Lookupds) > 0 })
+	return Healthy, fmt.Sprintf("%s %s %s.", format.Count(up, "nsqlookupd"), format.Verb(up, "lists", "list"), format.Count(listed, "nsqd"))
+}
+
+func (l *evaluation) progressBasis() (Answer, string) {
+	estimated := l.view.At.Sub(l.judge.firstAt) >= estimateAfter
+	why := l.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter), func(n *clusterinfo.Node) bool { return !n.Measures() && !estimated })
+	if why != "" {
+		return Unknown, why
+	}
+	var active int
+	var oldest clusterinfo.Backlog
+	for _, t := range l.view.Topics {
+		for _, c := range t.Channels {
+			if len(c.Nodes) > 0 && !c.Paused {
+				active++
+				oldest.OldestAge = max(oldest.OldestAge, c.Backlog().OldestAge)
+			}
+		}
+	}
+	evidence := format.Count(active, "active channel") + " checked"
+	if oldest.OldestAge >= notableAge {
+		evidence += "; the oldest message has waited " + format.Span(oldest.OldestAge.Round(notableAge))
+	}
+	return Healthy, evidence + "."
+}
+
+func (l *evaluation) durabilityBasis() (Answer, string) {
+	if why := l.missingData("", func(*clusterinfo.Node) bool { return false }); why != "" {
+		return Unknown, why
+	}
+	if l.countNSQDs(func(n *clusterinfo.Node) bool { return ReplicationState(n).Severity == Degraded }) > 0 {
+		return Unknown, "Not every replicating nsqd has a replica in sync."
+	}
+	if n := l.countNSQDs(func(n *clusterinfo.Node) bool { return n.Replication() != nil }); n > 0 {
+		return Healthy, fmt.Sprintf("%d of %s %s a replica in sync.", n, format.Count(l.countNSQDs(responds), "nsqd"), format.Verb(n, "has", "have"))
+	}
+	return Healthy, "No nsqd is missing. Message replication is off."
+}
+
+func (l *evaluation) resourceBasis() (Answer, string) {
+	if why := l.missingData("free disk space", func(n *clusterinfo.Node) bool { return n.DiskFreeBytes < 0 }); why != "" {
+		return Unknown, why
+	}
+	running := slices.DeleteFunc(slices.Clone(l.verdict.NSQDs), (*clusterinfo.Node).Stale)
+	least := slices.MinFunc(running, func(a, b *clusterinfo.Node) int { return cmp.Compare(a.DiskFreeBytes, b.DiskFreeBytes) })
+	return Healthy, "Every nsqd has at least " + format.Size(least.DiskFreeBytes) + " of free disk space."
+}
+
+// Headline returns the overall status line for the case that no open problem needs attention. well is
+// true only if nothing serious is silenced and every check is healthy. The text has no final period.
+func (v *Verdict) Headline(known []Known) (text string, well bool) {
+	if text, well = calm(known); !well {
+		return text, false
+	}
+	if slices.ContainsFunc(v.Problems, func(p Problem) bool { return p.Kind == "no-nsqd-yet" }) {
+		return "No problems found; no nsqd is registered yet", false
+	}
+	var unknown []string
+	for _, c := range v.Checks {
+		if c.Answer == Unknown {
+			unknown = append(unknown, strings.ToLower(c.Title))
+		}
+	}
+	if unknown != nil {
+		return "No problems found; not fully checked: " + strings.Join(unknown, ", "), false
+	}
+	return text, true
+}

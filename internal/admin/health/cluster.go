@@ -1,0 +1,486 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// Quorum returns the number of voters required to elect a leader and to commit.
+func Quorum(voters int) int { return voters/2 + 1 }
+
+// Answering returns the number of reachable voters, whether or not they have a leader.
+func Answering(c *clusterinfo.Cluster) (n int) {
+	for _, m := range c.Members {
+		if m.Voter && m.Role != "unreachable" {
+			n++
+		}
+	}
+	return n
+}
+
+// Tolerance describes a failure tolerance of n members as a clause. A negative n means that the quorum
+// is lost.
+func Tolerance(n int) string {
+	switch {
+	case n < 0:
+		return "the quorum is lost"
+	case n == 0:
+		return "no further failure can be tolerated"
+	}
+	return format.Count(n, "more failure") + " can be tolerated"
+}
+
+// Slow reports whether this fsync latency is high enough to delay registrations noticeably.
+func Slow(fsync time.Duration) bool { return fsync >= slowFsync }
+
+// MemberState returns the health of a cluster member.
+func MemberState(m *clusterinfo.Member) State {
+	switch {
+	case m.Role == "unreachable":
+		return State{Degraded, false, "down", "it does not respond to the other members"}
+	case m.Role == "nonvoter":
+		return State{Degraded, false, "catching up", "it becomes a voter when it has caught up with the leader"}
+	case m.Behind, m.Lag >= behindEntries:
+		return State{Degraded, false, "behind", fmt.Sprintf("it is %d log entries behind the leader", m.Lag)}
+	case !m.Ready:
+		return State{Degraded, false, "not ready", "it is not in sync with the leader"}
+	case !m.Healthy:
+		return State{Degraded, false, "no leader", "it responds, but follows no leader"}
+	}
+	return diskState(m)
+}
+
+// diskState returns the health of a member, considering only its disk latency.
+func diskState(m *clusterinfo.Member) State {
+	switch latency, why := diskLatency(m); {
+	case latency >= fatalFsync:
+		return State{Degraded, false, "slow disk", why}
+	case latency >= slowFsync:
+		return State{Note, false, "slow disk", why}
+	}
+	return State{Fine, false, "up", ""}
+}
+
+// diskLatency returns the worse of a member's two disk measurements, and a description of it.
+func diskLatency(m *clusterinfo.Member) (time.Duration, string) {
+	latency := time.Duration(max(m.FsyncP99MS, m.SlowWriteMS) * float64(time.Millisecond))
+	if m.SlowWriteMS > m.FsyncP99MS {
+		return latency, "a write takes " + format.Span(latency)
+	}
+	return latency, "an fsync takes " + format.Span(latency) + " (p99)"
+}
+
+// members checks the cluster as reported by its members.
+func (l *evaluation) members() {
+	c := l.cluster
+	if c == nil {
+		return
+	}
+	for _, m := range c.Members {
+		l.certificate(Problem{Lookupd: m.ID}, "member "+m.ID, m.CertificateExpires)
+	}
+	switch {
+	case c.Role == "removed", c.Voters == 0, c.RecoveredBy != "" && c.Leader == "": // reported as a problem of the queried nsqlookupd
+		return
+	case c.Role == "alone":
+		p := Problem{Kind: "not-replicated", Severity: Note,
+			What: "One nsqlookupd runs without a cluster.", Why: "Its registry is lost when it exits.",
+			Do: "To tolerate one failure, run three nsqlookupds with --data-path and --initial-cluster."}
+		if n := Standalone(l.view); n > 1 {
+			p.What = fmt.Sprintf("%d nsqlookupds run without a cluster.", n)
+			p.Why = "Each has its own registry, which is lost when it exits."
+		} else if len(c.Members) > 0 {
+			p.Since = l.ago(time.Duration(c.Members[0].UptimeSeconds) * time.Second)
+		}
+		l.add(p)
+		return
+	}
+	links := l.brokenLinks(c)
+	l.leader(c, links)
+	l.reportLinks(c, links)
+	l.registries(c)
+	for _, m := range c.Members {
+		l.member(c, m, slices.ContainsFunc(links, touches(m.ID)))
+	}
+	l.elections(c)
+}
+
+// leader checks whether the cluster can commit, and how many failures it can tolerate.
+func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) {
+	if c.RecoveredBy != "" {
+		return // the missing member has forced a new cluster and must not be replaced
+	}
+	missing, apart, waiting := l.missing(c, links)
+	need, answer := Quorum(c.Voters), Answering(c)+len(apart)
+	led := c.Leader != "" && c.FailureTolerance >= 0
+	for _, id := range apart {
+		if led && !(slices.ContainsFunc(links, touches(id)) && l.reachedByAnother(c, id)) {
+			l.add(Problem{Kind: "member-down", Severity: Degraded, Lookupd: id,
+				What: fmt.Sprintf("Member %s is running, but the other members cannot reach it.", id), Why: "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
+				Do: "Members must be able to reach each other at their --raft-advertise addresses. Check for a firewall or a failed network link."})
+		}
+	}
+	for _, id := range waiting {
+		l.add(waitingMember(l.waitsToJoin(id), led))
+	}
+	switch {
+	case !led && answer >= need:
+		l.add(l.unavailable(c, answer, links))
+		if len(missing) > 0 {
+			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
+				Why: "With more members running, an election depends less on a slow one.",
+				Do:  restartOrReplace(missing)})
+		}
+	case !led:
+		l.add(Problem{Kind: "no-leader", Severity: Down,
+			What: "The nsqlookupd cluster has lost its quorum.", Why: fmt.Sprintf("%d of %d voters respond, and %d are required. %s", answer, c.Voters, need, l.serviceWithoutLeader()),
+			Do: restartOrRecover(missing)})
+	case len(missing) > 0:
+		var unheard time.Duration // longest time since the leader's last contact with a missing member
+		for _, m := range c.Members {
+			if slices.Contains(missing, m.ID) {
+				unheard = max(unheard, time.Duration(m.LastContactMS)*time.Millisecond)
+			}
+		}
+		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard),
+			What: notAnswering(missing),
+			Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
+			Do:   restartOrReplace(missing)})
+	case c.Voters == 1:
+		l.add(Problem{Kind: "one-voter", Severity: Note, What: "The cluster has one voter.", Why: "It has no fault tolerance.",
+			Do: "To tolerate one failure, start two more nsqlookupds with --join."})
+	case c.Voters == 2 && c.Whole():
+		l.add(Problem{Kind: "two-voters", Severity: Degraded, What: "The cluster has two voters.", Why: "It loses its quorum if either of them fails.",
+			Do: "Start a third nsqlookupd with --join."})
+	case c.FailureTolerance == 0 && apart == nil && waiting == nil && len(links) == 0:
+		l.add(Problem{Kind: "no-tolerance", Severity: Degraded, What: "The cluster is available, but cannot tolerate a member failure.",
+			Do: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."})
+	}
+}
+
+// unavailable returns the problem of a cluster that cannot commit, although a quorum of its voters
+// responds. answer is their number.
+func (l *evaluation) unavailable(c *clusterinfo.Cluster, answer int, links []cluster.BrokenLink) Problem {
+	p := Problem{Kind: "no-leader", Severity: Down, What: "The nsqlookupds have no leader.",
+		Why: fmt.Sprintf("%d of %d voters respond. ", answer, c.Voters), Do: awaitElection}
+	if c.Leader != "" {
+		p.What, p.Do = fmt.Sprintf("The leader %s has no working connection to a quorum.", c.Leader), repairNetwork
+		p.Why = fmt.Sprintf("%d of %d voters respond, but fewer than %d are in sync with the leader. ", answer, c.Voters, Quorum(c.Voters))
+	}
+	if len(links) > 0 {
+		p.Why += "Broken links: " + LinkNames(links) + ". "
+	}
+	p.Why += l.serviceWithoutLeader()
+	return p
+}
+
+// waitingMember returns the problem of a member that has restarted without its data and has not joined
+// again. led is true if the cluster can commit.
+func waitingMember(e *clusterinfo.WaitingError, led bool) Problem {
+	why, do := explainFailure(e, "")
+	switch {
+	case !led:
+		do = "It retries automatically, and can join once the cluster has a quorum."
+	case e.Tries():
+		do = "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members."
+	}
+	return Problem{Kind: "member-down", Severity: Degraded, Lookupd: e.NodeID,
+		What: fmt.Sprintf("Member %s is running without its data, and is waiting to join the cluster.", e.NodeID), Why: strings.TrimSpace(sentence(why)), Do: do}
+}
+
+// waitsToJoin returns the error of a running nsqlookupd that has the given node ID and no cluster, or nil.
+func (l *evaluation) waitsToJoin(id string) *clusterinfo.WaitingError {
+	for _, u := range l.view.Lookupds {
+		if e, ok := errors.AsType[*clusterinfo.WaitingError](u.Err); ok && e.NodeID == id {
+			return e
+		}
+	}
+	return nil
+}
+
+func notAnswering(missing []string) string {
+	return fmt.Sprintf("%s of the cluster %s not respond: %s.", format.Count(len(missing), "member"), format.Verb(len(missing), "does", "do"), format.List(missing))
+}
+
+func restartOrReplace(missing []string) string {
+	return "Start " + format.List(missing) + " again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`."
+}
+
+// ago returns the time d before the View. It returns the zero time (unknown) if d is not positive.
+func (l *evaluation) ago(d time.Duration) time.Time {
+	if d <= 0 {
+		return time.Time{}
+	}
+	return l.view.At.Add(-d)
+}
+
+// capitalize converts the first letter of text to upper case.
+func capitalize(text string) string {
+	if text == "" {
+		return ""
+	}
+	return strings.ToUpper(text[:1]) + text[1:]
+}
+
+// Uncommitted describes the service of members that have no quorum and serve uncommitted registrations.
+const Uncommitted = "Discovery continues: each member serves its stored registry and the nsqds connected to it. Administrative changes and failovers require a quorum."
+
+// serviceWithoutLeader describes which operations continue without a leader and which are blocked.
+func (l *evaluation) serviceWithoutLeader() string {
+	if l.cluster.ServesUncommitted {
+		return Uncommitted
+	}
+	old := ""
+	for _, u := range l.view.Lookupds {
+		if age := time.Duration(u.StaleMS) * time.Millisecond; u.State == clusterinfo.Up && age >= time.Second {
+			old = ", which is " + format.Span(age.Round(time.Second)) + " old"
+		}
+	}
+	return "Lookups are served from the stored registry" + old + "; registrations and changes require a quorum."
+}
+
+// missing returns the IDs of the members that the other members cannot reach. Members in apart respond
+// to this host, so they are running but partitioned. Members in waiting have restarted without their data
+// and have not joined again. The rest are in down.
+func (l *evaluation) missing(c *clusterinfo.Cluster, links []cluster.BrokenLink) (down, apart, waiting []string) {
+	for _, m := range c.Members {
+		runs := slices.ContainsFunc(links, touches(m.ID)) || slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool {
+			own := u.Status()
+			return own != nil && own.ClusterID == c.ClusterID && own.NodeID == m.ID
+		})
+		switch {
+		case m.Role != "unreachable":
+		case runs:
+			apart = append(apart, m.ID)
+		case l.waitsToJoin(m.ID) != nil:
+			waiting = append(waiting, m.ID)
+		default:
+			down = append(down, m.ID)
+		}
+	}
+	return down, apart, waiting
+}
+
+// member checks the replication state, disk and clock of one member. linkBroken is true if the member is an
+// end of a broken link.
+func (l *evaluation) member(c *clusterinfo.Cluster, m *clusterinfo.Member, linkBroken bool) {
+	st := MemberState(m)
+	switch {
+	case st.Word == "down", (c.Leader == "" || c.FailureTolerance < 0) && (st.Word == "no leader" || st.Word == "not ready"):
+		// Already reported for the cluster as a whole. Without a working leader, no member is ready.
+	case linkBroken && st.Word != "catching up": // the link is the cause
+	case st.Word == "slow disk": // reported below, whatever else is wrong
+	case st.Severity != Fine:
+		l.add(Problem{Kind: "member-behind", Severity: Degraded, Lookupd: m.ID,
+			What: fmt.Sprintf("Member %s is not up to date.", m.ID), Why: sentence(st.Why),
+			Do: awaitCatchUp})
+	}
+	disk := diskState(m)
+	if c.Leader == "" && (disk.Severity != Fine || m.SlowWriteMS > 0) {
+		disk.Severity = Degraded // the disk may be the reason that there is no leader
+		_, disk.Why = diskLatency(m)
+	}
+	if disk.Severity != Fine {
+		l.add(Problem{Kind: "slow-disk", Severity: disk.Severity, Lookupd: m.ID,
+			What: fmt.Sprintf("The disk of member %s is slow.", m.ID),
+			Why:  sentence(disk.Why) + "Commits and elections wait for the disks of a quorum.",
+			Do:   "Move its --data-path to a dedicated disk, or check which other processes use the disk."})
+	}
+	if skew := time.Duration(m.ClockSkewMS) * time.Millisecond; skew.Abs() > maxSkew {
+		l.add(Problem{Kind: "clock", Severity: Note, Lookupd: m.ID,
+			What: fmt.Sprintf("The clock of member %s is wrong.", m.ID),
+			Why:  fmt.Sprintf("It is off by %s. This does not affect the cluster, but makes logs of different hosts hard to compare.", format.Span(skew.Abs())),
+			Do:   "Synchronize the clocks with NTP."})
+	}
+	l.disk(Problem{Lookupd: m.ID}, "member "+m.ID, cmp.Or(m.DiskFreeBytes, -1), lowDiskLimit(m))
+}
+
+// lowDiskLimit returns the free space, in bytes, below which the disk of m is nearly full.
+func lowDiskLimit(m *clusterinfo.Member) int64 {
+	if m.DataBytes > 0 {
+		return min(lowDiskBytes, memberDiskFactor*max(m.DataBytes, minDataBytes))
+	}
+	return lowDiskBytes
+}
+
+// Advice that several checks give.
+const (
+	freeDiskSpace = "Free up space on the disk that holds its --data-path."
+	awaitCatchUp  = "The member catches up automatically once it can reach the leader. If it does not, check its log."
+	awaitElection = "A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs."
+)
+
+// restartOrRecover returns the advice for a cluster that has lost its quorum with the missing members.
+// There are none if all unavailable members run without their data.
+func restartOrRecover(missing []string) string {
+	if len(missing) == 0 {
+		return "If the waiting members' data still exists, restart them with that --data-path. Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join."
+	}
+	return "Start " + format.List(missing) + " again. If " + format.Verb(len(missing), "its disk is", "their disks are") + " lost, run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path."
+}
+
+// NotReady explains why the member that reported c rejects lookups. why is a clause, and do is the
+// suggested fix.
+func NotReady(c *clusterinfo.Cluster) (why, do string) {
+	var full, missing []string
+	for _, m := range c.Members {
+		switch {
+		case m.Role == "unreachable" && m.Voter:
+			missing = append(missing, m.ID)
+		case m.DiskFreeBytes > 0 && m.DiskFreeBytes < lowDiskLimit(m)/10 && (c.Leader == "" || m.ID == c.NodeID || m.ID == c.Leader):
+			full = append(full, m.ID)
+		}
+	}
+	switch {
+	case c.RecoveredBy != "" && c.Leader == "":
+		return "the cluster was recovered without " + c.NodeID + " and now runs at " + c.RecoveredBy, joinRecovered
+	case len(full) == 1:
+		return "the disk of member " + full[0] + " is full or nearly full", freeDiskSpace
+	case len(full) > 1:
+		return "the disk of each of the members " + format.List(full) + " is full or nearly full", freeDiskSpace
+	case c.Leader != "":
+		return "member " + c.NodeID + " has not caught up with the leader since it was started", awaitCatchUp
+	case len(missing) > 0 && Answering(c) < Quorum(c.Voters):
+		return "member " + c.NodeID + " cannot reach a quorum", restartOrRecover(missing)
+	}
+	return "the cluster has no leader", awaitElection
+}
+
+// disk reports a problem if fewer than little bytes are free. p identifies the daemon, and of names it
+// in the text. A negative free means unknown.
+func (l *evaluation) disk(p Problem, of string, free, little int64) {
+	if free < 0 || free >= little {
+		return
+	}
+	p.Kind, p.Severity = "little-disk", Degraded
+	p.What = fmt.Sprintf("The disk of %s is nearly full.", of)
+	p.Why = format.Size(free) + " are free. When the disk is full, writes are rejected."
+	p.Do = freeDiskSpace
+	if free < little/10 {
+		p.Severity = Down
+	}
+	if free < diskBlock {
+		p.What, p.Why = fmt.Sprintf("The disk of %s is full.", of), "Writes that need disk space are rejected."
+	}
+	l.add(p)
+}
+
+// certificate reports a problem if a daemon's earliest certificate expiry is near or past. p
+// identifies the daemon, and of names it in the text. expires is in Unix seconds; 0 means no
+// certificate.
+func (l *evaluation) certificate(p Problem, of string, expires int64) {
+	at := time.Unix(expires, 0).UTC()
+	left := at.Sub(l.view.At)
+	if expires == 0 || left >= certificateSoon {
+		return
+	}
+	p.Kind, p.Severity = "certificate", Note
+	p.What = fmt.Sprintf("A certificate of %s expires soon.", of)
+	p.Why = fmt.Sprintf("It is valid until %s. After that, clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
+	p.Do = "Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it."
+	switch {
+	case left <= 0:
+		p.Severity, p.What = Down, fmt.Sprintf("A certificate of %s has expired.", of)
+		p.Why = fmt.Sprintf("It was valid until %s. Clients that verify it cannot connect.", at.Format("2006-01-02 15:04 MST"))
+	case left < certificateLate:
+		p.Severity = Degraded
+	}
+	l.add(p)
+}
+
+// elections reports a problem if leader elections are too frequent.
+func (l *evaluation) elections(c *clusterinfo.Cluster) {
+	j := l.judge
+	if c.Leader != "" {
+		if j.term != 0 && c.Term > j.term {
+			// Terms without a leader also count, because each had an election.
+			for range min(c.Term-j.term, manyElections) {
+				j.electionTimes = append(j.electionTimes, l.view.At)
+			}
+		}
+		j.term = c.Term
+	}
+	j.electionTimes = slices.DeleteFunc(j.electionTimes, func(at time.Time) bool { return l.view.At.Sub(at) > electionSpan })
+	reigns := slices.Clone(j.electionTimes)
+	for _, handed := range j.transfers {
+		if i := slices.IndexFunc(reigns, func(at time.Time) bool { return at.Sub(handed).Abs() <= transferTolerance }); i >= 0 {
+			reigns = slices.Delete(reigns, i, i+1)
+		}
+	}
+	if n := len(reigns); n >= manyElections && n > len(c.Members) {
+		l.add(Problem{Kind: "elections", Severity: Degraded,
+			What: "The nsqlookupd cluster has frequent leader elections.",
+			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", format.Count(n, "election"), format.Span(electionSpan)),
+			Do:   "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."})
+	}
+}
+
+// Registry compares the members' registries, which must be identical at the same log index. It
+// describes the result for the newest index that more than one member has applied. text is empty if no
+// member reports a hash. differ is true if two registries diverge, and whole is true if all members'
+// registries are known to be identical.
+func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
+	hashes := make(map[uint64]string)
+	var indexes []uint64
+	same, newest, compared := uint64(0), uint64(0), 0
+	for _, m := range c.Members {
+		if m.Role == "unreachable" || m.RegistryHash == "" {
+			continue
+		}
+		switch m.Registry {
+		case "differs":
+			return fmt.Sprintf("REGISTRIES DIFFER: member %s diverges at index %d.", m.ID, m.AppliedIndex), true, false
+		case "same":
+			if MemberState(m).Word != "behind" {
+				compared++
+			}
+		}
+		h, ok := hashes[m.AppliedIndex]
+		switch {
+		case ok && h != m.RegistryHash:
+			return fmt.Sprintf("REGISTRIES DIFFER at index %d.", m.AppliedIndex), true, false
+		case ok:
+			same = max(same, m.AppliedIndex)
+		}
+		hashes[m.AppliedIndex] = m.RegistryHash
+		indexes = append(indexes, m.AppliedIndex)
+		newest = max(newest, m.AppliedIndex)
+	}
+	short := func(index uint64) string { return hashes[index][:min(8, len(hashes[index]))] }
+	switch {
+	case len(indexes) == 0:
+		return "", false, false
+	case len(indexes) == 1:
+		return fmt.Sprintf("Registry at index %d (%s).", newest, short(newest)), false, len(c.Members) == 1
+	case compared == len(c.Members):
+		common := slices.Min(indexes) // the newest index that all members have applied
+		return fmt.Sprintf("Registry identical at index %d (%s).", common, short(common)), false, true
+	case same == 0:
+		return fmt.Sprintf("Registries at index %d to %d.", slices.Min(indexes), newest), false, false
+	}
+	alike := 0
+	for _, index := range indexes {
+		if index == same {
+			alike++
+		}
+	}
+	if alike < len(c.Members) {
+		return fmt.Sprintf("Registry identical on %d of %d at index %d (%s).", alike, len(c.Members), same, short(same)), false, false
+	}
+	return fmt.Sprintf("Registry identical at index %d (%s).", same, short(same)), false, true
+}
+
+func (l *evaluation) registries(c *clusterinfo.Cluster) {
+	if _, differ, _ := Registry(c); differ {
+		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
+			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path."})
+	}
+}

@@ -1,0 +1,55 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+)
+
+// defaultLookupd is the address that nsqctl uses without --lookupd-http-address.
+const defaultLookupd = "127.0.0.1:4161"
+
+// nsqctl returns a shell command line that runs an nsqctl command against this deployment. It quotes
+// args, but not command. It omits an nsqlookupd address that contains credentials.
+func (l *evaluation) nsqctl(command string, args ...string) string {
+	var flag []string
+	if i := slices.IndexFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }); i >= 0 {
+		if address := l.view.Lookupds[i].Address; address != defaultLookupd && !strings.Contains(address, "@") {
+			flag = []string{format.Word("--lookupd-http-address=" + address)}
+		}
+	}
+	words := make([]string, len(args))
+	for i, arg := range args {
+		words[i] = format.Word(arg)
+	}
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		return strings.Join(slices.Concat([]string{"nsqctl", command}, flag, []string{"--"}, words), " ")
+	}
+	return strings.Join(slices.Concat([]string{"nsqctl", command}, words, flag), " ")
+}
+
+// defaultCommand returns the command that fixes p, if one does so without losing messages, and
+// otherwise the command that shows its details.
+func (l *evaluation) defaultCommand(p *Problem) string {
+	verb := "describe"
+	if strings.Contains(p.Kind, "paused") {
+		verb = "unpause"
+	}
+	switch {
+	case p.Channel != "":
+		return l.nsqctl("channel "+verb, p.Topic, p.Channel)
+	case p.Topic != "":
+		return l.nsqctl("topic "+verb, p.Topic)
+	case p.Kind == "no-copies":
+		return l.nsqctl("nsqd copies")
+	case p.Kind == "nsqd-gone", p.Subject() == "nsqds":
+		return l.nsqctl("nsqd ls")
+	case p.NSQD != "" && l.view.Node(p.NSQD) != nil && !l.view.Node(p.NSQD).Stale():
+		return l.nsqctl("nsqd describe", p.NSQD)
+	case p.NSQD == "" && Replicated(l.view):
+		return l.nsqctl("cluster status")
+	}
+	return l.nsqctl("doctor")
+}

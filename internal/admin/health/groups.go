@@ -1,0 +1,109 @@
+package health
+
+import (
+	"fmt"
+
+	"nsqraft/internal/admin/format"
+)
+
+// groupSummaries maps a problem kind to the summary of a group, which follows the number of problems. Other
+// kinds are never grouped.
+var groupSummaries = map[string]string{
+	"no-channel":            "topics have messages and no channel",
+	"no-room":               "topics lack the disk space to copy their messages to their channels",
+	"no-consumer":           "channels have messages and no consumer",
+	"consumers-crash":       "channels have consumers that keep disconnecting",
+	"poison":                "channels have messages that fail repeatedly",
+	"publishes-refused":     "nsqds are refusing publishes",
+	"queue-full":            "queues are rejecting publishes",
+	"dead-letters":          "topics hold dead letters",
+	"dead-letters-blocked":  "queues cannot move their dead letters",
+	"policy-removals":       "queues had messages removed or rejected by a policy",
+	"policies-not-enforced": "nsqds do not enforce the current policies",
+	"replication-untrusted": "nsqds do not use the registry for message replication",
+	"auth-fails":            "nsqds have clients that fail to authenticate",
+	"consumers-fail":        "channels have failing consumers",
+	"time-outs":             "channels have messages that time out",
+	"not-ready":             "channels have consumers that are not ready to receive messages",
+	"stuck":                 "channels have consumers that do not finish any messages",
+	"grows":                 "channels have a growing backlog",
+	"consumers-elsewhere":   "channels have no consumer on some nsqds",
+	"channel-elsewhere":     "topics have no channel on some nsqds",
+	"topic-paused":          "topics are paused",
+	"paused":                "channels are paused",
+	"registry-only":         "channels are in the registry, but not on any nsqd",
+	"topic-unlisted":        "topics are on nsqds for which the registry does not list them",
+	"nsqd-silent":           "nsqds do not respond",
+	"nsqd-not-reached-here": "nsqds are registered, but have never been reachable from this host",
+	"nsqd-gone":             "nsqds are down and may hold undelivered messages",
+	"unregistered":          "nsqds are running, but are not registered with any nsqlookupd",
+	"little-disk":           "disks are nearly full",
+}
+
+// minGroupSize is the minimum number of problems in a group.
+const minGroupSize = 4
+
+// Grouped combines problems with the same kind, severity and advice into one Group if there are at
+// least minGroupSize of them. Such a group has no subject, and its Members are the original problems.
+// Every other problem becomes a Group of its own.
+func Grouped(problems []Problem) []Group {
+	type kind struct {
+		name     string
+		severity Severity
+		do       string
+	}
+	of := make(map[kind][]Problem)
+	for _, p := range problems {
+		k := kind{p.Kind, p.Severity, p.Do}
+		of[k] = append(of[k], p)
+	}
+	var groups []Group
+	for _, p := range problems {
+		k := kind{p.Kind, p.Severity, p.Do}
+		list := of[k]
+		switch {
+		case list == nil: // already added as a group
+		case len(list) < minGroupSize || groupSummaries[p.Kind] == "":
+			groups = append(groups, Group{Problem: p})
+		default:
+			groups = append(groups, together(list))
+			of[k] = nil
+		}
+	}
+	return groups
+}
+
+// A Group is a single problem, or a summary of several similar problems.
+type Group struct {
+	Problem
+	Members []Problem // nil for a single problem
+}
+
+func together(list []Problem) Group {
+	first := list[0]
+	g := Group{Members: list, Problem: Problem{Kind: first.Kind, Severity: first.Severity, Do: first.Do, Command: first.Command, Since: first.Since, Older: first.Older}}
+	var names []string
+	for _, p := range list {
+		g.Size += p.Size
+		if p.Since.Before(g.Since) {
+			g.Since, g.Older = p.Since, p.Older
+		}
+		names = append(names, p.name())
+	}
+	g.What = fmt.Sprintf("%d %s.", len(list), groupSummaries[first.Kind])
+	g.Why = format.List(names) + "."
+	return g
+}
+
+// name returns the name of the subject, without a prefix such as "topic".
+func (p *Problem) name() string {
+	switch {
+	case p.Channel != "":
+		return p.Topic + " / " + p.Channel
+	case p.Topic != "":
+		return p.Topic
+	case p.NSQD != "":
+		return p.NSQD
+	}
+	return p.Lookupd
+}

@@ -1,0 +1,240 @@
+// Package health implements the health checks of an NSQ deployment. For each problem it reports what is
+// wrong, since when, why it matters and how to fix it. nsqadmin and nsqctl display these results, also
+// as JSON, and have no health rules of their own.
+//
+// The problems answer five general questions, the Checks. Most follow from the measurements that nsqd
+// reports (see package progress), so a single View gives the same verdict as a long series. A Judge keeps
+// history only for what no daemon reports: the progress of upstream nsqds, disk trends, elections and
+// messages lost across a restart.
+//
+// Files:
+//
+//	checks.go       the five questions; limits.go: thresholds and their rationale
+//	cluster.go      members of the lookup cluster; lookupds.go: their reachability from this host;
+//	                links.go: broken links between them
+//	names.go        channels that only the registry has, and topics that it lacks
+//	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
+//	                losses.go: messages lost across a restart
+//	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
+//	                pauses.go: paused queues; policies.go: queue policies; trust.go: nsqds that distrust the registry
+//	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
+//	drill.go        a running nsqdrill
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+)
+
+// A Severity is the impact of a problem.
+type Severity string
+
+const (
+	Fine     Severity = "ok"
+	Note     Severity = "note"     // informational; no action is required
+	Degraded Severity = "degraded" // the system works partially or with reduced redundancy
+	Down     Severity = "down"     // a function is unavailable, or messages are unreachable
+)
+
+// Rank orders severities: a worse severity has a higher rank. An unknown severity has rank -1.
+func (s Severity) Rank() int { return slices.Index([]Severity{Fine, Note, Degraded, Down}, s) }
+
+// A Problem is one finding of the health checks.
+type Problem struct {
+	Kind     string // stable identifier, such as "no-consumer"
+	Severity Severity
+
+	// The subject of the problem. If all are empty, the subject is the nsqlookupd cluster.
+	Topic, Channel string
+	NSQD           string // HTTP address
+	Lookupd        string // member ID or HTTP address
+
+	What    string        // summary: one sentence that does not change while the problem lasts
+	Why     string        // current evidence and consequences; may be empty
+	Do      string        // suggested fix
+	Command string        // complete shell command that fixes the problem or shows its details
+	Since   time.Time     // when the problem began, or was first seen
+	Older   bool          // the problem existed in the first View, so it may have begun before Since
+	Size    int64         // number of affected messages; among equally ranked problems, larger ones sort first
+	Bytes   int64         // size of the affected backlog, which ranks before Size; 0 if unknown
+	Age     time.Duration // of the oldest affected message; 0 if unknown
+}
+
+// ID returns a key that is stable while the problem lasts. Silences are stored under this key.
+func (p *Problem) ID() string {
+	return strings.Join([]string{p.Kind, p.Topic, p.Channel, p.NSQD, p.Lookupd}, "|")
+}
+
+// Subject returns the problem's subject as text, such as "topic orders" or "cluster".
+func (p *Problem) Subject() string {
+	switch {
+	case p.Channel != "":
+		return "channel " + p.Topic + "/" + p.Channel
+	case p.Topic != "":
+		return "topic " + p.Topic
+	case p.NSQD != "":
+		return "nsqd " + p.NSQD
+	case p.Lookupd != "":
+		return "nsqlookupd " + p.Lookupd
+	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind):
+		return "nsqds"
+	}
+	return "cluster"
+}
+
+// A State is the health of a daemon, topic or channel: a short label (Word) and its explanation (Why).
+// An idle subject has Severity Fine and Idle set.
+type State struct {
+	Severity Severity
+	Idle     bool
+	Word     string
+	Why      string
+}
+
+// A Verdict is the result of the health checks for one View.
+type Verdict struct {
+	At       time.Time
+	Problems []Problem // most severe first
+	Checks   []Check
+	Topics   []Topic // parallel to View.Topics
+	// NSQDs are the entries of View.Nodes that are running or expected to run. It omits nsqds that
+	// left as planned, returned at another address, or are silenced as permanently lost.
+	NSQDs []*clusterinfo.Node
+}
+
+// Severity returns the severity of the worst problem, or Fine if there is none.
+func (v *Verdict) Severity() Severity {
+	if len(v.Problems) == 0 {
+		return Fine
+	}
+	return v.Problems[0].Severity
+}
+
+// A Judge produces Verdicts. The zero value is ready to use. It is safe for concurrent use.
+type Judge struct {
+	mu        sync.Mutex
+	view      *clusterinfo.View // the View that verdict was computed from
+	verdict   *Verdict
+	firstAt   time.Time               // time of the first View
+	began     map[string]problemStart // start of each problem, by problem ID
+	histories map[queueKey]*queueHistory
+	disks     map[string]disk
+	drains    map[string]drain
+	// By nsqd address: the last reported message counts, and losses detected after a restart.
+	counters      map[string]nsqdCounters
+	lost          map[string]loss
+	term          uint64                    // Raft term of the last leader seen
+	electionTimes []time.Time               // start times of recent terms, see elections
+	transfers     []time.Time               // see HandedOn
+	pauses        map[queueKey]time.Time    // see PausedBy
+	silences      map[string]Notice         // see Noticed
+	unlisted      map[topicOnNSQD]time.Time // when each was first seen; see Unsettled
+}
+
+// HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
+// elections do not count as a problem. Each call replaces the previous list.
+func (j *Judge) HandedOn(at []time.Time) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.transfers = at
+}
+
+// Noticed sets the current silences, by problem ID. Look still reports silenced problems. However, a
+// silenced "nsqd-gone" problem of an nsqd without recorded stats no longer marks topics as "partly
+// known". Each call replaces the previous map.
+func (j *Judge) Noticed(notices map[string]Notice) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.silences = notices
+}
+
+// Look returns the verdict for v. If v is the previous View or an older one, it returns the cached
+// verdict.
+func (j *Judge) Look(v *clusterinfo.View) *Verdict {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.verdict != nil && (j.view == v || v.At.Before(j.view.At)) {
+		return j.verdict
+	}
+	l := &evaluation{judge: j, view: v, verdict: &Verdict{At: v.At}}
+	if j.firstAt.IsZero() {
+		j.firstAt = v.At
+	}
+	l.cluster, _ = v.Cluster()
+	l.lookupds()
+	l.members()
+	l.runningDrill()
+	l.nsqds()
+	l.topics()
+	l.unlistedTopics()
+	l.setStartTimes()
+	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
+	})
+	l.verdict.Checks = l.checks()
+	j.view, j.verdict = v, l.verdict
+	return l.verdict
+}
+
+// subjectRank orders problems of equal severity: cluster and nsqlookupds first, then nsqds, then topics. A
+// failed daemon often explains the problems of topics.
+func (p *Problem) subjectRank() int {
+	switch {
+	case p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
+		return 1
+	case p.Topic != "":
+		return 2
+	case p.Kind == "no-nsqd", p.Kind == "all-draining":
+		return -1
+	case p.NSQD != "":
+		return 1
+	}
+	return 0
+}
+
+// An evaluation holds the state of one evaluation of a View.
+type evaluation struct {
+	judge            *Judge
+	view             *clusterinfo.View
+	cluster          *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
+	verdict          *Verdict
+	unknownNSQDs     []string                      // cached result of evaluation.unknown
+	histories        map[queueKey]*queueHistory    // of the queues in view
+	deadLetterTopics map[string][]deadLetterSource // see findDeadLetterTopics
+}
+
+func (l *evaluation) add(p Problem) {
+	if p.Command == "" {
+		p.Command = l.defaultCommand(&p)
+	}
+	l.verdict.Problems = append(l.verdict.Problems, p)
+}
+
+// A problemStart holds the Since and Older values of a problem.
+type problemStart struct {
+	at    time.Time
+	older bool
+}
+
+// setStartTimes sets Since and Older of each problem. It keeps the values of the previous evaluation, so that
+// they are stable while the problem lasts.
+func (l *evaluation) setStartTimes() {
+	began := make(map[string]problemStart, len(l.verdict.Problems))
+	for i := range l.verdict.Problems {
+		p := &l.verdict.Problems[i]
+		first, ok := l.judge.began[p.ID()]
+		switch {
+		case ok && (p.Since.IsZero() || p.Since.Sub(first.at).Abs() < startTolerance):
+			p.Since, p.Older = first.at, first.older
+		case p.Since.IsZero():
+			p.Since, p.Older = l.view.At, l.judge.view == nil
+		}
+		began[p.ID()] = problemStart{p.Since, p.Older}
+	}
+	l.judge.began = began
+}

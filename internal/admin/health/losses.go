@@ -1,0 +1,112 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+)
+
+// A nsqdCounters holds the counters of an nsqd from one stats response.
+type nsqdCounters struct {
+	start, finished int64 // start time in Unix seconds; number of finished messages
+	dropped         int64 // messages that were removed without being finished
+	removed         int64 // messages that a policy removed
+	left            int64 // messages that should survive a restart, which excludes ephemeral queues and copied channels
+	calm            bool  // no message was finished or removed by a policy since the previous response
+}
+
+// A loss records messages that were missing after an nsqd restarted.
+type loss struct {
+	at       time.Time // time of the restart
+	before   time.Time // time of the previous start; equals at for a loss taken from the registry
+	messages int64
+}
+
+// recordedLosses returns the losses that other observers recorded in the registry, by nsqd address.
+func (l *evaluation) recordedLosses() map[string]loss {
+	told := make(map[string]loss)
+	if l.cluster != nil {
+		for _, lost := range l.cluster.Lost {
+			told[lost.NSQD] = loss{lost.Since, lost.Since, lost.Messages}
+		}
+	}
+	return told
+}
+
+// losses reports nsqds that have fewer messages after a restart. It detects a loss only if the nsqd
+// finished no message between its last two responses before the restart. Otherwise consumers may have
+// finished the missing messages. The same holds for messages that a policy removes.
+func (l *evaluation) losses() {
+	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
+	for _, n := range l.view.Nodes {
+		before, known := l.judge.counters[n.Address]
+		if gone := l.judge.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
+			lost[n.Address] = gone
+		}
+		if n.Stale() || n.Stats == nil {
+			if known {
+				accounts[n.Address] = before
+			}
+			continue
+		}
+		now := nsqdCounters{start: n.Stats.StartTime, finished: n.Finished, left: n.Stats.Left() - inCopies(n.Stats)}
+		now.dropped, now.removed = droppedMessages(n)
+		now.calm = known && now.start == before.start && now.finished == before.finished && now.removed == before.removed
+		accounts[n.Address] = now
+		if missing := before.left - now.left - now.finished - now.dropped; now.start > before.start && before.calm && missing > 0 {
+			lost[n.Address] = loss{time.Unix(now.start, 0), time.Unix(before.start, 0), missing}
+		}
+		if other, ok := told[n.Address]; ok && !other.at.Before(lost[n.Address].at) {
+			lost[n.Address] = other
+		}
+		if gone, ok := lost[n.Address]; ok && !l.failedOverSince(n.Address, gone.before) {
+			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
+				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
+				Why:  format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
+				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`."})
+		}
+	}
+	l.judge.counters, l.judge.lost = accounts, lost
+}
+
+// inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a
+// channel, also at its start, when the registry no longer lists it.
+func inCopies(s *clusterinfo.NodeStats) (messages int64) {
+	for _, t := range s.Topics {
+		for _, c := range t.Channels {
+			if c.Copied && !wire.Ephemeral(t.Name) {
+				messages += c.Unfinished()
+			}
+		}
+	}
+	return messages
+}
+
+// failedOverSince reports whether a replica took over the messages of the nsqd at address at or after
+// since. In that case, the missing messages are being delivered and are not lost.
+func (l *evaluation) failedOverSince(address string, since time.Time) bool {
+	return l.cluster != nil && slices.ContainsFunc(slices.Concat(l.cluster.Taken, l.cluster.Returned), func(c cluster.Copy) bool {
+		return c.NSQD == address && !c.Since.Before(since)
+	})
+}
+
+// droppedMessages returns the number of messages that left the queues of n without being finished since
+// it started, and how many of them a policy removed.
+func droppedMessages(n *clusterinfo.Node) (dropped, byPolicy int64) {
+	for _, t := range n.Stats.Topics {
+		dropped += removedBy(t.Policy)
+		byPolicy += removedBy(t.Policy)
+		for _, c := range t.Channels {
+			byPolicy += removedBy(c.Policy)
+			if c.Progress != nil {
+				dropped += int64(c.Progress.Dropped) // includes the policy's
+			}
+		}
+	}
+	return dropped, byPolicy
+}

@@ -1,0 +1,545 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// NSQDState returns the health of an nsqd at the given time.
+func NSQDState(n *clusterinfo.Node, at time.Time) State {
+	why, elsewhere := failedLocally(n)
+	last := func() string { return "last response " + format.Span(at.Sub(n.StatsAt)) + " ago" }
+	switch {
+	case !n.GoneSince.IsZero() && n.Stale():
+		return State{Fine, true, "gone", "not registered with any nsqlookupd for " + format.Span(at.Sub(n.GoneSince))}
+	case n.Stale() && clusterinfo.Answered(n.Err):
+		st := State{Down, false, "wrong answer", reason(n.Err)}
+		if n.State == clusterinfo.Suspect {
+			st.Severity = Degraded
+		}
+		return st
+	case n.State == clusterinfo.Down && n.StatsAt.IsZero() && len(n.Lookupds) == 0:
+		return State{Down, false, "unreachable", "has never responded"}
+	case n.State == clusterinfo.Down && elsewhere:
+		return State{Degraded, false, "unreachable", why}
+	case n.State == clusterinfo.Down && n.StatsAt.IsZero():
+		return State{Down, false, "unreachable", "has not responded since it was first polled"}
+	case n.State == clusterinfo.Suspect && n.StatsAt.IsZero():
+		return State{Degraded, false, "suspect", "has not responded yet"}
+	case n.State == clusterinfo.Down:
+		return State{Down, false, "down", last()}
+	case n.State == clusterinfo.Suspect:
+		return State{Degraded, false, "suspect", last()}
+	case n.State == clusterinfo.Draining:
+		return State{Note, false, "draining", "it rejects publishes and delivers its remaining messages"}
+	case n.State == clusterinfo.Unknown:
+		return State{Fine, true, "unknown", "not polled yet"}
+	case unhealthy(n):
+		return State{Down, false, "unhealthy", n.Stats.Health}
+	}
+	return State{Fine, false, "up", "responds in " + format.Span(n.RoundTrip)}
+}
+
+// failedLocally reports whether the request to n failed for a reason that may be local to this host, such
+// as an unresolvable name or an untrusted certificate, and returns that reason. The nsqd is connected
+// to an nsqlookupd, so consumers may still reach it, for example from inside a container network.
+func failedLocally(n *clusterinfo.Node) (why string, ok bool) {
+	why, do := explainFailure(n.Err, "")
+	return why, do != ""
+}
+
+func unhealthy(n *clusterinfo.Node) bool {
+	return n.Stats != nil && n.Stats.Health != "" && n.Stats.Health != "OK"
+}
+
+// remainingMessages returns the number of messages on n at its last response. known is false if n has never
+// responded.
+func remainingMessages(n *clusterinfo.Node) (messages int64, known bool) {
+	if n.Stats == nil {
+		return 0, false
+	}
+	return n.Stats.Left(), true
+}
+
+// nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
+func (l *evaluation) nsqds() {
+	versions := make(map[string]int)
+	disks := make(map[string]disk)
+	l.drains()
+	l.losses()
+	for _, n := range l.view.Nodes {
+		if !n.Stale() && n.Version != "" {
+			versions[n.Version]++
+		}
+		l.nsqd(n)
+		l.filling(n, disks)
+		l.unenforced(n)
+		l.untrustedReplication(n)
+		if !l.departed(n) {
+			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
+		}
+	}
+	l.undeliveredReplicas()
+	l.judge.disks = disks
+	l.noNSQD()
+	l.allDraining()
+	l.clones()
+	if l.cluster != nil {
+		for _, n := range l.cluster.Namesakes {
+			l.add(Problem{Kind: "namesakes", Severity: Degraded, NSQD: n.Address,
+				What: fmt.Sprintf("Several nsqds advertise the address %s: %s.", n.Address, format.List(n.NSQDs)),
+				Why:  "Consumers find only one of them.",
+				Do:   "Give each nsqd a unique --broadcast-address or unique ports."})
+		}
+	}
+	if len(versions) > 1 {
+		var names []string
+		for _, version := range slices.Sorted(maps.Keys(versions)) {
+			names = append(names, fmt.Sprintf("%s on %s", version, format.Count(versions[version], "nsqd")))
+		}
+		l.add(Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions.", Why: format.List(names) + ".", Do: "This is expected during an upgrade. Upgrade the remaining nsqds."})
+	}
+}
+
+// departed reports whether n is no longer expected: it left gracefully without remaining messages, handed
+// them over, returned at another address, or is silenced as permanently lost.
+func (l *evaluation) departed(n *clusterinfo.Node) bool {
+	if n.GoneSince.IsZero() {
+		return false
+	}
+	left, known := remainingMessages(n)
+	switch notice := l.judge.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
+	case l.moved(n), notice.permanent() && l.isSilenced(n):
+		return true
+	case l.delivered(n):
+		return latestCopy(n.Address, l.cluster.Taken).HandedOver
+	}
+	return n.Stale() && known && !l.absent(n) && (left == 0 || l.drained(n, left))
+}
+
+// exiting reports whether n may be in the middle of a graceful exit. It and the nsqlookupds are polled at
+// different times, so for a moment it can appear unregistered but running, or registered but stopped.
+func (l *evaluation) exiting(n *clusterinfo.Node) bool {
+	if n.GoneSince.IsZero() {
+		return len(n.Lookupds) > 0 && n.Stats != nil && errors.Is(n.Err, syscall.ECONNREFUSED) && l.view.At.Sub(n.StatsAt) < exitGrace
+	}
+	return !n.Stale() && n.TCPPort != 0 && l.view.At.Sub(n.GoneSince) < exitGrace // the port is known if it was listed
+}
+
+// absent reports whether the registry records that n disconnected without announcing an empty exit.
+func (l *evaluation) absent(n *clusterinfo.Node) bool {
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool { return a.NSQD == n.Address })
+}
+
+// nameLargestQueue adds to p, a problem of the disk of n, the topic or channel that uses most of it.
+func (l *evaluation) nameLargestQueue(p *Problem, n *clusterinfo.Node) {
+	if !n.Measures() {
+		return
+	}
+	var largest Problem
+	for _, t := range n.Stats.Topics {
+		if t.Progress != nil && t.Progress.DiskBytes > largest.Bytes {
+			largest = Problem{Topic: t.Name, Bytes: t.Progress.DiskBytes}
+		}
+		for _, c := range t.Channels {
+			if c.Progress != nil && c.Progress.DiskBytes > largest.Bytes {
+				largest = Problem{Topic: t.Name, Channel: c.Name, Bytes: c.Progress.DiskBytes}
+			}
+		}
+	}
+	if largest.Bytes >= notableBytes {
+		p.Why += fmt.Sprintf(" Its largest queue is %s, with %s.", largest.Subject(), format.Size(largest.Bytes))
+		p.Command = l.defaultCommand(&largest)
+	}
+}
+
+func (l *evaluation) moved(n *clusterinfo.Node) bool {
+	return !n.GoneSince.IsZero() && slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return moved(n, o) })
+}
+
+func (l *evaluation) nsqd(n *clusterinfo.Node) {
+	switch {
+	case l.moved(n), l.exiting(n):
+		return
+	case !n.GoneSince.IsZero() && n.Stale():
+		l.gone(n)
+		return
+	case n.Stale() && n.State != clusterinfo.Unknown:
+		l.unresponsive(n)
+		return
+	case n.State == clusterinfo.Unknown:
+		return
+	}
+	add := func(kind, what, why, do string) {
+		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
+	}
+	if unhealthy(n) {
+		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
+			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "The usual cause is a failed write to its --data-path. Check its disk and its log."})
+	}
+	missing := len(l.view.Lookupds) - len(n.Lookupds)
+	switch {
+	case n.State == clusterinfo.Draining:
+		left, _ := remainingMessages(n)
+		l.add(Problem{Kind: "draining", Severity: Note, NSQD: n.Address, Size: left,
+			What: fmt.Sprintf("nsqd %s is draining.", n.Address), Why: format.Count(left, "message") + " left.", Do: "No action is needed. It rejects publishes, and exits when consumers have finished its messages."})
+	case len(n.Lookupds) == 0 && len(l.view.Lookupds) > 0:
+		add("unregistered", "is running, but is not registered with any nsqlookupd.", "Consumers cannot discover it.", "Check its log, and check that its --lookupd-tcp-address lists members of the cluster.")
+	case clusterinfo.Orphaned(l.cluster, n):
+		add("orphaned", "is not connected to any running nsqlookupd.", "Its registrations will expire soon, and new consumers will not discover it.",
+			"Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
+	case missing > 0 && !Replicated(l.view):
+		add("partly-registered", "is not registered with all nsqlookupds.", "Consumers that query only the other nsqlookupds cannot discover it.",
+			"Give it a --lookupd-tcp-address for every nsqlookupd.")
+	}
+	if n.Full {
+		add("nsqd-full", "has reached its connection limit.", "All connections allowed by --max-connections are in use, so new clients must wait.", "Raise its --max-connections, or find the clients that open so many connections.")
+	}
+	if n.Deaf {
+		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
+	}
+	l.unreplicated(n)
+	l.missingMessages(n)
+	l.refusals(n)
+	l.crashes(n)
+	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
+	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
+		l.nameLargestQueue(&l.verdict.Problems[last], n)
+	}
+	l.certificate(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.CertificateExpires)
+}
+
+// undeliveredReplicas reports replicated messages that are not being delivered because a different nsqd now
+// uses their primary's address, or because the registry does not know their primary.
+func (l *evaluation) undeliveredReplicas() {
+	keepers, messages := make(map[string][]string), make(map[string]int64) // by the primary's address
+	for _, n := range l.view.Nodes {
+		if n.Stale() || n.Stats == nil || n.Copies == nil {
+			continue
+		}
+		for _, k := range n.Copies.Kept {
+			if l.stranded(&k) {
+				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
+					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
+					Why:  fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.", n.Address, format.Count(k.Messages, "message"), k.Problem),
+					Do:   "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.", Command: l.nsqctl("nsqd takeover", k.Owner)})
+			} else if l.unclaimed(&k, n) {
+				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
+				messages[k.Owner] += int64(k.Messages)
+			}
+		}
+	}
+	for _, owner := range slices.Sorted(maps.Keys(keepers)) {
+		copies := "Copies"
+		if messages[owner] > 0 {
+			copies += " of " + format.Count(messages[owner], "message")
+		}
+		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner], Command: l.nsqctl("nsqd takeover", owner),
+			What: fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
+			Why:  fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.", copies, format.List(slices.Compact(keepers[owner]))),
+			Do:   "To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`."})
+	}
+}
+
+// unclaimed reports whether the replica (keeper) needs an operator's decision about the messages that
+// it stores for k.Owner. It needs none while no nsqd responds at that address, or if the nsqd there
+// replicates its own messages.
+func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
+	if k.Connected {
+		return false
+	}
+	n := l.view.Node(k.Owner)
+	if n == nil || n.Stale() || n.Stats == nil || n.Copies != nil && n.Copies.Own != nil {
+		return false
+	}
+	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace { // otherwise the replica has not counted the messages since it started
+		return false
+	}
+	patience := outdatedTime
+	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
+	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.ID != "" && c.ID == k.ID })
+	if k.Problem != "" || replaced {
+		patience = replicationGrace
+	}
+	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
+}
+
+// moved reports whether the unlisted nsqd from was later registered as to: the same host and ports,
+// restarted with another broadcast address. The process may respond at both addresses.
+func moved(from, to *clusterinfo.Node) bool {
+	later := to.GoneSince.IsZero() || to.GoneSince.After(from.GoneSince)
+	if !later || to.Hostname != from.Hostname || to.TCPPort != from.TCPPort || to.HTTPPort != from.HTTPPort {
+		return false
+	}
+	if from.Stats != nil && to.Stats != nil && to.Stats.StartTime != from.Stats.StartTime && to.Stats.StartTime < from.StatsAt.Unix() {
+		return false // both ran at the same time
+	}
+	// Cloned hosts share the host name, but connect from different addresses.
+	return slices.ContainsFunc(from.RemoteAddresses, func(a string) bool {
+		return slices.ContainsFunc(to.RemoteAddresses, func(b string) bool { return remoteHost(a) == remoteHost(b) })
+	})
+}
+
+// remoteHost returns the host of one of a Producer's RemoteAddresses.
+func remoteHost(address string) string {
+	host, _, _ := net.SplitHostPort(address[strings.LastIndexByte(address, '/')+1:])
+	return host
+}
+
+// failoverTarget returns the address of the nsqd that the registry assigned to deliver the messages of n. That
+// nsqd may itself be down. If there was a chain of failovers, failoverTarget returns the last nsqd in it.
+func (l *evaluation) failoverTarget(n *clusterinfo.Node) (address string, ok bool) {
+	if l.cluster == nil || l.replica(n) != "" { // any recorded failover concerned an earlier nsqd at this address, or did not complete
+		return "", false
+	}
+	f := latestCopy(n.Address, l.cluster.Taken)
+	if f.ID != "" && slices.ContainsFunc(l.cluster.Absent, func(a cluster.Absence) bool {
+		return a.NSQD == n.Address && a.ID != "" && a.ID != f.ID && a.Since.After(f.Since)
+	}) {
+		return "", false // a replacement at the same address has disappeared since
+	}
+	address, ok = f.Keeper, f.Keeper != ""
+	for range l.cluster.Taken {
+		if next, more := replicaOf(address, l.cluster.Taken); more && !l.isRegistered(address) {
+			address = next
+		}
+	}
+	return address, ok
+}
+
+// delivered reports whether a registered nsqd has taken over the messages of n.
+func (l *evaluation) delivered(n *clusterinfo.Node) bool {
+	heir, ok := l.failoverTarget(n)
+	return ok && l.isRegistered(heir)
+}
+
+// replica returns the address of the replica that stores the messages of the departed nsqd n. It
+// returns "" if there is none, or if the replica already delivers them. The replica's own report takes
+// precedence over the registry, which does not learn of a manual failover while another nsqd uses the
+// address of n.
+func (l *evaluation) replica(n *clusterinfo.Node) string {
+	if l.cluster == nil {
+		return ""
+	}
+	address, ok := replicaOf(n.Address, l.cluster.Kept)
+	if !ok {
+		return ""
+	}
+	k := l.view.Node(address)
+	if k != nil && !k.Stale() && k.Copies != nil && !slices.ContainsFunc(k.Copies.Kept, func(c cluster.Kept) bool { return c.Owner == n.Address }) {
+		return ""
+	}
+	return address
+}
+
+func replicaOf(nsqd string, all []cluster.Copy) (address string, ok bool) {
+	i := slices.IndexFunc(all, func(c cluster.Copy) bool { return c.NSQD == nsqd })
+	if i < 0 {
+		return "", false
+	}
+	return all[i].Keeper, true
+}
+
+// isRegistered reports whether an nsqd is currently registered at address.
+func (l *evaluation) isRegistered(address string) bool {
+	n := l.view.Node(address)
+	return n != nil && n.GoneSince.IsZero()
+}
+
+// holdsReplica reports whether n is the replica of a departed nsqd, and so the only source of that nsqd's
+// messages.
+func (l *evaluation) holdsReplica(n *clusterinfo.Node) bool {
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.Keeper == n.Address })
+}
+
+// gone reports the consequences of an nsqd that is neither registered nor responding. An nsqd that left
+// without messages is not a problem, unless the registry records that it did not exit gracefully.
+func (l *evaluation) gone(n *clusterinfo.Node) {
+	left, known := remainingMessages(n)
+	if !known {
+		left, known = l.recordedMessages(n)
+	}
+	p := Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: n.GoneSince, Size: left}
+	heir, succeeded := l.failoverTarget(n)
+	keeper := l.replica(n)
+	switch {
+	case succeeded && (!l.isRegistered(heir) || l.holdsReplica(n)): // reported for the failover target, or for the primaries that n is the replica of
+		return
+	case succeeded:
+		if !l.failedOver(&p, n, heir) {
+			return
+		}
+	case known && left == 0 && !l.absent(n):
+		return
+	case known && l.drained(n, left) && !l.absent(n):
+		if l.view.At.Sub(n.GoneSince) > drainReportedFor {
+			return
+		}
+		p.Severity = Note
+		p.What = fmt.Sprintf("nsqd %s exited while it was draining.", n.Address)
+		p.Why = "At its last response, the drain was almost complete: " + format.Count(left, "message") + " left."
+		p.Do = "If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again."
+	case keeper != "" && !l.isRegistered(keeper):
+		p.Severity = Down
+		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
+		p.Why = "No other nsqd has all of its messages."
+		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+	case keeper != "":
+		l.awaitingFailover(&p, n, keeper)
+	case known && left > 0:
+		p.Severity = Down
+		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
+		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost."
+		p.Do = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+	default:
+		p.Severity = Degraded
+		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
+		p.Why = "It crashed, or exited with messages left. The number of messages on it is unknown."
+		if known {
+			p.Why = "It held no messages at its last response, but may have accepted some since."
+		}
+		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+	}
+	l.add(p)
+}
+
+// recordedMessages returns the message count that the registry recorded for the departed nsqd n.
+func (l *evaluation) recordedMessages(n *clusterinfo.Node) (messages int64, known bool) {
+	a, _ := clusterinfo.LatestAbsence(l.cluster, n.Address)
+	return a.Messages, a.Messages > 0
+}
+
+// unresponsive reports an nsqd that is registered or explicitly configured, but does not respond.
+func (l *evaluation) unresponsive(n *clusterinfo.Node) {
+	st := NSQDState(n, l.view.At)
+	p := Problem{Kind: "nsqd-silent", Severity: st.Severity, NSQD: n.Address}
+	left, known := remainingMessages(n)
+	p.Size = left
+	if known {
+		p.Since = n.StatsAt
+	}
+	why, do := explainFailure(n.Err, "")
+	p.What, p.Do = fmt.Sprintf("nsqd %s does not respond.", n.Address), do
+	switch {
+	case st.Word == "wrong answer":
+		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
+		p.Why, p.Do = sentence(st.Why), "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
+		l.add(p)
+		return
+	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):
+		p.Kind, p.What = "nsqd-not-reached-here", fmt.Sprintf("nsqd %s is registered, but has never been reachable from this host.", n.Address)
+		p.Do = "If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve."
+	case do != "": // the cause may be local to this host
+		p.Severity = Degraded
+	case !known && len(n.Lookupds) > 0:
+		p.What = fmt.Sprintf("nsqd %s is registered, but does not respond.", n.Address)
+		why, p.Do = l.explainNeverResponded(n, why)
+	case !known:
+		p.Do = "Check that it is running, and that this is its HTTP address."
+	default:
+		p.Do = "Check its process and its log."
+	}
+	switch {
+	case !known:
+		p.Why = sentence(why) + "The number of messages on it is unknown."
+	case left > 0:
+		p.Why = sentence(why) + format.Count(left, "message") + " on it (as last reported) cannot be delivered until it recovers."
+	default:
+		p.Why = sentence(why) + "It held no messages at its last response."
+	}
+	l.add(p)
+}
+
+// explainNeverResponded returns the likely cause and the advice for a registered nsqd that has not responded since
+// it was first polled. why is the request's error text. Polling may have just begun, so the text makes
+// no claim about the nsqd's past.
+func (l *evaluation) explainNeverResponded(n *clusterinfo.Node, why string) (reason, do string) {
+	refused := errors.Is(n.Err, syscall.ECONNREFUSED)
+	switch {
+	case l.cluster != nil && slices.Contains(l.cluster.Orphans, n.Address):
+		return cmp.Or(why, "the request timed out") + ", and it is not connected to any running nsqlookupd", "The nsqd or its host has probably crashed. Start it again."
+	case refused:
+		return why, "If it has exited, start it. If it is running, correct its --broadcast-address or --broadcast-http-port."
+	}
+	return cmp.Or(why, "the request timed out") + "; it is hung or unreachable from this host",
+		"Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port."
+}
+
+// A drain is the progress of a draining nsqd, from its last two responses.
+type drain struct {
+	at             time.Time // time of the last response
+	finished, pace int64     // finished messages: in total, and since the previous response
+}
+
+// drains records the progress of each draining nsqd. It keeps the last record of an nsqd that has
+// stopped responding.
+func (l *evaluation) drains() {
+	drains := make(map[string]drain)
+	for _, n := range l.view.Nodes {
+		last, ok := l.judge.drains[n.Address]
+		switch {
+		case n.State == clusterinfo.Draining && !n.StatsAt.Equal(last.at):
+			drains[n.Address] = drain{n.StatsAt, n.Finished, n.Finished - last.finished}
+			if !ok {
+				drains[n.Address] = drain{n.StatsAt, n.Finished, 0}
+			}
+		case ok && (n.Stale() || n.State == clusterinfo.Draining):
+			drains[n.Address] = last
+		}
+	}
+	l.judge.drains = drains
+}
+
+// drained reports whether the departed nsqd n probably exited because its drain completed. left is its
+// last reported message count. nsqd exits as soon as the last message is finished, so a poll rarely
+// observes a count of zero.
+func (l *evaluation) drained(n *clusterinfo.Node, left int64) bool {
+	d, ok := l.judge.drains[n.Address]
+	return ok && left-n.InFlight <= d.pace
+}
+
+// A disk is the baseline for measuring the disk usage trend of an nsqd.
+type disk struct {
+	at     time.Time
+	free   int64
+	queued int64 // messages on the nsqd
+}
+
+// filling reports a problem if the disk of n will be full within diskSoon. It requires that the queues
+// have grown, because writes of other programs are no basis for a prediction. It stores the baseline
+// in disks.
+func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
+	if n.DiskFreeBytes <= 0 || n.Stale() {
+		return
+	}
+	left, _ := remainingMessages(n)
+	first, ok := l.judge.disks[n.Address]
+	if !ok || n.DiskFreeBytes >= first.free {
+		first = disk{l.view.At, n.DiskFreeBytes, left}
+	}
+	disks[n.Address] = first
+	over := l.view.At.Sub(first.at)
+	if over < diskTrend || left <= first.queued || n.DiskFreeBytes < lowDiskBytes {
+		return
+	}
+	perSecond := float64(first.free-n.DiskFreeBytes) / over.Seconds()
+	if full := time.Duration(float64(n.DiskFreeBytes) / perSecond * float64(time.Second)); full < diskSoon {
+		p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
+			What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
+			Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", format.Span(full.Round(time.Minute)), format.Size(n.DiskFreeBytes)),
+			Do:   "Let consumers reduce the backlog, or add disk space."}
+		l.nameLargestQueue(&p, n)
+		l.add(p)
+	}
+}

@@ -1,0 +1,168 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// PausedBy sets the audit log events, in any order. The Judge uses them to date pauses that began
+// before its first View. Each call replaces the previous events.
+func (j *Judge) PausedBy(events []cluster.Event) {
+	last := make(map[queueKey]cluster.Event)
+	for _, e := range events {
+		switch e.Action {
+		case "pause_topic", "unpause_topic", "pause_channel", "unpause_channel":
+			if p := (queueKey{e.Topic, e.Channel}); e.At.After(last[p].At) {
+				last[p] = e
+			}
+		}
+	}
+	pauses := make(map[queueKey]time.Time)
+	for p, e := range last {
+		if e.Action == "pause_topic" || e.Action == "pause_channel" {
+			pauses[p] = e.At
+		}
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.pauses = pauses
+}
+
+// A queueKey identifies a topic, or a channel if channel is not empty.
+type queueKey struct{ topic, channel string }
+
+// A queueHistory is what the Judge remembers of a topic or channel.
+type queueHistory struct {
+	paused    time.Time  // when the pause was first observed; zero if not paused
+	seen      bool       // the transition to paused was observed, so paused is the actual time
+	told      time.Time  // time of the pause from the audit log, if the transition was not observed
+	estimator *estimator // nil unless the channel is on an upstream nsqd
+}
+
+// history returns the history of q, keeps it for the next evaluation, and records whether q is paused.
+func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
+	t, known := l.judge.histories[q]
+	if !known {
+		t = new(queueHistory)
+	}
+	l.histories[q] = t
+	t.told = time.Time{}
+	switch {
+	case !paused:
+		t.paused, t.seen = time.Time{}, false
+		return t
+	case t.paused.IsZero():
+		t.paused, t.seen = l.view.At, known
+	}
+	if told := l.judge.pauses[q]; !t.seen && told.Before(l.view.At) {
+		t.told = told
+	}
+	return t
+}
+
+// pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
+func (l *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *queueHistory) string {
+	p.What, p.Do = "Channel "+p.name()+" is paused.", unpauseChannel
+	switch paused, older := past.pausedSince(); {
+	case c.PausedOn < len(c.Nodes):
+		p.Kind, p.What, p.Do = "partly-paused", "Channel "+p.name()+" is paused on only some nsqds.", "Pause or unpause it on all nsqds."
+		p.Why = fmt.Sprintf("its consumers receive no messages from %d of %d nsqds", c.PausedOn, len(c.Nodes))
+	case l.view.At.Sub(paused) > longPause:
+		p.Kind, p.Since, p.Older, p.Why = "paused", paused, older, "its consumers have received no messages for over an hour"
+	case past.accumulates(c.Depth, l.view.At):
+		p.Kind, p.Severity, p.Since = "paused", Note, past.pausedAt()
+		p.Why = queued(c.Depth, p.Age) + past.pauseAgeClause(l.view.At)
+	}
+	return "paused"
+}
+
+// pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
+// time if it is not paused, or if the pause predates the first View and is not in the audit log.
+func (t *queueHistory) pausedAt() time.Time {
+	if t.seen {
+		return t.paused
+	}
+	return t.told
+}
+
+// pausedSince returns the earliest time at which the queue is known to have been paused. older is true
+// if the pause may have begun earlier.
+func (t *queueHistory) pausedSince() (at time.Time, older bool) {
+	if at := t.pausedAt(); !at.IsZero() {
+		return at, false
+	}
+	return t.paused, true
+}
+
+// accumulates reports whether a paused queue deserves a note: it holds at least manyPaused messages,
+// or has messages and has been paused for shortPause.
+func (t *queueHistory) accumulates(depth int64, at time.Time) bool {
+	since, _ := t.pausedSince()
+	return depth >= manyPaused || depth > 0 && at.Sub(since) >= shortPause
+}
+
+// pauseAgeClause returns a clause with the age of the pause, to follow the message count. It returns "" if
+// the age is unknown or below one second.
+func (t *queueHistory) pauseAgeClause(at time.Time) string {
+	since := t.pausedAt()
+	if since.IsZero() || at.Sub(since) < time.Second {
+		return ""
+	}
+	return "; it was paused " + format.Span(at.Sub(since).Round(time.Second)) + " ago"
+}
+
+// registryPauses reports the pauses of t and its channels that only the registry has.
+func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
+	if !t.Inactive() && t.StaleNodes == len(t.Nodes) {
+		return // the state on its nsqds is unknown
+	}
+	add := func(channel, kind, name string) {
+		l.add(Problem{Kind: "paused-in-registry", Severity: Note, Topic: t.Name, Channel: channel,
+			What: fmt.Sprintf("%s %s is paused in the registry, but not on any nsqd.", capitalize(kind), name),
+			Why:  "It will start paused on the next nsqd that creates it.",
+			Do:   fmt.Sprintf("If that is not intended, run `nsqctl %s unpause %s`.", kind, strings.Replace(name, " / ", " ", 1))})
+	}
+	if t.PausedInRegistry && !l.ignoredPause(t.Name, "", l.unpausedOn(t, "")) && !t.Paused {
+		add("", "topic", t.Name)
+	}
+	for _, c := range t.Channels {
+		if c.PausedInRegistry && !l.ignoredPause(t.Name, c.Name, l.unpausedOn(t, c.Name)) && !c.Paused {
+			add(c.Name, "channel", t.Name+" / "+c.Name)
+		}
+	}
+}
+
+// unpausedOn returns the nsqds on which t, or its channel if that is not empty, is not paused. If no
+// nsqd has that queue, it returns all nsqds, because any of them may create it.
+func (l *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*clusterinfo.Node) {
+	exists := false
+	add := func(n *clusterinfo.Node, paused bool) {
+		if exists = true; !paused && !n.Stale() {
+			nodes = append(nodes, n)
+		}
+	}
+	if channel == "" {
+		for _, on := range t.Nodes {
+			add(on.Node, on.Stats.Paused)
+		}
+	} else {
+		for _, on := range t.Channel(channel).Nodes {
+			add(on.Node, on.Stats.Paused)
+		}
+	}
+	if !exists {
+		return l.view.Nodes
+	}
+	return nodes
+}
+
+// Advice for paused topics and channels.
+const (
+	unpauseTopic   = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`."
+	unpauseChannel = "If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`."
+)

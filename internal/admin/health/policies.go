@@ -1,0 +1,280 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
+)
+
+// An enforcement summarizes the policy status of one queue on the nsqds that respond.
+type enforcement struct {
+	applied                                  *policy.Policy // nil if no policy applies now
+	deadLettered, expired, dropped, rejected recentCount
+
+	rejecting    []string // addresses of the nsqds
+	rejections   int64    // messages in their latest bursts
+	rejectingFor time.Duration
+	copyRejects  bool // the channel is a copy from the registry on one of those nsqds
+
+	blocked    []string // addresses of the nsqds
+	blockedBy  string
+	blockedFor time.Duration
+	pending    int64
+}
+
+// A recentCount sums a counter over the nsqds on which it rose within removalReportedFor.
+type recentCount struct {
+	total      int64
+	last, span time.Duration // since the last message, and since the start of the earliest latest burst
+}
+
+func (r *recentCount) add(c policy.Counter, now int64) {
+	last := elapsed(c.Last, now)
+	if c.Total == 0 || last >= removalReportedFor {
+		return
+	}
+	if r.total == 0 || last < r.last {
+		r.last = last
+	}
+	r.total, r.span = r.total+int64(c.Total), max(r.span, elapsed(c.Since, now))
+}
+
+// elapsed returns the time between two Unix times in seconds, and at least 0.
+func elapsed(from, to int64) time.Duration { return time.Duration(max(0, to-from)) * time.Second }
+
+func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
+	if s == nil || n.Stale() {
+		return
+	}
+	now := n.Clock()
+	e.applied = cmp.Or(e.applied, s.Applied)
+	e.deadLettered.add(s.DeadLettered, now)
+	e.expired.add(s.Expired, now)
+	e.dropped.add(s.Dropped, now)
+	if progress.Rejecting(s, now) {
+		e.rejecting, e.rejections = append(e.rejecting, n.Address), e.rejections+int64(s.Rejected.Burst)
+		if s.Rejected.Total > 0 {
+			e.rejectingFor = max(e.rejectingFor, elapsed(s.Rejected.Since, now))
+		}
+	} else {
+		e.rejected.add(s.Rejected, now)
+	}
+	if s.Blocked != "" {
+		e.blocked, e.blockedBy, e.pending = append(e.blocked, n.Address), s.Blocked, e.pending+s.Pending
+		e.blockedFor = max(e.blockedFor, elapsed(s.BlockedSince, now))
+	}
+}
+
+// topicPolicy reports what a policy does to the topic's own queue. It returns st, or a worse state.
+func (l *evaluation) topicPolicy(t *clusterinfo.Topic, st State) State {
+	if t.Policy == nil {
+		return st
+	}
+	var e enforcement
+	for _, on := range t.Nodes {
+		e.add(on.Node, on.Stats.Policy)
+	}
+	return l.enforced(Problem{Topic: t.Name}, &e, st)
+}
+
+// channelPolicy is topicPolicy for a channel.
+func (l *evaluation) channelPolicy(c *clusterinfo.Channel, st State) State {
+	if c.Policy == nil {
+		return st
+	}
+	var e enforcement
+	for _, on := range c.Nodes {
+		e.add(on.Node, on.Stats.Policy)
+		e.copyRejects = e.copyRejects || on.Stats.Copied && slices.Contains(e.rejecting, on.Node.Address)
+	}
+	return l.enforced(Problem{Topic: c.Topic, Channel: c.Name}, &e, st)
+}
+
+// enforced reports the problems in e for the subject of queue. It returns st, or a worse state.
+func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
+	name := "topic " + queue.name()
+	if queue.Channel != "" {
+		name = "channel " + queue.name()
+	}
+	report := func(word string, p Problem) {
+		if p.Severity.Rank() > st.Severity.Rank() {
+			st = State{p.Severity, false, word, p.Why}
+		}
+		p.Topic, p.Channel, p.Why = queue.Topic, queue.Channel, capitalize(p.Why)+"."
+		p.Command = cmp.Or(p.Command, l.nsqctl("policy show"+channelFlag(queue.Channel), queue.Topic))
+		l.add(p)
+	}
+	if e.rejecting != nil {
+		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
+		if e.rejections > 0 {
+			why += "; " + format.Count(e.rejections, "message") + " rejected"
+		}
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`."
+		if e.copyRejects {
+			do += " " + stopCopying
+		}
+		report("full", Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
+			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do})
+	}
+	if e.blocked != nil {
+		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
+			What: "The dead-letter topic of " + name + " accepts no messages.",
+			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(e.blocked), e.blockedBy),
+			Do:   "No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space."}
+		if e.pending > 0 {
+			p.Why += "; " + format.Count(e.pending, "dead letter") + " pending"
+		}
+		if e.applied != nil && e.applied.DeadLetterTopic != "" {
+			p.Command = l.nsqctl("policy show", e.applied.DeadLetterTopic)
+		}
+		report("dead letters blocked", p)
+	}
+	if word, why, all := e.removals(); all.total > 0 {
+		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: l.ago(all.span), Size: all.total,
+			What: "A policy has removed or rejected messages of " + name + ".", Why: why,
+			Do: "No action is needed if this is intended. Otherwise, check the consumers or change the policy."})
+	}
+	return st
+}
+
+// removals describes the recent counts. word is the state word of the latest, and all is their sum.
+func (e *enforcement) removals() (word, why string, all recentCount) {
+	var parts []string
+	for _, c := range []struct {
+		recentCount
+		verb string
+	}{{e.deadLettered, "dead-lettered"}, {e.expired, "expired"}, {e.dropped, "dropped"}, {e.rejected, "rejected"}} {
+		if c.total == 0 {
+			continue
+		}
+		if word == "" || c.last < all.last {
+			word, all.last = "messages "+c.verb, c.last
+		}
+		all.total, all.span = all.total+c.total, max(all.span, c.span)
+		parts = append(parts, fmt.Sprintf("%s %s, the last %s ago", format.Count(c.total, "message"), c.verb, format.Span(max(time.Second, c.last))))
+	}
+	return word, "since nsqd started: " + strings.Join(parts, "; "), all
+}
+
+// sizeLimit names the size limit of p, which is nil or has none if the limit was just removed.
+func sizeLimit(p *policy.Policy) string {
+	if p == nil || !p.Limited() {
+		return "its former size limit"
+	}
+	var limits []string
+	if p.MaxDepth > 0 {
+		limits = append(limits, format.Count(p.MaxDepth, "message"))
+	}
+	if p.MaxBytes > 0 {
+		limits = append(limits, format.Size(p.MaxBytes))
+	}
+	return fmt.Sprintf("the limit of %s (policy %s)", strings.Join(limits, " or "), p.Selector)
+}
+
+func channelFlag(channel string) string {
+	if channel == "" {
+		return ""
+	}
+	return " " + format.Word("--channel="+channel)
+}
+
+// A deadLetterSource is a queue whose policy has a dead-letter topic.
+type deadLetterSource struct {
+	topic, channel string
+	moved          int64 // messages that it moved there since nsqd started
+}
+
+// findDeadLetterTopics returns the dead-letter topics of all policies, each with the channels that use it
+// and the topics' own queues that have used it.
+func (l *evaluation) findDeadLetterTopics() map[string][]deadLetterSource {
+	sources := make(map[string][]deadLetterSource)
+	if stored := l.view.Policies(); stored != nil {
+		for _, p := range stored.Policies {
+			sources[p.DeadLetterTopic] = nil
+		}
+	}
+	add := func(topic, channel string, s *policy.Status) {
+		if s == nil || s.Applied == nil || s.Applied.DeadLetterTopic == "" {
+			return
+		}
+		if moved := int64(s.DeadLettered.Total + s.ExpiredMoved); channel != "" || moved > 0 {
+			sources[s.Applied.DeadLetterTopic] = append(sources[s.Applied.DeadLetterTopic], deadLetterSource{topic, channel, moved})
+		}
+	}
+	for _, t := range l.view.Topics {
+		add(t.Name, "", t.Policy)
+		for _, c := range t.Channels {
+			add(t.Name, c.Name, c.Policy)
+		}
+	}
+	return sources
+}
+
+// holdsDeadLetters reports whether t is a dead-letter topic with messages that no channel will deliver.
+func (l *evaluation) holdsDeadLetters(t *clusterinfo.Topic) bool {
+	_, is := l.deadLetterTopics[t.Name]
+	return is && len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused
+}
+
+// deadLetters completes and reports p for a topic that holdsDeadLetters. A redrive moves all messages into
+// one channel, so it is the suggested command only if they all came from that channel.
+func (l *evaluation) deadLetters(p Problem, t *clusterinfo.Topic) {
+	p.Kind, p.Severity, p.Since = "dead-letters", Note, l.ago(p.Age)
+	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(t.Depth, p.Age))+"."
+	p.Do = "Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic."
+	sources := l.deadLetterTopics[t.Name]
+	active := slices.DeleteFunc(slices.Clone(sources), func(s deadLetterSource) bool { return s.moved == 0 })
+	if len(active) == 1 && active[0].moved >= t.Depth {
+		sources = active
+	}
+	if len(sources) == 1 && sources[0].channel != "" {
+		p.Command = l.nsqctl("redrive "+format.Word("--to="+sources[0].topic)+channelFlag(sources[0].channel), t.Name)
+	} else if len(sources) > 1 {
+		p.Why += fmt.Sprintf(" They may come from %d queues, and a redrive moves all of them into one channel.", len(sources))
+	}
+	l.add(p)
+}
+
+// unenforced reports a responding nsqd that does not enforce the registry's policies.
+func (l *evaluation) unenforced(n *clusterinfo.Node) {
+	stored := l.view.Policies()
+	if stored == nil || n.Stale() {
+		return
+	}
+	do := "Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. " +
+		"With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated."
+	switch n.Enforcement.State {
+	case clusterinfo.Untrusted:
+		do = "It keeps the policies that it has stored. Anyone may have changed the registry's, so check them with `nsqctl policy ls`. Then " + cluster.TrustAdvice + "."
+	case clusterinfo.Unsupported:
+		if len(stored.Policies) == 0 {
+			return
+		}
+	case clusterinfo.Outdated, clusterinfo.OtherCluster:
+		if n.StatsAt.Sub(time.Unix(0, stored.Changed)).Abs() <= policyGrace || l.young(n) {
+			return
+		}
+	default:
+		return
+	}
+	l.add(Problem{Kind: "policies-not-enforced", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("policy ls"),
+		What: "nsqd " + n.Address + " does not enforce the current policies.",
+		Why:  capitalize(strings.TrimSuffix(n.Enforcement.Reason, "; "+cluster.TrustAdvice)) + ".",
+		Do:   do})
+}
+
+// removedBy returns the number of messages that a policy has removed from a queue. s may be nil.
+func removedBy(s *policy.Status) int64 {
+	if s == nil {
+		return 0
+	}
+	return int64(s.DeadLettered.Total + s.Expired.Total + s.Dropped.Total)
+}

@@ -1,0 +1,149 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/progress"
+)
+
+// A cause explains one reason for refusals.
+type cause struct{ because, do string }
+
+var publishCauses = map[string]cause{
+	progress.TooLarge:      {"a message or batch was too large", "Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size."},
+	progress.Invalid:       {"the request was invalid", "Check the producer's log for the error. Common causes are an invalid topic name, an empty message and a connection without TLS."},
+	progress.Unauthorized:  {"the producer was not authorized", "Check the producer's secret, and its permissions on the auth server."},
+	progress.NotReplicated: {"no replica confirmed the messages, which --copies-required=2 demands", "Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica."},
+	progress.WriteFailed:   {"the messages could not be written", "Check the free space and the health of the disk that holds its --data-path."},
+}
+
+var authCauses = map[string]cause{
+	progress.QueryFailed:  {"the auth server rejected the secret or did not respond", "Check that the server at nsqd's --auth-http-address is running and accepts the clients' secrets. nsqd logs its responses."},
+	progress.NoAuth:       {"the client did not send AUTH", "Configure the client with its auth secret."},
+	progress.Unauthorized: {"the client lacked the permission", "Check the client's permissions on the auth server."},
+}
+
+// refusals reports the publishes and authentications that n keeps refusing, each for its most frequent
+// reason.
+func (l *evaluation) refusals(n *clusterinfo.Node) {
+	if !n.Measures() {
+		return
+	}
+	all := n.Stats.Refusals
+	report := func(p Problem, r progress.Refused, noun, verb string, c cause) {
+		p.NSQD, p.Since, p.Size, p.Do = n.Address, l.ago(progress.Duration(r.For)), int64(r.Run), c.do
+		p.Why = fmt.Sprintf("%s %s because %s. The last came from %s", format.Count(p.Size, noun), verb, c.because, r.Client)
+		if r.Topic != "" {
+			p.Why += " for topic " + r.Topic
+		}
+		p.Why += "."
+		l.add(p)
+	}
+	var worst string
+	for _, reason := range slices.Sorted(maps.Keys(publishCauses)) {
+		if problem, _ := all.PublishProblem(reason); problem && all.Publishes[reason].Run > all.Publishes[worst].Run {
+			worst = reason
+		}
+	}
+	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address)}
+	if _, total := all.PublishProblem(worst); total {
+		p.Severity = Down
+	}
+	if worst != "" {
+		report(p, all.Publishes[worst], "publish request", "failed", publishCauses[worst])
+	} else if own := n.Replication(); own != nil && own.Refusing && !l.young(n) {
+		c := publishCauses[progress.NotReplicated]
+		p.Severity, p.NSQD, p.Why, p.Do = Down, n.Address, "It runs with --copies-required=2, and no replica has all of its messages.", c.do
+		l.add(p)
+	}
+
+	worst = ""
+	for _, reason := range slices.Sorted(maps.Keys(authCauses)) {
+		if r := all.Auths[reason]; r.Persistent() && r.Run > all.Auths[worst].Run {
+			worst = reason
+		}
+	}
+	if worst != "" {
+		p := Problem{Kind: "auth-fails", Severity: Degraded, What: fmt.Sprintf("Clients of nsqd %s fail to authenticate.", n.Address)}
+		report(p, all.Auths[worst], "attempt", "failed", authCauses[worst])
+	}
+}
+
+// crashes reports an nsqd that restarted without having exited gracefully. Outside a crash loop this is a
+// note, because it is unknown whether any message was lost. There is no note if the loss was counted, or if
+// the messages are replicated.
+func (l *evaluation) crashes(n *clusterinfo.Node) {
+	if n.Stats == nil || n.Stats.Crashes.Count == 0 {
+		return
+	}
+	c := n.Stats.Crashes
+	if !c.Looping() {
+		restart := l.ago(progress.Duration(c.Since))
+		counted := l.judge.lost[n.Address].at.After(restart.Add(-startTolerance))
+		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
+			l.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
+				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),
+				Why:  "Any messages that were only in memory are lost. Their number is unknown.",
+				Do:   "Check its log for the cause. To keep messages across a crash, set --mem-queue-size=0 or --copies=2."})
+		}
+		return
+	}
+	why := fmt.Sprintf("It restarted %d times in %s without a graceful exit.", c.Count, format.Span(progress.Duration(c.For).Round(time.Second)))
+	if n.Replication() == nil {
+		why += " Each crash loses the messages that are only in memory."
+	}
+	l.add(Problem{Kind: "nsqd-crashes", Severity: Degraded, NSQD: n.Address, Since: l.ago(progress.Duration(c.For)),
+		What: fmt.Sprintf("nsqd %s keeps crashing.", n.Address),
+		Why:  why,
+		Do:   "Check its log, and check whether a memory limit or a liveness probe kills it."})
+}
+
+// allDraining reports that every responding nsqd is draining, so that none accepts publishes. An nsqd that
+// may be unreachable only from this host might accept them.
+func (l *evaluation) allDraining() {
+	draining := false
+	for _, n := range l.view.Nodes {
+		_, local := failedLocally(n)
+		if n.State == clusterinfo.Up || n.State == clusterinfo.Unknown || local && n.GoneSince.IsZero() {
+			return
+		}
+		draining = draining || n.State == clusterinfo.Draining && !l.exiting(n)
+	}
+	if draining {
+		l.add(Problem{Kind: "all-draining", Severity: Down, What: "No nsqd accepts publishes.", Why: "All responding nsqds are draining.",
+			Do: "Start another nsqd, unless the whole deployment is being shut down."})
+	}
+}
+
+// silentSinceStart reports whether the requests to n have all failed, with no sign that the cause is local to
+// this host. A new observer cannot wait for more polls, which would make n Down.
+func silentSinceStart(n *clusterinfo.Node) bool {
+	_, local := failedLocally(n)
+	return n.State == clusterinfo.Suspect && n.StatsAt.IsZero() && !local && !clusterinfo.Answered(n.Err)
+}
+
+// noNSQD reports that nothing can be published. Without any trace of an nsqd, the cluster is new.
+func (l *evaluation) noNSQD() {
+	var lost, listed bool
+	for _, n := range l.view.Nodes {
+		if !n.Stale() || n.State == clusterinfo.Unknown {
+			return
+		}
+		listed = listed || n.GoneSince.IsZero()
+		lost = lost || n.GoneSince.IsZero() && (NSQDState(n, l.view.At).Severity == Down || silentSinceStart(n)) || l.absent(n) && !l.isSilenced(n)
+	}
+	switch {
+	case lost:
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "Messages can be neither published nor consumed.", Do: "Restore the nsqds. See the problem reported for each of them."})
+	case listed || !slices.ContainsFunc(l.view.Lookupds, func(u *clusterinfo.Lookupd) bool { return u.State == clusterinfo.Up }):
+	case slices.ContainsFunc(l.view.Topics, func(t *clusterinfo.Topic) bool { return t.Registered }):
+		l.add(Problem{Kind: "no-nsqd", Severity: Down, What: "No nsqd responds.", Why: "The registry has topics, but no nsqd is registered. Messages can be neither published nor consumed.", Do: "Start nsqd with --lookupd-tcp-address."})
+	default:
+		l.add(Problem{Kind: "no-nsqd-yet", Severity: Note, What: "No nsqd is registered.", Do: "Start nsqd with --lookupd-tcp-address."})
+	}
+}

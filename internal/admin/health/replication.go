@@ -1,0 +1,190 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// ReplicationState returns the state of the replication of n's own messages.
+func ReplicationState(n *clusterinfo.Node) State {
+	own := n.Replication()
+	switch {
+	case n.Stale():
+		return State{Fine, true, "unknown", "the nsqd does not respond"}
+	case own == nil:
+		return State{Fine, true, "off", "its messages are not replicated"}
+	case own.Complete && own.SameDomain:
+		return State{Note, false, "in sync", "its replica, nsqd " + own.Keeper + ", is in the same failure domain"}
+	case own.Complete:
+		return State{Fine, false, "in sync", "its replica is nsqd " + own.Keeper}
+	case own.State == cluster.ReplicationCatchingUp || own.State == "" && own.Keeper != "":
+		return State{Degraded, false, "catching up", cmp.Or(own.Problem, "its replica is nsqd "+own.Keeper)}
+	}
+	return State{Degraded, false, "no replica", cmp.Or(own.Problem, "no nsqd stores its messages")}
+}
+
+// young reports whether n started so recently that it may not have found a replica yet.
+func (l *evaluation) young(n *clusterinfo.Node) bool {
+	return n.Stats != nil && l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) < replicationGrace
+}
+
+// unreplicated reports a responding nsqd whose messages exist only once although it runs with --copies=2.
+func (l *evaluation) unreplicated(n *clusterinfo.Node) {
+	own, alone := n.Replication(), n.Alone
+	if own != nil { // more recent than the gauge
+		alone = !own.Complete
+	}
+	if !alone || l.young(n) || l.cluster != nil && l.cluster.Leader == "" { // without a leader no failover is possible, which is reported separately
+		return
+	}
+	p := Problem{Kind: "no-copies", Severity: Degraded, NSQD: n.Address,
+		What: "nsqd " + n.Address + " has messages that are not replicated.",
+		Why:  "It runs with --copies=2, but no replica has all of its messages.",
+		Do:   "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."}
+	if own != nil {
+		p.Size = n.Stats.Left()
+		if own.Keeper != "" {
+			p.Why += " Its replica is nsqd " + own.Keeper + "."
+		}
+		if own.Lag != nil && *own.Lag > 0 {
+			p.Why += " The lag is " + format.Count(*own.Lag, "message") + "."
+		}
+		if own.Problem != "" {
+			p.Why += " " + capitalize(own.Problem) + "."
+			if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
+				p.Do = "Fix the cause that the primary reports. Its log has the details."
+			}
+		}
+	}
+	l.add(p)
+}
+
+// missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.
+func (l *evaluation) missingMessages(n *clusterinfo.Node) {
+	own := n.Replication()
+	if own == nil || own.Missing == 0 {
+		return
+	}
+	holders := "an unreachable nsqd"
+	if len(own.MissingOn) > 0 {
+		holders = "nsqd " + format.List(own.MissingOn)
+	}
+	l.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: l.nsqctl("nsqd copies"),
+		What: fmt.Sprintf("Messages of nsqd %s are missing from its queues.", n.Address),
+		Why:  fmt.Sprintf("Only %s may still have %s, counted per channel.", holders, format.Count(own.Missing, "message")),
+		Do:   "Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them."})
+}
+
+// clones reports running nsqds that were started from copies of one data directory.
+func (l *evaluation) clones() {
+	if l.cluster == nil {
+		return
+	}
+	for _, c := range l.cluster.Clones {
+		if len(c.NSQDs) > 0 {
+			l.add(Problem{Kind: "clones", Severity: Degraded, NSQD: c.NSQDs[0],
+				What: fmt.Sprintf("Several nsqds use copies of one data directory: %s.", format.List(c.NSQDs)),
+				Why:  "They have the same ID, " + c.ID + ", so replicas cannot tell them apart.",
+				Do:   "Stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again."})
+		}
+	}
+}
+
+// failedOver completes p for the departed nsqd n, whose messages heir delivers. It returns false if the
+// failover was planned and complete. A failover is harmless only if it is known to be complete.
+func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
+	f := latestCopy(n.Address, l.cluster.Taken)
+	p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
+	p.Command = l.nsqctl("nsqd copies")
+	counts := ""
+	if f.Imported {
+		counts = " The replica took over " + format.Count(f.Messages, "message") + "."
+	}
+	if f.Completeness == "complete" {
+		p.Severity, p.Size = Note, 0
+		p.Why = "The replica was in sync when the primary disconnected." + counts
+		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
+		return !f.HandedOver
+	}
+	if p.Size = cmp.Or(f.Backlog, p.Size); p.Size > f.Messages {
+		counts += " The primary last reported " + format.Count(p.Size, "message") + "."
+	} else { // the last report may predate the missing messages
+		counts += " The number of missing messages is unknown."
+	}
+	p.Severity, p.Why = Degraded, "It is unknown whether the replica had all messages."+counts
+	if f.Completeness == "incomplete" {
+		p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over only part of its messages.", n.Address, heir)
+		p.Severity, p.Why = Down, "The replica was not in sync when the primary disconnected."+counts
+	}
+	p.Do = "Keep the primary's disk, which may hold the only copy of some messages. Start nsqd with that --data-path to deliver them."
+	return true
+}
+
+// awaitingFailover completes p for the departed nsqd n, whose replica is running and has not taken over.
+func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
+	f := latestCopy(n.Address, l.cluster.Kept)
+	p.Severity = Down
+	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
+	p.Do = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
+	p.Command = l.nsqctl("nsqd takeover", n.Address)
+	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
+	if k := keptBy(l.view.Node(keeper), n.Address); !known && k != nil {
+		delay, stopped, known = k.TakeoverAfter, k.Left, true
+	}
+	p.Why = "Its replica is nsqd " + keeper + ". "
+	switch left := delay - l.view.At.Sub(n.GoneSince); {
+	case !known:
+		p.Why += "It takes over after the primary's --takeover-after delay, unless the primary was stopped gracefully."
+	case stopped:
+		p.Why += "There is no automatic failover, because the primary was stopped gracefully."
+	case delay == 0:
+		p.Why += "There is no automatic failover, because --takeover-after is 0."
+	case left >= time.Second:
+		p.Why += "Failover begins in " + format.Span(left.Round(time.Second)) + "."
+	default:
+		p.Why += "The failover delay has passed."
+	}
+	if f.Completeness == "incomplete" {
+		p.Why += " The replica was not in sync, so keep the primary's disk."
+	}
+}
+
+// keptBy returns what the replica keeper reports about the primary at owner, or nil. keeper may be nil.
+func keptBy(keeper *clusterinfo.Node, owner string) *cluster.Kept {
+	if keeper == nil || keeper.Copies == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(keeper.Copies.Kept, func(k cluster.Kept) bool { return k.Owner == owner }); i >= 0 {
+		return &keeper.Copies.Kept[i]
+	}
+	return nil
+}
+
+// latestCopy returns the last record of nsqd in all, or the zero value.
+func latestCopy(nsqd string, all []cluster.Copy) (latest cluster.Copy) {
+	for _, c := range all {
+		if c.NSQD == nsqd && !c.Since.Before(latest.Since) {
+			latest = c
+		}
+	}
+	return latest
+}
+
+// stranded reports whether a replica stores messages that it will not deliver by itself, of a primary
+// that the registry does not know, as after the registry was rebuilt.
+func (l *evaluation) stranded(k *cluster.Kept) bool {
+	if k.Connected || k.Messages == 0 || k.Problem == "" {
+		return false
+	}
+	n := l.view.Node(k.Owner)
+	if n == nil { // no other problem would mention these messages, so there is no grace period
+		return true
+	}
+	return n.Stale() && l.replica(n) == "" && l.view.At.Sub(k.Heard) >= replicationGrace
+}

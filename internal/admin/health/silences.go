@@ -1,0 +1,157 @@
+package health
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+)
+
+// A Notice is a silence: an operator has acknowledged a problem as expected or as being handled. The
+// nsqlookupd cluster stores it as JSON under the problem's ID.
+type Notice struct {
+	Severity Severity  `json:"severity"`       // severity when silenced; a worse severity is not covered
+	Until    time.Time `json:"until,omitzero"` // zero: never expires
+	By       string    `json:"by,omitempty"`
+	Why      string    `json:"why,omitempty"`
+	Since    time.Time `json:"since,omitzero"` // start of the silenced problem; zero if not recorded
+
+	// The silence does not apply while a problem exceeds one of these limits. 0 means no limit.
+	MaxMessages int64         `json:"max_messages,omitempty"` // Problem.Size
+	MaxAge      time.Duration `json:"max_age,omitempty"`      // Problem.Age, in nanoseconds
+}
+
+// permanent reports whether the silence has neither an expiry nor a limit.
+func (n *Notice) permanent() bool { return n.Until.IsZero() && n.MaxMessages == 0 && n.MaxAge == 0 }
+
+// Exceeded reports whether p exceeds a limit of the silence. If the age of its messages is unknown, as
+// on upstream nsqd, the age of the problem counts.
+func (n *Notice) Exceeded(p *Problem, at time.Time) bool {
+	age := p.Age
+	if age == 0 {
+		age = at.Sub(p.Since)
+	}
+	return n.MaxMessages > 0 && p.Size > n.MaxMessages || n.MaxAge > 0 && age > n.MaxAge
+}
+
+// Limits describes the limits of the silence, such as "up to 5,000 messages". It returns "" if there are none.
+func (n Notice) Limits() string {
+	var limits []string
+	if n.MaxMessages > 0 {
+		limits = append(limits, format.Count(n.MaxMessages, "message"))
+	}
+	if n.MaxAge > 0 {
+		limits = append(limits, "an age of "+format.Span(n.MaxAge))
+	}
+	if limits == nil {
+		return ""
+	}
+	return "up to " + format.List(limits)
+}
+
+// covers reports whether the silence applies to p at the given time. It does not apply if the same
+// nsqd has disappeared again or lost messages again.
+func (n *Notice) covers(p *Problem, at time.Time) bool {
+	again := (p.Kind == "nsqd-gone" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
+	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
+}
+
+// Cover raises the silence's Since and Severity so that it covers the problems in their current state.
+func (n *Notice) Cover(problems []Problem) {
+	for _, p := range problems {
+		if p.Since.After(n.Since) {
+			n.Since = p.Since
+		}
+		if p.Severity.Rank() > n.Severity.Rank() {
+			n.Severity = p.Severity
+		}
+	}
+}
+
+// sameDeparture is the tolerated difference between the times at which two observers saw an nsqd
+// disappear or return.
+const sameDeparture = 10 * time.Second
+
+// Notices decodes stored silences and returns them by problem ID. It skips invalid entries.
+func Notices(kept []clusterinfo.Notice) map[string]Notice {
+	notices := make(map[string]Notice, len(kept))
+	for _, k := range kept {
+		var n Notice
+		if json.Unmarshal(k.Text, &n) == nil && n.Severity.Rank() > 0 {
+			notices[k.Problem] = n
+		}
+	}
+	return notices
+}
+
+// A Known is a silenced problem with its silence.
+type Known struct {
+	Problem
+	Notice Notice
+}
+
+// Aside splits the problems of v into open problems and silenced problems.
+func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Known) {
+	open = slices.DeleteFunc(slices.Clone(v.Problems), func(p Problem) bool {
+		n, ok := notices[p.ID()]
+		if !ok || !n.covers(&p, v.At) {
+			return false
+		}
+		known = append(known, Known{p, n})
+		return true
+	})
+	return open, known
+}
+
+// Dormant returns the unexpired silences that cover none of the problems in known, sorted by problem ID.
+// Such a silence applies again when its problem returns or falls below its limit. Each result has only the
+// kind, subject and severity of the problem, and a summary that says so.
+func Dormant(notices map[string]Notice, known []Known, at time.Time) (dormant []Known) {
+	for _, id := range slices.Sorted(maps.Keys(notices)) {
+		n, key := notices[id], strings.SplitN(id, "|", 5)
+		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Known) bool { return k.ID() == id }) {
+			continue
+		}
+		dormant = append(dormant, Known{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
+			Severity: n.Severity, Since: n.Since, What: "The silence of " + key[0] + " does not currently apply."}, n})
+	}
+	return dormant
+}
+
+// brief returns the summary without details that require having observed the problem begin, so that
+// nsqctl and nsqadmin show the same text.
+func (g *Group) brief() string {
+	switch {
+	case len(g.Members) > 0:
+	case g.Kind == "nsqd-gone":
+		return "nsqd " + g.NSQD + " is down"
+	case g.Kind == "nsqd-silent":
+		return "nsqd " + g.NSQD + " does not respond"
+	}
+	return strings.TrimSuffix(g.What, ".")
+}
+
+// calm returns the overall status line for the case that no open problem needs attention. well is true
+// if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. An
+// nsqd that is permanently silenced as lost no longer counts.
+func calm(known []Known) (text string, well bool) {
+	var wrong []Problem
+	for _, k := range known {
+		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Notice.permanent()) {
+			wrong = append(wrong, k.Problem)
+		}
+	}
+	if wrong == nil {
+		return "All is well", true
+	}
+	var which []string
+	for _, g := range Grouped(wrong) {
+		which = append(which, g.brief())
+	}
+	return fmt.Sprintf("Nothing new is wrong, and %s %s silenced: %s", format.Count(len(wrong), "problem"), format.Verb(len(wrong), "is", "are"), strings.Join(which, "; ")), false
+}

@@ -1,0 +1,86 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+)
+
+// A problem that is known is set aside until then, and while it gets no worse.
+func TestNotices(t *testing.T) {
+	at := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
+	p := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c"}
+	large := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c", Size: 5001, Age: 2 * time.Hour}
+	worse := p
+	worse.Severity = Down
+	gone := Problem{Kind: "nsqd-gone", Severity: Down, NSQD: "a:4151", Since: at}
+	lost := Problem{Kind: "messages-lost", Severity: Degraded, NSQD: "a:4151", Since: at}
+	tests := map[string]struct {
+		notice  string
+		problem Problem
+		known   bool
+	}{
+		"for good":                        {`{"severity":"degraded"}`, p, true},
+		"until later":                     {`{"severity":"degraded","until":"2026-03-14T16:00:00Z"}`, p, true},
+		"until now":                       {`{"severity":"degraded","until":"2026-03-14T15:00:00Z"}`, p, false},
+		"it gets worse":                   {`{"severity":"degraded"}`, worse, false},
+		"within its limits":               {`{"severity":"degraded","max_messages":5001,"max_age":7200000000000}`, large, true},
+		"too many messages":               {`{"severity":"degraded","max_messages":5000}`, large, false},
+		"too old":                         {`{"severity":"degraded","max_age":3600000000000}`, large, false},
+		"it gets better":                  {`{"severity":"down"}`, p, true},
+		"of a later version, or nobody's": {`{"severity":"grave"}`, p, false},
+		"the nsqd is still gone":          {`{"severity":"down","since":"2026-03-14T14:59:58Z"}`, gone, true},
+		"it was back, and has gone again": {`{"severity":"down","since":"2026-03-14T14:00:00Z"}`, gone, false},
+		"it has lost others":              {`{"severity":"degraded","since":"2026-03-14T14:00:00Z"}`, lost, false},
+		"no JSON":                         {`x`, p, false},
+	}
+	for name, tt := range tests {
+		notices := Notices([]clusterinfo.Notice{{Problem: tt.problem.ID(), Text: []byte(tt.notice)}})
+		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: "grows", Severity: Degraded, Topic: "t"}}}).Aside(notices)
+		if (len(known) == 1) != tt.known || len(open)+len(known) != 2 {
+			t.Errorf("%s: open %v, known %v", name, open, known)
+		}
+	}
+}
+
+func TestCalm(t *testing.T) {
+	gone := func(nsqd string) Known {
+		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Notice: Notice{Until: time.Unix(1, 0)}}
+	}
+	hint := Known{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
+	tests := []struct {
+		known []Known
+		want  string
+	}{
+		{nil, "All is well"},
+		{[]Known{hint}, "All is well"},
+		{[]Known{{Problem: gone("a").Problem}}, "All is well"},
+		{[]Known{gone("a"), hint}, "Nothing new is wrong, and 1 problem is silenced: nsqd a is down"},
+		{[]Known{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are silenced: nsqd a is down; nsqd b is down"},
+		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
+	}
+	for _, tt := range tests {
+		if got, well := calm(tt.known); got != tt.want || well != (tt.want == "All is well") {
+			t.Errorf("%q, well %v; want %q", got, well, tt.want)
+		}
+	}
+}
+
+func TestDormantSilences(t *testing.T) {
+	now := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
+	problem := func(channel string, size int64) Problem {
+		return Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: channel, Size: size}
+	}
+	v := &Verdict{At: now, Problems: []Problem{problem("applies", 100), problem("exceeded", 300)}}
+	limited := Notice{Severity: Degraded, MaxMessages: 200}
+	notices := map[string]Notice{
+		"no-consumer|t|applies||": limited, "no-consumer|t|exceeded||": limited, "no-consumer|t|resolved||": limited,
+		"no-consumer|t|expired||": {Severity: Degraded, Until: now}, "malformed": limited,
+	}
+	_, known := v.Aside(notices)
+	got := Dormant(notices, known, now)
+	if len(got) != 2 || got[0].ID() != "no-consumer|t|exceeded||" || got[1].Subject() != "channel t/resolved" || got[1].Notice != limited {
+		t.Errorf("got %+v, want the silences of the channels exceeded and resolved", got)
+	}
+}

@@ -1,0 +1,723 @@
+package health
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+)
+
+var update = flag.Bool("update", false, "write what the judge says into testdata/situations.txt")
+
+// TestSituations tells the judge the situations in testdata/situations.txt, and wants to hear
+// what stands there. Each begins with "# name"; its lines change a world that is well at first,
+// with three nsqlookupds and the nsqds a and b; "after 10s" lets time pass and has the judge
+// look. What it says at the end stands below "----": severity, kind, what is the matter, and
+// behind "->" what to do.
+func TestSituations(t *testing.T) {
+	const path = "testdata/situations.txt"
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var written strings.Builder
+	told := 0
+	for situation := range strings.SplitSeq(strings.TrimPrefix(string(text), "# "), "\n# ") {
+		name, rest, _ := strings.Cut(situation, "\n")
+		script, want, _ := strings.Cut(rest, "----\n")
+		told++
+		var got string
+		t.Run(name, func(t *testing.T) {
+			w := newWorld()
+			for line := range strings.Lines(script) {
+				if err := w.run(strings.Fields(line)); err != nil {
+					t.Fatalf("%s: %v", strings.TrimSpace(line), err)
+				}
+			}
+			got = w.told()
+			if want = strings.TrimSpace(want); got != want && !*update {
+				t.Errorf("it says\n%s\nand not\n%s", got, want)
+			}
+		})
+		fmt.Fprintf(&written, "# %s\n%s----\n%s\n\n", name, script, got)
+	}
+	if told < 60 {
+		t.Errorf("only %d situations", told)
+	}
+	if *update {
+		if err := os.WriteFile(path, []byte(strings.TrimSuffix(written.String(), "\n")), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestPausedAt(t *testing.T) {
+	w := newWorld()
+	w.channel("t", "c", nil)
+	w.topic("before", []string{"paused"})
+	w.look()
+	w.topic("t", []string{"paused"})
+	w.now = w.now.Add(time.Minute)
+	w.look()
+	if before, then := w.last.Topics[0].PausedAt, w.last.Topics[1].PausedAt; !before.IsZero() || !then.Equal(w.now) {
+		t.Errorf("paused at %v and %v, want at an unknown time and at %v", before, then, w.now)
+	}
+}
+
+// No topic and no channel is all right while messages of it may wait on an nsqd that is missed.
+func TestPartlyKnown(t *testing.T) {
+	tests := []struct {
+		name, what string
+		known      bool   // that it is gone
+		words      string // of the topic and of its channel
+	}{
+		{"all answer", "nsqd b up", false, "ok, ok"},
+		{"it went before anybody here had asked it", "nsqd b never-and-gone", false, "partly known, partly known"},
+		{"it is listed, and has never answered", "nsqd b never", false, "partly known, partly known"},
+		{"it went, and had answered", "nsqd b gone", false, "partly known, partly known"},
+		{"nobody here had asked it, and it is known to be gone", "nsqd b never-and-gone", true, "ok, ok"},
+	}
+	for _, tt := range tests {
+		w := newWorld()
+		w.topic("t", []string{"on=a,b"})
+		w.channel("t", "c", []string{"consumers=1"})
+		if tt.what == "nsqd b never" {
+			w.nsqds["b"].Topics = []clusterinfo.ProducerTopic{{Topic: "t"}}
+		}
+		if tt.what != "nsqd b never-and-gone" {
+			w.look()
+		}
+		if tt.known {
+			w.judge.Noticed(map[string]Notice{"nsqd-gone|||b:4151|": {Severity: Down}})
+		}
+		if err := w.run(strings.Fields(tt.what)); err != nil {
+			t.Fatal(err)
+		}
+		w.now = w.now.Add(time.Second)
+		w.look()
+		topic := w.last.Topics[0]
+		if got := topic.Word + ", " + topic.Channels[0].Word; got != tt.words {
+			t.Errorf("%s: the topic and its channel are %s; want %s", tt.name, got, tt.words)
+		}
+	}
+}
+
+// A world is what there is to be judged, until the next look.
+type world struct {
+	judge    Judge
+	now      time.Time
+	cluster  *clusterinfo.Cluster // nil: not replicated
+	lookupds []*clusterinfo.Lookupd
+	nsqds    map[string]*clusterinfo.Node
+	topics   map[string]*clusterinfo.TopicStats // the same on each nsqd that has it
+	on       map[string][]string                // nsqds of a topic
+	pausedOn map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
+	drained  map[string]string                  // the nsqd on which nothing waits in a topic/channel
+	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
+	reports  map[string]string                  // see the word "reports"
+	misses   map[string]string                  // see the word "misses"
+	unlisted map[string]string                  // the nsqd for which the registry does not list a topic
+	policies *clusterinfo.RegistryPolicies
+	handed   []time.Time
+	done     []cluster.Event
+	last     *Verdict
+}
+
+func newWorld() *world {
+	w := &world{now: time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC), nsqds: make(map[string]*clusterinfo.Node),
+		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string), reports: make(map[string]string),
+		misses: make(map[string]string), unlisted: make(map[string]string)}
+	w.cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n1", Role: "leader", Leader: "n1", Term: 7, Ready: true, Voters: 3, FailureTolerance: 1}
+	for i := range 3 {
+		id := fmt.Sprintf("n%d", i+1)
+		m := &clusterinfo.Member{ID: id, HTTPAddress: id + ":4161", Role: "follower", Voter: true, Healthy: true, Ready: true,
+			AppliedIndex: 100, RegistryHash: "ab12cd34", DiskFreeBytes: 50 << 30, FsyncP99MS: 2, UptimeSeconds: 3600}
+		if i == 0 {
+			m.Role = "leader"
+		}
+		w.cluster.Members = append(w.cluster.Members, m)
+		w.lookupds = append(w.lookupds, &clusterinfo.Lookupd{Address: m.HTTPAddress, State: clusterinfo.Up, AnsweredAt: w.now, StaleMS: 0})
+	}
+	for _, name := range []string{"a", "b"} {
+		w.nsqds[name] = newNSQD(name)
+	}
+	return w
+}
+
+func newNSQD(name string) *clusterinfo.Node {
+	return &clusterinfo.Node{
+		Producer: clusterinfo.Producer{Hostname: name, RemoteAddresses: []string{"n1:4161/" + name + ":5000"}, BroadcastAddress: name, TCPPort: 4150, HTTPPort: 4151, Version: "1.3.0"},
+		Address:  name + ":4151", State: clusterinfo.Up, DiskFreeBytes: 50 << 30, Lookupds: []string{"n1:4161", "n2:4161", "n3:4161"},
+	}
+}
+
+// run does what a line of a situation says.
+func (w *world) run(words []string) error {
+	if len(words) == 0 {
+		return nil
+	}
+	switch words[0] {
+	case "journal": // has what was done so long ago
+		ago, err := time.ParseDuration(words[1])
+		e := cluster.Event{At: w.now.Add(-ago), Action: words[2], Topic: words[3]}
+		if len(words) > 4 {
+			e.Channel = words[4]
+		}
+		w.done = append(w.done, e)
+		w.judge.PausedBy(w.done)
+		return err
+	case "after":
+		d, err := time.ParseDuration(words[1])
+		w.now = w.now.Add(d)
+		w.look()
+		return err
+	case "member":
+		return w.member(words[1], words[2:])
+	case "policies": // of the registry, as JSON; they were changed now
+		w.policies = &clusterinfo.RegistryPolicies{Document: policy.Document{Revision: 9, Changed: w.now.UnixNano()}}
+		return json.Unmarshal([]byte(words[1]), &w.policies.Policies)
+	case "cluster":
+		return w.clusterAs(words[1:])
+	case "lookupd":
+		return w.lookupd(words[1], words[2:])
+	case "nsqd":
+		return w.nsqd(words[1], words[2:])
+	case "topic":
+		return w.topic(words[1], words[2:])
+	case "channel":
+		topic, name, _ := strings.Cut(words[1], "/")
+		return w.channel(topic, name, words[2:])
+	}
+	return errors.New("unknown word")
+}
+
+func (w *world) member(id string, what []string) error {
+	i := slices.IndexFunc(w.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == id })
+	if i < 0 {
+		w.cluster.Members = append(w.cluster.Members, &clusterinfo.Member{ID: id, HTTPAddress: id + ":4161", Role: "nonvoter"})
+		i = len(w.cluster.Members) - 1
+	}
+	m, l := w.cluster.Members[i], w.lookupds[min(i, len(w.lookupds)-1)]
+	switch what[0] {
+	case "down":
+		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
+		l.State, l.Err = clusterinfo.Down, syscall.ECONNREFUSED
+		w.cluster.FailureTolerance--
+	case "apart":
+		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
+		w.cluster.FailureTolerance--
+	case "link": // TO KIND: its link to that member is broken
+		m.BrokenLinks = append(m.BrokenLinks, cluster.BrokenLink{From: id, To: what[1], Kind: cluster.LinkKind(what[2]), DurationMS: 9000})
+	case "misses": // its status requests to that member fail
+		w.misses[id] = what[1]
+	case "uptime":
+		m.UptimeSeconds = int64(number(what[1]))
+	case "waits": // it has restarted without its data, and cannot join
+		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
+		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{NodeID: id, Why: "join via n9:4162: connection refused"}
+		w.cluster.FailureTolerance--
+	case "up":
+		m.Role, m.Voter, m.Healthy, m.Ready = "follower", true, true, true
+	case "joins":
+		m.Role = "nonvoter"
+	case "lags":
+		m.Lag, m.Ready = 40_000, true
+	case "starts":
+		m.Ready, m.Healthy = false, false
+		w.cluster.FailureTolerance--
+	case "fsync":
+		m.FsyncP99MS = number(what[1])
+	case "slow-write":
+		m.SlowWriteMS = number(what[1])
+	case "clock":
+		m.ClockSkewMS = int64(number(what[1]))
+	case "disk":
+		m.DiskFreeBytes = int64(number(what[1])) << 20
+	case "certificate": // good for so many days
+		m.CertificateExpires = w.now.Add(time.Duration(number(what[1])) * 24 * time.Hour).Unix()
+	case "full-disk":
+		m.DiskFreeBytes = 1 // see diskBlock
+	case "keeps":
+		m.DataBytes = int64(number(what[1])) << 20
+	case "differs":
+		m.RegistryHash = "ffffffff"
+	default:
+		return errors.New("unknown state of a member")
+	}
+	return nil
+}
+
+func (w *world) clusterAs(what []string) error {
+	c := w.cluster
+	switch what[0] {
+	case "none":
+		w.cluster = nil
+	case "alone":
+		c.Role, c.Members, c.Voters = "alone", c.Members[:1], 1
+		w.lookupds = w.lookupds[:1]
+	case "leaderless":
+		c.Leader, c.Role = "", "follower"
+		for _, m := range c.Members {
+			m.Healthy = false
+			m.Ready = false
+			if m.Role == "leader" {
+				m.Role = "candidate"
+			}
+		}
+	case "serves-uncommitted":
+		c.ServesUncommitted = true
+	case "pauses": // in the registry
+		for _, l := range w.lookupds {
+			l.Paused = what[1:]
+		}
+	case "orphans":
+		c.Orphans = what[1:]
+	case "voters":
+		n := int(number(what[1]))
+		c.Members, c.Voters, c.FailureTolerance = c.Members[:n], n, (n-1)/2
+		w.lookupds = w.lookupds[:n]
+	case "elects":
+		c.Term += uint64(number(what[1]))
+	case "hands-on": // as somebody wants it
+		c.Term++
+		w.handed = append(w.handed, w.now)
+		w.judge.HandedOn(w.handed)
+	case "left-behind": // members of the cluster that this one was recovered from
+		c.LeftBehind = what[1:]
+	case "lost-path":
+		c.DataPathLost = true
+	case "absent":
+		c.Absent = append(c.Absent, cluster.Absence{NSQD: what[1], Since: w.now, Messages: int64(number(what[2]))})
+	case "lost": // an nsqd, so many messages a minute ago, as the registry remembers
+		c.Lost = append(c.Lost, cluster.Loss{NSQD: what[1], Since: w.now.Add(-time.Minute), Messages: int64(number(what[2]))})
+	case "taken": // PRIMARY REPLICA [COMPLETENESS TAKEN BACKLOG [handed-over]]
+		f := cluster.Copy{NSQD: what[1], Keeper: what[2], Since: w.now, Taken: true, Completeness: "complete"}
+		if len(what) > 3 {
+			f.Completeness, f.Imported, f.Messages, f.Backlog = what[3], true, int64(number(what[4])), int64(number(what[5]))
+			f.HandedOver = len(what) > 6
+		}
+		c.Taken = append(c.Taken, f)
+	case "clones":
+		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: what[1:]}}
+	case "returned": // the first nsqd is back, and has copies again
+		c.Taken, c.Returned = nil, c.Taken
+	case "kept": // the second has copies of what the first had
+		f := cluster.Copy{NSQD: what[1], Keeper: what[2]}
+		if len(what) > 3 { // COMPLETENESS DELAY, or COMPLETENESS stopped
+			f.Completeness, f.Stopped = what[3], what[4] == "stopped"
+			f.TakeoverAfter = time.Duration(number(what[4])) * time.Second
+		}
+		c.Kept = append(c.Kept, f)
+	case "topics": // in the registry
+		for _, l := range w.lookupds {
+			l.Topics = what[1:]
+		}
+	case "unregistered": // a channel of /unregistered, as JSON
+		var u cluster.UnregisteredChannel
+		err := json.Unmarshal([]byte(what[1]), &u)
+		for _, l := range w.lookupds {
+			l.Unregistered = append(l.Unregistered, u)
+		}
+		return err
+	case "registry-only": // TOPIC CHANNEL..., as found on an older nsqlookupd
+		for _, l := range w.lookupds {
+			l.RegistryOnly = map[string][]string{what[1]: what[2:]}
+		}
+	case "namesakes":
+		c.Namesakes = []clusterinfo.Namesakes{{Address: "a:4151", NSQDs: []string{"h1 (10.0.0.1:5000)", "h2 (10.0.0.2:5000)"}}}
+	default:
+		return errors.New("unknown state of the cluster")
+	}
+	return nil
+}
+
+var errCertificate = &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
+
+func (w *world) lookupd(address string, what []string) error {
+	i := slices.IndexFunc(w.lookupds, func(l *clusterinfo.Lookupd) bool { return l.Address == address })
+	if i < 0 {
+		w.lookupds = append(w.lookupds, &clusterinfo.Lookupd{Address: address, State: clusterinfo.Up, AnsweredAt: w.now})
+		i = len(w.lookupds) - 1
+	}
+	l := w.lookupds[i]
+	switch what[0] {
+	case "up":
+	case "silent":
+		l.State, l.Err = clusterinfo.Down, syscall.ECONNREFUSED
+	case "removed":
+		l.State, l.Err = clusterinfo.Down, clusterinfo.ErrRemoved
+	case "certificate":
+		l.State, l.Err = clusterinfo.Down, errCertificate
+	case "unknown-name":
+		l.State, l.Err = clusterinfo.Down, &net.DNSError{Err: "no such host", Name: strings.Split(address, ":")[0], IsNotFound: true}
+	case "waits":
+		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{Why: "waiting to be taken in"}
+	case "left-behind":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Voters: 3, RecoveredBy: "n1:4162"}
+	case "left-behind-and-rejecting":
+		l.State, l.Err = clusterinfo.Suspect, &clusterinfo.NotReadyError{Cluster: &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Voters: 3, RecoveredBy: "n1:4162"}}
+	case "not-ready":
+		own := *w.cluster
+		own.NodeID, _, _ = strings.Cut(address, ":")
+		l.State, l.Err = clusterinfo.Suspect, &clusterinfo.NotReadyError{Cluster: &own}
+	case "left-behind-and-led":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c0", NodeID: "n4", Role: "follower", Leader: "n5", Voters: 3, RecoveredBy: "n1:4162"}
+	case "recovered-too":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c3", NodeID: "n4", Role: "leader", Leader: "n4", Voters: 1, Ready: true, LeftBehind: []string{"n1"}}
+	case "alone":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: address, NodeID: address, Role: "alone", Leader: address, Voters: 1, Ready: true, Term: 1}
+	case "moving":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n3", Role: "follower", Voters: 3, Moving: "no member answers"}
+	case "stranger":
+		l.Cluster = &clusterinfo.Cluster{ClusterID: "c2", NodeID: "m1", Role: "leader", Leader: "m1", Voters: 1, Ready: true, Term: 1}
+	default:
+		return errors.New("unknown state of an nsqlookupd")
+	}
+	return nil
+}
+
+func (w *world) nsqd(name string, what []string) error {
+	n := w.nsqds[name]
+	switch what[0] {
+	case "new":
+		w.nsqds[name] = newNSQD(name)
+	case "gone":
+		n.State, n.GoneSince, n.Lookupds, n.Err = clusterinfo.Down, w.now, nil, syscall.ECONNREFUSED
+	case "unregisters":
+		n.GoneSince, n.Lookupds = w.now, nil
+	case "refuses":
+		n.State, n.Err = clusterinfo.Down, syscall.ECONNREFUSED
+	case "silent":
+		n.State, n.Err = clusterinfo.Down, errors.New("no response within 2s")
+	case "slow":
+		n.State, n.Err = clusterinfo.Suspect, errors.New("no response within 2s")
+	case "certificate":
+		n.State, n.Err = clusterinfo.Down, errCertificate
+	case "certificate-of-another":
+		n.State, n.Err = clusterinfo.Down, &tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: &x509.Certificate{DNSNames: []string{"b"}}, Host: "a"}}
+	case "wrong-answer":
+		n.State, n.Err = clusterinfo.Down, &clusterinfo.StatusError{Status: 404, Text: "NOT_FOUND"}
+	case "never":
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, syscall.ECONNREFUSED, time.Time{}, nil
+	case "never-and-gone":
+		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Down, syscall.ECONNREFUSED, w.now, nil
+	case "never-in-time":
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, errors.New("no response within 2s"), time.Time{}, nil
+	case "first-poll-fails":
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Suspect, errors.New("no response within 2s"), time.Time{}, nil
+	case "unknown-name":
+		n.State, n.Err, n.StatsAt, n.Stats = clusterinfo.Down, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}, time.Time{}, nil
+	case "up":
+		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Up, nil, time.Time{}, []string{"n1:4161", "n2:4161", "n3:4161"}
+	case "drains":
+		n.State = clusterinfo.Draining
+	case "was": // another, until now
+		n.Producer = w.nsqds[what[1]].Producer
+		n.Stats = &clusterinfo.NodeStats{StartTime: w.now.Unix()}
+	case "clone-of": // another, on a host of the same name
+		n.Hostname = w.nsqds[what[1]].Hostname
+		n.Stats = &clusterinfo.NodeStats{StartTime: w.now.Unix()}
+	case "unlisted":
+		n.Lookupds = nil
+	case "listed-by":
+		n.Lookupds = what[1:]
+	case "ill":
+		n.Stats = &clusterinfo.NodeStats{Health: strings.Join(what[1:], " ")}
+	case "disk":
+		n.DiskFreeBytes = int64(number(what[1])) << 20
+	case "full":
+		n.Full = true
+	case "policies": // their revision, "unsupported" or "untrusted"
+		if what[1] == "untrusted" {
+			n.Enforcement = clusterinfo.Enforcement{NSQD: n.Address, State: clusterinfo.Untrusted, Reason: "it ignores policy changes, because nsqlookupd n1:4160 has no --auth-file; " + cluster.TrustAdvice}
+			break
+		}
+		var err error
+		if what[1] == "unsupported" {
+			err = clusterinfo.ErrNoPolicies
+		}
+		n.Enforcement = clusterinfo.EnforcementOf(&w.policies.Document, n.Address, &policy.Document{Revision: uint64(number(what[1]))}, err)
+	case "deaf":
+		n.Deaf = true
+	case "alone":
+		n.Alone = true
+	case "keeps": // so many messages of another, which it has not heard for a minute, for the reason that follows
+		messages := int(number(what[2]))
+		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Owner: what[1], Messages: messages, Heard: w.now.Add(-time.Minute), Problem: strings.Join(what[3:], " ")}}}
+	case "reports": // further keys of its /stats, as JSON
+		w.reports[name] = strings.Join(what[1:], " ")
+	case "copied":
+		n.Copies = &cluster.Copies{Own: &cluster.OwnCopies{Complete: true}}
+	case "started": // anew
+		n.State, n.GoneSince, n.Stats = clusterinfo.Up, time.Time{}, &clusterinfo.NodeStats{StartTime: w.now.Unix()}
+	case "certificate-for":
+		n.CertificateExpires = w.now.Add(time.Duration(number(what[1])) * 24 * time.Hour).Unix()
+	case "version":
+		n.Version = what[1]
+	case "removed":
+		delete(w.nsqds, name)
+	default:
+		return errors.New("unknown state of an nsqd")
+	}
+	return nil
+}
+
+// topic and channel take settings such as depth=400, on=a,b or paused.
+func (w *world) topic(name string, settings []string) error {
+	t := w.topics[name]
+	if t == nil {
+		t = &clusterinfo.TopicStats{Name: name}
+		w.topics[name], w.on[name] = t, []string{"a"}
+	}
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		switch key {
+		case "depth":
+			t.Depth = int64(number(value))
+		case "paused":
+			t.Paused = value != "no"
+		case "paused-on":
+			w.pausedOn[name] = value
+		case "policy":
+			if err := w.policyStatus(value, &t.Policy); err != nil {
+				return err
+			}
+		case "unlisted-on":
+			w.unlisted[name] = value
+		case "channels-on":
+			w.serving[name] = value
+		case "on":
+			w.on[name] = strings.Split(value, ",")
+		default:
+			return errors.New("unknown setting")
+		}
+	}
+	return nil
+}
+
+func (w *world) channel(topic, name string, settings []string) error {
+	w.topic(topic, nil)
+	t := w.topics[topic]
+	i := slices.IndexFunc(t.Channels, func(c *clusterinfo.ChannelStats) bool { return c.Name == name })
+	if i < 0 {
+		t.Channels = append(t.Channels, &clusterinfo.ChannelStats{Name: name})
+		i = len(t.Channels) - 1
+	}
+	c := t.Channels[i]
+	finished := c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
+	for _, s := range settings {
+		key, value, _ := strings.Cut(s, "=")
+		n := int64(number(value))
+		switch key {
+		case "depth":
+			c.Depth = n
+		case "flying":
+			c.InFlightCount = n
+		case "deferred":
+			c.DeferredCount = n
+		case "consumers":
+			c.ClientCount = n
+		case "progress": // as JSON
+			c.Progress = nil
+			if err := json.Unmarshal([]byte(value), &c.Progress); err != nil {
+				return err
+			}
+		case "policy":
+			if err := w.policyStatus(value, &c.Policy); err != nil {
+				return err
+			}
+		case "copied": // with the messages that the topic keeps for it
+			c.Copied, c.TopicDepth, t.Depth = true, n, n
+		case "unready":
+			c.UnreadyCount = n
+		case "finished":
+			finished += n
+		case "requeued":
+			c.RequeueCount += n
+		case "late":
+			c.TimeoutCount += n
+		case "paused":
+			c.Paused = value != "no"
+		case "paused-on":
+			w.pausedOn[topic+"/"+name] = value
+		case "none-on":
+			w.drained[topic+"/"+name] = value
+		case "consumers-on":
+			w.serving[topic+"/"+name] = value
+		default:
+			return errors.New("unknown setting")
+		}
+	}
+	c.MessageCount = finished + c.Depth + c.InFlightCount + c.DeferredCount
+	return nil
+}
+
+// policyStatus decodes a policy.Status in whose JSON text NOW stands for the current time.
+func (w *world) policyStatus(text string, s **policy.Status) error {
+	*s = nil
+	return json.Unmarshal([]byte(strings.ReplaceAll(text, "NOW", fmt.Sprint(w.now.Unix()))), s)
+}
+
+func number(text string) float64 {
+	n, _ := strconv.ParseFloat(text, 64)
+	return n
+}
+
+// look has the judge look at the world as it is.
+func (w *world) look() {
+	var lookupds []*clusterinfo.Lookupd
+	var nodes []*clusterinfo.Node
+	for i, l := range w.lookupds {
+		u := *l
+		if u.Cluster == nil && u.State == clusterinfo.Up && w.cluster != nil && i < len(w.cluster.Members)+1 && strings.HasPrefix(u.Address, "n") {
+			c := *w.cluster
+			c.Members = slices.Clone(c.Members)
+			if i < len(c.Members) && c.Voters > 0 {
+				c.NodeID = c.Members[i].ID
+			}
+			for j, m := range c.Members {
+				if m.ID == w.misses[c.NodeID] {
+					c.Members[j] = &clusterinfo.Member{ID: m.ID, Role: "unreachable", Voter: true}
+				}
+			}
+			if len(w.misses) > 0 && c.NodeID != c.Leader {
+				c.Role = "follower"
+			}
+			u.Cluster, u.Policies = &c, w.policies
+		}
+		if u.State == clusterinfo.Up {
+			u.AnsweredAt = w.now
+		}
+		lookupds = append(lookupds, &u)
+	}
+	for _, name := range slices.Sorted(maps.Keys(w.nsqds)) {
+		n := w.nsqds[name]
+		if !n.Stale() {
+			last := cmp.Or(n.Stats, new(clusterinfo.NodeStats))
+			n.StatsAt, n.Stats = w.now, &clusterinfo.NodeStats{Health: cmp.Or(last.Health, "OK"), StartTime: last.StartTime}
+			if err := json.Unmarshal([]byte(cmp.Or(w.reports[name], "{}")), n.Stats); err != nil {
+				panic(err)
+			}
+			n.Topics = nil
+			for _, topic := range slices.Sorted(maps.Keys(w.topics)) {
+				if slices.Contains(w.on[topic], name) {
+					if w.unlisted[topic] != name {
+						n.Topics = append(n.Topics, clusterinfo.ProducerTopic{Topic: topic})
+					}
+					n.Stats.Topics = append(n.Stats.Topics, w.copyOf(topic, name))
+				}
+			}
+			n.InFlight, n.Finished = 0, 0
+			for _, t := range n.Stats.Topics {
+				for _, c := range t.Channels {
+					n.InFlight += c.InFlightCount
+					n.Finished += c.MessageCount - c.Depth - c.InFlightCount - c.DeferredCount
+				}
+			}
+		}
+		shown := *n
+		if n.Stale() && n.StatsAt.IsZero() {
+			shown.Stats = nil
+		}
+		nodes = append(nodes, &shown)
+	}
+	w.last = w.judge.Look(clusterinfo.NewView(w.now, lookupds, nodes))
+}
+
+// copyOf returns a topic as that nsqd has it.
+func (w *world) copyOf(topic, nsqd string) *clusterinfo.TopicStats {
+	t := *w.topics[topic]
+	t.Paused = t.Paused || w.pausedOn[topic] == nsqd
+	t.Channels = nil
+	for _, c := range w.topics[topic].Channels {
+		if w.serving[topic] != "" && w.serving[topic] != nsqd {
+			continue
+		}
+		copied := *c
+		if on := w.serving[topic+"/"+c.Name]; on != "" && on != nsqd {
+			copied.ClientCount = 0
+		}
+		if w.drained[topic+"/"+c.Name] == nsqd {
+			copied.Depth = 0
+		}
+		copied.Paused = c.Paused || w.pausedOn[topic+"/"+c.Name] == nsqd
+		t.Channels = append(t.Channels, &copied)
+	}
+	return &t
+}
+
+// told returns what the judge said last.
+func (w *world) told() string {
+	if w.last == nil {
+		w.look()
+	}
+	var lines []string
+	for _, p := range w.last.Problems {
+		lines = append(lines, fmt.Sprintf("%s %s: %s\n  -> %s", p.Severity, p.Kind, strings.TrimSpace(p.What+" "+p.Why), p.Do))
+	}
+	if lines == nil {
+		return "ok"
+	}
+	return strings.Join(lines, "\n")
+}
+
+// What daemons tell of the past is when a problem began. If they tell nothing, one that was there at
+// the first look may be older.
+func TestSince(t *testing.T) {
+	w := newWorld()
+	w.run([]string{"member", "n3", "down"})
+	w.cluster.Members[2].LastContactMS = 60_000
+	w.channel("t", "c", []string{"depth=5"})
+	w.look()
+	begun := w.now
+	w.now = w.now.Add(10 * time.Second)
+	w.cluster.Members[2].LastContactMS = 70_300
+	w.channel("t", "d", []string{"depth=5"})
+	w.look()
+	want := map[string]Problem{
+		"member-down||":   {Since: begun.Add(-time.Minute)},
+		"no-consumer|t|c": {Since: begun, Older: true},
+		"no-consumer|t|d": {Since: w.now},
+	}
+	for _, p := range w.last.Problems {
+		if w := want[strings.Join([]string{p.Kind, p.Topic, p.Channel}, "|")]; !p.Since.Equal(w.Since) || p.Older != w.Older {
+			t.Errorf("%s: since %v, older %v; want %v, %v", p.What, p.Since, p.Older, w.Since, w.Older)
+		}
+	}
+	if len(w.last.Problems) != len(want) {
+		t.Errorf("%+v", w.last.Problems)
+	}
+}
+
+// A failover concerns one data directory, not every later nsqd at the same address.
+func TestReplacementAfterAFailover(t *testing.T) {
+	w := newWorld()
+	w.cluster.Taken = []cluster.Copy{{ID: "old", NSQD: "a:4151", Keeper: "b:4151", Since: w.now, Taken: true, Completeness: "complete"}}
+	w.now = w.now.Add(time.Minute)
+	w.look()
+	if got := w.last.Checks[1].Evidence; !strings.Contains(got, "list 2 nsqds") {
+		t.Errorf("the running replacement is not counted: %s", got)
+	}
+	w.nsqd("a", []string{"gone"})
+	w.cluster.Absent = []cluster.Absence{{ID: "new", NSQD: "a:4151", Since: w.now}}
+	w.look()
+	if got := w.told(); !strings.HasPrefix(got, "degraded nsqd-gone: nsqd a:4151 disconnected unexpectedly.") {
+		t.Errorf("after the loss of the replacement: %s", got)
+	}
+}

@@ -1,0 +1,228 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/progress"
+)
+
+// A Topic is the health of a topic. Its State is that of the topic or of its worst channel.
+type Topic struct {
+	State
+	Channels   []Channel // parallel to those of the clusterinfo.Topic
+	NoConsumer bool      // some channel has messages and no consumer
+	Backlog    bool      // the topic or a channel has a backlog, see HasBacklog
+	SomePaused bool      // the topic or one of its channels is paused
+	PausedAt   time.Time // accurate to one poll; zero if not paused, or if the time is unknown
+}
+
+func (l *evaluation) topics() {
+	l.unknownNSQDs = l.unknown()
+	l.deadLetterTopics = l.findDeadLetterTopics()
+	l.histories = make(map[queueKey]*queueHistory, len(l.judge.histories))
+	l.verdict.Topics = make([]Topic, len(l.view.Topics))
+	for i, t := range l.view.Topics {
+		l.verdict.Topics[i] = l.topic(t)
+		l.registryPauses(t)
+		l.registryOnly(t)
+	}
+	l.judge.histories = l.histories
+}
+
+func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
+	past := l.history(queueKey{t.Name, ""}, t.Paused)
+	out := Topic{PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
+	deadLetters := l.holdsDeadLetters(t)
+	out.State = topicState(t)
+	if deadLetters && t.StaleNodes < len(t.Nodes) {
+		out.State = State{Note, false, "dead letters", "its messages stay until they are redriven or consumed"}
+	}
+	out.State = l.topicPolicy(t, l.adjustForUnknown(out.State, t))
+	for i, c := range t.Channels {
+		ch := l.channel(c)
+		ch.State = l.adjustForUnknown(ch.State, t)
+		out.Channels[i] = ch
+		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
+		out.SomePaused = out.SomePaused || c.Paused || c.PausedInRegistry
+		if ch.Severity.Rank() > out.Severity.Rank() {
+			out.State = State{ch.Severity, false, ch.Word, "channel " + c.Name + ": " + ch.Why}
+		}
+	}
+	oldest, served := topicAges(t)
+	p := Problem{Severity: Degraded, Topic: t.Name, Size: t.Depth, Age: oldest}
+	paused, older := past.pausedSince()
+	full, stuck := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
+		onlyCopies := len(on.Stats.Channels) > 0 && !on.Stats.HasOrdinaryChannel()
+		return on.Node, on.Stats.Depth, !onlyCopies && on.Node.DiskFreeBytes >= 0 && on.Node.DiskFreeBytes < fanOutBytes
+	})
+	switch {
+	case t.Paused && l.view.At.Sub(paused) > longPause:
+		p.Kind, p.Since, p.Older, p.What = "topic-paused", paused, older, fmt.Sprintf("Topic %s is paused.", t.Name)
+		p.Why, p.Do = "It has been paused for over an hour. Its messages stay in the topic and are not copied to its channels.", unpauseTopic
+		l.add(p)
+	case t.Paused && t.PausedOn == len(t.Nodes) && past.accumulates(t.Depth, l.view.At):
+		p.Kind, p.Severity, p.Since, p.What = "topic-paused", Note, out.PausedAt, fmt.Sprintf("Topic %s is paused.", t.Name)
+		p.Why, p.Do = format.Count(t.Depth, "message")+" queued"+past.pauseAgeClause(l.view.At)+". Messages are not copied to its channels.", unpauseTopic
+		l.add(p)
+	case t.Paused && t.PausedOn < len(t.Nodes):
+		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
+		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
+		l.add(p)
+	case deadLetters:
+		l.deadLetters(p, t)
+	case len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused:
+		p.Since = l.ago(oldest)
+		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)
+		p.Why, p.Do = queuedSentence(t.Depth)+" Messages are not delivered until the topic has a channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes."
+		if full != nil {
+			p.Why += fullDisksSentence(full)
+			p.Do = "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel."
+		}
+		l.add(p)
+	case full != nil && !t.Paused:
+		p.Kind, p.What = "no-room", fmt.Sprintf("Topic %s lacks the disk space to copy its messages to its channels.", t.Name)
+		p.Why, p.Do = queuedSentence(stuck)+fullDisksSentence(full), "Free up space on that disk. Delivery then resumes automatically."
+		out.State = State{Degraded, false, "no room", "the disk is full, and its messages do not reach its channels"}
+		l.add(p)
+	case t.Depth > 0:
+		nsqds, depth := nsqdsLacking(t.Nodes, func(on *clusterinfo.TopicOnNode) (*clusterinfo.Node, int64, bool) {
+			return on.Node, on.Stats.Depth, len(on.Stats.Channels) == 0 && !on.Stats.Paused
+		})
+		if nsqds != nil {
+			p.Kind, p.What, p.Why = "channel-elsewhere", fmt.Sprintf("Topic %s has no channel on nsqd %s.", t.Name, format.List(nsqds)), queuedSentence(depth)
+			l.undiscovered(&p, min(oldest, served))
+			l.add(p)
+		}
+	}
+	return out
+}
+
+// unknown returns the addresses of missing nsqds whose topics and messages are unknown. It omits nsqds
+// that have moved, are silenced, or whose messages have failed over.
+func (l *evaluation) unknown() (nsqds []string) {
+	for _, n := range l.view.Nodes {
+		if n.State != clusterinfo.Unknown && neverResponded(n) && len(n.Topics) == 0 && len(n.Lookupds) == 0 && !l.moved(n) && !l.isSilenced(n) && !l.delivered(n) {
+			nsqds = append(nsqds, n.Address)
+		}
+	}
+	return nsqds
+}
+
+// isSilenced reports whether the "nsqd-gone" problem of n is silenced.
+func (l *evaluation) isSilenced(n *clusterinfo.Node) bool {
+	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
+		notice, ok := l.judge.silences[p.ID()]
+		return ok && p.Kind == "nsqd-gone" && p.NSQD == n.Address && notice.covers(&p, l.view.At)
+	})
+}
+
+// neverResponded reports whether n has never responded to this process.
+func neverResponded(n *clusterinfo.Node) bool { return n.Stale() && n.Stats == nil }
+
+// adjustForUnknown adjusts st, the state of t or of one of its channels, for nsqds without recorded stats. A
+// healthy state becomes "partly known", because such an nsqd may hold messages of the topic.
+func (l *evaluation) adjustForUnknown(st State, t *clusterinfo.Topic) State {
+	if st.Severity != Fine {
+		return st
+	}
+	nsqds := slices.Clone(l.unknownNSQDs)
+	for _, on := range t.Nodes {
+		if neverResponded(on.Node) && !slices.Contains(nsqds, on.Node.Address) {
+			nsqds = append(nsqds, on.Node.Address)
+		}
+	}
+	if nsqds == nil {
+		return st
+	}
+	return State{Note, false, "partly known", "no statistics are available from nsqd " + format.List(nsqds)}
+}
+
+// fullDisksSentence returns the sentence that names the full disks that keep a topic's messages from its
+// channels.
+func fullDisksSentence(nsqds []string) string {
+	return " The disk of nsqd " + format.List(nsqds) + " is full."
+}
+
+// Advice for consumers that are not connected to every nsqd that has messages for them. findIt applies
+// at first, and notFound after discoveryGrace.
+const (
+	findIt   = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
+	notFound = "The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address."
+)
+
+// nsqdsLacking returns the addresses of the responding nsqds that have queued messages and for which lacks
+// returns true, and the sum of those messages. nsqds is nil if there are none.
+func nsqdsLacking[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64, yes bool)) (nsqds []string, waiting int64) {
+	for _, o := range on {
+		if n, depth, yes := lacks(o); yes && depth > 0 && !n.Stale() {
+			nsqds = append(nsqds, n.Address)
+			waiting += depth
+		}
+	}
+	return nsqds, waiting
+}
+
+// undiscovered completes p, a problem of messages on an nsqd that the consumers have not discovered. It
+// is a note until it has lasted for discoveryGrace. lasted is its measured duration, or 0.
+func (l *evaluation) undiscovered(p *Problem, lasted time.Duration) {
+	if first, ok := l.judge.began[p.ID()]; ok && lasted == 0 {
+		lasted = l.view.At.Sub(first.at)
+	} else {
+		p.Since = l.ago(lasted)
+	}
+	p.Severity, p.Do = Note, findIt
+	if lasted >= discoveryGrace {
+		p.Severity, p.Do = Degraded, notFound
+	}
+}
+
+// topicAges returns the age of the oldest message queued in t itself, and for how long one of its channels
+// has had a consumer. Each is 0 if it is unknown.
+func topicAges(t *clusterinfo.Topic) (oldest, served time.Duration) {
+	for _, on := range t.Nodes {
+		if p := on.Stats.Progress; p != nil {
+			oldest = max(oldest, progress.Duration(p.OldestAge))
+		}
+		for _, c := range on.Stats.Channels {
+			if c.Progress != nil {
+				served = max(served, progress.Duration(c.Progress.ServedFor))
+			}
+		}
+	}
+	return oldest, served
+}
+
+// queuedSentence returns a sentence with the number of queued messages.
+func queuedSentence(n int64) string {
+	return format.Count(n, "message") + " " + format.Verb(n, "is", "are") + " queued."
+}
+
+// HasBacklog reports whether the depth of the topic or of any of its channels exceeds backlogDepth.
+func HasBacklog(t *clusterinfo.Topic) bool {
+	deep := func(c *clusterinfo.Channel) bool { return c.Depth > backlogDepth }
+	return t.Depth > backlogDepth || slices.ContainsFunc(t.Channels, deep)
+}
+
+func topicState(t *clusterinfo.Topic) State {
+	switch {
+	case t.Paused && t.PausedOn < len(t.Nodes):
+		return State{Degraded, false, "paused", fmt.Sprintf("on %d of %d nsqds", t.PausedOn, len(t.Nodes))}
+	case t.Paused:
+		return State{Note, false, "paused", "messages stay in the topic and are not copied to its channels"}
+	case t.Inactive():
+		return State{Fine, true, "inactive", "not on any nsqd; the next publish or subscription activates it"}
+	case t.StaleNodes == len(t.Nodes):
+		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
+	case len(t.Receivers()) == 0 && t.Depth > 0:
+		return State{Degraded, false, "no channel", "messages stay in the topic until it has a channel"}
+	case len(t.Receivers()) == 0:
+		return State{Fine, true, "no channel", "messages will stay in the topic until it has a channel"}
+	case t.StaleNodes > 0:
+		return State{Degraded, false, "partly known", fmt.Sprintf("%d of %d nsqds do not respond", t.StaleNodes, len(t.Nodes))}
+	}
+	return State{Fine, false, "ok", "no problems detected"}
+}

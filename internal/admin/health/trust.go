@@ -1,0 +1,45 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+)
+
+// An nsqd with access control does not obey a registry that anyone can change. That is a problem only
+// where it has an effect: for a policy (see unenforced), a pause, or message replication.
+
+// ignoredPause reports a pause in the registry that nsqds ignore, and returns whether it has done so.
+// unpaused are the nsqds on which the queue is not paused.
+func (l *evaluation) ignoredPause(topic, channel string, unpaused []*clusterinfo.Node) bool {
+	d := l.view.Distrust(unpaused)
+	if len(d.NSQDs) == 0 {
+		return false
+	}
+	p := Problem{Kind: "pause-ignored", Severity: Note, Topic: topic, Channel: channel}
+	kind := "topic"
+	if channel != "" {
+		kind = "channel"
+	}
+	p.What = fmt.Sprintf("%s %s is paused in the registry, but not every nsqd accepts that pause.", capitalize(kind), p.name())
+	p.Why = d.Ignores("the registry's pauses") + "."
+	p.Do = fmt.Sprintf("To pause it on the nsqds that have it now, run `nsqctl %s pause %s`; to clear the pause, unpause it. For pauses to reach all nsqds, %s.",
+		kind, strings.TrimSpace(topic+" "+channel), cluster.TrustAdvice)
+	l.add(p)
+	return true
+}
+
+// untrustedReplication reports a responding primary or replica that trusts none of its nsqlookupds.
+func (l *evaluation) untrustedReplication(n *clusterinfo.Node) {
+	if n.Stale() || n.Stats == nil || n.Replication() == nil && (n.Copies == nil || len(n.Copies.Kept) == 0) {
+		return
+	}
+	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {
+		l.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("nsqd copies"),
+			What: "nsqd " + n.Address + " does not use the registry for message replication.",
+			Why:  "It has access control, but " + untrusted[0].Reason + ". It chooses no new replica, and does not fail over automatically.",
+			Do:   capitalize(cluster.TrustAdvice) + "."})
+	}
+}

@@ -1,0 +1,210 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/api/wire"
+)
+
+// A Set is an immutable collection of valid policies without dead-letter cycles. A nil Set is empty.
+// The policies that its methods return must not be modified.
+type Set struct {
+	byTopic map[string]map[string]*Policy // by Selector.Topic, then by Selector.Channel
+	count   int
+}
+
+var (
+	// ErrTooMany is returned for more than MaxPolicies policies.
+	ErrTooMany = fmt.Errorf("a cluster can have at most %d policies", MaxPolicies)
+	// ErrNotFound is returned by Set.Without for a selector that has no policy.
+	ErrNotFound = errors.New("no such policy")
+)
+
+// A CycleError reports dead-letter topics that lead back to their source.
+type CycleError struct {
+	Topics []string // the first and the last are the same
+	Policy Selector // applies to the first topic
+}
+
+func (e *CycleError) Error() string {
+	text := "dead letters would form a cycle: " + strings.Join(e.Topics, " -> ")
+	if topic := e.Topics[0]; e.Policy.Topic != topic {
+		text += fmt.Sprintf("; pattern %s also matches %s, which therefore needs its own policy: nsqctl policy set %s --exempt", e.Policy.Topic, topic, topic)
+	}
+	return text
+}
+
+// NewSet returns the set of the normalized policies. Of two with the same selector, the later one is
+// used. The error wraps ErrInvalid, or is ErrTooMany or a *CycleError.
+func NewSet(policies []Policy) (*Set, error) {
+	s := &Set{byTopic: make(map[string]map[string]*Policy)}
+	for _, p := range policies {
+		if err := p.Validate(); err != nil {
+			return nil, err
+		}
+		if s.byTopic[p.Topic] == nil {
+			s.byTopic[p.Topic] = make(map[string]*Policy, 1)
+		}
+		if s.byTopic[p.Topic][p.Channel] == nil {
+			s.count++
+		}
+		s.byTopic[p.Topic][p.Channel] = new(p.Normalized())
+	}
+	if s.count > MaxPolicies {
+		return nil, ErrTooMany
+	}
+	if cycle := s.findCycle(); cycle != nil {
+		return nil, cycle
+	}
+	return s, nil
+}
+
+// With returns a set in which p replaces any policy with the same selector. For errors, see NewSet.
+func (s *Set) With(p Policy) (*Set, error) { return NewSet(append(s.All(), p)) }
+
+// Without returns a set without the selector's policy. The error is ErrNotFound, or a *CycleError if
+// the less specific policy that would then apply closes a cycle.
+func (s *Set) Without(selector Selector) (*Set, error) {
+	if s.Get(selector) == nil {
+		return nil, ErrNotFound
+	}
+	return NewSet(slices.DeleteFunc(s.All(), func(p Policy) bool { return p.Selector == selector }))
+}
+
+// Len returns the number of policies.
+func (s *Set) Len() int {
+	if s == nil {
+		return 0
+	}
+	return s.count
+}
+
+// All returns a copy of the policies, sorted by selector. It is never nil.
+func (s *Set) All() []Policy {
+	all := make([]Policy, 0, s.Len())
+	if s != nil {
+		for _, byChannel := range s.byTopic {
+			for _, p := range byChannel {
+				all = append(all, *p)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b Policy) int { return a.Compare(b.Selector) })
+	return all
+}
+
+// Get returns the policy with exactly this selector, or nil.
+func (s *Set) Get(selector Selector) *Policy {
+	if s == nil {
+		return nil
+	}
+	return s.byTopic[selector.Topic][selector.Channel]
+}
+
+// Resolve returns the policy that applies to a channel, or to the topic's own queue if channel is
+// empty. It returns nil if none matches. Its cost depends only on the length of the topic's name.
+func (s *Set) Resolve(topic, channel string) *Policy {
+	for p := range s.Matching(topic, channel) {
+		return p
+	}
+	return nil
+}
+
+// Matching yields the policies that match a queue, the most specific first. See Resolve.
+func (s *Set) Matching(topic, channel string) iter.Seq[*Policy] {
+	return func(yield func(*Policy) bool) {
+		if wire.Ephemeral(channel) {
+			return
+		}
+		for _, byChannel := range s.matchingTopic(topic) {
+			if p := byChannel[channel]; p != nil && channel != "" && !yield(p) {
+				return
+			}
+			if p := byChannel[""]; p != nil && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+// matchingTopic yields each name or pattern that matches the topic, with its policies by channel, the
+// most specific first.
+func (s *Set) matchingTopic(topic string) iter.Seq2[string, map[string]*Policy] {
+	return func(yield func(string, map[string]*Policy) bool) {
+		if s.Len() == 0 || wire.Ephemeral(topic) {
+			return
+		}
+		if byChannel := s.byTopic[topic]; byChannel != nil && !yield(topic, byChannel) {
+			return
+		}
+		pattern := append(append(make([]byte, 0, 72), topic...), 0)
+		for n := len(topic); n >= 0; n-- {
+			pattern[n] = '*'
+			if byChannel := s.byTopic[string(pattern[:n+1])]; byChannel != nil && !yield(string(pattern[:n+1]), byChannel) {
+				return
+			}
+		}
+	}
+}
+
+// deadLettering returns the policies with a dead-letter topic that apply to the topic or to any channel
+// that it could have. candidates holds all policies with a dead-letter topic, by Selector.Topic.
+func (s *Set) deadLettering(topic string, candidates map[string][]*Policy) (policies []*Policy) {
+	var moreSpecific []map[string]*Policy
+	for name, byChannel := range s.matchingTopic(topic) {
+		for _, p := range candidates[name] {
+			if !slices.ContainsFunc(moreSpecific, func(other map[string]*Policy) bool { return other[p.Channel] != nil }) {
+				policies = append(policies, p)
+			}
+		}
+		if byChannel[""] != nil {
+			break
+		}
+		moreSpecific = append(moreSpecific, byChannel)
+	}
+	return policies
+}
+
+// findCycle returns a cycle of dead-letter topics, or nil. Every topic in a cycle is the dead-letter
+// topic of some policy, so the search is finite although patterns match topics without limit.
+func (s *Set) findCycle() *CycleError {
+	all, candidates := s.All(), make(map[string][]*Policy)
+	for i, p := range all {
+		if p.DeadLetterTopic != "" {
+			candidates[p.Topic] = append(candidates[p.Topic], &all[i])
+		}
+	}
+	var path []string
+	var via []Selector
+	position := make(map[string]int) // in path
+	acyclic := make(map[string]bool)
+	var visit func(topic string) *CycleError
+	visit = func(topic string) *CycleError {
+		if topic == "" || acyclic[topic] {
+			return nil
+		}
+		if i, ok := position[topic]; ok {
+			return &CycleError{Topics: append(path[i:], topic), Policy: via[i]}
+		}
+		position[topic] = len(path)
+		for _, p := range s.deadLettering(topic, candidates) {
+			path, via = append(path, topic), append(via, p.Selector)
+			if cycle := visit(p.DeadLetterTopic); cycle != nil {
+				return cycle
+			}
+			path, via = path[:len(path)-1], via[:len(via)-1]
+		}
+		acyclic[topic] = true
+		return nil
+	}
+	for _, p := range all {
+		if cycle := visit(p.DeadLetterTopic); cycle != nil {
+			return cycle
+		}
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package daemon
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/server/logline"
+)
+
+// fakeServer notes what was done with it.
+type fakeServer struct {
+	drained  chan struct{}
+	failed   chan error
+	draining bool
+	quiet    bool // a drain is over at once
+	closed   bool
+	closeErr error
+	openErr  error
+	badFiles error // of Reload
+	drains   bool
+}
+
+func newFakeServer() *fakeServer {
+	return &fakeServer{drained: make(chan struct{}), failed: make(chan error, 1)}
+}
+
+func (s *fakeServer) Close() error             { s.closed = true; return s.closeErr }
+func (s *fakeServer) Failed() <-chan error     { return s.failed }
+func (s *fakeServer) Open() error              { return s.openErr }
+func (s *fakeServer) Reload() error            { return s.badFiles }
+func (s *fakeServer) Drained() <-chan struct{} { return s.drained }
+
+func (s *fakeServer) BeginDrain() bool {
+	if !s.drains || s.draining {
+		return false
+	}
+	s.draining = true
+	if s.quiet {
+		close(s.drained)
+	}
+	return true
+}
+
+func TestSignals(t *testing.T) {
+	const hup, intr, term = syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM
+	tests := []struct {
+		name    string
+		signals []os.Signal
+		drain   bool
+		prepare func(*fakeServer)
+		code    int
+		drained bool
+		reloads int
+	}{
+		{"SIGINT", []os.Signal{intr}, false, nil, 0, false, 0},
+		{"SIGTERM", []os.Signal{term}, false, nil, 0, false, 0},
+		{"SIGHUP kills nothing", []os.Signal{hup, hup, term}, false, nil, 0, false, 2},
+		{"drain, and a second signal", []os.Signal{term, hup, term}, true, nil, 0, true, 1},
+		{"drain, and SIGINT", []os.Signal{term, intr}, true, nil, 0, true, 0},
+		{"drain to its end", []os.Signal{term}, true, func(s *fakeServer) { s.quiet = true }, 0, true, 0},
+		{"SIGINT does not drain", []os.Signal{intr}, true, nil, 0, false, 0},
+		{"drain from outside", nil, false, func(s *fakeServer) { close(s.drained) }, 0, false, 0},
+		{"failed", nil, false, func(s *fakeServer) { s.failed <- errors.New("x") }, 1, false, 0},
+		{"not kept", []os.Signal{term}, false, func(s *fakeServer) { s.closeErr = errors.New("disk full") }, 1, false, 0},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newFakeServer()
+			s.drains = tt.drain
+			signals := make(chan os.Signal, len(tt.signals))
+			for _, sig := range tt.signals {
+				signals <- sig
+			}
+			if tt.prepare != nil {
+				tt.prepare(s)
+			}
+			reloads := 0
+			code, _ := (&Program{Keeps: true}).serve(s, signals, hclog.NewNullLogger(), func() error { reloads++; return errors.New("bad file") })
+			if code != tt.code || !s.closed || reloads != tt.reloads {
+				t.Errorf("exit code %d, closed %v, %d reloads, want %d, true, %d", code, s.closed, reloads, tt.code, tt.reloads)
+			}
+			if s.draining != tt.drained {
+				t.Errorf("drained %v, want %v", s.draining, tt.drained)
+			}
+		})
+	}
+}
+
+type fakeOptions struct {
+	LogLevel logline.Level `flag:"log-level"`
+	wrong    error
+}
+
+func (o *fakeOptions) Check() ([]string, error) { return nil, o.wrong }
+func (o *fakeOptions) Common() Common           { return Common{LogLevel: o.LogLevel} }
+
+func TestReload(t *testing.T) {
+	log, err := logline.New(logline.Options{Output: new(bytes.Buffer)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &Program{Name: "x", Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info)} }}
+	for _, tt := range []struct {
+		args []string
+		bad  error // of the certificates
+		want hclog.Level
+	}{
+		{[]string{"--log-level=debug"}, nil, hclog.Debug},
+		{[]string{"--log-level=error"}, errors.New("bad certificate"), hclog.Debug},
+		{[]string{"--config=/does/not/exist"}, nil, hclog.Debug},
+		{nil, nil, hclog.Info},
+	} {
+		noEnv := func(string) (string, bool) { return "", false }
+		p.reload(tt.args, noEnv, new(bytes.Buffer), &fakeServer{badFiles: tt.bad}, log)
+		if got := log.GetLevel(); got != tt.want {
+			t.Errorf("%v: level %v, want %v", tt.args, got, tt.want)
+		}
+	}
+}
+
+// A supervisor that asks for it can tell a configuration that is refused from other failures.
+func TestRefusedConfiguration(t *testing.T) {
+	invalid := errors.New("it makes no sense")
+	for name, tt := range map[string]struct {
+		args   []string
+		wrong  error // of Check
+		opened error
+		stocks int
+		asked  int
+	}{
+		"unknown flag":   {args: []string{"--colour=red"}, stocks: 2, asked: 78},
+		"no such file":   {args: []string{"--config=/does/not/exist"}, stocks: 1, asked: 78},
+		"invalid":        {wrong: invalid, stocks: 1, asked: 78},
+		"cannot open":    {opened: syscall.ENOSPC, stocks: 1, asked: 1},
+		"asked for help": {args: []string{"--help"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := &Program{
+				Name: "x", Version: "1",
+				Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info), wrong: tt.wrong} },
+				New:      func(Options, hclog.Logger) Server { s := newFakeServer(); s.openErr = tt.opened; return s },
+			}
+			for value, want := range map[string]int{"": tt.stocks, "78": tt.asked, "0": tt.stocks, "256": tt.stocks, "x": tt.stocks} {
+				env := func(key string) (string, bool) {
+					v, ok := map[string]string{configExitVariable: value}[key]
+					return v, ok
+				}
+				if code := p.Run(tt.args, env, new(bytes.Buffer), new(bytes.Buffer)); code != want {
+					t.Errorf("%s=%s: exit code %d, want %d", configExitVariable, value, code, want)
+				}
+			}
+		})
+	}
+}
+
+func TestPermissionErrorNamesTheUser(t *testing.T) {
+	p := &Program{
+		Name: "x", Version: "1",
+		Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info)} },
+		New: func(Options, hclog.Logger) Server {
+			s := newFakeServer()
+			s.openErr = &os.PathError{Op: "open", Path: "/etc/nsq/x.key", Err: syscall.EACCES}
+			return s
+		},
+	}
+	var stderr bytes.Buffer
+	p.Run(nil, func(string) (string, bool) { return "", false }, new(bytes.Buffer), &stderr)
+	for _, want := range []string{fmt.Sprint("runs as user ", os.Geteuid()), "give that user access to /etc/nsq/x.key"} {
+		if !strings.Contains(stderr.String(), want) {
+			t.Errorf("the log lacks %q:\n%s", want, &stderr)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+// Package accesstest checks the role tables of nsqd and nsqlookupd.
+package accesstest
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"nsqraft/internal/server/access"
+	"nsqraft/internal/server/httpapi"
+)
+
+// UsersFile writes an --auth-file with one user for each role. The role's name is also the user's
+// token and certificate name. Anonymous clients are rejected.
+func UsersFile(t testing.TB) string {
+	t.Helper()
+	var text []byte
+	for role := access.Viewer; role <= access.Member; role++ {
+		text = fmt.Appendf(text, "[users.%s]\nrole = \"%[1]s\"\ncertificate = \"%[1]s\"\ntoken_sha256 = \"%x\"\n", role, sha256.Sum256([]byte(role.String())))
+	}
+	file := filepath.Join(t.TempDir(), "users.toml")
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// Declared fails the test unless table declares exactly the given names.
+func Declared[R any](t testing.TB, table map[string]R, names []string) {
+	t.Helper()
+	for _, name := range names {
+		if _, ok := table[name]; !ok {
+			t.Errorf("%s has no role in the table", name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(table)) {
+		if !slices.Contains(names, name) {
+			t.Errorf("the table has a role for %s, which does not exist", name)
+		}
+	}
+}
+
+// Walk requests every route of rt with every role of UsersFile, and without credentials. It runs no
+// handler, because a permitted request might stop the daemon.
+func Walk(t testing.TB, table access.Table, rt *httpapi.Router) {
+	t.Helper()
+	Declared(t, table, rt.Routes())
+	for route, required := range table {
+		method, path, _ := strings.Cut(route, " ")
+		methods := []string{method}
+		if method == http.MethodGet {
+			methods = append(methods, http.MethodHead)
+		}
+		for _, method := range methods {
+			for role := access.Public; role <= access.Member; role++ {
+				r, denial := httptest.NewRequest(method, strings.NewReplacer("{", "", "}", "").Replace(path), nil), http.StatusUnauthorized
+				if role != access.Public {
+					r.Header.Set("Authorization", "Bearer "+role.String())
+					denial = http.StatusForbidden
+				}
+				if err := rt.Admit(r); (err == nil) != (role >= required) {
+					t.Errorf("%s %s requires %s; with %s: %v", method, path, required, role, err)
+				} else if err != nil {
+					w := httptest.NewRecorder()
+					if rt.ServeHTTP(w, r); w.Code != denial {
+						t.Errorf("%s %s with %s: status %d, want %d", method, path, role, w.Code, denial)
+					}
+				}
+			}
+		}
+	}
+}
+
+// Commands returns the string constants in the case clauses of a function in a Go source file.
+func Commands(t testing.TB, file, function string) (names []string) {
+	t.Helper()
+	source, err := parser.ParseFile(token.NewFileSet(), file, nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ast.Inspect(source, func(node ast.Node) bool {
+		switch node := node.(type) {
+		case *ast.FuncDecl:
+			return node.Name.Name == function
+		case *ast.CaseClause:
+			for _, value := range node.List {
+				if literal, ok := value.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+					name, _ := strconv.Unquote(literal.Value) // the parser has validated it
+					names = append(names, name)
+				}
+			}
+		}
+		return true
+	})
+	return names
+}

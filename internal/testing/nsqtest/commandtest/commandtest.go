@@ -1,0 +1,93 @@
+// Package commandtest runs utilities inside a test process.
+package commandtest
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/internal/cli/command"
+	"nsqraft/internal/testing/nsqtest"
+)
+
+// patience is how long a utility may take to exit.
+const patience = time.Minute
+
+// A Command is a running utility.
+type Command struct {
+	Stdout, Stderr nsqtest.Output
+
+	t      testing.TB
+	cancel context.CancelFunc
+	ended  chan struct{}
+	code   int // valid after ended is closed
+}
+
+// Start runs a utility with empty input until it exits or the test ends. Its stderr is logged
+// if the test fails.
+func Start(t testing.TB, run command.Run, args ...string) *Command {
+	t.Helper()
+	return StartWith(t, run, strings.NewReader(""), nil, args...)
+}
+
+// StartWith is like Start, with the given stdin and, if not nil, stdout.
+func StartWith(t testing.TB, run command.Run, stdin io.Reader, stdout io.Writer, args ...string) *Command {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.Background())
+	c := &Command{t: t, cancel: cancel, ended: make(chan struct{})}
+	c.Stderr.ShowIfFailed(t)
+	if stdout == nil {
+		stdout = &c.Stdout
+	}
+	go func() {
+		defer close(c.ended)
+		c.code = run(ctx, args, stdin, stdout, &c.Stderr)
+	}()
+	t.Cleanup(func() { c.Stop() })
+	return c
+}
+
+// Stop cancels the utility's context, as SIGTERM would, and returns the exit code.
+func (c *Command) Stop() int {
+	c.t.Helper()
+	c.cancel()
+	return c.Wait()
+}
+
+// Wait waits for the utility to exit and returns the exit code.
+func (c *Command) Wait() int {
+	c.t.Helper()
+	select {
+	case <-c.ended:
+		return c.code
+	case <-time.After(patience):
+		c.t.Fatalf("does not end after %v", patience)
+		return -1
+	}
+}
+
+// A WrongFlags is a test case with arguments that a utility must reject.
+type WrongFlags = struct {
+	Args string // separated by spaces
+	Code int
+	Says string // expected substring of stderr
+}
+
+// Refuse checks that the utility exits with the expected code and message for each case,
+// without writing to stdout. For exit code 1, the message must be one line.
+func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
+	t.Helper()
+	for _, w := range table {
+		var stdout, stderr nsqtest.Output
+		// The context is canceled, so a utility that accepts the flags exits immediately.
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		code := run(ctx, strings.Fields(w.Args), strings.NewReader(""), &stdout, &stderr)
+		said := stderr.String()
+		if code != w.Code || !strings.Contains(said, w.Says) || code == 1 && strings.Count(said, "\n") != 1 || stdout.String() != "" {
+			t.Errorf("%s: code %d, want %d with %q; stdout %q, stderr:\n%s", w.Args, code, w.Code, w.Says, stdout.String(), said)
+		}
+	}
+}
