@@ -15,14 +15,24 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/daemon"
 	"nsqraft/internal/server/dial"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/internal/version"
+	"nsqraft/lookupd/internal/api"
+	"nsqraft/lookupd/internal/maintenance"
+	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/internal/security"
+	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/replica"
 )
+
+// Version is the version reported by /info and IDENTIFY.
+const Version = version.Version
 
 const (
 	// leaveTimeout limits how long a graceful shutdown waits for the cluster. After it the member
@@ -46,17 +56,18 @@ type Server struct {
 	log  hclog.Logger
 
 	// Set by Open.
-	metrics      *metrics
-	sessions     *sessions
-	absent       *absenceTracker
-	requests     context.Context // of blocking queries, and followDepartures
+	metrics      *metrics.Metrics
+	sessions     *session.Table
+	nsqds        *session.Server
+	requests     context.Context // of blocking queries and background work
 	endRequests  context.CancelFunc
 	tcpListener  net.Listener
 	httpListener net.Listener
-	operatorHTTP net.Listener        // nil if httpListener serves all endpoints
-	tls          *tlsconfig.Reloader // nil without TLS between members
-	certificates *clientCertificates // nil without TLS for clients
-	rules        *accessRules
+	operatorHTTP net.Listener           // nil if httpListener serves all endpoints
+	tls          *tlsconfig.Reloader    // nil without TLS between members
+	certificates *security.Certificates // nil without TLS for clients
+	guard        *access.Guard          // nil without --auth-file
+	rules        *security.Rules
 	files        *filewatch.Watcher // of the certificates and --auth-file
 	dialer       dial.Dialer        // for the other members
 	env          replica.Environment
@@ -84,7 +95,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 // Open binds the ports, restores the state in --data-path and starts serving. It does not wait
 // for the cluster. After an error, nothing is left open.
 func (s *Server) Open() error {
-	s.metrics, s.sessions = newMetrics(), new(sessions)
+	s.metrics, s.sessions = metrics.New(), new(session.Table)
 	s.requests, s.endRequests = context.WithCancel(context.Background())
 	for _, open := range []func() error{
 		s.loadSecurity,
@@ -128,12 +139,12 @@ func (s *Server) listen() (err error) {
 }
 
 // secured adds TLS to ln if --tls-cert is set. HTTP listeners pass false for required, so that
-// requireTLS can tell plaintext clients to retry with TLS.
+// RequireTLS can tell plaintext clients to retry with TLS.
 func (s *Server) secured(ln net.Listener, required bool, refused func(net.Addr, error)) net.Listener {
 	if s.certificates == nil {
 		return ln
 	}
-	return s.certificates.secured(ln, required, refused)
+	return s.certificates.Listener(ln, required, refused)
 }
 
 // openStorage opens the data directory. A standalone member uses memory instead.
@@ -142,7 +153,7 @@ func (s *Server) openStorage() (err error) {
 		s.env.Store = replica.MemoryStorage(s.opts.NodeID)
 		return nil
 	}
-	s.env.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.raft.Fsync, s.log)
+	s.env.Store, err = replica.OpenStorageWith(replica.LogStore(s.opts.RaftLogStore), s.opts.DataPath, s.opts.NodeID, s.fail, s.metrics.Raft().Fsync, s.log)
 	if err != nil {
 		return err
 	}
@@ -164,7 +175,7 @@ func (s *Server) openPort() (err error) {
 
 // openReplica starts the Raft member, which has a copy of the registry.
 func (s *Server) openReplica() (err error) {
-	s.env.Fatal, s.env.Metrics = s.fail, s.metrics.raft
+	s.env.Fatal, s.env.Metrics = s.fail, s.metrics.Raft()
 	s.env.HTTP = s.operatorAddress()
 	s.env.TCP = net.JoinHostPort(s.opts.BroadcastAddress, strconv.Itoa(portOf(s.TCPAddr())))
 	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
@@ -187,10 +198,10 @@ func (s *Server) openReplica() (err error) {
 		// connections wait in the listen backlog.
 		s.member.AwaitReady(standaloneReadyWait)
 	}
-	s.metrics.watch(s.member, s.sessions, s.member.Stats)
-	s.metrics.watchStorage(s.member)
+	s.metrics.Watch(s.member, s.sessions.Len, s.member.Stats)
+	s.metrics.WatchStorage(s.member)
 	if s.expiry() > 0 {
-		s.metrics.gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.", func() float64 { return float64(s.expiry()) })
+		s.metrics.WatchCertificates(s.expiry)
 	}
 	return nil
 }
@@ -209,21 +220,23 @@ func (s *Server) operatorAddress() string {
 
 // serveSessions starts serving nsqd connections.
 func (s *Server) serveSessions() error {
-	welcome, err := encodeIdentifyResponse(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
+	identifyResponse, err := session.EncodeIdentifyResponse(s.opts.BroadcastAddress, portOf(s.TCPAddr()), portOf(s.HTTPAddr()))
 	if err != nil {
 		return fmt.Errorf("build the IDENTIFY response: %w", err)
 	}
-	v1 := newV1(s.member, s.sessions, s.metrics, s.log, welcome, s.opts.InactiveProducerTimeout)
-	v1.rules, v1.grace, s.absent = s.rules, s.opts.member().SessionGrace, &v1.absent
+	s.nsqds = session.NewServer(session.Config{
+		Registry: s.member, Table: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
+		IdentifyResponse: identifyResponse, InactiveTimeout: s.opts.InactiveProducerTimeout, Grace: s.opts.SessionGrace,
+	})
 	if !s.opts.CommittedReadsOnly {
-		o := v1.enableOverlay(s.member, overlay.DefaultLimit)
-		s.metrics.gauge("uncommitted_entries", "Sessions, registrations and disconnects that this member serves from memory because it cannot commit them.", func() float64 { return float64(o.Len()) })
+		o := s.nsqds.EnableOverlay(s.member, overlay.DefaultLimit)
+		s.metrics.WatchOverlay(o.Len)
 		s.wg.Go(func() { o.Run(s.requests) })
 	}
-	s.tcp = wire.NewServer(wire.ServerOptions{Handler: v1.Handle, Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
-	s.metrics.state("connections_full", "1 while the --max-connections limit is reached. Further nsqd connections must wait.", s.tcp.Full)
+	s.tcp = wire.NewServer(wire.ServerOptions{Handler: s.nsqds.Handle, Logger: s.log, MaxConns: s.opts.MaxConnections, Admit: s.admit})
+	s.metrics.WatchConnections(s.tcp.Full)
 	s.log.Info("TCP: listening on " + s.TCPAddr().String())
-	s.wg.Go(func() { v1.followDepartures(s.requests) })
+	s.wg.Go(func() { s.nsqds.Run(s.requests, maintenance.NewWorker(s.member, s.log).Step) })
 	s.wg.Go(func() {
 		if err := s.tcp.Serve(s.secured(s.tcpListener, s.opts.TLSRequired, nil)); err != nil {
 			s.fail(fmt.Errorf("serve nsqds: %w", err))
@@ -234,20 +247,19 @@ func (s *Server) serveSessions() error {
 
 // serveHTTP starts serving HTTP clients.
 func (s *Server) serveHTTP() error {
-	api := newHTTPAPI(s.requests, s.member, s.member, s.sessions, s.metrics, s.log, s.opts.TombstoneLifetime)
-	api.full, api.rules = s.tcp.Full, s.rules
-	api.clusterID = s.member.ClusterID
-	s.wg.Go(api.awaitSubscribers)
-	handler := api.routes(func(handle, handleBody handleFunc) {
-		clusterRoutes(s.member, s.completeStatus, handle, handleBody)
-		handle(http.MethodGet, "/access", s.accessReport)
+	server := api.NewServer(s.requests, api.Config{
+		Registry: s.member, Member: s.member, Sessions: s.sessions, Rules: s.rules, Metrics: s.metrics, Log: s.log,
+		TombstoneLifetime: s.opts.TombstoneLifetime,
+		ConnectionsFull:   s.tcp.Full, CompleteStatus: s.completeStatus, AccessReport: s.accessReport,
 	})
+	s.wg.Go(server.AwaitSubscribers)
+	var handler http.Handler = server.Router()
 	if s.opts.TLSRequired {
-		handler = s.rules.requireTLS(handler, portOf(s.HTTPAddr()))
+		handler = s.rules.RequireTLS(handler, portOf(s.HTTPAddr()))
 	}
 	if s.operatorHTTP != nil {
 		s.operators = s.serveAt(s.operatorHTTP, handler)
-		handler = s.rules.rejectAdminRoutes(handler, s.operatorAddress())
+		handler = s.rules.RejectAdminRoutes(handler, s.operatorAddress())
 	}
 	s.http = s.serveAt(s.httpListener, handler)
 	return nil
@@ -255,17 +267,15 @@ func (s *Server) serveHTTP() error {
 
 // completeStatus fills in the fields of the cluster status that the Raft member does not know.
 func (s *Server) completeStatus(st *cluster.Status) {
-	view := s.member.View()
-	s.absent.fillStatus(st, view)
-	st.Clones = s.sessions.responsive(view).clones()
-	st.Open = s.rules.guard == nil && s.operatorHTTP == nil
-	st.MembersOpen = s.rules.raftOpen
+	s.nsqds.FillStatus(st)
+	st.Open = s.guard == nil && s.operatorHTTP == nil
+	st.MembersOpen = s.raftOpen()
 	st.ServesUncommitted = !s.opts.CommittedReadsOnly
 }
 
 func (s *Server) serveAt(ln net.Listener, handler http.Handler) *http.Server {
 	server := httpapi.NewServer(handler, s.log, httpapi.ServerOptions{})
-	server.ConnContext = withConn
+	server.ConnContext = security.WithConn
 	s.log.Info("HTTP: listening on " + ln.Addr().String())
 	s.wg.Go(func() {
 		if err := server.Serve(s.secured(httpapi.Listener(ln, maxHTTPConns), false, s.logTLSRejection)); !errors.Is(err, http.ErrServerClosed) {

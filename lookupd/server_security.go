@@ -4,11 +4,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"net/http"
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/lookupd/internal/security"
 )
 
 // loadSecurity reads the certificates for clients and for the Raft port, and --auth-file, if they
@@ -17,7 +17,7 @@ func (s *Server) loadSecurity() (err error) {
 	o := s.opts
 	s.files = filewatch.New(o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
 	if o.ClientTLSCert != "" {
-		if s.certificates, err = loadClientCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA); err != nil {
+		if s.certificates, err = security.LoadCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA); err != nil {
 			return err
 		}
 	}
@@ -28,12 +28,17 @@ func (s *Server) loadSecurity() (err error) {
 		}
 		config.RaftCertificate = func() *x509.Certificate { return s.tls.Current().Certificates[0].Leaf }
 	}
-	s.rules = &accessRules{raftOpen: o.member().Clustered() && (s.tls == nil || o.RaftAllowPlaintext)}
-	if s.rules.guard, err = access.NewGuard(config); err != nil {
+	if s.guard, err = access.NewGuard(config); err != nil {
 		return err
 	}
+	s.rules = security.NewRules(s.guard, s.raftOpen())
 	s.warnOfSecurity()
 	return nil
+}
+
+// raftOpen reports whether any host that reaches the Raft port can change the registry.
+func (s *Server) raftOpen() bool {
+	return s.opts.member().Clustered() && (s.tls == nil || s.opts.RaftAllowPlaintext)
 }
 
 // watchSecurity starts reloading those files when they change.
@@ -47,13 +52,12 @@ func (s *Server) watchSecurity() error {
 func (s *Server) Reload() (err error) {
 	if s.certificates != nil {
 		err = s.certificates.Reload()
-		s.certificates.closeRevoked(s.logTLSRejection)
+		s.certificates.CloseRevoked(s.logTLSRejection)
 	}
 	if s.tls != nil {
 		err = errors.Join(err, s.tls.Reload())
 	}
-	err = errors.Join(err, s.rules.guard.Reload())
-	s.rules.reloads.announce()
+	err = errors.Join(err, s.rules.Reload())
 	s.sessions.CloseRefused()
 	s.member.RecheckPeers()
 	if err == nil {
@@ -70,7 +74,7 @@ func (s *Server) raftTLS() (server, client *tls.Config) {
 		if err := configs.Trust.Recheck(state); err != nil {
 			return err
 		}
-		return s.rules.guard.CheckMember(state.PeerCertificates[0]) // both configurations require and verify it
+		return s.guard.CheckMember(state.PeerCertificates[0]) // both configurations require and verify it
 	}
 	client.VerifyConnection = server.VerifyConnection
 	return server, client
@@ -84,7 +88,7 @@ func (s *Server) warnOfSecurity() {
 	if s.tls != nil {
 		s.tls.Warn(s.log.Warn, "--raft-tls-ca", true)
 	}
-	if s.rules.guard == nil || !s.opts.member().Clustered() {
+	if s.guard == nil || !s.opts.member().Clustered() {
 		return
 	}
 	switch s.raftPort().Authentication {
@@ -108,13 +112,13 @@ func (s *Server) expiry() int64 {
 	return tlsconfig.Expiry(pairs...)
 }
 
-// accessReport handles GET /access.
-func (s *Server) accessReport(*http.Request) (any, error) {
+// accessReport describes the protection of each port, for GET /access.
+func (s *Server) accessReport() access.Report {
 	mode := access.ModeOf(s.certificates != nil, s.opts.TLSRequired)
 	var report access.Report
 	add := func(name, address string) {
 		port := access.Port{Name: name, Address: address, TLS: mode, Authentication: access.Unauthenticated}
-		report.Ports = append(report.Ports, s.rules.guard.Describe(port))
+		report.Ports = append(report.Ports, s.guard.Describe(port))
 	}
 	add("tcp", s.TCPAddr().String())
 	add("http", s.HTTPAddr().String())
@@ -124,7 +128,7 @@ func (s *Server) accessReport(*http.Request) (any, error) {
 	if s.opts.member().Clustered() {
 		report.Ports = append(report.Ports, s.raftPort())
 	}
-	return report, nil
+	return report
 }
 
 // raftPort describes the protection of the Raft port.
@@ -135,7 +139,7 @@ func (s *Server) raftPort() access.Port {
 		port.TLS, port.Authentication = access.TLSOff, access.Unauthenticated
 	case s.opts.RaftAllowPlaintext:
 		port.TLS, port.Authentication = access.TLSOptional, access.Unauthenticated
-	case s.rules.guard.ListsMembers():
+	case s.guard.ListsMembers():
 		port.Authentication = access.ByRole
 	case s.certificates != nil && s.certificates.Current().Trust.Overlaps(s.tls.Current().Trust):
 		port.Authentication = access.ByCA

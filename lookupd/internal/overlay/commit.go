@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/replica"
 )
 
@@ -16,9 +17,6 @@ const (
 	maxPassSessions  = 1024
 	maxPassMutations = 8192
 )
-
-// lifeCycleCommandSet is the command set that introduced EnableLifeCycle and KeepName.
-var lifeCycleCommandSet = fsm.CommandSetOf(fsm.EnableLifeCycle())
 
 // A pass is one round of committing.
 type pass struct {
@@ -150,7 +148,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	if o.allPlanned(planned) {
 		p.addRemovals(o, view, commandSet)
 	}
-	p.enable = commandSet >= lifeCycleCommandSet && !view.LifeCycleEnabled() && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
+	p.enable = commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled() && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
 	o.replay(o.member.Unapplied())
 	return p
 }
@@ -222,7 +220,7 @@ func (p *pass) addRemovals(o *Overlay, view *fsm.View, commandSet uint32) {
 		if len(p.mutations) >= maxPassMutations {
 			return
 		}
-		switch enabled, supported := view.LifeCycleEnabled(), commandSet >= lifeCycleCommandSet; {
+		switch enabled, supported := view.LifeCycleEnabled(), commandSet >= commandset.LifeCycle; {
 		case enabled != supported: // the name waits for EnableLifeCycle, or for the member to learn the sets
 		case enabled && view.MayKeepName(n.topic, n.channel, fence):
 			p.names[n] = fence

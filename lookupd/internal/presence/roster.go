@@ -6,18 +6,7 @@
 // and every query includes the entries that have not been imported yet.
 package presence
 
-import (
-	"net"
-	"strconv"
-
-	"nsqraft/fsm"
-	"nsqraft/fsm/fsmpb"
-)
-
-// Address returns the HTTP address that an nsqd announces.
-func Address(p *fsmpb.Producer) string {
-	return net.JoinHostPort(p.GetBroadcastAddress(), strconv.Itoa(int(p.GetHttpPort())))
-}
+import "nsqraft/fsm"
 
 // A Roster indexes the nsqds that have a session, whether or not they are responsive.
 type Roster struct {

@@ -1,0 +1,230 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/replica"
+)
+
+const (
+	// backupConsistent is how long a backup waits for a leader.
+	backupConsistent = 3 * time.Second
+	// maxBackup is the largest backup, in bytes, that restore accepts. A registry with ten
+	// million registrations needs a tenth of it.
+	maxBackup = 4 << 30
+	// restoreBatchSize is the number of mutations that restore submits together.
+	restoreBatchSize = 1000
+	// restoreTimeout limits the commit of one such group. It allows for an election.
+	restoreTimeout = 10 * time.Second
+)
+
+// backup serves GET /cluster/backup: a cluster.Backup header and a snapshot of the registry.
+func (a *Server) backup(r *http.Request) (any, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), backupConsistent)
+	defer cancel()
+	view, about, err := a.member.Backup(ctx)
+	if err != nil {
+		return nil, errNodeNotReady
+	}
+	return &httpapi.Response{
+		Value:  httpapi.Stream(func(w io.Writer) error { return cluster.WriteBackup(w, about, view.WriteSnapshot) }),
+		Header: http.Header{"Content-Type": {"application/octet-stream"}},
+	}, nil
+}
+
+// restore serves POST /cluster/restore. It adds the data that the backup in the body has and the
+// registry lacks, and never removes anything. With ?dry_run=true it only reports the changes. A
+// backup of another cluster requires ?other_cluster=true.
+func (a *Server) restore(r *http.Request) (any, error) {
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return nil, err
+	}
+	about, then, err := readBackup(r.Body)
+	if err != nil {
+		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BACKUP: "+err.Error())
+	}
+	own := a.member.ClusterID()
+	if own == "" {
+		return nil, errNodeNotReady
+	}
+	if about.ClusterID != own && params.Get("other_cluster") != "true" {
+		return nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: the backup is from cluster %s, but this is cluster %s", about.ClusterID, own))
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
+	defer cancel()
+	now, err := a.reg.Consistent(ctx)
+	if err != nil {
+		return nil, errNoLeader
+	}
+	elsewhere := about.ClusterID != own
+	lost := planRestore(now, then, elsewhere, fsm.CommandSet)
+	for a.reg.CommandSet() < lost.commandSet() && ctx.Err() == nil {
+		select { // a new cluster needs a moment to learn the command sets of its members
+		case <-time.After(50 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+	if known := a.reg.CommandSet(); known < lost.commandSet() {
+		lost = planRestore(now, then, elsewhere, known)
+	}
+	lost.Backup = *about
+	if params.Get("dry_run") == "true" {
+		return lost.Restored, nil
+	}
+	for some := range slices.Chunk(lost.mutations, restoreBatchSize) {
+		if err := commitAll(r.Context(), a.reg, some); err != nil {
+			return nil, err
+		}
+	}
+	return lost.Restored, nil
+}
+
+func readBackup(body io.Reader) (*cluster.Backup, *fsm.View, error) {
+	about, state, err := cluster.ReadBackup(io.LimitReader(body, maxBackup))
+	if err != nil {
+		return nil, nil, err
+	}
+	registry := fsm.New()
+	switch err := registry.Restore(state); {
+	case errors.Is(err, fsm.ErrSnapshotVersion):
+		return nil, nil, cluster.ErrBackupLater
+	case err != nil:
+		return nil, nil, cluster.ErrBackupDamaged
+	}
+	return about, registry.View(), nil
+}
+
+// A restorePlan is the data that a backup has and the registry lacks.
+type restorePlan struct {
+	cluster.Restored
+	mutations []*fsmpb.Mutation // restore that data
+}
+
+// commandSet returns the oldest command set that includes all of l's mutations.
+func (l *restorePlan) commandSet() (set uint32) {
+	for _, m := range l.mutations {
+		set = max(set, fsm.CommandSetOf(m))
+	}
+	return set
+}
+
+// planRestore returns the data that the backup then has and the registry now lacks: durable topics
+// and channels, their pauses, queue policies, the audit log, silences, replication records and incidents.
+// Registrations and ephemeral names are omitted, because the nsqds register them again.
+//
+// A name may already exist because an nsqd has registered it. Its pause is then restored only if
+// elsewhere is true, meaning that the backup is from another cluster. In the same cluster, an
+// operator may have unpaused it since. A deleted name is restored with its pause, unless the audit log
+// of the same cluster has a later unpause. Mutations newer than commandSet, the newest set that all members
+// support, are skipped.
+func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restorePlan {
+	l := &restorePlan{Restored: cluster.Restored{Topics: []string{}, Channels: []string{}, Paused: []string{}, CreatedPaused: []string{}}}
+	unpaused := unpausedSince(now, then)
+	for _, name := range then.TopicNames() {
+		if wire.Ephemeral(name) {
+			continue
+		}
+		before, since := then.Paused(name), now.Paused(name)
+		pause := func(channel string, known bool) {
+			m := fsm.SetPaused(name, channel, true)
+			if !slices.Contains(before, channel) || slices.Contains(since, channel) {
+				return
+			}
+			queue := strings.TrimSuffix(name+"/"+channel, "/")
+			if fsm.CommandSetOf(m) > commandSet || !elsewhere && (known || unpaused[queue]) {
+				l.Skipped.Pauses++
+				return
+			}
+			l.mutations = append(l.mutations, m)
+			if known {
+				l.Paused = append(l.Paused, queue)
+			} else {
+				l.CreatedPaused = append(l.CreatedPaused, queue)
+			}
+		}
+		var channels []string
+		topic := now.Topic(name)
+		if topic != nil {
+			channels = topic.Channels()
+		} else {
+			l.Topics = append(l.Topics, name)
+			l.mutations = append(l.mutations, fsm.CreateTopic(name))
+		}
+		pause("", topic != nil)
+		for _, channel := range then.Topic(name).Channels() {
+			if wire.Ephemeral(channel) {
+				continue
+			}
+			_, known := slices.BinarySearch(channels, channel)
+			if !known {
+				l.Channels = append(l.Channels, name+"/"+channel)
+				l.mutations = append(l.mutations, fsm.CreateChannel(name, channel))
+			}
+			pause(channel, known)
+		}
+	}
+	if commandSet >= commandset.AuditLog {
+		l.restoreNotes(now, then, elsewhere)
+	} else {
+		l.Skipped.Journal, l.Skipped.Notices = len(then.Journal()), len(then.Notices())
+	}
+	l.restorePolicies(now, then, elsewhere, commandSet)
+	l.restoreReplicaSets(now, then, commandSet)
+	l.restoreIncidents(now, then, elsewhere, commandSet)
+	// The assignments of older nsqds are never restored. An outdated one could make the replica
+	// delete its messages, and running primaries report theirs again.
+	for c := range then.Copies() {
+		if now.Copy(c.Owner).Index == 0 {
+			l.Skipped.Copies++
+		}
+	}
+	return l
+}
+
+// restoreNotes merges the audit log and the notices of then into now, by ID.
+func (l *restorePlan) restoreNotes(now, then *fsm.View, elsewhere bool) {
+	var entries, notices []fsm.Note
+	entries, l.Skipped.Journal = mergeJournal(now, restorableJournal(now, then))
+	notices, l.Skipped.Notices = mergeNotices(now, then.Notices(), elsewhere)
+	for _, n := range entries {
+		l.mutations = append(l.mutations, fsm.Record(n.ID, n.Text))
+	}
+	for _, n := range notices {
+		l.mutations = append(l.mutations, fsm.Acknowledge(n.ID, n.Text))
+	}
+	l.Journal, l.Notices = len(entries), len(notices)
+}
+
+// commitAll submits the mutations and waits until all are committed or one fails.
+func commitAll(ctx context.Context, reg replica.Registry, mutations []*fsmpb.Mutation) error {
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
+	defer cancel()
+	var proposals []*replica.Proposal
+	for _, m := range mutations {
+		proposals = append(proposals, reg.Submit(ctx, m))
+	}
+	for i, p := range proposals {
+		result, err := p.Wait()
+		if result == fsm.ResultStale && mutations[i].GetUpdatePolicies() != nil {
+			err = errors.New("the policies were changed during the restore; run it again")
+		}
+		if err != nil {
+			return &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "PARTLY_RESTORED: " + err.Error(), Header: retrySoon}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/replica"
+)
+
+// clusterRoutes adds the /cluster routes, which upstream NSQ lacks.
+func (a *Server) clusterRoutes(rt *httpapi.Router) {
+	handle := func(method, path string, h httpapi.Handler) {
+		rt.V1(method, path, a.metrics.Timed(path, method, h))
+	}
+	handle(http.MethodGet, "/cluster/backup", a.backup)
+	rt.V1Body(http.MethodPost, "/cluster/restore", a.metrics.Timed("/cluster/restore", http.MethodPost, a.restore))
+	handle(http.MethodGet, "/cluster", func(req *http.Request) (any, error) {
+		st := a.member.ClusterStatus(req.Context())
+		a.completeStatus(st)
+		if req.URL.Query().Get("paused") == "true" { // on request: the list can be long
+			st.Paused = a.reg.View().AllPaused()
+		}
+		return st, nil
+	})
+	handle(http.MethodPost, "/cluster/transfer", func(req *http.Request) (any, error) {
+		q, err := httpapi.Query(req)
+		if err != nil {
+			return nil, err
+		}
+		return nil, memberError(a.member.Transfer(req.Context(), q.Get("to")), "INVALID_ARG_TO")
+	})
+	handle(http.MethodPost, "/cluster/remove", func(req *http.Request) (any, error) {
+		q, err := httpapi.Query(req)
+		if err != nil {
+			return nil, err
+		}
+		if !q.Has("node") {
+			return nil, errMissingNode
+		}
+		return nil, memberError(a.member.Remove(req.Context(), q.Get("node")), "INVALID_ARG_NODE")
+	})
+	handle(http.MethodGet, "/cluster/dependents", func(req *http.Request) (any, error) {
+		q, err := httpapi.Query(req)
+		if err != nil {
+			return nil, err
+		}
+		if !q.Has("node") {
+			return nil, errMissingNode
+		}
+		view, err := a.reg.Readable(req.Context())
+		if err != nil {
+			return nil, errNodeNotReady
+		}
+		return map[string][]string{"producers": replica.Dependents(view, q.Get("node"))}, nil
+	})
+	handle(http.MethodPost, "/cluster/add", func(req *http.Request) (any, error) {
+		q, err := httpapi.Query(req)
+		if err != nil {
+			return nil, err
+		}
+		if !q.Has("address") {
+			return nil, errMissingAddress
+		}
+		id, refusal, err := a.member.Add(req.Context(), q.Get("address"))
+		if err != nil {
+			return nil, memberError(err, replica.RefusedByNode+": the leader's version does not support /cluster/add; start the new nsqlookupd with --join=HOST:PORT instead")
+		}
+		if refusal != "" {
+			return nil, refusalError(refusal)
+		}
+		return map[string]string{"node": id}, nil
+	})
+	handle(http.MethodPost, "/cluster/recover", func(req *http.Request) (any, error) {
+		return nil, memberError(a.member.Recover(req.Context()), "")
+	})
+	handle(http.MethodPost, "/cluster/snapshot", func(req *http.Request) (any, error) {
+		index, err := a.member.Snapshot(req.Context())
+		switch {
+		case errors.Is(err, replica.ErrSnapshotting):
+			return nil, httpapi.NewError(http.StatusConflict, "SNAPSHOT_IN_PROGRESS")
+		case errors.Is(err, replica.ErrUnknown):
+			return nil, errUnknownOutcome
+		case err != nil:
+			return nil, httpapi.NewError(http.StatusInternalServerError, "SNAPSHOT_FAILED: "+err.Error())
+		}
+		return map[string]uint64{"snapshot_index": index}, nil
+	})
+}
+
+// refusalError converts a refusal from Member.Add to an HTTP error.
+func refusalError(refusal string) error {
+	code := http.StatusConflict // the request is valid, but the node's current state prevents it
+	if strings.HasPrefix(refusal, replica.RefusedAddress) {
+		code = http.StatusBadRequest
+	}
+	return httpapi.NewError(code, refusal)
+}
+
+// memberError converts the error of a membership or leadership change to an HTTP error. invalid
+// is the response text for replica.ErrRejected.
+func memberError(err error, invalid string) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, replica.ErrRejected):
+		return httpapi.NewError(http.StatusBadRequest, invalid)
+	case errors.Is(err, replica.ErrNotLeader):
+		return errNoLeader
+	case errors.As(err, new(replica.Conflict)):
+		return httpapi.NewError(http.StatusConflict, err.Error())
+	default:
+		// The change may have been applied. GET /cluster shows the result.
+		return errUnknownOutcome
+	}
+}

@@ -1,0 +1,186 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
+)
+
+var (
+	errMissingID    = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_ID")
+	errInvalidID    = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(fsm.MaxNoteID)+" bytes of UTF-8")
+	errInvalidAfter = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_AFTER")
+	errInvalidNote  = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be a JSON object")
+	errNoteEncoding = httpapi.NewError(http.StatusBadRequest, "INVALID_BODY: the body must be valid UTF-8")
+	errOlderMember  = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "OLDER_MEMBER: not all members have confirmed support for this operation; retry, or upgrade the older members", Header: retrySoon}
+)
+
+// journalRoutes adds the routes of the audit log (journal) and silences (notices); see fsm.Note.
+func (a *Server) journalRoutes(rt *httpapi.Router) {
+	for _, route := range []struct {
+		method, path string
+		handle       func(method, path string, h httpapi.Handler)
+		handler      httpapi.Handler
+	}{
+		{"GET", "/journal", rt.V1, a.listJournal},
+		{"POST", "/journal", rt.V1Body, a.record},
+		{"GET", "/notices", rt.V1, a.listNotices},
+		{"POST", "/notices", rt.V1Body, a.acknowledge},
+		{"POST", "/notices/withdraw", rt.V1, a.withdrawNotice},
+	} {
+		route.handle(route.method, route.path, a.metrics.Timed(route.path, route.method, route.handler))
+	}
+}
+
+// listJournal returns the audit log, oldest entry first. ?after= selects the entries after that
+// index.
+func (a *Server) listJournal(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return nil, err
+	}
+	var after uint64
+	if params.Has("after") {
+		if after, err = strconv.ParseUint(params.Get("after"), 10, 64); err != nil {
+			return nil, errInvalidAfter
+		}
+	}
+	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+		return v.JournalChanged(), time.Time{}
+	})
+	if err != nil {
+		return nil, err
+	}
+	answer := cluster.Journal{Index: view.Index(), Entries: []cluster.JournalEntry{}}
+	for _, n := range view.Journal() {
+		if n.Index > after {
+			answer.Entries = append(answer.Entries, cluster.JournalEntry{Index: n.Index, ID: n.ID, Text: n.Text})
+		}
+	}
+	return &httpapi.Response{Value: answer, Header: header}, nil
+}
+
+// listNotices returns one silence per problem, oldest first.
+func (a *Server) listNotices(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+		return v.NoticesChanged(), time.Time{}
+	})
+	if err != nil {
+		return nil, err
+	}
+	answer := cluster.Notices{Index: view.Index(), Notices: []cluster.Notice{}}
+	for _, n := range view.Notices() {
+		answer.Notices = append(answer.Notices, cluster.Notice{Problem: n.ID, Text: n.Text})
+	}
+	return &httpapi.Response{Value: answer, Header: header}, nil
+}
+
+// record adds an audit log entry. It succeeds without effect if the ID already exists.
+func (a *Server) record(r *http.Request) (any, error) {
+	id, entry, err := noteArgs(r, fsm.MaxEntry)
+	if err != nil {
+		return nil, err
+	}
+	return nil, a.commitNote(r, fsm.Record(id, entry))
+}
+
+func (a *Server) acknowledge(r *http.Request) (any, error) {
+	id, notice, err := noteArgs(r, fsm.MaxNotice)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
+		return nil, err
+	}
+	a.logger.Info("a warning was silenced", "problem", id, "notice", string(notice))
+	return nil, nil
+}
+
+// withdrawNotice removes a silence. It also succeeds if there is none.
+func (a *Server) withdrawNotice(r *http.Request) (any, error) {
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return nil, err
+	}
+	id, err := idArg(params)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.commitNote(r, fsm.Acknowledge(id, nil)); err != nil {
+		return nil, err
+	}
+	a.logger.Info("a silence was removed", "problem", id)
+	return nil, nil
+}
+
+func (a *Server) commitNote(r *http.Request, m *fsmpb.Mutation) error {
+	_, err := a.commitNew(r, m)
+	return err
+}
+
+// commitNew is commit for a mutation that earlier versions do not support. If there is a leader
+// but some member is too old or has not reported its command set yet, it returns errOlderMember
+// instead of errNoLeader.
+func (a *Server) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
+	result, err := a.commit(r, m)
+	if err == errNoLeader && a.reg.Freshness().LeaderKnown && a.reg.CommandSet() < fsm.CommandSetOf(m) {
+		return 0, errOlderMember
+	}
+	return result, err
+}
+
+// noteArgs returns the id parameter and the compacted request body, which must be a JSON object
+// no larger than most bytes.
+func noteArgs(r *http.Request, most int) (id string, text []byte, err error) {
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return "", nil, err
+	}
+	if id, err = idArg(params); err != nil {
+		return "", nil, err
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, int64(most)+1))
+	if err != nil {
+		return "", nil, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
+	}
+	if len(body) > most {
+		return "", nil, httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(most)+" bytes")
+	}
+	if !utf8.Valid(body) {
+		return "", nil, errNoteEncoding
+	}
+	var compact bytes.Buffer
+	if json.Compact(&compact, body) != nil || compact.Bytes()[0] != '{' {
+		return "", nil, errInvalidNote
+	}
+	return id, compact.Bytes(), nil
+}
+
+func idArg(params url.Values) (string, error) {
+	if !params.Has("id") {
+		return "", errMissingID
+	}
+	id := params.Get("id")
+	if id == "" || len(id) > fsm.MaxNoteID || !utf8.ValidString(id) {
+		return "", errInvalidID
+	}
+	return id, nil
+}

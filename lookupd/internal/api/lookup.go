@@ -1,0 +1,281 @@
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/presence"
+)
+
+func listedNSQD(p *fsmpb.Producer) cluster.NSQD {
+	return cluster.NSQD{
+		RemoteAddress:    p.RemoteAddress,
+		Hostname:         p.Hostname,
+		BroadcastAddress: p.BroadcastAddress,
+		TCPPort:          int(p.TcpPort),
+		HTTPPort:         int(p.HttpPort),
+		Version:          p.Version,
+		TopologyZone:     p.TopologyZone,
+		TopologyRegion:   p.TopologyRegion,
+	}
+}
+
+// An encoding is a cached JSON body. It is valid until it expires or the registry changes.
+type encoding struct {
+	body  any       // an httpapi.JSON, stored as the interface type that responses need
+	until time.Time // expiry; zero: never
+}
+
+// valid reports whether e may still be served.
+func (e *encoding) valid(now func() time.Time) bool {
+	return e.until.IsZero() || now().Before(e.until)
+}
+
+// A responseCache caches the latest encoding of a response, so that it is encoded once per change
+// instead of once per request. The zero value is empty.
+type responseCache struct {
+	newest atomic.Pointer[cachedResponse]
+	mu     sync.Mutex // held while encoding, so that one request does it for all
+}
+
+type cachedResponse struct {
+	encoding
+	changed uint64 // index of the last change that the encoding includes
+}
+
+// get returns the body of the response that last changed at index changed. It calls encode if
+// that body is not cached.
+func (m *responseCache) get(changed uint64, now func() time.Time, encode func() (encoding, error)) (any, error) {
+	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
+		return e.body, nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if e := m.newest.Load(); e != nil && e.changed == changed && e.valid(now) {
+		return e.body, nil
+	}
+	e, err := encode()
+	if err != nil {
+		return nil, err
+	}
+	m.newest.Store(&cachedResponse{e, changed})
+	return e.body, nil
+}
+
+// encode marshals v into an encoding that expires at until.
+func encode(v any, until time.Time) (encoding, error) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return encoding{}, err
+	}
+	return encoding{httpapi.JSON(body), until}, nil
+}
+
+// tombstoned reports whether the tombstone with timestamp at hides its producer at now, and when
+// it expires. A zero at means no tombstone.
+func (a *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {
+	if at.IsZero() {
+		return false, time.Time{}
+	}
+	until = a.reg.Tombstoned(at).Add(a.tombstoneLifetime)
+	return now.Before(until), until
+}
+
+// earlier returns the earlier of two times. A zero time means never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func (a *Server) lookup(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	if !q.hasTopic {
+		return nil, errMissingTopic
+	}
+	if q.forPublisher {
+		return a.lookupForPublisher(r, &q)
+	}
+	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopic)
+	if err != nil {
+		return nil, err
+	}
+	if q.topic == wildcardTopic && len(view.TopicNames()) > 0 {
+		return &httpapi.Response{Value: cluster.Lookup{
+			Channels: nonNil(allChannels(view)), Producers: a.allProducers(view, a.reg.Now()),
+		}, Header: header}, nil
+	}
+	topic := view.Topic(q.topic) // nil for an invalid name
+	if topic == nil && !q.consistent && a.lagging() {
+		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
+	}
+	if topic == nil {
+		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
+	}
+	body, err := a.lookupBody(topic)
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{Value: body, Header: header}, nil
+}
+
+// lookupBody returns the /lookup body of topic, and caches it in the topic until that changes.
+// Concurrent requests may both encode it, with the same result.
+func (a *Server) lookupBody(topic *fsm.Topic) (any, error) {
+	if e := topic.Memo().Load(); e != nil {
+		if e := (*e).(*encoding); e.valid(a.reg.Now) {
+			return e.body, nil
+		}
+	}
+	now := a.reg.Now()
+	answer := cluster.Lookup{Channels: nonNil(topic.Channels()), Producers: []cluster.NSQD{}}
+	var until time.Time
+	for _, p := range topic.Producers() {
+		hidden, end := a.tombstoned(p.TombstonedAt, now)
+		if hidden {
+			until = earlier(until, end)
+		}
+		if p.Active && !hidden {
+			answer.Producers = append(answer.Producers, listedNSQD(p.Info))
+		}
+	}
+	e, err := encode(answer, until)
+	if err != nil {
+		return nil, err
+	}
+	var slot any = &e
+	topic.Memo().Store(&slot)
+	return e.body, nil
+}
+
+func (a *Server) watchTopic(v *fsm.View, name string) (changed uint64, next time.Time) {
+	topic := v.TopicOrDormant(name)
+	if topic == nil {
+		return v.TopicsChanged(), time.Time{}
+	}
+	now := a.reg.Now()
+	for _, p := range topic.Producers() {
+		if hidden, end := a.tombstoned(p.TombstonedAt, now); hidden {
+			next = earlier(next, end)
+		}
+	}
+	return topic.Changed(), next
+}
+
+func (a *Server) listChannels(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	if !q.hasTopic {
+		return nil, errMissingTopic
+	}
+	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopic)
+	if err != nil {
+		return nil, err
+	}
+	var answer cluster.Channels
+	if q.topic == wildcardTopic {
+		answer.Channels = allChannels(view)
+	} else if topic := view.TopicOrDormant(q.topic); topic != nil {
+		answer.Channels = topic.Channels()
+		answer.PausedChannels = view.Paused(q.topic)
+		if paused := answer.PausedChannels; len(paused) > 0 && paused[0] == "" {
+			answer.Paused, answer.PausedChannels = true, paused[1:]
+		}
+	}
+	answer.Channels = nonNil(answer.Channels)
+	return &httpapi.Response{Value: answer, Header: a.rules.WithProtection(header)}, nil
+}
+
+func (a *Server) listTopics(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopics)
+	if err != nil {
+		return nil, err
+	}
+	body, err := a.topics.get(view.TopicsChanged(), a.reg.Now, func() (encoding, error) {
+		return encode(cluster.Topics{Topics: nonNil(view.TopicNames())}, time.Time{})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{Value: body, Header: header}, nil
+}
+
+func (a *Server) watchTopics(v *fsm.View, _ string) (changed uint64, next time.Time) {
+	return v.TopicsChanged(), time.Time{}
+}
+
+func (a *Server) listNodes(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchNodes)
+	if err != nil {
+		return nil, err
+	}
+	body, err := a.nodes.get(view.NodesChanged(), a.reg.Now, func() (encoding, error) {
+		return a.encodeNodes(view)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{Value: body, Header: header}, nil
+}
+
+// encodeNodes encodes the /nodes body: all active real nsqds, including those without topics.
+func (a *Server) encodeNodes(v *fsm.View) (encoding, error) {
+	now := a.reg.Now()
+	nodes := []cluster.ListedNSQD{}
+	var until time.Time
+	for p := range v.Producers() {
+		if !p.Active || presence.Simulated(p.Info) {
+			continue
+		}
+		n := cluster.ListedNSQD{NSQD: listedNSQD(p.Info), Tombstones: []bool{}, Topics: []string{}, State: p.State}
+		for topic, at := range p.Topics() {
+			hidden, end := a.tombstoned(at, now)
+			if hidden {
+				until = earlier(until, end)
+			}
+			n.Topics = append(n.Topics, topic)
+			n.Tombstones = append(n.Tombstones, hidden)
+		}
+		nodes = append(nodes, n)
+	}
+	return encode(cluster.Nodes{Producers: nodes}, until)
+}
+
+func (a *Server) watchNodes(v *fsm.View, _ string) (changed uint64, next time.Time) {
+	now := a.reg.Now()
+	for t := range v.Tombstones() {
+		if hidden, end := a.tombstoned(t.Time, now); hidden {
+			next = earlier(next, end)
+		}
+	}
+	return v.NodesChanged(), next
+}
+
+// nonNil replaces a nil slice with an empty one, so that JSON has [] instead of null.
+func nonNil(list []string) []string {
+	if list == nil {
+		return []string{}
+	}
+	return list
+}

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/presence"
+)
+
+// lookupForPublisher serves /lookup?access=w: the nsqds that accept publishes to a topic, best first.
+// The topic need not exist, because nsqd creates it on the first publish.
+func (a *Server) lookupForPublisher(r *http.Request, q *query) (any, error) {
+	if !wire.ValidTopic(q.topic) {
+		return nil, errInvalidTopic
+	}
+	view, header, err := a.readMerged(r.Context(), q, (*Server).watchNodes)
+	if err != nil {
+		return nil, err
+	}
+	answer := cluster.Lookup{Channels: []string{}, Producers: []cluster.NSQD{}}
+	if topic := view.Topic(q.topic); topic != nil {
+		answer.Channels = nonNil(topic.Channels())
+	}
+	for _, c := range a.writable(view, r.RemoteAddr, q) {
+		answer.Producers = append(answer.Producers, listedNSQD(c.info))
+	}
+	return &httpapi.Response{Value: answer, Header: header}, nil
+}
+
+// A writable is an nsqd that accepts publishes, with the criteria that rank it.
+type writable struct {
+	info     *fsmpb.Producer
+	suspect  bool // it has missed PINGs or its sessions are orphaned, so it may be down
+	distance int  // from the client: 0 same host, 1 same zone, 2 same region, 3 elsewhere
+	new      bool // it does not have the topic yet, and so no consumers of it
+}
+
+// writable returns the nsqds in the order in which a publisher should try them. Ties are shuffled
+// to spread the load.
+func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
+	var found []writable
+	now := a.reg.Now()
+	for p := range view.Producers() {
+		if !p.Active || p.State != "" || presence.Simulated(p.Info) {
+			continue
+		}
+		c := writable{info: p.Info, suspect: p.Orphaned() || a.missedPings(p), distance: q.distance(p.Info, remote), new: true}
+		hidden := false
+		for topic, at := range p.Topics() {
+			if topic == q.topic {
+				c.new = false
+				hidden, _ = a.tombstoned(at, now)
+			}
+		}
+		if !hidden {
+			found = append(found, c)
+		}
+	}
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
+	slices.SortStableFunc(found, func(a, b writable) int {
+		return cmp.Or(compareBool(a.suspect, b.suspect), cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
+	})
+	return found
+}
+
+// missedPings reports whether p is connected to this member and has missed two PINGs.
+func (a *Server) missedPings(p *fsm.Producer) bool {
+	var last int64
+	for _, id := range p.Sessions() {
+		last = max(last, a.sessions.LastPing(id))
+	}
+	return last != 0 && time.Since(time.Unix(0, last)) > presence.MissedPings
+}
+
+func (q *query) distance(p *fsmpb.Producer, remote string) int {
+	switch {
+	case presence.Host(p.GetRemoteAddress()) == presence.Host(remote):
+		return 0
+	case q.zone != "" && p.GetTopologyZone() == q.zone:
+		return 1
+	case q.region != "" && p.GetTopologyRegion() == q.region:
+		return 2
+	}
+	return 3
+}
+
+// compareBool puts false first.
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}

@@ -1,0 +1,291 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/presence"
+)
+
+const (
+	// maxPolicyBody is the maximum size of the body of /policy/set in bytes.
+	maxPolicyBody = 16 << 10
+	// maxUser is the maximum length of ?user= in bytes.
+	maxUser = 200
+	// policyTimeout bounds the time that a change spends behind concurrent changes.
+	policyTimeout = 20 * time.Second
+)
+
+var (
+	errPolicyTooBig      = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxPolicyBody)+" bytes")
+	errInvalidDryRun     = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_DRY_RUN: the value must be true or false")
+	errInvalidIfRevision = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_IF_REVISION: the value must be a revision from GET /policies")
+	errInvalidUser       = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_USER: the name must be at most "+strconv.Itoa(maxUser)+" bytes of UTF-8 without control characters")
+	errPoliciesBusy      = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "POLICIES_BUSY: too many concurrent policy changes; this one was not applied, retry it", Header: retrySoon}
+)
+
+func (a *Server) policyRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/policies", a.metrics.Timed("/policies", "GET", a.listPolicies))
+	rt.V1Body("POST", "/policy/set", a.metrics.Timed("/policy/set", "POST", a.setPolicy))
+	rt.V1("POST", "/policy/delete", a.metrics.Timed("/policy/delete", "POST", a.deletePolicy))
+}
+
+// listPolicies serves GET /policies: a policy.Document.
+func (a *Server) listPolicies(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	q.topic = "" // a blocking query would otherwise wait for that topic
+	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+		return v.PolicyRevision(), time.Time{}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &httpapi.Response{Value: a.encodedPolicies(view), Header: a.rules.WithProtection(header)}, nil
+}
+
+// A policyChange is a request to set or delete one policy.
+type policyChange struct {
+	selector   policy.Selector
+	next       *policy.Policy // normalized; nil deletes the policy
+	dryRun     bool
+	ifRevision *uint64 // nil: any
+	user       string  // as the client names itself
+}
+
+// setPolicy serves POST /policy/set.
+func (a *Server) setPolicy(r *http.Request) (any, error) {
+	c, _, err := parsePolicyChange(r)
+	if err != nil {
+		return nil, err
+	}
+	p, err := readPolicy(r.Body)
+	if err != nil {
+		return nil, policyError(err)
+	}
+	c.selector, c.next = p.Selector, new(p.Normalized())
+	return a.changePolicy(r, c)
+}
+
+// deletePolicy serves POST /policy/delete.
+func (a *Server) deletePolicy(r *http.Request) (any, error) {
+	c, params, err := parsePolicyChange(r, "topic", "channel")
+	if err != nil {
+		return nil, err
+	}
+	c.selector = policy.Selector{Topic: params.Get("topic"), Channel: params.Get("channel")}
+	if err := c.selector.Validate(); err != nil {
+		return nil, policyError(err)
+	}
+	return a.changePolicy(r, c)
+}
+
+// parsePolicyChange parses the parameters that both changes have. It rejects all others except those
+// in more, because a misspelled dry_run or channel would change a policy by accident.
+func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params url.Values, err error) {
+	if params, err = httpapi.Query(r); err != nil {
+		return c, nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		switch value := params.Get(name); name {
+		case "dry_run":
+			if c.dryRun, err = strconv.ParseBool(value); err != nil {
+				return c, nil, errInvalidDryRun
+			}
+		case "if_revision":
+			revision, err := strconv.ParseUint(value, 10, 64)
+			if err != nil {
+				return c, nil, errInvalidIfRevision
+			}
+			c.ifRevision = &revision
+		case "user":
+			if len(value) > maxUser || !utf8.ValidString(value) || strings.ContainsFunc(value, unicode.IsControl) {
+				return c, nil, errInvalidUser
+			}
+			c.user = value
+		default:
+			if !slices.Contains(more, name) {
+				return c, nil, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("INVALID_REQUEST: unknown parameter %.80q", name))
+			}
+		}
+	}
+	return c, params, nil
+}
+
+// readPolicy decodes and validates a request body.
+func readPolicy(body io.Reader) (p policy.Policy, err error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxPolicyBody+1))
+	switch {
+	case err != nil:
+		return p, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
+	case len(text) > maxPolicyBody:
+		return p, errPolicyTooBig
+	case !json.Valid(text) || bytes.TrimSpace(text)[0] != '{':
+		return p, fmt.Errorf("%w: the body must be one JSON object", policy.ErrInvalid)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	err = decoder.Decode(&p)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return p, fmt.Errorf("%w: %s must be %s, not the JSON %s", policy.ErrInvalid, strings.TrimPrefix(wrong.Field, "Selector."), jsonForm(wrong.Type), wrong.Value)
+	} else if errors.Is(err, policy.ErrInvalid) {
+		return p, err
+	} else if err != nil {
+		return p, fmt.Errorf("%w: %s", policy.ErrInvalid, strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return p, p.Validate()
+}
+
+// jsonForm describes the JSON value that a field of policy.Policy requires.
+func jsonForm(t reflect.Type) string {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	switch {
+	case t == reflect.TypeFor[policy.Duration]():
+		return `a duration string such as "90s" or "7d"`
+	case t.Kind() == reflect.String:
+		return "a string"
+	case t.Kind() == reflect.Bool:
+		return "true or false"
+	}
+	return "a whole number such as 100"
+}
+
+// policyError converts an error of package policy to an HTTP error, and returns others unchanged.
+func policyError(err error) error {
+	_, cycle := errors.AsType[*policy.CycleError](err)
+	switch {
+	case cycle:
+		return httpapi.NewError(http.StatusConflict, "POLICY_CYCLE: "+err.Error())
+	case errors.Is(err, policy.ErrInvalid):
+		return httpapi.NewError(http.StatusBadRequest, "INVALID_POLICY: "+strings.TrimPrefix(err.Error(), policy.ErrInvalid.Error()+": "))
+	case errors.Is(err, policy.ErrNotFound):
+		return httpapi.NewError(http.StatusNotFound, "POLICY_NOT_FOUND: "+err.Error())
+	case errors.Is(err, policy.ErrTooMany):
+		return httpapi.NewError(http.StatusBadRequest, "TOO_MANY_POLICIES: "+err.Error())
+	}
+	return err
+}
+
+// changePolicy validates c against a linearizable read, commits it by compare-and-set on that
+// revision, and returns the resulting policy.Document. It starts again if another member was faster.
+func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), policyTimeout)
+	defer cancel()
+	if c.dryRun {
+		view, _, after, err := a.planPolicyChange(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		return policy.Document{Cluster: a.member.ClusterID(), Revision: view.PolicyRevision(), Changed: view.PoliciesChanged(), Policies: after.All()}, nil
+	}
+	// Without a quorum, all waiting requests must fail together instead of one per turn.
+	if err := a.awaitConsistent(ctx); err != nil {
+		return nil, err
+	}
+	if !a.policyTurns.begin(ctx) {
+		return nil, errPoliciesBusy
+	}
+	defer a.policyTurns.end()
+	for ctx.Err() == nil {
+		view, previous, _, err := a.planPolicyChange(r.Context(), c)
+		if err != nil {
+			return nil, err
+		}
+		entry := newPolicyEvent(c, previous, a.rules.UserOf(r), presence.Host(r.RemoteAddr), time.Now())
+		update := &fsmpb.UpdatePolicies{Before: view.PolicyRevision(), Audit: entry.record()}
+		if c.next != nil {
+			update.Set = []*fsmpb.Policy{storedPolicy(*c.next)}
+		} else {
+			update.Remove = []*fsmpb.Policy{storedPolicy(policy.Policy{Selector: c.selector})}
+		}
+		if result, err := a.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
+			return nil, err
+		} else if result == fsm.ResultOK {
+			a.logger.Info("DB: " + entry.Text)
+			return a.policiesAfter(r.Context(), update.Before)
+		}
+	}
+	return nil, errPoliciesBusy
+}
+
+// planPolicyChange returns the current state, the policy that c replaces or nil, and the policies
+// that result from c. Its errors are *httpapi.Error.
+func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fsm.View, previous *policy.Policy, after *policy.Set, err error) {
+	if err := a.awaitConsistent(ctx); err != nil {
+		return nil, nil, nil, err
+	}
+	if !a.supportsPolicies(ctx) {
+		return nil, nil, nil, errOlderMember
+	}
+	view = a.reg.View()
+	if c.ifRevision != nil && *c.ifRevision != view.PolicyRevision() {
+		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("POLICY_CONFLICT: the policies are at revision %d, not %d; read them again", view.PolicyRevision(), *c.ifRevision))
+	}
+	all := policiesOf(view)
+	if i := slices.IndexFunc(all, func(p policy.Policy) bool { return p.Selector == c.selector }); i >= 0 {
+		previous = new(all[i])
+		all = slices.Delete(all, i, i+1)
+	}
+	if c.next != nil {
+		all = append(all, *c.next)
+	} else if previous == nil {
+		return nil, nil, nil, policyError(fmt.Errorf("%w: %s", policy.ErrNotFound, c.selector))
+	}
+	after, err = policy.NewSet(all)
+	return view, previous, after, policyError(err)
+}
+
+// supportsPolicies reports whether all members support policies. It waits briefly, because a member
+// that has just started does not know the command sets of the others.
+func (a *Server) supportsPolicies(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
+	defer cancel()
+	for a.reg.CommandSet() < commandset.Policies {
+		select {
+		case <-time.After(readyPoll):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// policiesAfter returns the policy.Document once this member has applied a revision after before.
+func (a *Server) policiesAfter(ctx context.Context, before uint64) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, mutationTimeout)
+	defer cancel()
+	for {
+		view := a.reg.View()
+		if view.PolicyRevision() > before {
+			return a.encodedPolicies(view), nil
+		}
+		select {
+		case <-a.reg.Changed(view):
+		case <-ctx.Done():
+			return nil, errUnknownOutcome
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package api
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+)
+
+// A policyEvent is the audit log entry of a policy change.
+type policyEvent struct {
+	cluster.Event
+	Previous *policy.Policy `json:"previous_policy,omitempty"`
+	Policy   *policy.Policy `json:"policy,omitempty"`
+}
+
+// newPolicyEvent describes c, which replaces previous or nil. authenticated is the client's name in
+// --auth-file, or empty, and remote is its IP address.
+func newPolicyEvent(c policyChange, previous *policy.Policy, authenticated, remote string, now time.Time) policyEvent {
+	authenticated = fmt.Sprintf("%.50s", authenticated) // keeps the entry within fsm.MaxEntry
+	e := policyEvent{Previous: previous, Policy: c.next, Event: cluster.Event{
+		ID: uint64(now.UnixMilli()), At: now.UTC(), Kind: "action", Action: "set_policy",
+		Topic: c.selector.Topic, Channel: c.selector.Channel, User: cmp.Or(authenticated, c.user), Remote: remote,
+	}}
+	who := cmp.Or(e.User, "a client at "+remote)
+	if c.user != "" && c.user != e.User {
+		who = fmt.Sprintf("%s (for %s)", authenticated, c.user)
+	}
+	if c.next != nil {
+		e.Text = fmt.Sprintf("%s set policy %s to %s", who, c.selector, describeSettings(c.next))
+	} else {
+		e.Action, e.Text = "delete_policy", fmt.Sprintf("%s deleted policy %s", who, c.selector)
+	}
+	if previous != nil {
+		e.Text += " (was " + describeSettings(previous) + ")"
+	}
+	return e
+}
+
+func (e policyEvent) record() *fsmpb.Record {
+	var entry strings.Builder
+	encoder := json.NewEncoder(&entry)
+	encoder.SetEscapeHTML(false) // escaped names could exceed fsm.MaxEntry
+	encoder.Encode(e)            // plain data
+	return &fsmpb.Record{Id: "policy/" + rand.Text(), Entry: []byte(strings.TrimSpace(entry.String()))}
+}
+
+// describeSettings returns the settings of p with the names of nsqctl's flags.
+func describeSettings(p *policy.Policy) string {
+	var settings []string
+	for _, s := range []struct {
+		set  bool
+		text string
+	}{
+		{p.MaxAttempts > 0, fmt.Sprint("max-attempts=", p.MaxAttempts)},
+		{p.DeadLetterTopic != "", "dead-letter-topic=" + p.DeadLetterTopic},
+		{p.MaxDepth > 0, fmt.Sprint("max-depth=", p.MaxDepth)},
+		{p.MaxBytes > 0, fmt.Sprint("max-bytes=", p.MaxBytes)},
+		{p.Overflow != "", "overflow=" + string(p.Overflow)},
+		{p.MaxAge > 0, "max-age=" + p.MaxAge.String()},
+		{p.Exempt, "exempt"},
+	} {
+		if s.set {
+			settings = append(settings, s.text)
+		}
+	}
+	return strings.Join(settings, " ")
+}

@@ -1,0 +1,297 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/replica"
+)
+
+const (
+	// consistentTimeout bounds a linearizable read.
+	consistentTimeout = time.Second
+
+	defaultWait = 30 * time.Second
+	maxWait     = 10 * time.Minute // upper limit of ?wait=
+
+	// maxWaiting limits the concurrent blocking queries. Further queries return immediately, as
+	// if they had timed out.
+	maxWaiting = 10_000
+)
+
+var (
+	errInvalidConsistent = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_CONSISTENT")
+	errInvalidAccess     = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ACCESS")
+	errInvalidMaxStale   = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_MAX_STALE")
+	errInvalidIndex      = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_INDEX")
+	errInvalidWait       = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_WAIT")
+	errNodeNotReady      = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "NOT_READY", Header: retrySoon}
+	errNoQuorum          = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "NO_QUORUM", Header: retrySoon}
+)
+
+// query holds the parameters of a read request.
+type query struct {
+	topic    string
+	hasTopic bool
+
+	merged     bool          // include the overlay; see readMerged
+	consistent bool          // ?consistent=true: a linearizable read
+	bounded    bool          // ?max_stale=: fail if the state is staler
+	maxStale   time.Duration // if bounded
+	blocking   bool          // ?index=: wait for a change after index
+	index      uint64        // if blocking
+	wait       time.Duration // if blocking
+
+	forPublisher bool   // ?access=w: a lookup for a publisher
+	zone, region string // ?topology_zone=, ?topology_region=: the publisher's location
+}
+
+// parseQuery parses the parameters of r. It uses the first value of a repeated parameter and
+// ignores unknown ones. Its errors are *httpapi.Error.
+func parseQuery(r *http.Request) (query, error) {
+	raw := r.URL.RawQuery
+	if topic, ok := strings.CutPrefix(raw, "topic="); ok && !strings.ContainsAny(topic, "&%+;") {
+		return query{topic: topic, hasTopic: true}, nil // fast path for the usual request, without a map
+	}
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return query{}, err
+	}
+	q := query{topic: params.Get("topic"), hasTopic: params.Has("topic"), wait: defaultWait}
+	switch params.Get("consistent") {
+	case "true", "1":
+		q.consistent = true
+	case "", "false", "0":
+	default:
+		return query{}, errInvalidConsistent
+	}
+	switch params.Get("access") {
+	case "w":
+		q.forPublisher, q.zone, q.region = true, params.Get("topology_zone"), params.Get("topology_region")
+	case "", "r":
+	default:
+		return query{}, errInvalidAccess
+	}
+	if params.Has("max_stale") {
+		q.bounded = true
+		if q.maxStale, err = time.ParseDuration(params.Get("max_stale")); err != nil || q.maxStale < 0 {
+			return query{}, errInvalidMaxStale
+		}
+	}
+	if params.Has("index") {
+		q.blocking = true
+		if q.index, err = strconv.ParseUint(params.Get("index"), 10, 64); err != nil {
+			return query{}, errInvalidIndex
+		}
+	}
+	if params.Has("wait") {
+		if q.wait, err = time.ParseDuration(params.Get("wait")); err != nil || q.wait < 0 {
+			return query{}, errInvalidWait
+		}
+		q.wait = min(q.wait, maxWait)
+	}
+	return q, nil
+}
+
+// A watch returns the index at which a response last changed in v, and the time at which it will
+// next change because a tombstone expires (zero: never). Responses that are not about one topic
+// ignore topic.
+type watch func(a *Server, v *fsm.View, topic string) (changed uint64, next time.Time)
+
+// read returns a view with the consistency that q requests, and the headers that describe its
+// staleness. A blocking query first waits until watch reports a change. Its errors are
+// *httpapi.Error.
+func (a *Server) read(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+	var start time.Time
+	if q.consistent {
+		start = time.Now()
+		if err := a.awaitConsistent(ctx); err != nil {
+			return nil, nil, err
+		}
+	} else if _, err := a.reg.Readable(ctx); err != nil && !a.servesOwnNSQDs(q, err) {
+		return nil, nil, errNodeNotReady
+	}
+
+	// Read the staleness first, so that it is also an upper bound for the newer view.
+	fresh := a.freshness(q.bounded)
+	state := a.stateFor(q)
+	if q.blocking {
+		fresh, state = a.awaitChange(ctx, q, watch)
+	}
+	if q.consistent {
+		// The view includes every write acknowledged before the call.
+		if since := time.Since(start); fresh.Stale < 0 || since < fresh.Stale {
+			fresh.Stale = since
+		}
+	}
+
+	view := state.View
+	header := markUncommitted(a.headers(view.Index(), fresh), state.Changes)
+	if q.bounded && (fresh.Stale < 0 || fresh.Stale > q.maxStale) {
+		header = header.Clone()
+		header["Retry-After"] = retrySoon["Retry-After"]
+		return nil, nil, &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_STALE", Header: header}
+	}
+	return view, header, nil
+}
+
+// awaitConsistent waits until View includes every write acknowledged before the call. Its errors
+// are *httpapi.Error.
+func (a *Server) awaitConsistent(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
+	defer cancel()
+	_, err := a.reg.Consistent(ctx)
+	switch {
+	case errors.Is(err, replica.ErrNotReady):
+		return errNodeNotReady
+	case err != nil:
+		return errNoQuorum
+	}
+	return nil
+}
+
+// awaitChange returns the first view in which the response has changed after q.index. It returns
+// the current view instead when q.wait elapses, a tombstone expires, the client disconnects, the
+// member stops, or maxWaiting is exceeded.
+func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replica.Freshness, overlay.Merged) {
+	crowded := a.waiting.Add(1) > maxWaiting
+	defer a.waiting.Add(-1)
+
+	over := time.NewTimer(q.wait)
+	defer over.Stop()
+	var ending *time.Timer // of the next tombstone
+	defer func() {
+		if ending != nil {
+			ending.Stop()
+		}
+	}()
+	absent := false // the topic did not exist at the previous check
+	var uncommitted overlayWatch
+	for stop := crowded; ; {
+		fresh := a.reg.Freshness()
+		var overlayChanged <-chan struct{}
+		if q.merged {
+			overlayChanged = a.overlayChanged()
+		}
+		state := a.stateFor(q)
+		view := state.Committed
+		changed, next := watch(a, view, q.topic)
+		if q.topic != "" && view.Topic(q.topic) == nil {
+			if absent {
+				changed = 0 // only other topics were added or removed
+			}
+			absent = true
+		}
+		if changed > q.index || stop || uncommitted.changed(a, state, q, watch) {
+			return fresh, state
+		}
+		var ended <-chan time.Time
+		if !next.IsZero() {
+			left := next.Sub(a.reg.Now())
+			if ending == nil {
+				ending = time.NewTimer(left)
+			} else {
+				ending.Reset(left)
+			}
+			ended = ending.C
+		}
+		select {
+		case <-a.reg.Changed(view):
+		case <-overlayChanged:
+		case <-uncommitted.expired:
+			stop = true
+		case <-ended:
+			stop = true
+		case <-over.C:
+			stop = true
+		case <-ctx.Done():
+			stop = true
+		case <-a.stopping.Done():
+			stop = true
+		}
+	}
+}
+
+// A cachedFreshness is a cached result of Registry.Freshness.
+type cachedFreshness struct {
+	replica.Freshness
+	at time.Time
+}
+
+// freshness returns the registry's current Freshness. Computing it costs more than the rest of a
+// lookup, so unless exact is set, a result is reused for up to 1 ms. The result's age is added
+// to it, so staleness is never understated.
+func (a *Server) freshness(exact bool) replica.Freshness {
+	now := time.Now() // before the call, so that the age of a result is overestimated
+	if last := a.freshnessCache.Load(); last != nil && !exact {
+		if age := now.Sub(last.at); age < time.Millisecond {
+			age = max(age, 0)
+			fresh := last.Freshness
+			if fresh.LastContact > 0 {
+				fresh.LastContact += age
+			}
+			if fresh.Stale >= 0 {
+				fresh.Stale += age
+			}
+			return fresh
+		}
+	}
+	fresh := &cachedFreshness{a.reg.Freshness(), now}
+	a.freshnessCache.Store(fresh)
+	return fresh.Freshness
+}
+
+// cachedHeaders caches a set of response headers with the values that they encode. Most responses
+// within one millisecond share the same headers.
+type cachedHeaders struct {
+	index       uint64
+	known       bool
+	lastContact int64 // ms
+	stale       int64 // ms
+	header      http.Header
+}
+
+// headers returns the headers that describe the freshness of a response:
+//
+//	X-Nsq-Index         the log index of the response
+//	X-Nsq-Known-Leader  true or false
+//	X-Nsq-Last-Contact  milliseconds since the last contact with the leader; -1: never
+//	X-Nsq-Stale-Ms      the response includes every write acknowledged longer ago
+//	                    than this, rounded up; -1: unknown
+//
+// Callers must not modify the result.
+func (a *Server) headers(index uint64, f replica.Freshness) http.Header {
+	s := cachedHeaders{
+		index:       index,
+		known:       f.LeaderKnown,
+		lastContact: ceilMillis(f.LastContact),
+		stale:       ceilMillis(f.Stale),
+	}
+	if last := a.headerCache.Load(); last != nil && last.index == s.index && last.known == s.known &&
+		last.lastContact == s.lastContact && last.stale == s.stale {
+		return last.header
+	}
+	s.header = http.Header{
+		"X-Nsq-Index":        {strconv.FormatUint(s.index, 10)},
+		"X-Nsq-Known-Leader": {strconv.FormatBool(s.known)},
+		"X-Nsq-Last-Contact": {strconv.FormatInt(s.lastContact, 10)},
+		"X-Nsq-Stale-Ms":     {strconv.FormatInt(s.stale, 10)},
+	}
+	a.headerCache.Store(&s)
+	return s.header
+}
+
+// ceilMillis returns d in milliseconds, rounded up, or -1 if d is negative.
+func ceilMillis(d time.Duration) int64 {
+	if d < 0 {
+		return -1
+	}
+	return int64((d + time.Millisecond - 1) / time.Millisecond)
+}

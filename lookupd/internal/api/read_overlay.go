@@ -1,0 +1,88 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"strconv"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/replica"
+)
+
+// maxUncommittedWait caps a blocking query while the overlay is in use. Uncommitted changes have
+// no log index, so ?index= cannot show whether the client has missed one between two queries.
+const maxUncommittedWait = time.Second
+
+// readMerged is read for discovery requests. Unless q is consistent, the view includes the
+// uncommitted changes of this member's nsqds.
+func (a *Server) readMerged(ctx context.Context, q *query, watch watch) (*fsm.View, http.Header, error) {
+	q.merged = !q.consistent
+	return a.read(ctx, q, watch)
+}
+
+// servesOwnNSQDs reports whether q is answered although Readable returned err. A member that has never
+// caught up still knows the nsqds that are connected to it, like an upstream nsqlookupd. Without any,
+// it knows nothing, and an empty response would mislead its clients.
+func (a *Server) servesOwnNSQDs(q *query, err error) bool {
+	return q.merged && errors.Is(err, replica.ErrNeverReady) && a.sessions.Overlay() != nil && a.sessions.Len() > 0
+}
+
+// stateFor returns the current state for q. It does not wait for the cluster.
+func (a *Server) stateFor(q *query) overlay.Merged {
+	if o := a.sessions.Overlay(); o != nil && q.merged {
+		return o.Merged()
+	}
+	view := a.reg.View()
+	return overlay.Merged{View: view, Committed: view}
+}
+
+// overlayChanged returns a channel that is closed at the next change of the overlay.
+func (a *Server) overlayChanged() <-chan struct{} {
+	if o := a.sessions.Overlay(); o != nil {
+		return o.Changed()
+	}
+	return nil
+}
+
+// lagging reports whether the member is known to be far behind a working leader.
+func (a *Server) lagging() bool {
+	member, ok := a.reg.(interface{ Lagging() bool })
+	return ok && member.Lagging()
+}
+
+// markUncommitted returns header with X-Nsq-Uncommitted if changes is not 0.
+func markUncommitted(header http.Header, changes int) http.Header {
+	if changes > 0 {
+		header = maps.Clone(header)
+		header.Set("X-Nsq-Uncommitted", strconv.Itoa(changes))
+	}
+	return header
+}
+
+// An overlayWatch follows the overlay for one blocking query.
+type overlayWatch struct {
+	started  bool
+	revision uint64           // of the answer at the first call; 0 if the overlay did not affect it
+	expired  <-chan time.Time // fires after maxUncommittedWait; nil until the overlay is in use
+}
+
+// changed reports whether the overlay may have changed the answer to q since the first call.
+func (w *overlayWatch) changed(a *Server, state overlay.Merged, q *query, watch watch) bool {
+	var revision uint64
+	if state.Changes > 0 {
+		if changed, _ := watch(a, state.View, q.topic); changed > state.Committed.Index() {
+			revision = changed
+		}
+		if w.expired == nil {
+			w.expired = time.After(maxUncommittedWait)
+		}
+	}
+	if !w.started {
+		w.started, w.revision = true, revision
+	}
+	return revision != w.revision
+}

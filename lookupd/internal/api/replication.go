@@ -1,0 +1,193 @@
+package api
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/presence"
+)
+
+// The /replication routes give nsqds access to the replication records. Package replicaset defines
+// the records and their transitions.
+
+const (
+	// maxProposal is the maximum size of a proposal in bytes.
+	maxProposal = 128 << 10
+	// maxReplicaSets is the number of records above which no new one is created.
+	maxReplicaSets = 100_000
+)
+
+var (
+	errInvalidDataID  = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to 64 upper-case letters and digits")
+	errProposalTooBig = httpapi.NewError(http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: the body must be at most "+strconv.Itoa(maxProposal)+" bytes")
+	errUnsupported    = httpapi.NewError(http.StatusNotImplemented, "UNSUPPORTED: not all members have confirmed support for replication records; upgrade the older members")
+	errTooManyRecords = httpapi.NewError(http.StatusInsufficientStorage, "TOO_MANY_RECORDS: the registry already has "+strconv.Itoa(maxReplicaSets)+" replication records")
+)
+
+func (a *Server) replicationRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/replication", a.metrics.Timed("/replication", "GET", a.getReplication))
+	rt.V1("GET", "/replication/nodes", a.metrics.Timed("/replication/nodes", "GET", a.listReplicationNodes))
+	rt.V1Body("POST", "/replication", a.metrics.Timed("/replication", "POST", a.proposeReplication))
+	a.legacyCopyRoutes(rt)
+}
+
+// getReplication serves GET /replication?id=: the replicaset.Status of a primary.
+func (a *Server) getReplication(r *http.Request) (any, error) {
+	params, err := httpapi.Query(r)
+	if err != nil {
+		return nil, err
+	}
+	id := params.Get("id")
+	switch {
+	case !params.Has("id"):
+		return nil, errMissingID
+	case !replicaset.ValidID(id):
+		return nil, errInvalidDataID
+	}
+	view, err := a.replicationView(r)
+	if err != nil {
+		return nil, err
+	}
+	c := stored.Load(view, id)
+	facts := a.replicationFacts(view, id, c)
+	return replicaset.Status{Config: c, Running: len(facts.Instances) > 0, Replaced: facts.Replaced}, nil
+}
+
+// listReplicationNodes serves GET /replication/nodes: the active nsqraft nsqds.
+func (a *Server) listReplicationNodes(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchNodes)
+	if err != nil {
+		return nil, err
+	}
+	// A member that has restarted without a quorum does not know the command sets of the others.
+	if a.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
+		return nil, errUnsupported
+	}
+	nodes := []replicaset.Node{}
+	for p := range view.Producers() {
+		if info := p.Info; p.Active && presence.IsNsqraft(info) {
+			nodes = append(nodes, replicaset.Node{
+				ID: info.DataId, TCP: net.JoinHostPort(info.BroadcastAddress, strconv.Itoa(int(info.TcpPort))), HTTP: presence.Address(info),
+				Hostname: info.Hostname, Domain: info.FailureDomain, Zone: info.TopologyZone, State: p.State,
+			})
+		}
+	}
+	return &httpapi.Response{Value: replicaset.Nodes{Nodes: nodes}, Header: header}, nil
+}
+
+// proposeReplication serves POST /replication. It applies a replicaset.Proposal and returns the new
+// replicaset.Config.
+func (a *Server) proposeReplication(r *http.Request) (any, error) {
+	p, err := readProposal(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	view, err := a.replicationView(r)
+	if err != nil {
+		return nil, err
+	}
+	id := p.Primary.ID
+	c := stored.Load(view, id)
+	next, err := replicaset.Apply(c, p, a.replicationFacts(view, id, c))
+	if refusal, ok := errors.AsType[replicaset.Refusal](err); ok {
+		return nil, refusalResponse(refusal)
+	} else if err != nil {
+		return nil, err
+	}
+	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets {
+		return nil, errTooManyRecords
+	}
+	result, err := a.commitNew(r, stored.Mutation(id, c.Epoch, next))
+	switch {
+	case err != nil:
+		return nil, err
+	case result != fsm.ResultOK:
+		return nil, refusalResponse(replicaset.ErrConflict)
+	case next.State == replicaset.FailedOver && c.State != replicaset.FailedOver && !next.Failover.HandedOver:
+		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
+			"nsqd", c.Primary.Address, "keeper", p.Member.Address, "completeness", next.Failover.Completeness)
+	}
+	if next.Epoch == 0 && c.State == replicaset.FailedOver {
+		a.endResolvedAbsence(r, view, id)
+	}
+	return next, nil
+}
+
+// endResolvedAbsence removes the absence of a primary whose record was removed after a failover.
+// Without the record, the status would report its messages as stranded.
+func (a *Server) endResolvedAbsence(r *http.Request, view *fsm.View, id string) {
+	i := slices.IndexFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Kind == fsmpb.Incident_ABSENCE && i.DataId == id })
+	if i < 0 {
+		return
+	}
+	if _, err := a.commit(r, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: view.Incidents()[i : i+1]})); err != nil {
+		a.logger.Warn("failed to remove the absence of an nsqd after its failover; it stays reported until it expires", "id", id, "err", err)
+	}
+}
+
+func readProposal(body io.Reader) (p replicaset.Proposal, err error) {
+	text, err := io.ReadAll(io.LimitReader(body, maxProposal+1))
+	switch {
+	case err != nil:
+		return p, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
+	case len(text) > maxProposal:
+		return p, errProposalTooBig
+	}
+	if err := json.Unmarshal(text, &p); err != nil {
+		return p, httpapi.NewError(http.StatusBadRequest, fmt.Sprintf("%s: decode the proposal: %v", string(replicaset.ErrInvalid), err))
+	}
+	return p, nil
+}
+
+func refusalResponse(r replicaset.Refusal) error {
+	status := http.StatusConflict
+	if r == replicaset.ErrInvalid {
+		status = http.StatusBadRequest
+	}
+	return httpapi.NewError(status, string(r)+": "+r.Error())
+}
+
+// replicationView performs a linearizable read. It fails with errUnsupported if a member is too old
+// for replication records. An existing record proves that none is, even if this member has just
+// started and does not know the command sets of the others.
+func (a *Server) replicationView(r *http.Request) (*fsm.View, error) {
+	if err := a.awaitConsistent(r.Context()); err != nil {
+		return nil, err
+	}
+	view := a.reg.View()
+	if a.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
+		return nil, errUnsupported
+	}
+	return view, nil
+}
+
+// replicationFacts returns the observations about the primary id, whose record is c.
+func (a *Server) replicationFacts(v *fsm.View, id string, c replicaset.Config) replicaset.Facts {
+	running := presence.Responsive(v, a.sessions, time.Now())
+	facts := replicaset.Facts{Now: time.Now().UTC(), Instances: running.Instances(id)}
+	if c.Epoch == 0 || len(facts.Instances) > 0 {
+		return facts
+	}
+	for other, infos := range running {
+		atAddress := slices.ContainsFunc(infos, func(p *fsmpb.Producer) bool { return presence.Address(p) == c.Primary.Address })
+		facts.Replaced = facts.Replaced || atAddress && stored.Load(v, other).Replaces(c)
+	}
+	return facts
+}

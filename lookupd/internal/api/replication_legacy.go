@@ -1,0 +1,286 @@
+package api
+
+import (
+	"encoding/json"
+	"iter"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/lookupd/internal/presence"
+)
+
+// This file serves the /copies routes, which nsqds of version 0.4.0 and earlier use. Their primary
+// (owner) records one replica (keeper) by address, and the registry decides the failover exactly
+// once. While some members do not support SetCopy, these records go to the audit log, and older
+// records remain there. Of audit log entries with the same ID, the first is kept.
+
+// maxCopyID is the maximum length of a primary's ID in bytes.
+const maxCopyID = 64
+
+var (
+	errInvalidCopyID   = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the id must be 1 to "+strconv.Itoa(maxCopyID)+" bytes of UTF-8 without a slash")
+	errMissingReplica  = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_KEEPER")
+	errMissingNSQD     = httpapi.NewError(http.StatusBadRequest, "MISSING_ARG_NSQD")
+	errNoCopies        = httpapi.NewError(http.StatusNotFound, "NO_COPIES")
+	errNotReplica      = httpapi.NewError(http.StatusConflict, "NOT_ITS_KEEPER: another nsqd is the current replica of this primary")
+	errCopyChanged     = httpapi.NewError(http.StatusServiceUnavailable, "COPIES_CHANGED: the replica assignment was changed concurrently; retry the request")
+	errPrimaryUnlisted = httpapi.NewError(http.StatusConflict, "NOT_REGISTERED: no nsqd with this ID is registered at that address")
+	errPrimaryListed   = httpapi.NewError(http.StatusConflict, "OWNER_REGISTERED: the primary is still registered and delivers its own messages")
+)
+
+func (a *Server) legacyCopyRoutes(rt *httpapi.Router) {
+	rt.V1("GET", "/copies", a.metrics.Timed("/copies", "GET", a.getCopy))
+	rt.V1("POST", "/copies/keep", a.metrics.Timed("/copies/keep", "POST", a.recordReplica))
+	rt.V1("POST", "/copies/take", a.metrics.Timed("/copies/take", "POST", a.commitFailover))
+}
+
+// lastCopy returns the latest replica assignment of the primary id and its log index. The index
+// is 0 if there is none.
+func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
+	if c := v.Copy(id); c.Index > 0 {
+		return presence.Assignment(c), c.Index
+	}
+	for c, i := range copiesInJournal(v) {
+		if c.ID == id {
+			last, index = c, i
+		}
+	}
+	return last, index
+}
+
+// currentCopy is lastCopy for a primary that may have a replication record. That record overrides
+// an older assignment:
+//
+//   - While it is in sync, its replica supersedes every older copy.
+//   - Otherwise the assignment is returned only for the sake of an older replica that it names, which
+//     needs it for a failover. Any other answer could make an older replica delete its copy.
+func currentCopy(v *fsm.View, id string) (cluster.Copy, uint64) {
+	last, index := lastCopy(v, id)
+	c := stored.Load(v, id)
+	switch {
+	case c.Epoch == 0 || last.Since.After(c.Changed):
+		return last, index
+	case c.State == replicaset.InSync:
+		return cluster.Copy{ID: id, NSQD: c.Primary.Address, Keeper: c.Replica.Address, Since: c.Changed}, v.Index()
+	}
+	upgraded, _ := presence.RosterOf(v).IDAt(last.Keeper)
+	if upgraded != "" || last.Keeper == last.NSQD {
+		return cluster.Copy{}, 0
+	}
+	return last, index
+}
+
+// copiesInJournal yields the replica assignments and failovers in the audit log, with their
+// indexes. It skips renewed entries, which only keep old records visible in GET /cluster.
+func copiesInJournal(v *fsm.View) iter.Seq2[cluster.Copy, uint64] {
+	return func(yield func(cluster.Copy, uint64) bool) {
+		for _, n := range v.Journal() {
+			c := cluster.Copy{}
+			if strings.HasPrefix(n.ID, cluster.CopyPrefix) && !strings.Contains(n.ID, cluster.Renewed) && json.Unmarshal(n.Text, &c) == nil && !yield(c, n.Index) {
+				return
+			}
+		}
+	}
+}
+
+// getCopy serves GET /copies: the replica assignment of a primary, and the primary's state.
+func (a *Server) getCopy(r *http.Request) (any, error) {
+	q, err := parseQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	_, id, err := copyArgs(r)
+	if err != nil {
+		return nil, err
+	}
+	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
+		_, index := lastCopy(v, id)
+		return index, time.Time{}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c, index := currentCopy(view, id)
+	if index == 0 {
+		return nil, errNoCopies
+	}
+	switch {
+	case a.primaryDelivers(view, c, index):
+		c.Owner = cluster.OwnerThere
+	case replaced(view, c, index):
+		c.Owner = cluster.OwnerReplaced
+	default:
+		c.Owner = cluster.OwnerGone
+	}
+	return &httpapi.Response{Value: c, Header: header}, nil
+}
+
+// recordReplica serves POST /copies/keep, by which a primary reports that its replica is in sync.
+func (a *Server) recordReplica(r *http.Request) (any, error) {
+	params, id, err := copyArgs(r)
+	if err != nil {
+		return nil, err
+	}
+	c := cluster.Copy{ID: id, NSQD: params.Get("nsqd"), Keeper: params.Get("keeper"), Since: time.Now().UTC()}
+	switch {
+	case c.NSQD == "":
+		return nil, errMissingNSQD
+	case c.Keeper == "":
+		return nil, errMissingReplica
+	}
+	if err := a.awaitConsistent(r.Context()); err != nil {
+		return nil, err
+	}
+	view := a.reg.View()
+	last, index := currentCopy(view, id)
+	holder, registered := presence.RosterOf(view).IDAt(c.NSQD)
+	switch {
+	case !registered || holder != "" && holder != id:
+		// Otherwise any client could make the replica of a lost primary delete the only copy.
+		return nil, errPrimaryUnlisted
+	case index > 0 && !last.Taken && last.NSQD != c.NSQD && a.runsAtAddress(view, last, index):
+		// The first nsqd's replica would consider its messages outdated.
+		return nil, httpapi.NewError(http.StatusConflict, "SAME_ID: nsqd "+last.NSQD+" already uses the same replication ID (copies.id); was a data path copied?")
+	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
+		return last, nil // primaries repeat this request
+	}
+	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
+}
+
+// commitFailover serves POST /copies/take, which commits the failover to a replica. It fails if the
+// primary is still running, unless the primary requested the failover (?asked=true).
+func (a *Server) commitFailover(r *http.Request) (any, error) {
+	params, id, err := copyArgs(r)
+	if err != nil {
+		return nil, err
+	}
+	keeper := params.Get("keeper")
+	if keeper == "" {
+		return nil, errMissingReplica
+	}
+	if err := a.awaitConsistent(r.Context()); err != nil {
+		return nil, err
+	}
+	view := a.reg.View()
+	c, index := currentCopy(view, id)
+	switch {
+	case index == 0:
+		return nil, errNoCopies
+	case c.Keeper != keeper:
+		return nil, errNotReplica
+	case c.Taken:
+		return c, nil
+	case params.Get("asked") != "true" && a.primaryDelivers(view, c, index): // asked: the primary requested the failover
+		return nil, errPrimaryListed
+	}
+	c.Taken = true
+	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
+	decided.Since = time.Now().UTC()
+	if err := a.recordCopy(r, decided, decision); err != nil { // for GET /cluster, which checks that the failover took effect
+		return nil, err
+	}
+	if err := a.setCopy(r, view, c, decision); err != nil {
+		return nil, err
+	}
+	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "nsqd", c.NSQD, "keeper", keeper)
+	return decided, nil
+}
+
+// primaryDelivers reports whether the primary of c, which was recorded at index, is running at any
+// address and delivers its own messages.
+func (a *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool {
+	return len(presence.Responsive(v, a.sessions, time.Now())[c.ID]) > 0 || a.runsAtAddress(v, c, index)
+}
+
+// runsAtAddress reports whether the nsqd at c's address may be its primary and is responsive; see
+// presence.Responsive.
+func (a *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
+	for p := range v.Producers() {
+		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) && p.Active && !p.Orphaned() && !a.missedPings(p) {
+			return !replaced(v, c, index)
+		}
+	}
+	return false
+}
+
+// replaced reports whether an nsqd with another replication ID has since recorded a replica under
+// the address of c's primary, which means that the primary lost its disk. The newer nsqd may have
+// failed too. If it was failed over, the time of its assignment counts, not the time of the
+// failover.
+func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
+	replaces := func(other cluster.Copy, at uint64) bool {
+		return at > index && other.NSQD == c.NSQD && other.ID != c.ID
+	}
+	for other := range v.Copies() {
+		if said := presence.Assignment(other); replaces(said, other.Index) && (!said.Taken || said.Since.After(c.Since)) {
+			return true
+		}
+	}
+	for other := range v.ReplicaSets() {
+		if other.Primary.Address == c.NSQD && other.Primary.Id != c.ID && other.GetCreated() > c.Since.UnixNano() {
+			return true
+		}
+	}
+	for other, at := range copiesInJournal(v) {
+		if replaces(other, at) && !other.Taken { // the audit log also has the assignment before a failover
+			return true
+		}
+	}
+	return false
+}
+
+// setCopy commits c, provided that the record in view is still current. If not all members
+// support SetCopy, it writes an audit log entry instead, with entry as the suffix of its ID.
+func (a *Server) setCopy(r *http.Request, view *fsm.View, c cluster.Copy, entry string) error {
+	m := fsm.SetCopy(&fsmpb.Copy{Owner: c.ID, Nsqd: c.NSQD, Keeper: c.Keeper, Since: c.Since.UnixNano(), Taken: c.Taken}, view.Copy(c.ID).Index)
+	if a.reg.CommandSet() < fsm.CommandSetOf(m) {
+		return a.recordCopy(r, c, entry)
+	}
+	result, err := a.commitNew(r, m)
+	if err == nil && result == fsm.ResultStale {
+		err = errCopyChanged
+	}
+	return err
+}
+
+func (a *Server) recordCopy(r *http.Request, c cluster.Copy, what string) error {
+	text, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	return a.commitNote(r, fsm.Record(cluster.CopyPrefix+c.ID+"/"+what, text))
+}
+
+func copyArgs(r *http.Request) (params url.Values, id string, err error) {
+	if params, err = httpapi.Query(r); err != nil {
+		return nil, "", err
+	}
+	id = params.Get("id")
+	switch {
+	case !params.Has("id"):
+		err = errMissingID
+	case id == "" || len(id) > maxCopyID || strings.Contains(id, "/") || !utf8.ValidString(id):
+		err = errInvalidCopyID
+	case len(params.Get("nsqd")) > presence.MaxField:
+		err = errLongAddress("nsqd")
+	case len(params.Get("keeper")) > presence.MaxField:
+		err = errLongAddress("keeper")
+	}
+	return params, id, err
+}
+
+// errLongAddress rejects the address in the parameter name. Clients know it by the code of an
+// invalid ID.
+func errLongAddress(name string) error {
+	return httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_ID: the address in the parameter "+name+" must be at most "+strconv.Itoa(presence.MaxField)+" bytes")
+}

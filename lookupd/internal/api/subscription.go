@@ -1,0 +1,322 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/server/httpapi"
+)
+
+const (
+	// maxFollowed bounds the topics of one subscription.
+	maxFollowed = 1 << 20
+	// pushInterval is the least time between two checks of one subscription for changes. It
+	// keeps the cost of a subscriber independent of the commit rate.
+	pushInterval = 20 * time.Millisecond
+	// confirmTimeout bounds the wait for a consistent read before a request is answered from
+	// the local state. A new topic's messages are held meanwhile.
+	confirmTimeout = 250 * time.Millisecond
+	// subscriberTimeout is how long a subscriber may stay silent.
+	subscriberTimeout = 3 * wire.SubscriptionHeartbeat
+	// readyPoll is how often a subscription to a starting member checks whether it is ready.
+	readyPoll = 50 * time.Millisecond
+)
+
+// errBecameReady ends a subscription to a starting member. The nsqd then subscribes again.
+var errBecameReady = errors.New("the member has become ready")
+
+var errUpgradeRequired = &httpapi.Error{
+	Status: http.StatusUpgradeRequired, Text: "UPGRADE_REQUIRED", Header: http.Header{"Upgrade": {wire.SubscriptionProtocol}},
+}
+
+// subscribe serves wire.SubscriptionPath until the connection ends or the member stops.
+//
+// A member that is still starting serves its stored state, because a new topic would otherwise
+// start without the channels on this member's disk. It sets X-Nsq-Starting in the response, and
+// ends the subscription when it becomes ready.
+func (a *Server) subscribe(w http.ResponseWriter, r *http.Request) error {
+	if r.Method != http.MethodGet || r.ContentLength != 0 || !strings.EqualFold(r.Header.Get("Upgrade"), wire.SubscriptionProtocol) {
+		return errUpgradeRequired
+	}
+	if !a.subscribers.TryRLock() {
+		return errNodeNotReady
+	}
+	defer a.subscribers.RUnlock()
+	s := &subscriber{api: a, request: r, sent: make(map[string]uint64), seed: maphash.MakeSeed()}
+	_, err := a.reg.Readable(r.Context())
+	s.starting = err != nil
+	if err := s.load(r.Context()); errors.Is(err, errBecameReady) {
+		return errNodeNotReady
+	} else if err != nil {
+		return err
+	}
+	conn, buffered, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return fmt.Errorf("upgrade connection: %w", err)
+	}
+	s.out = buffered.Writer
+	err = s.serve(conn, buffered.Reader)
+	a.logger.Debug("subscription closed", "remote", r.RemoteAddr, "err", err)
+	return nil
+}
+
+// AwaitSubscribers returns when the member is stopping and all subscriptions have ended.
+// http.Server.Shutdown does not wait for upgraded connections.
+func (a *Server) AwaitSubscribers() {
+	<-a.stopping.Done()
+	a.subscribers.Lock() // never released, so that no subscription starts later
+}
+
+// A subscriber is the connection over which one nsqd follows its topics and the policies.
+type subscriber struct {
+	api     *Server
+	request *http.Request
+	out     *bufio.Writer
+	seed    maphash.Seed
+	sent    map[string]uint64 // by followed topic: hash of the settings last sent
+
+	starting bool // the member was not ready when the subscription began
+
+	protection wire.Protection // last sent; "": none
+	reloaded   <-chan struct{} // closed by the next reload of --auth-file
+
+	wantsPolicies     bool
+	policiesConfirmed bool           // they were sent as consistent
+	policies          *wire.Policies // last sent; nil: none
+
+	committed, merged       *fsm.View       // merged includes pending registrations
+	changed, overlayChanged <-chan struct{} // closed when the views are outdated
+}
+
+// serve completes the upgrade, runs the subscription and closes conn. It returns why it ended.
+func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer conn.Close()
+	defer context.AfterFunc(s.api.stopping, func() { conn.Close() })()
+	ctx, cancel := context.WithCancelCause(s.api.stopping)
+	defer cancel(nil)
+
+	requests := make(chan wire.SubscriptionRequest)
+	conn.SetReadDeadline(time.Now().Add(subscriberTimeout))
+	conn.SetWriteDeadline(time.Now().Add(subscriberTimeout)) // httpapi.Listener extends it
+	reader.Go(func() {
+		cancel(wire.ReadJSONLines(in, wire.MaxSubscriptionRequest, func(r wire.SubscriptionRequest) error {
+			select {
+			case requests <- r:
+				return conn.SetReadDeadline(time.Now().Add(subscriberTimeout))
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}))
+	})
+	fmt.Fprintf(s.out, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n", wire.SubscriptionProtocol)
+	if s.starting {
+		s.out.WriteString("X-Nsq-Starting: true\r\n")
+	}
+	s.out.WriteString("\r\n")
+	err := s.run(ctx, requests)
+	s.write(wire.SubscriptionEvent{Error: err.Error()})
+	s.out.Flush()
+	return err
+}
+
+// run answers requests and pushes changes. It never returns nil.
+func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionRequest) (err error) {
+	var resting, recheck <-chan time.Time
+	if s.starting {
+		recheck = time.Tick(readyPoll)
+	}
+	s.reloaded = s.api.rules.NextReload()
+	for err == nil {
+		if err := s.out.Flush(); err != nil {
+			return err
+		}
+		changed, overlayChanged := s.changed, s.overlayChanged
+		if resting != nil || len(s.sent) == 0 && !s.wantsPolicies {
+			changed, overlayChanged = nil, nil
+		}
+		select {
+		case r := <-requests:
+			err = s.answer(ctx, r)
+		case <-changed:
+			err = s.push(ctx, false)
+			resting = time.After(pushInterval)
+		case <-overlayChanged:
+			err = s.push(ctx, false)
+			resting = time.After(pushInterval)
+		case <-s.reloaded:
+			err = s.restate(ctx)
+		case <-recheck:
+			err = s.checkReadiness(ctx)
+		case <-resting:
+			resting = nil
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+	}
+	return err
+}
+
+// restate sends the protection if a reload has changed it. Pending changes go first, so that the nsqd
+// does not start to trust outdated settings.
+func (s *subscriber) restate(ctx context.Context) error {
+	s.reloaded = s.api.rules.NextReload()
+	if err := s.push(ctx, false); err != nil {
+		return err
+	}
+	if s.protection != "" && s.protection != s.api.rules.Protection() {
+		s.write(wire.SubscriptionEvent{})
+	}
+	return nil
+}
+
+// checkReadiness returns an error unless the member is as ready as s.starting announces.
+func (s *subscriber) checkReadiness(ctx context.Context) error {
+	switch stored, err := s.api.reg.Readable(ctx); {
+	case err == nil && s.starting:
+		return errBecameReady
+	case err != nil && (stored == nil || !s.starting):
+		return errNodeNotReady
+	}
+	return nil
+}
+
+// load takes the current views.
+func (s *subscriber) load(ctx context.Context) error {
+	if err := s.checkReadiness(ctx); err != nil {
+		return err
+	}
+	s.overlayChanged = s.api.overlayChanged()
+	state := s.api.stateFor(&query{merged: true})
+	s.committed, s.merged = state.Committed, state.View
+	s.changed = s.api.reg.Changed(s.committed)
+	return nil
+}
+
+// push sends the policies and the followed topics, if they have changed. consistent is the result of a
+// confirm that has just returned.
+func (s *subscriber) push(ctx context.Context, consistent bool) error {
+	if err := s.api.rules.Admit(s.request); err != nil { // --auth-file may have been reloaded
+		return err
+	}
+	committed, merged := s.committed, s.merged
+	if err := s.load(ctx); err != nil {
+		return err
+	}
+	s.sendPolicies(consistent) // first, so that they apply before a new topic starts
+	topics, ok := s.committed.SettingsChanged(committed)
+	pending, pendingOK := s.merged.SettingsChanged(merged)
+	if topics = append(topics, pending...); !ok || !pendingOK {
+		topics = slices.Collect(maps.Keys(s.sent))
+	}
+	topics = slices.DeleteFunc(topics, func(topic string) bool {
+		_, followed := s.sent[topic]
+		return !followed
+	})
+	slices.Sort(topics)
+	for _, topic := range slices.Compact(topics) {
+		s.send(topic, wire.SubscriptionEvent{})
+	}
+	return nil
+}
+
+func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) error {
+	for _, topic := range slices.Concat(r.Remove, r.Add) {
+		if !wire.ValidTopic(topic) {
+			return fmt.Errorf("topic name %.80q is not valid", topic)
+		}
+		delete(s.sent, topic)
+	}
+	if len(s.sent)+len(r.Add) > maxFollowed {
+		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
+	}
+	s.wantsPolicies = s.wantsPolicies || r.Policies
+	consistent := (len(r.Add) > 0 || s.wantsPolicies && !s.policiesConfirmed) && !s.starting && s.confirm(ctx)
+	if err := s.push(ctx, consistent); err != nil {
+		return err
+	}
+	for _, topic := range r.Add {
+		s.send(topic, wire.SubscriptionEvent{Requested: true, Consistent: consistent})
+	}
+	s.write(wire.SubscriptionEvent{Ack: true})
+	return nil
+}
+
+// confirm reports whether the local state includes everything committed before the call.
+func (s *subscriber) confirm(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	return s.api.reg.Freshness().LeaderKnown && s.api.awaitConsistent(ctx) == nil
+}
+
+// send writes e with the settings of topic, unless the subscriber has them already.
+func (s *subscriber) send(topic string, e wire.SubscriptionEvent) {
+	e.Topic = topicSettings(s.committed, s.merged, topic)
+	encoded, _ := json.Marshal(e.Topic) // plain data
+	sum := maphash.Bytes(s.seed, encoded)
+	if last, ok := s.sent[topic]; !ok || last != sum {
+		s.sent[topic] = sum
+		s.write(e)
+	}
+}
+
+// sendPolicies writes the policies if the subscriber wants them, and either lacks this revision or
+// has never received them as consistent.
+func (s *subscriber) sendPolicies(consistent bool) {
+	if !s.wantsPolicies {
+		return
+	}
+	if !s.api.describesPolicies(s.policies, s.committed) || consistent && !s.policiesConfirmed {
+		s.policies, s.policiesConfirmed = s.api.encodedPolicies(s.committed), s.policiesConfirmed || consistent
+		s.write(wire.SubscriptionEvent{Policies: s.policies, Consistent: consistent})
+	}
+}
+
+// write buffers e. The next Flush reports a failure.
+func (s *subscriber) write(e wire.SubscriptionEvent) {
+	s.protection = s.api.rules.Protection()
+	e.Cluster, e.Index, e.Protection = s.api.member.ClusterID(), s.committed.Index(), s.protection
+	json.NewEncoder(s.out).Encode(e)
+}
+
+// topicSettings returns the committed settings of a topic, plus its pending channels.
+func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings {
+	has := func(sorted []string, name string) bool {
+		_, found := slices.BinarySearch(sorted, name)
+		return found
+	}
+	paused := committed.Paused(name)
+	settings := &wire.TopicSettings{Name: name, Paused: has(paused, "")}
+	var channels []string
+	if topic := committed.TopicOrDormant(name); topic != nil {
+		settings.Exists, channels = committed.Topic(name) != nil, topic.Channels()
+		for _, c := range channels {
+			if !wire.Ephemeral(c) {
+				settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: c, Paused: has(paused, c), Declared: topic.Declared(c)})
+			}
+		}
+	}
+	if topic := merged.TopicOrDormant(name); topic != nil {
+		for _, c := range topic.Channels() {
+			if !wire.Ephemeral(c) && !has(channels, c) {
+				settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: c, Pending: true})
+			}
+		}
+	}
+	return settings
+}

@@ -1,0 +1,36 @@
+// Package commandset names the command sets that introduced the registry's features; see
+// fsm.CommandSet. During a rolling upgrade, a feature is available once replica.Registry.CommandSet has
+// reached its value.
+package commandset
+
+import (
+	"context"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/replica"
+)
+
+// The command set of each feature.
+var (
+	// SharedAddresses lets several sessions have one address, and lets an nsqd's commands and exit
+	// affect its sessions on other members.
+	SharedAddresses = fsm.CommandSetOf(fsm.Withdraw(0, "", ""))
+	// AuditLog introduced the audit log and silences.
+	AuditLog = fsm.CommandSetOf(fsm.Record("", nil))
+	// Replication introduced replication records and incidents.
+	Replication = fsm.CommandSetOf(fsm.SetReplicaSet("", 0, nil))
+	// Policies introduced queue policies.
+	Policies = fsm.CommandSetOf(fsm.UpdatePolicies(nil))
+	// LifeCycle introduced the life cycle of names.
+	LifeCycle = fsm.CommandSetOf(fsm.EnableLifeCycle())
+)
+
+// Submit is reg.Submit for the mutation of a command or request. It first enables the life cycle of
+// names, if m needs that and all members support it.
+func Submit(ctx context.Context, reg replica.Registry, m *fsmpb.Mutation) *replica.Proposal {
+	if reg.View().NeedsLifeCycle(m) && reg.CommandSet() >= LifeCycle {
+		reg.Submit(ctx, fsm.EnableLifeCycle())
+	}
+	return reg.Submit(ctx, m)
+}

@@ -1,0 +1,107 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/replica"
+)
+
+// scraper collects the metrics that describe current state at scrape time.
+type scraper struct {
+	reg      replica.Registry
+	sessions func() int
+	stats    func() replica.Stats
+}
+
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("nsqlookupd_"+name, help, labels, nil)
+}
+
+var (
+	descTopics      = describe("topics", "Topics in the registry.")
+	descChannels    = describe("channels", "Channels in the registry.")
+	descProducers   = describe("producers", "Producers (nsqds) in the registry.")
+	descTombstones  = describe("tombstones", "Tombstones in the registry.")
+	descConnections = describe("sessions", "nsqd connections to this member that have sent IDENTIFY.")
+
+	descPolicies       = describe("policies", "Queue policies in the registry.")
+	descPolicyRevision = describe("policy_revision", "Log index of the last change of the queue policies; 0 if there was none.")
+
+	descDataBytes = describe("data_path_bytes", "Size of this member's data directory in bytes.")
+	descDiskFree  = describe("disk_free_bytes", "Free bytes on the file system of the data directory.")
+
+	descHasLeader        = describe("raft_has_leader", "1 if this member knows a leader. A leader that is unusable because of broken links does not count.")
+	descIsLeader         = describe("raft_is_leader", "1 if this member is the leader.")
+	descTerm             = describe("raft_term", "Current Raft term.")
+	descCommitIndex      = describe("raft_commit_index", "Highest log index known to be committed.")
+	descAppliedIndex     = describe("raft_applied_index", "Highest log index applied to the registry.")
+	descLastLogIndex     = describe("raft_last_log_index", "Highest log index on disk.")
+	descVoters           = describe("raft_voters", "Voting members of the cluster.")
+	descFailureTolerance = describe("raft_failure_tolerance", "Number of additional voters that can fail without quorum loss; -1 without a quorum.")
+	descFollowerLag      = describe("raft_follower_lag_entries", "Log entries not yet replicated to a follower. Only the leader reports this metric.", "peer")
+	descLastContact      = describe("raft_last_contact_seconds", "Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
+	descLeaderChanges    = describe("raft_leader_changes_total", "Leader changes observed by this process.")
+
+	descLinkBroken = describe("peer_link_broken", "1 if this member's connections to another member's Raft port are broken. The kind is unreachable (no response) or stalled (only small requests get a response).", "peer", "kind")
+)
+
+// Describe implements prometheus.Collector.
+func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
+		descPolicies, descPolicyRevision,
+		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
+		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken,
+	} {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (s *scraper) Collect(ch chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	yes := func(b bool) float64 {
+		if b {
+			return 1
+		}
+		return 0
+	}
+	view := s.reg.View()
+	counts := view.Counts()
+	gauge(descTopics, float64(counts.Topics))
+	gauge(descChannels, float64(counts.Channels))
+	simulated, _ := presence.CountSimulated(view)
+	gauge(descProducers, float64(counts.Producers-simulated))
+	gauge(descTombstones, float64(counts.Tombstones))
+	gauge(descConnections, float64(s.sessions()))
+	gauge(descPolicies, float64(len(view.Policies())))
+	gauge(descPolicyRevision, float64(view.PolicyRevision()))
+
+	stats := s.stats()
+	if stats.DataBytes > 0 {
+		gauge(descDataBytes, float64(stats.DataBytes))
+		gauge(descDiskFree, float64(stats.DiskFreeBytes))
+	}
+	gauge(descHasLeader, yes(stats.HasLeader))
+	gauge(descIsLeader, yes(stats.IsLeader))
+	gauge(descTerm, float64(stats.Term))
+	gauge(descCommitIndex, float64(stats.CommitIndex))
+	gauge(descAppliedIndex, float64(stats.AppliedIndex))
+	gauge(descLastLogIndex, float64(stats.LastLogIndex))
+	gauge(descVoters, float64(stats.Voters))
+	gauge(descFailureTolerance, float64(stats.FailureTolerance))
+	for peer, lag := range stats.FollowerLag {
+		gauge(descFollowerLag, float64(lag), peer)
+	}
+	for peer, broken := range stats.Links {
+		for _, kind := range []cluster.LinkKind{cluster.LinkUnreachable, cluster.LinkStalled} {
+			gauge(descLinkBroken, yes(broken == kind), peer, string(kind))
+		}
+	}
+	gauge(descLastContact, max(stats.LastContact.Seconds(), -1))
+	ch <- prometheus.MustNewConstMetric(descLeaderChanges, prometheus.CounterValue, float64(stats.LeaderChanges))
+}

@@ -1,0 +1,3 @@
+package security
+
+var RouteRoles, CommandRoles = routeRoles, commandRoles

@@ -1,0 +1,269 @@
+package session
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/replica"
+)
+
+// An nsqd that exits without messages sends BYE. One that disconnects without BYE was killed,
+// lost its host, or keeps messages for its next start. Nothing else would report those messages,
+// so the registry records the nsqd as absent. While some member lacks command set 7, that
+// record is an audit log entry, which identifies the nsqd by its address.
+const (
+	// absentAfter is the time allowed for a restart before an absence is recorded.
+	absentAfter = 5 * time.Second
+	// absentShown is the time after which this member's own status reports the absence. A BYE
+	// arrives much sooner.
+	absentShown = time.Second
+	// byeRetention is how long a BYE is remembered. The nsqd's other connections close shortly
+	// before or after it.
+	byeRetention = time.Minute
+	// maxAbsent limits the pending absences, and maxByes the remembered BYEs.
+	maxAbsent = 1000
+	maxByes   = 10_000
+)
+
+// absenceTracker tracks the nsqds that have just disconnected, and those that have sent BYE. The zero
+// value is ready to use.
+type absenceTracker struct {
+	mu     sync.Mutex
+	missed map[string]pendingAbsence // by instance
+	byes   map[string]time.Time      // by instance
+}
+
+type pendingAbsence struct {
+	info  *fsmpb.Producer
+	moved bool // it restarted with another broadcast address
+	cluster.Absence
+}
+
+// registered reports whether the nsqd still has a session, or has one again.
+func (m *pendingAbsence) registered(view *fsm.View) bool {
+	if m.ID == "" {
+		return view.Producer(fsm.ProducerID(m.info)) != nil
+	}
+	return presence.RosterOf(view).Has(m.ID, m.NSQD)
+}
+
+func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.missed == nil {
+		a.missed = make(map[string]pendingAbsence)
+	}
+	if len(a.missed) < maxAbsent {
+		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: presence.Address(info), ID: info.DataId, Since: time.Now().UTC()}}
+	}
+}
+
+// recordIdentify handles an nsqd that has just identified. It cancels a pending absence of the same
+// data directory. Without both IDs, it cancels one with the same address, and marks one with the
+// same host and ports as moved. It reports whether it cancelled an absence.
+func (a *absenceTracker) recordIdentify(info *fsmpb.Producer) (cancelled bool) {
+	host := func(p *fsmpb.Producer) string {
+		host, _, _ := net.SplitHostPort(p.RemoteAddress)
+		return host
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for instance, m := range a.missed {
+		if m.ID != "" && info.DataId != "" {
+			if m.ID == info.DataId {
+				delete(a.missed, instance)
+				cancelled = true
+			}
+			continue
+		}
+		if fsm.ProducerID(m.info) == fsm.ProducerID(info) {
+			delete(a.missed, instance)
+			cancelled = true
+			continue
+		}
+		if o := m.info; o.Hostname == info.Hostname && o.TcpPort == info.TcpPort && o.HttpPort == info.HttpPort &&
+			host(o) == host(info) {
+			m.moved = true
+			a.missed[instance] = m
+		}
+	}
+	return cancelled
+}
+
+func (a *absenceTracker) recordBye(instance string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.byes == nil {
+		a.byes = make(map[string]time.Time)
+	}
+	for other, at := range a.byes {
+		if time.Since(at) > byeRetention {
+			delete(a.byes, other)
+		}
+	}
+	if len(a.byes) < maxByes {
+		a.byes[instance] = time.Now()
+	}
+	delete(a.missed, instance)
+}
+
+// due returns the absences that are older than absentAfter, by instance.
+func (a *absenceTracker) due() map[string]pendingAbsence {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	due := make(map[string]pendingAbsence)
+	for instance, m := range a.missed {
+		if _, excused := a.byes[instance]; excused {
+			delete(a.missed, instance)
+		} else if time.Since(m.Since) > absentAfter {
+			due[instance] = m
+		}
+	}
+	return due
+}
+
+// mergeInto returns the absences in known, which come from the registry, plus the pending ones older
+// than absentShown. It drops a known absence if the nsqd has since returned and disconnected
+// again.
+func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cluster.Absence {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	known = slices.DeleteFunc(slices.Clone(known), func(k cluster.Absence) bool {
+		for _, m := range a.missed {
+			if presence.About(k, m.ID, m.NSQD) && k.Since.Before(m.Since) {
+				return true
+			}
+		}
+		return false
+	})
+	for instance, m := range a.missed {
+		_, excused := a.byes[instance]
+		if !excused && !m.moved && time.Since(m.Since) > absentShown && !m.registered(view) &&
+			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return presence.About(k, m.ID, m.NSQD) }) {
+			known = append(known, m.Absence)
+		}
+	}
+	return known
+}
+
+func (a *absenceTracker) settled(instance string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.missed, instance)
+}
+
+// bye handles "BYE ADDRESS INSTANCE [TOKEN]", by which an nsqd reports that it has exited without
+// messages. The nsqd sends it on a connection without a session.
+func (s *session) bye(args []string) (response, error) {
+	token := ""
+	if len(args) == 3 {
+		token, args = args[2], args[:2]
+	}
+	if len(args) != 2 || len(args[0]) > presence.MaxField+len(":65535") || args[1] == "" || len(args[1]) > presence.MaxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) {
+		return response{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
+	}
+	if err := s.mayRegister(token); err != nil {
+		return response{}, err
+	}
+	s.absent.recordBye(args[1])
+	if o := s.sessions.Overlay(); o != nil && o.Leaderless() {
+		s.endAbsence(context.Background(), args[0], args[1]) // stays queued until there is a leader
+		return response{text: pendingText}, nil
+	}
+	return response{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
+}
+
+// endAbsence proposes to end the absence of the process instance at the address nsqd, or of an nsqd
+// without an ID at that address. It returns nil if there is no such absence.
+func (v *Server) endAbsence(ctx context.Context, nsqd, instance string) *replica.Proposal {
+	view, now := v.reg.View(), time.Now()
+	ended := slices.DeleteFunc(presence.Incidents(view, fsmpb.Incident_ABSENCE, now), func(i *fsmpb.Incident) bool {
+		return i.Address != nsqd || i.DataId != "" && i.Instance != instance
+	})
+	switch {
+	case len(ended) == 0:
+		return nil
+	case v.reg.CommandSet() < commandset.Replication:
+		return v.submitAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
+	}
+	if u := presence.Import(view, now); u != nil { // the absence may still be in the audit log
+		v.reg.Submit(ctx, fsm.UpdateIncidents(u))
+	}
+	return v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: ended}))
+}
+
+// commitDueAbsences records the absences that are due. Every member that had a connection to the nsqd
+// does this, and the registry keeps one record.
+func (v *Server) commitDueAbsences(ctx context.Context) {
+	if v.reg.CommandSet() < commandset.AuditLog {
+		return
+	}
+	for instance, m := range v.absent.due() {
+		if !v.commitAbsence(ctx, instance, &m) {
+			continue // the next tick tries again
+		}
+		v.absent.settled(instance)
+	}
+}
+
+// commitAbsence proposes the record for one pending absence. It returns true when the absence can be
+// dropped: the local registry shows the record, or none is needed or accepted. Until then, a
+// lagging local registry could report an earlier absence at the same address.
+func (v *Server) commitAbsence(ctx context.Context, instance string, m *pendingAbsence) bool {
+	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+	defer cancel()
+	var said *replica.Proposal
+	id := absenceID(m.NSQD, instance)
+	switch view := v.reg.View(); {
+	case m.registered(view):
+	case m.moved:
+		said = v.endAbsence(ctx, m.NSQD, instance)
+	case v.reg.CommandSet() >= commandset.Replication:
+		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
+			break
+		}
+		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
+		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
+		said = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
+			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
+		}}}))
+	case slices.ContainsFunc(view.Journal(), func(n fsm.Note) bool { return n.ID == id }):
+	default:
+		said = v.submitAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
+	}
+	if said == nil {
+		return true
+	}
+	_, err := said.Wait()
+	return errors.Is(err, replica.ErrRejected)
+}
+
+// disconnectPrefix is the ID prefix of the audit log entry that accompanies a typed absence. Unlike
+// an entry with cluster.AbsencePrefix, it is only a log, from which no state is derived.
+const disconnectPrefix = "nsqd-disconnect/"
+
+// absenceID returns the ID of an absence in the audit log. It is the same on all members, so
+// there is only one entry.
+func absenceID(nsqd, instance string) string { return cluster.AbsencePrefix + nsqd + "/" + instance }
+
+func (v *Server) submitAbsence(ctx context.Context, instance string, a cluster.Absence) *replica.Proposal {
+	text, _ := json.Marshal(a) // cannot fail: only strings and a time
+	id := absenceID(a.NSQD, instance)
+	if a.Over {
+		id += "/over"
+	}
+	return v.reg.Submit(ctx, fsm.Record(id, text))
+}

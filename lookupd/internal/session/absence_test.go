@@ -1,0 +1,234 @@
+package session_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/session"
+	"nsqraft/lookupd/internal/testkit"
+	"nsqraft/lookupd/internal/testkit/simcluster"
+)
+
+// Who goes without BYE is remembered once it does not come back; who says it is not, nor is one
+// that does not know the word.
+func TestAbsentNSQDs(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		knows := func(host string) string {
+			return testkit.Identify(`{"broadcast_address":"` + host + `","tcp_port":4150,"http_port":4151,"version":"1","instance":"` + host + `1","farewell":true}`)
+		}
+		for i, host := range []string{"killed", "polite"} {
+			s := c.Connect(i, knows(host))
+			s.Exchange("REGISTER t\nPING\n", 2)
+			s.Close()
+		}
+		old := c.Connect(2, testkit.IdentifyAs(0))
+		old.Exchange("REGISTER t\nPING\n", 2)
+		old.Close()
+		client := c.Members["n2"].Dial()
+		client.Exchange("  V1BYE polite:4151 polite1\n", 1)
+		client.Close()
+		time.Sleep(2 * time.Second)
+		if said := testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String(); !strings.Contains(said, `"absent":[{"nsqd":"killed:4151"`) || strings.Contains(said, "polite") {
+			t.Errorf("after 2 s /cluster says %s", said)
+		}
+		c.Eventually(10*time.Second, "one is missed", func() bool {
+			missed := presence.Absences(c.Leader().View(), time.Now())
+			return len(missed) == 1 && missed[0].NSQD == "killed:4151"
+		})
+		time.Sleep(time.Minute)
+		if missed := c.Leader().ClusterStatus(t.Context()).Absent; len(missed) != 1 {
+			t.Errorf("missed are %v", missed)
+		}
+		back := c.Connect(0, knows("killed"))
+		back.Exchange("REGISTER t\nPING\n", 2)
+		c.Eventually(time.Second, "nobody is missed", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 0 })
+	})
+}
+
+// How many messages one left when it went before says nothing of what it has when it goes again.
+func TestWhoGoesAgainHasOtherMessages(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		before := fsm.Record(cluster.AbsencePrefix+"killed:4151/1", []byte(`{"nsqd":"killed:4151","since":"`+time.Now().UTC().Format(time.RFC3339)+`","messages":40}`))
+		if _, err := c.Leader().Submit(t.Context(), before).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		asked := func() string { return testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String() }
+		if said := asked(); !strings.Contains(said, `"messages":40`) {
+			t.Errorf("before it is back /cluster says %s", said)
+		}
+		time.Sleep(time.Second)
+		back := c.Connect(0, testkit.Identify(`{"broadcast_address":"killed","tcp_port":4150,"http_port":4151,"version":"1","instance":"2","farewell":true}`))
+		back.Exchange("REGISTER t\nPING\n", 2)
+		back.Close()
+		for range 20 {
+			time.Sleep(500 * time.Millisecond)
+			if said := asked(); strings.Contains(said, `"messages":40`) {
+				t.Fatalf("once it has gone again /cluster says %s", said)
+			}
+		}
+		if said := asked(); !strings.Contains(said, `"absent":[{"nsqd":"killed:4151"`) {
+			t.Errorf("in the end /cluster says %s", said)
+		}
+	})
+}
+
+// One that drains has no topics any more; if it ends without BYE, it leaves messages all the same.
+func TestWhoDrainsAndLeavesMessagesIsMissed(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		nsqd := testkit.Identify(`{"broadcast_address":"drained","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`)
+		s := c.Connect(0, nsqd)
+		s.Exchange("REGISTER t\nPING\n", 2)
+		s.Close()
+		s = c.Connect(0, nsqd)
+		s.Exchange("PING draining\n", 1)
+		time.Sleep(20 * time.Second)
+		if missed := c.Leader().ClusterStatus(t.Context()).Absent; len(missed) != 0 {
+			t.Errorf("while it drains, missed are %v", missed)
+		}
+		s.Close()
+		c.Eventually(10*time.Second, "it is missed", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 1 })
+	})
+}
+
+// A drain reconnects, and may complete before the new session has sent the nsqd's state.
+func TestExitDuringAReconnectIsAnAbsence(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		nsqd := testkit.Identify(`{"broadcast_address":"drained","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`)
+		s := c.Connect(0, nsqd)
+		s.Exchange("REGISTER t\nPING\n", 2)
+		s.Close()
+		time.Sleep(100 * time.Millisecond)
+		c.Connect(0, nsqd).Close()
+		c.Eventually(10*time.Second, "it is absent", func() bool { return len(presence.Absences(c.Leader().View(), time.Now())) == 1 })
+	})
+}
+
+// One that is started again with another address is not missed at the old one; one is that had
+// another beside it.
+func TestMovedNSQDIsNotMissed(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		at := func(address string) *testkit.Conn {
+			s := c.Connect(0, testkit.Identify(`{"hostname":"h","broadcast_address":"`+address+`","tcp_port":4150,"http_port":4151,"version":"1","instance":"`+address+`","farewell":true}`))
+			s.Exchange("REGISTER t\nPING\n", 2)
+			return s
+		}
+		missed := func() (all []string) {
+			for _, a := range c.Leader().ClusterStatus(t.Context()).Absent {
+				all = append(all, a.NSQD)
+			}
+			return all
+		}
+		at("before").Close()
+		after := at("after")
+		time.Sleep(10 * time.Second)
+		if got := missed(); len(got) != 0 {
+			t.Errorf("missed are %v", got)
+		}
+		at("beside").Close()
+		c.Eventually(10*time.Second, "one is missed", func() bool { return slices.Equal(missed(), []string{"beside:4151"}) })
+		at("beside").Close()
+		third := at("third")
+		third.Exchange("UNREGISTER t\nPING\n", 2) // it has ended soon after
+		c.Eventually(10*time.Second, "it has moved, too", func() bool { return len(missed()) == 0 })
+		third.Close()
+		after.Close()
+	})
+}
+
+// Who is missed is remembered, however much else is written to the journal, until it is back.
+func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		killed := func() *testkit.Conn {
+			s := c.Connect(0, testkit.Identify(`{"broadcast_address":"killed","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`))
+			s.Exchange("REGISTER t\nPING\n", 2)
+			return s
+		}
+		missed := func() int { return len(c.Leader().ClusterStatus(t.Context()).Absent) }
+		write := func(what string) {
+			for round := range 5 { // 2,500 entries: the journal holds 2,000
+				leader := c.Leader()
+				for i := range 500 {
+					if _, err := leader.Submit(t.Context(), fsm.Record(fmt.Sprintf("%s-%d-%d", what, round, i), []byte("{}"))).Wait(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(2 * session.DepartureTick)
+			}
+		}
+		killed().Close()
+		c.Eventually(10*time.Second, "it is missed", func() bool { return missed() == 1 })
+		loss := fsm.Record(cluster.LossPrefix+"other:4151/1", []byte(`{"nsqd":"other:4151","since":"`+time.Now().UTC().Format(time.RFC3339)+`","messages":7}`))
+		if _, err := c.Leader().Submit(t.Context(), loss).Wait(); err != nil {
+			t.Fatal(err)
+		}
+		write("first")
+		st := c.Leader().ClusterStatus(t.Context())
+		if len(st.Absent) != 1 || st.Absent[0].NSQD != "killed:4151" || len(st.Lost) != 1 || st.Lost[0].Messages != 7 {
+			t.Errorf("after 2,500 entries absent are %v, lost %v", st.Absent, st.Lost)
+		}
+		back := killed()
+		c.Eventually(time.Second, "it is back", func() bool { return missed() == 0 })
+		write("second")
+		for _, n := range c.Leader().View().Journal() {
+			if strings.HasPrefix(n.ID, cluster.AbsencePrefix) {
+				t.Errorf("%s is kept, though the nsqd is back", n.ID)
+			}
+		}
+		back.Close()
+	})
+}
+
+// An absence needs no audit log entry, and ends when the data directory registers
+// at another address.
+func TestAbsenceFollowsTheDataDirectory(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		absent := func() []cluster.Absence { return c.Leader().ClusterStatus(t.Context()).Absent }
+		a := c.Connect(0, testkit.IdentifyWithID("A", "a", "a1"))
+		a.Exchange("REGISTER t\nPING\n", 2)
+		a.Close()
+		c.Eventually(10*time.Second, "it is absent", func() bool { return len(absent()) == 1 })
+		bye := c.Members["n1"].Dial()
+		bye.Exchange("  V1BYE a:4151 other\n", 1) // from a new disk at the same address
+		bye.Close()
+		time.Sleep(time.Second)
+		log := c.Leader().View().Journal()
+		if got := absent(); len(got) != 1 || got[0].ID != "A" || len(log) != 1 || log[0].ID != session.DisconnectPrefix+"a:4151/a1" {
+			t.Errorf("absent: %v, audit log: %v; want A, and only the entry that logs its disconnect", got, log)
+		}
+		c.Connect(1, testkit.IdentifyWithID("A", "moved", "a2")).Close()
+		time.Sleep(10 * time.Second)
+		if got := absent(); len(got) != 0 {
+			t.Errorf("absent after its return: %v", got)
+		}
+	})
+}
+
+func TestAllAbsencesAreRecorded(t *testing.T) {
+	for _, outage := range []bool{false, true} {
+		simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+			n := c.Leader()
+			var conns []*testkit.Conn
+			for i := range 150 {
+				conns = append(conns, n.NSQD(fmt.Sprint("h", i), fmt.Sprintf(`%s,"farewell":true,"instance":"%d"`, simcluster.CurrentNSQD, i), "t"))
+			}
+			if outage {
+				c.KillOthers(n)
+			}
+			for _, conn := range conns {
+				conn.Close()
+			}
+			time.Sleep(15 * time.Second)
+			c.RestoreQuorum()
+			time.Sleep(15 * time.Second)
+			if got := len(presence.Absences(n.View(), time.Now())); got != len(conns) {
+				t.Errorf("outage %v: %d of %d absences are recorded", outage, got, len(conns))
+			}
+		})
+	}
+}

@@ -1,0 +1,335 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+	"unicode"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/wire"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/replica"
+)
+
+// exec executes one command line. An error that wraps a *wire.Error is sent to the client. Any
+// other error closes the connection without a response.
+func (s *session) exec(line []byte) (response, error) {
+	// As in upstream NSQ, trim the line and split at every space, so that two consecutive spaces
+	// enclose an empty argument.
+	name, rest, found := strings.Cut(string(bytes.TrimSpace(line)), " ")
+	var args []string
+	if found {
+		args = strings.Split(rest, " ")
+	}
+	switch name {
+	case "PING":
+		return response{text: okText, ping: s.identified, state: stateOf(args)}, nil
+	case "IDENTIFY":
+		return s.identify()
+	case "REGISTER":
+		return s.register(args)
+	case "UNREGISTER":
+		return s.unregister(args)
+	case "BYE":
+		return s.bye(args)
+	}
+	return response{}, &wire.Error{Code: "E_INVALID", Text: "invalid command " + name}
+}
+
+func (s *session) identify() (response, error) {
+	if s.identified {
+		return response{}, &wire.Error{Code: "E_INVALID", Text: "cannot IDENTIFY again"}
+	}
+	// The body may arrive late, so answer the earlier commands first.
+	if err := s.writeResponses(); err != nil {
+		return response{}, err
+	}
+	s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
+	body, err := wire.ReadBody(s.r, maxBody)
+	if err != nil {
+		return response{}, badBody(err)
+	}
+	p, peer, err := decodeProducer(body)
+	if err != nil {
+		return response{}, err
+	}
+	if err := s.mayRegister(peer.Token); err != nil {
+		return response{}, err
+	}
+	p.RemoteAddress = s.remote
+	s.info, s.sendsBye, s.token = p, peer.Farewell, peer.Token
+	s.cancelledAbsence = s.absent.recordIdentify(p)
+	s.sessions.probePredecessors(p)
+	s.logger.Info(fmt.Sprintf("CLIENT(%s): IDENTIFY Address:%s TCP:%d HTTP:%d Version:%s",
+		s.remote, p.BroadcastAddress, p.TcpPort, p.HttpPort, p.Version))
+
+	s.id = s.reg.NewSession()
+	s.identified = true
+	s.acceptsPending, s.rejectsPending = peer.AcceptsPending, presence.IsNsqraft(p) && !peer.AcceptsPending
+	if o := s.sessions.Overlay(); o != nil {
+		s.tracked = o.Track(s.id, p, func() { s.conn.Close() })
+	}
+	s.lastUpdate.Store(time.Now().UnixNano())
+	// Add the session before it can be committed, so that endStrays never mistakes it for a
+	// session without a connection.
+	a := s.open(s.sessions.add(s))
+	a.text, a.identify = s.identifyResponse, true
+	return a, nil
+}
+
+func (s *session) register(args []string) (response, error) {
+	topic, channel, err := s.names("REGISTER", args)
+	if err != nil {
+		return response{}, err
+	}
+	changes := func(v *fsm.View) bool { return !v.Holds(s.id, topic, channel) }
+	done, err := s.unchanged(changes)
+	if err != nil {
+		return response{}, err
+	}
+	if done {
+		return response{text: okText}, nil
+	}
+	s.registered = true
+	s.logChange("REGISTER", topic, channel)
+	a := s.propose(s.fenced(fsm.Register(s.id.Serial, topic, channel)))
+	a.text, a.counted = okText, true
+	return a, nil
+}
+
+func (s *session) unregister(args []string) (response, error) {
+	topic, channel, err := s.names("UNREGISTER", args)
+	if err != nil {
+		return response{}, err
+	}
+	// An UNREGISTER can matter even if this session lacks the name. Until the nsqd has sent all
+	// its registrations, its orphaned sessions may hold the name, and this command removes it
+	// from them too. Also, a name that another session has withdrawn stays set aside until this
+	// session withdraws it as well.
+	changes := func(v *fsm.View) bool {
+		own := v.Session(s.id)
+		return own != nil && (!own.Replayed || own.Aside > 0) || v.Holds(s.id, topic, channel)
+	}
+	done, err := s.unchanged(changes)
+	if err != nil {
+		return response{}, err
+	}
+	if done {
+		return response{text: okText}, nil
+	}
+	s.logChange("UNREGISTER", topic, channel)
+	withdraw := fsm.Unregister
+	if s.reg.CommandSet() >= commandset.SharedAddresses {
+		withdraw = fsm.Withdraw
+	}
+	a := s.propose(withdraw(s.id.Serial, topic, channel))
+	a.text, a.counted = okText, true
+	return a, nil
+}
+
+// names validates and returns the arguments of REGISTER or UNREGISTER.
+func (s *session) names(command string, args []string) (topic, channel string, err error) {
+	if !s.identified {
+		return "", "", &wire.Error{Code: "E_INVALID", Text: "client must IDENTIFY"}
+	}
+	if len(args) == 0 {
+		return "", "", &wire.Error{Code: "E_INVALID", Text: command + " insufficient number of params"}
+	}
+	topic = args[0]
+	if len(args) > 1 {
+		channel = args[1]
+	}
+	if !wire.ValidTopic(topic) {
+		return "", "", &wire.Error{Code: "E_BAD_TOPIC", Text: fmt.Sprintf("%s topic name '%s' is not valid", command, topic)}
+	}
+	if channel != "" && !wire.ValidChannel(channel) {
+		return "", "", &wire.Error{Code: "E_BAD_CHANNEL", Text: fmt.Sprintf("%s channel name '%s' is not valid", command, channel)}
+	}
+	return topic, channel, nil
+}
+
+func (s *session) logChange(command, topic, channel string) {
+	if !s.logger.IsInfo() {
+		return
+	}
+	category := "topic"
+	if channel != "" {
+		category = "channel"
+	}
+	s.logger.Info("DB: client(" + s.remote + ") " + command + " category:" + category + " key:" + topic + " subkey:" + channel)
+}
+
+// identifiedAt starts the timers for missed PINGs.
+func (s *session) identifiedAt(now time.Time) {
+	s.lastUpdate.Store(now.UnixNano())
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(presence.MissedPings)
+}
+
+// handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. It
+// does not wait for commits, and usually submits nothing.
+func (s *session) handlePing(now time.Time, state string) error {
+	last := time.Unix(0, s.lastUpdate.Swap(now.UnixNano()))
+	if s.logger.IsDebug() {
+		s.logger.Debug(fmt.Sprintf("CLIENT(%s): pinged (last ping %s)", s.remote, now.Sub(last)))
+	}
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(presence.MissedPings)
+
+	if s.droppedFromRegistry() {
+		return errSessionEnded
+	}
+	v := s.reg.View()
+	// An upstream nsqd sends all its registrations before its first PING.
+	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
+		s.replayed = s.background(s.fenced(fsm.FinishReplay(s.id.Serial)))
+		for _, replaced := range s.sessions.interrupted.release(fsm.ProducerID(s.info)) {
+			replaced.commitEnd()
+		}
+	}
+	own := v.Session(s.id)
+	if s.deactivation != nil || own != nil && own.Inactive || s.stillMissing(own) {
+		s.deactivation = nil
+		s.setActive(true)
+	}
+	p := v.Producer(fsm.ProducerID(s.info))
+	if p != nil {
+		s.hasOtherSessions = len(p.Sessions()) > 1
+	}
+	if state != s.state || p != nil && p.State != state {
+		s.state = state
+		m := fsm.SetState(s.id.Serial, state)
+		if s.tracked != nil {
+			s.tracked.RecordState(m)
+		}
+		if s.deferring() || s.reg.CommandSet() >= fsm.CommandSetOf(m) {
+			s.background(m) // the next PING repeats a lost one
+		}
+	}
+	return nil
+}
+
+// stateOf returns the state that an nsqd sends as the argument of PING, or "" if it is missing or
+// invalid. Upstream nsqd sends none.
+func stateOf(args []string) string {
+	if len(args) == 0 || len(args[0]) > fsm.MaxState || strings.ContainsFunc(args[0], func(r rune) bool { return r < 'a' || r > 'z' }) {
+		return ""
+	}
+	return args[0]
+}
+
+// stillMissing reports whether the session had registrations set aside at both this PING and the
+// previous one. If the nsqd no longer had them, it would have withdrawn them by now.
+func (s *session) stillMissing(own *fsm.Session) bool {
+	before := s.missing
+	s.missing = own != nil && own.Aside > 0
+	return before && s.missing
+}
+
+// droppedFromRegistry reports whether the registry has dropped the session. The local registry may
+// lag, so a missing session is confirmed with a linearizable read.
+func (s *session) droppedFromRegistry() bool {
+	if s.reg.View().Session(s.id) != nil || s.deferring() || s.restorable() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, replica.RegisterTimeout)
+	defer cancel()
+	v, err := s.reg.Consistent(ctx)
+	return err == nil && v.Session(s.id) == nil
+}
+
+// markInactive marks the session inactive after --inactive-producer-timeout without a PING. Until
+// that is committed, it is called again every setActiveRetry.
+func (s *session) markInactive() {
+	if s.deactivation == nil || s.deactivation.Failed() {
+		s.deactivation = s.setActive(false)
+	}
+	s.inactiveAt = time.Time{}
+	if !s.deactivation.Settled() || s.deactivation.Failed() {
+		s.inactiveAt = time.Now().Add(setActiveRetry)
+	}
+}
+
+func (s *session) setActive(active bool) *replica.Proposal {
+	return s.background(fsm.SetActive(s.id.Serial, active))
+}
+
+// badBody converts an error of wire.ReadBody to IDENTIFY's protocol error. Where upstream
+// nsqlookupd has no error (it panics or allocates gigabytes), the text is upstream nsqd's.
+func badBody(err error) error {
+	var size *wire.SizeError
+	text := "IDENTIFY failed to read body"
+	switch {
+	case errors.As(err, &size) && size.Size == 0:
+		text = "IDENTIFY failed to decode JSON body"
+	case errors.As(err, &size) && size.Size < 0:
+		text = fmt.Sprintf("IDENTIFY invalid body size %d", size.Size)
+	case errors.As(err, &size):
+		text = fmt.Sprintf("IDENTIFY body too big %d > %d", size.Size, size.Max)
+	case errors.Is(err, wire.ErrReadSize):
+		text = "IDENTIFY failed to read body size"
+	}
+	return fmt.Errorf("%w - %w", &wire.Error{Code: "E_BAD_BODY", Text: text}, err)
+}
+
+// decodeProducer parses and validates the body of IDENTIFY. The result is safe to store in the
+// log: strings are bounded, valid UTF-8 without control characters, and ports are in range.
+func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err error) {
+	// As in upstream NSQ, invalid UTF-8 is replaced with U+FFFD.
+	if err := json.Unmarshal(body, &peer); err != nil {
+		return nil, peer, fmt.Errorf("%w - %w", &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY failed to decode JSON body"}, err)
+	}
+	if peer.BroadcastAddress == "" || peer.TCPPort == 0 || peer.HTTPPort == 0 || peer.Version == "" {
+		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY missing fields"}
+	}
+	for _, field := range []struct{ name, value string }{
+		{"broadcast_address", peer.BroadcastAddress},
+		{"hostname", peer.Hostname},
+		{"version", peer.Version},
+		{"topology_zone", peer.TopologyZone},
+		{"topology_region", peer.TopologyRegion},
+		{"instance", peer.Instance},
+		{"failure_domain", peer.FailureDomain},
+	} {
+		if len(field.value) > presence.MaxField || strings.ContainsFunc(field.value, unicode.IsControl) {
+			return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid " + field.name}
+		}
+	}
+	if peer.ID != "" && !replicaset.ValidID(peer.ID) {
+		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid data_id"}
+	}
+	if peer.TCPPort < 0 || peer.TCPPort > math.MaxUint16 {
+		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid tcp_port"}
+	}
+	if peer.HTTPPort < 0 || peer.HTTPPort > math.MaxUint16 {
+		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid http_port"}
+	}
+	return &fsmpb.Producer{
+		BroadcastAddress: peer.BroadcastAddress,
+		TcpPort:          uint32(peer.TCPPort),
+		HttpPort:         uint32(peer.HTTPPort),
+		Hostname:         peer.Hostname,
+		Version:          peer.Version,
+		TopologyZone:     peer.TopologyZone,
+		TopologyRegion:   peer.TopologyRegion,
+		Instance:         peer.Instance,
+		DataId:           peer.ID,
+		FailureDomain:    peer.FailureDomain,
+	}, peer, nil
+}
+
+// mayRegister returns E_UNAUTHORIZED unless token or the connection's certificate has the nsqd
+// role.
+func (s *session) mayRegister(token string) error {
+	if err := s.rules.CheckNSQD(s.conn, token); err != nil {
+		return &wire.Error{Code: "E_UNAUTHORIZED", Text: err.Error()}
+	}
+	return nil
+}

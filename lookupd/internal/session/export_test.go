@@ -1,0 +1,7 @@
+package session
+
+const (
+	DepartureTick    = departureTick
+	MissedRetry      = missedRetry
+	DisconnectPrefix = disconnectPrefix
+)

@@ -1,0 +1,72 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+)
+
+// A registration carries a fence, so that it cannot undo a later deletion if it is committed late or
+// twice; see fsm.Fenced. The fence comes from the local registry, which may lag, so it can also reject
+// a registration that follows the deletion. While the nsqd has no response yet, the deletion is not
+// later than the command, and the session proposes it again. After PENDING, the order is unknown,
+// and the nsqd must reconnect; see overlay.Session.Rejected.
+
+// errOvertaken closes a connection whose rejected registration cannot be repeated in order.
+var errOvertaken = errors.New("a registration conflicted with a deletion, and a later UNREGISTER has overtaken it")
+
+// fenced sets the fence of m, the mutation of a command that has just arrived, and returns m.
+func (s *session) fenced(m *fsmpb.Mutation) *fsmpb.Mutation {
+	return fsm.Fenced(m, s.reg.View().Fence())
+}
+
+// mustReconnect reports whether a fence has rejected a registration that was answered with PENDING.
+func (s *session) mustReconnect() bool { return s.tracked != nil && s.tracked.Rejected() }
+
+// rejected reports whether the fence has rejected the registration of a. It waits for the proposal.
+func (a *response) rejected() bool {
+	if a.proposal == nil || a.mutation.GetRegister() == nil {
+		return false
+	}
+	result, err := a.proposal.Wait()
+	return err == nil && result == fsm.ResultStale
+}
+
+// repeatRejected proposes the registration of unanswered[0] with a current fence until that no longer
+// rejects it or the round is out of time. Other rejected registrations of unanswered share the commits.
+func (s *session) repeatRejected(unanswered []response) error {
+	for !s.round.deferred && unanswered[0].rejected() {
+		view, err := s.reg.Consistent(s.round.ctx)
+		if err != nil {
+			return nil // awaitCommit treats the rejection as a failed commit
+		}
+		for i := range unanswered {
+			a := &unanswered[i]
+			if a.proposal == nil || !a.proposal.Settled() || !a.rejected() {
+				continue
+			}
+			r := a.mutation.GetRegister()
+			if slices.ContainsFunc(unanswered[i:], func(later response) bool { return removes(later.mutation, r) }) {
+				return fmt.Errorf("%w: %w", errNotCommitted, errOvertaken)
+			}
+			a.mutation = fsm.Fenced(fsm.Register(r.Session, r.Topic, r.Channel), view.Fence())
+			a.proposal = s.reg.Submit(s.round.ctx, a.mutation)
+		}
+	}
+	return nil
+}
+
+// removes reports whether m, which may be nil, undoes the registration r.
+func removes(m *fsmpb.Mutation, r *fsmpb.Register) bool {
+	var removal interface {
+		GetTopic() string
+		GetChannel() string
+	} = m.GetUnregister()
+	if w := m.GetWithdraw(); w != nil {
+		removal = w
+	}
+	return removal.GetTopic() == r.Topic && (removal.GetChannel() == "" || removal.GetChannel() == r.Channel)
+}

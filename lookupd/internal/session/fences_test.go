@@ -1,0 +1,126 @@
+package session_test
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/testkit"
+	"nsqraft/lookupd/internal/testkit/simcluster"
+)
+
+func TestClosedSessionDoesNotUndoADeletion(t *testing.T) {
+	for name, impair := range map[string]func(c *simcluster.Cluster, leader, follower string){
+		"partition":        func(c *simcluster.Cluster, _, follower string) { c.Net.Isolate(follower) },
+		"delayed response": func(c *simcluster.Cluster, leader, follower string) { c.Net.DropLarge(leader, follower, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+				leader, n := c.Leader(), c.Followers()[0]
+				conn, majority := n.NSQD("a", simcluster.UpstreamNSQD), leader.API
+				time.Sleep(time.Second)
+				impair(c, leader.ID, n.ID)
+				for _, names := range []string{"gone c", "t deleted", "t kept"} {
+					conn.Want([]string{conn.Command("REGISTER " + names + "\n")}, "PENDING")
+				}
+				conn.Close()
+				majority.WantStatus("POST /topic/delete?topic=gone", http.StatusOK)
+				testkit.Request(majority, "POST /channel/delete?topic=t&channel=deleted")
+
+				c.Net.Heal()
+				c.Eventually(10*time.Second, "the overlay is committed", func() bool { return !n.Table.Uncommitted() })
+				majority.WantStatus("GET /lookup?topic=gone&consistent=true", http.StatusNotFound)
+				majority.WantChannels("t&consistent=true", "kept")
+				if got, want := testkit.Request(majority, "GET /unregistered").Body.String(), `{"topics":["t"],"channels":[{"topic":"t","channel":"kept","absent":1}]}`; got != want {
+					t.Errorf("/unregistered returned %s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
+// The member cannot know whether the deletion preceded the command, so the nsqd must decide.
+func TestPendingRegistrationOfADeletedNameMakesTheNSQDReconnect(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		n, majority := c.Followers()[0], c.Leader().API
+		conn := n.NSQD("a", simcluster.UpstreamNSQD, "other")
+		time.Sleep(time.Second)
+		c.Net.Isolate(n.ID)
+		majority.WantStatus("POST /topic/delete?topic=t", http.StatusOK)
+		conn.Want([]string{conn.Command("REGISTER t c\n")}, "PENDING")
+
+		c.Net.Heal()
+		c.Eventually(10*time.Second, "the connection closes", conn.Closed)
+		majority.WantHostsFor(30*time.Second, "other", "a") // as long as an upstream nsqd takes to reconnect
+		majority.WantStatus("GET /lookup?topic=t&consistent=true", http.StatusNotFound)
+		n.NSQD("a", simcluster.UpstreamNSQD, "other", "t c")
+		majority.WantHosts("t&consistent=true", "a")
+	})
+}
+
+func TestCommandAfterADeletionSucceedsOnALaggingMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		f := simcluster.NewFrontEnds(t, reg)
+		c, d := f.Identified(0), f.API
+		reg.Apply(t, fsm.EnableLifeCycle())
+		deleteUnseen := func() {
+			reg.Lag()
+			reg.Apply(t, fsm.DeleteTopic("t"))
+		}
+		deleteUnseen()
+		c.Want(c.Send("REGISTER t a\nREGISTER u\nREGISTER t b\n"), "OK", "OK", "OK")
+		d.WantChannels("t", "a b")
+
+		deleteUnseen()
+		d.WantStatus("POST /channel/create?topic=t&channel=c", http.StatusOK)
+		d.WantChannels("t", "c")
+
+		// Repeating this registration would reverse the order of the two commands.
+		deleteUnseen()
+		c.Want(c.Send("REGISTER t a\nUNREGISTER t\n"))
+		if !c.Closed() {
+			t.Error("the connection is open")
+		}
+		d.WantHosts("t", "")
+	})
+}
+
+func TestLaggingMemberDoesNotShowARejectedCreateRequest(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		leader, n := c.Leader(), c.Followers()[0]
+		majority, lagging := leader.API, n.API
+		majority.WantStatus("POST /channel/create?topic=t&channel=kept", http.StatusOK)
+		time.Sleep(time.Second)
+		c.Net.Block(leader.ID, n.ID) // its proposals still arrive
+		testkit.Request(majority, "POST /channel/delete?topic=t&channel=c")
+		lagging.WantStatus("POST /channel/create?topic=t&channel=c", http.StatusServiceUnavailable)
+		for range 10 {
+			time.Sleep(100 * time.Millisecond)
+			lagging.WantChannels("t", "kept")
+		}
+	})
+}
+
+func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		reg.Supported = commandset.LifeCycle - 1
+		f := simcluster.NewFrontEnds(t, reg)
+		c := f.Identified(0)
+		c.Want(c.Send("REGISTER t old\n"), "OK")
+		reg.Set(func(f *testkit.Registry) { f.Supported++ })
+		c = f.Identified(1)
+		if c.Want(c.Send("REGISTER t old\nPING\n"), "OK", "OK"); reg.View().LifeCycleEnabled() {
+			t.Fatal("the life cycle is enabled without a need, which prevents a downgrade")
+		}
+		c.Want(c.Send("REGISTER t new\nUNREGISTER t\n"), "OK", "OK")
+		if got := slices.Collect(reg.View().UnregisteredChannels()); len(got) != 1 || got[0].Unused.IsZero() {
+			t.Errorf("the unregistered channels are %+v, want the first new one to expire", got)
+		}
+	})
+}

@@ -1,0 +1,95 @@
+package session
+
+import (
+	"net"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/security"
+)
+
+// Two connections with the same address have two possible causes. One nsqd may have reconnected
+// while its old connection is half-open. Or two nsqds advertise the same address, such as cloned
+// hosts or two installations behind one address. The cases look alike at IDENTIFY, but only in
+// the second does the older connection send commands again. Until it does, the older session is
+// set aside if both may belong to one nsqd, so that registrations that the nsqd no longer has
+// disappear immediately.
+
+// rivalAge is the time after which a command on the older connection proves that there are two
+// nsqds. An earlier command may be an old one that this process read late, after a pause.
+const rivalAge = time.Second
+
+// probeKeepAlive detects a half-open connection within 3 s.
+var probeKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
+
+// A rival is a newer connection that identified with the same address.
+type rival struct {
+	info  *fsmpb.Producer
+	since time.Time
+}
+
+// open proposes the new session. older holds this member's other sessions with the same address,
+// which stay open.
+func (s *session) open(older []*session) response {
+	if s.reg.CommandSet() < commandset.SharedAddresses {
+		return s.propose(fsm.OpenSession(s.id.Serial, s.info))
+	}
+	s.beginRound()
+	for _, o := range older {
+		// A deferred SetAside could hide the nsqd before its new registrations are committed.
+		if !s.round.deferred && !o.activeSinceRival.Load() && mayBeSameNSQD(o.info, s.info) {
+			s.reg.Submit(s.round.ctx, fsm.SetAside(o.id.Serial))
+		}
+		o.rival.Store(&rival{s.info, time.Now()})
+		if tcp, ok := security.RawConn(o.conn).(*net.TCPConn); ok {
+			tcp.SetKeepAliveConfig(probeKeepAlive)
+		}
+	}
+	return s.propose(fsm.OpenBeside(s.id.Serial, s.info))
+}
+
+// mayBeSameNSQD reports whether two connections to this member may come from the same nsqd.
+func mayBeSameNSQD(a, b *fsmpb.Producer) bool {
+	return fsm.SameNsqd(a, b) && presence.Host(a.RemoteAddress) == presence.Host(b.RemoteAddress)
+}
+
+// recordActivity is called for every command. If a rival has existed for rivalAge, both connections
+// are alive, so recordActivity reactivates this session and warns if they come from different
+// processes.
+func (s *session) recordActivity() {
+	if s.tracked != nil {
+		s.tracked.Confirm()
+	}
+	r := s.rival.Load()
+	if r == nil || time.Since(r.since) < rivalAge {
+		return
+	}
+	s.rival.Store(nil)
+	s.setActive(true)
+	if !s.activeSinceRival.Swap(true) && !fsm.SameProcess(s.info, r.info) {
+		s.logger.Warn("two connected nsqds announce the same address, and consumers find only one of them; give each nsqd its own --broadcast-address or ports",
+			"address", fsm.ProducerID(s.info), "one", fsm.Whereabouts(s.info), "other", fsm.Whereabouts(r.info))
+	}
+}
+
+// handleMissedPings handles two missed PINGs. It returns errReplaced if the nsqd has a newer
+// connection, and errSessionEnded if the overlay is waiting for a command before it opens the session.
+func (s *session) handleMissedPings() error {
+	s.missedAt = time.Now().Add(missedRetry)
+	if s.rival.Load() != nil {
+		return errReplaced
+	}
+	if s.tracked != nil && s.tracked.Unconfirmed() {
+		return errSessionEnded
+	}
+	// If this link failed silently and the nsqd has closed all its other sessions, it has
+	// probably exited. Hide it now instead of after --inactive-producer-timeout.
+	p := s.reg.View().Producer(fsm.ProducerID(s.info))
+	if s.hasOtherSessions && s.deactivation == nil && p != nil && len(p.Sessions()) == 1 {
+		s.markInactive()
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package session
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/version"
+	"nsqraft/lookupd/internal/metrics"
+	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/security"
+	"nsqraft/lookupd/replica"
+)
+
+// Config holds the dependencies and settings of a Server. All fields are required.
+type Config struct {
+	Registry replica.Registry
+	Table    *Table // the table that the member was opened with
+	Rules    *security.Rules
+	Metrics  *metrics.Metrics
+	Log      hclog.Logger
+
+	IdentifyResponse []byte        // from EncodeIdentifyResponse
+	InactiveTimeout  time.Duration // --inactive-producer-timeout
+	Grace            time.Duration // --session-grace
+}
+
+// A Server serves the V1 TCP protocol that nsqds use on port 4160.
+type Server struct {
+	// Read-only after NewServer.
+	reg              replica.Registry
+	sessions         *Table
+	rules            *security.Rules
+	metrics          *metrics.Metrics
+	logger           hclog.Logger
+	identifyResponse []byte
+	inactive         time.Duration
+	grace            time.Duration
+
+	departures departures
+	absent     absenceTracker
+
+	quorumSince time.Time // when the member was last without a quorum; owned by Run
+}
+
+// NewServer returns a Server. The caller passes each connection to Handle, and must call Run.
+func NewServer(c Config) *Server {
+	return &Server{
+		reg: c.Registry, sessions: c.Table, rules: c.Rules, metrics: c.Metrics, logger: c.Log,
+		identifyResponse: c.IdentifyResponse, inactive: c.InactiveTimeout, grace: c.Grace,
+	}
+}
+
+// EnableOverlay makes new sessions defer the commands that member cannot commit. The caller
+// must run the result.
+func (v *Server) EnableOverlay(member overlay.Member, limit int) *overlay.Overlay {
+	o := overlay.New(member, overlay.Config{
+		Limit: limit, Log: v.logger,
+		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return reconnectTime(p, v.grace) },
+	})
+	v.sessions.uncommitted.Store(o)
+	return o
+}
+
+// idleTimeout returns how long an identified connection may be silent before it is closed: twice
+// --inactive-producer-timeout, and at least minIdleTimeout.
+func (v *Server) idleTimeout() time.Duration { return max(2*v.inactive, minIdleTimeout) }
+
+// Handle is the handler of a wire.Server. It serves one connection until that closes. When it
+// returns, the connection is closed and session.end has run.
+func (v *Server) Handle(conn net.Conn) {
+	defer conn.Close()
+	remote := conn.RemoteAddr().String()
+	v.logger.Info(fmt.Sprintf("TCP: new client(%s)", remote))
+
+	var magic [len(magicV1)]byte
+	conn.SetReadDeadline(time.Now().Add(magicTimeout))
+	if n, err := io.ReadFull(conn, magic[:]); err != nil {
+		level := hclog.Error
+		if n == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
+			level = hclog.Debug // a TCP health check
+		}
+		v.logger.Log(level, fmt.Sprintf("failed to read protocol version - %s", err), "remote", remote)
+		return
+	}
+	if string(magic[:]) != magicV1 {
+		v.logger.Error(fmt.Sprintf("client(%s) bad protocol magic %q", remote, magic[:]))
+		conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+		wire.WriteFrame(conn, []byte("E_BAD_PROTOCOL"))
+		return
+	}
+	v.logger.Info(fmt.Sprintf("CLIENT(%s): desired protocol magic '%s'", remote, magic[:]))
+
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s := &session{
+		Server: v,
+		conn:   conn,
+		remote: remote,
+		ctx:    ctx,
+		r:      bufio.NewReader(conn),
+		w:      bufio.NewWriterSize(timedWriter{conn}, 1<<10),
+	}
+	defer s.end()
+	if err := s.serve(); err != nil {
+		if errors.Is(err, errNotCommitted) {
+			s.keepFor = v.grace
+		}
+		v.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
+	}
+	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
+}
+
+// Run reviews the nsqds that have disconnected once per second, until ctx is done. If the member has a
+// leader, it then calls maintain.
+func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
+	tick := time.NewTicker(departureTick)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			if v.reviewDepartures(ctx) {
+				maintain(ctx)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// FillStatus sets the fields of st that concern absent and cloned nsqds. It includes the absences
+// that are not committed yet.
+func (v *Server) FillStatus(st *cluster.Status) {
+	view, now := v.reg.View(), time.Now()
+	presence.Fill(st, view, v.absent.mergeInto(presence.Missing(view, now), view), now)
+	st.Clones = presence.Responsive(view, v.sessions, now).Clones()
+}
+
+// EncodeIdentifyResponse returns the IDENTIFY response, which tells nsqds how to reach this
+// nsqlookupd. The keys are in upstream's order.
+func EncodeIdentifyResponse(broadcastAddress string, tcpPort, httpPort int) ([]byte, error) {
+	hostname, err := os.Hostname()
+	if err != nil {
+		return nil, fmt.Errorf("get the host name: %w", err)
+	}
+	return json.Marshal(struct {
+		BroadcastAddress string `json:"broadcast_address"`
+		Hostname         string `json:"hostname"`
+		HTTPPort         int    `json:"http_port"`
+		TCPPort          int    `json:"tcp_port"`
+		Version          string `json:"version"`
+	}{broadcastAddress, hostname, httpPort, tcpPort, version.Version})
+}

@@ -1,0 +1,376 @@
+package session
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/lookupd/internal/overlay"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/replica"
+)
+
+const (
+	magicTimeout   = 10 * time.Second // from accept to the four bytes of the magic
+	commandTimeout = 10 * time.Second // from a command's first byte to its last, IDENTIFY's body included
+	writeTimeout   = 5 * time.Second  // for a peer that does not read its answers
+
+	// minIdleTimeout is the minimum idle time after which a connection is considered half-open.
+	// It equals four PING intervals of nsqd. Upstream nsqlookupd waits forever.
+	minIdleTimeout = time.Minute
+
+	// endTimeout is how long a background mutation may wait for a leader. If the end of a
+	// session is lost that way, the member later ends it as a session without a connection.
+	endTimeout = 10 * time.Second
+
+	// setActiveRetry is the delay before a failed SetActive is retried.
+	setActiveRetry = 10 * time.Second
+
+	// missedRetry is the interval at which handleMissedPings runs after two missed PINGs.
+	missedRetry = 5 * time.Second
+
+	maxLine = 4 << 10
+	maxBody = 64 << 10
+)
+
+const magicV1 = "  V1"
+
+// errBrokenConn means that the peer or this member has closed the connection.
+var errBrokenConn = errors.New("connection closed")
+
+// errReplaced closes a connection that has been silent since a newer connection identified with
+// the same address.
+var errReplaced = errors.New("the connection missed two PINGs, and the nsqd has a newer connection")
+
+// errSessionEnded means that the registry no longer has the session, so the nsqd must reconnect
+// and register again.
+var errSessionEnded = errors.New("the session is no longer in the registry")
+
+// errNotCommitted closes a connection whose command was neither committed nor deferred.
+var errNotCommitted = errors.New("command not committed")
+
+// session is one V1 connection of an nsqd.
+//
+// One goroutine serves it in rounds. A round reads all commands that have arrived and submits
+// their mutations, so that pipelined REGISTERs share batches. It then answers them in order, each
+// after its proposal has committed. A mutation that is not committed in time goes to the overlay
+// and is answered with PENDING. Without an overlay the connection closes instead.
+type session struct {
+	*Server // the fields of this group are read-only
+	conn    net.Conn
+	remote  string
+	ctx     context.Context // ends with the connection
+
+	// Unix nanoseconds of the last PING or IDENTIFY, for /debug.
+	lastUpdate atomic.Int64
+
+	info  *fsmpb.Producer // read-only once the session is live
+	token string          // from IDENTIFY, for CloseRefused
+	// cancelledAbsence is true if IDENTIFY cancelled a pending absence of the nsqd.
+	cancelledAbsence bool
+	// sendsBye is true if the nsqd sends BYE when it exits without messages.
+	sendsBye         bool
+	rival            atomic.Pointer[rival] // a newer connection with the same address; nil if none, or after recordActivity
+	activeSinceRival atomic.Bool           // this connection sent a command after a rival had connected
+
+	// The remaining fields are owned by the goroutine in serve. id is zero until IDENTIFY.
+	id         fsm.SessionID
+	identified bool
+	r          *bufio.Reader
+	w          *bufio.Writer
+	responses  []response // of this round
+	round      round
+
+	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
+	acceptsPending bool             // the nsqd learns from the answer to PING whether its session is committed
+	rejectsPending bool             // the nsqd disconnects when it reads PENDING
+	keepFor        time.Duration    // how long the session outlives its connection; see interruptions
+	registered     bool             // the nsqd has sent a REGISTER
+	state          string           // of the last SetState
+
+	inactiveAt       time.Time         // when markInactive is due; zero: never
+	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
+	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
+	missing          bool              // at the last PING, some of its registrations were set aside
+	exited           bool              // see closedByExit
+	replayed         *replica.Proposal // the FinishReplay; nil: none yet
+	deactivation     *replica.Proposal // the SetActive{false}; nil: active
+}
+
+// response is one response that has not been written yet.
+type response struct {
+	text     []byte
+	mutation *fsmpb.Mutation   // that the overlay may defer, or nil
+	proposal *replica.Proposal // nil: nothing to wait for
+	ping     bool              // a PING of an identified nsqd
+	state    string            // the state that the nsqd sent with the PING
+	identify bool              // the answer to IDENTIFY
+	counted  bool              // a REGISTER or UNREGISTER
+}
+
+var okText = []byte("OK")
+
+// serve reads and answers commands until the connection closes or must be closed. A non-nil error
+// is the reason for closing it without a response.
+func (s *session) serve() error {
+	for {
+		if err := s.awaitCommand(); err != nil {
+			return unlessClosed(err)
+		}
+		if !s.rejectsPending {
+			s.keepFor = 0 // the nsqd did wait for the previous answer
+		}
+		arrived := time.Now()
+		last, err := s.readCommands()
+		if err == nil {
+			err = s.writeResponses()
+		}
+		if time.Since(arrived) >= stockAnswerTimeout && !last && !errors.Is(err, os.ErrDeadlineExceeded) && !presence.IsNsqraft(s.info) {
+			s.keepFor = s.grace
+		}
+		if last || err != nil {
+			return unlessClosed(err)
+		}
+	}
+}
+
+// unlessClosed returns nil for errBrokenConn and err otherwise. A close by the peer is normal,
+// and a close by this member was already logged.
+func unlessClosed(err error) error {
+	if errors.Is(err, errBrokenConn) {
+		return nil
+	}
+	return err
+}
+
+// awaitCommand waits until there is data to read. Meanwhile it handles the timers for missed
+// PINGs, inactivity and the idle timeout.
+func (s *session) awaitCommand() error {
+	if s.r.Buffered() > 0 {
+		return nil
+	}
+	hangUp := time.Now().Add(s.readTimeout())
+	for {
+		wake := earlier(hangUp, earlier(s.inactiveAt, s.missedAt))
+		s.conn.SetReadDeadline(wake)
+		_, err := s.r.Peek(1)
+		switch {
+		case err == nil:
+			return nil
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			s.exited = s.closedByExit(err)
+			return fmt.Errorf("%w: %w", errBrokenConn, err)
+		case wake.Equal(hangUp):
+			return err
+		case wake.Equal(s.inactiveAt):
+			s.markInactive()
+		default:
+			if err := s.handleMissedPings(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// readTimeout returns the idle timeout. It is shorter before IDENTIFY, which an nsqd sends
+// immediately.
+func (s *session) readTimeout() time.Duration {
+	if !s.identified {
+		return minIdleTimeout
+	}
+	return s.idleTimeout()
+}
+
+// readCommands executes at least one command, and then all further commands that are completely
+// buffered. If last is true, the connection must close after the responses are written.
+func (s *session) readCommands() (last bool, err error) {
+	for len(s.responses) == 0 || s.lineBuffered() || s.readsAhead() {
+		if !s.lineBuffered() {
+			s.conn.SetReadDeadline(time.Now().Add(commandTimeout))
+		}
+		a, err := s.readCommand()
+		if refused := (*wire.Error)(nil); errors.As(err, &refused) {
+			// As in upstream NSQ, every error closes the connection. Earlier commands are
+			// answered first.
+			s.logger.Error(fmt.Sprintf("[%s] - %s", s.remote, err))
+			a, last, err = response{text: []byte(refused.Error())}, true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		if s.responses = append(s.responses, a); last {
+			break
+		}
+	}
+	return last, nil
+}
+
+func (s *session) readCommand() (response, error) {
+	line, err := wire.ReadLine(s.r, maxLine)
+	switch {
+	case errors.Is(err, wire.ErrLineTooLong):
+		return response{}, &wire.Error{Code: "E_INVALID", Text: fmt.Sprintf("line longer than %d bytes", maxLine)}
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return response{}, err
+	case err != nil:
+		return response{}, fmt.Errorf("%w: %w", errBrokenConn, err)
+	}
+	s.recordActivity()
+	return s.exec(line)
+}
+
+// lineBuffered reports whether a command can be read without waiting for it.
+func (s *session) lineBuffered() bool {
+	buffered, _ := s.r.Peek(s.r.Buffered())
+	return bytes.IndexByte(buffered, '\n') >= 0
+}
+
+// writeResponses writes the responses of the round and ends it. After an error, the connection must
+// close without the remaining responses.
+func (s *session) writeResponses() error {
+	defer s.endRound()
+	if s.rejectsPending && s.round.deferred {
+		// No answer may leave before all commands are in the overlay; see readsAhead.
+		if err := s.w.Flush(); err != nil {
+			return err
+		}
+		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.responses)*(4+len(pendingText)))
+	}
+	for i := range s.responses {
+		if err := s.writeResponse(s.responses[i:]); err != nil {
+			return err
+		}
+	}
+	return s.w.Flush()
+}
+
+func (s *session) endRound() {
+	s.resetRound()
+	clear(s.responses) // release the mutations
+	s.responses = s.responses[:0]
+}
+
+// writeResponse writes the first of the unanswered responses, after the commit that it depends on.
+func (s *session) writeResponse(unanswered []response) error {
+	if p := unanswered[0].proposal; p != nil && !p.Settled() {
+		// The earlier answers need not wait for this commit.
+		if err := s.w.Flush(); err != nil {
+			return err
+		}
+	}
+	if err := s.repeatRejected(unanswered); err != nil {
+		return err
+	}
+	a := unanswered[0]
+	if a.proposal != nil || a.mutation != nil {
+		committed, err := s.awaitCommit(a)
+		if err != nil {
+			if a.identify && errors.Is(err, errNotCommitted) && !s.sessions.left() {
+				s.announceBeforeClose()
+			}
+			return err
+		}
+		if !committed {
+			a.text = s.pendingResponse(a)
+		}
+	}
+	switch {
+	case a.identify:
+		s.identifiedAt(time.Now())
+	case a.ping:
+		if err := s.handlePing(time.Now(), a.state); err != nil {
+			return err
+		}
+		if s.acceptsPending && s.tracked != nil && s.tracked.Backlogged() {
+			a.text = pendingText
+		}
+	}
+	if s.mustReconnect() {
+		return errBrokenConn // an OK would also acknowledge the rejected registration
+	}
+	return wire.WriteFrame(s.w, a.text)
+}
+
+// end ends the session after its connection has closed. A member that is stopping leaves its
+// sessions to the cluster instead, and an interrupted session stays for s.keepFor.
+func (s *session) end() {
+	s.endRound()
+	if !s.identified {
+		return
+	}
+	if s.mustReconnect() {
+		s.logger.Warn("closed the connection of an nsqd so that it registers again; a topic or channel may have been deleted while its registration was pending", "remote", s.remote)
+		s.keepFor = max(s.keepFor, reconnectTime(s.info, s.grace))
+	}
+	var ending []*session
+	if s.keepFor > 0 {
+		ending = s.sessions.interrupted.keep(s, s.keepFor)
+	} else {
+		ending = append(s.sessions.interrupted.release(fsm.ProducerID(s.info)), s)
+	}
+	if !s.sessions.remove(s.id) {
+		return
+	}
+	if s.keepFor == 0 {
+		s.recordDeparture()
+	}
+	for _, ended := range ending {
+		ended.commitEnd()
+	}
+}
+
+// recordDeparture records that the nsqd may have exited.
+func (s *session) recordDeparture() {
+	v := s.reg.View()
+	own := v.Session(s.id)
+	mayHoldMessages := s.registered && s.deferring() || own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining)
+	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
+	mayHoldMessages = mayHoldMessages || s.state == cluster.Draining || s.cancelledAbsence && s.replayed == nil
+	if s.sendsBye && mayHoldMessages {
+		s.absent.recordDisconnect(s.info)
+	}
+	if s.exited {
+		s.departures.record(fsm.ProducerID(s.info))
+	}
+}
+
+// commitEnd removes the session from the registry. It does not wait for the commit.
+func (s *session) commitEnd() {
+	if s.tracked != nil {
+		s.tracked.End()
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(endTimeout, cancel)
+	s.reg.Submit(ctx, fsm.EndSession(s.id.Serial))
+}
+
+// timedWriter gives each write to the peer its own deadline.
+type timedWriter struct{ conn net.Conn }
+
+func (t timedWriter) Write(p []byte) (int, error) {
+	t.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	n, err := t.conn.Write(p)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		err = fmt.Errorf("%w: %w", errBrokenConn, err)
+	}
+	return n, err
+}
+
+// earlier returns the earlier of two times. A zero time means never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

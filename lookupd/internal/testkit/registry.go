@@ -1,0 +1,284 @@
+// Package testkit has the fakes and clients that the tests of nsqlookupd's packages share. It does not
+// import the front ends, so that their internal tests can use it. Package simcluster assembles them.
+package testkit
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/version"
+	"nsqraft/lookupd/replica"
+)
+
+// Registry is a fake replica.Registry of the member "n1" in epoch 1. By default, it applies each
+// mutation immediately. While it is in use, access the exported fields through Set.
+type Registry struct {
+	Err             error             // the error of Submit and Consistent
+	NotReady        bool              // Readable fails
+	Panics          bool              // View panics
+	Held            bool              // proposals wait for Release
+	Sent            bool              // held proposals count as sent, so their outcome is unknown after a timeout
+	StaleView       *fsm.View         // if not nil, the result of View until Readable or Consistent succeeds
+	ConsistentReads int               // the number of calls of Consistent
+	Fresh           replica.Freshness // the result of Freshness
+	Supported       uint32            // the result of CommandSet
+
+	mu       sync.Mutex
+	fsm      *fsm.Registry
+	index    uint64
+	sequence uint64
+	serial   uint64
+	applied  []*fsmpb.Mutation
+	changed  chan struct{}
+	holding  []heldProposal
+}
+
+type heldProposal struct {
+	*replica.Proposal
+	mutation *fsmpb.Mutation
+	sent     bool
+}
+
+// NewRegistry returns an empty Registry that has a leader and supports all mutations.
+func NewRegistry() *Registry {
+	return &Registry{fsm: fsm.New(), changed: make(chan struct{}), Fresh: replica.Freshness{LeaderKnown: true}, Supported: fsm.CommandSet}
+}
+
+// Set calls change with the registry locked.
+func (f *Registry) Set(change func(*Registry)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(f)
+}
+
+// Lag freezes the result of View until Readable or Consistent succeeds.
+func (f *Registry) Lag() { f.Set(func(f *Registry) { f.StaleView = f.fsm.View() }) }
+
+// Release applies the held proposals and clears Held.
+func (f *Registry) Release() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, p := range f.holding {
+		f.applyLocked(p)
+	}
+	f.holding, f.Held = nil, false
+}
+
+func (f *Registry) View() *fsm.View {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.Panics {
+		panic("injected panic")
+	}
+	if f.StaleView != nil {
+		return f.StaleView
+	}
+	return f.fsm.View()
+}
+
+func (f *Registry) Readable(context.Context) (*fsm.View, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.NotReady {
+		return nil, replica.ErrNotReady
+	}
+	f.StaleView = nil
+	return f.fsm.View(), nil
+}
+
+func (f *Registry) Consistent(context.Context) (*fsm.View, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ConsistentReads++
+	if f.Err != nil {
+		return nil, f.Err
+	}
+	f.StaleView = nil
+	return f.fsm.View(), nil
+}
+
+func (f *Registry) Changed(v *fsm.View) <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if v.Index() < f.fsm.View().Index() {
+		now := make(chan struct{})
+		close(now)
+		return now
+	}
+	return f.changed
+}
+
+func (f *Registry) Freshness() replica.Freshness {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.Fresh
+}
+
+func (f *Registry) Now() time.Time                    { return time.Now() }
+func (f *Registry) Tombstoned(at time.Time) time.Time { return at }
+
+func (f *Registry) CommandSet() uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.Supported
+}
+
+func (f *Registry) Submit(ctx context.Context, m *fsmpb.Mutation) *replica.Proposal {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p := heldProposal{replica.NewProposal(ctx, m), m, false}
+	switch {
+	case f.Err != nil:
+		p.Resolve(0, f.Err)
+	case f.Held:
+		p.sent = f.Sent && p.Take()
+		f.holding = append(f.holding, p)
+	default:
+		f.applyLocked(p)
+	}
+	return p.Proposal
+}
+
+func (f *Registry) applyLocked(p heldProposal) {
+	if !p.sent && !p.Take() {
+		return
+	}
+	b := &fsmpb.Batch{Writer: "n1", Epoch: 1, Sequence: f.sequence + 1, Time: time.Now().UnixNano(), Mutations: []*fsmpb.Mutation{p.mutation}}
+	data, err := fsm.Encode(b)
+	if err == nil {
+		b, err = fsm.Decode(data)
+	}
+	if err != nil {
+		panic(err) // the code under test proposed a mutation that no member can apply
+	}
+	f.index++
+	f.sequence++
+	outcome := f.fsm.Apply(f.index, 1, b)
+	f.applied = append(f.applied, p.mutation)
+	close(f.changed)
+	f.changed = make(chan struct{})
+	p.Resolve(outcome.Results[0], nil)
+}
+
+func (f *Registry) NewSession() fsm.SessionID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.serial++
+	return fsm.SessionID{Node: "n1", Epoch: 1, Serial: f.serial}
+}
+
+// Apply commits m on behalf of another session or member.
+func (f *Registry) Apply(tb testing.TB, m *fsmpb.Mutation) {
+	tb.Helper()
+	if result, err := f.Submit(context.Background(), m).Wait(); err != nil || result != fsm.ResultOK {
+		tb.Fatalf("apply %v: got %v, %v; want ResultOK", m, result, err)
+	}
+}
+
+// Log returns a short description of each mutation since the last call. It omits EnableLifeCycle,
+// which precedes the first mutation that needs it.
+func (f *Registry) Log() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var lines []string
+	for _, m := range f.applied {
+		if m.GetEnableLifeCycle() == nil {
+			lines = append(lines, shortMutation(m))
+		}
+	}
+	f.applied = nil
+	return lines
+}
+
+// ApplyBatch applies b as one log entry. It is faster than Apply for many mutations.
+func (f *Registry) ApplyBatch(b *fsmpb.Batch) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.index++
+	f.fsm.Apply(f.index, 1, b)
+}
+
+func shortMutation(m *fsmpb.Mutation) string {
+	name := func(topic, channel string) string {
+		if channel != "" {
+			return " " + topic + "/" + channel
+		}
+		return " " + topic
+	}
+	switch k := m.Kind.(type) {
+	case *fsmpb.Mutation_OpenSession:
+		return "open " + fsm.ProducerID(k.OpenSession.Producer)
+	case *fsmpb.Mutation_OpenBeside:
+		return "open " + fsm.ProducerID(k.OpenBeside.Producer)
+	case *fsmpb.Mutation_SetAside:
+		return "aside " + strconv.FormatUint(k.SetAside.Session, 10)
+	case *fsmpb.Mutation_Withdraw:
+		return "withdraw" + name(k.Withdraw.Topic, k.Withdraw.Channel)
+	case *fsmpb.Mutation_EndProducer:
+		return "gone " + k.EndProducer.Producer
+	case *fsmpb.Mutation_Register:
+		return "register" + name(k.Register.Topic, k.Register.Channel)
+	case *fsmpb.Mutation_Unregister:
+		return "unregister" + name(k.Unregister.Topic, k.Unregister.Channel)
+	case *fsmpb.Mutation_EndSession:
+		return "end"
+	case *fsmpb.Mutation_FinishReplay:
+		return "replayed"
+	case *fsmpb.Mutation_SetActive:
+		if k.SetActive.Active {
+			return "active"
+		}
+		return "silent"
+	case *fsmpb.Mutation_CreateTopic:
+		return "create" + name(k.CreateTopic.Topic, "")
+	case *fsmpb.Mutation_DeleteTopic:
+		return "delete" + name(k.DeleteTopic.Topic, "")
+	case *fsmpb.Mutation_CreateChannel:
+		return "create" + name(k.CreateChannel.Topic, k.CreateChannel.Channel)
+	case *fsmpb.Mutation_DeleteChannel:
+		return "delete" + name(k.DeleteChannel.Topic, k.DeleteChannel.Channel)
+	case *fsmpb.Mutation_Tombstone:
+		return "tombstone " + k.Tombstone.Topic + " " + k.Tombstone.Node
+	}
+	return m.String()
+}
+
+// Producer returns the description of upstream nsqd number i: hosta, hostb and so on.
+func Producer(i int) *fsmpb.Producer {
+	host := "host" + string(rune('a'+i%26))
+	if i >= 26 {
+		host += Producer(i/26 - 1).Hostname
+	}
+	return &fsmpb.Producer{
+		BroadcastAddress: host,
+		TcpPort:          4150,
+		HttpPort:         4151,
+		Hostname:         host,
+		Version:          "1.3.0",
+		RemoteAddress:    "10.0.0.1:5000",
+	}
+}
+
+// DataProducer returns the description of an nsqraft nsqd with the data directory ID id.
+func DataProducer(id, host, instance string) *fsmpb.Producer {
+	return &fsmpb.Producer{BroadcastAddress: host, TcpPort: 4150, HttpPort: 4151, Version: version.Version, DataId: id, Instance: instance}
+}
+
+// Listed returns the topics that have an active producer.
+func Listed(reg replica.Registry) (topics []string) {
+	v := reg.View()
+	for _, name := range v.TopicNames() {
+		for _, p := range v.Topic(name).Producers() {
+			if p.Active {
+				topics = append(topics, name)
+				break
+			}
+		}
+	}
+	return topics
+}

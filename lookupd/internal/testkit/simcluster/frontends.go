@@ -1,0 +1,150 @@
+package simcluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/access"
+	"nsqraft/lookupd/internal/api"
+	"nsqraft/lookupd/internal/maintenance"
+	"nsqraft/lookupd/internal/metrics"
+	"nsqraft/lookupd/internal/security"
+	"nsqraft/lookupd/internal/session"
+	"nsqraft/lookupd/internal/testkit"
+	"nsqraft/lookupd/replica"
+)
+
+// The IDENTIFY fields that distinguish the three kinds of nsqd.
+const (
+	UpstreamNSQD = `"version":"1.3.0"`
+	LegacyNSQD   = `"version":"1.3.0+raft.0.4.0"`
+	CurrentNSQD  = `"version":"1.3.0+raft.0.5.0","accepts_pending":true`
+)
+
+// Handshake returns the magic and the IDENTIFY command of an nsqd of the given kind.
+func Handshake(host, kind string) string {
+	return "  V1" + testkit.Identify(fmt.Sprintf(`{"broadcast_address":%q,"hostname":%[1]q,"tcp_port":4150,"http_port":4151,%s}`, host, kind))
+}
+
+// FrontEnds are the components of an nsqlookupd above its registry.
+type FrontEnds struct {
+	API         API
+	Table       *session.Table
+	Maintenance *maintenance.Worker
+
+	t        *testing.T
+	sessions *session.Server
+}
+
+// NewFrontEnds returns front ends for a fake registry. They have no overlay and no background work,
+// and their API must not receive requests that need an api.Member.
+func NewFrontEnds(t *testing.T, reg *testkit.Registry) *FrontEnds {
+	return newFrontEnds(t, reg, nil, new(session.Table))
+}
+
+func newFrontEnds(t *testing.T, reg replica.Registry, member api.Member, table *session.Table) *FrontEnds {
+	rules, m, log := new(security.Rules), metrics.New(), hclog.NewNullLogger()
+	sessions := session.NewServer(session.Config{
+		Registry: reg, Table: table, Rules: rules, Metrics: m, Log: log,
+		IdentifyResponse: []byte(testkit.IdentifyResponse), InactiveTimeout: 5 * time.Minute, Grace: replica.DefaultOptions().SessionGrace,
+	})
+	server := api.NewServer(t.Context(), api.Config{
+		Registry: reg, Member: member, Sessions: table, Rules: rules, Metrics: m, Log: log,
+		TombstoneLifetime: 45 * time.Second,
+		ConnectionsFull:   func() bool { return false },
+		CompleteStatus:    sessions.FillStatus,
+		AccessReport:      func() access.Report { return access.Report{} },
+	})
+	return &FrontEnds{API: API{server.Router(), t}, Table: table, Maintenance: maintenance.NewWorker(reg, log), t: t, sessions: sessions}
+}
+
+// Dial opens a connection to the TCP port.
+func (f *FrontEnds) Dial() *testkit.Conn { return testkit.Dial(f.t, f.sessions.Handle) }
+
+// Identified connects as testkit.Producer(i). The response must arrive before the clock advances.
+func (f *FrontEnds) Identified(i int) *testkit.Conn {
+	f.t.Helper()
+	c := f.Dial()
+	c.Want(c.Send("  V1"+testkit.IdentifyAs(i)), testkit.IdentifyResponse)
+	return c
+}
+
+// NSQD connects an nsqd that registers names and completes its replay.
+func (f *FrontEnds) NSQD(host, kind string, names ...string) *testkit.Conn {
+	f.t.Helper()
+	c := f.Dial()
+	c.Command(Handshake(host, kind))
+	for _, name := range names {
+		c.Command("REGISTER " + name + "\n")
+	}
+	c.Command("PING\n")
+	return c
+}
+
+// API is the HTTP API of one member.
+type API struct {
+	http.Handler
+	t *testing.T
+}
+
+// Hosts returns the sorted hosts that /lookup lists, or the status if it is neither 200 nor 404.
+func (d API) Hosts(topic string) string {
+	w := testkit.Request(d, "GET /lookup?topic="+topic)
+	var lookup cluster.Lookup
+	if w.Code != 200 && w.Code != 404 || json.Unmarshal(w.Body.Bytes(), &lookup) != nil {
+		return fmt.Sprint(w.Code)
+	}
+	var hosts []string
+	for _, p := range lookup.Producers {
+		hosts = append(hosts, p.BroadcastAddress)
+	}
+	slices.Sort(hosts)
+	return strings.Join(hosts, " ")
+}
+
+// WantHosts stops the test unless Hosts returns hosts.
+func (d API) WantHosts(topic, hosts string) {
+	d.t.Helper()
+	if got := d.Hosts(topic); got != hosts {
+		d.t.Fatalf("lookup of %s lists %q, want %q", topic, got, hosts)
+	}
+}
+
+// WantHostsFor calls WantHosts repeatedly for the given time.
+func (d API) WantHostsFor(period time.Duration, topic, hosts string) {
+	d.t.Helper()
+	for start := time.Now(); time.Since(start) < period; time.Sleep(period / 500) {
+		d.WantHosts(topic, hosts)
+	}
+}
+
+// Uncommitted reports whether responses have the X-Nsq-Uncommitted header.
+func (d API) Uncommitted() bool {
+	return testkit.Request(d, "GET /topics").Header().Get("X-Nsq-Uncommitted") != ""
+}
+
+// WantChannels checks the channels of a topic, separated by spaces.
+func (d API) WantChannels(topic, want string) {
+	d.t.Helper()
+	w := testkit.Request(d, "GET /channels?topic="+topic)
+	var list cluster.Channels
+	if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || w.Code != http.StatusOK || strings.Join(list.Channels, " ") != want {
+		d.t.Fatalf("the channels of %s are %d %s, want %q", topic, w.Code, w.Body, want)
+	}
+}
+
+// WantStatus sends a request and stops the test unless the response has the status want.
+func (d API) WantStatus(request string, want int) {
+	d.t.Helper()
+	if w := testkit.Request(d, request); w.Code != want {
+		d.t.Fatalf("%s returned %d %s, want %d", request, w.Code, w.Body, want)
+	}
+}

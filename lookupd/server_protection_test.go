@@ -1,0 +1,68 @@
+package lookupd
+
+import (
+	"net/http"
+	"os"
+	"testing"
+
+	"nsqraft/internal/api/wire"
+	"nsqraft/internal/testing/nsqtest"
+)
+
+// reloadUsers replaces the --auth-file with one that has only the given role for anonymous clients.
+func (s *secured) reloadUsers(anonymous string) {
+	s.t.Helper()
+	if err := os.WriteFile(s.srv.opts.AuthFile, []byte("anonymous = \""+anonymous+"\"\n"), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	if err := s.srv.Reload(); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *secured) wantProtection(want wire.Protection) {
+	s.t.Helper()
+	defer http.DefaultClient.CloseIdleConnections()
+	for _, target := range []string{"/policies", "/channels?topic=t"} {
+		resp, err := http.Get("http://" + s.srv.HTTPAddr().String() + target)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		resp.Body.Close()
+		if got := resp.Header.Get(wire.ProtectionHeader); got != string(want) {
+			s.t.Errorf("%s: %s states %q, want %q", target, resp.Status, got, want)
+		}
+	}
+}
+
+func TestProtectionFollowsTheAnonymousRole(t *testing.T) {
+	s := startSecured(t, nil)
+	c := s.subscribe("", http.StatusSwitchingProtocols)
+	c.Send(`{}`)
+	c.Want(`"ack":true,"protection":"authenticated"`)
+	for _, step := range []struct {
+		role string
+		want wire.Protection
+	}{{"operator", wire.AnonymousOperator}, {"nsqd", wire.AnonymousNSQD}, {"admin", wire.AnonymousOperator}, {"publisher", wire.Protected}} {
+		s.reloadUsers(step.role)
+		c.Want(`"protection":"` + string(step.want) + `"`) // without a request
+		s.wantProtection(step.want)
+	}
+	s.reloadUsers("viewer") // changes nothing, so it sends no event
+	c.Send(`{}`)
+	c.Want(`"ack":true`)
+}
+
+func TestProtectionRequiresAnAuthFile(t *testing.T) {
+	startSecured(t, func(o *Options) { o.AuthFile = "" }).wantProtection(wire.NoAuthFile)
+}
+
+func TestProtectionRequiresAnAuthenticatedRaftPort(t *testing.T) {
+	s := startSecured(t, func(o *Options) {
+		o.NodeID, o.DataPath, o.RaftAddress = "n1", t.TempDir(), nsqtest.FreeAddress(t)
+		o.InitialCluster = []string{"n1=" + o.RaftAddress}
+	})
+	if got := s.srv.rules.Protection(); got != wire.OpenRaftPort {
+		t.Errorf("the protection is %q", got)
+	}
+}
