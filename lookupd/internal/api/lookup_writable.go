@@ -52,7 +52,7 @@ func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 		if !p.Active || p.State != "" || presence.Simulated(p.Info) {
 			continue
 		}
-		c := writable{info: p.Info, suspect: p.Orphaned() || a.missedPings(p), distance: q.distance(p.Info, remote), new: true}
+		c := writable{info: p.Info, suspect: !presence.Running(p, a.sessions, time.Now()), distance: q.distance(p.Info, remote), new: true}
 		hidden := false
 		for topic, at := range p.Topics() {
 			if topic == q.topic {
@@ -69,15 +69,6 @@ func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 		return cmp.Or(compareBool(a.suspect, b.suspect), cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
 	})
 	return found
-}
-
-// missedPings reports whether p is connected to this member and has missed two PINGs.
-func (a *Server) missedPings(p *fsm.Producer) bool {
-	var last int64
-	for _, id := range p.Sessions() {
-		last = max(last, a.sessions.LastPing(id))
-	}
-	return last != 0 && time.Since(time.Unix(0, last)) > presence.MissedPings
 }
 
 func (q *query) distance(p *fsmpb.Producer, remote string) int {

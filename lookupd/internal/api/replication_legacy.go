@@ -206,7 +206,7 @@ func (a *Server) primaryDelivers(v *fsm.View, c cluster.Copy, index uint64) bool
 // presence.Responsive.
 func (a *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 	for p := range v.Producers() {
-		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) && p.Active && !p.Orphaned() && !a.missedPings(p) {
+		if id := p.Info.DataId; presence.Address(p.Info) == c.NSQD && (id == "" || id == c.ID) && presence.Running(p, a.sessions, time.Now()) {
 			return !replaced(v, c, index)
 		}
 	}

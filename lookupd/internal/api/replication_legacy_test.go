@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -140,7 +141,7 @@ func TestCopiesOfWhoIsThereAreNotTaken(t *testing.T) {
 	pings, id := a.sessions.(fakeSessions), reg.View().Producer(fsm.ProducerID(owner)).Sessions()[0]
 	pings[id] = time.Now().UnixNano()
 	check("while it sends PINGs", "POST /copies/take?id=B&keeper=k:4151", 409)
-	pings[id] = time.Now().Add(-presence.MissedPings - time.Second).UnixNano()
+	pings[id] = time.Now().Add(-liveness.MissedPings - time.Second).UnixNano()
 	check("when it is silent", "POST /copies/take?id=B&keeper=k:4151", 200)
 
 	pings[id] = time.Now().UnixNano()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
@@ -209,7 +210,7 @@ func TestReleasedNSQDStaysListed(t *testing.T) {
 		}
 		conn.Close()
 		d.WantHosts("t", "a")
-		time.Sleep(7*time.Second + 2*time.Second)
+		time.Sleep(liveness.NsqraftReconnectTime + 2*time.Second)
 		d.WantHosts("t", "")
 	})
 }
@@ -342,7 +343,7 @@ func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {
 				}
 
 				c.Net.Heal()
-				leader.API.WantHostsFor(presence.MissedPings, "t", "")
+				leader.API.WantHostsFor(liveness.MissedPings, "t", "")
 				if after := presence.Absences(leader.View(), time.Now()); len(after) != 1 || !after[0].Since.Equal(before[0].Since) {
 					t.Errorf("the absences changed from %+v to %+v", before, after)
 				}

@@ -2,17 +2,14 @@ package presence
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/liveness"
 )
-
-// MissedPings is the idle time that means two missed PINGs; nsqd sends one every 15 s.
-const MissedPings = 31 * time.Second
 
 // Pings has the times of the PINGs that this member has received. They are not replicated.
 type Pings interface {
@@ -24,35 +21,47 @@ type Pings interface {
 // Processes holds one description of each responsive nsqd process, by the ID of its data directory.
 type Processes map[string][]*fsmpb.Producer
 
-// Responsive returns the nsqd processes in v that have a data directory ID, are active on a live
-// member, and have not missed their PINGs on this member. Being registered is not enough: after a
-// power failure, the connections of a process stay open.
-//
-// It examines sessions instead of producers, because several processes can share an address.
+// Responsive returns the nsqd processes in v that have a data directory ID and count as running; see
+// liveness.Connected. It examines sessions instead of producers, because several processes can share
+// an address.
 func Responsive(v *fsm.View, pings Pings, now time.Time) Processes {
 	type process struct{ id, instance string }
 	lastPing := make(map[process]int64)
-	all := make(Processes)
+	var sessions []*fsm.Session
 	for p := range v.Producers() {
 		for _, id := range p.Sessions() {
-			s := v.Session(id)
-			key := process{s.Info.DataId, s.Info.Instance}
-			if key.id == "" {
-				continue
-			}
-			lastPing[key] = max(lastPing[key], pings.LastPing(id))
-			if !s.Inactive && !s.Orphaned && !slices.Contains(all.Instances(key.id), key.instance) {
-				all[key.id] = append(all[key.id], s.Info)
+			if s := v.Session(id); s.Info.DataId != "" {
+				key := process{s.Info.DataId, s.Info.Instance}
+				lastPing[key] = max(lastPing[key], pings.LastPing(id))
+				sessions = append(sessions, s)
 			}
 		}
 	}
-	for key, last := range lastPing {
-		if last != 0 && now.Sub(time.Unix(0, last)) > MissedPings {
-			all[key.id] = slices.DeleteFunc(all[key.id], func(p *fsmpb.Producer) bool { return p.Instance == key.instance })
+	all := make(Processes)
+	for _, s := range sessions {
+		key := process{s.Info.DataId, s.Info.Instance}
+		if running(s.Inactive, s.Orphaned, lastPing[key], now) && !slices.Contains(all.Instances(key.id), key.instance) {
+			all[key.id] = append(all[key.id], s.Info)
 		}
 	}
-	maps.DeleteFunc(all, func(_ string, infos []*fsmpb.Producer) bool { return len(infos) == 0 })
 	return all
+}
+
+// Running reports whether the nsqd at p's address counts as running; see liveness.Connected.
+func Running(p *fsm.Producer, pings Pings, now time.Time) bool {
+	var lastPing int64
+	for _, id := range p.Sessions() {
+		lastPing = max(lastPing, pings.LastPing(id))
+	}
+	return running(!p.Active, p.Orphaned(), lastPing, now)
+}
+
+func running(inactive, orphaned bool, lastPing int64, now time.Time) bool {
+	facts := liveness.Facts{Stage: liveness.Connected, Inactive: inactive, Orphaned: orphaned}
+	if lastPing != 0 {
+		facts.Elapsed = now.Sub(time.Unix(0, lastPing))
+	}
+	return liveness.Decide(facts).Action == liveness.Keep
 }
 
 // Instances returns the instance IDs of the processes with the data directory ID id.

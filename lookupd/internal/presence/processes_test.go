@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/liveness"
 )
 
 type fakePings map[fsm.SessionID]int64
@@ -25,7 +26,7 @@ func TestResponsiveOmitsInactiveSilentAndOrphanedProcesses(t *testing.T) {
 		apply(r, fsm.OpenBeside(id.Serial, info))
 		pings[id] = now.UnixNano()
 		if s.instance == "silent" || i == 0 { // a1 has another connection
-			pings[id] = now.Add(-2 * MissedPings).UnixNano()
+			pings[id] = now.Add(-2 * liveness.MissedPings).UnixNano()
 		}
 		if s.instance == "inactive" {
 			apply(r, fsm.SetActive(id.Serial, false))

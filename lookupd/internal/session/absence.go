@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
@@ -25,11 +26,6 @@ import (
 // so the registry records the nsqd as absent. While some member lacks command set 7, that
 // record is an audit log entry, which identifies the nsqd by its address.
 const (
-	// absentAfter is the time allowed for a restart before an absence is recorded.
-	absentAfter = 5 * time.Second
-	// absentShown is the time after which this member's own status reports the absence. A BYE
-	// arrives much sooner.
-	absentShown = time.Second
 	// byeRetention is how long a BYE is remembered. The nsqd's other connections close shortly
 	// before or after it.
 	byeRetention = time.Minute
@@ -52,12 +48,23 @@ type pendingAbsence struct {
 	cluster.Absence
 }
 
-// registered reports whether the nsqd still has a session, or has one again.
-func (m *pendingAbsence) registered(view *fsm.View) bool {
+// registered reports whether the nsqd still has a session, or has one again. roster returns the
+// presence.Roster of view, which is expensive to build.
+func (m *pendingAbsence) registered(view *fsm.View, roster func() presence.Roster) bool {
 	if m.ID == "" {
 		return view.Producer(fsm.ProducerID(m.info)) != nil
 	}
-	return presence.RosterOf(view).Has(m.ID, m.NSQD)
+	return roster().Has(m.ID, m.NSQD)
+}
+
+func lazyRoster(view *fsm.View) func() presence.Roster {
+	return sync.OnceValue(func() presence.Roster { return presence.RosterOf(view) })
+}
+
+// factsLocked returns the facts that a knows about m.
+func (a *absenceTracker) factsLocked(m pendingAbsence) liveness.Facts {
+	_, sentBye := a.byes[m.info.Instance]
+	return liveness.Facts{Stage: liveness.Missing, Elapsed: time.Since(m.Since), SentBye: sentBye, Moved: m.moved}
 }
 
 func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
@@ -120,24 +127,32 @@ func (a *absenceTracker) recordBye(instance string) {
 	delete(a.missed, instance)
 }
 
-// due returns the absences that are older than absentAfter, by instance.
-func (a *absenceTracker) due() map[string]pendingAbsence {
+// A dueAbsence needs a commit unless the nsqd is registered. Its facts lack Registered.
+type dueAbsence struct {
+	pendingAbsence
+	facts liveness.Facts
+}
+
+// due drops the absences that a BYE has ended, and returns those that are due, by instance.
+func (a *absenceTracker) due(quorumAge time.Duration) map[string]dueAbsence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	due := make(map[string]pendingAbsence)
+	due := make(map[string]dueAbsence)
 	for instance, m := range a.missed {
-		if _, excused := a.byes[instance]; excused {
+		facts := a.factsLocked(m)
+		facts.QuorumAge = quorumAge
+		switch liveness.Decide(facts).Action {
+		case liveness.Forget:
 			delete(a.missed, instance)
-		} else if time.Since(m.Since) > absentAfter {
-			due[instance] = m
+		case liveness.RecordAbsence, liveness.EndAbsence:
+			due[instance] = dueAbsence{m, facts}
 		}
 	}
 	return due
 }
 
-// mergeInto returns the absences in known, which come from the registry, plus the pending ones older
-// than absentShown. It drops a known absence if the nsqd has since returned and disconnected
-// again.
+// mergeInto returns the absences in known, which come from the registry, plus the pending ones that
+// are shown. It drops a known absence if the nsqd has since returned and disconnected again.
 func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cluster.Absence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -149,9 +164,11 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 		}
 		return false
 	})
-	for instance, m := range a.missed {
-		_, excused := a.byes[instance]
-		if !excused && !m.moved && time.Since(m.Since) > absentShown && !m.registered(view) &&
+	roster := lazyRoster(view)
+	for _, m := range a.missed {
+		facts := a.factsLocked(m)
+		facts.Registered = m.registered(view, roster)
+		if liveness.Decide(facts).ShowAbsent &&
 			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return presence.About(k, m.ID, m.NSQD) }) {
 			known = append(known, m.Absence)
 		}
@@ -211,8 +228,8 @@ func (v *Server) commitDueAbsences(ctx context.Context) {
 	if v.reg.CommandSet() < commandset.AuditLog {
 		return
 	}
-	for instance, m := range v.absent.due() {
-		if !v.commitAbsence(ctx, instance, &m) {
+	for instance, m := range v.absent.due(time.Since(v.quorumSince)) {
+		if !v.commitAbsence(ctx, instance, m) {
 			continue // the next tick tries again
 		}
 		v.absent.settled(instance)
@@ -222,32 +239,34 @@ func (v *Server) commitDueAbsences(ctx context.Context) {
 // commitAbsence proposes the record for one pending absence. It returns true when the absence can be
 // dropped: the local registry shows the record, or none is needed or accepted. Until then, a
 // lagging local registry could report an earlier absence at the same address.
-func (v *Server) commitAbsence(ctx context.Context, instance string, m *pendingAbsence) bool {
+func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsence) bool {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	var said *replica.Proposal
+	var proposal *replica.Proposal
 	id := absenceID(m.NSQD, instance)
-	switch view := v.reg.View(); {
-	case m.registered(view):
-	case m.moved:
-		said = v.endAbsence(ctx, m.NSQD, instance)
+	view := v.reg.View()
+	m.facts.Registered = m.registered(view, lazyRoster(view))
+	switch action := liveness.Decide(m.facts).Action; {
+	case action == liveness.Forget:
+	case action == liveness.EndAbsence:
+		proposal = v.endAbsence(ctx, m.NSQD, instance)
 	case v.reg.CommandSet() >= commandset.Replication:
 		if slices.ContainsFunc(view.Incidents(), func(i *fsmpb.Incident) bool { return i.Instance == instance && i.Address == m.NSQD }) {
 			break
 		}
 		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
 		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
-		said = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
+		proposal = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
 			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
 		}}}))
 	case slices.ContainsFunc(view.Journal(), func(n fsm.Note) bool { return n.ID == id }):
 	default:
-		said = v.submitAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
+		proposal = v.submitAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
 	}
-	if said == nil {
+	if proposal == nil {
 		return true
 	}
-	_, err := said.Wait()
+	_, err := proposal.Wait()
 	return errors.Is(err, replica.ErrRejected)
 }
 

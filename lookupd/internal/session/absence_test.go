@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/internal/testkit"
@@ -158,7 +159,7 @@ func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				time.Sleep(2 * session.DepartureTick)
+				time.Sleep(2 * liveness.CheckInterval)
 			}
 		}
 		killed().Close()

@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
@@ -171,7 +172,7 @@ func (s *session) logChange(command, topic, channel string) {
 // identifiedAt starts the timers for missed PINGs.
 func (s *session) identifiedAt(now time.Time) {
 	s.lastUpdate.Store(now.UnixNano())
-	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(presence.MissedPings)
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(liveness.MissedPings)
 }
 
 // handlePing handles a PING of an identified nsqd, after all earlier commands have been answered. It
@@ -181,7 +182,7 @@ func (s *session) handlePing(now time.Time, state string) error {
 	if s.logger.IsDebug() {
 		s.logger.Debug(fmt.Sprintf("CLIENT(%s): pinged (last ping %s)", s.remote, now.Sub(last)))
 	}
-	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(presence.MissedPings)
+	s.inactiveAt, s.missedAt = now.Add(s.inactive), now.Add(liveness.MissedPings)
 
 	if s.droppedFromRegistry() {
 		return errSessionEnded

@@ -2,48 +2,20 @@ package session
 
 import (
 	"context"
-	"errors"
-	"io"
 	"sync"
-	"syscall"
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/internal/api/wire"
 	"nsqraft/lookupd/internal/commandset"
-	"nsqraft/lookupd/internal/presence"
-	"nsqraft/lookupd/internal/security"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/replica"
 )
 
+// departures holds the nsqds in the stage liveness.Exited. The zero value is ready to use.
+//
 // When an nsqd exits, each member ends its own session of that nsqd. A member that has just
 // failed cannot, so the nsqd would stay listed for --session-grace. A member that saw the nsqd
-// disconnect therefore removes its orphaned sessions too.
-const (
-	// departureTick is the interval between checks. An nsqd that has only lost its connections
-	// reconnects before the first one.
-	departureTick = time.Second
-	// departureTime is how long the checks continue. By then, the sessions of a failed member are
-	// orphaned.
-	departureTime = 10 * time.Second
-)
-
-// closedByExit reports whether the read error err, on an idle connection, is evidence that the nsqd
-// has exited.
-//
-// An upstream nsqd also closes a connection when a response times out, and then needs up to 15 s to
-// reconnect. This member's clock cannot show that timeout, because either side may have been
-// stalled. The socket does: an nsqd that gave up never read the last response.
-func (s *session) closedByExit(err error) bool {
-	if presence.IsNsqraft(s.info) || s.acceptsPending { // reconnects before the first check if it is running
-		return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) && s.deferring()
-	}
-	// A close with an unread response is a reset, not io.EOF.
-	return errors.Is(err, io.EOF) && !wire.Unacknowledged(security.RawConn(s.conn))
-}
-
-// departures are the nsqds that have closed a connection to this member in the last
-// departureTime. The zero value is empty and ready to use.
+// exit therefore removes its orphaned sessions too.
 type departures struct {
 	mu   sync.Mutex
 	last map[string]time.Time // time of the disconnect, by ProducerID
@@ -58,18 +30,20 @@ func (d *departures) record(producer string) {
 	d.last[producer] = time.Now()
 }
 
-// recent returns the ProducerIDs noted within departureTime, and drops older entries.
-func (d *departures) recent() (producers []string) {
+// recent drops the expired entries, and returns the facts that it knows about the others, by ProducerID.
+func (d *departures) recent() map[string]liveness.Facts {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	recent := make(map[string]liveness.Facts)
 	for producer, at := range d.last {
-		if time.Since(at) > departureTime {
+		facts := liveness.Facts{Stage: liveness.Exited, Elapsed: time.Since(at)}
+		if liveness.Decide(facts).Action == liveness.Forget {
 			delete(d.last, producer)
 			continue
 		}
-		producers = append(producers, producer)
+		recent[producer] = facts
 	}
-	return producers
+	return recent
 }
 
 // reviewDepartures ends the interrupted sessions that have expired, removes the orphaned sessions of
@@ -89,13 +63,11 @@ func (v *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
 		return false
 	}
 	v.endDeparted(ctx)
-	if time.Since(v.quorumSince) > absentAfter+2*departureTick {
-		v.commitDueAbsences(ctx)
-	}
+	v.commitDueAbsences(ctx)
 	return true
 }
 
-// postpone restarts departureTime for all entries.
+// postpone restarts the time of all entries.
 func (d *departures) postpone() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -113,8 +85,10 @@ func (v *Server) endDeparted(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var ends []*replica.Proposal
-	for _, producer := range gone {
-		if p := v.reg.View().Producer(producer); p != nil && p.Orphaned() && !v.sessions.connected(producer) {
+	for producer, facts := range gone {
+		p := v.reg.View().Producer(producer)
+		facts.Orphaned, facts.Reconnected = p != nil && p.Orphaned(), v.sessions.connected(producer)
+		if liveness.Decide(facts).Action == liveness.EndOrphans {
 			ends = append(ends, v.reg.Submit(ctx, fsm.EndProducer(producer)))
 		}
 	}

@@ -47,7 +47,7 @@ func TestTimeoutIsNotADeparture(t *testing.T) {
 				}
 				<-handled
 				if got := v.departures.recent(); len(got) > 0 != c.departs {
-					t.Errorf("departures are %q; want one: %v", got, c.departs)
+					t.Errorf("departures are %v; want one: %v", got, c.departs)
 				}
 			})
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/session"
 	"nsqraft/lookupd/internal/testkit"
 	"nsqraft/lookupd/internal/testkit/simcluster"
@@ -80,7 +80,7 @@ func TestNsqdThatEndsIsGoneWhenANodeHasDied(t *testing.T) {
 			}
 			back := c.Connect((dying+1)%3, testkit.IdentifyAs(1))
 			back.Exchange("REGISTER u\nPING\n", 2)
-			c.Eventually(2*session.DepartureTick+4*time.Second, "only the second nsqd is listed", func() bool { return slices.Equal(testkit.Listed(c.Leader()), []string{"u"}) })
+			c.Eventually(2*liveness.CheckInterval+4*time.Second, "only the second nsqd is listed", func() bool { return slices.Equal(testkit.Listed(c.Leader()), []string{"u"}) })
 			back.Close()
 		})
 	}
@@ -154,7 +154,7 @@ func TestSilentConnectionOfAnNsqdThatEndedElsewhere(t *testing.T) {
 		}
 		nsqd[1].Close()
 		nsqd[2].Close()
-		c.Eventually(presence.MissedPings+session.MissedRetry, "nobody is listed", func() bool { return testkit.Listed(c.Leader()) == nil })
+		c.Eventually(liveness.MissedPings+session.MissedRetry, "nobody is listed", func() bool { return testkit.Listed(c.Leader()) == nil })
 		nsqd[0].Exchange("PING\n", 1) // it was only silent
 		c.Eventually(time.Second, "the nsqd is back", func() bool { return testkit.Listed(c.Leader()) != nil })
 		nsqd[0].Close()

@@ -1,7 +1,6 @@
 package session
 
 const (
-	DepartureTick    = departureTick
 	MissedRetry      = missedRetry
 	DisconnectPrefix = disconnectPrefix
 )

@@ -6,26 +6,11 @@ import (
 	"time"
 
 	"nsqraft/fsm"
-	"nsqraft/fsm/fsmpb"
-	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/liveness"
 )
 
-const (
-	// stockAnswerTimeout is how long an upstream nsqd waits for an answer before it disconnects.
-	stockAnswerTimeout = time.Second
-	// nsqraftReconnectTime covers the longest reconnect backoff of an nsqraft nsqd, 5 s.
-	nsqraftReconnectTime = 7 * time.Second
-	// maxInterrupted bounds the nsqds with interrupted sessions. Further sessions end at once.
-	maxInterrupted = 100_000
-)
-
-// reconnectTime returns how long a running nsqd may take to replace a closed connection.
-func reconnectTime(p *fsmpb.Producer, grace time.Duration) time.Duration {
-	if presence.IsNsqraft(p) {
-		return nsqraftReconnectTime
-	}
-	return grace
-}
+// maxInterrupted bounds the nsqds with interrupted sessions. Further sessions end at once.
+const maxInterrupted = 100_000
 
 // interruptions holds the sessions whose connection closed because this member could not commit
 // a command. Their nsqds are still running, so the sessions stay listed until the nsqd has
@@ -40,7 +25,8 @@ type interruptions struct {
 // the newest has the latest changes.
 type interruption struct {
 	sessions []*session
-	until    time.Time
+	since    time.Time
+	keepFor  time.Duration
 }
 
 // keep holds s for the given time, and returns the sessions that must end now.
@@ -59,7 +45,7 @@ func (t *interruptions) keep(s *session, d time.Duration) (displaced []*session)
 		kept, displaced = slices.Clip(kept[:1]), kept[1:]
 		delete(t.ids, displaced[0].id)
 	}
-	t.byProducer[producer] = interruption{append(kept, s), time.Now().Add(d)}
+	t.byProducer[producer] = interruption{append(kept, s), time.Now(), d}
 	t.ids[s.id] = true
 	return displaced
 }
@@ -71,13 +57,13 @@ func (t *interruptions) release(producer string) []*session {
 	return t.releaseLocked(producer)
 }
 
-// releaseExpired removes and returns the sessions whose nsqd has not reconnected in time. An
-// nsqd that is connected keeps them until its replay is complete.
+// releaseExpired removes and returns the sessions whose nsqd has not reconnected in time.
 func (t *interruptions) releaseExpired(connected func(producer string) bool) (expired []*session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for producer, i := range t.byProducer {
-		if !time.Now().Before(i.until) && !connected(producer) {
+		facts := liveness.Facts{Stage: liveness.Interrupted, Elapsed: time.Since(i.since), KeepFor: i.keepFor, Reconnected: connected(producer)}
+		if liveness.Decide(facts).Action == liveness.End {
 			expired = append(expired, t.releaseLocked(producer)...)
 		}
 	}

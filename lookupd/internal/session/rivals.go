@@ -7,6 +7,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/internal/security"
 )
@@ -17,10 +18,6 @@ import (
 // the second does the older connection send commands again. Until it does, the older session is
 // set aside if both may belong to one nsqd, so that registrations that the nsqd no longer has
 // disappear immediately.
-
-// rivalAge is the time after which a command on the older connection proves that there are two
-// nsqds. An earlier command may be an old one that this process read late, after a pause.
-const rivalAge = time.Second
 
 // probeKeepAlive detects a half-open connection within 3 s.
 var probeKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
@@ -39,8 +36,11 @@ func (s *session) open(older []*session) response {
 	}
 	s.beginRound()
 	for _, o := range older {
-		// A deferred SetAside could hide the nsqd before its new registrations are committed.
-		if !s.round.deferred && !o.activeSinceRival.Load() && mayBeSameNSQD(o.info, s.info) {
+		facts := liveness.Facts{
+			Stage: liveness.Superseded, SameNSQD: mayBeSameNSQD(o.info, s.info),
+			OutlivedARival: o.activeSinceRival.Load(), RivalIsDeferred: s.round.deferred,
+		}
+		if liveness.Decide(facts).Action == liveness.SetAside {
 			s.reg.Submit(s.round.ctx, fsm.SetAside(o.id.Serial))
 		}
 		o.rival.Store(&rival{s.info, time.Now()})
@@ -56,15 +56,15 @@ func mayBeSameNSQD(a, b *fsmpb.Producer) bool {
 	return fsm.SameNsqd(a, b) && presence.Host(a.RemoteAddress) == presence.Host(b.RemoteAddress)
 }
 
-// recordActivity is called for every command. If a rival has existed for rivalAge, both connections
-// are alive, so recordActivity reactivates this session and warns if they come from different
-// processes.
+// recordActivity is called for every command. If the command proves that this connection is alive
+// beside its rival, recordActivity reactivates the session, and warns if the two connections come
+// from different processes.
 func (s *session) recordActivity() {
 	if s.tracked != nil {
 		s.tracked.Confirm()
 	}
 	r := s.rival.Load()
-	if r == nil || time.Since(r.since) < rivalAge {
+	if r == nil || liveness.Decide(liveness.Facts{Stage: liveness.ActiveAgain, Elapsed: time.Since(r.since)}).Action != liveness.Reactivate {
 		return
 	}
 	s.rival.Store(nil)
@@ -79,16 +79,17 @@ func (s *session) recordActivity() {
 // connection, and errSessionEnded if the overlay is waiting for a command before it opens the session.
 func (s *session) handleMissedPings() error {
 	s.missedAt = time.Now().Add(missedRetry)
-	if s.rival.Load() != nil {
-		return errReplaced
-	}
-	if s.tracked != nil && s.tracked.Unconfirmed() {
-		return errSessionEnded
-	}
-	// If this link failed silently and the nsqd has closed all its other sessions, it has
-	// probably exited. Hide it now instead of after --inactive-producer-timeout.
 	p := s.reg.View().Producer(fsm.ProducerID(s.info))
-	if s.hasOtherSessions && s.deactivation == nil && p != nil && len(p.Sessions()) == 1 {
+	facts := liveness.Facts{
+		Stage: liveness.Silent, HasRival: s.rival.Load() != nil, Unconfirmed: s.tracked != nil && s.tracked.Unconfirmed(),
+		HadOtherSessions: s.hasOtherSessions, OnlySession: p != nil && len(p.Sessions()) == 1, Hidden: s.deactivation != nil,
+	}
+	switch liveness.Decide(facts).Action {
+	case liveness.CloseReplaced:
+		return errReplaced
+	case liveness.CloseUnconfirmed:
+		return errSessionEnded
+	case liveness.Hide:
 		s.markInactive()
 	}
 	return nil

@@ -105,9 +105,7 @@ func (s *session) pendingResponse(a response) []byte {
 	if a.identify {
 		return fmt.Appendf(nil, `%s,"pending":true}`, s.identifyResponse[:len(s.identifyResponse)-1])
 	}
-	if s.rejectsPending {
-		s.keepFor = nsqraftReconnectTime
-	}
+	s.gotPending = true
 	return pendingText
 }
 

@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/version"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/internal/presence"
@@ -69,7 +70,7 @@ func NewServer(c Config) *Server {
 func (v *Server) EnableOverlay(member overlay.Member, limit int) *overlay.Overlay {
 	o := overlay.New(member, overlay.Config{
 		Limit: limit, Log: v.logger,
-		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return reconnectTime(p, v.grace) },
+		ReconnectTime: func(p *fsmpb.Producer) time.Duration { return liveness.ReconnectTime(presence.IsNsqraft(p), v.grace) },
 	})
 	v.sessions.uncommitted.Store(o)
 	return o
@@ -116,9 +117,7 @@ func (v *Server) Handle(conn net.Conn) {
 	}
 	defer s.end()
 	if err := s.serve(); err != nil {
-		if errors.Is(err, errNotCommitted) {
-			s.keepFor = v.grace
-		}
+		s.notCommitted = errors.Is(err, errNotCommitted)
 		v.logger.Warn("closing the connection of an nsqd", "remote", remote, "err", err)
 	}
 	v.logger.Info(fmt.Sprintf("PROTOCOL(V1): [%s] exiting ioloop", remote))
@@ -127,7 +126,7 @@ func (v *Server) Handle(conn net.Conn) {
 // Run reviews the nsqds that have disconnected once per second, until ctx is done. If the member has a
 // leader, it then calls maintain.
 func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
-	tick := time.NewTicker(departureTick)
+	tick := time.NewTicker(liveness.CheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -13,10 +13,9 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
+	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/overlay"
-	"nsqraft/lookupd/internal/presence"
 	"nsqraft/lookupd/replica"
 )
 
@@ -94,7 +93,6 @@ type session struct {
 	tracked        *overlay.Session // nil before IDENTIFY, and with --committed-reads-only
 	acceptsPending bool             // the nsqd learns from the answer to PING whether its session is committed
 	rejectsPending bool             // the nsqd disconnects when it reads PENDING
-	keepFor        time.Duration    // how long the session outlives its connection; see interruptions
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
 
@@ -102,9 +100,14 @@ type session struct {
 	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
 	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
 	missing          bool              // at the last PING, some of its registrations were set aside
-	exited           bool              // see closedByExit
 	replayed         *replica.Proposal // the FinishReplay; nil: none yet
 	deactivation     *replica.Proposal // the SetActive{false}; nil: active
+
+	// Recorded for the decisions after the close; see liveness.Facts.
+	notCommitted bool
+	responseTime time.Duration
+	gotPending   bool
+	close        liveness.Close
 }
 
 // response is one response that has not been written yet.
@@ -127,16 +130,14 @@ func (s *session) serve() error {
 		if err := s.awaitCommand(); err != nil {
 			return unlessClosed(err)
 		}
-		if !s.rejectsPending {
-			s.keepFor = 0 // the nsqd did wait for the previous answer
-		}
+		s.responseTime = 0 // the nsqd did wait for the previous response
 		arrived := time.Now()
 		last, err := s.readCommands()
 		if err == nil {
 			err = s.writeResponses()
 		}
-		if time.Since(arrived) >= stockAnswerTimeout && !last && !errors.Is(err, os.ErrDeadlineExceeded) && !presence.IsNsqraft(s.info) {
-			s.keepFor = s.grace
+		if !last && !errors.Is(err, os.ErrDeadlineExceeded) {
+			s.responseTime = time.Since(arrived)
 		}
 		if last || err != nil {
 			return unlessClosed(err)
@@ -168,7 +169,7 @@ func (s *session) awaitCommand() error {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
-			s.exited = s.closedByExit(err)
+			s.recordClose(err)
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
@@ -299,60 +300,6 @@ func (s *session) writeResponse(unanswered []response) error {
 		return errBrokenConn // an OK would also acknowledge the rejected registration
 	}
 	return wire.WriteFrame(s.w, a.text)
-}
-
-// end ends the session after its connection has closed. A member that is stopping leaves its
-// sessions to the cluster instead, and an interrupted session stays for s.keepFor.
-func (s *session) end() {
-	s.endRound()
-	if !s.identified {
-		return
-	}
-	if s.mustReconnect() {
-		s.logger.Warn("closed the connection of an nsqd so that it registers again; a topic or channel may have been deleted while its registration was pending", "remote", s.remote)
-		s.keepFor = max(s.keepFor, reconnectTime(s.info, s.grace))
-	}
-	var ending []*session
-	if s.keepFor > 0 {
-		ending = s.sessions.interrupted.keep(s, s.keepFor)
-	} else {
-		ending = append(s.sessions.interrupted.release(fsm.ProducerID(s.info)), s)
-	}
-	if !s.sessions.remove(s.id) {
-		return
-	}
-	if s.keepFor == 0 {
-		s.recordDeparture()
-	}
-	for _, ended := range ending {
-		ended.commitEnd()
-	}
-}
-
-// recordDeparture records that the nsqd may have exited.
-func (s *session) recordDeparture() {
-	v := s.reg.View()
-	own := v.Session(s.id)
-	mayHoldMessages := s.registered && s.deferring() || own != nil && (own.Topics > 0 || v.Producer(own.Producer).State == cluster.Draining)
-	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
-	mayHoldMessages = mayHoldMessages || s.state == cluster.Draining || s.cancelledAbsence && s.replayed == nil
-	if s.sendsBye && mayHoldMessages {
-		s.absent.recordDisconnect(s.info)
-	}
-	if s.exited {
-		s.departures.record(fsm.ProducerID(s.info))
-	}
-}
-
-// commitEnd removes the session from the registry. It does not wait for the commit.
-func (s *session) commitEnd() {
-	if s.tracked != nil {
-		s.tracked.End()
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	time.AfterFunc(endTimeout, cancel)
-	s.reg.Submit(ctx, fsm.EndSession(s.id.Serial))
 }
 
 // timedWriter gives each write to the peer its own deadline.

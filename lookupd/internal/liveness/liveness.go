@@ -1,0 +1,275 @@
+// Package liveness has the rules by which a member decides whether an nsqd is gone.
+//
+// Decide is a pure function. Its callers record the facts, ask for a decision and carry it out. An
+// nsqd passes through these stages:
+//
+//	Connected ──> Silent, Superseded ──> Closed ──> Ended ──> Exited, Missing
+//	                                       │          ^
+//	                                       └─> Interrupted
+//
+// Three cases need no decision here. The plain timeouts of package session hide an nsqd after
+// --inactive-producer-timeout and later close its connection. A member that is stopping leaves its
+// sessions in the registry. The leader expires the sessions of a failed member; see package replica.
+package liveness
+
+import "time"
+
+const (
+	// MissedPings is the idle time that means two missed PINGs; nsqd sends one every 15 s.
+	MissedPings = 31 * time.Second
+
+	// NsqraftReconnectTime covers the longest reconnect backoff of an nsqraft nsqd, 5 s.
+	NsqraftReconnectTime = 7 * time.Second
+
+	// CheckInterval is the interval at which the stages Interrupted, Exited and Missing are decided.
+	// An nsqd that has only lost its connections reconnects before the first check.
+	CheckInterval = time.Second
+
+	// upstreamTimeout is how long an upstream nsqd waits for a response before it disconnects.
+	upstreamTimeout = time.Second
+
+	// rivalAge is the time after which a command on a superseded connection proves that it is alive.
+	// An earlier command may be an old one that this process read late, after a pause.
+	rivalAge = time.Second
+
+	// exitWatch is how long an exited nsqd is checked for orphaned sessions. By then, the sessions
+	// of a member that failed before the exit are orphaned.
+	exitWatch = 10 * time.Second
+
+	// absentAfter is the time allowed for a restart before an absence is recorded.
+	absentAfter = 5 * time.Second
+	// absentShown is the time after which this member's own status reports the absence. A BYE
+	// arrives much sooner.
+	absentShown = time.Second
+	// quorumSettle is the time that the registry gets to catch up after the quorum has returned.
+	quorumSettle = absentAfter + 2*CheckInterval
+)
+
+// A Stage is the situation that needs a decision. It selects the Facts that count.
+type Stage uint8
+
+const (
+	// Connected is a session that the registry has. Elapsed is the time since the last PING of its
+	// nsqd to this member, or 0 if the nsqd is not connected to this member.
+	Connected Stage = iota + 1
+	// Silent is an open connection that has missed two PINGs.
+	Silent
+	// Superseded is an open connection whose address a newer connection, its rival, has just announced.
+	Superseded
+	// ActiveAgain is a superseded connection that has sent a command. Elapsed is the age of its rival.
+	ActiveAgain
+	// Closed is a session whose connection has just closed.
+	Closed
+	// Interrupted is a session that has outlived its connection. Elapsed is the time since the close.
+	Interrupted
+	// Ended is a session that this member is about to remove from the registry.
+	Ended
+	// Exited is an nsqd whose Decision had Exited set. Elapsed is the time since then, or since the
+	// quorum returned.
+	Exited
+	// Missing is an nsqd whose Decision had Missing set. Elapsed is the time since then.
+	Missing
+)
+
+// Facts are what a member has observed about one nsqd. Each group is read only in the named stages.
+type Facts struct {
+	Stage   Stage
+	Elapsed time.Duration // see Stage
+
+	// Closed and Ended: the nsqd's IDENTIFY.
+	Nsqraft        bool // it is not an upstream nsqd
+	AcceptsPending bool // it has announced accepts_pending
+	SendsBye       bool // it sends BYE when it exits without messages
+
+	// Connected and Exited: the registry.
+	Inactive bool // the session is hidden from lookups
+	Orphaned bool // its member has failed
+
+	// Silent.
+	HasRival         bool // it is superseded, and has sent no command since
+	Unconfirmed      bool // the overlay waits for a command before it opens the session
+	HadOtherSessions bool // at its last PING, the nsqd had other sessions too
+	OnlySession      bool // the registry now has exactly one session of the nsqd
+	Hidden           bool // this member has already proposed to hide the session
+
+	// Superseded.
+	SameNSQD        bool // both connections may come from one nsqd
+	OutlivedARival  bool // the connection has been reactivated after an earlier rival
+	RivalIsDeferred bool // the rival's session goes to the overlay
+
+	// Closed.
+	Grace        time.Duration // --session-grace
+	NotCommitted bool          // this member closed the connection because it could not commit a command
+	ResponseTime time.Duration // of the last commands; 0 if the nsqd caused the close by an error or a stall
+	GotPending   bool          // a command after IDENTIFY was answered with PENDING
+	Fenced       bool          // a deletion has rejected a registration that was answered with PENDING
+
+	// Interrupted and Exited.
+	KeepFor     time.Duration // of the Decision for Closed
+	Reconnected bool          // the nsqd has a connection to this member
+
+	// Ended.
+	Close           Close
+	HasTopics       bool // the session has registrations, committed or not
+	Draining        bool // according to the registry or to the last PING
+	ReturnedBriefly bool // the session cancelled an absence, and closed before its first PING
+
+	// Missing.
+	SentBye    bool          // the process has sent BYE
+	Registered bool          // the nsqd still has a session, or has one again
+	Moved      bool          // it has restarted with another broadcast address
+	QuorumAge  time.Duration // since this member was last without a quorum
+}
+
+// Close describes how the nsqd closed an idle connection. It is zero for any other end of a connection.
+type Close struct {
+	EOF            bool // a normal close
+	Reset          bool // a close with an unread response
+	Unacknowledged bool // the nsqd's host has not acknowledged the last response
+	Deferring      bool // the session's mutations went to the overlay at that time
+}
+
+// An Action is what the member must do.
+type Action uint8
+
+const (
+	// Keep changes nothing. In the stage Connected, it means that the nsqd counts as running.
+	Keep Action = iota
+	// Suspect leaves the nsqd listed, but it does not count as running.
+	Suspect
+	// Hide marks the session inactive.
+	Hide
+	// SetAside hides the session's registrations until its connection proves to be alive.
+	SetAside
+	// Reactivate undoes SetAside.
+	Reactivate
+	// CloseReplaced closes a connection that the nsqd has replaced.
+	CloseReplaced
+	// CloseUnconfirmed closes a connection whose session the registry does not have.
+	CloseUnconfirmed
+	// Interrupt keeps the session listed for Decision.KeepFor.
+	Interrupt
+	// End moves the session to the stage Ended, and in that stage removes it.
+	End
+	// EndOrphans removes the nsqd's sessions on failed members.
+	EndOrphans
+	// RecordAbsence records the nsqd as absent.
+	RecordAbsence
+	// EndAbsence removes an earlier absence at the nsqd's former address.
+	EndAbsence
+	// Forget stops the checks of an exited or missing nsqd.
+	Forget
+)
+
+// A Decision is the result of Decide.
+type Decision struct {
+	Action  Action
+	KeepFor time.Duration // with Interrupt
+
+	// In the stage Ended: the stages that the nsqd enters.
+	Exited  bool // it has probably exited
+	Missing bool // it may have left messages behind
+
+	// In the stage Missing: this member's status reports the absence, although it is not recorded.
+	ShowAbsent bool
+}
+
+// Decide returns the decision for f. Within a stage, the first matching rule applies.
+func Decide(f Facts) (d Decision) {
+	switch f.Stage {
+	case Connected:
+		// Being registered is not enough: after a power failure, the connections of a process stay open.
+		if f.Inactive || f.Orphaned || f.Elapsed > MissedPings {
+			d.Action = Suspect
+		}
+
+	case Silent:
+		switch {
+		case f.HasRival:
+			d.Action = CloseReplaced
+		case f.Unconfirmed:
+			d.Action = CloseUnconfirmed
+		case f.HadOtherSessions && f.OnlySession && !f.Hidden:
+			// This link has failed silently, and the nsqd has closed all others. It has probably exited.
+			d.Action = Hide
+		}
+
+	case Superseded:
+		// With a deferred rival, SetAside could hide the nsqd before its new registrations are committed.
+		if f.SameNSQD && !f.OutlivedARival && !f.RivalIsDeferred {
+			d.Action = SetAside
+		}
+
+	case ActiveAgain:
+		if f.Elapsed >= rivalAge {
+			d.Action = Reactivate
+		}
+
+	case Closed:
+		// If this member caused the close, the nsqd is still running and needs time to reconnect.
+		switch {
+		case f.NotCommitted, !f.Nsqraft && f.ResponseTime >= upstreamTimeout:
+			d.KeepFor = f.Grace
+		case f.GotPending && f.Nsqraft && !f.AcceptsPending:
+			d.KeepFor = NsqraftReconnectTime
+		}
+		if f.Fenced {
+			d.KeepFor = max(d.KeepFor, ReconnectTime(f.Nsqraft, f.Grace))
+		}
+		if d.Action = End; d.KeepFor > 0 {
+			d.Action = Interrupt
+		}
+
+	case Interrupted:
+		// An nsqd that has reconnected keeps the session until its replay is complete.
+		if f.Elapsed >= f.KeepFor && !f.Reconnected {
+			d.Action = End
+		}
+
+	case Ended:
+		d.Action = End
+		d.Missing = f.SendsBye && (f.HasTopics || f.Draining || f.ReturnedBriefly)
+		if f.Nsqraft || f.AcceptsPending {
+			// If it is running, it reconnects before the first check.
+			d.Exited = f.Close.EOF || f.Close.Reset && f.Close.Deferring
+		} else {
+			// An upstream nsqd also closes a connection when a response times out, and then needs up to
+			// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
+			// have been stalled. The socket does: an nsqd that gave up never read the last response.
+			d.Exited = f.Close.EOF && !f.Close.Unacknowledged
+		}
+
+	case Exited:
+		switch {
+		case f.Elapsed > exitWatch:
+			d.Action = Forget
+		case f.Orphaned && !f.Reconnected:
+			d.Action = EndOrphans
+		}
+
+	case Missing:
+		d.ShowAbsent = f.Elapsed > absentShown && !f.SentBye && !f.Registered && !f.Moved
+		switch {
+		case f.QuorumAge <= quorumSettle: // the registry may not show a reconnect yet
+		case f.SentBye:
+			d.Action = Forget
+		case f.Elapsed <= absentAfter:
+		case f.Registered:
+			d.Action = Forget
+		case f.Moved:
+			d.Action = EndAbsence
+		default:
+			d.Action = RecordAbsence
+		}
+	}
+	return d
+}
+
+// ReconnectTime returns how long a running nsqd may take to replace a closed connection. grace is
+// --session-grace.
+func ReconnectTime(nsqraft bool, grace time.Duration) time.Duration {
+	if nsqraft {
+		return NsqraftReconnectTime
+	}
+	return grace
+}

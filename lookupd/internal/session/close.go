@@ -1,0 +1,98 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"syscall"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+	"nsqraft/lookupd/internal/liveness"
+	"nsqraft/lookupd/internal/presence"
+	"nsqraft/lookupd/internal/security"
+)
+
+// recordClose records the read error err of an idle connection.
+func (s *session) recordClose(err error) {
+	s.close = liveness.Close{
+		EOF:            errors.Is(err, io.EOF),
+		Reset:          errors.Is(err, syscall.ECONNRESET),
+		Unacknowledged: wire.Unacknowledged(security.RawConn(s.conn)),
+		Deferring:      s.deferring(),
+	}
+}
+
+// closeFacts returns the facts for the stages liveness.Closed and liveness.Ended.
+func (s *session) closeFacts(stage liveness.Stage) liveness.Facts {
+	f := liveness.Facts{
+		Stage:   stage,
+		Nsqraft: presence.IsNsqraft(s.info), AcceptsPending: s.acceptsPending, SendsBye: s.sendsBye,
+	}
+	if stage == liveness.Closed {
+		f.Grace, f.Fenced = s.grace, s.mustReconnect()
+		f.NotCommitted, f.ResponseTime, f.GotPending = s.notCommitted, s.responseTime, s.gotPending
+		return f
+	}
+	v := s.reg.View()
+	own := v.Session(s.id)
+	f.Close = s.close
+	f.HasTopics = s.registered && s.deferring() || own != nil && own.Topics > 0
+	// The registry may lack the nsqd's state: it arrives with the first PING and commits in the background.
+	f.Draining = s.state == cluster.Draining || own != nil && v.Producer(own.Producer).State == cluster.Draining
+	f.ReturnedBriefly = s.cancelledAbsence && s.replayed == nil
+	return f
+}
+
+// end ends or interrupts the session after its connection has closed. A member that is stopping leaves
+// its sessions to the cluster instead.
+func (s *session) end() {
+	s.endRound()
+	if !s.identified {
+		return
+	}
+	facts := s.closeFacts(liveness.Closed)
+	if facts.Fenced {
+		s.logger.Warn("closed the connection of an nsqd so that it registers again; a topic or channel may have been deleted while its registration was pending", "remote", s.remote)
+	}
+	d := liveness.Decide(facts)
+	var ending []*session
+	if d.Action == liveness.Interrupt {
+		ending = s.sessions.interrupted.keep(s, d.KeepFor)
+	} else {
+		ending = append(s.sessions.interrupted.release(fsm.ProducerID(s.info)), s)
+	}
+	if !s.sessions.remove(s.id) {
+		return
+	}
+	if d.Action == liveness.End {
+		s.recordDeparture()
+	}
+	for _, ended := range ending {
+		ended.commitEnd()
+	}
+}
+
+// recordDeparture starts the checks of an nsqd that has exited or is missing. It must precede commitEnd.
+func (s *session) recordDeparture() {
+	d := liveness.Decide(s.closeFacts(liveness.Ended))
+	if d.Missing {
+		s.absent.recordDisconnect(s.info)
+	}
+	if d.Exited {
+		s.departures.record(fsm.ProducerID(s.info))
+	}
+}
+
+// commitEnd removes the session from the registry. It does not wait for the commit.
+func (s *session) commitEnd() {
+	if s.tracked != nil {
+		s.tracked.End()
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(endTimeout, cancel)
+	s.reg.Submit(ctx, fsm.EndSession(s.id.Serial))
+}
