@@ -46,6 +46,8 @@ func (a *Server) legacyCopyRoutes(rt *httpapi.Router) {
 
 // lastCopy returns the latest replica assignment of the primary id and its log index. The index
 // is 0 if there is none.
+//
+// Deprecated: It serves only nsqds of version 0.4.0 and earlier.
 func lastCopy(v *fsm.View, id string) (last cluster.Copy, index uint64) {
 	if c := v.Copy(id); c.Index > 0 {
 		return presence.Assignment(c), c.Index
@@ -217,6 +219,8 @@ func (a *Server) runsAtAddress(v *fsm.View, c cluster.Copy, index uint64) bool {
 // the address of c's primary, which means that the primary lost its disk. The newer nsqd may have
 // failed too. If it was failed over, the time of its assignment counts, not the time of the
 // failover.
+//
+// Deprecated: It serves only nsqds of version 0.4.0 and earlier.
 func replaced(v *fsm.View, c cluster.Copy, index uint64) bool {
 	replaces := func(other cluster.Copy, at uint64) bool {
 		return at > index && other.NSQD == c.NSQD && other.ID != c.ID

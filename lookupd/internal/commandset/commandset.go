@@ -1,6 +1,12 @@
 // Package commandset names the command sets that introduced the registry's features; see
 // fsm.CommandSet. During a rolling upgrade, a feature is available once replica.Registry.CommandSet has
 // reached its value.
+//
+// The fallbacks for older members can be removed together with the support for these versions:
+//
+//	SharedAddresses, AuditLog  0.1.0
+//	Replication, Policies      0.4.0 and earlier
+//	LifeCycle                  0.5.0 and earlier
 package commandset
 
 import (

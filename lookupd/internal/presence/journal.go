@@ -77,12 +77,6 @@ func newLossEntries(v *fsm.View) []journalRecord[cluster.Loss] {
 	return notImported(v, latestRecords(v, cluster.LossPrefix, func(l *cluster.Loss) (string, bool) { return l.NSQD, true }))
 }
 
-// failoverEntries returns the failovers of older nsqds within AbsenceRetention before now. It omits
-// a failover if the audit log has a later replica assignment of the same primary.
-func failoverEntries(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
-	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < AbsenceRetention })
-}
-
 func said[T any](memories []journalRecord[T]) (all []T) {
 	for _, m := range memories {
 		all = append(all, m.what)

@@ -17,6 +17,8 @@ import (
 const takeoverTime = 10 * time.Minute
 
 // Assignment converts a stored replica assignment.
+//
+// Deprecated: Only nsqds of version 0.4.0 and earlier have assignments. Use stored.Load for later ones.
 func Assignment(c fsm.Copy) cluster.Copy {
 	return cluster.Copy{ID: c.Owner, NSQD: c.Nsqd, Keeper: c.Keeper, Since: time.Unix(0, c.Since).UTC(), Taken: c.Taken}
 }
@@ -52,4 +54,10 @@ func legacyReplicaOf(v *fsm.View, a cluster.Absence) (_ cluster.Copy, found bool
 		return cluster.Copy{}, false
 	}
 	return Assignment(newest), true
+}
+
+// failoverEntries returns the failovers of older nsqds within AbsenceRetention before now. It omits
+// a failover if the audit log has a later replica assignment of the same primary.
+func failoverEntries(v *fsm.View, now time.Time) []journalRecord[cluster.Copy] {
+	return latestRecords(v, cluster.CopyPrefix, func(c *cluster.Copy) (string, bool) { return c.ID, c.Taken && now.Sub(c.Since) < AbsenceRetention })
 }

@@ -23,8 +23,7 @@ import (
 
 // An nsqd that exits without messages sends BYE. One that disconnects without BYE was killed,
 // lost its host, or keeps messages for its next start. Nothing else would report those messages,
-// so the registry records the nsqd as absent. While some member lacks command set 7, that
-// record is an audit log entry, which identifies the nsqd by its address.
+// so the registry records the nsqd as absent.
 const (
 	// byeRetention is how long a BYE is remembered. The nsqd's other connections close shortly
 	// before or after it.
@@ -214,7 +213,7 @@ func (v *Server) endAbsence(ctx context.Context, nsqd, instance string) *replica
 	case len(ended) == 0:
 		return nil
 	case v.reg.CommandSet() < commandset.Replication:
-		return v.submitAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
+		return v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: nsqd, Since: now.UTC(), Over: true})
 	}
 	if u := presence.Import(view, now); u != nil { // the absence may still be in the audit log
 		v.reg.Submit(ctx, fsm.UpdateIncidents(u))
@@ -243,7 +242,6 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	var proposal *replica.Proposal
-	id := absenceID(m.NSQD, instance)
 	view := v.reg.View()
 	m.facts.Registered = m.registered(view, lazyRoster(view))
 	switch action := liveness.Decide(m.facts).Action; {
@@ -259,9 +257,8 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 		proposal = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
 			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
 		}}}))
-	case slices.ContainsFunc(view.Journal(), func(n fsm.Note) bool { return n.ID == id }):
-	default:
-		proposal = v.submitAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
+	case !hasLegacyAbsence(view, m.NSQD, instance):
+		proposal = v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})
 	}
 	if proposal == nil {
 		return true
@@ -273,16 +270,3 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 // disconnectPrefix is the ID prefix of the audit log entry that accompanies a typed absence. Unlike
 // an entry with cluster.AbsencePrefix, it is only a log, from which no state is derived.
 const disconnectPrefix = "nsqd-disconnect/"
-
-// absenceID returns the ID of an absence in the audit log. It is the same on all members, so
-// there is only one entry.
-func absenceID(nsqd, instance string) string { return cluster.AbsencePrefix + nsqd + "/" + instance }
-
-func (v *Server) submitAbsence(ctx context.Context, instance string, a cluster.Absence) *replica.Proposal {
-	text, _ := json.Marshal(a) // cannot fail: only strings and a time
-	id := absenceID(a.NSQD, instance)
-	if a.Over {
-		id += "/over"
-	}
-	return v.reg.Submit(ctx, fsm.Record(id, text))
-}

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
@@ -132,21 +131,3 @@ func (s *session) deferring() bool { return s.tracked != nil && s.tracked.Deferr
 
 // restorable reports whether the overlay reopens the session if the registry has dropped it.
 func (s *session) restorable() bool { return s.tracked != nil && s.tracked.Restorable() }
-
-const (
-	// maxReadAhead is the number of commands that an nsqraft nsqd sends without an answer.
-	maxReadAhead = 1024
-	// readAheadWait is how long readsAhead waits for the next of them.
-	readAheadWait = 50 * time.Millisecond
-)
-
-// readsAhead reports whether another command should be read before the round is answered. An
-// nsqd that disconnects at the first PENDING must get its whole replay into the overlay first.
-func (s *session) readsAhead() bool {
-	if !s.rejectsPending || !s.round.deferred || len(s.responses) >= maxReadAhead || s.round.ctx.Err() != nil {
-		return false
-	}
-	s.conn.SetReadDeadline(time.Now().Add(readAheadWait))
-	_, err := s.r.Peek(1)
-	return err == nil
-}

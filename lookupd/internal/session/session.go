@@ -240,12 +240,8 @@ func (s *session) lineBuffered() bool {
 // close without the remaining responses.
 func (s *session) writeResponses() error {
 	defer s.endRound()
-	if s.rejectsPending && s.round.deferred {
-		// No answer may leave before all commands are in the overlay; see readsAhead.
-		if err := s.w.Flush(); err != nil {
-			return err
-		}
-		s.w = bufio.NewWriterSize(timedWriter{s.conn}, 1<<10+len(s.responses)*(4+len(pendingText)))
+	if err := s.holdResponses(); err != nil {
+		return err
 	}
 	for i := range s.responses {
 		if err := s.writeResponse(s.responses[i:]); err != nil {
