@@ -1,5 +1,5 @@
-// Package presence derives from the registry which nsqds are absent, which have lost messages, and
-// what has become of their replicas. All functions are pure.
+// Package presence derives from the registry which nsqds are running or absent, which have lost
+// messages, and what has become of their replicas. It performs no I/O and reads no clock.
 //
 // Absences and losses are typed state (fsmpb.Incident). They also arrive as audit log entries: from
 // nsqadmin, and from members while some member lacks command set 7. Import converts those entries,
