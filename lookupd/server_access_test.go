@@ -22,7 +22,7 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// A secured is an nsqlookupd with certificates and roles, alone and in memory.
+// A secured is a standalone nsqlookupd with certificates and roles.
 type secured struct {
 	t   *testing.T
 	ca  *nsqtest.Authority
@@ -61,7 +61,7 @@ func startSecured(t *testing.T, change func(*Options)) *secured {
 	return s
 }
 
-// config is that of a client with a certificate of that name, "" for none.
+// config returns the TLS configuration of a client with the named certificate, or without one for "".
 func (s *secured) config(name string) *tls.Config {
 	roots := x509.NewCertPool()
 	pem, err := os.ReadFile(s.ca.File("ca.pem"))
@@ -75,8 +75,9 @@ func (s *secured) config(name string) *tls.Config {
 	return config
 }
 
-// ask sends "METHOD PATH" as who has a certificate, over TLS, or a token; plain is in plain.
-func (s *secured) ask(request, certificate, token string, plain bool) (status int, body string, err error) {
+// request sends "METHOD PATH" with the certificate and token, which may be empty. It uses TLS unless
+// plain is set.
+func (s *secured) request(request, certificate, token string, plain bool) (status int, body string, err error) {
 	method, path, _ := strings.Cut(request, " ")
 	transport := &http.Transport{TLSClientConfig: s.config(certificate), DisableKeepAlives: true}
 	scheme := "https"
@@ -99,12 +100,12 @@ func (s *secured) ask(request, certificate, token string, plain bool) (status in
 	return resp.StatusCode, string(text), err
 }
 
-func TestRolesOverHTTP(t *testing.T) {
+func TestHTTPRoutesRequireTheirRoles(t *testing.T) {
 	s := startSecured(t, nil)
 	for _, tt := range []struct {
 		request, certificate, token string
 		status                      int
-		text                        string // of the refusal
+		text                        string // part of the error message
 	}{
 		{"GET /ping", "", "", 200, ""},
 		{"GET /topics", "", "", 200, ""},
@@ -118,24 +119,24 @@ func TestRolesOverHTTP(t *testing.T) {
 		{"POST /cluster/snapshot", "", "editor-token", 403, "FORBIDDEN: role admin is required, but editor has role operator"},
 		{"GET /debug/pprof/heap", "", "", 401, "role admin is required"},
 		{"GET /debug", "boss", "", 200, ""},
-		{"GET /topics", "nobody", "", 200, ""}, // a certificate that no user has is no credential
+		{"GET /topics", "nobody", "", 200, ""}, // a certificate of no user counts as anonymous
 	} {
 		for _, plain := range []bool{false, true} {
 			if plain && tt.certificate != "" {
 				continue
 			}
-			status, body, err := s.ask(tt.request, tt.certificate, tt.token, plain)
+			status, body, err := s.request(tt.request, tt.certificate, tt.token, plain)
 			if err != nil || status != tt.status || !strings.Contains(body, tt.text) {
 				t.Errorf("%s by %q %q, plain %v: %d %s, %v; want %d %s", tt.request, tt.certificate, tt.token, plain, status, body, err, tt.status, tt.text)
 			}
 		}
 	}
 	if log := s.log.String(); !strings.Contains(log, `access denied: method=POST path=/cluster/snapshot remote=127.0.0.1:`) || !strings.Contains(log, "editor has role operator") {
-		t.Errorf("the log does not say who was refused:\n%s", log)
+		t.Errorf("the log lacks the denied request and its user:\n%s", log)
 	}
 }
 
-// register connects as an nsqd and returns the answer to its IDENTIFY.
+// register connects as an nsqd and returns the response to its IDENTIFY.
 func (s *secured) register(config *tls.Config, token string) (string, error) {
 	conn, err := net.Dial("tcp", s.srv.TCPAddr().String())
 	if err != nil {
@@ -154,10 +155,10 @@ func (s *secured) register(config *tls.Config, token string) (string, error) {
 	return string(answer[min(4, n):n]), err
 }
 
-func TestRolesOfNSQDs(t *testing.T) {
+func TestNSQDAuthenticatesWithATokenOrCertificate(t *testing.T) {
 	s := startSecured(t, nil)
 	for _, tt := range []struct {
-		config *tls.Config // nil: plain
+		config *tls.Config // nil: plaintext
 		token  string
 		want   string
 	}{
@@ -174,19 +175,19 @@ func TestRolesOfNSQDs(t *testing.T) {
 	}
 }
 
-// says waits until the log says something that many times: the client may hear of it first.
-func (s *secured) says(text string, times int) {
+// awaitLog waits until the log contains text exactly the given number of times. The client may see an
+// error before the server logs it.
+func (s *secured) awaitLog(text string, times int) {
 	s.t.Helper()
 	for end := time.Now().Add(10 * time.Second); strings.Count(s.log.String(), text) != times; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("the log does not say %q %d times:\n%s", text, times, s.log)
+			s.t.Fatalf("the log does not contain %q %d times:\n%s", text, times, s.log)
 		}
 	}
 }
 
-// Who shows a certificate that is not to be trusted learns and changes nothing, also where others
-// need none, and the log says who it was and from where.
-func TestCertificatesThatAreNotTrusted(t *testing.T) {
+// A client with an untrusted certificate is rejected even where no certificate is required.
+func TestUntrustedCertificatesAreRejectedAndLogged(t *testing.T) {
 	s := startSecured(t, func(o *Options) { o.AuthFile = "" })
 	s.ca.Leaf("old", func(c *x509.Certificate) { c.NotAfter = time.Unix(1, 0) })
 	s.ca.Leaf("lost")
@@ -204,22 +205,21 @@ func TestCertificatesThatAreNotTrusted(t *testing.T) {
 		"certificate signed by unknown author": stranger,
 	} {
 		if got, err := s.register(config, ""); err == nil {
-			t.Errorf("%s: it is answered with %q", why, got)
+			t.Errorf("%s: IDENTIFY returned %q, want a TLS error", why, got)
 		}
 		resp, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(httptest.NewRequest("GET", "https://"+s.srv.HTTPAddr().String()+"/topics", nil))
 		if err == nil {
 			resp.Body.Close()
-			t.Errorf("%s: GET /topics is %d", why, resp.StatusCode)
+			t.Errorf("%s: GET /topics returned %d, want a TLS error", why, resp.StatusCode)
 		}
-		s.says(why, 2) // once for each port
+		s.awaitLog(why, 2) // once for each port
 	}
-	if _, body, err := s.ask("GET /nodes", "", "", false); err != nil || !strings.Contains(body, `"producers":[]`) {
-		t.Errorf("the nsqds are %s, %v", body, err)
+	if _, body, err := s.request("GET /nodes", "", "", false); err != nil || !strings.Contains(body, `"producers":[]`) {
+		t.Errorf("/nodes returned %s, %v; want no producers", body, err)
 	}
 }
 
-// Who is trusted no more is heard no more, on connections that were open before, too.
-func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
+func TestReloadClosesConnectionsThatAreNoLongerAuthorized(t *testing.T) {
 	s := startSecured(t, nil)
 	session := func(name string) net.Conn {
 		conn, err := tls.Dial("tcp", s.srv.TCPAddr().String(), s.config(name))
@@ -233,16 +233,16 @@ func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
 		}
 		return conn
 	}
-	ends := func(conn net.Conn, why string) {
+	wantClosed := func(conn net.Conn, why string) {
 		t.Helper()
 		if err := s.srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
 		conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 		if _, err := io.ReadAll(conn); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("the connection goes on: %s", why)
+			t.Errorf("the connection is open, want it closed with %q", why)
 		}
-		s.says(why, 1)
+		s.awaitLog(why, 1)
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: s.config("boss")}}
 	defer client.CloseIdleConnections()
@@ -252,7 +252,7 @@ func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
 			return err
 		}
 		defer resp.Body.Close()
-		_, err = io.ReadAll(resp.Body) // else the connection is not used again
+		_, err = io.ReadAll(resp.Body) // so that the connection is reused
 		return err
 	}
 	if err := post(); err != nil {
@@ -264,94 +264,92 @@ func TestOpenConnectionsEndWithTheTrustInThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := post(); err == nil {
-		t.Error("who has a revoked certificate still creates topics")
+		t.Error("a request with a revoked certificate succeeded, want an error")
 	}
 	if err := os.WriteFile(s.srv.opts.AuthFile, []byte("anonymous = \"viewer\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ends(conn, "an nsqd that is no longer authorized to register")
+	wantClosed(conn, "an nsqd that is no longer authorized to register")
 }
 
-func TestExpiryIsTold(t *testing.T) {
+func TestCertificateExpiryIsReported(t *testing.T) {
 	s := startSecured(t, nil)
 	expires := s.ca.Pair("ca").Leaf.NotAfter.Unix() // issued first, so it is the first to expire
 	for request, want := range map[string]string{
 		"GET /metrics": fmt.Sprintf("\nnsqlookupd_certificate_expiry_timestamp_seconds %v\n", float64(expires)),
 		"GET /cluster": fmt.Sprintf(`"certificate_expires":%d`, expires),
 	} {
-		if status, body, err := s.ask(request, "", "", false); err != nil || status != 200 || !strings.Contains(body, want) {
+		if status, body, err := s.request(request, "", "", false); err != nil || status != 200 || !strings.Contains(body, want) {
 			t.Errorf("%s: %d %s, %v; want %s", request, status, body, err, want)
 		}
 	}
 }
 
-// However a path is written, it takes the role that it takes.
-func TestSpellingsOfAPathGiveNoRole(t *testing.T) {
+func TestAlternativePathSpellingsDoNotBypassRoles(t *testing.T) {
 	s := startSecured(t, nil)
 	for _, path := range []string{"/CLUSTER/snapshot", "//cluster/snapshot", "/./cluster/snapshot", "/x/../cluster/snapshot", "/cluster//snapshot", "/%63luster/snapshot", "/cluster%2Fsnapshot", "/cluster/snapshot/"} {
-		if status, body, err := s.ask("POST "+path, "", "editor-token", false); err != nil || status == 200 {
-			t.Errorf("%s: %d %s, %v", path, status, body, err)
+		if status, body, err := s.request("POST "+path, "", "editor-token", false); err != nil || status == 200 {
+			t.Errorf("%s: %d %s, %v; want an error status", path, status, body, err)
 		}
 	}
 	for _, path := range []string{"//debug", "/DEBUG", "/%64ebug", "/debug/", "//debug/pprof/heap"} {
-		if status, _, err := s.ask("GET "+path, "", "editor-token", false); err != nil || status == 200 {
-			t.Errorf("%s: %d, %v", path, status, err)
+		if status, _, err := s.request("GET "+path, "", "editor-token", false); err != nil || status == 200 {
+			t.Errorf("%s: %d, %v; want an error status", path, status, err)
 		}
 	}
 }
 
-// What changes the cluster is answered at an address of its own, which others are told.
-func TestOperatorsHaveAnAddressOfTheirOwn(t *testing.T) {
+func TestAdminRoutesMoveToTheAdvertisedOperatorAddress(t *testing.T) {
 	s := startSecured(t, func(o *Options) { o.AuthFile, o.OperatorHTTPAddress = "", "127.0.0.1:0" })
 	at := s.srv.operatorHTTP.Addr().String()
 	for _, request := range []string{"GET /debug", "POST /cluster/remove?node=n9", "GET /debug/pprof/heap", "GET /cluster/backup"} {
-		if status, body, err := s.ask(request, "", "", true); err != nil || status != 403 || !strings.Contains(body, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+at+`"`) {
-			t.Errorf("%s: %d %s, %v", request, status, body, err)
+		if status, body, err := s.request(request, "", "", true); err != nil || status != 403 || !strings.Contains(body, "OPERATORS_ELSEWHERE: admin endpoints are served only at "+at+`"`) {
+			t.Errorf("%s: %d %s, %v; want 403 with the operator address", request, status, body, err)
 		}
 	}
-	if _, body, err := s.ask("GET /cluster", "", "", true); err != nil || !strings.Contains(body, `"http_address":"`+at+`"`) {
-		t.Errorf("the cluster is %s, %v", body, err)
+	if _, body, err := s.request("GET /cluster", "", "", true); err != nil || !strings.Contains(body, `"http_address":"`+at+`"`) {
+		t.Errorf("/cluster returned %s, %v; want the address %s", body, err, at)
 	}
 	resp, err := http.Get("http://" + at + "/debug")
 	if err != nil || resp.StatusCode != 200 {
-		t.Fatalf("at its own address: %v, %v", resp, err)
+		t.Fatalf("at the operator address: %v, %v; want 200", resp, err)
 	}
 	resp.Body.Close()
 }
 
-func TestTLSRequired(t *testing.T) {
+func TestTLSRequiredRejectsPlaintextExceptProbes(t *testing.T) {
 	s := startSecured(t, func(o *Options) { o.TLSRequired, o.AuthFile = true, "" })
 	want := fmt.Sprintf(`{"message": "TLS_REQUIRED", "https_port": %d}`, portOf(s.srv.HTTPAddr()))
-	if status, body, err := s.ask("GET /topics", "", "", true); err != nil || status != 403 || body != want {
-		t.Errorf("in plain: %d %s, %v", status, body, err)
+	if status, body, err := s.request("GET /topics", "", "", true); err != nil || status != 403 || body != want {
+		t.Errorf("plaintext request: %d %s, %v; want 403 %s", status, body, err, want)
 	}
-	if status, _, err := s.ask("GET /livez", "", "", true); err != nil || status != 200 {
-		t.Errorf("a probe in plain: %d, %v", status, err)
+	if status, _, err := s.request("GET /livez", "", "", true); err != nil || status != 200 {
+		t.Errorf("plaintext probe: %d, %v; want 200", status, err)
 	}
-	if status, _, err := s.ask("GET /topics", "", "", false); err != nil || status != 200 {
-		t.Errorf("over TLS: %d, %v", status, err)
+	if status, _, err := s.request("GET /topics", "", "", false); err != nil || status != 200 {
+		t.Errorf("TLS request: %d, %v; want 200", status, err)
 	}
 	if _, err := s.register(nil, ""); !errors.Is(err, io.EOF) && err == nil {
-		t.Error("an nsqd registers in plain")
+		t.Error("a plaintext IDENTIFY succeeded, want an error")
 	}
 	if answer, err := s.register(s.config(""), ""); err != nil || !strings.Contains(answer, "broadcast_address") {
-		t.Errorf("an nsqd over TLS: %q, %v", answer, err)
+		t.Errorf("IDENTIFY over TLS: %q, %v; want the IDENTIFY response", answer, err)
 	}
 	other := nsqtest.NewAuthority(t)
 	other.Leaf("queue1")
 	config := s.config("")
 	config.Certificates = []tls.Certificate{other.Pair("queue1")}
 	if answer, err := s.register(config, ""); err == nil {
-		t.Errorf("a certificate of another authority is taken: %q", answer)
+		t.Errorf("IDENTIFY with a certificate of another CA returned %q, want a TLS error", answer)
 	}
 }
 
-// A certificate that nobody accepts is read without an error. The log says what follows.
-func TestUnfitCertificatesAreLogged(t *testing.T) {
+// A certificate that peers will reject still loads without an error.
+func TestUnusableServerCertificateLogsAWarning(t *testing.T) {
 	s := startSecured(t, nil)
 	const warning = "peers that verify this certificate will reject the connection"
 	if log := s.log.String(); strings.Contains(log, warning) {
-		t.Errorf("a good certificate is complained of: %s", log)
+		t.Errorf("the log warns about a valid certificate: %s", log)
 	}
 	for why, change := range map[string]func(*x509.Certificate){
 		"the certificate expired on":        func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) },
@@ -362,7 +360,7 @@ func TestUnfitCertificatesAreLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		if log := s.log.String(); !strings.Contains(log, fmt.Sprintf("%s: file=%s why=\"%s", warning, s.ca.File("lookup1.pem"), why)) {
-			t.Errorf("no word of %q: %s", why, log)
+			t.Errorf("the log lacks the warning %q: %s", why, log)
 		}
 	}
 }

@@ -63,6 +63,6 @@ func TestProtectionRequiresAnAuthenticatedRaftPort(t *testing.T) {
 		o.InitialCluster = []string{"n1=" + o.RaftAddress}
 	})
 	if got := s.srv.rules.Protection(); got != wire.OpenRaftPort {
-		t.Errorf("the protection is %q", got)
+		t.Errorf("the protection is %q, want %q", got, wire.OpenRaftPort)
 	}
 }

@@ -25,7 +25,7 @@ func TestIdentifyRequiresTheNSQDRole(t *testing.T) {
 	for role := access.Public; role <= access.Member; role++ {
 		got, err := s.register(nil, role.String())
 		if err != nil || strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < access.NSQD) {
-			t.Errorf("IDENTIFY with %s: %q, %v", role, got, err)
+			t.Errorf("IDENTIFY with %s: %q, %v; want E_UNAUTHORIZED: %v", role, got, err, role < access.NSQD)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (c *raftCluster) start(name string, change func(*Options)) *secured {
 func (s *secured) await(path, want string) {
 	s.t.Helper()
 	securityPoll.NoError(s.t, func() error {
-		if _, body, err := s.ask(http.MethodGet+" "+path, "", "", true); !strings.Contains(body, want) {
+		if _, body, err := s.request(http.MethodGet+" "+path, "", "", true); !strings.Contains(body, want) {
 			return fmt.Errorf("%s: %s, %v; want %s", path, body, err, want)
 		}
 		return nil
@@ -107,14 +107,14 @@ func TestOnlyMembersUseTheRaftPort(t *testing.T) {
 
 	c.list("n2")
 	if err := n1.srv.Reload(); err == nil || !strings.Contains(err.Error(), "not this member's --raft-tls-cert") {
-		t.Errorf("a file that omits the member itself: %v", err)
+		t.Errorf("a file that omits the member itself: %v; want an error that names --raft-tls-cert", err)
 	}
 	c.list("n1", "n2") // takes effect without Reload
 	n1.await("/access", `"tls":"required","authentication":"roles"`)
 	c.start("guest", nil).log.Await(t, "rejected this member's certificate")
 	n1.log.Await(t, `\[WARN\].*refused a connection to the raft port.*role member is required, but guest has role viewer`)
-	if _, body, _ := n1.ask("GET /cluster", "", "", true); strings.Contains(body, "guest") || !strings.Contains(body, `"voters":2`) {
-		t.Errorf("the cluster is %s", body)
+	if _, body, _ := n1.request("GET /cluster", "", "", true); strings.Contains(body, "guest") || !strings.Contains(body, `"voters":2`) {
+		t.Errorf("/cluster returned %s, want two voters and no guest", body)
 	}
 
 	c.ca.Revoke("n2")
@@ -178,7 +178,7 @@ func TestRemovingACAClosesItsConnections(t *testing.T) {
 	n1.log.Await(t, `closing a connection on the raft port.*the CA of the certificate of n2 is no longer trusted`)
 	n1.log.Await(t, `the CA of the certificate of guest is no longer trusted`)
 	if _, err := io.ReadAll(client); os.IsTimeout(err) {
-		t.Error("the client's connection stays open")
+		t.Error("the client's connection is open, want it closed")
 	}
 }
 

@@ -38,8 +38,8 @@ func TestSubscriptionSendsOnlyChangesOfFollowedTopics(t *testing.T) {
 	post := func(paths ...string) {
 		t.Helper()
 		for _, path := range paths {
-			if status, body, err := s.ask("POST "+path, "boss", "", false); status != http.StatusOK {
-				t.Fatalf("%s: %d %s, %v", path, status, body, err)
+			if status, body, err := s.request("POST "+path, "boss", "", false); status != http.StatusOK {
+				t.Fatalf("%s: %d %s, %v; want 200", path, status, body, err)
 			}
 		}
 	}
@@ -58,14 +58,14 @@ func TestSubscriptionSendsOnlyChangesOfFollowedTopics(t *testing.T) {
 
 	s.srv.Close()
 	if _, err := io.Copy(io.Discard, c.Conn); os.IsTimeout(err) {
-		t.Error("the subscription outlives the server")
+		t.Error("the subscription is open after Close, want it closed")
 	}
 }
 
-func TestSubscriptionRefusals(t *testing.T) {
+func TestSubscriptionRejectsInvalidAndUnauthorizedRequests(t *testing.T) {
 	s := startSecured(t, nil)
-	if status, _, err := s.ask("GET /subscription", "queue1", "", false); status != http.StatusUpgradeRequired {
-		t.Errorf("without Upgrade: %d, %v", status, err)
+	if status, _, err := s.request("GET /subscription", "queue1", "", false); status != http.StatusUpgradeRequired {
+		t.Errorf("without Upgrade: %d, %v; want 426", status, err)
 	}
 	for input, want := range map[string]string{
 		"{\"add\":[\"*\"]}\n": "is not valid",
@@ -105,12 +105,12 @@ func TestSubscriptionSendsPoliciesOnRequestAndBeforeTopics(t *testing.T) {
 		token  string
 		status int
 	}{{"", 401}, {"queue1-token", 403}, {"editor-token", 200}} {
-		if status, body, err := s.ask(request, "", tt.token, false); status != tt.status {
-			t.Errorf("with token %q: %d %s, %v", tt.token, status, body, err)
+		if status, body, err := s.request(request, "", tt.token, false); status != tt.status {
+			t.Errorf("with token %q: %d %s, %v; want %d", tt.token, status, body, err, tt.status)
 		}
 	}
-	if _, body, _ := s.ask("GET /journal", "", "", false); !strings.Contains(body, `"user":"editor","remote_ip":"127.0.0.1","text":"editor (for ann@host) deleted policy u`) {
-		t.Errorf("the audit log is %s", body)
+	if _, body, _ := s.request("GET /journal", "", "", false); !strings.Contains(body, `"user":"editor","remote_ip":"127.0.0.1","text":"editor (for ann@host) deleted policy u`) {
+		t.Errorf("the audit log is %s, want the deletion by editor", body)
 	}
 	const left = `"policies":[{"topic":"t","exempt":true}]`
 	c.Want(left)

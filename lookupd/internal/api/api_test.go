@@ -26,8 +26,8 @@ func peerJSON(i int) string {
 		p.Hostname, p.BroadcastAddress)
 }
 
-// Stock's answers. The index is that of fill, 9.
-func TestAnswers(t *testing.T) {
+// The expected responses are those of upstream nsqlookupd. After fill, the index is 9.
+func TestReadRoutesReturnExactResponses(t *testing.T) {
 	a, b, c := peerJSON(0), peerJSON(1), peerJSON(2)
 	tests := []struct {
 		request string
@@ -82,7 +82,7 @@ func TestAnswers(t *testing.T) {
 	fill(t, reg)
 	_, h := newTestAPI(reg)
 	for _, tt := range tests {
-		// Twice, since what was encoded once is kept.
+		// The second request gets the cached encoding.
 		for range 2 {
 			w := testkit.Request(h, tt.request)
 			if w.Code != tt.status || w.Body.String() != tt.body {
@@ -90,16 +90,16 @@ func TestAnswers(t *testing.T) {
 			}
 			plain := slices.Contains([]string{"GET /ping", "GET /livez", "GET /readyz"}, tt.request)
 			if got := w.Header().Get("X-Nsq-Content-Type"); (got == "nsq; version=1.0") == plain {
-				t.Errorf("%s: X-Nsq-Content-Type is %q", tt.request, got)
+				t.Errorf("%s: X-Nsq-Content-Type is %q; want it to be set: %v", tt.request, got, !plain)
 			}
 		}
 	}
 	if log := reg.Log(); len(log) > 0 {
-		t.Errorf("reading left log entries %q", log)
+		t.Errorf("the reads created the log entries %q, want none", log)
 	}
 }
 
-func TestMutations(t *testing.T) {
+func TestWriteRoutesValidateAndCommit(t *testing.T) {
 	long := strings.Repeat("n", 65)
 	tests := []struct {
 		request string
@@ -150,7 +150,7 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-func TestMutationsReadBack(t *testing.T) {
+func TestReadAfterAWriteIncludesItOnALaggingMember(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	reg.Lag()
@@ -161,7 +161,7 @@ func TestMutationsReadBack(t *testing.T) {
 	} {
 		reg.Lag()
 		if w := testkit.Request(h, step.request); w.Code != 200 {
-			t.Fatalf("%s: got %d %s", step.request, w.Code, w.Body)
+			t.Fatalf("%s: got %d %s, want 200", step.request, w.Code, w.Body)
 		}
 		if got := testkit.Request(h, step.read).Body.String(); got != step.want {
 			t.Errorf("%s after %s: got %s, want %s", step.read, step.request, got, step.want)
@@ -169,7 +169,7 @@ func TestMutationsReadBack(t *testing.T) {
 	}
 }
 
-func TestFailures(t *testing.T) {
+func TestRegistryErrorsBecomeHTTPErrors(t *testing.T) {
 	tests := []struct {
 		request string
 		fault   func(*testkit.Registry)
@@ -206,13 +206,13 @@ func TestFailures(t *testing.T) {
 				t.Errorf("%s: got %d %s, Retry-After %q, want %d %s, %q", tt.request, w.Code, w.Body, w.Header().Get("Retry-After"), tt.status, tt.message, tt.retry)
 			}
 			if took := time.Since(start); took > mutationTimeout {
-				t.Errorf("%s: took %v", tt.request, took)
+				t.Errorf("%s: took %v, want at most %v", tt.request, took, mutationTimeout)
 			}
 		})
 	}
 }
 
-func TestFreshnessHeaders(t *testing.T) {
+func TestHeadersReportIndexLeaderAndStaleness(t *testing.T) {
 	tests := []struct {
 		request string
 		fresh   replica.Freshness
@@ -225,7 +225,7 @@ func TestFreshnessHeaders(t *testing.T) {
 		{"GET /channels?topic=t", replica.Freshness{LeaderKnown: true, LastContact: 0, Stale: 0}, "9 true 0 0"},
 		{"GET /nodes?max_stale=1s", replica.Freshness{LeaderKnown: true, LastContact: time.Second, Stale: 2 * time.Second}, "9 true 1000 2000"},
 		{"GET /debug", replica.Freshness{LeaderKnown: true, LastContact: 0, Stale: 0}, "9 true 0 0"},
-		// A linearizable read is as fresh as its start, whatever the node knows.
+		// A linearizable read is as fresh as its start, regardless of the member's staleness.
 		{"GET /lookup?topic=t&consistent=1&max_stale=1s", replica.Freshness{LeaderKnown: false, LastContact: -1, Stale: -1}, "9 false -1 0"},
 		{"GET /topics?index=9&wait=1s&consistent=1", replica.Freshness{LeaderKnown: true, LastContact: 5 * time.Second, Stale: 5 * time.Second}, "9 true 5000 1000"},
 	}
@@ -244,8 +244,8 @@ func TestFreshnessHeaders(t *testing.T) {
 	}
 }
 
-// Freshness is asked for once a millisecond; in between, its last word ages.
-func TestFreshnessAges(t *testing.T) {
+// Freshness is computed once per millisecond. In between, the age of the cached result is added to it.
+func TestCachedFreshnessNeverUnderstatesStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		reg.Fresh = replica.Freshness{LeaderKnown: true, LastContact: 2 * time.Millisecond, Stale: 5 * time.Millisecond}
@@ -269,7 +269,7 @@ func TestFreshnessAges(t *testing.T) {
 	})
 }
 
-func TestTombstones(t *testing.T) {
+func TestTombstoneHidesAProducerForItsLifetime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		fill(t, reg)
@@ -317,7 +317,7 @@ func TestInactiveProducersAreHidden(t *testing.T) {
 	}
 }
 
-func TestBlockingQueries(t *testing.T) {
+func TestBlockingQueryWaitsForARelevantChange(t *testing.T) {
 	tests := []struct {
 		name, request string
 		change        func(*testing.T, *testkit.Registry)
@@ -326,8 +326,8 @@ func TestBlockingQueries(t *testing.T) {
 	}{
 		{"change of the topic", "/lookup?topic=t&index=9", func(t *testing.T, f *testkit.Registry) { f.Apply(t, fsm.CreateChannel("t", "new")) }, time.Second, `"new"`},
 		{"change of another topic", "/lookup?topic=t&index=9", func(t *testing.T, f *testkit.Registry) { f.Apply(t, fsm.CreateChannel("u", "new")) }, defaultWait, `"b","c"`},
-		{"nothing", "/lookup?topic=t&index=9&wait=2m", nil, 2 * time.Minute, `"b","c"`},
-		{"wait beyond the most", "/lookup?topic=t&index=9&wait=20m", nil, maxWait, `"b","c"`},
+		{"no change", "/lookup?topic=t&index=9&wait=2m", nil, 2 * time.Minute, `"b","c"`},
+		{"wait above the maximum", "/lookup?topic=t&index=9&wait=20m", nil, maxWait, `"b","c"`},
 		{"new topic", "/lookup?topic=new&index=9", func(t *testing.T, f *testkit.Registry) { f.Apply(t, fsm.CreateTopic("new")) }, time.Second, `"channels":[]`},
 		{"another new topic", "/lookup?topic=new&index=9", func(t *testing.T, f *testkit.Registry) { f.Apply(t, fsm.CreateTopic("other")) }, defaultWait, "TOPIC_NOT_FOUND"},
 		{"topic deleted", "/lookup?topic=t&index=9", func(t *testing.T, f *testkit.Registry) { f.Apply(t, fsm.DeleteTopic("t")) }, time.Second, "TOPIC_NOT_FOUND"},
@@ -358,8 +358,8 @@ func TestBlockingQueries(t *testing.T) {
 	}
 }
 
-// The end of a tombstone's lifetime is a change without a log entry.
-func TestBlockingQueriesSeeTombstonesEnd(t *testing.T) {
+// The expiry of a tombstone is a change without a log entry.
+func TestBlockingQueryReturnsWhenATombstoneExpires(t *testing.T) {
 	for _, request := range []string{"GET /lookup?topic=t&index=10&wait=5m", "GET /nodes?index=10&wait=5m"} {
 		synctest.Test(t, func(t *testing.T) {
 			reg := testkit.NewRegistry()
@@ -369,13 +369,13 @@ func TestBlockingQueriesSeeTombstonesEnd(t *testing.T) {
 			start := time.Now()
 			w := testkit.Request(h, request)
 			if took := time.Since(start); took != 45*time.Second || !strings.Contains(w.Body.String(), "hosta") || strings.Contains(w.Body.String(), "true") {
-				t.Errorf("%s: after %v: %s", request, took, w.Body)
+				t.Errorf("%s: after %v: %s; want hosta without a tombstone after 45s", request, took, w.Body)
 			}
 		})
 	}
 }
 
-func TestBlockingQueriesEndEarly(t *testing.T) {
+func TestBlockingQueryReturnsOnDisconnectOverloadAndShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		fill(t, reg)
@@ -395,17 +395,17 @@ func TestBlockingQueriesEndEarly(t *testing.T) {
 		leave()
 		start := time.Now()
 		if <-answered; time.Since(start) != 0 {
-			t.Errorf("answered %v after the client had gone", time.Since(start))
+			t.Errorf("the query returned %v after the client disconnected, want 0s", time.Since(start))
 		}
 
 		a.waiting.Store(maxWaiting)
 		start = time.Now()
 		go wait(context.Background())
 		if w := <-answered; w.Code != 200 || time.Since(start) != 0 {
-			t.Errorf("with too many waiting: %d after %v", w.Code, time.Since(start))
+			t.Errorf("above the limit of blocking queries: status %d after %v, want 200 after 0s", w.Code, time.Since(start))
 		}
 		if got := a.waiting.Load(); got != maxWaiting {
-			t.Errorf("%d waiting, want %d", got, maxWaiting)
+			t.Errorf("%d blocking queries, want %d", got, maxWaiting)
 		}
 		a.waiting.Store(0)
 
@@ -413,12 +413,12 @@ func TestBlockingQueriesEndEarly(t *testing.T) {
 		time.Sleep(time.Second)
 		stop()
 		if w := <-answered; w.Code != 200 {
-			t.Errorf("when stopping: %d", w.Code)
+			t.Errorf("at shutdown: status %d, want 200", w.Code)
 		}
 	})
 }
 
-func TestReadyz(t *testing.T) {
+func TestReadyzListsEachCheck(t *testing.T) {
 	a, h := newTestAPI(testkit.NewRegistry())
 	a.member = fakeMember{checks: []replica.Check{{Name: "raft"}, {Name: "leader", Err: errors.New("none known")}, {Name: "applied"}}}
 	w := testkit.Request(h, "GET /readyz")
@@ -426,39 +426,38 @@ func TestReadyz(t *testing.T) {
 		t.Errorf("got %d %q, want 503 %q", w.Code, w.Body, want)
 	}
 	if w := testkit.Request(h, "GET /livez"); w.Code != 200 {
-		t.Errorf("/livez: got %d", w.Code)
+		t.Errorf("/livez: got %d, want 200", w.Code)
 	}
 	a.member, a.full = fakeMember{checks: []replica.Check{{Name: "raft"}}}, func() bool { return true }
 	if w := testkit.Request(h, "GET /readyz"); w.Code != 200 || !strings.Contains(w.Body.String(), "--max-connections") {
-		t.Errorf("with all connections taken: got %d %q, want 200 and that it is so", w.Code, w.Body)
+		t.Errorf("at the connection limit: got %d %q, want 200 with a warning about --max-connections", w.Code, w.Body)
 	}
 }
 
-func TestPprof(t *testing.T) {
+func TestPprofRoutesRespond(t *testing.T) {
 	_, h := newTestAPI(testkit.NewRegistry())
 	for _, request := range []string{
 		"GET /debug/pprof", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol", "POST /debug/pprof/symbol",
 		"GET /debug/pprof/heap", "GET /debug/pprof/goroutine", "GET /debug/pprof/block", "GET /debug/pprof/threadcreate",
 	} {
 		if w := testkit.Request(h, request); w.Code != 200 || w.Body.Len() == 0 {
-			t.Errorf("%s: got %d with %d bytes", request, w.Code, w.Body.Len())
+			t.Errorf("%s: got %d with %d bytes, want 200 with a body", request, w.Code, w.Body.Len())
 		}
 	}
 }
 
-func TestMoreRoutes(t *testing.T) {
+func TestClusterRoutesAreTimed(t *testing.T) {
 	a, h := newTestAPI(testkit.NewRegistry())
 	a.member = fakeMember{transferErr: replica.Conflict("NOT_LEADER")}
 	if w := testkit.Request(h, "POST /cluster/transfer"); w.Code != 409 || w.Body.String() != testkit.ErrorBody("NOT_LEADER") {
-		t.Errorf("got %d %s", w.Code, w.Body)
+		t.Errorf("got %d %s, want 409 NOT_LEADER", w.Code, w.Body)
 	}
 	if got := testkit.Request(h, "GET /metrics").Body.String(); !strings.Contains(got, `nsqlookupd_http_request_duration_seconds_count{code="409",method="POST",route="/cluster/transfer"} 1`) {
-		t.Errorf("not among the metrics: %s", got)
+		t.Errorf("/metrics returned %s, want one timed request to /cluster/transfer", got)
 	}
 }
 
-// Bodies are dropped, whatever their size says.
-func TestBodies(t *testing.T) {
+func TestUnusedRequestBodyIsIgnoredUpToALimit(t *testing.T) {
 	_, h := newTestAPI(testkit.NewRegistry())
 	srv := httptest.NewServer(h)
 	defer srv.Close()
@@ -475,7 +474,7 @@ func TestBodies(t *testing.T) {
 	}
 }
 
-func TestMetrics(t *testing.T) {
+func TestMetricsReportTheRegistryRequestsAndRaft(t *testing.T) {
 	reg := testkit.NewRegistry()
 	fill(t, reg)
 	a, h := newTestAPI(reg)
@@ -503,15 +502,15 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	if strings.Contains(got, `route="/nodes"`) {
-		t.Error("a blocking query was timed")
+		t.Error("/metrics has a duration for /nodes, want none for a blocking query")
 	}
 	if t.Failed() {
 		t.Log(got)
 	}
 }
 
-func TestChangeOfUnknownOutcome(t *testing.T) {
+func TestMembershipChangeWithAnUnknownOutcomeIsReported(t *testing.T) {
 	if err := memberError(replica.ErrUnknown, "INVALID"); err != errUnknownOutcome {
-		t.Errorf("a client is told %v, want %v", err, errUnknownOutcome)
+		t.Errorf("the error is %v, want %v", err, errUnknownOutcome)
 	}
 }

@@ -19,7 +19,7 @@ func applyEach(r *fsm.Registry, mutations ...*fsmpb.Mutation) *fsm.Registry {
 	return r
 }
 
-func TestRestoreMergesNotes(t *testing.T) {
+func TestRestoreMergesTheAuditLogAndSilences(t *testing.T) {
 	type list = []*fsmpb.Mutation
 	events := func(prefix string, n int) (all list) {
 		for i := range n {
@@ -40,7 +40,7 @@ func TestRestoreMergesNotes(t *testing.T) {
 		skipped                  cluster.Skipped
 	}{
 		{name: "the target has entries of its own", backup: append(events("old", 6), absence("1", false)), target: events("new", 2), journal: 7, absent: 1},
-		{name: "the target has notices of its own", backup: list{notice("a"), notice("b")}, target: list{notice("c"), notice("b")}, notices: 1},
+		{name: "the target has silences of its own", backup: list{notice("a"), notice("b")}, target: list{notice("c"), notice("b")}, notices: 1},
 		{name: "newer state wins", backup: list{absence("1", true)}, target: list{absence("2", false)}, absent: 1, skipped: cluster.Skipped{Journal: 1}},
 		{name: "an interrupted restore continues", backup: list{absence("1", false), absence("2", true)}, target: list{absence("1", false)}, journal: 1},
 		{name: "old log indexes do not hide later entries", backup: list{absence("1/renewed/9000/9000", false)}, later: list{absence("2", true)}, journal: 1},
@@ -55,7 +55,7 @@ func TestRestoreMergesNotes(t *testing.T) {
 			backup, target := applyEach(fsm.New(), tt.backup...).View(), applyEach(fsm.New(), tt.target...)
 			plan := planRestore(target.View(), backup, true, fsm.CommandSet)
 			if plan.Journal != tt.journal || plan.Notices != tt.notices {
-				t.Errorf("restores %d entries and %d notices, want %d and %d", plan.Journal, plan.Notices, tt.journal, tt.notices)
+				t.Errorf("restores %d entries and %d silences, want %d and %d", plan.Journal, plan.Notices, tt.journal, tt.notices)
 			}
 			if plan.Skipped != tt.skipped {
 				t.Errorf("skips %+v, want %+v", plan.Skipped, tt.skipped)
@@ -65,10 +65,10 @@ func TestRestoreMergesNotes(t *testing.T) {
 				t.Errorf("absent: %v, want %d", absent, tt.absent)
 			}
 			if c, index := lastCopy(view, "owner"); index != 0 {
-				t.Errorf("the restore assigned a replica: %+v", c)
+				t.Errorf("the restore assigned the replica %+v, want none", c)
 			}
 			if again := planRestore(view, backup, true, fsm.CommandSet); len(again.mutations) > 0 {
-				t.Errorf("a second restore applies %v", again.mutations)
+				t.Errorf("a second restore applies %v, want nothing", again.mutations)
 			}
 		})
 	}

@@ -18,9 +18,8 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-// A backup brings back what was lost since, also from a member that has no leader, and in a
-// cluster that is new.
-func TestBackupAndRestore(t *testing.T) {
+// A member without a leader can also make a backup, and a new cluster can restore it.
+func TestRestoreAddsTheDataThatWasLostSinceTheBackup(t *testing.T) {
 	var whole, late string
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		h := c.Leader().API
@@ -29,7 +28,7 @@ func TestBackupAndRestore(t *testing.T) {
 			"/channel/pause?topic=orders&channel=billing", "/journal?id=1", "/journal?id=2", "/notices?id=disk",
 		} {
 			if w := testkit.Post(h, request, "{}"); w.Code != 200 {
-				t.Fatalf("%s: %d %s", request, w.Code, w.Body)
+				t.Fatalf("%s: %d %s, want 200", request, w.Code, w.Body)
 			}
 		}
 		whole = testkit.Request(h, "GET /cluster/backup").Body.String()
@@ -39,7 +38,7 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Helper()
 			r := new(cluster.Restored)
 			if w := testkit.Post(h, request, backup); w.Code != 200 || json.Unmarshal(w.Body.Bytes(), r) != nil {
-				t.Fatalf("%s: %d %s", request, w.Code, w.Body)
+				t.Fatalf("%s: %d %s, want 200", request, w.Code, w.Body)
 			}
 			return r
 		}
@@ -52,10 +51,10 @@ func TestBackupAndRestore(t *testing.T) {
 			}
 		}
 		if again := restored("/cluster/restore", whole); len(again.Topics)+len(again.Channels) != 0 {
-			t.Errorf("the same again brings back %+v", again)
+			t.Errorf("a second restore adds %+v, want nothing", again)
 		}
 		if w := testkit.Request(h, "GET /channels?topic=orders"); w.Body.String() != `{"channels":["billing"],"paused_channels":["billing"]}` {
-			t.Errorf("channels are %s", w.Body)
+			t.Errorf("the channels are %s, want the paused channel billing", w.Body)
 		}
 		for backup, want := range map[string]string{
 			"":                            "INVALID_BACKUP: the file is not an nsqlookupd backup",
@@ -69,7 +68,7 @@ func TestBackupAndRestore(t *testing.T) {
 		}
 
 		last, index := c.Followers()[0], c.Leader().View().Index()
-		c.Eventually(10*time.Second, "a follower knows all", func() bool { return last.View().Index() >= index })
+		c.Eventually(10*time.Second, "a follower has applied all entries", func() bool { return last.View().Index() >= index })
 		for _, id := range c.IDs {
 			if id != last.ID {
 				c.Kill(id)
@@ -79,18 +78,18 @@ func TestBackupAndRestore(t *testing.T) {
 		h = last.API
 		late = testkit.Request(h, "GET /cluster/backup").Body.String()
 		if !strings.Contains(late, `"consistent":false`) {
-			t.Errorf("without a leader the backup is %.500q", late)
+			t.Errorf("without a leader, the backup is %.500q; want it marked as not consistent", late)
 		}
 		if w := testkit.Post(h, "/cluster/restore", whole); w.Code != 503 || w.Body.String() != testkit.ErrorBody("NO_LEADER") {
-			t.Errorf("without a leader: %d %s", w.Code, w.Body)
+			t.Errorf("restore without a leader: %d %s, want 503 NO_LEADER", w.Code, w.Body)
 		}
 	})
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		h := c.Followers()[0].API
 		if w := testkit.Post(h, "/cluster/restore", late); w.Code != 409 || !strings.Contains(w.Body.String(), "BACKUP_OF_ANOTHER_CLUSTER") {
-			t.Errorf("another cluster's: %d %s", w.Code, w.Body)
+			t.Errorf("restore of another cluster's backup: %d %s, want 409 BACKUP_OF_ANOTHER_CLUSTER", w.Code, w.Body)
 		}
-		for _, request := range []string{"/channel/create?topic=orders&channel=billing", "/journal?id=1"} { // as a restore that was cut short
+		for _, request := range []string{"/channel/create?topic=orders&channel=billing", "/journal?id=1"} { // simulates an interrupted restore
 			c.Eventually(10*time.Second, request, func() bool { return testkit.Post(h, request, "{}").Code == 200 })
 		}
 		for _, want := range []string{

@@ -18,7 +18,7 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// bareHandler writes body with the headers that every JSON answer has.
+// bareHandler writes body with the headers of every JSON response.
 func bareHandler(body []byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -47,46 +47,46 @@ func fillMany(b *testing.B, nsqds, topics int) *testkit.Registry {
 }
 
 // BenchmarkLookup compares /lookup with a bare handler that writes the same
-// bytes: in memory, with allocations, and over loopback with 16 kept-alive
-// clients, against topics of three producers in a small and a large registry.
+// bytes, in memory and over loopback. Each topic has three producers, in a small and
+// a large registry.
 func BenchmarkLookup(b *testing.B) {
 	for _, topics := range []int{10, 10_000} {
 		reg := fillMany(b, 3, topics)
 		reg.Fresh.LastContact = 3 * time.Millisecond
-		_, ours := newTestAPI(reg)
-		compare(b, fmt.Sprintf("topics=%d", topics), ours, "/lookup?topic=topic7")
+		_, handler := newTestAPI(reg)
+		compare(b, fmt.Sprintf("topics=%d", topics), handler, "/lookup?topic=topic7")
 	}
 }
 
-// BenchmarkNodes does the same for /nodes, of 200 nsqds with 100 topics each.
+// BenchmarkNodes makes the same comparison for /nodes, with 200 nsqds of 100 topics each.
 func BenchmarkNodes(b *testing.B) {
-	_, ours := newTestAPI(fillMany(b, 200, 100))
-	compare(b, "nsqds=200", ours, "/nodes")
+	_, handler := newTestAPI(fillMany(b, 200, 100))
+	compare(b, "nsqds=200", handler, "/nodes")
 }
 
-// BenchmarkNodesAfterChange is what the first /nodes after a change costs.
+// BenchmarkNodesAfterChange measures the first /nodes request after a change.
 func BenchmarkNodesAfterChange(b *testing.B) {
 	reg := fillMany(b, 200, 100)
-	a, ours := newTestAPI(reg)
+	a, handler := newTestAPI(reg)
 	w := newDiscard()
 	r := httptest.NewRequest("GET", "/nodes", nil)
 	for b.Loop() {
 		a.nodes.newest.Store(nil)
-		ours.ServeHTTP(w, r)
+		handler.ServeHTTP(w, r)
 	}
 }
 
-func compare(b *testing.B, name string, ours http.Handler, target string) {
-	first := testkit.Request(ours, "GET "+target)
+func compare(b *testing.B, name string, handler http.Handler, target string) {
+	first := testkit.Request(handler, "GET "+target)
 	if first.Code != http.StatusOK {
-		b.Fatalf("%s: got %d %s", target, first.Code, first.Body)
+		b.Fatalf("%s: got %d %s, want 200", target, first.Code, first.Body)
 	}
 	for _, bb := range []struct {
 		name    string
 		handler http.Handler
 	}{
 		{"bare", bareHandler(first.Body.Bytes())},
-		{"ours", ours},
+		{"api", handler},
 	} {
 		b.Run(name+"/memory/"+bb.name, func(b *testing.B) {
 			w := newDiscard()
@@ -101,9 +101,8 @@ func compare(b *testing.B, name string, ours http.Handler, target string) {
 	}
 }
 
-// overLoopback asks with eight kept-alive clients per processor. They write a
-// prepared request and read as many bytes as the answer has, so that the
-// server is what is measured.
+// overLoopback sends requests from eight keep-alive clients per processor. They write a
+// prepared request and discard the response, so that the benchmark measures the server.
 func overLoopback(b *testing.B, h http.Handler, target string) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -122,13 +121,13 @@ func overLoopback(b *testing.B, h http.Handler, target string) {
 			return
 		}
 		defer conn.Close()
-		answers := bufio.NewReaderSize(conn, 64<<10)
+		responses := bufio.NewReaderSize(conn, 64<<10)
 		for pb.Next() {
 			if _, err := conn.Write(request); err != nil {
 				b.Error(err)
 				return
 			}
-			if err := skipAnswer(answers); err != nil {
+			if err := skipResponse(responses); err != nil {
 				b.Error(err)
 				return
 			}
@@ -136,8 +135,8 @@ func overLoopback(b *testing.B, h http.Handler, target string) {
 	})
 }
 
-// skipAnswer reads one answer, which has a Content-Length.
-func skipAnswer(r *bufio.Reader) error {
+// skipResponse reads one response, which must have a Content-Length.
+func skipResponse(r *bufio.Reader) error {
 	length := 0
 	for {
 		line, err := r.ReadSlice('\n')

@@ -9,16 +9,16 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-// A clusterAnswer is what a member says to a request about the cluster.
-type clusterAnswer struct {
+// A clusterResponse is a request to a /cluster route with its expected response.
+type clusterResponse struct {
 	request string
 	code    int
-	text    string // its beginning
+	text    string // a prefix of the body
 }
 
-func wantAnswers(t *testing.T, n *simcluster.Member, answers ...clusterAnswer) {
+func wantResponses(t *testing.T, n *simcluster.Member, responses ...clusterResponse) {
 	t.Helper()
-	for _, want := range answers {
+	for _, want := range responses {
 		w := testkit.Request(n.API, want.request)
 		if w.Code != want.code || !strings.HasPrefix(w.Body.String(), want.text) {
 			t.Errorf("%s at %s: %d %s, want %d %s", want.request, n.ID, w.Code, w.Body, want.code, want.text)
@@ -26,13 +26,13 @@ func wantAnswers(t *testing.T, n *simcluster.Member, answers ...clusterAnswer) {
 	}
 }
 
-func TestClusterRoutes(t *testing.T) {
+func TestClusterRoutesWorkOnLeaderAndFollower(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		c.Connect(0, testkit.IdentifyAs(0)).Exchange("REGISTER t\n", 1)
 		c.Start("n4")
 		leader, follower := c.Leader(), c.Followers()[0]
 		for _, n := range []*simcluster.Member{leader, follower} {
-			wantAnswers(t, n, []clusterAnswer{
+			wantResponses(t, n, []clusterResponse{
 				{"GET /cluster", 200, `{"cluster_id":`},
 				{"GET /cluster/dependents", 400, testkit.ErrorBody("MISSING_ARG_NODE")},
 				{"GET /cluster/dependents?node=n1", 200, `{"producers":["hosta:4151"]}`},
@@ -46,24 +46,24 @@ func TestClusterRoutes(t *testing.T) {
 				{"POST /cluster/snapshot", 200, `{"snapshot_index":`},
 			}...)
 		}
-		wantAnswers(t, follower, clusterAnswer{"POST /cluster/add?address=n4:4162", 200, `{"node":"n4"}`})
-		wantAnswers(t, follower, clusterAnswer{"POST /cluster/remove?node=n4", 200, ""})
+		wantResponses(t, follower, clusterResponse{"POST /cluster/add?address=n4:4162", 200, `{"node":"n4"}`})
+		wantResponses(t, follower, clusterResponse{"POST /cluster/remove?node=n4", 200, ""})
 	})
 }
 
-func TestClusterRoutesWithoutEnoughMembers(t *testing.T) {
+func TestMembershipChangesRequireAQuorum(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		dead, last := c.Followers()[0], c.Followers()[1]
 		c.Kill(dead.ID)
 		time.Sleep(5 * time.Second)
-		wantAnswers(t, last, clusterAnswer{"POST /cluster/remove?node=" + c.Leader().ID, 409, `{"message":"NO_QUORUM_LEFT`})
+		wantResponses(t, last, clusterResponse{"POST /cluster/remove?node=" + c.Leader().ID, 409, `{"message":"NO_QUORUM_LEFT`})
 		for _, id := range c.IDs {
 			if n := c.Members[id]; n.Up && n != last {
 				c.Kill(id)
 			}
 		}
 		time.Sleep(5 * time.Second)
-		wantAnswers(t, last, []clusterAnswer{
+		wantResponses(t, last, []clusterResponse{
 			{"POST /cluster/add?address=n4:4162", 503, testkit.ErrorBody("NO_LEADER")},
 			{"POST /cluster/transfer", 503, testkit.ErrorBody("NO_LEADER")},
 			{"POST /cluster/remove?node=" + dead.ID, 503, testkit.ErrorBody("NO_LEADER")},

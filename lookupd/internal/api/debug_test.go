@@ -13,14 +13,14 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-func TestDebug(t *testing.T) {
+func TestDebugListsRegistrationsWithTheirLastPing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		f := simcluster.NewFrontEnds(t, reg)
 		c := f.Identified(0)
 		c.Send("REGISTER t c\n")
 		identifiedAt := time.Now()
-		reg.Apply(t, fsm.OpenSession(77, testkit.Producer(1))) // whose connection is elsewhere
+		reg.Apply(t, fsm.OpenSession(77, testkit.Producer(1))) // not connected to this member
 		reg.Apply(t, fsm.Register(77, "t", ""))
 		reg.Apply(t, fsm.CreateChannel("t", "idle"))
 		time.Sleep(time.Minute)

@@ -14,8 +14,8 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// Whatever stands behind the question mark, the answer is one that the API
-// knows, in JSON, and the quick way to read it says what the slow one says.
+// For any query string, the response has an expected status and a JSON body. The fast path of
+// parseQuery agrees with net/url.
 func FuzzHTTPQuery(f *testing.F) {
 	for _, query := range []string{
 		"", "topic=t", "topic=%74&channel=c", "topic=*", "topic=t&node=hosta:4151", "topic=t;u", "topic=%zz", "topic==", "topic=t&topic=u",
@@ -30,7 +30,7 @@ func FuzzHTTPQuery(f *testing.F) {
 		a, h := newTestAPI(reg)
 		stopped, stop := context.WithCancel(context.Background())
 		stop()
-		a.stopping = stopped // so that blocking queries do not
+		a.stopping = stopped // blocking queries return immediately
 		for _, route := range []string{
 			"GET /lookup", "GET /topics", "GET /channels", "GET /nodes", "GET /debug",
 			"POST /topic/create", "POST /topic/delete", "POST /topic/tombstone", "POST /channel/create", "POST /channel/delete",
@@ -41,16 +41,16 @@ func FuzzHTTPQuery(f *testing.F) {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, r)
 			if !slices.Contains(known, w.Code) {
-				t.Errorf("%s: got %d %s", route, w.Code, w.Body)
+				t.Errorf("%s: got %d %s, want one of %v", route, w.Code, w.Body, known)
 			}
 			if w.Body.Len() > 0 && !json.Valid(w.Body.Bytes()) {
-				t.Errorf("%s: got %q", route, w.Body)
+				t.Errorf("%s: got %q, want JSON", route, w.Body)
 			}
 
 			got, err := parseQuery(r)
 			params, paramsErr := url.ParseQuery(query)
 			if (err == nil) != (paramsErr == nil) && paramsErr != nil {
-				t.Errorf("accepted what net/url refuses: %v", paramsErr)
+				t.Errorf("parseQuery accepted a query that net/url rejects: %v", paramsErr)
 			}
 			if err == nil && (got.topic != params.Get("topic") || got.hasTopic != params.Has("topic")) {
 				t.Errorf("topic %q, %v, want %q, %v", got.topic, got.hasTopic, params.Get("topic"), params.Has("topic"))
@@ -58,7 +58,7 @@ func FuzzHTTPQuery(f *testing.F) {
 		}
 		for _, topic := range reg.View().TopicNames() {
 			if !wire.ValidTopic(topic) {
-				t.Errorf("topic %q was created", topic)
+				t.Errorf("the invalid topic %q was created", topic)
 			}
 		}
 	})

@@ -51,8 +51,8 @@ func newTestAPI(reg *testkit.Registry) (*Server, http.Handler) {
 	return a, a.Router()
 }
 
-// fill registers what most tests ask about: nsqd a with t/c and t/b and u, nsqd
-// b with t, nsqd c with nothing, and a topic and a channel without producers.
+// fill creates the registry that most tests use: hosta has t/c, t/b and u, hostb has t, and hostc has
+// no topics. The topic empty and the channel v/w have no producers.
 func fill(t testing.TB, reg *testkit.Registry) {
 	for _, m := range []*fsmpb.Mutation{
 		fsm.OpenSession(1, testkit.Producer(0)), fsm.OpenSession(2, testkit.Producer(1)), fsm.OpenSession(3, testkit.Producer(2)),

@@ -11,13 +11,13 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-func TestJournalIsEveryMembers(t *testing.T) {
+func TestAuditLogIsReplicatedToEveryMember(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		c.Leader()
 		for i, id := range c.IDs {
-			c.Eventually(5*time.Second, id+" knows that all members can keep it", func() bool { return c.Members[id].CommandSet() == fsm.CommandSet })
+			c.Eventually(5*time.Second, id+" knows that all members support the audit log", func() bool { return c.Members[id].CommandSet() == fsm.CommandSet })
 			if w := testkit.RequestWithBody(c.Members[id].API, fmt.Sprintf("POST /journal?id=e%d", i), `{}`); w.Code != 200 {
-				t.Errorf("%s: %d %s", id, w.Code, w.Body)
+				t.Errorf("%s: %d %s, want 200", id, w.Code, w.Body)
 			}
 		}
 		for _, id := range c.IDs {

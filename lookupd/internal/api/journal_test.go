@@ -10,7 +10,7 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-func TestJournalAndNotices(t *testing.T) {
+func TestAuditLogAndSilenceRoutes(t *testing.T) {
 	long := func(size int) string { return `{"x":"` + strings.Repeat("x", size-len(`{"x":""}`)) + `"}` }
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
@@ -56,16 +56,15 @@ func TestJournalAndNotices(t *testing.T) {
 
 	reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
 	if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || w.Body.String() != testkit.ErrorBody("NO_LEADER") {
-		t.Errorf("without a leader: %d %s", w.Code, w.Body)
+		t.Errorf("without a leader: %d %s, want 503 NO_LEADER", w.Code, w.Body)
 	}
 	reg.Set(func(f *testkit.Registry) { f.Supported = 2 })
 	if w := testkit.RequestWithBody(h, "POST /journal?id=e4", `{}`); w.Code != 503 || !strings.Contains(w.Body.String(), "OLDER_MEMBER") {
-		t.Errorf("beside an older member: %d %s", w.Code, w.Body)
+		t.Errorf("with an older member: %d %s, want 503 OLDER_MEMBER", w.Code, w.Body)
 	}
 }
 
-// Who follows the journal hears of an entry, and of nothing else.
-func TestWaitForTheJournal(t *testing.T) {
+func TestBlockingAuditLogQueryReturnsOnlyForANewEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
@@ -76,7 +75,7 @@ func TestWaitForTheJournal(t *testing.T) {
 		synctest.Wait()
 		select {
 		case got := <-answered:
-			t.Fatalf("answered without a new entry: %s", got)
+			t.Fatalf("the query returned %s without a new entry, want it to wait", got)
 		default:
 		}
 		reg.Apply(t, fsm.Record("e2", []byte(`{}`)))

@@ -11,9 +11,9 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// What speaks for an nsqd, the strongest first: it is where the question comes from (which is
-// httptest's 192.0.2.1), in its zone, in its region; it has the topic.
-func TestLookupToWrite(t *testing.T) {
+// The criteria, strongest first, are the client's host (192.0.2.1 in httptest), its zone, its region,
+// and whether the nsqd has the topic. Names joined by "|" may come in any order.
+func TestPublisherLookupRanksNSQDsByDistanceAndTopic(t *testing.T) {
 	reg := testkit.NewRegistry()
 	at := func(serial uint64, name, ip, zone, region string) {
 		reg.Apply(t, fsm.OpenSession(serial, &fsmpb.Producer{BroadcastAddress: name, TcpPort: 4150, HttpPort: 4151, RemoteAddress: ip + ":50000", TopologyZone: zone, TopologyRegion: region}))
@@ -40,7 +40,7 @@ func TestLookupToWrite(t *testing.T) {
 		var answer cluster.Lookup
 		w := testkit.Request(h, "GET /lookup?"+query)
 		if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil || w.Code != 200 {
-			t.Fatalf("%s: %d %s", query, w.Code, w.Body)
+			t.Fatalf("%s: %d %s, want 200 with JSON", query, w.Code, w.Body)
 		}
 		place := 0
 		for _, equals := range strings.Fields(want) {
@@ -57,7 +57,7 @@ func TestLookupToWrite(t *testing.T) {
 					}
 				}
 				if len(kept) == len(left) {
-					t.Fatalf("%s: %s is at place %d of %+v, want %s", query, name, place, answer.Producers, want)
+					t.Fatalf("%s: %s is at position %d of %+v, want %s", query, name, place, answer.Producers, want)
 				}
 				left = kept
 			}

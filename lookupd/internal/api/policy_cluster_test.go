@@ -13,7 +13,7 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-func TestConcurrentPolicyChanges(t *testing.T) {
+func TestConcurrentPolicyChangesCreateNoCycleAndStarveNoMember(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		c.Net.Slow(time.Millisecond, 0)
 		var apis []http.Handler
@@ -42,7 +42,7 @@ func TestConcurrentPolicyChanges(t *testing.T) {
 			t.Errorf("%d policies and %d audit log entries, want %d: %v", set.Len(), len(view.Journal()), 2*triangles, err)
 		}
 
-		// A leader that changes policies without a break does not starve a follower.
+		// A leader that changes policies continuously does not starve a follower.
 		leader, follower := c.Leader().API, c.Followers()[0].API
 		done := make(chan struct{})
 		clients.Go(func() {

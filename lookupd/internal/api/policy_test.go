@@ -17,7 +17,7 @@ import (
 	"nsqraft/lookupd/replica"
 )
 
-func TestPolicyAPI(t *testing.T) {
+func TestPolicyRoutesValidateCommitAndAuditChanges(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	testkit.WantResponse(t, testkit.Request(h, "GET /policies"), 200, `{"revision":0,"policies":[]}`)
@@ -66,7 +66,7 @@ func TestPolicyAPI(t *testing.T) {
 	for _, n := range reg.View().Journal() {
 		var e policyEvent
 		if err := json.Unmarshal(n.Text, &e); err != nil || e.ID == 0 || e.Kind != "action" {
-			t.Errorf("audit log entry %s: %v", n.Text, err)
+			t.Errorf("audit log entry %s: %v; want an action with an ID", n.Text, err)
 		}
 		audit = append(audit, fmt.Sprint(e.Action, " ", e.Previous != nil, " ", e.Policy != nil, ": ", e.Text))
 	}
@@ -78,7 +78,7 @@ func TestPolicyAPI(t *testing.T) {
 		"set_policy true true: a client at 192.0.2.1 set policy a* to max-age=24h (was max-age=24h)",
 		"delete_policy true false: bob deleted policy a.dead (was exempt)",
 	}; !slices.Equal(audit, want) {
-		t.Errorf("the audit log is\n%s", strings.Join(audit, "\n"))
+		t.Errorf("the audit log is\n%s\nwant\n%s", strings.Join(audit, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -109,12 +109,12 @@ func TestLargestPolicyEventFitsTheAuditLog(t *testing.T) {
 	for _, char := range []string{`"`, "<", "\u2028"} {
 		c := policyChange{selector: p.Selector, next: &p, user: strings.Repeat(char, maxUser/len(char))}
 		if entry := newPolicyEvent(c, &p, strings.Repeat("\x01", 1000), strings.Repeat("f", 60), time.Now()).record().Entry; len(entry) > fsm.MaxEntry {
-			t.Errorf("a user name of %q makes an entry of %d bytes", char, len(entry))
+			t.Errorf("a user name of %q makes an entry of %d bytes, want at most %d", char, len(entry), fsm.MaxEntry)
 		}
 	}
 }
 
-func TestPlanRestoreOfPolicies(t *testing.T) {
+func TestRestoreAddsAllMissingPoliciesOrNone(t *testing.T) {
 	// viewOf returns a registry whose policies, "TOPIC" or "TOPIC>DEAD", were set at a time.
 	viewOf := func(changed int64, rules string) *fsm.View {
 		update := new(fsmpb.UpdatePolicies)
@@ -146,7 +146,7 @@ func TestPlanRestoreOfPolicies(t *testing.T) {
 	} {
 		plan := planRestore(tt.now, backup, tt.elsewhere, tt.commandSet)
 		if got := strings.Join(plan.Policies, " "); got != tt.restored || plan.Skipped.Policies != tt.skipped || len(plan.mutations) != min(1, len(got)) {
-			t.Errorf("%s: restores %q in %d mutations and skips %d", tt.name, got, len(plan.mutations), plan.Skipped.Policies)
+			t.Errorf("%s: restores %q in %d mutations and skips %d; want %q in at most one, and %d skipped", tt.name, got, len(plan.mutations), plan.Skipped.Policies, tt.restored, tt.skipped)
 		}
 	}
 }

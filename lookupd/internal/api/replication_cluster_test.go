@@ -12,7 +12,7 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-func TestReplicationOnRealMembers(t *testing.T) {
+func TestReplicationRecordFromStartToFailoverAndRelease(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		for _, n := range c.Members {
 			c.Eventually(10*time.Second, "the command sets are known", func() bool { return n.CommandSet() >= commandset.Replication })
@@ -33,7 +33,7 @@ func TestReplicationOnRealMembers(t *testing.T) {
 		testkit.WantResponse(t, testkit.Request(one, "GET /replication/nodes"), 200,
 			`{"nodes":[{"id":"A","tcp_address":"a:4150","http_address":"a:4151","hostname":"","failure_domain":"rack","topology_zone":""}]}`)
 		if body := testkit.Request(one, "GET /nodes").Body.String() + testkit.Request(one, "GET /lookup?topic=t").Body.String(); strings.Contains(body, "rack") || strings.Contains(body, `"A"`) {
-			t.Errorf("lookups show the new fields: %s", body)
+			t.Errorf("lookups return %s, want no data directory ID or failure domain", body)
 		}
 
 		a.Close()
@@ -49,7 +49,7 @@ func TestReplicationOnRealMembers(t *testing.T) {
 		testkit.WantResponse(t, api.ProposeTo(two, replicaset.Proposal{Kind: replicaset.Release, Primary: api.PrimaryA, Epoch: 3, Member: api.ReplicaB}), 200, `"epoch":0`)
 		time.Sleep(time.Second)
 		if body := testkit.Request(two, "GET /cluster").Body.String(); strings.Contains(body, `"absent"`) {
-			t.Errorf("the absence outlives its completed failover: %s", body)
+			t.Errorf("after the completed failover, /cluster returns %s; want no absence", body)
 		}
 
 		c.Kill("n1")

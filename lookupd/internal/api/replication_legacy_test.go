@@ -38,7 +38,7 @@ func replicasOfAbsent(v *fsm.View, absent []cluster.Absence) []cluster.Copy {
 	return st.Kept
 }
 
-func TestLegacyRoutesAfterAnUpgrade(t *testing.T) {
+func TestLegacyRoutesRespectReplicationRecordsAndDataIDs(t *testing.T) {
 	type list = []*fsmpb.Mutation
 	record := func(state replicaset.State) *fsmpb.Mutation {
 		c := inSyncAB
@@ -62,7 +62,7 @@ func TestLegacyRoutesAfterAnUpgrade(t *testing.T) {
 		{"it can still fail over", list{old, record(replicaset.Degraded)}, take, 200, `"taken":true`},
 		{"an in-sync replica supersedes it", list{old, record(replicaset.InSync)}, get, 200, `"keeper":"b:4151"`},
 		{"an outdated withdrawal supersedes nothing", list{assign("a:4151", earlier), record(replicaset.Degraded)}, get, 404, "NO_COPIES"},
-		{"an upgraded keeper supersedes nothing", list{old, record(replicaset.Degraded), fsm.OpenSession(1, testkit.DataProducer("K", "k", "k1"))}, get, 404, "NO_COPIES"},
+		{"an upgraded replica supersedes nothing", list{old, record(replicaset.Degraded), fsm.OpenSession(1, testkit.DataProducer("K", "k", "k1"))}, get, 404, "NO_COPIES"},
 		{"the primary was rolled back", list{record(replicaset.InSync), assign("k:4151", later)}, get, 200, `"keeper":"k:4151"`},
 		{"the primary runs at another address", list{old, fsm.OpenSession(1, testkit.DataProducer("A", "x", "a2"))}, take, 409, "OWNER_REGISTERED"},
 		{"another nsqd runs at its address", list{old, fsm.OpenSession(1, testkit.DataProducer("N", "a", "n1"))}, take, 200, `"taken":true`},
@@ -80,14 +80,13 @@ func TestLegacyRoutesAfterAnUpgrade(t *testing.T) {
 	}
 }
 
-// One nsqd, and only the newest keeper, gets the messages of an nsqd that is gone.
-func TestCopiesAreTakenOnce(t *testing.T) {
+func TestLegacyFailoverGoesOnlyToTheLatestReplica(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	for _, step := range []struct {
 		request string
 		status  int
-		want    string // a part of the answer
+		want    string // a part of the response
 	}{
 		{"GET /copies?id=A", 404, "NO_COPIES"},
 		{"GET /copies", 400, "MISSING_ARG_ID"},
@@ -106,7 +105,7 @@ func TestCopiesAreTakenOnce(t *testing.T) {
 		{"POST /copies/take?id=A&keeper=k2:4151", 200, `"taken":true`},
 		{"POST /copies/take?id=A&keeper=k2:4151", 200, `"taken":true`},
 		{"GET /copies?id=A&consistent=true", 200, `"taken":true`},
-		{"POST /copies/keep?id=A&nsqd=a:4151&keeper=k1:4151", 200, `"keeper":"k1:4151"`}, // it is back
+		{"POST /copies/keep?id=A&nsqd=a:4151&keeper=k1:4151", 200, `"keeper":"k1:4151"`}, // the primary has returned
 		{"POST /copies/take?id=A&keeper=k2:4151", 409, "NOT_ITS_KEEPER"},
 	} {
 		if w := sendAsPrimary(t, reg, h, step.request); w.Code != step.status || !strings.Contains(w.Body.String(), step.want) {
@@ -115,44 +114,44 @@ func TestCopiesAreTakenOnce(t *testing.T) {
 	}
 }
 
-// An owner that is there delivers its messages itself; one is not whose place another has taken, or
-// that only has not been struck off yet.
-func TestCopiesOfWhoIsThereAreNotTaken(t *testing.T) {
+// A registered primary does not count as running if another nsqd has replaced it, if it has missed its
+// PINGs, or if its sessions are orphaned.
+func TestLegacyFailoverIsRejectedWhileThePrimaryRuns(t *testing.T) {
 	reg := testkit.NewRegistry()
 	a, h := newTestAPI(reg)
-	owner := testkit.Producer(0)
-	reg.Apply(t, fsm.OpenSession(1, owner))
-	nsqd := presence.Address(owner)
+	primary := testkit.Producer(0)
+	reg.Apply(t, fsm.OpenSession(1, primary))
+	nsqd := presence.Address(primary)
 	check := func(when, request string, status int) {
 		t.Helper()
 		if w := sendAsPrimary(t, reg, h, request); w.Code != status {
 			t.Errorf("%s: %s: %d %s, want %d", when, request, w.Code, w.Body, status)
 		}
 	}
-	check("at first", "POST /copies/keep?id=A&nsqd="+nsqd+"&keeper=k:4151", 200)
-	check("while it is there", "POST /copies/take?id=A&keeper=k:4151", 409)
-	check("when it asks for that itself", "POST /copies/take?id=A&keeper=k:4151&asked=true", 200)
-	check("then", "POST /copies/keep?id=A&nsqd="+nsqd+"&keeper=k:4151", 200)
-	check("from a copy of its data path", "POST /copies/keep?id=A&nsqd=copy:4151&keeper=k2:4151", 409)
-	check("when another has come with an empty disk", "POST /copies/keep?id=B&nsqd="+nsqd+"&keeper=k:4151", 200)
-	check("then", "POST /copies/take?id=A&keeper=k:4151", 200)
-	check("while the other is there", "POST /copies/take?id=B&keeper=k:4151", 409)
+	check("first assignment", "POST /copies/keep?id=A&nsqd="+nsqd+"&keeper=k:4151", 200)
+	check("primary is running", "POST /copies/take?id=A&keeper=k:4151", 409)
+	check("primary requests the failover", "POST /copies/take?id=A&keeper=k:4151&asked=true", 200)
+	check("assignment after the failover", "POST /copies/keep?id=A&nsqd="+nsqd+"&keeper=k:4151", 200)
+	check("cloned data directory", "POST /copies/keep?id=A&nsqd=copy:4151&keeper=k2:4151", 409)
+	check("new nsqd with an empty disk", "POST /copies/keep?id=B&nsqd="+nsqd+"&keeper=k:4151", 200)
+	check("primary was replaced", "POST /copies/take?id=A&keeper=k:4151", 200)
+	check("new nsqd is running", "POST /copies/take?id=B&keeper=k:4151", 409)
 
-	pings, id := a.sessions.(fakeSessions), reg.View().Producer(fsm.ProducerID(owner)).Sessions()[0]
+	pings, id := a.sessions.(fakeSessions), reg.View().Producer(fsm.ProducerID(primary)).Sessions()[0]
 	pings[id] = time.Now().UnixNano()
-	check("while it sends PINGs", "POST /copies/take?id=B&keeper=k:4151", 409)
+	check("primary sends PINGs", "POST /copies/take?id=B&keeper=k:4151", 409)
 	pings[id] = time.Now().Add(-liveness.MissedPings - time.Second).UnixNano()
-	check("when it is silent", "POST /copies/take?id=B&keeper=k:4151", 200)
+	check("primary has missed its PINGs", "POST /copies/take?id=B&keeper=k:4151", 200)
 
 	pings[id] = time.Now().UnixNano()
-	check("when it is back", "POST /copies/keep?id=C&nsqd="+nsqd+"&keeper=k:4151", 200)
-	check("then", "POST /copies/take?id=C&keeper=k:4151", 409)
+	check("primary has returned", "POST /copies/keep?id=C&nsqd="+nsqd+"&keeper=k:4151", 200)
+	check("primary is running again", "POST /copies/take?id=C&keeper=k:4151", 409)
 	reg.Apply(t, fsm.OrphanNode("n1", 1, 1))
-	check("when its only nsqlookupd is gone too", "POST /copies/take?id=C&keeper=k:4151", 200)
+	check("primary's only member has failed", "POST /copies/take?id=C&keeper=k:4151", 200)
 }
 
-// What an nsqd had that lost its disk is delivered, also once another one at its address has been lost too.
-func TestCopiesOfWhoWasReplacedTwice(t *testing.T) {
+// The messages of a primary that lost its disk are delivered even if its successor is lost too.
+func TestLegacyPrimaryStaysReplacedAfterItsSuccessorFails(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	for _, step := range []struct{ request, want string }{
@@ -172,9 +171,9 @@ func TestCopiesOfWhoWasReplacedTwice(t *testing.T) {
 	}
 }
 
-// Nobody has copies of what an nsqd had that has gone back to --copies=1: it said so as its own keeper. A
-// keeper that is gone too still has them.
-func TestWhoKeepsCopiesOfAnAbsentNSQD(t *testing.T) {
+// An nsqd that has returned to --copies=1 records itself as its replica, and so has none. A replica
+// that is not registered still counts.
+func TestStatusNamesTheLegacyReplicaOfAnAbsentNSQD(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	absent := []cluster.Absence{{NSQD: "a:4151"}}
@@ -183,16 +182,16 @@ func TestWhoKeepsCopiesOfAnAbsentNSQD(t *testing.T) {
 		kept   int
 	}{{"k:4151", 1}, {"a:4151", 0}, {"k:4151", 1}} {
 		if w := sendAsPrimary(t, reg, h, "POST /copies/keep?id=A&nsqd=a:4151&keeper="+step.keeper); w.Code != 200 {
-			t.Fatalf("%d %s", w.Code, w.Body)
+			t.Fatalf("got %d %s, want 200", w.Code, w.Body)
 		}
 		if kept := replicasOfAbsent(reg.View(), absent); len(kept) != step.kept {
-			t.Errorf("with keeper %s: copies at %v, want %d", step.keeper, kept, step.kept)
+			t.Errorf("with the assignment to %s: replicas %v, want %d", step.keeper, kept, step.kept)
 		}
 	}
 }
 
-// An nsqd that goes soon after it took over may not have got to deliver everything.
-func TestWhoWentWhileItTookOver(t *testing.T) {
+// A replica that disappears soon after a failover may not have imported all messages.
+func TestLegacyFailoverIsIncompleteIfTheReplicaDisappearsSoonAfter(t *testing.T) {
 	for after, want := range map[time.Duration]int{time.Second: 1, time.Hour: 0} {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
@@ -200,11 +199,11 @@ func TestWhoWentWhileItTookOver(t *testing.T) {
 		absent := []cluster.Absence{{NSQD: "a:4151", Since: now.Add(-time.Minute)}, {NSQD: "k:4151", Since: now.Add(after)}}
 		for _, request := range []string{"POST /copies/keep?id=A&nsqd=a:4151&keeper=k:4151", "POST /copies/take?id=A&keeper=k:4151"} {
 			if w := sendAsPrimary(t, reg, h, request); w.Code != 200 {
-				t.Fatalf("%d %s", w.Code, w.Body)
+				t.Fatalf("got %d %s, want 200", w.Code, w.Body)
 			}
 		}
 		if kept := replicasOfAbsent(reg.View(), absent[:1]); len(kept) != 0 {
-			t.Errorf("while it delivers: copies at %v", kept)
+			t.Errorf("while the replica delivers: replicas %v, want none", kept)
 		}
 		for _, a := range absent {
 			text, err := json.Marshal(a)
@@ -214,14 +213,13 @@ func TestWhoWentWhileItTookOver(t *testing.T) {
 			reg.Apply(t, fsm.Record(cluster.AbsencePrefix+a.NSQD+"/1", text))
 		}
 		if kept := replicasOfAbsent(reg.View(), absent); len(kept) != want {
-			t.Errorf("gone %v after it: copies at %v, want %d", after, kept, want)
+			t.Errorf("replica absent %v after the failover: replicas %v, want %d", after, kept, want)
 		}
 	}
 }
 
-// Who has copies is known for as long as it may matter, however much else is noted meanwhile; also what was
-// said while an older member was there.
-func TestCopiesAreNotForgotten(t *testing.T) {
+// This includes the assignments that were first recorded in the audit log because of an older member.
+func TestLegacyAssignmentsSurviveAuditLogEviction(t *testing.T) {
 	reg := testkit.NewRegistry()
 	_, h := newTestAPI(reg)
 	check := func(request, want string) {
@@ -237,18 +235,18 @@ func TestCopiesAreNotForgotten(t *testing.T) {
 	reg.Set(func(f *testkit.Registry) { f.Supported = fsm.CommandSet })
 	check("GET /copies?id=OLD", `"keeper":"k1:4151"`)
 	check("GET /copies?id=GONE", `"taken":true`)
-	for range 2 { // its nsqd says so again and again
+	for range 2 { // primaries repeat this request
 		check("POST /copies/keep?id=OLD&nsqd=a:4151&keeper=k1:4151", `"keeper":"k1:4151"`)
 		check("POST /copies/keep?id=NEW&nsqd=c:4151&keeper=k1:4151", `"keeper":"k1:4151"`)
 	}
 	if n := len(slices.Collect(reg.View().Copies())); n != 2 {
-		t.Errorf("%d are known by the new kind, want 2", n)
+		t.Errorf("%d assignments are typed records, want 2", n)
 	}
 	reg.Apply(t, fsm.OpenSession(1, testkit.DataProducer("", "c", "")))
 	index := reg.View().Index()
 	check("POST /copies/keep?id=NEW&nsqd=c:4151&keeper=k1:4151", `"keeper":"k1:4151"`)
 	if reg.View().Index() != index {
-		t.Error("what is known is written again")
+		t.Errorf("the index after a repeated assignment is %d, want %d", reg.View().Index(), index)
 	}
 	for i := range 2000 {
 		reg.Apply(t, fsm.Record(fmt.Sprint(i), []byte("{}")))

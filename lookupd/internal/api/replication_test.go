@@ -119,7 +119,7 @@ func TestReplicationRecordsAreCapped(t *testing.T) {
 	testkit.WantResponse(t, proposeTo(h, replicaset.Proposal{Kind: replicaset.Report, Primary: replicaset.Member{ID: "7"}, Epoch: 1, Member: replicaB}), 200, `"epoch":2`)
 }
 
-func TestRestoreOfReplicationState(t *testing.T) {
+func TestRestoreMergesReplicationRecordsAndIncidents(t *testing.T) {
 	type list = []*fsmpb.Mutation
 	record := func(epoch uint64, created int64) *fsmpb.Mutation {
 		return stored.Mutation("A", 0, replicaset.Config{Primary: primaryA, Epoch: epoch, Created: time.Unix(created, 0)})
@@ -152,7 +152,7 @@ func TestRestoreOfReplicationState(t *testing.T) {
 			t.Errorf("%s: epoch %d, absent %v, skipped %+v; want %d, %d, %+v", tt.name, epoch, st.Absent, plan.Skipped, tt.epoch, tt.absent, tt.skipped)
 		}
 		if again := planRestore(view, backup, !tt.sameCluster, fsm.CommandSet); len(again.mutations) > 0 || len(view.Journal()) != len(backup.Journal()) {
-			t.Errorf("%s: a second restore applies %v; audit log: %v", tt.name, again.mutations, view.Journal())
+			t.Errorf("%s: a second restore applies %v, and the audit log is %v; want nothing, and the backup's entries", tt.name, again.mutations, view.Journal())
 		}
 	}
 }

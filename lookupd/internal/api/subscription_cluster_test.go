@@ -39,7 +39,7 @@ func TestRestartedMemberServesSubscribersBeforeItIsReady(t *testing.T) {
 		io.WriteString(conn, "GET /subscription HTTP/1.1\r\nHost: api\r\nConnection: Upgrade\r\nUpgrade: nsq-subscription/1\r\n\r\n")
 		in := bufio.NewReader(conn)
 		if resp, err := http.ReadResponse(in, nil); err != nil || resp.Header.Get("X-Nsq-Starting") != "true" {
-			t.Fatalf("upgrade: %v, %v", resp, err)
+			t.Fatalf("upgrade: %v, %v; want X-Nsq-Starting: true", resp, err)
 		}
 		s := testkit.NewSubscription(t, conn, in)
 		s.Send(`{"add":["t"]}`)

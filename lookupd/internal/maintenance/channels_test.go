@@ -90,7 +90,7 @@ func TestDurableChannelsOutliveTheirEphemeralTopic(t *testing.T) {
 		d.WantChannels(topic, "c")
 		d.WantChannels("*", "c")
 		if got := testkit.Request(d, "GET /topics").Body.String(); got != `{"topics":[]}` {
-			t.Errorf("/topics returned %s", got)
+			t.Errorf("/topics returned %s, want no topics", got)
 		}
 		sweepFor(t, f, maintenance.ChannelRetention+maintenance.SweepInterval)
 		d.WantChannels(topic, "")

@@ -13,7 +13,7 @@ import (
 )
 
 // The net effect of a sequence must leave a session with the same registrations as the sequence.
-func TestNetEffect(t *testing.T) {
+func TestNetEffectEqualsTheSequenceOfChanges(t *testing.T) {
 	id := fsm.SessionID{Node: "n1", Epoch: 1, Serial: 1}
 	registered := func(f *fsm.Fork) (names []name) {
 		for topic, channel := range f.View().Registered(id) {

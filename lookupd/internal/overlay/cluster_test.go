@@ -18,7 +18,7 @@ import (
 
 var overlaySeeds = flag.Int("overlay-seeds", 6, "number of random histories in TestOverlayInvariants")
 
-func TestDiscoveryWithOneMember(t *testing.T) {
+func TestDiscoveryContinuesWithoutAQuorum(t *testing.T) {
 	for _, tt := range []struct{ leader, partitioned bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
@@ -33,7 +33,7 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				if d.Uncommitted() {
-					t.Fatal("a healthy member marks its answers")
+					t.Fatal("a healthy member sets X-Nsq-Uncommitted, want no such header")
 				}
 				if tt.partitioned {
 					c.Net.Isolate(n.ID)
@@ -44,7 +44,7 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 
 				for _, command := range []string{"REGISTER new c\n", "UNREGISTER dropped\n", "REGISTER t a\n"} {
 					if got := old[n.ID].Command(command); got != "PENDING" {
-						t.Fatalf("%q is answered with %q", command, got)
+						t.Fatalf("the reply to %q is %q, want PENDING", command, got)
 					}
 				}
 				d.WantHosts("new", "old")
@@ -58,12 +58,12 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 				d.WantHosts("t", "old started")
 				d.WantHosts("any&access=w", "old started")
 				if got := started.Command("PING draining\n") + " " + old[n.ID].Command("PING\n"); got != "PENDING OK" {
-					t.Errorf("the answers to PING with and without accepts_pending are %q", got)
+					t.Errorf("the replies to PING with and without accepts_pending are %q, want PENDING and OK", got)
 				}
 				d.WantHosts("any&access=w", "old")
 				d.WantHosts("t&consistent=true", "503")
 				if code := testkit.Request(d, "POST /topic/create?topic=x").Code; code != 503 || !d.Uncommitted() || n.View().Hash() != hash {
-					t.Fatalf("without a quorum: mutation %d, marked %v, FSM changed %v", code, d.Uncommitted(), n.View().Hash() != hash)
+					t.Fatalf("without a quorum: write status %d, marked uncommitted %v, FSM changed %v; want 503, true, false", code, d.Uncommitted(), n.View().Hash() != hash)
 				}
 
 				c.RestoreQuorum()
@@ -76,7 +76,7 @@ func TestDiscoveryWithOneMember(t *testing.T) {
 					d.WantHosts("any&access=w", "old")
 				}
 				if got := started.Command("REGISTER later\n"); got != "OK" || d.Uncommitted() {
-					t.Errorf("with a quorum: answer %q, marked %v", got, d.Uncommitted())
+					t.Errorf("with a quorum: reply %q, marked uncommitted %v; want OK, false", got, d.Uncommitted())
 				}
 			})
 		})
@@ -93,13 +93,13 @@ func TestReturningMemberListsPendingNSQDs(t *testing.T) {
 			n.NSQD(topic, simcluster.UpstreamNSQD, topic)
 			c.Start("n2")
 			d := c.Members["n2"].API
-			c.Eventually(10*time.Second, "n2 answers", func() bool { return d.Hosts(topic) != "503" })
+			c.Eventually(10*time.Second, "n2 serves lookups", func() bool { return d.Hosts(topic) != "503" })
 			d.WantHosts(topic, topic)
 		}
 	})
 }
 
-func TestPartitionLongerThanSessionGrace(t *testing.T) {
+func TestExpiredSessionsAreRestoredAfterALongPartition(t *testing.T) {
 	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 		n := c.Followers()[0]
 		idle, busy := n.NSQD("idle", simcluster.UpstreamNSQD, "t c", "deleted"), n.NSQD("busy", simcluster.UpstreamNSQD, "t", "dropped")
@@ -117,7 +117,7 @@ func TestPartitionLongerThanSessionGrace(t *testing.T) {
 
 		c.Net.Heal()
 		n.API.WantHostsFor(5*time.Second, "t", "busy idle")
-		majority.WantHosts("t&consistent=true", "") // neither has shown a sign of life yet
+		majority.WantHosts("t&consistent=true", "") // neither nsqd has sent a command since
 		idle.Command("PING\n")
 		busy.Command("PING\n")
 		n.API.WantHostsFor(time.Second, "t", "busy idle")
@@ -125,17 +125,17 @@ func TestPartitionLongerThanSessionGrace(t *testing.T) {
 		majority.WantHosts("dropped", "")
 		majority.WantHosts("deleted", "")
 		if got := idle.Command("REGISTER u\n"); got != "OK" {
-			t.Errorf("the restored session is answered with %q", got)
+			t.Errorf("the reply on the restored session is %q, want OK", got)
 		}
 	})
 }
 
-func TestLastMemberRestarts(t *testing.T) {
+func TestRestartWithoutAQuorumListsNSQDsUntilTheirReconnectTimeExpires(t *testing.T) {
 	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 		for _, n := range c.Members {
 			n.NSQD("back", simcluster.CurrentNSQD, "t", "dropped")
 			n.NSQD("dead", simcluster.CurrentNSQD, "t")
-			n.NSQD("stock", simcluster.UpstreamNSQD, "t")
+			n.NSQD("upstream", simcluster.UpstreamNSQD, "t")
 		}
 		c.Members["n2"].NSQD("elsewhere", simcluster.CurrentNSQD, "t")
 		time.Sleep(time.Second)
@@ -146,12 +146,12 @@ func TestLastMemberRestarts(t *testing.T) {
 		back := n.NSQD("back", simcluster.CurrentNSQD, "t", "new")
 		n.AwaitReady(time.Minute)
 		d := n.API
-		d.WantHosts("t", "back elsewhere stock") // an upstream nsqd takes up to 30 s to reconnect
+		d.WantHosts("t", "back elsewhere upstream") // an upstream nsqd takes up to 30 s to reconnect
 		d.WantHosts("new", "back")
 		d.WantHosts("dropped", "")
 		back.Close()
 		time.Sleep(time.Second)
-		d.WantHosts("t", "elsewhere stock")
+		d.WantHosts("t", "elsewhere upstream")
 		time.Sleep(40 * time.Second)
 		d.WantHosts("t", "elsewhere")
 	})
@@ -183,20 +183,20 @@ func TestOverlayIsBounded(t *testing.T) {
 			n.NSQD("crashing", simcluster.UpstreamNSQD, "t").Close()
 		}
 		if o.Len() > 5 {
-			t.Errorf("churn left %d entries", o.Len())
+			t.Errorf("churn left %d entries, want at most 5", o.Len())
 		}
 		for i := 0; i <= simcluster.OverlayLimit && !conn.Closed(); i++ {
 			conn.Send(fmt.Sprintf("REGISTER t c%d\n", i))
 		}
 		if !conn.Closed() || o.Len() != simcluster.OverlayLimit {
-			t.Errorf("beyond the limit: closed %v, %d entries", conn.Closed(), o.Len())
+			t.Errorf("beyond the limit: closed %v, %d entries; want true, %d", conn.Closed(), o.Len(), simcluster.OverlayLimit)
 		}
 		n.API.WantHostsFor(5*time.Second, "t", "a")
 	})
 }
 
 // The nsqds of 0.1.0 to 0.4.0 reconnect when they read PENDING.
-func TestReleasedNSQDStaysListed(t *testing.T) {
+func TestLegacyNSQDStaysListedWhileItReconnects(t *testing.T) {
 	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 		n := c.Members["n1"]
 		conn, d := n.NSQD("a", simcluster.LegacyNSQD, "t"), n.API
@@ -216,12 +216,12 @@ func TestReleasedNSQDStaysListed(t *testing.T) {
 }
 
 // TestOverlayInvariants compares one member with a model of an upstream nsqlookupd while the
-// quorum comes and goes:
+// quorum is repeatedly lost and restored:
 //
 //   - every command is answered within upstream's deadline;
 //   - default reads equal the model at once after PENDING, and within 1 s of any other change;
 //   - a command that was answered with OK is visible to a consistent read;
-//   - an unmarked answer is that of the FSM;
+//   - a response without X-Nsq-Uncommitted is that of the FSM;
 //   - with a quorum, the overlay empties and the FSM equals the model.
 func TestOverlayInvariants(t *testing.T) {
 	topics := []string{"t0", "t1", "t2", "t3"}
@@ -286,7 +286,7 @@ func TestOverlayInvariants(t *testing.T) {
 					c.Leader().API.WantHosts(topic+"&consistent=true", strings.Join(want, " "))
 				}
 				if d.Uncommitted() {
-					t.Error("the overlay is not empty")
+					t.Error("the overlay has entries after the quorum has returned, want none")
 				}
 			})
 		})
@@ -308,7 +308,7 @@ func TestOverlayEnablesTheLifeCycle(t *testing.T) {
 			c.Eventually(10*time.Second, "the overlay is committed", func() bool { return !n.Table.Uncommitted() })
 			c.Leader().API.WantChannels("t&consistent=true", "c")
 			if v := c.Leader().View(); !v.LifeCycleEnabled() || v.Topic("t").Declared("c") != 0 {
-				t.Errorf("disconnected %t: life cycle enabled %t, declared at %d", disconnects, v.LifeCycleEnabled(), v.Topic("t").Declared("c"))
+				t.Errorf("disconnected %t: life cycle enabled %t, declared at %d; want true, 0", disconnects, v.LifeCycleEnabled(), v.Topic("t").Declared("c"))
 			}
 		})
 	}
@@ -345,10 +345,10 @@ func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {
 				c.Net.Heal()
 				leader.API.WantHostsFor(liveness.MissedPings, "t", "")
 				if after := presence.Absences(leader.View(), time.Now()); len(after) != 1 || !after[0].Since.Equal(before[0].Since) {
-					t.Errorf("the absences changed from %+v to %+v", before, after)
+					t.Errorf("the absences are %+v, want the unchanged %+v", after, before)
 				}
 				if n.API.WantHosts("t", ""); !halfOpen.Closed() || n.Table.Uncommitted() {
-					t.Errorf("the silent connection is closed: %t, uncommitted changes: %t", halfOpen.Closed(), n.Table.Uncommitted())
+					t.Errorf("the silent connection is closed: %t, uncommitted changes: %t; want true, false", halfOpen.Closed(), n.Table.Uncommitted())
 				}
 			})
 		})

@@ -82,7 +82,7 @@ func TestRemovalDoesNotRebuildTheMergedView(t *testing.T) {
 	}
 }
 
-// BenchmarkShortLivedTopic registers and removes a topic beside 60,000 pending registrations, with a
+// BenchmarkShortLivedTopic registers and removes a topic while there are 60,000 pending registrations, with a
 // read after each step.
 func BenchmarkShortLivedTopic(b *testing.B) {
 	o := New(isolatedMember{view: fsm.New().View()}, Config{Limit: DefaultLimit})

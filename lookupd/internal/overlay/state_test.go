@@ -43,7 +43,7 @@ func TestStateWaitsForTheCommandSet(t *testing.T) {
 			}
 			member.commandSet = 1
 			if got := commit(); len(got) > 0 || s.Backlogged() {
-				t.Fatalf("with command set 1: committed %v, backlogged %t", got, s.Backlogged())
+				t.Fatalf("with command set 1: committed %v, backlogged %t; want nothing, false", got, s.Backlogged())
 			}
 			member.commandSet = fsm.CommandSet
 			want := tt.states[len(tt.states)-1]
@@ -51,7 +51,7 @@ func TestStateWaitsForTheCommandSet(t *testing.T) {
 				t.Fatalf("committed %v, want the state %q", got, want)
 			}
 			if got := commit(); len(got) > 0 || s.Backlogged() {
-				t.Errorf("afterwards: committed %v, backlogged %t", got, s.Backlogged())
+				t.Errorf("afterwards: committed %v, backlogged %t; want nothing, false", got, s.Backlogged())
 			}
 		})
 	}

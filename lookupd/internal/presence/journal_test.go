@@ -11,26 +11,25 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// An entry that is written anew does not undo what was said of its nsqd since.
-func TestRenewalsAreNoNews(t *testing.T) {
+func TestRenewalDoesNotOverrideALaterEntry(t *testing.T) {
 	r, index := fsm.New(), uint64(0)
-	say := func(m *fsmpb.Mutation) {
+	commit := func(m *fsmpb.Mutation) {
 		index++
 		r.Apply(index, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{m}})
 	}
 	absence := func(id string, over bool) {
 		text, _ := json.Marshal(cluster.Absence{NSQD: "a:4151", Since: time.Now(), Over: over})
-		say(fsm.Record(cluster.AbsencePrefix+id, text))
+		commit(fsm.Record(cluster.AbsencePrefix+id, text))
 	}
 	fill := func() {
 		for range 1100 {
-			say(fsm.Record(strconv.FormatUint(index, 10), []byte("{}")))
+			commit(fsm.Record(strconv.FormatUint(index, 10), []byte("{}")))
 		}
 	}
-	missed := func(want int) {
+	wantAbsent := func(want int) {
 		t.Helper()
 		if got := Absences(r.View(), time.Now()); len(got) != want {
-			t.Errorf("%v are missed, want %d", got, want)
+			t.Errorf("the absences are %v, want %d", got, want)
 		}
 	}
 	absence("a:4151/1", false)
@@ -40,22 +39,22 @@ func TestRenewalsAreNoNews(t *testing.T) {
 		if len(renewals) != 1 {
 			t.Fatalf("%d renewals, want 1: %v", len(renewals), renewals)
 		}
-		for range 3 { // each member says it
-			say(renewals[0])
+		for range 3 { // each member proposes the renewal
+			commit(renewals[0])
 		}
-		missed(1)
+		wantAbsent(1)
 	}
 	fill()
 	late := Renewals(r.View(), time.Now())
 	absence("a:4151/1/over", true)
-	say(late[0])
-	missed(0)
+	commit(late[0])
+	wantAbsent(0)
 	absence("a:4151/2", false)
-	missed(1)
+	wantAbsent(1)
 }
 
-// Another nsqd delivers what one had when it was taken over, not what came once that was back.
-func TestTakenBeforeItWentAgain(t *testing.T) {
+// A failover covers the messages of its time, and not those that the primary received after its return.
+func TestFailoverDoesNotCoverALaterAbsence(t *testing.T) {
 	r, index, now := fsm.New(), uint64(0), time.Now()
 	for _, step := range []struct {
 		id             string
@@ -74,28 +73,28 @@ func TestTakenBeforeItWentAgain(t *testing.T) {
 		r.Apply(index, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{fsm.Record(step.id, text)}})
 		st := statusOf(r.View(), now)
 		if got, returned := st.Taken, st.Returned; len(got) != step.want || len(returned) != step.returned {
-			t.Errorf("after %s: %v, want %d; returned %v, want %d", step.id, got, step.want, returned, step.returned)
+			t.Errorf("after %s: failovers %v, want %d; returned %v, want %d", step.id, got, step.want, returned, step.returned)
 		}
 	}
 }
 
-// One whose messages another delivers is missed for a day, and not longer: unless that one went before it had
-// them all. However much else is noted, that is known.
-func TestForHowLongWhoWasTakenOverIsMissed(t *testing.T) {
+// A primary stays absent for one day after its failover, or longer if the replica disappeared before it
+// had imported all messages. Audit log eviction does not affect this.
+func TestAbsenceExpiresADayAfterACompleteFailover(t *testing.T) {
 	now := time.Now()
 	for _, tt := range []struct {
-		name       string
-		ago        time.Duration // since it was taken over
-		keeperGone time.Duration // after that; 0: it is there
-		want       int           // absent, with the keeper
+		name        string
+		ago         time.Duration // since the failover
+		replicaGone time.Duration // after the failover; 0: it is registered
+		want        int           // absences, including the replica's
 	}{
-		{"since an hour", time.Hour, 0, 1},
-		{"since two days", 48 * time.Hour, 0, 0},
-		{"since two days, and the keeper went soon after", 48 * time.Hour, time.Second, 2},
-		{"since two days, and the keeper went a day later", 48 * time.Hour, 24 * time.Hour, 1},
+		{"an hour ago", time.Hour, 0, 1},
+		{"two days ago", 48 * time.Hour, 0, 0},
+		{"two days ago, and the replica disappeared a second later", 48 * time.Hour, time.Second, 2},
+		{"two days ago, and the replica disappeared a day later", 48 * time.Hour, 24 * time.Hour, 1},
 	} {
 		r, index := fsm.New(), uint64(0)
-		say := func(m *fsmpb.Mutation) {
+		commit := func(m *fsmpb.Mutation) {
 			index++
 			r.Apply(index, 1, &fsmpb.Batch{Writer: "n1", Epoch: 1, Sequence: index, Mutations: []*fsmpb.Mutation{m}})
 		}
@@ -104,26 +103,26 @@ func TestForHowLongWhoWasTakenOverIsMissed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			say(fsm.Record(id, text))
+			commit(fsm.Record(id, text))
 		}
 		at := now.Add(-tt.ago)
 		note(cluster.CopyPrefix+"A/1/taken", cluster.Copy{ID: "A", NSQD: "a:4151", Keeper: "b:4151", Since: at, Taken: true})
-		note(cluster.AbsencePrefix+"a:4151/1", cluster.Absence{NSQD: "a:4151", Since: at.Add(-time.Second)}) // it is noted after 5 s
-		if tt.keeperGone > 0 {
-			note(cluster.AbsencePrefix+"b:4151/1", cluster.Absence{NSQD: "b:4151", Since: at.Add(tt.keeperGone)})
+		note(cluster.AbsencePrefix+"a:4151/1", cluster.Absence{NSQD: "a:4151", Since: at.Add(-time.Second)}) // recorded after the failover, because an absence takes 5 s
+		if tt.replicaGone > 0 {
+			note(cluster.AbsencePrefix+"b:4151/1", cluster.Absence{NSQD: "b:4151", Since: at.Add(tt.replicaGone)})
 		} else {
-			say(fsm.OpenSession(1, nsqd("", "b")))
+			commit(fsm.OpenSession(1, nsqd("", "b")))
 		}
 		for i := range 5000 {
 			if i%100 == 0 {
 				for _, m := range Renewals(r.View(), now) {
-					say(m)
+					commit(m)
 				}
 			}
-			say(fsm.Record(strconv.Itoa(i), []byte("{}")))
+			commit(fsm.Record(strconv.Itoa(i), []byte("{}")))
 		}
 		if got := statusOf(r.View(), now).Absent; len(got) != tt.want {
-			t.Errorf("%s: %v are missed, want %d", tt.name, got, tt.want)
+			t.Errorf("%s: the absences are %v, want %d", tt.name, got, tt.want)
 		}
 	}
 }

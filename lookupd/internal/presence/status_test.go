@@ -64,7 +64,7 @@ func record(state replicaset.State, at time.Time, f replicaset.Failover) *fsmpb.
 	return stored.Mutation("A", 0, c)
 }
 
-func TestStatus(t *testing.T) {
+func TestStatusReportsAbsencesLossesAndFailovers(t *testing.T) {
 	now := time.Now()
 	old := now.Add(-48 * time.Hour)
 	entry := func(id string, what any) *fsmpb.Mutation {
@@ -123,7 +123,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-func TestSweep(t *testing.T) {
+func TestSweepRemovesOnlyExpiredRecords(t *testing.T) {
 	now := time.Now()
 	old := now.Add(-replicaset.Retention - time.Hour)
 	set := record(replicaset.InSync, old, replicaset.Failover{})

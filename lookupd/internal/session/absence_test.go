@@ -16,15 +16,14 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-// Who goes without BYE is remembered once it does not come back; who says it is not, nor is one
-// that does not know the word.
-func TestAbsentNSQDs(t *testing.T) {
+// An nsqd that sends BYE is not absent. Neither is an upstream nsqd, which does not support BYE.
+func TestNSQDThatDisconnectsWithoutByeIsAbsentUntilItReturns(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
-		knows := func(host string) string {
+		identify := func(host string) string {
 			return testkit.Identify(`{"broadcast_address":"` + host + `","tcp_port":4150,"http_port":4151,"version":"1","instance":"` + host + `1","farewell":true}`)
 		}
-		for i, host := range []string{"killed", "polite"} {
-			s := c.Connect(i, knows(host))
+		for i, host := range []string{"killed", "graceful"} {
+			s := c.Connect(i, identify(host))
 			s.Exchange("REGISTER t\nPING\n", 2)
 			s.Close()
 		}
@@ -32,36 +31,35 @@ func TestAbsentNSQDs(t *testing.T) {
 		old.Exchange("REGISTER t\nPING\n", 2)
 		old.Close()
 		client := c.Members["n2"].Dial()
-		client.Exchange("  V1BYE polite:4151 polite1\n", 1)
+		client.Exchange("  V1BYE graceful:4151 graceful1\n", 1)
 		client.Close()
 		time.Sleep(2 * time.Second)
-		if said := testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String(); !strings.Contains(said, `"absent":[{"nsqd":"killed:4151"`) || strings.Contains(said, "polite") {
-			t.Errorf("after 2 s /cluster says %s", said)
+		if body := testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String(); !strings.Contains(body, `"absent":[{"nsqd":"killed:4151"`) || strings.Contains(body, "graceful") {
+			t.Errorf("after 2 s, /cluster returns %s; want only killed:4151 to be absent", body)
 		}
-		c.Eventually(10*time.Second, "one is missed", func() bool {
-			missed := presence.Absences(c.Leader().View(), time.Now())
-			return len(missed) == 1 && missed[0].NSQD == "killed:4151"
+		c.Eventually(10*time.Second, "the killed nsqd is absent", func() bool {
+			absent := presence.Absences(c.Leader().View(), time.Now())
+			return len(absent) == 1 && absent[0].NSQD == "killed:4151"
 		})
 		time.Sleep(time.Minute)
-		if missed := c.Leader().ClusterStatus(t.Context()).Absent; len(missed) != 1 {
-			t.Errorf("missed are %v", missed)
+		if absent := c.Leader().ClusterStatus(t.Context()).Absent; len(absent) != 1 {
+			t.Errorf("the absences are %v, want one", absent)
 		}
-		back := c.Connect(0, knows("killed"))
+		back := c.Connect(0, identify("killed"))
 		back.Exchange("REGISTER t\nPING\n", 2)
-		c.Eventually(time.Second, "nobody is missed", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 0 })
+		c.Eventually(time.Second, "no nsqd is absent", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 0 })
 	})
 }
 
-// How many messages one left when it went before says nothing of what it has when it goes again.
-func TestWhoGoesAgainHasOtherMessages(t *testing.T) {
+func TestNewAbsenceDoesNotInheritTheMessageCountOfAnEarlierOne(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		before := fsm.Record(cluster.AbsencePrefix+"killed:4151/1", []byte(`{"nsqd":"killed:4151","since":"`+time.Now().UTC().Format(time.RFC3339)+`","messages":40}`))
 		if _, err := c.Leader().Submit(t.Context(), before).Wait(); err != nil {
 			t.Fatal(err)
 		}
-		asked := func() string { return testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String() }
-		if said := asked(); !strings.Contains(said, `"messages":40`) {
-			t.Errorf("before it is back /cluster says %s", said)
+		status := func() string { return testkit.Request(c.Members["n1"].API, "GET /cluster").Body.String() }
+		if body := status(); !strings.Contains(body, `"messages":40`) {
+			t.Errorf("before the return, /cluster returns %s; want 40 messages", body)
 		}
 		time.Sleep(time.Second)
 		back := c.Connect(0, testkit.Identify(`{"broadcast_address":"killed","tcp_port":4150,"http_port":4151,"version":"1","instance":"2","farewell":true}`))
@@ -69,18 +67,18 @@ func TestWhoGoesAgainHasOtherMessages(t *testing.T) {
 		back.Close()
 		for range 20 {
 			time.Sleep(500 * time.Millisecond)
-			if said := asked(); strings.Contains(said, `"messages":40`) {
-				t.Fatalf("once it has gone again /cluster says %s", said)
+			if body := status(); strings.Contains(body, `"messages":40`) {
+				t.Fatalf("after the second disconnect, /cluster returns %s; want no message count", body)
 			}
 		}
-		if said := asked(); !strings.Contains(said, `"absent":[{"nsqd":"killed:4151"`) {
-			t.Errorf("in the end /cluster says %s", said)
+		if body := status(); !strings.Contains(body, `"absent":[{"nsqd":"killed:4151"`) {
+			t.Errorf("finally, /cluster returns %s; want killed:4151 to be absent", body)
 		}
 	})
 }
 
-// One that drains has no topics any more; if it ends without BYE, it leaves messages all the same.
-func TestWhoDrainsAndLeavesMessagesIsMissed(t *testing.T) {
+// A draining nsqd registers no topics, but it leaves messages behind if it exits without BYE.
+func TestDrainingNSQDThatExitsWithoutByeIsAbsent(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		nsqd := testkit.Identify(`{"broadcast_address":"drained","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`)
 		s := c.Connect(0, nsqd)
@@ -89,11 +87,11 @@ func TestWhoDrainsAndLeavesMessagesIsMissed(t *testing.T) {
 		s = c.Connect(0, nsqd)
 		s.Exchange("PING draining\n", 1)
 		time.Sleep(20 * time.Second)
-		if missed := c.Leader().ClusterStatus(t.Context()).Absent; len(missed) != 0 {
-			t.Errorf("while it drains, missed are %v", missed)
+		if absent := c.Leader().ClusterStatus(t.Context()).Absent; len(absent) != 0 {
+			t.Errorf("during the drain, the absences are %v, want none", absent)
 		}
 		s.Close()
-		c.Eventually(10*time.Second, "it is missed", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 1 })
+		c.Eventually(10*time.Second, "the nsqd is absent", func() bool { return len(c.Leader().ClusterStatus(t.Context()).Absent) == 1 })
 	})
 }
 
@@ -106,20 +104,20 @@ func TestExitDuringAReconnectIsAnAbsence(t *testing.T) {
 		s.Close()
 		time.Sleep(100 * time.Millisecond)
 		c.Connect(0, nsqd).Close()
-		c.Eventually(10*time.Second, "it is absent", func() bool { return len(presence.Absences(c.Leader().View(), time.Now())) == 1 })
+		c.Eventually(10*time.Second, "the nsqd is absent", func() bool { return len(presence.Absences(c.Leader().View(), time.Now())) == 1 })
 	})
 }
 
-// One that is started again with another address is not missed at the old one; one is that had
-// another beside it.
-func TestMovedNSQDIsNotMissed(t *testing.T) {
+// An nsqd that restarts with another broadcast address is not absent at the old one. An nsqd that ran
+// at the same time as the other one is absent.
+func TestMovedNSQDIsNotAbsent(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		at := func(address string) *testkit.Conn {
 			s := c.Connect(0, testkit.Identify(`{"hostname":"h","broadcast_address":"`+address+`","tcp_port":4150,"http_port":4151,"version":"1","instance":"`+address+`","farewell":true}`))
 			s.Exchange("REGISTER t\nPING\n", 2)
 			return s
 		}
-		missed := func() (all []string) {
+		absent := func() (all []string) {
 			for _, a := range c.Leader().ClusterStatus(t.Context()).Absent {
 				all = append(all, a.NSQD)
 			}
@@ -128,31 +126,30 @@ func TestMovedNSQDIsNotMissed(t *testing.T) {
 		at("before").Close()
 		after := at("after")
 		time.Sleep(10 * time.Second)
-		if got := missed(); len(got) != 0 {
-			t.Errorf("missed are %v", got)
+		if got := absent(); len(got) != 0 {
+			t.Errorf("the absences are %v, want none", got)
 		}
 		at("beside").Close()
-		c.Eventually(10*time.Second, "one is missed", func() bool { return slices.Equal(missed(), []string{"beside:4151"}) })
+		c.Eventually(10*time.Second, "only beside:4151 is absent", func() bool { return slices.Equal(absent(), []string{"beside:4151"}) })
 		at("beside").Close()
 		third := at("third")
-		third.Exchange("UNREGISTER t\nPING\n", 2) // it has ended soon after
-		c.Eventually(10*time.Second, "it has moved, too", func() bool { return len(missed()) == 0 })
+		third.Exchange("UNREGISTER t\nPING\n", 2) // without topics, its own close is not an absence
+		c.Eventually(10*time.Second, "the absence ends with the next move", func() bool { return len(absent()) == 0 })
 		third.Close()
 		after.Close()
 	})
 }
 
-// Who is missed is remembered, however much else is written to the journal, until it is back.
-func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
+func TestAbsencesAndLossesSurviveAuditLogEviction(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		killed := func() *testkit.Conn {
 			s := c.Connect(0, testkit.Identify(`{"broadcast_address":"killed","tcp_port":4150,"http_port":4151,"version":"1","instance":"i","farewell":true}`))
 			s.Exchange("REGISTER t\nPING\n", 2)
 			return s
 		}
-		missed := func() int { return len(c.Leader().ClusterStatus(t.Context()).Absent) }
+		absent := func() int { return len(c.Leader().ClusterStatus(t.Context()).Absent) }
 		write := func(what string) {
-			for round := range 5 { // 2,500 entries: the journal holds 2,000
+			for round := range 5 { // 2,500 entries; the audit log holds 2,000
 				leader := c.Leader()
 				for i := range 500 {
 					if _, err := leader.Submit(t.Context(), fsm.Record(fmt.Sprintf("%s-%d-%d", what, round, i), []byte("{}"))).Wait(); err != nil {
@@ -163,7 +160,7 @@ func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
 			}
 		}
 		killed().Close()
-		c.Eventually(10*time.Second, "it is missed", func() bool { return missed() == 1 })
+		c.Eventually(10*time.Second, "the nsqd is absent", func() bool { return absent() == 1 })
 		loss := fsm.Record(cluster.LossPrefix+"other:4151/1", []byte(`{"nsqd":"other:4151","since":"`+time.Now().UTC().Format(time.RFC3339)+`","messages":7}`))
 		if _, err := c.Leader().Submit(t.Context(), loss).Wait(); err != nil {
 			t.Fatal(err)
@@ -171,14 +168,14 @@ func TestTheJournalKeepsWhoIsMissed(t *testing.T) {
 		write("first")
 		st := c.Leader().ClusterStatus(t.Context())
 		if len(st.Absent) != 1 || st.Absent[0].NSQD != "killed:4151" || len(st.Lost) != 1 || st.Lost[0].Messages != 7 {
-			t.Errorf("after 2,500 entries absent are %v, lost %v", st.Absent, st.Lost)
+			t.Errorf("after 2,500 entries, the absences are %v and the losses %v; want killed:4151, and 7 lost messages", st.Absent, st.Lost)
 		}
 		back := killed()
-		c.Eventually(time.Second, "it is back", func() bool { return missed() == 0 })
+		c.Eventually(time.Second, "the absence has ended", func() bool { return absent() == 0 })
 		write("second")
 		for _, n := range c.Leader().View().Journal() {
 			if strings.HasPrefix(n.ID, cluster.AbsencePrefix) {
-				t.Errorf("%s is kept, though the nsqd is back", n.ID)
+				t.Errorf("the audit log still has %s after the nsqd's return, want no absence entry", n.ID)
 			}
 		}
 		back.Close()
@@ -193,7 +190,7 @@ func TestAbsenceFollowsTheDataDirectory(t *testing.T) {
 		a := c.Connect(0, testkit.IdentifyWithID("A", "a", "a1"))
 		a.Exchange("REGISTER t\nPING\n", 2)
 		a.Close()
-		c.Eventually(10*time.Second, "it is absent", func() bool { return len(absent()) == 1 })
+		c.Eventually(10*time.Second, "the nsqd is absent", func() bool { return len(absent()) == 1 })
 		bye := c.Members["n1"].Dial()
 		bye.Exchange("  V1BYE a:4151 other\n", 1) // from a new disk at the same address
 		bye.Close()
@@ -205,12 +202,12 @@ func TestAbsenceFollowsTheDataDirectory(t *testing.T) {
 		c.Connect(1, testkit.IdentifyWithID("A", "moved", "a2")).Close()
 		time.Sleep(10 * time.Second)
 		if got := absent(); len(got) != 0 {
-			t.Errorf("absent after its return: %v", got)
+			t.Errorf("the absences after the return are %v, want none", got)
 		}
 	})
 }
 
-func TestAllAbsencesAreRecorded(t *testing.T) {
+func TestManySimultaneousAbsencesAreAllRecorded(t *testing.T) {
 	for _, outage := range []bool{false, true} {
 		simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
 			n := c.Leader()

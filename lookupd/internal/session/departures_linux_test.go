@@ -11,8 +11,8 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// A departure ends an nsqd's sessions on failed members, so a timeout must not count as one.
-func TestTimeoutIsNotADeparture(t *testing.T) {
+// An exit ends an nsqd's sessions on failed members, so a timeout must not count as one.
+func TestUpstreamTimeoutDoesNotCountAsAnExit(t *testing.T) {
 	identify := func(version string) string {
 		return "  V1" + testkit.Identify(`{"broadcast_address":"q","hostname":"q","http_port":4151,"tcp_port":4150,"version":"`+version+`"}`)
 	}

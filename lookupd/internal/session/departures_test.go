@@ -11,9 +11,8 @@ import (
 	"nsqraft/lookupd/internal/testkit/simcluster"
 )
 
-// What an nsqd says to one node counts, though another one died a moment ago, and nobody
-// knows that yet.
-func TestWordOfAnNsqdCountsWhenANodeHasDied(t *testing.T) {
+// The member has failed so recently that its sessions are not orphaned yet.
+func TestUnregisterAlsoAppliesToTheSessionOnAFailedMember(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		dying := slices.Index(c.IDs, c.Followers()[0].ID)
 		var nsqd []*testkit.Conn
@@ -25,13 +24,13 @@ func TestWordOfAnNsqdCountsWhenANodeHasDied(t *testing.T) {
 		nsqd = slices.Delete(nsqd, dying, dying+1)
 		nsqd[0].Exchange("UNREGISTER deleted\n", 1)
 		other := c.Followers()[0]
-		c.Eventually(100*time.Millisecond, "the topic is listed no more", func() bool { return slices.Equal(testkit.Listed(other), []string{"kept"}) })
+		c.Eventually(100*time.Millisecond, "the topic is no longer listed", func() bool { return slices.Equal(testkit.Listed(other), []string{"kept"}) })
 		if got := other.View().Topic("deleted").Channels(); !slices.Equal(got, []string{"c"}) {
-			t.Errorf("channels of the deleted topic are %q", got)
+			t.Errorf("the channels of the deleted topic are %q, want c", got)
 		}
 		nsqd[1].Exchange("UNREGISTER deleted\n", 1)
 
-		// Made again, it stays, whoever dies next.
+		// A topic that is created again stays listed after the failed member's session has expired.
 		nsqd[1].Exchange("REGISTER deleted c\n", 1)
 		nsqd[0].Exchange("REGISTER deleted c\n", 1)
 		for range 8 {
@@ -40,7 +39,7 @@ func TestWordOfAnNsqdCountsWhenANodeHasDied(t *testing.T) {
 				conn.Exchange("PING\n", 1)
 			}
 			if got := testkit.Listed(other); !slices.Equal(got, []string{"deleted", "kept"}) {
-				t.Fatalf("listed are %q", got)
+				t.Fatalf("the listed topics are %q, want deleted and kept", got)
 			}
 		}
 		for _, conn := range nsqd {
@@ -49,8 +48,7 @@ func TestWordOfAnNsqdCountsWhenANodeHasDied(t *testing.T) {
 	})
 }
 
-// An nsqd that closes its connections is gone, also from a node that has died.
-func TestNsqdThatEndsIsGoneWhenANodeHasDied(t *testing.T) {
+func TestExitOfAnNSQDEndsItsSessionOnAFailedMember(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second, 5 * time.Second} {
 		simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 			dying := slices.Index(c.IDs, c.Followers()[0].ID)
@@ -68,7 +66,7 @@ func TestNsqdThatEndsIsGoneWhenANodeHasDied(t *testing.T) {
 					conn.Close()
 				}
 			}
-			// This one has only lost its connections.
+			// The second nsqd only loses its connections, and reconnects.
 			for i, conn := range staying {
 				if i != dying {
 					conn.Close()
@@ -76,7 +74,7 @@ func TestNsqdThatEndsIsGoneWhenANodeHasDied(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 			if got := testkit.Listed(c.Leader()); !slices.Contains(got, "u") {
-				t.Fatalf("listed are %q", got)
+				t.Fatalf("the listed topics are %q, want u among them", got)
 			}
 			back := c.Connect((dying+1)%3, testkit.IdentifyAs(1))
 			back.Exchange("REGISTER u\nPING\n", 2)
@@ -86,9 +84,9 @@ func TestNsqdThatEndsIsGoneWhenANodeHasDied(t *testing.T) {
 	}
 }
 
-// A topic that was deleted while its nsqd had no connection is not listed for the grace
-// of a node that has died.
-func TestReplayCountsWhenANodeHasDied(t *testing.T) {
+// A topic that the nsqd deleted while it had no connection must not stay listed for the grace period
+// of the failed member.
+func TestReplayReplacesTheRegistrationsOnAFailedMember(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		dying := slices.Index(c.IDs, c.Followers()[0].ID)
 		before := c.Connect(dying, testkit.IdentifyAs(0))
@@ -98,14 +96,14 @@ func TestReplayCountsWhenANodeHasDied(t *testing.T) {
 		again.Exchange("REGISTER kept\nPING\n", 2)
 		time.Sleep(15 * time.Second)
 		again.Exchange("PING\n", 1)
-		c.Eventually(100*time.Millisecond, "the deleted topic is listed no more", func() bool { return slices.Equal(testkit.Listed(c.Leader()), []string{"kept"}) })
+		c.Eventually(100*time.Millisecond, "the deleted topic is no longer listed", func() bool { return slices.Equal(testkit.Listed(c.Leader()), []string{"kept"}) })
 		again.Close()
 	})
 }
 
-// An nsqd deletes and makes a topic over and over, and its nodes hear of it at different
-// times. In the end each of them has it, so that no two deaths can hide it.
-func TestTopicMadeAgainAtOnceIsHeldByEachSession(t *testing.T) {
+// An nsqd deletes and creates a topic repeatedly, and the members receive its commands at different
+// times. Every session must hold the topic afterwards, so that it stays listed if two members fail.
+func TestRecreatedTopicIsHeldByEverySession(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		var nsqd []*testkit.Conn
 		for i := range c.IDs {
@@ -116,7 +114,7 @@ func TestTopicMadeAgainAtOnceIsHeldByEachSession(t *testing.T) {
 			nsqd[i].Exchange("UNREGISTER t\nREGISTER t c\nUNREGISTER t\nREGISTER t c\n", 4)
 			time.Sleep(10 * time.Millisecond)
 			if got := testkit.Listed(c.Leader()); !slices.Equal(got, []string{"t"}) {
-				t.Fatalf("listed are %q", got)
+				t.Fatalf("the listed topics are %q, want t", got)
 			}
 		}
 		for range 2 {
@@ -130,7 +128,7 @@ func TestTopicMadeAgainAtOnceIsHeldByEachSession(t *testing.T) {
 		for _, l := range v.Lives() {
 			for s := range v.Sessions(l.Node, l.Epoch) {
 				if !v.Holds(s.ID, "t", "c") {
-					t.Errorf("session %v has lost the topic", s.ID)
+					t.Errorf("session %v lacks t/c, want every session to hold it", s.ID)
 				}
 			}
 		}
@@ -140,8 +138,7 @@ func TestTopicMadeAgainAtOnceIsHeldByEachSession(t *testing.T) {
 	})
 }
 
-// A link that is cut in silence, and then the nsqd ends.
-func TestSilentConnectionOfAnNsqdThatEndedElsewhere(t *testing.T) {
+func TestSilentSessionIsHiddenWhenTheNSQDClosesItsOtherConnections(t *testing.T) {
 	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
 		var nsqd []*testkit.Conn
 		for i := range c.IDs {
@@ -154,9 +151,9 @@ func TestSilentConnectionOfAnNsqdThatEndedElsewhere(t *testing.T) {
 		}
 		nsqd[1].Close()
 		nsqd[2].Close()
-		c.Eventually(liveness.MissedPings+session.MissedRetry, "nobody is listed", func() bool { return testkit.Listed(c.Leader()) == nil })
-		nsqd[0].Exchange("PING\n", 1) // it was only silent
-		c.Eventually(time.Second, "the nsqd is back", func() bool { return testkit.Listed(c.Leader()) != nil })
+		c.Eventually(liveness.MissedPings+session.MissedRetry, "no nsqd is listed", func() bool { return testkit.Listed(c.Leader()) == nil })
+		nsqd[0].Exchange("PING\n", 1) // the nsqd is still running
+		c.Eventually(time.Second, "the nsqd is listed again", func() bool { return testkit.Listed(c.Leader()) != nil })
 		nsqd[0].Close()
 	})
 }

@@ -84,7 +84,7 @@ func TestCommandAfterADeletionSucceedsOnALaggingMember(t *testing.T) {
 		deleteUnseen()
 		c.Want(c.Send("REGISTER t a\nUNREGISTER t\n"))
 		if !c.Closed() {
-			t.Error("the connection is open")
+			t.Error("the connection is open, want it closed")
 		}
 		d.WantHosts("t", "")
 	})
@@ -116,7 +116,7 @@ func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
 		reg.Set(func(f *testkit.Registry) { f.Supported++ })
 		c = f.Identified(1)
 		if c.Want(c.Send("REGISTER t old\nPING\n"), "OK", "OK"); reg.View().LifeCycleEnabled() {
-			t.Fatal("the life cycle is enabled without a need, which prevents a downgrade")
+			t.Fatal("the life cycle is enabled before its first use, which prevents a downgrade")
 		}
 		c.Want(c.Send("REGISTER t new\nUNREGISTER t\n"), "OK", "OK")
 		if got := slices.Collect(reg.View().UnregisteredChannels()); len(got) != 1 || got[0].Unused.IsZero() {

@@ -12,7 +12,7 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// scriptedConn is a connection whose peer has sent all it ever will.
+// scriptedConn is a connection with fixed input.
 type scriptedConn struct {
 	in  io.Reader
 	out bytes.Buffer
@@ -27,8 +27,8 @@ func (c *scriptedConn) SetDeadline(time.Time) error      { return nil }
 func (c *scriptedConn) SetReadDeadline(time.Time) error  { return nil }
 func (c *scriptedConn) SetWriteDeadline(time.Time) error { return nil }
 
-// Whatever a peer sends, it gets whole replies, at most one error, which is the
-// last; nothing invalid reaches the log; and its session ends.
+// For any input, all replies are complete frames, and only the last may be an error. No invalid name
+// reaches the log, and the session ends with the connection.
 func FuzzSession(f *testing.F) {
 	id := testkit.IdentifyAs(0)
 	for _, in := range []string{
@@ -53,20 +53,20 @@ func FuzzSession(f *testing.F) {
 				continue
 			}
 			if !strings.HasPrefix(reply, "E_") || i != len(replies)-1 {
-				t.Errorf("reply %d of %d is %q", i+1, len(replies), reply)
+				t.Errorf("reply %d of %d is %q, want OK, the IDENTIFY response or a final error", i+1, len(replies), reply)
 			}
 		}
 		view := reg.View()
 		if n := view.Counts().Sessions; n != 0 || v.sessions.Len() != 0 {
-			t.Errorf("%d sessions in the registry and %d live after the end", n, v.sessions.Len())
+			t.Errorf("%d sessions in the registry and %d live after the close, want none", n, v.sessions.Len())
 		}
 		for _, topic := range view.TopicNames() {
 			if !wire.ValidTopic(topic) {
-				t.Errorf("topic %q was registered", topic)
+				t.Errorf("the invalid topic %q was registered", topic)
 			}
 			for _, channel := range view.Topic(topic).Channels() {
 				if !wire.ValidChannel(channel) {
-					t.Errorf("channel %q was registered", channel)
+					t.Errorf("the invalid channel %q was registered", channel)
 				}
 			}
 		}

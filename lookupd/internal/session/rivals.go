@@ -57,7 +57,7 @@ func mayBeSameNSQD(a, b *fsmpb.Producer) bool {
 }
 
 // recordActivity is called for every command. If the command proves that this connection is alive
-// beside its rival, recordActivity reactivates the session, and warns if the two connections come
+// as well as its rival, recordActivity reactivates the session, and warns if the two connections come
 // from different processes.
 func (s *session) recordActivity() {
 	if s.tracked != nil {

@@ -9,8 +9,8 @@ import (
 	"nsqraft/lookupd/internal/testkit"
 )
 
-// An older version in the cluster would have to stop at a mutation it does not know.
-func TestMembersOfAnEarlierVersionGetWhatTheyKnow(t *testing.T) {
+// A member of an older version must stop at a mutation that it does not support.
+func TestSessionsUseOnlyMutationsThatAllMembersSupport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newTestServer(testkit.NewRegistry())
 		v.reg.(*testkit.Registry).Supported = 1
@@ -20,15 +20,14 @@ func TestMembersOfAnEarlierVersionGetWhatTheyKnow(t *testing.T) {
 		b.wantLog("open hosta:4150:4151", "register t", "unregister t")
 		a.Want(a.Send("PING\n"))
 		if !a.Closed() {
-			t.Error("the older connection is open, though its session has ended")
+			t.Error("the older connection is open after its session has ended, want it closed")
 		}
 		b.Close()
 	})
 }
 
-// An nsqd that connects again takes its older session's place at once, though that
-// connection is half dead; which ends it.
-func TestReconnectedNsqdReplacesItsOlderSession(t *testing.T) {
+// The new session takes effect immediately. The half-open connection closes after two missed PINGs.
+func TestReconnectedNSQDReplacesItsOlderSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newTestServer(testkit.NewRegistry())
 		older := identified(t, v, 0)
@@ -42,7 +41,7 @@ func TestReconnectedNsqdReplacesItsOlderSession(t *testing.T) {
 			newer.wantListed("kept")
 		}
 		if !older.Closed() {
-			t.Error("the older connection is still open")
+			t.Error("the older connection is open, want it closed")
 		}
 		if n := v.sessions.Len(); n != 1 {
 			t.Errorf("%d sessions are live, want 1", n)
@@ -51,21 +50,20 @@ func TestReconnectedNsqdReplacesItsOlderSession(t *testing.T) {
 	})
 }
 
-// Two nsqds that announce one address stay listed, each with what it has.
-func TestNsqdsWithOneAddressStayListed(t *testing.T) {
+func TestNSQDsWithOneAddressKeepTheirOwnRegistrations(t *testing.T) {
 	body := func(hostname, instance string) string {
 		return testkit.Identify(fmt.Sprintf(`{"broadcast_address":"a","hostname":%q,"instance":%q,"http_port":2,"tcp_port":1,"version":"v"}`, hostname, instance))
 	}
 	for _, tt := range []struct {
 		name     string
 		one, two string
-		atOnce   bool // it is plain from the start that there are two
+		atOnce   bool // IDENTIFY already shows that there are two nsqds
 		nsqds    int
 	}{
 		{"cloned hosts", body("h", ""), body("h", ""), false, 2},
 		{"two hosts", body("h", ""), body("i", ""), true, 2},
 		{"two processes", body("h", "x"), body("h", "y"), true, 2},
-		{"one process, and two names of this nsqlookupd", body("h", "x"), body("h", "x"), false, 1},
+		{"one process that connects by two names of this member", body("h", "x"), body("h", "x"), false, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -88,14 +86,14 @@ func TestNsqdsWithOneAddressStayListed(t *testing.T) {
 					two.wantListed("both", "mine", "yours")
 				}
 				if got := two.reg.View().Producer("a:1:2").Namesakes(); len(got) != tt.nsqds {
-					t.Errorf("%d nsqds are said to share the address, want %d", len(got), tt.nsqds)
+					t.Errorf("%d nsqds share the address, want %d", len(got), tt.nsqds)
 				}
 
-				// What one has no more the other still has.
+				// An UNREGISTER of one nsqd does not affect the other.
 				one.Want(one.Send("UNREGISTER both\nUNREGISTER mine\n"), "OK", "OK")
 				two.wantListed("both", "yours")
 
-				// Now it is known that there are two: none hides the other.
+				// The member now knows that there are two nsqds, so a reconnect does not hide the other one.
 				two.Close()
 				two = dial(t, v)
 				one.Want(one.Send("REGISTER mine\n"), "OK")

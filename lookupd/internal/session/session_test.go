@@ -27,8 +27,8 @@ import (
 
 func size32(n int32) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
 
-// The answers of the V1 protocol, as stock gives them.
-func TestSessionTranscripts(t *testing.T) {
+// The expected replies are those of upstream nsqlookupd.
+func TestV1ProtocolReplies(t *testing.T) {
 	const v1 = "  V1"
 	id := testkit.IdentifyAs(0)
 	long := strings.Repeat("n", 65)
@@ -37,10 +37,10 @@ func TestSessionTranscripts(t *testing.T) {
 		in     string
 		want   []string
 		closed bool
-		log    []string // "open" of the first nsqd left out
+		log    []string // without the "open" entry of hosta
 	}{
 		{"bad magic", "  V2", []string{"E_BAD_PROTOCOL"}, true, nil},
-		{"magic in pieces of nothing", "", nil, false, nil},
+		{"no input", "", nil, false, nil},
 		{"PING before IDENTIFY", v1 + "PING\n", []string{"OK"}, false, nil},
 		{"CRLF and white space", v1 + " \tPING \r\n", []string{"OK"}, false, nil},
 		{"IDENTIFY", v1 + id, []string{testkit.IdentifyResponse}, false, nil},
@@ -52,38 +52,38 @@ func TestSessionTranscripts(t *testing.T) {
 			[]string{testkit.IdentifyResponse, "OK", "OK", "OK", "OK"}, false,
 			[]string{"register t", "register t/c", "withdraw t/c", "withdraw t"},
 		},
-		{"two spaces hold an empty channel", v1 + id + "REGISTER t  c\n", []string{testkit.IdentifyResponse, "OK"}, false, []string{"register t"}},
+		{"two spaces enclose an empty channel", v1 + id + "REGISTER t  c\n", []string{testkit.IdentifyResponse, "OK"}, false, []string{"register t"}},
 		{"ephemeral names", v1 + id + "REGISTER t#ephemeral c#ephemeral\n", []string{testkit.IdentifyResponse, "OK"}, false, []string{"register t#ephemeral/c#ephemeral"}},
 		{"REGISTER before IDENTIFY", v1 + "REGISTER t\n", []string{"E_INVALID client must IDENTIFY"}, true, nil},
 		{"UNREGISTER before IDENTIFY", v1 + "UNREGISTER\n", []string{"E_INVALID client must IDENTIFY"}, true, nil},
-		{"REGISTER of nothing", v1 + id + "REGISTER\n", []string{testkit.IdentifyResponse, "E_INVALID REGISTER insufficient number of params"}, true, []string{"end"}},
-		{"UNREGISTER of nothing", v1 + id + "UNREGISTER\n", []string{testkit.IdentifyResponse, "E_INVALID UNREGISTER insufficient number of params"}, true, []string{"end"}},
+		{"REGISTER without arguments", v1 + id + "REGISTER\n", []string{testkit.IdentifyResponse, "E_INVALID REGISTER insufficient number of params"}, true, []string{"end"}},
+		{"UNREGISTER without arguments", v1 + id + "UNREGISTER\n", []string{testkit.IdentifyResponse, "E_INVALID UNREGISTER insufficient number of params"}, true, []string{"end"}},
 		{"bad topic", v1 + id + "REGISTER x!\n", []string{testkit.IdentifyResponse, "E_BAD_TOPIC REGISTER topic name 'x!' is not valid"}, true, []string{"end"}},
 		{"wildcard topic", v1 + id + "UNREGISTER *\n", []string{testkit.IdentifyResponse, "E_BAD_TOPIC UNREGISTER topic name '*' is not valid"}, true, []string{"end"}},
 		{"long topic", v1 + id + "REGISTER " + long + "\n", []string{testkit.IdentifyResponse, "E_BAD_TOPIC REGISTER topic name '" + long + "' is not valid"}, true, []string{"end"}},
 		{"bad channel", v1 + id + "REGISTER t x!\n", []string{testkit.IdentifyResponse, "E_BAD_CHANNEL REGISTER channel name 'x!' is not valid"}, true, []string{"end"}},
 		{"wildcard channel", v1 + id + "UNREGISTER t *\n", []string{testkit.IdentifyResponse, "E_BAD_CHANNEL UNREGISTER channel name '*' is not valid"}, true, []string{"end"}},
-		{"an error keeps what came before it", v1 + id + "REGISTER t\nNOPE\nREGISTER u\n", []string{testkit.IdentifyResponse, "OK", "E_INVALID invalid command NOPE"}, true, []string{"register t", "end"}},
+		{"commands before an error take effect", v1 + id + "REGISTER t\nNOPE\nREGISTER u\n", []string{testkit.IdentifyResponse, "OK", "E_INVALID invalid command NOPE"}, true, []string{"register t", "end"}},
 		{"empty line", v1 + "\n", []string{"E_INVALID invalid command "}, true, nil},
 		{"lower case", v1 + "ping\n", []string{"E_INVALID invalid command ping"}, true, nil},
 		{"longest line", v1 + "PING" + strings.Repeat(" ", maxLine-5) + "\n", []string{"OK"}, false, nil},
-		{"endless line", v1 + strings.Repeat("x", maxLine), []string{"E_INVALID line longer than 4096 bytes"}, true, nil},
+		{"line too long", v1 + strings.Repeat("x", maxLine), []string{"E_INVALID line longer than 4096 bytes"}, true, nil},
 
 		{"body size -1", v1 + "IDENTIFY\n" + size32(-1), []string{"E_BAD_BODY IDENTIFY invalid body size -1"}, true, nil},
 		{"body size 0", v1 + "IDENTIFY\n" + size32(0), []string{"E_BAD_BODY IDENTIFY failed to decode JSON body"}, true, nil},
 		{"body size 2^31-1", v1 + "IDENTIFY\n" + size32(1<<31-1), []string{"E_BAD_BODY IDENTIFY body too big 2147483647 > 65536"}, true, nil},
 		{"body size 64 KiB + 1", v1 + "IDENTIFY\n" + size32(64<<10+1), []string{"E_BAD_BODY IDENTIFY body too big 65537 > 65536"}, true, nil},
 		{"longest body", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":1,"http_port":2,"version":"v"}`+strings.Repeat(" ", 64<<10-66)), []string{testkit.IdentifyResponse}, false, []string{"open b:1:2"}},
-		{"no JSON", v1 + testkit.Identify("x"), []string{"E_BAD_BODY IDENTIFY failed to decode JSON body"}, true, nil},
-		{"JSON of another type", v1 + testkit.Identify(`{"tcp_port":"1"}`), []string{"E_BAD_BODY IDENTIFY failed to decode JSON body"}, true, nil},
+		{"body is not JSON", v1 + testkit.Identify("x"), []string{"E_BAD_BODY IDENTIFY failed to decode JSON body"}, true, nil},
+		{"JSON field of the wrong type", v1 + testkit.Identify(`{"tcp_port":"1"}`), []string{"E_BAD_BODY IDENTIFY failed to decode JSON body"}, true, nil},
 		{"invalid UTF-8", v1 + testkit.Identify("{\"broadcast_address\":\"\xff\",\"tcp_port\":1,\"http_port\":2,\"version\":\"v\"}"), []string{testkit.IdentifyResponse}, false, []string{"open \ufffd:1:2"}},
 		{"missing fields", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":1,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY missing fields"}, true, nil},
 		{"zero port", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":0,"http_port":2,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY missing fields"}, true, nil},
 		{"negative port", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":-1,"http_port":2,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY invalid tcp_port"}, true, nil},
-		{"great port", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":1,"http_port":65536,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY invalid http_port"}, true, nil},
+		{"port too large", v1 + testkit.Identify(`{"broadcast_address":"b","tcp_port":1,"http_port":65536,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY invalid http_port"}, true, nil},
 		{"long host name", v1 + testkit.Identify(`{"broadcast_address":"b","hostname":"`+strings.Repeat("h", 256)+`","tcp_port":1,"http_port":2,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY invalid hostname"}, true, nil},
 		{"control character", v1 + testkit.Identify(`{"broadcast_address":"b\u0007","tcp_port":1,"http_port":2,"version":"v"}`), []string{"E_BAD_BODY IDENTIFY invalid broadcast_address"}, true, nil},
-		{"more fields than known", v1 + testkit.Identify(`{"x":[{}],"broadcast_address":"b","tcp_port":1,"http_port":2,"version":"v"}`), []string{testkit.IdentifyResponse}, false, []string{"open b:1:2"}},
+		{"unknown fields", v1 + testkit.Identify(`{"x":[{}],"broadcast_address":"b","tcp_port":1,"http_port":2,"version":"v"}`), []string{testkit.IdentifyResponse}, false, []string{"open b:1:2"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -116,22 +116,22 @@ func TestIdentifyOpensASession(t *testing.T) {
 		got := []any{info.BroadcastAddress, info.Hostname, info.HttpPort, info.TcpPort, info.Version, info.TopologyZone, info.TopologyRegion, info.RemoteAddress}
 		want := []any{"b", "h", uint32(2), uint32(1), "1.2.3", "z", "r", "pipe"}
 		if !reflect.DeepEqual(got, want) {
-			t.Errorf("session is of %v, want %v", got, want)
+			t.Errorf("the session's fields are %v, want %v", got, want)
 		}
 		if !c.sessions.Has(id) || c.sessions.Len() != 1 || !slices.Equal(c.sessions.IDs(), []fsm.SessionID{id}) {
 			t.Errorf("live sessions are %v, want %v", c.sessions.IDs(), id)
 		}
 		c.Close()
 		if c.sessions.Has(id) || c.sessions.Len() != 0 {
-			t.Errorf("session is live after its connection's end")
+			t.Errorf("after the close, the live sessions are %v, want none", c.sessions.IDs())
 		}
 		c.wantLog("open b:1:2", "end")
 	})
 }
 
 // OK comes only after the commit. Without one in 800 ms, the connection closes and the pipelined
-// commands get no answer. Only IDENTIFY is answered, so that the nsqd learns the HTTP address.
-func TestSilentCloseWithoutCommit(t *testing.T) {
+// commands get no reply. Only IDENTIFY is answered, so that the nsqd learns the HTTP address.
+func TestConnectionClosesWithoutAReplyWhenACommitTimesOut(t *testing.T) {
 	for name, command := range map[string]string{
 		"IDENTIFY":   testkit.IdentifyAs(1),
 		"REGISTER":   "REGISTER t\n",
@@ -152,7 +152,7 @@ func TestSilentCloseWithoutCommit(t *testing.T) {
 				c.Want(c.Send(command + "PING\nPING\n"))
 				time.Sleep(replica.RegisterTimeout - time.Millisecond)
 				if c.Closed() {
-					t.Fatal("closed before the time was over")
+					t.Fatal("the connection closed before the timeout, want it open")
 				}
 				time.Sleep(time.Millisecond)
 				if name == "IDENTIFY" {
@@ -161,17 +161,17 @@ func TestSilentCloseWithoutCommit(t *testing.T) {
 					c.Want(c.Replies())
 				}
 				if !c.Closed() {
-					t.Fatal("not closed when the time was over")
+					t.Fatal("the connection is open after the timeout, want it closed")
 				}
 				if c.sessions.Len() != 0 {
-					t.Error("the session is still live")
+					t.Errorf("%d sessions are live, want 0", c.sessions.Len())
 				}
 			})
 		})
 	}
 }
 
-func TestCommitWithinTheTimeIsAnswered(t *testing.T) {
+func TestCommitJustBeforeTheTimeoutIsAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 		c.reg.Set(func(f *testkit.Registry) { f.Held = true })
@@ -184,22 +184,22 @@ func TestCommitWithinTheTimeIsAnswered(t *testing.T) {
 	})
 }
 
-func TestSilentCloseOnFailure(t *testing.T) {
+func TestConnectionClosesWithoutAReplyWhenACommitFails(t *testing.T) {
 	for _, fails := range []error{replica.ErrUnavailable, replica.ErrUnknown} {
 		synctest.Test(t, func(t *testing.T) {
 			c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 			c.reg.Set(func(f *testkit.Registry) { f.Err = fails })
 			c.Want(c.Send("REGISTER t\nPING\n"))
 			if !c.Closed() {
-				t.Errorf("open after %v", fails)
+				t.Errorf("the connection is open after %v, want it closed", fails)
 			}
 		})
 	}
 }
 
-// What was registered already costs a linearizable read and no log entry,
-// unless that finds the local copy wrong.
-func TestRepeatedCommands(t *testing.T) {
+// A command that changes nothing costs a linearizable read instead of a log entry, unless that read
+// shows that the local registry is outdated.
+func TestRepeatedCommandsNeedNoLogEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 		c.Want(c.Send("REGISTER t c\nPING\n"), "OK", "OK")
@@ -216,14 +216,14 @@ func TestRepeatedCommands(t *testing.T) {
 			t.Errorf("%d linearizable reads, want 4", n)
 		}
 
-		// A delete that this node's copy does not show yet.
+		// The local registry does not show this deletion yet.
 		c.reg.Lag()
 		c.reg.Apply(t, fsm.DeleteTopic("t"))
 		c.wantLog("delete t")
 		c.Want(c.Send("REGISTER t c\n"), "OK")
 		c.wantLog("register t/c")
 
-		// Behind a command in flight the copy proves nothing.
+		// While a command is in flight, the local registry cannot show that the next one is a repeat.
 		reads()
 		c.reg.Set(func(f *testkit.Registry) { f.Held = true })
 		c.Send("UNREGISTER t\nREGISTER t c\n")
@@ -237,13 +237,13 @@ func TestRepeatedCommands(t *testing.T) {
 		c.reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
 		c.Want(c.Send("REGISTER t c\n"))
 		if !c.Closed() {
-			t.Error("open although nobody could say that it is registered")
+			t.Error("the connection is open after a failed linearizable read, want it closed")
 		}
 	})
 }
 
-// Orphaned sessions of the same nsqd hear its UNREGISTER through the new one.
-func TestUnregisterDuringReplay(t *testing.T) {
+// During the replay, an UNREGISTER also applies to the nsqd's orphaned sessions.
+func TestUnregisterOfAnUnknownNameIsCommittedOnlyDuringTheReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 		c.Want(c.Send("UNREGISTER t\n"), "OK")
@@ -255,7 +255,7 @@ func TestUnregisterDuringReplay(t *testing.T) {
 	})
 }
 
-func TestSessionThatTheRegistryHasLost(t *testing.T) {
+func TestConnectionClosesWhenTheRegistryHasDroppedItsSession(t *testing.T) {
 	for _, command := range []string{"PING\n", "REGISTER t\n", "REGISTER u\n", "UNREGISTER u\n"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := identified(t, newTestServer(testkit.NewRegistry()), 0)
@@ -263,14 +263,14 @@ func TestSessionThatTheRegistryHasLost(t *testing.T) {
 			c.reg.Apply(t, fsm.EndSession(1))
 			c.Want(c.Send(command))
 			if !c.Closed() {
-				t.Errorf("%q: open", command)
+				t.Errorf("the connection is open after %q, want it closed", command)
 			}
 		})
 	}
 }
 
-// A local copy that lags does not prove that the session has gone.
-func TestPingOnALaggingCopy(t *testing.T) {
+// A session that is missing from a lagging local registry may still exist.
+func TestPingSucceedsOnALaggingMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dial(t, newTestServer(testkit.NewRegistry()))
 		c.reg.Lag()
@@ -294,7 +294,7 @@ func TestFinishReplayIsRepeatedUntilItCommits(t *testing.T) {
 	})
 }
 
-func TestSilentProducer(t *testing.T) {
+func TestProducerWithoutPingsBecomesInactiveAndIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 		c.Want(c.Send("PING\n"), "OK")
@@ -313,7 +313,7 @@ func TestSilentProducer(t *testing.T) {
 		c.Want(c.Send("PING\nPING\n"), "OK", "OK")
 		c.wantLog("active")
 
-		// Without a leader the news waits for one.
+		// Without a leader, the deactivation is retried until there is one.
 		time.Sleep(4 * time.Minute)
 		c.reg.Set(func(f *testkit.Registry) { f.Err = replica.ErrUnavailable })
 		time.Sleep(2 * time.Minute)
@@ -322,16 +322,16 @@ func TestSilentProducer(t *testing.T) {
 		time.Sleep(setActiveRetry)
 		c.wantLog("silent")
 
-		// A half-open connection ends.
+		// A half-open connection is closed.
 		time.Sleep(4*time.Minute - setActiveRetry)
 		if !c.Closed() {
-			t.Error("open after twice the time-out")
+			t.Error("the connection is open after twice the inactivity timeout, want it closed")
 		}
 		c.wantLog("end")
 	})
 }
 
-func TestSlowClients(t *testing.T) {
+func TestSlowClientsAreDisconnected(t *testing.T) {
 	tests := []struct {
 		name, in string
 		after    time.Duration
@@ -350,21 +350,19 @@ func TestSlowClients(t *testing.T) {
 				c.Want(c.Send(tt.in))
 				time.Sleep(tt.after - time.Millisecond)
 				if c.Closed() {
-					t.Fatal("closed too early")
+					t.Fatal("the connection closed before the timeout, want it open")
 				}
 				time.Sleep(time.Millisecond)
 				c.Want(c.Replies(), tt.want...)
 				if !c.Closed() {
-					t.Fatal("still open")
+					t.Fatal("the connection is open after the timeout, want it closed")
 				}
 			})
 		})
 	}
 }
 
-// A client that pipelines and never reads holds its goroutines no longer than
-// writeTimeout.
-func TestClientThatDoesNotRead(t *testing.T) {
+func TestClientThatNeverReadsIsDisconnectedAfterTheWriteTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newTestServer(testkit.NewRegistry())
 		ours, theirs := net.Pipe()
@@ -380,13 +378,12 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		select {
 		case <-ended:
 		default:
-			t.Error("still being served")
+			t.Error("the handler is running after the write timeout, want it to have returned")
 		}
 	})
 }
 
-// A peer that closes only its writing side still gets what it is owed.
-func TestHalfClose(t *testing.T) {
+func TestHalfClosedConnectionReceivesAllReplies(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -418,7 +415,7 @@ func TestHalfClose(t *testing.T) {
 	serving.Wait()
 }
 
-func TestClosedByTheReaper(t *testing.T) {
+func TestTableClosesOneOrAllConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newTestServer(testkit.NewRegistry())
 		a, b, c := identified(t, v, 0), identified(t, v, 1), identified(t, v, 2)
@@ -429,14 +426,13 @@ func TestClosedByTheReaper(t *testing.T) {
 		}
 		v.sessions.CloseAll()
 		if !a.Closed() || !c.Closed() || v.sessions.Len() != 0 {
-			t.Error("CloseAll left a session")
+			t.Errorf("after CloseAll: closed %v and %v with %d live sessions, want both closed and none", a.Closed(), c.Closed(), v.sessions.Len())
 		}
 		a.wantLog("end", "end", "end")
 	})
 }
 
-// A node that leaves keeps its producers listed.
-func TestLeave(t *testing.T) {
+func TestStoppingMemberLeavesItsSessionsInTheRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := identified(t, newTestServer(testkit.NewRegistry()), 0)
 		c.sessions.Leave()
@@ -445,8 +441,7 @@ func TestLeave(t *testing.T) {
 	})
 }
 
-// A panic ends this connection, whose session it ends too, and no other.
-func TestPanicInAConnection(t *testing.T) {
+func TestPanicEndsOnlyItsOwnConnectionAndSession(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -459,7 +454,7 @@ func TestPanicInAConnection(t *testing.T) {
 	defer serving.Wait()
 	defer server.Close()
 	var conns [2]net.Conn
-	ask := func(i int, in string) (string, error) {
+	exchange := func(i int, in string) (string, error) {
 		io.WriteString(conns[i], in)
 		reply := make([]byte, 4+len("OK"))
 		_, err := io.ReadFull(conns[i], reply)
@@ -477,31 +472,31 @@ func TestPanicInAConnection(t *testing.T) {
 		}
 	}
 	reg.Set(func(f *testkit.Registry) { f.Panics = true })
-	if reply, err := ask(0, "PING\n"); err != io.EOF {
-		t.Errorf("answered with %q, %v, want EOF", reply, err)
+	if reply, err := exchange(0, "PING\n"); err != io.EOF {
+		t.Errorf("the reply is %q, %v; want EOF", reply, err)
 	}
 	if n := v.sessions.Len(); n != 1 {
 		t.Errorf("%d sessions are live, want 1", n)
 	}
 	reg.Set(func(f *testkit.Registry) { f.Panics = false })
-	if reply, err := ask(1, "PING\n"); reply != "OK" || err != nil {
-		t.Errorf("the other connection is answered with %q, %v", reply, err)
+	if reply, err := exchange(1, "PING\n"); reply != "OK" || err != nil {
+		t.Errorf("the reply on the other connection is %q, %v; want OK", reply, err)
 	}
 }
 
-func TestWelcome(t *testing.T) {
+func TestIdentifyResponseHasUpstreamsKeyOrder(t *testing.T) {
 	got, err := EncodeIdentifyResponse("lookup.example", 4160, 4161)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.HasPrefix(got, []byte(`{"broadcast_address":"lookup.example","hostname":"`)) ||
 		!bytes.HasSuffix(got, []byte(`","http_port":4161,"tcp_port":4160,"version":"`+version.Version+`"}`)) {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want broadcast_address, hostname, http_port, tcp_port and version in that order", got)
 	}
 }
 
 // With --committed-reads-only the member closes the connection, but the nsqd is not at fault.
-func TestInterruptedSessionGetsGrace(t *testing.T) {
+func TestInterruptedSessionStaysForTheGracePeriod(t *testing.T) {
 	for _, reconnects := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			v := newTestServer(testkit.NewRegistry())
@@ -513,7 +508,7 @@ func TestInterruptedSessionGetsGrace(t *testing.T) {
 			c.reg.Release()
 			time.Sleep(v.grace - 2*time.Second)
 			if c.wantLog(); !c.Closed() || !v.sessions.Has(fsm.SessionID{Node: "n1", Epoch: 1, Serial: 1}) {
-				t.Fatal("want a closed connection and a retained session")
+				t.Fatalf("connection closed: %v; want a closed connection whose session is retained", c.Closed())
 			}
 			if reconnects {
 				identified(t, v, 0).Send("REGISTER t\nPING\n")
