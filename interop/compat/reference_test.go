@@ -88,21 +88,12 @@ func documentedRoutes(t *testing.T) (routes []string) {
 }
 
 // sharedPaths returns a candidate route on each daemon for every path that a shared
-// package declares. show.routes finds only the paths in a daemon's own package.
+// package declares. show.routes finds only the paths in a daemon's own directory tree.
 func sharedPaths(t *testing.T) (routes []string) {
 	declaration := regexp.MustCompile(` = "(/[\w{}./-]+)"`)
-	files, err := filepath.Glob("../internal/*/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range files {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		for _, m := range declaration.FindAllStringSubmatch(fileText(t, file), -1) {
-			for _, app := range harness.Daemons {
-				routes = append(routes, app+" GET "+m[1])
-			}
+	for _, m := range declaration.FindAllStringSubmatch(harness.Source(t, "internal"), -1) {
+		for _, app := range harness.Daemons {
+			routes = append(routes, app+" GET "+m[1])
 		}
 	}
 	return routes
@@ -227,20 +218,11 @@ func (s *show) metricReference(t *testing.T) string {
 // declaredMetrics returns the metric names found in the daemons' source, so that a
 // metric that needs an optional feature is not silently omitted from the reference.
 func declaredMetrics(t *testing.T) (names []string) {
-	for app, dir := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd/internal/metrics", "nsqadmin": "../nsqadmin"} {
+	for app, dir := range sourceDirs {
 		declaration := regexp.MustCompile(`\b(?:(?:describe|gauge|state)\("|Name: +"` + app + `_)(\w+)",`)
-		files, err := filepath.Glob(dir + "/*.go")
-		if err != nil {
-			t.Fatal(err)
-		}
 		before := len(names)
-		for _, file := range files {
-			if strings.HasSuffix(file, "_test.go") {
-				continue
-			}
-			for _, m := range declaration.FindAllStringSubmatch(fileText(t, file), -1) {
-				names = append(names, app+"_"+m[1])
-			}
+		for _, m := range declaration.FindAllStringSubmatch(harness.Source(t, dir), -1) {
+			names = append(names, app+"_"+m[1])
 		}
 		if len(names) == before {
 			t.Fatalf("found no metric declarations in %s", dir)

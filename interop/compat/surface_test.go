@@ -244,6 +244,9 @@ func startShow(t *testing.T) *show {
 	return s
 }
 
+// sourceDirs maps each daemon to the directory tree with its source.
+var sourceDirs = map[string]string{"nsqlookupd": "lookupd", "nsqd": "nsqd", "nsqadmin": "nsqadmin"}
+
 // filled puts names into the wildcards of a route.
 func (s *show) filled(path string) string {
 	return strings.NewReplacer("{topic}", "orders", "{channel}", "billing", "{node}", s.http["nsqd"], "{opt}", "log_level", "{file}", "style.css").Replace(path)
@@ -258,21 +261,10 @@ func (s *show) routes(t *testing.T, released []string) (lines []string) {
 		route := strings.Fields(line)
 		paths[[2]string{route[0], route[2]}] = true
 	}
-	for app, folder := range map[string]string{"nsqlookupd": "../lookupd", "nsqd": "../nsqd/internal/httpapi", "nsqadmin": "../nsqadmin"} {
-		files, err := filepath.Glob(folder + "/*.go")
-		if err != nil || len(files) == 0 {
-			t.Fatalf("sources of %s: %v", app, err)
-		}
-		for _, file := range files {
-			source, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, m := range regexp.MustCompile(`"(/[\w{}:./-]*)"`).FindAllSubmatch(source, -1) {
-				if !strings.HasSuffix(file, "_test.go") {
-					paths[[2]string{app, string(m[1])}] = true
-				}
-			}
+	literal := regexp.MustCompile(`"(/[\w{}:./-]*)"`)
+	for app, dir := range sourceDirs {
+		for _, m := range literal.FindAllStringSubmatch(harness.Source(t, dir), -1) {
+			paths[[2]string{app, m[1]}] = true
 		}
 	}
 	for route := range paths {

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"nsqraft/interop/internal/harness"
 )
 
 // commandLog is the file in the site's directory with the arguments of each nsqctl that succeeded.
@@ -22,7 +24,7 @@ var excused = map[string]string{
 // nor an excuse, and for each excuse that is not needed.
 func checkCoverage(s *site) {
 	existing := slices.Concat(s.nsqctlCommandNames(),
-		s.names("nsqadmin ", `(?m)^\t"(\w+)": +\{auth\.`, s.read("../nsqadmin/actions.go")),
+		s.names("nsqadmin ", `(?m)^\t"(\w+)": +\{auth\.`, harness.Source(s.t, "nsqadmin")),
 		s.names("operate.md#", `(?m)^##+ (.+)$`, s.read("../docs/operate.md")))
 	metrics := s.machines["admin"].run("curl -sf http://127.0.0.1:4171/metrics")
 	done := slices.Concat(s.followed,
