@@ -249,6 +249,7 @@ func startOptionalFeatures(t *testing.T) []*show {
 		n.Process = harness.NewProcess(t, id, harness.OurBin("nsqlookupd"), "--node-id="+id, "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
 			"--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--raft-address="+n.Raft,
 			"--initial-cluster=n1="+raft[0]+",n2="+raft[1], "--"+cert, "--"+key)
+		n.Args = harness.MemberFlags(n.Args...)
 		n.MustStart()
 		members = append(members, n)
 	}

@@ -161,9 +161,7 @@ func TestOneOfThreeBack(t *testing.T) {
 func TestOnlyNodeOfAnNSQDKilled(t *testing.T) {
 	t.Parallel()                   // it mostly waits for the grace
 	const grace = 31 * time.Second // the least that is accepted
-	// A busy machine makes the short timeouts of lan elect again and again, and each new
-	// leader counts the grace anew. This is about the grace.
-	c := harness.StartCluster(t, "--session-grace="+grace.String(), "--raft-timing=wan")
+	c := harness.StartCluster(t, "--session-grace="+grace.String())
 	victim := c.Nodes[0]
 	moved, left := harness.StartNSQD(t, victim.TCP), harness.StartNSQD(t, victim.TCP)
 	moved.CreateTopic("moved")

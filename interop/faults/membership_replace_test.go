@@ -57,16 +57,10 @@ func TestNSQDOfARemovedNode(t *testing.T) {
 	d.CreateTopic("orders")
 	harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", d.HTTP))
 
-	harness.Eventually(t, harness.ReadyTimeout, "it is removed", func() error { // on a busy machine there may be no leader for a moment
-		code, _, said := harness.NSQCtl(t, harness.HTTPAddrs(rest), "cluster", "remove", gone.ID, "--yes")
-		if !strings.Contains(said, d.HTTP) {
-			t.Errorf("nsqctl cluster remove: %s is not named in\n%s", d.HTTP, said)
-		}
-		if code != 0 {
-			return errors.New(said)
-		}
-		return nil
-	})
+	code, _, said := harness.NSQCtl(t, harness.HTTPAddrs(rest), "cluster", "remove", gone.ID, "--yes")
+	if code != 0 || !strings.Contains(said, d.HTTP) {
+		t.Fatalf("nsqctl cluster remove exited with %d, want 0 and a warning about %s:\n%s", code, d.HTTP, said)
+	}
 	isOut := func() error {
 		for _, target := range []string{"/lookup?topic=orders", "/lookup?topic=new", "/topics", "/readyz"} {
 			a, err := harness.Request("GET", gone.HTTP, target, "")

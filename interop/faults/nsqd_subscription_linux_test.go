@@ -108,6 +108,7 @@ func TestFollowingIgnoresAMemberThatWasLeftBehind(t *testing.T) {
 	joined := &harness.Node{ID: "n4", TCP: harness.FreeAddr(t), HTTP: harness.FreeAddr(t), Raft: harness.FreeAddr(t)}
 	joined.Process = harness.NewProcess(t, joined.ID, survivor.Bin, "--broadcast-address=127.0.0.1", "--node-id=n4", "--data-path="+t.TempDir(),
 		"--tcp-address="+joined.TCP, "--http-address="+joined.HTTP, "--raft-address="+joined.Raft, "--join="+survivor.Raft)
+	joined.Args = harness.MemberFlags(joined.Args...)
 	joined.MustStart()
 	c.WaitReady(joined)
 	d := harness.StartNSQDWith(t, "ours", []string{"--lookupd-follow"}, old.TCP, survivor.TCP)

@@ -32,6 +32,7 @@ func adviceOnMembers(o *harness.Operator) {
 	o.AwaitProblem("1 member of the cluster does not respond: n3.", again)
 	another := &harness.Node{TCP: harness.FreeAddr(o.T), HTTP: harness.FreeAddr(o.T), Raft: harness.FreeAddr(o.T)}
 	another.Process = harness.NewProcess(o.T, "another-n3", n3.Bin, "--broadcast-address=127.0.0.1", "--tcp-address="+another.TCP, "--http-address="+another.HTTP, "--raft-address="+another.Raft)
+	another.Args = harness.MemberFlags(another.Args...)
 	o.Restart(another.Process, "--node-id=n3", "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n3"), "--join="+n1.Raft)
 	o.AwaitProblem("nsqlookupd "+n3.HTTP+" does not respond.", "Start it, or remove its address from the configuration.")
 	o.Lookupds = []string{n1.HTTP, n2.HTTP, another.HTTP}
@@ -95,10 +96,11 @@ func adviceOnGrowing(o *harness.Operator) {
 	member := func(id string, flags ...string) *harness.Node {
 		n := &harness.Node{ID: id, TCP: harness.FreeAddr(o.T), HTTP: harness.FreeAddr(o.T), Raft: harness.FreeAddr(o.T), Data: filepath.Join(harness.MemoryDir(o.T), id)}
 		n.Process = harness.NewProcess(o.T, id, harness.OurBin("nsqlookupd"), append([]string{"--node-id=" + id, "--data-path=" + n.Data, "--broadcast-address=127.0.0.1",
-			"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--raft-address=" + n.Raft}, flags...)...)
+			"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--raft-address=" + n.Raft}, harness.MemberFlags(flags...)...)...)
 		return n
 	}
 	first := harness.NewSingleNode(o.T, filepath.Join(harness.MemoryDir(o.T), "n1"))
+	first.Args = harness.MemberFlags(first.Args...) // other members join it
 	first.MustStart()
 	o.Lookupds = []string{first.HTTP}
 	harness.StartNSQDOf(o.T, "ours", first.TCP)

@@ -14,7 +14,7 @@ import (
 // moment a node answers HTTP at all it says 503 or the truth: never that a topic is
 // unknown, never that it has no producer.
 func TestAllKilled(t *testing.T) {
-	c := harness.StartCluster(t)
+	c := harness.StartCluster(t, harness.ProductionTiming)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("steady")

@@ -55,7 +55,7 @@ func TestLeaderDiskHangs(t *testing.T) {
 	// What is wanted is 1.6 s. A slow machine may take longer, but not nearly as
 	// long as the disk hangs.
 	const limit = hang / 2
-	h := startHangingCluster(t)
+	h := startHangingCluster(t, harness.ProductionTiming)
 	old := h.Leader()
 	survivors := h.Without(old)
 	w := harness.StartWatch(t, h.Nodes, "/lookup?topic=steady", false, harness.AlwaysLists(h.steady.HTTP))
@@ -112,8 +112,8 @@ func TestLeaderDiskHangs(t *testing.T) {
 // meanwhile (hashicorp/raft#612: no request ever reached it again).
 func TestFollowerDiskHangs(t *testing.T) {
 	const hang = 10 * time.Second
-	// With only one follower left, a single slow write would end the default lease.
-	h := startHangingCluster(t, "--raft-heartbeat-timeout=1s", "--raft-election-timeout=1s", "--raft-leader-lease-timeout=1s")
+	// With only one follower left, a single slow write would end the production lease.
+	h := startHangingCluster(t)
 	leader := h.Leader()
 	victim := h.Without(leader)[0]
 	others := h.Without(victim)

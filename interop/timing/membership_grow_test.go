@@ -14,7 +14,7 @@ import (
 // register and consumers look up at the first.
 func TestClusterGrowsAndShrinks(t *testing.T) {
 	harness.SkipWithoutOurs(t)
-	c := harness.NewJoiningCluster(t, 5)
+	c := harness.NewJoiningCluster(t, 5, harness.ProductionTiming)
 	first := c.Nodes[0]
 	first.MustStart()
 	c.WaitReady(first)

@@ -12,7 +12,7 @@ import (
 // grows and shrinks, and after each step of an upgrade.
 func TestWellMeanwhile(t *testing.T) {
 	harness.SkipWithoutOurs(t)
-	c := harness.StartMemoryCluster(t)
+	c := harness.StartMemoryCluster(t, harness.ProductionTiming)
 	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes), Admin: harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)}
 	wantWell := func(when string) {
 		t.Helper()

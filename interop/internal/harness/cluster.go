@@ -44,7 +44,8 @@ func StartCluster(t testing.TB, flags ...string) *Cluster {
 }
 
 // NewCluster prepares three nodes without starting them. dataPath returns the data path for a node
-// ID. With -against=stock, dataPath and flags are ignored.
+// ID. The nodes have tolerant Raft timing unless flags include ProductionTiming. With
+// -against=stock, dataPath and flags are ignored.
 func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t}
@@ -65,7 +66,7 @@ func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) 
 				"--node-id="+n.ID,
 				"--raft-address="+n.Raft,
 				"--initial-cluster="+strings.Join(members, ","))
-			args = append(args, flags...)
+			args = append(args, MemberFlags(flags...)...)
 		}
 		n.Process = NewProcess(t, n.ID, bin, args...)
 	}
@@ -159,8 +160,7 @@ func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 	return leader
 }
 
-// Lead transfers the leadership to n, if necessary, and waits until n is the leader. Tests need it
-// because a disk stall on the test machine can cause an election at any time.
+// Lead transfers the leadership to n, if necessary, and waits until n is the leader.
 func (c *Cluster) Lead(n *Node) {
 	c.T.Helper()
 	Eventually(c.T, ReadyTimeout, n.ID+" leads", func() error {
@@ -238,8 +238,8 @@ func HTTPAddrs(nodes []*Node) []string {
 }
 
 // NewJoiningCluster prepares n nodes without starting them. The first bootstraps a one-member
-// cluster, and the others join it with --join.
-func NewJoiningCluster(t testing.TB, n int) *Cluster {
+// cluster, and the others join it with --join. The Raft timing is as in NewCluster.
+func NewJoiningCluster(t testing.TB, n int, flags ...string) *Cluster {
 	c := &Cluster{T: t}
 	for i := range n {
 		m := &Node{ID: fmt.Sprintf("n%d", i+1), TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: filepath.Join(t.TempDir(), "data")}
@@ -249,6 +249,7 @@ func NewJoiningCluster(t testing.TB, n int) *Cluster {
 		}
 		m.Process = NewProcess(t, m.ID, OurBin("nsqlookupd"), "--tcp-address="+m.TCP, "--http-address="+m.HTTP, "--broadcast-address=127.0.0.1",
 			"--data-path="+m.Data, "--node-id="+m.ID, "--raft-address="+m.Raft, "--raft-advertise="+m.Raft, how)
+		m.Args = append(m.Args, MemberFlags(flags...)...)
 		c.Nodes = append(c.Nodes, m)
 	}
 	return c
@@ -264,7 +265,8 @@ func (c *Cluster) WaitHealthy() {
 }
 
 // NewSingleNode prepares the node of a one-member cluster, with the data path dir. It does not
-// start the node.
+// start the node. The node has the production Raft timing: a sole voter cannot lose its leadership,
+// so longer timeouts would only delay each start.
 func NewSingleNode(t *testing.T, dir string) *Node {
 	t.Helper()
 	n := &Node{ID: "n1", TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: dir}

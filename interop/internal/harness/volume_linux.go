@@ -15,9 +15,9 @@ import (
 )
 
 // StartMemoryCluster is StartCluster with the data paths in memory, where writes are never slow.
-func StartMemoryCluster(t *testing.T) *Cluster {
+func StartMemoryCluster(t *testing.T, flags ...string) *Cluster {
 	t.Helper()
-	c := NewCluster(t, func(id string) string { return filepath.Join(MemoryDir(t), id) })
+	c := NewCluster(t, func(id string) string { return filepath.Join(MemoryDir(t), id) }, flags...)
 	for _, n := range c.Nodes {
 		n.MustStart()
 	}
