@@ -20,9 +20,9 @@
 //	go test -count=1 -parallel 6 ./conformance
 //	go test -count=1 -run 'Stored|Surface' ./compat
 //	go test -count=1 ./faults -race-ours       build nsqraft with the race detector
-//	go test -count=1 ./faults -against=stock   make the same claims of upstream nsqlookupds
+//	go test -count=1 ./faults -against=stock   run the same tests on upstream nsqlookupds
 //
 // -count=1 is needed because the test cache does not notice that a started binary has changed.
 // -against=stock checks the tests themselves: three upstream nsqlookupds share nothing, so every
-// claim about replication or restarts must fail.
+// test of replication or restarts must fail.
 package interop

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestFill(t *testing.T) {
+func TestFillReplacesGeneratedBlocks(t *testing.T) {
 	r := &report{
 		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Machine: "2 cores", Sync: "Sync 1 ms", Complete: []string{"a", "b"},
 		Rows: []row{

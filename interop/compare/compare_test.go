@@ -73,7 +73,7 @@ func TestSequences(t *testing.T) {
 // which the at-least check would test nothing, and that the equal check detects the copy.
 func TestComparisonSeesCopiedChannels(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	s := readSequence(t, "compare/testdata/backlog.txt")
 	s.Operations = s.Operations[:3]
 	if r := (comparison{check: atLeast, timeout: checkTimeout}).run(s); r.failure != nil || !r.copies {

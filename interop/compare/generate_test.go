@@ -87,7 +87,7 @@ func (g *generator) configure() (flags []string) {
 		g.delay, g.delaysLeft = shortDelay, 2
 	case 1:
 		// Upstream drops a delay when it writes the message to disk, and nsqraft keeps it. See "a
-		// deferred message over a restart" in conformance.TestNSQDDeviations.
+		// deferred message across a restart" in conformance.TestNSQDDeviations.
 		if flags == nil {
 			g.delay, g.delaysLeft = longDelay, sequenceLength
 			g.choices = slices.DeleteFunc(g.choices, func(c choice) bool { return c.verb == restart })

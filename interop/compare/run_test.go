@@ -64,12 +64,12 @@ func (c comparison) run(s sequence) result {
 }
 
 func (r *run) execute(s sequence, dir string) *failure {
-	subjectBin, subjectFlags := cmp.Or(*binDir, harness.OurBin("")), slices.Concat(s.Flags, r.check.flags)
+	subjectBin, subjectFlags := cmp.Or(*binDir, harness.NSQRaftBin("")), slices.Concat(s.Flags, r.check.flags)
 	if *harness.Against == "stock" {
-		subjectBin, subjectFlags, r.subject.isUpstream = harness.StockBin(""), s.Flags, true
+		subjectBin, subjectFlags, r.subject.isUpstream = harness.UpstreamBin(""), s.Flags, true
 	}
 	r.upstream.isUpstream = true
-	if err := r.upstream.start(harness.StockBin(""), filepath.Join(dir, "upstream"), s.Flags); err != nil {
+	if err := r.upstream.start(harness.UpstreamBin(""), filepath.Join(dir, "upstream"), s.Flags); err != nil {
 		return &failure{upstreamFailed, err.Error()}
 	}
 	if err := r.subject.start(subjectBin, filepath.Join(dir, "subject"), subjectFlags); err != nil {

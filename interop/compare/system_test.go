@@ -78,7 +78,7 @@ func (s *system) apply(o operation, bodies []string) (response string, err error
 	case mpub:
 		return publish(d, harness.MPub(o.Queue.Topic, bodies...))
 	case dpub:
-		return publish(d, harness.Measured(fmt.Sprintf("DPUB %s %d", o.Queue.Topic, o.Delay.Milliseconds()), bodies[0]))
+		return publish(d, harness.WithBody(fmt.Sprintf("DPUB %s %d", o.Queue.Topic, o.Delay.Milliseconds()), bodies[0]))
 	case subscribe:
 		if !c.connected() {
 			if c, err = newConsumer(d.tcp, o.Queue); err != nil {

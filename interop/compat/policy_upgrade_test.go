@@ -11,9 +11,9 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestPolicyUpgrade tries to set a policy at each step of a rolling upgrade from a version without
-// policies. An upstream nsqd is registered throughout.
-func TestPolicyUpgrade(t *testing.T) {
+// TestPolicyUpgradeRequiresAllMembers tries to set a policy at each step of a rolling upgrade from
+// a version without policies. An upstream nsqd is registered throughout.
+func TestPolicyUpgradeRequiresAllMembers(t *testing.T) {
 	flags := []string{"--copies=2"}
 	c := startMixed(t, flags, flags)
 	first, second, members := c.nsqds[0], c.nsqds[1], c.lookupds.Nodes
@@ -41,7 +41,7 @@ func TestPolicyUpgrade(t *testing.T) {
 		}
 		n := members[i]
 		n.MustStop()
-		n.Bin = harness.OurBin("nsqlookupd")
+		n.Bin = harness.NSQRaftBin("nsqlookupd")
 		n.MustStart()
 		c.lookupds.WaitHealthy()
 	}
@@ -79,7 +79,7 @@ func TestPolicyUpgrade(t *testing.T) {
 	// The limit must not cost the messages that an old primary has acknowledged.
 	c.awaitReplicated()
 	c.destroy(second)
-	second.Bin = harness.OurBin("nsqd")
+	second.Bin = harness.NSQRaftBin("nsqd")
 	second.replace()
 	c.lookupds.AwaitPolicies(second.NSQD)
 	wantNotEnforcing(upstream)

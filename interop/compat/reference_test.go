@@ -27,9 +27,9 @@ const (
 
 // TestReference checks that the pages in docs/reference match the programs.
 func TestReference(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	s := startShow(t)
+	s := startDaemonSet(t)
 	for name, generate := range map[string]func(*testing.T) string{
 		"flags.md":    flagReference,
 		"commands.md": commandReference,
@@ -88,7 +88,7 @@ func documentedRoutes(t *testing.T) (routes []string) {
 }
 
 // sharedPaths returns a candidate route on each daemon for every path that a shared
-// package declares. show.routes finds only the paths in a daemon's own directory tree.
+// package declares. daemonSet.routes finds only the paths in a daemon's own directory tree.
 func sharedPaths(t *testing.T) (routes []string) {
 	declaration := regexp.MustCompile(` = "(/[\w{}./-]+)"`)
 	for _, m := range declaration.FindAllStringSubmatch(harness.Source(t, "internal"), -1) {
@@ -106,7 +106,7 @@ func markdownCell(text string) string {
 
 func helpText(t *testing.T, command ...string) string {
 	t.Helper()
-	out, _ := harness.RunToEnd(t, harness.OurBin(command[0]), append(slices.Clone(command[1:]), "--help")...)
+	out, _ := harness.RunToExit(t, harness.NSQRaftBin(command[0]), append(slices.Clone(command[1:]), "--help")...)
 	return string(out)
 }
 
@@ -170,13 +170,13 @@ func commandSections(t *testing.T, command ...string) string {
 }
 
 // metricReference scrapes running daemons, because only a scrape shows a metric's type.
-func (s *show) metricReference(t *testing.T) string {
-	shows := append(startOptionalFeatures(t), s)
+func (s *daemonSet) metricReference(t *testing.T) string {
+	sets := append(startOptionalFeatures(t), s)
 	declared := declaredMetrics(t)
 	helpLine := regexp.MustCompile(`(?m)^# HELP (\w+) (.*)$`)
 	rows := make(map[string]string) // by metric name
 	harness.Eventually(t, harness.ReadyTimeout, "every declared metric is exported", func() error {
-		for _, s := range shows {
+		for _, s := range sets {
 			help := make(map[string]string)
 			for _, addr := range s.http {
 				for _, m := range helpLine.FindAllStringSubmatch(harness.MustSend(t, "GET", addr, "/metrics", ""), -1) {
@@ -231,9 +231,9 @@ func declaredMetrics(t *testing.T) (names []string) {
 	return names
 }
 
-// startOptionalFeatures starts daemons that export the metrics missing from startShow:
+// startOptionalFeatures starts daemons that export the metrics missing from startDaemonSet:
 // certificate expiry, follower lag, message replication and notifications.
-func startOptionalFeatures(t *testing.T) []*show {
+func startOptionalFeatures(t *testing.T) []*daemonSet {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
 		if code, _, stderr := harness.NSQCtl(t, nil, append(args, "--dir="+dir)...); code != 0 {
@@ -246,7 +246,7 @@ func startOptionalFeatures(t *testing.T) []*show {
 	raft := []string{harness.FreeAddr(t), harness.FreeAddr(t)}
 	for i, id := range []string{"n1", "n2"} {
 		n := &harness.Node{TCP: harness.FreeAddr(t), HTTP: harness.FreeAddr(t), Raft: raft[i]}
-		n.Process = harness.NewProcess(t, id, harness.OurBin("nsqlookupd"), "--node-id="+id, "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
+		n.Process = harness.NewProcess(t, id, harness.NSQRaftBin("nsqlookupd"), "--node-id="+id, "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
 			"--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--raft-address="+n.Raft,
 			"--initial-cluster=n1="+raft[0]+",n2="+raft[1], "--"+cert, "--"+key)
 		n.Args = harness.MemberFlags(n.Args...)
@@ -261,11 +261,11 @@ func startOptionalFeatures(t *testing.T) []*show {
 
 	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(endpoint.Close)
-	admin := (&harness.AdminScene{Lookupds: []string{members[0].HTTP}}).StartAdmin(t, "ours", "--notification-http-endpoint="+endpoint.URL,
+	admin := (&harness.AdminFixture{Lookupds: []string{members[0].HTTP}}).StartAdmin(t, "ours", "--notification-http-endpoint="+endpoint.URL,
 		"--http-client-"+cert, "--http-client-"+key, "--http-client-tls-root-ca-file="+filepath.Join(dir, "ca.pem"))
 	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"notified"}`)
 
-	return []*show{
+	return []*daemonSet{
 		{http: map[string]string{"nsqlookupd": members[0].HTTP, "nsqd": d.HTTP, "nsqadmin": admin}},
 		{http: map[string]string{"nsqlookupd": members[1].HTTP}},
 	}

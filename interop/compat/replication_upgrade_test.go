@@ -42,7 +42,7 @@ type mixedNSQD struct {
 
 // startMixed starts one nsqd for each list of flags.
 func startMixed(t *testing.T, flags ...[]string) *mixedCluster {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := &mixedCluster{
 		t: t, oldNSQD: harness.ReleasedBin(t, lastWithKEEP, "nsqd"),
@@ -70,7 +70,7 @@ func startMixed(t *testing.T, flags ...[]string) *mixedCluster {
 func (c *mixedCluster) upgradeLookupds() {
 	for _, n := range c.lookupds.Nodes {
 		n.MustStop()
-		n.Bin = harness.OurBin("nsqlookupd")
+		n.Bin = harness.NSQRaftBin("nsqlookupd")
 		n.MustStart()
 		c.lookupds.WaitHealthy()
 	}
@@ -100,7 +100,7 @@ func (d *mixedNSQD) replace() {
 	d.restart(d.Bin)
 }
 
-func (d *mixedNSQD) upgrade(flags ...string) { d.restart(harness.OurBin("nsqd"), flags...) }
+func (d *mixedNSQD) upgrade(flags ...string) { d.restart(harness.NSQRaftBin("nsqd"), flags...) }
 
 type copiesStatus struct {
 	Own *struct {
@@ -167,7 +167,7 @@ func (c *mixedCluster) destroy(d *mixedNSQD) {
 	if err := os.Mkdir(d.data, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
-	replica.await("has taken over", func(s copiesStatus) bool { return !strings.Contains(fmt.Sprint(s.Kept), d.HTTP) })
+	replica.await("has completed the failover", func(s copiesStatus) bool { return !strings.Contains(fmt.Sprint(s.Kept), d.HTTP) })
 }
 
 // publish sends n messages in one request, and records them if they were acknowledged.
@@ -275,9 +275,9 @@ func (c *mixedCluster) wantBacklogOnce() {
 	c.wantAll("backlog", 0)
 }
 
-// TestReplicationUpgrade upgrades a cluster under load. One nsqd is destroyed in the mixed state,
-// and another one at the end.
-func TestReplicationUpgrade(t *testing.T) {
+// TestReplicationUpgradeUnderLoadLosesNoMessage upgrades a cluster under load. One nsqd is
+// destroyed in the mixed state, and another one at the end.
+func TestReplicationUpgradeUnderLoadLosesNoMessage(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		required      string
@@ -363,7 +363,8 @@ func TestReplicationUpgradeConvertsTheCopy(t *testing.T) {
 	c.wantBacklogOnce()
 }
 
-// A primary that returns upgraded does not deliver what its replica has taken over.
+// A primary that returns upgraded does not deliver the messages that have failed over to its
+// replica.
 func TestReplicationUpgradeAfterFailover(t *testing.T) {
 	for _, upgraded := range []bool{false, true} {
 		t.Run(fmt.Sprint("replica upgraded=", upgraded), func(t *testing.T) {
@@ -373,7 +374,7 @@ func TestReplicationUpgradeAfterFailover(t *testing.T) {
 			primary.AwaitOrders(500, "backlog")
 			c.upgradeLookupds()
 			primary.Kill()
-			replica.await("has taken over", storesNoCopy)
+			replica.await("has completed the failover", storesNoCopy)
 			if upgraded {
 				replica.upgrade()
 			}
@@ -428,8 +429,8 @@ func TestReplicationUpgradeInheritsAnOldCopy(t *testing.T) {
 	c.mustPublish(primary, "first", 500)
 	c.upgradeLookupds()
 	primary.MustStop()
-	heir := &mixedNSQD{NSQD: harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.lookupds.Nodes)...)}
-	c.nsqds = append(c.nsqds, heir)
+	successor := &mixedNSQD{NSQD: harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.lookupds.Nodes)...)}
+	c.nsqds = append(c.nsqds, successor)
 	replica.upgrade("--copies=2")
 	c.awaitReplicated()
 	harness.MustSend(t, "PUT", replica.HTTP, "/config/drain", "hand-over")

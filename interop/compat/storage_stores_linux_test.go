@@ -11,13 +11,14 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// wantStore checks by the files which log store n uses, and that n serves that many topics.
+// wantStore checks that n serves the given number of topics, and that its files are those of the
+// given log store.
 func wantStore(t *testing.T, n *harness.Node, store string, topics int) {
 	t.Helper()
 	harness.Eventually(t, harness.ReadyTimeout, fmt.Sprintf("%s serves %d topics", n.ID, topics), func() error {
 		known, err := harness.Names(n.HTTP, "/topics?consistent=true")
 		if err == nil && len(known) != topics {
-			err = fmt.Errorf("it has %d", len(known))
+			err = fmt.Errorf("it has %d topics", len(known))
 		}
 		return err
 	})
@@ -27,9 +28,9 @@ func wantStore(t *testing.T, n *harness.Node, store string, topics int) {
 }
 
 // A cluster changes its log store member by member, each time after kill -9.
-func TestRollingLogStoreChange(t *testing.T) {
+func TestRollingLogStoreChangeKeepsTheRegistry(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no log")
+		t.Skip("upstream nsqlookupd has no log")
 	}
 	t.Parallel()
 	c, topics := harness.StartCluster(t, "--raft-log-store=boltdb"), 0
@@ -47,19 +48,19 @@ func TestRollingLogStoreChange(t *testing.T) {
 	harness.Eventually(t, harness.ReadyTimeout, "the members agree", c.Agree)
 }
 
-func TestMigrationWithoutDiskSpace(t *testing.T) {
+func TestLogStoreMigrationIsPostponedWithoutDiskSpace(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no log")
+		t.Skip("upstream nsqlookupd has no log")
 	}
 	t.Parallel()
 	const topics, left = 4000, 200 << 10
 	v := harness.NewTmpfs(t, "16m")
 	n := harness.NewSingleNode(t, filepath.Join(v.Dir, "data"))
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "ready", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.RegisterMany(t, n.TCP, topics)
 	n.MustStop()
-	if out, code := harness.RunToEnd(t, n.Bin, "--revert-data-path="+n.Data); code != 0 {
+	if out, code := harness.RunToExit(t, n.Bin, "--revert-data-path="+n.Data); code != 0 {
 		t.Fatalf("%s", out)
 	}
 	n.MustStart()
@@ -82,7 +83,7 @@ func TestMigrationWithoutDiskSpace(t *testing.T) {
 	}
 	n.MustStart()
 	wantStore(t, n, "boltdb", topics)
-	harness.Eventually(t, harness.StartTimeout, "it logs the reason", n.Logs("not enough disk space", 0))
+	harness.Eventually(t, harness.StartTimeout, "the member logs the reason", n.Logs("not enough disk space", 0))
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=meanwhile", "")
 	n.MustStop()
 	free()
@@ -90,10 +91,11 @@ func TestMigrationWithoutDiskSpace(t *testing.T) {
 	wantStore(t, n, "wal", topics+1)
 }
 
-// A member that was named after an earlier host keeps its ID, unless it is told to be another.
-func TestStoredNodeID(t *testing.T) {
+// TestStoredNodeIDSurvivesAHostNameChange checks that a member keeps the ID in its data directory
+// by default, and exits if its flags give a different ID.
+func TestStoredNodeIDSurvivesAHostNameChange(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no ID")
+		t.Skip("upstream nsqlookupd has no ID")
 	}
 	t.Parallel()
 	hostname, err := os.Hostname()
@@ -107,12 +109,12 @@ func TestStoredNodeID(t *testing.T) {
 	plain := slices.Clip(n.Args)
 	n.Args = append(plain, "--node-id=earlier-host")
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "ready", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=t", "")
 	n.MustStop()
 	for _, flag := range []string{"--node-id=" + hostname, "--initial-cluster=" + hostname + "=" + n.Raft} {
-		if out, code := harness.RunToEnd(t, n.Bin, append(plain, flag)...); code != 1 || !strings.Contains(string(out), "belongs to member earlier-host") {
-			t.Errorf("%s: exit code %d: %s", flag, code, out)
+		if out, code := harness.RunToExit(t, n.Bin, append(plain, flag)...); code != 1 || !strings.Contains(string(out), "belongs to member earlier-host") {
+			t.Errorf("%s: exit code %d, want 1 and an error that names the stored ID: %s", flag, code, out)
 		}
 	}
 	for _, flag := range []string{"--initial-cluster=earlier-host=" + n.Raft, "--raft-address=" + harness.FreeAddr(t)} {
@@ -120,7 +122,7 @@ func TestStoredNodeID(t *testing.T) {
 		n.MustStart()
 		wantStore(t, n, "wal", 1)
 		if m, err := n.Membership(); err != nil || m.NodeID != "earlier-host" {
-			t.Errorf("%s: it is %q, %v", flag, m.NodeID, err)
+			t.Errorf("%s: the node ID is %q, %v; want earlier-host", flag, m.NodeID, err)
 		}
 		n.MustStop()
 	}

@@ -23,15 +23,15 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// A stored is what an archive of testdata/stored holds, as expected.json says it: data
-// that a released version has left behind, and that every later one opens, whole.
+// A stored is the entry of expected.json for one archive in testdata/stored. An archive holds data
+// that a released version wrote, and that every later version must open without loss.
 //
-// An archive is never made anew. A release that stores something otherwise adds one: let
-// its programs write the data into an empty folder, end them, pack what is in it with
-// "tar -C FOLDER -czf testdata/stored/NAME.tar.gz .", and say in expected.json what has to
-// be there. Apart from Made, Replication and Policies, only one field is set.
+// Never regenerate an archive. A release that changes a storage format adds one: run its programs
+// on an empty directory, stop them, pack the directory with "tar -C DIRECTORY -czf
+// testdata/stored/NAME.tar.gz .", and describe the contents in expected.json. Apart from Made,
+// Replication and Policies, only one field is set.
 type stored struct {
-	Made    string // by which version, and how its program ended
+	Made    string // the version that wrote the data, and how its program exited
 	Cluster *storedCluster
 	Queues  *storedQueues
 	Lines   []string // of nsq_to_file
@@ -85,9 +85,10 @@ func (want storedReplication) check(t *testing.T, n *harness.Node) {
 	}
 }
 
-// TestStoredData opens each archive with today's programs and looks for all that it holds.
-func TestStoredData(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestStoredDataOpensWithoutLoss opens each archive with the current programs and checks all of its
+// contents.
+func TestStoredDataOpensWithoutLoss(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	text, err := os.ReadFile("testdata/stored/expected.json")
 	if err != nil {
@@ -99,7 +100,7 @@ func TestStoredData(t *testing.T) {
 	}
 	archives, err := filepath.Glob("testdata/stored/*.tar.gz")
 	if err != nil || len(archives) != len(expected) {
-		t.Errorf("%d archives, of %d of which expected.json says what they hold; %v", len(archives), len(expected), err)
+		t.Errorf("found %d archives, but expected.json describes %d; %v", len(archives), len(expected), err)
 	}
 	for name, want := range expected {
 		t.Run(name, func(t *testing.T) {
@@ -117,19 +118,19 @@ func TestStoredData(t *testing.T) {
 			case want.Drill != nil:
 				want.Drill.open(t, name)
 			default:
-				t.Error("expected.json does not say what it holds")
+				t.Error("expected.json does not describe the archive's contents")
 			}
 		})
 	}
 }
 
-// A storedCluster is the data of three nsqlookupds, a folder for each.
+// A storedCluster is the data of three nsqlookupds, with one directory for each.
 type storedCluster struct {
 	ID     string
-	Nodes  map[string]storedNode // when each is opened alone
+	Nodes  map[string]storedNode // the state of each member when it is opened alone
 	Topics map[string]storedTopic
 	NSQDs  map[string]storedNSQD // by broadcast address and TCP port
-	Copies map[string]string     // who has those of an nsqd, by the id of its data path
+	Copies map[string]string     // the replica of each nsqd, by the ID of the nsqd's data directory
 }
 
 type storedNode struct {
@@ -151,27 +152,27 @@ type storedNSQD struct {
 	TopologyZone   string `json:"topology_zone"`
 	TopologyRegion string `json:"topology_region"`
 	Topics         []string
-	Tombstones     []string // topics too, which are not in Topics
+	Tombstones     []string // tombstoned topics, which Topics omits
 	State          string
 }
 
-// storedPeers are where the stored nodes know each other, for ever. FreeAddr gives none
-// of these ports to anybody.
+// storedPeers are the Raft addresses in the stored configurations, so they cannot change. FreeAddr
+// never returns these ports.
 var storedPeers = map[string]string{"n1": "127.0.0.1:29162", "n2": "127.0.0.1:29262", "n3": "127.0.0.1:29362"}
 
-// storedPort is listened at by the process whose stored nodes run: one at a time.
+// storedPort serves as a lock on storedPeers. The process that uses those addresses listens on it.
 const storedPort = 29160
 
-// open opens each node alone, where it answers from its own disk, and then all together,
-// which go on from there.
+// open first starts each member alone, so that it serves its own stored data. It then starts all
+// members together, and checks that they accept writes.
 func (want *storedCluster) open(t *testing.T, name string, records storedReplication, policies storedPolicies) {
 	var turn net.Listener
-	harness.Eventually(t, 3*time.Minute, "no other test has stored nodes run", func() (err error) {
+	harness.Eventually(t, 3*time.Minute, "no other test uses the stored Raft addresses", func() (err error) {
 		turn, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", storedPort))
 		return err
 	})
 	defer turn.Close()
-	const forever = "87600h" // for what would otherwise run out at once
+	const forever = "87600h" // the stored sessions and tombstones would otherwise expire at once
 	flags := []string{"--session-grace=" + forever, "--tombstone-lifetime=" + forever, "--serve-stale-after=200ms"}
 	var members []string
 	for id, addr := range storedPeers {
@@ -186,14 +187,14 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		return c
 	}
 	t.Run("alone", func(t *testing.T) {
-		// At other ports than the others know, they do not find each other.
+		// The members listen on other ports than the stored ones, so they cannot reach each other.
 		c := prepare(t)
 		for _, n := range c.Nodes {
 			n.MustStart()
 		}
 		for _, n := range c.Nodes {
-			harness.Eventually(t, harness.ReadyTimeout, n.ID+" answers from its disk", func() error { _, err := harness.Names(n.HTTP, "/topics"); return err })
-			want.wantAnswers(t, n)
+			harness.Eventually(t, harness.ReadyTimeout, n.ID+" serves its stored registry", func() error { _, err := harness.Names(n.HTTP, "/topics"); return err })
+			want.wantResponses(t, n)
 			policies.check(t, n.HTTP)
 			var got struct {
 				ID string `json:"cluster_id"`
@@ -230,7 +231,7 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		}
 		c.WaitReady(c.Nodes...)
 		for _, n := range c.Nodes {
-			want.wantAnswers(t, n)
+			want.wantResponses(t, n)
 			records.check(t, n)
 			policies.check(t, n.HTTP)
 		}
@@ -246,15 +247,15 @@ func (want *storedCluster) open(t *testing.T, name string, records storedReplica
 		more.Topics = maps.Clone(want.Topics)
 		more.Topics["new"] = storedTopic{Channels: []string{}, Producers: []string{}}
 		for _, n := range c.Nodes {
-			more.wantAnswers(t, n)
+			more.wantResponses(t, n)
 			policies.check(t, n.HTTP)
 		}
-		harness.Eventually(t, harness.ReadyTimeout, "all copies are alike", c.Agree)
+		harness.Eventually(t, harness.ReadyTimeout, "all members have the same registry", c.Agree)
 	})
 }
 
-// wantAnswers compares all that a node answers about topics and nsqds.
-func (want *storedCluster) wantAnswers(t *testing.T, n *harness.Node) {
+// wantResponses compares all of a member's responses about topics and nsqds with want.
+func (want *storedCluster) wantResponses(t *testing.T, n *harness.Node) {
 	t.Helper()
 	for id, at := range want.Copies {
 		var c struct {
@@ -268,7 +269,7 @@ func (want *storedCluster) wantAnswers(t *testing.T, n *harness.Node) {
 			c.Keeper = "taken by " + c.Keeper
 		}
 		if c.Keeper != at {
-			t.Errorf("%s: the copies of %s are %s, want %s", n.ID, id, c.Keeper, at)
+			t.Errorf("%s: the replica of %s is %s, want %s", n.ID, id, c.Keeper, at)
 		}
 	}
 	topics, err := harness.Names(n.HTTP, "/topics")
@@ -322,15 +323,15 @@ func (want *storedCluster) wantAnswers(t *testing.T, n *harness.Node) {
 		got.NSQDs[fmt.Sprintf("%s:%d", p.Address, p.TCPPort)] = d
 	}
 	if diff := cmp.Diff(want, &got); diff != "" {
-		t.Errorf("%s lacks (-) and has besides (+):\n%s", n.ID, diff)
+		t.Errorf("registry of %s, stored (-) and opened (+):\n%s", n.ID, diff)
 	}
 }
 
 // A storedQueues is the data path of an nsqd.
 type storedQueues struct {
 	Flags  []string
-	Killed bool      // what was finished last may come again
-	Due    time.Time // when all that is deferred falls due
+	Killed bool      // the most recently finished messages may be delivered again
+	Due    time.Time // when all deferred messages are due
 	Topics map[string]storedMessages
 
 	Crashes      int               // the count in nsqd.crashes.json; 0 skips the check
@@ -344,17 +345,19 @@ type storedDeadLetter struct {
 	To             string // a topic without channels
 }
 
-// A storedMessages is what a topic or a channel has. Each character of a body is a byte.
+// A storedMessages is the contents of a topic or channel. Each character of a body stands for one
+// byte.
 type storedMessages struct {
 	Paused     bool
-	Messages   []string // of a topic those that no channel has yet
-	SentBefore []string `json:"sent_before"` // those of Messages that a consumer had
+	Messages   []string // for a topic, the messages that it has not passed to a channel
+	SentBefore []string `json:"sent_before"` // the elements of Messages that were already delivered once
 	Deferred   []string
-	Again      []string // finished, and perhaps not on disk when nsqd was killed
+	Again      []string // finished, but possibly not recorded on disk when nsqd was killed
 	Channels   map[string]storedMessages
 }
 
-// open takes out all that is not deferred, and then, from another copy, all.
+// open consumes the messages that are not deferred. It then consumes all messages from a second
+// copy of the archive, in which the deferred messages are due.
 func (want *storedQueues) open(t *testing.T, name string, policies storedPolicies) {
 	if policies != nil {
 		t.Run("policies", func(t *testing.T) { want.enforce(t, harness.Unpack(t, name), policies) })
@@ -366,18 +369,18 @@ func (want *storedQueues) open(t *testing.T, name string, policies storedPolicie
 	if want.Due.IsZero() {
 		return
 	}
-	t.Run("when all is due", func(t *testing.T) {
+	t.Run("when all messages are due", func(t *testing.T) {
 		data := harness.Unpack(t, name)
 		files, err := filepath.Glob(filepath.Join(data, "*.deferred.dat"))
 		if err != nil || len(files) == 0 {
-			t.Fatalf("no file says until when messages are deferred: %v", err)
+			t.Fatalf("found no file with the due times of deferred messages: %v", err)
 		}
 		for _, file := range files {
 			b, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for record := range slices.Chunk(b, 24) { // an id, and a time in ns
+			for record := range slices.Chunk(b, 24) { // a message ID and a time in nanoseconds
 				binary.BigEndian.PutUint64(record[16:], 1)
 			}
 			if err := os.WriteFile(file, b, 0o600); err != nil {
@@ -407,7 +410,7 @@ func (want *storedQueues) enforce(t *testing.T, data string, policies storedPoli
 	}
 	defer c.Close()
 	// The consumer finishes nothing, so each queued message times out.
-	for _, command := range []string{harness.Measured("IDENTIFY", `{"msg_timeout":1000}`), "SUB " + source.Topic + " " + source.Channel + "\n"} {
+	for _, command := range []string{harness.WithBody("IDENTIFY", `{"msg_timeout":1000}`), "SUB " + source.Topic + " " + source.Channel + "\n"} {
 		if err := c.Do(command); err != nil {
 			t.Fatal(err)
 		}
@@ -449,8 +452,8 @@ func (want *storedQueues) countCrashes(t *testing.T, data string) {
 	}
 }
 
-// takeAll consumes all messages, with those that were deferred if they are due, and wants
-// nothing else to be there, then and after a restart.
+// takeAll consumes all messages, including the deferred ones if due is set. It checks that no other
+// message remains, also after a restart.
 func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	start := func() *harness.NSQD {
 		s := harness.StartNSQDIn(t, "ours", data, want.Flags...)
@@ -491,7 +494,7 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	d = start()
 	for at, n := range left {
 		topic, channel, _ := strings.Cut(at, "/")
-		if err := d.Channel(topic, channel, fmt.Sprintf("left with what is deferred, %d", n), func(c harness.ChannelState) bool {
+		if err := d.Channel(topic, channel, fmt.Sprintf("left with only its %d deferred messages", n), func(c harness.ChannelState) bool {
 			return c.Depth+c.Deferred == n
 		})(); err != nil {
 			t.Error(err)
@@ -501,8 +504,7 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	harness.NoBadFiles(t, data)
 }
 
-// pausedAt returns which topics, and which topic/channels, there are and whether they are
-// paused.
+// pausedAt returns the pause flag of each topic and channel of d, keyed by TOPIC or TOPIC/CHANNEL.
 func pausedAt(t *testing.T, d *harness.NSQD) map[string]bool {
 	t.Helper()
 	var stats struct {
@@ -528,12 +530,12 @@ func pausedAt(t *testing.T, d *harness.NSQD) map[string]bool {
 	return paused
 }
 
-// take consumes what a channel has to deliver.
+// take consumes the due messages of a channel and compares them with m.
 func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel string, killed bool) {
 	t.Helper()
 	n := len(m.Messages)
-	harness.Eventually(t, harness.ReadyTimeout, "all messages are there", d.Channel(topic, channel, fmt.Sprintf("%d deep and %d", n, len(m.Deferred)), func(c harness.ChannelState) bool {
-		all := c.Depth + c.Deferred - len(m.Deferred) // what is deferred counts as deep until it is read
+	harness.Eventually(t, harness.ReadyTimeout, "the channel has all messages", d.Channel(topic, channel, fmt.Sprintf("holding %d queued and %d deferred messages", n, len(m.Deferred)), func(c harness.ChannelState) bool {
+		all := c.Depth + c.Deferred - len(m.Deferred) // a deferred message counts towards the depth until it is read from disk
 		if killed {
 			n = max(n, all)
 		}
@@ -553,9 +555,9 @@ func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel strin
 		}
 		got[string(characters)] = attempts
 	}
-	// Until then it would be given what comes next.
-	harness.Eventually(t, harness.ReadyTimeout, "the consumer has left", d.Channel(topic, channel, "alone", func(c harness.ChannelState) bool { return c.Clients == 0 }))
-	if killed { // how often something comes is not known then
+	// A consumer that is still connected would receive the messages of the next step.
+	harness.Eventually(t, harness.ReadyTimeout, "the consumer has disconnected", d.Channel(topic, channel, "without clients", func(c harness.ChannelState) bool { return c.Clients == 0 }))
+	if killed { // the attempt counts are undefined after a kill
 		for body := range got {
 			got[body] = []int{1}
 		}
@@ -568,16 +570,16 @@ func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel strin
 	}
 }
 
-// openArchive has nsq_to_file go on in a folder where another was killed: each line is in
-// a complete file then, once.
+// openArchive starts nsq_to_file in a directory in which an earlier process was killed. Each line
+// must then be in a completed file exactly once.
 func openArchive(t *testing.T, name string, lines []string) {
 	d := harness.StartNSQDOf(t, "ours")
 	d.CreateTopic("log")
 	f := harness.NewToFileIn(t, harness.Unpack(t, name), "ours", "WORK", "--topic=log", "--nsqd-tcp-address="+d.TCP, "--host-identifier=host", "--datetime-format=archive")
 	f.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "nothing is left in the work folder", func() error {
+	harness.Eventually(t, harness.ReadyTimeout, "the work directory is empty", func() error {
 		if left, err := os.ReadDir(filepath.Join(f.Dir, "work")); err != nil || len(left) > 0 {
-			return fmt.Errorf("it has %v, %v", left, err)
+			return fmt.Errorf("it contains %v, %v", left, err)
 		}
 		return f.Alive()
 	})
@@ -595,7 +597,7 @@ type storedDrill struct {
 	Ops, Samples int
 }
 
-// open has nsqdrill judge the history again.
+// open checks the stored history with nsqdrill.
 func (want *storedDrill) open(t *testing.T, name string) {
 	out := t.TempDir()
 	harness.StartTool(t, "ours", "nsqdrill", nil, "check", harness.Unpack(t, name), "--out="+out).WantExit(0)
@@ -605,26 +607,27 @@ func (want *storedDrill) open(t *testing.T, name string) {
 	}
 	for _, part := range []string{want.ID, fmt.Sprintf("%d ops, %d samples", want.Ops, want.Samples)} {
 		if !strings.Contains(string(text), part) {
-			t.Errorf("the report does not say %q", part)
+			t.Errorf("the report does not contain %q", part)
 		}
 	}
 }
 
-// openBackup restores a backup into a new cluster, and looks for its channels.
+// openBackup restores a backup into a new cluster and checks its channels, replication records and
+// policies.
 func openBackup(t *testing.T, name string, want []string, records storedReplication, policies storedPolicies) {
 	c := harness.NewJoiningCluster(t, 1)
 	c.Nodes[0].MustStart()
 	c.WaitReady(c.Nodes...)
-	if code, _, said := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes), "cluster", "restore", filepath.Join(harness.Unpack(t, name), "registry.backup"), "--other-cluster", "--yes"); code != 0 {
-		t.Fatalf("code %d: %s", code, said)
+	if code, _, output := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes), "cluster", "restore", filepath.Join(harness.Unpack(t, name), "registry.backup"), "--other-cluster", "--yes"); code != 0 {
+		t.Fatalf("nsqctl cluster restore exited with %d, want 0: %s", code, output)
 	}
 	records.check(t, c.Nodes[0])
 	policies.check(t, c.Nodes[0].HTTP)
 	for _, channel := range want {
 		topic, name, _ := strings.Cut(channel, "/")
-		var answer struct{ Channels []string }
-		if err := harness.Get(c.Nodes[0].HTTP, "/channels?topic="+topic, &answer); err != nil || !slices.Contains(answer.Channels, name) {
-			t.Errorf("the channels of %s are %v, %v; want %s", topic, answer.Channels, err, name)
+		var response struct{ Channels []string }
+		if err := harness.Get(c.Nodes[0].HTTP, "/channels?topic="+topic, &response); err != nil || !slices.Contains(response.Channels, name) {
+			t.Errorf("the channels of %s are %v, %v; want %s", topic, response.Channels, err, name)
 		}
 	}
 }

@@ -18,30 +18,30 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// recordSurface is what a release sets once its version is in internal/version:
+// recordSurface is set for a release, once its version is in internal/version:
 //
 //	go test -C interop -count=1 -run Surface ./compat -record-surface
-var recordSurface = flag.Bool("record-surface", false, "add what the programs have now to testdata/surface, which every later version has to have")
+var recordSurface = flag.Bool("record-surface", false, "add the current interfaces to testdata/surface, so that later versions must keep them")
 
-// TestSurface wants all that a released version had still to be there, and as it was. Each
-// file of testdata/surface lists a part of it, an item on a line. What is new is no fault,
-// and -record-surface only ever adds to a file: what shall go has to be taken out by hand.
+// TestSurface checks that every released interface still exists unchanged. Each file in
+// testdata/surface lists one kind of interface, with one entry per line. New entries are allowed.
+// -record-surface only adds entries, so a removal requires an edit of the file.
 func TestSurface(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	version, _ := harness.RunToEnd(t, harness.OurBin("nsqd"), "--version")
+	version, _ := harness.RunToExit(t, harness.NSQRaftBin("nsqd"), "--version")
 	now, _, _ := strings.Cut(string(version), " (")
 	if released, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(released) != now+"\n") {
-		t.Errorf("testdata/surface is of %q, %v; the programs are %q: add what is new in it with -record-surface", released, err, now)
+		t.Errorf("testdata/surface records version %q, %v, but the programs are %q; record the new interfaces with -record-surface", released, err, now)
 	}
-	s := startShow(t)
+	s := startDaemonSet(t)
 	for name, list := range map[string]func(*testing.T, []string) []string{
 		"flags":   flags,
 		"config":  configKeys,
 		"routes":  s.routes,
-		"json":    s.answers,
+		"json":    s.jsonKeys,
 		"metrics": s.metrics,
-		"nsqctl":  s.printed,
+		"nsqctl":  s.nsqctlKeys,
 		"go":      exported,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -52,27 +52,27 @@ func TestSurface(t *testing.T) {
 			}
 			released := strings.Split(strings.TrimSpace(string(text)), "\n")
 			if len(released) < 50 {
-				t.Fatalf("%s has %d lines: there was more", file, len(released))
+				t.Fatalf("%s has %d lines, want at least 50", file, len(released))
 			}
-			there := make(map[string]bool)
+			found := make(map[string]bool)
 			begun := time.Now()
-			// Some of it shows only after a while, such as a rate.
-			harness.Eventually(t, harness.ReadyTimeout, "all that was released is there", func() error {
+			// Some entries, such as rates, appear only after a while.
+			harness.Eventually(t, harness.ReadyTimeout, "all released entries exist", func() error {
 				for _, line := range list(t, released) {
-					there[line] = true
+					found[line] = true
 				}
-				missing := slices.DeleteFunc(slices.Clone(released), func(line string) bool { return there[line] })
+				missing := slices.DeleteFunc(slices.Clone(released), func(line string) bool { return found[line] })
 				if len(missing) > 0 {
 					return fmt.Errorf("%d of %d lines of %s are missing or have changed:\n%s", len(missing), len(released), file, strings.Join(missing, "\n"))
 				}
 				if *recordSurface && time.Since(begun) < 5*time.Second {
-					return fmt.Errorf("still looking for more")
+					return fmt.Errorf("still collecting new entries")
 				}
 				return nil
 			})
-			t.Logf("%d released, %d new", len(released), len(there)-len(released))
+			t.Logf("%d released, %d new", len(released), len(found)-len(released))
 			if *recordSurface {
-				all := strings.Join(slices.Sorted(maps.Keys(there)), "\n") + "\n"
+				all := strings.Join(slices.Sorted(maps.Keys(found)), "\n") + "\n"
 				if err := os.WriteFile(file, []byte(all), 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -86,12 +86,12 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-// flags returns each flag of each program and command: whether it takes a value, and its
-// default.
+// flags returns a line for each flag of each program and command, with its default and whether it
+// requires a value.
 func flags(t *testing.T, _ []string) (lines []string) {
 	flag := regexp.MustCompile(`(?m)^  --?(\S+)( .+)?\n((?: {4}.*\n?)+)`)
 	for _, app := range harness.Programs {
-		help, _ := harness.RunToEnd(t, harness.OurBin(app), "--help")
+		help, _ := harness.RunToExit(t, harness.NSQRaftBin(app), "--help")
 		for _, m := range flag.FindAllStringSubmatch(string(help), -1) {
 			line := app + " --" + m[1]
 			if m[2] != "" {
@@ -120,10 +120,10 @@ func defaultOf(usage string) string {
 	return " " + strings.ReplaceAll(m[1], `"`+host+`"`, `"HOSTNAME"`)
 }
 
-// commands returns a command, those below it, and their flags, as --help tells them, under
-// each name that the command has.
+// commands returns a command, its subcommands and their flags, as --help prints them. It repeats
+// them for each alias of the command.
 func commands(t *testing.T, app string, path ...string) (lines []string) {
-	help, _ := harness.RunToEnd(t, harness.OurBin(app), append(path, "--help")...)
+	help, _ := harness.RunToExit(t, harness.NSQRaftBin(app), append(path, "--help")...)
 	name := strings.Join(append([]string{app}, path...), " ")
 	lines = []string{name}
 	command := regexp.MustCompile(`^  (\S+)`)
@@ -165,7 +165,8 @@ func commands(t *testing.T, app string, path ...string) (lines []string) {
 	return lines
 }
 
-// configKeys returns each option of the daemons: flag, key in the file, variable.
+// configKeys returns a line for each option of the daemons, with its flag, configuration key and
+// environment variable.
 func configKeys(t *testing.T, _ []string) (lines []string) {
 	for _, app := range harness.Daemons {
 		_, stdout, stderr := harness.NSQCtl(t, nil, "config", "show", "--app", app, "-o", "json", harness.WriteFile(t, "empty.toml", ""))
@@ -185,41 +186,41 @@ func configKeys(t *testing.T, _ []string) (lines []string) {
 	return lines
 }
 
-// A show is one daemon of each kind, each with something to tell.
-type show struct {
+// A daemonSet is one daemon of each kind, with enough activity to fill all responses and metrics.
+type daemonSet struct {
 	http map[string]string // address by program
 }
 
-func startShow(t *testing.T) *show {
+func startDaemonSet(t *testing.T) *daemonSet {
 	t.Helper()
 	n := &harness.Node{TCP: harness.FreeAddr(t), HTTP: harness.FreeAddr(t), Raft: harness.FreeAddr(t)}
-	n.Process = harness.NewProcess(t, "nsqlookupd", harness.OurBin("nsqlookupd"), "--node-id=n1", "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
+	n.Process = harness.NewProcess(t, "nsqlookupd", harness.NSQRaftBin("nsqlookupd"), "--node-id=n1", "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1",
 		"--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--raft-address="+n.Raft, "--initial-cluster=n1="+n.Raft)
 	n.MustStart()
 	harness.Eventually(t, harness.ReadyTimeout, "nsqlookupd is ready", n.Ready)
 	d := harness.StartNSQDIn(t, "ours", t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+n.TCP,
 		"--max-heartbeat-interval=1h", "--topology-zone=a", "--topology-region=eu", "--e2e-processing-latency-percentile=0.99")
-	admin := (&harness.AdminScene{Lookupds: []string{n.HTTP}}).StartAdmin(t, "ours")
+	admin := (&harness.AdminFixture{Lookupds: []string{n.HTTP}}).StartAdmin(t, "ours")
 
-	s := &show{http: map[string]string{"nsqlookupd": n.HTTP, "nsqd": d.HTTP, "nsqadmin": admin}}
+	s := &daemonSet{http: map[string]string{"nsqlookupd": n.HTTP, "nsqd": d.HTTP, "nsqadmin": admin}}
 
 	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=orders", "")
 	for _, channel := range []string{"billing", "shipping"} {
 		harness.MustSend(t, "POST", d.HTTP, "/channel/create?topic=orders&channel="+channel, "")
 	}
-	harness.Eventually(t, harness.SeenTimeout, "it is registered", harness.Listed([]string{n.HTTP}, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the topic is registered", harness.Listed([]string{n.HTTP}, "orders", d.HTTP))
 	// The policy has every setting, and removes nothing.
 	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=failed_orders", "")
 	harness.MustSend(t, "POST", n.HTTP, "/policy/set", `{"topic":"orders","max_attempts":1000,"dead_letter_topic":"failed_orders","max_depth":1000000,"max_bytes":1000000000,"max_age":"24h"}`)
 	harness.MustSend(t, "POST", d.HTTP, "/pub?topic=orders&defer=3600000", "later")
-	// A producer and a consumer that stay, with a message in flight.
+	// Connect a producer and a consumer for the rest of the test, with one message in flight.
 	for command, next := range map[string]string{harness.Pub("orders", "a"): "NOP\n", "SUB orders billing\n": "RDY 1\n"} {
 		c, err := harness.DialV2(d.TCP)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		for _, command := range []string{harness.Measured("IDENTIFY", `{"heartbeat_interval":3600000}`), command} { // nobody here answers heartbeats
+		for _, command := range []string{harness.WithBody("IDENTIFY", `{"heartbeat_interval":3600000}`), command} { // these clients do not respond to heartbeats
 			if err := c.Do(command); err != nil {
 				t.Fatal(err)
 			}
@@ -228,15 +229,15 @@ func startShow(t *testing.T) *show {
 			t.Fatal(err)
 		}
 	}
-	// Of one that is missed it is known since when.
-	missed := harness.StartNSQDOf(t, "ours", n.TCP)
-	missed.Publish("lost", "x")
-	harness.Eventually(t, harness.SeenTimeout, "the one to be missed is registered", harness.Listed([]string{n.HTTP}, "lost", missed.HTTP))
-	missed.Kill()
+	// An absent nsqd adds the fields that report when it disconnected.
+	absent := harness.StartNSQDOf(t, "ours", n.TCP)
+	absent.Publish("lost", "x")
+	harness.Eventually(t, harness.PropagationTimeout, "the second nsqd is registered", harness.Listed([]string{n.HTTP}, "lost", absent.HTTP))
+	absent.Kill()
 	harness.MustSnapshot(t, n.HTTP)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=nobody_has_it", "")
 	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"made_by_nsqadmin"}`)
-	for _, addr := range s.http { // an error is in the metrics
+	for _, addr := range s.http { // adds an error to the metrics
 		if _, err := harness.Request("GET", addr, "/nothing", ""); err != nil {
 			t.Fatal(err)
 		}
@@ -247,15 +248,15 @@ func startShow(t *testing.T) *show {
 // sourceDirs maps each daemon to the directory tree with its source.
 var sourceDirs = map[string]string{"nsqlookupd": "lookupd", "nsqd": "nsqd", "nsqadmin": "nsqadmin"}
 
-// filled puts names into the wildcards of a route.
-func (s *show) filled(path string) string {
+// expand replaces the wildcards in a route with existing names.
+func (s *daemonSet) expand(path string) string {
 	return strings.NewReplacer("{topic}", "orders", "{channel}", "billing", "{node}", s.http["nsqd"], "{opt}", "log_level", "{file}", "style.css").Replace(path)
 }
 
-// routes returns each route with its methods: of those that were released and of all paths
-// that the sources name. It asks with a method that no route has, which changes nothing and
-// is answered with those that it has.
-func (s *show) routes(t *testing.T, released []string) (lines []string) {
+// routes returns a line for each method of each route. The candidates are the released routes and
+// all paths in the daemons' source. It probes each with PATCH, which no route accepts, and reads
+// the methods from the Allow header.
+func (s *daemonSet) routes(t *testing.T, released []string) (lines []string) {
 	paths := make(map[[2]string]bool) // program and path
 	for _, line := range released {
 		route := strings.Fields(line)
@@ -268,7 +269,7 @@ func (s *show) routes(t *testing.T, released []string) (lines []string) {
 		}
 	}
 	for route := range paths {
-		a, err := harness.Request("PATCH", s.http[route[0]], s.filled(route[1]), "")
+		a, err := harness.Request("PATCH", s.http[route[0]], s.expand(route[1]), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -284,9 +285,9 @@ func (s *show) routes(t *testing.T, released []string) (lines []string) {
 	return lines
 }
 
-// answers returns each key of the JSON that GETs answer, with its type: of the requests
-// that were released, and of all routes.
-func (s *show) answers(t *testing.T, released []string) (lines []string) {
+// jsonKeys returns each key in the JSON responses to GET requests, with its type. It sends the
+// released requests and a request for each route.
+func (s *daemonSet) jsonKeys(t *testing.T, released []string) (lines []string) {
 	// nsqd omits a channel's publish rate a minute after the last publish.
 	harness.MustSend(t, "POST", s.http["nsqd"], "/pub?topic=orders", "recent")
 	requests := make(map[string]bool) // "program path?query"
@@ -295,13 +296,13 @@ func (s *show) answers(t *testing.T, released []string) (lines []string) {
 		requests[item[0]+" "+item[1]] = true
 	}
 	for _, line := range s.routes(t, nil) {
-		if route := strings.Fields(line); route[1] == "GET" && route[2] != "/api/events" && !strings.Contains(route[2], "pprof") { // which take their time
+		if route := strings.Fields(line); route[1] == "GET" && route[2] != "/api/events" && !strings.Contains(route[2], "pprof") { // these routes block
 			requests[route[0]+" "+route[2]] = true
 		}
 	}
 	for r := range requests {
 		app, target, _ := strings.Cut(r, " ")
-		a, err := harness.Request("GET", s.http[app], s.filled(target), "")
+		a, err := harness.Request("GET", s.http[app], s.expand(target), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -315,7 +316,7 @@ func (s *show) answers(t *testing.T, released []string) (lines []string) {
 	return lines
 }
 
-// names that are data, not keys, in the answers of a show.
+// These patterns match the JSON keys that are data, such as topic names, and not part of the API.
 var (
 	dataNames     = regexp.MustCompile(`\b(orders|failed_orders|billing|shipping|made_by_nsqadmin|nobody_has_it|nsqadmin-peek-\w+#ephemeral)\b`)
 	dataAddresses = regexp.MustCompile(`[\w.-]+:\d+$`)
@@ -345,7 +346,7 @@ func keys(value any, path string) (lines []string) {
 }
 
 // metrics returns each metric with its type and labels.
-func (s *show) metrics(t *testing.T, _ []string) (lines []string) {
+func (s *daemonSet) metrics(t *testing.T, _ []string) (lines []string) {
 	sample := regexp.MustCompile(`^(\w+)(?:\{(.*)\})? `)
 	part := regexp.MustCompile(`_(bucket|sum|count)$`)
 	for app, addr := range s.http {
@@ -355,7 +356,7 @@ func (s *show) metrics(t *testing.T, _ []string) (lines []string) {
 				kinds[kind[2]] = kind[3]
 			}
 			m := sample.FindStringSubmatch(line)
-			if m == nil || strings.HasPrefix(m[1], "go_") || strings.HasPrefix(m[1], "process_") { // Go's, not ours
+			if m == nil || strings.HasPrefix(m[1], "go_") || strings.HasPrefix(m[1], "process_") { // the standard metrics of the client library
 				continue
 			}
 			name := m[1]
@@ -374,14 +375,14 @@ func (s *show) metrics(t *testing.T, _ []string) (lines []string) {
 	return lines
 }
 
-// printed returns each key of what nsqctl prints as JSON.
-func (s *show) printed(t *testing.T, _ []string) (lines []string) {
+// nsqctlKeys returns each key in the JSON output of nsqctl, with its type.
+func (s *daemonSet) nsqctlKeys(t *testing.T, _ []string) (lines []string) {
 	for _, command := range []string{
 		"status", "doctor", "cluster status", "cluster members", "topic ls", "topic describe orders", "channel ls orders", "channel describe orders billing",
 		"node ls", "node describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
 		"policy ls", "policy show orders",
 	} {
-		_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.filled(command)+" -o json")...)
+		_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.expand(command)+" -o json")...)
 		var value any
 		if err := json.Unmarshal([]byte(stdout), &value); err != nil {
 			t.Fatalf("nsqctl %s: %v\n%s", command, err, stderr)

@@ -14,31 +14,32 @@ import (
 )
 
 const (
-	// released is the commit of the first release, whose members have to work beside today's.
+	// released is the commit of the first release, whose members must work with those of the
+	// current version.
 	released = "a3be41f"
-	// lastInOneFile is the last commit whose members have all of their log in one file.
+	// lastInOneFile is the last commit whose members store their whole log in one file.
 	lastInOneFile = "7de2b35"
 )
 
-// TestUpgradeDrill has nsqdrill check the same upgrade twice. Each must start from the older version.
+// TestUpgradeDrill runs nsqdrill's upgrade drill twice. Each run must start from the older version.
 func TestUpgradeDrill(t *testing.T) {
-	harness.SkipWithoutOurs(t)
-	if *harness.RaceOurs {
-		t.Skip("the members of two versions have to be as fast as each other")
+	harness.SkipAgainstUpstream(t)
+	if *harness.Race {
+		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
 	out := harness.DrillDir(t)
-	drill := harness.NewProcess(t, "nsqdrill", harness.OurBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--times=2", "--out="+out)
+	drill := harness.NewProcess(t, "nsqdrill", harness.NSQRaftBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--times=2", "--out="+out)
 	drill.MustStart()
 	code, err := drill.Wait(5 * time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
-	said, err := os.ReadFile(drill.Log)
+	output, err := os.ReadFile(drill.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	harness.WantSafe(t, string(said), code)
+	harness.WantSafe(t, string(output), code)
 	for _, upgrade := range []string{"upgrade-1", "upgrade-2"} {
 		text, err := os.ReadFile(filepath.Join(out, upgrade, "report.json"))
 		if err != nil {
@@ -56,12 +57,12 @@ func TestUpgradeDrill(t *testing.T) {
 	}
 }
 
-// TestRollingUpgrade takes a cluster of the first release to today's version, member by member,
-// under load: two members there and back, then all three.
+// TestRollingUpgrade upgrades a cluster from the first release to the current version under load,
+// one member at a time. It upgrades and downgrades two members, and then upgrades all three.
 func TestRollingUpgrade(t *testing.T) {
-	harness.SkipWithoutOurs(t)
-	if *harness.RaceOurs {
-		t.Skip("the members of two versions have to be as fast as each other")
+	harness.SkipAgainstUpstream(t)
+	if *harness.Race {
+		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
 	old := harness.ReleasedBin(t, released, "nsqlookupd")
@@ -81,35 +82,36 @@ func TestRollingUpgrade(t *testing.T) {
 		creations.AwaitMore(10, harness.ReadyTimeout)
 		registrations.AwaitMore(10, harness.ReadyTimeout)
 	}
-	today := harness.OurBin("nsqlookupd")
+	current := harness.NSQRaftBin("nsqlookupd")
 	for _, n := range c.Nodes[:2] {
-		replace(n, today)
+		replace(n, current)
 	}
 	harness.Eventually(t, harness.ReadyTimeout, "both versions have the same registry", c.Agree)
 	for _, n := range c.Nodes[:2] {
 		replace(n, old)
 	}
 	for _, n := range c.Nodes {
-		replace(n, today)
+		replace(n, current)
 	}
 	acknowledged := slices.Concat(creations.End(), registrations.End())
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
-	harness.Eventually(t, harness.ReadyTimeout, "all have the same registry", c.Agree)
-	a := harness.MustSend(t, "POST", c.Nodes[0].HTTP, "/journal?id=1", "{}") // what only today's can
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "all members have the same registry", c.Agree)
+	a := harness.MustSend(t, "POST", c.Nodes[0].HTTP, "/journal?id=1", "{}") // only the current version has this route
 	t.Log(fmt.Sprint(len(acknowledged), " acknowledged"), a)
 }
 
-// TestOlderVersionsRefuseNewerData starts older versions on data that only today's can read. They end,
-// each as docs/operate.md says, and today's goes on with all of it.
+// TestOlderVersionsRefuseNewerData starts older versions on data that only the current version can
+// read. Each exits as docs/operate.md describes, and the current version then opens the data
+// without loss.
 func TestOlderVersionsRefuseNewerData(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	n := harness.NewSingleNode(t, filepath.Join(t.TempDir(), "n1"))
-	today := n.Bin
+	current := n.Bin
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "it is ready", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=orders", "")
-	harness.MustSend(t, "POST", n.HTTP, "/journal?id=1", "{}") // of a kind that the first release does not know
+	harness.MustSend(t, "POST", n.HTTP, "/journal?id=1", "{}") // writes a command that the first release does not know
 	n.MustStop()
 	refuses := func(commit string, code int, why string) {
 		t.Helper()
@@ -123,13 +125,13 @@ func TestOlderVersionsRefuseNewerData(t *testing.T) {
 	}
 	refuses(lastInOneFile, 1, "was written by a later version of nsqlookupd")
 	refuses(released, 1, "move the data path away and start this node with an empty one")
-	if out, code := harness.RunToEnd(t, today, "--revert-data-path="+n.Data); code != 0 {
+	if out, code := harness.RunToExit(t, current, "--revert-data-path="+n.Data); code != 0 {
 		t.Fatalf("%s", out)
 	}
 	refuses(released, 2, "mutation of a kind unknown to this version")
-	n.Bin = today
+	n.Bin = current
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "it has all again", func() error {
+	harness.Eventually(t, harness.ReadyTimeout, "the current version serves the topic", func() error {
 		a, err := harness.Request("GET", n.HTTP, "/lookup?topic=orders", "")
 		if err == nil && a.Status != 200 {
 			err = fmt.Errorf("status %d", a.Status)
@@ -138,15 +140,15 @@ func TestOlderVersionsRefuseNewerData(t *testing.T) {
 	})
 }
 
-// TestBackToAnOlderVersion takes a cluster of today's members back to the last version that cannot
-// read their log, and forth again, member by member, under load.
+// TestBackToAnOlderVersion downgrades a cluster to the last version that cannot read the current
+// log format, and upgrades it again. It changes one member at a time, under load.
 func TestBackToAnOlderVersion(t *testing.T) {
-	harness.SkipWithoutOurs(t)
-	if *harness.RaceOurs {
-		t.Skip("the members of two versions have to be as fast as each other")
+	harness.SkipAgainstUpstream(t)
+	if *harness.Race {
+		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
-	old, today := harness.ReleasedBin(t, lastInOneFile, "nsqlookupd"), harness.OurBin("nsqlookupd")
+	old, current := harness.ReleasedBin(t, lastInOneFile, "nsqlookupd"), harness.NSQRaftBin("nsqlookupd")
 	c := harness.NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) })
 	for _, n := range c.Nodes {
 		n.MustStart()
@@ -165,14 +167,14 @@ func TestBackToAnOlderVersion(t *testing.T) {
 		t.Helper()
 		for _, n := range c.Nodes {
 			if _, err := os.Stat(filepath.Join(n.Data, "log")); (err == nil) != moved {
-				t.Errorf("%s: %v; want the log in files of its own: %v", n.ID, err, moved)
+				t.Errorf("%s: stat of the WAL directory returned %v; want the directory to exist: %v", n.ID, err, moved)
 			}
 		}
 	}
 	wantMoved(true)
 	for _, n := range c.Nodes {
 		n.MustStop()
-		if out, code := harness.RunToEnd(t, today, "--revert-data-path="+n.Data); code != 0 {
+		if out, code := harness.RunToExit(t, current, "--revert-data-path="+n.Data); code != 0 {
 			t.Fatalf("%s", out)
 		}
 		restart(n, old)
@@ -180,22 +182,22 @@ func TestBackToAnOlderVersion(t *testing.T) {
 	wantMoved(false)
 	for _, n := range c.Nodes {
 		n.MustStop()
-		restart(n, today)
+		restart(n, current)
 	}
-	wantMoved(false) // until each has been started after all knew this version
+	wantMoved(false) // a member migrates at its first start after it has learned that all members are upgraded
 	for _, n := range c.Nodes {
-		harness.Eventually(t, harness.ReadyTimeout, n.ID+" knows that all have this version", func() error {
+		harness.Eventually(t, harness.ReadyTimeout, n.ID+" records that all members are upgraded", func() error {
 			id, err := os.ReadFile(filepath.Join(n.Data, "identity.json"))
 			if err == nil && !strings.Contains(string(id), "may_move") {
-				err = fmt.Errorf("it has %s", id)
+				err = fmt.Errorf("its identity is %s", id)
 			}
 			return err
 		})
 		n.Kill()
-		restart(n, today)
+		restart(n, current)
 	}
 	wantMoved(true)
 	acknowledged := slices.Concat(creations.End(), registrations.End())
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
-	harness.Eventually(t, harness.ReadyTimeout, "all have the same registry", c.Agree)
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "all members have the same registry", c.Agree)
 }

@@ -10,9 +10,9 @@ import (
 )
 
 // Load balancers end a TCP health check with a reset.
-func TestNSQDHealthCheckIsNoError(t *testing.T) {
+func TestNSQDDoesNotLogAHealthCheckAsAnError(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	d := harness.StartNSQDOf(t, "ours")
 	conn, err := net.Dial("tcp", d.TCP)
 	if err != nil {
@@ -29,7 +29,7 @@ func TestNSQDHealthCheckIsNoError(t *testing.T) {
 
 func TestNSQDDeniedConfigNamesTheFlag(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	const flag = "--allow-config-from-cidr"
 	d := harness.StartNSQDWith(t, "ours", []string{flag + "=192.0.2.0/24"})
 	a, err := harness.Request("PUT", d.HTTP, "/config/log_level", "debug")

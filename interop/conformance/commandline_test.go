@@ -17,17 +17,19 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// subjects are the nsqlookupds that have to behave alike.
+// subjects returns the binaries of the nsqlookupds that must behave alike, keyed by "stock" and
+// "ours".
 func subjects() map[string]string {
-	all := map[string]string{"stock": harness.StockBin("nsqlookupd")}
+	all := map[string]string{"stock": harness.UpstreamBin("nsqlookupd")}
 	if *harness.Against == "ours" {
-		all["ours"] = harness.OurBin("nsqlookupd")
+		all["ours"] = harness.NSQRaftBin("nsqlookupd")
 	}
 	return all
 }
 
-// TestCommandLine starts nsqlookupd in ways in which it says something and ends.
-func TestCommandLine(t *testing.T) {
+// TestCommandLineExitStatusAndOutput runs nsqlookupd with arguments that make it print a message
+// and exit.
+func TestCommandLineExitStatusAndOutput(t *testing.T) {
 	t.Parallel()
 	busy := occupied(t)
 	broken := harness.WriteFile(t, "broken.cfg", "tcp_address = \n")
@@ -38,21 +40,21 @@ func TestCommandLine(t *testing.T) {
 		exit int
 		want string // a regular expression that the output has to match
 	}{
-		"version":              {[]string{"--version"}, 0, `^nsqlookupd v\S+ \(built w/go1\.\S+\)\n$`},
-		"version, one dash":    {[]string{"-version"}, 0, `^nsqlookupd v`},
-		"help":                 {[]string{"--help"}, 0, `(?s)inactive-producer-timeout.*tombstone-lifetime`},
-		"unknown flag":         {[]string{"--colour=red"}, 2, `flag provided but not defined: -colour`},
-		"bad duration":         {[]string{"--tombstone-lifetime=soon"}, 2, `invalid value "soon" for flag -tombstone-lifetime`},
-		"bad level":            {[]string{"--log-level=loud"}, 2, `loud`},
-		"bad level in a file":  {[]string{"--config=" + level}, 1, `loud`},
-		"no such file":         {[]string{"--config=/no/such/file"}, 1, `failed to load config file /no/such/file`},
-		"a file that is wrong": {[]string{"--config=" + broken}, 1, `failed to load config file`},
-		"tcp port in use":      {[]string{"--tcp-address=" + busy, "--http-address=127.0.0.1:0"}, 1, `address already in use`},
-		"http port in use":     {[]string{"--tcp-address=127.0.0.1:0", "--http-address=" + busy}, 1, `address already in use`},
+		"version":             {[]string{"--version"}, 0, `^nsqlookupd v\S+ \(built w/go1\.\S+\)\n$`},
+		"version, one dash":   {[]string{"-version"}, 0, `^nsqlookupd v`},
+		"help":                {[]string{"--help"}, 0, `(?s)inactive-producer-timeout.*tombstone-lifetime`},
+		"unknown flag":        {[]string{"--colour=red"}, 2, `flag provided but not defined: -colour`},
+		"bad duration":        {[]string{"--tombstone-lifetime=soon"}, 2, `invalid value "soon" for flag -tombstone-lifetime`},
+		"bad level":           {[]string{"--log-level=loud"}, 2, `loud`},
+		"bad level in a file": {[]string{"--config=" + level}, 1, `loud`},
+		"no such file":        {[]string{"--config=/no/such/file"}, 1, `failed to load config file /no/such/file`},
+		"malformed file":      {[]string{"--config=" + broken}, 1, `failed to load config file`},
+		"tcp port in use":     {[]string{"--tcp-address=" + busy, "--http-address=127.0.0.1:0"}, 1, `address already in use`},
+		"http port in use":    {[]string{"--tcp-address=127.0.0.1:0", "--http-address=" + busy}, 1, `address already in use`},
 	} {
 		for which, bin := range subjects() {
 			t.Run(name+"/"+which, func(t *testing.T) {
-				out, exit := harness.RunToEnd(t, bin, tt.args...)
+				out, exit := harness.RunToExit(t, bin, tt.args...)
 				if exit != tt.exit {
 					t.Errorf("exit status %d, want %d", exit, tt.exit)
 				}
@@ -64,8 +66,9 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
-// TestConfigurationFile wants a stock file to be understood, and a flag to win over it.
-func TestConfigurationFile(t *testing.T) {
+// TestFlagOverridesUpstreamConfigurationFile starts nsqlookupd with a configuration file in
+// upstream's format, and overrides one key with a flag.
+func TestFlagOverridesUpstreamConfigurationFile(t *testing.T) {
 	t.Parallel()
 	for which, bin := range subjects() {
 		t.Run(which, func(t *testing.T) {
@@ -83,7 +86,7 @@ tombstone_lifetime = "2s"
 			p.MustStart()
 			harness.AwaitPing(t, p, http)
 			s := harness.NewSubject(t, p, tcp, http)
-			if got := say("a", harness.Magic+harness.Identify(harness.Peer("one")))(s); !strings.Contains(got, "from-the-file.example") {
+			if got := sendV1("a", harness.Magic+harness.Identify(harness.Peer("one")))(s); !strings.Contains(got, "from-the-file.example") {
 				t.Errorf("%s; want the broadcast address of the file", got)
 			}
 			until("/nodes", `{"producers":[]}`)(s) // inactive after 1 s
@@ -91,14 +94,14 @@ tombstone_lifetime = "2s"
 	}
 }
 
-// TestSignals ends a node that has a client with each signal that asks for it.
-func TestSignals(t *testing.T) {
+// TestSignalsStopLookupdGracefully sends SIGTERM and SIGINT to an nsqlookupd that has a client.
+func TestSignalsStopLookupdGracefully(t *testing.T) {
 	t.Parallel()
 	for which := range subjects() {
 		for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 			t.Run(which+"/"+sig.String(), func(t *testing.T) {
 				s := harness.StartSubject(t, which)
-				say("a", harness.Magic+harness.Identify(harness.Peer("one")))(s)
+				sendV1("a", harness.Magic+harness.Identify(harness.Peer("one")))(s)
 				s.MustSignal(sig)
 				s.WantExit(0)
 			})
@@ -106,15 +109,15 @@ func TestSignals(t *testing.T) {
 	}
 }
 
-// TestLog reads the log for the lines that operators and their tools look for. Ours
-// has the line of each HTTP request at the level debug, not info.
-func TestLog(t *testing.T) {
+// TestLogHasUpstreamLines checks the log lines that operators and their tools search for. nsqraft
+// logs HTTP requests at the level debug instead of info.
+func TestLogHasUpstreamLines(t *testing.T) {
 	t.Parallel()
 	for which := range subjects() {
 		t.Run(which, func(t *testing.T) {
 			s := harness.StartSubject(t, which, "--log-prefix=[lookup] ", "--log-level=debug")
 			for _, do := range []step{
-				say("a", harness.Magic+harness.Identify(harness.Peer("one"))), say("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/lookup?topic=unknown"),
+				sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))), sendV1("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/lookup?topic=unknown"),
 			} {
 				do(s)
 			}
@@ -142,7 +145,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// occupied returns an address at which somebody listens until the test ends.
+// occupied returns an address that is in use until the test ends.
 func occupied(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -153,12 +156,12 @@ func occupied(t testing.TB) string {
 	return l.Addr().String()
 }
 
-// A log that nobody reads costs lines, not answers, and does not hold up a stop.
-// (Stock blocks; so does whatever logs under a lock.)
-func TestLogThatNobodyReads(t *testing.T) {
+// TestBlockedLogDoesNotBlockRequestsOrShutdown logs to a pipe that is never read. nsqraft drops log
+// lines in that case, whereas upstream blocks.
+func TestBlockedLogDoesNotBlockRequestsOrShutdown(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd blocks")
+		t.Skip("upstream nsqlookupd blocks")
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -166,7 +169,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 	defer r.Close()
 	tcp, web := harness.FreeAddr(t), harness.FreeAddr(t)
-	cmd := exec.Command(harness.OurBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+web, "--log-level=debug")
+	cmd := exec.Command(harness.NSQRaftBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+web, "--log-level=debug")
 	cmd.Stderr = w
 	cmd.SysProcAttr = host.DieWithParent()
 	if err := cmd.Start(); err != nil {
@@ -175,8 +178,8 @@ func TestLogThatNobodyReads(t *testing.T) {
 	w.Close()
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
-	harness.Eventually(t, harness.StartTimeout, "it answers", func() error { return ping(web) })
-	for i := range 3000 { // 180 KB of lines; a pipe holds 64
+	harness.Eventually(t, harness.StartTimeout, "nsqlookupd responds", func() error { return ping(web) })
+	for i := range 3000 { // 180 KB of log lines; a pipe holds 64 KiB
 		if err := ping(web); err != nil {
 			t.Fatalf("request %d: %v", i, err)
 		}
@@ -187,11 +190,11 @@ func TestLogThatNobodyReads(t *testing.T) {
 	select {
 	case err := <-exited:
 		if err != nil {
-			t.Errorf("it stopped with %v", err)
+			t.Errorf("nsqlookupd exited with %v, want status 0", err)
 		}
-	case <-time.After(harness.EndTimeout):
+	case <-time.After(harness.ExitTimeout):
 		cmd.Process.Kill()
-		t.Errorf("it still runs %v after SIGTERM", harness.EndTimeout)
+		t.Errorf("nsqlookupd is still running %v after SIGTERM", harness.ExitTimeout)
 		<-exited
 	}
 }
@@ -205,7 +208,7 @@ func ping(addr string) error {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err == nil && string(body) != "OK" {
-		err = fmt.Errorf("/ping answers %s %q", resp.Status, body)
+		err = fmt.Errorf("/ping returned %s %q, want OK", resp.Status, body)
 	}
 	return err
 }

@@ -82,14 +82,14 @@ func compareValues(t *testing.T, app string, try func(*trial) error, cases []val
 }
 
 func (r *trial) run(try func(*trial) error) {
-	t, ours := r.t, r.which == "ours"
-	if r.rejects != "" && (ours || r.deviation == "") {
+	t, nsqraft := r.t, r.which == "ours"
+	if r.rejects != "" && (nsqraft || r.deviation == "") {
 		r.timeout = time.Second // a slow machine cannot make this expectation fail
 		if try(r) == nil {
-			t.Fatal("the program works")
+			t.Fatal("the program works, want it to fail")
 		}
-		if ours {
-			code, err := r.process.Wait(harness.EndTimeout)
+		if nsqraft {
+			code, err := r.process.Wait(harness.ExitTimeout)
 			if err = cmp.Or(err, r.process.Logs(r.rejects, 0)()); err != nil || code == 0 {
 				t.Errorf("exit code %d: %v", code, err)
 			}
@@ -100,7 +100,7 @@ func (r *trial) run(try func(*trial) error) {
 	if err == nil && r.get != "" {
 		err = r.await(r.responds(r.get, r.want))
 	}
-	if err == nil && ours && r.warns != "" {
+	if err == nil && nsqraft && r.warns != "" {
 		err = r.await(r.prints("WARNING: .*" + regexp.QuoteMeta(r.warns)))
 	}
 	if err != nil {

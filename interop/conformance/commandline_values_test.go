@@ -19,7 +19,7 @@ const (
 	httpTimeouts = "http-client-connect-timeout http-client-request-timeout"
 )
 
-func TestValuesNSQD(t *testing.T) {
+func TestOptionValuesOfNSQD(t *testing.T) {
 	const (
 		sizes  = "max-bytes-per-file sync-every max-body-size max-output-buffer-size statsd-udp-packet-size broadcast-tcp-port broadcast-http-port queue-scan-worker-pool-max "
 		times  = "max-msg-timeout max-req-timeout max-heartbeat-interval max-output-buffer-timeout min-output-buffer-timeout statsd-interval e2e-processing-latency-window-time " + httpTimeouts
@@ -84,7 +84,7 @@ func TestValuesNSQD(t *testing.T) {
 	})
 }
 
-func TestValuesNSQLookupd(t *testing.T) {
+func TestOptionValuesOfNSQLookupd(t *testing.T) {
 	compareValues(t, "nsqlookupd", tryNSQLookupd, []valueCase{
 		{args: "--broadcast-address=0.0.0.0", warns: "--broadcast-address"},
 		{args: "--broadcast-address=localhost:4160", warns: "--broadcast-address"},
@@ -97,7 +97,7 @@ func TestValuesNSQLookupd(t *testing.T) {
 	})
 }
 
-func TestValuesNSQAdmin(t *testing.T) {
+func TestOptionValuesOfNSQAdmin(t *testing.T) {
 	const from = "--nsqd-http-address=${NSQD_HTTP} "
 	compareValues(t, "nsqadmin", tryNSQAdmin, []valueCase{
 		{args: "--lookupd-http-address=:${LOOKUPD_PORT}"},
@@ -118,7 +118,7 @@ func TestValuesNSQAdmin(t *testing.T) {
 
 const fromNSQD = "--nsqd-tcp-address=${NSQD} "
 
-func TestValuesNSQTail(t *testing.T) {
+func TestOptionValuesOfNSQTail(t *testing.T) {
 	compareValues(t, "nsq_tail", tryNSQTail, []valueCase{
 		{args: fromNSQD + "-n=-1", warns: "-n"},
 		{args: fromNSQD + flagsWith(hugeInt, "n") + " --max-in-flight=1000000"},
@@ -133,7 +133,7 @@ func TestValuesNSQTail(t *testing.T) {
 	})
 }
 
-func TestValuesNSQStat(t *testing.T) {
+func TestOptionValuesOfNSQStat(t *testing.T) {
 	compareValues(t, "nsq_stat", tryNSQStat, []valueCase{
 		{args: "--lookupd-http-address=:${LOOKUPD_PORT}"},
 		{args: "--nsqd-http-address=user:password@${NSQD_HTTP}"},
@@ -142,7 +142,7 @@ func TestValuesNSQStat(t *testing.T) {
 	})
 }
 
-func TestValuesToNSQ(t *testing.T) {
+func TestOptionValuesOfToNSQ(t *testing.T) {
 	compareValues(t, "to_nsq", tryToNSQ, []valueCase{
 		{args: "--rate=-1", warns: "--rate"},
 		{args: "--rate=" + hugeInt},
@@ -151,7 +151,7 @@ func TestValuesToNSQ(t *testing.T) {
 	})
 }
 
-func TestValuesNSQToNSQ(t *testing.T) {
+func TestOptionValuesOfNSQToNSQ(t *testing.T) {
 	compareValues(t, "nsq_to_nsq", tryNSQToNSQ, []valueCase{
 		{args: "--mode=hostpol", warns: "using round-robin"},
 		{args: "--status-every=-1", warns: "--status-every"},
@@ -161,7 +161,7 @@ func TestValuesNSQToNSQ(t *testing.T) {
 	})
 }
 
-func TestValuesNSQToHTTP(t *testing.T) {
+func TestOptionValuesOfNSQToHTTP(t *testing.T) {
 	const post = "--post=http://${WEB}/a "
 	compareValues(t, "nsq_to_http", tryNSQToHTTP, []valueCase{
 		{args: post + "--post=http://${WEB}/b --mode=multicast", warns: "all destinations", want: "/a /b"},
@@ -175,7 +175,7 @@ func TestValuesNSQToHTTP(t *testing.T) {
 	})
 }
 
-func TestValuesNSQToFile(t *testing.T) {
+func TestOptionValuesOfNSQToFile(t *testing.T) {
 	compareValues(t, "nsq_to_file", tryNSQToFile, []valueCase{
 		{args: "--topic-refresh=0 --rotate-size=-1 --rotate-interval=-1s", want: "out/*.log"},
 		{args: flagsWith(hugeDuration, httpTimeouts+" rotate-interval sync-interval topic-refresh") + " --rotate-size=" + hugeInt, want: "out/*.log"},

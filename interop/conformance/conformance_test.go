@@ -9,10 +9,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// A story is told, step by step, to a fresh stock nsqlookupd and to a fresh one of
-// ours that has only stock's flags. What they say has to be the same, but for what
-// harness.Subject normalises and for what deviations_test.go lists.
-type story struct {
+// A scenario is a list of steps that runs against a new upstream daemon and a new nsqraft daemon,
+// with upstream's flags only. The transcripts must be equal after normalisation by harness.Subject.
+// deviations_test.go lists the intended differences.
+type scenario struct {
 	name  string
 	flags []string
 	steps []step
@@ -20,17 +20,17 @@ type story struct {
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	var stories []story
-	for _, group := range [][]story{identifyStories(), registerStories(), protocolStories(), queryStories(), adminStories(), routeStories(), timeStories()} {
-		stories = append(stories, group...)
+	var scenarios []scenario
+	for _, group := range [][]scenario{identifyScenarios(), registerScenarios(), protocolScenarios(), queryScenarios(), adminScenarios(), routeScenarios(), timeScenarios()} {
+		scenarios = append(scenarios, group...)
 	}
-	for _, s := range stories {
+	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			want := s.tellTo(t, harness.StartSubject(t, "stock", s.flags...))
-			got := s.tellTo(t, harness.StartSubject(t, *harness.Against, s.flags...))
+			want := s.run(t, harness.StartSubject(t, "stock", s.flags...))
+			got := s.run(t, harness.StartSubject(t, *harness.Against, s.flags...))
 			if diff := cmp.Diff(want, got); diff != "" {
-				t.Errorf("stock (-) and ours (+) differ:\n%s", diff)
+				t.Errorf("upstream (-) and nsqraft (+) differ:\n%s", diff)
 			}
 			if testing.Verbose() {
 				t.Logf("transcript:\n%s", strings.Join(got, "\n"))
@@ -39,39 +39,39 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-func identifyStories() []story {
-	stories := []story{
+func identifyScenarios() []scenario {
+	scenarios := []scenario{
 		{name: "identify", steps: []step{
-			say("a", harness.Magic+harness.Identify(harness.Peer("one"))),
+			sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))),
 			fetch("/nodes"),
-			say("a", "PING\n"),
+			sendV1("a", "PING\n"),
 		}},
 		{name: "identify twice", steps: []step{
-			say("a", harness.Magic+harness.Identify(harness.Peer("one"))),
-			say("a", harness.Identify(harness.Peer("one"))),
+			sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))),
+			sendV1("a", harness.Identify(harness.Peer("one"))),
 		}},
-		{name: "identify takes no arguments", steps: []step{
-			say("a", harness.Magic+"IDENTIFY now"+harness.Identify(harness.Peer("one"))[len("IDENTIFY"):]),
+		{name: "identify ignores arguments", steps: []step{
+			sendV1("a", harness.Magic+"IDENTIFY now"+harness.Identify(harness.Peer("one"))[len("IDENTIFY"):]),
 		}},
-		{name: "identify with fields of its own", steps: []step{
-			say("a", harness.Magic+harness.Identify(`{"broadcast_address":"b","hostname":"h","tcp_port":1,"http_port":2,"version":"v","remote_address":"10.0.0.1:1","id":"x","unknown":[1,2]}`)),
+		{name: "identify with extra fields", steps: []step{
+			sendV1("a", harness.Magic+harness.Identify(`{"broadcast_address":"b","hostname":"h","tcp_port":1,"http_port":2,"version":"v","remote_address":"10.0.0.1:1","id":"x","unknown":[1,2]}`)),
 			fetch("/nodes"),
 		}},
 		{name: "identify without a hostname", steps: []step{
-			say("a", harness.Magic+harness.Identify(`{"broadcast_address":"b","tcp_port":1,"http_port":2,"version":"v"}`)),
+			sendV1("a", harness.Magic+harness.Identify(`{"broadcast_address":"b","tcp_port":1,"http_port":2,"version":"v"}`)),
 			fetch("/nodes"),
 		}},
-		{name: "identify in capitals", steps: []step{
-			say("a", harness.Magic+harness.Identify(`{"BROADCAST_ADDRESS":"b","TCP_PORT":1,"HTTP_PORT":2,"VERSION":"v"}`)),
+		{name: "identify with upper-case keys", steps: []step{
+			sendV1("a", harness.Magic+harness.Identify(`{"BROADCAST_ADDRESS":"b","TCP_PORT":1,"HTTP_PORT":2,"VERSION":"v"}`)),
 			fetch("/nodes"),
 		}},
-		{name: "identify with names that are no UTF-8", steps: []step{
-			say("a", harness.Magic+harness.Identify("{\"broadcast_address\":\"b\xff\",\"hostname\":\"h\xe4\",\"tcp_port\":1,\"http_port\":2,\"version\":\"v\"}")),
+		{name: "identify with invalid UTF-8", steps: []step{
+			sendV1("a", harness.Magic+harness.Identify("{\"broadcast_address\":\"b\xff\",\"hostname\":\"h\xe4\",\"tcp_port\":1,\"http_port\":2,\"version\":\"v\"}")),
 			fetch("/nodes"),
 		}},
-		{name: "identify cut in its length", steps: []step{hangUp("a", harness.Magic+"IDENTIFY\n\x00\x00")}},
-		{name: "identify cut before its length", steps: []step{hangUp("a", harness.Magic+"IDENTIFY\n")}},
-		{name: "identify cut in its body", steps: []step{hangUp("a", harness.Magic+"IDENTIFY\n\x00\x00\x00\x10{\"tcp")}},
+		{name: "identify truncated in its length", steps: []step{sendV1AndClose("a", harness.Magic+"IDENTIFY\n\x00\x00")}},
+		{name: "identify truncated before its length", steps: []step{sendV1AndClose("a", harness.Magic+"IDENTIFY\n")}},
+		{name: "identify truncated in its body", steps: []step{sendV1AndClose("a", harness.Magic+"IDENTIFY\n\x00\x00\x00\x10{\"tcp")}},
 	}
 	for name, body := range map[string]string{
 		"no broadcast address":    `{"hostname":"h","tcp_port":1,"http_port":2,"version":"v"}`,
@@ -84,139 +84,139 @@ func identifyStories() []story {
 		"empty object":            `{}`,
 		"null":                    `null`,
 		"array":                   `[]`,
-		"no JSON":                 `hello`,
+		"invalid JSON":            `hello`,
 		"empty":                   ``,
 		"two objects":             harness.Peer("one") + harness.Peer("two"),
 	} {
-		stories = append(stories, story{name: "identify with " + name, steps: []step{
-			say("a", harness.Magic+harness.Identify(body)),
+		scenarios = append(scenarios, scenario{name: "identify with " + name, steps: []step{
+			sendV1("a", harness.Magic+harness.Identify(body)),
 			fetch("/nodes"),
 		}})
 	}
-	return stories
+	return scenarios
 }
 
-func registerStories() []story {
-	hello := say("a", harness.Magic+harness.Identify(harness.Peer("one")))
+func registerScenarios() []scenario {
+	hello := sendV1("a", harness.Magic+harness.Identify(harness.Peer("one")))
 	longest := strings.Repeat("x", 64)
-	stories := []story{
+	scenarios := []scenario{
 		{name: "register a topic", steps: []step{
 			hello,
-			say("a", "REGISTER orders\n"),
+			sendV1("a", "REGISTER orders\n"),
 			fetch("/lookup?topic=orders"), fetch("/topics"), fetch("/channels?topic=orders"), fetch("/nodes"), fetch("/debug"),
 		}},
-		{name: "register a channel, which brings its topic", steps: []step{
+		{name: "registering a channel registers its topic", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"),
+			sendV1("a", "REGISTER orders archive\n"),
 			fetch("/lookup?topic=orders"), fetch("/topics"), fetch("/channels?topic=orders"), fetch("/nodes"), fetch("/debug"),
 		}},
 		{name: "register twice", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"), say("a", "REGISTER orders archive\n"), say("a", "REGISTER orders\n"),
+			sendV1("a", "REGISTER orders archive\n"), sendV1("a", "REGISTER orders archive\n"), sendV1("a", "REGISTER orders\n"),
 			fetch("/lookup?topic=orders"), fetch("/nodes"),
 		}},
 		{name: "unregister a channel", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"), say("a", "REGISTER orders metrics\n"), say("a", "UNREGISTER orders archive\n"),
+			sendV1("a", "REGISTER orders archive\n"), sendV1("a", "REGISTER orders metrics\n"), sendV1("a", "UNREGISTER orders archive\n"),
 			fetch("/lookup?topic=orders"), fetch("/debug"),
 		}},
 		{name: "unregister a topic with its channels", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"), say("a", "REGISTER other archive\n"), say("a", "UNREGISTER orders\n"),
+			sendV1("a", "REGISTER orders archive\n"), sendV1("a", "REGISTER other archive\n"), sendV1("a", "UNREGISTER orders\n"),
 			fetch("/lookup?topic=orders"), fetch("/lookup?topic=other"), fetch("/topics"), fetch("/debug"), fetch("/nodes"),
 		}},
-		{name: "unregister what was never registered", steps: []step{
+		{name: "unregister unknown names", steps: []step{
 			hello,
-			say("a", "UNREGISTER orders archive\n"), say("a", "UNREGISTER orders\n"),
+			sendV1("a", "UNREGISTER orders archive\n"), sendV1("a", "UNREGISTER orders\n"),
 			fetch("/topics"), fetch("/channels?topic=orders"),
 		}},
-		{name: "ephemeral names go with their last registration", steps: []step{
-			hello, say("b", harness.Magic+harness.Identify(harness.Peer("two"))),
-			say("a", "REGISTER orders#ephemeral tail#ephemeral\n"), say("b", "REGISTER orders#ephemeral tail#ephemeral\n"),
-			say("a", "UNREGISTER orders#ephemeral tail#ephemeral\n"),
+		{name: "ephemeral names are removed with their last registration", steps: []step{
+			hello, sendV1("b", harness.Magic+harness.Identify(harness.Peer("two"))),
+			sendV1("a", "REGISTER orders#ephemeral tail#ephemeral\n"), sendV1("b", "REGISTER orders#ephemeral tail#ephemeral\n"),
+			sendV1("a", "UNREGISTER orders#ephemeral tail#ephemeral\n"),
 			fetch("/channels?topic=orders%23ephemeral"),
-			say("b", "UNREGISTER orders#ephemeral tail#ephemeral\n"),
+			sendV1("b", "UNREGISTER orders#ephemeral tail#ephemeral\n"),
 			fetch("/channels?topic=orders%23ephemeral"), fetch("/topics"),
-			say("a", "UNREGISTER orders#ephemeral\n"), fetch("/topics"),
-			say("b", "UNREGISTER orders#ephemeral\n"), fetch("/topics"),
+			sendV1("a", "UNREGISTER orders#ephemeral\n"), fetch("/topics"),
+			sendV1("b", "UNREGISTER orders#ephemeral\n"), fetch("/topics"),
 		}},
 		{name: "two nsqds, one topic", steps: []step{
-			hello, say("b", harness.Magic+harness.Identify(harness.Peer("two"))),
-			say("a", "REGISTER orders archive\n"), say("b", "REGISTER orders metrics\n"),
+			hello, sendV1("b", harness.Magic+harness.Identify(harness.Peer("two"))),
+			sendV1("a", "REGISTER orders archive\n"), sendV1("b", "REGISTER orders metrics\n"),
 			fetch("/lookup?topic=orders"), fetch("/nodes"), fetch("/debug"),
-			say("a", "UNREGISTER orders\n"),
+			sendV1("a", "UNREGISTER orders\n"),
 			fetch("/lookup?topic=orders"), fetch("/nodes"),
 		}},
-		{name: "names stay when their producer hangs up", steps: []step{
+		{name: "names remain when their producer disconnects", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"),
-			hangUp("a", ""),
+			sendV1("a", "REGISTER orders archive\n"),
+			sendV1AndClose("a", ""),
 			fetch("/lookup?topic=orders"), fetch("/topics"), fetch("/channels?topic=orders"), fetch("/debug"),
 		}},
-		{name: "a fatal error ends every registration", steps: []step{
+		{name: "a fatal error removes all registrations of the connection", steps: []step{
 			hello,
-			say("a", "REGISTER orders archive\n"),
-			say("a", "REGISTER bad!\n"),
+			sendV1("a", "REGISTER orders archive\n"),
+			sendV1("a", "REGISTER bad!\n"),
 			fetch("/lookup?topic=orders"),
 		}},
-		{name: "register before identify", steps: []step{say("a", harness.Magic+"REGISTER orders\n")}},
-		{name: "unregister before identify", steps: []step{say("a", harness.Magic+"UNREGISTER orders\n")}},
-		{name: "register before identify and with no name", steps: []step{say("a", harness.Magic+"REGISTER\n")}},
+		{name: "register before identify", steps: []step{sendV1("a", harness.Magic+"REGISTER orders\n")}},
+		{name: "unregister before identify", steps: []step{sendV1("a", harness.Magic+"UNREGISTER orders\n")}},
+		{name: "register before identify and with no name", steps: []step{sendV1("a", harness.Magic+"REGISTER\n")}},
 	}
 	for name, args := range map[string]string{
-		"no names":                 "",
-		"a space":                  " ",
-		"two spaces":               "  orders",
-		"a name of 64":             " " + longest,
-		"a name of 65":             " " + longest + "x",
-		"an ephemeral name of 64":  " " + longest[:54] + "#ephemeral",
-		"an ephemeral name of 65":  " " + longest[:55] + "#ephemeral",
-		"a suffix alone":           " #ephemeral",
-		"another suffix":           " orders#durable",
-		"every letter there is":    " .aZ09_-",
-		"a bad topic":              " orders!",
-		"a bad channel":            " orders archive!",
-		"a channel of 65":          " orders " + longest + "x",
-		"a star":                   " *",
-		"a star for a channel":     " orders *",
-		"a tab":                    " orders\tarchive",
-		"a third name":             " orders archive third",
-		"an empty channel":         " orders  archive",
-		"letters beyond ASCII":     " bestellungen-für",
-		"a quote":                  " or'ders",
-		"spaces at the end":        " orders archive   ",
-		"a carriage return":        " orders archive\r",
-		"a carriage return inside": " orders\rarchive",
-		"a zero byte":              " orders\x00",
+		"no names":                           "",
+		"a space":                            " ",
+		"two spaces":                         "  orders",
+		"a name of 64 characters":            " " + longest,
+		"a name of 65 characters":            " " + longest + "x",
+		"an ephemeral name of 64 characters": " " + longest[:54] + "#ephemeral",
+		"an ephemeral name of 65 characters": " " + longest[:55] + "#ephemeral",
+		"a suffix alone":                     " #ephemeral",
+		"another suffix":                     " orders#durable",
+		"every allowed kind of character":    " .aZ09_-",
+		"a bad topic":                        " orders!",
+		"a bad channel":                      " orders archive!",
+		"a channel of 65 characters":         " orders " + longest + "x",
+		"a star":                             " *",
+		"a star for a channel":               " orders *",
+		"a tab":                              " orders\tarchive",
+		"a third name":                       " orders archive third",
+		"an empty channel":                   " orders  archive",
+		"non-ASCII letters":                  " bestellungen-für",
+		"a quote":                            " or'ders",
+		"spaces at the end":                  " orders archive   ",
+		"a carriage return":                  " orders archive\r",
+		"a carriage return inside":           " orders\rarchive",
+		"a zero byte":                        " orders\x00",
 	} {
 		for _, command := range []string{"REGISTER", "UNREGISTER"} {
-			stories = append(stories, story{name: strings.ToLower(command) + " with " + name, steps: []step{
-				hello, say("a", command+args+"\n"), fetch("/debug"), fetch("/topics"),
+			scenarios = append(scenarios, scenario{name: strings.ToLower(command) + " with " + name, steps: []step{
+				hello, sendV1("a", command+args+"\n"), fetch("/debug"), fetch("/topics"),
 			}})
 		}
 	}
-	return stories
+	return scenarios
 }
 
-func protocolStories() []story {
-	stories := []story{
-		{name: "nothing", steps: []step{hangUp("a", "")}},
-		{name: "half the magic", steps: []step{hangUp("a", "  V")}},
-		{name: "the magic alone", steps: []step{hangUp("a", harness.Magic)}},
-		{name: "nsqd's magic", steps: []step{say("a", "  V2")}},
-		{name: "HTTP on the wrong port", steps: []step{say("a", "GET / HTTP/1.0\r\n\r\n")}},
-		{name: "ping before identify", steps: []step{say("a", harness.Magic+"PING\n"), say("a", "PING\n")}},
-		{name: "a line cut short", steps: []step{hangUp("a", harness.Magic+"PING")}},
+func protocolScenarios() []scenario {
+	scenarios := []scenario{
+		{name: "no input", steps: []step{sendV1AndClose("a", "")}},
+		{name: "half the magic", steps: []step{sendV1AndClose("a", "  V")}},
+		{name: "the magic alone", steps: []step{sendV1AndClose("a", harness.Magic)}},
+		{name: "nsqd's magic", steps: []step{sendV1("a", "  V2")}},
+		{name: "HTTP on the wrong port", steps: []step{sendV1("a", "GET / HTTP/1.0\r\n\r\n")}},
+		{name: "ping before identify", steps: []step{sendV1("a", harness.Magic+"PING\n"), sendV1("a", "PING\n")}},
+		{name: "a truncated line", steps: []step{sendV1AndClose("a", harness.Magic+"PING")}},
 		{name: "five commands in one write", steps: []step{
-			sayMany("a", 6, harness.Magic+harness.Identify(harness.Peer("one"))+"PING\nREGISTER orders\nREGISTER orders archive\nUNREGISTER orders archive\nPING\n"),
+			sendV1Many("a", 6, harness.Magic+harness.Identify(harness.Peer("one"))+"PING\nREGISTER orders\nREGISTER orders archive\nUNREGISTER orders archive\nPING\n"),
 			fetch("/lookup?topic=orders"),
 		}},
-		{name: "commands after a fatal one", steps: []step{say("a", harness.Magic+"NOP\nPING\n")}},
-		{name: "one byte at a time", steps: []step{dribble("a", harness.Magic+harness.Identify(harness.Peer("one"))), dribble("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders")}},
+		{name: "commands after a fatal one", steps: []step{sendV1("a", harness.Magic+"NOP\nPING\n")}},
+		{name: "one byte at a time", steps: []step{sendBytewise("a", harness.Magic+harness.Identify(harness.Peer("one"))), sendBytewise("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders")}},
 	}
 	for name, line := range map[string]string{
 		"an unknown command":       "NOP",
-		"one in small letters":     "ping",
+		"a lower-case command":     "ping",
 		"an empty line":            "",
 		"a line of spaces":         "   ",
 		"spaces before a command":  "  PING",
@@ -225,26 +225,26 @@ func protocolStories() []story {
 		"a zero byte":              "PI\x00NG",
 		"a long word":              strings.Repeat("x", 1000),
 	} {
-		stories = append(stories, story{name: name, steps: []step{say("a", harness.Magic+line+"\n")}})
+		scenarios = append(scenarios, scenario{name: name, steps: []step{sendV1("a", harness.Magic+line+"\n")}})
 	}
-	return stories
+	return scenarios
 }
 
-// registered is the state most HTTP stories start from: two nsqds, three topics,
-// one of them without a producer.
+// registered prepends the initial state of most HTTP scenarios to steps: two nsqds and three
+// topics, one of which has no producer.
 func registered(steps ...step) []step {
 	return append([]step{
-		say("a", harness.Magic+harness.Identify(harness.Peer("one"))),
-		say("b", harness.Magic+harness.Identify(harness.Peer("two"))),
-		say("a", "REGISTER orders archive\n"),
-		say("a", "REGISTER orders metrics\n"),
-		say("b", "REGISTER orders archive\n"),
-		say("b", "REGISTER other\n"),
+		sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))),
+		sendV1("b", harness.Magic+harness.Identify(harness.Peer("two"))),
+		sendV1("a", "REGISTER orders archive\n"),
+		sendV1("a", "REGISTER orders metrics\n"),
+		sendV1("b", "REGISTER orders archive\n"),
+		sendV1("b", "REGISTER other\n"),
 		post("/topic/create?topic=quiet"),
 	}, steps...)
 }
 
-func queryStories() []story {
+func queryScenarios() []scenario {
 	var all []step
 	for _, target := range []string{
 		"/ping", "/info", "/topics", "/nodes", "/debug",
@@ -257,16 +257,16 @@ func queryStories() []story {
 	} {
 		all = append(all, fetch(target))
 	}
-	return []story{
+	return []scenario{
 		{name: "queries of an empty registry", steps: all[:5]},
 		{name: "queries", steps: registered(all...)},
 	}
 }
 
-func adminStories() []story {
+func adminScenarios() []scenario {
 	state := []step{fetch("/topics"), fetch("/channels?topic=orders"), fetch("/lookup?topic=orders"), fetch("/nodes")}
 	longest := strings.Repeat("x", 64)
-	var stories []story
+	var scenarios []scenario
 	for name, targets := range map[string][]string{
 		"create a topic": {"/topic/create", "/topic/create?topic=", "/topic/create?topic=new", "/topic/create?topic=new", "/topic/create?topic=bad!",
 			"/topic/create?topic=*", "/topic/create?topic=tail%23ephemeral", "/topic/create?topic=" + longest, "/topic/create?topic=" + longest + "x",
@@ -288,32 +288,32 @@ func adminStories() []story {
 		for _, target := range targets {
 			steps = append(append(steps, post(target)), state...)
 		}
-		stories = append(stories, story{name: name, steps: registered(append(steps, fetch("/debug"))...)})
+		scenarios = append(scenarios, scenario{name: name, steps: registered(append(steps, fetch("/debug"))...)})
 	}
-	return append(stories,
-		story{name: "arguments in the body are not read", steps: registered(
+	return append(scenarios,
+		scenario{name: "arguments in the body are not read", steps: registered(
 			call("POST", "/topic/create", "topic=new"), call("POST", "/topic/create?topic=new", "topic=other"), fetch("/topics"))},
-		story{name: "a topic deleted under its producer returns when it registers", steps: registered(
+		scenario{name: "a deleted topic returns when its producer registers it again", steps: registered(
 			post("/topic/delete?topic=orders"), fetch("/lookup?topic=orders"), fetch("/nodes"),
-			say("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
-		story{name: "a channel deleted under its producer returns when it registers", steps: registered(
+			sendV1("a", "REGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
+		scenario{name: "a deleted channel returns when its producer registers it again", steps: registered(
 			post("/channel/delete?topic=orders&channel=archive"), fetch("/channels?topic=orders"),
-			say("a", "REGISTER orders archive\n"), fetch("/channels?topic=orders"))},
-		story{name: "a tombstone outlives a second register", steps: registered(
+			sendV1("a", "REGISTER orders archive\n"), fetch("/channels?topic=orders"))},
+		scenario{name: "a tombstone outlives a second register", steps: registered(
 			post("/topic/tombstone?topic=orders&node=one.example:4151"), fetch("/lookup?topic=orders"),
-			say("a", "REGISTER orders archive\n"), say("a", "REGISTER orders\n"), fetch("/lookup?topic=orders"))},
-		story{name: "unregister and register clear a tombstone", steps: registered(
+			sendV1("a", "REGISTER orders archive\n"), sendV1("a", "REGISTER orders\n"), fetch("/lookup?topic=orders"))},
+		scenario{name: "unregister and register clear a tombstone", steps: registered(
 			post("/topic/tombstone?topic=orders&node=one.example:4151"), fetch("/nodes"),
-			say("a", "UNREGISTER orders\n"), say("a", "REGISTER orders\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
-		story{name: "unregister of a channel leaves a tombstone", steps: registered(
+			sendV1("a", "UNREGISTER orders\n"), sendV1("a", "REGISTER orders\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
+		scenario{name: "unregister of a channel leaves a tombstone", steps: registered(
 			post("/topic/tombstone?topic=orders&node=one.example:4151"),
-			say("a", "UNREGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
-		story{name: "a tombstone is for one topic", steps: registered(
+			sendV1("a", "UNREGISTER orders archive\n"), fetch("/lookup?topic=orders"), fetch("/nodes"))},
+		scenario{name: "a tombstone applies to one topic", steps: registered(
 			post("/topic/tombstone?topic=orders&node=two.example:4151"), fetch("/lookup?topic=orders"), fetch("/lookup?topic=other"), fetch("/nodes"))},
 	)
 }
 
-func routeStories() []story {
+func routeScenarios() []scenario {
 	var steps []step
 	for _, target := range []string{"/", "/unknown", "/lookup/topic", "/topic", "/topic/", "/topic/unknown", "/ping/x",
 		"/create_topic?topic=x", "/delete_topic?topic=x", "/create_channel?topic=x&channel=y", "/delete_channel?topic=x&channel=y", "/tombstone_topic_producer?topic=x&node=y"} {
@@ -334,9 +334,9 @@ func routeStories() []story {
 		slashes = append(slashes, fetch(target))
 	}
 	slashes = append(slashes, post("/topic/create/?topic=x"), fetch("/topics"))
-	return []story{
+	return []scenario{
 		{name: "unknown paths and wrong methods", steps: append(steps, fetch("/topics"))},
-		{name: "a slash at the end", steps: slashes},
+		{name: "trailing slash", steps: slashes},
 		{name: "pprof", steps: []step{
 			status("GET /debug/pprof", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol", "POST /debug/pprof/symbol", "GET /debug/pprof/heap",
 				"GET /debug/pprof/goroutine", "GET /debug/pprof/block", "GET /debug/pprof/threadcreate", "GET /debug/pprof/unknown"),
@@ -344,22 +344,23 @@ func routeStories() []story {
 	}
 }
 
-func timeStories() []story {
-	return []story{
-		{name: "a producer that does not ping is hidden, until it does", flags: []string{"--inactive-producer-timeout=1s"}, steps: []step{
-			say("a", harness.Magic+harness.Identify(harness.Peer("one"))),
-			say("a", "REGISTER orders\n"),
+func timeScenarios() []scenario {
+	return []scenario{
+		{name: "an inactive producer is hidden until it pings", flags: []string{"--inactive-producer-timeout=1s"}, steps: []step{
+			sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))),
+			sendV1("a", "REGISTER orders\n"),
 			fetch("/lookup?topic=orders"),
 			until("/lookup?topic=orders", `{"channels":[],"producers":[]}`),
 			fetch("/nodes"), fetch("/debug"), fetch("/topics"),
-			say("a", "PING\n"),
-			// Ours answers a PING at once, quorum or not, and commits what it changes then.
+			sendV1("a", "PING\n"),
+			// nsqraft responds to a PING immediately, even without a quorum, and commits its effect
+			// afterwards.
 			until("/lookup?topic=orders", `{"channels":[],"producers":[{"broadcast_address":"one.example","hostname":"one-os","http_port":4151,"remote_address":"ADDR","tcp_port":4150,"version":"9.8.7"}]}`),
 			fetch("/nodes"),
 		}},
-		{name: "a tombstone ends with its lifetime", flags: []string{"--tombstone-lifetime=1s"}, steps: []step{
-			say("a", harness.Magic+harness.Identify(harness.Peer("one"))),
-			say("a", "REGISTER orders\n"),
+		{name: "a tombstone expires after its lifetime", flags: []string{"--tombstone-lifetime=1s"}, steps: []step{
+			sendV1("a", harness.Magic+harness.Identify(harness.Peer("one"))),
+			sendV1("a", "REGISTER orders\n"),
 			fetch("/lookup?topic=orders"),
 			post("/topic/tombstone?topic=orders&node=one.example:4151"),
 			fetch("/lookup?topic=orders"), fetch("/nodes"),

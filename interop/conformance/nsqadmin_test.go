@@ -14,55 +14,55 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// changing are the fields that two questions in a row may answer differently, and
-// those in which stock is wrong: see TestNSQAdminDeviations.
-var changing = map[string]bool{"connected": true, "message": true}
+// ignoredFields are the fields that may change between two requests, and those in which upstream is
+// wrong. See TestNSQAdminDeviations.
+var ignoredFields = map[string]bool{"connected": true, "message": true}
 
-// lacks says what of stock's answer is not, or not the same, in ours. Ours may have
-// more fields, an empty list for null, and lists in another order.
-func lacks(at string, stock, ours any) []string {
-	switch stock := stock.(type) {
+// missingFrom describes each part of upstream's response that nsqraft's lacks or has with another
+// value. nsqraft may add fields, return an empty list instead of null, and order lists differently.
+func missingFrom(at string, upstream, nsqraft any) []string {
+	switch upstream := upstream.(type) {
 	case nil:
-		if list, ok := ours.([]any); ours != nil && (!ok || len(list) > 0) {
-			return []string{fmt.Sprintf("%s: null at stock's, %v at ours", at, ours)}
+		if list, ok := nsqraft.([]any); nsqraft != nil && (!ok || len(list) > 0) {
+			return []string{fmt.Sprintf("%s: null in upstream, %v in nsqraft", at, nsqraft)}
 		}
 	case map[string]any:
-		object, ok := ours.(map[string]any)
+		object, ok := nsqraft.(map[string]any)
 		if !ok {
-			return []string{fmt.Sprintf("%s: an object at stock's, %v at ours", at, ours)}
+			return []string{fmt.Sprintf("%s: an object in upstream, %v in nsqraft", at, nsqraft)}
 		}
 		var all []string
-		for key, value := range stock {
+		for key, value := range upstream {
 			if _, ok := object[key]; !ok {
-				all = append(all, fmt.Sprintf("%s.%s: %v at stock's, not there at ours", at, key, value))
-			} else if !changing[key] {
-				all = append(all, lacks(at+"."+key, value, object[key])...)
+				all = append(all, fmt.Sprintf("%s.%s: %v in upstream, missing in nsqraft", at, key, value))
+			} else if !ignoredFields[key] {
+				all = append(all, missingFrom(at+"."+key, value, object[key])...)
 			}
 		}
 		return all
 	case []any:
-		list, ok := ours.([]any)
-		if !ok || len(list) != len(stock) {
-			return []string{fmt.Sprintf("%s: %d at stock's, %v at ours", at, len(stock), ours)}
+		list, ok := nsqraft.([]any)
+		if !ok || len(list) != len(upstream) {
+			return []string{fmt.Sprintf("%s: %d elements in upstream, %v in nsqraft", at, len(upstream), nsqraft)}
 		}
-		a, b := slices.Clone(stock), slices.Clone(list)
+		a, b := slices.Clone(upstream), slices.Clone(list)
 		for _, list := range [][]any{a, b} {
 			slices.SortStableFunc(list, func(a, b any) int { return strings.Compare(identity(a), identity(b)) })
 		}
 		var all []string
 		for i := range a {
-			all = append(all, lacks(fmt.Sprintf("%s[%d]", at, i), a[i], b[i])...)
+			all = append(all, missingFrom(fmt.Sprintf("%s[%d]", at, i), a[i], b[i])...)
 		}
 		return all
 	default:
-		if stock != ours {
-			return []string{fmt.Sprintf("%s: %v at stock's, %v at ours", at, stock, ours)}
+		if upstream != nsqraft {
+			return []string{fmt.Sprintf("%s: %v in upstream, %v in nsqraft", at, upstream, nsqraft)}
 		}
 	}
 	return nil
 }
 
-// identity returns what tells an element of a list from the others.
+// identity returns a key that distinguishes an element of a list from the others.
 func identity(v any) string {
 	object, ok := v.(map[string]any)
 	if !ok {
@@ -75,9 +75,9 @@ func identity(v any) string {
 	return strings.Join(parts, " ")
 }
 
-// unalias takes out of stock's answer about a topic what its sums get wrong: the
-// channels of the first node are the sums of all, so that they are there twice, and a
-// sum calls itself by that node if it is the only one.
+// unalias removes the fields of upstream's topic response that its aggregation corrupts. Upstream
+// stores the totals in the channels of the first node, so they appear twice. It also labels a total
+// with that node if there is only one.
 func unalias(v any) any {
 	object, ok := v.(map[string]any)
 	if !ok || object["topic_name"] == nil || object["channels"] == nil || object["nodes"] == nil {
@@ -94,75 +94,75 @@ func unalias(v any) any {
 	return object
 }
 
-// TestNSQAdminShows compares all that stock nsqadmin shows of a cluster with ours of
-// the same.
-func TestNSQAdminShows(t *testing.T) {
+// TestNSQAdminQueriesMatchUpstream compares the API responses of upstream's and nsqraft's nsqadmin
+// for the same cluster.
+func TestNSQAdminQueriesMatchUpstream(t *testing.T) {
 	t.Parallel()
-	harness.EachScene(t, func(t *testing.T, start func(testing.TB) *harness.AdminScene) {
+	harness.EachAdminFixture(t, func(t *testing.T, start func(testing.TB) *harness.AdminFixture) {
 		s := start(t)
 		s.Fill(t)
-		stock, ours := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
+		upstream, nsqraft := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
 		for _, target := range []string{
 			"/ping", "/api/topics", "/api/topics?inactive=true", "/api/topics?inactive=false", "/api/topics/orders", "/api/topics/alone",
 			"/api/topics/orders/archive", "/api/topics/orders/mail", "/api/nodes", "/api/nodes/" + s.A.HTTP, "/api/nodes/" + s.B.HTTP, "/api/counter",
 		} {
-			harness.Eventually(t, harness.SeenTimeout, target, func() error {
-				a, err := harness.Request("GET", stock, target, "")
+			harness.Eventually(t, harness.PropagationTimeout, target, func() error {
+				a, err := harness.Request("GET", upstream, target, "")
 				if err != nil {
 					t.Fatal(err)
 				}
-				b, err := harness.Request("GET", ours, target, "")
+				b, err := harness.Request("GET", nsqraft, target, "")
 				if err != nil {
 					t.Fatal(err)
 				}
-				return sameAnswer(target, a, b)
+				return compareResponses(target, a, b)
 			})
 		}
 	})
 }
 
-// sameAnswer says how ours, b, falls short of stock's, a.
-func sameAnswer(target string, a, b harness.Answer) error {
-	for _, header := range []string{"X-Nsq-Content-Type", "Content-Type"} { // stock gives text no type
+// compareResponses returns an error if nsqraft's response b lacks any part of upstream's response
+// a.
+func compareResponses(target string, a, b harness.Response) error {
+	for _, header := range []string{"X-Nsq-Content-Type", "Content-Type"} { // upstream sets no type for text
 		if got := b.Header.Get(header); a.Header.Get(header) != "" && a.Header.Get(header) != got {
-			return fmt.Errorf("%s %q at stock's, %q at ours", header, a.Header.Get(header), got)
+			return fmt.Errorf("%s is %q in upstream, %q in nsqraft", header, a.Header.Get(header), got)
 		}
 	}
 	if a.Status != b.Status {
-		return fmt.Errorf("status %d at stock's, %d at ours: %s", a.Status, b.Status, b.Body)
+		return fmt.Errorf("status %d in upstream, %d in nsqraft: %s", a.Status, b.Status, b.Body)
 	}
 	if string(a.Body) == string(b.Body) {
 		return nil
 	}
-	var stock, ours any
-	if err := json.Unmarshal(a.Body, &stock); err != nil {
-		return fmt.Errorf("%q at stock's, %q at ours", a.Body, b.Body)
+	var upstream, nsqraft any
+	if err := json.Unmarshal(a.Body, &upstream); err != nil {
+		return fmt.Errorf("%q in upstream, %q in nsqraft", a.Body, b.Body)
 	}
-	if err := json.Unmarshal(b.Body, &ours); err != nil {
-		return fmt.Errorf("%q at stock's, %q at ours", a.Body, b.Body)
+	if err := json.Unmarshal(b.Body, &nsqraft); err != nil {
+		return fmt.Errorf("%q in upstream, %q in nsqraft", a.Body, b.Body)
 	}
-	if all := lacks(target, unalias(stock), ours); len(all) > 0 {
+	if all := missingFrom(target, unalias(upstream), nsqraft); len(all) > 0 {
 		return fmt.Errorf("%s", strings.Join(all, "\n"))
 	}
 	return nil
 }
 
-// An adminStep is a request to an nsqadmin; node is replaced by the HTTP address of
-// the second nsqd.
+// An adminStep is a request to an nsqadmin. The word "node" in /api/nodes/node stands for the HTTP
+// address of the second nsqd.
 type adminStep struct{ method, target, body string }
 
-// stepNode returns what the word node in a step stands for.
-func stepNode(s *harness.AdminScene, step adminStep) string {
+// stepNode returns the replacement for the word "node" in a step's target.
+func stepNode(s *harness.AdminFixture, step adminStep) string {
 	if strings.HasPrefix(step.target, "/api/nodes/node") {
 		return s.B.HTTP
 	}
 	return "node"
 }
 
-// TestNSQAdminActs tells stock nsqadmin and ours the same story, each on a cluster of
-// its own, and compares what they answer and what is different on the daemons
-// afterwards.
-func TestNSQAdminActs(t *testing.T) {
+// TestNSQAdminActionsMatchUpstream sends the same requests to upstream's and nsqraft's nsqadmin,
+// each with its own cluster. It compares the responses and the resulting state of the daemons.
+func TestNSQAdminActionsMatchUpstream(t *testing.T) {
 	t.Parallel()
 	steps := []adminStep{
 		{"POST", "/api/topics", `{"topic":"made"}`},
@@ -197,58 +197,58 @@ func TestNSQAdminActs(t *testing.T) {
 		{"GET", "/api/topics/", ``},
 		{"OPTIONS", "/api/topics", ``},
 	}
-	harness.EachScene(t, func(t *testing.T, start func(testing.TB) *harness.AdminScene) {
-		type told struct {
-			harness.Answer
+	harness.EachAdminFixture(t, func(t *testing.T, start func(testing.TB) *harness.AdminFixture) {
+		type result struct {
+			harness.Response
 			state string
 		}
-		tell := func(which string) []told {
+		run := func(which string) []result {
 			s := start(t)
 			s.Fill(t)
 			addr := s.StartAdmin(t, which)
-			var all []told
+			var all []result
 			for _, step := range steps {
 				a, err := harness.Request(step.method, addr, strings.ReplaceAll(step.target, "node", stepNode(s, step)), step.body)
 				if err != nil {
 					t.Fatal(err)
 				}
-				all = append(all, told{a, s.Settled(t)})
+				all = append(all, result{a, s.Settled(t)})
 			}
 			return all
 		}
-		stock, ours := tell("stock"), tell("ours")
+		upstream, nsqraft := run("stock"), run("ours")
 		for i, step := range steps {
-			a, b := stock[i], ours[i]
-			if a.Status != b.Status || harness.MessageOf(a.Answer) != harness.MessageOf(b.Answer) || a.Header.Get("Allow") != "" && b.Header.Get("Allow") == "" {
-				t.Errorf("%s %s %s: %d %s at stock's, %d %s at ours", step.method, step.target, step.body, a.Status, a.Body, b.Status, b.Body)
+			a, b := upstream[i], nsqraft[i]
+			if a.Status != b.Status || harness.MessageOf(a.Response) != harness.MessageOf(b.Response) || a.Header.Get("Allow") != "" && b.Header.Get("Allow") == "" {
+				t.Errorf("%s %s %s: %d %s in upstream, %d %s in nsqraft", step.method, step.target, step.body, a.Status, a.Body, b.Status, b.Body)
 			}
 			if a.state != b.state {
-				t.Errorf("after %s %s %s stock's left\n%sours\n%s", step.method, step.target, step.body, a.state, b.state)
+				t.Errorf("after %s %s %s, the state with upstream is\n%sand with nsqraft\n%s", step.method, step.target, step.body, a.state, b.state)
 			}
 		}
 	})
 }
 
-// TestNSQAdminConfig compares /config.
-func TestNSQAdminConfig(t *testing.T) {
+// TestNSQAdminConfigMatchesUpstream compares the responses of /config.
+func TestNSQAdminConfigMatchesUpstream(t *testing.T) {
 	t.Parallel()
 	if *harness.Against == "stock" {
-		t.Skip("about our nsqadmin")
+		t.Skip("the test requires nsqraft's nsqadmin")
 	}
-	s := harness.Scenes["stock"](t)
-	stock, ours := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
+	s := harness.AdminFixtures["stock"](t)
+	upstream, nsqraft := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
 	compare := func(method, target, body string) {
 		t.Helper()
-		a, err := harness.Request(method, stock, target, body)
+		a, err := harness.Request(method, upstream, target, body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b, err := harness.Request(method, ours, target, body)
+		b, err := harness.Request(method, nsqraft, target, body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := sameAnswer(target, a, b); err != nil || string(a.Body) != string(b.Body) {
-			t.Errorf("%s %s %.40s: %d %s at stock's, %d %s at ours, %v", method, target, body, a.Status, a.Body, b.Status, b.Body, err)
+		if err := compareResponses(target, a, b); err != nil || string(a.Body) != string(b.Body) {
+			t.Errorf("%s %s %.40s: %d %s in upstream, %d %s in nsqraft, %v", method, target, body, a.Status, a.Body, b.Status, b.Body, err)
 		}
 	}
 	for _, key := range []string{"log_level", "log_prefix", "base_path", "dev_static_dir", "graphite_url", "proxy_graphite", "statsd_prefix", "statsd_counter_format",
@@ -270,15 +270,16 @@ func TestNSQAdminConfig(t *testing.T) {
 	compare("POST", "/config/log_level", "info")
 }
 
-// TestNSQAdminNotifications compares what the two tell an endpoint.
-func TestNSQAdminNotifications(t *testing.T) {
+// TestNSQAdminNotificationsMatchUpstream compares the requests that both send to
+// --notification-http-endpoint.
+func TestNSQAdminNotificationsMatchUpstream(t *testing.T) {
 	t.Parallel()
 	if *harness.Against == "stock" {
-		t.Skip("about our nsqadmin")
+		t.Skip("the test requires nsqraft's nsqadmin")
 	}
-	s := harness.Scenes["stock"](t)
+	s := harness.AdminFixtures["stock"](t)
 	s.Fill(t)
-	tell := func(which string) map[string]any {
+	run := func(which string) map[string]any {
 		notes := make(chan map[string]any, 10)
 		endpoint := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			note := map[string]any{"content type": r.Header.Get("Content-Type"), "method": r.Method}
@@ -305,57 +306,56 @@ func TestNSQAdminNotifications(t *testing.T) {
 			delete(note, "timestamp")
 			delete(note, "remote_ip")
 			return note
-		case <-time.After(harness.SeenTimeout):
-			t.Fatalf("%s nsqadmin tells nothing", which)
+		case <-time.After(harness.PropagationTimeout):
+			t.Fatalf("nsqadmin (%s) sent no notification", which)
 			return nil
 		}
 	}
-	stock, ours := tell("stock"), tell("ours")
-	if all := lacks("note", stock, ours); len(all) > 0 {
+	upstream, nsqraft := run("stock"), run("ours")
+	if all := missingFrom("note", upstream, nsqraft); len(all) > 0 {
 		t.Error(strings.Join(all, "\n"))
 	}
-	if host, _ := os.Hostname(); ours["via"] != host || len(ours["result"].([]any)) != 2 {
-		t.Errorf("ours tells %v", ours)
+	if host, _ := os.Hostname(); nsqraft["via"] != host || len(nsqraft["result"].([]any)) != 2 {
+		t.Errorf("nsqraft sent %v, want this host in via and two results", nsqraft)
 	}
 }
 
-// TestNSQAdminDeviations holds the answers in which ours is not stock's: what stock has
-// wrong.
+// TestNSQAdminDeviations lists the responses in which nsqraft's nsqadmin corrects upstream's.
 func TestNSQAdminDeviations(t *testing.T) {
 	t.Parallel()
-	harness.EachScene(t, func(t *testing.T, start func(testing.TB) *harness.AdminScene) {
+	harness.EachAdminFixture(t, func(t *testing.T, start func(testing.TB) *harness.AdminFixture) {
 		s := start(t)
 		s.Fill(t)
-		stock, ours := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
-		harness.Eventually(t, harness.SeenTimeout, "our nsqadmin sees the topic", func() error {
-			return harness.Get(ours, "/api/topics/orders/archive", new(any))
+		upstream, nsqraft := s.StartAdmin(t, "stock"), s.StartAdmin(t, "ours")
+		harness.Eventually(t, harness.PropagationTimeout, "nsqraft's nsqadmin has the topic", func() error {
+			return harness.Get(nsqraft, "/api/topics/orders/archive", new(any))
 		})
 		for _, tt := range []struct {
-			step        adminStep
-			stock, ours int
+			step              adminStep
+			upstream, nsqraft int
 		}{
 			{adminStep{"GET", "/api/topics/nope", ""}, 502, 404},
-			{adminStep{"GET", "/api/topics/orders/nope", ""}, 200, 404}, // without any of a channel's fields
+			{adminStep{"GET", "/api/topics/orders/nope", ""}, 200, 404}, // upstream omits all fields of the channel
 			{adminStep{"GET", "/api/topics/planned", ""}, 502, 200},
 			{adminStep{"DELETE", "/api/topics/nope", ""}, 502, 404},
 			{adminStep{"POST", "/api/topics/nope", `{"action":"pause"}`}, 502, 404},
 			{adminStep{"HEAD", "/ping", ""}, 405, 200},
 			{adminStep{"DELETE", "/api/nodes/" + s.A.HTTP, `{"topic":"nope"}`}, 200, 404}, // with a warning
 		} {
-			a, err := harness.Request(tt.step.method, stock, tt.step.target, tt.step.body)
+			a, err := harness.Request(tt.step.method, upstream, tt.step.target, tt.step.body)
 			if err != nil {
 				t.Fatal(err)
 			}
-			b, err := harness.Request(tt.step.method, ours, tt.step.target, tt.step.body)
+			b, err := harness.Request(tt.step.method, nsqraft, tt.step.target, tt.step.body)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if a.Status != tt.stock || b.Status != tt.ours {
-				t.Errorf("%v: %d %s at stock's, %d %s at ours, want %d and %d", tt.step, a.Status, a.Body, b.Status, b.Body, tt.stock, tt.ours)
+			if a.Status != tt.upstream || b.Status != tt.nsqraft {
+				t.Errorf("%v: %d %s in upstream, %d %s in nsqraft; want %d and %d", tt.step, a.Status, a.Body, b.Status, b.Body, tt.upstream, tt.nsqraft)
 			}
 		}
-		// Another site's page.
-		for addr, want := range map[string]int{stock: 200, ours: 403} {
+		// A cross-site request.
+		for addr, want := range map[string]int{upstream: 200, nsqraft: 403} {
 			req, err := http.NewRequest("POST", "http://"+addr+"/api/topics/orders/mail", strings.NewReader(`{"action":"pause"}`))
 			if err != nil {
 				t.Fatal(err)
@@ -368,7 +368,7 @@ func TestNSQAdminDeviations(t *testing.T) {
 			}
 			resp.Body.Close()
 			if resp.StatusCode != want {
-				t.Errorf("from another site: %d, want %d", resp.StatusCode, want)
+				t.Errorf("a cross-site request returned %d, want %d", resp.StatusCode, want)
 			}
 		}
 	})

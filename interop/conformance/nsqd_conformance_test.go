@@ -9,29 +9,29 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNSQDConformance tells stories to a fresh stock nsqd and to a fresh one of ours,
-// as TestConformance does for nsqlookupd. What stock cannot be asked, or answers
-// otherwise by decision, is in TestNSQDDeviations.
+// TestNSQDConformance runs scenarios against a new upstream nsqd and a new nsqraft nsqd, as
+// TestConformance does for nsqlookupd. TestNSQDDeviations has the intended differences and the
+// input that upstream cannot handle.
 func TestNSQDConformance(t *testing.T) {
 	t.Parallel()
 	for _, group := range []struct {
-		name    string
-		stories []story
+		name      string
+		scenarios []scenario
 	}{
-		{"identify", nsqdIdentifyStories()},
-		{"commands", nsqdCommandStories()},
-		{"publish", nsqdPublishStories()},
-		{"consume", nsqdConsumeStories()},
-		{"time", nsqdTimeStories()},
-		{"http", nsqdHTTPStories()},
-		{"stats", nsqdStatsStories()},
-		{"metadata", nsqdMetadataStories()},
+		{"identify", nsqdIdentifyScenarios()},
+		{"commands", nsqdCommandScenarios()},
+		{"publish", nsqdPublishScenarios()},
+		{"consume", nsqdConsumeScenarios()},
+		{"time", nsqdTimeScenarios()},
+		{"http", nsqdHTTPScenarios()},
+		{"stats", nsqdStatsScenarios()},
+		{"metadata", nsqdMetadataScenarios()},
 	} {
 		t.Run(group.name, func(t *testing.T) {
 			t.Parallel()
-			for _, s := range group.stories {
+			for _, s := range group.scenarios {
 				t.Run(s.name, func(t *testing.T) {
-					t.Parallel() // most of it waits
+					t.Parallel() // most of the time is spent waiting
 					compareNSQDs(t, s)
 				})
 			}
@@ -39,31 +39,32 @@ func TestNSQDConformance(t *testing.T) {
 	}
 }
 
-// compareNSQDs tells one story to both. Ours has to do what stock does in one telling of
-// three: at SIGTERM stock now and then loses a message that a consumer has.
-func compareNSQDs(t *testing.T, s story) {
+// compareNSQDs runs one scenario against both implementations. nsqraft's transcript must equal one
+// of up to three of upstream's, because upstream occasionally loses an in-flight message at
+// SIGTERM.
+func compareNSQDs(t *testing.T, s scenario) {
 	t.Helper()
-	want := s.tellToNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
-	got := s.tellToNSQD(t, harness.StartNSQDSubject(t, harness.NSQDUnderTest(), s.flags...))
+	want := s.runOnNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
+	got := s.runOnNSQD(t, harness.StartNSQDSubject(t, harness.NSQDUnderTest(), s.flags...))
 	for again := 0; again < 2 && !slices.Equal(want, got); again++ {
-		want = s.tellToNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
+		want = s.runOnNSQD(t, harness.StartNSQDSubject(t, "stock", s.flags...))
 	}
-	for i := range min(len(want), len(got)) { // a step, a line: as many of ours as of stock's
+	for i := range min(len(want), len(got)) { // each step is one line of the transcript
 		if want[i] != got[i] {
-			t.Errorf("stock and ours differ:\nstock: %s\nours:  %s", want[i], got[i])
+			t.Errorf("the transcripts differ:\nupstream: %s\nnsqraft:  %s", want[i], got[i])
 		}
 	}
 	if len(want) != len(got) {
-		t.Errorf("stock ends with %q, ours with %q", want[len(s.steps):], got[len(s.steps):])
+		t.Errorf("upstream's transcript ends with %q, nsqraft's with %q", want[len(s.steps):], got[len(s.steps):])
 	}
 	if testing.Verbose() {
 		t.Logf("transcript:\n%s", strings.Join(got, "\n"))
 	}
 }
 
-// refusals returns steps each of which sends one text, after before, on a connection
-// of its own that it then closes.
-func refusals(before string, texts ...string) []step {
+// sendEach returns one step for each text. The step opens a connection, sends before and the text,
+// and closes the connection.
+func sendEach(before string, texts ...string) []step {
 	var steps []step
 	for i, text := range texts {
 		steps = append(steps, last(fmt.Sprintf("%c%d", 'a'+i/10, i%10), before+text))
@@ -71,10 +72,10 @@ func refusals(before string, texts ...string) []step {
 	return steps
 }
 
-// allStats shows all counters.
+// allStats is the request for all counters.
 const allStats = "/stats?format=json&include_mem=false"
 
-func nsqdIdentifyStories() []story {
+func nsqdIdentifyScenarios() []scenario {
 	var fields []string
 	for _, value := range []string{
 		`"heartbeat_interval":-1`, `"heartbeat_interval":-2`, `"heartbeat_interval":1`, `"heartbeat_interval":999`, `"heartbeat_interval":1000`,
@@ -88,31 +89,31 @@ func nsqdIdentifyStories() []story {
 		`"client_id":7`, `"hostname":null`, `"user_agent":""`, `"unknown":{"a":[1]}`,
 		`"topology_zone":"z","topology_region":"r"`,
 	} {
-		fields = append(fields, harness.Measured("IDENTIFY", `{"feature_negotiation":true,`+value+`}`), harness.Measured("IDENTIFY", `{`+value+`}`))
+		fields = append(fields, harness.WithBody("IDENTIFY", `{"feature_negotiation":true,`+value+`}`), harness.WithBody("IDENTIFY", `{`+value+`}`))
 	}
-	return []story{
-		{name: "fields and their limits", steps: refusals(harness.MagicV2, fields...)},
-		{name: "bodies", steps: refusals(harness.MagicV2,
-			harness.Measured("IDENTIFY", `{}`), harness.Measured("IDENTIFY", `null`), harness.Measured("IDENTIFY", `[]`), harness.Measured("IDENTIFY", `hello`), harness.Measured("IDENTIFY", `"x"`), harness.Measured("IDENTIFY", ` `),
-			harness.Measured("IDENTIFY", `{}{}`), harness.Measured("IDENTIFY", `{"feature_negotiation":"true"}`), harness.Measured("IDENTIFY", `{"FEATURE_NEGOTIATION":true}`),
+	return []scenario{
+		{name: "fields and their limits", steps: sendEach(harness.MagicV2, fields...)},
+		{name: "bodies", steps: sendEach(harness.MagicV2,
+			harness.WithBody("IDENTIFY", `{}`), harness.WithBody("IDENTIFY", `null`), harness.WithBody("IDENTIFY", `[]`), harness.WithBody("IDENTIFY", `hello`), harness.WithBody("IDENTIFY", `"x"`), harness.WithBody("IDENTIFY", ` `),
+			harness.WithBody("IDENTIFY", `{}{}`), harness.WithBody("IDENTIFY", `{"feature_negotiation":"true"}`), harness.WithBody("IDENTIFY", `{"FEATURE_NEGOTIATION":true}`),
 			harness.WithSize("IDENTIFY", 0, ""), harness.WithSize("IDENTIFY", -1, ""), harness.WithSize("IDENTIFY", -1<<31, ""), harness.WithSize("IDENTIFY", 1<<31-1, ""),
 			harness.WithSize("IDENTIFY", 5242881, ""), harness.WithSize("IDENTIFY", 5242880, "{}"), harness.WithSize("IDENTIFY", 10, "{}"), harness.WithSize("IDENTIFY", 1, "{}"),
-			"IDENTIFY\n", "IDENTIFY\n\x00\x00", "IDENTIFY now"+harness.Measured("", `{}`), "IDENTIFY\r"+harness.Measured("", `{}`), "identify\n",
-			"IDENTIFY "+harness.Measured("", `{}`),
+			"IDENTIFY\n", "IDENTIFY\n\x00\x00", "IDENTIFY now"+harness.WithBody("", `{}`), "IDENTIFY\r"+harness.WithBody("", `{}`), "identify\n",
+			"IDENTIFY "+harness.WithBody("", `{}`),
 		)},
 		{name: "twice", steps: []step{
-			send("a", 2, harness.Hello(`{}`)+harness.Measured("IDENTIFY", `{}`)),
-			send("b", 1, harness.Hello(`{}`)), send("b", 1, "SUB t c\n"), send("b", 1, harness.Measured("IDENTIFY", `{}`)),
+			send("a", 2, harness.Hello(`{}`)+harness.WithBody("IDENTIFY", `{}`)),
+			send("b", 1, harness.Hello(`{}`)), send("b", 1, "SUB t c\n"), send("b", 1, harness.WithBody("IDENTIFY", `{}`)),
 		}},
 		{name: "features refused by flags", flags: []string{"--snappy=false", "--deflate=false", "--max-rdy-count=7", "--msg-timeout=7s", "--max-msg-timeout=8s",
-			"--output-buffer-timeout=30ms", "--min-output-buffer-timeout=10ms", "--max-output-buffer-timeout=1s", "--max-output-buffer-size=100", "--max-heartbeat-interval=2s"}, steps: refusals(harness.MagicV2,
-			harness.Measured("IDENTIFY", `{"feature_negotiation":true}`),
-			harness.Measured("IDENTIFY", `{"feature_negotiation":true,"snappy":true,"deflate":true,"deflate_level":4}`),
-			harness.Measured("IDENTIFY", `{"feature_negotiation":true,"msg_timeout":8000,"heartbeat_interval":2000,"output_buffer_size":100,"output_buffer_timeout":1000}`),
-			harness.Measured("IDENTIFY", `{"msg_timeout":8001}`), harness.Measured("IDENTIFY", `{"heartbeat_interval":2001}`), harness.Measured("IDENTIFY", `{"output_buffer_size":101}`),
-			harness.Measured("IDENTIFY", `{"output_buffer_timeout":1001}`), harness.Measured("IDENTIFY", `{"output_buffer_timeout":10}`), harness.Measured("IDENTIFY", `{"output_buffer_timeout":9}`),
+			"--output-buffer-timeout=30ms", "--min-output-buffer-timeout=10ms", "--max-output-buffer-timeout=1s", "--max-output-buffer-size=100", "--max-heartbeat-interval=2s"}, steps: sendEach(harness.MagicV2,
+			harness.WithBody("IDENTIFY", `{"feature_negotiation":true}`),
+			harness.WithBody("IDENTIFY", `{"feature_negotiation":true,"snappy":true,"deflate":true,"deflate_level":4}`),
+			harness.WithBody("IDENTIFY", `{"feature_negotiation":true,"msg_timeout":8000,"heartbeat_interval":2000,"output_buffer_size":100,"output_buffer_timeout":1000}`),
+			harness.WithBody("IDENTIFY", `{"msg_timeout":8001}`), harness.WithBody("IDENTIFY", `{"heartbeat_interval":2001}`), harness.WithBody("IDENTIFY", `{"output_buffer_size":101}`),
+			harness.WithBody("IDENTIFY", `{"output_buffer_timeout":1001}`), harness.WithBody("IDENTIFY", `{"output_buffer_timeout":10}`), harness.WithBody("IDENTIFY", `{"output_buffer_timeout":9}`),
 		)},
-		{name: "who a consumer says it is", steps: []step{
+		{name: "client metadata in the statistics", steps: []step{
 			send("a", 1, harness.Hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1","heartbeat_interval":30000,"msg_timeout":5000,"sample_rate":50,"topology_zone":"z"}`)),
 			send("a", 1, "SUB t c\n"), send("a", 1, "RDY 3\n"+harness.Barrier),
 			send("b", 1, harness.MagicV2+"SUB t c\n"),
@@ -122,7 +123,7 @@ func nsqdIdentifyStories() []story {
 	}
 }
 
-func nsqdCommandStories() []story {
+func nsqdCommandScenarios() []scenario {
 	id := " 0123456789abcdef"
 	long := strings.Repeat("x", 64)
 	var inInit, subscribed, names []string
@@ -148,17 +149,17 @@ func nsqdCommandStories() []story {
 	} {
 		names = append(names, "SUB "+name+" c\n", "SUB t "+name+"\n", harness.Pub(name, "x"), harness.MPub(name, "x"), dpub(name, "60000", "x"))
 	}
-	return []story{
+	return []scenario{
 		{name: "other magic", steps: []step{
 			last("a", ""), last("b", "  V"), last("c", "  V1"), last("d", "  V3"), last("e", "GET / HTTP/1.0\r\n\r\n"), last("f", harness.MagicV2), last("g", "  V1PING\n"),
 			last("h", harness.MagicV2+harness.MagicV2+"\n"), last("i", "\x16\x03\x01\x02\x00\x01"),
 		}},
-		{name: "before anything", steps: refusals(harness.MagicV2, inInit...)},
-		{name: "after identify", steps: refusals(harness.Hello(`{}`), inInit...)},
-		{name: "after sub", steps: refusals(harness.MagicV2, subscribed...)},
-		{name: "names", steps: append(refusals(harness.MagicV2, names...), when(allStats, `"topic_name":"t"`))},
-		{name: "cut short", steps: refusals(harness.MagicV2, "NOP", "SUB t c", "PUB", "PUB t", "PUB t\n", "RDY 1", "END")},
-		{name: "lines too long", steps: refusals(harness.MagicV2,
+		{name: "before identify", steps: sendEach(harness.MagicV2, inInit...)},
+		{name: "after identify", steps: sendEach(harness.Hello(`{}`), inInit...)},
+		{name: "after sub", steps: sendEach(harness.MagicV2, subscribed...)},
+		{name: "names", steps: append(sendEach(harness.MagicV2, names...), when(allStats, `"topic_name":"t"`))},
+		{name: "truncated commands", steps: sendEach(harness.MagicV2, "NOP", "SUB t c", "PUB", "PUB t", "PUB t\n", "RDY 1", "END")},
+		{name: "lines too long", steps: sendEach(harness.MagicV2,
 			"NOP "+strings.Repeat("x", 16000)+"\nEND\n",
 			"NOP "+strings.Repeat("x", 16379)+"\nEND\n",
 			"NOP "+strings.Repeat("x", 100000)+"\nEND\n",
@@ -168,7 +169,8 @@ func nsqdCommandStories() []story {
 			send("b", 6, harness.MagicV2+"NOP\n"+harness.Pub("t", "one")+"NOP\r\n"+harness.MPub("t", "two")+"PUB t\r\n\x00\x00\x00\x01x"+harness.Pub("t", "four")+"SUB t c\nCLS\n"),
 		}},
 		{name: "sub after pub, pub after sub", steps: []step{
-			// What it publishes itself while it is ready may reach it before the answer does.
+			// A client that is ready may receive its own message before the response to the
+			// publish.
 			send("a", 1, harness.MagicV2+harness.Pub("t", "one")), send("a", 1, "SUB t c\n"), send("a", 1, "RDY 1\n"), send("a", 1, harness.Pub("t", "two")),
 			send("a", 1, "FIN <one>\n"), send("a", 1, "CLS\n"), send("a", 1, "FIN <two>\n"+harness.Pub("t", "three")),
 			when(allStats, `"deferred_count":0,"depth":1`),
@@ -178,20 +180,20 @@ func nsqdCommandStories() []story {
 		}},
 		{name: "too many consumers", flags: []string{"--max-channel-consumers=1"}, steps: []step{
 			send("a", 1, harness.MagicV2+"SUB t c\n"), send("b", 1, harness.MagicV2+"SUB t d\n"), send("c", 1, harness.MagicV2+"SUB t c\n"),
-			bye("a"), send("d", 1, harness.MagicV2+"SUB t c\n"),
+			disconnect("a"), send("d", 1, harness.MagicV2+"SUB t c\n"),
 		}},
-		{name: "auth where there is none", steps: refusals(harness.MagicV2,
-			harness.Measured("AUTH", "secret"), harness.Measured("AUTH x", "secret"), harness.WithSize("AUTH", 0, ""), harness.WithSize("AUTH", -1, ""), harness.WithSize("AUTH", 5242881, ""), harness.WithSize("AUTH", 1<<31-1, ""),
-			harness.WithSize("AUTH", 9, "secret"), "AUTH\n", "AUTH\n\x00", "SUB t c\n"+harness.Measured("AUTH", "secret"),
+		{name: "AUTH without an auth server", steps: sendEach(harness.MagicV2,
+			harness.WithBody("AUTH", "secret"), harness.WithBody("AUTH x", "secret"), harness.WithSize("AUTH", 0, ""), harness.WithSize("AUTH", -1, ""), harness.WithSize("AUTH", 5242881, ""), harness.WithSize("AUTH", 1<<31-1, ""),
+			harness.WithSize("AUTH", 9, "secret"), "AUTH\n", "AUTH\n\x00", "SUB t c\n"+harness.WithBody("AUTH", "secret"),
 		)},
 	}
 }
 
-func nsqdPublishStories() []story {
+func nsqdPublishScenarios() []scenario {
 	big := strings.Repeat("b", 101)
 	limits := []string{"--max-msg-size=100", "--max-body-size=500", "--max-req-timeout=2s", "--max-rdy-count=5"}
-	stories := []story{
-		{name: "sizes", flags: limits, steps: append(refusals(harness.MagicV2,
+	scenarios := []scenario{
+		{name: "sizes", flags: limits, steps: append(sendEach(harness.MagicV2,
 			harness.Pub("t", "x"), harness.Pub("t", big[:100]), harness.Pub("t", big), harness.WithSize("PUB t", 0, ""), harness.WithSize("PUB t", -1, ""), harness.WithSize("PUB t", -1<<31, ""), harness.WithSize("PUB t", 1<<31-1, ""),
 			"PUB t\n", "PUB t\n\x00\x00", harness.WithSize("PUB t", 2, "x"), harness.Pub("t more", "x"), harness.Pub("t ", "x"), harness.Pub(" t", "x"),
 			dpub("t", "0", "x"), dpub("t", "2000", "x"), dpub("t", "2001", "x"), dpub("t", "-1", "x"), dpub("t", "", "x"), dpub("t", "x", "x"), dpub("t", "1.5", "x"), dpub("t", "0", big),
@@ -204,15 +206,15 @@ func nsqdPublishStories() []story {
 			harness.WithSize("MPUB t", 9, harness.Batch(1)+"\x00\x00\x00\x65"), harness.WithSize("MPUB t", 10, harness.Batch(1)+"\x00\x00\x00\x02x"),
 			harness.MPub("u more", "x"), harness.MPub("only-made", ""),
 		), when(allStats, `"topic_name":"u"`), metadata)},
-		// go-nsq, pynsq and nsqjs count all that follows the size of an MPUB; nsq-ruby, krakow
-		// and elixir_nsq all but the count; nsq.js the bodies alone. What comes behind the
-		// messages is the next command.
-		{name: "MPUB as clients count it", steps: append(refusals(harness.MagicV2,
+		// Clients compute the size of an MPUB differently. go-nsq, pynsq and nsqjs count all bytes
+		// after the size. nsq-ruby, krakow and elixir_nsq omit the message count, and nsq.js counts
+		// only the bodies. The bytes after the messages are the next command.
+		{name: "MPUB sizes of different clients", steps: append(sendEach(harness.MagicV2,
 			harness.WithSize("MPUB t", 18, harness.Batch(2, "one", "two"))+harness.Pub("t", "next"), harness.WithSize("MPUB t", 14, harness.Batch(2, "one", "two"))+harness.Pub("t", "next"),
 			harness.WithSize("MPUB t", 6, harness.Batch(2, "one", "two"))+harness.Pub("t", "next"), harness.WithSize("MPUB t", 1, harness.Batch(1, "x"))+harness.Pub("t", "next"),
 			harness.WithSize("MPUB t", 100, harness.Batch(1, "x"))+harness.Pub("t", "next"), harness.WithSize("MPUB t", 9, harness.Batch(1, "x")+"x")+harness.Pub("t", "next"),
 		), fetch(allStats))},
-		{name: "what is published is delivered", flags: limits, steps: []step{
+		{name: "published messages are delivered", flags: limits, steps: []step{
 			send("p", 3, harness.MagicV2+harness.Pub("t", "one")+harness.MPub("t", "two", "three")+dpub("t", "0", "four")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 4, "RDY 5\n"), send("s", 1, "FIN <one>\nFIN <two>\n"+harness.Barrier),
 			when(allStats, `"in_flight_count":2`), fetch("/stats?include_mem=false"),
@@ -233,7 +235,7 @@ func nsqdPublishStories() []story {
 			send("q", 1, harness.MagicV2+harness.Pub("t", "four")),
 			fetch(allStats), fetch("/stats?include_mem=false&topic=t"), fetch(allStats + "&include_clients=false"),
 		}},
-		{name: "nothing in memory", flags: []string{"--mem-queue-size=0"}, steps: []step{
+		{name: "no memory queue", flags: []string{"--mem-queue-size=0"}, steps: []step{
 			send("p", 2, harness.MagicV2+harness.Pub("t", "one")+harness.MPub("t", "two", "three")),
 			fetch(allStats),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 3, "RDY 9\n"),
@@ -241,11 +243,11 @@ func nsqdPublishStories() []story {
 			when(allStats, `"in_flight_count":1`),
 		}},
 	}
-	return stories
+	return scenarios
 }
 
-func nsqdConsumeStories() []story {
-	return []story{
+func nsqdConsumeScenarios() []scenario {
+	return []scenario{
 		{name: "RDY counts down and up", steps: []step{
 			send("p", 1, harness.MagicV2+harness.MPub("t", "1", "2", "3", "4", "5")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), quiet("s", 200e6),
@@ -253,20 +255,20 @@ func nsqdConsumeStories() []story {
 			send("s", 1, "RDY 0\n"+harness.Barrier), send("s", 1, "FIN <2>\nFIN <3>\n"+harness.Barrier), quiet("s", 200e6),
 			send("s", 2, "RDY 9\n"),
 		}},
-		{name: "requeued at once", steps: []step{
+		{name: "requeued without a delay", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), send("s", 1, "REQ <one> 0\n"), send("s", 1, "REQ <one> 0\n"), send("s", 1, "REQ <one> 0\n"),
 			send("s", 1, "FIN <one>\n"+harness.Barrier), send("s", 3, "FIN <one>\nREQ <one> 0\nTOUCH <one>\n"),
 			fetch(allStats), fetch("/stats?include_mem=false"),
 		}},
-		{name: "requeued for later", steps: []step{
+		{name: "requeued with a delay", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), send("s", 1, "REQ <one> 60000\n"+harness.Barrier), quiet("s", 200e6),
 			send("s", 3, "FIN <one>\nREQ <one> 0\nTOUCH <one>\n"),
 			fetch(allStats),
 			post("/channel/empty?topic=t&channel=c"), fetch(allStats),
 		}},
-		{name: "another's message", steps: []step{
+		{name: "message of another client", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
 			send("a", 1, harness.MagicV2+"SUB t c\n"), send("a", 1, "RDY 1\n"),
 			send("b", 1, harness.MagicV2+"SUB t c\n"), send("b", 3, "FIN <one>\nREQ <one> 0\nTOUCH <one>\n"),
@@ -279,11 +281,11 @@ func nsqdConsumeStories() []story {
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 2, "RDY 2\n"), send("s", 1, "CLS\n"), send("s", 1, "FIN <1>\nTOUCH <2>\nRDY 5\n"+harness.Barrier), quiet("s", 200e6),
 			fetch(allStats),
 			send("s", 1, "REQ <2> 0\n"+harness.Barrier), when(allStats, `"requeue_count":1`),
-			bye("s"), send("z", 1, harness.MagicV2+"SUB t c\n"), send("z", 2, "RDY 9\n"),
+			disconnect("s"), send("z", 1, harness.MagicV2+"SUB t c\n"), send("z", 2, "RDY 9\n"),
 		}},
-		{name: "gone with messages in flight", steps: []step{
+		{name: "disconnect with messages in flight", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
-			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), bye("s"),
+			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), disconnect("s"),
 			fetch(allStats),
 			send("z", 1, harness.MagicV2+"SUB t c\n"), send("z", 1, "RDY 9\n"+harness.Barrier), quiet("z", 200e6),
 		}},
@@ -306,7 +308,7 @@ func nsqdConsumeStories() []story {
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"+harness.Barrier),
 			send("p", 1, harness.MagicV2+harness.MPub("t", "1", "2", "3")), send("s", 1, ""),
 			when(allStats, `"deferred_count":0,"depth":2`),
-			send("s", 1, "RDY 0\n"+harness.Barrier), // stock may give a ready consumer a message while it empties
+			send("s", 1, "RDY 0\n"+harness.Barrier), // upstream may deliver a message to a ready consumer while it empties the channel
 			post("/channel/empty?topic=t&channel=c"), fetch(allStats),
 			send("s", 1, "FIN <1>\n"), send("s", 1, "RDY 1\n"+harness.Barrier), send("p", 1, harness.Pub("t", "4")), send("s", 1, ""),
 		}},
@@ -315,37 +317,37 @@ func nsqdConsumeStories() []story {
 			post("/topic/empty?topic=t"), fetch(allStats),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"+harness.Barrier), quiet("s", 200e6),
 		}},
-		{name: "a channel deleted under its consumers", steps: []step{
+		{name: "a channel deleted while it has consumers", steps: []step{
 			send("p", 1, harness.MagicV2+harness.MPub("t", "1", "2", "3")),
 			send("a", 1, harness.MagicV2+"SUB t c\n"), when(allStats, `"deferred_count":0,"depth":3`),
 			send("b", 1, harness.MagicV2+"SUB t c\n"), send("d", 1, harness.MagicV2+"SUB t d\n"), send("a", 1, "RDY 1\n"),
-			post("/channel/delete?topic=t&channel=c"), send("a", 1, ""), send("b", 1, ""), fetch(allStats), // stock may leave the channel in nsqd.dat
+			post("/channel/delete?topic=t&channel=c"), send("a", 1, ""), send("b", 1, ""), fetch(allStats), // upstream may leave the channel in nsqd.dat
 			send("d", 1, harness.Pub("t", "4")),
 		}},
-		{name: "a topic deleted under its consumers", steps: []step{
+		{name: "a topic deleted while it has consumers", steps: []step{
 			send("a", 1, harness.MagicV2+"SUB t c\n"), send("d", 1, harness.MagicV2+"SUB t d\n"), send("p", 1, harness.MagicV2+harness.Pub("t", "1")),
-			post("/topic/delete?topic=t"), send("a", 1, ""), send("d", 1, ""), when(allStats, `"topics":[]`), // stock may leave the topic in nsqd.dat
+			post("/topic/delete?topic=t"), send("a", 1, ""), send("d", 1, ""), when(allStats, `"topics":[]`), // upstream may leave the topic in nsqd.dat
 			send("p", 1, harness.Pub("t", "2")), fetch(allStats),
 		}},
 		{name: "an ephemeral channel", steps: []step{
 			send("a", 1, harness.MagicV2+"SUB t c#ephemeral\n"), send("b", 1, harness.MagicV2+"SUB t c#ephemeral\n"), send("b", 1, "RDY 1\n"+harness.Barrier),
 			send("p", 1, harness.MagicV2+harness.Pub("t", "1")), send("b", 1, ""), fetch(allStats), metadata,
-			bye("a"), fetch(allStats), bye("b"), when(allStats, `"channels":[]`), metadata,
+			disconnect("a"), fetch(allStats), disconnect("b"), when(allStats, `"channels":[]`), metadata,
 		}},
 		{name: "an ephemeral topic", steps: []step{
 			send("a", 1, harness.MagicV2+"SUB t#ephemeral c#ephemeral\n"), send("a", 1, "RDY 1\n"+harness.Barrier),
 			send("p", 1, harness.MagicV2+harness.Pub("t#ephemeral", "1")), send("a", 1, ""), fetch(allStats), metadata,
-			bye("a"), when(allStats, `"topics":[]`), metadata,
-			bye("p"), send("q", 1, harness.MagicV2+harness.Pub("u#ephemeral", "1")), fetch(allStats),
+			disconnect("a"), when(allStats, `"topics":[]`), metadata,
+			disconnect("p"), send("q", 1, harness.MagicV2+harness.Pub("u#ephemeral", "1")), fetch(allStats),
 		}},
-		{name: "an ephemeral topic goes with its last channel", steps: []step{
+		{name: "an ephemeral topic is deleted with its last channel", steps: []step{
 			post("/topic/create?topic=t%23ephemeral"), post("/channel/create?topic=t%23ephemeral&channel=c"), post("/channel/create?topic=t%23ephemeral&channel=d"),
 			fetch(allStats), metadata,
 			post("/channel/delete?topic=t%23ephemeral&channel=c"), fetch(allStats),
 			post("/channel/delete?topic=t%23ephemeral&channel=d"), when(allStats, `"topics":[]`),
 		}},
-		{name: "ephemeral queues drop what is too much", flags: []string{"--mem-queue-size=2"}, steps: []step{
-			send("p", 1, harness.MagicV2+harness.MPub("t#ephemeral", "1", "2", "3", "4", "5")), fetch(allStats), bye("p"),
+		{name: "ephemeral queues drop the overflow", flags: []string{"--mem-queue-size=2"}, steps: []step{
+			send("p", 1, harness.MagicV2+harness.MPub("t#ephemeral", "1", "2", "3", "4", "5")), fetch(allStats), disconnect("p"),
 			send("q", 1, harness.MagicV2+harness.MPub("t", "1", "2", "3", "4", "5")), fetch(allStats),
 		}},
 		{name: "sampled", steps: []step{
@@ -354,12 +356,12 @@ func nsqdConsumeStories() []story {
 	}
 }
 
-func nsqdTimeStories() []story {
-	// Stock looks for channels with messages that are due every 5 s, which is how long
-	// the first one takes.
+func nsqdTimeScenarios() []scenario {
+	// Upstream refreshes the list of channels that it scans for due messages every 5 s, so the
+	// first due message can take that long.
 	const late = 15e9
-	return []story{
-		{name: "a topic keeps what comes before its first channel", steps: []step{
+	return []scenario{
+		{name: "a topic queues messages until it has a channel", steps: []step{
 			send("p", 3, harness.MagicV2+harness.Pub("t", "one")+harness.Pub("t", "two")+dpub("t", "10", "three")),
 			fetch(allStats),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), sendWithin(late, "s", 3, "RDY 9\n"),
@@ -367,25 +369,25 @@ func nsqdTimeStories() []story {
 			when(allStats, `"in_flight_count":0`),
 		}},
 		{name: "heartbeats", steps: []step{
-			send("a", 1, harness.Hello(`{"heartbeat_interval":1000}`)), send("a", 1, "SUB t c\n"), send("a", 1, ""), send("a", 1, "NOP\n"), send("a", 1, "NOP\n"), bye("a"),
+			send("a", 1, harness.Hello(`{"heartbeat_interval":1000}`)), send("a", 1, "SUB t c\n"), send("a", 1, ""), send("a", 1, "NOP\n"), send("a", 1, "NOP\n"), disconnect("a"),
 			send("b", 1, harness.Hello(`{"heartbeat_interval":1000}`)), untilClosed("b", 2500e6),
 		}},
 		{name: "no heartbeats", steps: []step{
 			send("a", 1, harness.Hello(`{"heartbeat_interval":-1}`)), quiet("a", 2500e6), send("a", 1, harness.Pub("t", "x")),
 		}},
-		{name: "a message that is not finished in time", steps: []step{
+		{name: "a message times out", steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
 			send("s", 1, harness.Hello(`{"msg_timeout":1000}`)), send("s", 1, "SUB t c\n"), send("s", 1, "RDY 1\n"), sendWithin(late, "s", 1, ""),
 			send("s", 1, "FIN <one>\n"+harness.Barrier), fetch(allStats),
 		}},
-		{name: "a message touched", flags: []string{"--msg-timeout=1s"}, steps: []step{
+		{name: "TOUCH extends the timeout", flags: []string{"--msg-timeout=1s"}, steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), quiet("s", 700e6), send("s", 1, "TOUCH <one>\n"+harness.Barrier),
 			sendWithin(late, "s", 1, ""), send("s", 1, "FIN <one>\n"+harness.Barrier), fetch(allStats),
 		}},
-		{name: "an in-flight message of one that has gone", flags: []string{"--msg-timeout=1s"}, steps: []step{
+		{name: "an in-flight message of a disconnected consumer", flags: []string{"--msg-timeout=1s"}, steps: []step{
 			send("p", 1, harness.MagicV2+harness.Pub("t", "one")),
-			send("a", 1, harness.MagicV2+"SUB t c\n"), send("a", 1, "RDY 1\n"), bye("a"),
+			send("a", 1, harness.MagicV2+"SUB t c\n"), send("a", 1, "RDY 1\n"), disconnect("a"),
 			send("b", 1, harness.MagicV2+"SUB t c\n"), sendWithin(late, "b", 1, "RDY 1\n"), send("b", 1, "FIN <one>\n"+harness.Barrier), fetch(allStats),
 		}},
 		{name: "deferred", steps: []step{

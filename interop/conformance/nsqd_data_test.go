@@ -17,23 +17,23 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNSQDDataDirectory moves a data directory from one nsqd to the other and back:
-// topics, channels, what is paused, and every message, in memory, on disk or in
-// flight when SIGTERM came.
-func TestNSQDDataDirectory(t *testing.T) {
+// TestNSQDDataDirectoryIsCompatibleWithUpstream moves a data directory from one implementation to
+// the other and back. It checks topics, channels, pauses, and every message that was in memory, on
+// disk or in flight at SIGTERM.
+func TestNSQDDataDirectoryIsCompatibleWithUpstream(t *testing.T) {
 	t.Parallel()
-	ours := harness.NSQDUnderTest()
+	nsqraft := harness.NSQDUnderTest()
 	for _, tt := range []struct {
 		first, then string
 		flags       []string
 	}{
-		{"stock", ours, nil},
-		{ours, "stock", nil},
-		{"stock", ours, []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
-		{ours, "stock", []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
-		{ours, "stock", []string{"--mem-queue-size=0"}}, // one segment each
-		{"stock", ours, []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
-		{ours, "stock", []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
+		{"stock", nsqraft, nil},
+		{nsqraft, "stock", nil},
+		{"stock", nsqraft, []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
+		{nsqraft, "stock", []string{"--mem-queue-size=10", "--max-bytes-per-file=2000"}},
+		{nsqraft, "stock", []string{"--mem-queue-size=0"}}, // one segment each
+		{"stock", nsqraft, []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
+		{nsqraft, "stock", []string{"--mem-queue-size=0", "--max-bytes-per-file=1000"}},
 	} {
 		t.Run(fmt.Sprintf("%s to %s %s", tt.first, tt.then, strings.Join(tt.flags, " ")), func(t *testing.T) {
 			t.Parallel()
@@ -52,7 +52,7 @@ func TestNSQDDataDirectory(t *testing.T) {
 					harness.MustSend(t, "POST", a.HTTP, "/pub?topic="+topic, body)
 				}
 			}
-			// Some are in flight, some have been requeued for later, one is done with.
+			// Put some messages in flight, defer one and finish one.
 			send("s", 1, harness.MagicV2+"SUB t c\n")(a)
 			send("s", 9, "RDY 9\n")(a)
 			came := slices.Sorted(maps.Keys(a.IDs)) // from memory or from disk
@@ -75,7 +75,7 @@ func TestNSQDDataDirectory(t *testing.T) {
 			for body := range half {
 				rest[body]++
 			}
-			delete(rest, finished) // stock may have it on its disk and then it is not
+			delete(rest, finished) // upstream may still have the finished message on disk
 			delete(rest, deferred)
 			wantC := maps.Clone(want)
 			delete(wantC, finished)
@@ -87,32 +87,32 @@ func TestNSQDDataDirectory(t *testing.T) {
 			harness.CompareCounts(t, "paused/c", want, harness.Consume(t, back.TCP, "paused", "c", n, 5*time.Second))
 			harness.CompareCounts(t, "bare/new", want, harness.Consume(t, back.TCP, "bare", "new", n, 5*time.Second))
 			if tt.first != "stock" && tt.then != "stock" {
-				harness.NoBadFiles(t, data) // stock's own leaves them
+				harness.NoBadFiles(t, data) // upstream creates such files from its own data
 			}
 		})
 	}
 }
 
-// TestNSQDLaterData gives nsqd the data of a later version: it refuses that in a sentence
-// which does not advise to delete anything, and leaves it as it is.
-func TestNSQDLaterData(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestNSQDRefusesDataOfALaterVersion checks that nsqd exits without changing the data, and that its
+// error does not advise deleting anything.
+func TestNSQDRefusesDataOfALaterVersion(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	data := harness.Unpack(t, "nsqd-stopped")
 	if err := os.WriteFile(filepath.Join(data, "nsqd.dat"), []byte(`{"format":2,"topics":{"orders":{}},"version":"2.0.0"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	before := contents(t, data)
-	out, code := harness.RunToEnd(t, harness.OurBin("nsqd"), "--data-path="+data, "--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0")
+	out, code := harness.RunToExit(t, harness.NSQRaftBin("nsqd"), "--data-path="+data, "--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0")
 	if code != 1 || !strings.Contains(string(out), "nsqd.dat was written by a later version") || regexp.MustCompile("remove|delete|move|empty").Match(out) {
-		t.Errorf("it ends with %d, want 1, and says\n%s", code, out)
+		t.Errorf("nsqd exited with %d, want 1 and an error that names a later version:\n%s", code, out)
 	}
 	if diff := cmp.Diff(before, contents(t, data)); diff != "" {
 		t.Errorf("the data has changed: before (-), after (+)\n%s", diff)
 	}
 }
 
-// contents returns what is in each file of the folder.
+// contents returns the contents of each file in dir, by name.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -130,8 +130,9 @@ func contents(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// TestNSQDFileNames compares the names of the files that both leave behind.
-func TestNSQDFileNames(t *testing.T) {
+// TestNSQDFileNamesMatchUpstream compares the names of the files in the data directories after a
+// stop.
+func TestNSQDFileNamesMatchUpstream(t *testing.T) {
 	t.Parallel()
 	names := make(map[string][]string)
 	for _, which := range []string{"stock", harness.NSQDUnderTest()} {
@@ -159,40 +160,40 @@ func TestNSQDFileNames(t *testing.T) {
 		want = append([]string{"copies.id"}, want...)
 	}
 	if diff := cmp.Diff(want, names[harness.NSQDUnderTest()]); diff != "" {
-		t.Errorf("files of stock (-) and of ours (+):\n%s", diff)
+		t.Errorf("files of upstream (-) and nsqraft (+):\n%s", diff)
 	}
 }
 
-// statsdKey is what is compared of a line of statsd: its key and its type.
+// statsdKey matches the compared parts of a statsd line: its key and its type.
 var statsdKey = regexp.MustCompile(`^([^:]+):-?\d+\|(\w+)$`)
 
-// TestNSQDStatsd compares the keys that both push.
-func TestNSQDStatsd(t *testing.T) {
+// TestNSQDStatsdKeysMatchUpstream compares the keys that both implementations send to statsd.
+func TestNSQDStatsdKeysMatchUpstream(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		flags []string
 	}{
 		{"default", nil},
-		{"its own prefix, no ephemeral, no memory", []string{"--statsd-prefix=mine.%s.here", "--statsd-exclude-ephemeral", "--statsd-mem-stats=false", "--e2e-processing-latency-percentile=0.99,0.5"}},
+		{"custom prefix, no ephemeral queues, no memory statistics", []string{"--statsd-prefix=mine.%s.here", "--statsd-exclude-ephemeral", "--statsd-mem-stats=false", "--e2e-processing-latency-percentile=0.99,0.5"}},
 		{"no prefix, small packets", []string{"--statsd-prefix=", "--statsd-udp-packet-size=100"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			stock, ours := statsdKeys(t, "stock", tt.flags...), statsdKeys(t, harness.NSQDUnderTest(), tt.flags...)
-			want, got := stock(), ours()
+			upstream, nsqraft := statsdKeys(t, "stock", tt.flags...), statsdKeys(t, harness.NSQDUnderTest(), tt.flags...)
+			want, got := upstream(), nsqraft()
 			if diff := cmp.Diff(want, got); diff != "" {
-				t.Errorf("keys of stock (-) and of ours (+):\n%s", diff)
+				t.Errorf("keys of upstream (-) and nsqraft (+):\n%s", diff)
 			}
 			if len(want) < 10 {
-				t.Errorf("keys: %q", want)
+				t.Errorf("upstream sent the keys %q, want at least 10", want)
 			}
 		})
 	}
 }
 
-// statsdKeys starts one nsqd, and returns what returns the keys, with types, that it has
-// pushed in the first five seconds.
+// statsdKeys starts an nsqd. The returned function waits for the keys that the nsqd sends in its
+// first 4.5 s, and returns them with their types.
 func statsdKeys(t *testing.T, which string, flags ...string) func() []string {
 	t.Helper()
 	l, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -216,7 +217,7 @@ func statsdKeys(t *testing.T, which string, flags ...string) func() []string {
 			for line := range strings.Lines(string(packet[:n])) {
 				match := statsdKey.FindStringSubmatch(strings.TrimSuffix(line, "\n"))
 				if match == nil {
-					t.Errorf("%s pushes %q", which, line)
+					t.Errorf("%s sent the malformed line %q", which, line)
 					continue
 				}
 				keys[s.PlainText(match[1])+" "+match[2]] = true

@@ -17,10 +17,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNSQDGoNSQ publishes and consumes with go-nsq, in every way in which it can talk
-// to an nsqd: single messages, batches and deferred ones, a handler that fails now and
-// then, which has go-nsq back off, and a restart in between.
-func TestNSQDGoNSQ(t *testing.T) {
+// TestNSQDWorksWithGoNSQ publishes and consumes with go-nsq, using each connection feature. It
+// covers single, batched and deferred messages, a handler whose failures cause backoff, and a
+// restart of nsqd.
+func TestNSQDWorksWithGoNSQ(t *testing.T) {
 	t.Parallel()
 	cert, key := harness.Certificate(t)
 	auth := startAuth(t)
@@ -46,7 +46,7 @@ func TestNSQDGoNSQ(t *testing.T) {
 			t.Parallel()
 			cfg := nsq.NewConfig()
 			cfg.MaxInFlight, cfg.BackoffMultiplier, cfg.MaxBackoffDuration, cfg.DefaultRequeueDelay = 50, 10*time.Millisecond, 50*time.Millisecond, 0
-			cfg.LookupdPollInterval = 100 * time.Millisecond // of reconnects, too
+			cfg.LookupdPollInterval = 100 * time.Millisecond // also the reconnect delay
 			if tt.configure != nil {
 				tt.configure(cfg)
 			}
@@ -80,26 +80,26 @@ func TestNSQDGoNSQ(t *testing.T) {
 				want = append(want, body)
 			}
 			publish("before")
-			harness.Eventually(t, 15*time.Second, "every message", c.has(want...))
+			harness.Eventually(t, 15*time.Second, "every message is finished", c.has(want...))
 
 			s.MustStop()
 			s.MustStart()
-			// A ping goes out on the old connection, too, as long as go-nsq does not know its end.
-			harness.Eventually(t, harness.StartTimeout, "the producer is back", func() error { return producer.Publish("t", []byte("back")) })
+			// go-nsq uses the old connection until it detects that the connection is closed.
+			harness.Eventually(t, harness.StartTimeout, "the producer has reconnected", func() error { return producer.Publish("t", []byte("back")) })
 			want = append(want, "back")
 			publish("after")
-			harness.Eventually(t, 15*time.Second, "every message after a restart", c.has(want...))
+			harness.Eventually(t, 15*time.Second, "every message is finished after the restart", c.has(want...))
 		})
 	}
 }
 
-// A goConsumer is a go-nsq consumer of t/c that keeps what it has finished.
+// A goConsumer is a go-nsq consumer of t/c that records the messages that it finishes.
 type goConsumer struct {
 	mu   sync.Mutex
 	done map[string]int
 }
 
-// consumeGoNSQ starts one. Its handler fails at the first attempt of every tenth body.
+// consumeGoNSQ starts a goConsumer. Its handler fails the first attempt of every tenth body.
 func consumeGoNSQ(t testing.TB, cfg *nsq.Config, addr string) *goConsumer {
 	t.Helper()
 	c := &goConsumer{done: make(map[string]int)}
@@ -115,10 +115,10 @@ func consumeGoNSQ(t testing.TB, cfg *nsq.Config, addr string) *goConsumer {
 		body := string(m.Body)
 		if strings.Contains(body, "5 ") && !failed[body] {
 			failed[body] = true
-			return errors.New("the first time")
+			return errors.New("the first attempt fails")
 		}
 		if failed[body] && m.Attempts < 2 {
-			t.Errorf("%q: attempt %d after a failure", body, m.Attempts)
+			t.Errorf("%q: attempt %d after a failure, want at least 2", body, m.Attempts)
 		}
 		c.done[body]++
 		return nil

@@ -6,7 +6,7 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-func nsqdHTTPStories() []story {
+func nsqdHTTPScenarios() []scenario {
 	long := strings.Repeat("x", 64)
 	limits := []string{"--max-msg-size=100", "--max-body-size=500", "--max-req-timeout=2s"}
 	big := strings.Repeat("b", 101)
@@ -17,7 +17,7 @@ func nsqdHTTPStories() []story {
 		for _, method := range []string{"GET", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"} {
 			switch {
 			case target == "/stats" && method == "GET", strings.HasPrefix(target, "/debug/") && method != "DELETE" && method != "OPTIONS":
-				continue // shown elsewhere, or different from run to run
+				continue // covered by other scenarios, or varies between runs
 			}
 			routes = append(routes, call(method, target, ""))
 		}
@@ -30,7 +30,7 @@ func nsqdHTTPStories() []story {
 		}
 	}
 	prepared := []step{post("/topic/create?topic=t"), post("/channel/create?topic=t&channel=c")}
-	return []story{
+	return []scenario{
 		{name: "routes", steps: routes},
 		{name: "topics and channels", steps: append(append(prepared, names...), when(allStats, `"topics"`))},
 		{name: "ping and info", steps: []step{fetch("/ping"), fetch("/info"), fetch("/ping?x=%zz"), fetch("/info?x=%zz")}},
@@ -79,13 +79,13 @@ func nsqdHTTPStories() []story {
 			call("PUT", "/debug/setblockrate", ""), call("PUT", "/debug/setblockrate?rate=x", ""), call("PUT", "/debug/setblockrate?rate=", ""), call("GET", "/debug/freememory", ""), call("GET", "/debug/setblockrate", ""),
 			status("GET /debug/pprof/", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol", "POST /debug/pprof/symbol", "GET /debug/pprof/heap", "GET /debug/pprof/goroutine", "GET /debug/pprof/block", "GET /debug/pprof/threadcreate", "GET /debug/pprof/nope"),
 		}},
-		{name: "broken requests", steps: []step{
+		{name: "malformed requests", steps: []step{
 			raw("\r\n\r\n"), raw("PING / HTTP/1.0\r\n\r\n"), raw("GET /ping\r\n\r\n"), raw("GET /ping HTTP/9.9\r\n\r\n"), raw("GET /ping HTTP/1.1\r\n\r\n"), raw("GET /ping HTTP/1.0\r\n\r\n"), raw("OPTIONS * HTTP/1.0\r\n\r\n"), raw(harness.MagicV2 + "NOP\n"),
 		}},
 	}
 }
 
-func nsqdStatsStories() []story {
+func nsqdStatsScenarios() []scenario {
 	some := []step{
 		post("/topic/create?topic=a"), post("/topic/create?topic=b"), post("/channel/create?topic=a&channel=x"), post("/channel/create?topic=a&channel=y"), post("/channel/create?topic=b&channel=x"), post("/channel/pause?topic=a&channel=y"), post("/topic/pause?topic=b"),
 		send("s", 1, harness.Hello(`{"client_id":"me","hostname":"my-os","user_agent":"mine/1"}`)), send("s", 1, "SUB a x\n"), send("s", 1, "RDY 1\n"+harness.Barrier), call("POST", "/pub?topic=a", "one"), send("s", 1, ""), call("POST", "/pub?topic=b", "two"),
@@ -97,8 +97,8 @@ func nsqdStatsStories() []story {
 			some = append(some, fetch("/stats"+query+"&format=json"))
 		}
 	}
-	return []story{
-		{name: "nothing", steps: []step{fetch("/stats"), fetch("/stats?format=json"), fetch(allStats + "&topic=none")}},
+	return []scenario{
+		{name: "no topics", steps: []step{fetch("/stats"), fetch("/stats?format=json"), fetch(allStats + "&topic=none")}},
 		{name: "filters", steps: some},
 		{name: "latencies", flags: []string{"--e2e-processing-latency-percentile=1.0,0.99,0.5"}, steps: []step{
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 9\n"+harness.Barrier), send("p", 1, harness.MagicV2+harness.Pub("t", "one")), send("s", 1, ""), send("s", 1, "FIN <one>\n"+harness.Barrier), fetch(allStats),
@@ -107,16 +107,16 @@ func nsqdStatsStories() []story {
 	}
 }
 
-func nsqdMetadataStories() []story {
-	return []story{
-		{name: "what nsqd.dat says", steps: []step{
+func nsqdMetadataScenarios() []scenario {
+	return []scenario{
+		{name: "contents of nsqd.dat", steps: []step{
 			metadata,
 			post("/topic/create?topic=t"), metadata, post("/channel/create?topic=t&channel=c"), metadata, post("/channel/create?topic=t&channel=tail%23ephemeral"), post("/topic/create?topic=e%23ephemeral"), post("/channel/create?topic=e%23ephemeral&channel=c"),
 			post("/topic/pause?topic=t"), metadata, post("/channel/pause?topic=t&channel=c"), metadata, post("/topic/unpause?topic=t"), metadata,
 			post("/topic/create?topic=u"), metadata, post("/topic/delete?topic=u"), post("/channel/delete?topic=t&channel=c"),
 			restart, metadata, fetch(allStats),
 		}},
-		{name: "messages come back after SIGTERM", steps: []step{
+		{name: "messages survive SIGTERM", steps: []step{
 			send("p", 1, harness.MagicV2+harness.MPub("t", "one", "two", "three")), send("p", 1, harness.Pub("u", "alone")),
 			send("s", 1, harness.MagicV2+"SUB t c\n"), send("s", 1, "RDY 1\n"), send("s", 1, "FIN <one>\n"), post("/channel/pause?topic=t&channel=c"), post("/topic/pause?topic=u"),
 			restart, metadata, fetch(allStats),

@@ -14,10 +14,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNewNSQDsBeginPaused pauses a channel and a topic where they are; an nsqd that gets them
-// later begins with them paused, until they are not.
-func TestNewNSQDsBeginPaused(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestNewNSQDsInheritPauses pauses a channel and a topic. An nsqd that creates them later must
+// create them paused, unless they have been unpaused.
+func TestNewNSQDsInheritPauses(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
 	first := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
@@ -25,40 +25,42 @@ func TestNewNSQDsBeginPaused(t *testing.T) {
 		first.CreateTopic(topic)
 		first.CreateChannel(topic, "billing")
 		first.CreateChannel(topic, "archive")
-		harness.Eventually(t, harness.SeenTimeout, topic+" is known", func() error {
+		harness.Eventually(t, harness.PropagationTimeout, topic+" is registered", func() error {
 			return wantNames(c.Nodes[0].HTTP, "/channels?topic="+topic, "archive", "billing")
 		})
 	}
 	do := func(args ...string) {
 		t.Helper()
 		if code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes), args...); code != 0 {
-			t.Fatalf("%v ends with %d:\n%s%s", args, code, stdout, stderr)
+			t.Fatalf("nsqctl %v exited with %d, want 0:\n%s%s", args, code, stdout, stderr)
 		}
 	}
-	// begins starts an nsqd that gets both topics, and says what is to be paused there.
-	begins := func(want string) {
+	// wantNewNSQDPaused starts an nsqd, creates both topics on it, and checks which queues are
+	// paused.
+	wantNewNSQDPaused := func(want string) {
 		t.Helper()
 		d := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
-		harness.Eventually(t, harness.SeenTimeout, "it has found the nsqlookupds", d.Logs("peer info", 0))
+		harness.Eventually(t, harness.PropagationTimeout, "the nsqd has connected to an nsqlookupd", d.Logs("peer info", 0))
 		d.Publish("mails", "message")
 		d.Publish("orders", "message")
-		harness.Eventually(t, harness.SeenTimeout, "paused is "+want, func() error {
+		harness.Eventually(t, harness.PropagationTimeout, "the paused queues are "+want, func() error {
 			got, err := pausedOn(d)
 			if err == nil && got != want {
-				err = fmt.Errorf("paused is %q, want %q", got, want)
+				err = fmt.Errorf("the paused queues are %q, want %q", got, want)
 			}
 			return err
 		})
 	}
 	do("channel", "pause", "orders", "billing")
 	do("topic", "pause", "mails")
-	begins("mails orders/billing")
+	wantNewNSQDPaused("mails orders/billing")
 	do("channel", "unpause", "orders", "billing")
 	do("topic", "unpause", "mails")
-	begins("")
+	wantNewNSQDPaused("")
 }
 
-// pausedOn returns the topics and channels of an nsqd that are paused, once it has four channels.
+// pausedOn returns the paused topics and channels of an nsqd. It returns an error unless the nsqd
+// has four channels.
 func pausedOn(d *harness.NSQD) (string, error) {
 	var stats struct {
 		Topics []struct {
@@ -93,10 +95,10 @@ func pausedOn(d *harness.NSQD) (string, error) {
 	return strings.Join(paused, " "), nil
 }
 
-// TestProducersFindAnNSQDThatTakesMessages asks with ?access=w while one nsqd drains: it is
-// known as that, and no more to producers; after a restart it is again.
-func TestProducersFindAnNSQDThatTakesMessages(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestWriteLookupOmitsADrainingNSQD looks up with ?access=w while one nsqd drains. /nodes reports
+// the drain, and the lookup omits the nsqd until it restarts.
+func TestWriteLookupOmitsADrainingNSQD(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
 	near := harness.StartNSQDWith(t, "ours", []string{"--topology-zone=here"}, harness.TCPAddrs(c.Nodes)...)
@@ -116,14 +118,15 @@ func TestProducersFindAnNSQDThatTakesMessages(t *testing.T) {
 					got = append(got, p.Addr())
 				}
 				if !slices.Equal(got, want) {
-					return fmt.Errorf("%s answers %v, want %v", n.HTTP, got, want)
+					return fmt.Errorf("%s lists %v, want %v", n.HTTP, got, want)
 				}
 			}
 			return nil
 		}
 	}
-	// All are on this host; who has the topic comes first, and one that is new is anybody's.
-	harness.Eventually(t, harness.SeenTimeout, "who has the topic comes first", toWrite("orders", near.HTTP, far.HTTP))
+	// Both nsqds are on this host, so the one that has the topic is listed first. Any nsqd
+	// qualifies for a new topic.
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd with the topic is listed first", toWrite("orders", near.HTTP, far.HTTP))
 	consumer, err := harness.DialV2(near.TCP)
 	if err != nil {
 		t.Fatal(err)
@@ -133,13 +136,13 @@ func TestProducersFindAnNSQDThatTakesMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	io.WriteString(consumer, "RDY 1\n")
-	if _, err := consumer.Next(harness.ReplyTimeout); err != nil { // the message, which it keeps
+	if _, err := consumer.Next(harness.ReplyTimeout); err != nil { // the message stays in flight, which prolongs the drain
 		t.Fatal(err)
 	}
 	harness.MustSend(t, "PUT", near.HTTP, "/config/drain", "true")
-	harness.Eventually(t, harness.SeenTimeout, "who drains is none for producers", toWrite("orders", far.HTTP))
-	harness.Eventually(t, harness.SeenTimeout, "a topic that nobody has can be written to", toWrite("unheard-of", far.HTTP))
-	harness.Eventually(t, harness.SeenTimeout, "everybody sees it drain", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "the draining nsqd is omitted", toWrite("orders", far.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "an unknown topic lists the other nsqd", toWrite("unheard-of", far.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "all members report the drain", func() error {
 		for _, n := range c.Nodes {
 			if body := harness.MustSend(t, "GET", n.HTTP, "/nodes", ""); strings.Count(body, `"state":"draining"`) != 1 {
 				return fmt.Errorf("%s: %s", n.HTTP, body)
@@ -149,15 +152,16 @@ func TestProducersFindAnNSQDThatTakesMessages(t *testing.T) {
 	})
 	near.Kill()
 	near.MustStart()
-	harness.Eventually(t, harness.SeenTimeout, "it takes messages again", toWrite("orders", near.HTTP, far.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the restarted nsqd is listed again", toWrite("orders", near.HTTP, far.HTTP))
 	if a, err := harness.Request("GET", c.Nodes[0].HTTP, "/lookup?topic=orders&access=x", ""); err != nil || a.Status != http.StatusBadRequest || !strings.Contains(string(a.Body), "INVALID_ARG_ACCESS") {
-		t.Errorf("?access=x: %d %s, %v", a.Status, a.Body, err)
+		t.Errorf("?access=x returned %d %s, %v; want 400 INVALID_ARG_ACCESS", a.Status, a.Body, err)
 	}
 }
 
-// TestNSQDsFollowTheMembers replaces the one member that an nsqd was told of.
-func TestNSQDsFollowTheMembers(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestNSQDFollowsMembershipChanges starts an nsqd with --lookupd-follow and the address of one
+// member. It then stops that member and removes another.
+func TestNSQDFollowsMembershipChanges(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
 	d := harness.StartNSQDWith(t, "ours", []string{"--lookupd-follow"}, c.Nodes[0].TCP)
@@ -170,28 +174,28 @@ func TestNSQDsFollowTheMembers(t *testing.T) {
 			slices.Sort(want)
 			slices.Sort(got)
 			if !slices.Equal(got, want) {
-				return fmt.Errorf("it registers with %v, want %v", got, want)
+				return fmt.Errorf("the nsqd registers with %v, want %v", got, want)
 			}
 			return nil
 		}
 	}
-	harness.Eventually(t, harness.ReadyTimeout, "it finds the others", registeredWith(harness.TCPAddrs(c.Nodes)...))
+	harness.Eventually(t, harness.ReadyTimeout, "the nsqd discovers the other members", registeredWith(harness.TCPAddrs(c.Nodes)...))
 	d.CreateTopic("orders")
 	c.Nodes[0].MustStop()
-	harness.Eventually(t, harness.SeenTimeout, "it is listed without the member that it was told of", harness.Listed(harness.HTTPAddrs(c.Nodes[1:]), "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed while its configured member is down", harness.Listed(harness.HTTPAddrs(c.Nodes[1:]), "orders", d.HTTP))
 	d.MustStop()
-	harness.Eventually(t, harness.SeenTimeout, "it is not listed while it is down", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "the stopped nsqd is not listed", func() error {
 		if harness.Listed(harness.HTTPAddrs(c.Nodes[1:2]), "orders", d.HTTP)() == nil {
-			return errors.New("it is")
+			return errors.New("it is still listed")
 		}
 		return nil
 	})
 	d.MustStart()
-	harness.Eventually(t, harness.SeenTimeout, "after a restart it remembers the others", harness.Listed(harness.HTTPAddrs(c.Nodes[1:]), "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the restarted nsqd registers with the discovered members", harness.Listed(harness.HTTPAddrs(c.Nodes[1:]), "orders", d.HTTP))
 	c.Nodes[0].MustStart()
 	c.WaitHealthy()
 	if code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[1:]), "cluster", "remove", c.Nodes[2].ID, "--yes"); code != 0 {
-		t.Fatalf("remove ends with %d:\n%s%s", code, stdout, stderr)
+		t.Fatalf("nsqctl cluster remove exited with %d, want 0:\n%s%s", code, stdout, stderr)
 	}
-	harness.Eventually(t, 30*time.Second, "it leaves who is removed", registeredWith(c.Nodes[0].TCP, c.Nodes[1].TCP))
+	harness.Eventually(t, 30*time.Second, "the nsqd drops the removed member", registeredWith(c.Nodes[0].TCP, c.Nodes[1].TCP))
 }

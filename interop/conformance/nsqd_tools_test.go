@@ -10,14 +10,15 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNSQDStockTools lets stock's tools and nsqadmin work with the nsqd under test.
-func TestNSQDStockTools(t *testing.T) {
+// TestNSQDWorksWithUpstreamTools runs upstream's utilities and nsqadmin against the nsqd under
+// test.
+func TestNSQDWorksWithUpstreamTools(t *testing.T) {
 	t.Parallel()
 	lookupd := harness.StartSubject(t, "stock", harness.Reachable)
 	d := harness.StartNSQDOf(t, harness.NSQDUnderTest(), lookupd.TCP)
 	d.CreateTopic("orders")
 	d.CreateChannel("orders", "archive")
-	harness.Eventually(t, harness.SeenTimeout, "registered", harness.Listed([]string{lookupd.HTTP}, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the topic is registered", harness.Listed([]string{lookupd.HTTP}, "orders", d.HTTP))
 	for i := range 5 {
 		d.Publish("orders", fmt.Sprintf("order %d", i))
 	}
@@ -54,7 +55,7 @@ func TestNSQDStockTools(t *testing.T) {
 	admin(t, "POST", addr, "/api/topics", `{"topic":"made","channel":"audit"}`, nil)
 	admin(t, "DELETE", addr, "/api/topics/orders/archive", "", nil)
 	admin(t, "DELETE", addr, "/api/topics/orders", "", nil)
-	harness.Eventually(t, harness.SeenTimeout, "deleted", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "the topic is deleted", func() error {
 		return wantNames(lookupd.HTTP, "/topics", "made")
 	})
 }

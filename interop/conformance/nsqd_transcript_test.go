@@ -16,10 +16,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// tellToNSQD plays the steps and returns the transcript. At its end every connection
-// that is still open has to answer a command that there is not, and nothing else: no
-// answer has been left over.
-func (s story) tellToNSQD(t testing.TB, sub *harness.Subject) []string {
+// runOnNSQD runs the steps and returns the transcript. At the end, it sends an unknown command on
+// each open connection. The error must be the next frame, which shows that no response was left
+// unread.
+func (s scenario) runOnNSQD(t testing.TB, sub *harness.Subject) []string {
 	t.Helper()
 	var transcript []string
 	for _, do := range s.steps {
@@ -39,29 +39,29 @@ func (s story) tellToNSQD(t testing.TB, sub *harness.Subject) []string {
 	return transcript
 }
 
-// send sends bytes on a V2 connection, which it opens when the name is new, and
-// reads so many frames. It shows answers in their order and then messages in the
-// order of their bodies, since a message may overtake an answer.
+// send writes text to the named V2 connection, which it opens on first use, and reads the given
+// number of frames. The result has the responses in order, followed by the messages sorted by body,
+// because a message may overtake a response.
 //
-// <body> in text stands for the id of the message with that body.
+// <body> in text stands for the ID of the message with that body.
 func send(name string, frames int, text string) step {
 	return sendWithin(harness.ReplyTimeout, name, frames, text)
 }
 
-// sendWithin is send with another time for each frame than ReplyTimeout.
+// sendWithin is like send, but waits up to within for each frame instead of ReplyTimeout.
 func sendWithin(within time.Duration, name string, frames int, text string) step {
 	return func(s *harness.Subject) string {
 		s.T.Helper()
 		what := fmt.Sprintf("%s sends %s", name, quote(text))
 		conn := s.Conn(name)
 		_, writeErr := io.WriteString(conn, s.Expand(text))
-		var answers, messages []string
+		var responses, messages []string
 		for range frames {
 			f, err := harness.NextFrame(conn, within)
 			if err != nil {
-				answers = append(answers, harness.ClosedOr(err).Error())
+				responses = append(responses, harness.ClosedOr(err).Error())
 				if writeErr != nil {
-					answers = append(answers, harness.ClosedOr(writeErr).Error())
+					responses = append(responses, harness.ClosedOr(writeErr).Error())
 				}
 				s.HangUp(name)
 				break
@@ -70,70 +70,70 @@ func sendWithin(within time.Duration, name string, frames int, text string) step
 				messages = append(messages, s.Show(f))
 				continue
 			}
-			answers = append(answers, s.Show(f))
+			responses = append(responses, s.Show(f))
 			if f.Fatal() {
 				if f, err = harness.NextFrame(conn, within); err == nil {
-					answers = append(answers, "and then", s.Show(f))
+					responses = append(responses, "and then", s.Show(f))
 				} else {
-					answers = append(answers, harness.ClosedOr(err).Error())
+					responses = append(responses, harness.ClosedOr(err).Error())
 				}
 				s.HangUp(name)
 				break
 			}
 		}
 		slices.Sort(messages)
-		return what + ": " + strings.Join(append(answers, messages...), " ")
+		return what + ": " + strings.Join(append(responses, messages...), " ")
 	}
 }
 
-// last sends bytes on a V2 connection and nothing more ever, and reads until the
-// subject closes too. Without a name the connection is of this step alone.
+// last writes text to the named V2 connection, closes its write side, and reads until the subject
+// closes the connection.
 func last(name, text string) step {
 	return func(s *harness.Subject) string {
 		s.T.Helper()
-		what := fmt.Sprintf("%s sends at last %s", name, quote(text))
+		what := fmt.Sprintf("%s sends and closes %s", name, quote(text))
 		conn := s.Conn(name)
 		defer s.HangUp(name)
 		_, writeErr := io.WriteString(conn, s.Expand(text))
 		if writeErr == nil {
-			conn.(*net.TCPConn).CloseWrite() // an error is one of Read as well
+			conn.(*net.TCPConn).CloseWrite() // an error also fails the next read
 		}
-		var answers, messages []string
+		var responses, messages []string
 		for {
 			f, err := harness.NextFrame(conn, harness.ReplyTimeout)
 			if err != nil {
-				answers = append(answers, harness.ClosedOr(err).Error())
+				responses = append(responses, harness.ClosedOr(err).Error())
 				break
 			}
 			if f.Kind == harness.FrameMessage {
 				messages = append(messages, s.Show(f))
 			} else {
-				answers = append(answers, s.Show(f))
+				responses = append(responses, s.Show(f))
 			}
 		}
 		slices.Sort(messages)
-		return what + ": " + strings.Join(append(answers, messages...), " ")
+		return what + ": " + strings.Join(append(responses, messages...), " ")
 	}
 }
 
-// bye closes a connection and waits until no channel has a client of its name.
-func bye(name string) step {
+// disconnect closes the named connection and waits until /stats no longer lists its client.
+func disconnect(name string) step {
 	return func(s *harness.Subject) string {
 		s.T.Helper()
 		local := s.Conns[name].LocalAddr().String()
 		s.HangUp(name)
-		harness.Eventually(s.T, harness.ReplyTimeout, s.Name+" forgets "+local, func() error {
+		harness.Eventually(s.T, harness.ReplyTimeout, s.Name+" removes the client "+local, func() error {
 			a, err := harness.Request("GET", s.HTTP, "/stats?format=json&include_mem=false", "")
 			if err == nil && strings.Contains(string(a.Body), local) {
 				err = fmt.Errorf("/stats: %s", a.Body)
 			}
 			return err
 		})
-		return name + " hangs up"
+		return name + " disconnects"
 	}
 }
 
-// quiet expects that a connection is sent nothing for a while.
+// quiet waits for d and returns the frame that the named connection receives in that time, if any.
 func quiet(name string, d time.Duration) step {
 	return func(s *harness.Subject) string {
 		f, err := harness.NextFrame(s.Conns[name], d)
@@ -147,25 +147,24 @@ func quiet(name string, d time.Duration) step {
 	}
 }
 
-// untilClosed says nothing, as one that has stopped does, and expects to be let go
-// within a time. The last heartbeat may come before that or not.
+// untilClosed sends nothing, like a hung client, and waits up to within for nsqd to close the
+// connection. It ignores heartbeats, because their number varies.
 func untilClosed(name string, within time.Duration) step {
 	return func(s *harness.Subject) string {
 		for deadline := time.Now().Add(within); ; {
 			f, err := harness.NextFrame(s.Conns[name], time.Until(deadline))
 			if err != nil {
 				s.HangUp(name)
-				return fmt.Sprintf("%s says nothing: %v", name, harness.ClosedOr(err))
+				return fmt.Sprintf("%s is idle: %v", name, harness.ClosedOr(err))
 			}
 			if string(f.Data) != "_heartbeat_" {
-				return fmt.Sprintf("%s says nothing and is sent %s", name, s.Show(f))
+				return fmt.Sprintf("%s is idle and is sent %s", name, s.Show(f))
 			}
 		}
 	}
 }
 
-// when waits until the answer to target has the text in it, normalised, and shows
-// all of it.
+// when waits until the normalised response to target contains text, and returns that response.
 func when(target, text string) step {
 	return func(s *harness.Subject) string {
 		s.T.Helper()
@@ -184,7 +183,7 @@ func when(target, text string) step {
 	}
 }
 
-// raw sends bytes to the HTTP port and shows the status and the body.
+// raw writes text to the HTTP port and returns the status and body of the response.
 func raw(text string) step {
 	return func(s *harness.Subject) string {
 		conn, err := net.DialTimeout("tcp", s.HTTP, harness.ReplyTimeout)
@@ -194,20 +193,19 @@ func raw(text string) step {
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(harness.ReplyTimeout))
 		what := fmt.Sprintf("HTTP %s", quote(text))
-		go io.WriteString(conn, text) // ends with the connection: an answer may come before all of it is read
-		answer, err := io.ReadAll(io.LimitReader(conn, harness.MaxReply))
-		head, body, _ := strings.Cut(string(answer), "\r\n\r\n")
+		go io.WriteString(conn, text) // ends with the connection; the response may precede the end of the request
+		response, err := io.ReadAll(io.LimitReader(conn, harness.MaxReply))
+		head, body, _ := strings.Cut(string(response), "\r\n\r\n")
 		status, _, _ := strings.Cut(head, "\r\n")
-		if err != nil && len(answer) == 0 {
+		if err != nil && len(response) == 0 {
 			return fmt.Sprintf("%s: %v", what, harness.ClosedOr(err))
 		}
 		return fmt.Sprintf("%s: %s %s", what, status, s.Normalise([]byte(body)))
 	}
 }
 
-// metadata shows nsqd.dat, once nobody has written to it for a moment: it is written
-// after the answer to what changes it. Which of null and [] there is in it, is the same
-// to both.
+// metadata returns nsqd.dat once it has been unchanged for 150 ms, because nsqd writes the file
+// after it responds to a change. It treats null as [], as both implementations do.
 func metadata(s *harness.Subject) string {
 	var last string
 	for since := time.Now(); time.Since(since) < 150*time.Millisecond; time.Sleep(10 * time.Millisecond) {
@@ -234,7 +232,7 @@ func restart(s *harness.Subject) string {
 	return "restart"
 }
 
-// quote renders text as it was sent, shortened.
+// quote returns text quoted, and truncated if it is long.
 func quote(text string) string {
 	q := fmt.Sprintf("%q", text)
 	if len(q) > 300 {
@@ -243,5 +241,5 @@ func quote(text string) string {
 	return q
 }
 
-// dpub returns a DPUB.
-func dpub(topic, ms, body string) string { return harness.Measured("DPUB "+topic+" "+ms, body) }
+// dpub returns an encoded DPUB command.
+func dpub(topic, ms, body string) string { return harness.WithBody("DPUB "+topic+" "+ms, body) }

@@ -13,13 +13,13 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestToFileFullDisk fills the disk under nsq_to_file. It says so, gives the messages
-// back and, when there is room again, records all of them. What was finished before
-// can be read throughout.
-func TestToFileFullDisk(t *testing.T) {
+// TestToFileRecoversFromAFullDisk fills the disk of nsq_to_file. It logs the error, requeues the
+// messages, and writes all of them once space is freed. Messages that were finished earlier stay
+// readable throughout.
+func TestToFileRecoversFromAFullDisk(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("stock ends, and its supervisor starts it again")
+		t.Skip("upstream nsq_to_file exits and relies on a supervisor")
 	}
 	for _, flags := range [][]string{{}, {"--gzip"}, {"WORK"}, {"--gzip", "WORK"}} {
 		t.Run(strings.Join(flags, " "), func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestToFileFullDisk(t *testing.T) {
 			published := make(map[string]bool)
 			publish := func(n int) {
 				for range n {
-					noise := make([]byte, 2500) // which no compression makes fit
+					noise := make([]byte, 2500) // incompressible, so that it does not fit with --gzip either
 					rand.Read(noise)
 					body := fmt.Sprintf("message %d %x", len(published), noise)
 					d.Publish("t", body)
@@ -45,9 +45,9 @@ func TestToFileFullDisk(t *testing.T) {
 
 			free := volume.Fill()
 			publish(20)
-			harness.Eventually(t, 30*time.Second, "it says so", f.Logs(harness.NoSpace, 0))
+			harness.Eventually(t, 30*time.Second, "nsq_to_file logs that the disk is full", f.Logs(harness.NoSpace, 0))
 			publish(20)
-			time.Sleep(4 * time.Second) // it tries again, in vain
+			time.Sleep(4 * time.Second) // covers several failed attempts
 			if err := f.Alive(); err != nil {
 				t.Error(err)
 			}
@@ -71,13 +71,13 @@ func TestToFileFullDisk(t *testing.T) {
 	}
 }
 
-// TestToFilePowerCut cuts the power under nsq_to_file: what had not been synced, of
-// files and of folders, is gone. Nothing that was finished may be among it. The same
-// without syncs is the check on the check: it must be seen to lose what was finished.
-func TestToFilePowerCut(t *testing.T) {
+// TestToFilePowerCutLosesNoFinishedMessage cuts the power of nsq_to_file's disk, which discards
+// unsynced changes to files and directories. As a control, the program then runs without fsync and
+// must lose finished messages.
+func TestToFilePowerCutLosesNoFinishedMessage(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("it is known how stock syncs")
+		t.Skip("the test covers only nsqraft's use of fsync")
 	}
 	for _, flags := range [][]string{
 		{"--filename-format=<TOPIC>/<DATETIME>", "--datetime-format=%Y/%M%S"},
@@ -112,7 +112,7 @@ func TestToFilePowerCut(t *testing.T) {
 				before := f.LogSize()
 				f.MustStart()
 				harness.AwaitDrained(t, d, "t", "ours")
-				harness.Eventually(t, harness.SeenTimeout, "it hears a signal", f.Logs("connecting to nsqd", before))
+				harness.Eventually(t, harness.PropagationTimeout, "nsq_to_file has installed its signal handlers", f.Logs("connecting to nsqd", before))
 				f.MustStop()
 			}
 			for round := range 3 {
@@ -129,12 +129,12 @@ func TestToFilePowerCut(t *testing.T) {
 						lost++
 					}
 				}
-				t.Logf("without syncs: %d of %d lost", lost, len(published.Bodies))
+				t.Logf("without fsync: %d of %d messages lost", lost, len(published.Bodies))
 				if lost > 0 {
 					return
 				}
 			}
-			t.Error("one that does not sync lost nothing: the cut cuts nothing")
+			t.Error("nsq_to_file lost nothing without fsync, so the simulated power cut has no effect")
 		})
 	}
 }

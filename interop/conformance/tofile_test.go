@@ -18,30 +18,29 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// toFileKills is how often TestToFileKilled kills nsq_to_file. It is more than the
-// five times after which go-nsq drops a message unless told otherwise.
-var toFileKills = flag.Int("tofile-kills", 8, "how often nsq_to_file is killed under load")
+// toFileKills is the number of times that TestKilledToFileLosesNoMessage kills nsq_to_file. It
+// exceeds the five attempts after which go-nsq drops a message by default.
+var toFileKills = flag.Int("tofile-kills", 8, "number of times that nsq_to_file is killed under load")
 
-// newToFile prepares an nsq_to_file that consumes a channel called like itself. "WORK"
-// among the flags is a --work-dir of its own.
+// newToFile prepares an nsq_to_file in a temporary directory, as harness.NewToFileIn describes.
 func newToFile(t testing.TB, which string, flags ...string) *harness.ToFile {
 	t.Helper()
 	return harness.NewToFileIn(t, t.TempDir(), which, flags...)
 }
 
-// startQuietNSQD starts a stock nsqd that does not log the many times it is asked.
+// startQuietNSQD starts an upstream nsqd that does not log its many HTTP requests.
 func startQuietNSQD(t testing.TB, flags ...string) *harness.NSQD {
 	t.Helper()
 	s := harness.StartNSQDSubject(t, "stock", append(flags, "--log-level=warn")...)
 	return &harness.NSQD{Process: s.Process, TCP: s.TCP, HTTP: s.HTTP}
 }
 
-// TestToFileKilled kills nsq_to_file again and again while it records what several
-// producers publish. In the end each message has been finished, and is in a file.
-func TestToFileKilled(t *testing.T) {
+// TestKilledToFileLosesNoMessage repeatedly kills nsq_to_file while several producers publish. At
+// the end, each message must be finished and in a file.
+func TestKilledToFileLosesNoMessage(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("stock's is compared in TestToFileAsStock")
+		t.Skip("TestToFileOutputMatchesUpstream covers upstream nsq_to_file")
 	}
 	for _, flags := range [][]string{
 		{},
@@ -54,7 +53,7 @@ func TestToFileKilled(t *testing.T) {
 			d := startQuietNSQD(t)
 			d.CreateTopic("t")
 			d.CreateChannel("t", "ours")
-			// nsqd sends again what was in flight at a kill when it has timed out.
+			// nsqd redelivers the messages that were in flight at a kill when they time out.
 			f := newToFile(t, "ours", append(flags, "--topic=t", "--nsqd-tcp-address="+d.TCP, "--sync-interval=50ms", "--consumer-opt=msg_timeout,1s")...)
 			published := &harness.Acked{Bodies: make(map[string]bool)}
 			ended := make(chan struct{})
@@ -78,14 +77,14 @@ func TestToFileKilled(t *testing.T) {
 			f.WantRecords(published.Bodies)
 			left, err := filepath.Glob(filepath.Join(f.Dir, "work", "*"))
 			if err != nil || len(left) > 0 {
-				t.Errorf("left over in --work-dir: %v %v", left, err)
+				t.Errorf("files left in --work-dir: %v, %v; want none", left, err)
 			}
 		})
 	}
 }
 
-// publishBatches publishes different bodies until ended is closed, some of them long
-// enough that a file is written before it is synced.
+// publishBatches publishes distinct bodies until ended is closed. Some are long enough to make
+// nsq_to_file write before it syncs.
 func publishBatches(t testing.TB, d *harness.NSQD, name string, published *harness.Acked, ended <-chan struct{}) {
 	long := strings.Repeat("x", 3000)
 	for i := 0; ; i++ {
@@ -111,16 +110,16 @@ func publishBatches(t testing.TB, d *harness.NSQD, name string, published *harne
 	}
 }
 
-// TestToFileAsStock gives both the same flags, messages and signals. Their files have
-// the same names and contents.
-func TestToFileAsStock(t *testing.T) {
+// TestToFileOutputMatchesUpstream gives both implementations the same flags, messages and signals.
+// Their files must have the same names and contents.
+func TestToFileOutputMatchesUpstream(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("compares ours with stock's")
+		t.Skip("the test compares nsqraft with upstream")
 	}
 	for _, tt := range []struct {
 		flags []string
-		hup   bool // stock dies of one with a --work-dir
+		hup   bool // send SIGHUP, which crashes upstream if it has a --work-dir
 	}{
 		{flags: nil, hup: true},
 		{flags: []string{"--gzip"}, hup: true},
@@ -166,7 +165,7 @@ func TestToFileAsStock(t *testing.T) {
 				for _, f := range tools {
 					f.MustSignal(syscall.SIGHUP)
 				}
-				time.Sleep(300 * time.Millisecond) // several syncs, at which empty files are made
+				time.Sleep(300 * time.Millisecond) // covers several syncs, which create empty files
 				recorded()
 			}
 			if slices.Contains(tt.flags, "--rotate-interval=3s") {
@@ -175,14 +174,14 @@ func TestToFileAsStock(t *testing.T) {
 			}
 			for _, f := range tools {
 				f.MustStop()
-				f.MustStart() // once more, to see what becomes of files that are there
+				f.MustStart() // the restart shows how existing files are handled
 			}
 			recorded()
 			for _, f := range tools {
 				f.MustStop()
 			}
-			if ours, stock := tools[0].Files(), tools[1].Files(); !maps.Equal(ours, stock) {
-				t.Errorf("ours:\n%s\nstock:\n%s", showFiles(ours), showFiles(stock))
+			if nsqraft, upstream := tools[0].Files(), tools[1].Files(); !maps.Equal(nsqraft, upstream) {
+				t.Errorf("nsqraft:\n%s\nupstream:\n%s", showFiles(nsqraft), showFiles(upstream))
 			}
 		})
 	}
@@ -196,10 +195,11 @@ func showFiles(files map[string]string) string {
 	return b.String()
 }
 
-// TestToFileHangup is where stock dies: a SIGHUP with a --work-dir, then a message.
-func TestToFileHangup(t *testing.T) {
+// TestToFileRotatesOnSIGHUPWithAWorkDir sends a message after a SIGHUP, which crashes upstream if
+// it has a --work-dir.
+func TestToFileRotatesOnSIGHUPWithAWorkDir(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock dies of it")
+		t.Skip("upstream nsq_to_file crashes")
 	}
 	t.Parallel()
 	d := startQuietNSQD(t)
@@ -211,7 +211,7 @@ func TestToFileHangup(t *testing.T) {
 		d.Publish("t", body)
 		harness.Eventually(t, 30*time.Second, body, func() error {
 			if f.Records()[body] == 0 {
-				return errors.New("not recorded")
+				return errors.New("the message is not in a file")
 			}
 			return nil
 		})
@@ -220,7 +220,7 @@ func TestToFileHangup(t *testing.T) {
 		want[name] = body + "\n"
 		harness.Eventually(t, 30*time.Second, name, func() error {
 			if _, ok := f.Files()[name]; !ok {
-				return errors.New("not moved")
+				return errors.New("the file was not moved to --output-dir")
 			}
 			return nil
 		})
@@ -231,11 +231,11 @@ func TestToFileHangup(t *testing.T) {
 	}
 }
 
-// TestToFileManyAttempts gives nsq_to_file a message that was sent many times before,
-// which go-nsq drops unless it is told not to.
-func TestToFileManyAttempts(t *testing.T) {
+// TestToFileWritesAMessageWithManyAttempts delivers a message that has exceeded go-nsq's default
+// attempt limit, at which go-nsq would drop it.
+func TestToFileWritesAMessageWithManyAttempts(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock loses it")
+		t.Skip("upstream nsq_to_file loses the message")
 	}
 	t.Parallel()
 	d := startQuietNSQD(t, "--msg-timeout=1s")
@@ -266,7 +266,7 @@ func TestToFileManyAttempts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.Close() // what it was sent last comes again after nsqd's msg-timeout
+	c.Close() // the last delivery is repeated after --msg-timeout
 	f := newToFile(t, "ours", "--topic=t", "--nsqd-tcp-address="+d.TCP, "--sync-interval=50ms")
 	f.MustStart()
 	harness.AwaitDrained(t, d, "t", "ours")
@@ -274,11 +274,11 @@ func TestToFileManyAttempts(t *testing.T) {
 	f.WantRecords(map[string]bool{"unlucky": true})
 }
 
-// TestToFileShortTimeout has an nsqd send again what waits for a sync, which is no
-// reason to write it again.
-func TestToFileShortTimeout(t *testing.T) {
+// TestToFileDoesNotRewriteMessagesThatTimeOutBeforeASync uses a message timeout that is shorter
+// than the sync interval.
+func TestToFileDoesNotRewriteMessagesThatTimeOutBeforeASync(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock writes it again and again")
+		t.Skip("upstream nsq_to_file writes each redelivery")
 	}
 	t.Parallel()
 	d := startQuietNSQD(t, "--msg-timeout=3s")
@@ -292,20 +292,20 @@ func TestToFileShortTimeout(t *testing.T) {
 	f.MustStop()
 	for body, n := range f.Records() {
 		if n != 1 {
-			t.Errorf("%q is written %d times", body, n)
+			t.Errorf("%q was written %d times, want once", body, n)
 		}
 	}
 	if got := len(f.Records()); got != 2 {
-		t.Errorf("%d different messages are written, want 2", got)
+		t.Errorf("%d distinct messages were written, want 2", got)
 	}
 }
 
-// TestToFileDiscovers adds topics and an nsqd while nsqlookupds are down. With ours
-// nobody waits for the next question.
-func TestToFileDiscovers(t *testing.T) {
+// TestToFileDiscoversTopicsAndNSQDs adds topics and an nsqd while some nsqlookupds are down. With a
+// cluster, discovery must not wait for the next poll.
+func TestToFileDiscoversTopicsAndNSQDs(t *testing.T) {
 	t.Parallel()
 	if *harness.Against != "ours" {
-		t.Skip("one nsqlookupd that is down keeps stock from new topics")
+		t.Skip("upstream nsq_to_file finds no new topics while an nsqlookupd is down")
 	}
 	eachLookupd(t, func(t *testing.T, l lookupds) {
 		interval := "100ms"
@@ -317,11 +317,11 @@ func TestToFileDiscovers(t *testing.T) {
 		d := harness.StartNSQD(t, l.tcp...)
 		flags := append(harness.RepeatFlag("--lookupd-http-address", append(l.http, harness.FreeAddr(t))),
 			"--topic-pattern=^logs", "--sync-interval=10ms", "--topic-refresh="+interval, "--consumer-opt=lookupd_poll_interval,"+interval,
-			"--consumer-opt=output_buffer_timeout,25ms", // the least that nsqd waits for more messages
+			"--consumer-opt=output_buffer_timeout,25ms", // nsqd's minimum
 			"--datetime-format=x", "--host-identifier=h", "--skip-empty-files")
 		f := newToFile(t, "ours", flags...)
 		f.MustStart()
-		time.Sleep(500 * time.Millisecond) // it has seen that there is nothing
+		time.Sleep(500 * time.Millisecond) // lets the first query return no topics
 		recorded := func(d *harness.NSQD, topic, body string) {
 			t.Helper()
 			d.Publish("other", body)
@@ -329,7 +329,7 @@ func TestToFileDiscovers(t *testing.T) {
 			d.Publish(topic, body)
 			harness.Eventually(t, 20*time.Second, topic+" is recorded", func() error {
 				if text := f.Files()["out/"+topic+".h.x.log"]; !strings.Contains(text, body+"\n") {
-					return fmt.Errorf("its file holds %q", text)
+					return fmt.Errorf("the file contains %q", text)
 				}
 				return nil
 			})
@@ -342,7 +342,7 @@ func TestToFileDiscovers(t *testing.T) {
 		f.MustStop()
 		for name := range f.Files() {
 			if strings.Contains(name, "other") {
-				t.Errorf("%s is not asked for", name)
+				t.Errorf("the file %s exists, although its topic does not match --topic-pattern", name)
 			}
 		}
 	})

@@ -17,8 +17,8 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// admin sends one request to nsqadmin, which has to answer 200 and without a
-// complaint about one of its nsqlookupds, and decodes the answer into v.
+// admin sends one request to nsqadmin and decodes the response into v. The response must have
+// status 200 and no warning about an nsqlookupd.
 func admin(t testing.TB, method, addr, target, body string, v any) {
 	t.Helper()
 	b := harness.MustSend(t, method, addr, target, body)
@@ -39,17 +39,17 @@ func admin(t testing.TB, method, addr, target, body string, v any) {
 	}
 }
 
-// TestStockNSQAdmin drives stock nsqadmin, which sends every change to all three
-// nodes, one after the other, as if each had a registry of its own.
-func TestStockNSQAdmin(t *testing.T) {
+// TestUpstreamNSQAdminManagesACluster uses upstream nsqadmin, which sends every change to all three
+// members in turn, as if each had its own registry.
+func TestUpstreamNSQAdminManagesACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("orders")
 	d.CreateChannel("orders", "archive")
-	harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(all, "orders", d.HTTP))
-	harness.Eventually(t, harness.SeenTimeout, "channel", harness.Named(all, "/channels?topic=orders", "archive"))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(all, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the channel is registered", harness.Named(all, "/channels?topic=orders", "archive"))
 	addr := harness.StartNSQAdmin(t, all...)
 
 	var topics struct {
@@ -65,30 +65,30 @@ func TestStockNSQAdmin(t *testing.T) {
 		} `json:"nodes"`
 	}
 	admin(t, "GET", addr, "/api/nodes", "", &nodes)
-	// nsqadmin paints the node orange unless each nsqlookupd lists it once.
+	// nsqadmin highlights the nsqd as a problem unless each nsqlookupd lists it once.
 	if len(nodes.Nodes) != 1 || len(nodes.Nodes[0].RemoteAddresses) != 3 {
 		t.Errorf("/api/nodes: %+v, want one node with three lookupd connections", nodes.Nodes)
 	}
 
 	admin(t, "POST", addr, "/api/topics", `{"topic":"made","channel":"audit"}`, nil)
-	harness.Eventually(t, harness.SeenTimeout, "topic made", harness.Named(all, "/channels?topic=made", "audit"))
+	harness.Eventually(t, harness.PropagationTimeout, "the topic is created", harness.Named(all, "/channels?topic=made", "audit"))
 	admin(t, "GET", addr, "/api/topics?inactive=true", "", nil)
 
-	// A channel that an nsqd has, then one that only the nsqlookupds know: of the
-	// three deletes that nsqadmin sends, two find it gone.
+	// Delete a channel that an nsqd has, and then one that only the registry has. Two of the three
+	// requests that nsqadmin sends find it already deleted.
 	admin(t, "DELETE", addr, "/api/topics/orders/archive", "", nil)
 	admin(t, "DELETE", addr, "/api/topics/made/audit", "", nil)
-	harness.Eventually(t, harness.SeenTimeout, "channels deleted", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "channels deleted", func() error {
 		return errors.Join(harness.Named(all, "/channels?topic=orders")(), harness.Named(all, "/channels?topic=made")())
 	})
 	admin(t, "DELETE", addr, "/api/topics/made", "", nil)
-	harness.Eventually(t, harness.SeenTimeout, "topic deleted", harness.Named(all, "/topics", "orders"))
+	harness.Eventually(t, harness.PropagationTimeout, "topic deleted", harness.Named(all, "/topics", "orders"))
 
-	// nsqadmin tombstones the producer and has the nsqd delete the topic, which
-	// takes the registration away and the tombstone with it.
+	// nsqadmin tombstones the producer and deletes the topic on the nsqd. That removes the
+	// registration and its tombstone.
 	admin(t, "DELETE", addr, "/api/nodes/"+d.HTTP, `{"topic":"orders"}`, nil)
-	harness.Eventually(t, harness.SeenTimeout, "tombstoned", harness.Listed(all, "orders"))
-	harness.Eventually(t, harness.SeenTimeout, "deleted on the nsqd", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is no longer listed", harness.Listed(all, "orders"))
+	harness.Eventually(t, harness.PropagationTimeout, "deleted on the nsqd", func() error {
 		a, err := harness.Request("POST", d.HTTP, "/topic/pause?topic=orders", "")
 		if err == nil && a.Status != http.StatusNotFound {
 			err = fmt.Errorf("nsqd still has the topic: status %d", a.Status)
@@ -97,8 +97,9 @@ func TestStockNSQAdmin(t *testing.T) {
 	})
 }
 
-// TestStockTools runs the stock command line tools that find nsqds through us.
-func TestStockTools(t *testing.T) {
+// TestUpstreamToolsDiscoverNSQDsThroughACluster runs upstream's nsq_stat and nsq_tail with the
+// addresses of the members.
+func TestUpstreamToolsDiscoverNSQDsThroughACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
 	all := harness.HTTPAddrs(c.Nodes)
@@ -108,9 +109,9 @@ func TestStockTools(t *testing.T) {
 	for i := range 5 {
 		d.Publish("orders", fmt.Sprintf("order %d", i))
 	}
-	harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(all, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(all, "orders", d.HTTP))
 
-	// One row under the header, with the five messages in memory or on disk.
+	// Expect one row below the header, with the five messages in memory or on disk.
 	out := harness.RunTool(t, 10*time.Second, "nsq_stat", append(harness.RepeatFlag("--lookupd-http-address", all),
 		"--topic=orders", "--channel=archive", "--interval=100ms", "--count=1")...)
 	lines := strings.Split(strings.TrimSpace(out), "\n")
@@ -118,8 +119,8 @@ func TestStockTools(t *testing.T) {
 		t.Errorf("nsq_stat wrote\n%s\nwant a last row with 5 messages", out)
 	}
 
-	// nsq_tail finds the nsqd through the nsqlookupds and, on a channel of its own,
-	// is sent what arrives from then on.
+	// nsq_tail discovers the nsqd through the members. It creates its own channel, so it receives
+	// only later messages.
 	done := make(chan struct{})
 	defer func() { <-done }()
 	stop := make(chan struct{})
@@ -133,7 +134,7 @@ func TestStockTools(t *testing.T) {
 			case <-stop:
 				return
 			case <-tick.C:
-				harness.Request("POST", d.HTTP, "/pub?topic=orders", "late order") // the tail says whether it came
+				harness.Request("POST", d.HTTP, "/pub?topic=orders", "late order") // the output of nsq_tail shows the result
 			}
 		}
 	}()
@@ -144,14 +145,14 @@ func TestStockTools(t *testing.T) {
 	}
 }
 
-// TestGoNSQConsumer lets a go-nsq consumer discover stock nsqds through three
-// nodes, also while one of them is down.
-func TestGoNSQConsumer(t *testing.T) {
+// TestGoNSQConsumerDiscoversNSQDsThroughACluster connects a go-nsq consumer to upstream nsqds
+// through three members, also while one member is down.
+func TestGoNSQConsumerDiscoversNSQDsThroughACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
 	first := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	first.CreateTopic("orders")
-	harness.Eventually(t, harness.SeenTimeout, "first nsqd", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", first.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the first nsqd is listed", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", first.HTTP))
 
 	cfg := nsq.NewConfig()
 	cfg.LookupdPollInterval = 100 * time.Millisecond
@@ -186,7 +187,7 @@ func TestGoNSQConsumer(t *testing.T) {
 		for len(want) > 0 {
 			select {
 			case body := <-received:
-				delete(want, body) // at least once: a second copy is no fault
+				delete(want, body) // duplicates are allowed
 			case <-deadline:
 				t.Fatalf("%d messages published to %s did not arrive", len(want), d.Name)
 			}
@@ -194,13 +195,13 @@ func TestGoNSQConsumer(t *testing.T) {
 	}
 	receive(first, "from the first")
 
-	// A second nsqd appears while a node is down. The consumer asks one node at a
-	// time, so whichever it asks has to know.
+	// A second nsqd starts while a member is down. The consumer queries one member at a time, so
+	// each running member must list the nsqd.
 	down := c.Nodes[0]
 	down.Kill()
 	up := c.Running()
 	second := harness.StartNSQD(t, up[0].TCP)
 	second.CreateTopic("orders")
-	harness.Eventually(t, harness.SeenTimeout, "second nsqd", harness.Listed(harness.HTTPAddrs(up), "orders", first.HTTP, second.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the second nsqd is listed", harness.Listed(harness.HTTPAddrs(up), "orders", first.HTTP, second.HTTP))
 	receive(second, "from the second")
 }

@@ -12,12 +12,12 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// A step does one thing to a subject and returns what came of it, normalised.
+// A step performs one action on a subject and returns the normalised result.
 type step func(*harness.Subject) string
 
-// tellTo plays the steps and returns the transcript. At its end every connection
-// that is still open has to answer a PING; that it does is part of the transcript.
-func (s story) tellTo(t testing.TB, sub *harness.Subject) []string {
+// run runs the steps and returns the transcript. At the end, it sends a PING on each open
+// connection and adds the response to the transcript.
+func (s scenario) run(t testing.TB, sub *harness.Subject) []string {
 	t.Helper()
 	var transcript []string
 	for _, do := range s.steps {
@@ -29,7 +29,7 @@ func (s story) tellTo(t testing.TB, sub *harness.Subject) []string {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		transcript = append(transcript, "at the end: "+say(name, "PING\n")(sub))
+		transcript = append(transcript, "at the end: "+sendV1(name, "PING\n")(sub))
 	}
 	if err := sub.Alive(); err != nil {
 		t.Error(err)
@@ -37,50 +37,50 @@ func (s story) tellTo(t testing.TB, sub *harness.Subject) []string {
 	return transcript
 }
 
-// say sends bytes on a V1 connection, which it opens when the name is new, and
-// reads one reply.
-func say(name, text string) step { return sayMany(name, 1, text) }
+// sendV1 writes text to the named V1 connection, which it opens on first use, and reads one reply.
+func sendV1(name, text string) step { return sendV1Many(name, 1, text) }
 
-// sayMany sends bytes and reads the given number of replies.
-func sayMany(name string, replies int, text string) step {
+// sendV1Many is like sendV1, but reads the given number of replies.
+func sendV1Many(name string, replies int, text string) step {
 	return func(s *harness.Subject) string {
 		conn := s.Conn(name)
 		if _, err := io.WriteString(conn, text); err != nil {
-			return fmt.Sprintf("%s says %q: %v", name, text, harness.ClosedOr(err))
+			return fmt.Sprintf("%s sends %q: %v", name, text, harness.ClosedOr(err))
 		}
-		return fmt.Sprintf("%s says %q: %s", name, text, s.Replies(name, replies))
+		return fmt.Sprintf("%s sends %q: %s", name, text, s.Replies(name, replies))
 	}
 }
 
-// dribble sends one byte at a time, each in a packet of its own, and reads one reply.
-func dribble(name, text string) step {
+// sendBytewise is like sendV1, but writes each byte in a separate packet.
+func sendBytewise(name, text string) step {
 	return func(s *harness.Subject) string {
 		conn := s.Conn(name)
 		for i := range len(text) {
 			if _, err := io.WriteString(conn, text[i:i+1]); err != nil {
-				return fmt.Sprintf("%s dribbles %q: %v at byte %d", name, text, harness.ClosedOr(err), i)
+				return fmt.Sprintf("%s sends %q bytewise: %v at byte %d", name, text, harness.ClosedOr(err), i)
 			}
 		}
-		return fmt.Sprintf("%s dribbles %q: %s", name, text, s.Replies(name, 1))
+		return fmt.Sprintf("%s sends %q bytewise: %s", name, text, s.Replies(name, 1))
 	}
 }
 
-// HangUp sends bytes and nothing more ever, and reads until the subject closes too.
-func hangUp(name, text string) step {
+// sendV1AndClose writes text to the named V1 connection, closes its write side, and reads until the
+// subject closes the connection.
+func sendV1AndClose(name, text string) step {
 	return func(s *harness.Subject) string {
 		conn := s.Conn(name)
 		defer s.Drop(name)
 		if _, err := io.WriteString(conn, text); err != nil {
-			return fmt.Sprintf("%s hangs up after %q: %v", name, text, harness.ClosedOr(err))
+			return fmt.Sprintf("%s closes after %q: %v", name, text, harness.ClosedOr(err))
 		}
 		if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
-			return fmt.Sprintf("%s hangs up after %q: %v", name, text, harness.ClosedOr(err))
+			return fmt.Sprintf("%s closes after %q: %v", name, text, harness.ClosedOr(err))
 		}
 		var replies []string
 		for {
 			reply, err := s.Reply(conn)
 			if err != nil {
-				return fmt.Sprintf("%s hangs up after %q: %s%v", name, text, strings.Join(replies, ""), harness.ClosedOr(err))
+				return fmt.Sprintf("%s closes after %q: %s%v", name, text, strings.Join(replies, ""), harness.ClosedOr(err))
 			}
 			replies = append(replies, reply+" ")
 		}
@@ -93,8 +93,8 @@ func fetch(target string) step { return call("GET", target, "") }
 // post sends a POST without a body.
 func post(target string) step { return call("POST", target, "") }
 
-// call sends an HTTP request and shows the status, the headers a client may look
-// at, and the body.
+// call sends an HTTP request and returns the status, the headers that clients may depend on, and
+// the body.
 func call(method, target, body string) step {
 	return func(s *harness.Subject) string {
 		a, err := harness.Request(method, s.HTTP, target, body)
@@ -117,8 +117,7 @@ func call(method, target, body string) step {
 	}
 }
 
-// status sends requests, each written as method and target, and shows how each was
-// answered.
+// status sends requests, each written as "METHOD target", and returns the status of each response.
 func status(requests ...string) step {
 	return func(s *harness.Subject) string {
 		var got []string
@@ -134,8 +133,8 @@ func status(requests ...string) step {
 	}
 }
 
-// until waits for the effect of something that has no reply: for the answer to
-// target to have this body, normalised.
+// until waits until the normalised response to target equals body. It detects effects that have no
+// reply.
 func until(target, body string) step {
 	return func(s *harness.Subject) string {
 		s.T.Helper()

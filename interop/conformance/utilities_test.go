@@ -8,32 +8,32 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// utilities are those that are compared with stock's.
+// utilities lists the programs that this file compares with upstream.
 var utilities = []string{"nsq_tail", "to_nsq", "nsq_stat", "nsq_to_nsq", "nsq_to_http"}
 
-// A world is where the utilities are run: stock daemons, or ours.
-type world struct {
+// A backend is the set of daemons against which a utility runs, from upstream NSQ or from nsqraft.
+type backend struct {
 	which string
 	lookupds
 }
 
-func (w world) nsqd(t *testing.T) *harness.NSQD {
+func (w backend) nsqd(t *testing.T) *harness.NSQD {
 	t.Helper()
 	return harness.StartNSQDOf(t, w.which, w.tcp...)
 }
 
-// eachWorld runs a test of our utilities with stock daemons and with ours.
-func eachWorld(t *testing.T, test func(*testing.T, world)) {
-	harness.SkipWithoutOurs(t)
-	t.Run("stock daemons", func(t *testing.T) {
+// eachBackend runs a test of nsqraft's utilities with upstream daemons and with nsqraft daemons.
+func eachBackend(t *testing.T, test func(*testing.T, backend)) {
+	harness.SkipAgainstUpstream(t)
+	t.Run("upstream daemons", func(t *testing.T) {
 		t.Parallel()
 		s := harness.StartSubject(t, "stock", harness.Reachable)
-		test(t, world{"stock", lookupds{[]string{s.TCP}, []string{s.HTTP}, []*harness.Process{s.Process}}})
+		test(t, backend{"stock", lookupds{[]string{s.TCP}, []string{s.HTTP}, []*harness.Process{s.Process}}})
 	})
-	t.Run("our daemons", func(t *testing.T) {
+	t.Run("nsqraft daemons", func(t *testing.T) {
 		t.Parallel()
 		c := harness.StartCluster(t)
-		w := world{which: "ours", lookupds: lookupds{tcp: harness.TCPAddrs(c.Nodes), http: harness.HTTPAddrs(c.Nodes)}}
+		w := backend{which: "ours", lookupds: lookupds{tcp: harness.TCPAddrs(c.Nodes), http: harness.HTTPAddrs(c.Nodes)}}
 		for _, n := range c.Nodes {
 			w.processes = append(w.processes, n.Process)
 		}
@@ -41,12 +41,12 @@ func eachWorld(t *testing.T, test func(*testing.T, world)) {
 	})
 }
 
-// Every flag of a stock utility is one of ours, with the same default.
-func TestUtilityFlags(t *testing.T) {
+// TestUtilitiesHaveUpstreamFlagsAndDefaults compares the help of each utility with upstream's.
+func TestUtilitiesHaveUpstreamFlagsAndDefaults(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	flags := func(which, app string) map[string]string {
-		help, _ := harness.RunToEnd(t, harness.UtilityBin(which, app), "-help")
+		help, _ := harness.RunToExit(t, harness.UtilityBin(which, app), "-help")
 		all := make(map[string]string)
 		for _, f := range regexp.MustCompile(`(?m)^  -(\S+).*\n?(?:    \t.*)?`).FindAllStringSubmatch(string(help), -1) {
 			value := regexp.MustCompile(`\(default ("[^"]*"|\S+)\)$`).FindStringSubmatch(f[0])
@@ -58,32 +58,33 @@ func TestUtilityFlags(t *testing.T) {
 		return all
 	}
 	for _, app := range utilities {
-		stock, ours := flags("stock", app), flags("ours", app)
-		if len(stock) < 5 {
-			t.Fatalf("%s: understood only %v of its help", app, stock)
+		upstream, nsqraft := flags("stock", app), flags("ours", app)
+		if len(upstream) < 5 {
+			t.Fatalf("%s: parsed only %v from the help, want at least 5 flags", app, upstream)
 		}
-		for name, value := range stock {
-			if got, ok := ours[name]; !ok || got != value {
-				t.Errorf("%s: flag -%s has default %q (there: %v), want %q", app, name, got, ok, value)
+		for name, value := range upstream {
+			if got, ok := nsqraft[name]; !ok || got != value {
+				t.Errorf("%s: flag -%s has default %q (exists: %v), want %q", app, name, got, ok, value)
 			}
 		}
-		for _, name := range []string{"version", "lookupd-http-address"} { // to_nsq too
-			if _, ok := ours[name]; !ok {
+		for _, name := range []string{"version", "lookupd-http-address"} { // including to_nsq, which lacks them upstream
+			if _, ok := nsqraft[name]; !ok {
 				t.Errorf("%s has no flag -%s", app, name)
 			}
 		}
 	}
 }
 
-// Utilities that are called wrongly, or only asked for their version, end alike.
-func TestUtilityCommandLine(t *testing.T) {
+// TestUtilityExitStatusAndOutputMatchUpstream runs the utilities with invalid arguments and with
+// --version.
+func TestUtilityExitStatusAndOutputMatchUpstream(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	const source = "--nsqd-tcp-address=127.0.0.1:1 "
 	for _, tt := range []struct {
-		app, args   string
-		stock, ours int // status
-		want        string
+		app, args         string
+		upstream, nsqraft int // exit status
+		want              string
 	}{
 		{"nsq_tail", "--version", 0, 0, `^nsq_tail v1\.3\.0\S*\n$`},
 		{"nsq_stat", "-version", 0, 0, `^nsq_stat v1\.3\.0\S*\n$`},
@@ -106,8 +107,8 @@ func TestUtilityCommandLine(t *testing.T) {
 		{"nsq_to_http", source + "--topic=a", 1, 1, `--get or --post required\n$`},
 		{"nsq_to_http", source + "--topic=a --post=http://a --sample=2", 1, 1, `--sample must be between 0\.0 and 1\.0\n$`},
 	} {
-		for which, want := range map[string]int{"stock": tt.stock, "ours": tt.ours} {
-			out, code := harness.RunToEnd(t, harness.UtilityBin(which, tt.app), strings.Fields(tt.args)...)
+		for which, want := range map[string]int{"stock": tt.upstream, "ours": tt.nsqraft} {
+			out, code := harness.RunToExit(t, harness.UtilityBin(which, tt.app), strings.Fields(tt.args)...)
 			if code != want || !regexp.MustCompile(tt.want).Match(out) {
 				t.Errorf("%s %s of %s: status %d, want %d and %s in\n%s", tt.app, tt.args, which, code, want, tt.want, out)
 			}

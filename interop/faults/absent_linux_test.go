@@ -8,13 +8,14 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestAbsentStockNSQD kills a stock nsqd that has a message. It cannot say whether it left any, but
-// nsqadmin had seen it, and tells everybody.
-func TestAbsentStockNSQD(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestKilledUpstreamNSQDIsReportedWithItsBacklog kills an upstream nsqd that has a message.
+// Upstream nsqd does not report its backlog to the registry, so nsqctl relies on the depth that
+// nsqadmin last observed.
+func TestKilledUpstreamNSQDIsReportedWithItsBacklog(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
-	admin := harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)
+	admin := harness.StartNSQRaftAdmin(t, harness.HTTPAddrs(c.Nodes)...)
 	d := harness.StartNSQD(t, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("orders")
 	d.CreateChannel("orders", "c")
@@ -26,7 +27,7 @@ func TestAbsentStockNSQD(t *testing.T) {
 		return nil
 	})
 	d.Kill()
-	harness.Eventually(t, 2*harness.ReadyTimeout, "nsqctl knows of it", func() error {
+	harness.Eventually(t, 2*harness.ReadyTimeout, "nsqctl status reports the undelivered message", func() error {
 		if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); !strings.Contains(stdout, "nsqd "+d.HTTP+" is down and holds undelivered messages.\n  evidence: 1 message (as last reported) ") {
 			return fmt.Errorf("%s%s", stdout, stderr)
 		}

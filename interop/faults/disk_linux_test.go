@@ -14,12 +14,12 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestFullDisk fills the disk of the leader, then of a follower. The others go on;
-// the node says why it does not; when there is room again it is soon up to date,
-// by itself or, if it has ended, when it is started again as a supervisor would.
-func TestFullDisk(t *testing.T) {
+// TestMemberWithAFullDiskRecovers fills the disk of the leader, and then that of a follower. The
+// other members continue, and the affected member logs the cause. It catches up when space is
+// freed. If it has exited, the test restarts it as a supervisor would.
+func TestMemberWithAFullDiskRecovers(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no disk")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	c, volumes := startOnSmallDisks(t)
@@ -28,19 +28,20 @@ func TestFullDisk(t *testing.T) {
 	for _, which := range []string{"leader", "follower"} {
 		victim := c.Leader()
 		if which == "follower" {
-			// One that has not said it yet: a line is not repeated within half a minute.
+			// Choose a member that has not logged the error yet, because a log line is not repeated
+			// within 30 s.
 			victim = slices.DeleteFunc(c.Without(victim), func(n *harness.Node) bool { return n == first })[0]
 		}
 		first = victim
 		survivors := c.Without(victim)
-		w := harness.StartWatch(t, survivors, "/ping", false, func(harness.Answer) error { return nil })
+		w := harness.StartMonitor(t, survivors, "/ping", false, func(harness.Response) error { return nil })
 		l := harness.StartLoad(t, "full-"+which, survivors)
 		l.AwaitMore(50, harness.ReadyTimeout)
 		begun := victim.LogSize()
 		free := volumes[victim.ID].Fill()
 		filled := time.Now()
-		harness.Eventually(t, harness.ReadyTimeout, which+" says why it cannot go on", victim.Logs(harness.NoSpace, begun))
-		said := time.Since(filled)
+		harness.Eventually(t, harness.ReadyTimeout, which+" logs that its disk is full", victim.Logs(harness.NoSpace, begun))
+		output := time.Since(filled)
 		l.AwaitMore(200, harness.ReadyTimeout)
 		ended := victim.Alive() != nil
 		if ended {
@@ -54,18 +55,18 @@ func TestFullDisk(t *testing.T) {
 		freed := time.Now()
 		c.WaitReady(victim)
 		acknowledged = append(acknowledged, l.End()...)
-		harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
+		harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
 		w.Stop(1)
-		t.Logf("disk of the %s full: it says so after %v; longest gap in %d acknowledgements %v; ended: %v; up to date %v after there was room",
-			which, said.Round(time.Millisecond), len(l.Topics), l.Gap(filled).Round(time.Millisecond), ended, time.Since(freed).Round(time.Millisecond))
+		t.Logf("full disk of the %s: logged after %v; longest gap in %d acknowledgements: %v; exited: %v; caught up %v after space was freed",
+			which, output.Round(time.Millisecond), len(l.Topics), l.Gap(filled).Round(time.Millisecond), ended, time.Since(freed).Round(time.Millisecond))
 	}
 }
 
-// TestFullDisks fills the disks of all three. Nothing more is acknowledged, lookups
-// go on on every node that runs, and all recover when there is room.
-func TestFullDisks(t *testing.T) {
+// TestClusterRecoversAfterAllDisksAreFull fills the disks of all three members. No further write is
+// acknowledged, and all members recover when space is freed.
+func TestClusterRecoversAfterAllDisksAreFull(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no disk")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	c, volumes := startOnSmallDisks(t)
@@ -75,24 +76,24 @@ func TestFullDisks(t *testing.T) {
 	for _, n := range c.Nodes {
 		frees = append(frees, volumes[n.ID].Fill())
 	}
-	harness.Eventually(t, harness.ReadyTimeout, "acknowledgements end", func() error {
+	harness.Eventually(t, harness.ReadyTimeout, "acknowledgements stop", func() error {
 		before := l.Count()
 		time.Sleep(500 * time.Millisecond)
 		if n := l.Count() - before; n > 0 {
-			return fmt.Errorf("%d more", n)
+			return fmt.Errorf("%d more topics were acknowledged", n)
 		}
 		return nil
 	})
-	// The leader says it at the next write; another when it is elected instead.
-	harness.Eventually(t, harness.ReadyTimeout, "two nodes say why", func() error {
-		said := 0
+	// The leader logs the error at its next write. Another member logs it when it is elected.
+	harness.Eventually(t, harness.ReadyTimeout, "two members log that their disks are full", func() error {
+		output := 0
 		for _, n := range c.Nodes {
 			if n.Logs(harness.NoSpace, 0)() == nil {
-				said++
+				output++
 			}
 		}
-		if said < 2 {
-			return fmt.Errorf("only %d", said)
+		if output < 2 {
+			return fmt.Errorf("%d members have logged it, want 2", output)
 		}
 		return nil
 	})
@@ -102,19 +103,20 @@ func TestFullDisks(t *testing.T) {
 	freed := time.Now()
 	for _, n := range c.Nodes {
 		if n.Alive() != nil {
-			t.Logf("%s ended: %s", n.ID, host.Tail(n.Log, 2))
+			t.Logf("%s exited: %s", n.ID, host.Tail(n.Log, 2))
 			n.Kill()
 			n.MustStart()
 		}
 	}
 	c.WaitReady(c.Nodes...)
 	l.AwaitMore(50, harness.ReadyTimeout)
-	t.Logf("all disks full: acknowledgements again %v after there was room", time.Since(freed).Round(time.Millisecond))
+	t.Logf("all disks full: acknowledgements resumed %v after space was freed", time.Since(freed).Round(time.Millisecond))
 	acknowledged := l.End()
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
 }
 
-// startOnSmallDisks starts a cluster of which each member has a file system of its own, by node id.
+// startOnSmallDisks starts a cluster in which each member has its own file system. volumes is keyed
+// by node ID.
 func startOnSmallDisks(t *testing.T) (c *harness.Cluster, volumes map[string]*harness.Volume) {
 	t.Helper()
 	volumes = make(map[string]*harness.Volume)
@@ -129,10 +131,11 @@ func startOnSmallDisks(t *testing.T) (c *harness.Cluster, volumes map[string]*ha
 	return c, volumes
 }
 
-// TestRecoverWithoutRoom asks the last of three to go on alone while its disk is full: it refuses, and
-// answers lookups as before, until there is room.
-func TestRecoverWithoutRoom(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestRecoverIsRejectedOnAFullDisk tries to force a new cluster from the last of three members
+// while its disk is full. The member rejects the request and still serves lookups. The request
+// succeeds once space is freed.
+func TestRecoverIsRejectedOnAFullDisk(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c, volumes := startOnSmallDisks(t)
 	last := c.Nodes[0]
@@ -140,28 +143,28 @@ func TestRecoverWithoutRoom(t *testing.T) {
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
 	free := volumes[last.ID].Fill()
-	recover := func() (code int, said string) {
+	recover := func() (code int, output string) {
 		code, stdout, stderr := harness.NSQCtl(t, []string{last.HTTP}, "cluster", "recover", "--yes")
 		return code, stdout + stderr
 	}
-	if code, said := recover(); code != 1 || !strings.Contains(said, "NO_ROOM: not enough disk space for a snapshot") || !strings.Contains(said, "free disk space in that member's --data-path") {
-		t.Errorf("without room: code %d\n%s", code, said)
+	if code, output := recover(); code != 1 || !strings.Contains(output, "NO_ROOM: not enough disk space for a snapshot") || !strings.Contains(output, "free disk space in that member's --data-path") {
+		t.Errorf("on a full disk, nsqctl exited with %d, want 1 and NO_ROOM:\n%s", code, output)
 	}
 	if a, err := harness.Request("GET", last.HTTP, "/lookup?topic=orders", ""); err != nil || a.Status != http.StatusOK {
-		t.Errorf("a lookup after that: %v, %v", a, err)
+		t.Errorf("a lookup after the rejected recovery returned %v, %v; want status 200", a, err)
 	}
 	free()
-	if code, said := recover(); code != 0 {
-		t.Errorf("with room: code %d\n%s", code, said)
+	if code, output := recover(); code != 0 {
+		t.Errorf("with free space, nsqctl exited with %d, want 0:\n%s", code, output)
 	}
 }
 
-// TestPowerCut cuts the power of all three machines under load: what had not been
-// synced is gone. Nothing acknowledged may be among it. The same nodes without sync
-// are the check on the check: they must be seen to lose acknowledged topics.
-func TestPowerCut(t *testing.T) {
+// TestPowerCutLosesNoAcknowledgedTopic cuts the power of all three hosts under load, which discards
+// unsynced data. As a control, the same members then run without fsync and must lose acknowledged
+// topics.
+func TestPowerCutLosesNoAcknowledgedTopic(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no disk")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	volumes := make(map[string]*harness.Volume)
@@ -182,11 +185,11 @@ func TestPowerCut(t *testing.T) {
 		}
 		c.WaitReady(c.Nodes...)
 		acknowledged = append(acknowledged, topics...)
-		harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
+		harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
 		t.Logf("power cut: none of %d acknowledged topics lost; ready again after %v", len(acknowledged), time.Since(begun).Round(time.Millisecond))
 	}
 
-	// From here on without sync.
+	// The control runs without fsync.
 	for _, n := range c.Nodes {
 		n.MustStop()
 		synced := n.Args
@@ -200,27 +203,27 @@ func TestPowerCut(t *testing.T) {
 			n.MustStart()
 		}
 		lost, noticed := 0, false
-		harness.Eventually(t, harness.ReadyTimeout, "it shows what was lost", func() error {
+		harness.Eventually(t, harness.ReadyTimeout, "the loss is measured or detected", func() error {
 			for _, n := range c.Nodes {
 				if err := n.Alive(); err != nil && strings.Contains(err.Error(), "this member has applied") {
 					noticed = true
 					return nil
 				}
 			}
-			missing, err := harness.LostAt(c.Nodes[0], topics)
+			missing, err := harness.MissingTopics(c.Nodes[0], topics)
 			lost = len(missing)
 			return err
 		})
-		t.Logf("power cut without sync: %d of %d acknowledged topics lost; a node has noticed: %v", lost, len(topics), noticed)
+		t.Logf("power cut without fsync: %d of %d acknowledged topics lost; detected by a member: %v", lost, len(topics), noticed)
 		if lost > 0 || noticed {
 			return
 		}
 	}
-	t.Error("nodes that do not sync lost nothing: the cut cuts nothing")
+	t.Error("the members lost nothing without fsync, so the simulated power cut has no effect")
 }
 
-// cutUnderLoad cuts the power of all nodes while topics are created, and gives it
-// back; the nodes are down afterwards. It returns the acknowledged topics.
+// cutUnderLoad cuts the power of all members while topics are created, and restores it. The members
+// are down afterwards. It returns the acknowledged topics.
 func cutUnderLoad(t *testing.T, c *harness.Cluster, volumes map[string]*harness.Volume, name string) []string {
 	t.Helper()
 	l := harness.StartLoad(t, name, c.Nodes)
@@ -245,10 +248,10 @@ func cutUnderLoad(t *testing.T, c *harness.Cluster, volumes map[string]*harness.
 	return topics
 }
 
-// TestAFullDiskIsFreedOfWhatWasRead fills the disk of an nsqd on which one topic has messages that
-// all have been finished: another one gets their room.
-func TestAFullDiskIsFreedOfWhatWasRead(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestNSQDReclaimsFinishedMessagesOnAFullDisk fills the disk of an nsqd after all messages of one
+// topic are finished. Another topic can then use their space.
+func TestNSQDReclaimsFinishedMessagesOnAFullDisk(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	v := harness.NewTmpfs(t, "16m")
 	d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--mem-queue-size=0"})
@@ -258,19 +261,19 @@ func TestAFullDiskIsFreedOfWhatWasRead(t *testing.T) {
 	for i := range messages {
 		d.Publish("read", fmt.Sprint(i)+strings.Repeat("x", 100<<10))
 	}
-	if got := harness.Consume(t, d.TCP, "read", "c", messages, harness.SeenTimeout); len(got) != messages {
-		t.Fatalf("%d of %d messages came", len(got), messages)
+	if got := harness.Consume(t, d.TCP, "read", "c", messages, harness.PropagationTimeout); len(got) != messages {
+		t.Fatalf("received %d messages, want %d", len(got), messages)
 	}
 	harness.AwaitDrained(t, d, "read", "c")
-	harness.Eventually(t, harness.SeenTimeout, "its positions say so, and are not written again", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "the queue's metadata records a depth of 0", func() error {
 		meta, err := os.ReadFile(filepath.Join(v.Dir, "read:c.diskqueue.meta.dat"))
 		if err == nil && !strings.HasPrefix(string(meta), "0\n") {
-			err = fmt.Errorf("they are %q", meta)
+			err = fmt.Errorf("the metadata is %q", meta)
 		}
 		return err
 	})
 	v.Fill()
-	harness.Eventually(t, harness.SeenTimeout, "another topic has room", func() error {
+	harness.Eventually(t, harness.PropagationTimeout, "a publish to another topic succeeds", func() error {
 		a, err := harness.Request("POST", d.HTTP, "/pub?topic=other", "message")
 		if err == nil && a.Status != http.StatusOK {
 			err = fmt.Errorf("status %d: %s", a.Status, a.Body)

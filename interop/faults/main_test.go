@@ -1,4 +1,4 @@
-// Package faults checks that nothing acknowledged is lost when processes are killed, links are cut,
+// Package faults checks that no acknowledged data is lost when processes are killed, links are cut,
 // disks fill up or lose power, and members are started with the wrong data.
 package faults
 

@@ -12,12 +12,12 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNodesReplacedOneByOne does to each node what an operator does whose disks are
-// exchanged: kill it, start it without its data, wait until nsqctl says that all is well,
-// and go on at once with the next.
-func TestNodesReplacedOneByOne(t *testing.T) {
+// TestReplacingEachMembersDiskLosesNoTopic follows the procedure for a disk replacement on each
+// member: kill it, start it without its data, wait until nsqctl reports a healthy cluster, and
+// continue immediately with the next.
+func TestReplacingEachMembersDiskLosesNoTopic(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupds are no cluster")
+		t.Skip("upstream nsqlookupds do not form a cluster")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t)
@@ -35,47 +35,47 @@ func TestNodesReplacedOneByOne(t *testing.T) {
 		harness.MustSend(t, "POST", n.HTTP, fmt.Sprintf("/topic/create?topic=round-%d", round), "")
 		acknowledged = append(acknowledged, fmt.Sprintf("round-%d", round))
 	}
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
 }
 
-// unlistedTimeout is how long an nsqd may take for listed that no nsqlookupd answers: as
-// long as the session grace, and some time for a busy machine.
+// unlistedTimeout limits the time until an nsqd whose nsqlookupd rejects it reports that it is not
+// listed. It is the session grace plus a margin for a busy machine.
 const unlistedTimeout = 75 * time.Second
 
-// TestNSQDOfARemovedNode removes the only node that an nsqd knows. The operator is told
-// before, and everybody is after: a consumer who asks that node must not hear that a topic
-// does not exist which has messages.
-func TestNSQDOfARemovedNode(t *testing.T) {
+// TestNSQDOfARemovedMemberIsReportedAsUnlisted removes the only member that an nsqd is configured
+// with. nsqctl warns about the nsqd before and after the removal. The removed member must reject
+// lookups, because it would otherwise report that existing topics are unknown.
+func TestNSQDOfARemovedMemberIsReportedAsUnlisted(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupds are no cluster")
+		t.Skip("upstream nsqlookupds do not form a cluster")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t)
-	gone := c.Without(c.Leader())[0]
-	rest := c.Without(gone)
-	d := harness.StartNSQDOf(t, "ours", gone.TCP)
+	removed := c.Without(c.Leader())[0]
+	rest := c.Without(removed)
+	d := harness.StartNSQDOf(t, "ours", removed.TCP)
 	d.CreateTopic("orders")
-	harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", d.HTTP))
 
-	code, _, said := harness.NSQCtl(t, harness.HTTPAddrs(rest), "cluster", "remove", gone.ID, "--yes")
-	if code != 0 || !strings.Contains(said, d.HTTP) {
-		t.Fatalf("nsqctl cluster remove exited with %d, want 0 and a warning about %s:\n%s", code, d.HTTP, said)
+	code, _, output := harness.NSQCtl(t, harness.HTTPAddrs(rest), "cluster", "remove", removed.ID, "--yes")
+	if code != 0 || !strings.Contains(output, d.HTTP) {
+		t.Fatalf("nsqctl cluster remove exited with %d, want 0 and a warning about %s:\n%s", code, d.HTTP, output)
 	}
-	isOut := func() error {
+	rejectsRequests := func() error {
 		for _, target := range []string{"/lookup?topic=orders", "/lookup?topic=new", "/topics", "/readyz"} {
-			a, err := harness.Request("GET", gone.HTTP, target, "")
+			a, err := harness.Request("GET", removed.HTTP, target, "")
 			if err == nil && a.Status != http.StatusServiceUnavailable {
-				err = fmt.Errorf("%s answers %d to %s: %s", gone.ID, a.Status, target, a.Body)
+				err = fmt.Errorf("%s returned status %d for %s, want 503: %s", removed.ID, a.Status, target, a.Body)
 			}
 			if err != nil {
 				return err
 			}
 		}
-		return gone.Logs("is no longer a member of its cluster", 0)()
+		return removed.Logs("is no longer a member of its cluster", 0)()
 	}
-	harness.Eventually(t, harness.SeenTimeout, "the removed node knows it", isOut)
+	harness.Eventually(t, harness.PropagationTimeout, "the removed member rejects requests", rejectsRequests)
 	if err := harness.Listed(harness.HTTPAddrs(rest), "orders", d.HTTP)(); err != nil {
-		t.Errorf("before the grace is over: %v", err)
+		t.Errorf("during the grace period: %v", err)
 	}
 	harness.MustSend(t, "POST", rest[0].HTTP, "/topic/create?topic=new", "")
 	notReady := func() error {
@@ -85,38 +85,38 @@ func TestNSQDOfARemovedNode(t *testing.T) {
 		}
 		return err
 	}
-	harness.Eventually(t, unlistedTimeout, "an nsqd that nobody finds is not ready", notReady)
-	named := func(command string) bool {
-		_, said, _ := harness.NSQCtl(t, harness.HTTPAddrs(rest), command)
-		return strings.Contains(said, "nsqd "+d.HTTP) && strings.Contains(said, "onsumers cannot discover it")
+	harness.Eventually(t, unlistedTimeout, "the unlisted nsqd is not ready", notReady)
+	reportsUnlisted := func(command string) bool {
+		_, output, _ := harness.NSQCtl(t, harness.HTTPAddrs(rest), command)
+		return strings.Contains(output, "nsqd "+d.HTTP) && strings.Contains(output, "onsumers cannot discover it")
 	}
 	for _, command := range []string{"status", "doctor"} {
-		harness.Eventually(t, harness.SeenTimeout, "nsqctl "+command+" names it", func() error {
-			if !named(command) {
-				return errors.New("it does not")
+		harness.Eventually(t, harness.PropagationTimeout, "nsqctl "+command+" reports the unlisted nsqd", func() error {
+			if !reportsUnlisted(command) {
+				return errors.New("the output does not mention it")
 			}
 			return nil
 		})
 	}
 
-	gone.MustStop()
-	gone.MustStart()
-	harness.Eventually(t, harness.StartTimeout, "the removed node knows it after a restart", isOut)
+	removed.MustStop()
+	removed.MustStart()
+	harness.Eventually(t, harness.StartTimeout, "the removed member rejects requests after a restart", rejectsRequests)
 	if err := notReady(); err != nil {
 		t.Error(err)
 	}
 	d.UseLookupds(harness.TCPAddrs(rest)...)
-	harness.Eventually(t, harness.SeenTimeout, "it is found again", harness.Listed(harness.HTTPAddrs(rest), "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed again", harness.Listed(harness.HTTPAddrs(rest), "orders", d.HTTP))
 	awaitStatus(t, d.HTTP, "/readyz", http.StatusOK)
-	if named("status") {
-		t.Error("nsqctl status says still that nobody finds it")
+	if reportsUnlisted("status") {
+		t.Error("nsqctl status still reports that consumers cannot discover the nsqd")
 	}
 }
 
-// awaitStatus waits until a daemon answers a GET with status.
+// awaitStatus waits until the daemon at addr responds to a GET of target with the given status.
 func awaitStatus(t testing.TB, addr, target string, status int) {
 	t.Helper()
-	harness.Eventually(t, harness.SeenTimeout, fmt.Sprintf("%d to %s", status, target), func() error {
+	harness.Eventually(t, harness.PropagationTimeout, fmt.Sprintf("status %d for %s", status, target), func() error {
 		a, err := harness.Request("GET", addr, target, "")
 		if err == nil && a.Status != status {
 			err = fmt.Errorf("status %d: %s", a.Status, a.Body)

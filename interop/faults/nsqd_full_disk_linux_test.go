@@ -10,7 +10,7 @@ import (
 )
 
 func TestNSQDDeliversOnADiskThatAnotherProgramFills(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	for _, which := range []string{"stock", "ours"} {
 		t.Run(which, func(t *testing.T) {
@@ -24,7 +24,7 @@ func TestNSQDDeliversOnADiskThatAnotherProgramFills(t *testing.T) {
 				}
 			}
 			consume := func(topic string) {
-				if got := harness.Consume(t, d.TCP, topic, "c", messages, harness.SeenTimeout); len(got) != messages {
+				if got := harness.Consume(t, d.TCP, topic, "c", messages, harness.PropagationTimeout); len(got) != messages {
 					t.Fatalf("topic %s delivered %d messages, want %d", topic, len(got), messages)
 				}
 			}
@@ -36,7 +36,7 @@ func TestNSQDDeliversOnADiskThatAnotherProgramFills(t *testing.T) {
 				t.Errorf("/ping returned %+v, %v, want status 200", a, err)
 			}
 			if which == "stock" {
-				return // its shutdown loses the messages
+				return // upstream loses the messages at shutdown
 			}
 			publish("unconsumed")
 			d.MustStop()

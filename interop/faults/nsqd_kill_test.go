@@ -15,16 +15,15 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// kills is how often TestNSQDKilled kills nsqd.
-var kills = flag.Int("nsqd-kills", 3, "how often nsqd is killed under load")
+// kills is the number of times that TestKilledNSQDLosesNoAcknowledgedMessage kills nsqd.
+var kills = flag.Int("nsqd-kills", 3, "number of times that nsqd is killed under load")
 
-// TestNSQDKilled kills an nsqd that keeps all messages on disk, again and again, while
-// eight producers publish and one channel is read. No channel may lose a message whose
-// publisher had its OK.
-func TestNSQDKilled(t *testing.T) {
+// TestKilledNSQDLosesNoAcknowledgedMessage repeatedly kills an nsqd that keeps all messages on
+// disk, while eight producers publish and one channel is consumed.
+func TestKilledNSQDLosesNoAcknowledgedMessage(t *testing.T) {
 	t.Parallel()
 	if harness.NSQDUnderTest() == "stock" {
-		t.Skip("stock loses what it has in memory")
+		t.Skip("upstream nsqd loses the messages in memory")
 	}
 	for _, flags := range [][]string{{"--mem-queue-size=0"}, {"--sync-every=1"}, {"--sync-every=1", "--mem-queue-size=0", "--max-bytes-per-file=100000"}} {
 		t.Run(fmt.Sprint(flags), func(t *testing.T) {
@@ -48,7 +47,7 @@ func TestNSQDKilled(t *testing.T) {
 				s.MustStart()
 				harness.AwaitPing(t, s.Process, s.HTTP)
 			}
-			t.Logf("%d messages acknowledged, %d of them read along the way", len(published.Bodies), len(read.Bodies))
+			t.Logf("%d messages acknowledged, of which %d were consumed before the last restart", len(published.Bodies), len(read.Bodies))
 			if len(published.Bodies) == 0 {
 				t.Fatal("nothing was published")
 			}
@@ -80,24 +79,26 @@ func TestNSQDKilled(t *testing.T) {
 	}
 }
 
-// awaitNamed waits until nsqd.dat names the channel, which follows its creation.
+// awaitNamed waits until nsqd.dat lists the channel. nsqd writes that file after it responds to the
+// creation.
 func awaitNamed(t *testing.T, s *harness.Subject, channel string) {
 	t.Helper()
-	harness.Eventually(t, 10*time.Second, "nsqd.dat names "+channel, func() error {
+	harness.Eventually(t, 10*time.Second, "nsqd.dat lists "+channel, func() error {
 		b, err := os.ReadFile(filepath.Join(s.Data, "nsqd.dat"))
 		if err == nil && !strings.Contains(string(b), fmt.Sprintf(`"name":%q`, channel)) {
-			err = fmt.Errorf("it is %s", b)
+			err = fmt.Errorf("the file contains %s", b)
 		}
 		return err
 	})
 }
 
-// TestNSQDDrainKilled kills nsqd while it drains, as supervisors do that do not wait for
-// slow consumers. Nothing is lost that was not finished, in memory or not.
-func TestNSQDDrainKilled(t *testing.T) {
+// TestNSQDKilledDuringADrainLosesNoMessage kills a draining nsqd, as a supervisor does that does
+// not wait for slow consumers. All unfinished messages must survive, including those that were in
+// memory.
+func TestNSQDKilledDuringADrainLosesNoMessage(t *testing.T) {
 	t.Parallel()
 	if harness.NSQDUnderTest() == "stock" {
-		t.Skip("stock does not drain")
+		t.Skip("upstream nsqd cannot drain")
 	}
 	const n, ready, finished = 100, 5, 20
 	s := harness.StartNSQDSubject(t, "ours", "--sigterm-mode=drain")
@@ -160,12 +161,11 @@ func TestNSQDDrainKilled(t *testing.T) {
 	harness.NoBadFiles(t, s.Data)
 }
 
-// publishUntilKilled publishes different bodies, alone or in batches, until the
-// connection breaks.
+// publishUntilKilled publishes distinct bodies, singly or in batches, until the connection fails.
 func publishUntilKilled(addr, name string, batches bool, published *harness.Acked) {
 	c, err := harness.DialV2(addr)
 	if err != nil {
-		return // killed before it began
+		return // nsqd was killed before the connection
 	}
 	defer c.Close()
 	for i := 0; ; i++ {
@@ -204,7 +204,7 @@ func readUntilKilled(addr, channel string, read *harness.Acked) {
 		}
 		if _, _, id, body, err := f.Message(); f.Kind == harness.FrameMessage && err == nil {
 			read.Add(body)
-			fmt.Fprint(c, "FIN "+id+"\n") // an error shows at the next read
+			fmt.Fprint(c, "FIN "+id+"\n") // an error also fails the next read
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-func TestKnownChannelsAfterALookupdStall(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+func TestNewTopicGetsRegisteredChannelsAfterALookupdStall(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	for which, bin := range map[string]string{"stock": harness.StockBin("nsqlookupd"), "ours": harness.OurBin("nsqlookupd")} {
+	for which, bin := range map[string]string{"stock": harness.UpstreamBin("nsqlookupd"), "ours": harness.NSQRaftBin("nsqlookupd")} {
 		t.Run(which, func(t *testing.T) {
 			t.Parallel()
 			tcp, http := harness.FreeAddr(t), harness.FreeAddr(t)
@@ -36,8 +36,8 @@ func TestKnownChannelsAfterALookupdStall(t *testing.T) {
 	}
 }
 
-func TestKnownChannelsWithoutAQuorum(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+func TestNewTopicGetsRegisteredChannelsWithoutAQuorum(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
 	harness.MustSend(t, "POST", c.Nodes[0].HTTP, "/channel/create?topic=orders&channel=b", "")
@@ -63,12 +63,12 @@ func TestKnownChannelsWithoutAQuorum(t *testing.T) {
 	other.CreateChannel("orders", "z")
 	d.AwaitOrders(0, "z")
 	if d.Channel("orders", "pending", "", func(harness.ChannelState) bool { return true })() == nil {
-		t.Error("the deleted channel came back")
+		t.Error("the deleted channel was created again")
 	}
 }
 
-func TestKnownChannelsWithTLSAndRoles(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+func TestNewTopicGetsRegisteredChannelsWithTLSAndRoles(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	cert, key := harness.Certificate(t)
 	users := filepath.Join(t.TempDir(), "users.toml")
@@ -77,13 +77,13 @@ func TestKnownChannelsWithTLSAndRoles(t *testing.T) {
 	}
 	tcp := harness.FreeAddr(t)
 	// Nothing listens at the announced address, so the nsqds must use the dialled one.
-	harness.NewProcess(t, "nsqlookupd", harness.OurBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+harness.FreeAddr(t), "--broadcast-address=127.0.0.77",
+	harness.NewProcess(t, "nsqlookupd", harness.NSQRaftBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+harness.FreeAddr(t), "--broadcast-address=127.0.0.77",
 		"--tls-cert="+cert, "--tls-key="+key, "--tls-required", "--auth-file="+users).MustStart()
 	flags := []string{"--lookupd-tls", "--tls-root-ca-file=" + cert, "--lookupd-token=queue-token"}
 	first, second := harness.StartNSQDWith(t, "ours", flags, tcp), harness.StartNSQDWith(t, "ours", flags, tcp)
 	first.Publish("orders", "message")
-	// On a starved machine, the response to the publish can precede the answer to the topic's first query.
-	// A later answer on the same subscription shows that it has arrived.
+	// On a starved machine, the response to the publish can precede the response to the topic's
+	// first query. A later response on the same subscription shows that the first has arrived.
 	second.CreateTopic("marker")
 	second.CreateChannel("marker", "m")
 	first.CreateTopic("marker")
@@ -92,11 +92,11 @@ func TestKnownChannelsWithTLSAndRoles(t *testing.T) {
 	second.CreateChannel("orders", "a")
 	first.AwaitOrders(1, "a")
 	second.CreateChannel("orders", "b")
-	first.AwaitOrders(1, "a", "b") // both are copies, so the topic has kept the message
+	first.AwaitOrders(1, "a", "b") // both channels are copied, so the topic has kept the message
 }
 
-func TestFollowingIgnoresAMemberThatWasLeftBehind(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+func TestLookupdFollowIgnoresAMemberOfTheClusterBeforeRecovery(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
 	old, survivor := c.Nodes[0], c.Nodes[2]
@@ -116,7 +116,7 @@ func TestFollowingIgnoresAMemberThatWasLeftBehind(t *testing.T) {
 
 	old.MustStart()
 	c.Nodes[1].MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "the old member answers", d.Logs(old.TCP+"): peer info", 0))
+	harness.Eventually(t, harness.ReadyTimeout, "the old member responds", d.Logs(old.TCP+"): peer info", 0))
 	d.Restart() // it asks for the members one second after its start
 	time.Sleep(3 * time.Second)
 	if got := harness.MustSend(t, "GET", d.HTTP, "/config/nsqlookupd_tcp_addresses", ""); !strings.Contains(got, joined.TCP) {

@@ -27,10 +27,10 @@ var (
 	soakSeed     = flag.Uint64("soak-seed", 0, "seed that selects the faults of TestSoak (default: a random one)")
 )
 
-// A soak is a shop with consumer churn and faults. Its first nsqd and its first member are never
+// A soak is a policyWorkload with consumer churn and faults. Its first nsqd and its first member are never
 // restarted, so that their leaks accumulate.
 type soak struct {
-	*shop
+	*policyWorkload
 	rng     *rand.Rand
 	samples []map[series]float64
 	churns  int
@@ -43,9 +43,9 @@ type soakFault struct {
 }
 
 var soakFaults = []soakFault{
-	{"host loss", func(s *soak) { b := s.mortal(); s.loseHost(b); s.replaceHost(b) }},
-	{"nsqd crash", func(s *soak) { b := s.mortal(); s.end(b, b.Kill); s.pause(3 * time.Second); b.start() }},
-	{"nsqd restart", func(s *soak) { b := s.mortal(); s.end(b, b.MustStop); b.start() }},
+	{"host loss", func(s *soak) { b := s.restartable(); s.loseHost(b); s.replaceHost(b) }},
+	{"nsqd crash", func(s *soak) { b := s.restartable(); s.end(b, b.Kill); s.pause(3 * time.Second); b.start() }},
+	{"nsqd restart", func(s *soak) { b := s.restartable(); s.end(b, b.MustStop); b.start() }},
 	{"nsqd freeze", func(s *soak) {
 		b := s.running()[s.rng.IntN(3)]
 		b.MustSignal(syscall.SIGSTOP)
@@ -76,7 +76,7 @@ func TestSoak(t *testing.T) {
 	}
 	seed := cmp.Or(*soakSeed, rand.Uint64())
 	t.Logf("-soak=%v -soak-seed=%d", *soakDuration, seed)
-	s := &soak{shop: newShop(t), rng: rand.New(rand.NewPCG(seed, 0))}
+	s := &soak{policyWorkload: newPolicyWorkload(t), rng: rand.New(rand.NewPCG(seed, 0))}
 	s.awaitMore("rejected jobs", jobRejected, 1)
 
 	rounds := max(len(soakFaults), int(*soakDuration/time.Minute))
@@ -101,8 +101,8 @@ func TestSoak(t *testing.T) {
 	s.balance()
 }
 
-// mortal returns a running nsqd other than the first.
-func (s *soak) mortal() *broker { return s.running()[1+s.rng.IntN(2)] }
+// restartable returns a running nsqd other than the first.
+func (s *soak) restartable() *broker { return s.running()[1+s.rng.IntN(2)] }
 
 func (s *soak) pause(longest time.Duration) { time.Sleep(time.Duration(s.rng.Int64N(int64(longest)))) }
 
@@ -144,7 +144,7 @@ func (s *soak) churn() {
 	s.startConsumer(queue)
 }
 
-// A resource is something that must level off. The level in the last third of the run may exceed that
+// A resource is a measure that must stop growing. Its level in the last third of the run may exceed that
 // in the middle third by the factor growth plus slack. The first third is the warm-up.
 type resource struct {
 	name          string

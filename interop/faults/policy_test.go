@@ -98,12 +98,12 @@ func TestPolicyChangesReachEveryNSQD(t *testing.T) {
 		})
 		b.start()
 	}
-	// SeenTimeout is shorter than the interval at which nsqd polls older members.
+	// PropagationTimeout is shorter than the interval at which nsqd polls older members.
 	wantEverywhere := func(want ...harness.Policy) {
 		t.Helper()
 		begun := time.Now()
 		for _, b := range s.running() {
-			harness.Eventually(t, harness.SeenTimeout, b.Name+" has the change", harness.HasPolicies([]string{b.HTTP}, want...))
+			harness.Eventually(t, harness.PropagationTimeout, b.Name+" has the change", harness.HasPolicies([]string{b.HTTP}, want...))
 		}
 		t.Logf("all nsqds have the change after %v", time.Since(begun).Round(time.Millisecond))
 	}
@@ -132,7 +132,7 @@ func TestPolicyChangesReachEveryNSQD(t *testing.T) {
 	}
 }
 
-func TestPolicyHoldsAfterKillWithoutLookupd(t *testing.T) {
+func TestPolicyIsEnforcedAfterKillWithoutLookupd(t *testing.T) {
 	s, b := newPolicySite(t, "jobs --max-depth=10", "logs --max-depth=10 --overflow=drop-oldest", "news --max-age=1s",
 		"orders --max-attempts=2 --dead-letter-topic=orders.dead")
 	b.CreateQueues("jobs/work", "logs/store", "news/read", "orders/billing", "orders.dead/archive")
@@ -142,7 +142,7 @@ func TestPolicyHoldsAfterKillWithoutLookupd(t *testing.T) {
 	b.Kill()
 	b.start()
 
-	s.wantQueueFull(b, "jobs") // the first request: there is no moment without policies
+	s.wantQueueFull(b, "jobs") // the policies apply from the first request
 	logs, orders := s.fill(b, "logs", 0, 30), s.fill(b, "orders", 0, 5)
 	s.fill(b, "news", 0, 5)
 	defer s.failAll(b, "orders/billing")()
@@ -153,7 +153,7 @@ func TestPolicyHoldsAfterKillWithoutLookupd(t *testing.T) {
 	s.wantDelivered(b, "orders.dead/archive", orders)
 }
 
-func TestPolicyKillDuringDeadLettering(t *testing.T) {
+func TestPolicyKillDuringDeadLetteringLosesNoMessage(t *testing.T) {
 	s, b := newPolicySite(t, "orders --max-attempts=2 --dead-letter-topic=orders.dead")
 	b.CreateQueues("orders/billing", "orders.dead/archive")
 	var bodies []string
@@ -170,7 +170,7 @@ func TestPolicyKillDuringDeadLettering(t *testing.T) {
 }
 
 // A redrive is interrupted by the death of nsqctl, then twice by the death of nsqd, and then repeated.
-func TestPolicyKillDuringRedrive(t *testing.T) {
+func TestPolicyKillDuringRedriveLosesNoMessage(t *testing.T) {
 	s, b := newPolicySite(t)
 	b.CreateQueues("orders/billing", "orders/audit", "orders.dead")
 	const command = "redrive orders.dead --to=orders --channel=billing --yes"
@@ -180,7 +180,7 @@ func TestPolicyKillDuringRedrive(t *testing.T) {
 		s.await("the topic is registered", harness.Listed(harness.HTTPAddrs(s.registry.Nodes), "orders.dead", b.HTTP))
 		before, err := b.Queue("orders/billing")
 		s.must(err)
-		nsqctl := harness.NewProcess(t, "nsqctl", harness.OurBin("nsqctl"), strings.Fields(command+" --lookupd-http-address="+s.registry.Nodes[0].HTTP)...)
+		nsqctl := harness.NewProcess(t, "nsqctl", harness.NSQRaftBin("nsqctl"), strings.Fields(command+" --lookupd-http-address="+s.registry.Nodes[0].HTTP)...)
 		nsqctl.MustStart()
 		moved := b.AwaitQueue("orders/billing", "receives messages", func(q harness.Queue) bool { return q.Depth > before.Depth })
 		if round > 0 {
@@ -280,7 +280,7 @@ func TestPolicyFreesDiskSpace(t *testing.T) {
 }
 
 // The cluster is lost and rebuilt from a backup.
-func TestPolicyBackupAndRestore(t *testing.T) {
+func TestPolicyIsRestoredFromABackup(t *testing.T) {
 	s, b := newPolicySite(t, "jobs --max-depth=1", "orders --channel=billing --max-attempts=5 --dead-letter-topic=orders.dead --max-age=24h")
 	want := []harness.Policy{
 		{Topic: "jobs", MaxDepth: 1, Overflow: "reject"},

@@ -144,7 +144,7 @@ func (s *site) connect(address string, serve func(context.Context, *harness.V2Cl
 
 // publishSteadily publishes about 300 messages per second to address. Some are deferred.
 func (s *site) publishSteadily(address string) (stop func()) {
-	dpub := func(bodies []string) string { return harness.Measured("DPUB t 700", bodies[0]) }
+	dpub := func(bodies []string) string { return harness.WithBody("DPUB t 700", bodies[0]) }
 	return s.connect(address, func(_ context.Context, c *harness.V2Client) {
 		for s.send(c, 9, mpub) == nil && s.send(c, 1, dpub) == nil {
 			time.Sleep(30 * time.Millisecond)

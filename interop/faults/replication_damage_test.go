@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// The replica returns what its primary has lost, also if the primary has moved on to another replica.
+// The replica restores the messages that its primary has lost, even if the primary has moved to
+// another replica.
 func TestReplicationRepairsPrimary(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(s *site, a *broker){
@@ -57,7 +58,7 @@ func TestReplicationRepairsDamageThatAConsumerFinds(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// A primary without its data directory has nothing to send. That does not empty the copy.
+// A primary without its data directory has nothing to send. That must not empty the replica's copy.
 func TestReplicationOutlivesPrimaryDataPath(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*broker){"crash": (*broker).Kill, "stop": func(a *broker) { a.Stop() }} {

@@ -12,7 +12,8 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// Addresses identify nobody: nsqds that exchange them keep their copies and stay in sync.
+// Replication does not identify nsqds by address. nsqds that exchange addresses keep their copies
+// and stay in sync.
 func TestReplicationSurvivesAddressChanges(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(s *site, a, b, c *broker){
@@ -20,15 +21,15 @@ func TestReplicationSurvivesAddressChanges(t *testing.T) {
 		"three rotate": func(_ *site, a, b, c *broker) { rotateAddresses(a, b, c) },
 		"all move":     func(_ *site, a, b, c *broker) { a.move(); b.move(); c.move() },
 		"an unreplicated nsqd inherits an address": func(s *site, a, _, _ *broker) {
-			heir := s.prepare("--copies=1", "--copies-required=1")
-			rotateAddresses(a, heir)
-			heir.start()
+			successor := s.prepare("--copies=1", "--copies-required=1")
+			rotateAddresses(a, successor)
+			successor.start()
 		},
 		"an upstream nsqd inherits an address": func(s *site, a, _, _ *broker) {
-			heir := harness.NewProcess(s.t, "upstream", harness.StockBin("nsqd"), "--tcp-address="+a.TCP, "--http-address="+a.HTTP,
+			successor := harness.NewProcess(s.t, "upstream", harness.UpstreamBin("nsqd"), "--tcp-address="+a.TCP, "--http-address="+a.HTTP,
 				"--broadcast-address=127.0.0.1", "--data-path="+s.t.TempDir(), "--lookupd-tcp-address="+s.registry.Nodes[0].TCP)
-			heir.MustStart()
-			harness.AwaitPing(s.t, heir, a.HTTP)
+			successor.MustStart()
+			harness.AwaitPing(s.t, successor, a.HTTP)
 			a.move()
 		},
 	} {
@@ -50,23 +51,24 @@ func TestReplicationSurvivesAddressChanges(t *testing.T) {
 	}
 }
 
-// A replica that has moved since its primary was lost still fails over, whoever has its old address.
+// A replica that has changed its address since its primary was lost still fails over, even if
+// another nsqd has its old address.
 func TestReplicationFailoverAtAnotherAddress(t *testing.T) {
 	s := newSite(t, "--takeover-after=3s")
 	a, b := s.pair("--copies=1")
 	s.publish(a, 500)
 	b.MustStop()
 	a.lose()
-	heir := s.prepare("--copies=1")
-	rotateAddresses(b, heir)
-	startAll(b, heir)
+	successor := s.prepare("--copies=1")
+	rotateAddresses(b, successor)
+	startAll(b, successor)
 	b.MustStop()
 	b.move()
 	b.start()
 	s.wantExactlyOnce()
 }
 
-// A primary that has stopped gracefully is awaited, until an nsqd with a new disk has its address.
+// A graceful stop causes no failover until an nsqd with a new disk takes the primary's address.
 func TestReplicationFailoverOfAReplacedDisk(t *testing.T) {
 	s := newSite(t, "--takeover-after=100ms")
 	a, b := s.pair("--copies=1")
@@ -138,7 +140,7 @@ func TestReplicationManualFailoverWithoutQuorum(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// nsqctl has the newest copy delivered, not the one whose holder has started last.
+// nsqctl selects the newest copy for the failover, not the copy on the nsqd that started last.
 func TestReplicationManualFailoverUsesTheNewestCopy(t *testing.T) {
 	s := newSite(t, "--takeover-after=0")
 	a, b, c := s.trio()
@@ -247,7 +249,7 @@ func TestReplicationRestartsDoNotGrowTheBacklog(t *testing.T) {
 	}
 }
 
-// A stale copy brings back no message that was finished while its holder was down.
+// A stale copy does not restore messages that were finished while its replica was down.
 func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 	t.Parallel()
 	for _, moves := range []bool{false, true} {
@@ -260,7 +262,7 @@ func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 			s.publish(a, 100)
 			if moves {
 				next := s.prepare("--copies=1")
-				rotateAddresses(b, next) // the stale copy must not pass for the one at its old address
+				rotateAddresses(b, next) // the stale copy must not be mistaken for the one at its old address
 				next.start()
 				s.awaitReplica(a, next)
 			}
@@ -275,8 +277,8 @@ func TestReplicationStaleCopyAddsNothing(t *testing.T) {
 	}
 }
 
-// The primary has lost its unsynced writes, and starts long before its replica, at whose address
-// there is another nsqd by then.
+// The primary has lost its unsynced writes and starts long before its replica. By then, another
+// nsqd has the replica's address.
 func TestReplicationReplicaReturnsLast(t *testing.T) {
 	s := newSite(t, noFailover)
 	a, b := s.pair("--copies=1")
@@ -286,22 +288,22 @@ func TestReplicationReplicaReturnsLast(t *testing.T) {
 	a.Kill()
 	b.Kill()
 	a.data = synced
-	heir := s.prepare("--copies=1")
-	rotateAddresses(b, heir)
-	startAll(a, heir)
-	s.awaitReplica(a, heir)
+	successor := s.prepare("--copies=1")
+	rotateAddresses(b, successor)
+	startAll(a, successor)
+	s.awaitReplica(a, successor)
 	b.start()
 	s.wantExactlyOnce()
 }
 
-func TestReplicationHandOver(t *testing.T) {
+func TestReplicationHandOverLosesNoMessage(t *testing.T) {
 	t.Parallel()
 	for name, leave := range map[string]func(s *site, a, b *broker){
 		"both at once": func(s *site, a, b *broker) {
 			var requests sync.WaitGroup
 			for _, d := range []*broker{a, b} {
 				s.publishSteadily(d.TCP)
-				requests.Go(func() { harness.Request("PUT", d.HTTP, "/config/drain", "hand-over") }) // the exit status tells the result
+				requests.Go(func() { harness.Request("PUT", d.HTTP, "/config/drain", "hand-over") }) // the exit status shows the result
 			}
 			requests.Wait()
 		},
@@ -324,7 +326,7 @@ func TestReplicationHandOver(t *testing.T) {
 			b.MustSignal(syscall.SIGTERM)
 			a.handOver()
 		},
-		"the replica leaves before it misses a lost primary": func(s *site, a, b *broker) {
+		"the replica leaves before it detects a lost primary": func(s *site, a, b *broker) {
 			a.MustSignal(syscall.SIGSTOP) // its connections stay open
 			b.handOver()
 			b.WantExit(0)
@@ -354,7 +356,7 @@ func TestReplicationHandOver(t *testing.T) {
 	}
 }
 
-// The replica misses 900 of 1,000 messages. The registry must not call the failover complete.
+// The replica misses 900 of 1,000 messages. The registry must not report the failover as complete.
 func TestReplicationStatusOfAnIncompleteFailover(t *testing.T) {
 	s := newSite(t)
 	a, b := s.pair("--copies=1")
@@ -380,7 +382,7 @@ func (s *site) wantUnhealthy() {
 	}
 }
 
-// Once a failover is replicated, the loss of the nsqd that took over is an ordinary one.
+// Once a failover is replicated, the loss of the former replica is an ordinary failover.
 func TestReplicationStatusOfSuccessiveFailovers(t *testing.T) {
 	s := newSite(t, "--copies-required=2")
 	a, b, _ := s.trio()
@@ -395,7 +397,7 @@ func TestReplicationStatusOfSuccessiveFailovers(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// A rebuilt registry does not know the copy of a lost primary. The holder reports that.
+// A rebuilt registry has no record of a lost primary's copy. The replica reports that as a problem.
 func TestReplicationStatusOfAStrandedCopy(t *testing.T) {
 	s := newSite(t)
 	a, b := s.pair("--copies=1")
@@ -418,12 +420,12 @@ func TestRestartAtAnotherAddressEndsAnAbsence(t *testing.T) {
 	a := s.add()
 	a.createQueues()
 	s.publish(a, 5)
-	s.await("it registers", harness.Listed(harness.HTTPAddrs(s.registry.Nodes), "t", a.HTTP))
+	s.await("the nsqd is registered", harness.Listed(harness.HTTPAddrs(s.registry.Nodes), "t", a.HTTP))
 	a.MustStop()
-	s.awaitCluster("it is absent", func(c clusterStatus) bool { return len(c.Absent) == 1 })
+	s.awaitCluster("the nsqd is absent", func(c clusterStatus) bool { return len(c.Absent) == 1 })
 	a.move()
 	a.start()
-	s.awaitCluster("it is not absent", func(c clusterStatus) bool { return len(c.Absent) == 0 })
+	s.awaitCluster("the nsqd is no longer absent", func(c clusterStatus) bool { return len(c.Absent) == 0 })
 	s.wantExactlyOnce()
 }
 

@@ -75,7 +75,8 @@ func TestReplicationResyncOvertakenByConsumers(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// An interrupted resync resumes. Its parts neither pile up nor are delivered twice.
+// An interrupted resync resumes. The partial transfers do not accumulate on disk or cause
+// duplicates.
 func TestReplicationResyncResumes(t *testing.T) {
 	t.Parallel()
 	for name, interrupt := range map[string]func(a, b *broker, link *relay){
@@ -105,7 +106,7 @@ func TestReplicationResyncResumes(t *testing.T) {
 	}
 }
 
-// takeOver loses the primary and has holder deliver its messages at once.
+// takeOver destroys the primary and starts a manual failover on holder.
 func (s *site) takeOver(primary, holder *broker) {
 	s.t.Helper()
 	primary.lose()

@@ -34,7 +34,7 @@ func (s *site) respond(b *broker, secret, command string) string {
 	defer c.Close()
 	commands := []string{command}
 	if secret != "" {
-		commands = []string{harness.Measured("AUTH", secret), command}
+		commands = []string{harness.WithBody("AUTH", secret), command}
 	}
 	var f harness.Frame
 	for _, command := range commands {
@@ -59,7 +59,7 @@ func TestReplicationAuthorizesBeforeBuffering(t *testing.T) {
 		{"reader", "TAKE A\n", "E_UNAUTHORIZED"},
 		{"reader", "TAKEN A\n", "E_UNAUTHORIZED"},
 		{"reader", "LOAD\n", "E_UNAUTHORIZED"},
-		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"}, // too large for a greeting
+		{"writer", harness.WithSize("REPLICATE", 1<<20, ""), "E_BAD_BODY"}, // too large for a handshake
 		{"writer", harness.WithSize("KEEP A", large+1, ""), "E_BAD_BODY"},  // more than version 0.4.0 sends
 		{"writer", "LOAD\n", "0"},
 	} {
@@ -69,8 +69,9 @@ func TestReplicationAuthorizesBeforeBuffering(t *testing.T) {
 	}
 }
 
-// An empty nsqd with the ID of a primary that is down cannot erase that primary's copy.
-func TestReplicationKeepsTheCopyFromAnEmptyNamesake(t *testing.T) {
+// TestReplicationKeepsTheCopyFromAnEmptyNSQDWithTheSameID checks that an empty nsqd with the ID of
+// a stopped primary cannot erase that primary's copy.
+func TestReplicationKeepsTheCopyFromAnEmptyNSQDWithTheSameID(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		secret string
@@ -87,19 +88,19 @@ func TestReplicationKeepsTheCopyFromAnEmptyNamesake(t *testing.T) {
 			a, b := s.pair("--copies=1", auth, trustFlag)
 			s.publish(a, 100)
 			a.Kill()
-			namesake := s.prepare("--copies-auth-secret=" + c.secret)
+			sameID := s.prepare("--copies-auth-secret=" + c.secret)
 			for _, file := range c.files {
 				content, err := os.ReadFile(filepath.Join(a.data, file))
 				s.must(err)
-				s.must(os.WriteFile(filepath.Join(namesake.data, file), content, 0o600))
+				s.must(os.WriteFile(filepath.Join(sameID.data, file), content, 0o600))
 			}
-			namesake.start()
-			s.awaitCopies(namesake, "it has contacted the replica", func(now copiesStatus) bool {
+			sameID.start()
+			s.awaitCopies(sameID, "the nsqd has contacted the replica", func(now copiesStatus) bool {
 				return now.Own.Complete || c.secret != "writer" && strings.Contains(now.Own.Problem, "E_UNAUTHORIZED")
 			})
 			if c.secret != "writer" {
 				s.awaitHeld(b, a, 200)
-				namesake.Kill()
+				sameID.Kill()
 				s.takeOver(a, b)
 			}
 			s.awaitBacklog(200)
@@ -123,7 +124,7 @@ func issue(t *testing.T, dir, name string) []string {
 
 func mustNSQCtl(t *testing.T, args ...string) {
 	t.Helper()
-	if out, code := harness.RunToEnd(t, harness.OurBin("nsqctl"), args...); code != 0 {
+	if out, code := harness.RunToExit(t, harness.NSQRaftBin("nsqctl"), args...); code != 0 {
 		t.Fatalf("nsqctl %s exits with %d:\n%s", strings.Join(args, " "), code, out)
 	}
 }

@@ -37,9 +37,9 @@ type broker struct {
 }
 
 // newSite starts a registry with one member. Its nsqds replicate and fail over after a second,
-// unless flags say otherwise.
+// unless flags override that.
 func newSite(t *testing.T, flags ...string) *site {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	s := newSiteWith(t, &harness.Cluster{T: t, Nodes: []*harness.Node{harness.NewSingleNode(t, t.TempDir())}}, flags)
 	s.startRegistry()
@@ -48,7 +48,7 @@ func newSite(t *testing.T, flags ...string) *site {
 
 // newQuorumSite is newSite with three members.
 func newQuorumSite(t *testing.T, flags ...string) *site {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	return newSiteWith(t, harness.StartCluster(t), flags)
 }
@@ -82,7 +82,7 @@ func (s *site) add(flags ...string) *broker {
 func (s *site) prepare(flags ...string) *broker {
 	b := &broker{NSQD: &harness.NSQD{TCP: harness.FreeAddr(s.t), HTTP: harness.FreeAddr(s.t)}, data: s.t.TempDir()}
 	args := append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(s.registry.Nodes)), "--broadcast-address=127.0.0.1")
-	b.Process = harness.NewProcess(s.t, fmt.Sprintf("nsqd-%d", len(s.brokers)), harness.OurBin("nsqd"), args...)
+	b.Process = harness.NewProcess(s.t, fmt.Sprintf("nsqd-%d", len(s.brokers)), harness.NSQRaftBin("nsqd"), args...)
 	b.set(slices.Concat(s.flags, flags)...)
 	s.brokers = append(s.brokers, b)
 	return b
@@ -216,7 +216,7 @@ func halve(path string) error {
 	return os.Truncate(path, info.Size()/2)
 }
 
-// unlink takes the data directory away from the running nsqd.
+// unlink removes the data directory of the running nsqd.
 func (b *broker) unlink() {
 	b.T.Helper()
 	gone := filepath.Join(b.T.TempDir(), "gone")
@@ -225,7 +225,7 @@ func (b *broker) unlink() {
 	}
 }
 
-// backup returns a copy of the data directory. If the nsqd is running, it is not an atomic one.
+// backup returns a copy of the data directory. The copy is not atomic if the nsqd is running.
 func (b *broker) backup() (dir string) {
 	b.T.Helper()
 	harness.Eventually(b.T, settleTimeout, "no file is removed during the backup", func() error {

@@ -69,7 +69,8 @@ func (s *site) awaitReplica(primary, replica *broker) {
 	s.awaitCopies(primary, replica.Name+" is the in-sync replica", func(c copiesStatus) bool { return c.Own.Complete && c.Own.KeeperID == replica.id })
 }
 
-// awaitCatchingUp waits until primary sends its backlog to replica, and the registry knows that.
+// awaitCatchingUp waits until primary sends its backlog to replica, and the registry has recorded
+// that.
 func (s *site) awaitCatchingUp(primary, replica *broker) {
 	s.t.Helper()
 	s.awaitCopies(primary, replica.Name+" catches up", func(c copiesStatus) bool { return c.Own.State == "catching_up" && c.Own.KeeperID == replica.id })
@@ -210,7 +211,7 @@ func (s *site) awaitBacklog(want int) {
 	s.t.Helper()
 	s.await(fmt.Sprintf("%d messages are unfinished", want), func() error {
 		if got := s.backlog(); got != want {
-			return fmt.Errorf("%d are", got)
+			return fmt.Errorf("the backlog is %d", got)
 		}
 		return nil
 	})

@@ -9,14 +9,14 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// wordTimeout is how long what an nsqd says may take to count when a node that it spoke
-// to has died or cannot be reached. Sessions on such a node are kept for longer.
-const wordTimeout = 20 * time.Second
+// unregisterTimeout limits the time until an nsqd's UNREGISTER takes effect while one of its
+// members is dead or unreachable. It is shorter than the grace period of that member's sessions.
+const unregisterTimeout = 20 * time.Second
 
-// TestWordOfAnNSQDWhenANodeHasDied kills a node, has nsqds delete a topic at once, and
-// ends them 5 s later. Nobody lists what they do not have any more: a consumer that was
-// sent there would make the topic anew.
-func TestWordOfAnNSQDWhenANodeHasDied(t *testing.T) {
+// TestNSQDUnregistersWhileAMemberIsDown kills a member, deletes a topic on two nsqds immediately,
+// and stops them 5 s later. The dead member's sessions must not keep them listed, because a
+// consumer that connected to them would recreate the topic.
+func TestNSQDUnregistersWhileAMemberIsDown(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
 	nsqds := map[string]*harness.NSQD{}
@@ -32,51 +32,52 @@ func TestWordOfAnNSQDWhenANodeHasDied(t *testing.T) {
 		harness.MustSend(t, "POST", d.HTTP, "/topic/delete?topic=deleted-"+which, "")
 	}
 	for which, d := range nsqds {
-		harness.Eventually(t, wordTimeout, "nobody has the deleted topic", harness.Listed(survivors, "deleted-"+which))
+		harness.Eventually(t, unregisterTimeout, "the deleted topic has no producers", harness.Listed(survivors, "deleted-"+which))
 		if err := harness.Listed(survivors, "kept-"+which, d.HTTP)(); err != nil {
 			t.Error(err)
 		}
 	}
-	time.Sleep(5*time.Second - time.Since(killed)) // by then the node is known to be dead
+	time.Sleep(5*time.Second - time.Since(killed)) // by then the member's failure is detected
 	for which, d := range nsqds {
 		d.MustStop()
-		harness.Eventually(t, wordTimeout, "it has left", harness.Listed(survivors, "kept-"+which))
+		harness.Eventually(t, unregisterTimeout, "the stopped nsqd is unregistered", harness.Listed(survivors, "kept-"+which))
 	}
 }
 
-// TestWordOfAnNSQDWhenALinkIsCut has one node hear nothing of an nsqd any more, not even
-// that the connection has ended.
-func TestWordOfAnNSQDWhenALinkIsCut(t *testing.T) {
+// TestNSQDUnregistersWhileOneOfItsLinksIsCut partitions an nsqd from one member, without closing
+// the connection.
+func TestNSQDUnregistersWhileOneOfItsLinksIsCut(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
-	link := startCable(t, c.Nodes[2].TCP)
+	link := startCuttableLink(t, c.Nodes[2].TCP)
 	d := harness.StartNSQDOf(t, "ours", c.Nodes[0].TCP, c.Nodes[1].TCP, link.addr)
 	c.Register(d, "deleted", "kept")
-	link.pull()
+	link.cut()
 	harness.MustSend(t, "POST", d.HTTP, "/topic/delete?topic=deleted", "")
 	all := harness.HTTPAddrs(c.Nodes)
-	harness.Eventually(t, wordTimeout, "nobody has the deleted topic", harness.Listed(all, "deleted"))
+	harness.Eventually(t, unregisterTimeout, "the deleted topic has no producers", harness.Listed(all, "deleted"))
 	if err := harness.Listed(all, "kept", d.HTTP)(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A cable passes on what is said over it until it is pulled. Neither side is told then.
-type cable struct {
-	addr   string
-	pulled chan struct{}
+// A cuttableLink is a TCP proxy that forwards data until it is cut. Neither side is notified of the
+// cut.
+type cuttableLink struct {
+	addr  string
+	isCut chan struct{}
 }
 
-func (c *cable) pull() { close(c.pulled) }
+func (c *cuttableLink) cut() { close(c.isCut) }
 
-// startCable lays one to an address; it lasts as long as the test.
-func startCable(t testing.TB, to string) *cable {
+// startCuttableLink starts a proxy to the given address. It runs until the test ends.
+func startCuttableLink(t testing.TB, to string) *cuttableLink {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cable{ln.Addr().String(), make(chan struct{})}
+	c := &cuttableLink{ln.Addr().String(), make(chan struct{})}
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -97,10 +98,10 @@ func startCable(t testing.TB, to string) *cable {
 }
 
 // carry serves one connection until done.
-func (c *cable) carry(near net.Conn, to string, done <-chan struct{}) {
+func (c *cuttableLink) carry(near net.Conn, to string, done <-chan struct{}) {
 	defer near.Close()
 	select {
-	case <-c.pulled:
+	case <-c.isCut:
 		<-done
 		return
 	default:
@@ -115,7 +116,7 @@ func (c *cable) carry(near net.Conn, to string, done <-chan struct{}) {
 		for {
 			n, err := from.Read(buf)
 			select {
-			case <-c.pulled:
+			case <-c.isCut:
 				return
 			default:
 			}

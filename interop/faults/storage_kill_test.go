@@ -11,19 +11,20 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestFirstStartKilled kills first starts while they write their first term and members,
-// each a little later than the one before. Started again, each forms its cluster.
-func TestFirstStartKilled(t *testing.T) {
+// TestMemberKilledDuringItsFirstStartRecovers kills members while they write their first term and
+// configuration, each a little later than the previous one. After a restart, each must form its
+// cluster.
+func TestMemberKilledDuringItsFirstStartRecovers(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd keeps nothing")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	const starts, later = 12, 200 * time.Microsecond
 	for i := range starts {
 		n := harness.NewSingleNode(t, filepath.Join(t.TempDir(), "data"))
 		n.MustStart()
-		harness.Eventually(t, harness.StartTimeout, "its log begins", func() error {
-			for n.Alive() == nil { // a moment is what counts
+		harness.Eventually(t, harness.StartTimeout, "the member creates its log", func() error {
+			for n.Alive() == nil { // poll without a pause, because the window is short
 				if log, err := os.ReadFile(filepath.Join(n.Data, "raft.db")); err == nil && bytes.Contains(log, []byte("CurrentTerm")) {
 					break
 				}
@@ -34,7 +35,7 @@ func TestFirstStartKilled(t *testing.T) {
 		}
 		n.Kill()
 		n.MustStart()
-		harness.Eventually(t, harness.ReadyTimeout, fmt.Sprintf("ready after its first start was killed, %v after it had begun its log", time.Duration(i)*later), n.Ready)
+		harness.Eventually(t, harness.ReadyTimeout, fmt.Sprintf("the member is ready after a kill %v after it created its log", time.Duration(i)*later), n.Ready)
 		n.Kill()
 	}
 }

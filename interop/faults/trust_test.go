@@ -32,8 +32,8 @@ func tenantFlag(t *testing.T) string {
 func (s *site) wantNSQCtl(command string, code int, texts ...string) {
 	s.t.Helper()
 	got, stdout, stderr := harness.NSQCtl(s.t, harness.HTTPAddrs(s.registry.Running()), strings.Fields(command)...)
-	if said := stdout + stderr; got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) }) {
-		s.t.Errorf("nsqctl %s exits with %d, want %d and %q:\n%s", command, got, code, texts, said)
+	if output := stdout + stderr; got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(output, text) }) {
+		s.t.Errorf("nsqctl %s exits with %d, want %d and %q:\n%s", command, got, code, texts, output)
 	}
 }
 
@@ -83,7 +83,7 @@ func usersFile(anonymous string) string {
 // newRolesSite starts members with Raft TLS, each with its own --auth-file in which anonymous clients
 // are operators. setAnonymous changes that role on one member, and reloads the file.
 func newRolesSite(t *testing.T, flags ...string) (s *site, setAnonymous func(member int, role string)) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	cert, key := harness.Certificate(t)
 	c := harness.NewCluster(t, func(string) string { return t.TempDir() }, "--raft-tls-cert="+cert, "--raft-tls-key="+key, "--raft-tls-ca="+cert)
@@ -101,7 +101,7 @@ func newRolesSite(t *testing.T, flags ...string) (s *site, setAnonymous func(mem
 	}
 }
 
-func TestOpenRegistryCannotMoveATenantsMessages(t *testing.T) {
+func TestUnauthenticatedRegistryCannotMoveATenantsMessages(t *testing.T) {
 	s := newSite(t, "--copies=1", tenantFlag(t))
 	b := s.add()
 	b.CreateQueues("a.orders")
@@ -110,8 +110,8 @@ func TestOpenRegistryCannotMoveATenantsMessages(t *testing.T) {
 		t.Fatalf("tenant b subscribes to a.orders: %s", got)
 	}
 	s.await("the topic is registered", harness.Listed(harness.HTTPAddrs(s.registry.Nodes), "a.orders", b.HTTP))
-	if _, said, _ := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "status"); strings.Contains(said, trustFlag) {
-		t.Errorf("status reports a problem before anything was ignored:\n%s", said)
+	if _, output, _ := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "status"); strings.Contains(output, trustFlag) {
+		t.Errorf("status reports a problem before anything was ignored:\n%s", output)
 	}
 
 	s.change("/policy/set", `{"topic":"a.orders","max_age":"1s","dead_letter_topic":"b.dead"}`)
@@ -144,7 +144,7 @@ func TestOpenRegistryCannotMoveATenantsMessages(t *testing.T) {
 	s.wantQueueFull(b, "a.jobs") // the stored policy
 }
 
-func TestOpenRegistryCannotPauseAnNSQDWithRoles(t *testing.T) {
+func TestUnauthenticatedRegistryCannotPauseAnNSQDWithRoles(t *testing.T) {
 	s := newSite(t, "--copies=1", "--auth-file="+harness.WriteFile(t, "users.toml", usersFile("operator")))
 	b := s.add()
 	b.CreateQueues("t/direct", "t/registry")
@@ -166,8 +166,8 @@ func TestOpenRegistryCannotPauseAnNSQDWithRoles(t *testing.T) {
 		s.awaitPaused(b, queue, paused)
 	}
 	s.wantNSQCtl("channel describe t registry", 0, trustFlag)
-	if _, said, _ := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "status"); !strings.Contains(said, "not every nsqd accepts that pause") {
-		t.Errorf("status does not report the ignored pauses:\n%s", said)
+	if _, output, _ := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "status"); !strings.Contains(output, "not every nsqd accepts that pause") {
+		t.Errorf("status does not report the ignored pauses:\n%s", output)
 	}
 
 	b.MustStop()
@@ -193,7 +193,7 @@ func TestTrustRequiresRolesOnEveryMember(t *testing.T) {
 
 	setAnonymous(0, "viewer")
 	policy := harness.Policy{Topic: "t", MaxDepth: 1, Overflow: "reject"}
-	harness.Eventually(t, harness.SeenTimeout, "the policy applies before the next heartbeat", harness.HasPolicies([]string{b.HTTP}, policy))
+	harness.Eventually(t, harness.PropagationTimeout, "the policy applies before the next heartbeat", harness.HasPolicies([]string{b.HTTP}, policy))
 	s.awaitPaused(b, "t/c", true)
 
 	setAnonymous(0, "operator")
@@ -205,8 +205,9 @@ func TestTrustRequiresRolesOnEveryMember(t *testing.T) {
 	s.awaitPaused(b, "t/c", true)
 }
 
-// Anyone can register an nsqd with an open registry, and a replica receives every message.
-func TestOpenRegistryCannotChooseAReplica(t *testing.T) {
+// TestUnauthenticatedRegistryCannotChooseAReplica matters because anyone can register an nsqd with
+// such a registry, and a replica receives every message.
+func TestUnauthenticatedRegistryCannotChooseAReplica(t *testing.T) {
 	s := newSite(t, noFailover, "--copies-required=2")
 	stranger := s.add("--copies=1", "--copies-required=1")
 	primary := s.add(tenantFlag(t))
@@ -215,7 +216,7 @@ func TestOpenRegistryCannotChooseAReplica(t *testing.T) {
 		s.must(harness.Get(primary.HTTP, "/copies", &status))
 		return status
 	}
-	s.awaitCopies(primary, "it has decided on a replica", func(now copiesStatus) bool {
+	s.awaitCopies(primary, "the primary has selected or rejected a replica", func(now copiesStatus) bool {
 		return now.Own.Complete || strings.Contains(now.Own.Problem, trustFlag)
 	})
 	if now().Own.Complete {

@@ -12,19 +12,19 @@ import (
 )
 
 // firstPort and ports define the range of ports for tests. It lies below Linux's ephemeral ports
-// and above the range that nsqctl and nsqdrill use, so that the port of a stopped node is still
-// free when the node restarts.
+// and above the range that nsqctl and nsqdrill use, so that the port of a stopped process is still
+// free when the process restarts.
 const firstPort, ports = 30000, 2700
 
-var lastGiven atomic.Uint32
+var lastPort atomic.Uint32
 
-func init() { lastGiven.Store(rand.Uint32N(ports)) }
+func init() { lastPort.Store(rand.Uint32N(ports)) }
 
 // ReserveAddress returns a loopback TCP address at which nothing listens. No caller in any process
 // is given the same address until the reservation is closed or this process exits.
 func ReserveAddress() (addr string, reservation io.Closer, err error) {
 	for range ports {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(int(firstPort+lastGiven.Add(1)%ports)))
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(int(firstPort+lastPort.Add(1)%ports)))
 		// The UDP port of the same number serves as the lock, and leaves the TCP port free.
 		lock, err := net.ListenPacket("udp", addr)
 		if errors.Is(err, syscall.EADDRINUSE) {

@@ -9,12 +9,12 @@ import (
 	"sync"
 )
 
-// Freeze makes every write to the file system of dir wait until thaw is called or this
-// process has ended, in whichever way. thaw may be called again. A process that waits for
-// such a write cannot be killed.
+// Freeze blocks every write to the file system of dir until thaw is called or this process exits,
+// for any reason. thaw may be called more than once. A process with a blocked write cannot be
+// killed.
 func Freeze(dir string) (thaw func() error, err error) {
-	// The shell's input ends with this process at the latest. It stands in dir, so that it
-	// finds it also when that has been unmounted.
+	// The shell's input closes at the latest when this process exits. Its working directory is dir,
+	// so that it can thaw the file system even after an unmount.
 	cmd := exec.Command("sh", "-c", "trap '' INT TERM; fsfreeze -f . && echo frozen && cat >/dev/null; fsfreeze -u .")
 	cmd.Dir = dir
 	var stderr bytes.Buffer

@@ -31,7 +31,7 @@ type Process struct {
 // Start starts the process; it does not wait for it to listen.
 func (p *Process) Start() error {
 	if p.cmd != nil {
-		return fmt.Errorf("start %s: it runs already", p.Name)
+		return fmt.Errorf("start %s: it is already running", p.Name)
 	}
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -67,7 +67,7 @@ func (p *Process) Alive() error {
 	}
 	select {
 	case <-p.exited:
-		return fmt.Errorf("%s ended: %v\n%s", p.Name, p.cmd.ProcessState, Tail(p.Log, 20))
+		return fmt.Errorf("%s exited: %v\n%s", p.Name, p.cmd.ProcessState, Tail(p.Log, 20))
 	default:
 		return nil
 	}
@@ -114,7 +114,7 @@ func (p *Process) Wait(within time.Duration) (code int, err error) {
 	case <-p.exited:
 	case <-time.After(within):
 		p.Kill()
-		return 0, fmt.Errorf("%s still runs after %v", p.Name, within)
+		return 0, fmt.Errorf("%s is still running after %v", p.Name, within)
 	}
 	code = p.cmd.ProcessState.ExitCode()
 	p.cmd, p.exited = nil, nil

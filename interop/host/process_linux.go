@@ -2,8 +2,8 @@ package host
 
 import "syscall"
 
-// DieWithParent asks the kernel to end a child when its parent ends in a way that runs no
-// deferred function: a time-out, or a signal.
+// DieWithParent returns attributes with which the kernel kills a child when its parent exits. This
+// covers test timeouts and signals, which run no deferred functions.
 func DieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

@@ -4,5 +4,5 @@ package host
 
 import "syscall"
 
-// DieWithParent has nothing to offer outside Linux.
+// DieWithParent returns nil, because only Linux can kill a child when its parent exits.
 func DieWithParent() *syscall.SysProcAttr { return nil }

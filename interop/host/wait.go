@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Eventually calls check until it returns nil, or for so long: then the error has check's
-// last one.
+// Eventually calls check until it returns nil. If that takes longer than within, it returns an
+// error that names the condition what and wraps the last error of check.
 func Eventually(within time.Duration, what string, check func() error) error {
 	for deadline := time.Now().Add(within); ; time.Sleep(5 * time.Millisecond) {
 		err := check()
@@ -14,7 +14,7 @@ func Eventually(within time.Duration, what string, check func() error) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s: not within %v: %w", what, within, err)
+			return fmt.Errorf("%s: timed out after %v: %w", what, within, err)
 		}
 	}
 }

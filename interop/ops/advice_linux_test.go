@@ -10,23 +10,23 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestAdvice brings systems that are well into trouble, reads what is said of it, does exactly
-// what it advises, and wants to be told that all is well again.
+// TestAdvice causes each problem in a healthy deployment and reads the advice for it. It follows
+// exactly that advice, and checks that the problem is no longer reported.
 func TestAdvice(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	stories := map[string]func(*harness.Operator){
+	scenarios := map[string]func(*harness.Operator){
 		"members":                 adviceOnMembers,
-		"a cluster that grows":    adviceOnGrowing,
+		"growing cluster":         adviceOnGrowing,
 		"links and names":         adviceOnNetworks,
 		"nsqds":                   adviceOnNSQDs,
-		"an nsqd that went":       adviceOnGone,
+		"absent nsqds":            adviceOnAbsentNSQDs,
 		"a crash and a drain":     adviceOnCrashAndDrain,
-		"copies":                  adviceOnCopies,
+		"replication":             adviceOnReplication,
 		"certificates":            adviceOnCertificates,
 		"consumers":               adviceOnConsumers,
 		"registry pauses":         adviceOnRegistryPauses,
-		"a member that moves":     adviceOnMoving,
+		"changed member address":  adviceOnMoving,
 		"copied channels":         adviceOnCopiedChannels,
 		"untrusted registry":      adviceOnUntrustedRegistry,
 		"broken links":            adviceOnLinks,
@@ -34,27 +34,27 @@ func TestAdvice(t *testing.T) {
 		"registry names":          func(o *harness.Operator) { adviceOnNames(o, "ours") },
 		"upstream registry names": func(o *harness.Operator) { adviceOnNames(o, "stock") },
 		"disks":                   adviceOnDisks,
-		"stock nsqlookupds":       adviceOnStock,
+		"upstream nsqlookupds":    adviceOnUpstreamLookupds,
 	}
 	var done atomic.Int32
-	var heeded sync.Map
-	for name, live := range stories {
+	var followed sync.Map
+	for name, run := range scenarios {
 		t.Run(name, func(t *testing.T) {
-			live(&harness.Operator{T: t, Followed: &heeded})
+			run(&harness.Operator{T: t, Followed: &followed})
 			done.Add(1)
 		})
 	}
-	t.Cleanup(func() { // when the stories, which run in parallel, have ended
-		if int(done.Load()) == len(stories) {
-			wantAllHeeded(t, &heeded)
+	t.Cleanup(func() { // runs after the parallel scenarios
+		if int(done.Load()) == len(scenarios) {
+			wantAllAdviceFollowed(t, &followed)
 		}
 	})
 }
 
-// unheeded is advice that no story follows, with the reason.
-var unheeded = map[string]string{
-	"The member catches up automatically once it can reach the leader. If it does not, check its log.":                                                                                                                                                                 "it has, before anybody can look",
-	"Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention.":                                                                                                                                      "it is, before anybody can look",
+// untestedAdvice maps the advice that no scenario follows to the reason.
+var untestedAdvice = map[string]string{
+	"The member catches up automatically once it can reach the leader. If it does not, check its log.":                                                                                                                                                                 "the problem resolves before it can be observed",
+	"Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention.":                                                                                                                                      "the problem resolves before it can be observed",
 	"Check its log, and check whether a memory limit or a liveness probe kills it.":                                                                                                                                                                                    "it takes minutes; TestSituations raises the problem",
 	"Check that the server at nsqd's --auth-http-address is running and accepts the clients' secrets. nsqd logs its responses.":                                                                                                                                        "it takes minutes; TestSituations raises the problem",
 	"Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.":                                                                          "it takes minutes; TestSituations raises the problem",
@@ -62,38 +62,39 @@ var unheeded = map[string]string{
 	"Its last consumer has just disconnected. No action is needed if it is restarting.":                                                                                                                                                                                "it is a note for 15 seconds",
 	"Publish smaller messages, or raise nsqd's --max-msg-size and --max-body-size.":                                                                                                                                                                                    "it takes minutes; TestSituations raises the problem",
 	"Start an nsqraft nsqd on another host to act as the replica. Upstream nsqd cannot be a replica.":                                                                                                                                                                  "it takes minutes; TestSituations raises the problem",
-	"Stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again.":                                                                                                                                                                       "it needs a copied data directory; the judge's situations cover it",
+	"Stop the nsqd that uses the copy, delete copies.id in its --data-path, and start it again.":                                                                                                                                                                       "it needs a copied data directory; the situations of package health cover it",
 	"The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.":                                                                                                                                                    "it takes minutes; TestSituations raises the problem",
-	"Fix the cause that the primary reports. Its log has the details.":                                                                                                                                                                                                 "the fix depends on the cause; the judge's situations cover it",
-	"Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them.":                                                                                                                                                             "it needs damaged queue files; the judge's situations cover it",
+	"Fix the cause that the primary reports. Its log has the details.":                                                                                                                                                                                                 "the fix depends on the cause; the situations of package health cover it",
+	"Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them.":                                                                                                                                                             "it needs damaged queue files; the situations of package health cover it",
 	"While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`.":                                                                                                             "TestAlerts raises the problem and compares the verdicts",
 	"No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space.":                                                                                                                                             "TestAlerts raises the problem and compares the verdicts",
 	"Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated.": "TestAlerts raises the problem and compares the verdicts",
 	"Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic.":                                                                                                         "TestAlerts raises the problem and compares the verdicts",
 	"No action is needed if this is intended. Otherwise, check the consumers or change the policy.":                                                                                                                                                                    "TestAlerts raises the problem and compares the verdicts",
-	"Check that every member can open connections to the --raft-advertise address of every other member, and that large packets pass. The members' logs show the failures.":                                                                                            "only the leader of an older version keeps such links for more than seconds; the judge's situations cover it",
-	"Synchronize the clocks with NTP.": "a clock of its own takes a machine",
-	"Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections.":                                                                                                              "it is told for ten minutes",
-	"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.":                                                                                                             "it is told after five minutes",
-	"The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.": "it is told after two minutes",
-	"If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again.":                                                                                                                   "whether it is told depends on when nsqadmin asks",
-	"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.":                                                                                                      "it is told after a minute, and for some",
-	"Let consumers reduce the backlog, or add disk space.":                                                                                                                                                                    "it is told after half an hour",
-	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                                                                                "it is told of a backlog, and after an hour",
-	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                                                                              "it is told of a backlog, and after an hour",
-	"Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.":                                                   "it cannot be brought about",
+	"Check that every member can open connections to the --raft-advertise address of every other member, and that large packets pass. The members' logs show the failures.":                                                                                            "only the leader of an older version keeps such links for more than seconds; the situations of package health cover it",
+	"Synchronize the clocks with NTP.": "a separate clock requires a separate machine",
+	"Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections.":                                                                                                              "the problem is reported for ten minutes",
+	"This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.":                                                                                                             "the problem is reported after five minutes",
+	"The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.": "the problem is reported after two minutes",
+	"If the end of its log shows that the drain completed, no action is needed. Otherwise, start it again.":                                                                                                                   "whether it is reported depends on when nsqadmin polls",
+	"Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.":                                                                                                      "the problem is reported after a minute, and persists for several",
+	"Let consumers reduce the backlog, or add disk space.":                                                                                                                                                                    "the problem is reported after half an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                                                                                "the problem is reported only with a backlog, and after an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                                                                              "the problem is reported only with a backlog, and after an hour",
+	"Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.":                                                   "a test cannot cause the problem",
 }
 
-// wantAllHeeded wants all advice that the judge's situations end with to be in heeded or unheeded.
-func wantAllHeeded(t *testing.T, heeded *sync.Map) {
+// wantAllAdviceFollowed checks that all advice in the situations of package health is in followed
+// or untestedAdvice.
+func wantAllAdviceFollowed(t *testing.T, followed *sync.Map) {
 	situations, err := os.ReadFile("../internal/admin/health/testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(situations)) {
 		advice, ok := strings.CutPrefix(strings.TrimSpace(line), "-> ")
-		if _, done := heeded.Load(advice); ok && !done && unheeded[advice] == "" {
-			t.Errorf("nobody has followed the advice %q", advice)
+		if _, done := followed.Load(advice); ok && !done && untestedAdvice[advice] == "" {
+			t.Errorf("no scenario follows the advice %q; add one, or add a reason to untestedAdvice", advice)
 		}
 	}
 }

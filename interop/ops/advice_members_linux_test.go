@@ -53,8 +53,8 @@ func adviceOnMembers(o *harness.Operator) {
 	o.RunAdvised("--yes")
 	n2.MustStart()
 	n3.MustStart()
-	const anew = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
-	const oneOfTwo = anew + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
+	const rejoin = "Restart it with an empty --data-path, and with --join instead of --initial-cluster."
+	const oneOfTwo = rejoin + " Exception: if the old cluster never lost its leader, keep the old cluster and restart the recovered member in this way."
 	all := o.Lookupds
 	o.Lookupds = []string{n1.HTTP}
 	o.AwaitProblem("nsqlookupd n2 is running with outdated data: this cluster was recovered without it.", oneOfTwo)
@@ -64,12 +64,12 @@ func adviceOnMembers(o *harness.Operator) {
 	n2.Data = filepath.Join(harness.MemoryDir(o.T), "n2")
 	o.Restart(n2.Process, "--data-path="+n2.Data, "--initial-cluster=", "--join="+n1.Raft)
 	o.Lookupds = all
-	o.AwaitProblem("nsqlookupd "+n3.HTTP+" has outdated data from a cluster that was recovered without it. It rejects lookups and registrations. The recovered cluster is at "+n1.Raft+".", anew)
+	o.AwaitProblem("nsqlookupd "+n3.HTTP+" has outdated data from a cluster that was recovered without it. It rejects lookups and registrations. The recovered cluster is at "+n1.Raft+".", rejoin)
 	if a, err := harness.Request("GET", n3.HTTP, "/topics", ""); err != nil || a.Status != 503 {
-		o.T.Fatalf("lookup on the member that was left behind: %v, %v; want 503", a, err)
+		o.T.Fatalf("a lookup on the member of the old cluster returned %v, %v; want 503", a, err)
 	}
 	o.Lookupds = []string{n3.HTTP}
-	o.AwaitProblem("member n3 is running, but rejects lookups", "the cluster was recovered without n3 and now runs at "+n1.Raft+". "+anew)
+	o.AwaitProblem("member n3 is running, but rejects lookups", "the cluster was recovered without n3 and now runs at "+n1.Raft+". "+rejoin)
 	o.Lookupds = all
 	o.Restart(n3.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n3"), "--initial-cluster=", "--join="+n1.Raft)
 	o.AwaitHealthy()
@@ -95,7 +95,7 @@ func adviceOnGrowing(o *harness.Operator) {
 	o.T.Parallel()
 	member := func(id string, flags ...string) *harness.Node {
 		n := &harness.Node{ID: id, TCP: harness.FreeAddr(o.T), HTTP: harness.FreeAddr(o.T), Raft: harness.FreeAddr(o.T), Data: filepath.Join(harness.MemoryDir(o.T), id)}
-		n.Process = harness.NewProcess(o.T, id, harness.OurBin("nsqlookupd"), append([]string{"--node-id=" + id, "--data-path=" + n.Data, "--broadcast-address=127.0.0.1",
+		n.Process = harness.NewProcess(o.T, id, harness.NSQRaftBin("nsqlookupd"), append([]string{"--node-id=" + id, "--data-path=" + n.Data, "--broadcast-address=127.0.0.1",
 			"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--raft-address=" + n.Raft}, harness.MemberFlags(flags...)...)...)
 		return n
 	}
@@ -111,39 +111,39 @@ func adviceOnGrowing(o *harness.Operator) {
 	o.Restart(third.Process, "--join="+first.Raft)
 	o.AwaitHealthy()
 
-	waits := member("n4", "--join=wait")
-	waits.MustStart()
-	o.Lookupds = []string{waits.HTTP}
+	waiting := member("n4", "--join=wait")
+	waiting.MustStart()
+	o.Lookupds = []string{waiting.HTTP}
 	o.AwaitProblem("no nsqlookupd answers", "the nsqlookupd starts serving once all members in its configuration have started; if it runs with --join=wait, add it with nsqctl cluster add ADDRESS")
-	o.Lookupds = []string{first.HTTP, waits.HTTP}
-	o.AwaitProblem("nsqlookupd "+waits.HTTP+" does not respond.", "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`.")
-	o.RunAdvised(waits.Raft)
+	o.Lookupds = []string{first.HTTP, waiting.HTTP}
+	o.AwaitProblem("nsqlookupd "+waiting.HTTP+" does not respond.", "The cluster forms once all members in its --initial-cluster have started. If it runs with --join=wait, add it with `nsqctl cluster add`.")
+	o.RunAdvised(waiting.Raft)
 	o.AwaitHealthy()
 
-	namesake := member("n4", "--join="+first.Raft)
-	namesake.MustStart()
-	o.Lookupds = []string{namesake.HTTP}
+	sameID := member("n4", "--join="+first.Raft)
+	sameID.MustStart()
+	o.Lookupds = []string{sameID.HTTP}
 	o.AwaitProblem("no nsqlookupd answers", "the nsqlookupd retries automatically until the cause is resolved")
-	o.Lookupds = []string{first.HTTP, namesake.HTTP}
-	o.AwaitProblem("nsqlookupd "+namesake.HTTP+" does not respond.", "It retries automatically, and joins the cluster once the cause is fixed.")
-	namesake.MustStop()
-	o.Lookupds = []string{first.HTTP, waits.HTTP}
+	o.Lookupds = []string{first.HTTP, sameID.HTTP}
+	o.AwaitProblem("nsqlookupd "+sameID.HTTP+" does not respond.", "It retries automatically, and joins the cluster once the cause is fixed.")
+	sameID.MustStop()
+	o.Lookupds = []string{first.HTTP, waiting.HTTP}
 	o.AwaitHealthy()
 
 	o.NSQCtl("cluster remove n4 --yes")
 	const removed = "Stop it and remove it from every --lookupd-tcp-address and --lookupd-http-address. To add it to the cluster again, restart it with an empty --data-path and --join."
-	o.AwaitProblem("nsqlookupd "+waits.HTTP+" was removed from its cluster, but is still running.", removed)
-	o.Restart(waits.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n4"), "--join="+first.Raft)
+	o.AwaitProblem("nsqlookupd "+waiting.HTTP+" was removed from its cluster, but is still running.", removed)
+	o.Restart(waiting.Process, "--data-path="+filepath.Join(harness.MemoryDir(o.T), "n4"), "--join="+first.Raft)
 	o.AwaitHealthy()
 	o.NSQCtl("cluster remove n4 --yes")
-	o.AwaitProblem("nsqlookupd "+waits.HTTP+" was removed from its cluster, but is still running.", removed)
-	waits.MustStop()
+	o.AwaitProblem("nsqlookupd "+waiting.HTTP+" was removed from its cluster, but is still running.", removed)
+	waiting.MustStop()
 	o.Lookupds = []string{first.HTTP}
 	o.AwaitHealthy()
 
-	stranger := harness.NewSingleNode(o.T, filepath.Join(harness.MemoryDir(o.T), "n1"))
-	stranger.MustStart()
-	o.Lookupds = []string{first.HTTP, stranger.HTTP}
+	otherCluster := harness.NewSingleNode(o.T, filepath.Join(harness.MemoryDir(o.T), "n1"))
+	otherCluster.MustStart()
+	o.Lookupds = []string{first.HTTP, otherCluster.HTTP}
 	o.AwaitProblem("The nsqlookupds belong to 2 clusters: ", "Configure nsqds, consumers, nsqctl and nsqadmin with the members of one cluster only.")
 	o.Lookupds = []string{first.HTTP}
 	o.AwaitHealthy()
@@ -174,7 +174,7 @@ func adviceOnDisks(o *harness.Operator) {
 	time.Sleep(slowFsync)
 	thaw()
 	o.AwaitProblem("The disk of member n3 is slow.", "Move its --data-path to a dedicated disk, or check which other processes use the disk.")
-	o.Restart(n3.Process, "--data-path="+filepath.Join(disks["n3"].Dir, "anew")) // its old copy would be refused
+	o.Restart(n3.Process, "--data-path="+filepath.Join(disks["n3"].Dir, "new")) // the member would refuse its outdated directory
 	o.AwaitHealthy()
 
 	disks["n2"].Resize("64m")
@@ -187,23 +187,23 @@ func adviceOnDisks(o *harness.Operator) {
 	disk.Resize("4g")
 	o.AwaitHealthy()
 
-	const ill = "The usual cause is a failed write to its --data-path. Check its disk and its log."
+	const unhealthyAdvice = "The usual cause is a failed write to its --data-path. Check its disk and its log."
 	disk.Resize("100k")
 	d.CreateTopic("orders")
-	harness.Eventually(o.T, harness.AdviceLimit, "its disk is full", func() error {
+	harness.Eventually(o.T, harness.AdviceLimit, "a publish fails on the full disk", func() error {
 		a, err := harness.Request("POST", d.HTTP, "/pub?topic=orders", strings.Repeat("x", 10_000))
 		if err == nil && a.Status == 200 {
-			err = errors.New("it is not")
+			err = errors.New("the publish succeeded")
 		}
 		return err
 	})
-	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", ill)
+	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", unhealthyAdvice)
 	o.AwaitProblem("Topic orders has messages and no channel.", "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel.")
 	disk.Resize("4g")
 	o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error { return nil }), d)
 	o.AwaitHealthy()
 
-	disk = harness.NewTmpfs(o.T, "4g") // of an nsqd that has nothing to remove, and so makes no room by itself
+	disk = harness.NewTmpfs(o.T, "4g") // for an nsqd without finished messages, which cannot free space itself
 	d = harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
 	d.CreateTopic("audit")
 	// On a full disk, a topic can still pass a few hundred messages to its channels in memory.
@@ -227,17 +227,17 @@ func adviceOnDisks(o *harness.Operator) {
 		o.T.Fatal(err)
 	}
 	o.AwaitProblem("nsqd "+moved.HTTP+" is unhealthy. The data path "+data+" was deleted or replaced while it was in use: "+
-		"nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path.", ill)
+		"nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path.", unhealthyAdvice)
 	if err := os.Rename(data+".away", data); err != nil {
 		o.T.Fatal(err)
 	}
 	o.AwaitHealthy()
 }
 
-// slowFsync is longer than what a disk takes that is well.
+// slowFsync exceeds the fsync latency of a healthy disk.
 const slowFsync = 200 * time.Millisecond
 
-// newSlowDisk is a disk with room, which hangs when it is told to.
+// newSlowDisk returns a volume with ample free space, which supports Freeze.
 func newSlowDisk(t *testing.T) *harness.Volume {
 	t.Helper()
 	image := filepath.Join(harness.MemoryDir(t), "disk")
@@ -248,7 +248,7 @@ func newSlowDisk(t *testing.T) *harness.Volume {
 }
 
 // startOnOwnAddresses starts a cluster in the network of r. Member N has the Raft address 10.9.0.N:4162.
-func startOnOwnAddresses(o *harness.Operator, r *reader) *harness.Cluster {
+func startOnOwnAddresses(o *harness.Operator, r *sandbox) *harness.Cluster {
 	c := harness.NewCluster(o.T, func(id string) string { return filepath.Join(harness.MemoryDir(o.T), id) })
 	for i, n := range c.Nodes {
 		own := fmt.Sprintf("10.9.0.%d", i+1)
@@ -261,7 +261,7 @@ func startOnOwnAddresses(o *harness.Operator, r *reader) *harness.Cluster {
 }
 
 func adviceOnLinks(o *harness.Operator) {
-	r := newReader(o.T)
+	r := newSandbox(o.T)
 	startOnOwnAddresses(o, r)
 	o.AwaitHealthy()
 	for _, fault := range []struct{ match, advice string }{
@@ -270,14 +270,14 @@ func adviceOnLinks(o *harness.Operator) {
 	} {
 		o.Await("n3 is the leader", func() (string, bool) {
 			_, stdout, stderr := harness.NSQCtl(o.T, o.Lookupds, "cluster", "transfer", "n3")
-			_, said := o.Status()
-			return stdout + stderr + said, strings.Contains(said, "leader n3")
+			_, output := o.Status()
+			return stdout + stderr + output, strings.Contains(output, "leader n3")
 		})
 		rule := "INPUT -d 10.9.0.3 -p tcp --dport 4162 " + fault.match + " -j DROP"
 		r.run("iptables -I " + rule)
 		o.AwaitProblem("Member n3 has 2 broken links: n1 to n3, n2 to n3.", fault.advice)
-		if _, said := o.Status(); strings.Contains(said, "Member n1 is") || strings.Contains(said, "Member n2 is") {
-			o.T.Errorf("nsqctl status blames a healthy member:\n%s", said)
+		if _, output := o.Status(); strings.Contains(output, "Member n1 is") || strings.Contains(output, "Member n2 is") {
+			o.T.Errorf("nsqctl status blames a healthy member:\n%s", output)
 		}
 		r.run("iptables -D " + rule)
 		o.AwaitHealthy()
@@ -291,12 +291,12 @@ func adviceOnWaitingMembers(o *harness.Operator) {
 	o.AwaitHealthy()
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	empty := func() string { return "--data-path=" + filepath.Join(harness.MemoryDir(o.T), "empty") }
-	const waits = "Member n3 is running without its data, and is waiting to join the cluster."
+	const waiting = "Member n3 is running without its data, and is waiting to join the cluster."
 
 	n3.Restart(empty(), "--initial-cluster=", "--join="+harness.FreeAddr(o.T))
-	o.AwaitProblem(waits, "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members.")
-	if _, said := o.Status(); strings.Contains(said, "Start n3 again") {
-		o.T.Errorf("nsqctl status advises starting a running member:\n%s", said)
+	o.AwaitProblem(waiting, "Fix the cause; it retries automatically. If none of its --join addresses is a running member, restart it with --join set to the Raft addresses of the running members.")
+	if _, output := o.Status(); strings.Contains(output, "Start n3 again") {
+		o.T.Errorf("nsqctl status advises starting a running member:\n%s", output)
 	}
 	o.Restart(n3.Process, "--join="+n1.Raft+","+n2.Raft)
 	o.AwaitHealthy()
@@ -305,7 +305,7 @@ func adviceOnWaitingMembers(o *harness.Operator) {
 	n3.Kill()
 	n2.Restart(empty())
 	n3.Restart(empty())
-	o.AwaitProblem(waits, "It retries automatically, and can join once the cluster has a quorum.")
+	o.AwaitProblem(waiting, "It retries automatically, and can join once the cluster has a quorum.")
 	o.AwaitProblem("The nsqlookupd cluster has lost its quorum.",
 		"If the waiting members' data still exists, restart them with that --data-path. Otherwise, run `nsqctl cluster recover` to force a new cluster from a surviving member, which they then join.")
 	o.RunAdvised("--yes")
@@ -313,9 +313,9 @@ func adviceOnWaitingMembers(o *harness.Operator) {
 }
 
 func adviceOnNetworks(o *harness.Operator) {
-	r := newReader(o.T)
+	r := newSandbox(o.T)
 	c := startOnOwnAddresses(o, r)
-	d := harness.NewProcess(o.T, "nsqd", harness.OurBin("nsqd"), append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)), "--tcp-address=127.0.0.9:4150", "--http-address=127.0.0.9:4151",
+	d := harness.NewProcess(o.T, "nsqd", harness.NSQRaftBin("nsqd"), append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)), "--tcp-address=127.0.0.9:4150", "--http-address=127.0.0.9:4151",
 		"--broadcast-address=127.0.0.9", "--data-path="+o.T.TempDir())...)
 	d.MustStart()
 	o.AwaitHealthy()
@@ -330,7 +330,7 @@ func adviceOnNetworks(o *harness.Operator) {
 	r.run("for i in 1 2 3; do ip addr add 10.9.0.$i/32 dev lo; done")
 	o.AwaitHealthy()
 
-	d.Restart("--broadcast-address=queue7") // which is sought at the members' addresses, too
+	d.Restart("--broadcast-address=queue7") // the name is also tried at the members' addresses
 	o.AwaitProblem("nsqd queue7:4151 is registered, but has never been reachable from this host. The host name queue7 cannot be resolved.",
 		"If consumers can reach it, nothing is wrong: run this check from their network. Otherwise, set its --broadcast-address to an IP address or to a host name that consumers can resolve.")
 	o.Restart(d, "--broadcast-address=127.0.0.9")
@@ -342,7 +342,7 @@ func adviceOnNetworks(o *harness.Operator) {
 	o.AwaitHealthy()
 }
 
-func adviceOnStock(o *harness.Operator) {
+func adviceOnUpstreamLookupds(o *harness.Operator) {
 	o.T.Parallel()
 	a, b := harness.StartSubject(o.T, "stock", harness.Reachable), harness.StartSubject(o.T, "stock", harness.Reachable)
 	o.Lookupds = []string{a.HTTP, b.HTTP}
@@ -388,8 +388,8 @@ func adviceOnRegistryPauses(o *harness.Operator) {
 	d := harness.StartNSQDOf(o.T, "ours", l.TCP)
 	d.CreateTopic("t")
 	o.Await("the nsqd has both pauses", func() (string, bool) {
-		_, said := o.Status()
-		return said, !strings.Contains(said, "paused in the registry")
+		_, output := o.Status()
+		return output, !strings.Contains(output, "paused in the registry")
 	})
 	harness.MustSend(o.T, "POST", d.HTTP, "/topic/unpause?topic=t", "")
 	harness.MustSend(o.T, "POST", d.HTTP, "/channel/unpause?topic=t&channel=c", "")

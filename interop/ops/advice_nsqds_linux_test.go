@@ -48,17 +48,17 @@ func adviceOnNSQDs(o *harness.Operator) {
 	o.AwaitHealthy()
 
 	wrong.Restart("--broadcast-tcp-port=" + harness.PortOf(harness.FreeAddr(o.T)))
-	o.Await("doctor cannot reach it", func() (string, bool) {
-		code, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
-		return said, code == 1 && strings.Contains(said, "consumers are sent to ") && strings.Contains(said, "broadcast, nsqd "+wrong.HTTP+
+	o.Await("nsqctl doctor reports the unreachable nsqd", func() (string, bool) {
+		code, output, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
+		return output, code == 1 && strings.Contains(output, "consumers are sent to ") && strings.Contains(output, "broadcast, nsqd "+wrong.HTTP+
 			": set the nsqd's --broadcast-address to a name or address that consumers can reach, and --broadcast-tcp-port if the port differs")
 	})
 	o.AwaitProblem("nsqd "+wrong.HTTP+" advertises a TCP address at which nothing is listening.", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	o.Restart(wrong.Process, "--broadcast-tcp-port=0")
 	o.AwaitHealthy()
-	o.Await("doctor reaches it", func() (string, bool) {
-		code, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
-		return said, code == 0
+	o.Await("nsqctl doctor reports no problem", func() (string, bool) {
+		code, output, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor")
+		return output, code == 0
 	})
 
 	lost := harness.StartNSQDOf(o.T, "ours", harness.FreeAddr(o.T))
@@ -70,9 +70,9 @@ func adviceOnNSQDs(o *harness.Operator) {
 	c.Nodes[2].Kill()
 	o.AwaitProblem("nsqd "+lost.HTTP+" is not connected to any running nsqlookupd.", "Give it another --lookupd-tcp-address, or restart the nsqlookupd that it is configured to use.")
 	o.Restart(lost.Process, "--lookupd-tcp-address="+c.Nodes[1].TCP)
-	o.Await("it is registered", func() (string, bool) {
-		_, said := o.Status()
-		return said, !strings.Contains(said, o.Advice)
+	o.Await("the nsqd is registered", func() (string, bool) {
+		_, output := o.Status()
+		return output, !strings.Contains(output, o.Advice)
 	})
 	c.Nodes[2].MustStart()
 	o.AwaitHealthy()
@@ -91,7 +91,7 @@ func adviceOnNSQDs(o *harness.Operator) {
 	lost.MustStop()
 	o.Flags = nil
 
-	// A clone of the first one's host, with the address that was told of that.
+	// A clone of the first nsqd's host, which advertises the same address.
 	clone := &harness.NSQD{TCP: "127.0.0.2:" + harness.PortOf(first.TCP), HTTP: "127.0.0.2:" + harness.PortOf(first.HTTP)}
 	clone.Process = harness.NewProcess(o.T, "clone", first.Bin, append(harness.RepeatFlag("--lookupd-tcp-address", harness.TCPAddrs(c.Nodes)),
 		"--tcp-address="+clone.TCP, "--http-address="+clone.HTTP, "--broadcast-address=127.0.0.1", "--data-path="+o.T.TempDir())...)
@@ -115,86 +115,86 @@ func adviceOnNSQDs(o *harness.Operator) {
 	old := harness.StartNSQD(o.T, harness.TCPAddrs(c.Nodes)...)
 	o.AwaitProblem("The nsqds run different versions.", "This is expected during an upgrade. Upgrade the remaining nsqds.")
 	old.MustStop()
-	old.Bin = harness.OurBin("nsqd")
+	old.Bin = harness.NSQRaftBin("nsqd")
 	old.MustStart()
 	o.AwaitHealthy()
 }
 
-func adviceOnCopies(o *harness.Operator) {
+func adviceOnReplication(o *harness.Operator) {
 	o.T.Parallel()
 	c := harness.StartMemoryCluster(o.T)
 	o.Lookupds = harness.HTTPAddrs(c.Nodes)
 	kept := []string{"--copies=2", "--takeover-after=1s"}
-	owner := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
-	problem, advice := "nsqd "+owner.HTTP+" has messages that are not replicated.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."
+	primary := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
+	problem, advice := "nsqd "+primary.HTTP+" has messages that are not replicated.", "Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary."
 	o.AwaitProblem(problem, advice)
-	if _, said, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor"); !strings.Contains(said, problem) {
-		o.T.Errorf("nsqctl doctor says\n%s", said)
+	if _, output, _ := harness.NSQCtl(o.T, o.Lookupds, "doctor"); !strings.Contains(output, problem) {
+		o.T.Errorf("nsqctl doctor does not report %q:\n%s", problem, output)
 	}
-	o.Admin = harness.StartOurAdmin(o.T, o.Lookupds...)
+	o.Admin = harness.StartNSQRaftAdmin(o.T, o.Lookupds...)
 	o.AwaitProblem(problem, advice)
 	o.Admin = ""
-	keeper := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
+	replica := harness.StartNSQDWith(o.T, "ours", kept, harness.TCPAddrs(c.Nodes)...)
 	o.AwaitHealthy()
 
-	fine := func(*nsq.Message) error { return nil }
-	orders := harness.Consumer(o.T, "orders", fine)
-	o.Connect(orders, owner)
+	finish := func(*nsq.Message) error { return nil }
+	orders := harness.Consumer(o.T, "orders", finish)
+	o.Connect(orders, primary)
 	o.AwaitHealthy()
-	owner.Publish("orders", "x")
-	owner.Kill()
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
-	o.Connect(orders, keeper)
-	owner.MustStart()
-	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
-	o.Connect(orders, owner)
+	primary.Publish("orders", "x")
+	primary.Kill()
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and nsqd "+replica.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	o.Connect(orders, replica)
+	primary.MustStart()
+	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
+	o.Connect(orders, primary)
 	o.AwaitHealthy()
-	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
 
-	owner.Publish("later", "x")
-	owner.CreateChannel("later", "c")
-	owner.MustStop()
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.")
-	o.NSQCtl("nsqd takeover " + owner.HTTP + " --yes")
-	o.Connect(harness.Consumer(o.T, "later", fine), keeper)
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
-	owner.MustStart()
-	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
+	primary.Publish("later", "x")
+	primary.CreateChannel("later", "c")
+	primary.MustStop()
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.")
+	o.NSQCtl("nsqd takeover " + primary.HTTP + " --yes")
+	o.Connect(harness.Consumer(o.T, "later", finish), replica)
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and nsqd "+replica.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+	primary.MustStart()
+	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
 	o.AwaitHealthy()
 
-	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
-	owner.Publish("last", "x")
-	owner.CreateChannel("last", "c")
-	owner.Kill()
-	keeper.Kill()
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and so is its replica, nsqd "+keeper.HTTP+".",
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
+	primary.Publish("last", "x")
+	primary.CreateChannel("last", "c")
+	primary.Kill()
+	replica.Kill()
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and so is its replica, nsqd "+replica.HTTP+".",
 		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
-	keeper.MustStart()
-	harness.AwaitPing(o.T, keeper.Process, keeper.HTTP)
+	replica.MustStart()
+	harness.AwaitPing(o.T, replica.Process, replica.HTTP)
 	// The replica was down, so it cannot know whether the primary continued alone.
 	const keepDisk = "Keep the primary's disk, which may hold the only copy of some messages. Start nsqd with that --data-path to deliver them."
-	o.AwaitProblem("nsqd "+owner.HTTP+" is down, and nsqd "+keeper.HTTP+" has taken over its messages.", keepDisk)
-	o.Connect(harness.Consumer(o.T, "last", fine), keeper)
-	owner.Restart("--takeover-after=5s")
-	harness.AwaitPing(o.T, owner.Process, owner.HTTP)
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and nsqd "+replica.HTTP+" has taken over its messages.", keepDisk)
+	o.Connect(harness.Consumer(o.T, "last", finish), replica)
+	primary.Restart("--takeover-after=5s")
+	harness.AwaitPing(o.T, primary.Process, primary.HTTP)
 	o.AwaitHealthy()
 
-	harness.Eventually(o.T, harness.ReadyTimeout, "there are copies again", owner.ReportsCopies("Complete:true"))
-	owner.Publish("left", "x")
-	owner.CreateChannel("left", "c")
-	owner.MustStop() // after a crash, the replica would fail over automatically
-	owner.Restart("--copies=1", "--data-path="+o.T.TempDir())
-	o.AwaitProblem("The messages of the previous nsqd at "+owner.HTTP+" are not being delivered. Copies of "+keptMessages(o.T, keeper, owner)+" are stored on nsqd "+keeper.HTTP+".",
+	harness.Eventually(o.T, harness.ReadyTimeout, "the replica is in sync again", primary.ReportsReplication("Complete:true"))
+	primary.Publish("left", "x")
+	primary.CreateChannel("left", "c")
+	primary.MustStop() // after a crash, the replica would fail over automatically
+	primary.Restart("--copies=1", "--data-path="+o.T.TempDir())
+	o.AwaitProblem("The messages of the previous nsqd at "+primary.HTTP+" are not being delivered. Copies of "+replicatedMessages(o.T, replica, primary)+" are stored on nsqd "+replica.HTTP+".",
 		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
-	o.RunAdvised(owner.HTTP + " --yes")
-	o.Connect(harness.Consumer(o.T, "left", fine), keeper)
+	o.RunAdvised(primary.HTTP + " --yes")
+	o.Connect(harness.Consumer(o.T, "left", finish), replica)
 	o.AwaitHealthy()
 }
 
-// keptMessages returns the number of messages that keeper stores for the dead owner, as a phrase.
-// It can exceed the number published: a replica has a copy per queue, and can still have
+// replicatedMessages returns the number of messages that replica stores for the dead primary, as a
+// phrase. It can exceed the number published: a replica has a copy per queue, and can still have
 // messages of an earlier failover that the primary has not discarded yet.
-func keptMessages(t *testing.T, keeper, owner *harness.NSQD) string {
+func replicatedMessages(t *testing.T, replica, primary *harness.NSQD) string {
 	t.Helper()
 	type kept struct {
 		Owner     string
@@ -204,16 +204,16 @@ func keptMessages(t *testing.T, keeper, owner *harness.NSQD) string {
 	messages := 0
 	harness.Eventually(t, harness.ReadyTimeout, "the replica has lost its primary", func() error {
 		var copies struct{ Kept []kept }
-		if err := harness.Get(keeper.HTTP, "/copies", &copies); err != nil {
+		if err := harness.Get(replica.HTTP, "/copies", &copies); err != nil {
 			return err
 		}
 		for _, k := range copies.Kept {
-			if k.Owner == owner.HTTP && !k.Connected && k.Messages > 0 {
+			if k.Owner == primary.HTTP && !k.Connected && k.Messages > 0 {
 				messages = k.Messages
 				return nil
 			}
 		}
-		return fmt.Errorf("it has %+v", copies.Kept)
+		return fmt.Errorf("the replica stores %+v", copies.Kept)
 	})
 	if messages == 1 {
 		return "1 message"
@@ -221,45 +221,45 @@ func keptMessages(t *testing.T, keeper, owner *harness.NSQD) string {
 	return fmt.Sprint(messages, " messages")
 }
 
-func adviceOnGone(o *harness.Operator) {
+func adviceOnAbsentNSQDs(o *harness.Operator) {
 	o.T.Parallel()
 	l := harness.StartSubject(o.T, "ours", harness.Reachable)
 	o.Lookupds = []string{l.HTTP}
-	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+	o.Admin = harness.StartNSQRaftAdmin(o.T, l.HTTP)
 
 	harness.StartNSQDOf(o.T, "ours", l.TCP) // keeps publishing possible
-	forgets := harness.StartNSQDOf(o.T, "ours", l.TCP)
-	forgets.Publish("memory", "x")
-	forgets.CreateChannel("memory", "c")
+	inMemory := harness.StartNSQDOf(o.T, "ours", l.TCP)
+	inMemory.Publish("memory", "x")
+	inMemory.CreateChannel("memory", "c")
 	o.AwaitProblem("Channel memory / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
-	time.Sleep(5 * time.Second) // so that nsqadmin knows that nobody finishes anything
-	forgets.Kill()
-	forgets.MustStart()
-	o.AwaitProblem("nsqd "+forgets.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`.")
-	o.Await("nsqctl, which has not seen it, says so too", func() (string, bool) {
-		code, said := o.Status()
-		return said, code == 1 && strings.HasPrefix(said, "Degraded: nsqd "+forgets.HTTP+" restarted and lost messages\n")
+	time.Sleep(5 * time.Second) // nsqadmin must observe that no message is finished
+	inMemory.Kill()
+	inMemory.MustStart()
+	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`.")
+	o.Await("nsqctl reports the loss without having observed it", func() (string, bool) {
+		code, output := o.Status()
+		return output, code == 1 && strings.HasPrefix(output, "Degraded: nsqd "+inMemory.HTTP+" restarted and lost messages\n")
 	})
-	o.Admin = harness.StartOurAdmin(o.T, l.HTTP) // nor has this one
-	o.AwaitProblem("nsqd "+forgets.HTTP+" restarted and lost messages.", o.Advice)
+	o.Admin = harness.StartNSQRaftAdmin(o.T, l.HTTP) // a new nsqadmin has not observed the loss either
+	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", o.Advice)
 	o.Silence("messages-lost")
-	o.AwaitSilenced("nsqd " + forgets.HTTP + " restarted and lost messages")
-	forgets.MustStop()
+	o.AwaitSilenced("nsqd " + inMemory.HTTP + " restarted and lost messages")
+	inMemory.MustStop()
 
 	d := harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0"}, l.TCP)
 	d.Publish("orders", "x")
 	d.CreateChannel("orders", "c")
-	goOn := make(chan struct{})
-	hold := func() { // has a consumer work on the message, until all go on
+	release := make(chan struct{})
+	hold := func() { // connects a consumer that keeps the message in flight until release is closed
 		o.T.Helper()
 		harness.AwaitPing(o.T, d.Process, d.HTTP)
 		o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error {
-			<-goOn
+			<-release
 			return nil
 		}), d)
 	}
 	hold()
-	harness.Eventually(o.T, harness.AdviceLimit, "its message is in nsqadmin", func() error {
+	harness.Eventually(o.T, harness.AdviceLimit, "nsqadmin shows the message in flight", func() error {
 		a, err := harness.Request("GET", o.Admin, "/api/topics/orders/c", "")
 		if err == nil && !strings.Contains(string(a.Body), `"in_flight_count":1,`) {
 			err = errors.New(string(a.Body))
@@ -292,7 +292,7 @@ func adviceOnGone(o *harness.Operator) {
 	l.MustStart()
 	o.AwaitHealthy()
 
-	// One that nobody has reached, so that nobody knows what it had.
+	// An nsqd that was never reachable has an unknown backlog.
 	d.Restart("--broadcast-address=127.0.0.77")
 	unreached := "nsqd 127.0.0.77:" + harness.PortOf(d.HTTP)
 	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
@@ -306,7 +306,7 @@ func adviceOnGone(o *harness.Operator) {
 
 	d.Restart("--broadcast-address=localhost") // the same nsqd, with its messages
 	hold()
-	o.Await("nsqadmin knows its new address", func() (string, bool) {
+	o.Await("nsqadmin shows the new address", func() (string, bool) {
 		a, err := harness.Request("GET", o.Admin, "/api/nodes", "")
 		return fmt.Sprintf("%s %v", a.Body, err), strings.Contains(string(a.Body), `"localhost"`)
 	})
@@ -314,7 +314,7 @@ func adviceOnGone(o *harness.Operator) {
 
 	harness.MustSend(o.T, "PUT", d.HTTP, "/config/drain", "true")
 	o.AwaitProblem("nsqd localhost:"+harness.PortOf(d.HTTP)+" is draining.", "No action is needed. It rejects publishes, and exits when consumers have finished its messages.")
-	close(goOn)
+	close(release)
 	d.WantExit(0)
 	o.AwaitHealthy()
 }
@@ -328,7 +328,7 @@ func drainSlowly(t *testing.T, d *harness.NSQD) (finish func()) {
 		t.Fatal(err)
 	}
 	d.Publish("slow", "x")
-	harness.Eventually(t, harness.SeenTimeout, "the message is in flight", d.Channel("slow", "c", "in flight", func(c harness.ChannelState) bool { return c.InFlight == 1 }))
+	harness.Eventually(t, harness.PropagationTimeout, "the message is in flight", d.Channel("slow", "c", "in flight", func(c harness.ChannelState) bool { return c.InFlight == 1 }))
 	harness.MustSend(t, "PUT", d.HTTP, "/config/drain", "true")
 	return finish
 }
@@ -358,8 +358,8 @@ func adviceOnConsumers(o *harness.Operator) {
 	l := harness.StartSubject(o.T, "ours", harness.Reachable)
 	o.Lookupds = []string{l.HTTP}
 	d := harness.StartNSQDWith(o.T, "ours", []string{"--msg-timeout=100ms"}, l.TCP)
-	fine := func(*nsq.Message) error { return nil }
-	var mended atomic.Bool
+	finish := func(*nsq.Message) error { return nil }
+	var fixed atomic.Bool
 
 	d.Publish("unread", "x")
 	d.Publish("unsubscribed", "x")
@@ -373,10 +373,10 @@ func adviceOnConsumers(o *harness.Operator) {
 	later.CreateTopic("held")
 	later.CreateChannel("held", "c")
 	o.Connect(harness.Consumer(o.T, "failing", func(*nsq.Message) error {
-		if mended.Load() {
+		if fixed.Load() {
 			return nil
 		}
-		return errors.New("out of order")
+		return errors.New("the handler fails")
 	}), d)
 	d.Publish("failing", "x")
 	slow := harness.Consumer(o.T, "late", func(*nsq.Message) error {
@@ -387,13 +387,13 @@ func adviceOnConsumers(o *harness.Operator) {
 	d.Publish("late", "x")
 
 	o.AwaitProblem("Topic unsubscribed has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
-	o.Connect(harness.Consumer(o.T, "unsubscribed", fine), d)
+	o.Connect(harness.Consumer(o.T, "unsubscribed", finish), d)
 	o.AwaitProblem("Topic unread has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
 	d.CreateChannel("unread", "c")
 	d.CreateChannel("unread", "unwanted")
 	o.AwaitProblem("Channel unread / c has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
-	reader := harness.Consumer(o.T, "unread", fine)
-	o.Connect(reader, d)
+	subscriber := harness.Consumer(o.T, "unread", finish)
+	o.Connect(subscriber, d)
 	o.NSQCtl("channel delete unread unwanted --yes")
 	harness.MustSend(o.T, "POST", later.HTTP, "/topic/unpause?topic=paused", "")
 	harness.MustSend(o.T, "POST", later.HTTP, "/channel/unpause?topic=held&channel=c", "")
@@ -402,25 +402,25 @@ func adviceOnConsumers(o *harness.Operator) {
 	o.AwaitProblem("Channel held / c is paused on only some nsqds.", "Pause or unpause it on all nsqds.")
 	o.NSQCtl("channel pause held c")
 	o.AwaitProblem("The consumers of channel failing / c are failing.", "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
-	mended.Store(true)
+	fixed.Store(true)
 	o.AwaitProblem("Messages of channel late / c are timing out.", "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
 	slow.Stop()
-	o.Connect(harness.Consumer(o.T, "late", fine, "msg_timeout=10s"), d)
+	o.Connect(harness.Consumer(o.T, "late", finish, "msg_timeout=10s"), d)
 	o.AwaitHealthy()
 
 	const findIt = "Consumers normally discover an nsqd within two minutes. If they do not, they query nsqlookupds that do not list it, or cannot reach it at its --broadcast-address."
 	later.Publish("unread", "x")
 	o.AwaitProblem("Channel unread / c has no consumer on nsqd "+later.HTTP+".", findIt)
-	if err := reader.ConnectToNSQLookupd(l.HTTP); err != nil {
+	if err := subscriber.ConnectToNSQLookupd(l.HTTP); err != nil {
 		o.T.Fatal(err)
 	}
 	o.AwaitHealthy()
 
-	idle := harness.Consumer(o.T, "idle", fine)
+	idle := harness.Consumer(o.T, "idle", finish)
 	idle.ChangeMaxInFlight(0)
 	o.Connect(idle, d)
 	d.Publish("idle", "x")
-	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+	o.Admin = harness.StartNSQRaftAdmin(o.T, l.HTTP)
 	o.AwaitProblem("The consumers of channel idle / c are not ready to receive messages.", "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.")
 	idle.ChangeMaxInFlight(1)
 	o.AwaitHealthy()
@@ -428,9 +428,9 @@ func adviceOnConsumers(o *harness.Operator) {
 	d.CreateChannel("idle", "archive")
 	d.Publish("idle", "x")
 	o.AwaitProblem("Channel idle / archive has messages and no consumer.", "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic.")
-	o.Silence("no-consumer") // it is meant to be so
+	o.Silence("no-consumer") // the backlog is intended
 	o.AwaitSilenced("Channel idle / archive has messages and no consumer\n")
-	o.NSQCtl("doctor") // has no other opinion
+	o.NSQCtl("doctor") // must respect the silence too
 }
 
 func adviceOnCertificates(o *harness.Operator) {
@@ -438,7 +438,7 @@ func adviceOnCertificates(o *harness.Operator) {
 	l := harness.StartSubject(o.T, "ours", harness.Reachable)
 	o.Lookupds = []string{l.HTTP}
 	cert, key := harness.Certificate(o.T)
-	d := harness.NewProcess(o.T, "nsqd", harness.OurBin("nsqd"), "--lookupd-tcp-address="+l.TCP, "--tcp-address="+harness.FreeAddr(o.T), "--http-address="+harness.FreeAddr(o.T), "--https-address="+harness.FreeAddr(o.T),
+	d := harness.NewProcess(o.T, "nsqd", harness.NSQRaftBin("nsqd"), "--lookupd-tcp-address="+l.TCP, "--tcp-address="+harness.FreeAddr(o.T), "--http-address="+harness.FreeAddr(o.T), "--https-address="+harness.FreeAddr(o.T),
 		"--broadcast-address=localhost", "--data-path="+o.T.TempDir(), "--tls-required=true", "--tls-cert="+cert, "--tls-key="+key)
 	d.MustStart()
 	o.AwaitProblem("does not respond. Its certificate failed verification", "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name.")

@@ -19,22 +19,22 @@ func adviceOnCopiedChannels(o *harness.Operator) {
 	served, other := harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...), harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
 	o.AwaitHealthy()
 	const stopCopying = " If the channel's consumers are not meant to use that nsqd, start it with --follow-channels=declared or --follow-channels=none, and delete the channel there."
-	fine := func(*nsq.Message) error { return nil }
+	finish := func(*nsq.Message) error { return nil }
 
 	other.Publish("kept", "x")
 	o.AwaitProblem("Topic kept has messages and no channel.", "Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.")
 	harness.MustSend(o.T, "POST", c.Nodes[0].HTTP, "/channel/create?topic=kept&channel=c", "")
 	o.AwaitProblem("Channel kept / c has messages and no consumer.",
 		"No consumer of this channel has connected to that nsqd yet. Start one that discovers it."+stopCopying+" That does not delete the topic's messages.")
-	if _, _, said := harness.NSQCtl(o.T, o.Lookupds, "channel", "empty", "kept", "c", "--yes"); !strings.Contains(said, "nsqctl topic empty kept") {
-		o.T.Errorf("nsqctl channel empty does not report the topic's message:\n%s", said)
+	if _, _, output := harness.NSQCtl(o.T, o.Lookupds, "channel", "empty", "kept", "c", "--yes"); !strings.Contains(output, "nsqctl topic empty kept") {
+		o.T.Errorf("nsqctl channel empty does not report the topic's message:\n%s", output)
 	}
-	o.Connect(harness.Consumer(o.T, "kept", fine), other)
+	o.Connect(harness.Consumer(o.T, "kept", finish), other)
 	o.AwaitHealthy()
 
 	other.CreateTopic("regional")
 	other.CreateChannel("regional", "local")
-	o.Connect(harness.Consumer(o.T, "regional", fine), served)
+	o.Connect(harness.Consumer(o.T, "regional", finish), served)
 	other.AwaitQueue("regional/c", "is copied", func(q harness.Queue) bool { return q.Name == "c" })
 	other.Publish("regional", "x")
 	o.NSQCtl("channel delete regional local --yes")
@@ -60,7 +60,7 @@ func adviceOnUntrustedRegistry(o *harness.Operator) {
 	o.AwaitProblem("does not use the registry for message replication.", "S"+trust)
 
 	first.CreateQueues("t/c")
-	harness.Eventually(o.T, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "t", first.HTTP))
+	harness.Eventually(o.T, harness.PropagationTimeout, "the topic is registered", harness.Listed(o.Lookupds, "t", first.HTTP))
 	for _, target := range []string{"/topic/create?topic=later", "/topic/pause?topic=later", "/channel/create?topic=t&channel=c", "/channel/pause?topic=t&channel=c"} {
 		harness.MustSend(o.T, "POST", c.Nodes[0].HTTP, target, "")
 	}
@@ -96,7 +96,7 @@ func adviceOnNames(o *harness.Operator, which string) {
 	o.RunAdvised("orders legacy --yes")
 	o.AwaitHealthy()
 
-	o.Admin = harness.StartOurAdmin(o.T, l.HTTP)
+	o.Admin = harness.StartNSQRaftAdmin(o.T, l.HTTP)
 	harness.MustSend(o.T, "POST", d.HTTP, "/channel/delete?topic=orders&channel=audit", "")
 	o.AwaitProblem("Channel orders / audit is in the registry, but not on any nsqd.", deleteIt)
 	harness.MustSend(o.T, "DELETE", o.Admin, "/api/topics/orders/audit", "")
@@ -108,7 +108,7 @@ func adviceOnNames(o *harness.Operator, which string) {
 	o.AwaitProblem(unlisted, register)
 	o.Admin = ""
 	o.Restart(d.Process)
-	harness.Eventually(o.T, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
+	harness.Eventually(o.T, harness.PropagationTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
 	o.AwaitHealthy()
 
 	harness.MustSend(o.T, "POST", l.HTTP, "/topic/delete?topic=orders", "")
@@ -118,20 +118,20 @@ func adviceOnNames(o *harness.Operator, which string) {
 }
 
 func TestChannelDeleteCanBeRepeatedAfterQuorumLoss(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartMemoryCluster(t)
 	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes)}
 	d := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
 	d.CreateQueues("orders/billing")
-	harness.Eventually(t, harness.SeenTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the topic is registered", harness.Listed(o.Lookupds, "orders", d.HTTP))
 	o.NSQCtl("channel create orders legacy")
 
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
 	o.Await("the quorum is lost", func() (string, bool) {
-		_, said := o.Status()
-		return said, strings.Contains(said, "has lost its quorum")
+		_, output := o.Status()
+		return output, strings.Contains(output, "has lost its quorum")
 	})
 	for range 2 {
 		code, stdout, stderr := harness.NSQCtl(t, o.Lookupds, "channel", "delete", "orders", "legacy", "--yes")

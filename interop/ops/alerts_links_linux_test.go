@@ -16,7 +16,7 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-func alertsOnLinks(d *drill) {
+func alertsOnLinks(d *alertTest) {
 	c := harness.NewCluster(d.t, func(id string) string { return filepath.Join(harness.MemoryDir(d.t), id) })
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	filter := startSizeFilter(d.t, n3.Raft)
@@ -27,19 +27,19 @@ func alertsOnLinks(d *drill) {
 	}
 	c.WaitReady(c.Nodes...)
 	c.Lead(n1)
-	d.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
-	d.quiet()
+	d.addTargets("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
+	d.awaitNoAlerts()
 
 	for alert, largest := range map[string]int64{"NSQLookupdLinkBroken": 0, "NSQLookupdLinkStalled": 1400} {
 		filter.largest.Store(largest)
-		fired := fmt.Sprint(d.hears(2*time.Minute, alert, alert))
+		fired := fmt.Sprint(d.awaitAlerts(2*time.Minute, alert, alert))
 		for _, from := range []*harness.Node{n1, n2} {
 			if want := "The link from member " + from.HTTP + " to member n3 is broken."; !strings.Contains(fired, want) {
 				d.t.Errorf("want %q in %s", want, fired)
 			}
 		}
 		filter.largest.Store(math.MaxInt64)
-		d.quiet()
+		d.awaitNoAlerts()
 	}
 }
 

@@ -26,11 +26,11 @@ func setPolicy(t *testing.T, lookupd, policy string) {
 	})
 }
 
-// agrees waits until the alerts fire, and until a single nsqctl call reports the same problems with the
-// same severities. It returns the commands that nsqctl suggests, by kind.
-func (d *drill) agrees(lookupd string, alerts ...string) map[string]string {
+// wantAlertsAndStatus waits until the alerts fire, and until a single nsqctl call reports the same
+// problems with the same severities. It returns the commands that nsqctl suggests, by kind.
+func (d *alertTest) wantAlertsAndStatus(lookupd string, alerts ...string) map[string]string {
 	d.t.Helper()
-	d.hears(3*time.Minute, alerts...)
+	d.awaitAlerts(3*time.Minute, alerts...)
 	var want []string
 	for _, rule := range d.rules {
 		if slices.Contains(alerts, rule.Alert) {
@@ -39,7 +39,7 @@ func (d *drill) agrees(lookupd string, alerts ...string) map[string]string {
 	}
 	slices.Sort(want)
 	commands := make(map[string]string)
-	harness.Eventually(d.t, alertLimit, "nsqctl status agrees", func() error {
+	harness.Eventually(d.t, alertLimit, "nsqctl status reports the same problems", func() error {
 		var status struct {
 			Problems []struct{ Severity, Kind, Command string }
 		}
@@ -59,12 +59,12 @@ func (d *drill) agrees(lookupd string, alerts ...string) map[string]string {
 	return commands
 }
 
-func alertsOnPolicies(d *drill) {
+func alertsOnPolicies(d *alertTest) {
 	c := harness.StartMemoryCluster(d.t)
 	lookupd := c.Nodes[0].HTTP
 	q := harness.StartNSQDWith(d.t, "ours", nil, harness.TCPAddrs(c.Nodes)...)
-	d.watch("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
-	d.watch("nsqd-eu", q.HTTP)
+	d.addTargets("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
+	d.addTargets("nsqd-eu", q.HTTP)
 	enforce := func(policy string) {
 		setPolicy(d.t, lookupd, policy)
 		harness.Eventually(d.t, alertLimit, "nsqd has the policy", func() error {
@@ -83,10 +83,10 @@ func alertsOnPolicies(d *drill) {
 		d.t.Fatal(err)
 	}
 	enforce(`{"topic":"t","max_attempts":2,"dead_letter_topic":"dead"}`)
-	d.agrees(lookupd)
+	d.wantAlertsAndStatus(lookupd)
 
 	q.Publish("t", "poison")
-	d.agrees(lookupd, "NSQDeadLetters", "NSQPolicyRemovals")
+	d.wantAlertsAndStatus(lookupd, "NSQDeadLetters", "NSQPolicyRemovals")
 
 	enforce(`{"topic":"dead","max_depth":1}`)
 	for range 5 {
@@ -95,7 +95,7 @@ func alertsOnPolicies(d *drill) {
 		}
 	}
 	q.Publish("t", "poison")
-	commands := d.agrees(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
+	commands := d.wantAlertsAndStatus(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
 	if want := "nsqctl redrive --to=t --channel="; !strings.HasPrefix(commands["dead-letters"], want) {
 		d.t.Errorf("the command for dead letters is %q, want %q", commands["dead-letters"], want)
 	}
@@ -112,7 +112,7 @@ func alertsOnPolicies(d *drill) {
 	enforce(`{"topic":"logs","max_depth":1,"overflow":"drop-oldest"}`)
 	harness.Eventually(d.t, alertLimit, "the dropped message is reported", func() error {
 		if fire := d.pass(time.Minute); !slices.ContainsFunc(fire, dropping) {
-			return fmt.Errorf("%q fire", fire)
+			return fmt.Errorf("the firing alerts are %q", fire)
 		}
 		return nil
 	})
@@ -120,9 +120,9 @@ func alertsOnPolicies(d *drill) {
 	// An nsqd without nsqlookupds has no policies. That is a problem only in a job of this cluster.
 	clear(d.targets)
 	clear(d.series)
-	d.watch("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
-	d.watch("nsqd-us", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
-	d.quiet()
-	d.watch("nsqd-eu", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
-	d.hears(3*time.Minute, "NSQPoliciesNotEnforced")
+	d.addTargets("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
+	d.addTargets("nsqd-us", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
+	d.awaitNoAlerts()
+	d.addTargets("nsqd-eu", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
+	d.awaitAlerts(3*time.Minute, "NSQPoliciesNotEnforced")
 }

@@ -18,24 +18,24 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestWatchedMetrics scrapes a cluster on which things happen. There is every metric, and every
-// label, that the alerts and the dashboard of deploy/watching name, and no panel is empty.
-func TestWatchedMetrics(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestAlertsAndDashboardUseExistingMetrics scrapes an active cluster. Every metric and label that
+// deploy/watching uses must exist, and no dashboard panel may be empty.
+func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	cert, key := harness.Certificate(t)
 	secure := []string{"--tls-cert=" + cert, "--tls-key=" + key}
 	c := harness.StartCluster(t, secure...)
 	d := harness.StartNSQDWith(t, "ours", append(secure, "--msg-timeout=100ms", "--copies=2", "--https-address="+harness.FreeAddr(t)), harness.TCPAddrs(c.Nodes)...)
 	p := newPrometheus(t)
-	p.watch("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
-	p.watch("nsqd", d.HTTP)
+	p.addTargets("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
+	p.addTargets("nsqd", d.HTTP)
 
 	setPolicy(t, c.Nodes[0].HTTP, `{"topic":"late","channel":"c","max_attempts":1000,"dead_letter_topic":"dead"}`)
 	d.Publish("dead", "x")
 
 	trouble := map[string]nsq.HandlerFunc{
-		"failing": func(*nsq.Message) error { return errors.New("out of order") },
+		"failing": func(*nsq.Message) error { return errors.New("the handler fails") },
 		"late":    func(*nsq.Message) error { time.Sleep(300 * time.Millisecond); return nil },
 	}
 	for topic, handle := range trouble {
@@ -43,8 +43,8 @@ func TestWatchedMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p.meanwhile = func() {
-		for topic := range trouble { // always more, as a rate is of what happens between two looks
+	p.betweenScrapes = func() {
+		for topic := range trouble { // a rate needs activity between two scrapes
 			d.Publish(topic, "x")
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -53,19 +53,19 @@ func TestWatchedMetrics(t *testing.T) {
 
 	var missing []string
 	miss := func(format string, args ...any) { missing = append(missing, fmt.Sprintf(format, args...)) }
-	harness.Eventually(t, harness.AdviceLimit, "all is there", func() error {
+	harness.Eventually(t, harness.AdviceLimit, "all metrics and labels exist", func() error {
 		missing = nil
 		p.pass(5 * time.Minute)
 		for _, rule := range p.rules {
-			p.look(rule.Expr, miss)
+			p.checkExpr(rule.Expr, miss)
 		}
 		for _, panel := range dashboard(t) {
 			for _, target := range panel.Targets {
 				expr := strings.NewReplacer("$nsqlookupds", ".+", "$nsqds", ".+", "$__rate_interval", "5m").Replace(target.Expr)
-				p.look(expr, miss)
+				p.checkExpr(expr, miss)
 				result := p.query(expr)
 				if len(result) == 0 {
-					miss("panel %q has nothing to show for %s", panel.Title, expr)
+					miss("panel %q has no data for %s", panel.Title, expr)
 				}
 				for _, name := range regexp.MustCompile(`{{(\w+)}}`).FindAllStringSubmatch(target.LegendFormat, -1) {
 					if len(result) > 0 && !result[0].Metric.Has(name[1]) {
@@ -81,9 +81,9 @@ func TestWatchedMetrics(t *testing.T) {
 	})
 }
 
-// look calls miss for each metric that expr selects and nobody tells, and for each label by which
-// it groups or matches and that none of them has.
-func (p *prometheus) look(expr string, miss func(format string, args ...any)) {
+// checkExpr calls miss for each metric that expr selects and no daemon exports. It also calls miss
+// for each label by which expr groups or matches, if none of its metrics has that label.
+func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any)) {
 	p.t.Helper()
 	tree, err := parser.ParseExpr(expr)
 	if err != nil {
@@ -132,7 +132,7 @@ type panel struct {
 	Targets []struct{ Expr, LegendFormat string }
 }
 
-// dashboard returns the panels that show something.
+// dashboard returns the panels that have queries.
 func dashboard(t *testing.T) (panels []panel) {
 	t.Helper()
 	text, err := os.ReadFile("../deploy/watching/dashboard.json")

@@ -21,13 +21,14 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// docsLimit is how long what a page shows may take to come true on a busy machine.
+// docsLimit limits the wait for the output that a page shows. It is long because the machine may be
+// busy.
 const docsLimit = 3 * time.Minute
 
-// TestDocs does what README.md, docs/tour.md, docs/nsqctl.md and the end of docs/nsqd.md tell a newcomer to, at the
-// ports that they name, and wants to see what they show.
-func TestDocs(t *testing.T) {
-	r := newReader(t)
+// TestDocsOnGettingStarted runs the commands of README.md, docs/tour.md, docs/nsqctl.md and the end
+// of docs/nsqd.md on the documented ports, and compares their output with the pages.
+func TestDocsOnGettingStarted(t *testing.T) {
+	r := newSandbox(t)
 	tour := blocks(t, "docs/tour.md")
 	started, publish, status, killed, clusterStatus, cut := tour[0], tour[1], tour[2], tour[3], tour[4], tour[5]
 
@@ -36,26 +37,26 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	dev := r.background("make", "exec unshare --pid --fork --kill-child --mount-proc make -C '"+top+"' run <keys")
-	r.wantSaid(dev, started[:len(started)-1]) // the last line is for a terminal
+	r.wantLogged(dev, started[:len(started)-1]) // the last line is printed only on a terminal
 	r.quickStart()
 	r.env = regexp.MustCompile(`export .*`).FindString(strings.Join(started, "\n"))
 	tail := r.background("tail", "exec ./bin/nsqctl tail greetings")
-	harness.Eventually(t, docsLimit, "a look that waits", tail.Logs("there is no topic greetings yet\n", 0))
+	harness.Eventually(t, docsLimit, "nsqctl tail waits for the topic", tail.Logs("there is no topic greetings yet\n", 0))
 	r.follow(publish)
 	harness.Eventually(t, docsLimit, "the first message", tail.Logs("hello\n", 0))
 	r.follow(status)
 
 	r.press("k")
-	r.wantSaid(dev, killed)
+	r.wantLogged(dev, killed)
 	r.follow(clusterStatus)
 	r.run("curl -d 'hello again' 'http://127.0.0.1:4151/pub?topic=greetings'")
 	harness.Eventually(t, docsLimit, "a message without n1", tail.Logs("hello again\n", 0))
 	r.press("r")
-	r.wantSaid(dev, cut[:1])
+	r.wantLogged(dev, cut[:1])
 	r.press("p")
-	r.wantSaid(dev, cut[1:3])
+	r.wantLogged(dev, cut[1:3])
 	r.press("p")
-	r.wantSaid(dev, cut[3:])
+	r.wantLogged(dev, cut[3:])
 
 	waiting := blocks(t, "docs/nsqd.md")
 	r.follow(waiting[len(waiting)-1])
@@ -65,13 +66,13 @@ func TestDocs(t *testing.T) {
 	r.follow(blocks(t, "docs/nsqctl.md")[0])
 	r.press("q")
 	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
-		t.Errorf("make run ends with %d, %v", status, err)
+		t.Errorf("make run exited with %d, %v; want 0", status, err)
 	}
 }
 
 // TestDocsOnPolicies runs the examples of docs/policies.md on the tutorial's cluster.
 func TestDocsOnPolicies(t *testing.T) {
-	r := newReader(t)
+	r := newSandbox(t)
 	r.env = "PATH=$PWD/bin:$PATH"
 	page := blocks(t, "docs/policies.md")
 	quickStart, redrive := page[0], page[1]
@@ -81,20 +82,20 @@ func TestDocsOnPolicies(t *testing.T) {
 
 	r.run("seq 1 20 | nsqctl pub orders.dead")
 	if out := r.run("nsqctl peek orders.dead --waiting -n 20 -o json"); strings.Count(out, `"body"`) != 20 {
-		t.Errorf("peek prints\n%s", out)
+		t.Errorf("peek printed the following, want 20 messages:\n%s", out)
 	}
 	r.follow(redrive)
 	if out := r.run("nsqctl policy show orders -o csv"); !strings.Contains(out, "orders,billing,true,orders/billing,20,") {
-		t.Errorf("after the redrive, policy show prints\n%s", out)
+		t.Errorf("after the redrive, policy show printed the following, want a depth of 20:\n%s", out)
 	}
 	r.press("q")
 	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
-		t.Errorf("nsqctl dev ends with %d, %v", status, err)
+		t.Errorf("nsqctl dev exited with %d, %v; want 0", status, err)
 	}
 }
 
 // quickStart runs the README's commands. They precede the tour, as they do for a reader.
-func (r *reader) quickStart() {
+func (r *sandbox) quickStart() {
 	r.t.Helper()
 	commands := blocks(r.t, "README.md")[1]
 	if len(commands) != 3 {
@@ -116,10 +117,10 @@ func (r *reader) quickStart() {
 	}
 }
 
-// TestDocsOnMachines runs the commands of the pages for operators, each on the host that
-// it names. Those that want a whole system, with systemd, deploy/package/test.sh types.
-func TestDocsOnMachines(t *testing.T) {
-	r := newReader(t)
+// TestDocsOnSeparateHosts runs the commands of the operator pages, each on the host that it names.
+// deploy/package/test.sh runs the commands that require systemd.
+func TestDocsOnSeparateHosts(t *testing.T) {
+	r := newSandbox(t)
 	r.openNetwork()
 	command := func(page string) string { return strings.Join(blocks(t, page)[0], "\n") }
 	for i := 1; i <= 3; i++ {
@@ -129,29 +130,29 @@ func TestDocsOnMachines(t *testing.T) {
 	r.machine("queue1", 4, command("docs/nsqd.md"))
 	r.machine("admin", 5, command("docs/nsqadmin.md"))
 
-	wantAnswer := func(url, want string) {
+	wantResponse := func(url, want string) {
 		harness.Eventually(t, docsLimit, url, func() error {
 			if out := r.run("curl '" + url + "' || true"); !strings.Contains(out, want) {
-				return fmt.Errorf("it answers %q, and not %s", out, want)
+				return fmt.Errorf("the response is %q, want it to contain %s", out, want)
 			}
 			return nil
 		})
 	}
-	wantAnswer("http://10.0.0.4:4151/readyz", "OK")
+	wantResponse("http://10.0.0.4:4151/readyz", "OK")
 	r.run("curl -d hello 'http://10.0.0.4:4151/pub?topic=greetings'")
 	for i := 1; i <= 3; i++ {
-		wantAnswer(fmt.Sprintf("http://10.0.0.%d:4161/lookup?topic=greetings", i), `"broadcast_address":"queue1.example.com"`)
+		wantResponse(fmt.Sprintf("http://10.0.0.%d:4161/lookup?topic=greetings", i), `"broadcast_address":"queue1.example.com"`)
 	}
-	wantAnswer("http://10.0.0.5:4171/api/topics", `"greetings"`)
+	wantResponse("http://10.0.0.5:4171/api/topics", `"greetings"`)
 
 	watched := regexp.MustCompile(`[\w.]+:\d+`).FindAllString(strings.Join(blocks(t, "docs/watch.md")[0], "\n"), -1)
 	for _, target := range watched {
 		if out := r.run("./ssh admin curl -s http://" + target + "/metrics"); !strings.Contains(out, "_build_info{") {
-			t.Errorf("%s does not tell its metrics, but %s", target, out)
+			t.Errorf("%s returned no build_info metric: %s", target, out)
 		}
 	}
 	if len(watched) != 4 {
-		t.Errorf("docs/watch.md has Prometheus look at %q", watched)
+		t.Errorf("docs/watch.md lists the Prometheus targets %q, want four", watched)
 	}
 
 	// The flags of docs/drill-your-cluster.md for ssh and systemd.
@@ -160,14 +161,14 @@ func TestDocsOnMachines(t *testing.T) {
 		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 \\\n" +
 		strings.Join(flags, "\n"))
 	if !strings.Contains(out, "3 drills injected faults 3 times") {
-		t.Errorf("the drill says\n%s", out)
+		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
 // TestDocsOnTLS uses tokens and the drills of docs/drill-your-cluster.md on a secured cluster.
 // Package production runs the procedures of docs/tls.md.
 func TestDocsOnTLS(t *testing.T) {
-	r := newReader(t)
+	r := newSandbox(t)
 	r.openNetwork()
 	r.env = "PATH=$PWD/bin:$PATH"
 	r.run("nsqctl tls init --dir=tls")
@@ -187,7 +188,7 @@ func TestDocsOnTLS(t *testing.T) {
 	}
 	r.machine("queue1", 4, strings.Join(blocks(t, "docs/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
 	r.machine("admin", 5, "nsqadmin --lookupd-http-address=https://lookup1.example.com:4161 --http-client-tls-cert=tls/operator.pem --http-client-tls-key=tls/operator.key --http-client-tls-root-ca-file=tls/ca.pem")
-	harness.Eventually(t, docsLimit, "nsqd takes a message", func() error {
+	harness.Eventually(t, docsLimit, "nsqd accepts a message", func() error {
 		_, err := r.try("curl -sf -d hello 'http://10.0.0.4:4151/pub?topic=greetings'")
 		return err
 	})
@@ -209,26 +210,26 @@ func TestDocsOnTLS(t *testing.T) {
 	} {
 		harness.Eventually(t, docsLimit, tt.command, func() error {
 			if out, err := r.try(tt.command); !strings.Contains(out, tt.want) {
-				return fmt.Errorf("it says %q, %v; want %q", out, err, tt.want)
+				return fmt.Errorf("the output is %q, %v; want %q", out, err, tt.want)
 			}
 			return nil
 		})
 	}
-	breaking := blocks(t, "docs/drill-your-cluster.md")
-	r.write("story", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(breaking[len(breaking)-1], "\n")+"\n")
-	if out := r.drill("unshare --mount bash story"); !strings.Contains(out, "2 drills injected faults 2 times") {
-		t.Errorf("the drill says\n%s", out)
+	drillPage := blocks(t, "docs/drill-your-cluster.md")
+	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(drillPage[len(drillPage)-1], "\n")+"\n")
+	if out := r.drill("unshare --mount bash drill.sh"); !strings.Contains(out, "2 drills injected faults 2 times") {
+		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
-// TestDocsOnBreaking drills a cluster as docs/nsqdrill.md says, and another as
-// docs/drill-your-cluster.md says, with its script that starts members.
-func TestDocsOnBreaking(t *testing.T) {
-	r := newReader(t)
+// TestDocsOnDrills runs the first drill of docs/nsqdrill.md. It then drills a second cluster as
+// docs/drill-your-cluster.md describes, using that page's start script.
+func TestDocsOnDrills(t *testing.T) {
+	r := newSandbox(t)
 	page := blocks(t, "docs/drill-your-cluster.md")
 	r.env = "PATH=$PWD/bin:$PATH"
 	if out := r.drill(blocks(t, "docs/nsqdrill.md")[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
-		t.Errorf("nsqdrill says\n%s", out)
+		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 	r.write("run/start", strings.Join(page[1], "\n")+"\n")
 	for i := 1; i <= 3; i++ {
@@ -241,33 +242,33 @@ func TestDocsOnBreaking(t *testing.T) {
 			"--tcp-address=127.0.0.1:14%[1]d50 --http-address=127.0.0.1:14%[1]d51 "+
 			"--lookupd-tcp-address=127.0.0.1:14160 --lookupd-tcp-address=127.0.0.1:14260", i))
 	}
-	r.write("story", "chmod +x run/start; mkdir run/nsqd1 run/nsqd2\n"+
+	r.write("drill.sh", "chmod +x run/start; mkdir run/nsqd1 run/nsqd2\n"+
 		"for name in n1 n2 n3 nsqd1 nsqd2; do run/start $name; done\n"+
 		"nsqctl --lookupd-http-address=127.0.0.1:14161 cluster wait\n"+
 		strings.Join(page[0], "\n")+"\n")
-	// What it starts ends with it.
-	out := r.drill("unshare --pid --fork --kill-child --mount-proc bash story")
+	// The PID namespace ends all processes that the script starts.
+	out := r.drill("unshare --pid --fork --kill-child --mount-proc bash drill.sh")
 	if !strings.Contains(out, "2 drills injected faults 2 times") {
-		t.Errorf("the drill says\n%s", out)
+		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
-// A reader types what a page says, in a folder with bin/ and on a network of its own,
-// where stock's ports are free.
-type reader struct {
+// A sandbox runs the commands of a page in a directory that contains bin/. It has its own network
+// namespace, so the default ports are free.
+type sandbox struct {
 	t    *testing.T
 	dir  string
 	keys *os.File
-	env  string // the line that the page has each terminal begin with
+	env  string // the command that the page runs first in each terminal
 }
 
-func newReader(t *testing.T) *reader {
+func newSandbox(t *testing.T) *sandbox {
 	t.Parallel()
-	if *harness.Against != "ours" || *harness.RaceOurs {
-		t.Skip("the pages show what our programs do at their usual speed")
+	if *harness.Against != "ours" || *harness.Race {
+		t.Skip("the examples require nsqraft's programs at normal speed")
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("a network of its own takes root")
+		t.Skip("creating a network namespace requires root")
 	}
 	for _, name := range []string{"ip", "unshare", "nsenter", "iptables", "pgrep", "curl", "make"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -275,8 +276,8 @@ func newReader(t *testing.T) *reader {
 		}
 	}
 	ownNetwork(t)
-	r := &reader{t: t, dir: t.TempDir(), env: ":"}
-	programs, err := filepath.Abs(harness.OurBin(""))
+	r := &sandbox{t: t, dir: t.TempDir(), env: ":"}
+	programs, err := filepath.Abs(harness.NSQRaftBin(""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,8 +289,9 @@ func newReader(t *testing.T) *reader {
 	return r
 }
 
-// ownNetwork gives the test's thread, and what it starts, a network of its own until the test
-// ends. The thread lives on: its end would end what it has started for other tests.
+// ownNetwork moves the test's thread, and the processes that it starts, to a new network namespace
+// until the test ends. The thread must not exit, because that would kill the processes that it
+// started for other tests.
 func ownNetwork(t *testing.T) {
 	runtime.LockOSThread()
 	t.Cleanup(runtime.UnlockOSThread)
@@ -299,7 +301,7 @@ func ownNetwork(t *testing.T) {
 	}
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		before.Close()
-		t.Skipf("no network of its own: %v", err)
+		t.Skipf("cannot create a network namespace: %v", err)
 	}
 	t.Cleanup(func() {
 		defer before.Close()
@@ -309,16 +311,17 @@ func ownNetwork(t *testing.T) {
 	})
 }
 
-// quietCurl keeps curl from showing its progress, as it does unless it writes to a terminal.
+// quietCurl disables the progress meter, which curl shows unless its output is a terminal.
 const quietCurl = `curl() { command curl -sS "$@"; }`
 
-// script is a command as a terminal of the reader's runs it.
-func (r *reader) script(command string) []string {
+// script returns the arguments with which bash runs command in the sandbox.
+func (r *sandbox) script(command string) []string {
 	return []string{"-c", fmt.Sprintf("cd '%s'; %s; %s; %s", r.dir, quietCurl, r.env, command)}
 }
 
-// run returns what a command prints. It may end with 1, as nsqctl does if not all is well.
-func (r *reader) run(command string) string {
+// run returns the output of a command. It accepts exit status 1, with which nsqctl reports a
+// problem.
+func (r *sandbox) run(command string) string {
 	r.t.Helper()
 	out, err := r.try(command)
 	var exit *exec.ExitError
@@ -328,9 +331,10 @@ func (r *reader) run(command string) string {
 	return out
 }
 
-// drill returns what a command that ends with nsqdrill prints. All must have been decided, and nothing unsafe
-// been seen. That a claim did not hold within its time (2) is for a quiet machine to judge.
-func (r *reader) drill(command string) string {
+// drill returns the output of a script whose last command is nsqdrill. The drill must reach a
+// verdict and violate no invariant. A missed time bound (exit status 2) is accepted, because only
+// an idle machine can measure it.
+func (r *sandbox) drill(command string) string {
 	r.t.Helper()
 	out, err := r.try(command)
 	r.run("for run in nsqdrill-*/; do [ ! -d $run ] || mv $run '" + harness.DrillDir(r.t) + "'; done")
@@ -345,16 +349,16 @@ func (r *reader) drill(command string) string {
 	return out
 }
 
-// try returns what a command prints, and an error if it does not end with 0.
-func (r *reader) try(command string) (string, error) {
+// try returns the output of a command, and an error if its exit status is not 0.
+func (r *sandbox) try(command string) (string, error) {
 	cmd := exec.Command("bash", r.script(command)...)
 	cmd.SysProcAttr = host.DieWithParent()
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-// write makes a file in the reader's folder.
-func (r *reader) write(name, text string) {
+// write creates a file in the sandbox's directory.
+func (r *sandbox) write(name, text string) {
 	r.t.Helper()
 	path := filepath.Join(r.dir, name)
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
@@ -366,14 +370,14 @@ func (r *reader) write(name, text string) {
 	}
 }
 
-// background starts a command in a terminal of its own.
-func (r *reader) background(name, command string) *harness.Process {
+// background starts a command without waiting for it.
+func (r *sandbox) background(name, command string) *harness.Process {
 	p := harness.NewProcess(r.t, name, "bash", r.script(command)...)
 	p.MustStart()
 	return p
 }
 
-// hosts are those that the pages speak of.
+// hosts is the /etc/hosts file with the host names that the pages use.
 const hosts = `127.0.0.1 localhost
 10.0.0.1 lookup1.example.com
 10.0.0.2 lookup2.example.com
@@ -381,8 +385,8 @@ const hosts = `127.0.0.1 localhost
 10.0.0.4 queue1.example.com
 `
 
-// ssh and systemctl are what the pages take for granted: the first runs a command on a
-// machine of the reader's, the second knows that machine's one program.
+// These scripts replace the programs that the pages assume. ssh runs a command on a simulated host,
+// and systemctl controls that host's only program.
 const (
 	ssh = `#!/bin/sh
 host=$1 && shift
@@ -401,8 +405,9 @@ exec "$@"
 `
 )
 
-// openNetwork makes what the machines are connected by, and what they take for granted.
-func (r *reader) openNetwork() {
+// openNetwork creates the bridge that connects the simulated hosts, and installs the hosts file and
+// the scripts.
+func (r *sandbox) openNetwork() {
 	r.t.Helper()
 	r.write("hosts", hosts)
 	for name, script := range map[string]string{"ssh": ssh, "systemctl": systemctl, "sudo": sudo} {
@@ -412,8 +417,9 @@ func (r *reader) openNetwork() {
 	r.run("ip link add net type bridge && ip addr add 10.0.0.254/24 dev net && ip link set net up")
 }
 
-// machine runs a page's command on host 10.0.0.i, with a /var/lib of its own, which ssh knows by the name.
-func (r *reader) machine(name string, i int, command string) {
+// machine runs a page's command on a simulated host with the address 10.0.0.i and its own /var/lib.
+// ssh reaches the host by name.
+func (r *sandbox) machine(name string, i int, command string) {
 	r.t.Helper()
 	r.write(name, "exec "+command+"\n")
 	host := r.background(name, fmt.Sprintf(`exec unshare --net --mount --pid --fork --kill-child --mount-proc bash -c '
@@ -430,27 +436,28 @@ func (r *reader) machine(name string, i int, command string) {
 	r.write(name+".pid", fmt.Sprint(host.PID()))
 }
 
-// press types a key where the cluster runs.
-func (r *reader) press(key string) {
+// press sends a key to the development cluster.
+func (r *sandbox) press(key string) {
 	if _, err := fmt.Fprintln(r.keys, key); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// follow runs the commands of a block, each behind a "$", and wants what it shows.
-func (r *reader) follow(block []string) {
+// follow runs each line of a block that starts with "$", and waits until its output matches the
+// following lines.
+func (r *sandbox) follow(block []string) {
 	r.t.Helper()
 	for len(block) > 0 {
 		command, ok := strings.CutPrefix(block[0], "$ ")
 		if !ok {
-			r.t.Fatalf("no command: %q", block[0])
+			r.t.Fatalf("the line %q is not a command", block[0])
 		}
 		shown := block[1:]
 		if next := slices.IndexFunc(shown, func(line string) bool { return strings.HasPrefix(line, "$ ") }); next >= 0 {
 			shown = shown[:next]
 		}
 		harness.Eventually(r.t, docsLimit, command, func() error {
-			out, err := r.try(command) // which may not end with 0, as nsqctl if not all is well
+			out, err := r.try(command) // nsqctl exits with a non-zero status if it reports a problem
 			if diff := cmp.Diff(shape(shown), shape(strings.Split(out, "\n"))); diff != "" {
 				return fmt.Errorf("-shown +printed (%v):\n%s", err, diff)
 			}
@@ -460,25 +467,25 @@ func (r *reader) follow(block []string) {
 	}
 }
 
-// wantSaid waits until a process has said all lines of a block, in any order.
-func (r *reader) wantSaid(p *harness.Process, block []string) {
+// wantLogged waits until a process has printed all lines of a block, in any order.
+func (r *sandbox) wantLogged(p *harness.Process, block []string) {
 	r.t.Helper()
 	harness.Eventually(r.t, docsLimit, p.Name, func() error {
 		log, err := os.ReadFile(p.Log)
 		if err != nil {
 			return err
 		}
-		said := shape(strings.Split(string(log), "\n"))
+		output := shape(strings.Split(string(log), "\n"))
 		for _, line := range shape(block) {
-			if !slices.Contains(said, line) {
-				return fmt.Errorf("it does not say %q, but\n%s", line, log)
+			if !slices.Contains(output, line) {
+				return fmt.Errorf("the output lacks %q:\n%s", line, log)
 			}
 		}
 		return nil
 	})
 }
 
-// blocks returns the lines of each fenced block of a page, without its empty ones.
+// blocks returns the non-empty lines of each fenced block of a page.
 func blocks(t *testing.T, page string) [][]string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", page))
@@ -495,7 +502,8 @@ func blocks(t *testing.T, page string) [][]string {
 	return found
 }
 
-// What differs from run to run: figures with their units, hashes, and which of the members.
+// These patterns match the output that varies between runs: numbers with their units, hashes and
+// member numbers.
 var (
 	varying = regexp.MustCompile(`\([0-9a-f]{8}\)|(([0-9]+[dhm])*[0-9][0-9.,:]*( ?(ns|µs|ms|s|m|h|[KMGT]?iB|B)\b)?)+|(^| )-( |$)`)
 	spaces  = regexp.MustCompile(` +`)
@@ -503,8 +511,8 @@ var (
 	slowDisk = regexp.MustCompile(`(?m)^.*The disk of member n\d is slow.*(?:\n +(?:evidence|since|hint|run):.*)*`)
 )
 
-// shape returns what of the lines is the same in every run, in order of the alphabet:
-// another member may lead than in the page.
+// shape returns the lines without the parts that vary between runs. It sorts them, because the
+// leader may differ from the one in the page.
 func shape(lines []string) []string {
 	host, _ := os.Hostname()
 	var shapes []string

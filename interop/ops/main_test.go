@@ -1,5 +1,6 @@
-// Package ops checks what operators rely on: the advice of nsqctl status, the alerts, the dashboard,
-// the commands in the manual and the handling of secrets. Only this package compiles Prometheus.
+// Package ops checks the tools for operators: the advice of nsqctl status, the alerts, the
+// dashboard, the commands in the manual and the handling of secrets. Only this package compiles
+// Prometheus.
 package ops
 
 import (

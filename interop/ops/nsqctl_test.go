@@ -9,15 +9,15 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNsqctlOnStock operates stock daemons: two nsqlookupds that know nothing of each
-// other, and an nsqd that is registered with both.
-func TestNsqctlOnStock(t *testing.T) {
+// TestNSQCtlManagesUpstreamDaemons runs nsqctl against two independent upstream nsqlookupds and an
+// upstream nsqd that is registered with both.
+func TestNSQCtlManagesUpstreamDaemons(t *testing.T) {
 	t.Parallel()
 	a, b := harness.StartSubject(t, "stock"), harness.StartSubject(t, "stock")
 	lookupds := []string{a.HTTP, b.HTTP}
 	d := harness.StartNSQD(t, a.TCP, b.TCP)
 	d.CreateTopic("orders")
-	harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(lookupds, "orders", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(lookupds, "orders", d.HTTP))
 
 	steps := []struct {
 		args           string
@@ -49,7 +49,8 @@ func TestNsqctlOnStock(t *testing.T) {
 		}
 	}
 
-	// What is registered with one of two may be missing from the other's half.
+	// The result may be incomplete, because an nsqd may be registered only with the killed
+	// nsqlookupd.
 	b.Kill()
 	if code, _, stderr := harness.NSQCtl(t, lookupds, "topic", "ls"); code != 4 || !strings.Contains(stderr, b.HTTP) {
 		t.Errorf("with one of two nsqlookupds: code %d, want 4\n%s", code, stderr)

@@ -27,8 +27,8 @@ import (
 )
 
 // A prometheus scrapes real processes and evaluates deploy/watching/alerts.yaml with Prometheus'
-// own parser and engine. Its clock alone is not real: between two scrapes, which follow each other
-// at once, scrapeEvery passes on it. So "for an hour" takes a second or two.
+// own parser and engine. Only its clock is simulated: each scrape advances it by scrapeEvery
+// without a wait, so a rule with "for: 1h" fires within seconds.
 type prometheus struct {
 	t       *testing.T
 	targets map[string]string // job by instance
@@ -36,12 +36,12 @@ type prometheus struct {
 	now     time.Time
 	series  map[string]map[string]*promql.Series // by name and labels
 	rules   []rulefmt.Rule
-	// meanwhile is what happens between two scrapes; nil: nothing but what happens by itself.
-	meanwhile func()
-	since     map[string]time.Time // when an alert's condition began to hold, by its name and labels
+	// betweenScrapes, if not nil, is called before each scrape of pass.
+	betweenScrapes func()
+	since          map[string]time.Time // when an alert's condition began to hold, by its name and labels
 }
 
-// scrapeEvery is Prometheus' own default.
+// scrapeEvery is Prometheus' default scrape interval.
 const scrapeEvery = time.Minute
 
 func newPrometheus(t *testing.T) *prometheus {
@@ -58,14 +58,14 @@ func newPrometheus(t *testing.T) *prometheus {
 	return p
 }
 
-// watch adds targets, by host:port.
-func (p *prometheus) watch(job string, instances ...string) {
+// addTargets adds scrape targets, given as host:port, to a job.
+func (p *prometheus) addTargets(job string, instances ...string) {
 	for _, instance := range instances {
 		p.targets[instance] = job
 	}
 }
 
-// scrape asks all targets. What one does not tell any more is marked as stale.
+// scrape reads all targets. It marks the series that are no longer exported as stale.
 func (p *prometheus) scrape() {
 	p.t.Helper()
 	p.now = p.now.Add(scrapeEvery)
@@ -96,7 +96,7 @@ func (p *prometheus) scrape() {
 	}
 }
 
-// read adds what one target tells, if it tells anything.
+// read calls add for each sample of one target.
 func (p *prometheus) read(instance, job string, add func(labels.Labels, float64)) error {
 	a, err := harness.Request("GET", instance, "/metrics", "")
 	if err != nil {
@@ -115,7 +115,7 @@ func (p *prometheus) read(instance, job string, add func(labels.Labels, float64)
 			return nil
 		}
 		if err != nil {
-			p.t.Errorf("%s does not tell its metrics as Prometheus reads them: %v", instance, err)
+			p.t.Errorf("Prometheus cannot parse the metrics of %s: %v", instance, err)
 			return err
 		}
 		if entry != textparse.EntrySeries {
@@ -144,15 +144,15 @@ func (p *prometheus) query(expr string) promql.Vector {
 	return slices.Clone(vector)
 }
 
-// A firing alert, with its summary and description.
+// A firing is an active alert, with its summary and description.
 type firing struct{ name, summary, description string }
 
-// pass lets so much time pass, with scrapes, and returns the alerts that fire at its end.
+// pass advances the clock by d, with regular scrapes, and returns the alerts that fire at the end.
 func (p *prometheus) pass(d time.Duration) (alerts []firing) {
 	p.t.Helper()
 	for end := p.now.Add(d); p.now.Before(end); {
-		if p.meanwhile != nil {
-			p.meanwhile()
+		if p.betweenScrapes != nil {
+			p.betweenScrapes()
 		}
 		p.scrape()
 		alerts = p.evaluate()
@@ -160,7 +160,7 @@ func (p *prometheus) pass(d time.Duration) (alerts []firing) {
 	return alerts
 }
 
-// evaluate returns what fires now.
+// evaluate returns the alerts that fire now.
 func (p *prometheus) evaluate() (alerts []firing) {
 	p.t.Helper()
 	holds := make(map[string]time.Time)
@@ -180,12 +180,12 @@ func (p *prometheus) evaluate() (alerts []firing) {
 	return alerts
 }
 
-// expand fills in an annotation.
+// expand executes the template of an annotation.
 func (p *prometheus) expand(text string, sample promql.Sample) string {
 	p.t.Helper()
 	data := template.AlertTemplateData(sample.Metric.Map(), nil, "", sample)
 	ask := func(_ context.Context, expr string, _ time.Time) (promql.Vector, error) { return p.query(expr), nil }
-	const variables = "{{$labels := .Labels}}{{$value := .Value}}" // as Prometheus has it
+	const variables = "{{$labels := .Labels}}{{$value := .Value}}" // Prometheus defines the same variables
 	expanded, err := template.NewTemplateExpander(p.t.Context(), variables+text, "alert", data, model.TimeFromUnixNano(p.now.UnixNano()), ask, new(url.URL), []string{"missingkey=error"}).Expand()
 	if err != nil {
 		p.t.Errorf("%s: %v", text, err)
@@ -226,7 +226,7 @@ func (s *seriesSet) Err() error { return nil }
 
 func (s *seriesSet) Warnings() annotations.Annotations { return nil }
 
-// alertNames returns those of alerts, sorted.
+// alertNames returns the sorted names of alerts, separated by spaces.
 func alertNames(alerts []firing) string {
 	var all []string
 	for _, a := range alerts {

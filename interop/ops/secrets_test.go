@@ -18,15 +18,15 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-const aSecret = "47110815"
+const testSecret = "47110815"
 
 var secretWord = regexp.MustCompile(`(?i)secret|token|passw|credential`)
 
-// An option is one of a daemon, as nsqctl config show tells it.
+// An option is a daemon's option, as nsqctl config show reports it.
 type option struct{ Flag, Key, Env, Usage string }
 
-// secretsOf returns the options of a daemon that hold a secret: what they are called or what they
-// mean says so.
+// secretsOf returns the options of a daemon whose name or description shows that they hold a
+// secret.
 func secretsOf(t *testing.T, app string) (secrets []option) {
 	t.Helper()
 	_, stdout, stderr := harness.NSQCtl(t, nil, "config", "show", "--app", app, "-o", "json", harness.WriteFile(t, "empty.toml", ""))
@@ -35,53 +35,54 @@ func secretsOf(t *testing.T, app string) (secrets []option) {
 		t.Fatalf("%v\n%s", err, stderr)
 	}
 	for _, o := range shown.Settings {
-		if secretWord.MatchString(o.Flag+" "+o.Usage) && o.Flag != "auth-file" { // which names a file with secrets
+		if secretWord.MatchString(o.Flag+" "+o.Usage) && o.Flag != "auth-file" { // its value is only a path
 			secrets = append(secrets, o)
 		}
 	}
 	return secrets
 }
 
-// wantNoSecret wants no secret in text.
+// wantNoSecret fails the test if text contains testSecret.
 func wantNoSecret(t *testing.T, where string, text []byte) {
 	t.Helper()
-	if i := bytes.Index(text, []byte(aSecret)); i >= 0 {
-		t.Errorf("%s: ...%s...", where, text[max(0, i-100):min(len(text), i+50)])
+	if i := bytes.Index(text, []byte(testSecret)); i >= 0 {
+		t.Errorf("%s contains the secret: ...%s...", where, text[max(0, i-100):min(len(text), i+50)])
 	}
 }
 
-// TestUtilitiesRepeatNoSecret gives each utility one that it has to complain of.
-func TestUtilitiesRepeatNoSecret(t *testing.T) {
+// TestUtilitiesDoNotPrintSecretsInErrors passes an invalid value with a secret to each utility flag
+// that accepts secrets.
+func TestUtilitiesDoNotPrintSecretsInErrors(t *testing.T) {
 	t.Parallel()
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	flag := regexp.MustCompile(`(?m)^  --?(\S+) .+\n((?: {4}.*\n?)+)`)
 	all := 0
 	for _, app := range harness.Programs {
 		if slices.Contains(harness.Daemons, app) {
 			continue
 		}
-		help, _ := harness.RunToEnd(t, harness.OurBin(app), "--help")
+		help, _ := harness.RunToExit(t, harness.NSQRaftBin(app), "--help")
 		for _, m := range flag.FindAllSubmatch(help, -1) {
 			name := string(m[1])
-			if !secretWord.Match(m[0]) && !strings.HasSuffix(name, "-opt") { // auth_secret is one of those
+			if !secretWord.Match(m[0]) && !strings.HasSuffix(name, "-opt") { // these flags accept auth_secret
 				continue
 			}
 			all++
-			out, exit := harness.RunToEnd(t, harness.OurBin(app), "--"+name+"=auth_secret "+aSecret)
+			out, exit := harness.RunToExit(t, harness.NSQRaftBin(app), "--"+name+"=auth_secret "+testSecret)
 			if wantNoSecret(t, app+" --"+name, out); exit == 0 {
-				t.Errorf("%s --%s: exit status 0: %s", app, name, out)
+				t.Errorf("%s --%s: exit status 0, want a failure: %s", app, name, out)
 			}
 		}
 	}
 	if all < 7 {
-		t.Errorf("%d flags take secrets, there are more", all)
+		t.Errorf("found %d flags that accept secrets, want at least 7", all)
 	}
 }
 
-// TestSecretsStaySecret gives each daemon all the secrets that it takes, in every way, and looks for
-// them in its log, in what it answers, and in what nsqctl makes of that.
-func TestSecretsStaySecret(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestDaemonsDoNotExposeSecrets passes each daemon all of its secrets by flag, file and
+// environment. The secrets must not appear in its log, its responses or the output of nsqctl.
+func TestDaemonsDoNotExposeSecrets(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	lookupd := harness.StartSubject(t, "ours")
 	all := 0
@@ -90,11 +91,11 @@ func TestSecretsStaySecret(t *testing.T) {
 		all += len(secrets)
 		var variables, keys, flags []string
 		for _, o := range secrets {
-			variables = append(variables, o.Env+"="+aSecret)
-			keys = append(keys, o.Key+" = '"+aSecret+"'")
-			flags = append(flags, "--"+o.Flag+"="+aSecret)
-			for _, wrong := range []string{aSecret, "x" + aSecret, "'" + aSecret + "'\n" + o.Key + " = '" + aSecret + "'"} {
-				out, exit := harness.RunToEnd(t, harness.OurBin(app), "--config="+harness.WriteFile(t, "wrong.toml", o.Key+" = "+wrong+"\n"))
+			variables = append(variables, o.Env+"="+testSecret)
+			keys = append(keys, o.Key+" = '"+testSecret+"'")
+			flags = append(flags, "--"+o.Flag+"="+testSecret)
+			for _, wrong := range []string{testSecret, "x" + testSecret, "'" + testSecret + "'\n" + o.Key + " = '" + testSecret + "'"} {
+				out, exit := harness.RunToExit(t, harness.NSQRaftBin(app), "--config="+harness.WriteFile(t, "wrong.toml", o.Key+" = "+wrong+"\n"))
 				if wantNoSecret(t, o.Key+" = "+wrong, out); exit != 1 {
 					t.Errorf("%s = %s: exit status %d, want 1: %s", o.Key, wrong, exit, out)
 				}
@@ -110,7 +111,7 @@ func TestSecretsStaySecret(t *testing.T) {
 			}
 			t.Run(app+"/"+way, func(t *testing.T) {
 				addr := harness.FreeAddr(t)
-				args := append(more.env, harness.OurBin(app), "--http-address="+addr, "--log-level=debug")
+				args := append(more.env, harness.NSQRaftBin(app), "--http-address="+addr, "--log-level=debug")
 				if app == "nsqd" {
 					args = append(args, "--tcp-address="+harness.FreeAddr(t), "--data-path="+t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+lookupd.TCP)
 				} else {
@@ -120,7 +121,7 @@ func TestSecretsStaySecret(t *testing.T) {
 				p.MustStart()
 				harness.AwaitPing(t, p, addr)
 				p.MustSignal(syscall.SIGHUP)
-				harness.Eventually(t, harness.StartTimeout, "reload", p.Logs("reloaded", 0))
+				harness.Eventually(t, harness.StartTimeout, "the daemon reloads", p.Logs("reloaded", 0))
 				paths := []string{"/config", "/debug/pprof/cmdline", "/debug/vars", "/info", "/stats?format=json", "/metrics"}
 				for _, o := range secrets {
 					paths = append(paths, "/config/"+o.Key)
@@ -135,7 +136,7 @@ func TestSecretsStaySecret(t *testing.T) {
 					}
 				}
 				if app == "nsqd" && way == "environment" {
-					harness.Eventually(t, harness.SeenTimeout, "registration", func() error {
+					harness.Eventually(t, harness.PropagationTimeout, "the nsqd is registered", func() error {
 						a, err := harness.Request("GET", lookupd.HTTP, "/nodes", "")
 						if _, port, _ := strings.Cut(addr, ":"); err == nil && !bytes.Contains(a.Body, []byte(port)) {
 							err = fmt.Errorf("%s is not in %s", addr, a.Body)
@@ -143,7 +144,7 @@ func TestSecretsStaySecret(t *testing.T) {
 						return err
 					})
 					for _, command := range []string{"doctor", "status"} {
-						_, stdout, stderr := harness.NSQCtl(t, []string{lookupd.HTTP}, "--lookupd-token="+aSecret, command)
+						_, stdout, stderr := harness.NSQCtl(t, []string{lookupd.HTTP}, "--lookupd-token="+testSecret, command)
 						wantNoSecret(t, "nsqctl "+command, []byte(stdout+stderr))
 					}
 					wantNoSecret(t, "bundle", bundle(t, lookupd.HTTP))
@@ -158,11 +159,11 @@ func TestSecretsStaySecret(t *testing.T) {
 		}
 	}
 	if all < 3 {
-		t.Errorf("%d secrets are known, there are more", all)
+		t.Errorf("found %d options that hold secrets, want at least 3", all)
 	}
 }
 
-// bundle returns what nsqctl debug bundle collects, unpacked.
+// bundle returns the decompressed output of nsqctl debug bundle.
 func bundle(t *testing.T, lookupd string) []byte {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "bundle.tar.gz")
@@ -178,7 +179,7 @@ func bundle(t *testing.T, lookupd string) []byte {
 	}
 	all, err := io.ReadAll(unpacked)
 	if err != nil || !bytes.Contains(all, []byte("arguments.txt")) {
-		t.Fatalf("%v, %d bytes", err, len(all))
+		t.Fatalf("reading the bundle returned %v and %d bytes; want an archive with arguments.txt", err, len(all))
 	}
 	return all
 }

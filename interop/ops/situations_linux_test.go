@@ -26,9 +26,9 @@ import (
 // TestSituations brings real processes into each situation. A single nsqctl status, a running nsqadmin
 // and a newly started nsqadmin must then report exactly the expected problems.
 func TestSituations(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	for name, play := range map[string]func(*scene){
+	for name, play := range map[string]func(*situation){
 		"all nsqds killed":                  allKilled,
 		"one nsqd killed":                   oneKilled,
 		"nsqd crash loop":                   nsqdCrashLoop,
@@ -46,8 +46,8 @@ func TestSituations(t *testing.T) {
 		"consumer hangs":                    consumerHangs,
 		"consumer crash loop":               consumerCrashLoop,
 		"poison":                            poison,
-		"slow growth":                       func(s *scene) { growth(s, 0, time.Second, 1333*time.Millisecond) },
-		"deep growth":                       func(s *scene) { growth(s, 42000, 33*time.Millisecond, 100*time.Millisecond) },
+		"slow growth":                       func(s *situation) { growth(s, 0, time.Second, 1333*time.Millisecond) },
+		"deep growth":                       func(s *situation) { growth(s, 42000, 33*time.Millisecond, 100*time.Millisecond) },
 		"backlog drains after a restart":    drainsAfterRestart,
 		"abandoned channel fills the disk":  abandonedChannel,
 		"batch consumer":                    batchConsumer,
@@ -56,7 +56,7 @@ func TestSituations(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := harness.StartSubject(t, "ours", harness.Reachable)
-			play(&scene{t: t, lookupd: l, admin: harness.StartOurAdmin(t, l.HTTP)})
+			play(&situation{t: t, lookupd: l, admin: harness.StartNSQRaftAdmin(t, l.HTTP)})
 		})
 	}
 }
@@ -64,14 +64,14 @@ func TestSituations(t *testing.T) {
 // situationLimit exceeds the longest time that a rule needs, which is that for slow growth.
 const situationLimit = 4 * time.Minute
 
-// A scene is a deployment with one nsqlookupd and one nsqadmin.
-type scene struct {
+// A situation is a deployment with one nsqlookupd and one nsqadmin.
+type situation struct {
 	t       *testing.T
 	lookupd *harness.Subject
 	admin   string // HTTP address
 }
 
-func (s *scene) nsqd(flags ...string) *harness.NSQD {
+func (s *situation) nsqd(flags ...string) *harness.NSQD {
 	return harness.StartNSQDWith(s.t, "ours", flags, s.lookupd.TCP)
 }
 
@@ -79,7 +79,7 @@ func (s *scene) nsqd(flags ...string) *harness.NSQD {
 type finding struct{ severity, kind, text, command string }
 
 // status returns the findings of nsqctl status, and checks its exit code.
-func (s *scene) status() (found []finding) {
+func (s *situation) status() (found []finding) {
 	code, stdout, stderr := harness.NSQCtl(s.t, []string{s.lookupd.HTTP}, "status", "-o", "json")
 	var report struct {
 		Problems []struct{ Severity, Kind, Text, Hint, Command string }
@@ -139,12 +139,12 @@ func matches(found []finding, text string, want []string) error {
 
 // expect waits until all three observers report the problems in want and mention text. It returns the
 // findings of nsqctl.
-func (s *scene) expect(text string, want ...string) (found []finding) {
+func (s *situation) expect(text string, want ...string) (found []finding) {
 	s.t.Helper()
-	await := func(who string, within time.Duration, look func() ([]finding, error)) {
+	await := func(who string, within time.Duration, observe func() ([]finding, error)) {
 		s.t.Helper()
 		harness.Eventually(s.t, within, fmt.Sprintf("%s reports %q with %q", who, want, text), func() error {
-			found, err := look()
+			found, err := observe()
 			if err = errors.Join(err, matches(found, text, want)); err != nil {
 				time.Sleep(500 * time.Millisecond)
 			}
@@ -154,16 +154,16 @@ func (s *scene) expect(text string, want ...string) (found []finding) {
 	await("the running nsqadmin", situationLimit, func() ([]finding, error) { return overview(s.admin) })
 	await("nsqctl", harness.AdviceLimit, func() ([]finding, error) { found = s.status(); return found, nil })
 	address := harness.FreeAddr(s.t)
-	fresh := harness.NewProcess(s.t, "new-nsqadmin", harness.OurBin("nsqadmin"), "--lookupd-http-address="+s.lookupd.HTTP, "--http-address="+address)
+	fresh := harness.NewProcess(s.t, "new-nsqadmin", harness.NSQRaftBin("nsqadmin"), "--lookupd-http-address="+s.lookupd.HTTP, "--http-address="+address)
 	fresh.MustStart()
 	harness.AwaitPing(s.t, fresh, address)
-	await("a new nsqadmin", harness.SeenTimeout, func() ([]finding, error) { return overview(address) })
+	await("a new nsqadmin", harness.PropagationTimeout, func() ([]finding, error) { return overview(address) })
 	fresh.MustStop()
 	return found
 }
 
 // holds checks for the given time that both tools keep reporting exactly the problems in want.
-func (s *scene) holds(d time.Duration, want ...string) {
+func (s *situation) holds(d time.Duration, want ...string) {
 	s.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
 		found, err := overview(s.admin)
@@ -174,10 +174,10 @@ func (s *scene) holds(d time.Duration, want ...string) {
 }
 
 // alerts checks that the Prometheus alerts for d report exactly the problems in want.
-func (s *scene) alerts(d *harness.NSQD, want ...string) {
+func (s *situation) alerts(d *harness.NSQD, want ...string) {
 	s.t.Helper()
 	p := newPrometheus(s.t)
-	p.watch("nsqd", d.HTTP)
+	p.addTargets("nsqd", d.HTTP)
 	var found []finding
 	for _, a := range p.pass(4 * time.Minute) {
 		for _, rule := range p.rules {
@@ -192,10 +192,10 @@ func (s *scene) alerts(d *harness.NSQD, want ...string) {
 }
 
 // run runs a suggested command as a shell would, and returns its output.
-func (s *scene) run(command string) string {
+func (s *situation) run(command string) string {
 	s.t.Helper()
 	cmd := exec.Command("sh", "-c", command)
-	cmd.Env = []string{"PATH=" + filepath.Dir(harness.OurBin("nsqctl")) + ":" + os.Getenv("PATH")}
+	cmd.Env = []string{"PATH=" + filepath.Dir(harness.NSQRaftBin("nsqctl")) + ":" + os.Getenv("PATH")}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		s.t.Fatalf("%s: %v\n%s", command, err, out)
@@ -203,13 +203,13 @@ func (s *scene) run(command string) string {
 	return string(out)
 }
 
-func (s *scene) nsqctl(args string) {
+func (s *situation) nsqctl(args string) {
 	s.t.Helper()
 	s.run("nsqctl " + args + " --lookupd-http-address=" + s.lookupd.HTTP)
 }
 
 // every calls f at the given interval until the test ends.
-func (s *scene) every(interval time.Duration, f func()) {
+func (s *situation) every(interval time.Duration, f func()) {
 	var wg sync.WaitGroup
 	s.t.Cleanup(wg.Wait)
 	wg.Go(func() {
@@ -225,18 +225,18 @@ func (s *scene) every(interval time.Duration, f func()) {
 }
 
 // traffic publishes body to the topic orders at the given interval. Failures show in the verdict.
-func (s *scene) traffic(d *harness.NSQD, interval time.Duration, body string) {
+func (s *situation) traffic(d *harness.NSQD, interval time.Duration, body string) {
 	s.every(interval, func() { harness.Request("POST", d.HTTP, "/pub?topic=orders", body) })
 }
 
-func (s *scene) preload(d *harness.NSQD, n int) {
+func (s *situation) preload(d *harness.NSQD, n int) {
 	d.CreateTopic("orders")
 	d.CreateChannel("orders", "c")
 	harness.MustSend(s.t, "POST", d.HTTP, "/mpub?topic=orders", strings.Repeat("x\n", n))
 }
 
 // consume connects a consumer of orders/c to d.
-func (s *scene) consume(d *harness.NSQD, handle nsq.HandlerFunc, settings ...string) *nsq.Consumer {
+func (s *situation) consume(d *harness.NSQD, handle nsq.HandlerFunc, settings ...string) *nsq.Consumer {
 	c := harness.Consumer(s.t, "orders", handle, settings...)
 	if err := c.ConnectToNSQD(d.TCP); err != nil {
 		s.t.Fatal(err)
@@ -247,7 +247,7 @@ func (s *scene) consume(d *harness.NSQD, handle nsq.HandlerFunc, settings ...str
 func succeed(*nsq.Message) error { return nil }
 
 // served starts n nsqds whose consumers have finished all messages.
-func (s *scene) served(n int) (all []*harness.NSQD) {
+func (s *situation) served(n int) (all []*harness.NSQD) {
 	for range n {
 		d := s.nsqd()
 		s.consume(d, succeed)
@@ -259,14 +259,14 @@ func (s *scene) served(n int) (all []*harness.NSQD) {
 	return all
 }
 
-func allKilled(s *scene) {
+func allKilled(s *situation) {
 	for _, d := range s.served(3) {
 		d.Kill()
 	}
 	s.expect("No nsqd responds.", "down no-nsqd", "degraded nsqd-gone")
 }
 
-func oneKilled(s *scene) {
+func oneKilled(s *situation) {
 	d := s.served(3)[0]
 	d.Kill()
 	s.expect(d.HTTP+" disconnected unexpectedly", "degraded nsqd-gone")
@@ -274,7 +274,7 @@ func oneKilled(s *scene) {
 	s.expect("")
 }
 
-func nsqdCrashLoop(s *scene) {
+func nsqdCrashLoop(s *situation) {
 	d := s.served(1)[0]
 	for range 7 {
 		d.Kill()
@@ -285,7 +285,7 @@ func nsqdCrashLoop(s *scene) {
 	s.alerts(d, "degraded nsqd-crashes")
 }
 
-func scaleIn(s *scene) {
+func scaleIn(s *situation) {
 	all := s.served(3)
 	harness.MustSend(s.t, "PUT", all[0].HTTP, "/config/drain", "true")
 	all[0].WantExit(0)
@@ -296,7 +296,7 @@ func scaleIn(s *scene) {
 	s.expect("no nsqd is registered", "down no-nsqd")
 }
 
-func drainLeavesDeferred(s *scene) {
+func drainLeavesDeferred(s *situation) {
 	d := s.served(2)[0]
 	harness.MustSend(s.t, "POST", d.HTTP, "/pub?topic=orders&defer=3000000", "x")
 	s.holds(3 * time.Second)
@@ -318,7 +318,7 @@ func drainLeavesDeferred(s *scene) {
 	}
 }
 
-func allDraining(s *scene) {
+func allDraining(s *situation) {
 	all := []*harness.NSQD{s.nsqd(), s.nsqd()}
 	drainSlowly(s.t, all[0])
 	s.holds(3 * time.Second)
@@ -328,15 +328,15 @@ func allDraining(s *scene) {
 }
 
 // replicated starts a primary with 100 messages that are replicated, and its replica.
-func (s *scene) replicated(flags ...string) (primary, replica *harness.NSQD) {
+func (s *situation) replicated(flags ...string) (primary, replica *harness.NSQD) {
 	primary, replica = s.nsqd(append(flags, "--copies=2")...), s.nsqd()
 	s.preload(primary, 100)
-	harness.Eventually(s.t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsCopies("Complete:true"))
+	harness.Eventually(s.t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Complete:true"))
 	s.expect("100 messages queued", "degraded no-consumer")
 	return primary, replica
 }
 
-func replicaStopped(s *scene) {
+func replicaStopped(s *situation) {
 	primary, replica := s.replicated()
 	s.consume(primary, succeed)
 	replica.MustStop()
@@ -346,7 +346,7 @@ func replicaStopped(s *scene) {
 }
 
 // The failover of an nsqd does not cover a later nsqd at the same address.
-func replacementLost(s *scene) {
+func replacementLost(s *situation) {
 	primary, replica := s.replicated("--takeover-after=1s")
 	primary.Kill()
 	s.consume(replica, succeed)
@@ -362,7 +362,7 @@ func replacementLost(s *scene) {
 	s.expect("1,000 messages (as last reported)", "down nsqd-gone")
 }
 
-func stuckConsumer(s *scene) {
+func stuckConsumer(s *situation) {
 	d := s.nsqd("--msg-timeout=15m")
 	s.consume(d, func(*nsq.Message) error { <-s.t.Context().Done(); return nil })
 	s.preload(d, 100)
@@ -371,7 +371,7 @@ func stuckConsumer(s *scene) {
 	s.alerts(d, "degraded stuck")
 }
 
-func incompleteFailover(s *scene) {
+func incompleteFailover(s *situation) {
 	primary, replica := s.replicated("--takeover-after=1s")
 	replica.MustStop()
 	s.preload(primary, 900)
@@ -384,7 +384,7 @@ func incompleteFailover(s *scene) {
 	s.expect("The replica took over 100 messages. The primary last reported 1,000 messages. Keep the primary's disk", "down nsqd-gone")
 }
 
-func completeFailover(s *scene) {
+func completeFailover(s *situation) {
 	primary, replica := s.replicated("--takeover-after=1s")
 	primary.Kill()
 	harness.Eventually(s.t, harness.ReadyTimeout, "the failover", replica.Channel("orders", "c", "taken over", func(c harness.ChannelState) bool { return c.Depth == 100 }))
@@ -395,8 +395,8 @@ func completeFailover(s *scene) {
 }
 
 // awaitEmptyTotals waits until nsqadmin no longer counts the messages of a primary that has failed over.
-func (s *scene) awaitEmptyTotals() {
-	harness.Eventually(s.t, harness.SeenTimeout, "the channel is empty in nsqadmin", func() error {
+func (s *situation) awaitEmptyTotals() {
+	harness.Eventually(s.t, harness.PropagationTimeout, "the channel is empty in nsqadmin", func() error {
 		var c struct{ Depth int }
 		if err := harness.Get(s.admin, "/api/topics/orders/c", &c); err != nil || c.Depth == 0 {
 			return err
@@ -405,7 +405,7 @@ func (s *scene) awaitEmptyTotals() {
 	})
 }
 
-func manualFailover(s *scene) {
+func manualFailover(s *situation) {
 	primary, replica := s.replicated()
 	primary.MustStop()
 	found := s.expect("no automatic failover, because the primary was stopped gracefully", "down nsqd-gone")
@@ -415,7 +415,7 @@ func manualFailover(s *scene) {
 	s.awaitEmptyTotals()
 }
 
-func upstreamPeer(s *scene) {
+func upstreamPeer(s *situation) {
 	harness.StartNSQD(s.t, s.lookupd.TCP)
 	d := s.nsqd("--copies=2", "--copies-required=2")
 	s.consume(d, succeed)
@@ -425,7 +425,7 @@ func upstreamPeer(s *scene) {
 	s.expect("")
 }
 
-func badDeployment(s *scene) {
+func badDeployment(s *situation) {
 	d := s.nsqd()
 	var broken atomic.Bool
 	s.consume(d, func(m *nsq.Message) error {
@@ -446,7 +446,7 @@ func badDeployment(s *scene) {
 	s.expect("")
 }
 
-func consumerHangs(s *scene) {
+func consumerHangs(s *situation) {
 	d := s.nsqd("--msg-timeout=5s")
 	var hung atomic.Bool
 	s.consume(d, succeed)
@@ -464,7 +464,7 @@ func consumerHangs(s *scene) {
 	s.holds(15*time.Second, "degraded time-outs")
 }
 
-func consumerCrashLoop(s *scene) {
+func consumerCrashLoop(s *situation) {
 	d := s.nsqd()
 	s.preload(d, 100)
 	s.every(3*time.Second, func() { crashOnce(d, "orders", time.Second) })
@@ -473,7 +473,7 @@ func consumerCrashLoop(s *scene) {
 	s.holds(20*time.Second, "degraded consumers-crash")
 }
 
-func poison(s *scene) {
+func poison(s *situation) {
 	d := s.nsqd()
 	s.consume(d, func(m *nsq.Message) error {
 		if string(m.Body) == "poison" {
@@ -491,7 +491,7 @@ func poison(s *scene) {
 	}
 }
 
-func growth(s *scene, depth int, publishEvery, finishEvery time.Duration) {
+func growth(s *situation, depth int, publishEvery, finishEvery time.Duration) {
 	d := s.nsqd()
 	s.preload(d, depth)
 	s.consume(d, func(*nsq.Message) error { time.Sleep(finishEvery); return nil })
@@ -501,7 +501,7 @@ func growth(s *scene, depth int, publishEvery, finishEvery time.Duration) {
 	s.holds(20*time.Second, "degraded grows")
 }
 
-func drainsAfterRestart(s *scene) {
+func drainsAfterRestart(s *situation) {
 	d := s.nsqd()
 	s.preload(d, 30000)
 	d.Restart()
@@ -518,7 +518,7 @@ func drainsAfterRestart(s *scene) {
 	s.alerts(d)
 }
 
-func abandonedChannel(s *scene) {
+func abandonedChannel(s *situation) {
 	disk := harness.NewTmpfs(s.t, "120m")
 	d := s.nsqd("--mem-queue-size=0", "--data-path="+disk.Dir)
 	s.preload(d, 5000)
@@ -533,7 +533,7 @@ func abandonedChannel(s *scene) {
 	}
 }
 
-func batchConsumer(s *scene) {
+func batchConsumer(s *situation) {
 	d := s.nsqd()
 	batch := s.consume(d, succeed)
 	s.preload(d, 10)
@@ -551,7 +551,7 @@ func batchConsumer(s *scene) {
 	s.holds(20 * time.Second)
 }
 
-func refused(s *scene) {
+func refused(s *situation) {
 	d := s.nsqd("--max-msg-size=10")
 	s.traffic(d, 200*time.Millisecond, strings.Repeat("x", 11))
 	s.expect("because a message or batch was too large", "down publishes-refused")

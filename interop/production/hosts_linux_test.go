@@ -36,7 +36,7 @@ func isolated(t *testing.T, scenario func(*site)) {
 		scenario(newSite(t))
 		return
 	}
-	harness.SkipWithoutOurs(t)
+	harness.SkipAgainstUpstream(t)
 	if os.Geteuid() != 0 {
 		t.Skip("creating namespaces and users requires root")
 	}
@@ -140,7 +140,7 @@ func (s *site) addMachine(number int, names []string) {
 		echo "$1" > /proc/sys/kernel/hostname
 		mount --bind "$2" /usr/local/bin
 		mount --bind "$0/lib" /var/lib && mount --bind "$0/root" /root && mount --bind "$0/etc" /etc
-		echo ready && exec sleep infinity`, m.root, names[0], harness.OurBin("")}}
+		echo ready && exec sleep infinity`, m.root, names[0], harness.NSQRaftBin("")}}
 	must(s.t, m.holder.Start())
 	s.t.Cleanup(m.close)
 	harness.Eventually(s.t, limit, names[0]+" to start", func() error {

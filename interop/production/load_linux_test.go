@@ -28,7 +28,7 @@ const (
 	lookupInterval  = 100 * time.Millisecond
 )
 
-// A ledger records what all clients of a test have published, received and looked up.
+// A ledger records the publishes, deliveries and lookups of all clients of a test.
 type ledger struct {
 	serial atomic.Int64 // of the last message
 
@@ -215,7 +215,8 @@ func lookup(client *http.Client, member string) error {
 	return nil
 }
 
-// verify consumes what is left in every channel, and checks that nothing has failed or was lost.
+// verify consumes the remaining messages of every channel, and checks that no request failed and no
+// message was lost.
 func (c *client) verify() {
 	l := c.ledger
 	for _, channel := range slices.Sorted(maps.Keys(l.received)) {

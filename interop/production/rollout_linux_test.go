@@ -10,9 +10,9 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestRollout secures a cluster under load, rotates its CA and removes a host, all by following the
-// manual. No publish or lookup may fail, and no message may be lost.
-func TestRollout(t *testing.T) {
+// TestRolloutOfTLSCausesNoFailures secures a cluster under load, rotates its CA and removes a host,
+// all by following the manual. No publish or lookup may fail, and no message may be lost.
+func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 	isolated(t, func(s *site) {
 		admin, first := s.machines["admin"], s.machines["lookup1"]
 		// The channel archive has no consumer until the end, so every nsqd has a backlog.
@@ -47,7 +47,7 @@ func TestRollout(t *testing.T) {
 		first.run(drain + "127.0.0.1:4151")
 		first.await("nsqctl peek orders --channel=archive --waiting -n 1", `(?m)^\d+$`)
 		if out, err := admin.try(drain + "queue1.example.com:4151"); err == nil || !strings.Contains(out, "--allow-config-from-cidr") {
-			s.t.Errorf("a drain from another host: %v\n%s", err, out)
+			s.t.Errorf("a drain from another host returned %v, want an error that names --allow-config-from-cidr:\n%s", err, out)
 		}
 
 		s.enableTLS()
@@ -55,7 +55,7 @@ func TestRollout(t *testing.T) {
 		s.requireTLS()
 		report, _ = admin.try("nsqctl doctor") // fails because of the channel without a consumer
 		if regexp.MustCompile(`(warn|fail) +access`).MatchString(report) || strings.Count(report, "all ports authenticate") != 6 {
-			s.t.Errorf("doctor reports on the secured cluster:\n%s", report)
+			s.t.Errorf("on the secured cluster, doctor does not report that all six daemons authenticate:\n%s", report)
 		}
 
 		term := func() string {

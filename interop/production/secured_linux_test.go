@@ -161,7 +161,7 @@ func silences(s *site) {
 
 // importRegistry copies a channel from an upstream nsqlookupd, which has no TLS.
 func importRegistry(s *site) {
-	s.shell(`cp ` + harness.StockBin("nsqlookupd") + ` "$SITE/tools/upstream-nsqlookupd"`)
+	s.shell(`cp ` + harness.UpstreamBin("nsqlookupd") + ` "$SITE/tools/upstream-nsqlookupd"`)
 	s.machines["admin"].expect(true, []expectation{
 		{`upstream-nsqlookupd --tcp-address=127.0.0.1:5160 --http-address=127.0.0.1:5161 >upstream.log 2>&1 & trap 'kill $!; wait' EXIT
 			until curl -sf -X POST 'http://127.0.0.1:5161/channel/create?topic=legacy&channel=early'; do sleep 0.2; done

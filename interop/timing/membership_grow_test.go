@@ -10,10 +10,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestClusterGrowsAndShrinks goes from one member to three, to five, and back, while nsqds
-// register and consumers look up at the first.
-func TestClusterGrowsAndShrinks(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestClusterGrowsAndShrinksWithoutFailedRequests grows a cluster from one member to three and
+// five, and shrinks it again, while the first member serves registrations and lookups.
+func TestClusterGrowsAndShrinksWithoutFailedRequests(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	c := harness.NewJoiningCluster(t, 5, harness.ProductionTiming)
 	first := c.Nodes[0]
 	first.MustStart()
@@ -31,7 +31,7 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	lookups.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 			if a, err := harness.Request("GET", first.HTTP, "/lookup?topic=stays", ""); err != nil || a.Status != 200 {
-				t.Errorf("a lookup fails: %v, status %d", err, a.Status)
+				t.Errorf("a lookup failed: %v, status %d; want status 200", err, a.Status)
 				return
 			}
 			asked++
@@ -41,8 +41,8 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 
 	wait := func(members int) {
 		t.Helper()
-		if code, _, said := harness.NSQCtl(t, []string{first.HTTP}, "cluster", "wait", fmt.Sprint("--members=", members)); code != 0 {
-			t.Fatalf("%d members: code %d: %s", members, code, said)
+		if code, _, output := harness.NSQCtl(t, []string{first.HTTP}, "cluster", "wait", fmt.Sprint("--members=", members)); code != 0 {
+			t.Fatalf("nsqctl cluster wait --members=%d exited with %d, want 0: %s", members, code, output)
 		}
 		l.AwaitMore(20, harness.ReadyTimeout)
 	}
@@ -54,8 +54,8 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 	}
 	for size := 4; size >= 1; size-- {
 		gone := c.Nodes[size]
-		if code, _, said := harness.NSQCtl(t, []string{first.HTTP}, "cluster", "remove", gone.ID, "--yes"); code != 0 {
-			t.Fatalf("remove %s: code %d: %s", gone.ID, code, said)
+		if code, _, output := harness.NSQCtl(t, []string{first.HTTP}, "cluster", "remove", gone.ID, "--yes"); code != 0 {
+			t.Fatalf("nsqctl cluster remove %s exited with %d, want 0: %s", gone.ID, code, output)
 		}
 		gone.MustStop()
 		wait(size)
@@ -70,6 +70,6 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		t.Errorf("%d of %d registrations failed between terms %d and %d, the first: %v",
 			len(failed), len(failed)+len(acknowledged), before.Term, after.Term, failed[0])
 	}
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes[:1], acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes[:1], acknowledged))
 	t.Logf("%d registrations, %d lookups", len(acknowledged), asked)
 }

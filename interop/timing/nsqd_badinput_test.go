@@ -15,21 +15,21 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestNSQDBadInput sends to an nsqd what no client and no nsqlookupd should, while one
-// that behaves publishes and consumes. Each is refused or ends its own connection; none
-// disturbs anybody else, and none costs memory in proportion to what it claims.
-func TestNSQDBadInput(t *testing.T) {
+// TestNSQDBadInputDoesNotAffectOtherClients sends invalid input to an nsqd, from clients and from
+// nsqlookupds, while a correct client publishes and consumes. nsqd must reject the input or close
+// that connection. Its memory must not grow with the announced sizes.
+func TestNSQDBadInputDoesNotAffectOtherClients(t *testing.T) {
 	if harness.NSQDUnderTest() != "ours" {
-		t.Skip("stock nsqd ends or grows without bound over some of it")
+		t.Skip("upstream nsqd exits or grows without bound on some of this input")
 	}
 	idle := 20_000
-	files := harness.AllowFiles(uint64(idle) + 1000) // before nsqd is started, which inherits it
+	files := harness.AllowFiles(uint64(idle) + 1000) // before the start of nsqd, which inherits the limit
 	for ; files != nil && idle > 1000; files = harness.AllowFiles(uint64(idle) + 1000) {
 		idle -= 1000
 	}
 	var flags []string
-	for _, answer := range []string{"\xff\xff\xff\xff", "\x7f\xff\xff\xff", "\x00\x00\x00\x00", "\x00\x00\x00\x05hello", "HTTP/1.1 400 Bad Request\r\n\r\n", "", "\x00\x00\x00\x02{}"} {
-		flags = append(flags, "--lookupd-tcp-address="+badLookupd(t, answer))
+	for _, response := range []string{"\xff\xff\xff\xff", "\x7f\xff\xff\xff", "\x00\x00\x00\x00", "\x00\x00\x00\x05hello", "HTTP/1.1 400 Bad Request\r\n\r\n", "", "\x00\x00\x00\x02{}"} {
+		flags = append(flags, "--lookupd-tcp-address="+badLookupd(t, response))
 	}
 	s := harness.StartNSQDSubject(t, "ours", flags...)
 	harness.MustSend(t, "POST", s.HTTP, "/topic/create?topic=steady", "")
@@ -40,28 +40,28 @@ func TestNSQDBadInput(t *testing.T) {
 	}
 	defer publisher.Close()
 	published := 0
-	steady := func(what string) {
+	wantPublishWorks := func(what string) {
 		t.Helper()
 		begun := time.Now()
 		published++
 		if err := publisher.Do(harness.Pub("steady", fmt.Sprint(published))); err != nil {
-			t.Fatalf("%s: PUB of another: %v", what, err)
+			t.Fatalf("%s: the correct client's PUB failed: %v", what, err)
 		}
 		if took := time.Since(begun); took > 5*time.Second {
-			t.Errorf("%s: PUB of another took %v", what, took)
+			t.Errorf("%s: the correct client's PUB took %v, want at most 5s", what, took)
 		}
 	}
 	before := s.Memory()
-	grown := func(what string, most int) {
+	wantGrowthAtMost := func(what string, most int) {
 		t.Helper()
-		steady(what)
-		if *harness.RaceOurs {
+		wantPublishWorks(what)
+		if *harness.Race {
 			most *= 10
 		}
 		if after := s.Memory(); after-before > most {
 			t.Errorf("%s: memory went from %d to %d MiB, want at most %d more", what, before, after, most)
 		} else {
-			t.Logf("%s: memory %d MiB, was %d", what, after, before)
+			t.Logf("%s: memory is %d MiB, and was %d MiB before", what, after, before)
 		}
 	}
 	open := func(text string) net.Conn {
@@ -77,17 +77,17 @@ func TestNSQDBadInput(t *testing.T) {
 		return conn
 	}
 
-	steady("bad nsqlookupds")
-	t.Run("lengths that are allowed and bodies that do not come", func(t *testing.T) {
+	wantPublishWorks("bad nsqlookupds")
+	t.Run("valid lengths with incomplete bodies", func(t *testing.T) {
 		for range 100 {
 			open(harness.MagicV2 + harness.WithSize("PUB big", 1<<20, "x"))
 			open(harness.MagicV2 + harness.WithSize("MPUB big", 5<<20, harness.Batch(1_000_000)))
 			open(harness.MagicV2 + harness.WithSize("IDENTIFY", 5<<20, "{"))
 		}
-		steady("lengths")
+		wantPublishWorks("lengths")
 	})
-	grown("300 bodies that do not come", 128)
-	t.Run("an endless line", func(t *testing.T) {
+	wantGrowthAtMost("300 incomplete bodies", 128)
+	t.Run("unterminated line", func(t *testing.T) {
 		conn := open(harness.MagicV2)
 		conn.SetDeadline(time.Now().Add(10 * time.Second))
 		sent := 0
@@ -99,7 +99,7 @@ func TestNSQDBadInput(t *testing.T) {
 			}
 		}
 		if sent > 16<<20 {
-			t.Errorf("%d MiB of one line were taken", sent>>20)
+			t.Errorf("the server read %d MiB of one line, want at most 16", sent>>20)
 		}
 	})
 	t.Run("150 MiB over HTTP", func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestNSQDBadInput(t *testing.T) {
 		for _, target := range []string{"/topic/pause?topic=steady", "/stats", "/pub?topic=steady", "/mpub?topic=steady", "/config/log_level", "/nowhere"} {
 			senders.Go(func() {
 				resp, err := (&http.Client{Timeout: 20 * time.Second}).Post("http://"+s.HTTP+target, "application/octet-stream", io.LimitReader(harness.Zeros{}, 150<<20))
-				if err == nil { // the connection may also be ended in the middle
+				if err == nil { // nsqd may instead close the connection during the upload
 					resp.Body.Close()
 				}
 			})
@@ -115,11 +115,11 @@ func TestNSQDBadInput(t *testing.T) {
 		senders.Wait()
 		harness.MustSend(t, "POST", s.HTTP, "/topic/unpause?topic=steady", "")
 	})
-	grown("six bodies of 150 MiB", 128)
-	t.Run("compressed garbage", func(t *testing.T) {
+	wantGrowthAtMost("six bodies of 150 MiB", 128)
+	t.Run("invalid compressed data", func(t *testing.T) {
 		for _, feature := range []string{"snappy", "deflate"} {
 			c := &harness.V2Client{Conn: open(harness.Hello(`{"feature_negotiation":true,"` + feature + `":true}`))}
-			if _, err := harness.NextFrame(c, harness.ReplyTimeout); err != nil { // the agreement
+			if _, err := harness.NextFrame(c, harness.ReplyTimeout); err != nil { // the response to IDENTIFY
 				t.Fatal(err)
 			}
 			if _, err := io.WriteString(c, strings.Repeat("\xff\xfegarbage", 100)); err != nil {
@@ -127,11 +127,11 @@ func TestNSQDBadInput(t *testing.T) {
 			}
 			c.SetReadDeadline(time.Now().Add(5 * time.Second))
 			if _, err := io.Copy(io.Discard, c); harness.ClosedOr(err) != harness.ErrClosed && err != nil {
-				t.Errorf("%s: %v, want it closed", feature, err)
+				t.Errorf("%s: got %v, want a closed connection", feature, err)
 			}
 		}
 	})
-	t.Run("clients that are too slow", func(t *testing.T) {
+	t.Run("slow clients", func(t *testing.T) {
 		conn := open(harness.Hello(`{"heartbeat_interval":1000}`))
 		begun := time.Now()
 		for i := 0; time.Since(begun) < 8*time.Second; i++ {
@@ -140,13 +140,13 @@ func TestNSQDBadInput(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		t.Error("a byte every 100 ms was listened to for 8 s at a heartbeat interval of 1 s")
+		t.Error("a client that sends a byte every 100 ms is still connected after 8 s, with a heartbeat interval of 1 s")
 	})
 	t.Run("consumers that never read", func(t *testing.T) {
 		harness.MustSend(t, "POST", s.HTTP, "/topic/create?topic=heavy", "")
-		var deaf []net.Conn
+		var stalled []net.Conn
 		for i := range 20 {
-			deaf = append(deaf, open(harness.Hello(`{"heartbeat_interval":1000}`)+fmt.Sprintf("SUB heavy c%d\nRDY 2500\n", i)))
+			stalled = append(stalled, open(harness.Hello(`{"heartbeat_interval":1000}`)+fmt.Sprintf("SUB heavy c%d\nRDY 2500\n", i)))
 		}
 		body := strings.Repeat("x", 10_000)
 		for range 1000 {
@@ -154,8 +154,8 @@ func TestNSQDBadInput(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		steady("consumers that do not read")
-		harness.Eventually(t, 15*time.Second, "they are let go", func() error {
+		wantPublishWorks("consumers that do not read")
+		harness.Eventually(t, 15*time.Second, "nsqd disconnects the stalled consumers", func() error {
 			var stats struct {
 				Topics []struct {
 					Channels []struct {
@@ -173,12 +173,12 @@ func TestNSQDBadInput(t *testing.T) {
 				}
 			}
 			if n > 0 {
-				return fmt.Errorf("%d of %d are left", n, len(deaf))
+				return fmt.Errorf("%d of %d are still connected", n, len(stalled))
 			}
 			return nil
 		})
 	})
-	grown("consumers that do not read", 400) // 10 MB of messages in 20 channels
+	wantGrowthAtMost("consumers that do not read", 400) // 10 MB of messages in 20 channels
 	t.Run("idle connections", func(t *testing.T) {
 		if files != nil {
 			t.Skipf("needs %d open files: %v", idle, files)
@@ -205,24 +205,24 @@ func TestNSQDBadInput(t *testing.T) {
 		}
 		defer late.Close()
 		if err := late.Do(harness.Pub("steady", "late")); err != nil {
-			t.Fatalf("one more beside them: %v", err)
+			t.Fatalf("a publish on an additional connection failed: %v", err)
 		}
-		grown(fmt.Sprintf("%d idle connections", idle), 1000)
+		wantGrowthAtMost(fmt.Sprintf("%d idle connections", idle), 1000)
 	})
 
-	got := harness.Consume(t, s.TCP, "steady", "c", published+1, 3*time.Second) // and the late one
+	got := harness.Consume(t, s.TCP, "steady", "c", published+1, 3*time.Second) // one more for the additional connection
 	for i := 1; i <= published; i++ {
 		if got[fmt.Sprint(i)] == 0 {
 			t.Errorf("message %d is lost", i)
 		}
 	}
 	if log := host.Tail(s.Log, 1<<20); bytes.Contains(log, []byte("panic")) {
-		t.Error("something panicked")
+		t.Error("the log contains a panic")
 	}
 }
 
-// badLookupd is a nsqlookupd that answers everything with the same bytes.
-func badLookupd(t testing.TB, answer string) (addr string) {
+// badLookupd starts a fake nsqlookupd that sends the same response to all input.
+func badLookupd(t testing.TB, response string) (addr string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -233,7 +233,7 @@ func badLookupd(t testing.TB, answer string) (addr string) {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
-				return // closed
+				return // the listener is closed
 			}
 			go func() {
 				defer conn.Close()
@@ -242,7 +242,7 @@ func badLookupd(t testing.TB, answer string) (addr string) {
 					if _, err := conn.Read(buf); err != nil {
 						return
 					}
-					if _, err := io.WriteString(conn, answer); err != nil {
+					if _, err := io.WriteString(conn, response); err != nil {
 						return
 					}
 				}

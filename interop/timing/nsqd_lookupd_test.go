@@ -10,51 +10,51 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// hungPubTimeout is how long a PUB may take while a nsqlookupd hangs: stock's 5 s
-// are those of its HTTP client.
+// hungPubTimeout limits a PUB while an nsqlookupd hangs. Upstream nsqd takes 5 s, the timeout of
+// its HTTP client.
 const hungPubTimeout = 2 * time.Second
 
-// TestNSQDLookupdHangs publishes to new topics while one nsqlookupd neither answers
-// nor closes.
-func TestNSQDLookupdHangs(t *testing.T) {
+// TestHungLookupdDoesNotDelayNSQDPublishes publishes to new topics while one nsqlookupd neither
+// responds nor closes its connections.
+func TestHungLookupdDoesNotDelayNSQDPublishes(t *testing.T) {
 	if harness.NSQDUnderTest() == "stock" {
-		t.Skip("stock nsqd waits for 5 s")
+		t.Skip("upstream nsqd waits for 5 s")
 	}
-	well, hung := harness.StartSubject(t, "stock", harness.Reachable), harness.StartSubject(t, "stock", harness.Reachable)
-	d := harness.StartNSQDOf(t, "ours", well.TCP, hung.TCP)
+	healthy, hung := harness.StartSubject(t, "stock", harness.Reachable), harness.StartSubject(t, "stock", harness.Reachable)
+	d := harness.StartNSQDOf(t, "ours", healthy.TCP, hung.TCP)
 	d.CreateTopic("orders")
-	for _, s := range []*harness.Subject{well, hung} {
-		harness.Eventually(t, harness.SeenTimeout, "registered", harness.Listed([]string{s.HTTP}, "orders", d.HTTP))
+	for _, s := range []*harness.Subject{healthy, hung} {
+		harness.Eventually(t, harness.PropagationTimeout, "the topic is registered", harness.Listed([]string{s.HTTP}, "orders", d.HTTP))
 	}
 	hung.MustSignal(syscall.SIGSTOP)
 	defer hung.MustSignal(syscall.SIGCONT)
 	for i := range 3 {
 		topic := fmt.Sprintf("new-%d", i)
-		harness.MustSend(t, "POST", well.HTTP, "/channel/create?topic="+topic+"&channel=before", "")
+		harness.MustSend(t, "POST", healthy.HTTP, "/channel/create?topic="+topic+"&channel=before", "")
 		begun := time.Now()
 		a, err := harness.Request("POST", d.HTTP, "/pub?topic="+topic, "x")
 		if err != nil || a.Status != http.StatusOK {
 			t.Fatalf("PUB to %s: %v %d", topic, err, a.Status)
 		}
 		if took := time.Since(begun); took > hungPubTimeout {
-			t.Errorf("the first PUB to %s took %v", topic, took)
+			t.Errorf("the first PUB to %s took %v, want at most %v", topic, took, hungPubTimeout)
 		}
 		begun = time.Now()
 		d.Publish(topic, "y")
 		if took := time.Since(begun); took > time.Second {
-			t.Errorf("the second PUB to %s took %v", topic, took)
+			t.Errorf("the second PUB to %s took %v, want at most 1s", topic, took)
 		}
-		harness.Eventually(t, harness.SeenTimeout, "registered where nothing hangs", harness.Listed([]string{well.HTTP}, topic, d.HTTP))
-		if i == 0 { // the hung nsqlookupd may know other channels, so it gets upstream's 5 s once
-			harness.Eventually(t, harness.SeenTimeout, "the hold ends", d.Channel(topic, "before", "2 deep", func(c harness.ChannelState) bool { return c.Depth == 2 }))
+		harness.Eventually(t, harness.PropagationTimeout, "the healthy nsqlookupd lists the topic", harness.Listed([]string{healthy.HTTP}, topic, d.HTTP))
+		if i == 0 { // the hung nsqlookupd may have other channels, so nsqd waits once for 5 s, as upstream does
+			harness.Eventually(t, harness.PropagationTimeout, "the topic passes its messages to the channel", d.Channel(topic, "before", "at depth 2", func(c harness.ChannelState) bool { return c.Depth == 2 }))
 		}
 		if got := harness.ChannelsOf(t, d, topic); got != "before=2" {
 			t.Errorf("channels of %s: %s, want before=2", topic, got)
 		}
 	}
 	hung.MustSignal(syscall.SIGCONT)
-	harness.Eventually(t, harness.SeenTimeout, "registered where it has hung", harness.Listed([]string{hung.HTTP}, "new-2", d.HTTP))
+	harness.Eventually(t, harness.PropagationTimeout, "the resumed nsqlookupd lists the topic", harness.Listed([]string{hung.HTTP}, "new-2", d.HTTP))
 	hung.MustSignal(syscall.SIGSTOP)
-	d.MustStop() // does not wait for who hangs
-	harness.Eventually(t, harness.SeenTimeout, "it has left", harness.Listed([]string{well.HTTP}, "orders"))
+	d.MustStop() // must not wait for the hung nsqlookupd
+	harness.Eventually(t, harness.PropagationTimeout, "the stopped nsqd is unregistered", harness.Listed([]string{healthy.HTTP}, "orders"))
 }

@@ -12,17 +12,17 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestSnapshotsKilled kills a node each time that a snapshot gets its name, several times in
-// a row. Its log does not reach back to the beginning: one snapshot has to count.
-func TestSnapshotsKilled(t *testing.T) {
+// TestMemberKilledDuringSnapshotsRecovers repeatedly kills a member just after a snapshot gets its
+// final name. The log has been compacted, so the member needs a valid snapshot to start.
+func TestMemberKilledDuringSnapshotsRecovers(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd keeps nothing")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	n := harness.NewSingleNode(t, filepath.Join(harness.MemoryDir(t), "data"))
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "ready", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=first", "")
-	const kept = 10240 // entries that Raft keeps behind a snapshot
+	const kept = 10240 // entries that Raft keeps before a snapshot
 	r := &harness.Registrar{Addr: n.TCP, Name: "busy"}
 	defer r.Close()
 	for i := range kept + 500 {
@@ -57,7 +57,7 @@ func TestSnapshotsKilled(t *testing.T) {
 	}
 }
 
-// snapshotsIn returns the names of the snapshots that have got theirs.
+// snapshotsIn returns the names of n's snapshots, except the temporary ones.
 func snapshotsIn(t *testing.T, n *harness.Node) []string {
 	entries, err := os.ReadDir(filepath.Join(n.Data, "snapshots"))
 	if err != nil {

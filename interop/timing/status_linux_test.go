@@ -8,41 +8,41 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestWellMeanwhile wants no alarm while nothing is wrong: as soon as a cluster is there, while it
-// grows and shrinks, and after each step of an upgrade.
-func TestWellMeanwhile(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestStatusStaysHealthyDuringRoutineOperations checks that nsqctl status reports no problem after
+// the start of a cluster, while nsqds are added and removed, and after each step of an upgrade.
+func TestStatusStaysHealthyDuringRoutineOperations(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	c := harness.StartMemoryCluster(t, harness.ProductionTiming)
-	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes), Admin: harness.StartOurAdmin(t, harness.HTTPAddrs(c.Nodes)...)}
-	wantWell := func(when string) {
+	o := &harness.Operator{T: t, Lookupds: harness.HTTPAddrs(c.Nodes), Admin: harness.StartNSQRaftAdmin(t, harness.HTTPAddrs(c.Nodes)...)}
+	wantHealthy := func(when string) {
 		t.Helper()
-		if code, said := o.Status(); code != 0 {
-			t.Errorf("%s: nsqctl status exits with %d:\n%s", when, code, said)
+		if code, output := o.Status(); code != 0 {
+			t.Errorf("%s: nsqctl status exited with %d, want 0:\n%s", when, code, output)
 		}
 	}
-	wantWell("as soon as all are ready")
+	wantHealthy("after the start")
 	first := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
-	wantWell("with a first nsqd")
+	wantHealthy("with a first nsqd")
 	first.Publish("orders", "x")
 	orders := harness.Consumer(t, "orders", func(*nsq.Message) error { return nil })
 	o.Connect(orders, first)
-	harness.Eventually(t, harness.SeenTimeout, "the message is finished", first.Empty("orders", "c", 1))
+	harness.Eventually(t, harness.PropagationTimeout, "the message is finished", first.Empty("orders", "c", 1))
 	second := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
-	wantWell("scaled out")
+	wantHealthy("after adding an nsqd")
 	for _, n := range c.Nodes {
 		n.MustStop()
 		n.MustStart()
 		c.WaitHealthy()
-		wantWell(n.ID + " was upgraded")
+		wantHealthy(n.ID + " was upgraded")
 	}
 	second.MustStop()
 	second.MustStart()
 	harness.AwaitPing(t, second.Process, second.HTTP)
-	wantWell("an nsqd was upgraded")
+	wantHealthy("an nsqd was upgraded")
 	o.NSQCtl("nsqd drain " + first.HTTP + " --yes")
-	wantWell("an nsqd drains")
+	wantHealthy("while an nsqd drains")
 	orders.Stop()
 	first.WantExit(0)
-	wantWell("scaled in")
-	o.AwaitHealthy() // in nsqadmin, too, which remembers all of it
+	wantHealthy("after removing an nsqd")
+	o.AwaitHealthy() // also checks nsqadmin, which has observed all steps
 }

@@ -24,8 +24,8 @@ var Client = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// An Answer is an HTTP response whose body has been read.
-type Answer struct {
+// A Response is an HTTP response whose body has been read.
+type Response struct {
 	Status int
 	Header http.Header
 	Body   []byte
@@ -33,25 +33,25 @@ type Answer struct {
 
 // Request sends one HTTP request for target (path and query) to addr (host:port) and reads up to 64
 // MiB of the response, within RequestTimeout. No HTTP status is an error.
-func Request(method, addr, target, body string) (Answer, error) {
+func Request(method, addr, target, body string) (Response, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), RequestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+addr+target, strings.NewReader(body))
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	// go-nsq and nsqadmin send the same header.
 	req.Header.Set("Accept", "application/vnd.nsq; version=1.0")
 	resp, err := Client.Do(req)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, 64<<20))
 	if err != nil {
-		return Answer{}, fmt.Errorf("%s %s: read body: %w", method, target, err)
+		return Response{}, fmt.Errorf("%s %s: read body: %w", method, target, err)
 	}
-	return Answer{Status: resp.StatusCode, Header: resp.Header, Body: b}, nil
+	return Response{Status: resp.StatusCode, Header: resp.Header, Body: b}, nil
 }
 
 // Get sends a GET request and decodes the JSON response into v. A status other than 200 is an
@@ -87,7 +87,7 @@ func MustSend(t testing.TB, method, addr, target, body string) string {
 // Snapshot asks the member at addr to take a Raft snapshot and returns the last response. On a busy
 // machine a snapshot can outlast the request, so Snapshot retries after status 504 or
 // SNAPSHOT_IN_PROGRESS, for up to ReadyTimeout.
-func Snapshot(addr string) (a Answer, err error) {
+func Snapshot(addr string) (a Response, err error) {
 	for begun := time.Now(); time.Since(begun) < ReadyTimeout; time.Sleep(100 * time.Millisecond) {
 		a, err = Request("POST", addr, "/cluster/snapshot", "")
 		if err != nil || a.Status != http.StatusGatewayTimeout && !bytes.Contains(a.Body, []byte("SNAPSHOT_IN_PROGRESS")) {
@@ -101,7 +101,7 @@ func Snapshot(addr string) (a Answer, err error) {
 func MustSnapshot(t testing.TB, addr string) {
 	t.Helper()
 	if a, err := Snapshot(addr); err != nil || a.Status != http.StatusOK {
-		t.Fatalf("a snapshot: %d %s %v", a.Status, a.Body, err)
+		t.Fatalf("snapshot request: status %d: %s, %v; want status 200", a.Status, a.Body, err)
 	}
 }
 
@@ -138,7 +138,7 @@ func (l Lookup) Lists(want ...string) error {
 }
 
 // Lookup decodes a response of /lookup. It does not check the status.
-func (a Answer) Lookup() (Lookup, error) {
+func (a Response) Lookup() (Lookup, error) {
 	var l Lookup
 	if err := json.Unmarshal(a.Body, &l); err != nil {
 		return l, fmt.Errorf("%w in %q", err, a.Body)
@@ -173,7 +173,7 @@ func Listed(addrs []string, topic string, want ...string) func() error {
 
 // Names decodes a response of /topics or /channels and returns the sorted names. A status other
 // than 200 is an error.
-func (a Answer) Names() ([]string, error) {
+func (a Response) Names() ([]string, error) {
 	if a.Status != http.StatusOK {
 		return nil, fmt.Errorf("status %d: %s", a.Status, a.Body)
 	}
@@ -225,10 +225,10 @@ func NodesOf(addr string) (map[string]Producer, error) {
 	return nodes, nil
 }
 
-// SeenTimeout limits the time until a change is visible on every nsqlookupd. It includes nsqd's own
+// PropagationTimeout limits the time until a change is visible on every nsqlookupd. It includes nsqd's own
 // delay, because nsqd registers a change after acknowledging it. It is shorter than the 15 to 30 s
 // that upstream nsqd needs to detect a lost connection.
-const SeenTimeout = 10 * time.Second
+const PropagationTimeout = 10 * time.Second
 
 // Named returns a check that every nsqlookupd in addrs responds to target with exactly the names in
 // want, which must be sorted.

@@ -14,13 +14,13 @@ import (
 
 // Against selects the nsqlookupd and nsqd under test: "ours" (nsqraft) or "stock" (upstream NSQ).
 // With "stock", no nsqraft program is built, and nsqraft's additional guarantees cannot be tested.
-var Against = flag.String("against", "ours", "nsqlookupd and nsqd under test: ours or stock")
+var Against = flag.String("against", "ours", "implementation under test: ours (nsqraft) or stock (upstream NSQ)")
 
-// RaceOurs builds the nsqraft programs with the race detector, which makes them several times
+// Race builds the nsqraft programs with the race detector, which makes them several times
 // slower. A data race in a Process fails the test that started it.
-var RaceOurs = flag.Bool("race-ours", false, "build our daemons with the race detector")
+var Race = flag.Bool("race-ours", false, "build the nsqraft programs with the race detector")
 
-const stockApps = "github.com/nsqio/nsq/apps/"
+const upstreamApps = "github.com/nsqio/nsq/apps/"
 
 // binDir caches the binaries between runs, so that only changed programs are linked again.
 const binDir = "bin"
@@ -28,11 +28,11 @@ const binDir = "bin"
 // Programs lists the programs that exist in both upstream NSQ and nsqraft.
 var Programs = []string{"nsqlookupd", "nsqd", "nsqadmin", "nsq_stat", "nsq_tail", "nsq_to_file", "nsq_to_http", "nsq_to_nsq", "to_nsq"}
 
-// StockBin returns the path of an upstream NSQ binary, relative to the interop directory.
-func StockBin(app string) string { return filepath.Join(binDir, "stock", app) }
+// UpstreamBin returns the path of an upstream NSQ binary, relative to the interop directory.
+func UpstreamBin(app string) string { return filepath.Join(binDir, "stock", app) }
 
-// OurBin returns the path of an nsqraft binary, relative to the interop directory.
-func OurBin(app string) string { return filepath.Join(binDir, "ours", app) }
+// NSQRaftBin returns the path of an nsqraft binary, relative to the interop directory.
+func NSQRaftBin(app string) string { return filepath.Join(binDir, "ours", app) }
 
 // Main is the TestMain of every interop package. It changes to the interop directory, to which
 // all paths in the tests are relative, builds the programs, runs the tests and exits.
@@ -86,29 +86,29 @@ func build() error {
 	if *Against != "ours" && *Against != "stock" {
 		return fmt.Errorf("-against=%s: want ours or stock", *Against)
 	}
-	var stock []string
+	var upstream []string
 	for _, app := range Programs {
-		stock = append(stock, stockApps+app)
+		upstream = append(upstream, upstreamApps+app)
 	}
-	if err := host.Build(".", StockBin("")+"/", stock...); err != nil {
-		return fmt.Errorf("build stock NSQ: %w", err)
+	if err := host.Build(".", UpstreamBin("")+"/", upstream...); err != nil {
+		return fmt.Errorf("build upstream NSQ: %w", err)
 	}
 	if *Against == "stock" {
 		return nil
 	}
-	out, err := filepath.Abs(OurBin(""))
+	out, err := filepath.Abs(NSQRaftBin(""))
 	if err != nil {
 		return err
 	}
-	ours := []string{"./cmd/..."}
-	if *RaceOurs {
-		ours = []string{"-race", "./cmd/..."}
+	nsqraft := []string{"./cmd/..."}
+	if *Race {
+		nsqraft = []string{"-race", "./cmd/..."}
 		// By default, the race detector delays every exit by one second.
 		os.Setenv("GORACE", "atexit_sleep_ms=0")
 	}
 	// The parent directory is the root of the nsqraft module.
-	if err := host.Build("..", out+"/", ours...); err != nil {
-		return fmt.Errorf("build our programs: %w", err)
+	if err := host.Build("..", out+"/", nsqraft...); err != nil {
+		return fmt.Errorf("build nsqraft: %w", err)
 	}
 	return nil
 }
@@ -120,14 +120,14 @@ var Daemons = []string{"nsqlookupd", "nsqd", "nsqadmin"}
 // upstream's.
 func UtilityBin(which, app string) string {
 	if which == "ours" {
-		return OurBin(app)
+		return NSQRaftBin(app)
 	}
-	return StockBin(app)
+	return UpstreamBin(app)
 }
 
-// SkipWithoutOurs skips the test if the nsqraft programs are not built (-against=stock).
-func SkipWithoutOurs(t *testing.T) {
+// SkipAgainstUpstream skips the test if the nsqraft programs are not built (-against=stock).
+func SkipAgainstUpstream(t *testing.T) {
 	if *Against != "ours" {
-		t.Skip("our utilities are not built")
+		t.Skip("the nsqraft programs are not built with -against=stock")
 	}
 }

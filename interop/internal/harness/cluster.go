@@ -56,10 +56,10 @@ func NewCluster(t testing.TB, dataPath func(id string) string, flags ...string) 
 		members = append(members, n.ID+"="+n.Raft)
 	}
 	for _, n := range c.Nodes {
-		bin := StockBin("nsqlookupd")
+		bin := UpstreamBin("nsqlookupd")
 		args := []string{"--tcp-address=" + n.TCP, "--http-address=" + n.HTTP, "--broadcast-address=127.0.0.1"}
 		if *Against == "ours" {
-			bin = OurBin("nsqlookupd")
+			bin = NSQRaftBin("nsqlookupd")
 			n.Data = dataPath(n.ID)
 			args = append(args,
 				"--data-path="+n.Data,
@@ -133,7 +133,7 @@ func (c *Cluster) Leader() *Node {
 func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 	c.T.Helper()
 	if *Against == "stock" {
-		c.T.Fatal("stock nsqlookupds have no leader")
+		c.T.Fatal("upstream nsqlookupds have no leader")
 	}
 	var leader *Node
 	Eventually(c.T, ReadyTimeout, "one leader", func() error {
@@ -145,9 +145,9 @@ func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 			}
 			switch l := c.Node(m.Leader); {
 			case !slices.Contains(nodes, l):
-				return fmt.Errorf("%s names %q as leader", n.ID, m.Leader)
+				return fmt.Errorf("%s reports %q as the leader", n.ID, m.Leader)
 			case leader != nil && leader != l:
-				return fmt.Errorf("%s and %s are both named leader", leader.ID, l.ID)
+				return fmt.Errorf("both %s and %s are reported as the leader", leader.ID, l.ID)
 			default:
 				leader = l
 			}
@@ -163,13 +163,13 @@ func (c *Cluster) LeaderOf(nodes ...*Node) *Node {
 // Lead transfers the leadership to n, if necessary, and waits until n is the leader.
 func (c *Cluster) Lead(n *Node) {
 	c.T.Helper()
-	Eventually(c.T, ReadyTimeout, n.ID+" leads", func() error {
+	Eventually(c.T, ReadyTimeout, n.ID+" is the leader", func() error {
 		m, err := n.Membership()
 		if err != nil || m.Leader == n.ID {
 			return err
 		}
 		a, err := Request("POST", n.HTTP, "/cluster/transfer?to="+n.ID, "")
-		return fmt.Errorf("%s leads, and was to hand on: %d %s, %v", m.Leader, a.Status, a.Body, err)
+		return fmt.Errorf("the leader is %s; the transfer request returned %d %s, %v", m.Leader, a.Status, a.Body, err)
 	})
 }
 
@@ -186,7 +186,7 @@ func (c *Cluster) Agree() error {
 			first = m
 		}
 		if m.Leader != first.Leader || m.AppliedIndex != first.AppliedIndex || m.RegistryHash != first.RegistryHash || m.RegistryHash == "" {
-			return fmt.Errorf("%s is at %d with hash %q under %q, %s at %d with %q under %q",
+			return fmt.Errorf("%s has index %d, hash %q and leader %q, but %s has index %d, hash %q and leader %q",
 				n.ID, m.AppliedIndex, m.RegistryHash, m.Leader, first.NodeID, first.AppliedIndex, first.RegistryHash, first.Leader)
 		}
 	}
@@ -247,7 +247,7 @@ func NewJoiningCluster(t testing.TB, n int, flags ...string) *Cluster {
 		if i > 0 {
 			how = "--join=" + c.Nodes[0].Raft
 		}
-		m.Process = NewProcess(t, m.ID, OurBin("nsqlookupd"), "--tcp-address="+m.TCP, "--http-address="+m.HTTP, "--broadcast-address=127.0.0.1",
+		m.Process = NewProcess(t, m.ID, NSQRaftBin("nsqlookupd"), "--tcp-address="+m.TCP, "--http-address="+m.HTTP, "--broadcast-address=127.0.0.1",
 			"--data-path="+m.Data, "--node-id="+m.ID, "--raft-address="+m.Raft, "--raft-advertise="+m.Raft, how)
 		m.Args = append(m.Args, MemberFlags(flags...)...)
 		c.Nodes = append(c.Nodes, m)
@@ -270,7 +270,7 @@ func (c *Cluster) WaitHealthy() {
 func NewSingleNode(t *testing.T, dir string) *Node {
 	t.Helper()
 	n := &Node{ID: "n1", TCP: FreeAddr(t), HTTP: FreeAddr(t), Raft: FreeAddr(t), Data: dir}
-	n.Process = NewProcess(t, n.ID, OurBin("nsqlookupd"), "--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--broadcast-address=127.0.0.1",
+	n.Process = NewProcess(t, n.ID, NSQRaftBin("nsqlookupd"), "--tcp-address="+n.TCP, "--http-address="+n.HTTP, "--broadcast-address=127.0.0.1",
 		"--data-path="+dir, "--node-id="+n.ID, "--raft-address="+n.Raft, "--initial-cluster=n1="+n.Raft)
 	return n
 }
@@ -282,9 +282,9 @@ func (c *Cluster) Register(d *NSQD, topics ...string) {
 	for _, topic := range topics {
 		d.CreateTopic(topic)
 		for _, n := range c.Nodes {
-			Eventually(c.T, SeenTimeout, n.ID+" was told", n.Logs("REGISTER category:topic key:"+topic+" ", 0))
+			Eventually(c.T, PropagationTimeout, n.ID+" receives the REGISTER", n.Logs("REGISTER category:topic key:"+topic+" ", 0))
 		}
-		Eventually(c.T, SeenTimeout, "its topic", Listed(HTTPAddrs(c.Nodes), topic, d.HTTP))
+		Eventually(c.T, PropagationTimeout, "the topic is registered", Listed(HTTPAddrs(c.Nodes), topic, d.HTTP))
 	}
 }
 

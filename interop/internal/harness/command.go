@@ -18,9 +18,9 @@ import (
 	"nsqraft/interop/host"
 )
 
-// RunToEnd runs a command and returns its combined stdout and stderr and its exit status. It fails
+// RunToExit runs a command and returns its combined stdout and stderr and its exit status. It fails
 // the test if the command does not exit within StartTimeout.
-func RunToEnd(t testing.TB, bin string, args ...string) (out []byte, exit int) {
+func RunToExit(t testing.TB, bin string, args ...string) (out []byte, exit int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), StartTimeout)
 	defer cancel()
@@ -28,7 +28,7 @@ func RunToEnd(t testing.TB, bin string, args ...string) (out []byte, exit int) {
 	cmd.SysProcAttr = host.DieWithParent()
 	out, err := cmd.CombinedOutput()
 	if ctx.Err() != nil || cmd.ProcessState == nil {
-		t.Fatalf("%s %q has not ended after %v: %v\n%s", bin, args, StartTimeout, err, out)
+		t.Fatalf("%s %q has not exited after %v: %v\n%s", bin, args, StartTimeout, err, out)
 	}
 	return out, cmd.ProcessState.ExitCode()
 }
@@ -48,9 +48,9 @@ func WriteFile(t testing.TB, name, content string) string {
 func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	if *Against != "ours" {
-		t.Skip("stock has no nsqctl")
+		t.Skip("upstream NSQ has no nsqctl")
 	}
-	cmd := exec.Command(OurBin("nsqctl"), args...)
+	cmd := exec.Command(NSQRaftBin("nsqctl"), args...)
 	cmd.Env = append(os.Environ(), "NSQ_LOOKUPD_HTTP_ADDRESSES="+strings.Join(lookupds, ","))
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
@@ -63,17 +63,17 @@ func NSQCtl(t testing.TB, lookupds []string, args ...string) (code int, stdout, 
 	return code, out.String(), errs.String()
 }
 
-// WantSafe fails the test unless an nsqdrill run, with the output said and the exit status code,
-// reached a verdict and violated no invariant. It ignores faults/healed, which depends on timing
-// and is unreliable while other tests load the machine.
-func WantSafe(t *testing.T, said string, code int) {
+// WantSafe fails the test unless an nsqdrill run with the given output and exit status reached a
+// verdict and violated no invariant. It ignores faults/healed, which depends on timing and is
+// unreliable while other tests load the machine.
+func WantSafe(t *testing.T, output string, code int) {
 	t.Helper()
-	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(said, -1)
+	violated := regexp.MustCompile(`(?m)^ *violated +([a-z][\w-]*/\S+)`).FindAllStringSubmatch(output, -1)
 	violated = slices.DeleteFunc(violated, func(claim []string) bool {
 		return claim[1] == "faults/healed"
 	})
-	if len(violated) > 0 || code < 0 || code > 2 || !strings.Contains(said, "holds  ") {
-		t.Errorf("a drill ends with %d:\n%s", code, said)
+	if len(violated) > 0 || code < 0 || code > 2 || !strings.Contains(output, "holds  ") {
+		t.Errorf("nsqdrill exited with %d, want a verdict without violated invariants:\n%s", code, output)
 	}
 }
 

@@ -140,8 +140,8 @@ func (l *Load) Gap(since time.Time) (longest time.Duration) {
 	return max(longest, cmp.Or(l.ended, time.Now()).Sub(since))
 }
 
-// LostAt returns the elements of topics that are missing from a consistent read of /topics on n.
-func LostAt(n *Node, topics []string) (lost []string, err error) {
+// MissingTopics returns the elements of topics that are missing from a consistent read of /topics on n.
+func MissingTopics(n *Node, topics []string) (lost []string, err error) {
 	known, err := Names(n.HTTP, "/topics?consistent=true")
 	if err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func NothingLost(nodes []*Node, topics []string) func() error {
 	return func() error {
 		var errs []error
 		for _, n := range nodes {
-			lost, err := LostAt(n, topics)
+			lost, err := MissingTopics(n, topics)
 			if err == nil && len(lost) > 0 {
 				err = fmt.Errorf("%s lacks %d of %d acknowledged topics, such as %s", n.ID, len(lost), len(topics), lost[0])
 			}
@@ -196,14 +196,14 @@ func (r *Registrar) Register(topic string) (err error) {
 			return fmt.Errorf("IDENTIFY: %w", err)
 		}
 	}
-	answer, err := r.exchange("REGISTER " + topic + "\n")
-	if err == nil && answer != "OK" {
-		err = errors.New(answer)
+	response, err := r.exchange("REGISTER " + topic + "\n")
+	if err == nil && response != "OK" {
+		err = errors.New(response)
 	}
 	return err
 }
 
-// exchange sends a command and returns the answer.
+// exchange sends a command and returns the response.
 func (r *Registrar) exchange(command string) (string, error) {
 	r.conn.SetDeadline(time.Now().Add(commandTimeout))
 	if _, err := io.WriteString(r.conn, command); err != nil {
@@ -228,7 +228,7 @@ func ReadFrame(r io.Reader) (string, error) {
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n > 1<<20 {
-		return "", fmt.Errorf("an answer of %d bytes", n)
+		return "", fmt.Errorf("response of %d bytes exceeds the limit of 1 MiB", n)
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(r, b)
@@ -273,9 +273,9 @@ func registerRange(addr string, first, end int) (next int, err error) {
 		return first, err
 	}
 	defer conn.Close()
-	answer, err := (&Registrar{conn: conn}).exchange(Magic + string(Identify(Peer("many"))))
-	if err == nil && !strings.HasPrefix(answer, "{") {
-		err = fmt.Errorf("%w: %s", errRejected, answer)
+	response, err := (&Registrar{conn: conn}).exchange(Magic + string(Identify(Peer("many"))))
+	if err == nil && !strings.HasPrefix(response, "{") {
+		err = fmt.Errorf("%w: %s", errRejected, response)
 	}
 	if err != nil {
 		return first, fmt.Errorf("IDENTIFY: %w", err)
@@ -300,13 +300,13 @@ func registerBatch(conn net.Conn, first int) error {
 		return err
 	}
 	for range registerBatchSize {
-		switch answer, err := ReadFrame(conn); {
+		switch response, err := ReadFrame(conn); {
 		case err != nil:
 			return err
-		case answer == "PENDING":
+		case response == "PENDING":
 			return errors.New("the response is PENDING")
-		case answer != "OK":
-			return fmt.Errorf("%w: %s", errRejected, answer)
+		case response != "OK":
+			return fmt.Errorf("%w: %s", errRejected, response)
 		}
 	}
 	return nil

@@ -44,11 +44,11 @@ func TestRegisterBatchChecksResponses(t *testing.T) {
 		serving.Go(func() { io.Copy(io.Discard, server) })
 		serving.Go(func() {
 			for i := range registerBatchSize {
-				answer := "OK"
+				response := "OK"
 				if i == registerBatchSize-1 {
-					answer = tt.last
+					response = tt.last
 				}
-				server.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...))
+				server.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(response))), response...))
 			}
 		})
 		err := registerBatch(client, 0)

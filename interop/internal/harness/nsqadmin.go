@@ -10,45 +10,45 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// An AdminScene is a cluster for testing nsqadmin: one or three nsqlookupds and two nsqds.
-type AdminScene struct {
+// An AdminFixture is a cluster for testing nsqadmin: one or three nsqlookupds and two nsqds.
+type AdminFixture struct {
 	Lookupds []string // HTTP addresses
 	A, B     *NSQD
 }
 
-// Scenes maps "stock" and "ours" to a function that starts an AdminScene with upstream or nsqraft
-// daemons.
-var Scenes = map[string]func(t testing.TB) *AdminScene{
-	"stock": func(t testing.TB) *AdminScene {
+// AdminFixtures maps "stock" and "ours" to a function that starts an AdminFixture with upstream or
+// nsqraft daemons.
+var AdminFixtures = map[string]func(t testing.TB) *AdminFixture{
+	"stock": func(t testing.TB) *AdminFixture {
 		tcp, http := FreeAddr(t), FreeAddr(t)
-		p := NewProcess(t, "nsqlookupd", StockBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1")
+		p := NewProcess(t, "nsqlookupd", UpstreamBin("nsqlookupd"), "--tcp-address="+tcp, "--http-address="+http, "--broadcast-address=127.0.0.1")
 		p.MustStart()
 		AwaitPing(t, p, http)
-		return &AdminScene{[]string{http}, StartNSQDOf(t, "stock", tcp), StartNSQDOf(t, "stock", tcp)}
+		return &AdminFixture{[]string{http}, StartNSQDOf(t, "stock", tcp), StartNSQDOf(t, "stock", tcp)}
 	},
-	"ours": func(t testing.TB) *AdminScene {
+	"ours": func(t testing.TB) *AdminFixture {
 		c := StartCluster(t)
 		tcp := TCPAddrs(c.Nodes)
-		return &AdminScene{HTTPAddrs(c.Nodes), StartNSQDOf(t, "ours", tcp...), StartNSQDOf(t, "ours", tcp...)}
+		return &AdminFixture{HTTPAddrs(c.Nodes), StartNSQDOf(t, "ours", tcp...), StartNSQDOf(t, "ours", tcp...)}
 	},
 }
 
-// EachScene runs test in two subtests, with upstream and with nsqraft daemons. It skips the test
+// EachAdminFixture runs test in two subtests, with upstream and with nsqraft daemons. It skips the test
 // with -against=stock, because nsqraft's nsqadmin is not built then.
-func EachScene(t *testing.T, test func(t *testing.T, start func(testing.TB) *AdminScene)) {
+func EachAdminFixture(t *testing.T, test func(t *testing.T, start func(testing.TB) *AdminFixture)) {
 	if *Against == "stock" {
-		t.Skip("about our nsqadmin")
+		t.Skip("the test requires nsqraft's nsqadmin")
 	}
 	for _, name := range []string{"stock", "ours"} {
 		t.Run(name+" daemons", func(t *testing.T) {
-			test(t, Scenes[name])
+			test(t, AdminFixtures[name])
 		})
 	}
 }
 
-// StartAdmin starts an nsqadmin for the scene's nsqlookupds and returns its HTTP address. which is
+// StartAdmin starts an nsqadmin for the fixture's nsqlookupds and returns its HTTP address. which is
 // "stock" or "ours".
-func (s *AdminScene) StartAdmin(t testing.TB, which string, flags ...string) string {
+func (s *AdminFixture) StartAdmin(t testing.TB, which string, flags ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)
 	args := append([]string{"--http-address=" + addr}, RepeatFlag("--lookupd-http-address", s.Lookupds)...)
@@ -61,7 +61,7 @@ func (s *AdminScene) StartAdmin(t testing.TB, which string, flags ...string) str
 // Fill creates topics, channels and messages for nsqadmin to display, and waits until they are
 // registered. It also connects a consumer to orders/archive on A, which keeps one message in flight
 // until the test ends.
-func (s *AdminScene) Fill(t testing.TB) {
+func (s *AdminFixture) Fill(t testing.TB) {
 	t.Helper()
 	for _, d := range []*NSQD{s.A, s.B} {
 		d.CreateTopic("orders")
@@ -98,13 +98,13 @@ func (s *AdminScene) Fill(t testing.TB) {
 	if err := consumer.ConnectToNSQD(s.A.TCP); err != nil {
 		t.Fatal(err)
 	}
-	Eventually(t, SeenTimeout, "registrations", func() error {
+	Eventually(t, PropagationTimeout, "registrations", func() error {
 		if err := Listed(s.Lookupds, "orders", s.A.HTTP, s.B.HTTP)(); err != nil {
 			return err
 		}
 		return Named(s.Lookupds, "/topics", "alone", "orders", "planned")()
 	})
-	Eventually(t, SeenTimeout, "a message in flight", func() error {
+	Eventually(t, PropagationTimeout, "a message in flight", func() error {
 		a, err := Request("GET", s.A.HTTP, "/stats?format=json&topic=orders&channel=archive", "")
 		if err == nil && !strings.Contains(string(a.Body), `"in_flight_count":1`) {
 			err = fmt.Errorf("stats: %s", a.Body)
@@ -115,7 +115,7 @@ func (s *AdminScene) Fill(t testing.TB) {
 
 // state returns, as text, the state that an nsqadmin action can change: the topics and channels of
 // the first nsqlookupd, and those of both nsqds with their depths and pause flags.
-func (s *AdminScene) state(t testing.TB) string {
+func (s *AdminFixture) state(t testing.TB) string {
 	t.Helper()
 	var text strings.Builder
 	topics, err := Names(s.Lookupds[0], "/topics")
@@ -150,9 +150,9 @@ func (s *AdminScene) state(t testing.TB) string {
 	return text.String()
 }
 
-// Settled returns a description of the scene's topics and channels once it has been unchanged for
+// Settled returns a description of the fixture's topics and channels once it has been unchanged for
 // five polls, 20 ms apart. The wait is needed because nsqd registers a change after responding.
-func (s *AdminScene) Settled(t testing.TB) string {
+func (s *AdminFixture) Settled(t testing.TB) string {
 	t.Helper()
 	for state, same := s.state(t), 0; ; {
 		time.Sleep(20 * time.Millisecond)
@@ -165,20 +165,20 @@ func (s *AdminScene) Settled(t testing.TB) string {
 }
 
 // MessageOf returns the "message" field of a JSON response.
-func MessageOf(a Answer) string {
+func MessageOf(a Response) string {
 	var v struct {
 		Message string `json:"message"`
 	}
-	json.Unmarshal(a.Body, &v) // not every answer has one
+	json.Unmarshal(a.Body, &v) // not every response is JSON
 	return v.Message
 }
 
-// StartOurAdmin starts nsqraft's nsqadmin for the nsqlookupds at the given HTTP addresses and
+// StartNSQRaftAdmin starts nsqraft's nsqadmin for the nsqlookupds at the given HTTP addresses and
 // returns its HTTP address.
-func StartOurAdmin(t *testing.T, lookupds ...string) string {
+func StartNSQRaftAdmin(t *testing.T, lookupds ...string) string {
 	t.Helper()
 	addr := FreeAddr(t)
-	p := NewProcess(t, "our-nsqadmin", OurBin("nsqadmin"), append(RepeatFlag("--lookupd-http-address", lookupds), "--http-address="+addr)...)
+	p := NewProcess(t, "nsqraft-nsqadmin", NSQRaftBin("nsqadmin"), append(RepeatFlag("--lookupd-http-address", lookupds), "--http-address="+addr)...)
 	p.MustStart()
 	AwaitPing(t, p, addr)
 	return addr

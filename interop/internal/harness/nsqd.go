@@ -15,8 +15,8 @@ import (
 	"nsqraft/interop/host"
 )
 
-// CopiesOf is an nsqd's replication status, as returned by GET /copies.
-type CopiesOf struct {
+// ReplicationStatus is an nsqd's replication status, as returned by GET /copies.
+type ReplicationStatus struct {
 	Own struct {
 		Complete bool
 		Problem  string
@@ -28,15 +28,15 @@ type CopiesOf struct {
 	}
 }
 
-// ReportsCopies returns a check that the nsqd's CopiesOf, formatted with %+v, contains want.
-func (d *NSQD) ReportsCopies(want string) func() error {
+// ReportsReplication returns a check that the nsqd's ReplicationStatus, formatted with %+v, contains want.
+func (d *NSQD) ReportsReplication(want string) func() error {
 	return func() error {
-		var c CopiesOf
+		var c ReplicationStatus
 		if err := Get(d.HTTP, "/copies", &c); err != nil {
 			return err
 		}
-		if said := fmt.Sprintf("%+v", c); !strings.Contains(said, want) {
-			return fmt.Errorf("%s says %s", d.HTTP, said)
+		if output := fmt.Sprintf("%+v", c); !strings.Contains(output, want) {
+			return fmt.Errorf("%s reports %s", d.HTTP, output)
 		}
 		return nil
 	}
@@ -78,8 +78,8 @@ func ChannelsOf(t testing.TB, d *NSQD, topic string) string {
 func (d *NSQD) AwaitOrders(depth int, channels ...string) {
 	d.T.Helper()
 	for _, name := range channels {
-		Eventually(d.T, SeenTimeout, "channel "+name+" has its messages",
-			d.Channel("orders", name, fmt.Sprint(depth, " deep"), func(c ChannelState) bool { return c.Depth == depth }))
+		Eventually(d.T, PropagationTimeout, "channel "+name+" has the expected depth",
+			d.Channel("orders", name, fmt.Sprint("holding ", depth, " queued messages"), func(c ChannelState) bool { return c.Depth == depth }))
 	}
 }
 
@@ -90,9 +90,9 @@ func NSQDUnderTest() string { return *Against }
 // NSQDBin returns the path of nsqraft's nsqd if which is "ours", otherwise of upstream's.
 func NSQDBin(which string) string {
 	if which == "ours" {
-		return OurBin("nsqd")
+		return NSQRaftBin("nsqd")
 	}
-	return StockBin("nsqd")
+	return UpstreamBin("nsqd")
 }
 
 // StartTimeout limits the start of one daemon. It is long because the machine may be busy.
@@ -178,7 +178,7 @@ func StartNSQAdmin(t testing.TB, lookupds ...string) string {
 	for _, l := range lookupds {
 		args = append(args, "--lookupd-http-address="+l)
 	}
-	p := NewProcess(t, "nsqadmin", StockBin("nsqadmin"), args...)
+	p := NewProcess(t, "nsqadmin", UpstreamBin("nsqadmin"), args...)
 	p.MustStart()
 	AwaitPing(t, p, addr)
 	return addr
@@ -187,7 +187,7 @@ func StartNSQAdmin(t testing.TB, lookupds ...string) string {
 // AwaitPing waits up to StartTimeout until p responds to /ping at addr with status 200.
 func AwaitPing(t testing.TB, p *Process, addr string) {
 	t.Helper()
-	Eventually(t, StartTimeout, p.Name+" answers /ping", func() error {
+	Eventually(t, StartTimeout, p.Name+" responds to /ping", func() error {
 		if err := p.Alive(); err != nil {
 			return err
 		}
@@ -205,7 +205,7 @@ func RunTool(t testing.TB, within time.Duration, app string, args ...string) str
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, StockBin(app), args...)
+	cmd := exec.CommandContext(ctx, UpstreamBin(app), args...)
 	cmd.SysProcAttr = host.DieWithParent()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -275,7 +275,7 @@ func reportedBacklog(d *NSQD, topic, channel string) (n int, err error) {
 func AwaitDrained(t testing.TB, d *NSQD, topic string, channels ...string) {
 	t.Helper()
 	for least := math.MaxInt; least > 0; time.Sleep(10 * time.Millisecond) {
-		Eventually(t, time.Minute, "more is finished", func() error {
+		Eventually(t, time.Minute, "the backlog shrinks", func() error {
 			left := 0
 			for _, channel := range channels {
 				n, err := Backlog(d, topic, channel)
@@ -341,7 +341,7 @@ func (d *NSQD) Empty(topic, channel string, n int) func() error {
 // delivered again.
 func (d *NSQD) Take(topic, channel string, n int) []string {
 	d.T.Helper()
-	Eventually(d.T, ToolTimeout, "messages to take", d.Channel(topic, channel, fmt.Sprintf("%d deep", n), func(c ChannelState) bool { return c.Depth == n }))
+	Eventually(d.T, ToolTimeout, "the messages are queued", d.Channel(topic, channel, fmt.Sprintf("at depth %d", n), func(c ChannelState) bool { return c.Depth == n }))
 	if n == 0 {
 		return nil
 	}

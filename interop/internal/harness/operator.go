@@ -27,15 +27,15 @@ type Operator struct {
 const AdviceLimit = 40 * time.Second
 
 // Status returns the exit code and output of `nsqctl status`.
-func (o *Operator) Status() (code int, said string) {
+func (o *Operator) Status() (code int, output string) {
 	o.T.Helper()
 	code, stdout, stderr := NSQCtl(o.T, o.Lookupds, append([]string{"status"}, o.Flags...)...)
 	return code, stdout + stderr
 }
 
-// remembered returns nsqadmin's health level and its problems, formatted as nsqctl prints them.
+// adminStatus returns nsqadmin's health level and its problems, formatted as nsqctl prints them.
 // The level is "ok" if there is no problem that is not silenced.
-func (o *Operator) remembered() (level, said string) {
+func (o *Operator) adminStatus() (level, output string) {
 	var overview struct {
 		Verdict struct {
 			Level    string
@@ -46,9 +46,9 @@ func (o *Operator) remembered() (level, said string) {
 		return "", err.Error()
 	}
 	for _, p := range overview.Verdict.Problems {
-		said += p.Text + " " + p.Why + "\n  -> " + p.Do + "\n"
+		output += p.Text + " " + p.Why + "\n  -> " + p.Do + "\n"
 	}
-	return overview.Verdict.Level, said
+	return overview.Verdict.Level, output
 }
 
 // Await waits up to AdviceLimit until check reports ok. On a timeout, the test fails with the last
@@ -71,40 +71,40 @@ func (o *Operator) AwaitProblem(problem, advice string) {
 	o.T.Helper()
 	o.Advice = advice
 	o.Followed.Store(advice, true)
-	told := regexp.MustCompile(regexp.QuoteMeta(problem) + `.*\n(  since: .*\n)? *(->|hint:) +` + regexp.QuoteMeta(advice) + `\n`)
-	o.Await(problem+"\n-> "+advice, func() (said string, ok bool) {
+	reported := regexp.MustCompile(regexp.QuoteMeta(problem) + `.*\n(  since: .*\n)? *(->|hint:) +` + regexp.QuoteMeta(advice) + `\n`)
+	o.Await(problem+"\n-> "+advice, func() (output string, ok bool) {
 		if o.Admin != "" {
-			_, said = o.remembered()
+			_, output = o.adminStatus()
 		} else {
-			_, said = o.Status()
+			_, output = o.Status()
 		}
-		return said, told.MatchString(strings.ReplaceAll(said, "\n  evidence:", ""))
+		return output, reported.MatchString(strings.ReplaceAll(output, "\n  evidence:", ""))
 	})
 }
 
 // AwaitHealthy waits until no problem is reported and nsqctl no longer gives the current advice.
 func (o *Operator) AwaitHealthy() {
 	o.T.Helper()
-	o.Await("all is well", func() (string, bool) {
-		code, said := o.Status()
-		ok := code == 0 && (strings.HasPrefix(said, "All is well\n") || strings.HasPrefix(said, "No problems found;")) && (o.Advice == "" || !strings.Contains(said, o.Advice))
+	o.Await("no problem is reported", func() (string, bool) {
+		code, output := o.Status()
+		ok := code == 0 && (strings.HasPrefix(output, "All is well\n") || strings.HasPrefix(output, "No problems found;")) && (o.Advice == "" || !strings.Contains(output, o.Advice))
 		if o.Admin != "" {
-			level, more := o.remembered()
+			level, more := o.adminStatus()
 			ok = ok && level == "ok"
-			said += "nsqadmin: " + level + "\n" + more
+			output += "nsqadmin: " + level + "\n" + more
 		}
-		return said, ok
+		return output, ok
 	})
 	o.Advice = ""
 }
 
-// AwaitSilenced waits until the only problem is a silenced one whose text starts with known.
-func (o *Operator) AwaitSilenced(known string) {
+// AwaitSilenced waits until the only problem is a silenced one whose text starts with problem.
+func (o *Operator) AwaitSilenced(problem string) {
 	o.T.Helper()
-	o.Await("nothing new is wrong", func() (string, bool) {
-		code, said := o.Status()
-		level, more := o.remembered()
-		return said + more, code == 0 && level == "ok" && strings.HasPrefix(said, "Nothing new is wrong, and 1 problem is silenced: "+known)
+	o.Await("only a silenced problem is reported", func() (string, bool) {
+		code, output := o.Status()
+		level, more := o.adminStatus()
+		return output + more, code == 0 && level == "ok" && strings.HasPrefix(output, "Nothing new is wrong, and 1 problem is silenced: "+problem)
 	})
 	o.Advice = ""
 }
@@ -127,7 +127,7 @@ func (o *Operator) Silence(kind string) {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != http.StatusSeeOther {
-		o.T.Fatalf("nsqadmin answers %s", resp.Status)
+		o.T.Fatalf("POST /known returned %s, want 303", resp.Status)
 	}
 }
 

@@ -29,7 +29,7 @@ func NewProcess(t testing.TB, name, bin string, args ...string) *Process {
 	p := &Process{host.Process{Name: name, Bin: bin, Args: args, Log: filepath.Join(t.TempDir(), name+".log")}, t}
 	t.Cleanup(func() {
 		p.Kill()
-		if *RaceOurs {
+		if *Race {
 			p.wantNoRace()
 		}
 		if t.Failed() {
@@ -73,20 +73,20 @@ func (p *Process) MustStop() {
 	p.WantExit(0)
 }
 
-// WantExit fails the test unless the process exits with the given status within EndTimeout.
+// WantExit fails the test unless the process exits with the given status within ExitTimeout.
 func (p *Process) WantExit(status int) {
 	p.T.Helper()
-	got, err := p.Wait(EndTimeout)
+	got, err := p.Wait(ExitTimeout)
 	if err != nil {
 		p.T.Fatal(err)
 	}
 	if got != status {
-		p.T.Errorf("%s ended with status %d, want %d:\n%s", p.Name, got, status, host.Tail(p.Log, 10))
+		p.T.Errorf("%s exited with status %d, want %d:\n%s", p.Name, got, status, host.Tail(p.Log, 10))
 	}
 }
 
-// EndTimeout limits the wait for a process to exit.
-const EndTimeout = 20 * time.Second
+// ExitTimeout limits the wait for a process to exit.
+const ExitTimeout = 20 * time.Second
 
 // LogSize returns the current size of the process's log in bytes.
 func (p *Process) LogSize() int64 {
@@ -103,7 +103,7 @@ func (p *Process) Logs(text string, from int64) func() error {
 	return func() error {
 		b, err := os.ReadFile(p.Log)
 		if err == nil && !bytes.Contains(b[from:], []byte(text)) {
-			err = fmt.Errorf("%s does not say %q", p.Name, text)
+			err = fmt.Errorf("the log of %s does not contain %q", p.Name, text)
 		}
 		return err
 	}
@@ -157,8 +157,8 @@ func (p *Process) Memory() int {
 	return 0
 }
 
-// RefusalOf runs bin, which must exit with status 1, and returns its error as LastLogLine does.
-func RefusalOf(t *testing.T, name, bin string, args []string) string {
+// StartError runs bin, which must exit with status 1, and returns its error as LastLogLine does.
+func StartError(t *testing.T, name, bin string, args []string) string {
 	t.Helper()
 	p := NewProcess(t, name, bin, args...)
 	p.MustStart()

@@ -6,9 +6,9 @@ import (
 	"nsqraft/interop/host"
 )
 
-// TestReservedAddressIsNotGivenAgain cycles through the whole port range, as another test binary
+// TestReservedAddressIsNotAllocatedAgain cycles through the whole port range, as another test binary
 // would, while a test holds an address at which nothing listens.
-func TestReservedAddressIsNotGivenAgain(t *testing.T) {
+func TestReservedAddressIsNotAllocatedAgain(t *testing.T) {
 	held := FreeAddr(t)
 	for range 3000 {
 		addr, err := host.FreeAddress()
@@ -16,7 +16,7 @@ func TestReservedAddressIsNotGivenAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		if addr == held {
-			t.Fatalf("%s was given twice", addr)
+			t.Fatalf("the reserved address %s was allocated again", addr)
 		}
 	}
 }

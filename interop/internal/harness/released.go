@@ -14,7 +14,7 @@ import (
 func Unpack(t *testing.T, name string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	if out, code := RunToEnd(t, "tar", "-C", dir, "-xzf", "testdata/stored/"+name+".tar.gz"); code != 0 {
+	if out, code := RunToExit(t, "tar", "-C", dir, "-xzf", "testdata/stored/"+name+".tar.gz"); code != 0 {
 		t.Fatalf("%s", out)
 	}
 	return dir
@@ -38,10 +38,10 @@ func ReleasedBin(t *testing.T, commit, app string) string {
 	}
 	source := t.TempDir()
 	if out, err := exec.Command("git", "-C", "..", "archive", "--output="+source+".tar", commit).CombinedOutput(); err != nil {
-		t.Skipf("no source of an older version here, which is in the history of a whole clone: %v: %s", err, out)
+		t.Skipf("the source of the older version is unavailable; the test requires a full clone: %v: %s", err, out)
 	}
 	defer os.Remove(source + ".tar")
-	if out, code := RunToEnd(t, "tar", "-C", source, "-xf", source+".tar"); code != 0 {
+	if out, code := RunToExit(t, "tar", "-C", source, "-xf", source+".tar"); code != 0 {
 		t.Fatalf("%s", out)
 	}
 	if err := host.Build(source, filepath.Dir(bin)+"/", "./cmd/"+app); err != nil {

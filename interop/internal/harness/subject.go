@@ -50,9 +50,9 @@ type Subject struct {
 // "ours". Apart from flags, it passes only flags that upstream NSQ supports.
 func StartSubject(t testing.TB, which string, flags ...string) *Subject {
 	t.Helper()
-	bin := StockBin("nsqlookupd")
+	bin := UpstreamBin("nsqlookupd")
 	if which == "ours" {
-		bin = OurBin("nsqlookupd")
+		bin = NSQRaftBin("nsqlookupd")
 	}
 	tcp, http := FreeAddr(t), FreeAddr(t)
 	p := NewProcess(t, which+"-nsqlookupd", bin, append([]string{
@@ -133,7 +133,7 @@ func (s *Subject) Drop(name string) {
 	local := s.Conns[name].LocalAddr().String()
 	s.Conns[name].Close()
 	delete(s.Conns, name)
-	Eventually(s.T, ReplyTimeout, s.Name+" forgets "+local, func() error {
+	Eventually(s.T, ReplyTimeout, s.Name+" removes the producer "+local, func() error {
 		a, err := Request("GET", s.HTTP, "/debug", "")
 		if err == nil && bytes.Contains(a.Body, []byte(local)) {
 			err = fmt.Errorf("/debug: %s", a.Body)
@@ -200,16 +200,16 @@ func (s *Subject) Normalise(body []byte) string {
 	if err := dec.Decode(&v); err != nil {
 		return fmt.Sprintf("%q", s.PlainText(string(body)))
 	}
-	b, err := marshal(s.plain("", v))
+	b, err := marshal(s.normaliseValue("", v))
 	if err != nil {
 		s.T.Fatalf("normalise %q: %v", body, err)
 	}
 	return b
 }
 
-// plain normalises the decoded JSON value v of the field key, as Normalise describes. It modifies
+// normaliseValue normalises the decoded JSON value v of the field key, as Normalise describes. It modifies
 // maps and slices in place.
-func (s *Subject) plain(key string, v any) any {
+func (s *Subject) normaliseValue(key string, v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, name := range additive {
@@ -220,12 +220,12 @@ func (s *Subject) plain(key string, v any) any {
 			return slices.Sorted(maps.Keys(v))
 		}
 		for k, e := range v {
-			v[k] = s.plain(k, e)
+			v[k] = s.normaliseValue(k, e)
 		}
 		return v
 	case []any:
 		for i, e := range v {
-			v[i] = s.plain(key, e)
+			v[i] = s.normaliseValue(key, e)
 		}
 		slices.SortFunc(v, func(a, b any) int {
 			x, _ := marshal(a)
@@ -234,7 +234,7 @@ func (s *Subject) plain(key string, v any) any {
 		})
 		return v
 	case string:
-		return s.word(key, v)
+		return s.normaliseString(key, v)
 	case json.Number:
 		switch {
 		case key == "tcp_port" && v.String() == PortOf(s.TCP):
@@ -274,9 +274,9 @@ func (s *Subject) pairTombstones(v map[string]any) {
 	delete(v, "tombstones")
 }
 
-// word returns the string value v of the field key, with the parts that vary between runs replaced
-// by placeholders.
-func (s *Subject) word(key, v string) string {
+// normaliseString returns the string value v of the field key, with the parts that vary between
+// runs replaced by placeholders.
+func (s *Subject) normaliseString(key, v string) string {
 	host, _, err := net.SplitHostPort(v)
 	own, _ := os.Hostname()
 	switch {

@@ -16,7 +16,7 @@ func NoBadFiles(t *testing.T, data string) {
 	t.Helper()
 	bad, err := filepath.Glob(filepath.Join(data, "*.bad"))
 	if err != nil || len(bad) > 0 {
-		t.Errorf("files given up: %v, %v", bad, err)
+		t.Errorf("corrupt queue files: %v, %v; want none", bad, err)
 	}
 }
 
@@ -43,13 +43,13 @@ func StartNSQDIn(t testing.TB, which, data string, flags ...string) *Subject {
 		if err := p.Alive(); err != nil {
 			return err
 		}
-		_, err := Request("GET", http, "/ping", "") // any status will do: nsqd may require TLS
+		_, err := Request("GET", http, "/ping", "") // accept any status, because nsqd may require TLS
 		return err
 	})
 	s := NewSubject(t, p, tcp, http)
 	s.Data, s.IDs = data, make(map[string]string)
 	if s.Version == "" {
-		out, _ := RunToEnd(t, NSQDBin(which), "--version")
+		out, _ := RunToExit(t, NSQDBin(which), "--version")
 		s.Version, _, _ = strings.Cut(strings.TrimPrefix(string(out), "nsqd v"), " ")
 	}
 	return s
@@ -72,13 +72,13 @@ func (s *Subject) Show(f Frame) string {
 			return err.Error()
 		}
 		if age := time.Since(stamp); age < -time.Second || age > time.Minute {
-			return fmt.Sprintf("message %q of %v ago", body, age)
+			return fmt.Sprintf("message %q with an age of %v", body, age)
 		}
 		if !messageID.MatchString(id) {
 			return fmt.Sprintf("message %q with the id %q", body, id)
 		}
 		if was, known := s.IDs[body]; known && was != id && attempts > 1 {
-			return fmt.Sprintf("message %q with another id than before", body)
+			return fmt.Sprintf("message %q with a changed ID", body)
 		}
 		s.IDs[body] = id
 		if len(body) > 100 {
@@ -111,14 +111,14 @@ func (s *Subject) HangUp(name string) {
 	delete(s.Conns, name)
 }
 
-// Measured returns a command with a body: line, a newline, the body's 4-byte length and the body.
-func Measured(line, body string) string { return WithSize(line, int32(len(body)), body) }
+// WithBody returns a command with a body: line, a newline, the body's 4-byte length and the body.
+func WithBody(line, body string) string { return WithSize(line, int32(len(body)), body) }
 
 // volatile lists the parts of nsqd's text responses that vary between runs, with their
 // placeholders.
 var volatile = []struct {
-	pattern *regexp.Regexp
-	word    string
+	pattern     *regexp.Regexp
+	placeholder string
 }{
 	{regexp.MustCompile(`nsqd v\S+ \(built w/\S+\)`), "nsqd OWN VERSION"},
 	{regexp.MustCompile(`(?m)^start_time .*$`), "start_time TIME"},
@@ -138,7 +138,7 @@ func (s *Subject) PlainText(text string) string {
 		text = strings.ReplaceAll(text, s.Data, "DATA PATH")
 	}
 	for _, v := range volatile {
-		text = v.pattern.ReplaceAllString(text, v.word)
+		text = v.pattern.ReplaceAllString(text, v.placeholder)
 	}
 	return clientLines.ReplaceAllStringFunc(text, func(lines string) string {
 		return strings.Join(slices.Sorted(strings.Lines(lines)), "")

@@ -24,9 +24,9 @@ type ToFile struct {
 // expands to --work-dir=<dir>/work.
 func NewToFileIn(t testing.TB, dir, which string, flags ...string) *ToFile {
 	t.Helper()
-	bin := OurBin("nsq_to_file")
+	bin := NSQRaftBin("nsq_to_file")
 	if which == "stock" {
-		bin = StockBin("nsq_to_file")
+		bin = UpstreamBin("nsq_to_file")
 	}
 	f := &ToFile{Dir: dir, Channel: which}
 	args := []string{"--output-dir=" + filepath.Join(f.Dir, "out"), "--channel=" + f.Channel}
@@ -53,7 +53,7 @@ func (f *ToFile) Files() map[string]string {
 			f.T.Fatal(err)
 		}
 	}
-	f.T.Fatalf("%s changes all the time", f.Dir)
+	f.T.Fatalf("the files in %s were moved during each of 100 attempts to read them", f.Dir)
 	return nil
 }
 
@@ -111,13 +111,13 @@ func (f *ToFile) WantRecords(published map[string]bool) {
 		switch n := records[body]; {
 		case n == 0:
 			if lost++; lost <= 5 {
-				f.T.Errorf("%q is finished and in no file", body)
+				f.T.Errorf("message %q was finished, but is not in any file", body)
 			}
 		case n > 1:
 			twice++
 		}
 	}
-	f.T.Logf("%d messages, %d of them more than once", len(published), twice)
+	f.T.Logf("%d messages, of which %d were written more than once", len(published), twice)
 	if lost > 0 {
 		f.T.Errorf("%d of %d messages are lost", lost, len(published))
 	}

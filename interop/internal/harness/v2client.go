@@ -104,19 +104,19 @@ func (c *V2Client) Do(command string) error {
 }
 
 // Consume subscribes to a channel and finishes messages until it has received n distinct bodies, or
-// until no message arrives for the duration patience. It returns the number of deliveries of each
+// until no message arrives for the duration idleTimeout. It returns the number of deliveries of each
 // body. Receiving fewer than n does not fail the test.
-func Consume(t testing.TB, addr, topic, channel string, n int, patience time.Duration) map[string]int {
+func Consume(t testing.TB, addr, topic, channel string, n int, idleTimeout time.Duration) map[string]int {
 	t.Helper()
 	got := make(map[string]int)
-	for body, attempts := range ConsumeAttempts(t, addr, topic, channel, n, patience) {
+	for body, attempts := range ConsumeAttempts(t, addr, topic, channel, n, idleTimeout) {
 		got[body] = len(attempts)
 	}
 	return got
 }
 
 // ConsumeAttempts is like Consume, but returns the attempts counter of every delivery of each body.
-func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience time.Duration) map[string][]int {
+func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, idleTimeout time.Duration) map[string][]int {
 	t.Helper()
 	c, err := DialV2(addr)
 	if err != nil {
@@ -131,7 +131,7 @@ func ConsumeAttempts(t testing.TB, addr, topic, channel string, n int, patience 
 	}
 	got := make(map[string][]int)
 	for len(got) < n {
-		f, err := c.Next(patience)
+		f, err := c.Next(idleTimeout)
 		if err != nil {
 			break // the caller detects missing messages
 		}
@@ -219,18 +219,18 @@ func (f Frame) Message() (stamp time.Time, attempts uint16, id, body string, err
 
 var messageID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// WithSize is like Measured, but sends size as the length, even if it differs from the length of
+// WithSize is like WithBody, but sends size as the length, even if it differs from the length of
 // body.
 func WithSize(line string, size int32, body string) string {
 	return string(binary.BigEndian.AppendUint32([]byte(line+"\n"), uint32(size))) + body
 }
 
 // Pub returns an encoded PUB command.
-func Pub(topic, body string) string { return Measured("PUB "+topic, body) }
+func Pub(topic, body string) string { return WithBody("PUB "+topic, body) }
 
 // MPub returns an encoded MPUB command.
 func MPub(topic string, bodies ...string) string {
-	return Measured("MPUB "+topic, Batch(len(bodies), bodies...))
+	return WithBody("MPUB "+topic, Batch(len(bodies), bodies...))
 }
 
 // Batch returns the body of an MPUB command. It declares count messages, even if count differs from
@@ -245,7 +245,7 @@ func Batch(count int, bodies ...string) string {
 }
 
 // Hello returns the V2 protocol magic followed by an IDENTIFY command with the given body.
-func Hello(body string) string { return MagicV2 + Measured("IDENTIFY", body) }
+func Hello(body string) string { return MagicV2 + WithBody("IDENTIFY", body) }
 
 // NextFrame reads one V2 frame from conn within the given time. Unlike V2Client.Next, it also
 // returns heartbeats.

@@ -90,9 +90,9 @@ func NewExt4(t testing.TB) *Volume {
 // of the disk. It falls back to t.TempDir if /dev/shm is unusable or has less than 1 GiB free.
 func MemoryDir(t testing.TB) string {
 	t.Helper()
-	const shm, room = "/dev/shm", 1 << 30
+	const shm, minFree = "/dev/shm", 1 << 30
 	var stat syscall.Statfs_t
-	if err := syscall.Statfs(shm, &stat); err != nil || stat.Bavail*uint64(stat.Bsize) < room {
+	if err := syscall.Statfs(shm, &stat); err != nil || stat.Bavail*uint64(stat.Bsize) < minFree {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(shm, "nsqraft-test-")

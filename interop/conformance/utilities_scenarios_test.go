@@ -19,11 +19,11 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// nsq_tail prints what stock's prints, and leaves nothing behind.
-func TestUtilityTail(t *testing.T) {
+// TestTailOutputMatchesUpstream also checks that nsq_tail finishes every message that it prints.
+func TestTailOutputMatchesUpstream(t *testing.T) {
 	t.Parallel()
 	bodies := []string{"one", "two\nlines", "tab\tand \x00 byte", "\xff\xfe", strings.Repeat("long ", 10000)}
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")
 		variants := map[string][]string{"plain": nil, "topic": {"--print-topic"}, "few": {"--max-in-flight=1"}}
@@ -36,7 +36,7 @@ func TestUtilityTail(t *testing.T) {
 		for _, body := range bodies {
 			d.Publish("orders", body)
 		}
-		harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(w.http, "orders", d.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(w.http, "orders", d.HTTP))
 		for name, args := range variants {
 			out := make(map[string]string)
 			for _, which := range []string{"stock", "ours"} {
@@ -46,9 +46,9 @@ func TestUtilityTail(t *testing.T) {
 				out[which] = u.Stdout()
 			}
 			if out["ours"] != out["stock"] || !strings.Contains(out["ours"], "two\nlines") {
-				t.Errorf("%s: ours printed\n%.300q\nstock's\n%.300q", name, out["ours"], out["stock"])
+				t.Errorf("%s: nsqraft printed\n%.300q\nupstream printed\n%.300q", name, out["ours"], out["stock"])
 			}
-			harness.Eventually(t, harness.SeenTimeout, "all finished", d.Empty("orders", name+"-ours", len(bodies)))
+			harness.Eventually(t, harness.PropagationTimeout, "all messages are finished", d.Empty("orders", name+"-ours", len(bodies)))
 		}
 
 		u := harness.StartTool(t, "ours", "nsq_tail", nil, "--nsqd-tcp-address="+d.TCP, "--topic=orders", "--channel=json", "--json", fmt.Sprint("-n=", len(bodies)))
@@ -65,7 +65,7 @@ func TestUtilityTail(t *testing.T) {
 				t.Fatalf("%q: %v", line, err)
 			}
 			if m.Topic != "orders" || m.NSQD != d.TCP || m.Attempts != 1 || time.Since(time.Unix(0, m.Timestamp)).Abs() > time.Hour {
-				t.Errorf("object %.200s", line)
+				t.Errorf("unexpected topic, nsqd, attempts or timestamp in %.200s", line)
 			}
 			got = append(got, cmp.Or(m.Body, string(m.Base64)))
 		}
@@ -75,25 +75,26 @@ func TestUtilityTail(t *testing.T) {
 	})
 }
 
-// A tail that nobody reads any more ends well, and one that is told to.
-func TestUtilityTailEnds(t *testing.T) {
+// TestTailExitsGracefully checks the exit status after SIGINT and SIGTERM, and after the reader of
+// its output closes the pipe.
+func TestTailExitsGracefully(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")
 		for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 			u := harness.StartTool(t, "ours", "nsq_tail", nil, "--nsqd-tcp-address="+d.TCP, "--topic=orders", "--channel=c")
-			harness.Eventually(t, harness.ToolTimeout, "tail", d.Channel("orders", "c", "tailed", func(c harness.ChannelState) bool { return c.Clients == 1 }))
+			harness.Eventually(t, harness.ToolTimeout, "nsq_tail connects", d.Channel("orders", "c", "connected to one client", func(c harness.ChannelState) bool { return c.Clients == 1 }))
 			u.MustSignal(sig)
 			u.WantExit(0)
-			// Else the next one would be sent its signal while it starts.
-			harness.Eventually(t, harness.ToolTimeout, "no tail", d.Channel("orders", "c", "left", func(c harness.ChannelState) bool { return c.Clients == 0 }))
+			// Otherwise, the next process could receive its signal while it starts.
+			harness.Eventually(t, harness.ToolTimeout, "nsq_tail disconnects", d.Channel("orders", "c", "without clients", func(c harness.ChannelState) bool { return c.Clients == 0 }))
 		}
 		r, pipe, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
 		}
-		u := harness.NewProcess(t, "nsq_tail into a pipe", harness.OurBin("nsq_tail"), "--nsqd-tcp-address="+d.TCP, "--topic=orders", "--channel=c")
+		u := harness.NewProcess(t, "nsq_tail into a pipe", harness.NSQRaftBin("nsq_tail"), "--nsqd-tcp-address="+d.TCP, "--topic=orders", "--channel=c")
 		u.Out = pipe
 		u.MustStart()
 		pipe.Close()
@@ -104,19 +105,20 @@ func TestUtilityTailEnds(t *testing.T) {
 		r.Close()
 		d.Publish("orders", "not read")
 		u.WantExit(0)
-		harness.Eventually(t, harness.SeenTimeout, "the message that nobody read", d.Channel("orders", "c", "kept", func(c harness.ChannelState) bool { return c.Depth == 1 }))
+		harness.Eventually(t, harness.PropagationTimeout, "the unread message is requeued", d.Channel("orders", "c", "at depth 1", func(c harness.ChannelState) bool { return c.Depth == 1 }))
 	})
 }
 
-// to_nsq publishes what stock's does, and the end of an unterminated record too.
-func TestUtilityToNSQ(t *testing.T) {
+// TestToNSQPublishesMatchUpstream allows one difference: nsqraft keeps the last byte of an
+// unterminated record.
+func TestToNSQPublishesMatchUpstream(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		a, b := w.nsqd(t), w.nsqd(t)
 		for i, tt := range []struct {
-			input       string
-			args        []string
-			stock, ours []string
+			input             string
+			args              []string
+			upstream, nsqraft []string
 		}{
 			{"x\n\ny\r\nz z\n", nil, []string{"x", "y\r", "z z"}, nil},
 			{"x,y\n,", []string{"--delimiter=,"}, []string{"x", "y\n"}, nil},
@@ -136,12 +138,12 @@ func TestUtilityToNSQ(t *testing.T) {
 				if out := u.Stdout(); out != "" {
 					t.Errorf("%s with %q printed %q", u.Name, tt.input, out)
 				}
-				want := tt.stock
-				if which == "ours" && tt.ours != nil {
-					want = tt.ours
+				want := tt.upstream
+				if which == "ours" && tt.nsqraft != nil {
+					want = tt.nsqraft
 				}
 				for _, d := range []*harness.NSQD{a, b} {
-					// Compared in one piece: a message may have line breaks.
+					// Compare the joined text, because a message may contain line breaks.
 					got := strings.Join(d.Take(topic, "sink", len(want)), "\n")
 					if got != strings.Join(want, "\n") {
 						t.Errorf("%s with %q published %q, want %q", u.Name, tt.input, got, want)
@@ -150,17 +152,17 @@ func TestUtilityToNSQ(t *testing.T) {
 			}
 		}
 
-		// By way of the nsqlookupds it finds the nsqd that has the topic, and if that
-		// dies another one.
+		// With nsqlookupds, to_nsq selects the nsqd that has the topic, and another one if that
+		// fails.
 		a.CreateTopic("found")
 		a.CreateChannel("found", "sink")
-		harness.Eventually(t, harness.SeenTimeout, "topic", harness.Listed(w.http, "found", a.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "the first nsqd is listed", harness.Listed(w.http, "found", a.HTTP))
 		b.CreateTopic("other")
-		harness.Eventually(t, harness.SeenTimeout, "the other", harness.Listed(w.http, "other", b.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "the second nsqd is listed", harness.Listed(w.http, "other", b.HTTP))
 		r, stdin := io.Pipe()
 		u := harness.StartTool(t, "ours", "to_nsq", r, append(harness.RepeatFlag("--lookupd-http-address", append([]string{harness.FreeAddr(t)}, w.http...)), "--topic=found")...)
 		fmt.Fprintln(stdin, "first")
-		harness.Eventually(t, harness.ToolTimeout, "first record", a.Channel("found", "sink", "1 deep", func(c harness.ChannelState) bool { return c.Depth == 1 }))
+		harness.Eventually(t, harness.ToolTimeout, "first record", a.Channel("found", "sink", "at depth 1", func(c harness.ChannelState) bool { return c.Depth == 1 }))
 		a.Kill()
 		fmt.Fprintln(stdin, "second")
 		harness.Eventually(t, harness.ToolTimeout, "second record", func() error {
@@ -182,10 +184,10 @@ func TestUtilityToNSQ(t *testing.T) {
 	})
 }
 
-// nsq_stat prints what stock's prints of idle channels.
-func TestUtilityStat(t *testing.T) {
+// TestStatOutputMatchesUpstream compares the output of nsq_stat for idle channels.
+func TestStatOutputMatchesUpstream(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		a, b := w.nsqd(t), w.nsqd(t)
 		for i, d := range []*harness.NSQD{a, b} {
 			d.CreateTopic("orders")
@@ -194,7 +196,7 @@ func TestUtilityStat(t *testing.T) {
 				d.Publish("orders", "m")
 			}
 		}
-		harness.Eventually(t, harness.SeenTimeout, "nsqds", harness.Listed(w.http, "orders", a.HTTP, b.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "both nsqds are listed", harness.Listed(w.http, "orders", a.HTTP, b.HTTP))
 		for _, source := range [][]string{
 			harness.RepeatFlag("--lookupd-http-address", w.http),
 			harness.RepeatFlag("--nsqd-http-address", []string{a.HTTP, b.HTTP}),
@@ -207,11 +209,12 @@ func TestUtilityStat(t *testing.T) {
 				out[which] = u.Stdout()
 			}
 			if out["ours"] != out["stock"] || strings.Count(out["ours"], "\n") != 26+2*2 {
-				t.Errorf("%v: ours printed\n%s\nstock's\n%s", args, out["ours"], out["stock"])
+				t.Errorf("%v: nsqraft printed\n%s\nupstream printed\n%s", args, out["ours"], out["stock"])
 			}
 		}
 
-		// What stock's has not: everything, and one nsqlookupd that is down.
+		// Unlike upstream, nsqraft can total all channels, and tolerates an nsqlookupd that is
+		// down.
 		some := append(harness.RepeatFlag("--lookupd-http-address", append([]string{harness.FreeAddr(t)}, w.http...)), "--interval=50ms", "--count=1", "--json")
 		u := harness.StartTool(t, "ours", "nsq_stat", nil, some...)
 		u.WantExit(0)
@@ -221,7 +224,7 @@ func TestUtilityStat(t *testing.T) {
 			Nodes    int `json:"nodes"`
 		}
 		if err := json.Unmarshal([]byte(u.Stdout()), &row); err != nil || row.Messages != 5 || row.Depth != 5 || row.Nodes != 2 {
-			t.Errorf("everything: %s (%v), want 5 messages on 2 nsqds", u.Stdout(), err)
+			t.Errorf("the total of all channels is %s (%v), want 5 messages on 2 nsqds", u.Stdout(), err)
 		}
 		for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM} {
 			u := harness.StartTool(t, "ours", "nsq_stat", nil, "--nsqd-http-address="+a.HTTP, "--interval=1h")
@@ -239,11 +242,11 @@ func wantPrefix(s, prefix string) error {
 	return nil
 }
 
-// nsq_to_nsq passes on what stock's passes on.
-func TestUtilityToNSQd(t *testing.T) {
+// TestNSQToNSQForwardingMatchesUpstream compares the messages that reach the destination.
+func TestNSQToNSQForwardingMatchesUpstream(t *testing.T) {
 	t.Parallel()
 	bodies := []string{`{"kind":"a","n":1,"x":"<y>"}`, `{"kind":"b","n":2.5}`, `{"n":1}`, `{"kind":"a","deep":{"k":[1,null]}}`, `no JSON`, `{"kind":1}`}
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		from, to := w.nsqd(t), w.nsqd(t)
 		from.CreateTopic("orders")
 		variants := [][]string{
@@ -264,7 +267,7 @@ func TestUtilityToNSQd(t *testing.T) {
 		for _, body := range bodies {
 			from.Publish("orders", body)
 		}
-		harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(w.http, "orders", from.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(w.http, "orders", from.HTTP))
 		for i, args := range variants {
 			var out [][]string
 			for _, which := range []string{"stock", "ours"} {
@@ -280,17 +283,17 @@ func TestUtilityToNSQd(t *testing.T) {
 				out = append(out, to.Take(name, "sink", got.Depth))
 			}
 			if !slices.Equal(out[0], out[1]) || len(out[1]) == 0 {
-				t.Errorf("%v: ours passed on\n%q\nstock's\n%q", args, out[1], out[0])
+				t.Errorf("%v: nsqraft forwarded\n%q\nupstream forwarded\n%q", args, out[1], out[0])
 			}
 		}
 	})
 }
 
-// nsq_to_http asks what stock's asks.
-func TestUtilityToHTTP(t *testing.T) {
+// TestNSQToHTTPRequestsMatchUpstream compares the requests that the endpoint receives.
+func TestNSQToHTTPRequestsMatchUpstream(t *testing.T) {
 	t.Parallel()
 	bodies := []string{"one", "two & three=4\n", "\xff\x00", "päth/../%s"}
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")
 		var mu sync.Mutex
@@ -299,7 +302,7 @@ func TestUtilityToHTTP(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			mu.Lock()
 			defer mu.Unlock()
-			agent := regexp.MustCompile(`\+.*`).ReplaceAllString(r.UserAgent(), "") // what is ours of the version
+			agent := regexp.MustCompile(`\+.*`).ReplaceAllString(r.UserAgent(), "") // removes nsqraft's version suffix
 			asked[r.URL.Path] = append(asked[r.URL.Path], fmt.Sprintf("%s ?%s %q %s %s %s", r.Method, r.URL.RawQuery, body, r.Header.Get("Content-Type"), r.Header.Get("X-Key"), agent))
 		}))
 		defer site.Close()
@@ -327,22 +330,22 @@ func TestUtilityToHTTP(t *testing.T) {
 				u.WantExit(0)
 			}
 			mu.Lock()
-			stock, ours := asked[fmt.Sprint("/stock-", i)], asked[fmt.Sprint("/ours-", i)]
-			slices.Sort(stock)
-			slices.Sort(ours)
-			if !slices.Equal(stock, ours) || len(ours) != len(bodies) {
-				t.Errorf("%v: ours asked\n%q\nstock's\n%q", args, ours, stock)
+			upstream, nsqraft := asked[fmt.Sprint("/stock-", i)], asked[fmt.Sprint("/ours-", i)]
+			slices.Sort(upstream)
+			slices.Sort(nsqraft)
+			if !slices.Equal(upstream, nsqraft) || len(nsqraft) != len(bodies) {
+				t.Errorf("%v: nsqraft sent\n%q\nupstream sent\n%q", args, nsqraft, upstream)
 			}
 			mu.Unlock()
 		}
 	})
 }
 
-// A consumer sees an nsqd that is new at once where the nsqlookupd lets it wait, and
-// does not need all nsqlookupds. Stock's polls.
-func TestUtilityDiscovery(t *testing.T) {
+// TestTailDiscoversNewNSQDs runs nsq_tail with one unreachable nsqlookupd. It uses blocking queries
+// with a cluster, and polls an upstream nsqlookupd.
+func TestTailDiscoversNewNSQDs(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		args := append(harness.RepeatFlag("--lookupd-http-address", append([]string{harness.FreeAddr(t)}, w.http...)), "--topic=orders", "--channel=c")
 		if w.which == "stock" {
 			args = append(args, "--consumer-opt=lookupd_poll_interval,200ms")
@@ -353,39 +356,39 @@ func TestUtilityDiscovery(t *testing.T) {
 			d := w.nsqd(t)
 			d.CreateTopic("orders")
 			begun := time.Now()
-			harness.Eventually(t, harness.ToolTimeout, "new nsqd", d.Channel("orders", "c", "consumed", func(c harness.ChannelState) bool { return c.Clients == 1 }))
+			harness.Eventually(t, harness.ToolTimeout, "nsq_tail connects to the new nsqd", d.Channel("orders", "c", "connected to one client", func(c harness.ChannelState) bool { return c.Clients == 1 }))
 			t.Logf("nsqd %d was connected %v after its topic had been created", i+1, time.Since(begun).Round(time.Millisecond))
 			d.Publish("orders", fmt.Sprint(i))
 			want += fmt.Sprintln(i)
-			harness.Eventually(t, harness.ToolTimeout, "its message", u.Prints(want))
+			harness.Eventually(t, harness.ToolTimeout, "nsq_tail prints the message", u.Prints(want))
 		}
 		u.MustStop()
 	})
 }
 
-// Utilities that consume keep what they have while all nsqlookupds are gone, and find
-// what is new when one is back.
-func TestUtilityWithoutLookupd(t *testing.T) {
+// TestTailKeepsConsumingWhileAllLookupdsAreDown also checks that nsq_tail discovers a new nsqd
+// after they restart.
+func TestTailKeepsConsumingWhileAllLookupdsAreDown(t *testing.T) {
 	t.Parallel()
-	eachWorld(t, func(t *testing.T, w world) {
+	eachBackend(t, func(t *testing.T, w backend) {
 		d := w.nsqd(t)
 		d.CreateTopic("orders")
-		harness.Eventually(t, harness.SeenTimeout, "nsqd", harness.Listed(w.http, "orders", d.HTTP))
+		harness.Eventually(t, harness.PropagationTimeout, "the nsqd is listed", harness.Listed(w.http, "orders", d.HTTP))
 		args := append(harness.RepeatFlag("--lookupd-http-address", w.http), "--topic=orders", "--channel=c", "--consumer-opt=lookupd_poll_interval,500ms")
 		u := harness.StartTool(t, "ours", "nsq_tail", nil, args...)
-		harness.Eventually(t, harness.ToolTimeout, "connected", d.Channel("orders", "c", "consumed", func(c harness.ChannelState) bool { return c.Clients == 1 }))
+		harness.Eventually(t, harness.ToolTimeout, "nsq_tail connects", d.Channel("orders", "c", "connected to one client", func(c harness.ChannelState) bool { return c.Clients == 1 }))
 		for _, p := range w.processes {
 			p.Kill()
 		}
 		d.Publish("orders", "without")
-		harness.Eventually(t, harness.ToolTimeout, "message", u.Prints("without\n"))
+		harness.Eventually(t, harness.ToolTimeout, "nsq_tail prints the message", u.Prints("without\n"))
 		for _, p := range w.processes {
 			p.MustStart()
 		}
 		other := w.nsqd(t)
 		other.CreateTopic("orders")
 		other.Publish("orders", "with")
-		harness.Eventually(t, 2*harness.ToolTimeout, "message of a new nsqd", u.Prints("without\nwith\n"))
+		harness.Eventually(t, 2*harness.ToolTimeout, "nsq_tail prints the message of the new nsqd", u.Prints("without\nwith\n"))
 		u.MustStop()
 	})
 }

@@ -15,22 +15,22 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// losses is how often TestHostsLost loses a host with its disk.
-var losses = flag.Int("host-losses", 3, "how often a host is lost under load, with its disk")
+// losses is the number of hosts that TestRepeatedHostLossLosesNoAcknowledgedMessage destroys.
+var losses = flag.Int("host-losses", 3, "number of hosts that are lost under load, with their disks")
 
-// A keptNSQD is one whose messages another has copies of.
-type keptNSQD struct {
+// A replicatedNSQD is an nsqd that requires a replica for each publish.
+type replicatedNSQD struct {
 	*harness.Process
 	tcp, http, data string
 }
 
-func startKept(t testing.TB, c *harness.Cluster) *keptNSQD {
-	n := &keptNSQD{tcp: harness.FreeAddr(t), http: harness.FreeAddr(t), data: t.TempDir()}
+func startReplicatedNSQD(t testing.TB, c *harness.Cluster) *replicatedNSQD {
+	n := &replicatedNSQD{tcp: harness.FreeAddr(t), http: harness.FreeAddr(t), data: t.TempDir()}
 	args := []string{"--tcp-address=" + n.tcp, "--http-address=" + n.http, "--broadcast-address=127.0.0.1", "--data-path=" + n.data, "--copies=2", "--copies-required=2", "--takeover-after=300ms"}
 	for _, addr := range harness.TCPAddrs(c.Nodes) {
 		args = append(args, "--lookupd-tcp-address="+addr)
 	}
-	n.Process = harness.NewProcess(t, "nsqd", harness.OurBin("nsqd"), args...)
+	n.Process = harness.NewProcess(t, "nsqd", harness.NSQRaftBin("nsqd"), args...)
 	n.MustStart()
 	harness.AwaitPing(t, n.Process, n.http)
 	for _, target := range []string{"/topic/create?topic=t", "/channel/create?topic=t&channel=read", "/channel/create?topic=t&channel=kept"} {
@@ -39,8 +39,8 @@ func startKept(t testing.TB, c *harness.Cluster) *keptNSQD {
 	return n
 }
 
-// left returns how many messages nobody has finished in a channel of the topic t.
-func (n *keptNSQD) left(channel string) (messages int) {
+// left returns the number of queued and deferred messages in a channel of topic t.
+func (n *replicatedNSQD) left(channel string) (messages int) {
 	n.T.Helper()
 	var stats struct {
 		Topics []struct {
@@ -69,9 +69,9 @@ func dialable(addr string) bool {
 	return err == nil
 }
 
-// settled says why the loss of one more host might cost a message: somebody has no copies, or what
-// a lost one had is not taken over.
-func settled(all []*keptNSQD) error {
+// inSync returns an error if the loss of one more host could lose a message, because an nsqd has no
+// in-sync replica or a failover is incomplete.
+func inSync(all []*replicatedNSQD) error {
 	for _, n := range all {
 		var status struct {
 			Own struct {
@@ -87,33 +87,33 @@ func settled(all []*keptNSQD) error {
 			return err
 		}
 		if !status.Own.Complete {
-			return fmt.Errorf("%s has no copies of everything: %+v", n.http, status.Own)
+			return fmt.Errorf("%s is not fully replicated: %+v", n.http, status.Own)
 		}
 		for _, k := range status.Kept {
 			if !k.Connected {
-				return fmt.Errorf("%s still has the copies of %s", n.http, k.Owner)
+				return fmt.Errorf("%s has not completed the failover of %s", n.http, k.Owner)
 			}
 		}
 	}
 	return nil
 }
 
-// TestHostsLost ends an nsqd and deletes its data, again and again, while producers publish to all
-// and one channel is read. No channel may lose a message whose publisher had its OK.
-func TestHostsLost(t *testing.T) {
-	harness.SkipWithoutOurs(t)
+// TestRepeatedHostLossLosesNoAcknowledgedMessage repeatedly kills an nsqd and deletes its data,
+// while producers publish to all nsqds and one channel is consumed.
+func TestRepeatedHostLossLosesNoAcknowledgedMessage(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
-	var all []*keptNSQD
+	var all []*replicatedNSQD
 	for range 3 {
-		all = append(all, startKept(t, c))
+		all = append(all, startReplicatedNSQD(t, c))
 	}
 	published, read := &harness.Acked{Bodies: make(map[string]bool)}, &harness.Acked{Bodies: make(map[string]bool)}
 	var clients sync.WaitGroup
-	serve := func(n *keptNSQD, round int) {
+	serve := func(n *replicatedNSQD, round int) {
 		for i := range 3 {
 			clients.Go(func() {
-				for try := 0; dialable(n.tcp); try++ { // while there is no keeper it is refused
+				for try := 0; dialable(n.tcp); try++ { // publishes are rejected while there is no replica
 					publishUntilKilled(n.tcp, fmt.Sprintf("%d/%s/%d/%d", round, n.tcp, i, try), i == 2, published)
 					time.Sleep(10 * time.Millisecond)
 				}
@@ -121,13 +121,13 @@ func TestHostsLost(t *testing.T) {
 		}
 		clients.Go(func() { readUntilKilled(n.tcp, "read", read) })
 	}
-	harness.Eventually(t, 20*time.Second, "there are copies", func() error { return settled(all) })
+	harness.Eventually(t, 20*time.Second, "the replicas are in sync", func() error { return inSync(all) })
 	for _, n := range all {
 		serve(n, 0)
 	}
 	for round := 1; round <= *losses; round++ {
 		time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond)
-		harness.Eventually(t, time.Minute, "there are copies of everything", func() error { return settled(all) })
+		harness.Eventually(t, time.Minute, "the replicas are in sync", func() error { return inSync(all) })
 		i := rand.IntN(len(all))
 		lost := all[i]
 		lost.Kill()
@@ -135,13 +135,13 @@ func TestHostsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		all = slices.Delete(all, i, i+1)
-		next := startKept(t, c)
+		next := startReplicatedNSQD(t, c)
 		all = append(all, next)
 		serve(next, round)
 	}
-	harness.Eventually(t, time.Minute, "all is taken over", func() error { return settled(all) })
+	harness.Eventually(t, time.Minute, "all failovers are complete", func() error { return inSync(all) })
 	for _, n := range all {
-		n.MustStop() // and so its clients; it keeps what is left
+		n.MustStop() // also ends its clients; the backlog is written to disk
 	}
 	clients.Wait()
 	for _, n := range all {

@@ -19,14 +19,14 @@ import (
 
 // This file has the workload of the policy drill and the soak test.
 
-// The settings of a shop's policies.
+// The settings of the workload's policies.
 const (
 	billingAttempts = 3
 	abandonedLimit  = 200
 	workLimit       = 100
 )
 
-// A shop is three members and three replicated nsqds under load, with these queues:
+// A policyWorkload is three members and three replicated nsqds under load, with these queues:
 //
 //	orders/billing          has dead letters; its consumer fails the poison messages
 //	orders/audit            is healthy and has no policy
@@ -37,32 +37,32 @@ const (
 //	orders.expired/archive  shows the expired messages to the ledger
 //	jobs/work               rejects publishes when it is full; it starts without a consumer
 //	jobs/log                is healthy, and must not receive rejected messages
-type shop struct {
+type policyWorkload struct {
 	*site
-	book       policyLedger
-	publishers map[*broker]*shopPublisher
+	history    policyLedger
+	publishers map[*broker]*workloadPublisher
 	consumers  map[string]*nsq.Consumer // by queue
 
-	earlierDrops int // in orders/abandoned, by processes that have ended
+	earlierDrops int // in orders/abandoned, by processes that have exited
 	redrives     int
 	lastAttempts atomic.Int64 // deliveries in orders/billing that were a last attempt
 }
 
-var shopQueues = []string{
+var workloadQueues = []string{
 	"orders/billing", "orders/audit", "orders/abandoned", "orders/stale",
 	"orders.dead/archive", "orders.dead/retry", "orders.expired/archive", "jobs/work", "jobs/log",
 }
 
 // finishedAs is the event that the consumer of each queue records.
-var finishedAs = map[string]fate{
+var finishedAs = map[string]eventSet{
 	"orders/billing": billed, "orders/audit": audited, "orders.dead/archive": deadLettered,
 	"orders.expired/archive": expired, "jobs/work": worked, "jobs/log": logged,
 }
 
-func newShop(t *testing.T) *shop {
-	s := &shop{
+func newPolicyWorkload(t *testing.T) *policyWorkload {
+	s := &policyWorkload{
 		site:       newQuorumSite(t, "--copies-required=2", "--max-bytes-per-file=1000000", "--msg-timeout=5s"),
-		publishers: make(map[*broker]*shopPublisher), consumers: make(map[string]*nsq.Consumer),
+		publishers: make(map[*broker]*workloadPublisher), consumers: make(map[string]*nsq.Consumer),
 	}
 	for _, policy := range []string{
 		fmt.Sprintf("orders --channel=billing --max-attempts=%d --dead-letter-topic=orders.dead", billingAttempts),
@@ -90,30 +90,30 @@ func newShop(t *testing.T) *shop {
 }
 
 // open starts a new nsqd and its publisher.
-func (s *shop) open() {
+func (s *policyWorkload) open() {
 	b := s.add()
 	s.registry.AwaitPolicies(b.NSQD)
-	b.CreateQueues(shopQueues...)
+	b.CreateQueues(workloadQueues...)
 	s.startPublisher(b)
 }
 
-// A shopPublisher publishes about 80 orders and 20 jobs per second to one nsqd.
-type shopPublisher struct {
+// A workloadPublisher publishes about 80 orders and 20 jobs per second to one nsqd.
+type workloadPublisher struct {
 	turn chan struct{} // holds a token during a publish, or while the publisher is suspended
 	stop func()        // waits for the publisher
 }
 
 // suspend waits for the current publish, and prevents the next one until resume is called.
-func (p *shopPublisher) suspend() (resume func()) {
+func (p *workloadPublisher) suspend() (resume func()) {
 	p.turn <- struct{}{}
 	return func() { <-p.turn }
 }
 
-func (s *shop) startPublisher(b *broker) {
+func (s *policyWorkload) startPublisher(b *broker) {
 	producer := quietProducer(s.t, b.TCP)
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
-	p := &shopPublisher{turn: make(chan struct{}, 1), stop: func() { cancel(); running.Wait(); producer.Stop() }}
+	p := &workloadPublisher{turn: make(chan struct{}, 1), stop: func() { cancel(); running.Wait(); producer.Stop() }}
 	address := b.HTTP
 	running.Go(func() {
 		for {
@@ -144,31 +144,31 @@ func quietProducer(t *testing.T, address string) *nsq.Producer {
 }
 
 // publishOrders publishes a batch with one poison message. After an error, the batch may be queued.
-func (s *shop) publishOrders(producer *nsq.Producer, n int) {
-	first, bodies := s.book.issue(n)
-	s.book.record(poisoned, first+first%n, 1)
+func (s *policyWorkload) publishOrders(producer *nsq.Producer, n int) {
+	first, bodies := s.history.issue(n)
+	s.history.record(poisoned, first+first%n, 1)
 	if producer.MultiPublish("orders", bodies) == nil {
-		s.book.record(orderAcked, first, n)
+		s.history.record(orderAcked, first, n)
 	}
 }
 
 // publishJobs uses HTTP, whose status distinguishes a rejection from a failure of replication.
-func (s *shop) publishJobs(address string, n int) {
-	first, bodies := s.book.issue(n)
+func (s *policyWorkload) publishJobs(address string, n int) {
+	first, bodies := s.history.issue(n)
 	var texts []string
 	for _, body := range bodies {
 		texts = append(texts, string(body))
 	}
 	switch a, _ := harness.Request("POST", address, "/mpub?topic=jobs&binary=true", harness.Batch(n, texts...)); a.Status {
 	case http.StatusOK:
-		s.book.record(jobAcked, first, n)
+		s.history.record(jobAcked, first, n)
 	case http.StatusTooManyRequests:
-		s.book.record(jobRejected, first, n)
+		s.history.record(jobRejected, first, n)
 	}
 }
 
 // startConsumer starts a go-nsq consumer that finds the nsqds through the members.
-func (s *shop) startConsumer(queue string) {
+func (s *policyWorkload) startConsumer(queue string) {
 	config := nsq.NewConfig()
 	config.MaxAttempts, config.MaxBackoffDuration, config.DefaultRequeueDelay = 0, 0, 0
 	config.MaxInFlight, config.LookupdPollInterval = 300, time.Second
@@ -182,7 +182,7 @@ func (s *shop) startConsumer(queue string) {
 	s.must(consumer.ConnectToNSQLookupds(harness.HTTPAddrs(s.registry.Nodes)))
 }
 
-func (s *shop) stopConsumer(queue string) {
+func (s *policyWorkload) stopConsumer(queue string) {
 	s.consumers[queue].Stop()
 	<-s.consumers[queue].StopChan
 	delete(s.consumers, queue)
@@ -191,8 +191,8 @@ func (s *shop) stopConsumer(queue string) {
 var errPoison = errors.New("poison message")
 
 // handle is the handler of all consumers.
-func (s *shop) handle(queue string, m *nsq.Message) error {
-	number, soFar, err := s.book.identify(m.Body)
+func (s *policyWorkload) handle(queue string, m *nsq.Message) error {
+	number, soFar, err := s.history.identify(m.Body)
 	if err != nil {
 		s.t.Errorf("%s: %v", queue, err)
 		return nil
@@ -208,13 +208,13 @@ func (s *shop) handle(queue string, m *nsq.Message) error {
 			return errPoison
 		}
 	}
-	s.book.record(finishedAs[queue], number, 1)
+	s.history.record(finishedAs[queue], number, 1)
 	return nil
 }
 
 // abandoned returns the state of orders/abandoned on an nsqd, and fails the test if it is over its
 // limit. The publisher must be suspended or stopped, because a publish adds before it drops.
-func (s *shop) abandoned(b *broker) harness.Queue {
+func (s *policyWorkload) abandoned(b *broker) harness.Queue {
 	s.t.Helper()
 	q, err := b.Queue("orders/abandoned")
 	s.must(err)
@@ -225,7 +225,7 @@ func (s *shop) abandoned(b *broker) harness.Queue {
 }
 
 // wantWithinLimit checks orders/abandoned on each nsqd between two publishes.
-func (s *shop) wantWithinLimit() {
+func (s *policyWorkload) wantWithinLimit() {
 	s.t.Helper()
 	for _, b := range s.running() {
 		resume := s.publishers[b].suspend()
@@ -235,7 +235,7 @@ func (s *shop) wantWithinLimit() {
 }
 
 // awaitRecovery waits until the nsqds are in sync, and have dropped the excess of a restart or failover.
-func (s *shop) awaitRecovery() {
+func (s *policyWorkload) awaitRecovery() {
 	s.t.Helper()
 	s.settle()
 	for _, b := range s.running() {
@@ -244,41 +244,41 @@ func (s *shop) awaitRecovery() {
 }
 
 // awaitDrops waits until orders/abandoned is full and drops messages on every nsqd.
-func (s *shop) awaitDrops() {
+func (s *policyWorkload) awaitDrops() {
 	s.t.Helper()
 	for _, b := range s.running() {
 		b.AwaitQueue("orders/abandoned", "drops messages", func(q harness.Queue) bool { return q.Depth == abandonedLimit && q.Policy.Dropped.Total > 0 })
 	}
 }
 
-// end calls terminate, which must end the process of b. The drop counter ends with the process, so it
-// is read first, between two publishes. Deliveries, dead letters and expiry continue.
-func (s *shop) end(b *broker, terminate func()) {
+// end calls terminate, which must end the process of b. The drop counter is lost with the process,
+// so it is read first, between two publishes. Deliveries, dead letters and expiry continue.
+func (s *policyWorkload) end(b *broker, terminate func()) {
 	defer s.publishers[b].suspend()()
 	s.earlierDrops += s.abandoned(b).Policy.Dropped.Total
 	terminate()
 }
 
 // loseHost destroys an nsqd and its disk.
-func (s *shop) loseHost(b *broker) {
+func (s *policyWorkload) loseHost(b *broker) {
 	s.end(b, b.lose)
 	s.publishers[b].stop()
 	delete(s.publishers, b)
 }
 
 // replaceHost waits until the messages of a lost nsqd have two copies again, and opens another nsqd.
-func (s *shop) replaceHost(lost *broker) {
+func (s *policyWorkload) replaceHost(lost *broker) {
 	s.awaitRecord(lost, "the failover is replicated", func(r replicationRecord) bool { return r.State == "failed_over" && r.Failover.Replicated })
 	s.open()
 }
 
 // awaitMore waits until n more messages have all of events, and checks the size limit meanwhile.
-func (s *shop) awaitMore(what string, events fate, n int) {
+func (s *policyWorkload) awaitMore(what string, events eventSet, n int) {
 	s.t.Helper()
-	want := s.book.count(events) + n
+	want := s.history.count(events) + n
 	s.await(fmt.Sprintf("%d more %s", n, what), func() error {
 		s.wantWithinLimit()
-		if got := s.book.count(events); got < want {
+		if got := s.history.count(events); got < want {
 			time.Sleep(50 * time.Millisecond)
 			return fmt.Errorf("%d are missing", want-got)
 		}
@@ -287,7 +287,7 @@ func (s *shop) awaitMore(what string, events fate, n int) {
 }
 
 // awaitProgress waits until publishing, delivery, dead letters and expiry have all continued.
-func (s *shop) awaitProgress() {
+func (s *policyWorkload) awaitProgress() {
 	s.t.Helper()
 	s.awaitMore("healthy orders", orderAcked|billed|audited, 100)
 	s.awaitMore("dead letters", poisoned|deadLettered, 1)
@@ -295,15 +295,15 @@ func (s *shop) awaitProgress() {
 }
 
 // redrive cures the dead letters and returns them to orders/billing.
-func (s *shop) redrive() {
+func (s *policyWorkload) redrive() {
 	s.t.Helper()
-	s.book.cure()
+	s.history.cure()
 	s.registry.MustNSQCtl("redrive orders.dead --from-channel=retry --to=orders --channel=billing --yes")
 	s.redrives++
 }
 
 // total returns the sum of a value of a queue on all running nsqds.
-func (s *shop) total(queue string, value func(harness.Queue) int) (n int) {
+func (s *policyWorkload) total(queue string, value func(harness.Queue) int) (n int) {
 	s.t.Helper()
 	for _, b := range s.running() {
 		q, err := b.Queue(queue)
@@ -314,7 +314,7 @@ func (s *shop) total(queue string, value func(harness.Queue) int) (n int) {
 }
 
 // awaitEmpty waits until each of queues is empty on all nsqds.
-func (s *shop) awaitEmpty(queues ...string) {
+func (s *policyWorkload) awaitEmpty(queues ...string) {
 	s.t.Helper()
 	for _, queue := range queues {
 		for _, b := range s.running() {
@@ -325,15 +325,15 @@ func (s *shop) awaitEmpty(queues ...string) {
 
 // awaitAll waits until each message that has all events of given has one of anyOf. There is no
 // overall timeout, because the speed depends on the machine.
-func (s *shop) awaitAll(what string, given, anyOf fate) {
+func (s *policyWorkload) awaitAll(what string, given, anyOf eventSet) {
 	s.t.Helper()
-	if s.book.count(given) == 0 {
+	if s.history.count(given) == 0 {
 		s.t.Fatalf("%s: the workload has produced no such message", what)
 	}
 	for left := math.MaxInt; left > 0; {
 		s.await(what, func() (err error) {
 			before := left
-			if left, err = s.book.lacking(given, anyOf); left < before {
+			if left, err = s.history.lacking(given, anyOf); left < before {
 				return nil
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -344,7 +344,7 @@ func (s *shop) awaitAll(what string, given, anyOf fate) {
 
 // balance stops the publishers, accounts for every acknowledged message in every channel, and logs the
 // totals. All nsqds must be running or replaced.
-func (s *shop) balance() {
+func (s *policyWorkload) balance() {
 	s.t.Helper()
 	if s.consumers["jobs/work"] == nil {
 		s.startConsumer("jobs/work")
@@ -368,21 +368,21 @@ func (s *shop) balance() {
 	s.balanceRedrive()
 }
 
-func (s *shop) balanceRejections() {
+func (s *policyWorkload) balanceRejections() {
 	s.t.Helper()
-	rejected := s.book.count(jobRejected)
-	delivered := s.book.count(jobRejected|worked) + s.book.count(jobRejected|logged)
+	rejected := s.history.count(jobRejected)
+	delivered := s.history.count(jobRejected|worked) + s.history.count(jobRejected|logged)
 	if rejected == 0 || delivered > 0 {
-		s.t.Errorf("%d jobs were rejected, and there were %d deliveries of them; want some and none", rejected, delivered)
+		s.t.Errorf("%d jobs were rejected and %d of those were delivered; want at least 1 and 0", rejected, delivered)
 	}
-	s.t.Logf("jobs: %d acknowledged and finished in both channels, %d rejected", s.book.count(jobAcked), rejected)
+	s.t.Logf("jobs: %d acknowledged and finished in both channels, %d rejected", s.history.count(jobAcked), rejected)
 }
 
 // balanceDrops checks that the orders which have left orders/abandoned were counted as dropped. A crash
 // or failover can make nsqd drop a message twice, so the count may be higher.
-func (s *shop) balanceDrops() {
+func (s *policyWorkload) balanceDrops() {
 	s.t.Helper()
-	acked, queued, dropped := s.book.count(orderAcked), 0, s.earlierDrops
+	acked, queued, dropped := s.history.count(orderAcked), 0, s.earlierDrops
 	for _, b := range s.running() {
 		q := s.abandoned(b)
 		if q.Depth < abandonedLimit {
@@ -394,11 +394,11 @@ func (s *shop) balanceDrops() {
 		s.t.Errorf("orders/abandoned has %d messages and has counted %d drops, but %d orders were acknowledged", queued, dropped, acked)
 	}
 	s.t.Logf("orders: %d acknowledged, %d audited, %d expired, %d dead letters; abandoned channel: %d queued, %d dropped",
-		acked, s.book.count(orderAcked|audited), s.book.count(orderAcked|expired), s.book.count(orderAcked|deadLettered), queued, dropped)
+		acked, s.history.count(orderAcked|audited), s.history.count(orderAcked|expired), s.history.count(orderAcked|deadLettered), queued, dropped)
 }
 
 // balanceRedrive checks that a redrive delivers the remaining dead letters in orders/billing only.
-func (s *shop) balanceRedrive() {
+func (s *policyWorkload) balanceRedrive() {
 	s.t.Helper()
 	others := func() (received int) {
 		for _, queue := range []string{"orders/audit", "orders/abandoned", "orders/stale"} {
@@ -413,5 +413,5 @@ func (s *shop) balanceRedrive() {
 	if after := others(); after != before {
 		s.t.Errorf("the redrive has added %d messages to other channels", after-before)
 	}
-	s.t.Logf("redrives: %d, after which %d dead letters were billed", s.redrives, s.book.count(orderAcked|deadLettered|billed))
+	s.t.Logf("redrives: %d, after which %d dead letters were billed", s.redrives, s.history.count(orderAcked|deadLettered|billed))
 }

@@ -11,9 +11,9 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// laterNsqlookupd builds an nsqlookupd that seals the entries of its log in a way that
-// today's does not know, and reads both: what a later version may do.
-func laterNsqlookupd(t *testing.T) (bin string) {
+// buildFutureNSQLookupd simulates a later version. It builds an nsqlookupd that writes log entries
+// with a checksum format that the current version does not know, and that reads both formats.
+func buildFutureNSQLookupd(t *testing.T) (bin string) {
 	t.Helper()
 	root, err := filepath.Abs("..")
 	if err != nil {
@@ -30,7 +30,7 @@ func laterNsqlookupd(t *testing.T) (bin string) {
 		{"\trefuse := func(", "\tif len(l.Extensions) > 0 && l.Extensions[0] == sealVersion+1 {\n\t\treturn nil\n\t}\n\trefuse := func("},
 	} {
 		if strings.Count(later, change[0]) != 1 {
-			t.Fatalf("%s has no single %q", source, change[0])
+			t.Fatalf("%s does not contain %q exactly once", source, change[0])
 		}
 		later = strings.Replace(later, change[0], change[1], 1)
 	}
@@ -52,52 +52,52 @@ func laterNsqlookupd(t *testing.T) (bin string) {
 	return bin
 }
 
-// wantLater checks the last word of a process that met what a later version has written:
-// that is in order, and whoever moves it away, as after damage, loses the registry.
-func wantLater(t *testing.T, who, said string) {
+// wantNewerVersionError checks the error of a process that found data of a later version. The error
+// must not suggest corruption, because an operator who removed the data would lose the registry.
+func wantNewerVersionError(t *testing.T, who, output string) {
 	t.Helper()
-	if !strings.Contains(said, "written by a later version") {
-		t.Errorf("%s says %q, want it to name a later version", who, said)
+	if !strings.Contains(output, "written by a later version") {
+		t.Errorf("the error of %s is %q, want it to mention a later version", who, output)
 	}
 	for _, wrong := range []string{"damaged", "corrupt", "move", "empty", "delete"} {
-		if strings.Contains(said, wrong) {
-			t.Errorf("%s says %q, want no %q in it", who, said, wrong)
+		if strings.Contains(output, wrong) {
+			t.Errorf("the error of %s is %q, want it without %q", who, output, wrong)
 		}
 	}
 }
 
-// TestLaterVersion has one node of a cluster upgraded to a version that writes what the
-// others cannot read, and lets it lead. They end, without harm to what they hold, and go on
-// once they are upgraded too. To go back after that is refused.
-func TestLaterVersion(t *testing.T) {
+// TestMembersExitOnDataOfALaterVersion upgrades one member to a version whose log entries the
+// others cannot read, and makes it the leader. The others exit without damaging their data, and
+// continue once they are upgraded too. A downgrade is then rejected.
+func TestMembersExitOnDataOfALaterVersion(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupds keep nothing")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
-	later := laterNsqlookupd(t)
+	later := buildFutureNSQLookupd(t)
 	c := harness.StartCluster(t)
 	harness.MustSend(t, "POST", c.Nodes[0].HTTP, "/topic/create?topic=before", "")
-	first, today := c.Nodes[0], c.Nodes[0].Bin
+	first, current := c.Nodes[0], c.Nodes[0].Bin
 	first.MustStop()
 	first.Bin = later
 	first.MustStart()
 	c.WaitReady(first)
 	c.Lead(first)
 	for _, n := range c.Nodes[1:] {
-		wantLater(t, n.ID, n.LastLogLine())
+		wantNewerVersionError(t, n.ID, n.LastLogLine())
 		n.Kill()
 		n.Bin = later
 		n.MustStart()
 	}
 	c.WaitReady(c.Nodes...)
 	harness.MustSend(t, "POST", first.HTTP, "/topic/create?topic=after", "")
-	harness.Eventually(t, harness.ReadyTimeout, "nothing is lost", harness.NothingLost(c.Nodes, []string{"before", "after"}))
+	harness.Eventually(t, harness.ReadyTimeout, "no topic is lost", harness.NothingLost(c.Nodes, []string{"before", "after"}))
 
 	last := c.Nodes[2]
 	last.MustStop()
-	wantLater(t, "the version before", harness.RefusalOf(t, "downgraded", today, last.Args))
+	wantNewerVersionError(t, "the downgraded member", harness.StartError(t, "downgraded", current, last.Args))
 
-	// Not only the log may have changed.
+	// A later version may also change the format of the data directory.
 	path := filepath.Join(last.Data, "identity.json")
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -114,5 +114,5 @@ func TestLaterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantLater(t, "a version that does not know the data folder", harness.RefusalOf(t, "later-folder", later, last.Args))
+	wantNewerVersionError(t, "the member with an unknown directory format", harness.StartError(t, "later-directory", later, last.Args))
 }

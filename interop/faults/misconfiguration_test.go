@@ -13,54 +13,54 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// refusal starts a process that must end by itself, with status 1, and returns
-// what it said.
-func refusal(t *testing.T, name string, args []string) string {
+// startError runs an nsqlookupd that must exit with status 1, and returns its error.
+func startError(t *testing.T, name string, args []string) string {
 	t.Helper()
-	return harness.RefusalOf(t, name, harness.OurBin("nsqlookupd"), args)
+	return harness.StartError(t, name, harness.NSQRaftBin("nsqlookupd"), args)
 }
 
-// TestWrongStarts starts nodes of a running cluster in ways that no node may run.
-// Each must end with a sentence that says why, and the cluster must not notice.
-func TestWrongStarts(t *testing.T) {
+// TestMisconfiguredMemberDoesNotAffectTheCluster starts members of a running cluster with invalid
+// combinations of ID, address and data directory. Each must exit with an error that names the
+// cause, while the cluster continues to serve lookups.
+func TestMisconfiguredMemberDoesNotAffectTheCluster(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupds are no cluster")
+		t.Skip("upstream nsqlookupds do not form a cluster")
 	}
 	t.Parallel()
-	away := harness.StartCluster(t)
-	for _, n := range away.Nodes {
+	otherCluster := harness.StartCluster(t)
+	for _, n := range otherCluster.Nodes {
 		n.Kill()
 	}
 	c := harness.StartCluster(t)
 	harness.MustSend(t, "POST", c.Nodes[0].HTTP, "/topic/create?topic=steady", "")
-	harness.Eventually(t, harness.SeenTimeout, "topic", harness.Named(harness.HTTPAddrs(c.Nodes), "/topics", "steady"))
-	w := harness.StartWatch(t, c.Nodes, "/lookup?topic=steady", false, harness.AlwaysLists())
+	harness.Eventually(t, harness.PropagationTimeout, "all members have the topic", harness.Named(harness.HTTPAddrs(c.Nodes), "/topics", "steady"))
+	w := harness.StartMonitor(t, c.Nodes, "/lookup?topic=steady", false, harness.AlwaysLists())
 	own := []string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--raft-address=" + harness.FreeAddr(t)}
 	victim := c.Nodes[1]
 
 	for _, tt := range []struct {
 		name string
 		args []string
-		want []string // in what it says last
+		want []string // substrings of the error
 	}{
-		{"twice on one folder", victim.With(own...), []string{victim.Data, "another process is using it"}},
-		{"another's folder", c.Nodes[2].With(append(own, "--data-path="+victim.Data)...), []string{victim.Data, "n2", "n3"}},
-		{"a folder of another cluster", victim.With(append(own, "--data-path="+away.Nodes[1].Data)...), []string{away.Nodes[1].Data, away.Nodes[1].Raft, victim.Raft}},
+		{"a directory that is in use", victim.With(own...), []string{victim.Data, "another process is using it"}},
+		{"the directory of another member", c.Nodes[2].With(append(own, "--data-path="+victim.Data)...), []string{victim.Data, "n2", "n3"}},
+		{"a directory of another cluster", victim.With(append(own, "--data-path="+otherCluster.Nodes[1].Data)...), []string{otherCluster.Nodes[1].Data, otherCluster.Nodes[1].Raft, victim.Raft}},
 		{"an id that is not in the list", victim.With(append(own, "--node-id=n9", "--data-path="+t.TempDir())...), []string{"--initial-cluster", "n9"}},
 		{"an address that is not in the list", victim.With(append(own, "--raft-advertise=127.0.0.1:1", "--data-path="+t.TempDir())...), []string{"--raft-advertise", "--initial-cluster"}},
 	} {
-		said := refusal(t, tt.name, tt.args)
+		output := startError(t, tt.name, tt.args)
 		for _, want := range tt.want {
-			if !strings.Contains(said, want) {
-				t.Errorf("%s: says %q, want %q in it", tt.name, said, want)
+			if !strings.Contains(output, want) {
+				t.Errorf("%s: the error is %q, want it to contain %q", tt.name, output, want)
 			}
 		}
 	}
 	w.Stop(10)
 
-	// A list of other peers: the cluster is formed, so that the list counts no more.
+	// A different --initial-cluster is ignored, because the cluster has already formed.
 	other := strings.ReplaceAll("--initial-cluster=n1=127.0.0.1:1,SELF,n3=127.0.0.1:3", "SELF", "n2="+victim.Raft)
-	w = harness.StartWatch(t, c.Without(victim), "/lookup?topic=steady", false, harness.AlwaysLists())
+	w = harness.StartMonitor(t, c.Without(victim), "/lookup?topic=steady", false, harness.AlwaysLists())
 	right := victim.Args
 	victim.MustStop()
 	victim.Args = victim.With(other)
@@ -68,8 +68,7 @@ func TestWrongStarts(t *testing.T) {
 	c.WaitReady(victim)
 	victim.MustStop()
 
-	// Its own id, but nothing in the folder, and peers that do not exist: it must not
-	// become a cluster of its own.
+	// With an empty directory and peers that do not exist, the member must not form a new cluster.
 	kept := victim.Data + "-kept"
 	if err := os.Rename(victim.Data, kept); err != nil {
 		t.Fatal(err)
@@ -77,10 +76,10 @@ func TestWrongStarts(t *testing.T) {
 	victim.MustStart()
 	time.Sleep(2 * time.Second)
 	if err := victim.Ready(); err == nil || victim.Alive() != nil {
-		t.Errorf("an empty node without its peers: %v, %v; want it to run and not be ready", err, victim.Alive())
+		t.Errorf("an empty member without its peers: readiness error %v, exit error %v; want it running and not ready", err, victim.Alive())
 	}
 	if a, err := harness.Request("GET", victim.HTTP, "/lookup?topic=steady", ""); err != nil || a.Status != http.StatusServiceUnavailable {
-		t.Errorf("an empty node without its peers answers %d %v, want 503", a.Status, err)
+		t.Errorf("an empty member without its peers returned %d, %v; want 503", a.Status, err)
 	}
 	victim.Kill()
 	if err := os.RemoveAll(victim.Data); err != nil {
@@ -95,11 +94,11 @@ func TestWrongStarts(t *testing.T) {
 	w.Stop(10)
 }
 
-// TestWipedNodeBesideLaggard loses the disk of one node while another is behind. The
-// two together have forgotten what was acknowledged, so they must not go on alone.
-func TestWipedNodeBesideLaggard(t *testing.T) {
+// TestEmptyAndLaggingMembersDoNotFormAQuorum removes the data of one member while another lags
+// behind. Neither has the acknowledged topics, so the two must not elect a leader.
+func TestEmptyAndLaggingMembersDoNotFormAQuorum(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupds are no cluster")
+		t.Skip("upstream nsqlookupds do not form a cluster")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t)
@@ -118,17 +117,17 @@ func TestWipedNodeBesideLaggard(t *testing.T) {
 	lost.MustStart()
 	for begun := time.Now(); time.Since(begun) < 4*time.Second; time.Sleep(20 * time.Millisecond) {
 		for _, n := range []*harness.Node{lost, behind} {
-			if missing, err := harness.LostAt(n, acknowledged); err == nil && len(missing) > 0 {
-				t.Fatalf("%s, asked consistently, has lost %d of %d acknowledged topics", n.ID, len(missing), len(acknowledged))
+			if missing, err := harness.MissingTopics(n, acknowledged); err == nil && len(missing) > 0 {
+				t.Fatalf("a consistent read on %s lacks %d of %d acknowledged topics", n.ID, len(missing), len(acknowledged))
 			}
 			if a, err := harness.Request("POST", n.HTTP, "/topic/create?topic=too-early", ""); err == nil && a.Status == http.StatusOK {
-				t.Fatalf("%s acknowledges without the %d acknowledged topics", n.ID, len(acknowledged))
+				t.Fatalf("%s accepts a write although it lacks the %d acknowledged topics", n.ID, len(acknowledged))
 			}
 		}
 	}
 	leader.MustStart()
 	c.WaitReady(c.Nodes...)
-	harness.Eventually(t, harness.ReadyTimeout, "nothing acknowledged is lost", harness.NothingLost(c.Nodes, acknowledged))
+	harness.Eventually(t, harness.ReadyTimeout, "no acknowledged topic is lost", harness.NothingLost(c.Nodes, acknowledged))
 	harness.Eventually(t, harness.ReadyTimeout, "three voters", func() error {
 		m, err := leader.Membership()
 		voters := 0
@@ -138,7 +137,7 @@ func TestWipedNodeBesideLaggard(t *testing.T) {
 			}
 		}
 		if err == nil && (voters != 3 || len(m.Members) != 3) {
-			err = fmt.Errorf("%d members, %d of them voters", len(m.Members), voters)
+			err = fmt.Errorf("%d members, of which %d are voters; want 3 and 3", len(m.Members), voters)
 		}
 		return err
 	})

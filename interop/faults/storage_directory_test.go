@@ -10,16 +10,17 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestOldCopiesPutBack has the data folders of three nodes copied one after the other while
-// the cluster goes on, and all three put back. The two that were copied first agree on how
-// it goes on; the third has applied what they never had, and must not answer from it.
-func TestOldCopiesPutBack(t *testing.T) {
+// TestMemberRestoredFromADivergentCopyExits copies the data directories of three members one after
+// the other while the cluster accepts writes, and restores all three. The two older copies form a
+// quorum and continue. The third member has applied entries that they never had, so it must not
+// serve its data.
+func TestMemberRestoredFromADivergentCopyExits(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd keeps nothing")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t)
-	// The leader is copied last: it has what was acknowledged since the first copy.
+	// The leader is copied last, so it has the writes that were acknowledged after the first copy.
 	last := c.Leader()
 	order := append(c.Without(last), last)
 	copies := make(map[*harness.Node]string)
@@ -52,25 +53,25 @@ func TestOldCopiesPutBack(t *testing.T) {
 		harness.MustSend(t, "POST", order[0].HTTP, fmt.Sprint("/topic/create?topic=after-", i), "")
 	}
 	last.MustStart()
-	if said := last.LastLogLine(); !strings.Contains(said, "an old copy of a data directory was restored") {
-		t.Errorf("%s says %q, want why it has ended", last.ID, said)
+	if output := last.LastLogLine(); !strings.Contains(output, "an old copy of a data directory was restored") {
+		t.Errorf("the last log line of %s is %q, want an error about the restored copy", last.ID, output)
 	}
 	last.Kill()
 
-	// What its word advises.
+	// Follow the advice in the error.
 	if err := os.RemoveAll(last.Data); err != nil {
 		t.Fatal(err)
 	}
 	last.MustStart()
 	c.WaitHealthy()
-	harness.Eventually(t, harness.ReadyTimeout, "all agree", c.Agree)
+	harness.Eventually(t, harness.ReadyTimeout, "all members have the same registry", c.Agree)
 }
 
-// TestDataFolderDeleted deletes the data folder of a node that runs. It says so, and what
-// it advises brings it back.
-func TestDataFolderDeleted(t *testing.T) {
+// TestMemberReportsADeletedDataDirectory deletes the data directory of a running member. The member
+// logs the loss and exports it as a metric, and a restart repairs it.
+func TestMemberReportsADeletedDataDirectory(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd keeps nothing")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
 	c := harness.StartCluster(t)
@@ -79,12 +80,12 @@ func TestDataFolderDeleted(t *testing.T) {
 	if err := os.RemoveAll(victim.Data); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, 10*time.Second, "it says so", victim.Logs("was deleted or replaced while it was in use", 0))
+	harness.Eventually(t, 10*time.Second, "the member logs the loss", victim.Logs("was deleted or replaced while it was in use", 0))
 	if metrics := harness.MustSend(t, "GET", victim.HTTP, "/metrics", ""); !strings.Contains(metrics, "nsqlookupd_data_path_lost 1") {
 		t.Error("nsqlookupd_data_path_lost is not 1")
 	}
 	victim.MustStop()
 	victim.MustStart()
 	c.WaitHealthy()
-	harness.Eventually(t, harness.ReadyTimeout, "nothing is lost", harness.NothingLost(c.Nodes, []string{"kept"}))
+	harness.Eventually(t, harness.ReadyTimeout, "no topic is lost", harness.NothingLost(c.Nodes, []string{"kept"}))
 }

@@ -10,18 +10,19 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestSnapshotWithoutRoom asks a node for a snapshot that does not fit on its disk. It takes
-// no room for it, so that registrations go on, and writes it when there is room.
-func TestSnapshotWithoutRoom(t *testing.T) {
+// TestSnapshotThatDoesNotFitUsesNoDiskSpace requests a snapshot that does not fit on the member's
+// disk. The attempt must leave the free space to registrations. The snapshot succeeds once space is
+// freed.
+func TestSnapshotThatDoesNotFitUsesNoDiskSpace(t *testing.T) {
 	if *harness.Against != "ours" {
-		t.Skip("stock nsqlookupd has no disk")
+		t.Skip("upstream nsqlookupd stores no data")
 	}
 	t.Parallel()
-	const topics, left = 40000, 2 << 20 // of which a snapshot takes some 3 MiB
+	const topics, left = 40000, 2 << 20 // a snapshot of the topics needs about 3 MiB
 	v := harness.NewTmpfs(t, "64m")
 	n := harness.NewSingleNode(t, filepath.Join(v.Dir, "data"))
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "ready", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready", n.Ready)
 	harness.RegisterMany(t, n.TCP, topics)
 
 	free := v.Fill()
@@ -37,11 +38,11 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 	for range 2 {
 		a, err := harness.Snapshot(n.HTTP)
 		if err != nil || a.Status != 500 || !bytes.Contains(a.Body, []byte("not enough disk space for a snapshot")) {
-			t.Errorf("a snapshot without room: %d %s %v, want 500 that says so", a.Status, a.Body, err)
+			t.Errorf("the snapshot request returned %d %s, %v; want 500 and an error about disk space", a.Status, a.Body, err)
 		}
 	}
 	if lost := before - v.Free(); lost > left/4 {
-		t.Errorf("a snapshot that did not fit keeps %d of %d bytes", lost, before)
+		t.Errorf("the failed snapshots still use %d of %d free bytes, want at most 512 KiB", lost, before)
 	}
 	for i := range 20 {
 		harness.MustSend(t, "POST", n.HTTP, fmt.Sprint("/topic/create?topic=meanwhile-", i), "")
@@ -50,7 +51,7 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 	harness.MustSnapshot(t, n.HTTP)
 	n.Kill()
 	n.MustStart()
-	harness.Eventually(t, harness.ReadyTimeout, "ready again", n.Ready)
+	harness.Eventually(t, harness.ReadyTimeout, "the member is ready after the restart", n.Ready)
 	if known, err := harness.Names(n.HTTP, "/topics"); err != nil || len(known) != topics+20 {
 		t.Errorf("%d topics after a restart, want %d; %v", len(known), topics+20, err)
 	}
