@@ -74,7 +74,7 @@ func TestMisconfiguredMemberDoesNotAffectTheCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	victim.MustStart()
-	time.Sleep(2 * time.Second)
+	time.Sleep(4 * time.Second) // an election would start within two heartbeat timeouts
 	if err := victim.Ready(); err == nil || victim.Alive() != nil {
 		t.Errorf("an empty member without its peers: readiness error %v, exit error %v; want it running and not ready", err, victim.Alive())
 	}
@@ -115,7 +115,7 @@ func TestEmptyAndLaggingMembersDoNotFormAQuorum(t *testing.T) {
 	}
 	behind.MustSignal(syscall.SIGCONT)
 	lost.MustStart()
-	for begun := time.Now(); time.Since(begun) < 4*time.Second; time.Sleep(20 * time.Millisecond) {
+	for begun := time.Now(); time.Since(begun) < 8*time.Second; time.Sleep(20 * time.Millisecond) { // covers several election timeouts
 		for _, n := range []*harness.Node{lost, behind} {
 			if missing, err := harness.MissingTopics(n, acknowledged); err == nil && len(missing) > 0 {
 				t.Fatalf("a consistent read on %s lacks %d of %d acknowledged topics", n.ID, len(missing), len(acknowledged))
