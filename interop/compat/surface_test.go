@@ -200,9 +200,6 @@ func startDaemonSet(t *testing.T) *daemonSet {
 	harness.Eventually(t, harness.ReadyTimeout, "nsqlookupd is ready", n.Ready)
 	d := harness.StartNSQDIn(t, "ours", t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+n.TCP,
 		"--max-heartbeat-interval=1h", "--topology-zone=a", "--topology-region=eu", "--e2e-processing-latency-percentile=0.99")
-	admin := (&harness.AdminFixture{Lookupds: []string{n.HTTP}}).StartAdmin(t, "ours")
-
-	s := &daemonSet{http: map[string]string{"nsqlookupd": n.HTTP, "nsqd": d.HTTP, "nsqadmin": admin}}
 
 	harness.MustSend(t, "POST", d.HTTP, "/topic/create?topic=orders", "")
 	for _, channel := range []string{"billing", "shipping"} {
@@ -234,6 +231,11 @@ func startDaemonSet(t *testing.T) *daemonSet {
 	absent.Publish("lost", "x")
 	harness.Eventually(t, harness.PropagationTimeout, "the second nsqd is registered", harness.Listed([]string{n.HTTP}, "lost", absent.HTTP))
 	absent.Kill()
+	// nsqadmin must not see that nsqd, or it would remember the topic there and not list it as inactive.
+	harness.Eventually(t, harness.PropagationTimeout, "the killed nsqd is unregistered", harness.Listed([]string{n.HTTP}, "lost"))
+	admin := (&harness.AdminFixture{Lookupds: []string{n.HTTP}}).StartAdmin(t, "ours")
+	s := &daemonSet{http: map[string]string{"nsqlookupd": n.HTTP, "nsqd": d.HTTP, "nsqadmin": admin}}
+
 	harness.MustSnapshot(t, n.HTTP)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=nobody_has_it", "")
 	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"made_by_nsqadmin"}`)
