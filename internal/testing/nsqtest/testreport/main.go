@@ -2,16 +2,17 @@
 //
 // Usage:
 //
-//	go test -json ./... | testreport STAGE SKIPS-FILE
+//	go test -json ./... | testreport GROUP[,GROUP...] SKIPS-FILE
 //
-// It prints the result of each package, the output of failed tests, the slowest tests and the
-// totals. It exits with status 1 if a test failed, no test passed, or a test was skipped that
-// SKIPS-FILE does not allow in STAGE.
+// It prints the result of each package and the output of each failed test as they arrive, and then
+// the slowest tests and the totals. It exits with status 1 if a test failed, no test passed, or a
+// test was skipped that SKIPS-FILE does not allow in one of the groups.
 package main
 
 import (
 	"fmt"
 	"os"
+	"strings"
 )
 
 func main() {
@@ -23,13 +24,13 @@ func main() {
 
 func run(args []string) error {
 	if len(args) != 2 {
-		return fmt.Errorf("got %d arguments, want STAGE SKIPS-FILE", len(args))
+		return fmt.Errorf("got %d arguments, want GROUP[,GROUP...] SKIPS-FILE", len(args))
 	}
 	list, err := os.ReadFile(args[1])
 	if err != nil {
 		return err
 	}
-	allowed, err := parseSkips(string(list), args[0])
+	allowed, err := parseSkips(string(list), strings.Split(args[0], ",")...)
 	if err != nil {
 		return fmt.Errorf("%s: %w", args[1], err)
 	}

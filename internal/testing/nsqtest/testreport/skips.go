@@ -10,9 +10,9 @@ import (
 // allowedSkips matches the tests that may be skipped, named PACKAGE.TEST.
 type allowedSkips []*regexp.Regexp
 
-// parseSkips returns the entries of list for stage. An entry is a line with comma-separated
-// stages and a regular expression for the whole name. A # starts a comment.
-func parseSkips(list, stage string) (allowedSkips, error) {
+// parseSkips returns the entries of list that belong to one of the groups. An entry is a line with
+// comma-separated groups and a regular expression for the whole name. A # starts a comment.
+func parseSkips(list string, groups ...string) (allowedSkips, error) {
 	var allowed allowedSkips
 	for i, line := range strings.Split(list, "\n") {
 		entry, _, _ := strings.Cut(line, "#")
@@ -21,13 +21,13 @@ func parseSkips(list, stage string) (allowedSkips, error) {
 			continue
 		}
 		if len(fields) != 2 {
-			return nil, fmt.Errorf("line %d: want STAGES PATTERN", i+1)
+			return nil, fmt.Errorf("line %d: want GROUPS PATTERN", i+1)
 		}
 		pattern, err := regexp.Compile("^(?:" + fields[1] + ")$")
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
-		if slices.Contains(strings.Split(fields[0], ","), stage) {
+		if slices.ContainsFunc(strings.Split(fields[0], ","), func(group string) bool { return slices.Contains(groups, group) }) {
 			allowed = append(allowed, pattern)
 		}
 	}

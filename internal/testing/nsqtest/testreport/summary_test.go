@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-func TestSummarize(t *testing.T) {
-	allowed, err := parseSkips("# comment\n\ntest,race p.TestRoot # reason\ninterop p.TestSlow\n", "race")
+func TestSummaryShowsFailuresAndUnexpectedSkips(t *testing.T) {
+	allowed, err := parseSkips("# comment\n\ntest,race p.TestRoot # reason\ninterop p.TestSlow\nunprivileged p.TestMount\n", "race", "unprivileged")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,8 @@ func TestSummarize(t *testing.T) {
 		{"failure", "output TestA reason; fail TestA; fail -", errFailed, "--- FAIL: TestA (0.00s)\nreason\n"},
 		{"panic", "pass TestA; output TestB stack; fail -", errFailed, "p.TestB\nstack\n"},
 		{"allowed skip", "pass TestA; output TestRoot noise; skip TestRoot", nil, "1 skipped"},
-		{"allowed in another stage", "pass TestA; output TestSlow reason; skip TestSlow", errSkipped, "p.TestSlow was skipped unexpectedly\nreason\n"},
+		{"allowed in the second group", "pass TestA; skip TestMount", nil, "1 skipped"},
+		{"allowed only in another group", "pass TestA; output TestSlow reason; skip TestSlow", errSkipped, "p.TestSlow was skipped unexpectedly\nreason\n"},
 		{"pattern matches only a prefix", "pass TestA; skip TestRootless", errSkipped, "p.TestRootless"},
 		{"no tests", "skip -", errNoTests, "0 passed"},
 	} {
@@ -42,10 +43,10 @@ func TestSummarize(t *testing.T) {
 	}
 }
 
-func TestInvalidSkipLists(t *testing.T) {
+func TestInvalidSkipListsAreRejected(t *testing.T) {
 	for _, list := range []string{"test", "test a b", "other ("} {
 		if _, err := parseSkips(list, "test"); err == nil {
-			t.Errorf("%q was accepted", list)
+			t.Errorf("parseSkips(%q) succeeded, want an error", list)
 		}
 	}
 }
