@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race vet fmt lint browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race stress vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -18,38 +18,57 @@ build: ## build static binaries into bin/
 	@[ -e bin/nsqctl ] || echo "building all programs; the first build takes a few minutes"
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
-# The tag makes nsqd's queues check their invariants.
+# CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice. The tag makes
+# nsqd's queues check their invariants.
+test stress vet lint vulncheck: export CGO_ENABLED := 0
 test race: export GOFLAGS := -trimpath -tags=invariants $(GOFLAGS)
+stress vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
 SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-# CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice. Vet has its own
-# target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
-UNIT := CGO_ENABLED=0 GOGC=$${GOGC:-400} go test -vet=off -timeout 15m -p 6
+# Vet has its own target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
+UNIT := GOGC=$${GOGC:-400} xargs -r -L 1 -P 9 go test -vet=off -timeout 15m -ldflags='-s -w' $(TESTFLAGS)
 
-# go test links every test binary on every run, unless -o names a current copy. It names a copy
-# after the last element of the package path, so a package whose name is taken runs without one.
+# go test links every test binary on every run, unless -o names a directory with a current copy. It
+# names the copy after the last element of the package path, and rejects duplicates. The nth package
+# with a name therefore belongs to group n, and each group has its own concurrent go test.
+# go list -export compiles first, so that the groups do not compile the same dependencies.
+GROUP := awk -F/ 'NF { n = ++seen[$$NF]; group[n] = group[n] " " $$0 } \
+	END { for (n in group) print "-p", (n == 1 ? 5 : 2), "-o bin/test/packages/" n "/" group[n] }'
 test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
-	@all=$$(go list -find $(PACKAGES)) || exit 1; status=0; \
-	$(UNIT) -ldflags='-s -w' -o bin/test/packages/ $(TESTFLAGS) $$(echo "$$all" | awk -F/ '!seen[$$NF]++') || status=1; \
-	rest=$$(echo "$$all" | awk -F/ 'seen[$$NF]++'); \
-	[ -z "$$rest" ] || $(UNIT) $(TESTFLAGS) $$rest || status=1; \
-	exit $$status
+	@packages=$$(go list -export -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PACKAGES)) && \
+	echo "$$packages" | $(GROUP) | $(UNIT)
 
 race: ## run the same tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
+
+# The first command compiles without load, and keeps the binary for the repetitions.
+COUNT ?= 20
+STRESS = go test -C "$$PACKAGE" -count=1 -vet=off -tags long,invariants -o "$(CURDIR)/bin/test/stressed.test" $(TESTFLAGS)
+stress: ## repeat a test under CPU load, with failures in artefacts/stress (PACKAGE=./lookupd TEST=REGEXP COUNT=20)
+	@[ -d "$$PACKAGE" ] && [ -n "$$TEST" ] || { echo "usage: make stress PACKAGE=DIRECTORY TEST=REGEXP [COUNT=20] [LOAD=THREADS] [TESTFLAGS=FLAGS]" >&2; exit 2; }
+	@go build -o bin/test/ ./internal/testing/nsqtest/stress
+	@$(STRESS) -list '^$$'
+	@exec bin/test/stress -count=$(COUNT) $(if $(LOAD),-load=$(LOAD)) -out=artefacts/stress $(STRESS) -v -run "$$TEST"
 
 vet: ## run go vet on all modules
 	for dir in $(GO_DIRS); do go vet -C $$dir -tags long ./... || exit 1; done
 
 fmt: ## fail if gofmt would change a file
-	@files=$$(git ls-files '*.go' | xargs gofmt -l) && if [ -n "$$files" ]; then echo "not gofmt'ed:" $$files; exit 1; fi
+	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "not formatted; run: gofmt -w" $$files; exit 1; fi
 
-lint: ## run the staticcheck version that tools/go.mod pins
-	for dir in $(GO_DIRS); do (cd $$dir && go tool -modfile=$(CURDIR)/tools/go.mod staticcheck -tags long ./...) || exit 1; done
+# go tool -n builds a tool and prints its path.
+lint: ## run golangci-lint on all modules, and actionlint on the GitHub workflow
+	@golangci=$$(go tool -C tools/lint -n golangci-lint) || exit 1; status=0; \
+	for dir in $(GO_DIRS); do echo "golangci-lint in $$dir"; (cd $$dir && "$$golangci" run ./...) || status=1; done; \
+	echo actionlint; go tool -modfile=tools/go.mod actionlint .github/workflows/*.yml || status=1; \
+	exit $$status
+
+vulncheck: ## check the programs for known vulnerabilities (needs access to vuln.go.dev)
+	go tool -modfile=tools/go.mod govulncheck ./cmd/...
 
 browser: ## test nsqadmin in a browser, with screenshots in artefacts/browser (needs Chromium)
 	go test $(TESTFLAGS) -count=1 -timeout 10m ./nsqadmin/browser -must
