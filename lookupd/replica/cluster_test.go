@@ -47,6 +47,7 @@ type testNode struct {
 	id       string
 	store    *storage.Store
 	disk     *testDisk
+	listener net.Listener
 	sessions *heldSessions
 	serial   uint64
 	failed   chan error // the first that it could not go on with
@@ -152,6 +153,7 @@ func (c *testCluster) start(id string) *testNode {
 	if err != nil {
 		c.t.Fatalf("start %s: %v", id, err)
 	}
+	n.listener = ln
 	env := Environment{
 		Listener: ln,
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.net.Dial(ctx, id, addr) },

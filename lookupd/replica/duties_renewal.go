@@ -42,7 +42,7 @@ func (d *duties) renew(ctx context.Context) {
 }
 
 func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.ServerAddress) {
-	client, err := d.quorum.peers.client(id, addr)
+	client, err := d.quorum.peers.Client(id, addr)
 	if err != nil {
 		return
 	}
@@ -62,7 +62,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", v.Index(), oldCopyCause, divergedAdvice))
 		return
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		d.quorum.peers.reset(id)
+		d.quorum.peers.Reset(id)
 		return
 	default:
 		return

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,11 +9,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 const (
@@ -43,7 +42,6 @@ var padding [thoroughPadding]byte
 type linkProber struct {
 	// Read-only.
 	quorum     *quorum
-	port       *port
 	workFailed func(raft.ServerID) time.Time // when a request to that member last failed
 	started    time.Time
 	log        hclog.Logger
@@ -59,8 +57,7 @@ type probeTarget struct {
 	summary linkSummary
 
 	// Owned by the running probe.
-	conn      *grpc.ClientConn // nil after a failure
-	raw       net.Conn         // carries conn
+	conn      *peernet.Conn // nil after a failure
 	connected time.Time
 	roundTrip time.Duration // duration of the last exchange on conn
 }
@@ -163,24 +160,18 @@ func (p *linkProber) probe(ctx context.Context, t *probeTarget) {
 
 func (p *linkProber) connect(ctx context.Context, t *probeTarget) error {
 	began := time.Now()
-	raw, _, err := p.port.connectWithin(ctx, p.quorum.probeTimeout(), kindPeer, string(t.server.Address), string(t.server.ID))
+	conn, err := p.quorum.peers.Connect(ctx, t.server, p.quorum.probeTimeout())
 	if err != nil {
 		return err
 	}
-	conn, err := newClient(string(t.server.Address), func(context.Context) (net.Conn, error) { return raw, nil })
-	if err != nil {
-		raw.Close()
-		return err
-	}
-	t.conn, t.raw, t.connected, t.roundTrip = conn, raw, began, time.Since(began)
+	t.conn, t.connected, t.roundTrip = conn, began, time.Since(began)
 	return nil
 }
 
 func (t *probeTarget) disconnect() {
 	if t.conn != nil {
-		t.raw.Close() // first, or gRPC would wait to send its last frame on a stalled connection
 		t.conn.Close()
-		t.conn, t.raw = nil, nil
+		t.conn = nil
 	}
 }
 
@@ -189,7 +180,7 @@ func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) err
 	ctx, cancel := context.WithTimeout(ctx, p.quorum.probeTimeout()+2*t.roundTrip)
 	defer cancel()
 	began := time.Now()
-	report, err := peerpb.NewPeerClient(t.conn).Probe(ctx, &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]})
+	report, err := t.conn.Probe(ctx, &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]})
 	switch {
 	case err == nil:
 		p.quorum.links.recordReport(report, false)

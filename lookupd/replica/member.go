@@ -12,13 +12,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
-	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/peernet"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -27,6 +26,8 @@ const (
 	maintenanceInterval = time.Second
 	// shutdownWait limits how long Close waits for Raft's goroutines.
 	shutdownWait = 2 * time.Second
+	// maxLost is the capacity of Member.lost.
+	maxLost = 64
 )
 
 // serverID returns the Raft server ID of an instance. A member that has lost its data has a new
@@ -53,15 +54,15 @@ type Member struct {
 	store      *storage.Store
 	closeStore func() error
 	local      *localRegistry
-	port       *port
-	peers      *peers
+	port       *peernet.Port
+	lost       chan string // server IDs of the port's closed connections
+	peers      *peernet.Peers
 	transport  *raftguard.Transport
 	logs       *raftLog
 	raft       *raft.Raft
 	solitude   solitude
 	lineage    *lineage
 	movedFrom  string // the configured address at startup, if it is not the current one
-	grpc       []*grpc.Server
 
 	// Components. Each depends on those before it.
 	quorum      *quorum
@@ -86,6 +87,9 @@ type Sessions interface {
 	CloseAll()
 	Leave()
 }
+
+// A dialer opens a connection to host:port within ctx.
+type dialer func(ctx context.Context, addr string) (net.Conn, error)
 
 // Environment holds the external dependencies of a member. Tests replace them.
 type Environment struct {
@@ -148,19 +152,18 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 }
 
 func (m *Member) openPort(env Environment) {
-	ln := env.Listener
-	if ln == nil {
-		ln = newIdleListener()
-	}
-	m.port = newPort(ln, m.opts.address(), env.Dial, m.log.Named("port"))
-	m.port.self = func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) }
-	m.port.onHello = func(cluster, server string) {
-		if m.lineage.replaced(cluster) {
-			m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
-		}
-	}
-	m.port.tls, m.port.allowPlaintext = env.TLS, env.AllowPlaintext
-	m.peers = newPeers(m.port)
+	m.lost = make(chan string, maxLost)
+	m.port = peernet.NewPort(peernet.Config{
+		Listener: env.Listener, Advertise: m.opts.address(), Dial: env.Dial, TLS: env.TLS, AllowPlaintext: env.AllowPlaintext,
+		Self: func() (string, string) { return m.store.ClusterID(), string(m.quorum.self) },
+		OnHello: func(cluster, server string) {
+			if m.lineage.replaced(cluster) {
+				m.membership.splitMembers.record(nodeOf(raft.ServerID(server)))
+			}
+		},
+		Lost: m.lost, Quarantine: &m.quorum.quarantine, Log: newRateLimitedLogger(m.log.Named("port")),
+	})
+	m.peers = peernet.NewPeers(m.port)
 }
 
 // createComponents creates the components and connects them.
@@ -168,7 +171,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
-	m.prober = &linkProber{quorum: q, port: m.port, workFailed: m.workFailed, started: started, log: m.log}
+	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, started: started, log: m.log}
 
 	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
 	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
@@ -178,11 +181,11 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 
 	m.succession = &succession{
 		quorum: q, opts: m.opts, inflight: &m.inflight, transferTo: m.raft.LeadershipTransferToServer, campaign: m.transport.Campaign,
-		lost: m.port.lost, dial: m.port.dial, status: m.peers.askStatus, writeLatency: m.store.Log.Took, log: m.log,
+		lost: m.lost, dial: env.Dial, status: m.peers.Status, writeLatency: m.store.Log.Took, log: m.log,
 	}
 	m.membership = &membership{
 		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
-		peers: m.peers, handshake: m.peers.handshake, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
+		peers: m.peers, handshake: m.peers.Handshake, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
 	}
 	m.duties = &duties{
 		quorum: q, local: m.local, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
@@ -207,7 +210,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 
 // workFailed returns when a Raft or gRPC request to the member id last got no response.
 func (m *Member) workFailed(id raft.ServerID) time.Time {
-	replicated, called := m.transport.Progress(id).Failed, m.peers.timedOut(id)
+	replicated, called := m.transport.Progress(id).Failed, m.peers.TimedOut(id)
 	if replicated.After(called) {
 		return replicated
 	}
@@ -216,16 +219,10 @@ func (m *Member) workFailed(id raft.ServerID) time.Time {
 
 // start starts the member's goroutines. Close stops them and waits.
 func (m *Member) start() {
-	m.port.wg.Add(1)
-	go m.port.serve()
-	peerServer, introServer := grpc.NewServer(grpcOptions()...), grpc.NewServer(grpcOptions()...)
-	peerpb.RegisterPeerServer(peerServer, &peerService{
-		proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report, prober: m.prober,
-	})
-	peerpb.RegisterIntroductionServer(introServer, &introductionService{membership: m.membership, report: m.report})
-	m.grpc = []*grpc.Server{peerServer, introServer}
-	m.wg.Go(func() { peerServer.Serve(m.port.peer) })
-	m.wg.Go(func() { introServer.Serve(m.port.introduction) })
+	m.port.Serve(
+		&peerService{proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report, prober: m.prober},
+		&introductionService{membership: m.membership, report: m.report},
+	)
 	m.wg.Go(func() { m.quorum.watch(m.ctx, m.duties.lead, m.succession.holdBack) })
 	m.wg.Go(func() { m.succession.watchLeaderCrash(m.ctx) })
 	m.wg.Go(func() { m.proposer.writer.run(m.ctx) })
@@ -278,9 +275,7 @@ func (m *Member) Close() error {
 	go func() {
 		m.inflight.wait(shutdownWait / 2)
 		future := m.raft.Shutdown()
-		for _, s := range m.grpc {
-			s.Stop()
-		}
+		m.port.StopServices()
 		m.peers.Close()
 		m.transport.Close() // before the port, or it would log accept errors
 		m.port.Close()      // unblocks the reads of Raft's goroutines
@@ -360,6 +355,11 @@ func (m *Member) Remove(ctx context.Context, id string) error { return m.members
 // that is an existing snapshot. After snapshotTimeout it returns ErrUnknown, and the snapshot
 // continues in the background.
 func (m *Member) Snapshot(ctx context.Context) (uint64, error) { return m.maintenance.snapshot(ctx) }
+
+// RecheckPeers closes the connections with other members that the VerifyConnection function of
+// Environment.TLS now rejects, and those that present a previous certificate of this member. Call
+// it after certificates, revocations or roles have changed.
+func (m *Member) RecheckPeers() { m.port.Recheck() }
 
 // DataPathLost reports whether the data path was deleted or replaced while this member runs.
 func (m *Member) DataPathLost() bool { return m.store.Dir.Lost() }

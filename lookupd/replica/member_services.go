@@ -2,9 +2,12 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"nsqraft/fsm"
 	"nsqraft/lookupd/peerpb"
@@ -140,4 +143,40 @@ func (s *introductionService) Belongs(ctx context.Context, req *peerpb.BelongsRe
 		return nil, toStatus(err)
 	}
 	return &peerpb.BelongsResponse{Out: out}, nil
+}
+
+// toStatus converts the errors that remote callers distinguish into gRPC status codes. fromStatus
+// is the inverse.
+func toStatus(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrNotLeader):
+		return status.Error(codes.FailedPrecondition, err.Error())
+	case errors.Is(err, ErrRejected):
+		return status.Error(codes.InvalidArgument, err.Error())
+	case errors.As(err, new(Conflict)):
+		return status.Error(codes.OutOfRange, err.Error())
+	case errors.Is(err, errDiverged):
+		return status.Error(codes.DataLoss, err.Error())
+	default:
+		return status.Error(codes.Aborted, err.Error())
+	}
+}
+
+func fromStatus(err error) error {
+	switch status.Code(err) {
+	case codes.OK:
+		return nil
+	case codes.FailedPrecondition:
+		return fmt.Errorf("%w: %s", ErrNotLeader, status.Convert(err).Message())
+	case codes.InvalidArgument, codes.Unimplemented: // Unimplemented comes from an older version
+		return fmt.Errorf("%w: %s", ErrRejected, status.Convert(err).Message())
+	case codes.OutOfRange:
+		return Conflict(status.Convert(err).Message())
+	case codes.DataLoss:
+		return errDiverged
+	default:
+		return fmt.Errorf("%w: %w", ErrUnknown, err)
+	}
 }

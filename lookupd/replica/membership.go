@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/peernet"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -36,7 +37,7 @@ type membership struct {
 	reads         *reads
 	sessions      Sessions
 	applyNoop     func(context.Context) error // commits an empty entry as the leader
-	peers         *peers
+	peers         *peernet.Peers
 	handshake     func(context.Context, raft.Server) error // returns nil if exactly that instance responds
 	store         *storage.Store
 	lineage       *lineage
@@ -72,13 +73,7 @@ type configuration interface {
 // instance. The address is unreachable, but the voter still counts towards the quorum size until
 // the new instance can vote. Removing it earlier would shrink the cluster, and the next failure
 // could then cause permanent quorum loss.
-func vacated(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(vacatedPrefix + id) }
-
-const vacatedPrefix = "lost/" // no host has a slash in its name
-
-// errVacated is the result of dialling a vacated address. It is not logged, because Raft sends
-// vote requests and heartbeats there several times a second.
-var errVacated = errors.New("the member lost its data, and its new instance is not a voter yet")
+func vacated(id raft.ServerID) raft.ServerAddress { return peernet.Vacated(id) }
 
 // isVacated reports whether s is a placeholder for a lost instance.
 func isVacated(s raft.Server) bool { return s.Address == vacated(s.ID) }
@@ -166,7 +161,7 @@ func (m *membership) checkReplaceable(ctx context.Context, s raft.Server, by str
 	err := m.handshake(ctx, s)
 	switch {
 	case err == nil:
-	case string(s.Address) == by, errors.Is(err, errRefused), errors.Is(err, syscall.ECONNREFUSED):
+	case string(s.Address) == by, errors.Is(err, peernet.ErrRefused), errors.Is(err, syscall.ECONNREFUSED):
 		return nil
 	default:
 		return fmt.Errorf("member %s at %s does not respond (%w) but may still be running; if it is permanently lost, remove it first: POST /cluster/remove?node=%s", nodeOf(s.ID), s.Address, err, nodeOf(s.ID))
@@ -315,7 +310,7 @@ func (m *membership) without(id string) (gone []raft.Server, voters, live int) {
 
 // removeAt asks leader to remove member id, which is this member.
 func (m *membership) removeAt(ctx context.Context, leader raft.Server, id string) error {
-	client, err := m.peers.client(leader.ID, leader.Address)
+	client, err := m.peers.Client(leader.ID, leader.Address)
 	if err != nil {
 		return err
 	}

@@ -107,7 +107,7 @@ func (m *membership) checkSuccessor(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	st, err := m.peers.askStatus(ctx, by.address)
+	st, err := m.peers.Status(ctx, by.address)
 	if err == nil && !m.leftBehind(st) || err != nil && time.Since(by.confirmedAt) > claimLifetime {
 		m.recoveredBy.CompareAndSwap(by, nil)
 	}
@@ -124,7 +124,7 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 		asked[addr] = true
 		ctx, cancel := context.WithTimeout(ctx, introTimeout)
 		defer cancel()
-		st, err := m.peers.askStatus(ctx, addr)
+		st, err := m.peers.Status(ctx, addr)
 		if err == nil {
 			m.leftBehind(st)
 		}
@@ -132,7 +132,7 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 			return ""
 		}
 		var resp *peerpb.BelongsResponse
-		err = m.peers.introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
+		err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
 			resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
 			return err
 		})

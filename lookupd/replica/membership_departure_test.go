@@ -95,7 +95,7 @@ func TestVoteOfALostNodeIsKeptUntilAnotherInstanceHasCaughtUp(t *testing.T) {
 				t.Errorf("the node that is being replaced: %+v", m)
 			}
 		}
-		if got := c.heard.count("failed to", vacatedPrefix); got > 0 {
+		if got := c.heard.count("failed to", string(vacated(""))); got > 0 {
 			t.Errorf("%d lines say that nobody answers where nobody is", got)
 		}
 		c.wipe(lost.id)

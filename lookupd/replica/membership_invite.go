@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 // joinWait is the --join value of a node that waits for POST /cluster/add.
@@ -53,7 +54,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	}
 	st, err := m.askWithin(ctx, address)
 	if err != nil {
-		return "", fmt.Sprintf("%s: no nsqlookupd responds at %s: %s", refusedUnreachable, address, explainUnreachable(err)), nil
+		return "", fmt.Sprintf("%s: no nsqlookupd responds at %s: %s", refusedUnreachable, address, peernet.Explain(err)), nil
 	}
 	if refusal := m.addRefusal(st); refusal != "" {
 		return "", refusal, nil
@@ -64,7 +65,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedUnreachable, st.Node, st.Address, err), nil
 		}
 	}
-	err = m.peers.introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
+	err = m.peers.Introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
 		_, err := c.Invite(ctx, &peerpb.InviteRequest{Via: m.opts.address()})
 		return err
 	})
@@ -82,7 +83,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 func (m *membership) askWithin(ctx context.Context, address string) (*peerpb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, introTimeout)
 	defer cancel()
-	return m.peers.askStatus(ctx, address)
+	return m.peers.Status(ctx, address)
 }
 
 // addRefusal returns the reason why the node with status st cannot be added, or "" if it can.

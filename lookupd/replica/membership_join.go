@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/server/dial"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 const (
@@ -109,7 +110,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 	}
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
-			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], explainUnreachable(err))
+			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], peernet.Explain(err))
 		}
 	}
 	if first := sortedIDs(m.initial)[0]; first != m.quorum.node {
@@ -132,7 +133,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 	for len(named) > 0 && strangers < need && ctx.Err() == nil {
 		for addr := range named {
 			ask, cancel := context.WithTimeout(ctx, introTimeout)
-			st, err := m.peers.askStatus(ask, addr)
+			st, err := m.peers.Status(ask, addr)
 			cancel()
 			if err != nil {
 				continue
@@ -219,7 +220,7 @@ func (m *membership) askInitialMembers(ctx context.Context) (answers map[string]
 			continue
 		}
 		wg.Go(func() {
-			st, err := m.peers.askStatus(ctx, addr)
+			st, err := m.peers.Status(ctx, addr)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -258,7 +259,7 @@ func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.St
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for id := range others {
-		err := m.peers.introduce(ctx, m.initial[id], func(c peerpb.IntroductionClient) error {
+		err := m.peers.Introduce(ctx, m.initial[id], func(c peerpb.IntroductionClient) error {
 			_, err := c.Form(ctx, &peerpb.FormRequest{Cluster: cluster, Initial: m.initialKey()})
 			return err
 		})
@@ -290,10 +291,10 @@ func (m *membership) acceptBootstrap(req *peerpb.FormRequest) error {
 // askForLeader returns the status of the member at addr, which must know a leader.
 func (m *membership) askForLeader(ctx context.Context, addr string) (*peerpb.StatusResponse, error) {
 	// The name may also resolve to this node, or to others that are still joining.
-	st, err := m.peers.askStatus(dial.RandomOrder(ctx), addr)
+	st, err := m.peers.Status(dial.RandomOrder(ctx), addr)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("join via %s: %s", addr, explainUnreachable(err))
+		return nil, fmt.Errorf("join via %s: %s", addr, peernet.Explain(err))
 	case st.Out != "":
 		return nil, fmt.Errorf("join via %s: %s is no longer a member: %s; use the address of another member", addr, st.Node, st.Out)
 	case st.LeaderAddress == "":
@@ -350,7 +351,7 @@ func (m *membership) joinVia(ctx context.Context, addresses ...string) error {
 		return err
 	}
 	var resp *peerpb.JoinResponse
-	err = m.peers.introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
+	err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
 		resp, err = c.Join(ctx, &peerpb.JoinRequest{Node: m.quorum.node, Instance: m.quorum.instance, Address: m.opts.address()})
 		return err
 	})

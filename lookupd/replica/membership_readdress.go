@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/internal/cli/typed"
 	"nsqraft/lookupd/peerpb"
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 // A member may restart with its data at a new address. It could also be a copy of a member that
@@ -23,8 +24,6 @@ import (
 
 // duplicateTimeout is how long the original may keep running before the copy exits.
 const duplicateTimeout = 10 * time.Second
-
-var errQuarantined = errors.New("the new address of this member has not been accepted yet")
 
 func findServer(servers []raft.Server, id raft.ServerID) (raft.Server, bool) {
 	if i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id }); i >= 0 {
@@ -44,10 +43,10 @@ func (m *Member) detectMove(machine raft.FSM) error {
 		return fmt.Errorf("read the Raft configuration: %w", err)
 	}
 	m.solitude.atStart = isSoleMember(configuration.Servers, m.quorum.self)
-	self, ok := findServer(m.quorum.addresses.locateAll(configuration.Servers), m.quorum.self)
+	self, ok := findServer(m.quorum.addresses.LocateAll(configuration.Servers), m.quorum.self)
 	if ok && len(configuration.Servers) > 1 && string(self.Address) != m.opts.address() {
 		m.movedFrom = string(self.Address)
-		m.port.quarantine.impose()
+		m.quorum.quarantine.Impose()
 	}
 	return nil
 }
@@ -62,7 +61,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 	for began := time.Now(); ctx.Err() == nil && m.departed() == ""; sleep(ctx, joinRetryInterval) {
 		self, _ := findServer(m.quorum.servers(), m.quorum.self)
 		if known, _ := m.quorum.knownLeader(); known && string(self.Address) == m.opts.address() {
-			m.peers.port.quarantine.lift()
+			m.quorum.quarantine.Lift()
 			m.log.Info("the cluster has recorded this member's new address")
 			return
 		}
@@ -103,7 +102,7 @@ func (m *membership) survey(ctx context.Context, addresses []string, req *peerpb
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		if address != m.opts.address() {
-			wg.Go(func() { responses[i], _ = m.peers.askStatusWith(ctx, address, req) }) // nil if unreachable
+			wg.Go(func() { responses[i], _ = m.peers.StatusWith(ctx, address, req) }) // nil if unreachable
 		}
 	}
 	wg.Wait()
@@ -130,7 +129,7 @@ func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peer
 			continue
 		}
 		if err = m.announceToLeader(ctx, st.LeaderAddress); err == nil {
-			m.peers.port.quarantine.lift()
+			m.quorum.quarantine.Lift()
 			return nil
 		}
 		break
@@ -142,7 +141,7 @@ func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peer
 				m.log.Debug("cannot exchange addresses with a member", "node", st.Node, "err", err)
 				return
 			}
-			m.peers.port.quarantine.admit(id)
+			m.quorum.quarantine.Admit(id)
 		})
 	}
 	wg.Wait()
@@ -152,7 +151,7 @@ func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peer
 func (m *membership) announceToLeader(ctx context.Context, leader string) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	return m.peers.introduce(ctx, leader, func(c peerpb.IntroductionClient) error {
+	return m.peers.Introduce(ctx, leader, func(c peerpb.IntroductionClient) error {
 		// Join would add a removed member again.
 		belongs, err := c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
 		if err != nil {
@@ -173,7 +172,7 @@ func (m *membership) exchangeAddresses(ctx context.Context, peer raft.ServerID, 
 	if err := m.acceptMove(ctx, peer, address); err != nil {
 		return err
 	}
-	return m.peers.introduce(ctx, address, func(c peerpb.IntroductionClient) error {
+	return m.peers.Introduce(ctx, address, func(c peerpb.IntroductionClient) error {
 		_, err := c.Relocate(ctx, &peerpb.RelocateRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self), Address: m.opts.address()})
 		return fromStatus(err)
 	})
@@ -190,7 +189,7 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 	if err := typed.Reachable(address); err != nil {
 		return fmt.Errorf("%w: address %q: %w", ErrRejected, address, err)
 	}
-	if old := m.quorum.addresses.locate(s); string(old) != address {
+	if old := m.quorum.addresses.Locate(s); string(old) != address {
 		if m.initial[nodeOf(id)] != address && m.relocateProblem.Load() == nil {
 			return fmt.Errorf("%w: the --initial-cluster of %s does not contain %s=%s", ErrRejected, m.quorum.node, nodeOf(id), address)
 		}
@@ -203,7 +202,7 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 		m.store.Log.SealVote()
 		m.log.Info("accepted the new address of a member", "node", nodeOf(id), "before", string(old), "now", address)
 	}
-	m.quorum.addresses.record(s, raft.ServerAddress(address))
+	m.quorum.addresses.Record(s, raft.ServerAddress(address))
 	return nil
 }
 
@@ -228,12 +227,12 @@ func (m *membership) recordAddresses(ctx context.Context) error {
 func (m *membership) nextAddressChange() (raft.Server, bool) {
 	configured := m.quorum.configured()
 	for _, s := range configured {
-		address := m.quorum.addresses.locate(s)
+		address := m.quorum.addresses.Locate(s)
 		if s.ID == m.quorum.self {
 			address = raft.ServerAddress(m.opts.address())
 		}
 		if slices.ContainsFunc(configured, func(o raft.Server) bool { return o.ID != s.ID && o.Address == address }) {
-			address = movedPrefix + address
+			address = peernet.Moved(address)
 		}
 		if address != s.Address {
 			s.Address = address

@@ -88,7 +88,7 @@ func (m *membership) recover(ctx context.Context) error {
 func (m *membership) electorate(answers []*peerpb.StatusResponse) int {
 	withSelf := 1
 	for _, st := range answers {
-		if m.peers.port.quarantine.admits(serverID(st.Node, st.Instance)) {
+		if m.quorum.quarantine.Admits(serverID(st.Node, st.Instance)) {
 			withSelf++
 		}
 	}
@@ -215,7 +215,7 @@ func (m *membership) askVoters(ctx context.Context, req *peerpb.StatusRequest) (
 			continue
 		}
 		wg.Go(func() {
-			st, err := m.peers.askStatusWith(ctx, string(s.Address), req)
+			st, err := m.peers.StatusWith(ctx, string(s.Address), req)
 			if err != nil {
 				return
 			}

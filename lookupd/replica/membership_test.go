@@ -215,8 +215,8 @@ func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
 		leader, other := c.leader(), c.followers()[0]
 		// Nobody can connect to them any more, as when a name in DNS has moved;
 		// the connections there are go on.
-		leader.port.ln.Close()
-		other.port.ln.Close()
+		leader.listener.Close()
+		other.listener.Close()
 		time.Sleep(time.Second)
 		for _, id := range []string{leader.id, other.id} {
 			req := &peerpb.JoinRequest{Node: id, Instance: "0123456789abcdef", Address: id + ":4162"}

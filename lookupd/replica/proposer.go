@@ -99,14 +99,14 @@ func (p *proposer) commit(ctx context.Context, batch []byte) (fsm.Outcome, error
 	if id == "" || id == p.quorum.self {
 		return fsm.Outcome{}, ErrNotLeader
 	}
-	client, err := p.quorum.peers.client(id, addr)
+	client, err := p.quorum.peers.Client(id, addr)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
 	resp, err := client.Propose(ctx, &peerpb.ProposeRequest{Batch: batch})
 	if err != nil {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			p.quorum.peers.reset(id)
+			p.quorum.peers.Reset(id)
 		}
 		return fsm.Outcome{}, fromStatus(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 const (
@@ -39,10 +40,11 @@ type quorum struct {
 	heartbeat time.Duration // configured Raft heartbeat timeout
 	raft      consensus
 	transport contacts
-	peers     *peers
+	peers     *peernet.Peers
 	log       hclog.Logger
 
-	addresses     addressBook
+	addresses     peernet.AddressBook
+	quarantine    peernet.Quarantine
 	links         links
 	neededTimeout atomic.Int64 // nanoseconds that slow disks or links require of a timeout; set by the tuner
 	stopping      atomic.Bool  // shutting down: the member no longer seeks leadership or renews its lease
@@ -152,7 +154,7 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 	if id == "" {
 		return ErrNotLeader
 	}
-	client, err := q.peers.client(id, addr)
+	client, err := q.peers.Client(id, addr)
 	if err != nil {
 		return err
 	}
@@ -163,7 +165,7 @@ func (q *quorum) atLeader(ctx context.Context, here func(context.Context) error,
 }
 
 // servers returns the members of the latest known configuration, with the addresses to dial.
-func (q *quorum) servers() []raft.Server { return q.addresses.locateAll(q.configured()) }
+func (q *quorum) servers() []raft.Server { return q.addresses.LocateAll(q.configured()) }
 
 // linkPeers returns the other members, without placeholders. There are none unless this instance is a
 // member.

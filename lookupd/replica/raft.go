@@ -28,7 +28,7 @@ var maxEntries = map[string]int{"lan": 64, "wan": 256}
 // openRaft starts Raft on the stored state. If only is true and there is no state, it first
 // bootstraps a single-member cluster.
 func (m *Member) openRaft(env Environment, only bool) error {
-	stream := &raftStream{m.port.raft, &m.quorum.addresses}
+	stream := m.port.RaftStream(&m.quorum.addresses)
 	m.transport = raftguard.NewTransport(m.quorum.self, stream, m.store.Log, newRateLimitedLogger(m.log.Named("raft-net")))
 	m.solitude.atStart = only
 	cfg := m.raftConfig()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/lookupd/replica/internal/peernet"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 
 // rateLimitedLogger rate-limits Raft's log. It writes the first occurrence of a message
 // immediately, and repetitions within repeatWindow at debug level. The next occurrence after that
-// includes their count. Messages with errVacated are dropped.
+// includes their count. Messages with peernet.ErrVacated are dropped.
 type rateLimitedLogger struct {
 	hclog.Logger
 	seen *seenLines
@@ -35,7 +37,7 @@ func (l *rateLimitedLogger) Error(msg string, args ...any) { l.Log(hclog.Error, 
 
 func (l *rateLimitedLogger) Log(level hclog.Level, msg string, args ...any) {
 	for _, arg := range args {
-		if err, ok := arg.(error); ok && errors.Is(err, errVacated) {
+		if err, ok := arg.(error); ok && errors.Is(err, peernet.ErrVacated) {
 			return
 		}
 	}

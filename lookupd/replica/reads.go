@@ -137,7 +137,7 @@ func (r *reads) readIndexOnce(ctx context.Context) (uint64, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, consistentWait/2)
 	defer cancel()
-	client, err := r.quorum.peers.client(id, addr)
+	client, err := r.quorum.peers.Client(id, addr)
 	if err != nil {
 		return 0, err
 	}

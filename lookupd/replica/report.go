@@ -75,7 +75,7 @@ type memberResponse struct {
 
 // askMember requests the status of s over the persistent connection.
 func (r *report) askMember(ctx context.Context, s raft.Server) (a memberResponse) {
-	client, err := r.quorum.peers.client(s.ID, s.Address)
+	client, err := r.quorum.peers.Client(s.ID, s.Address)
 	if err != nil {
 		return a
 	}
@@ -86,17 +86,17 @@ func (r *report) askMember(ctx context.Context, s raft.Server) (a memberResponse
 		a.StatusResponse, a.roundTrip = st, time.Since(asked)
 		a.skew = time.Duration(st.Clock - asked.Add(a.roundTrip/2).UnixNano())
 	case status.Code(err) == codes.Unimplemented: // an older version
-		if st, err := r.quorum.peers.askStatus(ctx, string(s.Address)); err == nil && serverID(st.Node, st.Instance) == s.ID {
+		if st, err := r.quorum.peers.Status(ctx, string(s.Address)); err == nil && serverID(st.Node, st.Instance) == s.ID {
 			a.StatusResponse = st
 		}
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		// The connection to the leader also carries proposals, so only renewWith and commit reset
 		// it.
 		if _, leader := r.quorum.raft.LeaderWithID(); leader != s.ID {
-			r.quorum.peers.reset(s.ID)
+			r.quorum.peers.Reset(s.ID)
 		}
 	default: // it may have forced a new cluster
-		if st, err := r.quorum.peers.askStatus(ctx, string(s.Address)); err == nil {
+		if st, err := r.quorum.peers.Status(ctx, string(s.Address)); err == nil {
 			r.membership.leftBehind(st)
 		}
 	}

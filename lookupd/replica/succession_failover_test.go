@@ -281,8 +281,8 @@ func TestLostConnectionsAloneElectNobody(t *testing.T) {
 		term := leader.raft.CurrentTerm()
 		for range 20 {
 			for _, n := range c.followersOf(leader) {
-				n.peers.reset(leader.quorum.self)
-				n.port.lost <- string(leader.quorum.self)
+				n.peers.Reset(leader.quorum.self)
+				n.lost <- string(leader.quorum.self)
 			}
 			leader.transport.CloseStreams() // the followers see Raft's connections end
 			time.Sleep(100 * time.Millisecond)

@@ -1,8 +1,7 @@
-package replica
+package peernet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -12,10 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/codes"
 	grpcstate "google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
 
 	"nsqraft/lookupd/peerpb"
 )
@@ -29,29 +26,29 @@ const (
 	// follow every request and response with a ping to estimate the bandwidth.
 	flowWindow = maxMessage
 
-	// connectTimeout limits one connection attempt; see port.connectWithin. It is short so that
+	// connectTimeout limits one connection attempt; see Port.connectWithin. It is short so that
 	// the next attempt soon finds a link that has recovered.
 	connectTimeout = 1500 * time.Millisecond
 )
 
-func grpcOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{
+func newServer() *grpc.Server {
+	return grpc.NewServer(
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxConcurrentStreams(1024),
 		grpc.StaticStreamWindowSize(flowWindow),
 		grpc.StaticConnWindowSize(flowWindow),
 		grpc.ConnectionTimeout(helloTimeout),
-	}
+	)
 }
 
-// peers holds one gRPC connection to each other member. The handshake of the internal port
+// Peers holds one gRPC connection to each other member. The handshake of the internal port
 // ensures that each connection reaches the expected instance.
-type peers struct {
-	port *port
+type Peers struct {
+	port *Port
 
 	mu       sync.Mutex
 	conns    map[raft.ServerID]*peerConn
-	timeouts map[raft.ServerID]time.Time // of the last call of reset
+	timeouts map[raft.ServerID]time.Time // of the last call of Reset
 	closed   bool
 }
 
@@ -61,12 +58,13 @@ type peerConn struct {
 	settled atomic.Pointer[time.Time] // by when a first RPC on the latest connection could complete
 }
 
-func newPeers(p *port) *peers {
-	return &peers{port: p, conns: make(map[raft.ServerID]*peerConn), timeouts: make(map[raft.ServerID]time.Time)}
+// NewPeers returns a Peers that dials through p.
+func NewPeers(p *Port) *Peers {
+	return &Peers{port: p, conns: make(map[raft.ServerID]*peerConn), timeouts: make(map[raft.ServerID]time.Time)}
 }
 
-// client returns a Peer client for member id at addr. The connection is opened on first use.
-func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerClient, error) {
+// Client returns a Peer client for member id at addr. The connection is opened on first use.
+func (p *Peers) Client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -93,11 +91,11 @@ func (p *peers) client(id raft.ServerID, addr raft.ServerAddress) (peerpb.PeerCl
 	return peerpb.NewPeerClient(conn), nil
 }
 
-// reset closes the connection to id after a timeout, because a new connection may take a working
+// Reset closes the connection to id after a timeout, because a new connection may take a working
 // route. It keeps a connection that is still opening, which on a slow link takes longer than a
 // request. It also keeps a connection that has just opened, because the RPC that timed out spent
 // its time waiting for it.
-func (p *peers) reset(id raft.ServerID) {
+func (p *Peers) Reset(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.timeouts[id] = time.Now()
@@ -107,17 +105,17 @@ func (p *peers) reset(id raft.ServerID) {
 	}
 }
 
-// timedOut returns when a request to id last timed out, or the zero time.
-func (p *peers) timedOut(id raft.ServerID) time.Time {
+// TimedOut returns when a request to id last timed out, or the zero time.
+func (p *Peers) TimedOut(id raft.ServerID) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.timeouts[id]
 }
 
-// introduce calls f with an Introduction client for whichever node listens at addr. It dials
+// Introduce calls f with an Introduction client for whichever node listens at addr. It dials
 // before it creates the client, so that a connection failure returns the port's error instead of
 // a gRPC status.
-func (p *peers) introduce(ctx context.Context, addr string, f func(peerpb.IntroductionClient) error) error {
+func (p *Peers) Introduce(ctx context.Context, addr string, f func(peerpb.IntroductionClient) error) error {
 	opened, _, err := p.port.connect(ctx, kindIntroduction, addr, "")
 	if err != nil {
 		return err
@@ -131,13 +129,14 @@ func (p *peers) introduce(ctx context.Context, addr string, f func(peerpb.Introd
 	return f(peerpb.NewIntroductionClient(conn))
 }
 
-// askStatus returns the status of whichever node listens at addr.
-func (p *peers) askStatus(ctx context.Context, addr string) (*peerpb.StatusResponse, error) {
-	return p.askStatusWith(ctx, addr, &peerpb.StatusRequest{})
+// Status returns the status of whichever node listens at addr.
+func (p *Peers) Status(ctx context.Context, addr string) (*peerpb.StatusResponse, error) {
+	return p.StatusWith(ctx, addr, &peerpb.StatusRequest{})
 }
 
-func (p *peers) askStatusWith(ctx context.Context, addr string, req *peerpb.StatusRequest) (st *peerpb.StatusResponse, err error) {
-	err = p.introduce(ctx, addr, func(c peerpb.IntroductionClient) error {
+// StatusWith is Status with a request that carries information for that node.
+func (p *Peers) StatusWith(ctx context.Context, addr string, req *peerpb.StatusRequest) (st *peerpb.StatusResponse, err error) {
+	err = p.Introduce(ctx, addr, func(c peerpb.IntroductionClient) error {
 		st, err = c.Status(ctx, req)
 		return err
 	})
@@ -147,13 +146,41 @@ func (p *peers) askStatusWith(ctx context.Context, addr string, req *peerpb.Stat
 	return st, nil
 }
 
-// handshake returns nil if exactly the instance s completes a handshake at its address.
-func (p *peers) handshake(ctx context.Context, s raft.Server) error {
+// Handshake returns nil if exactly the instance s completes a handshake at its address.
+func (p *Peers) Handshake(ctx context.Context, s raft.Server) error {
 	conn, _, err := p.port.connect(ctx, kindPeer, string(s.Address), string(s.ID))
 	if err == nil {
 		conn.Close()
 	}
 	return err
+}
+
+// A Conn is a connection to a member that no other caller shares. It does not reconnect.
+type Conn struct {
+	peerpb.PeerClient
+	conn *grpc.ClientConn
+	raw  net.Conn // carries conn
+}
+
+// Connect opens a Conn to the instance s. timeout limits the dial, and separately the handshake,
+// for which it is extended on a slow link. The caller must close the Conn.
+func (p *Peers) Connect(ctx context.Context, s raft.Server, timeout time.Duration) (*Conn, error) {
+	raw, _, err := p.port.connectWithin(ctx, timeout, kindPeer, string(s.Address), string(s.ID))
+	if err != nil {
+		return nil, err
+	}
+	conn, err := newClient(string(s.Address), func(context.Context) (net.Conn, error) { return raw, nil })
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return &Conn{peerpb.NewPeerClient(conn), conn, raw}, nil
+}
+
+// Close closes the connection without waiting for the peer.
+func (c *Conn) Close() {
+	c.raw.Close() // first, or gRPC would wait to send its last frame on a stalled connection
+	c.conn.Close()
 }
 
 func newClient(addr string, dial func(context.Context) (net.Conn, error)) (*grpc.ClientConn, error) {
@@ -170,48 +197,13 @@ func newClient(addr string, dial func(context.Context) (net.Conn, error)) (*grpc
 	)
 }
 
-func (p *peers) Close() {
+// Close closes the shared connections. Client fails afterwards.
+func (p *Peers) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
 	for id, c := range p.conns {
 		c.conn.Close()
 		delete(p.conns, id)
-	}
-}
-
-// toStatus converts the errors that remote callers distinguish into gRPC status codes. fromStatus
-// is the inverse.
-func toStatus(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, ErrNotLeader):
-		return status.Error(codes.FailedPrecondition, err.Error())
-	case errors.Is(err, ErrRejected):
-		return status.Error(codes.InvalidArgument, err.Error())
-	case errors.As(err, new(Conflict)):
-		return status.Error(codes.OutOfRange, err.Error())
-	case errors.Is(err, errDiverged):
-		return status.Error(codes.DataLoss, err.Error())
-	default:
-		return status.Error(codes.Aborted, err.Error())
-	}
-}
-
-func fromStatus(err error) error {
-	switch status.Code(err) {
-	case codes.OK:
-		return nil
-	case codes.FailedPrecondition:
-		return fmt.Errorf("%w: %s", ErrNotLeader, status.Convert(err).Message())
-	case codes.InvalidArgument, codes.Unimplemented: // Unimplemented comes from an older version
-		return fmt.Errorf("%w: %s", ErrRejected, status.Convert(err).Message())
-	case codes.OutOfRange:
-		return Conflict(status.Convert(err).Message())
-	case codes.DataLoss:
-		return errDiverged
-	default:
-		return fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
 }

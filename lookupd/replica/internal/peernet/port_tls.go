@@ -1,4 +1,4 @@
-package replica
+package peernet
 
 import (
 	"crypto/tls"
@@ -19,12 +19,12 @@ type tlsSession struct {
 
 // acceptKind performs the TLS handshake of an accepted connection, if there is one, and returns
 // the connection type.
-func (p *port) acceptKind(conn *portConn) (byte, error) {
+func (p *Port) acceptKind(conn *portConn) (byte, error) {
 	first, err := readByte(conn)
-	if err != nil || p.tls == nil || p.allowPlaintext && first != tlsconfig.HandshakeByte {
+	if err != nil || p.config.TLS == nil || p.config.AllowPlaintext && first != tlsconfig.HandshakeByte {
 		return first, err
 	}
-	server, client := p.tls()
+	server, client := p.config.TLS()
 	if err := p.secure(conn, client, tls.Server(tlsconfig.Unread(conn.Conn, first), typedRejections(server))); err != nil {
 		return 0, err
 	}
@@ -38,8 +38,8 @@ func readByte(r io.Reader) (byte, error) {
 }
 
 // dialTLS performs the TLS handshake of a connection to addr.
-func (p *port) dialTLS(conn *portConn, addr string) error {
-	_, client := p.tls()
+func (p *Port) dialTLS(conn *portConn, addr string) error {
+	_, client := p.config.TLS()
 	client = typedRejections(client)
 	client.ServerName, _, _ = net.SplitHostPort(addr)
 	return p.secure(conn, client, tls.Client(conn.Conn, client))
@@ -62,8 +62,8 @@ func typedRejections(config *tls.Config) *tls.Config {
 }
 
 // secure makes layer the TLS layer of conn, performs its handshake and records both
-// certificates for RecheckPeers.
-func (p *port) secure(conn *portConn, own *tls.Config, layer *tls.Conn) error {
+// certificates for Recheck.
+func (p *Port) secure(conn *portConn, own *tls.Config, layer *tls.Conn) error {
 	conn.Conn = layer
 	if err := layer.Handshake(); err != nil {
 		return err
@@ -74,12 +74,12 @@ func (p *port) secure(conn *portConn, own *tls.Config, layer *tls.Conn) error {
 		p.conns[conn.raw] = &tlsSession{state, own}
 	}
 	p.mu.Unlock()
-	return p.recheck(&state) // a reload during the handshake has missed this connection
+	return p.verify(&state) // a reload during the handshake has missed this connection
 }
 
-// recheck returns an error if the current configuration rejects the peer of a TLS connection.
-func (p *port) recheck(state *tls.ConnectionState) error {
-	if server, _ := p.tls(); server.VerifyConnection != nil {
+// verify returns an error if the current configuration rejects the peer of a TLS connection.
+func (p *Port) verify(state *tls.ConnectionState) error {
+	if server, _ := p.config.TLS(); server.VerifyConnection != nil {
 		return server.VerifyConnection(*state)
 	}
 	return nil
@@ -92,12 +92,9 @@ func lacksTLS(err error) bool {
 		(errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-// RecheckPeers closes the connections with other members that the VerifyConnection function of
-// Environment.TLS now rejects, and those that present a previous certificate of this member. Call
-// it after certificates, revocations or roles have changed.
-func (m *Member) RecheckPeers() { m.port.closeRejected() }
-
-func (p *port) closeRejected() {
+// Recheck closes the connections that the VerifyConnection function of Config.TLS now rejects, and
+// those that present a previous certificate of this member.
+func (p *Port) Recheck() {
 	p.mu.Lock()
 	conns := maps.Clone(p.conns)
 	p.mu.Unlock()
@@ -105,12 +102,12 @@ func (p *port) closeRejected() {
 		if session == nil {
 			continue
 		}
-		if err := p.recheck(&session.state); err != nil {
-			p.log.Warn("closing a connection on the raft port", "remote", raw.RemoteAddr(), "err", err)
+		if err := p.verify(&session.state); err != nil {
+			p.config.Log.Warn("closing a connection on the raft port", "remote", raw.RemoteAddr(), "err", err)
 			raw.Close()
-		} else if _, current := p.tls(); tlsconfig.Renewed(session.own, current) {
+		} else if _, current := p.config.TLS(); tlsconfig.Renewed(session.own, current) {
 			// Otherwise, revoking the new certificate would not disconnect this member.
-			p.log.Info("reconnecting on the raft port with the new certificate", "remote", raw.RemoteAddr())
+			p.config.Log.Info("reconnecting on the raft port with the new certificate", "remote", raw.RemoteAddr())
 			raw.Close()
 		}
 	}

@@ -1,4 +1,4 @@
-package replica
+package peernet
 
 import (
 	"crypto/tls"
@@ -8,9 +8,28 @@ import (
 	"syscall"
 )
 
-// explainUnreachable explains to the operator why a request to a prospective peer failed. The text is
+// ErrVacated is the result of dialling a vacated address. Callers should not log it, because Raft
+// sends vote requests and heartbeats there several times a second.
+var ErrVacated = errors.New("the member lost its data, and its new instance is not a voter yet")
+
+var errQuarantined = errors.New("the new address of this member has not been accepted yet")
+
+// ErrRefused means that the peer rejected the handshake: it belongs to another cluster, is
+// another instance, or is in quarantine.
+var ErrRefused = errors.New("refused")
+
+// A handshakeError is a failed handshake with the process at addr.
+type handshakeError struct {
+	addr string
+	err  error
+}
+
+func (e *handshakeError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
+func (e *handshakeError) Unwrap() error { return e.err }
+
+// Explain tells the operator why a request to a prospective peer failed. The text is
 // stable for each cause, so that callers can suppress repetitions.
-func explainUnreachable(err error) string {
+func Explain(err error) string {
 	var dns *net.DNSError
 	var untrusted *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError

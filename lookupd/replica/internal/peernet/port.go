@@ -1,4 +1,4 @@
-package replica
+package peernet
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"nsqraft/lookupd/peerpb"
@@ -34,48 +35,39 @@ const (
 	maxHello            = 4 << 10
 	maxConns            = 4096 // accepted and dialled; a cluster needs a few for each member
 	maxAccepted         = 256  // per kind: connections queued for Accept
-	maxLost             = 64   // capacity of port.lost
 )
 
-// A dialer opens a connection to host:port within ctx.
-type dialer func(ctx context.Context, addr string) (net.Conn, error)
+// Config configures a Port. All fields are required unless their comment says otherwise.
+type Config struct {
+	Listener  net.Listener // nil accepts no connections; the Port closes it
+	Advertise string       // the host:port that other members dial
+	Dial      func(ctx context.Context, addr string) (net.Conn, error)
 
-// errRefused means that the peer rejected the handshake: it belongs to another cluster, is
-// another instance, or is in quarantine.
-var errRefused = errors.New("refused")
+	TLS            func() (server, client *tls.Config) // nil disables TLS
+	AllowPlaintext bool                                // with TLS: also communicate with members that have none
 
-// A handshakeError is a failed handshake with the process at addr.
-type handshakeError struct {
-	addr string
-	err  error
+	// Self returns this member's cluster ID, which is empty until it has joined, and its server ID.
+	Self func() (cluster, server string)
+	// OnHello is called with the dialler's IDs for every handshake, even a rejected one. It may be
+	// nil.
+	OnHello func(cluster, server string)
+	// Lost receives the peer's server ID whenever a member connection closes, regardless of which
+	// side dialled or closed it. Events are dropped while the channel is full, or if it is nil.
+	Lost chan<- string
+
+	Quarantine *Quarantine
+	Log        hclog.Logger // should limit repetitions, because a rejected peer keeps dialling
 }
 
-func (e *handshakeError) Error() string { return "handshake with " + e.addr + ": " + e.err.Error() }
-func (e *handshakeError) Unwrap() error { return e.err }
-
-// port is the internal port. It performs the handshake on each accepted connection and passes the
+// A Port is the internal port. It performs the handshake on each accepted connection and passes the
 // connection to Raft or gRPC according to its first byte. It also dials other members.
-type port struct {
-	// Read-only after newPort.
-	ln        net.Listener
-	advertise string
-	dial      dialer
-	tls       func() (server, client *tls.Config) // nil disables TLS
-	log       hclog.Logger
-	self      func() (cluster, server string)
-	onHello   func(cluster, server string) // called for every hello, even a rejected one; may be nil
-
-	allowPlaintext bool // with tls: also communicate with members that have none
-
-	quarantine quarantine
+type Port struct {
+	config  Config
+	servers []*grpc.Server // set by Serve
 
 	raft         *subListener
 	peer         *subListener
 	introduction *subListener
-
-	// lost receives the peer's server ID whenever a member connection closes, regardless of which
-	// side dialled or closed it. Events are dropped while the channel is full.
-	lost chan string
 
 	ctx    context.Context // cancelled by Close, which aborts pending dials
 	cancel context.CancelFunc
@@ -86,24 +78,47 @@ type port struct {
 	wg     sync.WaitGroup
 }
 
-func newPort(ln net.Listener, advertise string, dial dialer, log hclog.Logger) *port {
-	p := &port{ln: ln, advertise: advertise, dial: dial, log: newRateLimitedLogger(log), conns: make(map[net.Conn]*tlsSession), lost: make(chan string, maxLost)}
+// NewPort returns a Port that can dial. It accepts no connection until Serve.
+func NewPort(config Config) *Port {
+	if config.Listener == nil {
+		config.Listener = newIdleListener()
+	}
+	p := &Port{config: config, conns: make(map[net.Conn]*tlsSession)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft, p.peer, p.introduction = newSubListener(p), newSubListener(p), newSubListener(p)
 	return p
 }
 
-// serve accepts connections until Close. Each handshake has its own goroutine, so that a silent
+// Serve starts to accept connections and to serve both gRPC services in the background. Call it at
+// most once.
+func (p *Port) Serve(peer peerpb.PeerServer, introduction peerpb.IntroductionServer) {
+	peerServer, introServer := newServer(), newServer()
+	peerpb.RegisterPeerServer(peerServer, peer)
+	peerpb.RegisterIntroductionServer(introServer, introduction)
+	p.servers = []*grpc.Server{peerServer, introServer}
+	p.wg.Go(p.accept)
+	p.wg.Go(func() { peerServer.Serve(p.peer) })
+	p.wg.Go(func() { introServer.Serve(p.introduction) })
+}
+
+// StopServices stops the gRPC services and cancels their running requests. Raft's connections stay
+// open. After Serve, it must be called before Close.
+func (p *Port) StopServices() {
+	for _, s := range p.servers {
+		s.Stop()
+	}
+}
+
+// accept accepts connections until Close. Each handshake has its own goroutine, so that a silent
 // client does not block others.
-func (p *port) serve() {
-	defer p.wg.Done()
+func (p *Port) accept() {
 	for {
-		conn, err := p.ln.Accept()
+		conn, err := p.config.Listener.Accept()
 		if err != nil {
 			if p.isClosed() {
 				return
 			}
-			p.log.Warn("cannot accept a connection on the raft port", "err", err)
+			p.config.Log.Warn("cannot accept a connection on the raft port", "err", err)
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
@@ -120,7 +135,7 @@ func (p *port) serve() {
 				if errors.As(err, new(*tls.CertificateVerificationError)) { // includes revoked certificates and other roles
 					level = hclog.Warn // the peer does not learn the reason
 				}
-				p.log.Log(level, "refused a connection to the raft port", "remote", conn.RemoteAddr(), "err", err)
+				p.config.Log.Log(level, "refused a connection to the raft port", "remote", conn.RemoteAddr(), "err", err)
 				tracked.Close()
 			}
 		}()
@@ -128,7 +143,7 @@ func (p *port) serve() {
 }
 
 // serverHandshake performs the server side of the handshake and passes conn to its subListener.
-func (p *port) serverHandshake(conn *portConn) error {
+func (p *Port) serverHandshake(conn *portConn) error {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	kind, err := p.acceptKind(conn)
 	if err != nil {
@@ -142,14 +157,14 @@ func (p *port) serverHandshake(conn *portConn) error {
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
 	}
-	if p.onHello != nil {
-		p.onHello(hello.Cluster, hello.From)
+	if p.config.OnHello != nil {
+		p.config.OnHello(hello.Cluster, hello.From)
 	}
 	reply := &peerpb.HelloReply{}
-	reply.Cluster, reply.Server = p.self()
+	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
 		reply.Refusal = p.refusal(hello.To, hello.Cluster)
-		if reply.Refusal == "" && !p.quarantine.admits(raft.ServerID(hello.From)) {
+		if reply.Refusal == "" && !p.config.Quarantine.Admits(raft.ServerID(hello.From)) {
 			reply.Refusal = errQuarantined.Error()
 		}
 	}
@@ -157,7 +172,7 @@ func (p *port) serverHandshake(conn *portConn) error {
 		return fmt.Errorf("write hello: %w", err)
 	}
 	if reply.Refusal != "" {
-		return fmt.Errorf("%w %s: %s", errRefused, hello.From, reply.Refusal)
+		return fmt.Errorf("%w %s: %s", ErrRefused, hello.From, reply.Refusal)
 	}
 	conn.SetDeadline(time.Time{})
 	if kind != kindIntroduction {
@@ -169,8 +184,8 @@ func (p *port) serverHandshake(conn *portConn) error {
 // refusal returns the reason to reject a member connection, or "" to accept it. The dialler must
 // name this instance and this cluster. It need not be in the local configuration, because a
 // lagging member may not know its leader yet.
-func (p *port) refusal(to, cluster string) string {
-	own, self := p.self()
+func (p *Port) refusal(to, cluster string) string {
+	own, self := p.config.Self()
 	if to != self {
 		return fmt.Sprintf("this is %s, not %s", self, to)
 	}
@@ -182,24 +197,24 @@ func (p *port) refusal(to, cluster string) string {
 
 // connect dials addr, performs the handshake, and returns the connection and the peer's reply. to
 // is the expected server ID, and may be empty for kindIntroduction.
-func (p *port) connect(ctx context.Context, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
+func (p *Port) connect(ctx context.Context, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
 	return p.connectWithin(ctx, helloTimeout, kind, addr, to)
 }
 
 // connectWithin is connect with a timeout. The TCP handshake measures the round-trip time,
 // and the timeout is extended by the round trips that the greeting needs.
-func (p *port) connectWithin(ctx context.Context, timeout time.Duration, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
-	conn, reply, err := p.connectOnce(ctx, timeout, kind, addr, to, p.tls != nil)
-	if p.allowPlaintext && lacksTLS(err) {
+func (p *Port) connectWithin(ctx context.Context, timeout time.Duration, kind byte, addr, to string) (net.Conn, *peerpb.HelloReply, error) {
+	conn, reply, err := p.connectOnce(ctx, timeout, kind, addr, to, p.config.TLS != nil)
+	if p.config.AllowPlaintext && lacksTLS(err) {
 		return p.connectOnce(ctx, timeout, kind, addr, to, false)
 	}
 	return conn, reply, err
 }
 
 // connectOnce is connectWithin over TLS if secure is set, and otherwise in plaintext.
-func (p *port) connectOnce(ctx context.Context, timeout time.Duration, kind byte, addr, to string, secure bool) (net.Conn, *peerpb.HelloReply, error) {
+func (p *Port) connectOnce(ctx context.Context, timeout time.Duration, kind byte, addr, to string, secure bool) (net.Conn, *peerpb.HelloReply, error) {
 	if strings.HasPrefix(addr, vacatedPrefix) {
-		return nil, nil, errVacated
+		return nil, nil, ErrVacated
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
@@ -207,7 +222,7 @@ func (p *port) connectOnce(ctx context.Context, timeout time.Duration, kind byte
 	began := time.Now()
 	dialing, stopDialing := context.WithTimeout(ctx, timeout)
 	defer stopDialing()
-	raw, err := p.dial(dialing, addr)
+	raw, err := p.config.Dial(dialing, addr)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -229,7 +244,7 @@ func (p *port) connectOnce(ctx context.Context, timeout time.Duration, kind byte
 	return conn, reply, nil
 }
 
-func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
+func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, addr, to string, secure bool) (*peerpb.HelloReply, error) {
 	// On raw: conn.Conn is about to be replaced.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -239,7 +254,7 @@ func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 		}
 	}
 	hello := &peerpb.Hello{To: to}
-	hello.Cluster, hello.From = p.self()
+	hello.Cluster, hello.From = p.config.Self()
 	_, unsent := conn.Write([]byte{kind})
 	if unsent == nil {
 		unsent = writeMessage(conn, hello)
@@ -254,7 +269,7 @@ func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 		return nil, err
 	}
 	if reply.Refusal != "" {
-		return nil, fmt.Errorf("%w: %s", errRefused, reply.Refusal)
+		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Refusal)
 	}
 	if !stop() {
 		return nil, ctx.Err()
@@ -264,7 +279,7 @@ func (p *port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 
 // Close closes the listener and all connections, and aborts pending dials. Raft's transport and
 // gRPC need that to shut down, because their reads have no deadline.
-func (p *port) Close() error {
+func (p *Port) Close() error {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
@@ -277,7 +292,7 @@ func (p *port) Close() error {
 	}
 	p.mu.Unlock()
 	p.cancel()
-	err := p.ln.Close()
+	err := p.config.Listener.Close()
 	p.raft.Close()
 	p.peer.Close()
 	p.introduction.Close()
@@ -288,7 +303,7 @@ func (p *port) Close() error {
 	return err
 }
 
-func (p *port) isClosed() bool {
+func (p *Port) isClosed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.closed
@@ -296,7 +311,7 @@ func (p *port) isClosed() bool {
 
 // track registers conn so that Close closes it. It returns false if the port is closed or already
 // has maxConns connections.
-func (p *port) track(conn net.Conn) (*portConn, bool) {
+func (p *Port) track(conn net.Conn) (*portConn, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || len(p.conns) >= maxConns {
@@ -310,7 +325,7 @@ func (p *port) track(conn net.Conn) (*portConn, bool) {
 type portConn struct {
 	net.Conn // the TLS connection, if TLS is in use
 	raw      net.Conn
-	port     *port
+	port     *Port
 	peer     string // the peer's server ID after the handshake; "" for kindIntroduction
 }
 
@@ -323,7 +338,7 @@ func (c *portConn) Close() error {
 	c.port.mu.Unlock()
 	if ended {
 		select {
-		case c.port.lost <- c.peer:
+		case c.port.config.Lost <- c.peer:
 		default:
 		}
 	}
@@ -332,13 +347,13 @@ func (c *portConn) Close() error {
 
 // subListener is a net.Listener for the connections of one kind.
 type subListener struct {
-	port  *port
+	port  *Port
 	conns chan *portConn
 	done  chan struct{}
 	once  sync.Once
 }
 
-func newSubListener(p *port) *subListener {
+func newSubListener(p *Port) *subListener {
 	return &subListener{port: p, conns: make(chan *portConn, maxAccepted), done: make(chan struct{})}
 }
 
@@ -368,7 +383,7 @@ func (l *subListener) Close() error {
 	return nil
 }
 
-func (l *subListener) Addr() net.Addr { return portAddr(l.port.advertise) }
+func (l *subListener) Addr() net.Addr { return portAddr(l.port.config.Advertise) }
 
 // portAddr is an unresolved address from the configuration. A host name is resolved on every
 // dial.
@@ -377,20 +392,26 @@ type portAddr string
 func (portAddr) Network() string  { return "tcp" }
 func (a portAddr) String() string { return string(a) }
 
+// RaftStream returns the stream layer for a raftguard.Transport. It dials each server at the address
+// that addresses returns for it.
+func (p *Port) RaftStream(addresses *AddressBook) raft.StreamLayer {
+	return &raftStream{p.raft, addresses}
+}
+
 // raftStream adapts the internal port to raft.StreamLayer.
 type raftStream struct {
 	*subListener
-	addresses *addressBook
+	addresses *AddressBook
 }
 
 // Dial connects only to the server ID contained in address. A wiped member at the same host and
 // port is another instance, and its vote would otherwise count twice.
 func (s *raftStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	server, target := raftguard.SplitAddress(address)
-	if !s.port.quarantine.admits(server) {
+	if !s.port.config.Quarantine.Admits(server) {
 		return nil, errQuarantined
 	}
-	target = string(s.addresses.locate(raft.Server{ID: server, Address: raft.ServerAddress(target)}))
+	target = string(s.addresses.Locate(raft.Server{ID: server, Address: raft.ServerAddress(target)}))
 	conn, _, err := s.port.connectWithin(context.Background(), timeout, kindRaft, target, string(server))
 	return conn, err
 }

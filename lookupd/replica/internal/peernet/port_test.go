@@ -1,4 +1,4 @@
-package replica
+package peernet
 
 import (
 	"bytes"
@@ -19,20 +19,22 @@ import (
 )
 
 // openPort returns an internal port at host:4162 for server of cluster.
-func openPort(t *testing.T, network *nsqtest.Network, host, cluster, server string) *port {
+func openPort(t *testing.T, network *nsqtest.Network, host, cluster, server string) *Port {
 	t.Helper()
 	ln, err := network.Listen(host + ":4162")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPort(ln, host+":4162", func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, host, addr) }, hclog.NewNullLogger())
-	p.self = func() (string, string) { return cluster, server }
-	p.wg.Add(1)
-	go p.serve()
+	p := NewPort(Config{
+		Listener: ln, Advertise: host + ":4162", Quarantine: new(Quarantine), Log: hclog.NewNullLogger(),
+		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, host, addr) },
+		Self: func() (string, string) { return cluster, server },
+	})
+	p.wg.Go(p.accept) // without the gRPC servers, so that a test can accept their connections
 	return p
 }
 
-func TestPortHandsEachKindToItsListener(t *testing.T) {
+func TestPortPassesEachProtocolToItsListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b := openPort(t, network, "a", "c1", "a/1"), openPort(t, network, "b", "c1", "b/1")
@@ -44,7 +46,7 @@ func TestPortHandsEachKindToItsListener(t *testing.T) {
 				t.Fatalf("kind %d: %v", kind, err)
 			}
 			if reply.Server != "b/1" || reply.Cluster != "c1" {
-				t.Errorf("kind %d is answered by %v", kind, reply)
+				t.Errorf("kind %d: got the reply %v, want server b/1 of cluster c1", kind, reply)
 			}
 			accepted, err := ln.Accept()
 			if err != nil {
@@ -53,53 +55,56 @@ func TestPortHandsEachKindToItsListener(t *testing.T) {
 			conn.Write([]byte("ping"))
 			got := make([]byte, 4)
 			if _, err := io.ReadFull(accepted, got); err != nil || string(got) != "ping" {
-				t.Errorf("kind %d carries %q, %v", kind, got, err)
+				t.Errorf("kind %d: read %q, %v, want ping", kind, got, err)
 			}
 		}
 	})
 }
 
-// Only the race detector can see it fail.
-func TestPortGivesUpADialWhileTLSBegins(t *testing.T) {
+// The cancellation must not race with the switch to TLS. Only the race detector detects that.
+func TestDialCanBeCancelledWhileTLSStarts(t *testing.T) {
 	client, server := net.Pipe()
 	defer server.Close()
-	p := newPort(newIdleListener(), "a:4162", func(context.Context, string) (net.Conn, error) { return client, nil }, hclog.NewNullLogger())
-	p.self = func() (string, string) { return "c1", "a/1" }
+	p := NewPort(Config{
+		Advertise: "a:4162", Quarantine: new(Quarantine), Log: hclog.NewNullLogger(),
+		Dial: func(context.Context, string) (net.Conn, error) { return client, nil },
+		Self: func() (string, string) { return "c1", "a/1" },
+	})
 	ctx, cancel := context.WithCancel(t.Context())
-	p.tls = func() (server, client *tls.Config) {
+	p.config.TLS = func() (server, client *tls.Config) {
 		cancel()
-		time.Sleep(10 * time.Millisecond) // for what the end of ctx sets off
+		time.Sleep(10 * time.Millisecond) // lets the cancellation callback run
 		return nil, new(tls.Config)
 	}
 	if _, _, err := p.connect(ctx, kindPeer, "b:4162", "b/1"); err == nil {
-		t.Error("connected after its context had ended")
+		t.Error("connect succeeded after its context was cancelled, want an error")
 	}
 }
 
-func TestPortRefusesWhoMeansAnother(t *testing.T) {
+func TestPortRefusesAnotherInstanceOrCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b := openPort(t, network, "a", "c1", "a/1"), openPort(t, network, "b", "c1", "b/2")
-		stranger := openPort(t, network, "s", "c2", "s/1")
+		foreign := openPort(t, network, "s", "c2", "s/1")
 		defer a.Close()
 		defer b.Close()
-		defer stranger.Close()
+		defer foreign.Close()
 		for _, tt := range []struct {
 			name string
-			from *port
+			from *Port
 			kind byte
 			to   string
 			ok   bool
 		}{
 			{"this instance", a, kindRaft, "b/2", true},
-			{"the instance before", a, kindRaft, "b/1", false},
-			{"no instance in particular", a, kindPeer, "", false},
-			{"from another cluster", stranger, kindRaft, "b/2", false},
-			{"a question of a stranger", stranger, kindIntroduction, "", true},
+			{"a previous instance", a, kindRaft, "b/1", false},
+			{"no instance", a, kindPeer, "", false},
+			{"from another cluster", foreign, kindRaft, "b/2", false},
+			{"an introduction from another cluster", foreign, kindIntroduction, "", true},
 		} {
 			conn, _, err := tt.from.connect(t.Context(), tt.kind, "b:4162", tt.to)
-			if tt.ok != (err == nil) || (err != nil && !errors.Is(err, errRefused)) {
-				t.Errorf("%s: got %v, want welcome %v", tt.name, err, tt.ok)
+			if tt.ok != (err == nil) || (err != nil && !errors.Is(err, ErrRefused)) {
+				t.Errorf("%s: got %v, want accepted: %v", tt.name, err, tt.ok)
 			}
 			if conn != nil {
 				conn.Close()
@@ -108,15 +113,15 @@ func TestPortRefusesWhoMeansAnother(t *testing.T) {
 	})
 }
 
-// A connection that says nothing, or nonsense, is closed and keeps nobody out.
-func TestPortSurvivesBadHellos(t *testing.T) {
+// The port closes a connection that sends no hello or an invalid one, and still accepts others.
+func TestPortClosesConnectionsWithInvalidHellos(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		b := openPort(t, network, "b", "c1", "b/1")
 		defer b.Close()
 		huge := binary.BigEndian.AppendUint16([]byte{kindRaft}, 65535)
 		for name, hello := range map[string][]byte{
-			"silence":      nil,
+			"no data":      nil,
 			"unknown kind": {9, 0, 0},
 			"half a hello": {kindRaft, 0, 200, 1, 2, 3},
 			"too long":     append(huge, bytes.Repeat([]byte{1}, 70000)...),
@@ -131,19 +136,19 @@ func TestPortSurvivesBadHellos(t *testing.T) {
 			begun := time.Now()
 			io.Copy(io.Discard, conn)
 			if took := time.Since(begun); took > helloTimeout+time.Second {
-				t.Errorf("%s: held open for %v", name, took)
+				t.Errorf("%s: closed after %v, want about %v at most", name, took, helloTimeout)
 			}
 			conn.Close()
 		}
 		a := openPort(t, network, "a", "c1", "a/1")
 		defer a.Close()
 		if _, _, err := a.connect(t.Context(), kindRaft, "b:4162", "b/1"); err != nil {
-			t.Errorf("after all of them: %v", err)
+			t.Errorf("connect after the invalid hellos: %v", err)
 		}
 	})
 }
 
-func TestPortCloseEndsLiveConnections(t *testing.T) {
+func TestPortCloseClosesOpenConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b := openPort(t, network, "a", "c1", "a/1"), openPort(t, network, "b", "c1", "b/1")
@@ -156,11 +161,11 @@ func TestPortCloseEndsLiveConnections(t *testing.T) {
 		}
 		b.Close()
 		if _, err := conn.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "deadline") {
-			t.Errorf("read from a closed port: %v, want the connection's end", err)
+			t.Errorf("read from a closed port: %v, want a closed connection", err)
 		}
 		a.Close()
 		if _, _, err := a.connect(t.Context(), kindRaft, "b:4162", "b/1"); err == nil {
-			t.Error("a closed port still dials")
+			t.Error("connect on a closed port succeeded, want an error")
 		}
 	})
 }
