@@ -10,16 +10,16 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// benchBatch is how many mutations a writer gathers at most.
+// benchBatch is the maximum number of mutations in a writer's batch.
 const benchBatch = 1024
 
-// A shape is a registry in which each nsqd registers each channel of each
-// topic; without channels, each topic alone.
+// A shape is a registry in which each nsqd registers every channel of every topic, or only the
+// topics if channels is 0.
 type shape struct {
 	topics, channels, nsqds int
 }
 
-// Both hold a million registrations and more.
+// Both shapes have at least a million registrations.
 var (
 	wide = shape{topics: 1000, channels: 10, nsqds: 100}
 	flat = shape{topics: 1000, channels: 0, nsqds: 1000}
@@ -117,8 +117,8 @@ func BenchmarkApplySingle(b *testing.B) {
 	}
 }
 
-// BenchmarkEndSession ends one session after the other, each with all that one
-// nsqd of the shape registered: what a batch of EndNode costs per session.
+// BenchmarkEndSession ends one session in each iteration, with all registrations of its nsqd. That
+// is the cost of EndNode for each session.
 func BenchmarkEndSession(b *testing.B) {
 	r := New()
 	var sequence, serial uint64
@@ -152,8 +152,8 @@ func BenchmarkWriteSnapshot(b *testing.B) {
 	}
 }
 
-// BenchmarkRestore also reports what a registration takes in the file and in
-// memory, be it restored or applied.
+// BenchmarkRestore also reports the bytes for each registration in the file, in a restored registry
+// and in one that applied the log.
 func BenchmarkRestore(b *testing.B) {
 	for _, shape := range []shape{wide, flat} {
 		b.Run(shape.String(), func(b *testing.B) {
@@ -188,7 +188,7 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// BenchmarkNodes reads what /nodes answers: every producer with its topics.
+// BenchmarkNodes reads the data of /nodes: every producer with its topics.
 func BenchmarkNodes(b *testing.B) {
 	r := New()
 	wide.build(r)

@@ -20,14 +20,14 @@ func marshal(t testing.TB, m proto.Message) []byte {
 	return data
 }
 
-// laterKind is a mutation of a kind that this version does not know.
+// laterKind returns a mutation of a kind that this version does not know.
 func laterKind() *fsmpb.Mutation {
 	m := new(fsmpb.Mutation)
 	m.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, 999, protowire.BytesType), nil))
 	return m
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeAndEncodeRejectInvalidBatches(t *testing.T) {
 	register := Register(1, "t", "")
 	both := laterKind()
 	both.Kind = register.Kind
@@ -46,26 +46,26 @@ func TestDecode(t *testing.T) {
 		}}, nil, ""},
 		{"later kind", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{register, laterKind()}},
 			ErrUnknownKind, `batch 0 of "a": mutation 2 of 2`},
-		{"later kind beside a known one", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{both}}, ErrUnknownKind, ""},
+		{"later kind together with a known one", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{both}}, ErrUnknownKind, ""},
 		{"no kind", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{{}}}, ErrMalformed, "no kind"},
 		{"no producer", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{
 			{Kind: &fsmpb.Mutation_OpenSession{OpenSession: &fsmpb.OpenSession{Session: 1}}},
 		}}, ErrMalformed, "without a producer"},
-		{"no producer beside another", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{
+		{"OpenBeside without a producer", &fsmpb.Batch{Writer: "a", Mutations: []*fsmpb.Mutation{
 			{Kind: &fsmpb.Mutation_OpenBeside{OpenBeside: &fsmpb.OpenBeside{Session: 1}}},
 		}}, ErrMalformed, "without a producer"},
 		{"no writer", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{register}}, ErrMalformed, "without a writer"},
-		{"own word without a writer", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
+		{"self-orphaning without a writer", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
 			{Kind: &fsmpb.Mutation_OrphanNode{OrphanNode: &fsmpb.OrphanNode{}}},
 		}}, ErrMalformed, "without a writer"},
-		{"notes as long as may be", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
+		{"notes of the maximum length", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
 			Record(long(MaxNoteID), []byte(long(MaxEntry))), Acknowledge(long(MaxNoteID), []byte(long(MaxNotice))), Acknowledge("p", nil),
 		}}, nil, ""},
-		{"entry without an id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
+		{"entry without an ID", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
 		{"entry without a text", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", nil)}}, ErrMalformed, "has no text"},
-		{"long id", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record(long(MaxNoteID+1), []byte("{}"))}}, ErrMalformed, "ID has an invalid length (513 bytes)"},
+		{"long ID", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record(long(MaxNoteID+1), []byte("{}"))}}, ErrMalformed, "ID has an invalid length (513 bytes)"},
 		{"long entry", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Record("e", []byte(long(MaxEntry+1)))}}, ErrMalformed, "4097 bytes, more than 4096"},
-		{"notice on nothing", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
+		{"notice without a problem", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{Acknowledge("", []byte("{}"))}}, ErrMalformed, "ID has an invalid length (0 bytes)"},
 		{"replica set under another ID", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{SetReplicaSet("A", 0, &fsmpb.ReplicaSet{Epoch: 1})}}, ErrMalformed, `stored under ID "A"`},
 		{"long replica set", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{replicaSetAt(long(maxReplicaSetSize), 0, 1)}}, ErrMalformed, "more than 32768"},
 		{"incident without a kind", &fsmpb.Batch{Mutations: []*fsmpb.Mutation{UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Address: "a"}}})}}, ErrMalformed, "no kind"},
@@ -78,7 +78,7 @@ func TestDecode(t *testing.T) {
 		if !errors.Is(err, tt.err) || err != nil && !strings.Contains(err.Error(), tt.text) {
 			t.Errorf("%s: decode: error %v, want %v with %q", tt.name, err, tt.err, tt.text)
 		}
-		// What would not be read is not written.
+		// Encode rejects every batch that Decode rejects.
 		if _, err := Encode(tt.batch); !errors.Is(err, tt.err) {
 			t.Errorf("%s: encode: error %v, want %v", tt.name, err, tt.err)
 		}
@@ -86,15 +86,15 @@ func TestDecode(t *testing.T) {
 
 	for _, data := range []string{"\xff", "\x0a\x05abc", "\x0a\x01\xff"} {
 		if _, err := Decode([]byte(data)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("decode %q: error %v", data, err)
+			t.Errorf("decode %q: error %v, want ErrMalformed", data, err)
 		}
 	}
 	if _, err := Encode(&fsmpb.Batch{Writer: "\xff"}); !errors.Is(err, ErrMalformed) {
-		t.Errorf("encode a writer that is not UTF-8: error %v", err)
+		t.Errorf("encode a writer that is not UTF-8: error %v, want ErrMalformed", err)
 	}
 }
 
-func TestProducerID(t *testing.T) {
+func TestProducerIDIsTheHostAndBothPorts(t *testing.T) {
 	p := &fsmpb.Producer{BroadcastAddress: "host", TcpPort: 4150, HttpPort: 4151}
 	if got, want := ProducerID(p), "host:4150:4151"; got != want {
 		t.Errorf("ProducerID is %q, want %q", got, want)

@@ -9,9 +9,9 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A picture is all that a View answers, index and Changed aside, in a form that
-// compares with == and reads well.
-type picture struct {
+// A dump holds the results of all queries of a View, except the indexes of changes. It can be
+// compared with reflect.DeepEqual, and printed.
+type dump struct {
 	Lives      []Life
 	Sessions   []string
 	Producers  []string
@@ -31,11 +31,11 @@ type picture struct {
 	Counts     Counts
 }
 
-// pictureOf asks v everything.
-func pictureOf(v *View) picture {
-	pic := picture{Lives: v.Lives(), Counts: v.Counts()}
-	pic.LifeCycle = lifeCycleOf(v).lines(slices.Collect(v.UnregisteredChannels()))
-	for _, l := range pic.Lives {
+// dumpOf runs all queries on v.
+func dumpOf(v *View) dump {
+	all := dump{Lives: v.Lives(), Counts: v.Counts()}
+	all.LifeCycle = lifeCycleOf(v).lines(slices.Collect(v.UnregisteredChannels()))
+	for _, l := range all.Lives {
 		for s := range v.Sessions(l.Node, l.Epoch) {
 			var held []string
 			for _, topic := range v.TopicNames() {
@@ -57,9 +57,9 @@ func pictureOf(v *View) picture {
 				}
 			}
 			if topics := v.session(s.ID).aside.len(); s.Aside != topics {
-				aside = append(aside, fmt.Sprintf("(says %d topics)", s.Aside))
+				aside = append(aside, fmt.Sprintf("(reports %d topics)", s.Aside))
 			}
-			pic.Sessions = append(pic.Sessions, sessionLine(*s, held, aside))
+			all.Sessions = append(all.Sessions, sessionLine(*s, held, aside))
 		}
 	}
 	for p := range v.Producers() {
@@ -67,46 +67,46 @@ func pictureOf(v *View) picture {
 		for name, at := range p.Topics() {
 			topics = append(topics, name+tombstoneMark(at))
 		}
-		pic.Producers = append(pic.Producers, producerLine(p.ID, described(p.Info)+stateMark(p.State), p.Active, p.Sessions(), topics))
+		all.Producers = append(all.Producers, producerLine(p.ID, described(p.Info)+stateMark(p.State), p.Active, p.Sessions(), topics))
 	}
 	for _, name := range v.TopicNames() {
 		for _, channel := range v.Paused(name) {
-			pic.Paused = append(pic.Paused, "paused "+name+"/"+channel)
+			all.Paused = append(all.Paused, "paused "+name+"/"+channel)
 		}
 		t := v.Topic(name)
-		pic.Topics = append(pic.Topics, topicLine(name, t.Channels(), t.Producers()))
+		all.Topics = append(all.Topics, topicLine(name, t.Channels(), t.Producers()))
 		for channel, producers := range t.Registrations() {
-			pic.Topics = append(pic.Topics, registrationLine(name, channel, producers))
+			all.Topics = append(all.Topics, registrationLine(name, channel, producers))
 		}
 	}
 	for t := range v.Tombstones() {
-		pic.Tombstones = append(pic.Tombstones, tombstoneLine(t))
+		all.Tombstones = append(all.Tombstones, tombstoneLine(t))
 	}
 	v.deletions.byName.Scan(func(_ string, d *deletion) bool {
-		pic.Deletions = append(pic.Deletions, deletionLine(d))
+		all.Deletions = append(all.Deletions, deletionLine(d))
 		return true
 	})
 	for _, s := range v.Strays() {
-		pic.Strays = append(pic.Strays, strayLine(s))
+		all.Strays = append(all.Strays, strayLine(s))
 	}
 	for c := range v.Copies() {
 		if v.Copy(c.Owner) != c {
-			pic.Copies = append(pic.Copies, "not found: "+c.Owner)
+			all.Copies = append(all.Copies, "not found: "+c.Owner)
 		}
-		pic.Copies = append(pic.Copies, copyLine(c))
+		all.Copies = append(all.Copies, copyLine(c))
 	}
 	for s := range v.ReplicaSets() {
-		pic.Sets = append(pic.Sets, setLine(v.ReplicaSet(s.Primary.Id)))
+		all.Sets = append(all.Sets, setLine(v.ReplicaSet(s.Primary.Id)))
 	}
-	pic.Incidents, pic.Imported = incidentLines(v.Incidents()), v.ImportedThrough()
-	pic.Policies = policyLines(v.PolicyRevision(), v.PoliciesChanged(), v.Policies())
+	all.Incidents, all.Imported = incidentLines(v.Incidents()), v.ImportedThrough()
+	all.Policies = policyLines(v.PolicyRevision(), v.PoliciesChanged(), v.Policies())
 	for _, n := range v.Journal() {
-		pic.Journal = append(pic.Journal, noteLine("entry", n))
+		all.Journal = append(all.Journal, noteLine("entry", n))
 	}
 	for _, n := range v.Notices() {
-		pic.Notices = append(pic.Notices, noteLine("notice", n))
+		all.Notices = append(all.Notices, noteLine("notice", n))
 	}
-	return pic
+	return all
 }
 
 func sessionLine(s Session, held, aside []string) string {
@@ -126,7 +126,7 @@ func sessionLine(s Session, held, aside []string) string {
 		}
 	}
 	if s.Topics != topics {
-		line += fmt.Sprintf(" (says %d topics)", s.Topics)
+		line += fmt.Sprintf(" (reports %d topics)", s.Topics)
 	}
 	line += ": " + strings.Join(held, " ")
 	if len(aside) > 0 {
@@ -224,7 +224,7 @@ func noteLine(kind string, n Note) string {
 	return fmt.Sprintf("%s %s at %d: %s", kind, n.ID, n.Index, n.Text)
 }
 
-func (p picture) lines() []string {
+func (p dump) lines() []string {
 	var lines []string
 	for _, l := range p.Lives {
 		orphaned := ""
@@ -239,4 +239,4 @@ func (p picture) lines() []string {
 	return slices.Concat(lines, p.Sessions, p.Producers, p.Topics, p.Tombstones, p.Deletions, p.Paused, p.Strays, p.Copies, p.Sets, p.Incidents, p.Policies, p.LifeCycle, p.Journal, p.Notices, []string{counts})
 }
 
-func (p picture) String() string { return strings.Join(p.lines(), "\n") + "\n" }
+func (p dump) String() string { return strings.Join(p.lines(), "\n") + "\n" }

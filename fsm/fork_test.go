@@ -12,7 +12,7 @@ import (
 
 // A Fork and the applier change the same objects concurrently. Neither may affect the other or
 // the forked View.
-func TestForkIsIsolated(t *testing.T) {
+func TestForkIsIsolatedFromTheRegistry(t *testing.T) {
 	encode := func(v *View) string {
 		var b bytes.Buffer
 		if err := v.WriteSnapshot(&b); err != nil {
@@ -45,11 +45,11 @@ func TestForkIsIsolated(t *testing.T) {
 		first := f.View()
 		f.Apply(EndSession(1))
 		if topic := first.Topic("t"); fmt.Sprint(topic.Channels()) != "[c pending]" || len(topic.Producers()) != 1 || first.Index() != 1 || seen[topic.Changed()] {
-			t.Errorf("the fork shows %v, %v at index %d, change %d", topic.Channels(), topic.Producers(), first.Index(), topic.Changed())
+			t.Errorf("the fork shows %v, %v at index %d, change %d; want [c pending], one producer, index 1 and a new change number", topic.Channels(), topic.Producers(), first.Index(), topic.Changed())
 		}
 		seen[first.Topic("t").Changed()] = true
 		if n := f.View().Counts().Producers; n != 0 {
-			t.Errorf("%d producers after the session ended", n)
+			t.Errorf("%d producers after the session ended, want 0", n)
 		}
 	}
 	applier.Wait()

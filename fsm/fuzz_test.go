@@ -11,9 +11,8 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// FuzzDecode: whatever Decode accepts can be encoded, and applied to any
-// registry, by two replicas with one outcome; and a snapshot of the result
-// restores.
+// FuzzDecode checks that every batch that Decode accepts can be encoded, has the same outcome on
+// two registries, and leaves a state whose snapshot can be restored.
 func FuzzDecode(f *testing.F) {
 	absurd := "\x00#ephemeral"
 	for _, b := range []*fsmpb.Batch{
@@ -69,17 +68,17 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := Decode(encoded)
 		if err != nil || !proto.Equal(b, again) {
-			t.Fatalf("%v comes back as %v, %v", b, again, err)
+			t.Fatalf("%v is decoded as %v, %v; want it unchanged", b, again, err)
 		}
 		for _, start := range []func() *Registry{New, func() *Registry { return sample(t) }} {
 			one, other := start(), start()
 			index := one.View().Index() + 1
 			if got, want := one.Apply(index, 4, b), other.Apply(index, 4, again); !reflect.DeepEqual(got, want) {
-				t.Fatalf("outcomes %+v and %+v", got, want)
+				t.Fatalf("the outcomes %+v and %+v differ", got, want)
 			}
 			checkRestores(t, one)
 			if one.View().Hash() != other.View().Hash() {
-				t.Fatal("unequal hashes")
+				t.Fatalf("the hashes %x and %x differ", one.View().Hash(), other.View().Hash())
 			}
 		}
 	})
@@ -91,22 +90,22 @@ func checkRestores(t *testing.T, r *Registry) {
 	file := snapshotOf(t, r.View())
 	restored := New()
 	if err := restored.Restore(bytes.NewReader(file)); err != nil {
-		t.Fatalf("a snapshot that was just written: %v\n%v", err, pictureOf(r.View()))
+		t.Fatalf("restore a new snapshot: %v\n%v", err, dumpOf(r.View()))
 	}
 	if !bytes.Equal(snapshotOf(t, restored.View()), file) {
-		t.Fatal("a restored registry writes another snapshot")
+		t.Fatal("the restored registry writes a different snapshot")
 	}
-	if got, want := pictureOf(restored.View()), pictureOf(r.View()); !reflect.DeepEqual(got, want) {
-		t.Fatalf("restored\n%vfrom\n%v", got, want)
+	if got, want := dumpOf(restored.View()), dumpOf(r.View()); !reflect.DeepEqual(got, want) {
+		t.Fatalf("restored\n%vwant\n%v", got, want)
 	}
 }
 
-// FuzzRestore: any stream is refused with the registry unchanged, or restores
-// to a registry that works.
+// FuzzRestore checks that Restore either rejects a stream and leaves the registry unchanged, or
+// produces a valid registry.
 func FuzzRestore(f *testing.F) {
 	whole := snapshotOf(f, sample(f).View())
 	f.Add(whole)
-	f.Add(snapshotOf(f, noted(f).View()))
+	f.Add(snapshotOf(f, withNotes(f).View()))
 	f.Add(whole[:len(whole)/2])
 	f.Add(snapshotOf(f, New().View()))
 	f.Add([]byte(snapshotMagic))
@@ -115,7 +114,7 @@ func FuzzRestore(f *testing.F) {
 		r.Advance(5, 1)
 		if err := r.Restore(bytes.NewReader(file)); err != nil {
 			if r.View().Index() != 5 || r.View().Hash() != New().View().Hash() {
-				t.Fatal("the registry has changed")
+				t.Fatal("the failed Restore changed the registry")
 			}
 			return
 		}
@@ -123,8 +122,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// FuzzRestoreRecords is FuzzRestore behind the checksums, which the fuzzer does
-// not guess: its input is records, each with its length.
+// FuzzRestoreRecords is FuzzRestore without the checksums, which the fuzzer cannot guess. Its input
+// is a sequence of length-prefixed records.
 func FuzzRestoreRecords(f *testing.F) {
 	file := snapshotOf(f, sample(f).View())
 	sr, _, err := newSnapshotReader(bytes.NewReader(file))
@@ -166,7 +165,7 @@ func FuzzRestoreRecords(f *testing.F) {
 		r.publish()
 		checkRestores(t, r)
 
-		// Take it all down again: every reference must lead somewhere.
+		// Removing everything follows every reference, so it finds dangling ones.
 		for _, l := range r.View().Lives() {
 			for s := range r.View().Sessions(l.Node, l.Epoch) {
 				r.index++
@@ -181,7 +180,7 @@ func FuzzRestoreRecords(f *testing.F) {
 		r.publish()
 		checkRestores(t, r)
 		if c := r.View().Counts(); c != (Counts{}) {
-			t.Fatalf("after the end of everything there are %+v", c)
+			t.Fatalf("the counts after removing everything are %+v, want zero", c)
 		}
 	})
 }

@@ -9,12 +9,12 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// The journal and the notices keep the newest, and are the same after a restart, also at
-// their bounds. What a View has seen stays.
-func TestNotesAreBounded(t *testing.T) {
+// The audit log and the silences keep their newest notes, and can be restored at their limits. An
+// earlier View does not change.
+func TestNotesKeepTheNewestWithinTheirLimits(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		size   int // of a text
+		size   int // bytes in each text
 		writes int
 		write  func(id string, text []byte) *fsmpb.Mutation
 		notes  func(*View) []Note
@@ -25,26 +25,26 @@ func TestNotesAreBounded(t *testing.T) {
 		{"notices", MaxNotice, 1100, Acknowledge, (*View).Notices, 1000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r, w := New(), newTwin()
+			r, w := New(), newModel()
 			var middle *View
-			var seen picture
+			var seen dump
 			for i := range tt.writes {
 				b := &fsmpb.Batch{Mutations: []*fsmpb.Mutation{tt.write(fmt.Sprintf("%04d", i), bytes.Repeat([]byte("x"), tt.size))}}
 				r.Apply(uint64(i+1), 1, b)
 				w.apply(uint64(i+1), 1, b)
 				if i == tt.writes/2 {
-					middle, seen = r.View(), pictureOf(r.View())
+					middle, seen = r.View(), dumpOf(r.View())
 				}
 			}
 			notes := tt.notes(r.View())
 			if len(notes) != tt.want || notes[len(notes)-1].ID != fmt.Sprintf("%04d", tt.writes-1) {
-				t.Errorf("%d are kept as far as %s, want %d with the last", len(notes), notes[len(notes)-1].ID, tt.want)
+				t.Errorf("%d notes are kept, ending with %s; want %d, ending with the last one written", len(notes), notes[len(notes)-1].ID, tt.want)
 			}
-			if got := pictureOf(r.View()); !reflect.DeepEqual(got, w.picture()) {
-				t.Error("the twin has others")
+			if got := dumpOf(r.View()); !reflect.DeepEqual(got, w.dump()) {
+				t.Error("the notes differ from the reference model's")
 			}
-			if !reflect.DeepEqual(pictureOf(middle), seen) {
-				t.Error("a View has changed")
+			if !reflect.DeepEqual(dumpOf(middle), seen) {
+				t.Error("an earlier View has changed")
 			}
 			checkRestores(t, r)
 		})

@@ -74,7 +74,7 @@ func TestChannelWithTooManyAbsentHoldersNeverExpires(t *testing.T) {
 		restart(t, r)
 		got := slices.Collect(r.View().UnregisteredChannels())
 		if len(got) != 1 || got[0].Unused.IsZero() != (nsqds > maxAbsentHolders) || r.absent.Len() > 0 {
-			t.Errorf("after %d nsqds returned without the channel: %+v, %d absent holders", nsqds, got, r.absent.Len())
+			t.Errorf("after %d nsqds returned without the channel: %+v, %d absent holders; want one channel that is unused only within the limit, and no absent holder", nsqds, got, r.absent.Len())
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestCreateChannelDeclaresARegisteredChannelOnce(t *testing.T) {
 		t.Errorf("c is declared at %d, want %d; kept at %d, want 0", topic.Declared("c"), want, topic.Declared("kept"))
 	}
 	if changed, _ := r.View().SettingsChanged(before); !slices.Contains(changed, "t") {
-		t.Error("subscribers do not learn of the declaration")
+		t.Error("SettingsChanged does not report the declaration")
 	}
 }
 

@@ -30,12 +30,12 @@ func createTopic(writer string, sequence uint64, topic string) *fsmpb.Batch {
 	}}
 }
 
-func TestMachine(t *testing.T) {
+func TestMachineAppliesSnapshotsAndRestores(t *testing.T) {
 	var applied []uint64
 	r := New()
 	m := NewMachine(r, Hooks{Applied: func(index uint64) {
 		if r.View().Index() != index {
-			t.Errorf("index %d is announced, %d is published", index, r.View().Index())
+			t.Errorf("Applied was called with index %d while the View is at %d", index, r.View().Index())
 		}
 		applied = append(applied, index)
 	}})
@@ -49,12 +49,12 @@ func TestMachine(t *testing.T) {
 	m.StoreConfiguration(2, raft.Configuration{})
 	m.Apply(entry(t, 6, 2, createTopic("a", 2, "two")))
 
-	// Raft goes through the log once more. Nothing happens twice.
+	// Raft replays the log. An entry that was already applied has no effect.
 	if out := m.Apply(entry(t, 3, 1, createTopic("a", 1, "other"))); !reflect.DeepEqual(out, Outcome{Index: 3}) {
-		t.Errorf("outcome of an entry passed over %+v", out)
+		t.Errorf("the outcome of a replayed entry is %+v, want only its index", out)
 	}
 	if got, want := applied, []uint64{3, 4, 6}; !reflect.DeepEqual(got, want) {
-		t.Errorf("announced %v, want %v", got, want)
+		t.Errorf("Applied was called with %v, want %v", got, want)
 	}
 	if got, want := r.View().TopicNames(), []string{"one", "two"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("topics %v, want %v", got, want)
@@ -63,7 +63,7 @@ func TestMachine(t *testing.T) {
 		t.Errorf("index %d, term %d, want 6, 2", v.Index(), v.Term())
 	}
 
-	// A snapshot is of the moment it was taken at.
+	// A snapshot does not include entries that are applied before Persist.
 	snap, err := m.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -71,11 +71,11 @@ func TestMachine(t *testing.T) {
 	m.Apply(entry(t, 7, 2, createTopic("a", 3, "three")))
 	sink := new(testSink)
 	if err := snap.Persist(sink); err != nil || !sink.closed || sink.cancelled {
-		t.Errorf("persist: %v, closed %v, cancelled %v", err, sink.closed, sink.cancelled)
+		t.Errorf("persist: %v, closed %v, cancelled %v; want the sink closed", err, sink.closed, sink.cancelled)
 	}
 	snap.Release()
 
-	// It is older than the registry, which therefore stays as it is.
+	// The snapshot is older than the registry, so Restore leaves the registry unchanged.
 	if err := m.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()))); err != nil {
 		t.Fatal(err)
 	}
@@ -87,29 +87,29 @@ func TestMachine(t *testing.T) {
 	other := NewMachine(fresh, Hooks{Applied: func(index uint64) { applied = append(applied, index) }})
 	source := &closeRecorder{Reader: bytes.NewReader(sink.Bytes())}
 	if err := other.Restore(source); err != nil || !source.closed {
-		t.Fatalf("restore: %v, closed %v", err, source.closed)
+		t.Fatalf("restore: %v, closed %v; want the source closed", err, source.closed)
 	}
 	if !reflect.DeepEqual(applied, []uint64{6}) || fresh.View().Topic("two") == nil || fresh.View().Topic("three") != nil {
-		t.Errorf("restored to %v:\n%v", applied, pictureOf(fresh.View()))
+		t.Errorf("restored at %v, want index 6 with topic two and without topic three:\n%v", applied, dumpOf(fresh.View()))
 	}
 	if err := other.Restore(io.NopCloser(strings.NewReader("nonsense"))); !errors.Is(err, ErrCorruptSnapshot) {
-		t.Errorf("restore of nonsense: %v", err)
+		t.Errorf("restore of invalid data: %v, want ErrCorruptSnapshot", err)
 	}
 
 	// A sink that fails is cancelled.
 	full := errors.New("disk full")
 	if err := snap.Persist(&testSink{err: full}); !errors.Is(err, full) {
-		t.Errorf("persist to a full disk: %v", err)
+		t.Errorf("persist to a full disk: %v, want %v", err, full)
 	}
 	sink = &testSink{err: full}
 	snap.Persist(sink)
 	if !sink.cancelled || sink.closed {
-		t.Errorf("the sink of a full disk: closed %v, cancelled %v", sink.closed, sink.cancelled)
+		t.Errorf("the sink on a full disk: closed %v, cancelled %v; want only cancelled", sink.closed, sink.cancelled)
 	}
 }
 
-// An entry that cannot be applied is fatal, and never passed over.
-func TestMachineFatal(t *testing.T) {
+// Skipping an entry would make this member diverge.
+func TestEntryThatCannotBeAppliedIsFatal(t *testing.T) {
 	flipped := errors.New("checksum")
 	for _, tt := range []struct {
 		name string
@@ -134,7 +134,7 @@ func TestMachineFatal(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s: no panic", tt.name)
+					t.Errorf("%s: Apply returned, want a panic", tt.name)
 				}
 			}()
 			NewMachine(r, hooks).Apply(tt.log)
@@ -143,14 +143,14 @@ func TestMachineFatal(t *testing.T) {
 			t.Errorf("%s: fatal error %v, want %v", tt.name, fatal, tt.want)
 		}
 		if r.View().Index() != 0 {
-			t.Errorf("%s: the entry was passed", tt.name)
+			t.Errorf("%s: the index is %d, want 0", tt.name, r.View().Index())
 		}
 	}
 }
 
-// TestMachineInRaft runs a Machine in Raft over a restart: with a snapshot, the
-// log behind it, and a registry that has replayed some of it already.
-func TestMachineInRaft(t *testing.T) {
+// Raft restarts with a snapshot and later log entries. The registry is either empty or has already
+// applied those entries.
+func TestMachineAppliesABatchOnceAcrossARaftRestart(t *testing.T) {
 	logs, stable, snaps := raft.NewInmemStore(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 	start := func(r *Registry) *raft.Raft {
 		c := raft.DefaultConfig()
@@ -170,7 +170,7 @@ func TestMachineInRaft(t *testing.T) {
 				t.Fatal(err)
 			}
 		} else {
-			// The address is new with each transport.
+			// Each in-memory transport has a new address.
 			if err := raft.RecoverCluster(c, NewMachine(New(), Hooks{}), logs, stable, snaps, transport, cluster); err != nil {
 				t.Fatal(err)
 			}
@@ -182,7 +182,7 @@ func TestMachineInRaft(t *testing.T) {
 		select {
 		case <-node.LeaderCh():
 		case <-time.After(10 * time.Second):
-			t.Fatal("no leader")
+			t.Fatal("no leader within 10s")
 		}
 		return node
 	}
@@ -216,10 +216,10 @@ func TestMachineInRaft(t *testing.T) {
 	for name, restarted := range map[string]*Registry{"empty": New(), "ahead": ahead} {
 		node = start(restarted)
 		if again := apply(node, createTopic("a", 2, "two")); !reflect.DeepEqual(again, first) {
-			t.Errorf("%s: the batch again gives %+v, want what it gave: %+v", name, again, first)
+			t.Errorf("%s: the repeated batch returns %+v, want its first outcome %+v", name, again, first)
 		}
 		if got, want := restarted.View().Hash(), r.View().Hash(); got != want {
-			t.Errorf("%s: hash %x, want %x\n%v", name, got, want, pictureOf(restarted.View()))
+			t.Errorf("%s: hash %x, want %x\n%v", name, got, want, dumpOf(restarted.View()))
 		}
 		if err := node.Shutdown().Error(); err != nil {
 			t.Fatal(err)

@@ -10,71 +10,71 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// twinLifeCycle is the reference model's part of the life cycle of names. Random logs are too short
-// to reach maxDeleted or maxAbsentHolders, so it has no limits.
-type twinLifeCycle struct {
+// modelLifeCycle is the reference model's part of the life cycle of names. Random logs are too
+// short to reach maxDeleted or maxAbsentHolders, so it has no limits.
+type modelLifeCycle struct {
 	since    uint64
 	now      int64
 	deleted  map[queue]uint64
 	dormant  []string
 	released map[queue]int64 // of the channels that can expire
-	absent   map[twinAbsence]uint64
+	absent   map[modelAbsence]uint64
 }
 
-type twinAbsence struct {
+type modelAbsence struct {
 	queue
 	nsqd string
 }
 
-func newTwinLifeCycle() twinLifeCycle {
-	return twinLifeCycle{deleted: make(map[queue]uint64), released: make(map[queue]int64), absent: make(map[twinAbsence]uint64)}
+func newModelLifeCycle() modelLifeCycle {
+	return modelLifeCycle{deleted: make(map[queue]uint64), released: make(map[queue]int64), absent: make(map[modelAbsence]uint64)}
 }
 
-func (w *twin) fencedOut(n queue, fence uint64) bool {
+func (w *model) fencedOut(n queue, fence uint64) bool {
 	return fence > 0 && max(w.cycle.deleted[n], w.cycle.deleted[queue{n.topic, ""}]) >= fence
 }
 
-func (w *twin) recordDeleted(n queue) {
+func (w *model) recordDeleted(n queue) {
 	if w.cycle.since > 0 {
 		w.cycle.deleted[n] = w.index
 	}
 }
 
-// pin makes a channel one that never expires.
-func (w *twin) pin(n queue) {
+// pin prevents a channel from expiring.
+func (w *model) pin(n queue) {
 	delete(w.cycle.released, n)
-	maps.DeleteFunc(w.cycle.absent, func(a twinAbsence, _ uint64) bool { return a.queue == n })
+	maps.DeleteFunc(w.cycle.absent, func(a modelAbsence, _ uint64) bool { return a.queue == n })
 }
 
-func (w *twin) markAbsent(n queue, nsqd string) {
+func (w *model) markAbsent(n queue, nsqd string) {
 	if _, expires := w.cycle.released[n]; expires {
-		w.cycle.absent[twinAbsence{n, nsqd}] = w.index
+		w.cycle.absent[modelAbsence{n, nsqd}] = w.index
 	}
 }
 
-func (w *twin) markReleased(n queue) {
+func (w *model) markReleased(n queue) {
 	if _, expires := w.cycle.released[n]; expires {
 		w.cycle.released[n] = w.cycle.now
 	}
 }
 
-func twinIsNSQD(p *fsmpb.Producer, holder string) bool {
+func modelIsNSQD(p *fsmpb.Producer, holder string) bool {
 	return holder == ProducerID(p) || holder == p.DataId
 }
 
-func twinHolder(p *fsmpb.Producer) string { return cmp.Or(p.DataId, ProducerID(p)) }
+func modelHolder(p *fsmpb.Producer) string { return cmp.Or(p.DataId, ProducerID(p)) }
 
 // releaseAbsences removes the selected absences of the session's nsqd.
-func (w *twin) releaseAbsences(id SessionID, selected func(queue, uint64) bool) {
+func (w *model) releaseAbsences(id SessionID, selected func(queue, uint64) bool) {
 	for a, since := range w.cycle.absent {
-		if twinIsNSQD(w.session(id).info, a.nsqd) && selected(a.queue, since) {
+		if modelIsNSQD(w.session(id).info, a.nsqd) && selected(a.queue, since) {
 			delete(w.cycle.absent, a)
 			w.markReleased(a.queue)
 		}
 	}
 }
 
-func (w *twin) recordUnregister(id SessionID, topic, channel string) {
+func (w *model) recordUnregister(id SessionID, topic, channel string) {
 	covers := func(n queue, _ uint64) bool { return n.topic == topic && (channel == "" || n.channel == channel) }
 	w.releaseAbsences(id, covers)
 	for _, r := range w.regs {
@@ -84,16 +84,16 @@ func (w *twin) recordUnregister(id SessionID, topic, channel string) {
 	}
 }
 
-func (w *twin) recordDisconnect(id SessionID) {
-	nsqd := twinHolder(w.session(id).info)
-	position := slices.IndexFunc(w.sessions, func(s twinSession) bool { return s.id == id })
-	superseded := slices.ContainsFunc(w.sessions[position+1:], func(s twinSession) bool {
-		return ProducerID(s.info) == w.producer(id) && twinIsNSQD(s.info, nsqd) && s.replayed && !w.orphaned(s.id) &&
+func (w *model) recordDisconnect(id SessionID) {
+	nsqd := modelHolder(w.session(id).info)
+	position := slices.IndexFunc(w.sessions, func(s modelSession) bool { return s.id == id })
+	superseded := slices.ContainsFunc(w.sessions[position+1:], func(s modelSession) bool {
+		return ProducerID(s.info) == w.producer(id) && modelIsNSQD(s.info, nsqd) && s.replayed && !w.orphaned(s.id) &&
 			(w.orphaned(id) || s.id.Node == id.Node && s.id.Epoch == id.Epoch)
 	})
 	for _, r := range w.regs {
-		shared := func(o twinReg) bool {
-			return o.id != id && o.topic == r.topic && o.channel == r.channel && w.producer(o.id) == w.producer(id) && twinHolder(w.session(o.id).info) == nsqd
+		shared := func(o modelReg) bool {
+			return o.id != id && o.topic == r.topic && o.channel == r.channel && w.producer(o.id) == w.producer(id) && modelHolder(w.session(o.id).info) == nsqd
 		}
 		switch {
 		case r.id != id || slices.ContainsFunc(w.regs, shared):
@@ -106,7 +106,7 @@ func (w *twin) recordDisconnect(id SessionID) {
 }
 
 // retire handles an ephemeral topic without registrations.
-func (w *twin) retire(topic string) {
+func (w *model) retire(topic string) {
 	w.forgetPaused([2]string{topic, ""})
 	for _, channel := range w.channelsOf(topic) {
 		if w.forgetPaused([2]string{topic, channel}); ephemeral(channel) || w.cycle.since == 0 {
@@ -119,11 +119,11 @@ func (w *twin) retire(topic string) {
 	}
 }
 
-func (w *twin) forgetDormant(topic string) {
+func (w *model) forgetDormant(topic string) {
 	w.cycle.dormant = slices.DeleteFunc(w.cycle.dormant, func(t string) bool { return t == topic })
 }
 
-func (w *twin) keepName(m *fsmpb.KeepName) Result {
+func (w *model) keepName(m *fsmpb.KeepName) Result {
 	n := queue{m.Topic, m.Channel}
 	if w.fencedOut(n, m.Fence) || w.cycle.since == 0 {
 		return ResultStale
@@ -133,7 +133,7 @@ func (w *twin) keepName(m *fsmpb.KeepName) Result {
 	return ResultOK
 }
 
-func (w *twin) expireChannel(m *fsmpb.ExpireChannel) Result {
+func (w *model) expireChannel(m *fsmpb.ExpireChannel) Result {
 	for _, c := range w.unregisteredChannels() {
 		if c.Topic == m.Topic && c.Channel == m.Channel && !c.Unused.IsZero() && c.Unused.UnixNano() == m.Released {
 			w.forgetChannel(c.Topic, c.Channel)
@@ -144,7 +144,7 @@ func (w *twin) expireChannel(m *fsmpb.ExpireChannel) Result {
 }
 
 // unregisteredChannels leaves Declared false, because the model does not track it.
-func (w *twin) unregisteredChannels() (all []UnregisteredChannel) {
+func (w *model) unregisteredChannels() (all []UnregisteredChannel) {
 	for _, pair := range w.channels {
 		n := queue{pair[0], pair[1]}
 		if ephemeral(n.channel) || len(w.producersOf(n.topic, n.channel)) > 0 {
@@ -165,8 +165,8 @@ func (w *twin) unregisteredChannels() (all []UnregisteredChannel) {
 }
 
 // lifeCycleOf returns the state of v in the form of the model.
-func lifeCycleOf(v *View) twinLifeCycle {
-	c := newTwinLifeCycle()
+func lifeCycleOf(v *View) modelLifeCycle {
+	c := newModelLifeCycle()
 	c.since = v.lifeCycleSince
 	for _, rec := range deletedRecords(v) {
 		c.deleted[queue{rec.Topic, rec.Channel}] = rec.Index
@@ -182,11 +182,11 @@ func lifeCycleOf(v *View) twinLifeCycle {
 		}
 	}
 	v.absent.Scan(func(key string, n queue) bool {
-		c.absent[twinAbsence{n, key}] = 0 // remains if the index has an entry that the channel lacks
+		c.absent[modelAbsence{n, key}] = 0 // remains if the index has an entry that the channel lacks
 		for _, h := range v.usageOf(n.topic, n.channel).absent {
 			if absentKey(h.nsqd, n) == key {
-				delete(c.absent, twinAbsence{n, key})
-				c.absent[twinAbsence{n, h.nsqd}] = h.since
+				delete(c.absent, modelAbsence{n, key})
+				c.absent[modelAbsence{n, h.nsqd}] = h.since
 			}
 		}
 		return true
@@ -195,7 +195,7 @@ func lifeCycleOf(v *View) twinLifeCycle {
 }
 
 // lines describes the state in sorted lines. There are none before EnableLifeCycle.
-func (c twinLifeCycle) lines(unregistered []UnregisteredChannel) (lines []string) {
+func (c modelLifeCycle) lines(unregistered []UnregisteredChannel) (lines []string) {
 	if c.since > 0 {
 		lines = append(lines, fmt.Sprintf("names enabled at %d", c.since))
 		for _, u := range unregistered {

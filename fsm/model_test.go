@@ -11,55 +11,55 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A twin is the registry written for the reader: flat lists of facts and linear
-// scans. What it does and what a Registry does must not differ.
-type twin struct {
+// A model is the reference implementation of the registry, with flat lists and linear scans. A
+// Registry must behave identically.
+type model struct {
 	index, term uint64
-	lives       []twinLife
-	sessions    []twinSession // in the order they were opened
+	lives       []modelLife
+	sessions    []modelSession // in the order they were opened
 	topics      []string
 	channels    [][2]string // topic, channel
-	regs        []twinReg
+	regs        []modelReg
 	tombstones  []Tombstone
 	deletions   []deletion
 	strays      []Stray
 	journal     []Note
 	notices     []Note
 	states      map[string]string // by ProducerID
-	paused      [][2]string       // topic, channel; "": the topic itself
+	paused      [][2]string       // topic and channel; an empty channel means the topic
 	copies      []Copy
 	sets        []*fsmpb.ReplicaSet
 	incidents   []*fsmpb.Incident
 	imported    uint64
-	cycle       twinLifeCycle
+	cycle       modelLifeCycle
 
 	policies        []*fsmpb.Policy
 	policyRevision  uint64
 	policiesChanged int64
 
-	// The index of the last mutation that changed an answer.
+	// The index of the last mutation that changed each response.
 	topicsChanged, nodesChanged, journalChanged, noticesChanged uint64
 	changed                                                     map[string]uint64
 }
 
-type twinLife struct {
+type modelLife struct {
 	node     string
 	epoch    uint64
 	orphaned bool
-	since    uint64 // index of the orphaning; 0: is not
+	since    uint64 // index of the orphaning, or 0
 	sequence uint64
 	results  []Result
 	applied  uint64
 }
 
-// orphan orphans l at index, unless it is.
-func (l *twinLife) orphan(index uint64) {
+// orphan orphans l at index, unless it is already orphaned.
+func (l *modelLife) orphan(index uint64) {
 	if !l.orphaned {
 		l.orphaned, l.since = true, index
 	}
 }
 
-type twinSession struct {
+type modelSession struct {
 	id       SessionID
 	info     *fsmpb.Producer
 	inactive bool
@@ -67,17 +67,17 @@ type twinSession struct {
 	aside    [][2]string // topic, channel: withdrawn by another session
 }
 
-// A twinReg is a registration; an empty channel is that of the topic.
-type twinReg struct {
+// A modelReg is a registration. An empty channel means the topic itself.
+type modelReg struct {
 	id             SessionID
 	topic, channel string
 }
 
-func newTwin() *twin {
-	return &twin{changed: make(map[string]uint64), states: make(map[string]string), cycle: newTwinLifeCycle()}
+func newModel() *model {
+	return &model{changed: make(map[string]uint64), states: make(map[string]string), cycle: newModelLifeCycle()}
 }
 
-func (w *twin) apply(index, term uint64, b *fsmpb.Batch) Outcome {
+func (w *model) apply(index, term uint64, b *fsmpb.Batch) Outcome {
 	w.index, w.term, w.cycle.now = index, term, b.Time
 	if b.Writer == "" {
 		return Outcome{Status: StatusApplied, Index: index, Results: w.mutate(b)}
@@ -105,7 +105,7 @@ func (w *twin) apply(index, term uint64, b *fsmpb.Batch) Outcome {
 				w.lives[i].orphan(index)
 			}
 		}
-		w.lives = append(w.lives, twinLife{node: b.Writer, epoch: b.Epoch})
+		w.lives = append(w.lives, modelLife{node: b.Writer, epoch: b.Epoch})
 		w.dropSpentLives()
 	}
 	results := w.mutate(b)
@@ -114,8 +114,8 @@ func (w *twin) apply(index, term uint64, b *fsmpb.Batch) Outcome {
 	return Outcome{StatusApplied, index, results, b.Epoch, b.Sequence}
 }
 
-// mutate notes after each mutation which answers it changed.
-func (w *twin) mutate(b *fsmpb.Batch) []Result {
+// mutate applies the mutations, and records which responses each one changed.
+func (w *model) mutate(b *fsmpb.Batch) []Result {
 	results := make([]Result, len(b.Mutations))
 	for i, m := range b.Mutations {
 		topics, nodes, names := w.topicAnswers(), w.producerLines(false), slices.Concat(w.topics, []string{""}, w.cycle.dormant)
@@ -135,7 +135,7 @@ func (w *twin) mutate(b *fsmpb.Batch) []Result {
 	return results
 }
 
-func (w *twin) topicAnswers() map[string]string {
+func (w *model) topicAnswers() map[string]string {
 	answers := make(map[string]string)
 	for _, t := range w.topics {
 		answers[t] = topicLine(t, w.channelsOf(t), w.producersOf(t, "")) + fmt.Sprintf("%q", w.pausedOf(t))
@@ -143,7 +143,7 @@ func (w *twin) topicAnswers() map[string]string {
 	return answers
 }
 
-func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
+func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	at := func(serial uint64) (SessionID, bool) {
 		id := SessionID{b.Writer, b.Epoch, serial}
 		return id, w.session(id) != nil
@@ -158,14 +158,14 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 				w.end(s.id)
 			}
 		}
-		w.sessions = append(w.sessions, twinSession{id: id, info: info})
+		w.sessions = append(w.sessions, modelSession{id: id, info: info})
 		w.found(info)
 	case *fsmpb.Mutation_OpenBeside:
 		id, known := at(k.OpenBeside.Session)
 		if known {
 			w.end(id)
 		}
-		w.sessions = append(w.sessions, twinSession{id: id, info: k.OpenBeside.Producer})
+		w.sessions = append(w.sessions, modelSession{id: id, info: k.OpenBeside.Producer})
 		w.found(k.OpenBeside.Producer)
 	case *fsmpb.Mutation_Register:
 		id, ok := at(k.Register.Session)
@@ -176,8 +176,8 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			return ResultStale
 		}
 		w.know(k.Register.Topic, k.Register.Channel)
-		w.hold(twinReg{id, k.Register.Topic, ""})
-		w.hold(twinReg{id, k.Register.Topic, k.Register.Channel})
+		w.hold(modelReg{id, k.Register.Topic, ""})
+		w.hold(modelReg{id, k.Register.Topic, k.Register.Channel})
 		w.dropAside(id, func(a [2]string) bool {
 			return a[0] == k.Register.Topic && (a[1] == "" || a[1] == k.Register.Channel)
 		})
@@ -188,7 +188,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		}
 		producer := w.producer(id)
 		w.recordUnregister(id, k.Unregister.Topic, k.Unregister.Channel)
-		w.removeRegs(func(r twinReg) bool {
+		w.removeRegs(func(r modelReg) bool {
 			return r.topic == k.Unregister.Topic &&
 				(k.Unregister.Channel == "" || r.channel == k.Unregister.Channel) &&
 				(r.id == id || w.producer(r.id) == producer && w.orphaned(r.id))
@@ -202,7 +202,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			return ResultNoSession
 		}
 		w.recordDisconnect(id)
-		own := func(r twinReg) bool { return r.id == id }
+		own := func(r modelReg) bool { return r.id == id }
 		for _, r := range w.regs {
 			if own(r) {
 				w.session(id).aside = append(w.session(id).aside, [2]string{r.topic, r.channel})
@@ -259,10 +259,10 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 					continue
 				}
 				w.know(a[0], "")
-				w.hold(twinReg{id, a[0], ""})
+				w.hold(modelReg{id, a[0], ""})
 				if slices.Contains(w.channels, a) || vanishes && w.cycle.since == 0 || strings.HasSuffix(a[1], "#ephemeral") {
 					w.know(a[0], a[1])
-					w.hold(twinReg{id, a[0], a[1]})
+					w.hold(modelReg{id, a[0], a[1]})
 				}
 			}
 			w.session(id).aside = nil
@@ -346,7 +346,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 	case *fsmpb.Mutation_DeleteTopic:
 		topic := k.DeleteTopic.Topic
 		w.recordDeleted(queue{topic, ""})
-		w.removeRegs(func(r twinReg) bool { return r.topic == topic })
+		w.removeRegs(func(r modelReg) bool { return r.topic == topic })
 		w.forgetTopic(topic)
 	case *fsmpb.Mutation_DeleteChannel:
 		return w.deleteChannel(b, k.DeleteChannel.Topic, k.DeleteChannel.Channel)
@@ -364,9 +364,9 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		}
 	case *fsmpb.Mutation_OrphanNode:
 		o := k.OrphanNode
-		ownWord := o.Term == 0 && o.Node == b.Writer && o.Epoch == b.Epoch
+		selfOrphaning := o.Term == 0 && o.Node == b.Writer && o.Epoch == b.Epoch
 		l := w.life(o.Node, o.Epoch)
-		if o.Term != w.term && !ownWord || l == nil {
+		if o.Term != w.term && !selfOrphaning || l == nil {
 			return ResultStale
 		}
 		l.orphan(w.index)
@@ -394,7 +394,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 				id := SessionID{e.Node, e.Epoch, serial}
 				info := w.session(id).info
 				w.end(id)
-				if !slices.ContainsFunc(w.sessions, func(s twinSession) bool { return ProducerID(s.info) == ProducerID(info) }) {
+				if !slices.ContainsFunc(w.sessions, func(s modelSession) bool { return ProducerID(s.info) == ProducerID(info) }) {
 					w.strays = append(w.strays, Stray{info, time.Unix(0, b.Time)})
 				}
 			}
@@ -422,7 +422,7 @@ func (w *twin) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 			w.notices = w.notices[1:]
 		}
 	default:
-		panic(fmt.Sprintf("the twin does not know %T: add it here", k))
+		panic(fmt.Sprintf("the model does not implement %T: add it here", k))
 	}
 	return ResultOK
 }
@@ -435,7 +435,7 @@ func tooMany(notes []Note, most, mostBytes int) bool {
 	return len(notes) > most || size > mostBytes
 }
 
-func (w *twin) found(p *fsmpb.Producer) {
+func (w *model) found(p *fsmpb.Producer) {
 	same := func(id string, sameAddress bool) bool {
 		return id != "" && id == p.DataId || sameAddress && (id == "" || p.DataId == "")
 	}
@@ -445,7 +445,7 @@ func (w *twin) found(p *fsmpb.Producer) {
 	})
 }
 
-func (w *twin) updateIncidents(u *fsmpb.UpdateIncidents) Result {
+func (w *model) updateIncidents(u *fsmpb.UpdateIncidents) Result {
 	if u.ImportedThrough > 0 {
 		if u.ImportedAfter != w.imported {
 			return ResultStale
@@ -464,7 +464,7 @@ func (w *twin) updateIncidents(u *fsmpb.UpdateIncidents) Result {
 	}
 	for _, i := range u.Set {
 		at := find(i.Kind, i.DataId, i.Address)
-		registered := slices.ContainsFunc(w.sessions, func(s twinSession) bool { return i.DataId != "" && s.info.DataId == i.DataId })
+		registered := slices.ContainsFunc(w.sessions, func(s modelSession) bool { return i.DataId != "" && s.info.DataId == i.DataId })
 		if i.Kind == fsmpb.Incident_ABSENCE && registered || at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance {
 			continue
 		}
@@ -478,23 +478,23 @@ func (w *twin) updateIncidents(u *fsmpb.UpdateIncidents) Result {
 	return ResultOK
 }
 
-// withdraw: see aside.go.
-func (w *twin) withdraw(id SessionID, topic, channel string) {
+// withdraw implements the rules of aside.go.
+func (w *model) withdraw(id SessionID, topic, channel string) {
 	if dropped := w.dropAside(id, func(a [2]string) bool {
 		return a[0] == topic && (channel == "" || a[1] == channel)
 	}); slices.Contains(dropped, [2]string{topic, channel}) {
 		return
 	}
 	w.recordUnregister(id, topic, channel)
-	var twoNsqds bool
+	var sharedAddress bool
 	for _, a := range w.sessions {
 		for _, b := range w.sessions {
-			twoNsqds = twoNsqds || a.id != b.id && a.id.Node == b.id.Node && a.id.Epoch == b.id.Epoch && !a.inactive && !b.inactive &&
+			sharedAddress = sharedAddress || a.id != b.id && a.id.Node == b.id.Node && a.id.Epoch == b.id.Epoch && !a.inactive && !b.inactive &&
 				ProducerID(a.info) == w.producer(id) && ProducerID(b.info) == w.producer(id)
 		}
 	}
-	heard := slices.Contains(w.regs, twinReg{id, topic, channel}) && !twoNsqds
-	gone := func(r twinReg) bool {
+	heard := slices.Contains(w.regs, modelReg{id, topic, channel}) && !sharedAddress
+	gone := func(r modelReg) bool {
 		return r.topic == topic && (channel == "" || r.channel == channel) && w.producer(r.id) == w.producer(id) &&
 			(r.id == id || w.orphaned(r.id) || heard && SameNsqd(w.session(r.id).info, w.session(id).info))
 	}
@@ -506,8 +506,8 @@ func (w *twin) withdraw(id SessionID, topic, channel string) {
 	w.removeRegs(gone)
 }
 
-// dropAside returns what it forgets of what is set aside of a session.
-func (w *twin) dropAside(id SessionID, gone func([2]string) bool) (dropped [][2]string) {
+// dropAside removes the selected set-aside registrations of a session, and returns them.
+func (w *model) dropAside(id SessionID, gone func([2]string) bool) (dropped [][2]string) {
 	s := w.session(id)
 	s.aside = slices.DeleteFunc(s.aside, func(a [2]string) bool {
 		if gone(a) {
@@ -518,7 +518,7 @@ func (w *twin) dropAside(id SessionID, gone func([2]string) bool) (dropped [][2]
 	return dropped
 }
 
-func (w *twin) deleteChannel(b *fsmpb.Batch, topic, channel string) Result {
+func (w *model) deleteChannel(b *fsmpb.Batch, topic, channel string) Result {
 	w.deletions = slices.DeleteFunc(w.deletions, func(d deletion) bool {
 		apart := time.Duration(b.Time - d.time).Abs()
 		return apart > 5*time.Second
@@ -527,7 +527,7 @@ func (w *twin) deleteChannel(b *fsmpb.Batch, topic, channel string) Result {
 		w.recordDeleted(queue{topic, channel})
 	}
 	if i := slices.Index(w.channels, [2]string{topic, channel}); i >= 0 {
-		w.removeRegs(func(r twinReg) bool { return r.topic == topic && r.channel == channel })
+		w.removeRegs(func(r modelReg) bool { return r.topic == topic && r.channel == channel })
 		w.forgetChannel(topic, channel)
 		w.deletions = append(w.deletions, deletion{topic, channel, b.Time, []string{b.Writer}})
 		return ResultOK
@@ -543,7 +543,7 @@ func (w *twin) deleteChannel(b *fsmpb.Batch, topic, channel string) Result {
 	return ResultNotFound
 }
 
-func (w *twin) life(node string, epoch uint64) *twinLife {
+func (w *model) life(node string, epoch uint64) *modelLife {
 	for i := range w.lives {
 		if w.lives[i].node == node && w.lives[i].epoch == epoch {
 			return &w.lives[i]
@@ -552,8 +552,8 @@ func (w *twin) life(node string, epoch uint64) *twinLife {
 	return nil
 }
 
-func (w *twin) newest(node string) *twinLife {
-	var newest *twinLife
+func (w *model) newest(node string) *modelLife {
+	var newest *modelLife
 	for i := range w.lives {
 		if l := &w.lives[i]; l.node == node && (newest == nil || l.epoch > newest.epoch) {
 			newest = l
@@ -562,7 +562,7 @@ func (w *twin) newest(node string) *twinLife {
 	return newest
 }
 
-func (w *twin) session(id SessionID) *twinSession {
+func (w *model) session(id SessionID) *modelSession {
 	for i := range w.sessions {
 		if w.sessions[i].id == id {
 			return &w.sessions[i]
@@ -571,11 +571,11 @@ func (w *twin) session(id SessionID) *twinSession {
 	return nil
 }
 
-func (w *twin) producer(id SessionID) string { return ProducerID(w.session(id).info) }
+func (w *model) producer(id SessionID) string { return ProducerID(w.session(id).info) }
 
-func (w *twin) orphaned(id SessionID) bool { return w.life(id.Node, id.Epoch).orphaned }
+func (w *model) orphaned(id SessionID) bool { return w.life(id.Node, id.Epoch).orphaned }
 
-func (w *twin) know(topic, channel string) {
+func (w *model) know(topic, channel string) {
 	if !slices.Contains(w.topics, topic) {
 		w.topics = append(w.topics, topic)
 		w.forgetDormant(topic)
@@ -592,32 +592,33 @@ func (w *twin) know(topic, channel string) {
 	}
 }
 
-func (w *twin) hold(r twinReg) {
+func (w *model) hold(r modelReg) {
 	if !slices.Contains(w.regs, r) {
 		w.regs = append(w.regs, r)
 	}
 }
 
-// removeRegs removes registrations and what does not outlive its last one.
-func (w *twin) removeRegs(gone func(twinReg) bool) {
+// removeRegs removes the selected registrations, and the tombstones and ephemeral names that
+// depended on them.
+func (w *model) removeRegs(gone func(modelReg) bool) {
 	before := slices.Clone(w.regs)
 	w.regs = slices.DeleteFunc(w.regs, gone)
 	for _, r := range before {
-		left := func(same func(twinReg) bool) bool { return slices.ContainsFunc(w.regs, same) }
-		if !left(func(o twinReg) bool { return o.topic == r.topic && w.producer(o.id) == w.producer(r.id) }) {
+		left := func(same func(modelReg) bool) bool { return slices.ContainsFunc(w.regs, same) }
+		if !left(func(o modelReg) bool { return o.topic == r.topic && w.producer(o.id) == w.producer(r.id) }) {
 			w.clearTombstone(r.topic, w.producer(r.id))
 		}
 		if strings.HasSuffix(r.channel, "#ephemeral") &&
-			!left(func(o twinReg) bool { return o.topic == r.topic && o.channel == r.channel }) {
+			!left(func(o modelReg) bool { return o.topic == r.topic && o.channel == r.channel }) {
 			w.forgetChannel(r.topic, r.channel)
 		}
-		if strings.HasSuffix(r.topic, "#ephemeral") && !left(func(o twinReg) bool { return o.topic == r.topic }) {
+		if strings.HasSuffix(r.topic, "#ephemeral") && !left(func(o modelReg) bool { return o.topic == r.topic }) {
 			w.retire(r.topic)
 		}
 	}
 }
 
-func (w *twin) forgetTopic(topic string) {
+func (w *model) forgetTopic(topic string) {
 	for _, name := range append(w.channelsOf(topic), "") {
 		w.forgetPaused([2]string{topic, name})
 		w.pin(queue{topic, name})
@@ -627,12 +628,12 @@ func (w *twin) forgetTopic(topic string) {
 	w.channels = slices.DeleteFunc(w.channels, func(c [2]string) bool { return c[0] == topic })
 }
 
-func (w *twin) forgetPaused(name [2]string) {
+func (w *model) forgetPaused(name [2]string) {
 	w.paused = slices.DeleteFunc(w.paused, func(p [2]string) bool { return p == name })
 }
 
-// pausedOf returns what is paused of a topic, sorted.
-func (w *twin) pausedOf(topic string) (names []string) {
+// pausedOf returns the paused channels of a topic, sorted. "" stands for the topic itself.
+func (w *model) pausedOf(topic string) (names []string) {
 	for _, p := range w.paused {
 		if p[0] == topic {
 			names = append(names, p[1])
@@ -642,7 +643,7 @@ func (w *twin) pausedOf(topic string) (names []string) {
 	return names
 }
 
-func (w *twin) forgetChannel(topic, channel string) {
+func (w *model) forgetChannel(topic, channel string) {
 	w.forgetPaused([2]string{topic, channel})
 	w.channels = slices.DeleteFunc(w.channels, func(c [2]string) bool { return c == [2]string{topic, channel} })
 	w.pin(queue{topic, channel})
@@ -651,24 +652,24 @@ func (w *twin) forgetChannel(topic, channel string) {
 	}
 }
 
-func (w *twin) end(id SessionID) {
+func (w *model) end(id SessionID) {
 	w.recordDisconnect(id)
-	w.removeRegs(func(r twinReg) bool { return r.id == id })
+	w.removeRegs(func(r modelReg) bool { return r.id == id })
 	producer := w.producer(id)
-	w.sessions = slices.DeleteFunc(w.sessions, func(s twinSession) bool { return s.id == id })
+	w.sessions = slices.DeleteFunc(w.sessions, func(s modelSession) bool { return s.id == id })
 	if !slices.Contains(w.producerIDs(), producer) {
 		delete(w.states, producer)
 	}
 	w.dropSpentLives()
 }
 
-func (w *twin) dropSpentLives() {
-	w.lives = slices.DeleteFunc(w.lives, func(l twinLife) bool {
+func (w *model) dropSpentLives() {
+	w.lives = slices.DeleteFunc(w.lives, func(l modelLife) bool {
 		return l.epoch != w.newest(l.node).epoch && w.sessionsOf(l) == 0
 	})
 }
 
-func (w *twin) sessionsOf(l twinLife) int {
+func (w *model) sessionsOf(l modelLife) int {
 	n := 0
 	for _, s := range w.sessions {
 		if s.id.Node == l.node && s.id.Epoch == l.epoch {
@@ -678,13 +679,13 @@ func (w *twin) sessionsOf(l twinLife) int {
 	return n
 }
 
-func (w *twin) clearTombstone(topic, producer string) {
+func (w *model) clearTombstone(topic, producer string) {
 	w.tombstones = slices.DeleteFunc(w.tombstones, func(t Tombstone) bool {
 		return t.Topic == topic && t.Producer == producer
 	})
 }
 
-func (w *twin) tombstonedAt(topic, producer string) time.Time {
+func (w *model) tombstonedAt(topic, producer string) time.Time {
 	for _, t := range w.tombstones {
 		if t.Topic == topic && t.Producer == producer {
 			return t.Time
@@ -693,7 +694,7 @@ func (w *twin) tombstonedAt(topic, producer string) time.Time {
 	return time.Time{}
 }
 
-func (w *twin) channelsOf(topic string) []string {
+func (w *model) channelsOf(topic string) []string {
 	var names []string
 	for _, c := range w.channels {
 		if c[0] == topic {
@@ -704,8 +705,8 @@ func (w *twin) channelsOf(topic string) []string {
 	return names
 }
 
-// producersOf returns who has registered the channel; empty: the topic.
-func (w *twin) producersOf(topic, channel string) []TopicProducer {
+// producersOf returns the producers of the channel, or of the topic if channel is empty.
+func (w *model) producersOf(topic, channel string) []TopicProducer {
 	var found []TopicProducer
 	for _, id := range w.producerIDs() {
 		p := TopicProducer{ID: id, TombstonedAt: w.tombstonedAt(topic, id)}
@@ -715,10 +716,10 @@ func (w *twin) producersOf(topic, channel string) []TopicProducer {
 				continue
 			}
 			p.Info = s.info
-			if slices.Contains(w.regs, twinReg{s.id, topic, ""}) && !s.inactive {
+			if slices.Contains(w.regs, modelReg{s.id, topic, ""}) && !s.inactive {
 				p.Active = true
 			}
-			listed = listed || slices.Contains(w.regs, twinReg{s.id, topic, channel})
+			listed = listed || slices.Contains(w.regs, modelReg{s.id, topic, channel})
 		}
 		if listed {
 			found = append(found, p)
@@ -727,7 +728,7 @@ func (w *twin) producersOf(topic, channel string) []TopicProducer {
 	return found
 }
 
-func (w *twin) producerIDs() []string {
+func (w *model) producerIDs() []string {
 	var ids []string
 	for _, s := range w.sessions {
 		ids = append(ids, ProducerID(s.info))
@@ -736,8 +737,9 @@ func (w *twin) producerIDs() []string {
 	return slices.Compact(ids)
 }
 
-// producerLines is what /nodes answers of; sessions are not part of that.
-func (w *twin) producerLines(withSessions bool) []string {
+// producerLines describes the producers as /nodes does, and adds their sessions if withSessions is
+// set.
+func (w *model) producerLines(withSessions bool) []string {
 	var lines []string
 	for _, id := range w.producerIDs() {
 		var (
@@ -770,16 +772,16 @@ func (w *twin) producerLines(withSessions bool) []string {
 	return lines
 }
 
-func (w *twin) picture() picture {
-	pic := picture{LifeCycle: w.cycle.lines(w.unregisteredChannels())}
+func (w *model) dump() dump {
+	all := dump{LifeCycle: w.cycle.lines(w.unregisteredChannels())}
 	for _, l := range w.lives {
-		pic.Lives = append(pic.Lives, Life{l.node, l.epoch, l.orphaned, l.since, w.sessionsOf(l), l.sequence})
+		all.Lives = append(all.Lives, Life{l.node, l.epoch, l.orphaned, l.since, w.sessionsOf(l), l.sequence})
 	}
-	slices.SortFunc(pic.Lives, func(a, b Life) int {
+	slices.SortFunc(all.Lives, func(a, b Life) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Epoch, b.Epoch))
 	})
 	sessions := slices.Clone(w.sessions)
-	slices.SortFunc(sessions, func(a, b twinSession) int { return a.id.compare(b.id) })
+	slices.SortFunc(sessions, func(a, b modelSession) int { return a.id.compare(b.id) })
 	for _, s := range sessions {
 		view := Session{
 			ID: s.id, Producer: ProducerID(s.info), Info: s.info,
@@ -801,17 +803,17 @@ func (w *twin) picture() picture {
 		for _, a := range s.aside {
 			aside = append(aside, a[0]+"/"+a[1])
 		}
-		pic.Sessions = append(pic.Sessions, sessionLine(view, held, aside))
+		all.Sessions = append(all.Sessions, sessionLine(view, held, aside))
 	}
-	pic.Producers = w.producerLines(true)
+	all.Producers = w.producerLines(true)
 	for _, t := range slices.Sorted(slices.Values(w.topics)) {
 		for _, name := range w.pausedOf(t) {
-			pic.Paused = append(pic.Paused, "paused "+t+"/"+name)
+			all.Paused = append(all.Paused, "paused "+t+"/"+name)
 		}
-		pic.Topics = append(pic.Topics, topicLine(t, w.channelsOf(t), w.producersOf(t, "")))
+		all.Topics = append(all.Topics, topicLine(t, w.channelsOf(t), w.producersOf(t, "")))
 		for _, c := range append([]string{""}, w.channelsOf(t)...) {
 			if by := w.producersOf(t, c); len(by) > 0 {
-				pic.Topics = append(pic.Topics, registrationLine(t, c, by))
+				all.Topics = append(all.Topics, registrationLine(t, c, by))
 			}
 		}
 	}
@@ -820,38 +822,38 @@ func (w *twin) picture() picture {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Producer, b.Producer))
 	})
 	for _, t := range tombstones {
-		pic.Tombstones = append(pic.Tombstones, tombstoneLine(t))
+		all.Tombstones = append(all.Tombstones, tombstoneLine(t))
 	}
 	deletions := slices.Clone(w.deletions)
 	slices.SortFunc(deletions, func(a, b deletion) int {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.channel, b.channel))
 	})
 	for _, d := range deletions {
-		pic.Deletions = append(pic.Deletions, deletionLine(&d))
+		all.Deletions = append(all.Deletions, deletionLine(&d))
 	}
-	pic.Counts = Counts{
+	all.Counts = Counts{
 		Topics: len(w.topics), Channels: len(w.channels), Producers: len(w.producerIDs()),
 		Sessions: len(w.sessions), Registrations: len(w.regs), Tombstones: len(w.tombstones),
 	}
 	for _, stray := range w.strays {
-		pic.Strays = append(pic.Strays, strayLine(stray))
+		all.Strays = append(all.Strays, strayLine(stray))
 	}
 	for _, c := range w.copies {
-		pic.Copies = append(pic.Copies, copyLine(c))
+		all.Copies = append(all.Copies, copyLine(c))
 	}
-	slices.Sort(pic.Copies)
+	slices.Sort(all.Copies)
 	for _, s := range w.sets {
-		pic.Sets = append(pic.Sets, setLine(s))
+		all.Sets = append(all.Sets, setLine(s))
 	}
-	slices.Sort(pic.Sets)
-	pic.Incidents, pic.Imported = incidentLines(w.incidents), w.imported
+	slices.Sort(all.Sets)
+	all.Incidents, all.Imported = incidentLines(w.incidents), w.imported
 	slices.SortFunc(w.policies, func(a, b *fsmpb.Policy) int { return strings.Compare(a.Topic+" "+a.Channel, b.Topic+" "+b.Channel) })
-	pic.Policies = policyLines(w.policyRevision, w.policiesChanged, w.policies)
+	all.Policies = policyLines(w.policyRevision, w.policiesChanged, w.policies)
 	for _, n := range w.journal {
-		pic.Journal = append(pic.Journal, noteLine("entry", n))
+		all.Journal = append(all.Journal, noteLine("entry", n))
 	}
 	for _, n := range w.notices {
-		pic.Notices = append(pic.Notices, noteLine("notice", n))
+		all.Notices = append(all.Notices, noteLine("notice", n))
 	}
-	return pic
+	return all
 }

@@ -13,28 +13,27 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// TestTwin applies random logs, full of repeats, gaps, stale epochs and stale
-// terms, to a Registry and to its twin. They must never differ; nor must a
-// second Registry that goes through a snapshot now and then; nor may a View
-// change after it was taken.
-func TestTwin(t *testing.T) {
-	// The rarer meetings take more than the hundred logs of one check.
+// The test applies random logs with duplicates, gaps, stale epochs and stale terms to a Registry
+// and to the reference model. They must never differ. A second Registry that is restored from
+// snapshots at random must also agree, and no View may change after it was taken.
+func TestRegistryMatchesTheReferenceModel(t *testing.T) {
+	// Rare interactions need more than the hundred logs of one check.
 	for range 5 {
-		rapid.Check(t, compareWithTwin)
+		rapid.Check(t, compareWithModel)
 	}
 }
 
-func compareWithTwin(t *rapid.T) {
+func compareWithModel(t *rapid.T) {
 	g := &logGenerator{t: t, epochs: make(map[string]uint64), sequences: make(map[string]uint64)}
 	r, restored := New(), New()
-	w := newTwin()
+	w := newModel()
 	var views []*View
-	var pictures []picture
+	var dumps []dump
 
 	entries := rapid.Uint64Range(1, 100).Draw(t, "entries")
 	for index := uint64(1); index <= entries; index++ {
 		b := g.batch()
-		// Through the codec, as in a log.
+		// Encode and decode the batch, as the log does.
 		data, err := Encode(b)
 		if err != nil {
 			t.Fatalf("entry %d: %v", index, err)
@@ -50,19 +49,19 @@ func compareWithTwin(t *rapid.T) {
 		g.note(b, got)
 		g.revision, g.index, g.released = w.policyRevision, index, w.cycle.released
 		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("entry %d: %v\noutcome %+v\nthe twin says %+v", index, b, got, want)
+			t.Fatalf("entry %d: %v\noutcome %+v\nthe model has %+v", index, b, got, want)
 		}
 		if got := restored.Apply(index, term, b); !reflect.DeepEqual(got, want) {
 			t.Fatalf("entry %d: outcome after a restore %+v, without %+v", index, got, want)
 		}
 
 		v := r.View()
-		pic := pictureOf(v)
-		if want := w.picture(); !reflect.DeepEqual(pic, want) {
-			t.Fatalf("entry %d: %v\nregistry:\n%vthe twin:\n%v", index, b, pic, want)
+		actual := dumpOf(v)
+		if want := w.dump(); !reflect.DeepEqual(actual, want) {
+			t.Fatalf("entry %d: %v\nregistry:\n%vmodel:\n%v", index, b, actual, want)
 		}
 		checkChanged(t, v, w, b)
-		views, pictures = append(views, v), append(pictures, pic)
+		views, dumps = append(views, v), append(dumps, actual)
 
 		if rapid.IntRange(0, 4).Draw(t, "restore") == 0 {
 			replacement := New()
@@ -72,33 +71,33 @@ func compareWithTwin(t *rapid.T) {
 			restored = replacement
 		}
 		if got, want := restored.View().Hash(), v.Hash(); got != want {
-			t.Fatalf("entry %d: hash %x after restores, %x without\nafter:\n%v", index, got, want, pictureOf(restored.View()))
+			t.Fatalf("entry %d: hash %x after restores, %x without\nafter:\n%v", index, got, want, dumpOf(restored.View()))
 		}
-		if got := pictureOf(restored.View()); !reflect.DeepEqual(got, pic) {
-			t.Fatalf("entry %d: after restores\n%vwithout\n%v", index, got, pic)
+		if got := dumpOf(restored.View()); !reflect.DeepEqual(got, actual) {
+			t.Fatalf("entry %d: after restores\n%vwithout\n%v", index, got, actual)
 		}
 		if !bytes.Equal(snapshotOf(t, restored.View()), snapshotOf(t, v)) {
 			t.Fatalf("entry %d: equal registries have unequal snapshots", index)
 		}
 	}
 	for i, v := range views {
-		if pic := pictureOf(v); !reflect.DeepEqual(pic, pictures[i]) {
-			t.Fatalf("the view at index %d was\n%vand has become\n%v", v.Index(), pictures[i], pic)
+		if got := dumpOf(v); !reflect.DeepEqual(got, dumps[i]) {
+			t.Fatalf("the view at index %d changed from\n%vto\n%v", v.Index(), dumps[i], got)
 		}
 	}
 }
 
-// checkChanged compares what a registry says of when its answers changed. It
-// may name a batch that opened a session and ended an older one in its favour,
-// though the answer is the same again after it.
-func checkChanged(t *rapid.T, v *View, w *twin, b *fsmpb.Batch) {
+// checkChanged compares the indexes of the last changes with the model's. The registry may also
+// count a batch that replaced a session with a new one, even if the response is the same
+// afterwards.
+func checkChanged(t *rapid.T, v *View, w *model, b *fsmpb.Batch) {
 	reopened := slices.ContainsFunc(b.Mutations, func(m *fsmpb.Mutation) bool { return m.GetOpenSession() != nil || m.GetOpenBeside() != nil })
 	check := func(what string, got uint64, want *uint64) {
 		if got == v.Index() && reopened {
 			*want = got
 		}
 		if got != *want {
-			t.Fatalf("entry %d: %v\n%s changed at %d, the twin says %d", v.Index(), b, what, got, *want)
+			t.Fatalf("entry %d: %v\n%s changed at %d, want %d", v.Index(), b, what, got, *want)
 		}
 	}
 	check("the set of topics", v.TopicsChanged(), &w.topicsChanged)
@@ -120,7 +119,7 @@ func snapshotOf(t interface{ Fatalf(string, ...any) }, v *View) []byte {
 	return file.Bytes()
 }
 
-func TestEachKindOfMutationIsTried(t *testing.T) {
+func TestEveryMutationKindIsGenerated(t *testing.T) {
 	tried := make(map[protoreflect.FieldNumber]bool)
 	mutations := rapid.Custom(func(t *rapid.T) *fsmpb.Mutation {
 		return (&logGenerator{t: t}).mutation(&fsmpb.Batch{Writer: "a", Epoch: 1})
@@ -131,25 +130,25 @@ func TestEachKindOfMutationIsTried(t *testing.T) {
 	for i := range mutationKinds.Fields().Len() {
 		f := mutationKinds.Fields().Get(i)
 		if f.Number() > newestKinds[CommandSet-1] {
-			t.Errorf("%s is of no command set: raise CommandSet, and add to newestKinds", f.Name())
+			t.Errorf("%s belongs to no command set: increment CommandSet, and add to newestKinds", f.Name())
 		}
 		if !tried[f.Number()] {
-			t.Errorf("nothing tries %s: add it to logGenerator.mutation, twin.mutateOne and story.mutation, and a story to testdata", f.Name())
+			t.Errorf("no test generates %s: add it to logGenerator.mutation, model.mutateOne and transcript.mutation, and add a transcript to testdata", f.Name())
 		}
 	}
 }
 
-// A logGenerator draws batches over so few names that they keep meeting.
+// A logGenerator draws random batches. It uses few names, so that the mutations interact.
 type logGenerator struct {
 	t         *rapid.T
-	epochs    map[string]uint64 // by writer, as far as it got
+	epochs    map[string]uint64 // the latest epoch of each writer
 	sequences map[string]uint64
 	revision  uint64 // of the policies
 	index     uint64 // of the last entry
 	released  map[queue]int64
 }
 
-// note learns where a writer got to.
+// note records the writer's epoch and sequence from an outcome.
 func (g *logGenerator) note(b *fsmpb.Batch, out Outcome) {
 	if out.Epoch != 0 {
 		g.epochs[b.Writer], g.sequences[b.Writer] = out.Epoch, out.Sequence
@@ -165,15 +164,15 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 	epoch := max(g.epochs[writer], 1)
 	sequence := g.sequences[writer] + 1
 	switch rapid.IntRange(0, 19).Draw(g.t, "order") {
-	case 0: // the last one again
+	case 0: // a duplicate
 		sequence--
-	case 1: // a gap, or an old one
+	case 1: // a gap or an old sequence number
 		sequence = rapid.Uint64Range(0, 9).Draw(g.t, "sequence")
-	case 2: // from an earlier life
+	case 2: // an earlier incarnation
 		epoch--
-	case 3, 4: // the next life
+	case 3, 4: // the next incarnation
 		epoch, sequence = epoch+1, 1
-	case 5: // the leader's, or a new term's first
+	case 5: // a batch of the leader
 		writer, epoch, sequence = "", 0, 0
 	}
 	b := &fsmpb.Batch{
@@ -191,7 +190,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31}
 	if b.Writer != "" {
-		// Those that build something up more often than those that tear down.
+		// Mutations that add state are more frequent than those that remove it.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
 	}
 	session := rapid.Uint64Range(1, 3).Draw(g.t, "session")
@@ -202,7 +201,7 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 		epoch = known
 	}
 	term := rapid.Uint64Range(1, 2).Draw(g.t, "decided in term")
-	if node == b.Writer && rapid.Bool().Draw(g.t, "own word") {
+	if node == b.Writer && rapid.Bool().Draw(g.t, "self-orphaning") {
 		term = 0
 	}
 
@@ -299,8 +298,8 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 	}
 }
 
-// producer draws one of four producers, two each at one HTTP address, in one of
-// two versions.
+// producer draws one of four producers, in one of two versions. Two of them share each HTTP
+// address.
 func (g *logGenerator) producer() *fsmpb.Producer {
 	tcpPort := rapid.SampledFrom([]uint32{4150, 4150, 4150, 5150}).Draw(g.t, "TCP port")
 	host := rapid.SampledFrom([]string{"one", "one", "two"}).Draw(g.t, "host")

@@ -8,10 +8,9 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// TestConcurrentReaders reads everything while batches are applied. The race
-// detector watches; the readers check that each view is consistent in itself:
-// the writer registers every topic with a channel of the same name, or neither.
-func TestConcurrentReaders(t *testing.T) {
+// Readers run all queries while batches are applied, for the race detector. The writer registers
+// each topic together with a channel, so a consistent View has both or neither.
+func TestConcurrentReadersSeeConsistentViews(t *testing.T) {
 	r := New()
 	done := make(chan struct{})
 	var readers sync.WaitGroup
@@ -26,14 +25,14 @@ func TestConcurrentReaders(t *testing.T) {
 				}
 				v := r.View()
 				if v.Index() < last {
-					t.Errorf("index %d after %d", v.Index(), last)
+					t.Errorf("the index decreased from %d to %d", last, v.Index())
 					return
 				}
 				last = v.Index()
 				c := v.Counts()
-				pic := pictureOf(v)
+				got := dumpOf(v)
 				if c.Registrations != 2*c.Topics || c.Channels != c.Topics || len(v.TopicNames()) != c.Topics {
-					t.Errorf("half a batch is visible:\n%v", pic)
+					t.Errorf("half a batch is visible:\n%v", got)
 					return
 				}
 				for _, name := range v.TopicNames() {

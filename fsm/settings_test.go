@@ -10,7 +10,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-func TestSettingsChanged(t *testing.T) {
+func TestSettingsChangedReportsChannelsAndPauses(t *testing.T) {
 	r := New()
 	apply := func(m *fsmpb.Mutation) {
 		r.Apply(r.index+1, 1, &fsmpb.Batch{Writer: "a", Epoch: 1, Sequence: r.index + 1, Mutations: []*fsmpb.Mutation{m}})

@@ -19,7 +19,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// sample returns a registry that has some of everything in it.
+// sample returns a registry with incarnations, sessions, registrations, a tombstone and a deletion.
 func sample(t testing.TB) *Registry {
 	t.Helper()
 	r := New()
@@ -62,8 +62,8 @@ func sample(t testing.TB) *Registry {
 	return r
 }
 
-// noted returns a sample with a journal and notices.
-func noted(t testing.TB) *Registry {
+// withNotes returns a sample with audit log entries and a silence.
+func withNotes(t testing.TB) *Registry {
 	t.Helper()
 	r := sample(t)
 	r.Apply(40, 3, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
@@ -73,8 +73,8 @@ func noted(t testing.TB) *Registry {
 	return r
 }
 
-// paused returns a sample in which something is paused and an nsqd drains.
-func paused(t testing.TB) *Registry {
+// withPauses returns a sample with a paused topic, a paused channel and a draining nsqd.
+func withPauses(t testing.TB) *Registry {
 	t.Helper()
 	r := sample(t)
 	l := r.View().Lives()[0]
@@ -86,8 +86,8 @@ func paused(t testing.TB) *Registry {
 	return r
 }
 
-// copied returns a sample in which some nsqds have copies.
-func copied(t testing.TB) *Registry {
+// withCopies returns a sample with the replica assignments of version 0.4.0.
+func withCopies(t testing.TB) *Registry {
 	t.Helper()
 	r := sample(t)
 	r.Apply(40, 3, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{
@@ -97,8 +97,8 @@ func copied(t testing.TB) *Registry {
 	return r
 }
 
-// replicated returns a sample with replica sets and incidents.
-func replicated(t testing.TB) *Registry {
+// withReplicaSets returns a sample with replica sets and incidents.
+func withReplicaSets(t testing.TB) *Registry {
 	t.Helper()
 	r := sample(t)
 	member := func(id string) *fsmpb.ReplicaSet_Member {
@@ -148,9 +148,9 @@ func withLifeCycle(t testing.TB) *Registry {
 	return r
 }
 
-// TestGoldenSnapshot holds the format: snapshots of earlier builds stay readable.
-func TestGoldenSnapshot(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": noted(t), "testdata/snapshot-4.golden": paused(t), "testdata/snapshot-5.golden": copied(t), "testdata/snapshot-6.golden": replicated(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t)} {
+// The format must not change, so that snapshots of earlier versions stay readable.
+func TestSnapshotsMatchTheGoldenFiles(t *testing.T) {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {
@@ -162,13 +162,13 @@ func TestGoldenSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(written, golden) {
-			t.Errorf("%d bytes are written that differ from the %d of %s", len(written), len(golden), path)
+			t.Errorf("the snapshot of %d bytes differs from the %d bytes of %s", len(written), len(golden), path)
 		}
 		restored := New()
 		if err := restored.Restore(bytes.NewReader(golden)); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := pictureOf(restored.View()), pictureOf(r.View()); !reflect.DeepEqual(got, want) {
+		if got, want := dumpOf(restored.View()), dumpOf(r.View()); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: restored\n%vwant\n%v", path, got, want)
 		}
 		if got, want := restored.View().Hash(), r.View().Hash(); got != want {
@@ -180,15 +180,15 @@ func TestGoldenSnapshot(t *testing.T) {
 		}
 		for _, name := range restored.View().TopicNames() {
 			if got := restored.View().Topic(name).Changed(); got != index {
-				t.Errorf("%s: topic %s changed at %d, want that of the snapshot, %d", path, name, got, index)
+				t.Errorf("%s: topic %s changed at %d, want the snapshot's index %d", path, name, got, index)
 			}
 		}
 	}
 }
 
-// testdata/snapshot-1.golden is of a build that did not note which entry orphaned a
-// life: it is the same registry.
-func TestSnapshotOfAnEarlierBuildIsTheSameRegistry(t *testing.T) {
+// The version that wrote testdata/snapshot-1.golden did not record which entry orphaned an
+// incarnation.
+func TestSnapshotOfAnEarlierVersionHasTheSameHash(t *testing.T) {
 	earlier, err := os.ReadFile("testdata/snapshot-1.golden")
 	if err != nil {
 		t.Fatal(err)
@@ -201,11 +201,11 @@ func TestSnapshotOfAnEarlierBuildIsTheSameRegistry(t *testing.T) {
 		t.Errorf("hash %x, want %x", got, want)
 	}
 	if l := r.View().Lives()[0]; !l.Orphaned || l.OrphanedAt != 0 {
-		t.Errorf("%+v, want orphaned at an unknown index", l)
+		t.Errorf("got %+v, want it orphaned at an unknown index", l)
 	}
 }
 
-// A Producer field of a later version goes through state and snapshot.
+// A Producer field of a later version survives in the state and in snapshots.
 func TestUnknownProducerFieldIsKept(t *testing.T) {
 	p := &fsmpb.Producer{BroadcastAddress: "nsqd1", TcpPort: 4150, HttpPort: 4151}
 	p.ProtoReflect().SetUnknown([]byte{15<<3 | 2, 3, 'n', 'e', 'w'})
@@ -230,49 +230,49 @@ func TestUnknownProducerFieldIsKept(t *testing.T) {
 	}
 }
 
-// Every bit of a snapshot counts, and an error leaves the registry as it was.
-func TestDamagedSnapshot(t *testing.T) {
+// Restore detects every flipped bit and every truncation, and leaves the registry unchanged.
+func TestRestoreDetectsEveryFlippedBitAndTruncation(t *testing.T) {
 	whole := snapshotOf(t, sample(t).View())
 	r := sample(t)
 	r.Advance(99, 4)
-	before := pictureOf(r.View())
+	before := dumpOf(r.View())
 	try := func(what string, at int, file []byte) {
 		err := r.Restore(bytes.NewReader(file))
 		if !errors.Is(err, ErrCorruptSnapshot) && !errors.Is(err, ErrSnapshotVersion) {
-			t.Fatalf("%s %d: %v", what, at, err)
+			t.Fatalf("%s %d: got %v, want ErrCorruptSnapshot or ErrSnapshotVersion", what, at, err)
 		}
 		if r.View().Index() != 99 {
-			t.Fatalf("%s %d: the registry has changed", what, at)
+			t.Fatalf("%s %d: the failed Restore changed the registry", what, at)
 		}
 	}
 	for i := range whole {
-		try("cut at byte", i, whole[:i])
+		try("truncated at byte", i, whole[:i])
 		for bit := range 8 {
 			damaged := bytes.Clone(whole)
 			damaged[i] ^= 1 << bit
 			try("flipped bit", 8*i+bit, damaged)
 		}
 	}
-	try("a byte too many after", len(whole), append(bytes.Clone(whole), 0))
-	if after := pictureOf(r.View()); !reflect.DeepEqual(after, before) {
-		t.Errorf("the registry has become\n%vfrom\n%v", after, before)
+	try("an extra byte at", len(whole), append(bytes.Clone(whole), 0))
+	if after := dumpOf(r.View()); !reflect.DeepEqual(after, before) {
+		t.Errorf("the registry is\n%vwant\n%v", after, before)
 	}
 }
 
-// A stream that fails is not a corrupt snapshot.
-func TestRestoreReadError(t *testing.T) {
+// A read error must not be mistaken for corruption.
+func TestRestoreReturnsReadErrorsUnchanged(t *testing.T) {
 	whole := snapshotOf(t, sample(t).View())
 	broken := errors.New("broken disk")
 	err := New().Restore(io.MultiReader(bytes.NewReader(whole[:len(whole)/2]), iotest.ErrReader(broken)))
 	if !errors.Is(err, broken) || errors.Is(err, ErrCorruptSnapshot) {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want %v without ErrCorruptSnapshot", err, broken)
 	}
 	if err := New().Restore(iotest.OneByteReader(bytes.NewReader(whole))); err != nil {
 		t.Errorf("byte by byte: %v", err)
 	}
 }
 
-// frame returns a snapshot of records with good framing.
+// frame returns a snapshot that contains records, with valid framing.
 func frame(t testing.TB, records ...*fsmpb.SnapshotRecord) []byte {
 	t.Helper()
 	var file bytes.Buffer
@@ -285,7 +285,7 @@ func frame(t testing.TB, records ...*fsmpb.SnapshotRecord) []byte {
 	return file.Bytes()
 }
 
-func TestImpossibleSnapshot(t *testing.T) {
+func TestRestoreRejectsInconsistentRecords(t *testing.T) {
 	header := &fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{
 		Version: 1, Index: 10, Term: 1}}}
 	header2 := &fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{
@@ -335,7 +335,7 @@ func TestImpossibleSnapshot(t *testing.T) {
 		want    string
 	}{
 		{"policies in version 6", policies(6, 1), "policy revision 1 is invalid in a snapshot of version 6"},
-		{"policies from the future", policies(7, 11), "policy revision 11 is invalid"},
+		{"policy revision after the snapshot", policies(7, 11), "policy revision 11 is invalid"},
 		{"policy without a topic", policies(7, 1, &fsmpb.Policy{}), "policy has no topic"},
 		{"one policy twice", policies(7, 1, &fsmpb.Policy{Topic: "t"}, &fsmpb.Policy{Topic: "t"}), "out of order"},
 		{"no header", records{life("a", 1, false)}, "record 1 at offset 8: corrupt snapshot: missing header"},
@@ -343,34 +343,34 @@ func TestImpossibleSnapshot(t *testing.T) {
 		{"two headers", records{header, header}, "unexpected record type"},
 		{"no kind", records{header, {}}, "unexpected record type"},
 		{"kinds out of order", records{header, topic(&fsmpb.SnapshotTopic{Name: "t"}), life("a", 1, false)}, "after one of kind"},
-		{"node without id", records{header, life("", 1, false)}, "has no ID"},
+		{"node without an ID", records{header, life("", 1, false)}, "has no ID"},
 		{"nodes out of order", records{header, life("b", 1, false), life("a", 1, false)}, "comes after"},
 		{"epochs out of order", records{header, life("a", 2, true), life("a", 2, false)}, "comes after"},
 		{"unknown result", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
 			Id: "a", Results: []byte{9}}}}}, "result code 9"},
-		{"written in the future", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
+		{"batch index after the snapshot", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
 			Id: "a", Index: 11}}}}, "index 11, after snapshot index 10"},
-		{"orphaned in the future", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
+		{"orphaning index after the snapshot", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
 			Id: "a", Orphaned: true, OrphanedAt: 11}}}}, "orphaning index 11 in a snapshot at index 10"},
-		{"orphaned and not", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
+		{"orphaning index without the flag", records{header, {Kind: &fsmpb.SnapshotRecord_Node{Node: &fsmpb.SnapshotNode{
 			Id: "a", OrphanedAt: 9}}}}, "orphaning index 9 in a snapshot at index 10 (orphaned: false)"},
-		{"old life not orphaned", records{header, life("a", 1, false), life("a", 2, false),
+		{"old incarnation not orphaned", records{header, life("a", 1, false), life("a", 2, false),
 			session("a", 1, 1, "h", 0), trailer(4, 0)}, "is superseded, but is not orphaned or has no sessions"},
-		{"old life without sessions", records{header, life("a", 1, true), life("a", 2, false), trailer(3, 0)},
+		{"old incarnation without sessions", records{header, life("a", 1, true), life("a", 2, false), trailer(3, 0)},
 			"is superseded, but is not orphaned or has no sessions"},
-		{"session without life", records{header, session("a", 1, 1, "h", 0)}, "refers to unknown epoch"},
+		{"session without an incarnation", records{header, session("a", 1, 1, "h", 0)}, "refers to unknown epoch"},
 		{"session without producer", records{header, life("a", 1, false),
 			{Kind: &fsmpb.SnapshotRecord_Session{Session: &fsmpb.SnapshotSession{Node: "a", Epoch: 1}}}}, "has no producer"},
 		{"sessions out of order", records{header, life("a", 1, false), session("a", 1, 2, "h", 0), session("a", 1, 1, "i", 0)},
 			"session a/1/1 comes after a/1/2"},
 		{"one producer twice", records{header, life("a", 1, false), session("a", 1, 1, "h", 0), session("a", 1, 2, "h", 1),
 			trailer(4, 0)}, "the same node, epoch and producer"},
-		{"nothing set aside of a topic", records{header2, life("a", 1, false), aside(&fsmpb.SnapshotAside{Topic: "t"})}, "set-aside registrations are empty or not sorted"},
+		{"empty set-aside record", records{header2, life("a", 1, false), aside(&fsmpb.SnapshotAside{Topic: "t"})}, "set-aside registrations are empty or not sorted"},
 		{"set aside twice", records{header2, life("a", 1, false), aside(&fsmpb.SnapshotAside{Topic: "t", Channels: []string{"", ""}})},
 			"set-aside registrations are empty or not sorted"},
 		{"set aside out of order", records{header2, life("a", 1, false), aside(&fsmpb.SnapshotAside{Topic: "u", Channels: []string{""}},
 			&fsmpb.SnapshotAside{Topic: "t", Channels: []string{""}})}, "set-aside registrations are empty or not sorted"},
-		{"places with a hole", records{header, life("a", 1, false), life("b", 1, false), session("a", 1, 1, "h", 0),
+		{"gap in the session positions", records{header, life("a", 1, false), life("b", 1, false), session("a", 1, 1, "h", 0),
 			session("b", 1, 1, "h", 2), trailer(5, 0)}, "position 2 among its producer's sessions, expected 1"},
 		{"topics out of order", records{header, topic(&fsmpb.SnapshotTopic{Name: "t"}), topic(&fsmpb.SnapshotTopic{Name: "t"})},
 			`topic "t": out of order after topic "t"`},
@@ -378,16 +378,16 @@ func TestImpossibleSnapshot(t *testing.T) {
 			"channels are not in order"},
 		{"channel without name", records{header, topic(&fsmpb.SnapshotTopic{Name: "t", Channels: []string{"", "c"}})},
 			"channels are not in order"},
-		{"registration by nobody", records{header, topic(&fsmpb.SnapshotTopic{Name: "t",
+		{"registration of an unknown session", records{header, topic(&fsmpb.SnapshotTopic{Name: "t",
 			Holdings: []*fsmpb.SnapshotHolding{{Session: 0}}})}, "session 0, but there are only 0 sessions"},
 		{"registrations out of order", records{header, life("a", 1, false), session("a", 1, 1, "h", 0),
 			topic(&fsmpb.SnapshotTopic{Name: "t", Holdings: []*fsmpb.SnapshotHolding{{}, {}}})}, "registrations are not in order"},
-		{"registration of no channel", records{header, life("a", 1, false), session("a", 1, 1, "h", 0),
+		{"registration of an unknown channel", records{header, life("a", 1, false), session("a", 1, 1, "h", 0),
 			topic(&fsmpb.SnapshotTopic{Name: "t", Holdings: []*fsmpb.SnapshotHolding{{Channels: []uint32{0}}}})}, "channel 0 of 0"},
 		{"channel twice", records{header, life("a", 1, false), session("a", 1, 1, "h", 0),
 			topic(&fsmpb.SnapshotTopic{Name: "t", Channels: []string{"c"},
 				Holdings: []*fsmpb.SnapshotHolding{{Channels: []uint32{0, 0}}}})}, "out of order"},
-		{"tombstone of nobody", records{header, topic(&fsmpb.SnapshotTopic{Name: "t",
+		{"tombstone of an unknown producer", records{header, topic(&fsmpb.SnapshotTopic{Name: "t",
 			Tombstones: []*fsmpb.SnapshotTombstone{{Producer: "h:0:0"}}})}, "has not registered"},
 		{"tombstone twice", records{header, life("a", 1, false), session("a", 1, 1, "h", 0),
 			topic(&fsmpb.SnapshotTopic{Name: "t", Holdings: []*fsmpb.SnapshotHolding{{}},
@@ -395,18 +395,18 @@ func TestImpossibleSnapshot(t *testing.T) {
 		{"deletion of a known channel", records{header, topic(&fsmpb.SnapshotTopic{Name: "t", Channels: []string{"c"}}),
 			deletion("t", "c", "a")}, "both existing and deleted"},
 		{"deletions out of order", records{header, deletion("t", "c", "a"), deletion("t", "b", "a")}, "out of order"},
-		{"deletion told to nobody", records{header, deletion("t", "c")}, "not in order"},
-		{"told twice", records{header, deletion("t", "c", "a", "a")}, "not in order"},
+		{"deletion without members", records{header, deletion("t", "c")}, "not in order"},
+		{"deletion with a duplicate member", records{header, deletion("t", "c", "a", "a")}, "not in order"},
 		{"journal in an early version", records{header2, notes(note(1, "e"), nil)}, "audit log: too many notes (1) for a snapshot of version 2"},
-		{"entry of the future", records{header3, notes(note(11, "e"), nil)}, `note "e" at index 11 is duplicated, empty, out of order or newer than the snapshot`},
+		{"entry after the snapshot", records{header3, notes(note(11, "e"), nil)}, `note "e" at index 11 is duplicated, empty, out of order or newer than the snapshot`},
 		{"entries out of order", records{header3, notes(append(note(2, "e"), note(1, "f")...), nil)}, `note "f" at index 1 is duplicated, empty, out of order`},
 		{"entry twice", records{header3, notes(append(note(1, "e"), note(2, "e")...), nil)}, `note "e" at index 2 is duplicated`},
 		{"notice without a problem", records{header3, notes(nil, note(1, ""))}, "silences: note ID has an invalid length (0 bytes)"},
 		{"notice without a text", records{header3, notes(nil, []*fsmpb.SnapshotNote{{Index: 1, Id: "p"}})}, "is duplicated, empty"},
 		{"too many notices", records{header3, notes(nil, slices.Repeat(note(1, "p"), 1001))}, "silences: too many notes (1001)"},
 		{"records missing", records{header, trailer(2, 0)}, "read 1 records, but the trailer reports 2"},
-		{"another hash", records{header, trailer(1, 1)}, "has hash 0000000000000000"},
-		{"more after the trailer", records{header, trailer(1, 0), trailer(1, 0)}, "after the trailer"},
+		{"wrong hash", records{header, trailer(1, 1)}, "has hash 0000000000000000"},
+		{"data after the trailer", records{header, trailer(1, 0), trailer(1, 0)}, "after the trailer"},
 		{"no trailer", records{header}, "record 2 at offset"},
 	} {
 		err := New().Restore(bytes.NewReader(frame(t, tt.records...)))
@@ -418,37 +418,37 @@ func TestImpossibleSnapshot(t *testing.T) {
 	newer := &fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{Version: snapshotVersion + 1}}}
 	err := New().Restore(bytes.NewReader(frame(t, newer)))
 	if !errors.Is(err, ErrSnapshotVersion) || errors.Is(err, ErrCorruptSnapshot) {
-		t.Errorf("a later version: error %v", err)
+		t.Errorf("a later version: error %v, want only ErrSnapshotVersion", err)
 	}
 	if err := New().Restore(bytes.NewReader(frame(t, header, trailer(1, 0)))); err != nil {
 		t.Errorf("the empty registry: %v", err)
 	}
 }
 
-// A length is not believed before its bytes have come.
-func TestRestoreMemory(t *testing.T) {
+// Restore must not allocate a record's declared length before its bytes have arrived.
+func TestRestoreDoesNotTrustRecordLengths(t *testing.T) {
 	announced := binary.AppendUvarint([]byte(snapshotMagic), maxRecord)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	err := New().Restore(bytes.NewReader(announced))
 	runtime.ReadMemStats(&after)
 	if !errors.Is(err, ErrCorruptSnapshot) {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want ErrCorruptSnapshot", err)
 	}
 	if used := after.TotalAlloc - before.TotalAlloc; used > 1<<20 {
-		t.Errorf("%d bytes were allocated for a record of which nothing came", used)
+		t.Errorf("%d bytes were allocated for a record without data, want at most 1 MiB", used)
 	}
 	err = New().Restore(bytes.NewReader(binary.AppendUvarint([]byte(snapshotMagic), maxRecord+1)))
 	if !errors.Is(err, ErrCorruptSnapshot) || !strings.Contains(err.Error(), "exceeds the limit") {
-		t.Errorf("a length beyond the limit: %v", err)
+		t.Errorf("a length above the limit: %v, want ErrCorruptSnapshot that names the limit", err)
 	}
 }
 
-// A failing writer is reported at once, and at the end.
-func TestWriteSnapshotError(t *testing.T) {
+// A small snapshot fails at the final flush, and a large one while it is written.
+func TestWriteSnapshotReturnsWriteErrors(t *testing.T) {
 	full := errors.New("disk full")
 	if err := sample(t).View().WriteSnapshot(failingWriter{full}); !errors.Is(err, full) {
-		t.Errorf("error %v", err)
+		t.Errorf("a small snapshot: got %v, want %v", err, full)
 	}
 	b := &fsmpb.Batch{}
 	for i := range 10_000 {
@@ -457,7 +457,7 @@ func TestWriteSnapshotError(t *testing.T) {
 	r := New()
 	r.Apply(1, 1, b)
 	if err := r.View().WriteSnapshot(failingWriter{full}); !errors.Is(err, full) {
-		t.Errorf("error in the middle %v", err)
+		t.Errorf("a large snapshot: got %v, want %v", err, full)
 	}
 }
 

@@ -17,16 +17,16 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expectations in testdata")
 
-// TestTranscripts replays the stories in testdata/*.txt. A story is blocks of
-// commands, ---- and what they print, separated by empty lines:
+// TestTranscripts replays the transcripts in testdata/*.txt. A transcript consists of blocks, which
+// are separated by empty lines. Each block has a command, "----" and the expected output:
 //
 //	apply NODE/EPOCH SEQUENCE [time=DURATION] [term=TERM]   a batch of the mutations on the lines after it
 //	barrier [term=TERM]                                     an empty batch without a writer
 //	leader [term=TERM]                                      a batch without a writer
 //	show [WORD...]                                          the registry, or its lines that begin with one of the words
-//	restart                                                 goes on with a registry restored from a snapshot
+//	restart                                                 continues with a registry restored from a snapshot
 //
-// The twin hears everything too, and must agree.
+// The reference model applies the same batches, and must agree.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -38,8 +38,8 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := &story{t: t, registry: New(), twin: newTwin(), term: 1}
-			var told []string
+			s := &transcript{t: t, registry: New(), model: newModel(), term: 1}
+			var updated []string
 			for _, block := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
 				commands, want, _ := strings.Cut(block, "\n----")
 				if got := s.run(commands); got != "" {
@@ -48,10 +48,10 @@ func TestTranscripts(t *testing.T) {
 						t.Errorf("%s\ngot\n%s\nwant\n%s", commands, got, want)
 					}
 				}
-				told = append(told, commands)
+				updated = append(updated, commands)
 			}
 			if *update {
-				if err := os.WriteFile(file, []byte(strings.Join(told, "\n\n")+"\n"), 0o644); err != nil {
+				if err := os.WriteFile(file, []byte(strings.Join(updated, "\n\n")+"\n"), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -59,17 +59,16 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-type story struct {
+type transcript struct {
 	t        *testing.T
 	registry *Registry
-	twin     *twin
+	model    *model
 	index    uint64
 	term     uint64
 }
 
-// run executes one block and returns what it prints. A block of nothing but
-// comments prints nothing.
-func (s *story) run(block string) string {
+// run executes one block and returns its output. A block that has only comments has no output.
+func (s *transcript) run(block string) string {
 	s.t.Helper()
 	var lines [][]string
 	for line := range strings.Lines(block) {
@@ -84,7 +83,7 @@ func (s *story) run(block string) string {
 	switch command {
 	case "apply":
 		b := &fsmpb.Batch{Sequence: s.number(args[1])}
-		b.Writer, b.Epoch = s.life(args[0])
+		b.Writer, b.Epoch = s.incarnation(args[0])
 		return s.apply(b, args[2:], lines[1:])
 	case "barrier", "leader":
 		return s.apply(&fsmpb.Batch{}, args, lines[1:])
@@ -105,7 +104,7 @@ func (s *story) run(block string) string {
 	return ""
 }
 
-func (s *story) apply(b *fsmpb.Batch, options []string, mutations [][]string) string {
+func (s *transcript) apply(b *fsmpb.Batch, options []string, mutations [][]string) string {
 	s.t.Helper()
 	for _, o := range options {
 		switch name, value, _ := strings.Cut(o, "="); name {
@@ -122,11 +121,11 @@ func (s *story) apply(b *fsmpb.Batch, options []string, mutations [][]string) st
 	}
 	s.index++
 	out := s.registry.Apply(s.index, s.term, b)
-	if want := s.twin.apply(s.index, s.term, b); !reflect.DeepEqual(out, want) {
-		s.t.Errorf("entry %d: %+v, the twin says %+v", s.index, out, want)
+	if want := s.model.apply(s.index, s.term, b); !reflect.DeepEqual(out, want) {
+		s.t.Errorf("entry %d: %+v, the model has %+v", s.index, out, want)
 	}
-	if pic, want := pictureOf(s.registry.View()), s.twin.picture(); !reflect.DeepEqual(pic, want) {
-		s.t.Errorf("entry %d:\n%vthe twin:\n%v", s.index, pic, want)
+	if got, want := dumpOf(s.registry.View()), s.model.dump(); !reflect.DeepEqual(got, want) {
+		s.t.Errorf("entry %d:\n%vmodel:\n%v", s.index, got, want)
 	}
 	printed := fmt.Sprintf("entry %d: %v", s.index, out.Status)
 	if out.Status == StatusApplied && out.Index != s.index {
@@ -144,7 +143,7 @@ func (s *story) apply(b *fsmpb.Batch, options []string, mutations [][]string) st
 	return printed + "\n"
 }
 
-func (s *story) mutation(fields []string) *fsmpb.Mutation {
+func (s *transcript) mutation(fields []string) *fsmpb.Mutation {
 	s.t.Helper()
 	arg := func(i int) string {
 		if i < len(fields) {
@@ -218,15 +217,15 @@ func (s *story) mutation(fields []string) *fsmpb.Mutation {
 			Topic: arg(1), Producer: ProducerID(s.producer(arg(2), "")), Time: s.duration(arg(3))}}}
 	case "orphan":
 		m := &fsmpb.OrphanNode{Term: s.number(arg(2))}
-		m.Node, m.Epoch = s.life(arg(1))
+		m.Node, m.Epoch = s.incarnation(arg(1))
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_OrphanNode{OrphanNode: m}}
 	case "reclaim":
 		m := &fsmpb.ReclaimNode{Term: s.number(arg(2))}
-		m.Node, m.Epoch = s.life(arg(1))
+		m.Node, m.Epoch = s.incarnation(arg(1))
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ReclaimNode{ReclaimNode: m}}
 	case "endnode":
 		m := &fsmpb.EndNode{Term: s.number(arg(2))}
-		m.Node, m.Epoch = s.life(arg(1))
+		m.Node, m.Epoch = s.incarnation(arg(1))
 		if arg(3) != "" {
 			m.Limit = uint32(s.number(arg(3)))
 		}
@@ -236,11 +235,11 @@ func (s *story) mutation(fields []string) *fsmpb.Mutation {
 	return nil
 }
 
-// show prints the lines of the registry that begin with one of the words. What
-// is indented belongs to the line before.
-func (s *story) show(words []string) string {
+// show returns the lines of the registry's dump that begin with one of the words, with the indented
+// lines that follow them.
+func (s *transcript) show(words []string) string {
 	v := s.registry.View()
-	lines := pictureOf(v).lines()
+	lines := dumpOf(v).lines()
 	changed := fmt.Sprintf("changed: topics at %d, nodes at %d", v.TopicsChanged(), v.NodesChanged())
 	for _, name := range v.TopicNames() {
 		changed += fmt.Sprintf(", %s at %d", name, v.Topic(name).Changed())
@@ -266,8 +265,8 @@ func (s *story) show(words []string) string {
 	return printed.String()
 }
 
-// producer reads HOST[:TCP:HTTP][@INSTANCE].
-func (s *story) producer(address, version string) *fsmpb.Producer {
+// producer parses HOST[:TCP:HTTP][@INSTANCE].
+func (s *transcript) producer(address, version string) *fsmpb.Producer {
 	s.t.Helper()
 	address, instance, _ := strings.Cut(address, "@")
 	p := &fsmpb.Producer{BroadcastAddress: address, TcpPort: 4150, HttpPort: 4151, Version: "v1", Instance: instance}
@@ -281,14 +280,14 @@ func (s *story) producer(address, version string) *fsmpb.Producer {
 	return p
 }
 
-// life reads NODE/EPOCH.
-func (s *story) life(arg string) (string, uint64) {
+// incarnation parses NODE/EPOCH.
+func (s *transcript) incarnation(arg string) (string, uint64) {
 	s.t.Helper()
 	node, epoch, _ := strings.Cut(arg, "/")
 	return node, s.number(epoch)
 }
 
-func (s *story) number(arg string) uint64 {
+func (s *transcript) number(arg string) uint64 {
 	s.t.Helper()
 	n, err := strconv.ParseUint(arg, 10, 64)
 	if err != nil {
@@ -297,7 +296,7 @@ func (s *story) number(arg string) uint64 {
 	return n
 }
 
-func (s *story) duration(arg string) int64 {
+func (s *transcript) duration(arg string) int64 {
 	s.t.Helper()
 	d, err := time.ParseDuration(arg)
 	if err != nil {

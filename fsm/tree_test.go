@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestTreeVersions changes a tree and a map alike while the tree grows and shrinks. Every version
-// must still equal its map at the end, including versions that branched from an older one.
-func TestTreeVersions(t *testing.T) {
+// The test applies the same changes to a tree and a map while the tree grows and shrinks. Every
+// version must still equal its map at the end, including versions that branched from an older one.
+func TestTreeVersionsStayUnchanged(t *testing.T) {
 	const keys, steps = 1200, 9000
 	orders := map[string]func(rng *rand.Rand, step int) int{
 		"random":     func(rng *rand.Rand, _ int) int { return rng.IntN(keys) },
@@ -81,7 +81,7 @@ func compareTree(got tree[int, int], want map[int]int, last int) error {
 	return nil
 }
 
-// TestTreeReleasesNodes checks that deleted keys leave no nodes behind.
+// Deleted keys must leave no empty nodes.
 func TestTreeReleasesNodes(t *testing.T) {
 	var numbers tree[int, int]
 	order := rand.New(rand.NewPCG(1, 1)).Perm(5000)
@@ -95,6 +95,6 @@ func TestTreeReleasesNodes(t *testing.T) {
 		t.Fatalf("the root is %+v; want a leaf with key %d", root, order[0])
 	}
 	if numbers.Delete(2, order[0]); numbers.root != nil {
-		t.Fatalf("the root of an empty tree is %+v", numbers.root)
+		t.Fatalf("the root of an empty tree is %+v, want nil", numbers.root)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// What changes nothing costs readers nothing: they keep the topic, what was
-// computed of it, and what they rendered.
-func TestNothingChangedNothingCopied(t *testing.T) {
+// After a mutation that changes nothing, readers keep the same Topic, its computed results and its
+// cached response.
+func TestMutationWithoutAChangeKeepsCachedResults(t *testing.T) {
 	r := sample(t)
 	sequence := uint64(1)
 	apply := func(mutations ...*fsmpb.Mutation) *View {
@@ -48,21 +48,21 @@ func TestNothingChangedNothingCopied(t *testing.T) {
 		t.Error("the topic was copied")
 	}
 	if after.TopicsChanged() != before.TopicsChanged() || after.NodesChanged() != before.NodesChanged() {
-		t.Errorf("topics changed at %d and nodes at %d, before at %d and %d",
+		t.Errorf("topics changed at %d and nodes at %d, want %d and %d",
 			after.TopicsChanged(), after.NodesChanged(), before.TopicsChanged(), before.NodesChanged())
 	}
 	if &after.TopicNames()[0] != &names[0] {
 		t.Error("the topic names were computed again")
 	}
 
-	// A registration that no lookup shows copies the topic, not the answers.
+	// A registration that does not change any lookup copies the topic but keeps its cached results.
 	after = apply(register("orders", "tail#ephemeral"))
 	topic = after.Topic("orders")
 	if !after.Holds(SessionID{"b", 7, 2}, "orders", "tail#ephemeral") {
 		t.Error("the registration was lost")
 	}
 	if topic.Memo().Load() != &rendering || &topic.Producers()[0] != &producers[0] || &topic.Channels()[0] != &channels[0] {
-		t.Error("the answers did not change, but were computed again")
+		t.Error("the unchanged results were computed again")
 	}
 
 	after = apply(register("orders", "new"))
@@ -71,29 +71,29 @@ func TestNothingChangedNothingCopied(t *testing.T) {
 	}
 }
 
-func TestUnknownIsNotThere(t *testing.T) {
+func TestQueriesForUnknownNamesReturnNothing(t *testing.T) {
 	v := sample(t).View()
 	if v.Topic("unknown") != nil {
-		t.Error("an unknown topic is there")
+		t.Error("Topic returns an unknown topic, want nil")
 	}
 	for _, id := range []SessionID{{"c", 1, 1}, {"a", 3, 1}, {"a", 2, 9}} {
 		if v.Session(id) != nil || v.Holds(id, "orders", "") {
-			t.Errorf("the unknown session %v is there", id)
+			t.Errorf("the unknown session %v exists or has a registration", id)
 		}
 	}
 	for s := range v.Sessions("c", 1) {
-		t.Errorf("an unknown life has the session %v", s.ID)
+		t.Errorf("an unknown incarnation has the session %v", s.ID)
 	}
 	known := SessionID{"b", 7, 2}
 	for _, pair := range [][2]string{{"payments", ""}, {"unknown", ""}, {"orders", "unknown"}} {
 		if v.Holds(known, pair[0], pair[1]) {
-			t.Errorf("%v holds %q of %q", known, pair[1], pair[0])
+			t.Errorf("%v holds %q of %q, want no such registration", known, pair[1], pair[0])
 		}
 	}
 }
 
-// A reader may stop early.
-func TestBreakingOff(t *testing.T) {
+// An iterator that continued after a break would panic.
+func TestIteratorsStopAtBreak(t *testing.T) {
 	v := sample(t).View()
 	for p := range v.Producers() {
 		for range p.Topics() {

@@ -10,7 +10,7 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-func TestOpenBoltTwice(t *testing.T) {
+func TestOpenBoltWaitsOneSecondForTheLock(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	synctest.Test(t, func(t *testing.T) {
 		first, err := raftguard.OpenBolt(path)
@@ -20,25 +20,25 @@ func TestOpenBoltTwice(t *testing.T) {
 		begin := time.Now()
 		_, err = raftguard.OpenBolt(path)
 		if err == nil || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "another process") {
-			t.Errorf("open it again: %v, want an error that names %s and the reason", err, path)
+			t.Errorf("second open: %v, want an error that names %s and the reason", err, path)
 		}
 		if waited := time.Since(begin); waited > 2*time.Second {
-			t.Errorf("gave up after %v, want a second", waited)
+			t.Errorf("OpenBolt failed after %v, want about 1s", waited)
 		}
 
-		// One who is on his way out is waited for.
+		// OpenBolt waits for a process that is exiting.
 		time.AfterFunc(500*time.Millisecond, func() { first.Close() })
 		second, err := raftguard.OpenBolt(path)
 		if err != nil {
-			t.Fatalf("open it while the other closes: %v", err)
+			t.Fatalf("open while the first store closes: %v", err)
 		}
 		second.Close()
 	})
 }
 
-func TestOpenBoltNamesThePath(t *testing.T) {
+func TestOpenBoltErrorNamesThePath(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "missing", "raft.db")
 	if _, err := raftguard.OpenBolt(path); err == nil || !strings.Contains(err.Error(), path) {
-		t.Errorf("open in a directory that is not there: %v, want an error that names %s", err, path)
+		t.Errorf("open in a missing directory: %v, want an error that names %s", err, path)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// Even at the wrong moment it costs one election, and no entry.
-func TestCampaignAgainstALivingLeader(t *testing.T) {
+// An unnecessary campaign costs one election, and loses no entry.
+func TestCampaignAgainstAHealthyLeaderLosesNoEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		var nodes []*node
@@ -31,7 +31,7 @@ func TestCampaignAgainstALivingLeader(t *testing.T) {
 		}
 		eventually(t, "the follower leads", func() bool { return next.raft.State() == raft.Leader })
 		if got := next.raft.CurrentTerm(); got != term+1 {
-			t.Errorf("it leads term %d, want %d", got, term+1)
+			t.Errorf("the follower leads term %d, want %d", got, term+1)
 		}
 		apply(t, next, 1)
 		time.Sleep(time.Second)
@@ -43,17 +43,17 @@ func TestCampaignAgainstALivingLeader(t *testing.T) {
 	})
 }
 
-func TestCampaignThatComesTooLateIsNotHeld(t *testing.T) {
+func TestCampaignThatTimedOutIsNotDeliveredLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		trans := newTransport(t, nsqtest.NewNetwork(), "n1")
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		defer cancel()
 		if err := trans.Campaign(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("with a busy Raft: %v, want a time-out", err)
+			t.Errorf("with a busy Raft: %v, want a timeout", err)
 		}
 		select {
 		case rpc := <-trans.Consumer():
-			t.Errorf("afterwards Raft got %T", rpc.Command)
+			t.Errorf("Raft received %T after the timeout, want nothing", rpc.Command)
 		case <-time.After(time.Second):
 		}
 		trans.Close()

@@ -39,7 +39,7 @@ func listen(t *testing.T, network *nsqtest.Network, id raft.ServerID) stream {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { network.Kill(string(id)) }) // inbound connections, too
+	t.Cleanup(func() { network.Kill(string(id)) }) // also closes inbound connections
 	return stream{Listener: l, network: network, host: string(id)}
 }
 
@@ -79,12 +79,12 @@ func raftConfig(id raft.ServerID) *raft.Config {
 	return c
 }
 
-// newStore returns a Store that fails the test if it fails.
+// newStore returns a Store whose permanent failure fails the test.
 func newStore(t *testing.T, backend raftguard.Backend) *raftguard.Store {
 	return raftguard.NewStore(backend, t.Name(), func(err error) { t.Errorf("store failed: %v", err) })
 }
 
-// startNode starts a member of the cluster of all servers, over an empty log.
+// startNode starts one of servers with an empty log.
 func startNode(t *testing.T, conf *raft.Config, trans raft.Transport, store raftguard.Backend) *node {
 	t.Helper()
 	logs, err := raft.NewLogCache(64, store)
@@ -114,17 +114,16 @@ func (n *node) shutdown(t *testing.T) {
 	select {
 	case err := <-done:
 		if err != nil {
-			t.Errorf("shut %s down: %v", n.id, err)
+			t.Errorf("shut down %s: %v", n.id, err)
 		}
 	case <-time.After(10 * time.Second):
-		t.Errorf("%s does not shut down", n.id)
+		t.Errorf("%s did not shut down within 10s", n.id)
 	}
 }
 
 var eventually = nsqtest.Poll{Timeout: time.Minute, Interval: time.Millisecond}.Until
 
-// leaderOf returns the one among nodes that is the leader of the highest term and
-// has committed an entry of it.
+// leaderOf waits until one of nodes leads and has committed an entry of its term, and returns it.
 func leaderOf(t *testing.T, nodes []*node) *node {
 	t.Helper()
 	var leader *node

@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-func TestHoldBackAsksForNoPreVote(t *testing.T) {
+func TestHoldBackSuppressesOnlyPreVotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n1, n2 := newTransport(t, network, "n1"), newTransport(t, network, "n2")
@@ -40,10 +40,10 @@ func TestHoldBackAsksForNoPreVote(t *testing.T) {
 		}
 		preVote(true, "before")
 		n1.HoldBack(time.Second)
-		preVote(false, "at once")
+		preVote(false, "immediately")
 		var vote raft.RequestVoteResponse
 		if err := n1.RequestVote("n2", address("n2"), &raft.RequestVoteRequest{Term: 7}, &vote); err != nil || !vote.Granted {
-			t.Errorf("a vote, meanwhile: %+v, %v; want it granted", vote, err)
+			t.Errorf("a vote during the delay: %+v, %v; want it granted", vote, err)
 		}
 		time.Sleep(time.Second - 1)
 		preVote(false, "at the end")
@@ -51,11 +51,11 @@ func TestHoldBackAsksForNoPreVote(t *testing.T) {
 		preVote(true, "afterwards")
 		n1.HoldBack(time.Second)
 		n1.HoldBack(0)
-		preVote(true, "when taken back")
+		preVote(true, "after HoldBack(0)")
 	})
 }
 
-// The others elect one of themselves, with its vote, and it leads at once when asked to.
+// Another server is elected with its vote, and Campaign still makes it the leader.
 func TestServerThatHoldsBackVotesAndCampaigns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
@@ -66,7 +66,7 @@ func TestServerThatHoldsBackVotesAndCampaigns(t *testing.T) {
 		leader := leaderOf(t, nodes)
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == leader })
 		back, other := rest[0], rest[1]
-		eventually(t, "all have the same log", func() bool {
+		eventually(t, "all servers have the same log", func() bool {
 			return back.raft.LastIndex() == leader.raft.LastIndex() && other.raft.LastIndex() == leader.raft.LastIndex()
 		})
 		back.trans.HoldBack(time.Minute)
@@ -75,11 +75,11 @@ func TestServerThatHoldsBackVotesAndCampaigns(t *testing.T) {
 			return back.raft.State() == raft.Leader || other.raft.State() == raft.Leader
 		})
 		if back.raft.State() == raft.Leader {
-			t.Errorf("%s leads, which holds back", back.id)
+			t.Errorf("%s was elected although it holds back", back.id)
 		}
 		if err := back.trans.Campaign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it leads when it is told to", func() bool { return back.raft.State() == raft.Leader })
+		eventually(t, "the server leads after Campaign", func() bool { return back.raft.State() == raft.Leader })
 	})
 }

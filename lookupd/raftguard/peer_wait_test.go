@@ -16,18 +16,18 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// detached is a Transport that startNode does not recognise, so that it never
-// learns of its Raft, and does not hold.
+// detached is a Transport that startNode does not attach to its Raft. It therefore does not hold
+// requests to unreachable peers.
 type detached struct{ *raftguard.Transport }
 
-func TestFollowerThatReturnsIsCaughtUpAtOnce(t *testing.T) {
+func TestReturningFollowerCatchesUpWithoutBackoff(t *testing.T) {
 	tests := []struct {
 		name string
 		wrap func(*raftguard.Transport) raft.Transport
 		soon bool
 	}{
 		{"held", func(trans *raftguard.Transport) raft.Transport { return trans }, true},
-		// Shows that the test can tell the difference: Raft's pauses have grown.
+		// The control case: Raft's own backoff delays the follower.
 		{"not held", func(trans *raftguard.Transport) raft.Transport { return detached{trans} }, false},
 	}
 	for _, tt := range tests {
@@ -39,15 +39,15 @@ func TestFollowerThatReturnsIsCaughtUpAtOnce(t *testing.T) {
 					nodes = append(nodes, startNode(t, raftConfig(id), tt.wrap(newTransport(t, network, id)), newStore(t, raft.NewInmemStore())))
 				}
 				leader := leaderOf(t, nodes)
-				away := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n != leader })]
-				network.Isolate(string(away.id))
+				absent := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n != leader })]
+				network.Isolate(string(absent.id))
 				for range 25 {
 					apply(t, leader, 1)
 					time.Sleep(time.Second)
 				}
 				network.Heal()
 				healed := time.Now()
-				eventually(t, "the follower has every entry", func() bool { return away.raft.LastIndex() == leader.raft.LastIndex() })
+				eventually(t, "the follower has every entry", func() bool { return absent.raft.LastIndex() == leader.raft.LastIndex() })
 				took := time.Since(healed)
 				t.Logf("caught up %v after its return", took)
 				if soon := took < 300*time.Millisecond; soon != tt.soon {
@@ -58,12 +58,12 @@ func TestFollowerThatReturnsIsCaughtUpAtOnce(t *testing.T) {
 	}
 }
 
-// Raft waits for its replicating goroutines when it shuts down, and wants back
-// those of a peer that has left.
-func TestHeldRequestIsGivenUp(t *testing.T) {
-	tests := map[string]func(t *testing.T, network *nsqtest.Network, leader, away *node){
-		"the peer leaves": func(t *testing.T, _ *nsqtest.Network, leader, away *node) {
-			if err := leader.raft.RemoveServer(away.id, 0, time.Second).Error(); err != nil {
+// Raft waits for its replication goroutines at shutdown, and stops those of a removed peer. A held
+// request must not block either.
+func TestHeldRequestIsReleasedWhenReplicationStops(t *testing.T) {
+	tests := map[string]func(t *testing.T, network *nsqtest.Network, leader, absent *node){
+		"the peer is removed": func(t *testing.T, _ *nsqtest.Network, leader, absent *node) {
+			if err := leader.raft.RemoveServer(absent.id, 0, time.Second).Error(); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -77,16 +77,16 @@ func TestHeldRequestIsGivenUp(t *testing.T) {
 			leader.trans.Close()
 		},
 	}
-	requests := map[string]func(leader, away *node, term uint64) error{
-		"entries": func(leader, away *node, term uint64) error {
+	requests := map[string]func(leader, absent *node, term uint64) error{
+		"entries": func(leader, absent *node, term uint64) error {
 			var resp raft.AppendEntriesResponse
 			req := &raft.AppendEntriesRequest{RPCHeader: header(leader.id), Term: term, PrevLogEntry: 1, PrevLogTerm: 1}
-			return leader.trans.AppendEntries(away.id, address(away.id), req, &resp)
+			return leader.trans.AppendEntries(absent.id, address(absent.id), req, &resp)
 		},
-		"a snapshot": func(leader, away *node, term uint64) error {
+		"a snapshot": func(leader, absent *node, term uint64) error {
 			var resp raft.InstallSnapshotResponse
 			req := &raft.InstallSnapshotRequest{RPCHeader: header(leader.id), Term: term}
-			return leader.trans.InstallSnapshot(away.id, address(away.id), req, &resp, strings.NewReader(""))
+			return leader.trans.InstallSnapshot(absent.id, address(absent.id), req, &resp, strings.NewReader(""))
 		},
 	}
 	for name, end := range tests {
@@ -98,23 +98,23 @@ func TestHeldRequestIsGivenUp(t *testing.T) {
 	}
 }
 
-// heldUntil makes a request to a follower that is away, and wants it held until end.
-func heldUntil(t *testing.T, request func(leader, away *node, term uint64) error, end func(t *testing.T, network *nsqtest.Network, leader, away *node)) {
+// heldUntil sends a request to a killed follower, and checks that it is held until end is called.
+func heldUntil(t *testing.T, request func(leader, absent *node, term uint64) error, end func(t *testing.T, network *nsqtest.Network, leader, absent *node)) {
 	network := nsqtest.NewNetwork()
 	var nodes []*node
 	for _, id := range servers {
 		nodes = append(nodes, startNode(t, raftConfig(id), newTransport(t, network, id), newStore(t, raft.NewInmemStore())))
 	}
 	leader := leaderOf(t, nodes)
-	away := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n != leader })]
-	network.Kill(string(away.id))
-	time.Sleep(time.Second) // its last answers have been heard
+	absent := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n != leader })]
+	network.Kill(string(absent.id))
+	time.Sleep(time.Second) // lets its last responses arrive
 	term := leader.raft.CurrentTerm()
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)
-		if err := request(leader, away, term); err == nil {
-			t.Error("a dead peer has answered")
+		if err := request(leader, absent, term); err == nil {
+			t.Error("the request to a killed peer succeeded, want an error")
 		}
 	}()
 	select {
@@ -122,16 +122,16 @@ func heldUntil(t *testing.T, request func(leader, away *node, term uint64) error
 		t.Fatal("the request was not held")
 	case <-time.After(10 * time.Second):
 	}
-	end(t, network, leader, away)
+	end(t, network, leader, absent)
 	select {
 	case <-returned:
 	case <-time.After(time.Second):
-		t.Error("a second later the request is still held")
+		t.Error("the request is still held after 1s")
 	}
 }
 
-// A disk that hangs again within a minute is given more time, but not for ever.
-func TestStoreThatHangsAgainIsGivenMoreTime(t *testing.T) {
+// A disk that hangs again within a minute gets a longer limit, up to a maximum.
+func TestStallLimitGrowsForRepeatedHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		backend := &gatedStore{InmemStore: raft.NewInmemStore()}
@@ -155,8 +155,8 @@ func TestStoreThatHangsAgainIsGivenMoreTime(t *testing.T) {
 			req := &raft.AppendEntriesRequest{RPCHeader: header("n1"), Term: 1}
 			return n1.AppendEntries("n2", address("n2"), req, new(raft.AppendEntriesResponse))
 		}
-		// silent hangs the disk, and returns when the heartbeats end, and with them
-		// leadership: after want, or half a second later not yet.
+		// silent hangs the disk, and returns how long the heartbeats continue. It waits at most 500 ms
+		// longer than want.
 		silent := func(index uint64, want time.Duration) time.Duration {
 			gate := backend.hold()
 			var storing sync.WaitGroup
@@ -180,10 +180,10 @@ func TestStoreThatHangsAgainIsGivenMoreTime(t *testing.T) {
 		} {
 			time.Sleep(tt.pause)
 			if err := heartbeat(); err != nil {
-				t.Errorf("a heartbeat with a disk in order: %v", err)
+				t.Errorf("a heartbeat with a healthy disk: %v", err)
 			}
 			if got := silent(uint64(i+1), tt.want); got < tt.want || got > tt.want+20*time.Millisecond {
-				t.Errorf("hang %d, %v after the one before: silent after %v, want %v", i+1, tt.pause, got, tt.want)
+				t.Errorf("hang %d, %v after the previous one: heartbeats stopped after %v, want %v", i+1, tt.pause, got, tt.want)
 			}
 		}
 		stop()
@@ -191,9 +191,9 @@ func TestStoreThatHangsAgainIsGivenMoreTime(t *testing.T) {
 	})
 }
 
-// A leader whose disk hangs sends nothing, by whichever way Raft would send it. The
-// stories of lookupd show what that is good for.
-func TestHungStoreSendsNothing(t *testing.T) {
+// A leader whose disk hangs sends no request of any kind, so that its followers elect another.
+// Package replica tests that election.
+func TestLeaderWithAHungStoreSendsNoRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		backend := &gatedStore{InmemStore: raft.NewInmemStore()}
@@ -235,14 +235,14 @@ func TestHungStoreSendsNothing(t *testing.T) {
 		}
 		for what, send := range send {
 			if err := send(); err != nil || len(arrived) != 1 {
-				t.Errorf("%s with a disk in order: %v, %d requests arrived, want 1", what, err, len(arrived))
+				t.Errorf("%s with a healthy disk: %v, %d requests arrived, want 1", what, err, len(arrived))
 			}
 			<-arrived
 		}
 		gate := backend.hold()
 		for write, hang := range map[string]func(){
-			"the log":          func() { store.StoreLog(&raft.Log{Index: 1, Term: 1}) },
-			"a file beside it": func() { store.Watch(func() error { return <-gate }) },
+			"the log":      func() { store.StoreLog(&raft.Log{Index: 1, Term: 1}) },
+			"another file": func() { store.Watch(func() error { return <-gate }) },
 		} {
 			var storing sync.WaitGroup
 			storing.Go(hang)
@@ -254,7 +254,7 @@ func TestHungStoreSendsNothing(t *testing.T) {
 			}
 			gate <- nil
 			storing.Wait()
-			time.Sleep(time.Hour) // the gate closes as soon again as the first time
+			time.Sleep(time.Hour) // resets the stall limit
 		}
 		close(gate)
 		stop()

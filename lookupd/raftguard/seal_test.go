@@ -14,12 +14,12 @@ func TestSealedVoteMatchesNoCandidate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := s.Get([]byte(voteCandidateKey)); string(got) != "a:1" || err != nil {
-			t.Errorf("term %d: the new vote is for %q, %v", term, got, err)
+			t.Errorf("term %d: the new vote is for %q, %v; want a:1", term, got, err)
 		}
 		s.SealVote()
-		// Raft would take nil for no vote, and vote again.
+		// Raft would treat nil as no vote, and vote again.
 		if got, err := s.Get([]byte(voteCandidateKey)); got == nil || string(got) == "a:1" || err != nil {
-			t.Errorf("term %d: the sealed vote is for %q, %v", term, got, err)
+			t.Errorf("term %d: the sealed vote is for %q, %v; want a non-nil value other than a:1", term, got, err)
 		}
 	}
 }

@@ -15,29 +15,29 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// thin is a stream over which so many bytes pass in a second.
-type thin struct {
+// throttled is a stream that is limited to rate bytes per second.
+type throttled struct {
 	stream
 	rate int
 }
 
-func (s thin) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s throttled) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	c, err := s.stream.Dial(address, timeout)
-	return &thinConn{Conn: c, rate: s.rate}, err
+	return &throttledConn{Conn: c, rate: s.rate}, err
 }
 
-type thinConn struct {
+type throttledConn struct {
 	net.Conn
 	rate     int
 	deadline time.Time
 }
 
-func (c *thinConn) SetDeadline(t time.Time) error {
+func (c *throttledConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
-func (c *thinConn) Write(p []byte) (int, error) {
+func (c *throttledConn) Write(p []byte) (int, error) {
 	takes := time.Duration(len(p)) * time.Second / time.Duration(c.rate)
 	if left := time.Until(c.deadline); left < takes {
 		time.Sleep(left)
@@ -47,14 +47,14 @@ func (c *thinConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// A peer behind a thin link gets all entries, a few at a time, and one behind a wide link
-// as many as there are, however slow its disk is.
-func TestCatchingUpOverALink(t *testing.T) {
+// On a slow link, a peer receives all entries in small requests. On a fast link, requests stay
+// large even if the peer's disk is slow.
+func TestRequestSizeAdaptsToTheLinksBandwidth(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
-		rate     int // bytes a second
+		rate     int // bytes per second
 		write    time.Duration
-		requests int // at the most, for 200 entries of 60 KiB
+		requests int // the maximum, for 200 entries of 60 KiB
 		within   time.Duration
 	}{
 		{"1 Mbit/s", 125 << 10, 0, 200, 105 * time.Second},
@@ -73,12 +73,12 @@ func TestCatchingUpOverALink(t *testing.T) {
 					time.Sleep(tt.write)
 					return &raft.AppendEntriesResponse{Success: true}, nil
 				})
-				n1 := raftguard.NewTransport("n1", thin{listen(t, network, "n1"), tt.rate}, nil, hclog.NewNullLogger())
+				n1 := raftguard.NewTransport("n1", throttled{listen(t, network, "n1"), tt.rate}, nil, hclog.NewNullLogger())
 				defer n1.Close()
 				n1.NoteDisk("n2", tt.write)
 				begun, requests := time.Now(), 0
 				for got < entries {
-					// As Raft does: of what is left at most 64 at a time.
+					// Like Raft, offer at most 64 of the remaining entries.
 					req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: uint64(got)}
 					for range min(64, entries-got) {
 						req.Entries = append(req.Entries, &raft.Log{Data: make([]byte, size)})
@@ -89,7 +89,7 @@ func TestCatchingUpOverALink(t *testing.T) {
 						t.Fatalf("after %d entries: %v", got, err)
 					}
 					if len(req.Entries) != got-before {
-						t.Fatalf("Raft takes %d entries for sent, and %d were", len(req.Entries), got-before)
+						t.Fatalf("the request has %d entries after the call, want the %d that were sent", len(req.Entries), got-before)
 					}
 					requests++
 				}
@@ -101,8 +101,8 @@ func TestCatchingUpOverALink(t *testing.T) {
 	}
 }
 
-// A snapshot over a thin link, to a slow disk, has the time that it needs.
-func TestSnapshotOverALink(t *testing.T) {
+// The link and the peer's disk are both slow.
+func TestSnapshotOnASlowLinkDoesNotTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n2 := newTransport(t, network, "n2")
@@ -115,13 +115,13 @@ func TestSnapshotOverALink(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			rpc.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
 		}()
-		n1 := raftguard.NewTransport("n1", thin{listen(t, network, "n1"), 125 << 10}, nil, hclog.NewNullLogger())
+		n1 := raftguard.NewTransport("n1", throttled{listen(t, network, "n1"), 125 << 10}, nil, hclog.NewNullLogger())
 		defer n1.Close()
 		const size = 4 << 20
 		req := &raft.InstallSnapshotRequest{Term: 1, Size: size}
 		var resp raft.InstallSnapshotResponse
 		if err := n1.InstallSnapshot("n2", address("n2"), req, &resp, io.LimitReader(zeros{}, size)); err != nil || !resp.Success {
-			t.Errorf("got %+v, %v", resp, err)
+			t.Errorf("got %+v, %v, want success", resp, err)
 		}
 	})
 }

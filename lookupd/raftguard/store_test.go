@@ -19,8 +19,8 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// openBolt opens the file at path and returns a Store over it that keeps the errors
-// it fails with, and a function that closes the file.
+// openBolt returns a Store on the file at path, the list of its permanent failures, and a function
+// that closes the file.
 func openBolt(t *testing.T, path string) (store *raftguard.Store, failures *[]error, closeFile func()) {
 	t.Helper()
 	bolt, err := raftguard.OpenBolt(path)
@@ -40,14 +40,14 @@ func command(index uint64, data string) *raft.Log {
 	return &raft.Log{Index: index, Term: 3, Type: raft.LogCommand, Data: []byte(data), AppendedAt: time.Now()}
 }
 
-func TestVerify(t *testing.T) {
+func TestVerifyDetectsChangedEntries(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*raft.Log)
 		want   string // in the error; "" for none
 	}{
-		{"untouched", func(l *raft.Log) {}, ""},
-		{"a clock's doing", func(l *raft.Log) { l.AppendedAt = time.Time{} }, ""},
+		{"unchanged", func(l *raft.Log) {}, ""},
+		{"timestamp, which is not covered", func(l *raft.Log) { l.AppendedAt = time.Time{} }, ""},
 		{"index", func(l *raft.Log) { l.Index = 8 }, "log entry 8 is corrupt"},
 		{"term", func(l *raft.Log) { l.Term++ }, "log entry 7 is corrupt"},
 		{"type", func(l *raft.Log) { l.Type = raft.LogNoop }, "log entry 7 is corrupt"},
@@ -56,7 +56,7 @@ func TestVerify(t *testing.T) {
 		{"checksum", func(l *raft.Log) { l.Extensions[3] ^= 1 }, "log entry 7 is corrupt"},
 		{"no checksum", func(l *raft.Log) { l.Extensions = nil }, "has no checksum"},
 		{"half a checksum", func(l *raft.Log) { l.Extensions = l.Extensions[:3] }, "unknown format"},
-		{"a version to come", func(l *raft.Log) { l.Extensions[0]++ }, "unknown format"},
+		{"a later version", func(l *raft.Log) { l.Extensions[0]++ }, "unknown format"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-func TestEntriesSurviveTheFile(t *testing.T) {
+func TestEntriesSurviveReopeningTheFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	store, _, closeFile := openBolt(t, path)
 	logs := []*raft.Log{
@@ -106,14 +106,14 @@ func TestEntriesSurviveTheFile(t *testing.T) {
 		}
 	}
 	if err := store.GetLog(5, new(raft.Log)); err != raft.ErrLogNotFound {
-		t.Errorf("read the entry after the last: %v, want raft.ErrLogNotFound itself", err)
+		t.Errorf("read the entry after the last: %v, want an unwrapped raft.ErrLogNotFound", err)
 	}
 	if len(*failures) > 0 {
 		t.Errorf("the store failed: %v", *failures)
 	}
 }
 
-// raft-boltdb serves what a flipped bit has made of an entry.
+// raft-boltdb has no checksums, and would return the corrupt entry.
 func TestFlippedBitIsNotServed(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "raft.db")
@@ -130,7 +130,7 @@ func TestFlippedBitIsNotServed(t *testing.T) {
 	value := storedValue(t, path, 7)
 	start := bytes.Index(file, value)
 	if start < 0 || bytes.LastIndex(file, value) != start {
-		t.Fatal("the entry is not in the file just once")
+		t.Fatal("test setup: the entry does not occur exactly once in the file")
 	}
 
 	served, path := 0, filepath.Join(dir, "flipped.db")
@@ -143,10 +143,10 @@ func TestFlippedBitIsNotServed(t *testing.T) {
 		store, failures, closeFile := openBolt(t, path)
 		var got raft.Log
 		switch err := store.GetLog(7, &got); {
-		case err == nil: // the bit has no meaning, or is in AppendedAt
+		case err == nil: // the bit is unused, or is in AppendedAt
 			served++
 			if got.Index != 7 || got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
-				t.Errorf("bit in byte %d of %d: served %+v", i, len(value), got)
+				t.Errorf("bit in byte %d of %d: served %+v, want %+v", i, len(value), got, *want)
 			}
 		default:
 			corrupt, ok := errors.AsType[*raftguard.CorruptError](err)
@@ -154,10 +154,10 @@ func TestFlippedBitIsNotServed(t *testing.T) {
 				t.Errorf("bit in byte %d: %v, want a CorruptError that names entry 7 and %s", i, err, path)
 			}
 			if got.Data != nil {
-				t.Errorf("bit in byte %d: an error, and yet the data %q", i, got.Data)
+				t.Errorf("bit in byte %d: got the data %q with the error, want none", i, got.Data)
 			}
 			if len(*failures) != 1 || store.StoreLog(command(9, "more")) == nil {
-				t.Errorf("bit in byte %d: the store goes on, having failed %d times", i, len(*failures))
+				t.Errorf("bit in byte %d: the store reported %d failures, want one and no further writes", i, len(*failures))
 			}
 		}
 		if err := store.GetLog(6, &got); err != nil {
@@ -185,7 +185,7 @@ func storedValue(t *testing.T, path string, index byte) []byte {
 	return bytes.Clone(tx.Bucket([]byte("logs")).Get([]byte{0, 0, 0, 0, 0, 0, 0, index}))
 }
 
-func TestEntryInTheWrongPlaceIsNotServed(t *testing.T) {
+func TestEntryWithTheWrongIndexIsNotServed(t *testing.T) {
 	backend := raft.NewInmemStore()
 	failures := 0
 	store := raftguard.NewStore(misplacing{backend}, "memory", func(error) { failures++ })
@@ -199,15 +199,15 @@ func TestEntryInTheWrongPlaceIsNotServed(t *testing.T) {
 	}
 }
 
-// misplacing answers with the next entry.
+// misplacing returns the entry after the requested one.
 type misplacing struct{ *raft.InmemStore }
 
 func (s misplacing) GetLog(index uint64, log *raft.Log) error {
 	return s.InmemStore.GetLog(index+1, log)
 }
 
-// Every server's copy carries the leader's checksum, Raft's own entries included.
-func TestChecksumTravelsWithTheEntry(t *testing.T) {
+// Every server stores the leader's checksum, including for Raft's own entries.
+func TestChecksumIsReplicatedWithTheEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		backends := make(map[raft.ServerID]*raft.InmemStore)
@@ -233,7 +233,7 @@ func TestChecksumTravelsWithTheEntry(t *testing.T) {
 				}
 				backends[leader.id].GetLog(i, &leaders)
 				if !bytes.Equal(l.Extensions, leaders.Extensions) {
-					t.Errorf("entry %d: %s has % x, the leader % x", i, n.id, l.Extensions, leaders.Extensions)
+					t.Errorf("entry %d: %s has the checksum % x, want the leader's % x", i, n.id, l.Extensions, leaders.Extensions)
 				}
 			}
 		}
@@ -245,40 +245,40 @@ func TestChecksumTravelsWithTheEntry(t *testing.T) {
 	})
 }
 
-// passing is a memory backend whose next write fails with err, if that is not nil.
-type passing struct {
+// failOnce is an in-memory backend whose next write fails with err, unless that is nil.
+type failOnce struct {
 	*raft.InmemStore
 	err error
 }
 
-func (s *passing) next() error {
+func (s *failOnce) next() error {
 	err := s.err
 	s.err = nil
 	return err
 }
 
-func (s *passing) StoreLogs(logs []*raft.Log) error {
+func (s *failOnce) StoreLogs(logs []*raft.Log) error {
 	if err := s.next(); err != nil {
 		return err
 	}
 	return s.InmemStore.StoreLogs(logs)
 }
 
-func (s *passing) DeleteRange(from, to uint64) error {
+func (s *failOnce) DeleteRange(from, to uint64) error {
 	if err := s.next(); err != nil {
 		return err
 	}
 	return s.InmemStore.DeleteRange(from, to)
 }
 
-func (s *passing) Set(key, value []byte) error {
+func (s *failOnce) Set(key, value []byte) error {
 	if err := s.next(); err != nil {
 		return err
 	}
 	return s.InmemStore.Set(key, value)
 }
 
-func (s *passing) SetUint64(key []byte, value uint64) error {
+func (s *failOnce) SetUint64(key []byte, value uint64) error {
 	if err := s.next(); err != nil {
 		return err
 	}
@@ -292,41 +292,41 @@ func vote(s raft.StableStore, term uint64, candidate string) error {
 	return s.Set([]byte("LastVoteCand"), []byte(candidate))
 }
 
-func TestFailedWrite(t *testing.T) {
+func TestFailedWriteIsPermanentUnlessItIsSafeToRetry(t *testing.T) {
 	var (
 		ioError    = &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.EIO}
 		noSpace    = &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
 		overQuota  = &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.EDQUOT}
-		syncFailed = syscall.ENOSPC // as bbolt returns it on Linux, and then elsewhere
+		syncFailed = syscall.ENOSPC // how bbolt reports a failed sync on Linux; fileSync is the form on other systems
 		fileSync   = &fs.PathError{Op: "sync", Path: "raft.db", Err: syscall.ENOSPC}
 		growFailed = errors.New("file resize error: truncate raft.db: no space left on device")
 	)
 	type write func(*raftguard.Store) error
 	var (
-		storeLog      write = func(s *raftguard.Store) error { return s.StoreLog(command(4, "more")) }
-		configure     write = func(s *raftguard.Store) error { return s.StoreLog(&raft.Log{Index: 4, Type: raft.LogConfiguration}) }
-		compact       write = func(s *raftguard.Store) error { return s.DeleteRange(1, 2) }
-		deleteTail    write = func(s *raftguard.Store) error { return s.DeleteRange(3, 3) }
-		replaceTail   write = func(s *raftguard.Store) error { return errors.Join(deleteTail(s), s.StoreLog(command(3, "other"))) }
-		set           write = func(s *raftguard.Store) error { return s.Set([]byte("k"), []byte("v")) }
-		setTerm       write = func(s *raftguard.Store) error { return s.SetUint64([]byte("CurrentTerm"), 5) }
-		castVote      write = func(s *raftguard.Store) error { return vote(s, 5, "n2") }
-		nothing       write = func(s *raftguard.Store) error { return nil }
-		storeDamaged  write = func(s *raftguard.Store) error { return s.StoreLog(damaged(4)) }
-		everyOneWrite       = []write{storeLog, configure, compact, deleteTail, set, setTerm, castVote}
+		storeLog     write = func(s *raftguard.Store) error { return s.StoreLog(command(4, "more")) }
+		configure    write = func(s *raftguard.Store) error { return s.StoreLog(&raft.Log{Index: 4, Type: raft.LogConfiguration}) }
+		compact      write = func(s *raftguard.Store) error { return s.DeleteRange(1, 2) }
+		deleteTail   write = func(s *raftguard.Store) error { return s.DeleteRange(3, 3) }
+		replaceTail  write = func(s *raftguard.Store) error { return errors.Join(deleteTail(s), s.StoreLog(command(3, "other"))) }
+		set          write = func(s *raftguard.Store) error { return s.Set([]byte("k"), []byte("v")) }
+		setTerm      write = func(s *raftguard.Store) error { return s.SetUint64([]byte("CurrentTerm"), 5) }
+		castVote     write = func(s *raftguard.Store) error { return vote(s, 5, "n2") }
+		nothing      write = func(s *raftguard.Store) error { return nil }
+		storeDamaged write = func(s *raftguard.Store) error { return s.StoreLog(damaged(4)) }
+		allWrites          = []write{storeLog, configure, compact, deleteTail, set, setTerm, castVote}
 	)
 	tests := []struct {
 		name   string
 		before write
 		write  write
-		err    error // what the backend answers; nil: it is not asked
+		err    error // the backend's error; nil if the write does not reach the backend
 		final  bool
 	}{
 		{"store: I/O error", nothing, storeLog, ioError, true},
 		{"store: no space", nothing, storeLog, noSpace, false},
 		{"store: over quota", nothing, storeLog, overQuota, false},
 		{"store: no space to sync", nothing, storeLog, syncFailed, true},
-		{"store: no space to sync elsewhere", nothing, storeLog, fileSync, true},
+		{"store: no space to sync, other systems", nothing, storeLog, fileSync, true},
 		{"store: no space to grow", nothing, storeLog, growFailed, true},
 		{"store: no space for a configuration", nothing, configure, noSpace, true},
 		{"store: no space after the tail was deleted", deleteTail, storeLog, noSpace, true},
@@ -346,7 +346,7 @@ func TestFailedWrite(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			backend := &passing{InmemStore: raft.NewInmemStore()}
+			backend := &failOnce{InmemStore: raft.NewInmemStore()}
 			var failures []error
 			s := raftguard.NewStore(backend, "memory", func(err error) { failures = append(failures, err) })
 			if err := s.StoreLogs([]*raft.Log{command(1, "a"), command(2, "b"), command(3, "c")}); err != nil {
@@ -363,11 +363,11 @@ func TestFailedWrite(t *testing.T) {
 
 			if !tt.final {
 				if err := storeLog(s); err != nil || len(failures) > 0 {
-					t.Errorf("afterwards: %v, failures %v; want the store to go on", err, failures)
+					t.Errorf("next write: %v, failures %v; want the store to continue", err, failures)
 				}
 				return
 			}
-			for i, write := range everyOneWrite {
+			for i, write := range allWrites {
 				if err := write(s); err != first {
 					t.Errorf("write %d afterwards: %v, want the first error again", i, err)
 				}
@@ -382,15 +382,15 @@ func TestFailedWrite(t *testing.T) {
 	}
 }
 
-// damaged returns an entry whose checksum came with it and is wrong.
+// damaged returns an entry that already has a checksum, which is wrong.
 func damaged(index uint64) *raft.Log {
 	l := command(index, "more")
 	l.Extensions = []byte{1, 0, 0, 0, 0}
 	return l
 }
 
-// A write that was under way when another failed proves nothing about the disk.
-func TestWriteBesideAFailedOneFails(t *testing.T) {
+// A write that succeeds while another one fails does not prove that the disk works.
+func TestWriteConcurrentWithAFailedOneFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := &deleteFails{gatedStore{InmemStore: raft.NewInmemStore()}}
 		s := raftguard.NewStore(backend, "memory", func(error) {})
@@ -412,7 +412,7 @@ type deleteFails struct{ gatedStore }
 
 func (*deleteFails) DeleteRange(from, to uint64) error { return syscall.EIO }
 
-func TestStoringSince(t *testing.T) {
+func TestStoringSinceReportsTheWriteInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := &gatedStore{InmemStore: raft.NewInmemStore()}
 		s := newStore(t, backend)
@@ -434,26 +434,26 @@ func TestStoringSince(t *testing.T) {
 	})
 }
 
-func TestLogBytes(t *testing.T) {
-	backend := &passing{InmemStore: raft.NewInmemStore()}
+func TestLogBytesCountsStoredEntries(t *testing.T) {
+	backend := &failOnce{InmemStore: raft.NewInmemStore()}
 	s := newStore(t, backend)
 	store := func(size int) error { return s.StoreLog(command(1, strings.Repeat("x", size))) }
 	store(1000)
 	store(500)
 	backend.err = &fs.PathError{Op: "write", Err: syscall.ENOSPC}
 	if store(10_000) == nil {
-		t.Fatal("stored where there is no space")
+		t.Fatal("StoreLog succeeded on a full disk, want an error")
 	}
 	if got := s.LogBytes(); got < 1500 || got > 1600 {
-		t.Errorf("LogBytes = %d after 1000 and 500 bytes of data", got)
+		t.Errorf("LogBytes = %d after 1000 and 500 bytes of data, want 1500 to 1600", got)
 	}
 	s.ResetLogBytes()
 	if got := s.LogBytes(); got != 0 {
-		t.Errorf("LogBytes = %d after a reset", got)
+		t.Errorf("LogBytes = %d after a reset, want 0", got)
 	}
 }
 
-func TestTookIsOfTheLastTwo(t *testing.T) {
+func TestTookReportsTheLastTwoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := &gatedStore{InmemStore: raft.NewInmemStore()}
 		store := newStore(t, backend)
@@ -486,7 +486,7 @@ func TestTookIsOfTheLastTwo(t *testing.T) {
 	})
 }
 
-func TestMeasureWrite(t *testing.T) {
+func TestMeasureWriteReturnsTheFastestOfThreeAndKeepsTheTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backend := &slowValues{InmemStore: raft.NewInmemStore(), took: []time.Duration{90, 500, 40, 70}}
 		store := newStore(t, backend)
@@ -494,17 +494,17 @@ func TestMeasureWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := store.MeasureWrite(); got != 40 || err != nil {
-			t.Errorf("%v, %v, want the least of the three, 40ns", got, err)
+			t.Errorf("got %v, %v, want 40ns", got, err)
 		}
 		if term, err := store.GetUint64([]byte("CurrentTerm")); term != 7 || err != nil {
-			t.Errorf("the term was 7 and is %d, %v", term, err)
+			t.Errorf("the term is %d, %v; want 7", term, err)
 		}
 	})
 }
 
 type slowValues struct {
 	*raft.InmemStore
-	took []time.Duration // of the next writes
+	took []time.Duration // the durations of the next writes
 }
 
 func (s *slowValues) SetUint64(key []byte, value uint64) error {
@@ -513,13 +513,13 @@ func (s *slowValues) SetUint64(key []byte, value uint64) error {
 	return s.InmemStore.SetUint64(key, value)
 }
 
-// A leader of a later version will send the same again and again: to refuse it as damaged
-// would go on for ever.
+// A leader of a later version keeps resending the entry, so rejecting it as corrupt would never
+// end.
 func TestEntryOfALaterVersionFailsTheStore(t *testing.T) {
 	var failed error
 	s := raftguard.NewStore(raft.NewInmemStore(), "disk", func(err error) { failed = err })
 	later := &raft.Log{Index: 1, Term: 1, Data: []byte("x"), Extensions: []byte{2, 1, 2, 3, 4, 5, 6, 7, 8}}
 	if err := s.StoreLog(later); !errors.Is(err, raftguard.ErrLaterVersion) || !errors.Is(failed, raftguard.ErrLaterVersion) {
-		t.Errorf("got %v, and the store failed by %v, want both %v", err, failed, raftguard.ErrLaterVersion)
+		t.Errorf("got %v and the permanent failure %v, want %v for both", err, failed, raftguard.ErrLaterVersion)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// gatedStore is a memory backend whose StoreLogs can be made to wait and fail.
+// gatedStore is an in-memory backend whose StoreLogs can be made to block and fail.
 type gatedStore struct {
 	*raft.InmemStore
 	gate atomic.Pointer[chan error]
@@ -43,9 +43,9 @@ func (s *gatedStore) StoreLogs(logs []*raft.Log) error {
 
 func (s *gatedStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// hashicorp/raft#695: a follower that is storing an entry of term 2 hears of term 3.
-// It must not promise term 3 first and acknowledge the entry afterwards.
-func TestHeartbeatWaitsItsTurn(t *testing.T) {
+// hashicorp/raft#695: a follower that is storing an entry of term 2 receives a heartbeat of term 3.
+// It must not accept term 3 first and acknowledge the entry afterwards.
+func TestHeartbeatIsNotHandledBeforeAnEarlierAppend(t *testing.T) {
 	tests := []struct {
 		name  string
 		trans func(*testing.T, *nsqtest.Network) raft.Transport
@@ -57,8 +57,8 @@ func TestHeartbeatWaitsItsTurn(t *testing.T) {
 		},
 		early: false,
 	}, {
-		// Shows that the test can tell the difference. Should this fail after an
-		// upgrade of raft, the bug may have gone, and SetHeartbeatHandler with it.
+		// The control case. If it fails after an upgrade of hashicorp/raft, the bug may be fixed, and
+		// the workaround in SetHeartbeatHandler can be removed.
 		name: "raft alone",
 		trans: func(t *testing.T, network *nsqtest.Network) raft.Transport {
 			trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -74,7 +74,7 @@ func TestHeartbeatWaitsItsTurn(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := nsqtest.NewNetwork()
 				conf := raftConfig("n1")
-				conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour // n1 only follows
+				conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour // n1 stays a follower
 				store := &gatedStore{InmemStore: raft.NewInmemStore()}
 				startNode(t, conf, tt.trans(t, network), store)
 				gate := store.hold()
@@ -93,7 +93,7 @@ func TestHeartbeatWaitsItsTurn(t *testing.T) {
 				go send("entry of term 2", n2, &raft.AppendEntriesRequest{
 					RPCHeader: header("n2"), Term: 2, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{entry},
 				})
-				synctest.Wait() // n1 is storing it
+				synctest.Wait() // n1 is storing the entry
 				go send("heartbeat of term 3", n3, &raft.AppendEntriesRequest{RPCHeader: header("n3"), Term: 3})
 				synctest.Wait()
 				if early := len(answered) > 0; early != tt.early {
@@ -111,9 +111,9 @@ func header(id raft.ServerID) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(id), Addr: []byte(address(id))}
 }
 
-// hashicorp/raft#612: once a follower had answered Success=false to a pipelined
-// request, it got no more entries, and its leader could not shut down.
-func TestFailedStoreDoesNotWedgeReplication(t *testing.T) {
+// hashicorp/raft#612: after a follower had rejected a pipelined request, it received no more
+// entries, and its leader could not shut down.
+func TestFailedAppendDoesNotBlockReplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		var nodes []*node
@@ -128,13 +128,13 @@ func TestFailedStoreDoesNotWedgeReplication(t *testing.T) {
 			t.Errorf("open a pipeline: %v, want ErrPipelineReplicationNotSupported", err)
 		}
 		apply(t, leader, 1)
-		time.Sleep(100 * time.Millisecond) // with pipelines, they would be open now
+		time.Sleep(100 * time.Millisecond) // Raft would have opened its pipelines by now
 
 		faulty := nodes[slices.IndexFunc(nodes, func(n *node) bool { return n != leader })]
 		gate := stores[faulty.id].hold()
-		apply(t, leader, 3) // the other follower is a majority with the leader
+		apply(t, leader, 3) // the leader and the other follower are a quorum
 		synctest.Wait()
-		gate <- errors.New("a passing fault")
+		gate <- errors.New("a transient fault")
 		close(gate)
 
 		eventually(t, "the follower has every entry", func() bool {
@@ -161,7 +161,7 @@ func scripted(t *testing.T, trans *raftguard.Transport, respond func(*raft.Appen
 	t.Cleanup(func() { close(stop); <-stopped })
 }
 
-func TestAcked(t *testing.T) {
+func TestAckedReturnsTheSendTimeOfTheLatestAcceptedRequest(t *testing.T) {
 	ok := func(term uint64) *raft.AppendEntriesResponse {
 		return &raft.AppendEntriesResponse{Term: term, LastLog: 7, Success: true}
 	}
@@ -172,23 +172,23 @@ func TestAcked(t *testing.T) {
 	}
 	tests := []struct {
 		name      string
-		exchanges []exchange // one a second, each answered after 300 ms
+		exchanges []exchange // one per second, each answered after 300 ms
 		term      uint64
-		want      int // Acked(term) is when this exchange began, counted from 1; 0: zero
-		contact   int // and Contact when this one was answered
+		want      int // the exchange, counted from 1, whose start Acked(term) returns; 0 means the zero time
+		contact   int // the exchange whose response time Contact returns
 	}{
 		{"never", nil, 2, 0, 0},
 		{"accepted", []exchange{{2, ok(2), nil}}, 2, 1, 1},
 		{"accepted twice", []exchange{{2, ok(2), nil}, {2, ok(2), nil}}, 2, 2, 2},
 		{"another term", []exchange{{2, ok(2), nil}}, 3, 0, 1},
-		{"a later term since", []exchange{{2, ok(2), nil}, {3, ok(3), nil}}, 2, 0, 2},
-		{"an earlier term since", []exchange{{3, ok(3), nil}, {2, ok(2), nil}}, 3, 1, 2},
-		{"refused", []exchange{{2, ok(2), nil}, {2, &raft.AppendEntriesResponse{Term: 2}, nil}}, 2, 1, 2},
-		{"refused for a later term", []exchange{{2, ok(2), nil}, {2, &raft.AppendEntriesResponse{Term: 3}, nil}}, 2, 1, 2},
+		{"followed by a later term", []exchange{{2, ok(2), nil}, {3, ok(3), nil}}, 2, 0, 2},
+		{"followed by an earlier term", []exchange{{3, ok(3), nil}, {2, ok(2), nil}}, 3, 1, 2},
+		{"rejected", []exchange{{2, ok(2), nil}, {2, &raft.AppendEntriesResponse{Term: 2}, nil}}, 2, 1, 2},
+		{"rejected because of a later term", []exchange{{2, ok(2), nil}, {2, &raft.AppendEntriesResponse{Term: 3}, nil}}, 2, 1, 2},
 		{"accepted in a later term", []exchange{{2, ok(3), nil}}, 2, 0, 1},
 		{"failed", []exchange{{2, ok(2), nil}, {2, nil, errors.New("no")}}, 2, 1, 1},
-		{"failed with a success", []exchange{{2, ok(2), errors.New("no")}}, 2, 0, 0},
-		{"an answer without the field", []exchange{{2, ok(2), nil}, {2, &struct{ Term uint64 }{2}, nil}}, 2, 1, 2},
+		{"an error with a successful response", []exchange{{2, ok(2), errors.New("no")}}, 2, 0, 0},
+		{"a response without the Success field", []exchange{{2, ok(2), nil}, {2, &struct{ Term uint64 }{2}, nil}}, 2, 1, 2},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -201,7 +201,7 @@ func TestAcked(t *testing.T) {
 					return now.answer, now.err
 				})
 				start := time.Now()
-				var resp raft.AppendEntriesResponse // the same for all, as Raft does
+				var resp raft.AppendEntriesResponse // reused, as Raft does
 				for i, x := range tt.exchanges {
 					time.Sleep(time.Until(start.Add(time.Duration(i+1) * time.Second)))
 					now = x
@@ -230,8 +230,8 @@ func TestAcked(t *testing.T) {
 	}
 }
 
-// Heartbeats and replication to one peer run side by side.
-func TestAnswersOutOfOrder(t *testing.T) {
+// Heartbeats and replication to one peer run concurrently.
+func TestOutOfOrderResponsesKeepTheLatestRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n1, n2 := newTransport(t, network, "n1"), newTransport(t, network, "n2")
@@ -259,15 +259,15 @@ func TestAnswersOutOfOrder(t *testing.T) {
 		wg.Wait()
 
 		if got := n1.Acked(2, "n2"); !got.Equal(later) {
-			t.Errorf("Acked = %v, want %v, when the later was sent", got, later)
+			t.Errorf("Acked = %v, want the send time of the second request, %v", got, later)
 		}
 		if got, _ := n1.Contact("n2"); got.LastLog != 6 || !got.At.Equal(time.Now()) {
-			t.Errorf("Contact = %+v, want the later's last log, 6, and the time of the last answer, %v", got, time.Now())
+			t.Errorf("Contact = %+v, want the second request's last log, 6, and the time of the last response, %v", got, time.Now())
 		}
 	})
 }
 
-func TestContactTellsTheLastLog(t *testing.T) {
+func TestContactReportsThePeersLastLogIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n1, n2 := newTransport(t, network, "n1"), newTransport(t, network, "n2")
@@ -284,13 +284,13 @@ func TestContactTellsTheLastLog(t *testing.T) {
 	})
 }
 
-func TestMajorityAcked(t *testing.T) {
+func TestMajorityAckedReturnsTheLatestTimeOfAQuorum(t *testing.T) {
 	tests := []struct {
 		name   string
 		voters []raft.ServerID
 		want   int // the second at which n<want> answered; 1, which is self, means now; 0 means zero
 	}{
-		{"nobody votes", nil, 0},
+		{"no voters", nil, 0},
 		{"self alone", []raft.ServerID{"n1"}, 1},
 		{"two", []raft.ServerID{"n1", "n3"}, 3},
 		{"three", []raft.ServerID{"n3", "n1", "n2"}, 3},
@@ -330,9 +330,8 @@ func TestMajorityAcked(t *testing.T) {
 	})
 }
 
-// The clock must not be satisfied by what was sent before, nor by an old leader's
-// own conviction.
-func TestWaitAcked(t *testing.T) {
+// Neither an earlier request nor a deposed leader's own state may satisfy the wait.
+func TestWaitAckedNeedsANewAcknowledgementFromAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		var nodes []*node
@@ -354,16 +353,16 @@ func TestWaitAcked(t *testing.T) {
 				t.Fatalf("the leader of term %d: %v", term, err)
 			}
 			if at := leader.trans.MajorityAcked(term, servers); at.Before(since) {
-				t.Fatalf("returned with a majority at %v, want %v or after", at, since)
+				t.Fatalf("returned with a quorum at %v, want %v or later", at, since)
 			}
 		}
 		if err := wait(leader, term+1); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("in a term that has not begun: %v, want a time-out", err)
+			t.Errorf("in a term that has not begun: %v, want a timeout", err)
 		}
 
 		network.Isolate(string(leader.id))
 		if err := wait(leader, term); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("an isolated leader: %v, want a time-out", err)
+			t.Errorf("an isolated leader: %v, want a timeout", err)
 		}
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == leader })
 		next := leaderOf(t, rest)
@@ -373,12 +372,12 @@ func TestWaitAcked(t *testing.T) {
 		network.Heal()
 		time.Sleep(5 * time.Second)
 		if err := wait(leader, term); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the old leader, healed: %v, want a time-out", err)
+			t.Errorf("the old leader after the partition: %v, want a timeout", err)
 		}
 	})
 }
 
-func TestTransportAnswersPreVotes(t *testing.T) {
+func TestTransportDeliversPreVotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n1, n2 := newTransport(t, network, "n1"), newTransport(t, network, "n2")
@@ -393,7 +392,7 @@ func TestTransportAnswersPreVotes(t *testing.T) {
 	})
 }
 
-func TestCloseEndsIdleConnections(t *testing.T) {
+func TestCloseClosesIdleConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		n2 := newTransport(t, network, "n2")
@@ -408,12 +407,13 @@ func TestCloseEndsIdleConnections(t *testing.T) {
 		select {
 		case <-closed:
 		case <-time.After(time.Minute):
-			t.Error("a minute later the idle connection is still open")
+			t.Error("the idle connection is still open after a minute")
 		}
 	})
 }
 
-// watched is a stream of which one connection is dialled; closed tells when it is closed.
+// watched is a stream for one dialled connection. Closing that connection closes the channel
+// closed.
 type watched struct {
 	stream
 	closed chan struct{}

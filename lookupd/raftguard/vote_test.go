@@ -24,9 +24,9 @@ func readVote(t *testing.T, s raft.StableStore) (term uint64, candidate []byte) 
 	return term, candidate
 }
 
-// hashicorp/raft#661: a crash between the two halves of a vote made the new term
-// one with the old candidate.
-func TestTornVoteLeavesTheOldOne(t *testing.T) {
+// hashicorp/raft#661: a crash between the two writes of a vote left the new term with the old
+// candidate.
+func TestTornVoteKeepsThePreviousVote(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	store, _, closeFile := openBolt(t, path)
 	if term, candidate := readVote(t, store); term != 0 || candidate != nil {
@@ -39,14 +39,14 @@ func TestTornVoteLeavesTheOldOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if term, candidate := readVote(t, store); term != 4 || string(candidate) != "n1:4162" {
-		t.Errorf("between the halves: term %d for %q, want 4 for n1:4162", term, candidate)
+		t.Errorf("between the two writes: term %d for %q, want 4 for n1:4162", term, candidate)
 	}
-	closeFile() // the crash
+	closeFile() // simulates the crash
 
 	store, _, closeFile = openBolt(t, path)
 	defer closeFile()
 	if term, candidate := readVote(t, store); term != 4 || string(candidate) != "n1:4162" {
-		t.Errorf("after a crash between the halves: term %d for %q, want 4 for n1:4162", term, candidate)
+		t.Errorf("after a crash between the two writes: term %d for %q, want 4 for n1:4162", term, candidate)
 	}
 	if err := vote(store, 6, "n2:4162"); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestTornVoteLeavesTheOldOne(t *testing.T) {
 	}
 }
 
-func TestVote(t *testing.T) {
+func TestVoteRecordHandlesEmptyMissingAndCorruptValues(t *testing.T) {
 	backend := raft.NewInmemStore()
 	store := newStore(t, backend)
 	if err := store.Set([]byte("LastVoteCand"), []byte("n1")); err == nil || !strings.Contains(err.Error(), "no term") {
@@ -69,7 +69,7 @@ func TestVote(t *testing.T) {
 		t.Errorf("vote for the empty candidate: %d, %#v; want 2 and empty, not nil", term, candidate)
 	}
 	if store.Set([]byte("LastVoteCand"), []byte("n1")) == nil {
-		t.Error("a second candidate was voted for in the same term")
+		t.Error("a second vote in the same term succeeded, want an error")
 	}
 	if err := store.SetUint64([]byte("CurrentTerm"), 9); err != nil {
 		t.Fatal(err)
@@ -90,11 +90,12 @@ func TestVote(t *testing.T) {
 	}
 	empty := newStore(t, silentStore{backend})
 	if term, candidate := readVote(t, empty); term != 0 || candidate != nil {
-		t.Errorf("of a backend that has no error for absence: %d, %q; want none", term, candidate)
+		t.Errorf("on a backend that returns nil for a missing key: %d, %q; want none", term, candidate)
 	}
 }
 
-// silentStore has nothing, and says so as raft.StableStore is documented.
+// silentStore returns nil without an error for every key, as raft.StableStore documents for a
+// missing one.
 type silentStore struct{ raftguard.Backend }
 
 func (silentStore) Get([]byte) ([]byte, error) { return nil, nil }

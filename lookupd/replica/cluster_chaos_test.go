@@ -15,30 +15,30 @@ import (
 	"nsqraft/fsm"
 )
 
-// chaosLog is what clients were told in the course of a story about topics that
-// are created once each.
+// chaosLog records the responses to requests that create topics. Each topic is created once.
 type chaosLog struct {
 	mu      sync.Mutex
 	acked   map[string]time.Time // topic: when its creation was acknowledged
-	order   []string             // of acked
+	order   []string             // the keys of acked, in order
 	refused map[string]bool      // topics that were certainly not created
 }
 
-// missing returns what v lacks of the last topics acknowledged, those before by.
+// missing describes a topic that v lacks although it was acknowledged before by, or returns "". It
+// checks only the last topics.
 func (h *chaosLog) missing(v *fsm.View, by time.Time, last int) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, topic := range h.order[max(0, len(h.order)-last):] {
 		if at := h.acked[topic]; at.Before(by) && v.Topic(topic) == nil {
-			return fmt.Sprintf("%s, acknowledged %v before", topic, by.Sub(at))
+			return fmt.Sprintf("%s, acknowledged %v earlier", topic, by.Sub(at))
 		}
 	}
 	return ""
 }
 
-// TestChaosLosesNothing cuts, kills, restarts and deposes nodes at random, one
-// seed after the other: NSQRAFT_CHAOS_SEEDS says how many, from 1 on.
-func TestChaosLosesNothing(t *testing.T) {
+// TestRandomFaultsLoseNoAcknowledgedWrite partitions, kills and restarts members and transfers leadership at random.
+// NSQRAFT_CHAOS_SEEDS sets the number of seeds; the default is 1.
+func TestRandomFaultsLoseNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	seeds, _ := strconv.Atoi(os.Getenv("NSQRAFT_CHAOS_SEEDS"))
 	for seed := range max(1, seeds) {
@@ -48,9 +48,9 @@ func TestChaosLosesNothing(t *testing.T) {
 	}
 }
 
-// chaos has three clients write through and read from a node each, and checks
-// what they are told: no consistent read lacks what was acknowledged before it,
-// no view more than it admits, no node goes back, nothing refused appears.
+// chaos runs a writer and a reader on each member. It checks that a consistent read includes every
+// earlier acknowledged write, that no view is staler than reported, that no member's index
+// decreases, and that no rejected write is applied.
 func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 	h := &chaosLog{acked: map[string]time.Time{}, refused: map[string]bool{}}
 	live := make(map[string]*atomic.Pointer[Member])
@@ -94,12 +94,12 @@ func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 					v := p.View()
 					if f.Stale >= 0 {
 						if m := h.missing(v, begun.Add(-f.Stale), 100); m != "" {
-							t.Errorf("%s says stale %v and lacks %s", id, f.Stale, m)
+							t.Errorf("%s reports a staleness of %v but lacks %s", id, f.Stale, m)
 						}
 					}
 					h.mu.Lock()
 					if v.Index() < seen[id] {
-						t.Errorf("%s went back from %d to %d", id, seen[id], v.Index())
+						t.Errorf("the index of %s decreased from %d to %d", id, seen[id], v.Index())
 					}
 					seen[id] = max(seen[id], v.Index())
 					h.mu.Unlock()
@@ -155,7 +155,7 @@ func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 	wg.Wait()
 	for _, id := range c.ids {
 		n := c.nodes[id]
-		c.eventually(10*time.Second, "%s reads consistently", func() bool {
+		c.eventually(10*time.Second, "%s serves a consistent read", func() bool {
 			v, err := n.Consistent(t.Context())
 			if err != nil {
 				return false
@@ -165,7 +165,7 @@ func chaos(t *testing.T, c *testCluster, rng *rand.Rand) {
 			}
 			for topic := range h.refused {
 				if v.Topic(topic) != nil {
-					t.Errorf("phantom: %s has %s, which was refused for certain", id, topic)
+					t.Errorf("phantom: %s has the rejected topic %s", id, topic)
 				}
 			}
 			return true

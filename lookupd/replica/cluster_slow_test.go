@@ -13,29 +13,29 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// A world is slow in one way.
-type world struct {
+// A slowEnvironment has a slow network or slow disks.
+type slowEnvironment struct {
 	name    string
 	timing  string
 	latency time.Duration // each way
-	rate    int           // bytes a second
+	rate    int           // bytes per second
 	fsync   time.Duration
-	one     bool // only n3's disk is slow, and it is n3 that dies
+	one     bool // only n3's disk is slow, and n3 is the member that is killed
 }
 
-var slowWorlds = []world{
+var slowEnvironments = []slowEnvironment{
 	{name: "250 ms round trip", timing: "wan", latency: 125 * time.Millisecond},
 	{name: "1 Mbit/s", timing: "wan", rate: 125_000},
-	{name: "200 ms to an fsync", timing: "lan", fsync: 200 * time.Millisecond},
-	{name: "500 ms to an fsync", timing: "wan", fsync: 500 * time.Millisecond},
-	{name: "500 ms to an fsync of one", timing: "lan", fsync: 500 * time.Millisecond, one: true},
+	{name: "200 ms per fsync", timing: "lan", fsync: 200 * time.Millisecond},
+	{name: "500 ms per fsync", timing: "wan", fsync: 500 * time.Millisecond},
+	{name: "500 ms per fsync on one member", timing: "lan", fsync: 500 * time.Millisecond, one: true},
 }
 
-// A cluster forms in a slow world, takes writes through each node, goes on after the death
-// of its leader, and has a node join that has lost its disk and is sent a snapshot.
-func TestSlowWorlds(t *testing.T) {
+// The cluster forms, commits a write through each member and survives the loss of its leader. That
+// member then rejoins with an empty disk and receives a snapshot.
+func TestClusterWorksWithSlowNetworksAndDisks(t *testing.T) {
 	t.Parallel()
-	for _, w := range slowWorlds {
+	for _, w := range slowEnvironments {
 		t.Run(w.name, func(t *testing.T) {
 			c := newTestCluster(t, 3)
 			c.tweak = func(o *Options) {
@@ -51,12 +51,12 @@ func TestSlowWorlds(t *testing.T) {
 				s.Log = raftguard.NewStore(d, "disk of "+id, func(error) {})
 				return s
 			}
-			c.inBubble(func() { c.liveIn(w) })
+			c.inBubble(func() { c.runInSlowEnvironment(w) })
 		})
 	}
 }
 
-func (c *testCluster) liveIn(w world) {
+func (c *testCluster) runInSlowEnvironment(w slowEnvironment) {
 	c.net.Slow(w.latency, w.rate)
 	ready := func(limit time.Duration) {
 		c.t.Helper()
@@ -64,36 +64,36 @@ func (c *testCluster) liveIn(w world) {
 		for _, id := range c.ids {
 			c.eventually(limit, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() && c.nodes[id].report.healthy() }, id)
 		}
-		c.t.Logf("all are ready after %v", time.Since(begun))
+		c.t.Logf("all members are ready after %v", time.Since(begun))
 	}
 	for _, id := range c.ids {
 		c.start(id)
 	}
 	ready(time.Minute)
 	for i, id := range c.ids {
-		c.t.Logf("a write through %s takes %v", id, c.created(id, fmt.Sprintf("topic-%d", i)))
+		c.t.Logf("a write through %s takes %v", id, c.createTopic(id, fmt.Sprintf("topic-%d", i)))
 	}
 	old, other := c.leader(), c.followers()[0]
 	if w.one && old.id != "n3" {
 		old, other = c.nodes["n3"], old
 	}
 	c.kill(old.id)
-	c.t.Logf("written again %v after the death of %s", c.created(other.id, "again"), old.id)
+	c.t.Logf("a write succeeded %v after %s was killed", c.createTopic(other.id, "again"), old.id)
 	for _, n := range c.followersOf(old) {
-		n.snapshotAlone(c.t) // what the other is sent
+		n.compactLog(c.t) // the rejoining member will need the snapshot
 	}
 	c.wipe(old.id)
 	c.start(old.id)
 	ready(time.Minute)
-	c.same(10 * time.Second)
+	c.awaitEqualRegistries(10 * time.Second)
 }
 
-// created returns how long it takes until a topic is made, by somebody with the patience of
-// an HTTP client.
-func (c *testCluster) created(id, topic string) time.Duration {
+// createTopic creates a topic through the member id and returns how long that took. Like an HTTP
+// client, it retries after a timeout of 3 s.
+func (c *testCluster) createTopic(id, topic string) time.Duration {
 	c.t.Helper()
 	begun := time.Now()
-	c.eventually(time.Minute, "%s has made topic %s", func() bool {
+	c.eventually(time.Minute, "%s creates topic %s", func() bool {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Second)
 		defer cancel()
 		_, err := c.nodes[id].Submit(ctx, fsm.CreateTopic(topic)).Wait()
@@ -102,7 +102,7 @@ func (c *testCluster) created(id, topic string) time.Duration {
 	return time.Since(begun)
 }
 
-// slowSnapshots take as long as six fsyncs.
+// slowSnapshots is a snapshot store in which each snapshot takes as long as six fsyncs.
 type slowSnapshots struct {
 	raft.SnapshotStore
 	fsync time.Duration

@@ -25,21 +25,20 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// leaving is what a server gives its member to leave, and its requests to end.
-const leaving = 2 * time.Second
+// leaveTimeout is the time that a server allows for Leave, and again for running requests.
+const leaveTimeout = 2 * time.Second
 
-// testCluster is a cluster of nodes on an in-memory network, with disks in
-// memory that outlive a kill, inside a synctest bubble: hours pass in
-// milliseconds.
+// testCluster is a cluster on an in-memory network, with in-memory disks that survive a kill. It
+// runs in a synctest bubble, so its clock is simulated.
 type testCluster struct {
-	t     *testing.T
-	net   *nsqtest.Network
-	ids   []string
-	nodes map[string]*testNode
-	tweak func(*Options)
-	disk  func(id string) *storage.Store // a new node's; nil: storage.Memory
-	heard heardLines                     // what all nodes log
-	bears string                         // that, in the words of the error, a node may give up over; "": nothing
+	t            *testing.T
+	net          *nsqtest.Network
+	ids          []string
+	nodes        map[string]*testNode
+	tweak        func(*Options)
+	disk         func(id string) *storage.Store // creates a member's store; nil means storage.Memory
+	logged       logLines                       // the log of all members
+	allowedFatal string                         // text of a fatal error that does not fail the test; "" allows none
 }
 
 type testNode struct {
@@ -50,11 +49,11 @@ type testNode struct {
 	listener net.Listener
 	sessions *heldSessions
 	serial   uint64
-	failed   chan error // the first that it could not go on with
+	failed   chan error // receives the member's first fatal error
 	up       bool
 }
 
-// heldSessions stands for the connections that a node's sessions belong to.
+// heldSessions implements Sessions. It stands in for a member's nsqd connections.
 type heldSessions struct {
 	live sync.Map // by fsm.SessionID
 	left atomic.Bool
@@ -72,8 +71,8 @@ func (h *heldSessions) hold(id fsm.SessionID, held bool) {
 	}
 }
 
-// inCluster runs story in a bubble, on a cluster of n nodes that has formed.
-func inCluster(t *testing.T, n int, story func(t *testing.T, c *testCluster)) {
+// inCluster runs scenario in a synctest bubble, on a cluster of n members that are all ready.
+func inCluster(t *testing.T, n int, scenario func(t *testing.T, c *testCluster)) {
 	t.Helper()
 	c := newTestCluster(t, n)
 	c.inBubble(func() {
@@ -83,17 +82,17 @@ func inCluster(t *testing.T, n int, story func(t *testing.T, c *testCluster)) {
 		for _, id := range c.ids {
 			c.eventually(10*time.Second, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() }, id)
 		}
-		story(c.t, c)
+		scenario(c.t, c)
 	})
 }
 
-// inBubble runs story in a bubble, and ends all nodes after it.
-func (c *testCluster) inBubble(story func()) {
+// inBubble runs scenario in a synctest bubble, and then closes all members.
+func (c *testCluster) inBubble(scenario func()) {
 	c.t.Helper()
 	synctest.Test(c.t, func(t *testing.T) {
 		c.t, c.net = t, nsqtest.NewNetwork()
 		defer c.closeAll()
-		story()
+		scenario()
 	})
 }
 
@@ -121,15 +120,15 @@ func (c *testCluster) options(id string) *Options {
 	return o
 }
 
-func testLogger(id string, heard ...io.Writer) hclog.Logger {
-	out := io.MultiWriter(heard...)
+func testLogger(id string, logged ...io.Writer) hclog.Logger {
+	out := io.MultiWriter(logged...)
 	if os.Getenv("NSQRAFT_TEST_LOG") != "" {
 		out = io.MultiWriter(out, os.Stderr)
 	}
 	return hclog.New(&hclog.LoggerOptions{Name: id, Output: out, Level: hclog.Debug})
 }
 
-// start begins a node's process, with the disk it left behind, if any.
+// start starts a member, with its previous disk if it has one.
 func (c *testCluster) start(id string) *testNode {
 	c.t.Helper()
 	n := c.nodes[id]
@@ -167,21 +166,21 @@ func (c *testCluster) start(id string) *testNode {
 		HTTP:    id + ":4161",
 		Metrics: NewMetrics(),
 	}
-	if n.Member, err = Open(opts, env, n.sessions, testLogger(id, &c.heard)); err != nil {
+	if n.Member, err = Open(opts, env, n.sessions, testLogger(id, &c.logged)); err != nil {
 		c.t.Fatalf("start %s: %v", id, err)
 	}
 	n.up = true
 	return n
 }
 
-// kill ends a node's process as SIGKILL does: without a word to anyone.
+// kill stops a member as SIGKILL does, without notifying the others.
 func (c *testCluster) kill(id string) {
 	c.t.Helper()
 	c.crash(id)()
 }
 
-// crash is kill, but it does not wait for the node's goroutines, as nobody waits
-// for those of a process that is gone. The caller does when it calls ended.
+// crash is kill, but does not wait for the member's goroutines, because a killed process disappears
+// immediately. The caller must call ended, which waits for them.
 func (c *testCluster) crash(id string) (ended func()) {
 	n := c.nodes[id]
 	n.up = false
@@ -196,17 +195,17 @@ func (c *testCluster) crash(id string) (ended func()) {
 	}
 }
 
-// stop ends a node's process gracefully.
+// stop shuts a member down gracefully.
 func (c *testCluster) stop(id string) {
 	c.t.Helper()
 	n := c.nodes[id]
-	ctx, cancel := context.WithTimeout(context.Background(), leaving)
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	n.Leave(ctx)
 	c.kill(id)
 }
 
-// wipe loses a dead node's disk.
+// wipe discards the disk of a stopped member.
 func (c *testCluster) wipe(id string) { c.nodes[id].store = nil }
 
 func (c *testCluster) closeAll() {
@@ -217,31 +216,32 @@ func (c *testCluster) closeAll() {
 		}
 		select {
 		case err := <-n.failed:
-			if c.bears == "" || !strings.Contains(err.Error(), c.bears) {
-				c.t.Errorf("%s gave up: %v", n.id, err)
+			if c.allowedFatal == "" || !strings.Contains(err.Error(), c.allowedFatal) {
+				c.t.Errorf("%s reported a fatal error: %v", n.id, err)
 			}
 		default:
 		}
 	}
 }
 
-// eventually waits until ok, on the bubble's clock.
+// eventually polls ok in simulated time, and fails the test after limit. what and args describe the
+// condition.
 func (c *testCluster) eventually(limit time.Duration, what string, ok func() bool, args ...any) {
 	c.t.Helper()
 	if !(nsqtest.Poll{Timeout: limit, Interval: time.Millisecond}).Try(ok) {
-		c.t.Fatalf("not within %v: "+what, append([]any{limit}, args...)...)
+		c.t.Fatalf("timed out after %v waiting until "+what, append([]any{limit}, args...)...)
 	}
 }
 
-// leader waits until all live nodes agree on a live leader and returns it.
+// leader waits until a running member leads and serves a consistent read, and returns it.
 func (c *testCluster) leader() *testNode {
 	c.t.Helper()
 	var leader *testNode
-	c.eventually(10*time.Second, "a leader that leads", func() bool {
+	c.eventually(10*time.Second, "a leader serves consistent reads", func() bool {
 		for _, n := range c.nodes {
 			leads := func() bool { return n.raft.State() == raft.Leader && n.reads.readTerm.Load() == n.raft.CurrentTerm() }
 			if n.up && leads() {
-				// A leader that has been succeeded asks its successor.
+				// A deposed leader forwards the read to its successor, so check again.
 				if _, err := n.Consistent(c.t.Context()); err == nil && leads() {
 					leader = n
 					return true
@@ -253,13 +253,13 @@ func (c *testCluster) leader() *testNode {
 	return leader
 }
 
-// followers returns the live nodes that are not the leader, by id.
+// followers returns the running members other than the leader, sorted by ID.
 func (c *testCluster) followers() []*testNode {
 	c.t.Helper()
 	return c.followersOf(c.leader())
 }
 
-// followersOf returns the live nodes other than leader, by id.
+// followersOf returns the running members other than leader, sorted by ID.
 func (c *testCluster) followersOf(leader *testNode) []*testNode {
 	var others []*testNode
 	for _, id := range c.ids {
@@ -270,20 +270,20 @@ func (c *testCluster) followersOf(leader *testNode) []*testNode {
 	return others
 }
 
-// do proposes m on this node and returns what came of it within 800 ms.
+// do submits m on this member and waits at most 800 ms for the result.
 func (n *testNode) do(ctx context.Context, m *fsmpb.Mutation) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 800*time.Millisecond)
 	defer cancel()
 	return n.Submit(ctx, m).Wait()
 }
 
-// testSession is a simulated nsqd's session with one node.
+// testSession is a simulated nsqd's session with one member.
 type testSession struct {
 	n  *testNode
 	id fsm.SessionID
 }
 
-// connect opens a session of the producer name with this node.
+// connect opens a session with n for the nsqd with the given name.
 func (c *testCluster) connect(n *testNode, name string) testSession {
 	c.t.Helper()
 	s := testSession{n, n.NewSession()}
@@ -304,12 +304,12 @@ func (c *testCluster) must(r fsm.Result, err error) {
 	}
 }
 
-// nsqdNamed is a producer that differs from others by its broadcast address.
+// nsqdNamed returns a producer whose broadcast address is name.
 func nsqdNamed(name string) *fsmpb.Producer {
 	return &fsmpb.Producer{BroadcastAddress: name, TcpPort: 4150, HttpPort: 4151, Hostname: name, Version: "1.3.0", RemoteAddress: name + ":5000"}
 }
 
-// producers returns what the node's copy lists for topic, "-" if unknown.
+// producers returns the producers of topic in n's registry, or "-" if there is no such topic.
 func (n *testNode) producers(topic string) string {
 	t := n.View().Topic(topic)
 	if t == nil {
@@ -322,29 +322,29 @@ func (n *testNode) producers(topic string) string {
 	return strings.Join(names, " ")
 }
 
-// seen waits until each live node lists want for topic.
-func (c *testCluster) seen(limit time.Duration, topic, want string) {
+// awaitProducers waits until each running member lists want for topic.
+func (c *testCluster) awaitProducers(limit time.Duration, topic, want string) {
 	c.t.Helper()
 	for _, id := range c.ids {
 		if n := c.nodes[id]; n.up {
-			c.eventually(limit, "%s lists %q for %s (lists %q)", func() bool { return n.producers(topic) == want }, id, want, topic, n.producers(topic))
+			c.eventually(limit, "%s lists %q for %s (it listed %q at first)", func() bool { return n.producers(topic) == want }, id, want, topic, n.producers(topic))
 		}
 	}
 }
 
-func TestClusterFormsOnceAndRegistersThroughAnyNode(t *testing.T) {
+func TestClusterFormsAndRegistersThroughAnyMember(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		for i, id := range c.ids {
 			s := c.connect(c.nodes[id], "nsqd-"+id)
 			c.register(s, fmt.Sprintf("topic%d", i), "ch")
-			c.seen(time.Second, fmt.Sprintf("topic%d", i), "nsqd-"+id)
+			c.awaitProducers(time.Second, fmt.Sprintf("topic%d", i), "nsqd-"+id)
 		}
 		hash := c.leader().View()
 		for _, n := range c.followers() {
-			c.eventually(time.Second, "equal indexes", func() bool { return n.View().Index() == hash.Index() })
+			c.eventually(time.Second, "the indexes are equal", func() bool { return n.View().Index() == hash.Index() })
 			if got := n.View().Hash(); got != hash.Hash() {
-				t.Errorf("%s has hash %x at index %d, the leader %x", n.id, got, hash.Index(), hash.Hash())
+				t.Errorf("%s has hash %x at index %d, want the leader's hash %x", n.id, got, hash.Index(), hash.Hash())
 			}
 		}
 	})
@@ -359,13 +359,13 @@ func TestOneProducerWithThreeSessionsIsListedOnce(t *testing.T) {
 			c.register(s, "orders", "billing")
 			sessions = append(sessions, s)
 		}
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		c.kill(sessions[0].n.id)
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 	})
 }
 
-func TestLeaderKilledRegistrationsGoOn(t *testing.T) {
+func TestRegistrationsContinueAfterTheLeaderIsKilled(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		follower := c.followers()[0]
@@ -373,18 +373,18 @@ func TestLeaderKilledRegistrationsGoOn(t *testing.T) {
 		c.register(s, "before", "")
 		c.kill(c.leader().id)
 		c.register(s, "after", "")
-		c.seen(time.Second, "before", "nsqd")
-		c.seen(time.Second, "after", "nsqd")
+		c.awaitProducers(time.Second, "before", "nsqd")
+		c.awaitProducers(time.Second, "after", "nsqd")
 	})
 }
 
-func TestNoQuorumLookupsGoOnAndWritesAreRefused(t *testing.T) {
+func TestLookupsContinueAndWritesAreRejectedWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		s := c.connect(leader, "nsqd")
 		c.register(s, "orders", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		for _, id := range c.ids {
 			c.net.Isolate(id)
 		}
@@ -392,110 +392,110 @@ func TestNoQuorumLookupsGoOnAndWritesAreRefused(t *testing.T) {
 		for _, id := range c.ids {
 			n := c.nodes[id]
 			if v, err := n.Readable(t.Context()); err != nil || v.Topic("orders") == nil {
-				t.Errorf("%s without quorum: %v", id, err)
+				t.Errorf("lookup on %s without a quorum: %v, want the topic", id, err)
 			}
 			if f := n.Freshness(); f.LeaderKnown || f.Stale < 1500*time.Millisecond {
-				t.Errorf("%s cut off for 2s says %+v", id, f)
+				t.Errorf("%s reports %+v after a partition of 2s, want no leader and a staleness of at least 1.5s", id, f)
 			}
 			if _, err := n.Consistent(t.Context()); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("%s answers a consistent read without quorum: %v", id, err)
+				t.Errorf("consistent read on %s without a quorum: %v, want ErrUnavailable", id, err)
 			}
 		}
 		if _, err := c.nodes["n1"].do(t.Context(), fsm.CreateTopic("lost")); !errors.Is(err, ErrUnavailable) {
-			t.Errorf("a write without leader gave %v, want ErrUnavailable", err)
+			t.Errorf("write without a leader: %v, want ErrUnavailable", err)
 		}
 		c.net.Heal()
 		c.leader()
 		c.register(s, "again", "")
-		c.seen(time.Second, "again", "nsqd")
+		c.awaitProducers(time.Second, "again", "nsqd")
 		if c.nodes["n2"].producers("lost") != "-" {
-			t.Error("a refused write was committed after all")
+			t.Error("a rejected write was committed")
 		}
 	})
 }
 
-func TestUnknownOutcomeIsSettledByTheNextLeader(t *testing.T) {
+func TestUnknownOutcomeIsResolvedByTheNextLeader(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, follower := c.leader(), c.followers()[0]
 		s := c.connect(follower, "nsqd")
-		c.net.Isolate(leader.id) // with a proposal on its way
+		c.net.Isolate(leader.id) // the next proposal is sent to this leader
 		c.register(s, "orders", "billing")
 		c.net.Heal()
-		c.seen(5*time.Second, "orders", "nsqd")
+		c.awaitProducers(5*time.Second, "orders", "nsqd")
 	})
 }
 
-func TestProducersOfADeadNodeStayForTheGraceAndNoLonger(t *testing.T) {
+func TestProducersOfAKilledMemberStayListedForTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner := c.followers()[0]
 		s := c.connect(owner, "nsqd")
 		c.register(s, "orders", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		c.kill(owner.id)
 		for begun := time.Now(); time.Since(begun) < 44*time.Second; time.Sleep(500 * time.Millisecond) {
 			for _, id := range c.ids {
 				if n := c.nodes[id]; n.up && n.producers("orders") != "nsqd" {
-					t.Fatalf("%s lists %q after %v", id, n.producers("orders"), time.Since(begun))
+					t.Fatalf("%s lists %q after %v, want nsqd", id, n.producers("orders"), time.Since(begun))
 				}
 			}
 		}
-		c.seen(4*time.Second, "orders", "")
+		c.awaitProducers(4*time.Second, "orders", "")
 	})
 }
 
-func TestProducerThatMovedToAnotherNodeNeverVanishes(t *testing.T) {
+func TestProducerThatReconnectsToAnotherMemberStaysListed(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner, other := c.followers()[0], c.leader()
 		s := c.connect(owner, "nsqd")
 		c.register(s, "orders", "")
 		c.register(s, "dropped", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		c.kill(owner.id)
-		time.Sleep(5 * time.Second) // its lease runs out
+		time.Sleep(5 * time.Second) // its lease expires
 		moved := c.connect(other, "nsqd")
 		c.register(moved, "orders", "")
 		c.must(other.do(t.Context(), fsm.FinishReplay(moved.id.Serial)))
-		c.seen(time.Second, "dropped", "") // what the replay did not bring back is gone at once
+		c.awaitProducers(time.Second, "dropped", "") // a registration that the nsqd did not repeat is removed immediately
 		for begun := time.Now(); time.Since(begun) < time.Minute; time.Sleep(time.Second) {
-			c.seen(0, "orders", "nsqd")
+			c.awaitProducers(0, "orders", "nsqd")
 		}
 	})
 }
 
-func TestAllNodesKilledAtOnceComeBackWithEverything(t *testing.T) {
+func TestRegistrySurvivesAKillOfAllMembers(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "billing")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		for _, id := range c.ids {
 			c.kill(id)
 		}
 		for _, id := range c.ids {
 			n := c.start(id)
 			if n.reads.ready.Load() {
-				t.Errorf("%s answers before it has caught up", id)
+				t.Errorf("%s is ready before it has caught up", id)
 			}
 			if got := n.producers("orders"); got != "nsqd" {
-				t.Errorf("%s restored %q for orders", id, got)
+				t.Errorf("%s restored %q for orders, want nsqd", id, got)
 			}
 		}
 		for _, id := range c.ids {
 			c.eventually(5*time.Second, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() }, id)
 		}
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 	})
 }
 
-func TestAloneAfterARestartServesItsDiskMarkedStale(t *testing.T) {
+func TestRestartedMemberWithoutALeaderServesItsStoredStateAsStale(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		for _, id := range c.ids {
 			c.kill(id)
 		}
@@ -507,27 +507,27 @@ func TestAloneAfterARestartServesItsDiskMarkedStale(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		v, err := n.Readable(t.Context())
 		if err != nil || v.Topic("orders") == nil {
-			t.Errorf("after 11s without a leader: %v", err)
+			t.Errorf("after 11s without a leader: %v, want the stored topic", err)
 		}
 		if f := n.Freshness(); f.LeaderKnown || f.Stale >= 0 {
-			t.Errorf("says %+v of what it has from disk", f)
+			t.Errorf("the stored state has freshness %+v, want no leader and unknown staleness", f)
 		}
 	})
 }
 
-// An empty disk that was being filled when the leader was lost holds a part of the registry.
-func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
+// A new member that loses its leader while it catches up has only a part of the registry.
+func TestMemberThatWasNeverReadyServesNothingWithoutALeader(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		for _, id := range c.ids {
 			c.eventually(5*time.Second, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() }, id)
 		}
 		store := c.nodes["n1"].store
 		if !store.Identity().WasReady {
-			t.Error("n1 was ready, and has not noted it")
+			t.Error("n1 is ready, but its identity lacks WasReady")
 		}
 		for _, id := range c.ids {
 			c.kill(id)
@@ -536,57 +536,57 @@ func TestAloneBeforeItWasEverReadyServesNothing(t *testing.T) {
 		n := c.start("n1")
 		time.Sleep(time.Minute)
 		if _, err := n.Readable(t.Context()); !errors.Is(err, ErrNotReady) {
-			t.Errorf("a minute without a leader: %v, want ErrNotReady", err)
+			t.Errorf("after a minute without a leader: %v, want ErrNotReady", err)
 		}
 		c.start("n2")
 		c.eventually(5*time.Second, "n1 is ready", func() bool { return n.reads.ready.Load() })
 	})
 }
 
-// tallMark is a storage.CommitMark that records the largest decrease of the stored index.
-type tallMark struct {
+// decreaseMark is a storage.CommitMark that records the largest decrease of the stored index.
+type decreaseMark struct {
 	storage.CommitMark
 	back uint64
 }
 
-func (m *tallMark) Store(index uint64) error {
+func (m *decreaseMark) Store(index uint64) error {
 	if was, _ := m.Load(); index < was {
 		m.back = max(m.back, was-index)
 	}
 	return m.CommitMark.Store(index)
 }
 
-func TestWhatANodeAnswersNeverGoesBackOverARestart(t *testing.T) {
+func TestIndexAndCommitMarkDoNotDecreaseAfterARestart(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		for i := range 20 {
 			c.register(s, fmt.Sprintf("topic%d", i), "")
 		}
-		// The last entry that all apply is not a command.
+		// The last applied entry is a configuration change, not a command.
 		if err := c.leader().membership.acceptJoin(t.Context(), &peerpb.JoinRequest{Node: "n9", Instance: "0123456789abcdef", Address: "n9:4162"}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		marks := make(map[string]*tallMark)
+		marks := make(map[string]*decreaseMark)
 		before := make(map[string]uint64)
 		for _, id := range c.ids {
 			n := c.nodes[id]
 			before[id] = n.View().Index()
 			c.kill(id)
-			marks[id] = &tallMark{CommitMark: n.store.Mark}
+			marks[id] = &decreaseMark{CommitMark: n.store.Mark}
 			n.store.Mark = marks[id]
 		}
 		for _, id := range c.ids {
 			n := c.start(id)
 			if got := n.View().Index(); got < before[id] {
-				t.Errorf("%s is at index %d after a restart, was at %d", id, got, before[id])
+				t.Errorf("%s is at index %d after a restart, want at least %d", id, got, before[id])
 			}
 		}
 		for _, id := range c.ids {
 			c.eventually(5*time.Second, "%s is ready", func() bool { return c.nodes[id].reads.ready.Load() }, id)
 			if marks[id].back > 0 {
-				t.Errorf("%s took its mark back by %d while Raft replayed the log: another kill would have shown", id, marks[id].back)
+				t.Errorf("the commit mark of %s decreased by %d while Raft replayed the log, want no decrease", id, marks[id].back)
 			}
 		}
 	})
@@ -603,7 +603,7 @@ func (m *slowMark) Store(index uint64) error {
 	return m.CommitMark.Store(index)
 }
 
-func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
+func TestMemberServesNoReadsWhileItCatchesUp(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
@@ -613,15 +613,15 @@ func TestNodeThatIsSlowToCatchUpDoesNotAnswerMeanwhile(t *testing.T) {
 		c.start(n.id)
 		for begun := time.Now(); time.Since(begun) < 29*time.Second; time.Sleep(time.Second) {
 			if v, err := n.Readable(t.Context()); err == nil {
-				t.Fatalf("%v after its start, with a leader known, it answers from index %d; the leader is at %d", time.Since(begun), v.Index(), c.leader().View().Index())
+				t.Fatalf("%v after its start, the member serves index %d while the leader is at %d; want ErrNotReady", time.Since(begun), v.Index(), c.leader().View().Index())
 			}
 		}
-		c.eventually(3*time.Second, "it is ready", n.reads.ready.Load)
-		c.seen(time.Second, "orders", "")
+		c.eventually(3*time.Second, "the member is ready", n.reads.ready.Load)
+		c.awaitProducers(time.Second, "orders", "")
 	})
 }
 
-func TestWipedNodeComesBackAsAnotherInstance(t *testing.T) {
+func TestWipedMemberRejoinsAsANewInstance(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		victim := c.followers()[0]
@@ -631,23 +631,23 @@ func TestWipedNodeComesBackAsAnotherInstance(t *testing.T) {
 		c.kill(victim.id)
 		c.wipe(victim.id)
 		c.start(victim.id)
-		c.eventually(20*time.Second, "%s votes again", func() bool {
+		c.eventually(20*time.Second, "%s is a voter again", func() bool {
 			_, ok := c.leader().quorum.voter(victim.id)
 			return ok && victim.reads.ready.Load()
 		}, victim.id)
 		if victim.quorum.self == old {
-			t.Error("a wiped node kept its instance")
+			t.Errorf("the wiped member is still %s, want a new instance", old)
 		}
 		for _, s := range c.leader().quorum.servers() {
 			if s.ID == old {
 				t.Errorf("the lost instance %s is still a member", old)
 			}
 		}
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 	})
 }
 
-func TestWipedNodeDoesNotVoteWhileAnotherIsBehind(t *testing.T) {
+func TestWipedMemberDoesNotVoteForAMemberThatIsBehind(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -662,8 +662,8 @@ func TestWipedNodeDoesNotVoteWhileAnotherIsBehind(t *testing.T) {
 		c.wipe(victim.id)
 		c.net.Heal()
 		c.start(victim.id)
-		// Only the one that is behind and the one that forgot: no leader may come
-		// of it, for it would lose what was acknowledged.
+		// Only the lagging member and the wiped one run. Neither may become the leader, because the
+		// acknowledged topics would be lost.
 		time.Sleep(20 * time.Second)
 		for _, n := range []*testNode{behind, victim} {
 			if n.raft.State() == raft.Leader {
@@ -671,11 +671,11 @@ func TestWipedNodeDoesNotVoteWhileAnotherIsBehind(t *testing.T) {
 			}
 		}
 		c.start(leader.id)
-		c.eventually(30*time.Second, "all are back", func() bool { return victim.producers("topic49") == "nsqd" && behind.producers("topic49") == "nsqd" })
+		c.eventually(30*time.Second, "both members have caught up", func() bool { return victim.producers("topic49") == "nsqd" && behind.producers("topic49") == "nsqd" })
 	})
 }
 
-func TestGracefulStopHandsOverAndOrphans(t *testing.T) {
+func TestGracefulStopTransfersLeadershipAndKeepsProducersListed(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -688,16 +688,16 @@ func TestGracefulStopHandsOverAndOrphans(t *testing.T) {
 			t.Fatalf("the first write after a graceful stop: %v", err)
 		}
 		if took := time.Since(begun); took > 100*time.Millisecond {
-			t.Errorf("writes stalled for %v", took)
+			t.Errorf("writes stalled for %v, want at most 100ms", took)
 		}
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		c.start(leader.id)
 		c.eventually(5*time.Second, "%s is ready", func() bool { return leader.reads.ready.Load() }, leader.id)
 		back := c.connect(leader, "nsqd")
 		c.register(back, "orders", "")
 		c.must(leader.do(t.Context(), fsm.FinishReplay(back.id.Serial)))
 		time.Sleep(time.Minute)
-		c.seen(0, "orders", "nsqd")
+		c.awaitProducers(0, "orders", "nsqd")
 	})
 }
 
@@ -708,17 +708,17 @@ func TestGracefulStopEndsNoSessionWhileItDrains(t *testing.T) {
 		s := c.connect(n, "nsqd")
 		c.register(s, "orders", "")
 		n.Leave(t.Context())
-		n.sessions.hold(s.id, false) // the connections are closed, then HTTP requests are waited for
-		time.Sleep(leaving)
+		n.sessions.hold(s.id, false) // the server closes its connections, and then waits for HTTP requests
+		time.Sleep(leaveTimeout)
 		c.kill(n.id)
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 	})
 }
 
-// hangingDisk is a log in memory whose writes hang while it is told to.
+// hangingDisk is an in-memory log whose writes can be blocked.
 type hangingDisk struct {
 	raftguard.Backend
-	hang chan struct{} // full: the next write hangs until it is emptied
+	hang chan struct{} // writes block while it is full
 }
 
 func (d *hangingDisk) StoreLogs(logs []*raft.Log) error {
@@ -744,39 +744,39 @@ func TestGracefulStopOfALeaderWhoseDiskHangsIsBounded(t *testing.T) {
 		disk.hang <- struct{}{}
 		leader.do(c.t.Context(), fsm.CreateTopic("orders"))
 
-		ctx, cancel := context.WithTimeout(context.Background(), leaving)
+		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 		defer cancel()
 		begun, left := time.Now(), make(chan struct{})
 		go func() { defer close(left); leader.Leave(ctx) }()
 		select {
 		case <-left:
-			c.t.Logf("left after %v", time.Since(begun))
-		case <-time.After(leaving + time.Second):
-			c.t.Errorf("still not left %v after it was told to", time.Since(begun))
+			c.t.Logf("Leave returned after %v", time.Since(begun))
+		case <-time.After(leaveTimeout + time.Second):
+			c.t.Errorf("Leave has not returned after %v, want at most %v", time.Since(begun), leaveTimeout)
 		}
-		<-disk.hang // for the node to be closed
+		<-disk.hang // lets the member close
 		<-left
 		time.Sleep(time.Second)
 	})
 }
 
-func TestMissedObservationOfALeaderIsMadeUpFor(t *testing.T) {
+func TestWaitersAreNotifiedOfALeaderAfterAMissedObservation(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		changed := n.quorum.leading.wait()
-		// As if the leader had been heard before anyone observed Raft, or the
-		// observation had been dropped: whoever waits for a leader still waits.
+		// Simulate a leader that was known before the observer was registered, or an observation that
+		// Raft dropped.
 		n.quorum.lastLeader.Store(new(raft.ServerID))
 		select {
 		case <-changed:
 		case <-time.After(time.Second):
-			t.Error("who waits for a leader is not woken though one is known")
+			t.Error("a waiter was not notified within 1s although a leader is known")
 		}
 	})
 }
 
-func TestPausedClusterEndsNothing(t *testing.T) {
+func TestPartitionOfAllMembersEndsNoSession(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.followers()[0], "nsqd")
@@ -784,15 +784,15 @@ func TestPausedClusterEndsNothing(t *testing.T) {
 		for _, id := range c.ids {
 			c.net.Isolate(id)
 		}
-		time.Sleep(10 * time.Minute) // nobody hears of anybody
+		time.Sleep(10 * time.Minute)
 		c.net.Heal()
 		c.leader()
 		time.Sleep(10 * time.Second)
-		c.seen(0, "orders", "nsqd")
+		c.awaitProducers(0, "orders", "nsqd")
 	})
 }
 
-func TestNodeCutOffForLongerThanTheGraceStartsOver(t *testing.T) {
+func TestMemberPartitionedBeyondTheGracePeriodNeedsNewSessions(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
@@ -801,38 +801,38 @@ func TestNodeCutOffForLongerThanTheGraceStartsOver(t *testing.T) {
 		c.net.Isolate(n.id)
 		time.Sleep(time.Minute)
 		if got := c.leader().producers("orders"); got != "" {
-			t.Errorf("the others list %q a minute after the node was cut off", got)
+			t.Errorf("the leader lists %q a minute after the partition began, want no producer", got)
 		}
 		c.net.Heal()
 		c.leader()
-		c.seen(15*time.Second, "orders", "") // Raft backs off for up to 10s
+		c.awaitProducers(15*time.Second, "orders", "") // Raft backs off for up to 10s
 		if r, err := n.do(t.Context(), fsm.Register(s.id.Serial, "orders", "")); r != fsm.ResultNoSession {
-			t.Errorf("a session that was ended meanwhile registers with %v, %v", r, err)
+			t.Errorf("registration of an ended session: %v, %v, want no-session", r, err)
 		}
 		c.register(c.connect(n, "nsqd"), "orders", "")
 		for begun := time.Now(); time.Since(begun) < time.Minute; time.Sleep(5 * time.Second) {
-			c.seen(time.Second, "orders", "nsqd")
+			c.awaitProducers(time.Second, "orders", "nsqd")
 		}
 		for _, l := range n.View().Lives() {
 			if l.Orphaned {
-				t.Errorf("%s is orphaned though it is back", l.Node)
+				t.Errorf("%s is still orphaned after the partition", l.Node)
 			}
 		}
 	})
 }
 
-func TestStrayOfANodeIsEnded(t *testing.T) {
+func TestSessionWithoutAConnectionIsEnded(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		s := c.connect(n, "nsqd")
 		c.register(s, "orders", "")
-		n.sessions.hold(s.id, false) // its end was lost on the way
-		c.seen(3*time.Second, "orders", "")
+		n.sessions.hold(s.id, false) // as if its EndSession had been lost
+		c.awaitProducers(3*time.Second, "orders", "")
 	})
 }
 
-func TestConsistentReadSeesWhatAnotherNodeAcknowledged(t *testing.T) {
+func TestConsistentReadIncludesWritesAcknowledgedByAnotherMember(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		nodes := append(c.followers(), c.leader())
@@ -855,7 +855,7 @@ func TestConsistentReadSeesWhatAnotherNodeAcknowledged(t *testing.T) {
 	})
 }
 
-func TestStaleNeverSaysLessThanTheTruth(t *testing.T) {
+func TestStalenessIsNeverUnderstated(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, cut := c.leader(), c.followers()[0]
@@ -865,48 +865,48 @@ func TestStaleNeverSaysLessThanTheTruth(t *testing.T) {
 			c.must(leader.do(t.Context(), fsm.CreateTopic(fmt.Sprintf("topic%d", i))))
 			time.Sleep(50 * time.Millisecond)
 			if f := cut.Freshness(); f.Stale >= 0 && f.Stale < time.Since(since) {
-				t.Fatalf("cut off for %v, says it is %v stale", time.Since(since), f.Stale)
+				t.Fatalf("after a partition of %v the reported staleness is only %v", time.Since(since), f.Stale)
 			}
 		}
 	})
 }
 
-func TestCopyThatNobodyReadsStaysFresh(t *testing.T) {
+func TestIdleFollowerStaysFresh(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		time.Sleep(30 * time.Second)
 		if f := n.Freshness(); !f.LeaderKnown || f.Stale < 0 || f.Stale > time.Second {
-			t.Errorf("after a quiet while a healthy follower says %+v", f)
+			t.Errorf("an idle follower reports %+v, want a leader and a staleness of at most 1s", f)
 		}
 	})
 }
 
-func TestNodeThatLagsIsNotReadyForTheLoadBalancer(t *testing.T) {
+func TestStaleMemberFailsReadinessButServesLookups(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut, leader := c.followers()[0], c.leader()
-		// A follower learns with its lease how many live.
-		c.eventually(3*time.Second, "%s and its leader are healthy, and may lose one", func() bool {
+		// A follower learns the number of live voters from its lease renewals.
+		c.eventually(3*time.Second, "%s is healthy, and it and the leader report a failure tolerance of 1", func() bool {
 			return cut.report.healthy() && cut.Stats().FailureTolerance == 1 && leader.Stats().FailureTolerance == 1
 		}, cut.id)
 		c.net.Isolate(cut.id)
 		time.Sleep(readyStale + time.Second)
 		if cut.report.healthy() {
-			t.Errorf("cut off for %v: %v", readyStale+time.Second, cut.Health())
+			t.Errorf("after a partition of %v the checks are %v, want one to fail", readyStale+time.Second, cut.Health())
 		}
 		if _, err := cut.Readable(t.Context()); err != nil {
-			t.Errorf("a lookup on it: %v", err)
+			t.Errorf("lookup on the partitioned member: %v", err)
 		}
 		if got := leader.ClusterStatus(t.Context()).FailureTolerance; got != 0 {
-			t.Errorf("tolerance %d without one of three, want 0", got)
+			t.Errorf("the failure tolerance is %d with one of three members partitioned, want 0", got)
 		}
 		c.net.Heal()
 		c.eventually(5*time.Second, "%s is healthy again", cut.report.healthy, cut.id)
 	})
 }
 
-func TestSessionsOfADeadNodeEndTogether(t *testing.T) {
+func TestSessionsOfAKilledMemberEndTogether(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		owner := c.followers()[0]
@@ -919,8 +919,8 @@ func TestSessionsOfADeadNodeEndTogether(t *testing.T) {
 		listed := func() int { return len(leader.View().Topic("orders").Producers()) }
 		time.Sleep(44 * time.Second)
 		if got := listed(); got != nsqds {
-			t.Fatalf("%d listed within the grace, want %d", got, nsqds)
+			t.Fatalf("%d producers are listed within the grace period, want %d", got, nsqds)
 		}
-		c.eventually(3*time.Second, "all have gone", func() bool { return listed() == 0 })
+		c.eventually(3*time.Second, "all producers are removed", func() bool { return listed() == 0 })
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"nsqraft/fsm"
 )
 
-func TestCommandSetIsWhatAllMembersKnow(t *testing.T) {
+func TestCommandSetIsTheLowestOfAllMembers(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		everywhere := func(want uint32) {
@@ -22,25 +22,25 @@ func TestCommandSetIsWhatAllMembersKnow(t *testing.T) {
 		everywhere(fsm.CommandSet)
 		older := c.followers()[0]
 		older.duties.commandSets.mu.Lock()
-		older.duties.commandSets.own = 1 // as if it had been started with an earlier version
+		older.duties.commandSets.own = 1 // simulates an older version
 		older.duties.commandSets.mu.Unlock()
 		everywhere(1)
 		for _, id := range c.ids {
 			late := fsm.EndProducer("an nsqd")
 			if _, err := c.nodes[id].Submit(t.Context(), late).Wait(); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("%s takes a mutation of set 2 beside an older member: %v", id, err)
+				t.Errorf("%s: a mutation of set 2 with an older member: %v, want ErrUnavailable", id, err)
 			}
 		}
 		c.kill(older.id)
-		everywhere(1) // it will come back
+		everywhere(1) // a stopped member still counts
 
 		c.start(older.id)
 		everywhere(fsm.CommandSet)
-		// The next leader knows what the last one knew, also of that one.
+		// The next leader knows the command sets of all members, including the previous leader's.
 		c.kill(c.leader().id)
 		for _, n := range c.nodes {
 			if n.up && n.CommandSet() != fsm.CommandSet {
-				t.Errorf("%s has forgotten what the dead leader knew", n.id)
+				t.Errorf("%s uses command set %d after the leader was killed, want %d", n.id, n.CommandSet(), fsm.CommandSet)
 			}
 		}
 		c.leader()
@@ -62,7 +62,7 @@ func TestCommandSetOfAMemberThatStaysDownAfterAFullRestart(t *testing.T) {
 			}
 			running := []*testNode{c.start("n1"), c.start("n2")}
 			if got := c.leader().CommandSet(); got != 1 {
-				t.Errorf("the new leader uses command set %d before n3 could report a rollback", got)
+				t.Errorf("the new leader uses command set %d before n3 could report a rollback, want 1", got)
 			}
 			for _, n := range running {
 				c.eventually(leaseTTL+time.Second, "%s uses command set %d", func() bool { return n.CommandSet() == set }, n.id, set)
@@ -71,18 +71,18 @@ func TestCommandSetOfAMemberThatStaysDownAfterAFullRestart(t *testing.T) {
 	}
 }
 
-func TestNewestKinds(t *testing.T) {
+func TestNewestKindsIsAValidCommandSet(t *testing.T) {
 	if least := fsm.CommandSetOf(fsm.SetPaused("", "", true)); newestKinds < least || newestKinds > fsm.CommandSet {
-		t.Errorf("it is set %d, want one from %d to %d", newestKinds, least, fsm.CommandSet)
+		t.Errorf("newestKinds is %d, want %d to %d", newestKinds, least, fsm.CommandSet)
 	}
 }
 
-// One that is too old for what the others may have written cannot cost them their majority.
-func TestAnOlderMemberGetsNoVoteAmongNewerOnes(t *testing.T) {
+// An older member may be unable to apply the log. As a voter, it could cost the cluster its quorum.
+func TestOlderMemberIsNotPromotedAmongNewerVoters(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.eventually(2*time.Second, "all have told", func() bool { return c.leader().CommandSet() == fsm.CommandSet })
-		c.waiting()
+		c.eventually(2*time.Second, "all members have reported their command sets", func() bool { return c.leader().CommandSet() == fsm.CommandSet })
+		c.useJoinWait()
 		n4 := c.start("n4")
 		n4.duties.commandSets.mu.Lock()
 		n4.duties.commandSets.own = newestKinds - 1
@@ -91,10 +91,10 @@ func TestAnOlderMemberGetsNoVoteAmongNewerOnes(t *testing.T) {
 			t.Fatal(refusal, err)
 		}
 		time.Sleep(time.Minute)
-		if _, votes := c.leader().quorum.voter("n4"); votes || c.heard.count("runs an older version than all voters", "node=n4") != 1 {
-			t.Errorf("it votes: %v, and is warned of %d times", votes, c.heard.count("runs an older version than all voters", "node=n4"))
+		if _, votes := c.leader().quorum.voter("n4"); votes || c.logged.count("runs an older version than all voters", "node=n4") != 1 {
+			t.Errorf("n4 is a voter: %v, with %d warnings; want a nonvoter and one warning", votes, c.logged.count("runs an older version than all voters", "node=n4"))
 		}
 		c.kill("n4")
-		c.votes(c.start("n4")) // as if it had been upgraded
+		c.awaitVoter(c.start("n4")) // as if it had been upgraded
 	})
 }

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-func TestNewLeaderDoesNotTakeADeadNodeForOneThatIsBack(t *testing.T) {
+func TestNewLeaderDoesNotReclaimAnIncarnationWithoutARenewal(t *testing.T) {
 	var leases leases
 	dead := incarnation{"n3", 1}
 	now := time.Now()
-	time.Sleep(time.Millisecond) // what decide does between its clock and the lease
+	time.Sleep(time.Millisecond) // the caller reads the clock before the lease is first looked up
 	if _, back := leases.status(dead, true, now); back {
-		t.Error("a life that this leader never heard of is back")
+		t.Error("an incarnation without a renewal counts as returned")
 	}
 	leases.renewed(dead)
 	if _, back := leases.status(dead, true, time.Now()); !back {
-		t.Error("a life that renewed its lease is not back")
+		t.Error("an incarnation that renewed its lease does not count as returned")
 	}
 }

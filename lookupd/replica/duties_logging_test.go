@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// heardLines collects what all nodes of a cluster log.
-type heardLines struct {
+// logLines collects the log of all members of a cluster.
+type logLines struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (h *heardLines) Write(p []byte) (int, error) {
+func (h *logLines) Write(p []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.text.Write(p)
 }
 
-// count returns in how many lines all of words are.
-func (h *heardLines) count(words ...string) (n int) {
+// count returns the number of lines that contain all of words.
+func (h *logLines) count(words ...string) (n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 lines:
@@ -36,7 +36,7 @@ lines:
 	return n
 }
 
-func TestSilentNodeIsAnnouncedOnceAndItsReturnToo(t *testing.T) {
+func TestLeaseExpiryAndRenewalAreLoggedOnce(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut := c.followers()[0]
@@ -44,21 +44,21 @@ func TestSilentNodeIsAnnouncedOnceAndItsReturnToo(t *testing.T) {
 		for round := 1; round <= 2; round++ {
 			c.net.Isolate(cut.id)
 			time.Sleep(20 * time.Second)
-			if got := c.heard.count("member stopped renewing its lease", "node="+cut.id); got != round {
-				t.Errorf("cut off for the %d. time: announced %d times", round, got)
+			if got := c.logged.count("member stopped renewing its lease", "node="+cut.id); got != round {
+				t.Errorf("partition %d: the expiry was logged %d times in total, want %d", round, got, round)
 			}
 			c.net.Heal()
 			time.Sleep(20 * time.Second)
-			if got := c.heard.count("member renewed its lease again", "node="+cut.id); got != round {
-				t.Errorf("back for the %d. time: announced %d times", round, got)
+			if got := c.logged.count("member renewed its lease again", "node="+cut.id); got != round {
+				t.Errorf("partition %d: the renewal was logged %d times in total, want %d", round, got, round)
 			}
 		}
 	})
 }
 
-// A leader whose disk hangs hears nobody renew, for all have gone to the next
-// one, and can do nothing about it.
-func TestLeaderWhoseDiskHangsAnnouncesNothing(t *testing.T) {
+// A leader whose disk hangs receives no renewals, because the members renew with its successor. It
+// must not report them as expired.
+func TestLeaderWhoseDiskHangsLogsNoLeaseExpiry(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
@@ -70,12 +70,12 @@ func TestLeaderWhoseDiskHangsAnnouncesNothing(t *testing.T) {
 		c.writable(c.followersOf(old)[0])
 		time.Sleep(20 * time.Second)
 		for _, n := range c.followersOf(old) {
-			if got := c.heard.count("member stopped renewing its lease", "node="+n.id); got != 0 {
-				t.Errorf("%s, which lives, was said to be silent %d times", n.id, got)
+			if got := c.logged.count("member stopped renewing its lease", "node="+n.id); got != 0 {
+				t.Errorf("the lease of the healthy member %s was logged as expired %d times, want never", n.id, got)
 			}
 		}
-		if got := c.heard.count("member stopped renewing its lease", "node="+old.id); got != 1 {
-			t.Errorf("the old leader was said to be silent %d times, want once", got)
+		if got := c.logged.count("member stopped renewing its lease", "node="+old.id); got != 1 {
+			t.Errorf("the old leader's lease was logged as expired %d times, want once", got)
 		}
 	})
 }

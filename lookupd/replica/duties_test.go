@@ -13,7 +13,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// duties returns those of n1, and has the registry know life 1 of n2 with one session.
+// duties returns the duties of n1, and a function that applies a batch to its registry.
 func (f *fakeRaft) duties() (d *duties, apply func(writer string, mutations ...*fsmpb.Mutation)) {
 	p := f.proposer(fakeFuture{})
 	d = &duties{quorum: p.quorum, local: p.local, proposer: p, opts: DefaultOptions(), log: hclog.NewNullLogger()}
@@ -25,7 +25,7 @@ func (f *fakeRaft) duties() (d *duties, apply func(writer string, mutations ...*
 	return d, apply
 }
 
-func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
+func TestLeaderOrphansReclaimsAndEndsASilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeRaft()
 		d, apply := f.duties()
@@ -34,7 +34,8 @@ func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
 		led := &term{number: f.term, since: time.Now()}
 		d.graceTimers.start(led.since)
 		n2 := incarnation{"n2", 1}
-		// after lets time pass in which n2 is heard of or not, and applies what is decided.
+		// after runs the duties for wait and applies their decisions. n2 renews its lease if heard is
+		// true.
 		after := func(wait time.Duration, heard bool, want ...*fsmpb.Mutation) {
 			t.Helper()
 			var decisions []*fsmpb.Mutation
@@ -49,7 +50,7 @@ func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
 				}
 			}
 			if !slices.EqualFunc(decisions, want, func(a, b *fsmpb.Mutation) bool { return proto.Equal(a, b) }) {
-				t.Errorf("within %v, heard %t: decided %v, want %v", wait, heard, decisions, want)
+				t.Errorf("within %v, with renewals %t: decided %v, want %v", wait, heard, decisions, want)
 			}
 		}
 		after(time.Minute, true)
@@ -60,7 +61,7 @@ func TestWhatALeaderDecidesOnASilentMember(t *testing.T) {
 	})
 }
 
-func TestTombstoneIsTakenOffWhenItsLifeIsOver(t *testing.T) {
+func TestTombstoneIsClearedAfterItsLifetime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeRaft()
 		d, apply := f.duties()
@@ -77,7 +78,7 @@ func TestTombstoneIsTakenOffWhenItsLifeIsOver(t *testing.T) {
 			time.Sleep(tt.after)
 			led.leases.renewed(incarnation{"n2", 1})
 			if got, _ := d.dueDecisions(led, time.Now()); len(got) != tt.want {
-				t.Errorf("%v later: decided %v, want %d", tt.after, got, tt.want)
+				t.Errorf("%v later: decided %v, want %d decisions", tt.after, got, tt.want)
 			}
 		}
 	})

@@ -11,9 +11,10 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// fakeRaft is Raft, with its transport, as a test says it is: for owners without a cluster.
+// fakeRaft is a Raft and a transport whose state the test sets. It tests a component without a
+// cluster.
 type fakeRaft struct {
-	consensus // what no test has needed yet
+	consensus // nil; provides the methods that no test calls
 
 	state        raft.RaftState
 	term         uint64
@@ -21,14 +22,14 @@ type fakeRaft struct {
 	commit, last uint64
 	members      []raft.Server
 	heard        map[raft.ServerID]raftguard.Contact
-	majority     time.Time // when one answered last
-	onWait       func()    // what happens while a majority is waited for
+	majority     time.Time // when a quorum last acknowledged the leader
+	onWait       func()    // called by WaitAcked
 	heldBack     time.Duration
-	changes      []string // of the members and of who leads, as they were asked for
+	changes      []string // the requested changes of membership and leadership
 }
 
-// newFakeRaft returns that of n1, which leads term 7 of a cluster of three. It has heard
-// the others just now.
+// newFakeRaft returns the Raft of n1, which leads a cluster of three in term 7. Both followers have
+// just responded.
 func newFakeRaft() *fakeRaft {
 	f := &fakeRaft{state: raft.Leader, term: 7, leader: "n1/a", heard: make(map[raft.ServerID]raftguard.Contact), majority: time.Now()}
 	for _, id := range []raft.ServerID{"n1/a", "n2/b", "n3/c"} {
@@ -40,7 +41,7 @@ func newFakeRaft() *fakeRaft {
 	return f
 }
 
-// quorum returns that of n1.
+// quorum returns the quorum of n1.
 func (f *fakeRaft) quorum() *quorum {
 	return &quorum{node: "n1", instance: "a", self: "n1/a", heartbeat: 200 * time.Millisecond, raft: f, transport: f, log: hclog.NewNullLogger()}
 }
@@ -81,7 +82,7 @@ func (f *fakeRaft) change(format string, args ...any) fakeFuture {
 	return fakeFuture{}
 }
 
-func (f *fakeRaft) handTo(id raft.ServerID, _ raft.ServerAddress) raft.Future {
+func (f *fakeRaft) transferTo(id raft.ServerID, _ raft.ServerAddress) raft.Future {
 	return f.change("%s leads", id)
 }
 func (f *fakeRaft) BootstrapCluster(raft.Configuration) raft.Future { return f.change("formed") }
@@ -92,10 +93,10 @@ func (f *fakeRaft) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint
 	return f.change("%s votes at %s", id, address)
 }
 func (f *fakeRaft) RemoveServer(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	return f.change("%s is out", id)
+	return f.change("%s is removed", id)
 }
 
-// A fakeFuture is over.
+// A fakeFuture is a future that has completed.
 type fakeFuture struct {
 	err      error
 	response any

@@ -12,18 +12,18 @@ import (
 	"nsqraft/fsm"
 )
 
-// A record is what the clients of a cluster asked for and were told. The checks of
-// package history say what in it cannot be.
+// A record holds the requests of a cluster's clients and their responses, for the checks of package
+// history.
 type record struct {
 	mu       sync.Mutex
 	began    time.Time
 	clock    time.Duration
 	past     history.Run
-	problems []string // found while it was recorded
+	problems []string // found during the recording
 }
 
-// now is the time since the first call of now. It is never the same twice: within a
-// bubble many events happen at one instant, and their order is known all the same.
+// now returns the time since its first call. The result is strictly increasing, which orders events
+// that occur at the same simulated instant.
 func (r *record) now() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,7 +52,7 @@ func (r *record) sample(s history.Sample) {
 	r.past.Samples = append(r.past.Samples, s)
 }
 
-// httpStatus is the result of a mutation as the HTTP API tells it.
+// httpStatus returns the HTTP status for the result of a mutation.
 func httpStatus(result fsm.Result) int {
 	if result == fsm.ResultNotFound {
 		return 404
@@ -60,11 +60,11 @@ func httpStatus(result fsm.Result) int {
 	return 200
 }
 
-// searchTimeout bounds the search for one linearization. One that is not over by then
-// has shown nothing, and that is a failure.
+// searchTimeout limits the search for one linearization. A search that times out is inconclusive,
+// and fails the test.
 const searchTimeout = 30 * time.Second
 
-// checked are the claims that a record is enough for.
+// checked lists the invariants that can be checked on a record.
 var checked = []string{
 	"record/complete",
 	"registry/no-lost-registration", "registry/no-stale-consistent-read", "registry/no-phantom",
@@ -73,9 +73,9 @@ var checked = []string{
 	"cluster/equal-hash",
 }
 
-// check runs the checks on what was recorded by the nodes of these names. How long
-// anything may take while a cluster is broken all the time is not theirs: the end of a
-// session whose outcome nobody knows has no bound, as one whose client has vanished.
+// check returns the violations in the record of the given members. It checks no time limits,
+// because the faults are continuous. In particular, a session whose end has an unknown outcome may
+// stay listed indefinitely.
 func (r *record) check(nodes []string) []string {
 	r.past.Header = history.Header{Against: "ours", Nodes: nodes, Quiet: r.past.Header.Quiet, Inactive: time.Hour}
 	r.past.Faults = []history.Fault{{ID: 1, Kind: "several", Verified: true}}
@@ -93,8 +93,8 @@ func (r *record) check(nodes []string) []string {
 	return problems
 }
 
-// tell fails the test with the problems, or the first of them.
-func tell(t *testing.T, problems []string) {
+// reportProblems fails the test with the first ten problems.
+func reportProblems(t *testing.T, problems []string) {
 	t.Helper()
 	const most = 10
 	for i, p := range problems {

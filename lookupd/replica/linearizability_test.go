@@ -21,32 +21,31 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// drill is a cluster under load and faults, of which a history is kept.
+// A drill runs a cluster under load and faults, and records its history.
 type drill struct {
 	*testCluster
 	record
 	seed   uint64
 	length time.Duration
 	faults []fault
-	// defect, if any, stands between the clients and a node, and does wrong.
+	// defect, if set, returns a faulty Registry that the clients use in place of the member.
 	defect func(*process) Registry
-	// believer makes n1 take far longer than the others to notice that it does
-	// not lead any more.
-	believer bool
-	// forgetful makes a wiped node come back as the instance it was.
-	forgetful bool
-	// fsync is what an append to a log takes at most.
+	// slowStepDown gives n1 long timeouts, so that it steps down long after it was deposed.
+	slowStepDown bool
+	// reuseInstance makes a wiped member return with its previous instance ID.
+	reuseInstance bool
+	// fsync is the approximate maximum duration of a log append.
 	fsync time.Duration
 
-	livesMu sync.Mutex
-	lives   map[string]*process // the running ones
-	started time.Time
-	serial  atomic.Int64 // of sessions
-	over    context.Context
-	counts  struct{ writes, unknown, refused, consistent, local, unread, faults atomic.Int64 }
+	processesMu sync.Mutex
+	processes   map[string]*process // the running processes, by node ID
+	started     time.Time
+	serial      atomic.Int64 // the last session number
+	over        context.Context
+	counts      struct{ writes, unknown, refused, consistent, local, unread, faults atomic.Int64 }
 }
 
-// process is one life of a node's process, as its clients know it.
+// A process is one incarnation of a member, as its clients see it.
 type process struct {
 	id    string
 	node  *Member
@@ -56,15 +55,15 @@ type process struct {
 }
 
 const (
-	// generation is how long the clients stay with one set of topics: porcupine's
-	// time grows with the length of a topic's history far beyond proportion.
+	// generation is how long the clients use one set of topics. Porcupine's run time grows much
+	// faster than the length of a topic's history.
 	generation = 4 * time.Second
-	// settle is how long all is left quiet before the last reads.
+	// settle is the time without faults before the final reads.
 	settle = 5 * time.Second
 )
 
-// slowStore takes as long for an append as a disk does. Without it an entry would
-// be everywhere at the instant it is proposed.
+// slowStore delays each append as a disk does. Otherwise an entry would be replicated at the
+// instant at which it is proposed.
 type slowStore struct {
 	*raft.InmemStore
 	most time.Duration
@@ -75,14 +74,14 @@ func (s slowStore) StoreLogs(logs []*raft.Log) error {
 	return s.InmemStore.StoreLogs(logs)
 }
 
-// newDisk is an empty disk of a node.
+// newDisk returns an empty disk for the member id.
 func (d *drill) newDisk(id string) *storage.Store {
 	s := storage.Memory(id)
 	s.Log = raftguard.NewStore(slowStore{raft.NewInmemStore(), d.fsync}, "memory of "+id, func(error) {})
 	return s
 }
 
-// run keeps the cluster busy, and returns what is wrong with what was seen.
+// run runs the drill and returns the violations in its history.
 func (d *drill) run(t *testing.T) []string {
 	t.Helper()
 	c := newTestCluster(t, 3)
@@ -91,15 +90,15 @@ func (d *drill) run(t *testing.T) []string {
 	}
 	c.disk = d.newDisk
 	c.tweak = func(o *Options) {
-		o.SessionGrace = time.Hour // nothing ends by itself
-		if d.believer && o.NodeID == "n1" {
+		o.SessionGrace = time.Hour // no session expires
+		if d.slowStepDown && o.NodeID == "n1" {
 			o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = 3*time.Second, 3*time.Second, 3*time.Second
 		}
 	}
-	if d.forgetful {
-		c.bears = oldCopyCause
+	if d.reuseInstance {
+		c.allowedFatal = oldCopyCause
 	}
-	d.testCluster, d.lives = c, make(map[string]*process)
+	d.testCluster, d.processes = c, make(map[string]*process)
 	c.inBubble(func() {
 		for _, id := range c.ids {
 			d.start(id)
@@ -114,22 +113,22 @@ func (d *drill) run(t *testing.T) []string {
 			clients.Go(func() { d.toggle(rand.New(rand.NewPCG(d.seed, uint64(i))), i) })
 		}
 		for i := range 3 {
-			clients.Go(func() { d.come(rand.New(rand.NewPCG(d.seed, uint64(100+i))), c.ids[i]) })
-			clients.Go(func() { d.look(rand.New(rand.NewPCG(d.seed, uint64(200+i)))) })
+			clients.Go(func() { d.addElements(rand.New(rand.NewPCG(d.seed, uint64(100+i))), c.ids[i]) })
+			clients.Go(func() { d.readElements(rand.New(rand.NewPCG(d.seed, uint64(200+i)))) })
 		}
-		d.breakThings(rand.New(rand.NewPCG(d.seed, 300)))
+		d.injectFaults(rand.New(rand.NewPCG(d.seed, 300)))
 		clients.Wait()
-		d.lookOnceMore()
+		d.finalReads()
 	})
 	n := &d.counts
-	t.Logf("seed %d: %d faults, %d writes (%d unknown, %d refused), %d consistent reads, %d local ones, %d refused; %d sessions", d.seed,
+	t.Logf("seed %d: %d faults, %d writes (%d unknown, %d rejected), %d consistent reads, %d local reads, %d failed reads, %d sessions", d.seed,
 		n.faults.Load(), n.writes.Load(), n.unknown.Load(), n.refused.Load(), n.consistent.Load(), n.local.Load(), n.unread.Load(), d.serial.Load())
 	problems := d.check(c.ids)
-	d.past.Ops, d.past.Samples = nil, nil // many drills may follow
+	d.past.Ops, d.past.Samples = nil, nil // frees the memory for later drills
 	return problems
 }
 
-// start begins a node's process and lets clients in.
+// start starts a member and makes it available to the clients.
 func (d *drill) start(id string) {
 	d.t.Helper()
 	n := d.testCluster.start(id)
@@ -138,29 +137,29 @@ func (d *drill) start(id string) {
 	if d.defect != nil {
 		p.reg = d.defect(p)
 	}
-	d.livesMu.Lock()
-	defer d.livesMu.Unlock()
-	d.lives[id] = p
+	d.processesMu.Lock()
+	defer d.processesMu.Unlock()
+	d.processes[id] = p
 }
 
 func (d *drill) kill(id string) {
 	d.t.Helper()
-	d.livesMu.Lock()
-	delete(d.lives, id)
-	d.livesMu.Unlock()
+	d.processesMu.Lock()
+	delete(d.processes, id)
+	d.processesMu.Unlock()
 	d.testCluster.kill(id)
 }
 
-// at returns the running process of a node, or nil.
+// at returns the running process of the member id, or nil.
 func (d *drill) at(id string) *process {
-	d.livesMu.Lock()
-	defer d.livesMu.Unlock()
-	return d.lives[id]
+	d.processesMu.Lock()
+	defer d.processesMu.Unlock()
+	return d.processes[id]
 }
 
 func (p *process) alive() bool { return p.drill.at(p.id) == p }
 
-// write has m committed, and says what its client can know of that.
+// write submits m, and returns the result and the outcome that a client would observe.
 func (p *process) write(m *fsmpb.Mutation) (fsm.Result, history.Outcome) {
 	ctx, cancel := context.WithTimeout(p.drill.t.Context(), RegisterTimeout)
 	defer cancel()
@@ -173,15 +172,15 @@ func (p *process) write(m *fsmpb.Mutation) (fsm.Result, history.Outcome) {
 	case errors.Is(err, ErrUnavailable) && p.alive():
 		d.counts.refused.Add(1)
 		return 0, history.Refused
-	default: // also if the process died: its clients saw a reset
+	default: // includes a killed process, whose clients would see a reset connection
 		d.counts.unknown.Add(1)
 		return 0, history.Unknown
 	}
 }
 
-// look asks for a topic as GET /lookup does, and records the answer; ok is false if it
-// is refused, or if the process has died by then.
-func (p *process) look(topic string, consistent bool) (ok bool) {
+// lookup reads a topic as GET /lookup does, and records the response. It returns false if the read
+// fails or the process was killed meanwhile.
+func (p *process) lookup(topic string, consistent bool) (ok bool) {
 	d := p.drill
 	o := history.Op{Kind: history.Lookup, Node: p.id, Topic: topic, Consistent: consistent, Outcome: history.Done, Call: d.now()}
 	v, fresh, err := p.read(consistent)
@@ -212,7 +211,7 @@ func (p *process) look(topic string, consistent bool) (ok bool) {
 	return true
 }
 
-// read is what the edge does for a lookup.
+// read performs the steps of the HTTP handler for a lookup.
 func (p *process) read(consistent bool) (*fsm.View, Freshness, error) {
 	ctx, cancel := context.WithTimeout(p.drill.t.Context(), time.Second)
 	defer cancel()
@@ -232,9 +231,8 @@ func (p *process) read(consistent bool) (*fsm.View, Freshness, error) {
 	return view, fresh, nil
 }
 
-// toggle is a client that registers and unregisters, makes and deletes the same
-// few names as five others, and looks at them. Its sessions are its own; a new
-// one has a new producer.
+// toggle runs a client that registers, unregisters, creates, deletes and looks up a few names,
+// which it shares with five other clients. Each of its sessions has a new producer.
 func (d *drill) toggle(rng *rand.Rand, i int) {
 	var s *toggler
 	for d.over.Err() == nil {
@@ -256,7 +254,7 @@ func (d *drill) toggle(rng *rand.Rand, i int) {
 	}
 }
 
-// toggler is a session of a toggling client.
+// A toggler is a session of a client that toggle runs.
 type toggler struct {
 	d          *drill
 	p          *process
@@ -266,10 +264,10 @@ type toggler struct {
 	topics     []string
 }
 
-// topicChannels are the channels that the clients use, the last one ephemeral.
+// topicChannels are the channels that the clients use.
 var topicChannels = [...]string{"c0", "c1", "c2#ephemeral"}
 
-// newToggler opens a session with a node, or returns nil.
+// newToggler opens a session with the member id. It returns nil if that fails.
 func (d *drill) newToggler(now int, id string) *toggler {
 	p := d.at(id)
 	if p == nil {
@@ -280,18 +278,18 @@ func (d *drill) newToggler(now int, id string) *toggler {
 		s.topics = append(s.topics, fmt.Sprintf("g%d%s", now, name))
 	}
 	p.held.hold(s.session, true)
-	if _, out := p.write(fsm.OpenSession(s.session.Serial, nsqdNamed(named(s.serial)))); out != history.Done {
+	if _, out := p.write(fsm.OpenSession(s.session.Serial, nsqdNamed(producerName(s.serial)))); out != history.Done {
 		p.held.hold(s.session, false)
 		return nil
 	}
 	return s
 }
 
-// named is the producer of a session: each has one of its own.
-func named(serial int64) string { return fmt.Sprintf("p%d", serial) }
+// producerName returns the name of a session's producer. Each session has its own.
+func producerName(serial int64) string { return fmt.Sprintf("p%d", serial) }
 
-// leave ends the session if its connection is there to be closed. A node that
-// died cannot say so: its sessions stay, for longer than the drill.
+// leave ends the session if its member still runs. The sessions of a killed member outlast the
+// drill.
 func (s *toggler) leave() {
 	if s.p.alive() {
 		s.p.held.hold(s.session, false)
@@ -299,11 +297,11 @@ func (s *toggler) leave() {
 	}
 }
 
-// disconnect ends a session, and records that.
+// disconnect ends a session and records the operation.
 func (d *drill) disconnect(p *process, session fsm.SessionID, serial int64) {
-	o := history.Op{Kind: history.Disconnect, Node: p.id, Session: serial, Producer: named(serial), Call: d.now()}
+	o := history.Op{Kind: history.Disconnect, Node: p.id, Session: serial, Producer: producerName(serial), Call: d.now()}
 	if _, o.Outcome = p.write(fsm.EndSession(session.Serial)); o.Outcome != history.Done {
-		o.Kind, o.Outcome = history.Vanish, history.Unknown // the node will find that the connection has gone, if it lives
+		o.Kind, o.Outcome = history.Vanish, history.Unknown // a running member ends the session later
 	}
 	o.Return = d.now()
 	d.op(o)
@@ -315,7 +313,7 @@ func (s *toggler) act(rng *rand.Rand) {
 	switch dice := rng.IntN(100); {
 	case dice < 45:
 		if p := s.d.at(s.d.ids[rng.IntN(len(s.d.ids))]); p != nil {
-			p.look(topic, true)
+			p.lookup(topic, true)
 		}
 	case dice < 60:
 		s.change(history.Register, topic, "", fsm.Register(s.session.Serial, topic, ""))
@@ -340,22 +338,22 @@ func (s *toggler) change(kind history.Kind, topic, channel string, m *fsmpb.Muta
 	s.d.change(s.p, s.serial, kind, topic, channel, m)
 }
 
-// change does a write of a session, and records it.
+// change submits a mutation of a session and records the operation.
 func (d *drill) change(p *process, serial int64, kind history.Kind, topic, channel string, m *fsmpb.Mutation) history.Outcome {
-	o := history.Op{Kind: kind, Node: p.id, Topic: topic, Channel: channel, Session: serial, Producer: named(serial), Call: d.now()}
+	o := history.Op{Kind: kind, Node: p.id, Topic: topic, Channel: channel, Session: serial, Producer: producerName(serial), Call: d.now()}
 	result, out := p.write(m)
 	o.Return, o.Outcome = d.now(), out
 	if out == history.Done {
 		if o.Status = httpStatus(result); result == fsm.ResultNoSession {
-			d.problem("%s knows nothing of a session that it holds: %d", p.id, serial)
+			d.problem("%s responded no-session for its open session %d", p.id, serial)
 		}
 	}
 	d.op(o)
 	return out
 }
 
-// element is a producer that is registered once, with one topic, and leaves it at most
-// once: whatever a reader sees or does not see of it says something.
+// An element is a producer that registers one topic once, and leaves it at most once. Both its
+// presence and its absence in a lookup can therefore be checked.
 type element struct {
 	serial  int64
 	topic   string
@@ -363,9 +361,9 @@ type element struct {
 	added   history.Outcome
 }
 
-// come is a client that connects as a new nsqd each time, registers it once, and
-// lets it stay, unregister or close.
-func (d *drill) come(rng *rand.Rand, id string) {
+// addElements runs a client that repeatedly connects as a new nsqd and registers. Each nsqd then
+// stays, unregisters or disconnects.
+func (d *drill) addElements(rng *rand.Rand, id string) {
 	var leaving sync.WaitGroup
 	defer leaving.Wait()
 	for d.over.Err() == nil {
@@ -388,11 +386,12 @@ func (d *drill) come(rng *rand.Rand, id string) {
 	}
 }
 
-// register has a new element connect to p; nil if it could not.
+// register connects a new element to p and registers it. It returns nil if the session cannot be
+// opened.
 func (d *drill) register(p *process) *element {
 	e := &element{serial: d.serial.Add(1), topic: d.elementTopic(time.Now()), session: p.reg.NewSession()}
 	p.held.hold(e.session, true)
-	if _, out := p.write(fsm.OpenSession(e.session.Serial, nsqdNamed(named(e.serial)))); out != history.Done {
+	if _, out := p.write(fsm.OpenSession(e.session.Serial, nsqdNamed(producerName(e.serial)))); out != history.Done {
 		p.held.hold(e.session, false)
 		return nil
 	}
@@ -400,8 +399,8 @@ func (d *drill) register(p *process) *element {
 	return e
 }
 
-// elementTopic is where elements register at a time. It is another one every few
-// seconds: what porcupine takes for a topic grows far faster than the topic's history.
+// elementTopic returns the topic that elements register at the given time. It changes every 3 s,
+// because Porcupine's run time grows much faster than a topic's history.
 func (d *drill) elementTopic(at time.Time) string {
 	return fmt.Sprintf("elements%d", at.Sub(d.started)/(3*time.Second))
 }
@@ -417,23 +416,24 @@ func (d *drill) leave(e *element, p *process, closes bool) {
 	}
 }
 
-// look is a client that looks at the elements on any node, in both ways.
-func (d *drill) look(rng *rand.Rand) {
+// readElements runs a client that looks up the elements on random members, with default and
+// consistent reads.
+func (d *drill) readElements(rng *rand.Rand) {
 	for d.over.Err() == nil {
 		sleep(d.over, time.Duration(rng.Int64N(int64(25*time.Millisecond))))
 		if p := d.at(d.ids[rng.IntN(len(d.ids))]); p != nil {
-			// Also where elements do not come any more, but leave.
+			// Also read the previous topic, whose elements are still leaving.
 			at := time.Now().Add(-time.Duration(rng.IntN(2)) * 3 * time.Second)
 			if at.Before(d.started) {
 				at = d.started
 			}
-			p.look(d.elementTopic(at), rng.IntN(3) == 0)
+			p.lookup(d.elementTopic(at), rng.IntN(3) == 0)
 		}
 	}
 }
 
-// lookOnceMore reads all topics on every node when all is well again.
-func (d *drill) lookOnceMore() {
+// finalReads reads all topics on every member after the cluster has recovered.
+func (d *drill) finalReads() {
 	time.Sleep(settle)
 	d.leader()
 	topics := make(map[string]bool)
@@ -444,14 +444,14 @@ func (d *drill) lookOnceMore() {
 	delete(topics, "")
 	for topic := range topics {
 		for _, id := range d.ids {
-			if p := d.at(id); p == nil || !p.look(topic, true) {
-				d.problem("inconclusive: %s does not answer in the end", id)
+			if p := d.at(id); p == nil || !p.lookup(topic, true) {
+				d.problem("inconclusive: a final read on %s failed", id)
 			}
 		}
 	}
 }
 
-// fault is what befalls a cluster, until it has passed.
+// A fault disrupts the cluster. do returns after it has repaired the fault.
 type fault struct {
 	name string
 	do   func(d *drill, rng *rand.Rand)
@@ -459,18 +459,18 @@ type fault struct {
 
 var (
 	leaderKilled = fault{"leader killed", func(d *drill, rng *rand.Rand) { d.restart(rng, d.leader().id) }}
-	// At that moment nobody but the leader knows that the entry is committed.
-	leaderKilledAtOK = fault{"leader killed when it has acknowledged", func(d *drill, rng *rand.Rand) {
+	// At that moment, only the leader knows that the entry is committed.
+	leaderKilledAtOK = fault{"leader killed after an acknowledgement", func(d *drill, rng *rand.Rand) {
 		leader := d.leader().id
 		p := d.at(d.other(rng, leader))
 		if e := d.register(p); e != nil && e.added == history.Done {
 			d.kill(leader)
-			p.look(e.topic, true)
+			p.lookup(e.topic, true)
 			d.pause(rng, time.Second)
 			d.start(leader)
 		}
 	}}
-	anyKilled = fault{"a node killed", func(d *drill, rng *rand.Rand) { d.restart(rng, d.any(rng)) }}
+	anyKilled = fault{"a member killed", func(d *drill, rng *rand.Rand) { d.restart(rng, d.any(rng)) }}
 	twoKilled = fault{"two killed, one after the other", func(d *drill, rng *rand.Rand) {
 		first := d.leader().id
 		d.kill(first)
@@ -489,7 +489,7 @@ var (
 		}
 	}}
 	leaderIsolated = fault{"leader isolated", func(d *drill, rng *rand.Rand) { d.isolate(rng, d.leader().id) }}
-	anyIsolated    = fault{"a node isolated", func(d *drill, rng *rand.Rand) { d.isolate(rng, d.any(rng)) }}
+	anyIsolated    = fault{"a member isolated", func(d *drill, rng *rand.Rand) { d.isolate(rng, d.any(rng)) }}
 	linkCut        = fault{"one link cut", func(d *drill, rng *rand.Rand) {
 		id := d.any(rng)
 		d.net.Cut(id, d.other(rng, id))
@@ -503,21 +503,21 @@ var (
 		d.pause(rng, 2*time.Second)
 		d.net.Heal()
 	}}
-	handedOn = fault{"leadership transferred", func(d *drill, rng *rand.Rand) {
+	leadershipTransferred = fault{"leadership transferred", func(d *drill, rng *rand.Rand) {
 		l := d.leader()
-		l.Transfer(d.t.Context(), d.other(rng, l.id)) // may fail; it is only there to disturb
+		l.Transfer(d.t.Context(), d.other(rng, l.id)) // a failed transfer is also a disruption
 	}}
-	believerIsolated = fault{"a leader isolated that will believe for long", func(d *drill, rng *rand.Rand) {
+	slowLeaderIsolated = fault{"a leader with long timeouts isolated", func(d *drill, rng *rand.Rand) {
 		if l := d.leader(); l.id != "n1" {
 			l.Transfer(d.t.Context(), "n1")
 			d.eventually(5*time.Second, "n1 leads", func() bool { return d.leader().id == "n1" })
 		}
 		d.isolate(rng, "n1")
 	}}
-	nodeWiped = fault{"a node's disk lost", func(d *drill, rng *rand.Rand) {
-		// All disks are whole when this one goes: what it held, the others hold.
+	nodeWiped = fault{"a member's disk lost", func(d *drill, rng *rand.Rand) {
+		// The other members must have every entry before this disk is lost.
 		d.leader()
-		d.eventually(20*time.Second, "all are up to date", d.upToDate)
+		d.eventually(20*time.Second, "all members have the leader's log", d.upToDate)
 		id := d.any(rng)
 		d.kill(id)
 		d.wipe(id)
@@ -525,7 +525,7 @@ var (
 		d.start(id)
 		d.votesAgain(id)
 	}}
-	wipedBesideLaggard = fault{"a node's disk lost while another is behind", func(d *drill, rng *rand.Rand) {
+	wipedBesideLaggard = fault{"a member's disk lost while another is behind", func(d *drill, rng *rand.Rand) {
 		leader := d.leader().id
 		lost := d.other(rng, leader)
 		for _, behind := range d.ids {
@@ -533,7 +533,7 @@ var (
 				d.net.Isolate(behind)
 			}
 		}
-		time.Sleep(time.Second) // two nodes acknowledge what the third does not have
+		time.Sleep(time.Second) // two members acknowledge entries that the third lacks
 		d.kill(leader)
 		d.kill(lost)
 		d.wipe(lost)
@@ -545,13 +545,12 @@ var (
 	}}
 )
 
-// allFaults are those that a cluster is to survive without losing or inventing
-// anything.
-var allFaults = []fault{leaderKilled, leaderKilledAtOK, anyKilled, twoKilled, allKilled, leaderIsolated, anyIsolated, linkCut, allIsolated, handedOn, nodeWiped, wipedBesideLaggard}
+// allFaults are the faults that a cluster must survive without lost or phantom writes.
+var allFaults = []fault{leaderKilled, leaderKilledAtOK, anyKilled, twoKilled, allKilled, leaderIsolated, anyIsolated, linkCut, allIsolated, leadershipTransferred, nodeWiped, wipedBesideLaggard}
 
-// breakThings lets one fault follow another, each of them at least once if there is
-// time, until the drill is over.
-func (d *drill) breakThings(rng *rand.Rand) {
+// injectFaults injects one fault after another until the drill ends. Each round has every fault
+// once, in random order.
+func (d *drill) injectFaults(rng *rand.Rand) {
 	d.faults = slices.Clone(d.faults) // it is shuffled
 	for i := 0; d.over.Err() == nil; i++ {
 		sleep(d.over, 200*time.Millisecond+time.Duration(rng.Int64N(int64(time.Second))))
@@ -597,11 +596,11 @@ func (d *drill) isolate(rng *rand.Rand, id string) {
 	d.net.Heal()
 }
 
-// wipe loses a dead node's disk.
+// wipe discards the disk of a stopped member.
 func (d *drill) wipe(id string) {
 	was := d.nodes[id].store.Identity()
 	d.testCluster.wipe(id)
-	if d.forgetful {
+	if d.reuseInstance {
 		s := d.newDisk(id)
 		setIdentity(s, func(id *storage.Identity) { *id = was })
 		d.nodes[id].store = s
@@ -609,13 +608,13 @@ func (d *drill) wipe(id string) {
 }
 
 func (d *drill) votesAgain(id string) {
-	d.eventually(30*time.Second, "%s votes again", func() bool {
+	d.eventually(30*time.Second, "%s is a voter again", func() bool {
 		_, ok := d.leader().quorum.voter(id)
 		return ok && d.nodes[id].reads.ready.Load()
 	}, id)
 }
 
-// upToDate reports whether every node has the same log.
+// upToDate reports whether every member's log is as long as the leader's.
 func (d *drill) upToDate() bool {
 	last := d.leader().raft.LastIndex()
 	for _, id := range d.ids {
@@ -626,8 +625,8 @@ func (d *drill) upToDate() bool {
 	return true
 }
 
-// drillSeeds is for a night: each seed is another 40 s of faults, in about 3 s.
-var drillSeeds = flag.Uint64("drill.seeds", 2, "how many drills of all faults TestHistoriesAreLinearizable runs")
+// drillSeeds extends the test for long runs. Each seed simulates 40 s of faults in about 3 s.
+var drillSeeds = flag.Uint64("drill.seeds", 2, "number of drills with all faults in TestHistoriesAreLinearizable")
 
 func TestHistoriesAreLinearizable(t *testing.T) {
 	t.Parallel()
@@ -637,7 +636,7 @@ func TestHistoriesAreLinearizable(t *testing.T) {
 	}
 	tests := []test{
 		{"slow disks", drill{seed: 4, length: 20 * time.Second, faults: []fault{leaderKilled, leaderIsolated, twoKilled}, fsync: 20 * time.Millisecond}},
-		{"a leader that believes for long", drill{seed: 5, length: 20 * time.Second, faults: []fault{believerIsolated}, believer: true}},
+		{"a leader that steps down late", drill{seed: 5, length: 20 * time.Second, faults: []fault{slowLeaderIsolated}, slowStepDown: true}},
 	}
 	for seed := range *drillSeeds {
 		tests = append(tests, test{fmt.Sprint("seed ", seed), drill{seed: seed, length: 40 * time.Second, faults: allFaults}})
@@ -650,18 +649,18 @@ func TestHistoriesAreLinearizable(t *testing.T) {
 			if raceDetector {
 				d.length /= 4
 			}
-			tell(t, d.run(t))
-			// Too little of anything would prove nothing.
+			reportProblems(t, d.run(t))
+			// A history with few faults or operations proves nothing.
 			n, seconds := &d.counts, int64(d.length/time.Second)
 			if n.faults.Load() < seconds/8 || n.writes.Load() < 25*seconds || n.consistent.Load() < 10*seconds || n.local.Load() < 10*seconds {
-				t.Error("inconclusive: not enough has happened")
+				t.Errorf("inconclusive: %d faults, %d writes, %d consistent reads and %d local reads; want at least %d, %d, %d and %d", n.faults.Load(), n.writes.Load(), n.consistent.Load(), n.local.Load(), seconds/8, 25*seconds, 10*seconds, 10*seconds)
 			}
 		})
 	}
 }
 
-// wrong is a registry between clients and a node that does one thing wrong.
-type wrong struct {
+// A faultyRegistry is a Member in which the non-nil functions replace the methods.
+type faultyRegistry struct {
 	*Member
 	consistent func(ctx context.Context) (*fsm.View, error)
 	submit     func(ctx context.Context, m *fsmpb.Mutation) *Proposal
@@ -669,66 +668,65 @@ type wrong struct {
 	view       func() *fsm.View
 }
 
-func (w *wrong) Consistent(ctx context.Context) (*fsm.View, error) {
+func (w *faultyRegistry) Consistent(ctx context.Context) (*fsm.View, error) {
 	if w.consistent != nil {
 		return w.consistent(ctx)
 	}
 	return w.Member.Consistent(ctx)
 }
 
-func (w *wrong) Submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+func (w *faultyRegistry) Submit(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	if w.submit != nil {
 		return w.submit(ctx, m)
 	}
 	return w.Member.Submit(ctx, m)
 }
 
-func (w *wrong) Freshness() Freshness {
+func (w *faultyRegistry) Freshness() Freshness {
 	if w.freshness != nil {
 		return w.freshness()
 	}
 	return w.Member.Freshness()
 }
 
-func (w *wrong) View() *fsm.View {
+func (w *faultyRegistry) View() *fsm.View {
 	if w.view != nil {
 		return w.view()
 	}
 	return w.Member.View()
 }
 
-// resolved is a proposal that claims to be committed.
+// resolved returns a proposal that reports success although it was not committed.
 func resolved(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 	p := NewProposal(ctx, m)
 	p.Resolve(fsm.ResultOK, nil)
 	return p
 }
 
-// every returns whether this is the nth call, the 2nth, and so on.
+// every returns a function that returns true on every nth call.
 func every(n int64) func() bool {
 	var calls atomic.Int64
 	return func() bool { return calls.Add(1)%n == 0 }
 }
 
-// Each is a cluster with one defect, which the checks must find: a check that
-// nothing fails proves nothing.
+// Each case seeds one defect, to prove that the checks can detect it.
 func TestChecksFindDefects(t *testing.T) {
 	t.Parallel()
 	if raceDetector {
-		t.Skip("the checks see nothing of the race detector")
+		t.Skip("the race detector adds nothing to this test")
 	}
 	tests := []struct {
 		name   string
-		drill  drill // but for the defect
+		drill  drill // the settings other than the defect
 		defect func(*process) Registry
-		want   []string // beginnings of problems, each of which must be among those found
+		want   []string // prefixes of the problems that must be reported
 	}{
-		{"a consistent read from the local copy", drill{}, func(p *process) Registry {
-			return &wrong{Member: p.node, consistent: func(context.Context) (*fsm.View, error) { return p.node.View(), nil }}
+		{"a consistent read from the local registry", drill{}, func(p *process) Registry {
+			return &faultyRegistry{Member: p.node, consistent: func(context.Context) (*fsm.View, error) { return p.node.View(), nil }}
 		}, []string{"not linearizable: topic", "not linearizable: producer", "stale:"}},
 
-		{"a consistent read from a leader that only believes it leads", drill{faults: []fault{believerIsolated}, believer: true}, func(p *process) Registry {
-			return &wrong{Member: p.node, consistent: func(ctx context.Context) (*fsm.View, error) {
+		{"a consistent read from a deposed leader", drill{faults: []fault{slowLeaderIsolated}, slowStepDown: true}, func(p *process) Registry {
+			return &faultyRegistry{Member: p.node, consistent: func(ctx context.Context) (*fsm.View, error) {
 				if p.node.raft.State() == raft.Leader {
 					return p.node.View(), nil
 				}
@@ -737,7 +735,7 @@ func TestChecksFindDefects(t *testing.T) {
 		}, []string{"not linearizable: topic"}},
 
 		{"a consistent read up to a new leader's own commit index", drill{faults: []fault{leaderKilledAtOK}, fsync: 20 * time.Millisecond}, func(p *process) Registry {
-			return &wrong{Member: p.node, consistent: func(ctx context.Context) (*fsm.View, error) {
+			return &faultyRegistry{Member: p.node, consistent: func(ctx context.Context) (*fsm.View, error) {
 				ctx, cancel := context.WithTimeout(ctx, consistentWait)
 				defer cancel()
 				for ; ctx.Err() == nil; sleep(ctx, retryPause) {
@@ -757,7 +755,7 @@ func TestChecksFindDefects(t *testing.T) {
 		}, []string{"stale:"}},
 
 		{"OK before the commit", drill{faults: []fault{leaderKilled, leaderIsolated}}, func(p *process) Registry {
-			return &wrong{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+			return &faultyRegistry{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 				p.node.Submit(p.drill.t.Context(), m)
 				return resolved(ctx, m)
 			}}
@@ -765,7 +763,7 @@ func TestChecksFindDefects(t *testing.T) {
 
 		{"one registration in a hundred is dropped", drill{}, func(p *process) Registry {
 			drop := every(100)
-			return &wrong{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+			return &faultyRegistry{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 				if m.GetRegister() != nil && drop() {
 					return resolved(ctx, m)
 				}
@@ -773,9 +771,9 @@ func TestChecksFindDefects(t *testing.T) {
 			}}
 		}, []string{"not linearizable: producer", "lost:"}},
 
-		{"one end of a session in five is dropped", drill{}, func(p *process) Registry {
+		{"one EndSession in five is dropped", drill{}, func(p *process) Registry {
 			drop := every(5)
-			return &wrong{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+			return &faultyRegistry{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 				if end := m.GetEndSession(); end != nil && drop() {
 					p.held.hold(fsm.SessionID{Node: p.id, Epoch: p.node.proposer.writer.epoch.Load(), Serial: end.Session}, true)
 					return resolved(ctx, m)
@@ -784,28 +782,28 @@ func TestChecksFindDefects(t *testing.T) {
 			}}
 		}, []string{"phantom:"}},
 
-		{"a refused write is committed after all", drill{faults: []fault{leaderIsolated}}, func(p *process) Registry {
-			return &wrong{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
+		{"a rejected write is committed", drill{faults: []fault{leaderIsolated}}, func(p *process) Registry {
+			return &faultyRegistry{Member: p.node, submit: func(ctx context.Context, m *fsmpb.Mutation) *Proposal {
 				if ok, _ := p.node.quorum.knownLeader(); ok {
 					return p.node.Submit(ctx, m)
 				}
 				p.node.Submit(p.drill.t.Context(), m) // outlives its context
-				said := NewProposal(ctx, m)
-				said.Resolve(0, ErrUnavailable)
-				return said
+				rejected := NewProposal(ctx, m)
+				rejected.Resolve(0, ErrUnavailable)
+				return rejected
 			}}
 		}, []string{"not linearizable: topic"}},
 
-		{"a wiped node that votes", drill{faults: []fault{wipedBesideLaggard}, forgetful: true}, nil, []string{"lost:", "not linearizable: topic"}},
+		{"a wiped member that votes", drill{faults: []fault{wipedBesideLaggard}, reuseInstance: true}, nil, []string{"lost:", "not linearizable: topic"}},
 
-		{"a default read that is always fresh", drill{faults: []fault{anyIsolated}}, func(p *process) Registry {
-			return &wrong{Member: p.node, freshness: func() Freshness { return Freshness{LeaderKnown: true} }}
+		{"a default read that always reports no staleness", drill{faults: []fault{anyIsolated}}, func(p *process) Registry {
+			return &faultyRegistry{Member: p.node, freshness: func() Freshness { return Freshness{LeaderKnown: true} }}
 		}, []string{"staler than reported:"}},
 
-		{"now and then an older copy", drill{}, func(p *process) Registry {
+		{"an occasional older view", drill{}, func(p *process) Registry {
 			again := every(50)
 			var old atomic.Pointer[fsm.View]
-			return &wrong{Member: p.node, view: func() *fsm.View {
+			return &faultyRegistry{Member: p.node, view: func() *fsm.View {
 				v := p.node.View()
 				if last := old.Load(); again() && last != nil {
 					return last
@@ -824,7 +822,7 @@ func TestChecksFindDefects(t *testing.T) {
 			missing := tt.want
 			for seed := uint64(0); seed < 8 && len(missing) > 0; seed++ {
 				d := &drill{seed: seed, length: 8 * time.Second, faults: tt.drill.faults, defect: tt.defect,
-					believer: tt.drill.believer, forgetful: tt.drill.forgetful, fsync: tt.drill.fsync}
+					slowStepDown: tt.drill.slowStepDown, reuseInstance: tt.drill.reuseInstance, fsync: tt.drill.fsync}
 				found := d.run(t)
 				var still []string
 				for _, want := range missing {
@@ -838,7 +836,7 @@ func TestChecksFindDefects(t *testing.T) {
 				missing = still
 			}
 			if len(missing) > 0 {
-				t.Errorf("nobody noticed: %q", missing)
+				t.Errorf("the checks did not report %q", missing)
 			}
 		})
 	}

@@ -160,7 +160,7 @@ func (c *testCluster) survives(p faultPattern) {
 	if len(majorities) == 0 {
 		// No service is promised, but the cluster must recover.
 		c.net.Heal()
-		c.eventually(recoveryLimit, "all members work after healing", func() bool { return bits.OnesCount(c.working()) == len(c.ids) })
+		c.eventually(recoveryLimit, "all members work after the repair", func() bool { return bits.OnesCount(c.working()) == len(c.ids) })
 		return
 	}
 	time.Sleep(2 * moveDelay)

@@ -36,9 +36,9 @@ func cuts(pairs ...[2]int) (p faultPattern) {
 // keepsLeader runs f, and checks that no election succeeds meanwhile.
 func (c *testCluster) keepsLeader(f func()) {
 	c.t.Helper()
-	term, moves := c.newestTerm(), c.heard.count(movingLeadership)
+	term, moves := c.newestTerm(), c.logged.count(movingLeadership)
 	f()
-	if now, tried := c.newestTerm(), c.heard.count(movingLeadership)-moves; now != term || tried > 0 {
+	if now, tried := c.newestTerm(), c.logged.count(movingLeadership)-moves; now != term || tried > 0 {
 		c.t.Errorf("the term changed from %d to %d, with %d attempts to move leadership; want the same leader", term, now, tried)
 	}
 }
@@ -55,7 +55,7 @@ func (c *testCluster) reportsLinks(id string, want map[string]cluster.LinkKind) 
 	for _, m := range n.ClusterStatus(c.t.Context()).Members {
 		for _, l := range m.BrokenLinks {
 			if l.From != m.ID || l.DurationMS <= 0 {
-				c.t.Errorf("%s has the broken link %+v", m.ID, l)
+				c.t.Errorf("%s has the broken link %+v, want one from that member with a positive duration", m.ID, l)
 			}
 			if m.ID == id {
 				status[l.To] = l.Kind
@@ -74,7 +74,7 @@ func (c *testCluster) reportsLeader(id string, hasLeader bool, tolerance int) {
 	}
 }
 
-func TestLeaderThatNobodyCanDialIsReplaced(t *testing.T) {
+func TestLeaderThatNoMemberCanDialIsReplaced(t *testing.T) {
 	t.Parallel()
 	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
 		c.survives(faultPattern{{from: 1, to: 0}, {from: 2, to: 0}})
@@ -100,7 +100,7 @@ func TestLeaderInAnMTUBlackHoleIsReplacedAndNotElectedAgain(t *testing.T) {
 	t.Parallel()
 	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
 		const n1Elected = "n1.raft: election won"
-		won := c.heard.count(n1Elected)
+		won := c.logged.count(n1Elected)
 		c.survives(faultPattern{{0, 1, true}, {0, 2, true}})
 		c.reportsLinks("n1", map[string]cluster.LinkKind{"n2": cluster.LinkStalled, "n3": cluster.LinkStalled})
 		c.reportsLeader("n1", false, -1)
@@ -120,7 +120,7 @@ func TestLeaderInAnMTUBlackHoleIsReplacedAndNotElectedAgain(t *testing.T) {
 				c.start(leader.id)
 			}
 			time.Sleep(recoveryLimit)
-			if c.newestTerm() == term || c.heard.count(n1Elected) > won {
+			if c.newestTerm() == term || c.logged.count(n1Elected) > won {
 				t.Fatalf("round %d: there was no election, or n1 won it", round)
 			}
 		}
@@ -176,7 +176,7 @@ func TestClusterInBlackHolesCommitsSmallWritesAndReportsAStall(t *testing.T) {
 	})
 }
 
-func TestLeaderThatHearsNoQuorumEndsNoSession(t *testing.T) {
+func TestLeaderWithoutRenewalsFromAQuorumEndsNoSession(t *testing.T) {
 	t.Parallel()
 	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
 		n1 := c.nodes["n1"]
@@ -184,9 +184,9 @@ func TestLeaderThatHearsNoQuorumEndsNoSession(t *testing.T) {
 		// No other member would be a better leader.
 		c.breakLinks(append(cuts([2]int{1, 2}), linkFault{from: 1, to: 0}, linkFault{from: 2, to: 0}))
 		c.keepsLeader(func() { time.Sleep(n1.opts.SessionGrace + 2*leaseTTL) })
-		c.seen(0, "orders", "nsqd")
+		c.awaitProducers(0, "orders", "nsqd")
 		if orphaned := orphans(n1.View()); len(orphaned) > 0 {
-			t.Errorf("the sessions of %v are orphaned", orphaned)
+			t.Errorf("the sessions of %v are orphaned, want none", orphaned)
 		}
 		for _, id := range c.ids {
 			c.reportsLeader(id, false, -1)
@@ -295,12 +295,12 @@ func TestOverloadMovesNoLeadership(t *testing.T) {
 			for _, id := range c.ids {
 				c.nodes[id].disk.slow.Store(int64(rng.IntN(100)) * int64(time.Millisecond))
 			}
-			c.registering(2*time.Second, 0)
+			c.writeLoad(2*time.Second, 0)
 		}
 		c.net.Slow(0, 0)
 		time.Sleep(recoveryLimit)
-		if got := c.heard.count(movingLeadership); got > 0 {
-			t.Errorf("leadership was moved %d times", got)
+		if got := c.logged.count(movingLeadership); got > 0 {
+			t.Errorf("leadership was moved %d times, want never", got)
 		}
 	})
 }
@@ -317,7 +317,7 @@ func TestTransfersRespectLinks(t *testing.T) {
 				t.Errorf("transfer to a member with broken links: %v, want NO_SUCCESSOR", err)
 			}
 			n1.disk.slow.Store(int64(slowWriteLimit + 10*time.Millisecond))
-			c.registering(3*time.Second, 0)
+			c.writeLoad(3*time.Second, 0)
 			n1.disk.slow.Store(0)
 		})
 		// A leader that stops has no choice, but leadership returns to it.
@@ -337,7 +337,7 @@ func TestLinksOfANonvoterMoveNoLeadership(t *testing.T) {
 	t.Parallel()
 	ledByN1(t, 3, func(t *testing.T, c *testCluster) {
 		n1 := c.nodes["n1"]
-		c.waiting()
+		c.useJoinWait()
 		n4 := c.start("n4")
 		// It never catches up with the leader, and so is never promoted.
 		c.works(n1)
@@ -368,8 +368,8 @@ func TestSnapshotOnASaturatedLinkMovesNoLeadership(t *testing.T) {
 			c.must(n1.do(t.Context(), fsm.OpenSession(session.Serial, nsqd)))
 		}
 		time.Sleep(time.Second)
-		n1.snapshotAlone(t)
-		c.nodes["n2"].snapshotAlone(t)
+		n1.compactLog(t)
+		c.nodes["n2"].compactLog(t)
 		c.net.Slow(0, 125_000)
 		c.keepsLeader(func() {
 			n3 := c.start("n3")

@@ -8,15 +8,15 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// A tombstone that came through a node whose clock is an hour off, as one that was
-// started before its clock was set, hides its nsqd for as long as any other.
-func TestTombstoneOfAWrongClockLastsItsLifetime(t *testing.T) {
+// The tombstone's timestamp comes from a member whose clock is wrong by an hour. It must still hide
+// the nsqd for exactly its lifetime.
+func TestTombstoneLifetimeIgnoresClockSkew(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{-time.Hour, 0, time.Hour} {
 		inCluster(t, 3, func(t *testing.T, c *testCluster) {
 			leader := c.leader()
 			c.register(c.connect(leader, "nsqd"), "orders", "")
-			c.seen(time.Second, "orders", "nsqd")
+			c.awaitProducers(time.Second, "orders", "nsqd")
 			data, err := fsm.Encode(&fsmpb.Batch{Time: time.Now().Add(off).UnixNano(), Mutations: []*fsmpb.Mutation{fsm.SetTombstone("orders", "nsqd:4151")}})
 			if err != nil {
 				t.Fatal(err)
@@ -42,7 +42,7 @@ func TestTombstoneOfAWrongClockLastsItsLifetime(t *testing.T) {
 			hidden(true)
 			time.Sleep(2 * time.Second)
 			hidden(false)
-			c.eventually(2*dutyTick, "the registry forgets it", func() bool { return leader.View().Counts().Tombstones == 0 })
+			c.eventually(2*dutyTick, "the tombstone is cleared", func() bool { return leader.View().Counts().Tombstones == 0 })
 		})
 	}
 }

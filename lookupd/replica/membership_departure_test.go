@@ -15,7 +15,8 @@ import (
 	"nsqraft/lookupd/peerpb"
 )
 
-// whole reports what `nsqctl cluster wait` waits for: every member votes and is well.
+// whole reports whether the cluster has that many members, all of them healthy voters. `nsqctl
+// cluster wait` waits for the same condition.
 func (n *testNode) whole(voters int) bool { return isWhole(n.ClusterStatus(n.ctx), voters) }
 
 // isWhole reports whether st has exactly that many members, all of them healthy voters.
@@ -25,7 +26,7 @@ func isWhole(st *cluster.Status, voters int) bool {
 	})
 }
 
-func TestNodesReplacedOneAfterTheOther(t *testing.T) {
+func TestMembersCanBeReplacedOneAfterAnother(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
@@ -37,11 +38,12 @@ func TestNodesReplacedOneAfterTheOther(t *testing.T) {
 			leader := c.leader()
 			for st := leader.ClusterStatus(t.Context()); !isWhole(st, 3); st = leader.ClusterStatus(t.Context()) {
 				if n := c.nodes[id]; n.report.healthy() && !slices.Contains(leader.quorum.voterIDs(), n.quorum.self) {
-					t.Fatalf("%s is ready without its vote", id)
+					t.Fatalf("%s is ready before it is a voter", id)
 				}
-				// A smaller cluster that looks whole is what loses the majority by the next loss.
+				// A smaller cluster that reported a failure tolerance would lose its quorum at the next
+				// failure.
 				if st.FailureTolerance > 0 && len(leader.quorum.voterIDs()) < 3 {
-					t.Fatalf("%s is being replaced, and status says %+v", id, st)
+					t.Fatalf("while %s is being replaced the status is %+v, want a failure tolerance of 0", id, st)
 				}
 				time.Sleep(time.Millisecond)
 			}
@@ -49,13 +51,13 @@ func TestNodesReplacedOneAfterTheOther(t *testing.T) {
 				t.Fatalf("%d members after %s was replaced, want 3", got, id)
 			}
 		}
-		c.seen(time.Second, "orders", "")
+		c.awaitProducers(time.Second, "orders", "")
 	})
 }
 
-// One node comes back by --join, and does not know how the cluster was formed. The others
-// do, for the next one that comes back by --initial-cluster.
-func TestNodesReplacedInBothWays(t *testing.T) {
+// One member rejoins with --join, and so does not know the initial cluster. The others still know
+// it, and admit the next member, which rejoins with --initial-cluster.
+func TestMembersCanBeReplacedWithJoinAndWithInitialCluster(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.tweak = func(o *Options) {
@@ -67,54 +69,54 @@ func TestNodesReplacedInBothWays(t *testing.T) {
 			c.kill(id)
 			c.wipe(id)
 			c.start(id)
-			c.eventually(20*time.Second, id+" is back", func() bool { return c.leader().whole(3) })
+			c.eventually(20*time.Second, id+" has rejoined", func() bool { return c.leader().whole(3) })
 		}
 	})
 }
 
-func TestVoteOfALostNodeIsKeptUntilAnotherInstanceHasCaughtUp(t *testing.T) {
+func TestLostVoterCountsUntilItsNewInstanceHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lost := c.leader(), c.followers()[0]
 		c.kill(lost.id)
 		join := func(instance string) {
-			c.eventually(5*time.Second, "%s is taken in", func() bool {
+			c.eventually(5*time.Second, "instance %s is added", func() bool {
 				return leader.membership.acceptJoin(t.Context(), &peerpb.JoinRequest{Node: lost.id, Instance: instance, Address: lost.id + ":4162"}) == nil
 			}, instance)
 		}
-		// Two instances that are never heard again, as of a machine whose disk fails anew.
+		// Two instances never respond after they have joined, as if the disk had failed again.
 		for _, instance := range []string{"0123456789abcdef", "0123456789abcdee"} {
 			join(instance)
-			join(instance) // as whoever missed the answer does
+			join(instance) // a retry after a lost response
 			time.Sleep(time.Minute)
 			st := leader.ClusterStatus(t.Context())
 			if len(leader.quorum.voterIDs()) != 3 || st.Voters != 3 || st.FailureTolerance != 0 || len(st.Members) != 3 {
-				t.Fatalf("%d voters, status %+v", len(leader.quorum.voterIDs()), st)
+				t.Fatalf("%d voters and status %+v, want 3 voters, 3 members and a failure tolerance of 0", len(leader.quorum.voterIDs()), st)
 			}
 			if m := st.Members[slices.Index(c.ids, lost.id)]; m.Instance != instance || !m.Voter || m.Healthy {
-				t.Errorf("the node that is being replaced: %+v", m)
+				t.Errorf("the member that is being replaced is %+v, want an unhealthy voter with instance %s", m, instance)
 			}
 		}
-		if got := c.heard.count("failed to", string(vacated(""))); got > 0 {
-			t.Errorf("%d lines say that nobody answers where nobody is", got)
+		if got := c.logged.count("failed to", string(vacated(""))); got > 0 {
+			t.Errorf("%d log lines report failures at the placeholder address, want none", got)
 		}
 		c.wipe(lost.id)
 		c.start(lost.id)
-		c.eventually(20*time.Second, "the third one votes", func() bool { return leader.whole(3) })
+		c.eventually(20*time.Second, "the third instance is a voter", func() bool { return leader.whole(3) })
 
-		// An operator who gives it up says so, and then it is a smaller cluster.
+		// The cluster shrinks only when an operator removes the member.
 		c.kill(lost.id)
 		join("0123456789abcdef")
 		if err := leader.Remove(t.Context(), lost.id); err != nil {
 			t.Fatal(err)
 		}
 		if got := leader.quorum.servers(); len(got) != 2 {
-			t.Errorf("members after the removal: %v", got)
+			t.Errorf("members after the removal: %v, want two", got)
 		}
 	})
 }
 
-func TestLeaderOfAnOlderVersionLeavesALostVoter(t *testing.T) {
+func TestPlaceholderLeftByAnOlderLeaderIsRemoved(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, lost := c.leader(), c.followers()[0]
@@ -128,54 +130,55 @@ func TestLeaderOfAnOlderVersionLeavesALostVoter(t *testing.T) {
 		}
 		c.wipe(lost.id)
 		c.start(lost.id)
-		// Promoted without a look at whose place it takes.
-		c.eventually(5*time.Second, "it is taken in", func() bool { return len(leader.quorum.servers()) == 4 || leader.whole(3) })
+		// An older leader promotes the new instance without removing the placeholder.
+		c.eventually(5*time.Second, "the new instance is added", func() bool { return len(leader.quorum.servers()) == 4 || leader.whole(3) })
 		leader.raft.AddVoter(lost.quorum.self, raft.ServerAddress(lost.opts.address()), 0, time.Second).Error()
-		c.eventually(20*time.Second, "three voters", func() bool { return leader.whole(3) && len(leader.quorum.servers()) == 3 })
+		c.eventually(20*time.Second, "the cluster has three voters", func() bool { return leader.whole(3) && len(leader.quorum.servers()) == 3 })
 	})
 }
 
-// out waits until the node knows that it is out, and checks that it acts on it.
-func (c *testCluster) out(n *testNode, why string) {
+// awaitDeparture waits until n detects that it is no longer a member, and checks that it stops
+// serving.
+func (c *testCluster) awaitDeparture(n *testNode, why string) {
 	c.t.Helper()
-	c.eventually(15*time.Second, "%s knows that it is out", func() bool { return n.membership.departed() != "" }, n.id)
+	c.eventually(15*time.Second, "%s detects that it is no longer a member", func() bool { return n.membership.departed() != "" }, n.id)
 	if n.membership.departed() != why {
-		c.t.Errorf("%s is out because %q, want %q", n.id, n.membership.departed(), why)
+		c.t.Errorf("%s departed because %q, want %q", n.id, n.membership.departed(), why)
 	}
 	if _, err := n.Readable(c.t.Context()); !errors.Is(err, ErrNotReady) {
-		c.t.Errorf("a lookup on %s gives %v, want ErrNotReady", n.id, err)
+		c.t.Errorf("lookup on %s: %v, want ErrNotReady", n.id, err)
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
 	begun := time.Now()
 	if _, err := n.Submit(ctx, fsm.CreateTopic("late")).Wait(); !errors.Is(err, ErrUnavailable) || time.Since(begun) > 0 {
-		c.t.Errorf("a registration through %s gives %v after %v, want ErrUnavailable at once", n.id, err, time.Since(begun))
+		c.t.Errorf("write through %s: %v after %v, want ErrUnavailable immediately", n.id, err, time.Since(begun))
 	}
 	if h := n.Health(); h[1].Err == nil || !strings.Contains(h[1].Err.Error(), why) {
-		c.t.Errorf("/readyz of %s: %v", n.id, h)
+		c.t.Errorf("/readyz of %s: %v, want a failure with %q", n.id, h, why)
 	}
 	if st := n.ClusterStatus(c.t.Context()); st.Role != "removed" || st.Ready {
-		c.t.Errorf("/cluster of %s: role %s, ready %v", n.id, st.Role, st.Ready)
+		c.t.Errorf("/cluster of %s: role %s, ready %v; want removed and not ready", n.id, st.Role, st.Ready)
 	}
 }
 
-func TestRemovedMemberLearnsIt(t *testing.T) {
+func TestRemovedMemberDetectsItsRemoval(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(c *testCluster, n *testNode, remove func()){
 		"while it runs": func(c *testCluster, n *testNode, remove func()) {
 			remove()
-			c.eventually(time.Second, "it is told at once", func() bool { return n.membership.departed() != "" })
+			c.eventually(time.Second, "the member detects its removal", func() bool { return n.membership.departed() != "" })
 		},
 		"while it leads": func(c *testCluster, n *testNode, remove func()) {
 			if err := c.leader().Transfer(c.t.Context(), n.id); err != nil {
 				c.t.Fatal(err)
 			}
-			c.eventually(5*time.Second, "it leads", func() bool { return c.leader() == n })
+			c.eventually(5*time.Second, "the member is the leader", func() bool { return c.leader() == n })
 			remove()
 			begun := time.Now()
 			c.must(c.followersOf(n)[0].do(c.t.Context(), fsm.CreateTopic("next")))
 			if took := time.Since(begun); took > 100*time.Millisecond {
-				c.t.Errorf("writes stall for %v when the leader is removed", took)
+				c.t.Errorf("writes stalled for %v after the leader was removed, want at most 100ms", took)
 			}
 		},
 		"while it is down": func(c *testCluster, n *testNode, remove func()) {
@@ -183,41 +186,41 @@ func TestRemovedMemberLearnsIt(t *testing.T) {
 			remove()
 			c.start(n.id)
 		},
-		"while it is cut off": func(c *testCluster, n *testNode, remove func()) {
+		"while it is partitioned": func(c *testCluster, n *testNode, remove func()) {
 			c.net.Isolate(n.id)
 			remove()
 			time.Sleep(time.Minute)
 			if n.membership.departed() != "" {
-				c.t.Error("it knows what nobody can have told it")
+				c.t.Error("the member departed while it was partitioned")
 			}
 			if _, err := n.Readable(c.t.Context()); err != nil {
-				c.t.Errorf("a node that is cut off answers %v", err)
+				c.t.Errorf("lookup on the partitioned member: %v", err)
 			}
 			c.net.Heal()
 		},
 	}
-	for name, story := range tests {
+	for name, scenario := range tests {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *testCluster) {
 				n := c.followers()[0]
 				s := c.connect(n, "nsqd")
 				c.register(s, "orders", "")
-				c.seen(time.Second, "orders", "nsqd")
-				story(c, n, func() {
+				c.awaitProducers(time.Second, "orders", "nsqd")
+				scenario(c, n, func() {
 					others := slices.DeleteFunc(slices.Clone(c.ids), func(id string) bool { return id == n.id })
 					if err := c.nodes[others[0]].Remove(t.Context(), n.id); err != nil {
 						t.Fatal(err)
 					}
 				})
-				c.out(n, removedByRequest)
+				c.awaitDeparture(n, removedByRequest)
 				if n.sessions.Has(s.id) {
-					t.Error("its nsqd is not sent away")
+					t.Error("the removed member kept its nsqd connection, want it closed")
 				}
 				if !n.sessions.left.Load() {
-					t.Error("its nsqd is taken out of the registry at once, and has no time to appear elsewhere")
+					t.Error("Sessions.Leave was not called, so the nsqd is unlisted before it can reconnect to another member")
 				}
 
-				// It remembers that with nobody there to ask.
+				// The removal is stored, so the member knows of it while no other member runs.
 				for _, id := range c.ids {
 					if c.nodes[id].up {
 						c.kill(id)
@@ -225,21 +228,21 @@ func TestRemovedMemberLearnsIt(t *testing.T) {
 				}
 				c.start(n.id)
 				time.Sleep(time.Minute)
-				c.out(n, removedByRequest)
+				c.awaitDeparture(n, removedByRequest)
 
-				// And comes back under the same name with an empty disk.
+				// It can rejoin under the same ID with an empty disk.
 				c.kill(n.id)
 				c.wipe(n.id)
 				for _, id := range c.ids {
 					c.start(id)
 				}
-				c.eventually(20*time.Second, "it votes again", func() bool { return c.leader().whole(3) && n.reads.ready.Load() })
+				c.eventually(20*time.Second, "the member is a voter again", func() bool { return c.leader().whole(3) && n.reads.ready.Load() })
 			})
 		})
 	}
 }
 
-func TestRemovalThatWouldLeaveNoQuorumIsRefused(t *testing.T) {
+func TestRemovalThatWouldLeaveNoQuorumIsRejected(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, dead, other := c.leader(), c.followers()[0], c.followers()[1]
@@ -248,11 +251,11 @@ func TestRemovalThatWouldLeaveNoQuorumIsRefused(t *testing.T) {
 		for _, id := range []string{other.id, leader.id} {
 			for _, asked := range []*testNode{leader, other} {
 				if err := asked.Remove(t.Context(), id); !errors.As(err, new(Conflict)) || !strings.Contains(err.Error(), "NO_QUORUM_LEFT") {
-					t.Errorf("remove %s at %s: %v", id, asked.id, err)
+					t.Errorf("remove %s through %s: %v, want NO_QUORUM_LEFT", id, asked.id, err)
 				}
 			}
 		}
-		// The dead one first: then one is enough.
+		// After the failed member is removed, the cluster can shrink to one member.
 		for _, id := range []string{dead.id, leader.id} {
 			if err := other.Remove(t.Context(), id); err != nil {
 				t.Fatalf("remove %s: %v", id, err)
@@ -260,13 +263,13 @@ func TestRemovalThatWouldLeaveNoQuorumIsRefused(t *testing.T) {
 		}
 		c.must(other.do(t.Context(), fsm.CreateTopic("orders")))
 		if err := other.Remove(t.Context(), other.id); !errors.As(err, new(Conflict)) {
-			t.Errorf("remove the last one: %v", err)
+			t.Errorf("remove the last member: %v, want a Conflict", err)
 		}
-		c.out(leader, removedByRequest)
+		c.awaitDeparture(leader, removedByRequest)
 	})
 }
 
-func TestRemovalByALeaderThatHasJustBegun(t *testing.T) {
+func TestNewLeaderCanRemoveAMemberImmediately(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, next := c.leader(), c.followers()[0]
@@ -276,36 +279,36 @@ func TestRemovalByALeaderThatHasJustBegun(t *testing.T) {
 		if err := next.Remove(t.Context(), old.id); err != nil {
 			t.Error(err)
 		}
-		c.out(old, removedByRequest)
+		c.awaitDeparture(old, removedByRequest)
 	})
 }
 
-func TestNobodyIsOutByTheWordOfALeaderWithoutAMajority(t *testing.T) {
+func TestLeaderWithoutAQuorumReportsNoRemoval(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		if out, err := leader.membership.checkMembership(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != removedByRequest || err != nil {
-			t.Errorf("of a stranger the leader says %q, %v", out, err)
+			t.Errorf("an unknown server: got %q, %v, want %q", out, err, removedByRequest)
 		}
 		if out, err := leader.membership.checkMembership(t.Context(), "another", "n9/of-nobody"); out != "" || !errors.Is(err, ErrRejected) {
-			t.Errorf("asked about another cluster it says %q, %v", out, err)
+			t.Errorf("another cluster: got %q, %v, want ErrRejected", out, err)
 		}
 		c.net.Isolate(leader.id)
 		if out, err := leader.membership.checkMembership(t.Context(), leader.store.ClusterID(), "n9/of-nobody"); out != "" || err == nil {
-			t.Errorf("cut off it says %q, %v", out, err)
+			t.Errorf("on a partitioned leader: got %q, %v, want an error", out, err)
 		}
 		time.Sleep(5 * time.Minute)
 		c.net.Heal()
 		time.Sleep(time.Minute)
 		for _, id := range c.ids {
 			if why := c.nodes[id].membership.departed(); why != "" {
-				t.Errorf("%s takes itself for out: %s", id, why)
+				t.Errorf("%s departed because %q, want it to remain a member", id, why)
 			}
 		}
 	})
 }
 
-func TestInstanceThatWasReplacedLearnsIt(t *testing.T) {
+func TestReplacedInstanceDetectsItsReplacement(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
@@ -313,15 +316,15 @@ func TestInstanceThatWasReplacedLearnsIt(t *testing.T) {
 		c.kill(n.id)
 		c.wipe(n.id)
 		c.start(n.id)
-		c.eventually(20*time.Second, "it votes", func() bool { return c.leader().whole(3) })
+		c.eventually(20*time.Second, "the new instance is a voter", func() bool { return c.leader().whole(3) })
 		c.kill(n.id)
-		n.store = old // the disk is found again
+		n.store = old // the old disk is used again
 		c.start(n.id)
-		c.out(n, replacedReason)
+		c.awaitDeparture(n, replacedReason)
 	})
 }
 
-func TestDependentsOfANode(t *testing.T) {
+func TestDependentsOrphansAndStraysOfAMember(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n, other := c.followers()[0], c.followers()[1]
@@ -331,7 +334,7 @@ func TestDependentsOfANode(t *testing.T) {
 		c.connect(other, "elsewhere")
 		want := func(node string, producers ...string) {
 			t.Helper()
-			c.eventually(time.Second, "%s has %s", func() bool {
+			c.eventually(time.Second, "the dependents of %s are %s", func() bool {
 				return slices.Equal(Dependents(c.leader().View(), node), producers)
 			}, node, producers)
 		}
@@ -340,7 +343,7 @@ func TestDependentsOfANode(t *testing.T) {
 		want("nobody")
 		orphans := func() []string { return c.leader().ClusterStatus(t.Context()).Orphans }
 		if got := orphans(); len(got) > 0 {
-			t.Errorf("orphans while all nodes live: %v", got)
+			t.Errorf("orphans while all members run: %v, want none", got)
 		}
 		c.kill(other.id)
 		time.Sleep(leaseTTL + time.Second)
@@ -350,16 +353,16 @@ func TestDependentsOfANode(t *testing.T) {
 		}
 		strays := func() []string { return c.leader().ClusterStatus(t.Context()).Strays }
 		if got := strays(); len(got) > 0 {
-			t.Errorf("strays during the grace: %v", got)
+			t.Errorf("strays during the grace period: %v, want none", got)
 		}
 		time.Sleep(c.leader().opts.SessionGrace)
 		if got := strays(); !slices.Equal(got, []string{"elsewhere:4151"}) || len(orphans()) > 0 {
-			t.Errorf("after the grace: strays %v, want elsewhere:4151; orphans %v", got, orphans())
+			t.Errorf("after the grace period: strays %v, want elsewhere:4151; orphans %v, want none", got, orphans())
 		}
 		if got := c.leader().ClusterStatus(t.Context()).Absent; len(got) != 1 || got[0].NSQD != "elsewhere:4151" || time.Since(got[0].Since) > 10*time.Second {
-			t.Errorf("after the grace %v are absent, want elsewhere:4151, since a moment ago", got)
+			t.Errorf("absent after the grace period: %v, want elsewhere:4151 for at most 10s", got)
 		}
 		c.connect(n, "elsewhere")
-		c.eventually(time.Second, "it is none once it has come to another node", func() bool { return len(orphans())+len(strays()) == 0 })
+		c.eventually(time.Second, "the reconnected nsqd is neither an orphan nor a stray", func() bool { return len(orphans())+len(strays()) == 0 })
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// waiting makes n4 and later nodes wait to be taken in.
-func (c *testCluster) waiting() {
+// useJoinWait makes n4 and later nodes start with --join=wait.
+func (c *testCluster) useJoinWait() {
 	c.tweak = func(o *Options) {
 		if o.NodeID > "n3" {
 			o.InitialCluster, o.Join, o.RaftAdvertise = nil, joinWait, o.NodeID+":4162"
@@ -22,19 +22,19 @@ func (c *testCluster) waiting() {
 	}
 }
 
-func (c *testCluster) votes(n *testNode) {
+func (c *testCluster) awaitVoter(n *testNode) {
 	c.t.Helper()
-	c.eventually(20*time.Second, "%s votes and is ready", func() bool {
+	c.eventually(20*time.Second, "%s is a ready voter", func() bool {
 		_, ok := c.leader().quorum.voter(n.id)
 		return ok && n.reads.ready.Load()
 	}, n.id)
 }
 
-func TestWaitingNodeIsTakenInThroughAnyMember(t *testing.T) {
+func TestWaitingNodeCanBeAddedThroughAnyMember(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.register(c.connect(c.leader(), "nsqd"), "orders", "")
-		c.waiting()
+		c.useJoinWait()
 		for i, id := range []string{"n4", "n5"} {
 			through := c.leader()
 			if i == 1 {
@@ -43,56 +43,56 @@ func TestWaitingNodeIsTakenInThroughAnyMember(t *testing.T) {
 			n := c.start(id)
 			time.Sleep(time.Minute)
 			if n.quorum.hasConfiguration() || n.reads.ready.Load() {
-				t.Fatalf("%s is in a cluster before anyone has taken it in", id)
+				t.Fatalf("%s joined a cluster before it was added", id)
 			}
 			if got, refusal, err := through.Add(t.Context(), id+":4162"); got != id || refusal != "" || err != nil {
-				t.Fatalf("take in %s: %q, %q, %v", id, got, refusal, err)
+				t.Fatalf("add %s: got node %q, refusal %q and error %v, want success", id, got, refusal, err)
 			}
 			c.ids = append(c.ids, id)
-			c.votes(n)
+			c.awaitVoter(n)
 		}
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		c.register(c.connect(c.nodes["n5"], "other"), "orders", "")
-		c.seen(time.Second, "orders", "nsqd other")
+		c.awaitProducers(time.Second, "orders", "nsqd other")
 
-		// It is a member like any other: its flag has no effect any more.
+		// Once the node is a member, --join=wait has no effect.
 		c.kill("n4")
-		c.votes(c.start("n4"))
+		c.awaitVoter(c.start("n4"))
 	})
 }
 
-func TestNodesThatAreNotTakenIn(t *testing.T) {
+func TestAddRefusesUnsuitableNodes(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.waiting()
+		c.useJoinWait()
 		waiting := c.tweak
 		c.tweak = func(o *Options) {
 			waiting(o)
 			switch o.NodeID {
-			case "n6": // joins by itself, if it could
+			case "n6": // does not wait to be added
 				o.Join = "nobody:4162"
-			case "n7": // a cluster of its own
+			case "n7": // forms its own cluster
 				o.Join = ""
-			case "n8": // cannot be reached where it says
+			case "n8": // advertises an unreachable address
 				o.RaftAdvertise = "elsewhere:4162"
 			}
 		}
 		leader, follower := c.leader(), c.followers()[0]
 		c.start("n5")
-		// n5 was a member, and has been removed.
+		// n5 becomes a removed member.
 		if _, refusal, err := leader.Add(t.Context(), "n5:4162"); refusal != "" || err != nil {
-			t.Fatalf("take in n5: %q, %v", refusal, err)
+			t.Fatalf("add n5: got refusal %q and error %v, want success", refusal, err)
 		}
-		c.votes(c.nodes["n5"])
+		c.awaitVoter(c.nodes["n5"])
 		if err := leader.Remove(t.Context(), "n5"); err != nil {
 			t.Fatal(err)
 		}
 		for _, id := range []string{"n6", "n7", "n8"} {
 			c.start(id)
 		}
-		c.eventually(10*time.Second, "n5 knows", func() bool { return c.nodes["n5"].membership.departed() != "" })
+		c.eventually(10*time.Second, "n5 detects its removal", func() bool { return c.nodes["n5"].membership.departed() != "" })
 		if err := c.nodes["n6"].membership.joinVia(t.Context(), "n5:4162"); err == nil || !strings.Contains(err.Error(), "n5 is no longer a member: it was removed") {
-			t.Errorf("n6 joins via n5: %v", err)
+			t.Errorf("n6 joins via n5: %v, want an error that n5 was removed", err)
 		}
 		c.must(c.nodes["n7"].do(t.Context(), fsm.CreateTopic("theirs")))
 		for _, tt := range []struct {
@@ -121,10 +121,10 @@ func TestNodesThatAreNotTakenIn(t *testing.T) {
 	})
 }
 
-func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
+func TestAddFailsWithoutALeader(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.waiting()
+		c.useJoinWait()
 		c.start("n4")
 		last := c.leader()
 		for _, n := range c.followersOf(last) {
@@ -135,43 +135,43 @@ func TestNobodyIsTakenInWithoutALeader(t *testing.T) {
 			t.Errorf("got %v, want ErrNotLeader", err)
 		}
 		if c.nodes["n4"].store.ClusterID() != "" {
-			t.Error("n4 is part of the cluster all the same")
+			t.Error("n4 joined the cluster although Add failed")
 		}
 	})
 }
 
-// The leader replicates to a new member before that has noted its cluster.
-func TestWaitingNodeThatMissedTheAnswerAsksWhomItKnows(t *testing.T) {
+// The leader replicates to a new member before that member has stored the cluster ID.
+func TestAddedNodeThatDidNotStoreTheClusterIDAsksTheConfiguredMembers(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.waiting()
+		c.useJoinWait()
 		store := storage.Memory("n4")
 		save := hooks(store).saveIdentity
 		hooks(store).saveIdentity = func(storage.Identity) error { return errors.New("killed first") }
 		c.nodes["n4"] = &testNode{id: "n4", store: store}
 		n4 := c.start("n4")
 		if _, refusal, err := c.followers()[0].Add(t.Context(), "n4:4162"); refusal != "" || !errors.Is(err, ErrUnknown) {
-			t.Errorf("take in n4, whose disk fails: %q, %v, want ErrUnknown", refusal, err)
+			t.Errorf("add n4, whose disk fails: %q, %v, want ErrUnknown", refusal, err)
 		}
-		c.eventually(5*time.Second, "n4 hears of its cluster", n4.quorum.hasConfiguration)
+		c.eventually(5*time.Second, "n4 receives the configuration", n4.quorum.hasConfiguration)
 		c.kill("n4")
 		hooks(store).saveIdentity = save
 		n4 = c.start("n4")
-		c.votes(n4)
+		c.awaitVoter(n4)
 		if n4.store.ClusterID() != c.leader().store.ClusterID() {
-			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.ClusterID(), c.leader().store.ClusterID())
+			t.Errorf("n4 has the cluster ID %q, want %q", n4.store.ClusterID(), c.leader().store.ClusterID())
 		}
 	})
 }
 
-func TestInviteIsForThoseWhoWait(t *testing.T) {
+func TestInviteRequiresAWaitingNodeAndAValidAddress(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		if err := c.followers()[0].membership.acceptInvite(t.Context(), &peerpb.InviteRequest{Via: leader.opts.address()}); !errors.Is(err, ErrRejected) {
-			t.Errorf("a member is invited: %v, want ErrRejected", err)
+			t.Errorf("invite a member: %v, want ErrRejected", err)
 		}
-		c.waiting()
+		c.useJoinWait()
 		n4 := c.start("n4")
 		for _, via := range []string{"", "nowhere", "0.0.0.0:4162"} {
 			if err := n4.membership.acceptInvite(t.Context(), &peerpb.InviteRequest{Via: via}); !errors.Is(err, ErrRejected) {
@@ -184,7 +184,7 @@ func TestInviteIsForThoseWhoWait(t *testing.T) {
 func TestAddWaitsForAnElection(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
-		c.waiting()
+		c.useJoinWait()
 		joining := c.start("n4")
 		last := c.leader()
 		var killed string

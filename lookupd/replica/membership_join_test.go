@@ -20,15 +20,15 @@ func TestJoinNeedsOnlyOneOfItsAddresses(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		const join = "n1:4162, n4:4162,nobody:4162,n2:4162"
 		c.kill("n1")
-		c.votes(c.startJoining(join))
+		c.awaitVoter(c.startJoining(join))
 		c.kill("n4")
 		restarted := c.startJoining(join)
 		time.Sleep(time.Minute)
-		c.votes(restarted)
+		c.awaitVoter(restarted)
 	})
 }
 
-func TestJoinRefusesAddressesOfTwoClusters(t *testing.T) {
+func TestJoinRejectsAddressesOfTwoClusters(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.ids = append(c.ids, "n4", "n5")

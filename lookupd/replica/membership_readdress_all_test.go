@@ -8,8 +8,8 @@ import (
 	"nsqraft/fsm"
 )
 
-// at gives n1, n2 and n3 these addresses at their next start.
-func (c *testCluster) at(addresses ...string) {
+// useAddresses gives n1, n2 and n3 these addresses at their next start.
+func (c *testCluster) useAddresses(addresses ...string) {
 	c.tweak = func(o *Options) {
 		for i, address := range addresses {
 			o.InitialCluster[i] = c.ids[i] + "=" + address
@@ -17,7 +17,7 @@ func (c *testCluster) at(addresses ...string) {
 	}
 }
 
-func TestAllMembersMove(t *testing.T) {
+func TestAllMembersCanChangeTheirAddresses(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name      string
@@ -39,7 +39,7 @@ func TestAllMembersMove(t *testing.T) {
 					c.kill(id)
 				}
 				for i, id := range c.ids {
-					if c.at(tt.addresses...); tt.join {
+					if c.useAddresses(tt.addresses...); tt.join {
 						c.tweak = func(o *Options) { o.InitialCluster, o.Join, o.RaftAdvertise = nil, tt.addresses[0], tt.addresses[i] }
 					}
 					if tt.late && id == "n3" {
@@ -55,7 +55,7 @@ func TestAllMembersMove(t *testing.T) {
 						t.Errorf("%s is recorded at %s, want %s", s.ID, s.Address, tt.addresses[i])
 					}
 				}
-				c.seen(time.Second, "orders", "")
+				c.awaitProducers(time.Second, "orders", "")
 			})
 		})
 	}
@@ -66,7 +66,7 @@ func TestMovedMemberServesStaleReadsAndCanBeRecovered(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
-		c.seen(time.Second, "orders", "")
+		c.awaitProducers(time.Second, "orders", "")
 		for _, id := range c.ids {
 			c.net.Isolate(id)
 		}
@@ -74,7 +74,7 @@ func TestMovedMemberServesStaleReadsAndCanBeRecovered(t *testing.T) {
 		c.kill("n1")
 		c.kill("n3")
 		c.net.Heal()
-		c.at("n1:5162")
+		c.useAddresses("n1:5162")
 		n := c.start("n1")
 		term := n.raft.CurrentTerm()
 		time.Sleep(20 * time.Second)
@@ -85,7 +85,7 @@ func TestMovedMemberServesStaleReadsAndCanBeRecovered(t *testing.T) {
 			t.Error("a member with an unconfirmed address took part in an election")
 		}
 		c.writable(c.recoverAs("n1"))
-		c.seen(time.Second, "orders", "")
+		c.awaitProducers(time.Second, "orders", "")
 	})
 }
 
@@ -96,11 +96,11 @@ func TestRemovedMemberDoesNotRejoinByMoving(t *testing.T) {
 		if err := c.leader().Remove(t.Context(), "n1"); err != nil {
 			t.Fatal(err)
 		}
-		c.at("n1:5162")
+		c.useAddresses("n1:5162")
 		n := c.start("n1")
 		time.Sleep(15 * time.Second)
 		if _, err := n.Readable(t.Context()); !errors.Is(err, ErrNotReady) || len(c.leader().quorum.servers()) != 2 {
-			t.Errorf("read: %v; members: %v", err, c.leader().quorum.servers())
+			t.Errorf("read: %v; members: %v; want ErrNotReady and two members", err, c.leader().quorum.servers())
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// recoverAs has a survivor go on alone, as its process does.
+// recoverAs makes the member id force a new cluster, and restarts it as its process would.
 func (c *testCluster) recoverAs(id string) *testNode {
 	c.t.Helper()
 	n := c.nodes[id]
@@ -19,13 +19,14 @@ func (c *testCluster) recoverAs(id string) *testNode {
 		c.t.Fatalf("recover by %s: %v", id, err)
 	}
 	if err := <-n.failed; !errors.Is(err, ErrRestart) {
-		c.t.Fatalf("%s ends with %v", id, err)
+		c.t.Fatalf("%s exits with %v, want ErrRestart", id, err)
 	}
 	c.stop(id)
 	return c.start(id)
 }
 
-// wantConflict wants a refusal that begins so, and nothing changed.
+// wantConflict checks that Recover fails with a Conflict that has the given prefix, and starts no
+// recovery.
 func (c *testCluster) wantConflict(n *testNode, begin string) {
 	c.t.Helper()
 	err := n.Recover(c.t.Context())
@@ -34,9 +35,9 @@ func (c *testCluster) wantConflict(n *testNode, begin string) {
 	}
 }
 
-// One of three goes on with all it knew, also after a crash in between, and the others join it
-// with empty disks.
-func TestRecoverAndJoinAgain(t *testing.T) {
+// One of three members forces a new cluster and keeps its registry, even if the recovery is
+// interrupted. The others then join it with empty disks.
+func TestRecoveredMemberKeepsItsRegistryAndOthersRejoin(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -51,20 +52,20 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 		room := hooks(last.store).checkSpace
 		hooks(last.store).checkSpace = func(size int64) error {
 			if size < 100 {
-				t.Errorf("room for %d bytes is made", size)
+				t.Errorf("the disk space check was for %d bytes, want at least 100", size)
 			}
 			return storage.ErrNoSpace
 		}
 		c.wantConflict(last, "NO_ROOM: not enough disk space for a snapshot")
 		if last.View().Topic("orders") == nil || len(last.failed) > 0 {
-			t.Error("it does not go on")
+			t.Error("the member lost its topic or failed after the rejected recovery")
 		}
 		hooks(last.store).checkSpace = room
 
 		save := hooks(last.store).saveIdentity
 		hooks(last.store).saveIdentity = func(id storage.Identity) error {
 			if id.Recovering == "" {
-				return errors.New("the power fails")
+				return errors.New("simulated power failure")
 			}
 			return save(id)
 		}
@@ -74,32 +75,32 @@ func TestRecoverAndJoinAgain(t *testing.T) {
 		<-last.failed
 		c.kill(last.id)
 		if err := forceNewCluster(last.store, last.raftConfig(), last.opts.address()); err == nil {
-			t.Fatal("it was not interrupted")
+			t.Fatal("test setup: the recovery was not interrupted")
 		}
 		hooks(last.store).saveIdentity = save
 
 		n := c.start(last.id)
-		c.eventually(10*time.Second, "it leads", func() bool { return n.whole(1) })
+		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
 		if n.store.ClusterID() == old || n.store.Identity().Former != old {
-			t.Errorf("it belongs to %s, formerly %s; the lost cluster is %s", n.store.ClusterID(), n.store.Identity().Former, old)
+			t.Errorf("the cluster ID is %s and the former one is %s, want a new ID that replaces %s", n.store.ClusterID(), n.store.Identity().Former, old)
 		}
 		c.must(n.do(t.Context(), fsm.CreateTopic("later")))
 		for _, id := range []string{leader.id, lost.id} {
 			c.wipe(id)
 			c.start(id)
 		}
-		c.eventually(time.Minute, "all vote", func() bool { return c.leader().whole(3) })
+		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		for _, id := range c.ids {
 			if v := c.nodes[id].View(); v.Topic("orders") == nil || len(v.Topic("orders").Channels()) != 1 || v.Topic("later") == nil {
-				t.Errorf("%s has lost something", id)
+				t.Errorf("%s lacks topic orders, its channel or topic later", id)
 			}
 		}
 	})
 }
 
-// A log may end with what is no command: after a recovery the snapshot ends there, and the log begins
-// behind it. All start from that again, and again.
-func TestStartAgainAfterRecovery(t *testing.T) {
+// The last entry before the recovery is not a command. The recovery's snapshot ends at that entry,
+// and the new log begins after it. Every member must be able to restart from that state repeatedly.
+func TestMembersRestartAfterARecovery(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
@@ -107,7 +108,7 @@ func TestStartAgainAfterRecovery(t *testing.T) {
 		c.kill(replaced)
 		c.wipe(replaced)
 		c.start(replaced)
-		c.eventually(time.Minute, "all vote", func() bool { return c.leader().whole(3) })
+		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		survivor := c.leader().id
 		for _, id := range c.ids {
 			if id != survivor {
@@ -116,64 +117,65 @@ func TestStartAgainAfterRecovery(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		n := c.recoverAs(survivor)
-		c.eventually(10*time.Second, "it leads", func() bool { return n.whole(1) })
+		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
 		for _, id := range c.ids {
 			if id != survivor {
 				c.wipe(id)
 				c.start(id)
 			}
 		}
-		c.eventually(time.Minute, "all vote", func() bool { return c.leader().whole(3) })
+		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		for _, id := range slices.Concat(c.ids, c.ids) {
 			c.stop(id)
 			c.start(id)
-			c.eventually(time.Minute, "all vote", func() bool { return c.leader().whole(3) })
+			c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 			if c.nodes[id].View().Topic("orders") == nil {
-				t.Errorf("%s has lost something", id)
+				t.Errorf("%s lacks topic orders after a restart", id)
 			}
 		}
 	})
 }
 
-// Of two survivors of five, the one that knows less refuses.
-func TestRecoverOneOfTwoSurvivors(t *testing.T) {
+// Two of five members survive. The one with the older log rejects the recovery.
+func TestOnlyTheSurvivorWithTheNewestLogRecovers(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		leader, others := c.leader(), c.followers()
 		behind, ahead := others[0], others[1]
 		c.kill(behind.id)
 		c.must(leader.do(t.Context(), fsm.CreateTopic("orders")))
-		c.eventually(time.Second, "it is there", func() bool { return ahead.View().Topic("orders") != nil })
+		c.eventually(time.Second, "the follower has the topic", func() bool { return ahead.View().Topic("orders") != nil })
 		for _, n := range []*testNode{leader, others[2], others[3]} {
 			c.kill(n.id)
 		}
-		time.Sleep(10 * time.Second) // nobody leads any more
+		time.Sleep(10 * time.Second) // no leader remains
 		behind = c.start(behind.id)
 		time.Sleep(10 * time.Second)
 		c.wantConflict(behind, "OTHER_KNOWS_MORE: "+ahead.id+" has a newer log")
 		n := c.recoverAs(ahead.id)
-		c.eventually(10*time.Second, "it leads", func() bool { return n.whole(1) && n.View().Topic("orders") != nil })
-		c.eventually(10*time.Second, "who was left behind says so", func() bool {
-			return c.heard.count("recovered without this member", "by="+ahead.id) == 1
+		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) && n.View().Topic("orders") != nil })
+		c.eventually(10*time.Second, "the left-behind member logs the recovery", func() bool {
+			return c.logged.count("recovered without this member", "by="+ahead.id) == 1
 		})
 
-		// The others find it beside the survivor that still waits, and that one last.
+		// The wiped members join the recovered cluster although the left-behind member also responds.
+		// That member joins last.
 		c.kill(behind.id)
 		c.start(behind.id)
 		for _, n := range []*testNode{leader, others[2], others[3]} {
 			c.wipe(n.id)
 			c.start(n.id)
 		}
-		c.eventually(time.Minute, "four vote", func() bool { return n.whole(4) })
+		c.eventually(time.Minute, "four members are voters", func() bool { return n.whole(4) })
 		c.kill(behind.id)
 		c.wipe(behind.id)
 		c.start(behind.id)
-		c.eventually(time.Minute, "all vote", func() bool { return n.whole(5) })
+		c.eventually(time.Minute, "all members are voters", func() bool { return n.whole(5) })
 	})
 }
 
-// A member that was only cut off is recovered by mistake: the others go on, and neither ends.
-func TestRecoverWhatWasNotLost(t *testing.T) {
+// A partitioned member is recovered by mistake. Both clusters continue, and no member exits.
+func TestMistakenRecoveryLeavesBothClustersRunning(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		cut := c.followers()[0]
@@ -186,12 +188,12 @@ func TestRecoverWhatWasNotLost(t *testing.T) {
 		c.kill(rest[0].id)
 		time.Sleep(time.Minute)
 		c.start(rest[0].id)
-		c.eventually(10*time.Second, "they go on", func() bool {
+		c.eventually(10*time.Second, "both clusters work", func() bool {
 			_, err := rest[0].Consistent(t.Context())
 			return err == nil && n.whole(1)
 		})
 		if by := rest[1].ClusterStatus(t.Context()).RecoveredBy; by != n.opts.address() {
-			t.Errorf("they say that %q was recovered without them", by)
+			t.Errorf("recovered_by is %q, want %q", by, n.opts.address())
 		}
 
 		c.tweak = func(o *Options) {
@@ -200,15 +202,15 @@ func TestRecoverWhatWasNotLost(t *testing.T) {
 		c.kill(n.id)
 		c.wipe(n.id)
 		n = c.start(n.id)
-		c.eventually(time.Minute, "it is one of them again", func() bool {
+		c.eventually(time.Minute, "the member has rejoined the original cluster", func() bool {
 			return c.leader().whole(3) && rest[1].ClusterStatus(t.Context()).RecoveredBy == ""
 		})
 	})
 }
 
-// A lost member that is back with its data knows that it was left behind, and cannot be recovered
-// too; nor do those end the survivor that were started anew and formed a cluster without it.
-func TestSurvivorIsTheOnlyOne(t *testing.T) {
+// A lost member that returns with its data detects that it was left behind, and cannot also be
+// recovered. Wiped members that form another cluster do not make the recovered member exit.
+func TestRecoveredMemberIsNotDisplacedByReturningMembers(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
@@ -217,9 +219,9 @@ func TestSurvivorIsTheOnlyOne(t *testing.T) {
 		c.kill(back.id)
 		time.Sleep(10 * time.Second)
 		last = c.recoverAs(last.id)
-		c.eventually(10*time.Second, "it leads", func() bool { return last.whole(1) })
+		c.eventually(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
 		back = c.start(back.id)
-		c.eventually(30*time.Second, "it knows", func() bool {
+		c.eventually(30*time.Second, "the returned member reports the recovery", func() bool {
 			return back.ClusterStatus(t.Context()).RecoveredBy == last.opts.address()
 		})
 		c.wantConflict(back, "ALREADY_RECOVERED")
@@ -237,19 +239,19 @@ func TestSurvivorIsTheOnlyOne(t *testing.T) {
 		c.wipe(lost.id)
 		lost = c.start(lost.id)
 		c.start("n4")
-		c.eventually(30*time.Second, "they formed another cluster", func() bool { return lost.whole(2) })
+		c.eventually(30*time.Second, "the wiped members have formed another cluster", func() bool { return lost.whole(2) })
 		c.stop(last.id)
 		last = c.start(last.id)
 		time.Sleep(time.Minute)
 		if !last.whole(1) || last.View().Topic("orders") == nil {
-			t.Error("the survivor does not go on")
+			t.Error("the recovered member is unhealthy or lacks its topic")
 		}
 	})
 }
 
-// The lost members are back with their data, and are a majority of the old cluster: whoever is asked of
-// either one tells of the other, for as long as there are two.
-func TestTwoClustersTellOfEachOther(t *testing.T) {
+// The lost members return with their data and form a quorum of the old cluster. Each cluster
+// reports the other for as long as both exist.
+func TestOldAndRecoveredClustersReportEachOther(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		last, one, two := c.leader(), c.followers()[0], c.followers()[1]
@@ -257,9 +259,9 @@ func TestTwoClustersTellOfEachOther(t *testing.T) {
 		c.kill(two.id)
 		time.Sleep(10 * time.Second)
 		last = c.recoverAs(last.id)
-		c.eventually(10*time.Second, "it leads", func() bool { return last.whole(1) })
+		c.eventually(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
 		one, two = c.start(one.id), c.start(two.id)
-		tell := func(left ...string) func() bool {
+		report := func(left ...string) func() bool {
 			return func() bool {
 				for _, n := range []*testNode{one, two} {
 					by := ""
@@ -275,11 +277,11 @@ func TestTwoClustersTellOfEachOther(t *testing.T) {
 		}
 		both := []string{one.id, two.id}
 		slices.Sort(both)
-		c.eventually(10*time.Second, "they tell", tell(both...))
+		c.eventually(10*time.Second, "the clusters report each other", report(both...))
 		for range 10 {
 			time.Sleep(20 * time.Second)
-			if !tell(both...)() {
-				t.Fatal("they tell no more")
+			if !report(both...)() {
+				t.Fatal("the clusters no longer report each other")
 			}
 		}
 
@@ -290,17 +292,18 @@ func TestTwoClustersTellOfEachOther(t *testing.T) {
 		c.wipe(one.id)
 		one = c.start(one.id)
 		time.Sleep(splitMemberTTL)
-		c.eventually(10*time.Second, "one is left", tell(two.id))
+		c.eventually(10*time.Second, "one member is left behind", report(two.id))
 		c.kill(two.id)
 		c.wipe(two.id)
 		two = c.start(two.id)
 		time.Sleep(splitMemberTTL)
-		c.eventually(10*time.Second, "there is one cluster", func() bool { return tell()() && last.whole(3) })
+		c.eventually(10*time.Second, "there is one cluster", func() bool { return report()() && last.whole(3) })
 	})
 }
 
-// Two survivors were recovered, one while the other was down: each tells of the other, until one has joined.
-func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
+// Each of two survivors is recovered while the other is down. Each reports the other until one
+// rejoins.
+func TestTwoRecoveredClustersReportEachOther(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		one, two, lost := c.ids[0], c.ids[1], c.ids[2]
@@ -314,7 +317,7 @@ func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
 		c.recoverAs(two)
 		c.start(one)
 		left := func(id string) []string { return c.nodes[id].ClusterStatus(t.Context()).LeftBehind }
-		c.eventually(10*time.Second, "they tell", func() bool { return slices.Equal(left(one), []string{two}) && slices.Equal(left(two), []string{one}) })
+		c.eventually(10*time.Second, "the clusters report each other", func() bool { return slices.Equal(left(one), []string{two}) && slices.Equal(left(two), []string{one}) })
 		c.kill(one)
 		c.wipe(one)
 		c.start(one)
@@ -323,8 +326,9 @@ func TestTwoRecoveredClustersTellOfEachOther(t *testing.T) {
 	})
 }
 
-// Of two survivors that are asked at once, or while the other begins anew, one at most goes on alone.
-func TestSurvivorsAreNotRecoveredTwice(t *testing.T) {
+// At most one survivor forces a new cluster, if both are asked at once or one is asked while the
+// other restarts.
+func TestConcurrentRecoveriesAreRejected(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		one, two := c.followers()[0], c.followers()[1]
@@ -334,18 +338,18 @@ func TestSurvivorsAreNotRecoveredTwice(t *testing.T) {
 			}
 		}
 		time.Sleep(10 * time.Second)
-		// Both have found nobody that goes on alone, and say so.
+		// Simulate a concurrent recovery on the second survivor.
 		if by := two.membership.claim.acquire(); by != "" {
-			t.Fatalf("%s has the claim", by)
+			t.Fatalf("%s holds the recovery claim, want it free", by)
 		}
 		c.wantConflict(one, "RECOVERY_UNDER_WAY: the member at "+two.opts.address())
 		two.membership.claim.release()
 
 		old := two
 		c.recoverAs(one.id)
-		c.kill(one.id) // it has not come up again
+		c.kill(one.id) // as if it were still restarting
 		c.wantConflict(old, "RECOVERY_UNDER_WAY: the member at "+one.opts.address())
 		time.Sleep(claimLifetime)
-		c.recoverAs(old.id) // the first was lost as well
+		c.recoverAs(old.id) // the first survivor is now presumed lost
 	})
 }

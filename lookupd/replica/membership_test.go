@@ -19,7 +19,8 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// membership returns that of n1, which belongs to cluster c1. Nobody answers it by name.
+// membership returns the membership of n1, which belongs to cluster c1. All its handshakes are
+// refused.
 func (f *fakeRaft) membership() *membership {
 	store := storage.Memory("n1")
 	setIdentity(store, func(id *storage.Identity) { id.Cluster = "c1" })
@@ -32,20 +33,20 @@ func (f *fakeRaft) membership() *membership {
 	}
 }
 
-func TestWhoIsTakenIn(t *testing.T) {
+func TestAcceptJoinAddsNewAndReplacedMembers(t *testing.T) {
 	const instance = "0123456789abcdef"
 	for _, tt := range []struct {
 		name  string
 		node  string
 		tweak func(*fakeRaft)
-		want  []string // nil: refused
+		want  []string // nil: rejected
 	}{
-		{"a new one", "n4", func(*fakeRaft) {}, []string{"n4/" + instance + " joins at n4:4162"}},
-		{"one that lives already", "n3", func(*fakeRaft) {}, nil},
-		{"one that has lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c") },
+		{"a new node", "n4", func(*fakeRaft) {}, []string{"n4/" + instance + " joins at n4:4162"}},
+		{"a running member", "n3", func(*fakeRaft) {}, nil},
+		{"a voter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c") },
 			[]string{"n3/c votes at lost/n3/c", "n3/" + instance + " joins at n3:4162"}},
-		{"one that had no vote yet", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c"); f.members[2].Suffrage = raft.Nonvoter },
-			[]string{"n3/c is out", "n3/" + instance + " joins at n3:4162"}},
+		{"a nonvoter that lost its disk", "n3", func(f *fakeRaft) { delete(f.heard, "n3/c"); f.members[2].Suffrage = raft.Nonvoter },
+			[]string{"n3/c is removed", "n3/" + instance + " joins at n3:4162"}},
 	} {
 		f := newFakeRaft()
 		tt.tweak(f)
@@ -56,7 +57,7 @@ func TestWhoIsTakenIn(t *testing.T) {
 	}
 }
 
-func TestWhoIsNotInvited(t *testing.T) {
+func TestAddRefusalNamesTheReason(t *testing.T) {
 	for _, tt := range []struct {
 		status *peerpb.StatusResponse
 		want   string
@@ -73,7 +74,7 @@ func TestWhoIsNotInvited(t *testing.T) {
 	}
 }
 
-func TestNewInstanceVotesWhenItHasCaughtUp(t *testing.T) {
+func TestNewInstanceIsPromotedWhenItHasCaughtUp(t *testing.T) {
 	f := newFakeRaft()
 	f.last = 1000
 	f.members[2].Address = vacated("n3/c")
@@ -81,33 +82,33 @@ func TestNewInstanceVotesWhenItHasCaughtUp(t *testing.T) {
 	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag - 1}
 	m := f.membership()
 	if m.promote(t.Context()); len(f.changes) > 0 {
-		t.Errorf("it lacks too much: %q", f.changes)
+		t.Errorf("changes while the instance lags: %q, want none", f.changes)
 	}
 	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag}
 	m.promote(t.Context())
-	if want := []string{"n3/c is out", "n3/d votes at n3:4162"}; !slices.Equal(f.changes, want) {
+	if want := []string{"n3/c is removed", "n3/d votes at n3:4162"}; !slices.Equal(f.changes, want) {
 		t.Errorf("got %q, want %q", f.changes, want)
 	}
 }
 
-func TestNobodyIsRemovedWhomTheOthersNeed(t *testing.T) {
+func TestRemoveKeepsAQuorumOfLiveVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeRaft()
 		m := f.membership()
 		if err := m.removeLocally(t.Context(), "n9"); !errors.Is(err, ErrRejected) {
-			t.Errorf("remove a stranger: %v, want ErrRejected", err)
+			t.Errorf("remove an unknown node: %v, want ErrRejected", err)
 		}
-		if err := m.removeLocally(t.Context(), "n3"); err != nil || !slices.Equal(f.changes, []string{"n3/c is out"}) {
-			t.Errorf("remove one of three: %v, %q", err, f.changes)
+		if err := m.removeLocally(t.Context(), "n3"); err != nil || !slices.Equal(f.changes, []string{"n3/c is removed"}) {
+			t.Errorf("remove one of three members: %v, %q, want n3/c removed", err, f.changes)
 		}
 		f.heard["n2/b"] = raftguard.Contact{At: time.Now().Add(-time.Minute)}
 		if err := m.removeLocally(t.Context(), "n3"); !errors.As(err, new(Conflict)) || len(f.changes) != 1 {
-			t.Errorf("remove one with another dead: %v, %q, want a conflict", err, f.changes)
+			t.Errorf("remove a member while another is down: %v, %q, want a conflict", err, f.changes)
 		}
 	})
 }
 
-// joining makes the nodes after the first three enter by --join.
+// joining makes n4 and later nodes start with --join.
 func (c *testCluster) joining(via string) {
 	c.tweak = func(o *Options) {
 		if o.NodeID > "n3" {
@@ -118,30 +119,29 @@ func (c *testCluster) joining(via string) {
 	}
 }
 
-func TestNewNodeJoinsCatchesUpAndVotes(t *testing.T) {
+func TestNewNodeJoinsCatchesUpAndBecomesAVoter(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		s := c.connect(c.leader(), "nsqd")
 		c.register(s, "orders", "")
-		c.joining(c.followers()[0].id) // not the leader: it says who leads
+		c.joining(c.followers()[0].id) // a follower, which names the leader
 		n4 := c.start("n4")
 		c.ids = append(c.ids, "n4")
-		c.eventually(20*time.Second, "n4 votes and is ready", func() bool {
+		c.eventually(20*time.Second, "n4 is a ready voter", func() bool {
 			_, ok := c.leader().quorum.voter("n4")
 			return ok && n4.reads.ready.Load()
 		})
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		if n4.store.ClusterID() != c.leader().store.ClusterID() {
-			t.Errorf("n4 says it is of cluster %q, the leader %q", n4.store.ClusterID(), c.leader().store.ClusterID())
+			t.Errorf("n4 has the cluster ID %q, want %q", n4.store.ClusterID(), c.leader().store.ClusterID())
 		}
 		c.register(c.connect(n4, "other"), "orders", "")
-		c.seen(time.Second, "orders", "nsqd other")
+		c.awaitProducers(time.Second, "orders", "nsqd other")
 	})
 }
 
-// The leader replicates to a new member before the new member has the answer
-// to its Join.
-func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
+// The leader replicates to a new member before that member has stored the response to its Join.
+func TestJoinIsRepeatedIfTheClusterIDCannotBeStored(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
@@ -162,7 +162,7 @@ func TestJoinerThatMissedTheAnswerAsksAgain(t *testing.T) {
 	})
 }
 
-func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
+func TestJoinIsRepeatedAfterAKillBeforeTheClusterIDIsStored(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
@@ -171,7 +171,7 @@ func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
 		hooks(store).saveIdentity = func(storage.Identity) error { return errors.New("killed first") }
 		c.nodes["n4"] = &testNode{id: "n4", store: store}
 		n4 := c.start("n4")
-		c.eventually(5*time.Second, "n4 hears of its cluster", n4.quorum.hasConfiguration)
+		c.eventually(5*time.Second, "n4 receives the configuration", n4.quorum.hasConfiguration)
 		c.kill("n4")
 		hooks(store).saveIdentity = save
 		c.start("n4")
@@ -181,16 +181,16 @@ func TestJoinerKilledBeforeItHadTheAnswerAsksAgain(t *testing.T) {
 	})
 }
 
-func TestJoinUnderALiveNodesNameOrAddressIsRefused(t *testing.T) {
+func TestInvalidOrConflictingJoinIsRejected(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		for name, req := range map[string]*peerpb.JoinRequest{
-			"a live node's id":     {Node: c.followers()[0].id, Instance: "0123456789abcdef", Address: "x:4162"},
-			"no dialable address":  {Node: "n9", Instance: "0123456789abcdef", Address: "0.0.0.0:4162"},
-			"no id":                {Node: "", Instance: "0123456789abcdef", Address: "x:4162"},
-			"an id with a slash":   {Node: "n/9", Instance: "0123456789abcdef", Address: "x:4162"},
-			"no instance to speak": {Node: "n9", Instance: "1", Address: "x:4162"},
+			"a running member's ID": {Node: c.followers()[0].id, Instance: "0123456789abcdef", Address: "x:4162"},
+			"no dialable address":   {Node: "n9", Instance: "0123456789abcdef", Address: "0.0.0.0:4162"},
+			"no ID":                 {Node: "", Instance: "0123456789abcdef", Address: "x:4162"},
+			"an ID with a slash":    {Node: "n/9", Instance: "0123456789abcdef", Address: "x:4162"},
+			"an invalid instance":   {Node: "n9", Instance: "1", Address: "x:4162"},
 		} {
 			if err := leader.membership.acceptJoin(t.Context(), req); !errors.Is(err, ErrRejected) {
 				t.Errorf("%s: got %v, want ErrRejected", name, err)
@@ -204,17 +204,17 @@ func TestJoinUnderALiveNodesNameOrAddressIsRefused(t *testing.T) {
 			t.Errorf("a follower answers a join with %v, want ErrNotLeader", err)
 		}
 		if got := len(leader.quorum.servers()); got != 3 {
-			t.Errorf("%d members after refused joins, want 3", got)
+			t.Errorf("%d members after the rejected joins, want 3", got)
 		}
 	})
 }
 
-func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
+func TestJoinDoesNotReplaceAMemberThatRespondsToTheLeader(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader, other := c.leader(), c.followers()[0]
-		// Nobody can connect to them any more, as when a name in DNS has moved;
-		// the connections there are go on.
+		// New connections to both members fail, as if their DNS names had changed. The open connections
+		// still work.
 		leader.listener.Close()
 		other.listener.Close()
 		time.Sleep(time.Second)
@@ -225,12 +225,12 @@ func TestJoinDoesNotReplaceAMemberThatTheLeaderHears(t *testing.T) {
 			}
 		}
 		if got := len(leader.quorum.servers()); got != 3 {
-			t.Errorf("%d members after refused joins, want 3", got)
+			t.Errorf("%d members after the rejected joins, want 3", got)
 		}
 	})
 }
 
-func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
+func TestMemberOfAClusterRejectsForm(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
@@ -241,7 +241,7 @@ func TestFormIsRefusedByWhoBelongsToACluster(t *testing.T) {
 			}
 		}
 		if n.store.ClusterID() != before {
-			t.Errorf("cluster is %q now, was %q", n.store.ClusterID(), before)
+			t.Errorf("the cluster ID is %q, want %q", n.store.ClusterID(), before)
 		}
 	})
 }
@@ -255,15 +255,14 @@ func TestTransferThroughAFollower(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.eventually(5*time.Second, "%s leads", func() bool { return target.raft.State() == raft.Leader }, target.id)
-		c.eventually(time.Second, "%s refuses to transfer to nobody", func() bool {
+		c.eventually(time.Second, "%s rejects a transfer to an unknown node", func() bool {
 			return errors.Is(asked.Transfer(t.Context(), "nobody"), ErrRejected)
 		}, asked.id)
 	})
 }
 
-// A vote has to be on disk before it counts, the successor's own too; another may be
-// elected meanwhile.
-func TestTransferToANodeWhoseDiskIsBusy(t *testing.T) {
+// The successor must store its own vote before it can win, so another member may be elected first.
+func TestTransferToAMemberWithASlowDiskReportsItsOutcome(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, next := c.leader(), c.followers()[0]
@@ -272,7 +271,7 @@ func TestTransferToANodeWhoseDiskIsBusy(t *testing.T) {
 		time.AfterFunc(busy, func() { next.disk.slow.Store(0) })
 		err := old.Transfer(t.Context(), next.id)
 		if leads := next.raft.State() == raft.Leader; leads != (err == nil) || err != nil && !strings.Contains(err.Error(), "OVERTAKEN") {
-			t.Errorf("transfer: %v; %s leads: %v", err, next.id, leads)
+			t.Errorf("transfer: %v; %s leads: %v; want success if it leads, and otherwise OVERTAKEN", err, next.id, leads)
 		}
 		if old.raft.State() == raft.Leader {
 			t.Errorf("%s still leads", old.id)
@@ -280,7 +279,7 @@ func TestTransferToANodeWhoseDiskIsBusy(t *testing.T) {
 	})
 }
 
-func TestNodesThatDisagreeOnTheClusterDoNotFormOne(t *testing.T) {
+func TestNodesWithDifferentInitialClustersDoNotFormACluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.tweak = func(o *Options) {
@@ -295,13 +294,13 @@ func TestNodesThatDisagreeOnTheClusterDoNotFormOne(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, id := range c.ids {
 			if n := c.nodes[id]; n.quorum.hasConfiguration() || n.reads.ready.Load() {
-				t.Errorf("%s takes part in a cluster that its members do not agree on", id)
+				t.Errorf("%s joined a cluster although the values of --initial-cluster differ", id)
 			}
 		}
 	})
 }
 
-func TestHalfAClusterDoesNotFormOne(t *testing.T) {
+func TestClusterFormsOnlyWhenAllInitialMembersRun(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.inBubble(func() {
@@ -318,7 +317,7 @@ func TestHalfAClusterDoesNotFormOne(t *testing.T) {
 	})
 }
 
-func TestRemovedMemberIsOutForGood(t *testing.T) {
+func TestClusterWorksAfterAFailedMemberIsRemoved(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		gone, asked := c.followers()[0], c.followers()[1]
@@ -327,17 +326,17 @@ func TestRemovedMemberIsOutForGood(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, ok := c.leader().quorum.voter(gone.id); ok {
-			t.Errorf("%s still votes", gone.id)
+			t.Errorf("%s is still a voter after its removal", gone.id)
 		}
 		if err := asked.Remove(t.Context(), "nobody"); !errors.Is(err, ErrRejected) {
-			t.Errorf("remove nobody: got %v, want ErrRejected", err)
+			t.Errorf("remove an unknown node: got %v, want ErrRejected", err)
 		}
 		c.register(c.connect(asked, "nsqd"), "orders", "")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 	})
 }
 
-func TestStrangerDoesNotEnterByInitialCluster(t *testing.T) {
+func TestUnknownNodeCannotJoinWithInitialCluster(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.tweak = func(o *Options) {
@@ -348,12 +347,12 @@ func TestStrangerDoesNotEnterByInitialCluster(t *testing.T) {
 		c.start("a0")
 		time.Sleep(10 * time.Second)
 		if got := len(c.leader().quorum.servers()); got != 3 || c.nodes["a0"].reads.ready.Load() {
-			t.Errorf("%d members after a stranger came, want 3", got)
+			t.Errorf("%d members after an unknown node started, want 3 and that node not ready", got)
 		}
 	})
 }
 
-func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
+func TestNodeWithAnotherClustersDataExits(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.joining("n1")
@@ -364,7 +363,7 @@ func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
 				o.Join = ""
 			}
 		}
-		n9 := c.start("n9") // a cluster of its own
+		n9 := c.start("n9") // forms its own cluster
 		c.eventually(5*time.Second, "n9 is ready", func() bool { return n9.reads.ready.Load() })
 		c.kill("n9")
 		c.tweak = joining
@@ -372,42 +371,42 @@ func TestDataOfAnotherClusterEndsTheNode(t *testing.T) {
 		select {
 		case err := <-n9.failed:
 			if !strings.Contains(err.Error(), "belongs to cluster") {
-				t.Errorf("n9 gave up with %v", err)
+				t.Errorf("n9 failed with %v, want a cluster mismatch", err)
 			}
 		case <-time.After(10 * time.Second):
-			t.Error("n9 goes on in its old cluster")
+			t.Error("n9 still runs in its old cluster, want a fatal error")
 		}
 	})
 }
 
-func TestStrangerAmongTheNamedEndsNobodyElse(t *testing.T) {
+func TestOnlyTheMemberWithAnotherClustersDataExits(t *testing.T) {
 	t.Parallel()
 	var foreign *storage.Store
 	inCluster(t, 3, func(t *testing.T, c *testCluster) { foreign = c.nodes["n2"].store })
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.must(c.leader().do(t.Context(), fsm.CreateTopic("orders")))
-		c.seen(time.Second, "orders", "")
+		c.awaitProducers(time.Second, "orders", "")
 		for _, id := range c.ids {
 			c.kill(id)
 		}
 		c.nodes["n2"].store = foreign
 		n2 := c.start("n2")
-		c.start("n1") // asks the stranger while there is no leader yet
+		c.start("n1") // it queries n2 while there is no leader
 		time.Sleep(8 * time.Second)
 		c.start("n3")
-		c.eventually(10*time.Second, "n1 and n3 go on", func() bool { return c.nodes["n1"].reads.ready.Load() && c.nodes["n3"].reads.ready.Load() })
+		c.eventually(10*time.Second, "n1 and n3 are ready", func() bool { return c.nodes["n1"].reads.ready.Load() && c.nodes["n3"].reads.ready.Load() })
 		time.Sleep(20 * time.Second)
 		for _, id := range []string{"n1", "n3"} {
 			select {
 			case err := <-c.nodes[id].failed:
-				t.Errorf("%s was ended by a stranger: %v", id, err)
+				t.Errorf("%s failed because n2 has another cluster's data: %v", id, err)
 			default:
 			}
 		}
 		select {
 		case <-n2.failed:
 		case <-time.After(20 * time.Second):
-			t.Error("the stranger goes on")
+			t.Error("n2 still runs with another cluster's data, want a fatal error")
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"nsqraft/fsm"
 )
 
-// proposer returns that of n1, whose log answers each entry with answer.
+// proposer returns the proposer of n1, whose Raft returns answer for every entry.
 func (f *fakeRaft) proposer(answer fakeFuture) *proposer {
 	p := newProposer(f.quorum(), newLocalRegistry(time.Minute, time.Now(), nil), new(heldSessions), 1, hclog.NewNullLogger())
 	p.append = func([]byte, time.Duration) raft.ApplyFuture { return answer }
@@ -20,7 +20,7 @@ func (f *fakeRaft) proposer(answer fakeFuture) *proposer {
 	return p
 }
 
-func TestWhatAnErrorOfRaftMeansForAnEntry(t *testing.T) {
+func TestRaftErrorsMapToNotLeaderOrUnknown(t *testing.T) {
 	for _, tt := range []struct{ raft, want error }{
 		{raft.ErrNotLeader, ErrNotLeader},
 		{raft.ErrLeadershipTransferInProgress, ErrNotLeader},
@@ -35,10 +35,10 @@ func TestWhatAnErrorOfRaftMeansForAnEntry(t *testing.T) {
 	}
 }
 
-func TestMemberThatStopsAppendsNothingMore(t *testing.T) {
+func TestStoppingMemberAppendsNoEntry(t *testing.T) {
 	p := newFakeRaft().proposer(fakeFuture{response: fsm.Outcome{Index: 3}})
 	if out, err := p.apply(t.Context(), nil); out.Index != 3 || err != nil {
-		t.Fatalf("got %+v, %v", out, err)
+		t.Fatalf("got %+v, %v, want index 3", out, err)
 	}
 	p.inflight.end()
 	if _, err := p.apply(t.Context(), nil); !errors.Is(err, ErrNotLeader) {
@@ -46,19 +46,19 @@ func TestMemberThatStopsAppendsNothingMore(t *testing.T) {
 	}
 }
 
-func TestMutationThatCannotBeCommittedIsRefusedAtOnce(t *testing.T) {
+func TestMutationThatCannotBeCommittedIsRejectedImmediately(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		tweak func(*proposer)
 	}{
-		{"this is no member any more", func(p *proposer) { p.departed = func() string { return replacedReason } }},
-		{"a member does not know it", func(p *proposer) { p.commandSet = func() uint32 { return 1 } }},
+		{"the member has departed", func(p *proposer) { p.departed = func() string { return replacedReason } }},
+		{"a member does not support the mutation", func(p *proposer) { p.commandSet = func() uint32 { return 1 } }},
 	} {
 		p := newFakeRaft().proposer(fakeFuture{})
 		tt.tweak(p)
 		proposal := p.submit(t.Context(), fsm.EndProducer("an nsqd"))
 		if !proposal.Settled() {
-			t.Errorf("%s: it is queued", tt.name)
+			t.Errorf("%s: the proposal is queued, want it rejected", tt.name)
 		} else if _, err := proposal.Wait(); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("%s: got %v, want ErrUnavailable", tt.name, err)
 		}

@@ -15,16 +15,15 @@ import (
 	"nsqraft/fsm/fsmpb"
 )
 
-// fakeLog is the leader's log as a writer sees it: a registry, and a say in
-// what becomes of each attempt.
+// fakeLog is the leader's log as a writer sees it. The test controls the outcome of each attempt.
 type fakeLog struct {
 	registry *fsm.Registry
 	index    uint64
 	leader   atomic.Bool
 	changed  broadcast
-	batches  []*fsmpb.Batch                        // that reached it, in order
-	on       func(attempt int, apply func()) error // nil: apply and answer
-	takes    time.Duration                         // to commit a batch
+	batches  []*fsmpb.Batch                        // the received batches, in order
+	on       func(attempt int, apply func()) error // decides each attempt; nil applies it
+	takes    time.Duration                         // the duration of a commit
 }
 
 func (l *fakeLog) commit(ctx context.Context, data []byte) (fsm.Outcome, error) {
@@ -54,8 +53,8 @@ func (l *fakeLog) lead(is bool) {
 	l.changed.notify()
 }
 
-// withWriter runs story in a bubble with a writer that has begun its epoch.
-func withWriter(t *testing.T, story func(t *testing.T, w *writer, l *fakeLog)) {
+// withWriter runs scenario in a synctest bubble, with a writer that has begun its epoch.
+func withWriter(t *testing.T, scenario func(t *testing.T, w *writer, l *fakeLog)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &fakeLog{registry: fsm.New()}
 		l.leader.Store(true)
@@ -66,7 +65,7 @@ func withWriter(t *testing.T, story func(t *testing.T, w *writer, l *fakeLog)) {
 		done := make(chan struct{})
 		go func() { defer close(done); w.run(ctx) }()
 		synctest.Wait()
-		story(t, w, l)
+		scenario(t, w, l)
 		cancel()
 		<-done
 	})
@@ -85,7 +84,7 @@ func topics(b *fsmpb.Batch) (names []string) {
 	return names
 }
 
-func TestWriterGathersWhatComesWhileABatchIsInFlight(t *testing.T) {
+func TestWriterBatchesProposalsWhileABatchIsInFlight(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		release := make(chan struct{})
 		l.on = func(_ int, apply func()) error { <-release; apply(); return nil }
@@ -98,7 +97,7 @@ func TestWriterGathersWhatComesWhileABatchIsInFlight(t *testing.T) {
 				t.Errorf("got %v, %v, want ok", r, err)
 			}
 		}
-		if len(l.batches) != 3 { // the empty one that began the epoch comes first
+		if len(l.batches) != 3 { // the first is the empty batch that begins the epoch
 			t.Fatalf("%d batches, want 3", len(l.batches))
 		}
 		if got := topics(l.batches[2]); !slices.Equal(got, []string{"b", "c"}) {
@@ -110,7 +109,7 @@ func TestWriterGathersWhatComesWhileABatchIsInFlight(t *testing.T) {
 	})
 }
 
-func TestWriterSendsABatchOfUnknownOutcomeAgainUnchanged(t *testing.T) {
+func TestWriterResendsABatchWithAnUnknownOutcomeUnchanged(t *testing.T) {
 	for name, committed := range map[string]bool{"committed": true, "lost": false} {
 		t.Run(name, func(t *testing.T) {
 			withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
@@ -138,22 +137,22 @@ func TestWriterSendsABatchOfUnknownOutcomeAgainUnchanged(t *testing.T) {
 	}
 }
 
-func TestWriterWaitsForASlowLog(t *testing.T) {
+func TestWriterExtendsItsTimeoutForASlowLog(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		l.takes = 3 * time.Second
-		for i, want := range []int{3, 1} { // with 1, 2 and 4 s; then it knows
+		for i, want := range []int{3, 1} { // the first batch has timeouts of 1, 2 and 4 s
 			before := len(l.batches)
 			if _, err := submit(t.Context(), w, "orders").Wait(); err != nil {
 				t.Error(err)
 			}
 			if got := len(l.batches) - before; got != want {
-				t.Errorf("batch %d took %d tries, want %d", i+1, got, want)
+				t.Errorf("batch %d took %d attempts, want %d", i+1, got, want)
 			}
 		}
 	})
 }
 
-func TestWriterWithoutLeaderSendsNothingAndSaysSo(t *testing.T) {
+func TestWriterWithoutALeaderSendsNothingAndReturnsUnavailable(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		l.lead(false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -168,14 +167,14 @@ func TestWriterWithoutLeaderSendsNothingAndSaysSo(t *testing.T) {
 			t.Errorf("got %v, want ok", err)
 		}
 		if got := l.registry.View().TopicNames(); !slices.Equal(got, []string{"kept"}) {
-			t.Errorf("topics %v, want kept alone", got)
+			t.Errorf("topics %v, want only kept", got)
 		}
 	})
 }
 
-func TestWriterTakesABatchBackThatNoLeaderHas(t *testing.T) {
+func TestWriterDropsCancelledProposalsFromABatchThatReachedNoLeader(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
-		ctx, cancel := context.WithTimeout(t.Context(), 102*time.Millisecond) // not at a retry
+		ctx, cancel := context.WithTimeout(t.Context(), 102*time.Millisecond) // does not coincide with a retry
 		defer cancel()
 		l.on = func(_ int, apply func()) error {
 			if ctx.Err() == nil {
@@ -192,7 +191,7 @@ func TestWriterTakesABatchBackThatNoLeaderHas(t *testing.T) {
 			t.Errorf("got %v, want ok", err)
 		}
 		if got := l.registry.View().TopicNames(); !slices.Equal(got, []string{"kept"}) {
-			t.Errorf("topics %v, want kept alone", got)
+			t.Errorf("topics %v, want only kept", got)
 		}
 		if got := l.registry.View().Lives()[0].Sequence; got != 2 {
 			t.Errorf("sequence %d after one batch, want 2", got)
@@ -200,7 +199,7 @@ func TestWriterTakesABatchBackThatNoLeaderHas(t *testing.T) {
 	})
 }
 
-func TestWriterSaysUnknownForWhatALeaderMayHave(t *testing.T) {
+func TestWriterReturnsUnknownIfALeaderMayHaveTheBatch(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -218,24 +217,24 @@ func TestWriterSaysUnknownForWhatALeaderMayHave(t *testing.T) {
 			t.Errorf("got %v, want ErrUnknown", err)
 		}
 		silent.Store(false)
-		<-p.done // it is settled all the same, in order
+		<-p.done // the writer still resolves the proposal
 		if got := l.registry.View().TopicNames(); !slices.Equal(got, []string{"a"}) {
 			t.Errorf("topics %v, want a", got)
 		}
 	})
 }
 
-func TestWriterThatIsFencedStartsOver(t *testing.T) {
+func TestFencedWriterClosesItsSessionsAndBeginsANewEpoch(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		closed := 0
 		w.onFenced = func() { closed++ }
 		l.index++
-		l.registry.Apply(l.index, 1, &fsmpb.Batch{Writer: "n1", Epoch: 500, Sequence: 1}) // another life of n1
+		l.registry.Apply(l.index, 1, &fsmpb.Batch{Writer: "n1", Epoch: 500, Sequence: 1}) // another incarnation of n1
 		if _, err := submit(t.Context(), w, "a").Wait(); !errors.Is(err, ErrUnknown) {
 			t.Errorf("got %v, want ErrUnknown", err)
 		}
 		if r, err := submit(t.Context(), w, "b").Wait(); r != fsm.ResultOK || err != nil {
-			t.Errorf("after it: %v, %v, want ok", r, err)
+			t.Errorf("the next proposal: %v, %v, want ok", r, err)
 		}
 		if closed != 1 || w.epoch.Load() != 501 {
 			t.Errorf("sessions closed %d times, epoch %d; want once, 501", closed, w.epoch.Load())
@@ -243,8 +242,8 @@ func TestWriterThatIsFencedStartsOver(t *testing.T) {
 	})
 }
 
-func TestWriterGoesOnAfterABatchThatNoLeaderTakes(t *testing.T) {
-	for name, first := range map[string]error{"refused at once": ErrRejected, "refused by the next leader": ErrUnknown} {
+func TestWriterContinuesAfterARejectedBatch(t *testing.T) {
+	for name, first := range map[string]error{"rejected immediately": ErrRejected, "rejected by the next leader": ErrUnknown} {
 		t.Run(name, func(t *testing.T) {
 			withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 				closed := 0
@@ -262,14 +261,14 @@ func TestWriterGoesOnAfterABatchThatNoLeaderTakes(t *testing.T) {
 					return nil
 				}
 				want, fences := ErrUnavailable, 0
-				if first == ErrUnknown { // the first leader's log may have it: nothing can follow it
+				if first == ErrUnknown { // the first leader may have the batch, so the epoch cannot continue
 					want, fences = ErrUnknown, 1
 				}
 				if _, err := submit(t.Context(), w, "bad").Wait(); !errors.Is(err, want) {
 					t.Errorf("got %v, want %v", err, want)
 				}
 				if r, err := submit(t.Context(), w, "good").Wait(); r != fsm.ResultOK || err != nil {
-					t.Errorf("after it: %v, %v, want ok", r, err)
+					t.Errorf("the next proposal: %v, %v, want ok", r, err)
 				}
 				if closed != fences {
 					t.Errorf("sessions were closed %d times, want %d", closed, fences)
@@ -279,7 +278,7 @@ func TestWriterGoesOnAfterABatchThatNoLeaderTakes(t *testing.T) {
 	}
 }
 
-func TestWriterRefusesWhatDoesNotFit(t *testing.T) {
+func TestWriterLimitsItsQueueAndItsBatches(t *testing.T) {
 	withWriter(t, func(t *testing.T, w *writer, l *fakeLog) {
 		l.lead(false)
 		var last *Proposal
@@ -293,7 +292,7 @@ func TestWriterRefusesWhatDoesNotFit(t *testing.T) {
 		synctest.Wait()
 		for _, b := range l.batches {
 			if len(b.Mutations) > maxBatchMutations {
-				t.Errorf("a batch of %d mutations", len(b.Mutations))
+				t.Errorf("a batch has %d mutations, want at most %d", len(b.Mutations), maxBatchMutations)
 			}
 		}
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestQuorumIsWhoHasAnsweredOfLate(t *testing.T) {
+func TestQuorumCountsVotersThatRespondedRecently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeRaft()
 		q := f.quorum()
@@ -20,7 +20,7 @@ func TestQuorumIsWhoHasAnsweredOfLate(t *testing.T) {
 		}{{0, true, 3}, {500 * time.Millisecond, false, 3}, {time.Second, false, 1}} {
 			time.Sleep(tt.after)
 			if _, ok := q.responding(f.members[1]); ok != tt.answers {
-				t.Errorf("%v later: n2 answers %t, want %t", tt.after, ok, tt.answers)
+				t.Errorf("%v later: n2 responds: %t, want %t", tt.after, ok, tt.answers)
 			}
 			if got := q.liveVoters(); got != tt.live {
 				t.Errorf("%v later: %d live voters, want %d", tt.after, got, tt.live)
@@ -29,7 +29,7 @@ func TestQuorumIsWhoHasAnsweredOfLate(t *testing.T) {
 	})
 }
 
-func TestMemberThatHasSteppedDownIsNoKnownLeader(t *testing.T) {
+func TestMemberThatSteppedDownIsNotAKnownLeader(t *testing.T) {
 	f := newFakeRaft()
 	q := f.quorum()
 	for _, tt := range []struct {
@@ -50,8 +50,8 @@ func TestLeadershipIsConfirmedForOneTerm(t *testing.T) {
 	if err := q.confirmLeadership(t.Context(), 7, time.Now()); err != nil {
 		t.Errorf("the leader of term 7: %v", err)
 	}
-	f.onWait = func() { f.term = 9 } // it was succeeded, and has succeeded that one
+	f.onWait = func() { f.term = 9 } // it loses leadership and regains it
 	if err := q.confirmLeadership(t.Context(), 7, time.Now()); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("the leader of term 9 confirms that it leads term 7: %v", err)
+		t.Errorf("confirm term 7 in term 9: %v, want ErrNotLeader", err)
 	}
 }

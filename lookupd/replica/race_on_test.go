@@ -2,5 +2,5 @@
 
 package replica
 
-// raceDetector makes everything some ten times slower.
+// raceDetector is true under the race detector, which makes tests about ten times slower.
 const raceDetector = true

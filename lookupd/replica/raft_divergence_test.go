@@ -9,31 +9,33 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// onFiles gives each node of the cluster a data folder of its own, by node.
-func (c *testCluster) onFiles() (folders map[string]string) {
-	folders = make(map[string]string)
+// onFiles gives each member a real data directory, and returns the paths by node ID.
+func (c *testCluster) onFiles() (dirs map[string]string) {
+	dirs = make(map[string]string)
 	for _, id := range c.ids {
-		folders[id] = c.t.TempDir()
+		dirs[id] = c.t.TempDir()
 	}
-	c.disk = func(id string) *storage.Store { return mustOpenStorage(c.t, folders[id], id) }
-	return folders
+	c.disk = func(id string) *storage.Store { return mustOpenStorage(c.t, dirs[id], id) }
+	return dirs
 }
 
-// Each node's data is copied while writes go on, the leader's last. Put back, the cluster goes
-// on from the older two, and the newest has applied what they then replace.
-func TestOldCopiesMakeNoOtherTruth(t *testing.T) {
+// The data directories are copied while writes continue, the leader's last. After the copies are
+// restored, the two older ones form a quorum and overwrite entries that the newest has applied.
+// That member must exit instead of serving a different registry.
+func TestMemberExitsIfRestoredOldCopiesContradictItsLog(t *testing.T) {
 	t.Parallel()
 	t.Run("with older terms", func(t *testing.T) { oldCopies(t, false, true) })
-	t.Run("with the terms that come again", func(t *testing.T) { oldCopies(t, true, true) })
-	t.Run("with the terms that come again, and nothing new", func(t *testing.T) { oldCopies(t, false, false) })
+	t.Run("with repeated terms", func(t *testing.T) { oldCopies(t, true, true) })
+	t.Run("with repeated terms and no new entries", func(t *testing.T) { oldCopies(t, false, false) })
 }
 
-// oldCopies tells that story. If the leader hands on before it is copied, it has entries of
-// the term that the others come to later; once they are beyond that, Raft sees no difference.
-// Unless they go on, the newest has more entries of that term than they.
-func oldCopies(t *testing.T, handsOn, goOn bool) {
+// oldCopies runs that scenario. If graceful is set, the leader transfers leadership before its data
+// is copied. It then has entries of a term that the others reach again later, and once they are
+// past that term, Raft detects no conflict. Unless keepWriting is set, the newest copy has more
+// entries of that term than the others.
+func oldCopies(t *testing.T, graceful, keepWriting bool) {
 	c := newTestCluster(t, 3)
-	folders, copies, empty := c.onFiles(), make(map[string]string), t.TempDir()
+	dirs, copies, empty := c.onFiles(), make(map[string]string), t.TempDir()
 	for _, id := range c.ids {
 		copies[id] = filepath.Join(t.TempDir(), "copy")
 	}
@@ -43,7 +45,7 @@ func oldCopies(t *testing.T, handsOn, goOn bool) {
 		}
 		leader := c.leader()
 		for _, n := range append(c.followersOf(leader), leader) {
-			if n == leader && !goOn {
+			if n == leader && !keepWriting {
 				if err := leader.Transfer(c.t.Context(), c.followersOf(leader)[0].id); err != nil {
 					c.t.Fatal(err)
 				}
@@ -51,14 +53,14 @@ func oldCopies(t *testing.T, handsOn, goOn bool) {
 			for range 5 {
 				c.writable(c.leader())
 			}
-			c.same(5 * time.Second)
-			if handsOn {
+			c.awaitEqualRegistries(5 * time.Second)
+			if graceful {
 				c.stop(n.id)
 			} else {
 				c.kill(n.id)
 			}
-			c.wipe(n.id) // it is opened again
-			if err := os.CopyFS(copies[n.id], os.DirFS(folders[n.id])); err != nil {
+			c.wipe(n.id) // the next start opens the directory again
+			if err := os.CopyFS(copies[n.id], os.DirFS(dirs[n.id])); err != nil {
 				c.t.Fatal(err)
 			}
 			if n != leader {
@@ -70,40 +72,39 @@ func oldCopies(t *testing.T, handsOn, goOn bool) {
 			c.wipe(n.id)
 		}
 		for _, id := range c.ids {
-			folders[id] = copies[id]
+			dirs[id] = copies[id]
 			if id != leader.id {
 				c.start(id)
 			}
 		}
-		for range 30 { // more than the newest has
-			if goOn {
+		for range 30 { // more entries than the newest copy has
+			if keepWriting {
 				c.writable(c.leader())
 			}
 		}
-		if next := c.followers()[0]; handsOn && goOn {
+		if next := c.followers()[0]; graceful && keepWriting {
 			if err := c.leader().Transfer(c.t.Context(), next.id); err != nil {
 				c.t.Fatal(err)
 			}
 			c.writable(next)
 			time.Sleep(5 * time.Second)
 		}
-		c.bears = oldCopyCause // it says so more than once
+		c.allowedFatal = oldCopyCause // the member reports the error repeatedly
 		c.start(leader.id)
-		c.gaveUp(leader, 10*time.Second, oldCopyCause)
+		c.awaitFatal(leader, 10*time.Second, oldCopyCause)
 
-		// And then it does what it said.
+		// The remedy in the error, an empty data directory, works.
 		c.kill(leader.id)
 		c.wipe(leader.id)
-		folders[leader.id], c.bears = empty, ""
+		dirs[leader.id], c.allowedFatal = empty, ""
 		c.start(leader.id)
-		c.eventually(20*time.Second, "it is back", func() bool { return leader.reads.ready.Load() && c.leader().whole(3) })
-		c.same(5 * time.Second)
+		c.eventually(20*time.Second, "the member has rejoined", func() bool { return leader.reads.ready.Load() && c.leader().whole(3) })
+		c.awaitEqualRegistries(5 * time.Second)
 	})
 }
 
-// snapshotAlone makes n write a snapshot and drop all of its log but the last entry, as
-// after a day's worth of entries.
-func (n *testNode) snapshotAlone(t *testing.T) {
+// compactLog makes n write a snapshot and delete all log entries except the last.
+func (n *testNode) compactLog(t *testing.T) {
 	t.Helper()
 	n.logs.trailing.Store(0)
 	if err := n.raft.Snapshot().Error(); err != nil {
@@ -111,8 +112,8 @@ func (n *testNode) snapshotAlone(t *testing.T) {
 	}
 }
 
-// A node that was restarted and lags behind gets a snapshot. What its log had is gone then:
-// should it lead one day, it must not send others what the cluster never committed.
+// A restarted member that lags receives a snapshot, which must replace its log. As a later leader,
+// it could otherwise replicate entries that were never committed.
 func TestSnapshotReplacesTheLog(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
@@ -128,15 +129,15 @@ func TestSnapshotReplacesTheLog(t *testing.T) {
 			c.writable(follower)
 		}
 		leader := c.leader()
-		leader.snapshotAlone(t)
+		leader.compactLog(t)
 		c.start(old.id)
-		c.eventually(20*time.Second, "%s is back", func() bool { return old.reads.ready.Load() && old.View().Hash() == leader.View().Hash() }, old.id)
+		c.eventually(20*time.Second, "%s has caught up", func() bool { return old.reads.ready.Load() && old.View().Hash() == leader.View().Hash() }, old.id)
 		snapshots, err := old.store.Snapshots.List()
 		if err != nil || len(snapshots) == 0 {
-			t.Fatalf("the test is void: %s got no snapshot: %v", old.id, err)
+			t.Fatalf("test setup: %s received no snapshot: %v", old.id, err)
 		}
 		if first, err := old.store.Log.FirstIndex(); err != nil || first != 0 && first <= snapshots[0].Index {
-			t.Errorf("the log still has entry %d, and the snapshot that replaced it is of %d: %v", first, snapshots[0].Index, err)
+			t.Errorf("the log begins at %d, %v; want it to begin after the snapshot at %d", first, err, snapshots[0].Index)
 		}
 	})
 }

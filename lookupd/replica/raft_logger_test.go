@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestCalmLoggerWritesRepetitionsOnce(t *testing.T) {
+func TestRateLimitedLoggerWritesRepetitionsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := newRateLimitedLogger(hclog.New(&hclog.LoggerOptions{Output: &out, DisableTime: true, Level: hclog.Info})).Named("raft")
@@ -26,12 +26,12 @@ func TestCalmLoggerWritesRepetitionsOnce(t *testing.T) {
 		out.Reset()
 		log.Error("failed to heartbeat to", "peer", "n3")
 		if got := out.String(); !strings.Contains(got, "repeated=99") {
-			t.Errorf("after a while: %q, want the number of repetitions", got)
+			t.Errorf("after repeatWindow: %q, want repeated=99", got)
 		}
 		out.Reset()
 		log.Info("entering leader state")
 		if got := out.String(); !strings.Contains(got, "entering leader state") {
-			t.Errorf("a new line was held back: %q", got)
+			t.Errorf("the log is %q, want the new message", got)
 		}
 	})
 }
@@ -42,6 +42,6 @@ func TestDebugMessagesDoNotSuppressWarnings(t *testing.T) {
 	log.Log(hclog.Debug, "refused")
 	log.Warn("refused")
 	if !strings.Contains(out.String(), "[WARN]") {
-		t.Errorf("the log is %q", out.String())
+		t.Errorf("the log is %q, want a warning", out.String())
 	}
 }

@@ -49,7 +49,7 @@ func onBoltDisks(t *testing.T, scenario func(c *testCluster, disks map[string]*b
 	})
 }
 
-func TestTimeoutsAdapt(t *testing.T) {
+func TestTimeoutsAdaptToSlowDisksAndNetworks(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	kill, stop := (*testCluster).kill, (*testCluster).stop
@@ -58,7 +58,7 @@ func TestTimeoutsAdapt(t *testing.T) {
 	for _, tt := range []struct {
 		name                string
 		one, all, roundTrip time.Duration
-		restart             bool // the slow follower
+		restart             bool // restart the slow follower
 		leader              func(*testCluster, string)
 		limit               time.Duration
 	}{
@@ -89,17 +89,17 @@ func TestTimeoutsAdapt(t *testing.T) {
 				time.Sleep(time.Second)
 				began, n := time.Now(), followers[1]
 				tt.leader(c, old.id)
-				c.created(n.id, "first")
+				c.createTopic(n.id, "first")
 				took := time.Since(began)
 				if c.t.Logf("committed after %d ms", took.Milliseconds()); took > tt.limit {
 					c.t.Errorf("committed after %v, want at most %v", took, tt.limit)
 				}
 
-				time.Sleep(3 * time.Second) // a slow leader hands over
+				time.Sleep(3 * time.Second) // a slow leader transfers leadership
 				term := n.raft.CurrentTerm()
 				for range 3 {
 					time.Sleep(3 * time.Second)
-					c.created(n.id, "later")
+					c.createTopic(n.id, "later")
 				}
 				if now := n.raft.CurrentTerm(); now != term {
 					c.t.Errorf("leadership is unstable: the term rose from %d to %d", term, now)
@@ -109,7 +109,7 @@ func TestTimeoutsAdapt(t *testing.T) {
 					d.slow.Store(0)
 				}
 				c.net.Slow(0, 0)
-				c.created(n.id, "last")
+				c.createTopic(n.id, "last")
 				for _, n := range followers {
 					c.eventually(15*time.Second, "%s uses the configured timeouts", func() bool {
 						now := n.raft.ReloadableConfig()
@@ -129,7 +129,7 @@ func TestPartitionDoesNotExtendTimeouts(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		for _, n := range c.nodes {
 			if got := n.raft.ReloadableConfig().ElectionTimeout; got != n.opts.ElectionTimeout {
-				t.Errorf("%s has an election timeout of %v", n.id, got)
+				t.Errorf("%s has an election timeout of %v, want %v", n.id, got, n.opts.ElectionTimeout)
 			}
 		}
 	})
@@ -142,10 +142,10 @@ func TestExtendedLeaseConfirmsNoReadAndExpires(t *testing.T) {
 		for _, d := range disks {
 			d.slow.Store(int64(220 * time.Millisecond))
 		}
-		c.created(leader.id, "orders")
+		c.createTopic(leader.id, "orders")
 		c.net.Isolate(leader.id)
 		if _, err := leader.Consistent(c.t.Context()); !errors.Is(err, ErrUnavailable) {
-			c.t.Errorf("consistent read on a partitioned leader: %v", err)
+			c.t.Errorf("consistent read on a partitioned leader: %v, want ErrUnavailable", err)
 		}
 		if !leader.quorum.leads() {
 			c.t.Error("the lease was not extended")
@@ -154,7 +154,7 @@ func TestExtendedLeaseConfirmsNoReadAndExpires(t *testing.T) {
 	})
 }
 
-func TestFullDiskWhileSavingTheTerm(t *testing.T) {
+func TestMemberSurvivesAFullDiskWhileSavingTheTerm(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]bool{"space is freed": false, "stopped while full": true} {
 		t.Run(name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestFullDiskWhileSavingTheTerm(t *testing.T) {
 				if _, err := n.Readable(c.t.Context()); err != nil || n.raft.CurrentTerm() != term {
 					c.t.Errorf("read: %v; term %d, want %d", err, n.raft.CurrentTerm(), term)
 				}
-				if got := c.heard.count("cannot save the Raft term"); got != 1 {
+				if got := c.logged.count("cannot save the Raft term"); got != 1 {
 					c.t.Errorf("the full disk was logged %d times, want once", got)
 				}
 				if restart {
@@ -205,7 +205,7 @@ func TestSlowBoltAppendKeepsTheLeader(t *testing.T) {
 		for _, d := range disks {
 			d.slow.Store(int64(2 * 220 * time.Millisecond))
 		}
-		if took := c.created(n.id, "first"); took > 2*time.Second || n.raft.CurrentTerm() != term {
+		if took := c.createTopic(n.id, "first"); took > 2*time.Second || n.raft.CurrentTerm() != term {
 			c.t.Errorf("committed after %v in term %d, want at most 2s in term %d", took, n.raft.CurrentTerm(), term)
 		}
 	})

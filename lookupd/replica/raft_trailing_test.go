@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// snapshotsOf is a store with one snapshot of so many bytes, or none.
+// snapshotsOf is a store with one snapshot of size bytes, or none if size is 0.
 type snapshotsOf struct {
 	raft.SnapshotStore
 	size int64
@@ -19,21 +19,21 @@ func (s snapshotsOf) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{{Size: s.size}}, nil
 }
 
-// Behind a snapshot no more of the log stays than who needs it is better off with.
-func TestLogBehindASnapshot(t *testing.T) {
+// After a snapshot, the log keeps only the entries that are cheaper to send than the snapshot.
+func TestCompactionLimitsTrailingEntriesByCountAndSize(t *testing.T) {
 	const end = 20_000
 	for _, tt := range []struct {
 		name     string
 		entry    int // bytes
 		snapshot int64
 		trailing int64
-		first    uint64 // that is kept, of a snapshot up to entry end-100
+		first    uint64 // the first entry kept after a snapshot at end-100
 	}{
 		{"small entries", 50, 1 << 10, trailingLogs, end - 100 - trailingLogs + 1},
 		{"batches", 64 << 10, 1 << 10, trailingLogs, end - 100 - 16 + 1},
 		{"batches of a large registry", 64 << 10, 4 << 20, trailingLogs, end - 100 - 64 + 1},
 		{"no snapshot yet", 64 << 10, 0, trailingLogs, end - 100 - 16 + 1},
-		{"nobody else", 50, 1 << 10, 0, end - 100 + 1},
+		{"no followers", 50, 1 << 10, 0, end - 100 + 1},
 	} {
 		store := raft.NewInmemStore()
 		data := make([]byte, tt.entry)
@@ -55,7 +55,7 @@ func TestLogBehindASnapshot(t *testing.T) {
 		if last, err := l.LastIndex(); last != end || err != nil {
 			t.Errorf("%s: the log ends at %d, want %d; %v", tt.name, last, end, err)
 		}
-		// What is left may be asked for again.
+		// Raft may request the deletion of the kept entries again.
 		if err := l.DeleteRange(tt.first, end-100); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}

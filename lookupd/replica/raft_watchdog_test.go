@@ -11,22 +11,22 @@ import (
 	"nsqraft/fsm"
 )
 
-// gaveUp waits until n says that it cannot go on, and why.
-func (c *testCluster) gaveUp(n *testNode, limit time.Duration, want string) {
+// awaitFatal waits until n reports a fatal error, and checks that it contains want.
+func (c *testCluster) awaitFatal(n *testNode, limit time.Duration, want string) {
 	c.t.Helper()
 	select {
 	case err := <-n.failed:
 		if !strings.Contains(err.Error(), want) {
-			c.t.Errorf("%s gave up: %v; want %q in it", n.id, err, want)
+			c.t.Errorf("%s failed with %v, want an error that contains %q", n.id, err, want)
 		}
 	case <-time.After(limit):
-		c.t.Errorf("%s has not given up within %v", n.id, limit)
+		c.t.Errorf("%s reported no fatal error within %v", n.id, limit)
 	}
 }
 
-// hashicorp/raft#696, by the way that is open to an operator of Raft alone:
-// transfers, again and again, to a server that is away.
-func TestStuckTransferEndsTheProcess(t *testing.T) {
+// The test triggers hashicorp/raft#696 by calling Raft directly, with repeated transfers to an
+// unreachable server.
+func TestStuckTransferIsFatal(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -35,37 +35,37 @@ func TestStuckTransferEndsTheProcess(t *testing.T) {
 		c.net.Isolate(away.id)
 		c.must(follower.do(t.Context(), fsm.CreateTopic("ahead")))
 
-		// This node does not take that way.
+		// The member's own transfer rejects an unreachable target.
 		time.Sleep(time.Second)
 		if err := leader.succession.transferLocally(t.Context(), away.id); err == nil || !strings.Contains(err.Error(), away.id+" does not respond") {
-			t.Errorf("transfer to a server that is away: %v, want it refused", err)
+			t.Errorf("transfer to an unreachable server: %v, want an error that it does not respond", err)
 		}
 		c.must(follower.do(t.Context(), fsm.CreateTopic("writable")))
 
-		for range 3 { // one is taken, one waits, one finds no room
+		for range 3 { // the first is consumed, the second is queued, and the third finds the queue full
 			if err := leader.raft.LeadershipTransferToServer(away.quorum.self, raft.ServerAddress(away.opts.address())).Error(); err == nil {
-				t.Fatal("transferred leadership to a server that is away")
+				t.Fatal("transferred leadership to an unreachable server")
 			}
-			time.Sleep(10 * time.Millisecond) // Raft answers before it has tidied up
+			time.Sleep(10 * time.Millisecond) // Raft responds before it has cleaned up
 		}
 		if _, err := follower.do(t.Context(), fsm.CreateTopic("refused")); err == nil {
-			t.Fatal("the test is void: writes go on")
+			t.Fatal("test setup: writes still succeed")
 		}
-		c.gaveUp(leader, 10*time.Second, "#696")
+		c.awaitFatal(leader, 10*time.Second, "#696")
 		if leader.raft.State() != raft.Leader {
-			t.Error("the test is void: the leader has stepped down")
+			t.Error("test setup: the leader has stepped down")
 		}
-		c.net.Heal() // or Raft's goroutines would stay for ever
+		c.net.Heal() // otherwise Raft's goroutines never exit
 		c.writable(leader)
 		select {
-		case <-leader.failed: // it has said so more than once
+		case <-leader.failed: // the member reports the error repeatedly
 		default:
 		}
 	})
 }
 
-// A transfer that takes long but comes to an end is none of that.
-func TestSlowTransferIsBorne(t *testing.T) {
+// A transfer that is slow but ends must not be mistaken for a stuck one.
+func TestSlowTransferIsNotFatal(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -73,18 +73,18 @@ func TestSlowTransferIsBorne(t *testing.T) {
 		c.net.Isolate(away.id)
 		begun := time.Now()
 		if err := leader.raft.LeadershipTransferToServer(away.quorum.self, raft.ServerAddress(away.opts.address())).Error(); err == nil {
-			t.Fatal("transferred leadership to a server that is away")
+			t.Fatal("transferred leadership to an unreachable server")
 		}
 		if _, err := leader.do(t.Context(), fsm.CreateTopic("too early")); err == nil {
-			t.Fatal("the test is void: writes go on during the transfer")
+			t.Fatal("test setup: writes succeed during the transfer")
 		}
 		c.writable(leader)
-		t.Logf("writes went on %v after the transfer began", time.Since(begun))
+		t.Logf("writes resumed %v after the transfer began", time.Since(begun))
 		c.net.Heal()
 	})
 }
 
-func TestTransferWatch(t *testing.T) {
+func TestTransferWatchDetectsLastingRefusalsInOneTerm(t *testing.T) {
 	const limit = 3*150*time.Millisecond + 2*time.Second
 	refused := fmt.Errorf("apply: %w", raft.ErrLeadershipTransferInProgress)
 	type outcome struct {
@@ -121,9 +121,9 @@ func TestTransferWatch(t *testing.T) {
 	}
 }
 
-// hashicorp/raft#697: a former leader whose log has a tail that nobody else has,
-// and whose successor no longer has the entries to mend it with.
-func TestSnapshotThatReplacesALongerLogEndsTheProcess(t *testing.T) {
+// hashicorp/raft#697: a former leader has uncommitted entries at the end of its log, and its
+// successor has compacted the entries that would replace them.
+func TestSnapshotThatReplacesALongerLogIsFatal(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
@@ -131,7 +131,7 @@ func TestSnapshotThatReplacesALongerLogEndsTheProcess(t *testing.T) {
 			c.must(old.do(t.Context(), fsm.CreateTopic(fmt.Sprintf("before%d", i))))
 		}
 		c.net.Isolate(old.id)
-		for range 50 { // the tail; it never is committed, so need not be decoded
+		for range 50 { // these entries are never committed, so they need not be valid
 			old.raft.Apply([]byte("lost"), time.Second)
 		}
 		c.kill(old.id)
@@ -141,13 +141,13 @@ func TestSnapshotThatReplacesALongerLogEndsTheProcess(t *testing.T) {
 			c.writable(follower)
 		}
 		leader := c.leader()
-		leader.snapshotAlone(t)
+		leader.compactLog(t)
 		c.start(old.id)
-		c.gaveUp(old, 10*time.Second, "#697")
+		c.awaitFatal(old, 10*time.Second, "#697")
 		c.kill(old.id)
 
-		// And what it says helps.
+		// The remedy in the error, a restart, works.
 		c.start(old.id)
-		c.eventually(20*time.Second, "%s is back", func() bool { return old.reads.ready.Load() && old.View().Index() >= leader.View().Index() }, old.id)
+		c.eventually(20*time.Second, "%s has caught up", func() bool { return old.reads.ready.Load() && old.View().Index() >= leader.View().Index() }, old.id)
 	})
 }

@@ -20,7 +20,7 @@ func (f *fakeRaft) reads() *reads {
 	}
 }
 
-func TestReadsAreConfirmedFromTheTermsFirstEntryOn(t *testing.T) {
+func TestLeaderConfirmsReadsOnlyAfterTheFirstEntryOfItsTerm(t *testing.T) {
 	f := newFakeRaft()
 	r := f.reads()
 	f.commit = 42
@@ -29,7 +29,7 @@ func TestReadsAreConfirmedFromTheTermsFirstEntryOn(t *testing.T) {
 	}
 	r.beginTerm(7)
 	if index, err := r.sharedConfirm(t.Context()); index != 42 || err != nil {
-		t.Errorf("after it: %d, %v, want 42", index, err)
+		t.Errorf("after the first entry: %d, %v, want 42", index, err)
 	}
 	r.endTerm(7)
 	if _, err := r.sharedConfirm(t.Context()); !errors.Is(err, ErrNotLeader) {
@@ -37,7 +37,7 @@ func TestReadsAreConfirmedFromTheTermsFirstEntryOn(t *testing.T) {
 	}
 }
 
-func TestReadsThatWaitShareOneRound(t *testing.T) {
+func TestWaitingReadsShareOneRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rounds readRounds
 		began := uint64(0)
@@ -54,22 +54,22 @@ func TestReadsThatWaitShareOneRound(t *testing.T) {
 		}
 		go read()
 		synctest.Wait()
-		for range 9 { // too late for the first round: its index may have been read
+		for range 9 { // too late for the first round, which may have read its index already
 			go read()
 		}
 		time.Sleep(time.Second)
 		if first := <-got; first != 1 {
-			t.Errorf("the first read is of round %d", first)
+			t.Errorf("the first read used round %d, want 1", first)
 		}
 		for range 9 {
 			if round := <-got; round != 2 {
-				t.Errorf("a read that came during the first round is of round %d, want 2", round)
+				t.Errorf("a read that arrived during the first round used round %d, want 2", round)
 			}
 		}
 	})
 }
 
-func TestCopyIsAsFreshAsTheNewestAnswerThatItHasReached(t *testing.T) {
+func TestFreshnessIsTheNewestProbeWhoseIndexIsApplied(t *testing.T) {
 	var c freshnessClock
 	begun := time.Now()
 	at := func(d time.Duration) time.Time { return begun.Add(d) }
@@ -85,17 +85,17 @@ func TestCopyIsAsFreshAsTheNewestAnswerThatItHasReached(t *testing.T) {
 	}
 }
 
-func TestMemberThatHasLeftIsNeverReady(t *testing.T) {
+func TestDepartedMemberIsNeverReady(t *testing.T) {
 	f := newFakeRaft()
 	r := f.reads()
 	r.departed = func() string { return removedByRequest }
 	r.open()
 	if _, err := r.readable(t.Context()); !errors.Is(err, ErrNotReady) {
-		t.Errorf("it answers: %v", err)
+		t.Errorf("got %v, want ErrNotReady", err)
 	}
 }
 
-func TestWhatTheDiskHoldsIsServedAfterAWhileWithoutALeader(t *testing.T) {
+func TestStoredStateIsServedAfterADelayWithoutALeader(t *testing.T) {
 	for _, wasReady := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeRaft()
@@ -107,11 +107,11 @@ func TestWhatTheDiskHoldsIsServedAfterAWhileWithoutALeader(t *testing.T) {
 			go r.becomeReady(ctx)
 			time.Sleep(r.serveStaleAfter - time.Millisecond)
 			if r.ready.Load() {
-				t.Errorf("was ready %t: it answers too early", wasReady)
+				t.Errorf("WasReady %t: the member is ready before serveStaleAfter", wasReady)
 			}
 			time.Sleep(2 * time.Millisecond)
 			if r.ready.Load() != wasReady {
-				t.Errorf("was ready %t: it is %t after %v", wasReady, r.ready.Load(), r.serveStaleAfter)
+				t.Errorf("WasReady %t: ready is %t after %v, want %t", wasReady, r.ready.Load(), r.serveStaleAfter, wasReady)
 			}
 		})
 	}
@@ -132,7 +132,7 @@ func TestStaleReadsWaitOnlyForAWorkingLeader(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			if r.ready.Load() == working {
-				t.Errorf("leader answers renewals: %t; serves its stored state: %t", working, r.ready.Load())
+				t.Errorf("leader answers renewals: %t; serves its stored state: %t, want %t", working, r.ready.Load(), !working)
 			}
 		})
 	}
@@ -143,7 +143,7 @@ func TestStartingMemberReturnsItsStoredState(t *testing.T) {
 	want := func(state string, stored bool) {
 		t.Helper()
 		if v, err := r.readable(t.Context()); !errors.Is(err, ErrNotReady) || (v != nil) != stored {
-			t.Errorf("%s: has view %t, %v", state, v != nil, err)
+			t.Errorf("%s: has a view: %t, %v; want %t, ErrNotReady", state, v != nil, err, stored)
 		}
 	}
 	want("not joined", false)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestRecentTimesTellThe99thOfAHundred(t *testing.T) {
+func TestRecentHistogramReportsThe99thPercentile(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		times func(yield func(time.Duration) bool)
@@ -33,7 +33,7 @@ func TestRecentTimesTellThe99thOfAHundred(t *testing.T) {
 				y(time.Millisecond)
 			}
 		}, 2 * time.Second},
-		{"next to nothing", func(y func(time.Duration) bool) { y(0) }, firstBucket},
+		{"zero", func(y func(time.Duration) bool) { y(0) }, firstBucket},
 	} {
 		r := newRecentHistogram()
 		tt.times(func(d time.Duration) bool { r.observe(d); return true })
@@ -43,31 +43,31 @@ func TestRecentTimesTellThe99thOfAHundred(t *testing.T) {
 	}
 }
 
-func TestRecentTimesForgetWhatIsOld(t *testing.T) {
+func TestRecentHistogramForgetsOldObservations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecentHistogram()
 		r.observe(time.Second)
 		time.Sleep((recentSlots - 1) * recentSlot)
 		r.observe(time.Millisecond)
 		if got := r.p99(); got < time.Second {
-			t.Errorf("after two and a half minutes: %v, want the slow one still", got)
+			t.Errorf("after two and a half minutes: %v, want at least 1s", got)
 		}
 		time.Sleep(recentSlot)
 		if got := r.p99(); got > 2*time.Millisecond {
-			t.Errorf("after three minutes: %v, want the newer one alone", got)
+			t.Errorf("after three minutes: %v, want at most 2ms", got)
 		}
 		time.Sleep(time.Hour)
 		if got := r.p99(); got != 0 {
-			t.Errorf("an hour later: %v, want nothing", got)
+			t.Errorf("an hour later: %v, want 0", got)
 		}
 		r.observe(time.Millisecond)
 		if got := r.p99(); got == 0 {
-			t.Error("the first after an hour is not seen")
+			t.Error("p99 is 0 after a new observation, want about 1ms")
 		}
 	})
 }
 
-func TestRecentTimesLoseNothingThatComesAtOnce(t *testing.T) {
+func TestRecentHistogramCountsConcurrentObservations(t *testing.T) {
 	const writers, each = 8, 1000
 	r := newRecentHistogram()
 	var wg sync.WaitGroup

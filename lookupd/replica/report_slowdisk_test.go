@@ -16,12 +16,12 @@ func TestSlowDiskIsReportedWithoutALeader(t *testing.T) {
 					t.Errorf("slow_write_ms is %v, want %v", m.SlowWriteMS, wantMS)
 				}
 			}
-			if got := c.heard.count(line); got != 1 {
+			if got := c.logged.count(line); got != 1 {
 				t.Errorf("%q was logged %d times, want once", line, got)
 			}
 		}
 		n.disk.slow.Store(int64(150 * time.Millisecond))
-		c.created(n.id, "orders")
+		c.createTopic(n.id, "orders")
 		time.Sleep(time.Second)
 		c.net.Isolate(n.id)
 		time.Sleep(2 * diskProbeInterval)

@@ -19,7 +19,7 @@ func TestSnapshotOnRequest(t *testing.T) {
 		n := c.followers()[0]
 		create := func(topic string) {
 			c.must(n.do(t.Context(), fsm.CreateTopic(topic)))
-			// A snapshot is of this node's copy.
+			// A snapshot contains the local registry.
 			c.eventually(time.Second, "%s has topic %s", func() bool { return n.View().Topic(topic) != nil }, n.id, topic)
 		}
 		create("orders")
@@ -35,7 +35,7 @@ func TestSnapshotOnRequest(t *testing.T) {
 			t.Errorf("snapshots %v, %v; want one at %d", held, err, first)
 		}
 		if again := snapshot(); again < first {
-			t.Errorf("with nothing new: index %d, want at least %d", again, first)
+			t.Errorf("without a change: index %d, want at least %d", again, first)
 		}
 		create("more")
 		if next := snapshot(); next <= first {
@@ -43,66 +43,66 @@ func TestSnapshotOnRequest(t *testing.T) {
 		}
 		for _, m := range c.leader().ClusterStatus(t.Context()).Members {
 			if (m.ID == n.id) != (m.SnapshotIndex > 0) {
-				t.Errorf("%s tells snapshot index %d; only %s has one", m.ID, m.SnapshotIndex, n.id)
+				t.Errorf("%s reports snapshot index %d, want one only on %s", m.ID, m.SnapshotIndex, n.id)
 			}
 		}
 	})
 }
 
-func TestOneSnapshotAtATime(t *testing.T) {
+func TestConcurrentSnapshotIsRejected(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.followers()[0]
 		c.must(n.do(t.Context(), fsm.CreateTopic("orders")))
 		n.maintenance.snapshotting.Store(true)
 		if _, err := n.Snapshot(t.Context()); !errors.Is(err, ErrSnapshotting) {
-			t.Errorf("during another: %v", err)
+			t.Errorf("during another snapshot: %v, want ErrSnapshotting", err)
 		}
 	})
 }
 
-func TestClusterTellsWhatAWatcherAsks(t *testing.T) {
+func TestClusterStatusReportsCountsAndLeadership(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		c.register(c.connect(leader, "nsqd"), "orders", "billing")
-		c.seen(time.Second, "orders", "nsqd")
+		c.awaitProducers(time.Second, "orders", "nsqd")
 		time.Sleep(10 * time.Second)
 		for _, id := range c.ids {
 			st := c.nodes[id].ClusterStatus(t.Context())
 			for _, m := range st.Members {
 				if m.UptimeSeconds < 10 || m.Registrations != 2 || m.Topics != 1 || m.Producers != 1 || m.ClockSkewMS != 0 {
-					t.Errorf("%s says of %s: %+v", id, m.ID, m)
+					t.Errorf("%s reports %s as %+v, want an uptime of at least 10s, 2 registrations, 1 topic, 1 producer and no clock skew", id, m.ID, m)
 				}
 				leads := m.ID == leader.id
 				if leads != (m.LeaderSinceMS > 0) || leads != (m.CommitP99MS > 0) {
-					t.Errorf("%s says of %s, which leads: %v: since %d, commits in %v ms", id, m.ID, leads, m.LeaderSinceMS, m.CommitP99MS)
+					t.Errorf("%s reports %s (leader: %v) with LeaderSinceMS %d and CommitP99MS %v, want both set only for the leader", id, m.ID, leads, m.LeaderSinceMS, m.CommitP99MS)
 				}
 			}
 		}
 		before := leader.report.status().LeaderSince
 		if age := time.Since(time.UnixMilli(before)); age < 10*time.Second || age > time.Minute {
-			t.Errorf("leads for %v by its own word", age)
+			t.Errorf("the leader reports that it has led for %v, want 10s to 1m", age)
 		}
 		if err := leader.Transfer(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		c.eventually(5*time.Second, "the old leader says that it leads no more", func() bool { return leader.report.status().LeaderSince == 0 })
+		c.eventually(5*time.Second, "the old leader no longer reports leadership", func() bool { return leader.report.status().LeaderSince == 0 })
 	})
 }
 
-func TestClusterTellsOfDiskAndFsync(t *testing.T) {
+func TestClusterStatusReportsDiskUsageAndFsyncLatency(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1)
 	m := NewMetrics()
-	folder := filepath.Join(t.TempDir(), "n1")
-	s, err := storage.Open(LogStoreWAL, folder, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
+	dir := filepath.Join(t.TempDir(), "n1")
+	s, err := storage.Open(LogStoreWAL, dir, "n1", func(err error) { t.Error(err) }, m.Fsync, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	used, err := s.Dir.Usage()
 	if err != nil || used.Data < 1 || used.Free < 1 {
-		t.Errorf("an empty folder: %+v, %v", used, err)
+		t.Errorf("usage of a new directory: %+v, %v, want positive sizes", used, err)
 	}
 	n, err := Open(c.options("n1"), Environment{Store: newStorage(s), Metrics: m, Fatal: func(err error) { t.Error(err) }}, new(heldSessions), testLogger("n1"))
 	if err != nil {
@@ -116,25 +116,25 @@ func TestClusterTellsOfDiskAndFsync(t *testing.T) {
 	n.maintenance.measureDisk()
 	members := n.ClusterStatus(t.Context()).Members
 	if len(members) != 1 {
-		t.Fatalf("members %+v", members)
+		t.Fatalf("members %+v, want one", members)
 	}
 	if got := members[0]; got.DataBytes <= 0 || got.DiskFreeBytes <= 0 || got.FsyncP99MS <= 0 || got.CommitP99MS <= 0 || got.SnapshotIndex == 0 {
-		t.Errorf("got %+v", got)
+		t.Errorf("got %+v, want positive sizes, latencies and snapshot index", got)
 	}
 	lost := func() bool { return n.ClusterStatus(t.Context()).DataPathLost }
 	if lost() {
-		t.Error("the data path is said to be lost, and is there")
+		t.Error("DataPathLost is true although the directory exists")
 	}
-	if err := os.Rename(folder, folder+"-away"); err != nil {
+	if err := os.Rename(dir, dir+"-away"); err != nil {
 		t.Fatal(err)
 	}
 	n.maintenance.measureDisk()
 	if !lost() {
-		t.Error("a data path that was moved away is not said to be lost")
+		t.Error("DataPathLost is false after the directory was moved")
 	}
 }
 
-func TestContactIsNotThatOfAnEarlierTerm(t *testing.T) {
+func TestLastContactIsNotTakenFromAnEarlierTerm(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		first := c.leader()
@@ -145,12 +145,12 @@ func TestContactIsNotThatOfAnEarlierTerm(t *testing.T) {
 					return m.LastContactMS
 				}
 			}
-			t.Fatalf("%s is no member", id)
+			t.Fatalf("%s is not in the status", id)
 			return 0
 		}
 		time.Sleep(time.Second)
 		if got := contact(second.id); got < 0 || got > 500 {
-			t.Errorf("the leader heard %s %d ms ago", second.id, got)
+			t.Errorf("the last contact with %s was %d ms ago, want 0 to 500", second.id, got)
 		}
 		if err := first.Transfer(t.Context(), second.id); err != nil {
 			t.Fatal(err)
@@ -166,7 +166,7 @@ func TestContactIsNotThatOfAnEarlierTerm(t *testing.T) {
 		}, first.id)
 		time.Sleep(time.Second)
 		if got := contact(second.id); got != -1 {
-			t.Errorf("%s, which died as leader, was heard %d ms ago; want unknown", second.id, got)
+			t.Errorf("the last contact with the killed leader %s was %d ms ago, want -1 (unknown)", second.id, got)
 		}
 	})
 }

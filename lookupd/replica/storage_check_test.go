@@ -11,11 +11,10 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// Each kind of damage that only one check can see, and what that says. The folder is
-// as it was otherwise, so that no other check stands in for it. It is of format 1: what is checked
-// of logDir is in package wal.
-func TestEachCheckOfTheDisk(t *testing.T) {
-	intact := olderFolder(t, intactFolder(t))
+// Each case corrupts the directory so that exactly one check can detect it, and verifies that
+// check's error. The directory has format 1; package wal tests the checks of format 2.
+func TestEachIntegrityCheckDetectsItsCorruption(t *testing.T) {
+	intact := format1Directory(t, intactDirectory(t))
 	flipMeta := func(page int) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
 			rewrite(t, filepath.Join(dir, logFile), func(b []byte) []byte {
@@ -29,8 +28,8 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 		damage func(t *testing.T, dir string)
 		want   string
 	}{
-		{"older or newer meta page, 0", flipMeta(0), "meta page 0 is corrupt"},
-		{"older or newer meta page, 1", flipMeta(1), "meta page 1 is corrupt"},
+		{"a bit of meta page 0", flipMeta(0), "meta page 0 is corrupt"},
+		{"a bit of meta page 1", flipMeta(1), "meta page 1 is corrupt"},
 		{"a bit of the term", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				conf := tx.Bucket([]byte("conf"))
@@ -42,14 +41,14 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 		{"no term", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error { return tx.Bucket([]byte("conf")).Delete([]byte("CurrentTerm")) })
 		}, "log entries but no Raft term"},
-		{"the log's last entry is gone", func(t *testing.T, dir string) {
+		{"the last entry is missing", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				last := tx.Bucket([]byte("logs")).Cursor()
 				last.Last()
 				return last.Delete()
 			})
 		}, "but this member has applied entry"},
-		{"the log begins behind the snapshots", func(t *testing.T, dir string) {
+		{"the first entry and the snapshots are missing", func(t *testing.T, dir string) {
 			inBolt(t, dir, func(tx *bbolt.Tx) error {
 				logs := tx.Bucket([]byte("logs"))
 				first, _ := logs.Cursor().First()
@@ -66,7 +65,7 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 				entry = append([]byte(nil), entry...)
 				at := strings.Index(string(entry), "topic")
 				if at < 0 {
-					t.Fatal("the test is void: the last entry is about no topic")
+					t.Fatal("test setup: the last entry contains no topic")
 				}
 				entry[at] ^= 1
 				return logs.Put(append([]byte(nil), key...), entry)
@@ -75,21 +74,21 @@ func TestEachCheckOfTheDisk(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			dir := copyFolder(t, intact)
+			dir := copyDirectory(t, intact)
 			tt.damage(t, dir)
 			n, _, err := startAlone(dir)
 			if err == nil {
 				n.Close()
-				t.Fatal("the node has started")
+				t.Fatal("the member started, want an error")
 			}
 			if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), storage.StartEmptyAdvice) {
-				t.Errorf("%v\nwant %q in it, and what to do", err, tt.want)
+				t.Errorf("got %v\nwant an error with %q and the remedy", err, tt.want)
 			}
 		})
 	}
 }
 
-// inBolt changes the log file in dir as a program could that has no idea of it.
+// inBolt changes raft.db in dir directly, bypassing the checksums.
 func inBolt(t *testing.T, dir string, change func(*bbolt.Tx) error) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, logFile), 0o600, nil)

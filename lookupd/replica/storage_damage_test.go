@@ -24,24 +24,24 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// damageEnv names a file with one data folder a line; the test binary then
-// opens them in turn and says what came of each, instead of testing anything. It
-// is another process, for what a damaged file does to it may end it.
+// damageEnv names a file that lists one data directory on each line. TestOpenFolders opens each
+// directory and prints the result. It runs in a subprocess, because a corrupt file might crash the
+// process.
 const damageEnv = "NSQRAFT_TEST_OPEN_FOLDERS"
 
-// TestOpenFolders is the other process of TestDamagedDisk.
+// TestOpenFolders is the subprocess of TestDamagedDisk.
 func TestOpenFolders(t *testing.T) {
 	list := os.Getenv(damageEnv)
 	if list == "" {
-		t.Skip("only for TestDamagedDisk")
+		t.Skip("runs only as a subprocess of TestDamagedDisk")
 	}
-	folders, err := os.ReadFile(list)
+	dirs, err := os.ReadFile(list)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range strings.Fields(string(folders)) {
+	for _, dir := range strings.Fields(string(dirs)) {
 		fmt.Printf("opening %s\n", dir)
-		hash, err := openFolder(dir)
+		hash, err := loadDirectory(dir)
 		if err != nil {
 			fmt.Printf("refused %s\n", strings.ReplaceAll(err.Error(), "\n", " "))
 			continue
@@ -51,9 +51,9 @@ func TestOpenFolders(t *testing.T) {
 	fmt.Println("end")
 }
 
-// openFolder starts a node without others on a data folder, as main does, and
-// returns what it then holds: the registry, and the term and vote it began with.
-func openFolder(dir string) (state string, err error) {
+// loadDirectory starts a single member on a data directory. It describes the member's registry, and
+// the term and vote with which it started.
+func loadDirectory(dir string) (state string, err error) {
 	n, term, err := startAlone(dir)
 	if err != nil {
 		return "", err
@@ -62,20 +62,20 @@ func openFolder(dir string) (state string, err error) {
 	v, err := n.Consistent(context.Background())
 	for begun := time.Now(); err != nil; v, err = n.Consistent(context.Background()) {
 		if time.Since(begun) > 10*time.Second {
-			return "", fmt.Errorf("does not lead: %w", err)
+			return "the member did not become the leader: %w", fmt.Errorf("does not lead: %w", err)
 		}
 		time.Sleep(time.Millisecond)
 	}
-	names := sha256.New() // the registry's own hash covers how often the node has started
+	names := sha256.New() // the registry's own hash changes with every start
 	for _, topic := range v.TopicNames() {
 		fmt.Fprintln(names, topic, v.Topic(topic).Channels())
 	}
 	return fmt.Sprintf("%d topics %x, %s", len(v.TopicNames()), names.Sum(nil)[:8], term), nil
 }
 
-// startAlone opens a node that is a whole cluster, with files.
+// startAlone starts a single-member cluster on a data directory.
 func startAlone(dir string) (n *Member, votes string, err error) {
-	s, err := openStore(dir, "n1", sayFailed)
+	s, err := openStore(dir, "n1", printFailure)
 	if err != nil {
 		return nil, "", err
 	}
@@ -83,15 +83,15 @@ func startAlone(dir string) (n *Member, votes string, err error) {
 	voted, _ := s.Log.GetUint64([]byte("LastVoteTerm"))
 	candidate, _ := s.Log.Get([]byte("LastVoteCand"))
 	votes = fmt.Sprintf("term %d vote %d %s", term, voted, candidate)
-	n, err = openAlone(s, dir, sayFailed)
+	n, err = openAlone(s, dir, printFailure)
 	return n, votes, err
 }
 
-func sayFailed(err error) {
+func printFailure(err error) {
 	fmt.Printf("failed %s\n", strings.ReplaceAll(err.Error(), "\n", " "))
 }
 
-// openAlone is startAlone with a storage that is open; it closes it after an error.
+// openAlone is startAlone for an open store. It closes the store after an error.
 func openAlone(s *storage.Store, dir string, fatal func(error)) (*Member, error) {
 	o := DefaultOptions()
 	o.NodeID, o.DataPath = "n1", dir
@@ -112,9 +112,9 @@ func openAlone(s *storage.Store, dir string, fatal func(error)) (*Member, error)
 	return nil, err
 }
 
-// intactFolder makes a data folder with two snapshots, a log that reaches from
-// before them to after them, and a commit mark.
-func intactFolder(t *testing.T) (dir string) {
+// intactDirectory creates a data directory with two snapshots, a commit mark, and a log that begins
+// before the snapshots and ends after them.
+func intactDirectory(t *testing.T) (dir string) {
 	t.Helper()
 	dir = memoryDir(t)
 	n, _, err := startAlone(dir)
@@ -141,33 +141,32 @@ func intactFolder(t *testing.T) (dir string) {
 	return dir
 }
 
-// olderFolder returns a copy of a data folder in format 1.
-func olderFolder(t *testing.T, intact string) (dir string) {
+// format1Directory returns a copy of a data directory in format 1.
+func format1Directory(t *testing.T, intact string) (dir string) {
 	t.Helper()
-	dir = copyFolder(t, intact)
+	dir = copyDirectory(t, intact)
 	if err := RevertStorage(dir); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
-// A damage is done to a copy of an intact folder.
+// A damage corrupts a copy of an intact data directory.
 type damage struct {
 	name      string
-	mustServe bool // it does not matter; otherwise that it is noticed is enough
+	mustServe bool // the damage is harmless; otherwise the member may also refuse to start
 	do        func(t *testing.T, dir string)
 }
 
-// TestDamagedDisk opens data folders that were truncated, overwritten or had
-// single bits flipped. The node must either hold exactly what it held before, or
-// refuse in a sentence that says what to do; it must never end without one, and
-// never serve anything else.
+// TestDamagedDisk opens data directories whose files were truncated, overwritten or had single bits
+// flipped. The member must either serve exactly its previous state, or refuse to start with an
+// error that gives the remedy. It must never crash.
 func TestDamagedDisk(t *testing.T) {
 	t.Parallel()
-	intact := intactFolder(t)
+	intact := intactDirectory(t)
 	t.Run("format 1", func(t *testing.T) {
 		t.Parallel()
-		older := olderFolder(t, intact)
+		older := format1Directory(t, intact)
 		testDamages(t, older, boltDamages(t, older))
 	})
 	t.Run("format 2", func(t *testing.T) {
@@ -177,63 +176,63 @@ func TestDamagedDisk(t *testing.T) {
 }
 
 func testDamages(t *testing.T, intact string, damages []damage) {
-	hash, err := openFolder(copyFolder(t, intact))
+	hash, err := loadDirectory(copyDirectory(t, intact))
 	if err != nil {
-		t.Fatalf("the intact folder: %v", err)
+		t.Fatalf("the intact directory: %v", err)
 	}
-	var folders []string
+	var dirs []string
 	for _, d := range damages {
-		dir := copyFolder(t, intact)
+		dir := copyDirectory(t, intact)
 		d.do(t, dir)
-		folders = append(folders, dir)
+		dirs = append(dirs, dir)
 	}
-	said := make([]string, len(folders))
+	results := make([]string, len(dirs))
 	var parts sync.WaitGroup
-	const each = 30 // a node waits for its election most of the time
-	for from := 0; from < len(folders); from += each {
-		to := min(from+each, len(folders))
-		parts.Go(func() { copy(said[from:to], openElsewhere(t, folders[from:to])) })
+	const each = 30 // directories for each subprocess; they run in parallel because a member mostly waits for its election
+	for from := 0; from < len(dirs); from += each {
+		to := min(from+each, len(dirs))
+		parts.Go(func() { copy(results[from:to], openInSubprocess(t, dirs[from:to])) })
 	}
 	parts.Wait()
 	refused := 0
-	for i, said := range said {
+	for i, result := range results {
 		d := damages[i]
 		switch {
-		case said == "serves "+hash:
-		case strings.HasPrefix(said, "serves"):
-			t.Errorf("%s: differs silently: %s, want %s", d.name, said, hash)
-		case strings.HasPrefix(said, "refused"):
+		case result == "serves "+hash:
+		case strings.HasPrefix(result, "serves"):
+			t.Errorf("%s: undetected corruption: %s, want %s", d.name, result, hash)
+		case strings.HasPrefix(result, "refused"):
 			refused++
 			if d.mustServe {
-				t.Errorf("%s: %s, want it survived", d.name, said)
+				t.Errorf("%s: %s, want the member to start", d.name, result)
 			}
-			if !strings.Contains(said, storage.StartEmptyAdvice) && !strings.Contains(said, "move the data directory away") && !strings.Contains(said, "belongs to member") {
-				t.Errorf("%s: does not say what to do: %s", d.name, said)
+			if !strings.Contains(result, storage.StartEmptyAdvice) && !strings.Contains(result, "move the data directory away") && !strings.Contains(result, "belongs to member") {
+				t.Errorf("%s: the error gives no remedy: %s", d.name, result)
 			}
 		default:
-			t.Errorf("%s: ended without a sentence: %s", d.name, said)
+			t.Errorf("%s: the process crashed: %s", d.name, result)
 		}
 	}
-	t.Logf("%d damages: %d refused, the others without loss", len(damages), refused)
+	t.Logf("%d corruptions: %d rejected, the others harmless", len(damages), refused)
 }
 
-// openElsewhere opens each folder in another process and returns what it said. If
-// the process ends over one, the next one goes on after it.
-func openElsewhere(t *testing.T, folders []string) []string {
+// openInSubprocess opens each directory in a subprocess and returns the results. If a directory
+// crashes the subprocess, a new one continues with the next directory.
+func openInSubprocess(t *testing.T, dirs []string) []string {
 	t.Helper()
-	var said []string
-	for len(said) < len(folders) {
+	var results []string
+	for len(results) < len(dirs) {
 		list := filepath.Join(t.TempDir(), "folders")
-		if err := os.WriteFile(list, []byte(strings.Join(folders[len(said):], "\n")), 0o600); err != nil {
+		if err := os.WriteFile(list, []byte(strings.Join(dirs[len(results):], "\n")), 0o600); err != nil {
 			t.Error(err)
-			return said
+			return results
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestOpenFolders$", "-test.v")
 		cmd.Env = append(os.Environ(), damageEnv+"="+list)
 		out, err := cmd.CombinedOutput()
-		before := len(said)
+		before := len(results)
 		ended, open := false, false
 		var trouble string
 		lines := bufio.NewScanner(bytes.NewReader(out))
@@ -244,7 +243,7 @@ func openElsewhere(t *testing.T, folders []string) []string {
 				open, trouble = true, ""
 			case strings.HasPrefix(line, "serves "), strings.HasPrefix(line, "refused "):
 				if open {
-					said, open = append(said, line), false
+					results, open = append(results, line), false
 				}
 			case line == "end":
 				ended = true
@@ -253,14 +252,14 @@ func openElsewhere(t *testing.T, folders []string) []string {
 			}
 		}
 		if !ended && open {
-			said = append(said, "ended"+trouble)
+			results = append(results, "ended"+trouble)
 		}
-		if len(said) == before {
-			t.Errorf("the other process: %v\n%s", err, out)
-			return said
+		if len(results) == before {
+			t.Errorf("subprocess: %v\n%s", err, out)
+			return results
 		}
 	}
-	return said
+	return results
 }
 
 func inFile(name string, change func([]byte) []byte) func(*testing.T, string) {
@@ -277,7 +276,7 @@ func flipped(bit int) func([]byte) []byte {
 	return func(b []byte) []byte { b[bit/8] ^= 1 << (bit % 8); return b }
 }
 
-// boltDamages are those of logFile.
+// boltDamages returns corruptions of logFile.
 func boltDamages(t *testing.T, intact string) (all []damage) {
 	t.Helper()
 	add := func(name string, do func(t *testing.T, dir string)) { all = append(all, damage{name, false, do}) }
@@ -285,7 +284,7 @@ func boltDamages(t *testing.T, intact string) (all []damage) {
 	used := boltUsed(log)
 	page := os.Getpagesize()
 	for _, size := range []int{0, 1, page, 2 * page, 3 * page, used / 2, used - page, used - 1} {
-		add(fmt.Sprintf("log of %d bytes, %d in use, cut to %d", len(log), used, size), inFile(logFile, truncated(size)))
+		add(fmt.Sprintf("log of %d bytes, %d in use, truncated to %d", len(log), used, size), inFile(logFile, truncated(size)))
 	}
 	for p := range used / page {
 		add(fmt.Sprintf("page %d of the log zeroed", p), inFile(logFile, zeroed(p*page, (p+1)*page)))
@@ -309,7 +308,7 @@ func boltDamages(t *testing.T, intact string) (all []damage) {
 	return all
 }
 
-// entryDamages are those of logDir.
+// entryDamages returns corruptions of logDir.
 func entryDamages(t *testing.T, intact string) (all []damage) {
 	t.Helper()
 	add := func(name string, do func(t *testing.T, dir string)) { all = append(all, damage{name, false, do}) }
@@ -320,14 +319,14 @@ func entryDamages(t *testing.T, intact string) (all []damage) {
 	file := filepath.Join(logDir, filepath.Base(files[0]))
 	log := read(t, files[0])
 	used := len(bytes.TrimRight(log, "\x00"))
-	add("all entries gone", gone(file))
+	add("all entries deleted", deleted(file))
 	for _, size := range []int{0, 1, 512, used / 2, used - 512, used - 1} {
-		add(fmt.Sprintf("entries in %d bytes cut to %d", used, size), inFile(file, truncated(size)))
+		add(fmt.Sprintf("entries of %d bytes truncated to %d", used, size), inFile(file, truncated(size)))
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 30 {
 		from := rng.IntN(used/512) * 512
-		add(fmt.Sprintf("512 of %d bytes of entries from %d on zeroed", used, from), inFile(file, zeroed(from, from+512)))
+		add(fmt.Sprintf("512 of %d bytes of entries zeroed at %d", used, from), inFile(file, zeroed(from, from+512)))
 		bit := rng.IntN(used * 8)
 		add(fmt.Sprintf("bit %d of byte %d of the entries flipped", bit%8, bit/8), inFile(file, flipped(bit)))
 	}
@@ -335,7 +334,7 @@ func entryDamages(t *testing.T, intact string) (all []damage) {
 	return all
 }
 
-func gone(name string) func(*testing.T, string) {
+func deleted(name string) func(*testing.T, string) {
 	return func(t *testing.T, dir string) {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
@@ -343,7 +342,7 @@ func gone(name string) func(*testing.T, string) {
 	}
 }
 
-// otherDamages are those of snapshots, identity and commit mark.
+// otherDamages returns corruptions of the snapshots, the identity and the commit mark.
 func otherDamages(t *testing.T, intact string) (all []damage) {
 	t.Helper()
 	add := func(name string, mustServe bool, do func(t *testing.T, dir string)) {
@@ -359,38 +358,37 @@ func otherDamages(t *testing.T, intact string) (all []damage) {
 	for i, path := range snapshots {
 		dir, _ := filepath.Rel(intact, path)
 		which := []string{"older", "newer"}[i]
-		add("the "+which+" snapshot gone", false, gone(dir))
+		add("the "+which+" snapshot deleted", false, deleted(dir))
 		for _, name := range []string{"state.bin", snapshotMetaFile, snapshotSumFile} {
 			file := filepath.Join(dir, name)
 			size := len(read(t, filepath.Join(path, name)))
-			add(fmt.Sprintf("%s of the %s snapshot gone", name, which), false, gone(file))
-			add(fmt.Sprintf("%s of the %s snapshot cut", name, which), false, inFile(file, truncated(size/2)))
+			add(fmt.Sprintf("%s of the %s snapshot deleted", name, which), false, deleted(file))
+			add(fmt.Sprintf("%s of the %s snapshot truncated", name, which), false, inFile(file, truncated(size/2)))
 			for range 8 {
 				bit := rng.IntN(size * 8)
 				add(fmt.Sprintf("bit %d of byte %d of %s of the %s snapshot flipped", bit%8, bit/8, name, which), false, inFile(file, flipped(bit)))
 			}
 		}
 	}
-	add("both snapshots gone", false, gone("snapshots"))
+	add("both snapshots deleted", false, deleted("snapshots"))
 
 	id := read(t, filepath.Join(intact, identityFile))
-	add("identity cut", false, inFile(identityFile, truncated(len(id)/2)))
+	add("identity truncated", false, inFile(identityFile, truncated(len(id)/2)))
 	add("identity empty", false, inFile(identityFile, truncated(0)))
 	for i := 0; i < len(id); i += 3 {
 		add(fmt.Sprintf("a bit of byte %d of the identity flipped", i), false, inFile(identityFile, flipped(i*8+i%8)))
 	}
 
-	add("commit mark gone", true, gone(markFile))
+	add("commit mark deleted", true, deleted(markFile))
 	add("commit mark empty", true, inFile(markFile, truncated(0)))
-	add("commit mark cut", true, inFile(markFile, truncated(7)))
+	add("commit mark truncated", true, inFile(markFile, truncated(7)))
 	for i := 0; i < 12; i += 2 {
 		add(fmt.Sprintf("a bit of byte %d of the commit mark flipped", i), true, inFile(markFile, flipped(i*8+i%8)))
 	}
 	return all
 }
 
-// boltUsed returns how many bytes of a bbolt file its newer meta page says are
-// in use.
+// boltUsed returns the bytes in use in a bbolt file, according to its newer meta page.
 func boltUsed(file []byte) int {
 	used := 0
 	var newest uint64
@@ -403,7 +401,7 @@ func boltUsed(file []byte) int {
 	return used
 }
 
-func copyFolder(t *testing.T, from string) (to string) {
+func copyDirectory(t *testing.T, from string) (to string) {
 	t.Helper()
 	to = memoryDir(t)
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
@@ -412,8 +410,8 @@ func copyFolder(t *testing.T, from string) (to string) {
 	return to
 }
 
-// memoryDir is a folder of the test in memory, where there is such: what is there does not
-// wait for a disk.
+// memoryDir returns a temporary directory, on a memory file system if there is one, so that syncs
+// are fast.
 func memoryDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "nsqraft-test-")

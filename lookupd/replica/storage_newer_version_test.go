@@ -21,7 +21,7 @@ import (
 	"nsqraft/lookupd/wal"
 )
 
-// laterBatch is a log entry with a kind of mutation that no version has yet.
+// laterBatch returns a log entry with a mutation kind that no version has yet.
 func laterBatch(t *testing.T) []byte {
 	t.Helper()
 	mutation := protowire.AppendTag(nil, 9999, protowire.BytesType)
@@ -33,7 +33,7 @@ func laterBatch(t *testing.T) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(batch, 5, protowire.BytesType), mutation)
 }
 
-// laterState is the beginning of a snapshot of a later format.
+// laterState returns the beginning of a snapshot in a later format.
 func laterState(t *testing.T) []byte {
 	t.Helper()
 	record, err := proto.Marshal(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Header{Header: &fsmpb.SnapshotHeader{Version: 99, Index: 500, Term: 9}}})
@@ -66,10 +66,10 @@ func writeLater(t *testing.T, dir string, state []byte, version raft.SnapshotVer
 	overwrite(t, snapshot, snapshotSumFile, fmt.Sprintf("%08x\n", crc32.Checksum([]byte(meta), crc32.MakeTable(crc32.Castagnoli))))
 }
 
-// What a later version has written is in order, and said to be; who is told that it is
-// damaged and moves it away loses the registry.
-func TestDataOfALaterVersion(t *testing.T) {
-	intact := intactFolder(t)
+// Data from a later version is intact, and the error must say so. An operator who was told that it
+// is corrupt would move it away and lose the registry.
+func TestDataOfALaterVersionIsRejectedButNotReportedAsCorrupt(t *testing.T) {
+	intact := intactDirectory(t)
 	appendEntry := func(t *testing.T, dir string, entry raft.Log) {
 		s := mustOpenStorage(t, dir, "n1")
 		last, err := s.Log.LastIndex()
@@ -77,7 +77,7 @@ func TestDataOfALaterVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		entry.Index, entry.Term = last+1, 9
-		refused := len(entry.Extensions) > 0 // by the store
+		refused := len(entry.Extensions) > 0 // the store rejects entries that have extensions
 		if !refused {
 			err = s.Log.StoreLog(&entry)
 		}
@@ -92,41 +92,41 @@ func TestDataOfALaterVersion(t *testing.T) {
 		name  string
 		write func(t *testing.T, dir string)
 	}{
-		{"data folder", func(t *testing.T, dir string) {
+		{"data directory", func(t *testing.T, dir string) {
 			overwrite(t, dir, identityFile, `{"format": 3, "node_id": {"name": "n1"}, "instance": 7}`)
 		}},
 		{"checksum of a log entry", func(t *testing.T, dir string) {
 			appendEntry(t, dir, raft.Log{Data: []byte("x"), Extensions: []byte{2, 1, 2, 3, 4, 5, 6, 7, 8}})
 		}},
 		{"mutation in a log entry", func(t *testing.T, dir string) { appendEntry(t, dir, raft.Log{Data: laterBatch(t)}) }},
-		{"description of a snapshot", func(t *testing.T, dir string) {
+		{"metadata of a snapshot", func(t *testing.T, dir string) {
 			writeLater(t, dir, []byte("state"), 2)
 		}},
 		{"content of a snapshot", func(t *testing.T, dir string) { writeLater(t, dir, laterState(t), raft.SnapshotVersionMax) }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			dir := copyFolder(t, intact)
+			dir := copyDirectory(t, intact)
 			tt.write(t, dir)
 			n, _, err := startAlone(dir)
 			if err == nil {
 				n.Close()
-				t.Fatal("the node has started")
+				t.Fatal("the member started, want an error")
 			}
-			saysLater(t, err)
+			wantLaterVersionError(t, err)
 		})
 	}
 }
 
-func saysLater(t *testing.T, err error) {
+func wantLaterVersionError(t *testing.T, err error) {
 	t.Helper()
-	said := err.Error()
-	if !strings.Contains(said, "written by a later version") || !strings.Contains(said, "the data is intact: start this member with that version or a later one") || strings.Contains(said, "damaged") || strings.Contains(said, "away") {
-		t.Errorf("got %q, want it to say that a later version wrote it, and no more", said)
+	message := err.Error()
+	if !strings.Contains(message, "written by a later version") || !strings.Contains(message, "the data is intact: start this member with that version or a later one") || strings.Contains(message, "damaged") || strings.Contains(message, "away") {
+		t.Errorf("got %q, want an error that a later version wrote the data and that it is intact", message)
 	}
 }
 
-// inLog puts an entry into the log in dir as it is.
+// inLog appends an entry to the log in dir without adding a checksum.
 func inLog(t *testing.T, dir string, entry *raft.Log) {
 	t.Helper()
 	id, err := storage.ReadIdentity(dir)
@@ -142,9 +142,9 @@ func inLog(t *testing.T, dir string, entry *raft.Log) {
 	}
 }
 
-// A leader of a later version may send what this one does not know. The process ends with
-// the same sentence, and without a panic.
-func TestEntryOfALaterVersionEndsTheProcess(t *testing.T) {
+// A leader of a later version may replicate an unknown mutation. The member reports the same fatal
+// error as at startup, and does not panic.
+func TestEntryOfALaterVersionIsFatal(t *testing.T) {
 	dir := t.TempDir()
 	failed := make(chan error, 1)
 	n, err := openAlone(mustOpenStorage(t, dir, "n1"), dir, func(err error) { failed <- err })
@@ -158,8 +158,8 @@ func TestEntryOfALaterVersionEndsTheProcess(t *testing.T) {
 	n.raft.Apply(laterBatch(t), time.Second)
 	select {
 	case err := <-failed:
-		saysLater(t, err)
+		wantLaterVersionError(t, err)
 	case <-time.After(30 * time.Second):
-		t.Error("the node goes on")
+		t.Error("the member still runs after 30s, want a fatal error")
 	}
 }

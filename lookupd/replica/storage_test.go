@@ -73,25 +73,25 @@ func hooks(s *storage.Store) *hookedDirectory {
 
 // formatOf returns the format of dir according to its identity, and according to the location of
 // its entries.
-func formatOf(t *testing.T, dir string) (said, is int) {
+func formatOf(t *testing.T, dir string) (declared, actual int) {
 	t.Helper()
 	id, err := storage.ReadIdentity(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	is = 1
+	actual = 1
 	inBolt(t, dir, func(tx *bbolt.Tx) error {
 		if bytes.HasPrefix(tx.Bucket([]byte("conf")).Get([]byte("NsqraftEntries")), []byte(logDir)) {
-			is = 2
+			actual = 2
 		}
 		return nil
 	})
-	return max(id.Format, 1), is
+	return max(id.Format, 1), actual
 }
 
-// A first start may be killed when Raft has written a term and not yet who the members
-// are. The same command then begins the cluster, alone or with others.
-func TestFirstStartKilledWhileItBeginsTheCluster(t *testing.T) {
+// A first start may be killed after Raft has stored a term but before it has stored the
+// configuration. The same command must then still form the cluster.
+func TestClusterFormsAfterAKillDuringBootstrap(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		c := newTestCluster(t, nodes)
@@ -116,23 +116,23 @@ func TestFirstStartKilledWhileItBeginsTheCluster(t *testing.T) {
 	}
 }
 
-// Any first start can be repeated, whichever write it was killed after.
-func TestFirstStartKilledAfterAnyWrite(t *testing.T) {
+// The test copies the data directory after each write of a first start, and starts from each copy.
+func TestFirstStartCanBeRepeatedAfterAKillAtAnyWrite(t *testing.T) {
 	dir := t.TempDir()
 	var killed []string
-	var writing sync.Mutex // no copy is made during a write: it would have half of it
-	cut := func(write func() error) error {
+	var writing sync.Mutex // prevents a copy of a partial write
+	wrap := func(write func() error) error {
 		writing.Lock()
 		defer writing.Unlock()
 		err := write()
-		killed = append(killed, copyFolder(t, dir))
+		killed = append(killed, copyDirectory(t, dir))
 		return err
 	}
 	s := mustOpenStorage(t, dir, "n1")
-	cut(func() error { return nil })
+	wrap(func() error { return nil })
 	save := hooks(s).saveIdentity
-	hooks(s).saveIdentity = func(id storage.Identity) error { return cut(func() error { return save(id) }) }
-	s.Log = raftguard.NewStore(cutBackend{s.Log, cut}, dir, func(err error) { t.Error(err) })
+	hooks(s).saveIdentity = func(id storage.Identity) error { return wrap(func() error { return save(id) }) }
+	s.Log = raftguard.NewStore(wrappedBackend{s.Log, wrap}, dir, func(err error) { t.Error(err) })
 	n, err := openAlone(s, dir, func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
@@ -144,39 +144,38 @@ func TestFirstStartKilledAfterAnyWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(killed) < 5 {
-		t.Fatalf("the test is void: %d writes", len(killed))
+		t.Fatalf("test setup: %d writes, want at least 5", len(killed))
 	}
 	for i, dir := range killed {
-		if _, err := openFolder(dir); err != nil {
+		if _, err := loadDirectory(dir); err != nil {
 			t.Errorf("killed after write %d of %d: %v", i, len(killed), err)
 		}
 	}
 }
 
-// A cutBackend has cut make each write.
-type cutBackend struct {
+// A wrappedBackend performs each write through wrap.
+type wrappedBackend struct {
 	*raftguard.Store
-	cut func(write func() error) error
+	wrap func(write func() error) error
 }
 
-func (b cutBackend) Set(key, value []byte) error {
-	return b.cut(func() error { return b.Store.Set(key, value) })
+func (b wrappedBackend) Set(key, value []byte) error {
+	return b.wrap(func() error { return b.Store.Set(key, value) })
 }
 
-func (b cutBackend) SetUint64(key []byte, value uint64) error {
-	return b.cut(func() error { return b.Store.SetUint64(key, value) })
+func (b wrappedBackend) SetUint64(key []byte, value uint64) error {
+	return b.wrap(func() error { return b.Store.SetUint64(key, value) })
 }
 
-func (b cutBackend) StoreLogs(logs []*raft.Log) error {
-	return b.cut(func() error { return b.Store.StoreLogs(logs) })
+func (b wrappedBackend) StoreLogs(logs []*raft.Log) error {
+	return b.wrap(func() error { return b.Store.StoreLogs(logs) })
 }
 
-// A folder of format 1 stays one until all members have had this version. The start after that
-// moves its log.
-func TestOlderFolderWaitsForAllMembers(t *testing.T) {
+// A directory keeps format 1 until all members support format 2. The next start migrates its log.
+func TestFormat1IsMigratedAfterAllMembersSupportFormat2(t *testing.T) {
 	t.Parallel()
-	dir := olderFolder(t, intactFolder(t))
-	state, err := openFolder(copyFolder(t, dir))
+	dir := format1Directory(t, intactDirectory(t))
+	state, err := loadDirectory(copyDirectory(t, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,32 +185,32 @@ func TestOlderFolderWaitsForAllMembers(t *testing.T) {
 	}
 	for begun := time.Now(); !n.store.Identity().MayMove; time.Sleep(10 * time.Millisecond) {
 		if time.Since(begun) > 10*time.Second {
-			t.Fatal("the only member does not know that all have this version")
+			t.Fatal("the only member has not allowed the migration after 10s")
 		}
 	}
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if said, is := formatOf(t, dir); said != 1 || is != 1 {
-		t.Errorf("while it ran it became one of format %d that says %d", is, said)
+	if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
+		t.Errorf("before a restart: the entries have format %d and the identity has %d, want 1", actual, declared)
 	}
 	if err := mustOpenStorage(t, dir, "n1").Close(); err != nil {
 		t.Fatal(err)
 	}
-	if said, is := formatOf(t, dir); said != 2 || is != 2 {
-		t.Errorf("started again it is of format %d and says %d, want 2", is, said)
+	if declared, actual := formatOf(t, dir); declared != 2 || actual != 2 {
+		t.Errorf("after a restart: the entries have format %d and the identity has %d, want 2", actual, declared)
 	}
 	id, err := storage.ReadIdentity(dir)
 	if err != nil || id.MayMove {
-		t.Errorf("it is still to be moved: %+v, %v", id, err)
+		t.Errorf("identity after the migration: %+v, %v, want MayMove cleared", id, err)
 	}
-	if got, err := openFolder(dir); err != nil || got[:30] != state[:30] { // the terms have gone on
-		t.Errorf("it holds %s, %v; want %s", got, err, state)
+	if got, err := loadDirectory(dir); err != nil || got[:30] != state[:30] { // ignores the terms, which have advanced
+		t.Errorf("the state is %s, %v; want %s", got, err, state)
 	}
 }
 
-// What does not fit is not begun, the log is kept as it is, and all goes on.
-func TestNodeWithoutRoomForASnapshot(t *testing.T) {
+// The snapshot is not started, the log is not compacted, and writes continue.
+func TestMemberContinuesWithoutDiskSpaceForASnapshot(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenStorage(t, dir, "n1")
 	var freed atomic.Bool
@@ -221,7 +220,7 @@ func TestNodeWithoutRoomForASnapshot(t *testing.T) {
 		}
 		return storage.ErrNoSpace
 	}
-	n, err := openAlone(s, dir, sayFailed)
+	n, err := openAlone(s, dir, printFailure)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -242,12 +241,12 @@ func TestNodeWithoutRoomForASnapshot(t *testing.T) {
 			t.Errorf("got %v, want %v", err, storage.ErrNoSpace)
 		}
 		if names, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(names) != 0 || first() != before {
-			t.Errorf("the folder has %v, and the log begins at %d, not at %d", names, first(), before)
+			t.Errorf("the snapshots are %v and the log begins at %d, want none and %d", names, first(), before)
 		}
 	}
 	freed.Store(true)
 	if err := n.raft.Snapshot().Error(); err != nil {
-		t.Errorf("there is room again: %v", err)
+		t.Errorf("snapshot after space was freed: %v", err)
 	}
 }
 

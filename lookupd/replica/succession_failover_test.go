@@ -13,11 +13,11 @@ import (
 	"nsqraft/fsm"
 )
 
-// testDisk keeps a node's log in memory, and can hang or be slow.
+// testDisk is an in-memory log and stable store that can hang or be slow.
 type testDisk struct {
 	*raft.InmemStore
-	slow atomic.Int64                  // what each StoreLogs takes
-	hung atomic.Pointer[chan struct{}] // closed when the disk goes on
+	slow atomic.Int64                  // the duration of each write
+	hung atomic.Pointer[chan struct{}] // closed when the disk resumes
 }
 
 // hang makes each StoreLogs wait until the returned function is called.
@@ -37,7 +37,7 @@ func (d *testDisk) StoreLogs(logs []*raft.Log) error {
 
 func (d *testDisk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{log}) }
 
-// DeleteRange of an empty log would have raft.InmemStore count below zero.
+// DeleteRange does nothing on an empty log, where raft.InmemStore's index would underflow.
 func (d *testDisk) DeleteRange(from, to uint64) error {
 	if last, err := d.LastIndex(); last == 0 {
 		return err
@@ -55,7 +55,7 @@ func (d *testDisk) SetUint64(key []byte, value uint64) error {
 	return d.InmemStore.SetUint64(key, value)
 }
 
-// writable returns how long it takes until n gets a mutation committed.
+// writable retries a mutation through n until one is committed, and returns how long that took.
 func (c *testCluster) writable(n *testNode) time.Duration {
 	c.t.Helper()
 	begun := time.Now()
@@ -67,7 +67,7 @@ func (c *testCluster) writable(n *testNode) time.Duration {
 	return time.Since(begun)
 }
 
-func TestLeaderWhoseDiskHangsIsSucceeded(t *testing.T) {
+func TestLeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old, follower := c.leader(), c.followers()[0]
@@ -81,32 +81,33 @@ func TestLeaderWhoseDiskHangsIsSucceeded(t *testing.T) {
 			t.Errorf("committed again %v after the disk hung, want at most 1.6s", took)
 		}
 
-		// The old leader cannot know that it leads no more, but must not pretend.
+		// The old leader's Raft is blocked and cannot step down, but the member must not act as the
+		// leader.
 		for time.Since(hung) < 10*time.Second {
 			if old.raft.State() != raft.Leader || old.raft.CurrentTerm() != term {
-				t.Fatal("the test is void: the old leader has noticed")
+				t.Fatal("test setup: the old leader has stepped down")
 			}
 			if f := old.Freshness(); f.LeaderKnown || f.Stale < time.Since(hung)-took {
-				t.Fatalf("%v after its disk hung the old leader says %+v", time.Since(hung), f)
+				t.Fatalf("%v after its disk hung the old leader reports %+v, want no leader and a growing staleness", time.Since(hung), f)
 			}
 			if _, err := old.Consistent(t.Context()); !errors.Is(err, ErrUnavailable) {
-				t.Fatalf("the old leader answers a consistent read: %v", err)
+				t.Fatalf("consistent read on the old leader: %v, want ErrUnavailable", err)
 			}
 			if old.report.healthy() {
-				t.Fatal("the old leader calls itself ready")
+				t.Fatal("the old leader reports that it is ready")
 			}
 		}
 		resume()
-		c.eventually(time.Second, "the old leader follows", func() bool {
+		c.eventually(time.Second, "the old leader is a follower", func() bool {
 			_, leader := old.raft.LeaderWithID()
 			return old.raft.State() == raft.Follower && leader != "" && leader != old.quorum.self
 		})
 		c.must(old.do(t.Context(), fsm.CreateTopic("follows")))
-		c.seen(time.Second, "follows", "")
+		c.awaitProducers(time.Second, "follows", "")
 	})
 }
 
-// A disk that hangs will do so again, and not wait for a minute.
+// A repeated hang within a minute is tolerated for longer, but still moves leadership.
 func TestDiskThatHangsAgainMovesLeadershipAgain(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
@@ -127,16 +128,16 @@ func TestDiskThatHangsAgainMovesLeadershipAgain(t *testing.T) {
 			resume := sync.OnceFunc(old.disk.hang())
 			took := c.writable(c.followersOf(old)[0])
 			if took > tt.limit {
-				t.Errorf("hang %d, %v after the one before: committed again after %v, want at most %v", i+1, tt.pause, took, tt.limit)
+				t.Errorf("hang %d, %v after the previous one: committed again after %v, want at most %v", i+1, tt.pause, took, tt.limit)
 			}
 			resume()
 		}
 	})
 }
 
-// registering has an nsqd on each node register something new every 50 ms for a time,
-// and returns what the slowest of those took that began after settled.
-func (c *testCluster) registering(lasts, settled time.Duration) (slowest time.Duration) {
+// writeLoad creates a topic through each member every 50 ms, for the duration lasts. It returns the
+// highest latency of the writes that began after settled.
+func (c *testCluster) writeLoad(lasts, settled time.Duration) (slowest time.Duration) {
 	c.t.Helper()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -163,34 +164,34 @@ func (c *testCluster) registering(lasts, settled time.Duration) (slowest time.Du
 	return slowest
 }
 
-func TestLeaderWithASlowDiskLeavesLeadershipToAFasterOne(t *testing.T) {
+func TestLeaderWithASlowDiskTransfersLeadershipToAFasterOne(t *testing.T) {
 	t.Parallel()
 	const handed = "transferring leadership to a member with a faster disk"
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
 		old.disk.slow.Store(int64(200 * time.Millisecond))
-		if took := c.registering(20*time.Second, 2*time.Second); took > 250*time.Millisecond {
-			t.Errorf("with a fast leader to be had, after 2s a command took %v, want at most 250ms", took)
+		if took := c.writeLoad(20*time.Second, 2*time.Second); took > 250*time.Millisecond {
+			t.Errorf("after 2s a write took %v although a faster leader is available, want at most 250ms", took)
 		}
 		next := c.leader()
 		if next == old {
 			t.Fatal("the leader with the slow disk still leads")
 		}
-		// If the disks of all are, nobody is better off.
+		// If all disks are slow, a transfer gains nothing.
 		for _, n := range c.nodes {
 			n.disk.slow.Store(int64(200 * time.Millisecond))
 		}
 		time.Sleep(yieldPause)
-		c.registering(2*time.Minute, 0)
-		if got := c.heard.count(handed); got != 1 {
-			t.Errorf("leadership was handed on for a slow disk %d times, want once", got)
+		c.writeLoad(2*time.Minute, 0)
+		if got := c.logged.count(handed); got != 1 {
+			t.Errorf("leadership was transferred for a slow disk %d times, want once", got)
 		}
 	})
 }
 
-// A crash is noticed by the fast path; what looks like one to all but the
-// kernel is left to the heartbeat time-outs.
-func TestLeaderGone(t *testing.T) {
+// The fast path applies only if the leader's host refuses connections. Other failures wait for the
+// heartbeat timeout.
+func TestOnlyALeaderCrashTriggersAFastElection(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name string
@@ -198,7 +199,7 @@ func TestLeaderGone(t *testing.T) {
 		fast bool
 	}{
 		{"its process is killed", func(c *testCluster, leader *testNode) func() { return c.crash(leader.id) }, true},
-		{"its host is cut off", func(c *testCluster, leader *testNode) func() {
+		{"its host is partitioned", func(c *testCluster, leader *testNode) func() {
 			c.net.Isolate(leader.id)
 			return func() {}
 		}, false},
@@ -221,7 +222,7 @@ func TestLeaderGone(t *testing.T) {
 				case tt.fast && took > 50*time.Millisecond:
 					t.Errorf("committed again after %v, want at most 50ms", took)
 				case !tt.fast && took < 150*time.Millisecond:
-					t.Errorf("committed again after %v, before anybody can have missed a heartbeat", took)
+					t.Errorf("committed again after %v, want at least the heartbeat timeout", took)
 				}
 				c.net.Heal()
 				if next := c.leader().raft.CurrentTerm(); tt.fast && next != term+1 {
@@ -232,9 +233,9 @@ func TestLeaderGone(t *testing.T) {
 	}
 }
 
-// Both followers see the crash at once, and neither the first nor the second may
-// get in the other's way, whoever has more of the log.
-func TestFollowersDoNotFightForSuccession(t *testing.T) {
+// Both followers detect the crash at the same time. One election must suffice, whichever has the
+// longer log.
+func TestLeaderCrashCausesOnlyOneElection(t *testing.T) {
 	t.Parallel()
 	for round := range 20 {
 		inCluster(t, 3, func(t *testing.T, c *testCluster) {
@@ -259,7 +260,7 @@ func TestFollowersDoNotFightForSuccession(t *testing.T) {
 	}
 }
 
-func TestLeaderThatRestartsQuicklyIsSucceededOnce(t *testing.T) {
+func TestQuickLeaderRestartCausesOnlyOneElection(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -274,7 +275,7 @@ func TestLeaderThatRestartsQuicklyIsSucceededOnce(t *testing.T) {
 	})
 }
 
-func TestLostConnectionsAloneElectNobody(t *testing.T) {
+func TestClosedConnectionsAloneCauseNoElection(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
@@ -284,30 +285,30 @@ func TestLostConnectionsAloneElectNobody(t *testing.T) {
 				n.peers.Reset(leader.quorum.self)
 				n.lost <- string(leader.quorum.self)
 			}
-			leader.transport.CloseStreams() // the followers see Raft's connections end
+			leader.transport.CloseStreams() // the followers see Raft's connections close
 			time.Sleep(100 * time.Millisecond)
 		}
 		if c.leader() != leader || leader.raft.CurrentTerm() != term {
-			t.Errorf("%s leads term %d, want %s to lead term %d still", c.leader().id, c.leader().raft.CurrentTerm(), leader.id, term)
+			t.Errorf("%s leads term %d, want %s to lead term %d", c.leader().id, c.leader().raft.CurrentTerm(), leader.id, term)
 		}
 	})
 }
 
-func TestLagOfAFollowerIsTold(t *testing.T) {
+func TestLeaderReportsFollowerLag(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		leader := c.leader()
 		away := c.followersOf(leader)[0]
 		lag := func() uint64 { return leader.Stats().FollowerLag[away.id] }
-		time.Sleep(time.Second) // what forming the cluster wrote has arrived
+		time.Sleep(time.Second) // lets the bootstrap entries replicate
 		c.net.Isolate(away.id)
 		for i := range 20 {
 			c.must(leader.do(t.Context(), fsm.CreateTopic(fmt.Sprintf("topic%d", i))))
 		}
 		if got := lag(); got != 20 {
-			t.Errorf("20 entries behind, the leader tells a lag of %d", got)
+			t.Errorf("the leader reports a lag of %d, want 20", got)
 		}
 		c.net.Heal()
-		c.eventually(time.Second, "no lag", func() bool { return lag() == 0 })
+		c.eventually(time.Second, "the lag is 0", func() bool { return lag() == 0 })
 	})
 }

@@ -9,16 +9,17 @@ import (
 
 const heldBack = "delaying its candidacy"
 
-// losesLease cuts the leader off until it has given up, and no longer.
+// losesLease partitions the leader until it steps down.
 func (c *testCluster) losesLease(leader *testNode) {
 	c.t.Helper()
 	c.net.Isolate(leader.id)
-	c.eventually(time.Second, "%s gives up", func() bool { return leader.raft.State() != raft.Leader }, leader.id)
+	c.eventually(time.Second, "%s steps down", func() bool { return leader.raft.State() != raft.Leader }, leader.id)
 	c.net.Heal()
 }
 
-// A link that loses packets does this every few seconds, and to nobody else.
-func TestLeaderThatLostItsLeaseIsFollowedByAnother(t *testing.T) {
+// A leader with a lossy link would otherwise be elected again, and lose its lease every few
+// seconds.
+func TestLeaderThatLostItsLeaseIsReplacedByAnotherMember(t *testing.T) {
 	t.Parallel()
 	for _, timing := range []string{"lan", "wan"} {
 		t.Run(timing, func(t *testing.T) {
@@ -38,7 +39,7 @@ func TestLeaderThatLostItsLeaseIsFollowedByAnother(t *testing.T) {
 
 func (c *testCluster) leaseRound(round int) {
 	c.t.Helper()
-	old, said := c.leader(), c.heard.count(heldBack)
+	old, before := c.leader(), c.logged.count(heldBack)
 	time.Sleep(5 * time.Second)
 	c.losesLease(old)
 	begun := time.Now()
@@ -51,46 +52,47 @@ func (c *testCluster) leaseRound(round int) {
 	if limit := 2 * old.succession.holdBackPause(); took > limit {
 		c.t.Errorf("round %d: a new leader took %v, want at most %v", round, took, limit)
 	}
-	if got := c.heard.count(heldBack); got != said+1 {
-		c.t.Errorf("round %d: %d times it was said that a node holds back, want 1", round, got-said)
+	if got := c.logged.count(heldBack); got != before+1 {
+		c.t.Errorf("round %d: the delayed candidacy was logged %d times, want once", round, got-before)
 	}
-	// Should the next one die now, it may be needed.
-	c.eventually(100*time.Millisecond, "%s, which has a leader, holds back no more", func() bool { return !old.holdsBack() }, old.id)
+	// The old leader may be needed if its successor fails now.
+	c.eventually(100*time.Millisecond, "%s stops delaying its candidacy", func() bool { return !old.holdsBack() }, old.id)
 }
 
-// holdsBack reports whether the node would not even ask a server that is not there.
+// holdsBack reports whether n suppresses its pre-votes. A pre-vote that is sent to a nonexistent
+// server fails.
 func (n *testNode) holdsBack() bool {
 	return n.transport.RequestPreVote("nobody", "nobody:4162", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{}) == nil
 }
 
-func TestLeaderThatIsNeededStandsAgain(t *testing.T) {
+func TestLeaderThatTheQuorumNeedsDoesNotDelayItsCandidacy(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.kill(c.followers()[0].id)
 		again := 0
 		for round := 1; round <= 8; round++ {
 			old := c.leader()
-			time.Sleep(5 * time.Second) // until a moment ago the dead one was heard
+			time.Sleep(5 * time.Second) // the killed member must no longer count as recently heard
 			c.losesLease(old)
 			begun := time.Now()
 			if c.leader() == old {
 				again++
 			}
-			// Or the other has, which may notice first.
+			// The other member may time out first and win.
 			if took, limit := time.Since(begun), 2*old.succession.holdBackPause(); took > limit {
 				t.Errorf("round %d: no leader for %v, want at most %v", round, took, limit)
 			}
 		}
 		if again == 0 {
-			t.Error("in no round was the old leader elected again")
+			t.Error("the old leader was not elected again in any round")
 		}
-		if got := c.heard.count(heldBack); got > 0 {
-			t.Errorf("held back %d times with one node of three dead", got)
+		if got := c.logged.count(heldBack); got > 0 {
+			t.Errorf("the candidacy was delayed %d times with one of three members down, want never", got)
 		}
 	})
 }
 
-func TestLeadershipThatEndsOtherwiseHoldsNobodyBack(t *testing.T) {
+func TestLeadershipEndedWithoutQuorumLossDelaysNoCandidacy(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		for range 5 {
@@ -99,19 +101,19 @@ func TestLeadershipThatEndsOtherwiseHoldsNobodyBack(t *testing.T) {
 			if err := leader.Transfer(t.Context(), c.followersOf(leader)[0].id); err != nil {
 				t.Fatal(err)
 			}
-			c.eventually(time.Second, "%s follows", func() bool { return leader.raft.State() == raft.Follower }, leader.id)
+			c.eventually(time.Second, "%s is a follower", func() bool { return leader.raft.State() == raft.Follower }, leader.id)
 		}
 		c.stop(c.leader().id)
 		leader := c.leader()
 		time.Sleep(time.Second)
-		leader.succession.holdBack(leader.raft.CurrentTerm()) // as after a write that failed
-		if got := c.heard.count(heldBack); got > 0 {
-			t.Errorf("held back %d times after transfers, a stop and a failed write", got)
+		leader.succession.holdBack(leader.raft.CurrentTerm()) // as after a failed write
+		if got := c.logged.count(heldBack); got > 0 {
+			t.Errorf("the candidacy was delayed %d times after transfers, a stop and a failed write, want never", got)
 		}
 	})
 }
 
-func TestLeaderOfATermThatIsOverDoesNotHoldBack(t *testing.T) {
+func TestLeaderOfAPastTermDoesNotDelayItsCandidacy(t *testing.T) {
 	t.Parallel()
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		old := c.leader()
@@ -122,9 +124,9 @@ func TestLeaderOfATermThatIsOverDoesNotHoldBack(t *testing.T) {
 		}
 		c.leader()
 		time.Sleep(time.Second)
-		old.succession.holdBack(term) // as if it had slept through its succession
-		if got := c.heard.count(heldBack); got > 0 || old.holdsBack() {
-			t.Errorf("held back %d times, and holds back: %t", got, old.holdsBack())
+		old.succession.holdBack(term) // as if it had been paused during the change of leader
+		if got := c.logged.count(heldBack); got > 0 || old.holdsBack() {
+			t.Errorf("the delayed candidacy was logged %d times and is in force: %t; want neither", got, old.holdsBack())
 		}
 	})
 }

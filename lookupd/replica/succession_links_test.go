@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestChooseMove(t *testing.T) {
+func TestChooseMovePrefersTheBestConnectedVoter(t *testing.T) {
 	exactly := func(n int) connectivity { return connectivity{n, n} }
 	current := func(id raft.ServerID, c connectivity, lastLog uint64) rival {
 		return rival{server: raft.Server{ID: id}, connectivity: c, reported: time.Now(), responds: true, replicates: true, lastLog: lastLog}
@@ -39,9 +39,9 @@ func TestChooseMove(t *testing.T) {
 		{name: "an unfit leader waits for a rival's links to be confirmed", voters: 3, own: exactly(1), rivals: []rival{current("a", connectivity{1, 2}, 9)}, outmatched: true},
 		{name: "the better member does not respond", voters: 3, own: exactly(2), rivals: []rival{silent}},
 		{name: "a working leader waits for the better member to catch up", voters: 3, own: exactly(2), rivals: []rival{behind("a", exactly(3), 1)}},
-		{name: "nobody can dial the leader", voters: 3, own: exactly(1), rivals: []rival{current("a", exactly(2), 8), current("b", exactly(2), 9)}, to: "b", outmatched: true},
+		{name: "no member can dial the leader", voters: 3, own: exactly(1), rivals: []rival{current("a", exactly(2), 8), current("b", exactly(2), 9)}, to: "b", outmatched: true},
 		{name: "the log cannot be replicated", voters: 3, own: exactly(1), rivals: []rival{behind("a", exactly(2), 8), behind("b", exactly(2), 7)}, to: "a", forced: true, outmatched: true},
-		{name: "nobody is connected to a quorum", voters: 5, own: exactly(1), rivals: []rival{current("a", exactly(2), 9)}},
+		{name: "no member is connected to a quorum", voters: 5, own: exactly(1), rivals: []rival{current("a", exactly(2), 9)}},
 		{name: "the best of several", voters: 5, own: exactly(3), rivals: []rival{current("a", exactly(4), 9), current("b", exactly(5), 8)}, to: "b"},
 		{name: "a transfer is preferred to an election", voters: 5, own: exactly(2), rivals: []rival{current("a", exactly(3), 9), behind("b", exactly(4), 5)}, to: "a", outmatched: true},
 		{name: "an election needs the longest log", voters: 5, own: exactly(1), rivals: []rival{behind("a", exactly(3), 6), behind("b", exactly(4), 5)}, to: "a", forced: true, outmatched: true},

@@ -12,13 +12,13 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// succession returns that of n1.
+// succession returns the succession of n1.
 func (f *fakeRaft) succession() *succession {
 	opts := &Options{HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, LeaderLeaseTimeout: 200 * time.Millisecond}
-	return &succession{quorum: f.quorum(), opts: opts, transferTo: f.handTo, inflight: new(inflightRequests), log: hclog.NewNullLogger()}
+	return &succession{quorum: f.quorum(), opts: opts, transferTo: f.transferTo, inflight: new(inflightRequests), log: hclog.NewNullLogger()}
 }
 
-func TestLeadershipGoesToTheMostAdvancedVoterThatAnswers(t *testing.T) {
+func TestTransferChoosesTheRespondingVoterWithTheLongestLog(t *testing.T) {
 	ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
 	for _, tt := range []struct {
 		name   string
@@ -26,10 +26,10 @@ func TestLeadershipGoesToTheMostAdvancedVoterThatAnswers(t *testing.T) {
 		to     string
 		want   raft.ServerID // "": a Conflict
 	}{
-		{"both answer", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "", "n3/c"},
-		{"the most advanced is silent", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(time.Minute), LastLog: 9}, "", "n2/b"},
-		{"another is asked for", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "n2", "n2/b"},
-		{"who is asked for is silent", raftguard.Contact{At: ago(0)}, raftguard.Contact{At: ago(time.Minute)}, "n3", ""},
+		{"both respond", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "", "n3/c"},
+		{"the voter with the longest log is silent", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(time.Minute), LastLog: 9}, "", "n2/b"},
+		{"another voter is requested", raftguard.Contact{At: ago(0), LastLog: 8}, raftguard.Contact{At: ago(0), LastLog: 9}, "n2", "n2/b"},
+		{"the requested voter is silent", raftguard.Contact{At: ago(0)}, raftguard.Contact{At: ago(time.Minute)}, "n3", ""},
 		{"all are silent", raftguard.Contact{At: ago(time.Minute)}, raftguard.Contact{At: ago(time.Minute)}, "", ""},
 	} {
 		f := newFakeRaft()
@@ -45,16 +45,16 @@ func TestLeadershipGoesToTheMostAdvancedVoterThatAnswers(t *testing.T) {
 	}
 }
 
-func TestWhoLostItsLeaseHoldsBackIfTheOthersCanDoWithoutIt(t *testing.T) {
+func TestLeaderThatLostItsLeaseDelaysItsCandidacyIfTheOthersHaveAQuorum(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		tweak func(*fakeRaft)
 		want  bool
 	}{
-		{"both others were heard", func(*fakeRaft) {}, true},
-		{"one has been silent for long", func(f *fakeRaft) { f.heard["n3/c"] = raftguard.Contact{At: time.Now().Add(-time.Minute)} }, false},
-		{"it was succeeded", func(f *fakeRaft) { f.term++ }, false},
-		{"a majority answers", func(f *fakeRaft) { f.majority = time.Now() }, false},
+		{"both followers responded recently", func(*fakeRaft) {}, true},
+		{"one follower has long been silent", func(f *fakeRaft) { f.heard["n3/c"] = raftguard.Contact{At: time.Now().Add(-time.Minute)} }, false},
+		{"a later term has begun", func(f *fakeRaft) { f.term++ }, false},
+		{"a quorum responds", func(f *fakeRaft) { f.majority = time.Now() }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeRaft()
@@ -63,7 +63,7 @@ func TestWhoLostItsLeaseHoldsBackIfTheOthersCanDoWithoutIt(t *testing.T) {
 			s := f.succession()
 			s.holdBack(7)
 			if got := f.heldBack == s.holdBackPause(); got != tt.want {
-				t.Errorf("%s: holds back for %v, want it to: %t", tt.name, f.heldBack, tt.want)
+				t.Errorf("%s: the candidacy is delayed for %v, want a delay: %t", tt.name, f.heldBack, tt.want)
 			}
 		})
 	}
@@ -75,11 +75,11 @@ func TestLeaderWithASlowDiskYieldsToAFastOne(t *testing.T) {
 		own, n2, n3 time.Duration
 		want        string
 	}{
-		{"its disk is well", slowWriteLimit / 2, time.Millisecond, time.Millisecond, ""},
+		{"the leader's disk is fast enough", slowWriteLimit / 2, time.Millisecond, time.Millisecond, ""},
 		{"the others are as slow", slowWriteLimit, slowWriteLimit, slowWriteLimit / 2, ""},
 		{"one is faster", slowWriteLimit, slowWriteLimit, slowWriteLimit / 10, "n3/c leads"},
-		{"both are", slowWriteLimit, slowWriteLimit / 20, slowWriteLimit / 10, "n2/b leads"},
-		{"nobody has said", slowWriteLimit, 0, 0, ""},
+		{"both are faster", slowWriteLimit, slowWriteLimit / 20, slowWriteLimit / 10, "n2/b leads"},
+		{"no latencies were reported", slowWriteLimit, 0, 0, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFakeRaft()

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A history is a closed log that a fuzz input has written.
+// A history is a closed log that was written according to a fuzz input.
 type history struct {
 	dir           string
 	segments      []string
@@ -23,7 +23,7 @@ type history struct {
 // writeHistory runs one write for each byte of script. The low two bits select an append, an
 // append to a new segment, a truncation or a batch; the others select its size.
 func writeHistory(t *testing.T, script []byte) *history {
-	l, dir := begin(t)
+	l, dir := newLog(t)
 	h := &history{dir: dir}
 	must(t, l.StoreLog(entry(1, "first")))
 	if len(script) == 0 {
@@ -95,7 +95,7 @@ func FuzzDamagedLog(f *testing.F) {
 		l, err := Open(h.dir, "me", accept)
 		if err != nil {
 			if !bytes.Equal(readFile(t, path), b) {
-				t.Errorf("Open changed the log that it refused with %q", err)
+				t.Errorf("Open modified the log that it rejected with %q", err)
 			}
 			return
 		}
@@ -106,8 +106,8 @@ func FuzzDamagedLog(f *testing.F) {
 	})
 }
 
-// FuzzTornWrite loses sectors of the last write, as a power cut does. Open must succeed,
-// with that write applied completely or not at all.
+// FuzzTornWrite loses sectors of the last write, as a power failure does. Open must succeed, with
+// that write applied completely or not at all.
 func FuzzTornWrite(f *testing.F) {
 	f.Add([]byte{0xfc}, uint16(0b0101), uint8(0))
 	f.Add([]byte{0, 0, 2}, uint16(1), uint8(0))
@@ -132,15 +132,15 @@ func FuzzTornWrite(f *testing.F) {
 	})
 }
 
-// FuzzFrameContent reaches the decoder behind the checksums. Open must fail, or every entry
-// of the log must be readable.
+// FuzzFrameContent tests the decoder with frames that have valid checksums. Open must fail, or
+// every entry of the log must be readable.
 func FuzzFrameContent(f *testing.F) {
 	f.Add(uint32(storeEntries), appendEntry(appendEntry(nil, entry(4, "a")), entry(9, "b")))
 	f.Add(uint32(storeEntries), appendEntry(nil, entry(2, "overlap")))
 	f.Add(uint32(truncateEntries), []byte{0, 0, 0, 0, 0, 0, 0, 2})
 	f.Add(uint32(truncateEntries), []byte{1})
 	f.Fuzz(func(t *testing.T, kind uint32, content []byte) {
-		l, dir := begin(t)
+		l, dir := newLog(t)
 		must(t, l.StoreLogs(entriesFrom(1, 3)))
 		_, _, err := l.write(append(l.frameBuffer(), content...), kind)
 		must(t, err)
@@ -156,7 +156,7 @@ func FuzzFrameContent(f *testing.F) {
 			var e raft.Log
 			index := l.entries.first + uint64(i)
 			if err := l.GetLog(index, &e); err != nil || e.Index != index {
-				t.Errorf("entry %d: index %d, %v", index, e.Index, err)
+				t.Errorf("entry %d: got index %d, %v", index, e.Index, err)
 			}
 		}
 	})

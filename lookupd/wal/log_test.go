@@ -31,8 +31,8 @@ func entriesFrom(first uint64, n int) (logs []*raft.Log) {
 	return logs
 }
 
-// begin returns an empty log and its folder.
-func begin(t *testing.T) (*Log, string) {
+// newLog returns an empty log and its directory.
+func newLog(t *testing.T) (*Log, string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "log")
 	if err := Create(dir, "me"); err != nil {
@@ -63,19 +63,19 @@ func contentOf(t *testing.T, l *Log) string {
 	t.Helper()
 	first, _ := l.FirstIndex()
 	last, _ := l.LastIndex()
-	said := []string{fmt.Sprint(first)}
+	parts := []string{fmt.Sprint(first)}
 	for i := first; i <= last && first > 0; i++ {
 		var e raft.Log
 		if err := l.GetLog(i, &e); err != nil || e.Index != i {
 			t.Fatalf("entry %d: %v, index %d", i, err, e.Index)
 		}
-		said = append(said, string(e.Data))
+		parts = append(parts, string(e.Data))
 	}
-	return strings.Join(said, " ")
+	return strings.Join(parts, " ")
 }
 
-func TestEntriesComeBackAsTheyWere(t *testing.T) {
-	l, dir := begin(t)
+func TestEntriesAreReadBackUnchanged(t *testing.T) {
+	l, dir := newLog(t)
 	want := []*raft.Log{entry(1, "a"), {Index: 2, Term: 4, Type: raft.LogNoop}, entry(3, strings.Repeat("long", 1000))}
 	must(t, l.StoreLogs(want))
 	for range 2 {
@@ -97,8 +97,8 @@ func TestEntriesComeBackAsTheyWere(t *testing.T) {
 	}
 }
 
-// A model is what a log has to be like, whatever is done to it. The beginning may be there
-// again after it was opened.
+// A model is the expected content of a log. A reopened log may also contain entries that were
+// deleted from its beginning.
 type model struct {
 	first uint64
 	data  []string
@@ -115,19 +115,19 @@ func (m *model) store(logs []*raft.Log) {
 	}
 }
 
-// Any order of appends, deletions and restarts leaves what a list would have.
-func TestLogIsAList(t *testing.T) {
+// The test runs random sequences of appends, deletions and restarts.
+func TestLogMatchesAListUnderRandomOperations(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		l, dir := begin(t)
+		l, dir := newLog(t)
 		var m model
 		next := uint64(1)
 		for step := range 120 {
 			switch n := rng.IntN(20); {
 			case n < 12:
 				if n == 0 {
-					next += 1 + rng.Uint64N(50) // a snapshot has taken the place of some
+					next += 1 + rng.Uint64N(50) // a gap, as after an installed snapshot
 				}
 				logs := entriesFrom(next, 1+rng.IntN(20))
 				for _, e := range logs {
@@ -136,11 +136,11 @@ func TestLogIsAList(t *testing.T) {
 				must(t, l.StoreLogs(logs))
 				m.store(logs)
 				next += uint64(len(logs))
-			case n < 16 && len(m.data) > 0: // the beginning
+			case n < 16 && len(m.data) > 0: // delete from the beginning
 				to := m.first + rng.Uint64N(uint64(len(m.data)))
 				must(t, l.DeleteRange(m.first, to))
 				m.first, m.data = to+1, m.data[to-m.first+1:]
-			case n < 18 && len(m.data) > 0: // the end
+			case n < 18 && len(m.data) > 0: // delete from the end
 				from := m.first + rng.Uint64N(uint64(len(m.data)))
 				must(t, l.DeleteRange(from, m.last()))
 				m.data = m.data[:from-m.first]
@@ -150,7 +150,7 @@ func TestLogIsAList(t *testing.T) {
 				l = open(t, dir)
 				if first, _ := l.FirstIndex(); first > 0 && len(m.data) > 0 && first < m.first {
 					must(t, l.DeleteRange(first, m.first-1))
-				} else if len(m.data) == 0 && first > 0 { // the last was deleted from the front
+				} else if len(m.data) == 0 && first > 0 { // all entries had been deleted from the beginning
 					last, _ := l.LastIndex()
 					must(t, l.DeleteRange(first, last))
 				}
@@ -167,7 +167,7 @@ func TestLogIsAList(t *testing.T) {
 }
 
 func TestOldSegmentsAreDeleted(t *testing.T) {
-	l, dir := begin(t)
+	l, dir := newLog(t)
 	size := func() (bytes int64) {
 		files, err := os.ReadDir(dir)
 		must(t, err)
@@ -180,52 +180,52 @@ func TestOldSegmentsAreDeleted(t *testing.T) {
 	}
 	must(t, l.StoreLog(entry(1, "a")))
 	if got := size(); got > 300<<10 {
-		t.Errorf("a log with one entry takes %d bytes", got)
+		t.Errorf("a log with one entry uses %d bytes, want at most 300 KiB", got)
 	}
 	const n = 200
 	for i := range uint64(n) {
 		must(t, l.StoreLog(entry(i+2, strings.Repeat("x", 100<<10))))
 	}
 	if got := size(); got < n*100<<10 {
-		t.Fatalf("the test is void: %d bytes", got)
+		t.Fatalf("test setup: the log uses only %d bytes", got)
 	}
 	must(t, l.DeleteRange(1, n-5))
 	if got := size(); got > 2*segmentSize+growthStep {
-		t.Errorf("%d bytes are left of 6 entries", got)
+		t.Errorf("a log with 6 entries uses %d bytes, want at most %d", got, 2*segmentSize+growthStep)
 	}
 	must(t, l.DeleteRange(n-4, n+1))
 	if got := size(); got > segmentSize+growthStep {
-		t.Errorf("%d bytes are left of no entry", got)
+		t.Errorf("an empty log uses %d bytes, want at most %d", got, segmentSize+growthStep)
 	}
 }
 
-func TestWhatALogRefuses(t *testing.T) {
-	l, dir := begin(t)
+func TestLogRejectsInvalidOperations(t *testing.T) {
+	l, dir := newLog(t)
 	must(t, l.StoreLogs(entriesFrom(1, 9)))
 	for name, err := range map[string]error{
-		"an entry that is there":    l.StoreLog(entry(9, "other")),
-		"a gap within an append":    l.StoreLogs([]*raft.Log{entry(10, "a"), entry(12, "b")}),
-		"to delete from the middle": l.DeleteRange(3, 5),
+		"an existing index":          l.StoreLog(entry(9, "other")),
+		"a gap within an append":     l.StoreLogs([]*raft.Log{entry(10, "a"), entry(12, "b")}),
+		"a deletion from the middle": l.DeleteRange(3, 5),
 	} {
 		if err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: succeeded, want an error", name)
 		}
 	}
 	if got := contentOf(t, l); !strings.HasSuffix(got, "entry 9") {
-		t.Errorf("afterwards it ends with %q", got)
+		t.Errorf("the log is %q, want it to end with entry 9", got)
 	}
 	must(t, l.Close())
 	if err := l.StoreLog(entry(10, "a")); !errors.Is(err, fs.ErrClosed) {
-		t.Errorf("a write after Close: %v", err)
+		t.Errorf("a write after Close: %v, want fs.ErrClosed", err)
 	}
 	if err := l.GetLog(9, new(raft.Log)); !errors.Is(err, fs.ErrClosed) {
-		t.Errorf("a read after Close: %v", err)
+		t.Errorf("a read after Close: %v, want fs.ErrClosed", err)
 	}
 	if _, err := Open(dir, "you", accept); !errors.Is(err, ErrNotOwn) {
-		t.Errorf("open another's: %v, want ErrNotOwn", err)
+		t.Errorf("open with another owner: %v, want ErrNotOwn", err)
 	}
 	if _, err := Open(filepath.Join(dir, "missing"), "me", accept); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("open what is not there: %v, want fs.ErrNotExist", err)
+		t.Errorf("open a missing log: %v, want fs.ErrNotExist", err)
 	}
 	refuse := errors.New("refused")
 	if _, err := Open(dir, "me", func(e *raft.Log) error {
@@ -234,29 +234,29 @@ func TestWhatALogRefuses(t *testing.T) {
 		}
 		return nil
 	}); !errors.Is(err, refuse) {
-		t.Errorf("with an entry that is refused: %v", err)
+		t.Errorf("open with an entry that fails verification: %v, want that error", err)
 	}
 }
 
-// A write that finds no room leaves the log as it was, in this process and after it.
-func TestNoRoom(t *testing.T) {
+// The log is unchanged both in this process and after it is reopened.
+func TestWriteOnAFullDiskLeavesTheLogUnchanged(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip(err)
 	}
 	defer full.Close()
-	l, dir := begin(t)
+	l, dir := newLog(t)
 	must(t, l.StoreLogs(entriesFrom(1, 3)))
 	before := contentOf(t, l)
 	tail := l.segments[0]
-	room, size := tail.file, tail.size
-	for _, size := range []int64{size, tail.end} { // there is room in the file, or not
+	file, size := tail.file, tail.size
+	for _, size := range []int64{size, tail.end} { // with and without preallocated space
 		tail.file, tail.size = full, size
 		if err := l.StoreLog(entry(4, "more")); !errors.Is(err, raftguard.ErrNoRoom) {
 			t.Errorf("on a full disk: %v, want ErrNoRoom", err)
 		}
 	}
-	tail.file, tail.size = room, size
+	tail.file, tail.size = file, size
 	if got := contentOf(t, l); got != before {
 		t.Errorf("got %s, want %s", got, before)
 	}
@@ -266,9 +266,9 @@ func TestNoRoom(t *testing.T) {
 	}
 }
 
-// Readers go on while entries come and go, and get what was stored or nothing.
-func TestReadsBesideWrites(t *testing.T) {
-	l, _ := begin(t)
+// During appends and deletions, a read returns the stored entry or raft.ErrLogNotFound.
+func TestReadsAreConsistentDuringWrites(t *testing.T) {
+	l, _ := newLog(t)
 	done := make(chan struct{})
 	var readers sync.WaitGroup
 	for range 2 {
@@ -302,27 +302,27 @@ func TestReadsBesideWrites(t *testing.T) {
 	readers.Wait()
 }
 
-// A crash while the next segment is begun leaves nothing that is in the way.
-func TestUnfinishedSegment(t *testing.T) {
-	l, dir := begin(t)
+// A crash while a segment is created does not prevent later appends.
+func TestOpenRecoversFromAnUnfinishedSegment(t *testing.T) {
+	l, dir := newLog(t)
 	must(t, l.StoreLog(entry(1, "a")))
 	must(t, l.Close())
 	must(t, os.WriteFile(segmentPath(dir, 2)+".123.tmp", []byte("half"), 0o600))
 	l = open(t, dir)
 	must(t, l.StoreLog(entry(2, "b")))
 	if got := contentOf(t, l); got != "1 a b" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want \"1 a b\"", got)
 	}
 	names, err := filepath.Glob(filepath.Join(dir, "*.tmp"))
 	if err != nil || len(names) > 0 {
-		t.Errorf("left: %v, %v", names, err)
+		t.Errorf("temporary files: %v, %v; want none", names, err)
 	}
-	// It had its name, and not yet an entry.
+	// The segment has its final name, but no entry yet.
 	s, err := newSegment(dir, "me", 3)
 	must(t, errors.Join(err, s.file.Close(), l.Close()))
 	l = open(t, dir)
 	must(t, l.StoreLog(entry(3, "c")))
 	if got := contentOf(t, l); got != "1 a b c" || !slices.ContainsFunc(l.segments, func(s *segment) bool { return s.first == 3 }) {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want \"1 a b c\" and a segment that begins at frame 3", got)
 	}
 }

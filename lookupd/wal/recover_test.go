@@ -15,11 +15,11 @@ import (
 	"nsqraft/lookupd/raftguard"
 )
 
-// stored returns a log's folder, its only segment, and what it has with and without its last
-// append, which takes the sectors from at to end.
+// stored writes a log, and returns its directory, its only segment, and its content with and
+// without the last append. That append occupies the bytes from at to end.
 func stored(t *testing.T) (dir, path string, whole, without string, at, end int) {
 	t.Helper()
-	l, dir := begin(t)
+	l, dir := newLog(t)
 	must(t, l.StoreLogs(entriesFrom(1, 3)))
 	must(t, l.StoreLog(entry(4, "single")))
 	must(t, l.DeleteRange(4, 4))
@@ -29,19 +29,19 @@ func stored(t *testing.T) (dir, path string, whole, without string, at, end int)
 	whole, end = contentOf(t, l), int(l.segments[0].end)
 	must(t, l.Close())
 	if end-at != 4*sector {
-		t.Fatalf("the last append takes %d bytes, not four sectors", end-at)
+		t.Fatalf("test setup: the last append uses %d bytes, want four sectors", end-at)
 	}
 	return dir, segmentPath(dir, 1), whole, without, at, end
 }
 
-// A power cut may take any sectors of the last append, and the last moves of the mark. What was
-// acknowledged is there then, and more can be stored.
+// A power failure may lose any sectors of the last append, and the latest updates of the mark. The
+// acknowledged entries must survive, and the log must accept more.
 func TestTornAppendIsDropped(t *testing.T) {
 	dir, path, whole, without, at, end := stored(t)
 	file, err := os.ReadFile(path)
 	must(t, err)
 	for lost := range 1 << 4 { // a bit for each sector
-		for _, cut := range []bool{false, true} { // the file did not grow either
+		for _, cut := range []bool{false, true} { // the file's new size was lost too
 			torn := bytes.Clone(file)
 			for i := range 4 {
 				if lost>>i&1 == 1 {
@@ -59,42 +59,42 @@ func TestTornAppendIsDropped(t *testing.T) {
 			must(t, os.Remove(filepath.Join(dir, MarkFile)))
 			l := open(t, dir)
 			if got := contentOf(t, l); got != want {
-				t.Errorf("sectors %04b lost, cut: %v: %.40s, want %.40s", lost, cut, got, want)
+				t.Errorf("sectors %04b lost, truncated: %v: got %.40s, want %.40s", lost, cut, got, want)
 			}
 			last, _ := l.LastIndex()
 			must(t, l.StoreLog(entry(last+1, "more")))
 			must(t, l.Close())
 			if got := contentOf(t, open(t, dir)); got != want+" more" {
-				t.Errorf("sectors %04b lost, cut: %v, and one more stored: %.40s", lost, cut, got)
+				t.Errorf("sectors %04b lost, truncated: %v, after one more append: got %.40s, want %.40s", lost, cut, got, want+" more")
 			}
 		}
 	}
 }
 
-// With the mark, what was acknowledged cannot be taken for an append that was torn.
-func TestMissingEndIsNoticed(t *testing.T) {
+// The mark distinguishes a lost acknowledged append from a torn one.
+func TestLossOfTheLastSyncedFrameIsDetected(t *testing.T) {
 	dir, path, _, _, at, end := stored(t)
 	file, err := os.ReadFile(path)
 	must(t, err)
 	for name, damaged := range map[string][]byte{
-		"cut off": file[:at],
-		"zeros":   append(bytes.Clone(file[:at]), make([]byte, end-at)...),
+		"truncated": file[:at],
+		"zeros":     append(bytes.Clone(file[:at]), make([]byte, end-at)...),
 	} {
 		must(t, os.WriteFile(path, damaged, 0o600))
 		if _, err := Open(dir, "me", accept); err == nil || !strings.Contains(err.Error(), "the log ends at frame 4, but frame 5 was already synced") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an error that frame 5 is missing", name, err)
 		}
 	}
 }
 
-// No flipped bit changes what is served, also without the mark.
-func TestFlippedBits(t *testing.T) {
+// The check must work without the mark.
+func TestFlippedBitIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	dir, path, whole, _, _, end := stored(t)
 	file, err := os.ReadFile(path)
 	must(t, err)
 	must(t, os.Remove(filepath.Join(dir, MarkFile)))
-	file = file[:end+2*sector] // the other zeros take time
+	file = file[:end+2*sector] // drops the padding, which is slow to scan
 	refused := 0
 	for i := 0; i < end; i += 3 {
 		flipped := bytes.Clone(file)
@@ -106,17 +106,17 @@ func TestFlippedBits(t *testing.T) {
 			continue
 		}
 		if got := contentOf(t, l); got != whole {
-			t.Errorf("a bit of byte %d: %.60s", i, got)
+			t.Errorf("a bit of byte %d: got %.60s, want %.60s", i, got, whole)
 		}
 		must(t, l.Close())
 	}
 	if refused < end/6 {
-		t.Errorf("%d of %d were noticed", refused, end/3)
+		t.Errorf("%d of %d flips were detected, want at least half", refused, end/3)
 	}
 }
 
-// Zeros in the place of a sector are noticed wherever another write comes after it.
-func TestLostSectorInTheMiddle(t *testing.T) {
+// A zeroed sector is corruption, not a torn write, if another frame follows it.
+func TestZeroedSectorBeforeTheLastFrameIsDetected(t *testing.T) {
 	dir, path, whole, _, at, _ := stored(t)
 	file, err := os.ReadFile(path)
 	must(t, err)
@@ -126,34 +126,34 @@ func TestLostSectorInTheMiddle(t *testing.T) {
 		clear(damaged[from : from+sector])
 		must(t, os.WriteFile(path, damaged, 0o600))
 		if l, err := Open(dir, "me", accept); err == nil {
-			t.Errorf("sector %d: %.60s, want an error; it was %.60s", from/sector, contentOf(t, l), whole)
+			t.Errorf("sector %d: got %.60s, want an error; the intact log is %.60s", from/sector, contentOf(t, l), whole)
 		}
 	}
 }
 
-// A segment that is missing between others, or does not go on where the one before ends.
-func TestMissingSegment(t *testing.T) {
-	l, dir := begin(t)
+// The missing segment is either in the middle or the last one.
+func TestMissingSegmentIsDetected(t *testing.T) {
+	l, dir := newLog(t)
 	for i := range uint64(70) {
 		must(t, l.StoreLog(entry(i+1, strings.Repeat("x", 100<<10))))
 	}
 	must(t, l.Close())
 	paths, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
 	if err != nil || len(paths) < 4 {
-		t.Fatalf("%d segments, %v", len(paths), err)
+		t.Fatalf("test setup: %d segments, %v; want at least 4", len(paths), err)
 	}
 	for _, which := range []int{1, len(paths) - 1} {
 		away := paths[which] + ".away"
 		must(t, os.Rename(paths[which], away))
 		if _, err := Open(dir, "me", accept); err == nil {
-			t.Errorf("without segment %d of %d: no error", which+1, len(paths))
+			t.Errorf("without segment %d of %d: Open succeeded, want an error", which+1, len(paths))
 		}
 		must(t, os.Rename(away, paths[which]))
 	}
 	open(t, dir)
 }
 
-func TestLaterFormat(t *testing.T) {
+func TestOpenRejectsALaterFormat(t *testing.T) {
 	dir, path, _, _, _, _ := stored(t)
 	file, err := os.ReadFile(path)
 	must(t, err)
@@ -161,6 +161,6 @@ func TestLaterFormat(t *testing.T) {
 	binary.BigEndian.PutUint32(file[sector-4:], crc32.Checksum(file[:sector-4], castagnoli))
 	must(t, os.WriteFile(path, file, 0o600))
 	if _, err := Open(dir, "me", accept); !errors.Is(err, raftguard.ErrLaterVersion) {
-		t.Errorf("%v, want ErrLaterVersion", err)
+		t.Errorf("got %v, want ErrLaterVersion", err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestDataPathIsNoPattern(t *testing.T) {
+func TestDataPathIsNotInterpretedAsAGlobPattern(t *testing.T) {
 	for _, name := range []string{"nsq[1]", "nsq[", `a\b*`} {
 		dir := filepath.Join(memoryDir(t), name)
 		mustOpenStorage(t, dir, "n1").Close()
@@ -30,7 +30,7 @@ func TestDataPathIsNoPattern(t *testing.T) {
 	}
 }
 
-func TestIOErrorIsNoDamage(t *testing.T) {
+func TestIOErrorIsNotReportedAsCorruption(t *testing.T) {
 	for errno, want := range map[syscall.Errno]string{
 		syscall.EACCES: "read and write access",
 		syscall.ENOSPC: "free some disk space",
@@ -73,15 +73,15 @@ func blockFiles(t *testing.T, pattern string) (unblock func()) {
 }
 
 func TestInaccessibleFilesAreKept(t *testing.T) {
-	intact := intactFolder(t)
-	state, err := openFolder(copyFolder(t, intact))
+	intact := intactDirectory(t)
+	state, err := loadDirectory(copyDirectory(t, intact))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, pattern := range []string{"log/*.entries", "log/end.mark", "snapshots/*/state.bin"} {
-		dir := copyFolder(t, intact)
+		dir := copyDirectory(t, intact)
 		unblock := blockFiles(t, filepath.Join(dir, pattern))
-		if _, err := openFolder(dir); err == nil || !strings.Contains(err.Error(), "cannot access") {
+		if _, err := loadDirectory(dir); err == nil || !strings.Contains(err.Error(), "cannot access") {
 			t.Errorf("%s: %v, want an access error", pattern, err)
 		}
 		unblock()
@@ -99,11 +99,11 @@ func TestInaccessibleFilesAreKept(t *testing.T) {
 	unblock := blockFiles(t, filepath.Join(snapshots.dir, list[0].ID, snapshotMetaFile))
 	compacted := &Store{Snapshots: snapshots, contiguousFrom: list[0].Index}
 	if err := compacted.CheckComplete(intact, list[1:], 0, list[0].Index); err == nil || !strings.Contains(err.Error(), "cannot access snapshot "+list[0].ID) {
-		t.Errorf("a log that needs an inaccessible snapshot: %v", err)
+		t.Errorf("a log that needs an inaccessible snapshot: %v, want an access error", err)
 	}
 	snapshots.reap(retainedSnapshots)
 	unblock()
 	if after, err := snapshots.List(); err != nil || len(after) != len(list) {
-		t.Errorf("%d of %d snapshots are left, %v", len(after), len(list), err)
+		t.Errorf("%d of %d snapshots remain, %v; want all", len(after), len(list), err)
 	}
 }

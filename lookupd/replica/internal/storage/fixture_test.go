@@ -17,8 +17,9 @@ func open(store LogStore, dir, node string, fail func(error)) (*Store, error) {
 	return Open(store, dir, node, fail, prometheus.ObserverFunc(func(float64) {}), hclog.NewNullLogger())
 }
 
-// intactFolder returns a data directory with 140 entries, a vote, two snapshots and a commit mark.
-func intactFolder(t *testing.T) string {
+// intactDirectory returns a data directory with 140 entries, a vote, two snapshots and a commit
+// mark.
+func intactDirectory(t *testing.T) string {
 	t.Helper()
 	dir := memoryDir(t)
 	s := mustOpenStorage(t, dir, "n1")
@@ -40,18 +41,18 @@ func intactFolder(t *testing.T) string {
 	return dir
 }
 
-// olderFolder returns a copy of a data directory in format 1.
-func olderFolder(t *testing.T, intact string) string {
+// format1Directory returns a copy of a data directory in format 1.
+func format1Directory(t *testing.T, intact string) string {
 	t.Helper()
-	dir := copyFolder(t, intact)
+	dir := copyDirectory(t, intact)
 	if err := Revert(dir); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
-// openFolder opens dir and describes its vote, commit mark, newest snapshot and entries.
-func openFolder(dir string) (state string, err error) {
+// loadDirectory opens dir and describes its vote, commit mark, newest snapshot and entries.
+func loadDirectory(dir string) (state string, err error) {
 	s, err := open(LogStoreWAL, dir, "n1", func(error) {})
 	if err != nil {
 		return "", err
@@ -86,7 +87,7 @@ func openFolder(dir string) (state string, err error) {
 	return fmt.Sprintf("term %d, vote %s, mark %d, %d entries, %x", term, vote, mark, last, sum.Sum(nil)), nil
 }
 
-func copyFolder(t *testing.T, from string) (to string) {
+func copyDirectory(t *testing.T, from string) (to string) {
 	t.Helper()
 	to = memoryDir(t)
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
@@ -95,8 +96,8 @@ func copyFolder(t *testing.T, from string) (to string) {
 	return to
 }
 
-// memoryDir is a folder of the test in memory, where there is such: what is there does not
-// wait for a disk.
+// memoryDir returns a temporary directory, on a memory file system if there is one, so that syncs
+// are fast.
 func memoryDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "nsqraft-test-")

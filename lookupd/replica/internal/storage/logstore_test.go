@@ -22,8 +22,9 @@ func change(t *testing.T, dir string, change func(*Identity)) {
 	}
 }
 
-// formatOf returns in which format dir is, by its identity and by where its entries are.
-func formatOf(t *testing.T, dir string) (said, is int) {
+// formatOf returns the format of dir according to its identity, and according to the location of
+// its entries.
+func formatOf(t *testing.T, dir string) (declared, actual int) {
 	t.Helper()
 	id, err := ReadIdentity(dir)
 	if err != nil {
@@ -34,32 +35,32 @@ func formatOf(t *testing.T, dir string) (said, is int) {
 		t.Fatal(err)
 	}
 	defer bolt.Close()
-	is = 1
+	actual = 1
 	if where, _ := (checksummedValues{bolt}).Get(entriesKey); string(where) == inLogDir {
-		is = 2
+		actual = 2
 	}
-	return max(id.Format, 1), is
+	return max(id.Format, 1), actual
 }
 
-// wantState opens a copy of dir and wants it to hold what state says.
+// wantState checks that a copy of dir loads with the given state.
 func wantState(t *testing.T, when, dir, state string) {
 	t.Helper()
-	if got, err := openFolder(copyFolder(t, dir)); got != state || err != nil {
+	if got, err := loadDirectory(copyDirectory(t, dir)); got != state || err != nil {
 		t.Errorf("%s: %s, %v; want %s", when, got, err, state)
 	}
 }
 
-// The move may end after each of its steps, and within the first. Nothing is missing then, and no
-// older version takes the folder for one without entries.
-func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
-	older := olderFolder(t, intactFolder(t))
+// The migration may be killed after any step, or during the first. No entry may be lost, and an
+// older version must not mistake the directory for one with an empty log.
+func TestMigrationToWALSurvivesAKillAtAnyStep(t *testing.T) {
+	older := format1Directory(t, intactDirectory(t))
 	change(t, older, func(id *Identity) { id.MayMove = true })
-	state, err := openFolder(copyFolder(t, older))
+	state, err := loadDirectory(copyDirectory(t, older))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for done := range 5 {
-		dir := copyFolder(t, older)
+		dir := copyDirectory(t, older)
 		id, err := ReadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -85,12 +86,12 @@ func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
 		if err := bolt.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if said, is := formatOf(t, dir); said == 1 && (is == 2 || entries == 0) {
+		if declared, actual := formatOf(t, dir); declared == 1 && (actual == 2 || entries == 0) {
 			t.Errorf("after %d steps an older version would start without the log", done)
 		}
 		wantState(t, "killed after a step", dir, state)
 	}
-	half := copyFolder(t, older)
+	half := copyDirectory(t, older)
 	id, err := ReadIdentity(half)
 	if err != nil {
 		t.Fatal(err)
@@ -102,18 +103,18 @@ func TestMoveOfTheLogKilledAtAnyStep(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(half, logDir, "00000000000000000001.entries"), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantState(t, "killed within the copy", half, state)
+	wantState(t, "killed during the copy", half, state)
 }
 
-// So may the way back.
-func TestWayBackKilledAtAnyStep(t *testing.T) {
-	intact := intactFolder(t)
-	state, err := openFolder(copyFolder(t, intact))
+// Revert may also be killed after any step, and can then be repeated.
+func TestRevertSurvivesAKillAtAnyStep(t *testing.T) {
+	intact := intactDirectory(t)
+	state, err := loadDirectory(copyDirectory(t, intact))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for done := range 4 {
-		dir := copyFolder(t, intact)
+		dir := copyDirectory(t, intact)
 		id, err := ReadIdentity(dir)
 		if err != nil {
 			t.Fatal(err)
@@ -138,32 +139,32 @@ func TestWayBackKilledAtAnyStep(t *testing.T) {
 		log.Close()
 		bolt.Close()
 		wantState(t, "killed after a step", dir, state)
-		for range 2 { // done again it ends well, and then has nothing to do
+		for range 2 { // the first call completes the migration, and the second has no effect
 			if err := Revert(dir); err != nil {
 				t.Errorf("after %d steps: %v", done, err)
 			}
 		}
-		if said, is := formatOf(t, dir); said != 1 || is != 1 {
-			t.Errorf("it is of format %d and says %d, want 1", is, said)
+		if declared, actual := formatOf(t, dir); declared != 1 || actual != 1 {
+			t.Errorf("the entries have format %d and the identity has %d, want 1", actual, declared)
 		}
 		if _, err := os.Stat(filepath.Join(dir, logDir)); !os.IsNotExist(err) {
-			t.Errorf("%s is still there: %v", logDir, err)
+			t.Errorf("stat %s: %v, want it removed", logDir, err)
 		}
-		wantState(t, "back", dir, state)
+		wantState(t, "reverted", dir, state)
 	}
 }
 
-func TestRevertOfNoFolder(t *testing.T) {
+func TestRevertRejectsAnEmptyOrLockedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	if err := Revert(dir); err == nil {
-		t.Error("an empty folder was reverted")
+		t.Error("Revert of an empty directory succeeded, want an error")
 	}
 	if files, err := os.ReadDir(dir); len(files) > 0 || err != nil {
-		t.Errorf("it has %v now, %v", files, err)
+		t.Errorf("the directory has %v, %v; want it empty", files, err)
 	}
-	dir = intactFolder(t)
+	dir = intactDirectory(t)
 	defer mustOpenStorage(t, dir, "n1").Close()
 	if err := Revert(dir); err == nil {
-		t.Error("the folder of a running member was reverted")
+		t.Error("Revert of a running member's directory succeeded, want an error")
 	}
 }

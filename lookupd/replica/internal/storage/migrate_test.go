@@ -30,18 +30,18 @@ func wantLogStore(t *testing.T, dir string, store LogStore) {
 	t.Helper()
 	want := map[LogStore]int{LogStoreBoltDB: 1, LogStoreWAL: 2}[store]
 	_, err := os.Stat(filepath.Join(dir, logDir))
-	if said, is := formatOf(t, dir); said != want || is != want || (err == nil) != (store == LogStoreWAL) {
-		t.Errorf("format %d, recorded as %d, WAL directory: %v; want %s", is, said, err, store)
+	if declared, actual := formatOf(t, dir); declared != want || actual != want || (err == nil) != (store == LogStoreWAL) {
+		t.Errorf("format %d, recorded as %d, WAL directory: %v; want %s", actual, declared, err, store)
 	}
 }
 
 // Appends, truncations, compactions and gaps survive any sequence of store changes.
-func TestLogStoreChanges(t *testing.T) {
+func TestEntriesSurviveChangesOfTheLogStore(t *testing.T) {
 	stores := []LogStore{LogStoreWAL, LogStoreBoltDB}
 	for seed := range uint64(4) {
 		rng, dir := rand.New(rand.NewPCG(seed, 0)), memoryDir(t)
 		store, first := stores[seed%2], uint64(1)
-		var model []string // the data of the entries from first on
+		var model []string // the data of the entries, starting at first
 		for round := range uint64(16) {
 			s := openWithStore(t, store, dir)
 			last, _ := s.Log.LastIndex()
@@ -114,11 +114,11 @@ func (f *failingReads) GetLog(index uint64, log *raft.Log) error {
 	return f.Backend.GetLog(index, log)
 }
 
-func TestUnfinishedMigrations(t *testing.T) {
-	inWAL := intactFolder(t)
-	inBolt := copyFolder(t, inWAL)
+func TestPostponedOrInterruptedMigrationLosesNoEntry(t *testing.T) {
+	inWAL := intactDirectory(t)
+	inBolt := copyDirectory(t, inWAL)
 	openWithStore(t, LogStoreBoltDB, inBolt).Close()
-	state, err := openFolder(copyFolder(t, inWAL))
+	state, err := loadDirectory(copyDirectory(t, inWAL))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestUnfinishedMigrations(t *testing.T) {
 			o.bolt = &failingReads{o.bolt, last + 10} // during the copy, after the size estimate
 		}, "injected"},
 	} {
-		dir := copyFolder(t, tt.dir)
+		dir := copyDirectory(t, tt.dir)
 		withOpener(t, dir, func(o *logOpener) error {
 			tt.fault(o)
 			entries, _, err := o.open(tt.to, hclog.NewNullLogger())
@@ -154,7 +154,7 @@ func TestUnfinishedMigrations(t *testing.T) {
 
 	// A crash after any step in either direction, followed by a start with boltdb.
 	for done := range 4 {
-		forward, back := copyFolder(t, inBolt), copyFolder(t, inWAL)
+		forward, back := copyDirectory(t, inBolt), copyDirectory(t, inWAL)
 		withOpener(t, forward, func(o *logOpener) error {
 			return runSteps((&walMigration{o.dir, o.id, o.bolt, o.boltFrom}).steps()[:done+1])
 		})

@@ -23,7 +23,7 @@ func mustOpenSnapshots(t *testing.T, dataPath string) *snapshotStore {
 	return s
 }
 
-// beginSnapshot writes a snapshot of index as far as Close.
+// beginSnapshot writes a snapshot at index, and leaves closing it to the caller.
 func beginSnapshot(t *testing.T, s *snapshotStore, index uint64) *snapshotSink {
 	t.Helper()
 	sink, err := s.Create(raft.SnapshotVersionMax, index, 3, raft.Configuration{Servers: []raft.Server{{ID: "n1/x", Address: "a:1"}}}, 1, nil)
@@ -38,8 +38,8 @@ func beginSnapshot(t *testing.T, s *snapshotStore, index uint64) *snapshotSink {
 	return sink.(*snapshotSink)
 }
 
-// newestState returns the index of the snapshot that a node would begin with, 0 if none
-// counts, and fails if it is not whole.
+// newestState returns the index of the snapshot that a member would restore, or 0 if there is none.
+// It fails the test if that snapshot is incomplete.
 func newestState(t *testing.T, s *snapshotStore) uint64 {
 	t.Helper()
 	list, err := s.List()
@@ -56,7 +56,7 @@ func newestState(t *testing.T, s *snapshotStore) uint64 {
 	defer rd.Close()
 	state, err := io.ReadAll(rd)
 	if err != nil || string(state) != fmt.Sprint("state at ", meta.Index) || meta.Size != int64(len(state)) || len(meta.Configuration.Servers) != 1 {
-		t.Errorf("snapshot of %d bytes, index %d, members %v has %q, %v", meta.Size, meta.Index, meta.Configuration.Servers, state, err)
+		t.Errorf("the snapshot of %d bytes at index %d with members %v contains %q, %v; want the state at that index and one member", meta.Size, meta.Index, meta.Configuration.Servers, state, err)
 	}
 	return meta.Index
 }
@@ -74,51 +74,51 @@ func snapshotNames(t *testing.T, dataPath string) (names []string) {
 	return names
 }
 
-// The process may end after any step of two snapshots in a row, and after any step of the
-// one that follows such an end. What counted goes on counting until a newer one does.
-func TestSnapshotsInterruptedInARow(t *testing.T) {
+// The process may be killed after any step of several consecutive snapshots. A usable snapshot must
+// remain usable until a newer one replaces it.
+func TestConsecutiveInterruptedSnapshotsKeepAUsableOne(t *testing.T) {
 	intact := t.TempDir()
 	if err := beginSnapshot(t, mustOpenSnapshots(t, intact), 10).Close(); err != nil {
 		t.Fatal(err)
 	}
-	folders := []string{intact}
+	dirs := []string{intact}
 	for _, index := range []uint64{20, 30, 40} {
-		var cut []string
-		for _, dir := range folders {
+		var interrupted []string
+		for _, dir := range dirs {
 			before := newestState(t, mustOpenSnapshots(t, dir))
-			for ends := 0; ; ends++ {
-				here := copyFolder(t, dir)
+			for done := 0; ; done++ {
+				here := copyDirectory(t, dir)
 				steps := beginSnapshot(t, mustOpenSnapshots(t, here), index).steps()
-				if ends > len(steps) {
+				if done > len(steps) {
 					break
 				}
-				for i, step := range steps[:ends] {
+				for i, step := range steps[:done] {
 					if err := step(); err != nil {
 						t.Fatalf("step %d: %v", i, err)
 					}
 				}
-				after := copyFolder(t, here)
+				after := copyDirectory(t, here)
 				got := newestState(t, mustOpenSnapshots(t, after))
-				if got != before && got != index || ends == len(steps) && got != index {
-					t.Errorf("after %d of %d steps of snapshot %d, the one that counts is %d; before it was %d", ends, len(steps), index, got, before)
+				if got != before && got != index || done == len(steps) && got != index {
+					t.Errorf("after %d of %d steps of snapshot %d, the newest usable one is %d; want that snapshot or, if it is unfinished, %d", done, len(steps), index, got, before)
 				}
 				for _, name := range snapshotNames(t, after) {
 					if strings.HasSuffix(name, unfinishedSuffix) {
-						t.Errorf("after %d steps of snapshot %d and a new start, %s is still there", ends, index, name)
+						t.Errorf("after %d steps of snapshot %d and a restart, %s was not removed", done, index, name)
 					}
 				}
-				if ends%3 == 1 { // of each kind of end one goes on to the next
-					cut = append(cut, here)
+				if done%3 == 1 { // every third interruption point is carried into the next round
+					interrupted = append(interrupted, here)
 				}
 			}
 		}
-		folders = cut
+		dirs = interrupted
 	}
 }
 
-// Earlier versions sealed a snapshot after they had removed older ones: two interruptions
-// left two whole ones without a seal, and no other.
-func TestSnapshotsThatWereNeverSealedAreFound(t *testing.T) {
+// Earlier versions wrote a snapshot's checksum file after they had removed older snapshots. Two
+// interruptions could leave only complete snapshots without that file.
+func TestCompleteSnapshotsWithoutAChecksumFileAreRecovered(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenSnapshots(t, dir)
 	for _, index := range []uint64{20, 30} {
@@ -129,23 +129,23 @@ func TestSnapshotsThatWereNeverSealedAreFound(t *testing.T) {
 		remove(t, filepath.Join(dir, snapshotsDir, sink.ID()), snapshotSumFile)
 	}
 	if got := newestState(t, s); got != 0 {
-		t.Fatalf("the test is void: snapshot %d counts", got)
+		t.Fatalf("test setup: snapshot %d is listed, want none", got)
 	}
 	if got := newestState(t, mustOpenSnapshots(t, dir)); got != 30 {
-		t.Errorf("after a new start snapshot %d counts, want 30", got)
+		t.Errorf("after a restart the newest snapshot is %d, want 30", got)
 	}
 
-	// But not one that was damaged as well.
+	// A snapshot whose state is corrupt is not recovered.
 	for _, name := range snapshotNames(t, dir) {
 		os.Remove(filepath.Join(dir, snapshotsDir, name, snapshotSumFile))
 		overwrite(t, filepath.Join(dir, snapshotsDir, name), snapshotStateFile, "state at 99")
 	}
 	if got := newestState(t, mustOpenSnapshots(t, dir)); got != 0 {
-		t.Errorf("snapshot %d counts, though its content is another", got)
+		t.Errorf("the corrupt snapshot %d is listed, want none", got)
 	}
 }
 
-func TestSnapshotThatFailsLeavesNothing(t *testing.T) {
+func TestFailedSnapshotLeavesNoFiles(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenSnapshots(t, dir)
 	if err := beginSnapshot(t, s, 10).Close(); err != nil {
@@ -157,7 +157,7 @@ func TestSnapshotThatFailsLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	failing := beginSnapshot(t, s, 30)
-	failing.state.Close() // no more can be written
+	failing.state.Close() // makes the sync fail
 	if err := failing.Close(); err == nil {
 		t.Error("a snapshot that could not be synced was closed without an error")
 	}
@@ -165,13 +165,13 @@ func TestSnapshotThatFailsLeavesNothing(t *testing.T) {
 		t.Errorf("the file of a cancelled snapshot is still open: %v", err)
 	}
 	if names := snapshotNames(t, dir); len(names) != 1 || newestState(t, s) != 10 {
-		t.Errorf("the folder has %v, want the first snapshot alone", names)
+		t.Errorf("the directory has %v, want only the first snapshot", names)
 	}
 }
 
-// A snapshot takes the place of the older of two rather than not be written, but never
-// of the last one, nor of what the log needs.
-func TestRoomForASnapshot(t *testing.T) {
+// To make space for a snapshot, the store deletes the older of two. It never deletes the last one,
+// and never uses the space that is reserved for the log.
+func TestCheckSpaceDeletesOnlyTheOlderSnapshot(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenSnapshots(t, dir)
 	for _, index := range []uint64{10, 20} {
@@ -196,17 +196,17 @@ func TestRoomForASnapshot(t *testing.T) {
 			t.Errorf("%d bytes: %v, want them to fit: %v", tt.size, err, tt.fits)
 		}
 		if names := snapshotNames(t, dir); len(names) != tt.stays || newestState(t, s) != 20 {
-			t.Errorf("%d bytes: left are %v, want %d with the newest", tt.size, names, tt.stays)
+			t.Errorf("%d bytes: %v remain, want %d including the newest", tt.size, names, tt.stays)
 		}
 	}
 	s.free = func(string) (int64, error) { return 0, syscall.EIO }
 	if err := s.checkSpace(1); !errors.Is(err, syscall.EIO) {
-		t.Errorf("got %v, want what the disk said", err)
+		t.Errorf("got %v, want EIO", err)
 	}
 }
 
-// A snapshot whose description has changed is passed over: Raft would believe it.
-func TestSnapshotWithAnotherDescriptionIsNotListed(t *testing.T) {
+// Raft trusts a snapshot's metadata, so the store must verify it.
+func TestSnapshotWithCorruptMetadataIsNotListed(t *testing.T) {
 	dir := t.TempDir()
 	store, err := openSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
@@ -225,7 +225,7 @@ func TestSnapshotWithAnotherDescriptionIsNotListed(t *testing.T) {
 	rewrite(t, filepath.Join(dir, snapshotsDir, sink.ID(), snapshotMetaFile), func(b []byte) []byte {
 		changed := strings.Replace(string(b), `"Index":7`, `"Index":8`, 1)
 		if changed == string(b) {
-			t.Fatalf("the test is void: no index in %s", b)
+			t.Fatalf("test setup: no index in %s", b)
 		}
 		return []byte(changed)
 	})

@@ -52,19 +52,19 @@ func TestStorageKeepsIdentityLogAndMark(t *testing.T) {
 	}
 }
 
-// Each is a folder that must not be opened, and the sentence that says why.
-func TestStorageRefusesWhatIsNotItsOwn(t *testing.T) {
+// Each case is a directory that Open must reject, with the expected error.
+func TestOpenRejectsForeignOrMismatchedFiles(t *testing.T) {
 	tests := []struct {
 		name   string
 		damage func(t *testing.T, dir string)
 		node   string
 		want   string
 	}{
-		{"another node's folder", func(*testing.T, string) {}, "n2", "belongs to member n1"},
-		{"identity gone", func(t *testing.T, dir string) { remove(t, dir, identityFile) }, "n1", "contains a raft log but no identity.json"},
+		{"another member's directory", func(*testing.T, string) {}, "n2", "belongs to member n1"},
+		{"identity deleted", func(t *testing.T, dir string) { remove(t, dir, identityFile) }, "n1", "contains a raft log but no identity.json"},
 		{"identity damaged", func(t *testing.T, dir string) { overwrite(t, dir, identityFile, "{") }, "n1", "damaged"},
 		{"log deleted", func(t *testing.T, dir string) { remove(t, dir, logFile) }, "n1", "do not belong together"},
-		{"its entries deleted", func(t *testing.T, dir string) { remove(t, dir, logDir) }, "n1", "do not belong together"},
+		{"entries deleted", func(t *testing.T, dir string) { remove(t, dir, logDir) }, "n1", "do not belong together"},
 		{"entries of another instance", func(t *testing.T, dir string) {
 			if err := wal.Create(filepath.Join(dir, logDir), "0123456789abcdef"); err != nil {
 				t.Fatal(err)
@@ -88,10 +88,10 @@ func TestStorageRefusesWhatIsNotItsOwn(t *testing.T) {
 			s, err := open(LogStoreWAL, dir, tt.node, func(error) {})
 			if err == nil {
 				s.Close()
-				t.Fatalf("opened, want %q", tt.want)
+				t.Fatalf("Open succeeded, want an error with %q", tt.want)
 			}
 			if !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("got %v, want %q in it", err, tt.want)
+				t.Errorf("got %v, want an error with %q", err, tt.want)
 			}
 		})
 	}
@@ -128,19 +128,19 @@ func TestMemberIDCanChangeUntilTheMemberHasRaftState(t *testing.T) {
 	}
 }
 
-func TestStorageOfTwoProcessesIsRefused(t *testing.T) {
+func TestOpenRejectsADirectoryThatIsInUse(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpenStorage(t, dir, "n1")
 	defer s.Close()
 	if other, err := open(LogStoreWAL, dir, "n1", func(error) {}); err == nil {
 		other.Close()
-		t.Fatal("a second process opened the same folder")
+		t.Fatal("the second Open succeeded, want an error")
 	} else if !strings.Contains(err.Error(), dir) {
-		t.Errorf("got %v, want the folder named", err)
+		t.Errorf("got %v, want an error that names the directory", err)
 	}
 }
 
-func TestTornCommitMarkCountsAsNone(t *testing.T) {
+func TestTornCommitMarkLoadsAsZero(t *testing.T) {
 	path := filepath.Join(t.TempDir(), markFile)
 	for _, content := range []string{"", "short", strings.Repeat("\x01", 12)} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -177,7 +177,7 @@ func TestDirectoryReportsAFullDisk(t *testing.T) {
 	for _, free := range []int64{logReserve, 2 * logReserve} {
 		s.Snapshots.(*snapshotStore).free = func(string) (int64, error) { return free, nil }
 		if err, full := s.Dir.CheckSpace(1), free == logReserve; errors.Is(err, ErrNoSpace) != full || s.Dir.Full() != full {
-			t.Errorf("%d bytes free: %v, full: %t", free, err, s.Dir.Full())
+			t.Errorf("%d bytes free: %v, full: %t; want full: %t", free, err, s.Dir.Full(), full)
 		}
 	}
 }
