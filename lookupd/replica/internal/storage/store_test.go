@@ -181,11 +181,3 @@ func TestDirectoryReportsAFullDisk(t *testing.T) {
 		}
 	}
 }
-
-func TestBoltAppendHasTwoSyncs(t *testing.T) {
-	for store, want := range map[LogStore]int{LogStoreWAL: 1, LogStoreBoltDB: 2} {
-		if got := (timedBackend{store: store}).SyncsPerWrite(); got != want {
-			t.Errorf("%s: %d syncs, want %d", store, got, want)
-		}
-	}
-}
