@@ -29,34 +29,16 @@
 //	fact         one element of the state, as it contributes to the hash
 //	owned        describes an object that the current batch has copied and may modify; see state
 //
-// # Files
+// # Structure
 //
-//	registry.go   the state, and exactly-once application of batches
-//	sessions.go   sessions and producers
-//	topics.go     topics, channels, registrations and tombstones
-//	aside.go      registrations that one session of an nsqd withdraws on behalf of the others
-//	paused.go     paused topics and channels
-//	settings.go   change tracking for the channels and pauses of topics
-//	replicasets.go  the records of message replication
-//	copies.go     the replica assignments of older nsqds
-//	incidents.go  absences and message losses of nsqds
-//	policies.go   queue policies
-//	deletions.go  channel deletion, and the record of recent deletions
-//	lifecycle.go  the switch for the life cycle of names, and dormant topics
-//	fences.go     rejecting delayed commands that would undo a deletion
-//	expiry.go     the nsqds that have a channel, and its expiry
-//	strays.go     nsqds whose sessions expired but which may still be running
-//	journal.go    the audit log (journal) and silences (notices)
-//	nodes.go      incarnations of members, and the leader's decisions about them
-//	tree.go       the persistent map that holds topics, sessions and registrations
-//	view.go       queries
-//	fork.go       writable copies of a View, for a member without a quorum
-//	fork_forget.go  removing a name from a Fork whose registration was never committed
-//	hash.go       the incrementally updated hash of the state
-//	codec.go      encoding and decoding of log entries
-//	snapshot.go   the snapshot format, its writer and its frame reader
-//	restore.go    restoring and validating a snapshot
-//	machine.go    the adapter to hashicorp/raft's FSM interface
+// A [Registry] applies batches of mutations, and publishes an immutable [View] after each one. The
+// Views share all unchanged objects through a persistent tree. A [Fork] is a writable copy of a View,
+// for a member without a quorum. [Machine] adapts a Registry to hashicorp/raft.
+//
+// Each subject of the state, such as sessions, topics, policies or the audit log, has a file of its
+// own with its mutations. Log entries and snapshots are stored formats, which command.proto and
+// snapshot.proto define. Every version must read what earlier versions wrote. A snapshot has the
+// lowest version that can hold its state, which allows a downgrade until a newer feature is used.
 //
 // # Adding a mutation
 //
@@ -68,13 +50,13 @@
 //     reference model, and a field to snapshot.proto. Write that field in snapshot.go and read
 //     it in restore.go. Increment snapshotVersion if the rule in snapshot.proto requires it.
 //  6. Run go test ./fsm ./lookupd/..., which reports the test cases that are still missing.
-//  7. If nsqds send it on port 4160, add the command to lookupd/session_commands.go.
+//  7. If nsqds send it on port 4160, add the command to package lookupd/internal/session.
 //  8. lookupd/replica rejects the mutation until all members support its CommandSet. Code
 //     that has a fallback must check lookupd's Registry.CommandSet first.
 //
-// A new field of /nodes or /lookup is declared in internal/api/cluster/listing.go, written in
-// lookupd/http_lookup.go and read in internal/admin/clusterinfo/lookupd.go. lookupd/http_test.go
-// checks the exact bytes.
+// A new field of /nodes or /lookup is declared in package internal/api/cluster, written in
+// lookupd/internal/api and read in internal/admin/clusterinfo. The tests of nsqlookupd's HTTP API
+// check the exact bytes.
 //
 // # Tests
 //

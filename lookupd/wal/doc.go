@@ -1,11 +1,5 @@
 // Package wal stores Raft's log in append-only files. An append costs one write and one
-// fdatasync.
-//
-//	log.go      Log: the raft.LogStore
-//	entries.go  the in-memory index of the entries
-//	segment.go  creating, growing and deleting segment files
-//	frame.go    the encoding of frames and entries
-//	recover.go  reading the log at Open, and distinguishing torn writes from corruption
+// fdatasync. [Log] implements raft.LogStore, and keeps the location of each entry in memory.
 //
 // A log is a directory of segments. Each segment starts with a header sector that names its
 // owner, followed by frames. A frame is one append, and holds either entries or the index from

@@ -2,13 +2,16 @@
 // log and stable values, the snapshots and the commit mark. It does not run Raft or interpret
 // log entries. Open verifies the files and repairs nothing; its errors include the remedy.
 //
-//	store.go      Store: Open, Memory and Close
-//	identity.go   identity.json: the node, instance and cluster IDs
-//	mark.go       commit.mark: the highest applied index
-//	directory.go  Directory: disk usage, and detection of a deleted or replaced directory
-//	logstore.go   selecting the log store, raft.db or log/; migrate.go: migrating between them
-//	snapshots.go  snapshots/: the crash-safe snapshot store
-//	check.go      integrity checks at startup
+// A data directory contains:
+//
+//	identity.json  the node, instance and cluster IDs, and the directory's format
+//	raft.db        Raft's term and vote; in format 1, also the log entries
+//	log/           the log entries in format 2; see package wal
+//	snapshots/     the snapshots of the registry
+//	commit.mark    the highest applied index
+//
+// Open migrates the log entries to the requested [LogStore]. A crash during a migration or a
+// snapshot loses neither log entries nor the previous snapshot.
 //
 // The package starts no goroutines.
 package storage
