@@ -41,7 +41,7 @@ var (
 //   - After a failed write or a corrupt read, the Store has failed permanently. Every later
 //     write returns the same error, because an acknowledgement from that log would be
 //     meaningless. Reads continue to work. See recoverable for the exception.
-//   - A vote is written atomically; see vote.go.
+//   - A vote is written atomically; see store_vote.go.
 //   - It reports how long a StoreLogs has been in flight, and how many log bytes were stored.
 //
 // A raft.LogCache must be on top of the Store. Below it, the cache would hide error types (it

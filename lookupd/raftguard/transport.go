@@ -190,7 +190,7 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 }
 
 // InstallSnapshot sends a snapshot. Like AppendEntries, it fails while the local disk is stalled,
-// and calls hold after a failure.
+// and calls waitForPeer after a failure.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.gate.check()
 	if err == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// peerWaitInterval is the interval at which hold checks whether it should still wait. It can delay
+// peerWaitInterval is the interval at which waitForPeer checks whether to keep waiting. It can delay
 // Raft's shutdown by about that much.
 const peerWaitInterval = 50 * time.Millisecond
 
@@ -19,7 +19,7 @@ const peerWaitInterval = 50 * time.Millisecond
 // only when the peer is back costs just the first backoff of 10 ms, and Raft builds a new request
 // from the current log.
 //
-// hold also returns when the transport is closed, the term or the leadership ends, or id leaves
+// It also returns when the transport is closed, the term or the leadership ends, or id leaves
 // the configuration. Only in those cases does Raft need its goroutine back. A leadership transfer
 // also waits for that goroutine, so leadership must not be transferred to an unreachable peer.
 func (t *Transport) waitForPeer(id raft.ServerID, term uint64) {
