@@ -26,11 +26,6 @@ const (
 	LogStoreBoltDB = storage.LogStoreBoltDB // raft-boltdb: data directory format 1
 )
 
-// OpenStorage is OpenStorageWith for LogStoreWAL.
-func OpenStorage(dir, node string, fail func(error), took prometheus.Observer, log hclog.Logger) (*Storage, error) {
-	return OpenStorageWith(LogStoreWAL, dir, node, fail, took, log)
-}
-
 // OpenStorageWith opens or creates the data directory dir of node and migrates its log to
 // store. Without enough disk space for that, it logs a warning and keeps the current store.
 // fail is called once, when the log can no longer be written. took observes the duration of
@@ -60,7 +55,7 @@ func DefaultNodeID(dir, hostname string, initialCluster []string) string {
 	}
 	id, err := storage.ReadIdentity(dir)
 	if err != nil {
-		return hostname // OpenStorage creates the identity or reports the error
+		return hostname // OpenStorageWith creates the identity or reports the error
 	}
 	return id.Node
 }
