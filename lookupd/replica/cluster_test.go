@@ -228,7 +228,21 @@ func (c *testCluster) closeAll() {
 // condition.
 func (c *testCluster) eventually(limit time.Duration, what string, ok func() bool, args ...any) {
 	c.t.Helper()
-	if !(nsqtest.Poll{Timeout: limit, Interval: time.Millisecond}).Try(ok) {
+	c.poll(time.Millisecond, limit, what, ok, args)
+}
+
+// pollMembers is eventually for an expensive condition, such as one that sends requests to the
+// members. It checks less often, so the caller must not measure how long it took.
+func (c *testCluster) pollMembers(limit time.Duration, what string, ok func() bool, args ...any) {
+	c.t.Helper()
+	c.poll(25*time.Millisecond, limit, what, ok, args)
+}
+
+func (c *testCluster) poll(interval, limit time.Duration, what string, ok func() bool, args []any) {
+	c.t.Helper()
+	// The last check comes up to one interval after the timeout. It must not be later for a longer
+	// interval.
+	if !(nsqtest.Poll{Timeout: limit + time.Millisecond - interval, Interval: interval}).Try(ok) {
 		c.t.Fatalf("timed out after %v waiting until "+what, append([]any{limit}, args...)...)
 	}
 }
@@ -631,7 +645,7 @@ func TestWipedMemberRejoinsAsANewInstance(t *testing.T) {
 		c.kill(victim.id)
 		c.wipe(victim.id)
 		c.start(victim.id)
-		c.eventually(20*time.Second, "%s is a voter again", func() bool {
+		c.pollMembers(20*time.Second, "%s is a voter again", func() bool {
 			_, ok := c.leader().quorum.voter(victim.id)
 			return ok && victim.reads.ready.Load()
 		}, victim.id)

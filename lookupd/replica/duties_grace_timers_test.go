@@ -107,7 +107,7 @@ func TestIncarnationOrphanedAgainGetsAFullGracePeriod(t *testing.T) {
 		partition := func() time.Time {
 			c.net.Isolate(owner.id)
 			since := time.Now()
-			c.eventually(5*time.Second, "the incarnation is orphaned", orphaned)
+			c.pollMembers(5*time.Second, "the incarnation is orphaned", orphaned)
 			time.Sleep(time.Second) // lets the followers learn of it
 			if err := c.leader().succession.transferLocally(t.Context(), ""); err != nil {
 				t.Fatal(err)
@@ -116,7 +116,7 @@ func TestIncarnationOrphanedAgainGetsAFullGracePeriod(t *testing.T) {
 		}
 		c.staysListed(partition().Add(40 * time.Second))
 		c.net.Heal()
-		c.eventually(rejoin, "the incarnation is reclaimed", func() bool { return !orphaned() })
+		c.pollMembers(rejoin, "the incarnation is reclaimed", func() bool { return !orphaned() })
 		since := partition()
 		for time.Since(since) < 44*time.Second {
 			if got := c.leader().producers("orders"); got != "nsqd" {

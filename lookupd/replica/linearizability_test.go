@@ -608,7 +608,7 @@ func (d *drill) wipe(id string) {
 }
 
 func (d *drill) votesAgain(id string) {
-	d.eventually(30*time.Second, "%s is a voter again", func() bool {
+	d.pollMembers(30*time.Second, "%s is a voter again", func() bool {
 		_, ok := d.leader().quorum.voter(id)
 		return ok && d.nodes[id].reads.ready.Load()
 	}, id)

@@ -69,7 +69,7 @@ func TestMembersCanBeReplacedWithJoinAndWithInitialCluster(t *testing.T) {
 			c.kill(id)
 			c.wipe(id)
 			c.start(id)
-			c.eventually(20*time.Second, id+" has rejoined", func() bool { return c.leader().whole(3) })
+			c.pollMembers(20*time.Second, id+" has rejoined", func() bool { return c.leader().whole(3) })
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestLostVoterCountsUntilItsNewInstanceHasCaughtUp(t *testing.T) {
 		}
 		c.wipe(lost.id)
 		c.start(lost.id)
-		c.eventually(20*time.Second, "the third instance is a voter", func() bool { return leader.whole(3) })
+		c.pollMembers(20*time.Second, "the third instance is a voter", func() bool { return leader.whole(3) })
 
 		// The cluster shrinks only when an operator removes the member.
 		c.kill(lost.id)
@@ -131,9 +131,9 @@ func TestPlaceholderLeftByAnOlderLeaderIsRemoved(t *testing.T) {
 		c.wipe(lost.id)
 		c.start(lost.id)
 		// An older leader promotes the new instance without removing the placeholder.
-		c.eventually(5*time.Second, "the new instance is added", func() bool { return len(leader.quorum.servers()) == 4 || leader.whole(3) })
+		c.pollMembers(5*time.Second, "the new instance is added", func() bool { return len(leader.quorum.servers()) == 4 || leader.whole(3) })
 		leader.raft.AddVoter(lost.quorum.self, raft.ServerAddress(lost.opts.address()), 0, time.Second).Error()
-		c.eventually(20*time.Second, "the cluster has three voters", func() bool { return leader.whole(3) && len(leader.quorum.servers()) == 3 })
+		c.pollMembers(20*time.Second, "the cluster has three voters", func() bool { return leader.whole(3) && len(leader.quorum.servers()) == 3 })
 	})
 }
 
@@ -236,7 +236,7 @@ func TestRemovedMemberDetectsItsRemoval(t *testing.T) {
 				for _, id := range c.ids {
 					c.start(id)
 				}
-				c.eventually(20*time.Second, "the member is a voter again", func() bool { return c.leader().whole(3) && n.reads.ready.Load() })
+				c.pollMembers(20*time.Second, "the member is a voter again", func() bool { return c.leader().whole(3) && n.reads.ready.Load() })
 			})
 		})
 	}
@@ -316,7 +316,7 @@ func TestReplacedInstanceDetectsItsReplacement(t *testing.T) {
 		c.kill(n.id)
 		c.wipe(n.id)
 		c.start(n.id)
-		c.eventually(20*time.Second, "the new instance is a voter", func() bool { return c.leader().whole(3) })
+		c.pollMembers(20*time.Second, "the new instance is a voter", func() bool { return c.leader().whole(3) })
 		c.kill(n.id)
 		n.store = old // the old disk is used again
 		c.start(n.id)

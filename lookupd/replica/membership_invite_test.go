@@ -24,7 +24,7 @@ func (c *testCluster) useJoinWait() {
 
 func (c *testCluster) awaitVoter(n *testNode) {
 	c.t.Helper()
-	c.eventually(20*time.Second, "%s is a ready voter", func() bool {
+	c.pollMembers(20*time.Second, "%s is a ready voter", func() bool {
 		_, ok := c.leader().quorum.voter(n.id)
 		return ok && n.reads.ready.Load()
 	}, n.id)

@@ -26,7 +26,7 @@ func (c *testCluster) recoverAndGrow(survivor string, joining ...string) {
 	for _, id := range joining {
 		c.start(id)
 	}
-	c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(1 + len(joining)) })
+	c.pollMembers(time.Minute, "all members are voters", func() bool { return c.leader().whole(1 + len(joining)) })
 }
 
 func TestSplitIsReportedWithoutTheRecoveredMember(t *testing.T) {

@@ -48,7 +48,7 @@ func TestAllMembersCanChangeTheirAddresses(t *testing.T) {
 					}
 					c.start(id)
 				}
-				c.eventually(10*time.Second, "the cluster re-forms", func() bool { return c.leader().whole(3) })
+				c.pollMembers(10*time.Second, "the cluster re-forms", func() bool { return c.leader().whole(3) })
 				time.Sleep(2 * time.Second)
 				for i, s := range c.leader().raft.GetConfiguration().Configuration().Servers {
 					if string(s.Address) != tt.addresses[i] {

@@ -35,7 +35,7 @@ func TestMembersCanChangeTheirAddressesOneAfterAnother(t *testing.T) {
 			c.stop(id)
 			c.movedTo("5162", c.ids[:i+1]...)
 			c.start(id)
-			c.eventually(30*time.Second, "%s has rejoined", func() bool { return c.leader().whole(3) }, id)
+			c.pollMembers(30*time.Second, "%s has rejoined", func() bool { return c.leader().whole(3) }, id)
 		}
 		for _, m := range c.leader().ClusterStatus(t.Context()).Members {
 			if m.Address != m.ID+":5162" {
@@ -53,7 +53,7 @@ func TestSingleMemberCanChangeItsAddressAndThenGrow(t *testing.T) {
 		c.stop("n1")
 		c.movedTo("5162", "n1")
 		c.start("n1")
-		c.eventually(10*time.Second, "the member is healthy", func() bool { return c.leader().whole(1) })
+		c.pollMembers(10*time.Second, "the member is healthy", func() bool { return c.leader().whole(1) })
 		c.ids = append(c.ids, "n2")
 		alone := c.tweak
 		c.tweak = func(o *Options) {
@@ -62,7 +62,7 @@ func TestSingleMemberCanChangeItsAddressAndThenGrow(t *testing.T) {
 			}
 		}
 		c.start("n2")
-		c.eventually(30*time.Second, "both members are voters", func() bool { return c.leader().whole(2) })
+		c.pollMembers(30*time.Second, "both members are voters", func() bool { return c.leader().whole(2) })
 	})
 }
 

@@ -80,7 +80,7 @@ func TestRecoveredMemberKeepsItsRegistryAndOthersRejoin(t *testing.T) {
 		hooks(last.store).saveIdentity = save
 
 		n := c.start(last.id)
-		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
+		c.pollMembers(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
 		if n.store.ClusterID() == old || n.store.Identity().Former != old {
 			t.Errorf("the cluster ID is %s and the former one is %s, want a new ID that replaces %s", n.store.ClusterID(), n.store.Identity().Former, old)
 		}
@@ -89,7 +89,7 @@ func TestRecoveredMemberKeepsItsRegistryAndOthersRejoin(t *testing.T) {
 			c.wipe(id)
 			c.start(id)
 		}
-		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
+		c.pollMembers(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		for _, id := range c.ids {
 			if v := c.nodes[id].View(); v.Topic("orders") == nil || len(v.Topic("orders").Channels()) != 1 || v.Topic("later") == nil {
 				t.Errorf("%s lacks topic orders, its channel or topic later", id)
@@ -108,7 +108,7 @@ func TestMembersRestartAfterARecovery(t *testing.T) {
 		c.kill(replaced)
 		c.wipe(replaced)
 		c.start(replaced)
-		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
+		c.pollMembers(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		survivor := c.leader().id
 		for _, id := range c.ids {
 			if id != survivor {
@@ -117,18 +117,18 @@ func TestMembersRestartAfterARecovery(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		n := c.recoverAs(survivor)
-		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
+		c.pollMembers(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) })
 		for _, id := range c.ids {
 			if id != survivor {
 				c.wipe(id)
 				c.start(id)
 			}
 		}
-		c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
+		c.pollMembers(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 		for _, id := range slices.Concat(c.ids, c.ids) {
 			c.stop(id)
 			c.start(id)
-			c.eventually(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
+			c.pollMembers(time.Minute, "all members are voters", func() bool { return c.leader().whole(3) })
 			if c.nodes[id].View().Topic("orders") == nil {
 				t.Errorf("%s lacks topic orders after a restart", id)
 			}
@@ -153,8 +153,8 @@ func TestOnlyTheSurvivorWithTheNewestLogRecovers(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.wantConflict(behind, "OTHER_KNOWS_MORE: "+ahead.id+" has a newer log")
 		n := c.recoverAs(ahead.id)
-		c.eventually(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) && n.View().Topic("orders") != nil })
-		c.eventually(10*time.Second, "the left-behind member logs the recovery", func() bool {
+		c.pollMembers(10*time.Second, "the recovered member leads", func() bool { return n.whole(1) && n.View().Topic("orders") != nil })
+		c.pollMembers(10*time.Second, "the left-behind member logs the recovery", func() bool {
 			return c.logged.count("recovered without this member", "by="+ahead.id) == 1
 		})
 
@@ -166,11 +166,11 @@ func TestOnlyTheSurvivorWithTheNewestLogRecovers(t *testing.T) {
 			c.wipe(n.id)
 			c.start(n.id)
 		}
-		c.eventually(time.Minute, "four members are voters", func() bool { return n.whole(4) })
+		c.pollMembers(time.Minute, "four members are voters", func() bool { return n.whole(4) })
 		c.kill(behind.id)
 		c.wipe(behind.id)
 		c.start(behind.id)
-		c.eventually(time.Minute, "all members are voters", func() bool { return n.whole(5) })
+		c.pollMembers(time.Minute, "all members are voters", func() bool { return n.whole(5) })
 	})
 }
 
@@ -188,7 +188,7 @@ func TestMistakenRecoveryLeavesBothClustersRunning(t *testing.T) {
 		c.kill(rest[0].id)
 		time.Sleep(time.Minute)
 		c.start(rest[0].id)
-		c.eventually(10*time.Second, "both clusters work", func() bool {
+		c.pollMembers(10*time.Second, "both clusters work", func() bool {
 			_, err := rest[0].Consistent(t.Context())
 			return err == nil && n.whole(1)
 		})
@@ -202,7 +202,7 @@ func TestMistakenRecoveryLeavesBothClustersRunning(t *testing.T) {
 		c.kill(n.id)
 		c.wipe(n.id)
 		n = c.start(n.id)
-		c.eventually(time.Minute, "the member has rejoined the original cluster", func() bool {
+		c.pollMembers(time.Minute, "the member has rejoined the original cluster", func() bool {
 			return c.leader().whole(3) && rest[1].ClusterStatus(t.Context()).RecoveredBy == ""
 		})
 	})
@@ -219,9 +219,9 @@ func TestRecoveredMemberIsNotDisplacedByReturningMembers(t *testing.T) {
 		c.kill(back.id)
 		time.Sleep(10 * time.Second)
 		last = c.recoverAs(last.id)
-		c.eventually(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
+		c.pollMembers(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
 		back = c.start(back.id)
-		c.eventually(30*time.Second, "the returned member reports the recovery", func() bool {
+		c.pollMembers(30*time.Second, "the returned member reports the recovery", func() bool {
 			return back.ClusterStatus(t.Context()).RecoveredBy == last.opts.address()
 		})
 		c.wantConflict(back, "ALREADY_RECOVERED")
@@ -239,7 +239,7 @@ func TestRecoveredMemberIsNotDisplacedByReturningMembers(t *testing.T) {
 		c.wipe(lost.id)
 		lost = c.start(lost.id)
 		c.start("n4")
-		c.eventually(30*time.Second, "the wiped members have formed another cluster", func() bool { return lost.whole(2) })
+		c.pollMembers(30*time.Second, "the wiped members have formed another cluster", func() bool { return lost.whole(2) })
 		c.stop(last.id)
 		last = c.start(last.id)
 		time.Sleep(time.Minute)
@@ -259,7 +259,7 @@ func TestOldAndRecoveredClustersReportEachOther(t *testing.T) {
 		c.kill(two.id)
 		time.Sleep(10 * time.Second)
 		last = c.recoverAs(last.id)
-		c.eventually(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
+		c.pollMembers(10*time.Second, "the recovered member leads", func() bool { return last.whole(1) })
 		one, two = c.start(one.id), c.start(two.id)
 		report := func(left ...string) func() bool {
 			return func() bool {
@@ -277,7 +277,7 @@ func TestOldAndRecoveredClustersReportEachOther(t *testing.T) {
 		}
 		both := []string{one.id, two.id}
 		slices.Sort(both)
-		c.eventually(10*time.Second, "the clusters report each other", report(both...))
+		c.pollMembers(10*time.Second, "the clusters report each other", report(both...))
 		for range 10 {
 			time.Sleep(20 * time.Second)
 			if !report(both...)() {
@@ -292,12 +292,12 @@ func TestOldAndRecoveredClustersReportEachOther(t *testing.T) {
 		c.wipe(one.id)
 		one = c.start(one.id)
 		time.Sleep(splitMemberTTL)
-		c.eventually(10*time.Second, "one member is left behind", report(two.id))
+		c.pollMembers(10*time.Second, "one member is left behind", report(two.id))
 		c.kill(two.id)
 		c.wipe(two.id)
 		two = c.start(two.id)
 		time.Sleep(splitMemberTTL)
-		c.eventually(10*time.Second, "there is one cluster", func() bool { return report()() && last.whole(3) })
+		c.pollMembers(10*time.Second, "there is one cluster", func() bool { return report()() && last.whole(3) })
 	})
 }
 
@@ -317,12 +317,12 @@ func TestTwoRecoveredClustersReportEachOther(t *testing.T) {
 		c.recoverAs(two)
 		c.start(one)
 		left := func(id string) []string { return c.nodes[id].ClusterStatus(t.Context()).LeftBehind }
-		c.eventually(10*time.Second, "the clusters report each other", func() bool { return slices.Equal(left(one), []string{two}) && slices.Equal(left(two), []string{one}) })
+		c.pollMembers(10*time.Second, "the clusters report each other", func() bool { return slices.Equal(left(one), []string{two}) && slices.Equal(left(two), []string{one}) })
 		c.kill(one)
 		c.wipe(one)
 		c.start(one)
 		time.Sleep(splitMemberTTL)
-		c.eventually(10*time.Second, "there is one cluster", func() bool { return len(left(one))+len(left(two)) == 0 && c.nodes[two].whole(2) })
+		c.pollMembers(10*time.Second, "there is one cluster", func() bool { return len(left(one))+len(left(two)) == 0 && c.nodes[two].whole(2) })
 	})
 }
 

@@ -127,7 +127,7 @@ func TestNewNodeJoinsCatchesUpAndBecomesAVoter(t *testing.T) {
 		c.joining(c.followers()[0].id) // a follower, which names the leader
 		n4 := c.start("n4")
 		c.ids = append(c.ids, "n4")
-		c.eventually(20*time.Second, "n4 is a ready voter", func() bool {
+		c.pollMembers(20*time.Second, "n4 is a ready voter", func() bool {
 			_, ok := c.leader().quorum.voter("n4")
 			return ok && n4.reads.ready.Load()
 		})

@@ -13,7 +13,7 @@ import (
 func (c *testCluster) onFiles() (dirs map[string]string) {
 	dirs = make(map[string]string)
 	for _, id := range c.ids {
-		dirs[id] = c.t.TempDir()
+		dirs[id] = memoryDir(c.t)
 	}
 	c.disk = func(id string) *storage.Store { return mustOpenStorage(c.t, dirs[id], id) }
 	return dirs
@@ -35,9 +35,9 @@ func TestMemberExitsIfRestoredOldCopiesContradictItsLog(t *testing.T) {
 // entries of that term than the others.
 func oldCopies(t *testing.T, graceful, keepWriting bool) {
 	c := newTestCluster(t, 3)
-	dirs, copies, empty := c.onFiles(), make(map[string]string), t.TempDir()
+	dirs, copies, empty := c.onFiles(), make(map[string]string), memoryDir(t)
 	for _, id := range c.ids {
-		copies[id] = filepath.Join(t.TempDir(), "copy")
+		copies[id] = filepath.Join(memoryDir(t), "copy")
 	}
 	c.inBubble(func() {
 		for _, id := range c.ids {
@@ -98,7 +98,7 @@ func oldCopies(t *testing.T, graceful, keepWriting bool) {
 		c.wipe(leader.id)
 		dirs[leader.id], c.allowedFatal = empty, ""
 		c.start(leader.id)
-		c.eventually(20*time.Second, "the member has rejoined", func() bool { return leader.reads.ready.Load() && c.leader().whole(3) })
+		c.pollMembers(20*time.Second, "the member has rejoined", func() bool { return leader.reads.ready.Load() && c.leader().whole(3) })
 		c.awaitEqualRegistries(5 * time.Second)
 	})
 }

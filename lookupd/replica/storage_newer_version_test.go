@@ -145,7 +145,7 @@ func inLog(t *testing.T, dir string, entry *raft.Log) {
 // A leader of a later version may replicate an unknown mutation. The member reports the same fatal
 // error as at startup, and does not panic.
 func TestEntryOfALaterVersionIsFatal(t *testing.T) {
-	dir := t.TempDir()
+	dir := memoryDir(t)
 	failed := make(chan error, 1)
 	n, err := openAlone(mustOpenStorage(t, dir, "n1"), dir, func(err error) { failed <- err })
 	if err != nil {

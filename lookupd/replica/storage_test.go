@@ -118,7 +118,7 @@ func TestClusterFormsAfterAKillDuringBootstrap(t *testing.T) {
 
 // The test copies the data directory after each write of a first start, and starts from each copy.
 func TestFirstStartCanBeRepeatedAfterAKillAtAnyWrite(t *testing.T) {
-	dir := t.TempDir()
+	dir := memoryDir(t)
 	var killed []string
 	var writing sync.Mutex // prevents a copy of a partial write
 	wrap := func(write func() error) error {
@@ -211,7 +211,7 @@ func TestFormat1IsMigratedAfterAllMembersSupportFormat2(t *testing.T) {
 
 // The snapshot is not started, the log is not compacted, and writes continue.
 func TestMemberContinuesWithoutDiskSpaceForASnapshot(t *testing.T) {
-	dir := t.TempDir()
+	dir := memoryDir(t)
 	s := mustOpenStorage(t, dir, "n1")
 	var freed atomic.Bool
 	hooks(s).checkSpace = func(int64) error {
