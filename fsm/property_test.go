@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"bufio"
 	"bytes"
 	"reflect"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -111,9 +113,16 @@ func checkChanged(t *rapid.T, v *View, w *model, b *fsmpb.Batch) {
 	}
 }
 
+// snapshotWriters spares WriteSnapshot from allocating its own buffer, which is far larger than the
+// snapshots of most tests.
+var snapshotWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, snapshotBuffer) }}
+
 func snapshotOf(t interface{ Fatalf(string, ...any) }, v *View) []byte {
 	var file bytes.Buffer
-	if err := v.WriteSnapshot(&file); err != nil {
+	w := snapshotWriters.Get().(*bufio.Writer)
+	defer snapshotWriters.Put(w)
+	w.Reset(&file)
+	if err := v.WriteSnapshot(w); err != nil {
 		t.Fatalf("index %d: %v", v.Index(), err)
 	}
 	return file.Bytes()
