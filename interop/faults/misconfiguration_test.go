@@ -73,7 +73,9 @@ func TestMisconfiguredMemberDoesNotAffectTheCluster(t *testing.T) {
 	if err := os.Rename(victim.Data, kept); err != nil {
 		t.Fatal(err)
 	}
+	logged := victim.LogSize()
 	victim.MustStart()
+	harness.Eventually(t, harness.StartTimeout, "the empty member listens", victim.Logs("HTTP: listening", logged))
 	time.Sleep(4 * time.Second) // an election would start within two heartbeat timeouts
 	if err := victim.Ready(); err == nil || victim.Alive() != nil {
 		t.Errorf("an empty member without its peers: readiness error %v, exit error %v; want it running and not ready", err, victim.Alive())
