@@ -39,8 +39,8 @@ func withToken(token string) func(*http.Request) {
 	return func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+token) }
 }
 
-// Each way to act, by each role: 403 comes before anything is looked at.
-func TestRoles(t *testing.T) {
+// Each operation is tried with each role. The role is checked before the request is validated.
+func TestEachOperationRequiresItsRole(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	node := nsqdtest.Start(t, lookupd.TCP)
 	node.Publish("t", "1")
@@ -48,8 +48,8 @@ func TestRoles(t *testing.T) {
 	file := usersFile(t, `anonymous = "viewer"`)
 	in := start(t, func(o *Options) { o.LookupdHTTPAddresses, o.AuthFile = []string{lookupd.HTTP}, file })
 	in.await("/api/topics/t/c", "the channel", func(a reply) bool { return a.status == 200 })
-	type asker func(*http.Request)
-	nobody, b, a := asker(func(*http.Request) {}), asker(withToken("token")), asker(withPassword("a", "secret"))
+	type credentials func(*http.Request)
+	anonymous, operator, admin := credentials(func(*http.Request) {}), credentials(withToken("token")), credentials(withPassword("a", "secret"))
 	tests := []struct {
 		method, path, body string
 		anonymous, op, adm int
@@ -78,40 +78,40 @@ func TestRoles(t *testing.T) {
 	for _, tt := range tests {
 		for _, who := range []struct {
 			name string
-			as   asker
+			as   credentials
 			want int
-		}{{"nobody", nobody, tt.anonymous}, {"an operator", b, tt.op}, {"an admin", a, tt.adm}} {
+		}{{"anonymous", anonymous, tt.anonymous}, {"operator", operator, tt.op}, {"admin", admin, tt.adm}} {
 			if got := in.ask(tt.method, tt.path, tt.body, who.as); got.status != who.want {
 				t.Errorf("%s: %s %s %s: %d %s, want %d", who.name, tt.method, tt.path, tt.body, got.status, got.body, who.want)
 			} else if strings.Contains(got.body, "Go ") {
-				t.Errorf("%s %s %s: %s", tt.method, tt.path, tt.body, got.body)
+				t.Errorf("%s %s %s returns %s, want no Go type names", tt.method, tt.path, tt.body, got.body)
 			}
 		}
 	}
 	for _, path := range []string{"/api/topics", "/", "/metrics", "/api/events"} {
 		if got := in.ask("GET", path, "", withPassword("a", "wrong")); got.status != 401 || got.header.Get("WWW-Authenticate") == "" {
-			t.Errorf("%s with a wrong password: %d %v", path, got.status, got.header)
+			t.Errorf("%s with a wrong password returns %d %v, want 401 with WWW-Authenticate", path, got.status, got.header)
 		}
 	}
 	if got := in.ask("GET", "/livez", "", withPassword("a", "wrong")); got.status != 200 {
-		t.Errorf("a health check: %d", got.status)
+		t.Errorf("/livez with a wrong password returns %d, want 200", got.status)
 	}
 	newest := in.recorder.events(1, func(e *audit.Event) bool { return e.Action == "delete_channel" })
 	if len(newest) != 1 || newest[0].User != "a" || newest[0].Text != "a deleted channel c of topic t" {
-		t.Errorf("activity %+v, want that a deleted it", newest)
+		t.Errorf("the audit log has %+v, want a deletion by user a", newest)
 	}
 }
 
-// With a role for those who are not known, a browser asks for a password at /login only.
-func TestLoggingIn(t *testing.T) {
+// If anonymous clients have a role, only /login makes a browser prompt for a password.
+func TestLoginAndLogout(t *testing.T) {
 	file := usersFile(t, `anonymous = "viewer"`)
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses, o.AuthFile = []string{"127.0.0.1:1"}, file })
 	a := withPassword("a", "secret")
 	if got := in.get("/login?back=/topics"); got.status != 401 || got.header.Get("WWW-Authenticate") == "" {
-		t.Errorf("/login: %d %v, want a question for the password", got.status, got.header)
+		t.Errorf("/login returns %d %v, want 401 with WWW-Authenticate", got.status, got.header)
 	}
 	if got := in.ask("GET", "/login", "", withPassword("a", "wrong")); got.status != 401 || got.header.Get("WWW-Authenticate") == "" {
-		t.Errorf("/login with a wrong password: %d %v", got.status, got.header)
+		t.Errorf("/login with a wrong password returns %d %v, want 401 with WWW-Authenticate", got.status, got.header)
 	}
 	for back, want := range map[string]string{"": "/", "/topics%3Fq%3Dx": "/topics?q=x", "//evil.example": "/evil.example", "https://evil.example": "/https:/evil.example"} {
 		if got := in.ask("GET", "/login?back="+back, "", a); got.status != 303 || got.header.Get("Location") != want {
@@ -120,34 +120,34 @@ func TestLoggingIn(t *testing.T) {
 	}
 	const link, button = `<a class="login" href="/login?back=`, `<a class="btn primary" href="/login?back=`
 	if got := in.get("/topics?q=x"); !strings.Contains(got.body, link+`%2Ftopics%3Fq%3Dx"`) {
-		t.Error("no link to log in")
+		t.Error("the page has no login link")
 	}
 	if got := in.get("/config"); got.status != 403 || !strings.Contains(got.body, button+`%2Fconfig"`) {
-		t.Errorf("a page that is refused: %d, without a way to log in", got.status)
+		t.Errorf("/config returns %d to an anonymous user, want 403 with a login button", got.status)
 	}
 	if got := in.ask("GET", "/config", "", a); got.status != 200 || strings.Contains(got.body, link) {
-		t.Errorf("somebody who is logged in: %d, or is asked to", got.status)
+		t.Errorf("/config returns %d to an admin, want 200 without a login link", got.status)
 	}
 	if got := in.get("/"); strings.Contains(got.body, "/logout") {
-		t.Error("somebody who is not logged in can log out")
+		t.Error("an anonymous user is offered a logout link")
 	}
 	if got := in.ask("GET", "/", "", a); !strings.Contains(got.body, `href="/logout"`) || !strings.Contains(got.body, "a, admin") {
-		t.Error("somebody who is logged in does not see the own role, or cannot log out")
+		t.Error("a logged-in user's page lacks the role or the logout link")
 	}
 	if got := in.ask("GET", "/logout", "", a, asBrowser); got.status != 401 || got.header.Get("WWW-Authenticate") == "" || !strings.Contains(got.body, "You are logged out.") {
-		t.Errorf("/logout: %d %v, want that the password is refused", got.status, got.header)
+		t.Errorf("/logout returns %d %v, want 401 with WWW-Authenticate", got.status, got.header)
 	}
 	open := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{"127.0.0.1:1"} })
 	if got := open.get("/"); strings.Contains(got.body, link) {
-		t.Error("without users there is a link to log in")
+		t.Error("the page has a login link without --auth-file")
 	}
 	if got := open.get("/login"); got.status != 303 {
-		t.Errorf("/login without users: %d", got.status)
+		t.Errorf("/login without --auth-file returns %d, want 303", got.status)
 	}
 }
 
-// Stock's way: a proxy in front names the user.
-func TestAdminUsers(t *testing.T) {
+// As in upstream nsqadmin, a reverse proxy passes the user name in a header.
+func TestAdminUserHeaderRequiresATrustedProxy(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	in := start(t, func(o *Options) { o.LookupdHTTPAddresses, o.AdminUsers = []string{lookupd.HTTP}, []string{"alice"} })
 	far := start(t, func(o *Options) {
@@ -156,19 +156,19 @@ func TestAdminUsers(t *testing.T) {
 	})
 	const body = `{"topic":"t"}`
 	if got := in.ask("POST", "/api/topics", body, as("bob")); got.status != 403 || got.JSON["message"] != "FORBIDDEN" {
-		t.Errorf("bob: %d %s", got.status, got.body)
+		t.Errorf("bob gets %d %s, want 403 FORBIDDEN", got.status, got.body)
 	}
 	if got := far.ask("POST", "/api/topics", body, as("alice")); got.status != 403 {
-		t.Errorf("alice, says anybody: %d %s", got.status, got.body)
+		t.Errorf("alice gets %d %s through an untrusted proxy, want 403", got.status, got.body)
 	}
 	if got := in.ask("POST", "/api/topics", body, as("alice")); got.status != 200 {
-		t.Errorf("alice: %d %s", got.status, got.body)
+		t.Errorf("alice gets %d %s, want 200", got.status, got.body)
 	}
 }
 
-// Another site's page can change nothing, whatever the browser tells or does not tell;
-// programs, which tell nothing, can.
-func TestOtherSites(t *testing.T) {
+// A page of another site cannot change anything, whichever headers the browser sends. Programs send
+// none of these headers and are allowed.
+func TestCrossOriginRequestsAreRejected(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	in := start(t, func(o *Options) {
 		o.LookupdHTTPAddresses, o.TrustedOrigins = []string{lookupd.HTTP}, []string{"https://proxy.example"}
@@ -188,15 +188,15 @@ func TestOtherSites(t *testing.T) {
 		want    int
 	}{
 		{"a program", header(), 200},
-		{"our page", header("Origin", own, "Sec-Fetch-Site", "same-origin"), 200},
-		{"our page in an old browser", header("Origin", own), 200},
-		{"typed", header("Sec-Fetch-Site", "none"), 200},
+		{"same origin", header("Origin", own, "Sec-Fetch-Site", "same-origin"), 200},
+		{"same origin, old browser", header("Origin", own), 200},
+		{"address bar", header("Sec-Fetch-Site", "none"), 200},
 		{"another site", header("Origin", "http://evil.example", "Sec-Fetch-Site", "cross-site"), 403},
-		{"in an old browser", header("Origin", "http://evil.example"), 403},
-		{"as text", header("Origin", "http://evil.example", "Content-Type", "text/plain"), 403},
+		{"another site, old browser", header("Origin", "http://evil.example"), 403},
+		{"another site, text/plain", header("Origin", "http://evil.example", "Content-Type", "text/plain"), 403},
 		{"another port", header("Origin", "http://127.0.0.1:1", "Sec-Fetch-Site", "same-site"), 403},
-		{"nobody's page", header("Origin", "null"), 403},
-		{"a proxy that is named", header("Origin", "https://proxy.example", "Sec-Fetch-Site", "cross-site"), 200},
+		{"null origin", header("Origin", "null"), 403},
+		{"trusted origin", header("Origin", "https://proxy.example", "Sec-Fetch-Site", "cross-site"), 200},
 	}
 	for _, tt := range tests {
 		if got := in.ask("POST", "/api/topics", `{"topic":"t"}`, tt.request); got.status != tt.want {
@@ -210,11 +210,11 @@ func TestOtherSites(t *testing.T) {
 		}
 	}
 	if got := in.ask("GET", "/api/topics/t/peek", "", header("Sec-Fetch-Site", "cross-site")); got.status != 403 {
-		t.Errorf("a look at messages from another site: %d", got.status)
+		t.Errorf("a cross-site peek returns %d, want 403", got.status)
 	}
 }
 
-// asBrowser is how browsers ask for pages.
+// asBrowser sets the headers with which a browser requests a page or submits a form.
 func asBrowser(r *http.Request) {
 	r.Header.Set("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")
 	if r.Method == "POST" {
@@ -222,8 +222,8 @@ func asBrowser(r *http.Request) {
 	}
 }
 
-// A proxy as nginx is without further words: it asks with the Host of its upstream.
-func TestBehindAProxy(t *testing.T) {
+// Like nginx by default, the proxy replaces the Host header with nsqadmin's address.
+func TestActionsBehindAProxyRequireTheOriginalHost(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	proxied := func(change func(*Options), rewrite func(*httputil.ProxyRequest)) *instance {
 		in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{lookupd.HTTP}; change(o) })
@@ -240,50 +240,50 @@ func TestBehindAProxy(t *testing.T) {
 	got := act(in)
 	own := strings.TrimSuffix(in.url, in.base)
 	if got.status != 403 || !strings.Contains(got.body, "--trusted-origin="+own) || !strings.Contains(got.body, "proxy_set_header Host") {
-		t.Errorf("without Host: %d, and not what to set: %s", got.status, got.body)
+		t.Errorf("without the original host: %d %s, want 403 with configuration advice", got.status, got.body)
 	}
 	if got := act(proxied(nothing, func(r *httputil.ProxyRequest) { r.SetXForwarded() })); got.status != 303 {
-		t.Errorf("with X-Forwarded-Host: %d %s", got.status, got.body)
+		t.Errorf("with X-Forwarded-Host: %d %s, want 303", got.status, got.body)
 	}
 	far := func(o *Options) { o.TrustedProxyCIDRs = []string{"192.0.2.0/24"} }
 	if got := act(proxied(far, func(r *httputil.ProxyRequest) { r.SetXForwarded() })); got.status != 403 {
-		t.Errorf("with X-Forwarded-Host of anybody: %d", got.status)
+		t.Errorf("with X-Forwarded-Host from an untrusted proxy: %d, want 403", got.status)
 	}
 }
 
-// People read why they are refused; programs get what the API answers.
-func TestWhoIsRefusedReadsWhy(t *testing.T) {
+// Browsers get an explanatory page, and programs get the API's JSON error.
+func TestRejectedRequestsAreExplained(t *testing.T) {
 	in := start(t, func(o *Options) {
 		o.NSQDHTTPAddresses, o.AuthFile, o.BasePath = []string{"127.0.0.1:1"}, usersFile(t, ""), "/nsq"
 	})
 	got := in.ask("GET", "/topics?q=x", "", asBrowser)
 	if got.status != 401 || got.header.Get("WWW-Authenticate") == "" || !strings.Contains(got.body, "You are not logged in.") || !strings.Contains(got.body, "/nsq/login?back=") {
-		t.Errorf("without a password: %d %s", got.status, got.body)
+		t.Errorf("a browser without a password gets %d %s, want 401 with a login link", got.status, got.body)
 	}
 	if got := in.get("/topics"); got.JSON["message"] != "UNAUTHORIZED" {
-		t.Errorf("a program without a password: %s", got.body)
+		t.Errorf("a program without a password gets %s, want UNAUTHORIZED", got.body)
 	}
 	if got := in.get("/static/app.css"); got.status != 200 {
-		t.Errorf("the style of that page: %d", got.status)
+		t.Errorf("the stylesheet returns %d without a password, want 200", got.status)
 	}
 	outside := &instance{in.Server, t, "http://" + in.HTTPAddr().String()}
 	for _, path := range []string{"/", "/topics"} {
 		if got := outside.ask("GET", path, "", asBrowser, withPassword("a", "secret")); got.status != 404 || !strings.Contains(got.body, "--base-path=/nsq") {
-			t.Errorf("%s, outside of the base path: %d %s", path, got.status, got.body)
+			t.Errorf("%s outside the base path returns %d %s, want 404 naming --base-path", path, got.status, got.body)
 		}
 	}
 }
 
-func TestNotifications(t *testing.T) {
-	type told struct {
+func TestActionsAreSentToTheNotificationEndpoint(t *testing.T) {
+	type received struct {
 		kind string
 		note notification
 	}
-	notes := make(chan told, 10)
+	notes := make(chan received, 10)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		got := told{kind: r.Header.Get("Content-Type")}
+		got := received{kind: r.Header.Get("Content-Type")}
 		if err := json.NewDecoder(r.Body).Decode(&got.note); err != nil {
-			t.Errorf("body: %v", err)
+			t.Errorf("decode the notification: %v", err)
 		}
 		notes <- got
 	}))
@@ -304,19 +304,19 @@ func TestNotifications(t *testing.T) {
 		{Action: "create_channel", Topic: "u", Channel: "c"},
 		{Action: "pause_topic", Topic: "t", User: "alice", UserAgent: "test", URL: in.url + "/api/topics/t?why=not"},
 	} {
-		var got told
+		var got received
 		select {
 		case got = <-notes:
 		case <-time.After(30 * time.Second):
-			t.Fatalf("nothing is told of %s", want.Action)
+			t.Fatalf("no notification of %s arrived", want.Action)
 		}
 		n := got.note
 		if n.Action != want.Action || n.Topic != want.Topic || n.Channel != want.Channel || n.User != want.User || n.Via != host ||
 			n.Timestamp == 0 || n.RemoteIP == "" || got.kind != "application/json" || want.URL != "" && (n.URL != want.URL || n.UserAgent != want.UserAgent) {
-			t.Errorf("%s is told as %+v (%s)", want.Action, n, got.kind)
+			t.Errorf("notification is %+v (%s), want %+v as JSON", n, got.kind, want)
 		}
 		if failed := n.Action == "pause_topic"; len(n.Result) != 1 || (n.Result[0].Error != "") != failed {
-			t.Errorf("result of %s: %+v", n.Action, n.Result)
+			t.Errorf("results of %s are %+v, want one with failed = %t", n.Action, n.Result, failed)
 		}
 	}
 }
@@ -357,8 +357,8 @@ func TestNotificationFailsWithoutItsURL(t *testing.T) {
 	}
 }
 
-func TestHTTPS(t *testing.T) {
-	a := nsqtest.NewAuthority(t) // its own certificate is number 1
+func TestServerCertificateIsReloaded(t *testing.T) {
+	a := nsqtest.NewAuthority(t) // the CA's certificate has serial number 1
 	a.Leaf("nsqadmin")
 	in := start(t, func(o *Options) {
 		o.NSQDHTTPAddresses, o.TLSCert, o.TLSKey = []string{"127.0.0.1:1"}, a.File("nsqadmin.pem"), a.File("nsqadmin.key")
@@ -373,7 +373,7 @@ func TestHTTPS(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.ProtoMajor != 2 {
-			t.Errorf("it speaks %s", resp.Proto)
+			t.Errorf("protocol is %s, want HTTP/2", resp.Proto)
 		}
 		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
 	}
@@ -391,14 +391,14 @@ func TestHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := in.Reload(); err == nil {
-		t.Error("a key that is gone is no error")
+		t.Error("Reload succeeded although the key is missing")
 	}
 	if got := serial(); got != 3 {
-		t.Errorf("certificate %d after a reload that failed, want 3", got)
+		t.Errorf("certificate %d after a failed reload, want 3", got)
 	}
 }
 
-// Browsers refuse one, daemons the other: the first to expire counts.
+// The gauge reports the earliest expiry of the certificates in use.
 func TestCertificateExpiryIsInMetrics(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqadmin")
@@ -412,8 +412,8 @@ func TestCertificateExpiryIsInMetrics(t *testing.T) {
 	}
 }
 
-// Daemons see the new certificate without a restart, and may have one of a new authority.
-func TestCertificateForDaemonsIsReloaded(t *testing.T) {
+// After a reload, nsqadmin presents its new client certificate and trusts a new CA.
+func TestClientCertificateAndCAAreReloaded(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("queue")
 	a.Leaf("operator")
@@ -461,7 +461,7 @@ func TestCertificateForDaemonsIsReloaded(t *testing.T) {
 					return
 				}
 			case <-deadline:
-				t.Fatalf("no daemon has seen certificate %d", want)
+				t.Fatalf("the daemon did not receive certificate %d", want)
 			}
 		}
 	}
@@ -483,12 +483,12 @@ func TestCertificateForDaemonsIsReloaded(t *testing.T) {
 	await(5)
 	trust()
 	if err := in.Reload(); err == nil {
-		t.Error("an empty file of authorities is taken")
+		t.Error("Reload accepted an empty CA file")
 	}
 	for len(seen) > 0 {
 		<-seen
 	}
-	await(5) // with those from before
+	await(5) // the previous CAs are still trusted
 }
 
 // usersFile writes a users file in which a (admin) has the password "secret" and b

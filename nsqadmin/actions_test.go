@@ -11,8 +11,8 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// The address of an nsqd comes from a form: only those that have the topic are asked.
-func TestMessagesAreChangedOnNSQDsOnly(t *testing.T) {
+// The address of an nsqd comes from a form, so only nsqds that have the topic may be contacted.
+func TestMessageActionsContactOnlyNSQDsWithTheTopic(t *testing.T) {
 	var asked []string
 	serve := func(name string) string {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -28,10 +28,10 @@ func TestMessagesAreChangedOnNSQDsOnly(t *testing.T) {
 	a := &action{name: "delete_messages", topic: "t", channel: "c", messages: []string{has + " 0123456789abcdef", other + " 0123456789abcdef"}}
 	for _, r := range s.changeMessages(t.Context(), a, v) {
 		if refused := errors.Is(r.Err, errTopicNotOnNSQD); refused != (r.Address == other) || r.Address == has && r.Err != nil {
-			t.Errorf("%s: %v", r.Address, r.Err)
+			t.Errorf("%s: error is %v, want a rejection only for %s", r.Address, r.Err, other)
 		}
 	}
 	if strings.Join(asked, " ") != "has" {
-		t.Errorf("asked %q", asked)
+		t.Errorf("contacted %q, want only the nsqd that has the topic", asked)
 	}
 }

@@ -24,12 +24,12 @@ func TestPolicyIsStoredAndAuditedOnce(t *testing.T) {
 	}
 	admin := withPassword("a", "secret")
 	if foreign, operator, own := post("cross-site", admin), post("same-origin", withToken("token")), post("same-origin", admin); foreign != 403 || operator != 403 || own != 303 {
-		t.Fatalf("status %d from another site, %d for an operator and %d for an admin", foreign, operator, own)
+		t.Fatalf("status %d from another site, %d for an operator and %d for an admin; want 403, 403 and 303", foreign, operator, own)
 	}
 	in.await("/api/policies", "the policy", has(`"policies":[{"topic":"logs.*","max_bytes":1024,"overflow":"reject"}],"not_enforced_by":[]`))
 	in.await("/api/activity", "nsqlookupd's entry", has(`"text":"a set policy logs.* to `))
 	if got := in.get("/api/activity"); strings.Count(got.body, `"set_policy"`) != 1 {
-		t.Errorf("want one entry in %s", got.body)
+		t.Errorf("the audit log is %s, want one set_policy entry", got.body)
 	}
 }
 
@@ -48,14 +48,14 @@ func TestPolicyChangeFollowsAChangeSinceTheLastPoll(t *testing.T) {
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		})
 		if resp.StatusCode != http.StatusOK || got.status != http.StatusSeeOther {
-			t.Fatalf("status %d for the new policy, and %d for its deletion", resp.StatusCode, got.status)
+			t.Fatalf("status %d for the new policy and %d for its deletion, want 200 and 303", resp.StatusCode, got.status)
 		}
 	}
 }
 
-func TestPoliciesAPIWithoutLookupd(t *testing.T) {
+func TestPoliciesAreAnErrorIfNoLookupdResponds(t *testing.T) {
 	in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{nsqtest.FreeAddress(t)} })
 	if got := in.get("/api/policies"); got.status != http.StatusBadGateway {
-		t.Errorf("%d %s", got.status, got.body)
+		t.Errorf("got %d %s, want 502", got.status, got.body)
 	}
 }

@@ -65,7 +65,7 @@ func TestAPIReportsTheTopologyOfDeliveries(t *testing.T) {
 		t.Errorf("delivery_msg_count is %v in total and %v on the nsqd, want 7", channel["delivery_msg_count"], onNode["delivery_msg_count"])
 	}
 	if client["node_topology_zone"] != "z1" || client["node_topology_region"] != "r1" || client["topology_zone"] != "z2" {
-		t.Errorf("the client is %v", client)
+		t.Errorf("the client is %v, want zone z2 on an nsqd in z1 and r1", client)
 	}
 	if got := in.get("/api/topics/t").JSON["delivery_msg_count"]; got != 0.0 {
 		t.Errorf("the topic's delivery_msg_count is %v, want 0 as in upstream NSQ", got)

@@ -21,11 +21,11 @@ import (
 	"nsqraft/nsqadmin/internal/series"
 )
 
-// now is when the tests of pages take place.
+// now is the current time in all page tests.
 var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 
-// A fake is a source with a View made by hand. Rates follow from names, so that they
-// are the same each time.
+// A fake is a Source with a fixed View. It derives rates from names, so they are the same in every
+// run.
 type fake struct {
 	v        *clusterinfo.View
 	leaders  []series.LeaderPeriod
@@ -39,7 +39,7 @@ type fake struct {
 	waits    []*queuedMessage
 	notices  map[string]health.Notice
 
-	mu      sync.Mutex // of done
+	mu      sync.Mutex // guards executed
 	done    []action
 	results []clusterinfo.Result
 	err     error
@@ -161,8 +161,6 @@ func (f *fake) config() *pageConfig {
 	}}
 }
 
-// ---- Views ----
-
 func nsqd(i int, state clusterinfo.State, age time.Duration) *clusterinfo.Node {
 	address := fmt.Sprintf("10.0.0.%d:4151", i)
 	return &clusterinfo.Node{
@@ -182,8 +180,8 @@ func e2e(p50, p99, p999 time.Duration) *clusterinfo.LatencyStats {
 	return l
 }
 
-// put adds a topic with channels to nodes and to the View; each channel has depth on
-// each node and clients.
+// put adds a topic to nodes and to the View. channels maps each channel's name to its depth and its
+// number of clients on each node.
 func put(v *clusterinfo.View, name string, nodes []*clusterinfo.Node, channels map[string][2]int64) *clusterinfo.Topic {
 	t := &clusterinfo.Topic{Name: name, Registered: true}
 	for _, n := range nodes {
@@ -241,7 +239,7 @@ func member(i int, leader string) *clusterinfo.Member {
 	return m
 }
 
-// healthyFake is a cluster of three nsqlookupds and three nsqds on which all is well.
+// healthyFake is a healthy cluster of three nsqlookupds and three nsqds.
 func healthyFake() *fake {
 	v := &clusterinfo.View{At: now}
 	c := &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n2", Role: "leader", Leader: "n2", Term: 7, Ready: true, CommitIndex: 48211, AppliedIndex: 48211,
@@ -337,7 +335,7 @@ func leaderlessFake() *fake {
 	return f
 }
 
-// stockFake asks two stock nsqlookupds, of which one is down.
+// stockFake has two upstream nsqlookupds, of which one is down.
 func stockFake() *fake {
 	f := healthyFake()
 	f.v.Lookupds = f.v.Lookupds[:2]
@@ -353,7 +351,7 @@ func stockFake() *fake {
 	return f
 }
 
-// deadFake has lost everything: the numbers are the last known.
+// deadFake has no responding daemon. Its statistics are the last known ones.
 func deadFake() *fake {
 	f := leaderlessFake()
 	for _, l := range f.v.Lookupds {
@@ -375,12 +373,12 @@ func deadFake() *fake {
 	return f
 }
 
-// bigFake has topics on nodes, each topic on one of them.
+// bigFake has the given numbers of topics and nsqds. Each topic is on one nsqd.
 func bigFake(topics, nodes int) *fake {
 	return crowdedFake(topics, nodes, func(v *clusterinfo.View, i int) []*clusterinfo.Node { return v.Nodes[i%nodes : i%nodes+1] })
 }
 
-// everywhereFake has topics on nodes, each topic on all of them.
+// everywhereFake has the given numbers of topics and nsqds. Each topic is on all nsqds.
 func everywhereFake(topics, nodes int) *fake {
 	return crowdedFake(topics, nodes, func(v *clusterinfo.View, _ int) []*clusterinfo.Node { return v.Nodes })
 }
@@ -397,7 +395,7 @@ func crowdedFake(topics, nodes int, on func(v *clusterinfo.View, topic int) []*c
 	return f
 }
 
-// nsqdsFake knows no nsqlookupd.
+// nsqdsFake has nsqds and no nsqlookupd.
 func nsqdsFake() *fake {
 	f := stockFake()
 	f.v.Lookupds = nil
@@ -407,10 +405,10 @@ func nsqdsFake() *fake {
 	return f
 }
 
-// emptyFake has been started a moment ago.
+// emptyFake has not polled any daemon yet.
 func emptyFake() *fake { return &fake{v: &clusterinfo.View{}, role: auth.Admin} }
 
 var fakes = map[string]func() *fake{
-	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "stock": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake, "policies": policiesFake,
+	"healthy": healthyFake, "hung": hungFake, "leaderless": leaderlessFake, "upstream": stockFake, "dead": deadFake, "empty": emptyFake, "nsqds": nsqdsFake, "policies": policiesFake,
 	"big": func() *fake { return bigFake(300, 12) },
 }

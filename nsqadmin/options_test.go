@@ -7,33 +7,33 @@ import (
 	"time"
 )
 
-func TestValidate(t *testing.T) {
+func TestOptionsAreValidated(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(o *Options)
 		want   string // in the error; "": none
 	}{
 		{"the defaults with a lookupd", func(o *Options) {}, ""},
-		{"nobody to ask", func(o *Options) { o.LookupdHTTPAddresses = nil }, "--nsqd-http-address or --lookupd-http-address required"},
-		{"both", func(o *Options) { o.NSQDHTTPAddresses = []string{"a:1"} }, "not both"},
+		{"no daemon address", func(o *Options) { o.LookupdHTTPAddresses = nil }, "--nsqd-http-address or --lookupd-http-address required"},
+		{"both kinds of address", func(o *Options) { o.NSQDHTTPAddresses = []string{"a:1"} }, "not both"},
 		{"a name that cannot be resolved", func(o *Options) { o.LookupdHTTPAddresses = []string{"does-not-exist.invalid:4161"} }, ""},
 		{"a URL", func(o *Options) { o.LookupdHTTPAddresses = []string{"https://a.example/lookupd"} }, ""},
 		{"no port", func(o *Options) { o.LookupdHTTPAddresses = []string{"localhost"} }, "failed to resolve --lookupd-http-address (localhost) - "},
 		{"an nsqd without a port", func(o *Options) { o.LookupdHTTPAddresses, o.NSQDHTTPAddresses = nil, []string{"localhost"} }, "--nsqd-http-address (localhost)"},
 		{"an empty port is port 80", func(o *Options) { o.LookupdHTTPAddresses, o.NSQDHTTPAddresses = nil, []string{"localhost:"} }, ""},
-		{"a URL of nowhere", func(o *Options) { o.LookupdHTTPAddresses = []string{"http:///x"} }, "must be host:port or an http or https URL"},
-		{"a hasty poller", func(o *Options) { o.PollInterval = time.Millisecond }, "--poll-interval"},
-		{"no time to ask", func(o *Options) { o.RequestTimeout = 0 }, "warning: --http-client-request-timeout"},
-		{"half a client certificate", func(o *Options) { o.ClientTLSCert = "c" }, "--http-client-tls-key must be specified with --http-client-tls-cert"},
-		{"the other half", func(o *Options) { o.ClientTLSKey = "k" }, "--http-client-tls-cert must be specified with --http-client-tls-key"},
-		{"half a certificate", func(o *Options) { o.TLSKey = "k" }, "--tls-cert and --tls-key"},
-		{"a network that is none", func(o *Options) { o.AllowConfigFromCIDR = "here" }, "failed to parse --allow-config-from-cidr (here) - "},
-		{"from everywhere", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
-		{"a proxy that is none", func(o *Options) { o.TrustedProxyCIDRs = []string{"10.0.0.1"} }, "--acl-trusted-proxy-cidr (10.0.0.1)"},
-		{"admins nobody can be", func(o *Options) { o.AdminUsers, o.ACLHTTPHeader = []string{"a"}, "" }, "warning: --admin-user"},
-		{"graphite over what", func(o *Options) { o.GraphiteURL = "graphite:80" }, "warning: --graphite-url"},
-		{"a proxy to nowhere", func(o *Options) { o.ProxyGraphite = true }, "warning: --proxy-graphite"},
-		{"statsd without pause", func(o *Options) { o.StatsdInterval = 0 }, "warning: --statsd-interval"},
+		{"a URL without a host", func(o *Options) { o.LookupdHTTPAddresses = []string{"http:///x"} }, "must be host:port or an http or https URL"},
+		{"a poll interval that is too short", func(o *Options) { o.PollInterval = time.Millisecond }, "--poll-interval"},
+		{"a zero request timeout", func(o *Options) { o.RequestTimeout = 0 }, "warning: --http-client-request-timeout"},
+		{"a client certificate without a key", func(o *Options) { o.ClientTLSCert = "c" }, "--http-client-tls-key must be specified with --http-client-tls-cert"},
+		{"a client key without a certificate", func(o *Options) { o.ClientTLSKey = "k" }, "--http-client-tls-cert must be specified with --http-client-tls-key"},
+		{"a server key without a certificate", func(o *Options) { o.TLSKey = "k" }, "--tls-cert and --tls-key"},
+		{"an invalid network", func(o *Options) { o.AllowConfigFromCIDR = "here" }, "failed to parse --allow-config-from-cidr (here) - "},
+		{"no network restriction", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
+		{"a proxy address without a prefix length", func(o *Options) { o.TrustedProxyCIDRs = []string{"10.0.0.1"} }, "--acl-trusted-proxy-cidr (10.0.0.1)"},
+		{"admin users without a user header", func(o *Options) { o.AdminUsers, o.ACLHTTPHeader = []string{"a"}, "" }, "warning: --admin-user"},
+		{"a Graphite URL without a scheme", func(o *Options) { o.GraphiteURL = "graphite:80" }, "warning: --graphite-url"},
+		{"a Graphite proxy without a URL", func(o *Options) { o.ProxyGraphite = true }, "warning: --proxy-graphite"},
+		{"a zero statsd interval", func(o *Options) { o.StatsdInterval = 0 }, "warning: --statsd-interval"},
 		{"an endpoint without a host", func(o *Options) { o.NotificationHTTPEndpoint = "hook" }, "warning: --notification-http-endpoint"},
 		{"a base path with a pattern", func(o *Options) { o.BasePath = "/{x}" }, "--base-path"},
 	}
@@ -51,7 +51,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-func TestBasePathHasOneForm(t *testing.T) {
+func TestBasePathIsNormalized(t *testing.T) {
 	for given, want := range map[string]string{"": "/", "/": "/", "nsq": "/nsq", "/nsq/": "/nsq", "//a/../b/c": "/b/c"} {
 		o := DefaultOptions()
 		o.LookupdHTTPAddresses = []string{"127.0.0.1:4161"}

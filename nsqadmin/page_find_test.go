@@ -7,8 +7,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// One search finds topics, channels, nsqds and consumers.
-func TestFind(t *testing.T) {
+func TestSearchFindsTopicsChannelsNSQDsAndConsumers(t *testing.T) {
 	f := healthyFake()
 	f.consume = map[string]*clusterinfo.NodeStats{"10.0.0.1:4151": {Topics: []*clusterinfo.TopicStats{{Name: "orders", Channels: []*clusterinfo.ChannelStats{
 		{Name: "billing", Clients: []*clusterinfo.ClientStats{{Hostname: "billing-7", RemoteAddress: "10.0.3.7:5000", ReadyCount: 5}, {Hostname: "other", RemoteAddress: "10.0.3.8:5000"}}},
@@ -28,7 +27,7 @@ func TestFind(t *testing.T) {
 	wide := everywhereFake(150, 2)
 	s = newSite(t, wide, "")
 	if got := s.get("/find"); !strings.Contains(got.body, `href="?kind=topics&amp;q=">All 150</a>`) {
-		t.Error("all of a kind are not led to")
+		t.Error("the page has no link to all 150 topics")
 	}
 	s.get("/find?kind=topics&page=2").want(t, 200, "Topics 150 topic.00100")
 }

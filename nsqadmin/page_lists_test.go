@@ -30,7 +30,7 @@ func wideFake() *fake {
 	return f
 }
 
-func TestLongListsComeInPages(t *testing.T) {
+func TestLongListsArePaginated(t *testing.T) {
 	s := newSite(t, wideFake(), "")
 	node := "/nodes/" + s.v.Nodes[0].Address
 	for path, want := range map[string]struct {
@@ -60,7 +60,7 @@ func TestLongListsComeInPages(t *testing.T) {
 			t.Errorf("%s has %d rows, want %d", path, n, want.rows)
 		}
 		if len(got.body) > 256<<10 {
-			t.Errorf("%s has %d bytes", path, len(got.body))
+			t.Errorf("%s has %d bytes, want at most 256 KiB", path, len(got.body))
 		}
 		for _, f := range faults(got.body, "") {
 			t.Errorf("%s: %s", path, f)
@@ -69,17 +69,17 @@ func TestLongListsComeInPages(t *testing.T) {
 }
 
 // A filter keeps the tab and the order of the list, and its links keep the filter.
-func TestFiltersAndPagesOfListsKeepEachOther(t *testing.T) {
+func TestFilterAndPageLinksKeepTheOtherParameters(t *testing.T) {
 	got := newSite(t, wideFake(), "").get("/topics/wide?tab=consumers&sort=-client&q=host&page=3").body
 	for _, want := range []string{`name="tab" value="consumers"`, `name="sort" value="-client"`, `href="?page=4&amp;q=host&amp;sort=-client&amp;tab=consumers"`} {
 		if !strings.Contains(got, want) {
-			t.Errorf("no %s", want)
+			t.Errorf("the page lacks %s", want)
 		}
 	}
 }
 
-// On the page of an nsqd a channel with many consumers does not crowd out the others.
-func TestANodeShowsSomeConsumersOfEachChannel(t *testing.T) {
+// On an nsqd's page, a channel with many consumers does not displace the other channels.
+func TestNSQDPageLimitsTheConsumersOfEachChannel(t *testing.T) {
 	f := healthyFake()
 	address := f.v.Nodes[0].Address
 	c := f.consume[address].Topics[0].Channels[0]
@@ -93,8 +93,8 @@ func TestANodeShowsSomeConsumersOfEachChannel(t *testing.T) {
 	}
 }
 
-// The rows of a topic add up to its headline, and say what their tombstones drop.
-func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
+// The nsqd rows add up to the topic's depth, and a tombstone confirmation counts the same messages.
+func TestTopicDepthOnAnNSQDIncludesItsChannels(t *testing.T) {
 	v := healthyFake().v
 	topic := v.Topic("orders")
 	sum := int64(0)
@@ -102,7 +102,7 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 		sum += newTopicNode(n, v.At).Depth
 	}
 	if total := series.Backlog(topic); sum != total {
-		t.Errorf("the rows have %d, the topic %d", sum, total)
+		t.Errorf("the rows add up to %d, want the topic's %d", sum, total)
 	}
 	row := newTopicNode(topic.Nodes[0], time.Time{})
 	s := newSite(t, &fake{v: v, role: auth.Admin}, "")
@@ -110,7 +110,7 @@ func TestTheDepthOfATopicOnANodeHasItsChannels(t *testing.T) {
 	s.get("/topics/orders?confirm=tombstone&node="+row.Node.Address).want(t, 200, "Drops "+format.Count(row.Depth+3*12, "message")+", including in-flight")
 }
 
-func TestTheTopicsOfAnNsqlookupdAreAllOfThem(t *testing.T) {
+func TestLookupPageCountsAllTopicsOfALookupd(t *testing.T) {
 	f := stockFake()
 	f.v.Lookupds[0].Topics = []string{"audit", "clicks", "orders"}
 	f.v.Lookupds[0].Channels = map[string][]string{"new": {"later"}}

@@ -54,7 +54,7 @@ func TestPoliciesAreShown(t *testing.T) {
 	}
 	s.storePolicies(many...)
 	if last := s.get("/policies?page=10"); strings.Count(last.body, "<tr data-key") != rowsPerPage || !strings.Contains(last.body, "t999") {
-		t.Errorf("the last page shows %s", last.words())
+		t.Errorf("the last page shows %s, want a full page that ends with t999", last.words())
 	}
 	s.get("/policies?q=t12").want(t, 200, "Policies 10 of 1,000")
 
@@ -92,7 +92,7 @@ func TestConfirmationsCountPendingDeadLetters(t *testing.T) {
 	newSite(t, f, "").post("/topics", "action", "delete", "name", "orders").want(t, 200, drops+", including the messages in all channels")
 }
 
-func TestPoliciesUnavailable(t *testing.T) {
+func TestPoliciesPageExplainsWhyPoliciesAreUnavailable(t *testing.T) {
 	for want, f := range map[string]*fake{
 		"Upstream nsqlookupd cannot store policies": stockFake(), "Upgrade all members": healthyFake(),
 		"No nsqlookupd responds": deadFake(), "Start nsqadmin with --lookupd-http-address": nsqdsFake(),
@@ -120,7 +120,7 @@ func TestUnchangedPolicyIsNotStored(t *testing.T) {
 	f := healthyFake()
 	f.storePolicies(policy.Policy{Selector: policy.Selector{Topic: "t"}, Exempt: true})
 	if got := newSite(t, f, "").post("/policies", "action", "set", "topic", "t", "exempt", "1", "confirmed", "1"); got.status != 303 || f.done != nil {
-		t.Errorf("status %d, actions %+v", got.status, f.done)
+		t.Errorf("status %d, actions %+v; want 303 and no action", got.status, f.done)
 	}
 }
 
@@ -149,7 +149,7 @@ func TestPolicyChanges(t *testing.T) {
 		{"cycle", []string{"action", "set", "topic", "orders.dead", "max_age", "1h", "dead_letter_topic", "orders", "confirmed", "1"}, nil, 422, "would form a cycle", ""},
 		{"a deletion that discards", []string{"action", "delete", "topic", "clicks"}, nil, 200, "Delete policy and discard messages", ""},
 		{"delete", []string{"action", "delete", "topic", "clicks", "confirmed", "1"}, nil, 303, "", "ann deleted policy clicks (was --exempt)"},
-		{"delete what is missing", []string{"action", "delete", "topic", "t", "confirmed", "1"}, nil, 404, "no such policy", ""},
+		{"delete a missing policy", []string{"action", "delete", "topic", "t", "confirmed", "1"}, nil, 404, "no such policy", ""},
 		{"unknown action", []string{"action", "eat"}, nil, 400, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"nsqraft/nsqadmin/internal/audit"
 )
 
-// everyProblem returns one problem of each kind that the judge tells of in its situations,
-// about topic t, its channel c, or nsqd a:4151.
+// everyProblem returns one problem of each kind in the test situations of package health. Each
+// concerns topic t, its channel c, nsqd a:4151 or the cluster.
 func everyProblem(t *testing.T) []health.Problem {
 	t.Helper()
 	text, err := os.ReadFile("../internal/admin/health/testdata/situations.txt")
@@ -44,14 +44,14 @@ func everyProblem(t *testing.T) []health.Problem {
 		problems = append(problems, p)
 	}
 	if len(problems) < 40 {
-		t.Errorf("only %d kinds of problems", len(problems))
+		t.Errorf("found %d kinds of problems, want at least 40", len(problems))
 	}
 	return problems
 }
 
-// Whoever sees the first page for the first time reads there what is the matter, and its link
-// leads to a page that says so, too. That is more than its banner, which has the worst only.
-func TestEveryProblemIsOnTheFirstPageAndOnItsOwn(t *testing.T) {
+// The overview lists every problem, and links to a page that lists it too. The banner does not count,
+// because it shows only the worst problem.
+func TestEveryProblemIsOnTheOverviewAndOnItsDetailPage(t *testing.T) {
 	worst := health.Problem{Kind: "worst", Severity: health.Down, What: "Something else is worse."}
 	for _, cluster := range []func() *fake{healthyFake, stockFake} {
 		for _, p := range everyProblem(t) {
@@ -59,19 +59,19 @@ func TestEveryProblemIsOnTheFirstPageAndOnItsOwn(t *testing.T) {
 			first, what := s.main("/"), html.EscapeString(p.What)
 			link := regexp.MustCompile(`<a href="([^"]+)" aria-label="Open: ` + regexp.QuoteMeta(what) + `"`).FindStringSubmatch(first)
 			if !strings.Contains(first, "<b>"+what+"</b>") || link == nil {
-				t.Errorf("%s: the first page does not say %q, or has no link to it", p.Kind, p.What)
+				t.Errorf("%s: the overview lacks %q or a link to it", p.Kind, p.What)
 				continue
 			}
 			if to := html.UnescapeString(link[1]); !strings.Contains(s.main(to), what) {
-				t.Errorf("%s: %s does not say %q", p.Kind, to, p.What)
+				t.Errorf("%s: %s lacks %q", p.Kind, to, p.What)
 			}
 		}
 	}
 }
 
-// Many of a kind are one line on the first page. Its link leads to a list of what they are about,
-// and the next to one of them.
-func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
+// The overview groups many problems of one kind into one line. Its link leads to a list of their
+// subjects.
+func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 	for _, p := range everyProblem(t) {
 		var many []health.Problem
 		for i := range 6 {
@@ -86,28 +86,29 @@ func TestManyProblemsOfAKindLeadToWhatTheyAreAbout(t *testing.T) {
 			many = append(many, one)
 		}
 		if groups := health.Grouped(many); len(groups) > 1 || p.Topic == "" && p.NSQD == "" {
-			continue // they are told one by one
+			continue // this kind is not grouped
 		}
 		s := troubled(t, healthyFake(), many...)
 		link := regexp.MustCompile(`<a href="([^"]+)" aria-label="Open: 6 `).FindStringSubmatch(s.main("/"))
 		if link == nil {
-			t.Errorf("%s: the first page has no link to 6 of them", p.Kind)
+			t.Errorf("%s: the overview has no link to the group of 6", p.Kind)
 			continue
 		}
 		to := html.UnescapeString(link[1])
 		list := s.main(to)
 		for _, one := range many {
 			if one.Topic != "" && !strings.Contains(list, `href="/topics/`+one.Topic+`"`) || one.NSQD != "" && !strings.Contains(list, one.What) {
-				t.Errorf("%s: %s has nothing of %q", p.Kind, to, one.What)
+				t.Errorf("%s: %s lacks the subject of %q", p.Kind, to, one.What)
 			}
 		}
 		if banner := s.get("/").body; !strings.Contains(banner, `<a href="`+link[1]+`">Details</a>`) && p.Severity != health.Note {
-			t.Errorf("%s: the banner does not lead to %s", p.Kind, to)
+			t.Errorf("%s: the banner does not link to %s", p.Kind, to)
 		}
 	}
 }
 
-// troubled returns a site whose judge has found these problems, of topics and nsqds that there are.
+// troubled returns a site whose health check reports these problems. It adds their topics and nsqds to
+// the View.
 func troubled(t *testing.T, f *fake, problems ...health.Problem) *site {
 	t.Helper()
 	for _, p := range problems {
@@ -125,13 +126,13 @@ func troubled(t *testing.T, f *fake, problems ...health.Problem) *site {
 	return s
 }
 
-// main returns the main part of a page.
+// main returns a page from its main element onwards.
 func (s *site) main(path string) string {
 	s.t.Helper()
 	got := s.get(path)
 	_, main, _ := strings.Cut(got.body, "<main")
 	if got.status != 200 {
-		s.t.Errorf("%s: %d", path, got.status)
+		s.t.Errorf("%s: status %d, want 200", path, got.status)
 	}
 	return main
 }

@@ -9,7 +9,7 @@ import (
 
 func (f *fake) queuedMessages(_ *http.Request, q queuedQuery) (*queuedList, error) {
 	if f.v.Topic(q.Topic) == nil {
-		return nil, errTopicNotFound
+		return nil, httpapi.NewError(http.StatusNotFound, "TOPIC_NOT_FOUND")
 	}
 	return &queuedList{messages: f.waits, left: f.missing}, f.err
 }
@@ -20,11 +20,11 @@ func (f *fake) queuedBody(_ *http.Request, q queuedQuery, id string) ([]byte, er
 			return m.Body, nil
 		}
 	}
-	return nil, errMessageNotFound
+	return nil, httpapi.NewError(http.StatusNotFound, "MESSAGE_NOT_FOUND")
 }
 
-// What waits is shown with where it is, and can be deleted, hurried or moved by who may.
-func TestWaitingMessages(t *testing.T) {
+// Queued messages are listed with their nsqd, and can be deleted, prioritized or moved.
+func TestQueuedMessagesAreListedAndChanged(t *testing.T) {
 	f := healthyFake()
 	f.waits = []*queuedMessage{
 		{peekedMessage: peekedMessage{ID: "0123456789abcdef", Node: "10.0.0.1:4151", Published: now.Add(-time.Hour), Attempts: 3, Body: []byte(`{"a":"<b>"}`), Size: 11}, State: "waiting"},
@@ -44,7 +44,7 @@ func TestWaitingMessages(t *testing.T) {
 	}
 	file := s.get("/waiting?topic=orders&channel=billing&node=10.0.0.1:4151&download=0123456789abcdef")
 	if file.body != `{"a":"<b>"}` || file.header.Get("Content-Type") != "application/octet-stream" || file.header.Get("Content-Disposition") != "attachment; filename=orders-0123456789abcdef.bin" {
-		t.Errorf("download: %v %q", file.header, file.body)
+		t.Errorf("the download is %v %q, want the whole body as an attachment", file.header, file.body)
 	}
 	s.get("/waiting?topic=orders&channel=billing&node=10.0.0.2:4151&download=0123456789abcdef").want(t, 404, "no longer queued")
 
@@ -67,20 +67,20 @@ func TestWaitingMessages(t *testing.T) {
 		f.done = nil
 		got := s.post("/waiting", tt.fields...)
 		if got.status != tt.status {
-			t.Errorf("%v: %d", tt.fields, got.status)
+			t.Errorf("%v: status %d, want %d", tt.fields, got.status, tt.status)
 		}
 		switch {
 		case tt.status == 303:
 			if len(f.done) != 1 || f.done[0].name != tt.want || len(f.done[0].messages) != 1 || f.done[0].channel != "billing" {
-				t.Errorf("%v: did %+v", tt.fields, f.done)
+				t.Errorf("%v: executed %+v, want one %s", tt.fields, f.done, tt.want)
 			}
 		case f.done != nil || !strings.Contains(got.body, tt.want):
-			t.Errorf("%v: did %+v", tt.fields, f.done)
+			t.Errorf("%v: executed %+v, want no action and %q on the page", tt.fields, f.done, tt.want)
 		}
 	}
 }
 
-func TestDisplayOfBodies(t *testing.T) {
+func TestMessageBodiesAreFormatted(t *testing.T) {
 	deep := strings.Repeat("[", 4000) + strings.Repeat("]", 4000)
 	for _, tt := range []struct {
 		name, body string

@@ -8,8 +8,7 @@ import (
 	"nsqraft/internal/admin/health"
 )
 
-// Who knows of a problem sets it aside, until then, for everybody.
-func TestKnownProblems(t *testing.T) {
+func TestProblemsAreSilencedAndUnsilenced(t *testing.T) {
 	f := healthyFake()
 	put(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {10, 0}})
 	s := newSite(t, f, "")
@@ -22,15 +21,15 @@ func TestKnownProblems(t *testing.T) {
 	s.get("/known?id="+id).want(t, 200, "Channel zz / cold has messages and no consumer.", "until Monday")
 	s.get("/known?id=over").want(t, 200, "This problem is no longer reported.")
 	if got := s.post("/known", "id", id, "for", "until Monday", "why", "cold storage"); got.status != 303 {
-		t.Fatalf("%d\n%s", got.status, got.words())
+		t.Fatalf("status %d, want 303:\n%s", got.status, got.words())
 	}
 	a := f.done[0]
 	monday := time.Date(2026, 3, 16, 6, 0, 0, 0, time.UTC)
 	if a.name != "acknowledge_problem" || len(a.problems) != 1 || a.problems[0] != id || a.silence == nil || !a.silence.Until.Equal(monday) || a.silence.Severity != health.Degraded || a.silence.Why != "cold storage" {
-		t.Errorf("did %+v, notice %+v", a, a.silence)
+		t.Errorf("executed %+v with the silence %+v, want %s silenced until %v", a, a.silence, id, monday)
 	}
 	if got := s.post("/known", "id", id, "for", "ever"); got.status != 400 {
-		t.Errorf("for ever: %d", got.status)
+		t.Errorf("an invalid duration returns %d, want 400", got.status)
 	}
 
 	f.notices = map[string]health.Notice{id: *a.silence}
@@ -39,9 +38,9 @@ func TestKnownProblems(t *testing.T) {
 	if fs := faults(got.body, ""); fs != nil {
 		t.Error(fs)
 	}
-	s.get("/topics/zz/cold").want(t, 200, "has messages and no consumer") // it is there all the same
+	s.get("/topics/zz/cold").want(t, 200, "has messages and no consumer") // the detail page still lists it
 	s.post("/known", "action", "withdraw", "id", id)
 	if last := f.done[len(f.done)-1]; last.name != "withdraw_notice" || strings.Join(last.problems, "") != id {
-		t.Errorf("did %+v", last)
+		t.Errorf("executed %+v, want withdraw_notice", last)
 	}
 }

@@ -28,7 +28,7 @@ import (
 	"nsqraft/nsqadmin/internal/auth"
 )
 
-// A site is the pages over a fake.
+// A site serves the pages of a fake.
 type site struct {
 	*fake
 	t        *testing.T
@@ -83,7 +83,7 @@ func (s *site) post(path string, pairs ...string) *sheet {
 	return s.send("POST", path, form)
 }
 
-// want fails unless the answer has this status and these texts, as somebody reads them.
+// want checks the status of the response, and that its visible text contains each of texts.
 func (sh *sheet) want(t *testing.T, status int, texts ...string) {
 	t.Helper()
 	if sh.status != status {
@@ -92,12 +92,12 @@ func (sh *sheet) want(t *testing.T, status int, texts ...string) {
 	words := sh.words()
 	for _, text := range texts {
 		if !strings.Contains(words, text) {
-			t.Errorf("%s does not say %q but\n%s", sh.path, text, words)
+			t.Errorf("%s lacks %q in:\n%s", sh.path, text, words)
 		}
 	}
 }
 
-// words are the text of the page with single spaces.
+// words returns the text of the page with single spaces.
 func (sh *sheet) words() string {
 	doc, err := html.Parse(strings.NewReader(sh.body))
 	if err != nil {
@@ -117,8 +117,8 @@ func (sh *sheet) words() string {
 
 var void = strings.Fields("area base br col embed hr img input link meta source track wbr")
 
-// faults returns what a page must not have: elements that are not closed in order,
-// style and script in the page, two elements of one id, a link out of the base path.
+// faults returns the defects of a page: misnested elements, inline styles and scripts, duplicate IDs,
+// and links that leave the base path.
 func faults(body, base string) (out []string) {
 	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	var open []string
@@ -177,7 +177,7 @@ func faults(body, base string) (out []string) {
 	return out
 }
 
-func TestFaultsAreSeen(t *testing.T) {
+func TestHTMLFaultsAreDetected(t *testing.T) {
 	for body, want := range map[string]string{
 		`<p><b>x</p>`: "closes", `<p style="x">y</p>`: "has style", `<b onclick="x">y</b>`: "has onclick", `<script>x</script>`: "there is a <script>",
 		`<b id="a"></b><b id="a"></b>`: "the id a", `<a href="//evil">x</a>`: "leads to", `<p>`: "not closed", `<a href="/b/topics">x</a><br><path/>`: "",
@@ -188,7 +188,7 @@ func TestFaultsAreSeen(t *testing.T) {
 	}
 }
 
-// allPaths are those of all pages, as far as there is what they are about.
+// allPaths returns the paths of all kinds of pages, including those of the objects in f.
 func allPaths(f *fake) []string {
 	paths := []string{"/", "/topics", "/topics?q=o&f=paused&sort=-depth&page=2", "/topics?q=/(/", "/nodes", "/nodes?sort=-depth", "/cluster", "/lookup", "/counter",
 		"/policies", "/policies?q=/(/", "/policies?edit=1", "/policies?edit=1&topic=orders&channel=billing",
@@ -215,7 +215,7 @@ func allPaths(f *fake) []string {
 	return append(paths, "/topics?confirm=pause", "/topics?confirm=empty&name=orders", "/topics?confirm=delete&q=o")
 }
 
-func TestEveryPageOfEveryCluster(t *testing.T) {
+func TestEveryPageIsWellFormedInEveryClusterState(t *testing.T) {
 	for name, fresh := range fakes {
 		for _, base := range []string{"", "/admin"} {
 			s := newSite(t, fresh(), base)
@@ -230,38 +230,38 @@ func TestEveryPageOfEveryCluster(t *testing.T) {
 						t.Errorf("%s, role %d, %s%s: %s", name, s.role, base, path, f)
 					}
 					if n := strings.Count(got.body, "<h1"); n != 1 {
-						t.Errorf("%s, role %d, %s: %d first headings", name, s.role, path, n)
+						t.Errorf("%s, role %d, %s: %d h1 headings, want 1", name, s.role, path, n)
 					}
 					if got.status != 200 && got.status != 404 && !(got.status == 403 && s.role < auth.Admin) && !(got.status == 503 && name == "empty") {
-						t.Errorf("%s, role %d, %s: %d", name, s.role, path, got.status)
+						t.Errorf("%s, role %d, %s: unexpected status %d", name, s.role, path, got.status)
 					}
 					if strings.Contains(got.body, "ZgotmplZ") || strings.Contains(got.body, "NaN") || strings.Contains(got.body, "&lt;nil") || strings.Contains(got.body, "%!") {
-						t.Errorf("%s, role %d, %s shows what nobody meant:\n%s", name, s.role, path, got.words())
+						t.Errorf("%s, role %d, %s shows a formatting error:\n%s", name, s.role, path, got.words())
 					}
 				}
 			}
 		}
 	}
 	if len(newSite(t, healthyFake(), "").fake.done) != 0 {
-		t.Error("a GET did something")
+		t.Error("a GET request executed an action")
 	}
 }
 
-// Screen readers list tables and links by their names, without what is around them.
-func TestTablesAndLinksHaveNamesOfTheirOwn(t *testing.T) {
+// Screen readers list tables and links by name, without their context.
+func TestTablesAndLinksHaveUniqueAccessibleNames(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	for _, path := range allPaths(s.fake) {
 		doc, err := html.Parse(strings.NewReader(s.get(path).body))
 		if err != nil {
 			t.Fatal(err)
 		}
-		leads := make(map[string]string) // a link's name to where it leads
+		leads := make(map[string]string) // from a link's name to its target
 		for n := range doc.Descendants() {
 			label, text := attribute(n, "aria-label"), ""
 			if n.Data == "table" && label == "" {
 				t.Errorf("%s has a table without a name", path)
 			}
-			within := func(above *html.Node) bool { return slices.Contains([]string{"nav", "th"}, above.Data) } // which have names too
+			within := func(above *html.Node) bool { return slices.Contains([]string{"nav", "th"}, above.Data) } // these provide their own context
 			if n.Data != "a" || slices.ContainsFunc(slices.Collect(n.Ancestors()), within) {
 				continue
 			}
@@ -288,13 +288,13 @@ func attribute(n *html.Node, name string) string {
 	return ""
 }
 
-func TestWhatBrowsersLoadIsSmall(t *testing.T) {
+func TestAssetsAreMinifiedAndCached(t *testing.T) {
 	sum := 0
 	s := newSite(t, healthyFake(), "")
 	for name := range assets {
 		got := s.get("/static/" + name + "?v=" + assetVersion)
 		if got.status != 200 || !strings.Contains(got.header.Get("Cache-Control"), "immutable") {
-			t.Errorf("%s: %d, %v", name, got.status, got.header)
+			t.Errorf("%s returns %d %v, want 200 and immutable", name, got.status, got.header)
 		}
 		if strings.Contains(got.body, "// ") || strings.Contains(got.body, "/*") || strings.Contains(got.body, "\n ") {
 			t.Errorf("%s has comments or indentation", name)
@@ -305,23 +305,23 @@ func TestWhatBrowsersLoadIsSmall(t *testing.T) {
 		t.Errorf("%d bytes, want at most 40 KiB", sum)
 	}
 	if got := s.get("/static/app.css?v=old"); got.header.Get("Cache-Control") != "no-cache" {
-		t.Errorf("of another version: %v", got.header)
+		t.Errorf("another version has the headers %v, want no-cache", got.header)
 	}
 	s.options.staticDir = t.TempDir()
 	if err := os.WriteFile(filepath.Join(s.options.staticDir, "app.css"), []byte("body {}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if got := s.get("/static/app.css?v=" + assetVersion); got.body != "body {}" || got.header.Get("Cache-Control") != "no-cache" {
-		t.Errorf("of a folder: %q, %v", got.body, got.header)
+		t.Errorf("a file from --dev-static-dir is %q with %v, want its content and no-cache", got.body, got.header)
 	}
 	for _, name := range []string{"pages.go", "app.js", "..%2Fapp.css"} {
 		if got := s.get("/static/" + name); got.status != 404 {
-			t.Errorf("%s: %d", name, got.status)
+			t.Errorf("%s: status %d, want 404", name, got.status)
 		}
 	}
 }
 
-func TestHostileNamesAreHarmless(t *testing.T) {
+func TestNamesFromDaemonsAreEscaped(t *testing.T) {
 	names := []string{`<script>alert(1)</script>`, `"><img src=x onerror=alert(1)>`, `' onmouseover='x`, `a'b;$(reboot)`, `javascript:alert(1)`, "{{.}}"}
 	f := healthyFake()
 	for _, name := range names {
@@ -356,7 +356,7 @@ func TestHostileNamesAreHarmless(t *testing.T) {
 	}
 }
 
-func TestNumbersOfNodesThatDoNotAnswerHaveTheirAge(t *testing.T) {
+func TestUnresponsiveNSQDsShowTheAgeOfTheirStatistics(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	s.get("/topics/slow").want(t, 200, "2 of 3 nsqds", "41 s ago", "Statistics from 10.0.0.4:4151 are out of date", "partly known", "p99 max of nsqds")
 	s.get("/topics/slow/a").want(t, 200, "2 of 3 nsqds", "41 s ago")
@@ -374,7 +374,7 @@ func TestNumbersOfNodesThatDoNotAnswerHaveTheirAge(t *testing.T) {
 	newSite(t, emptyFake(), "").get("/").want(t, 200, "Starting.", "No topic yet")
 }
 
-func TestOldNumbersOfNodesThatAnswerHaveTheirAge(t *testing.T) {
+func TestLateStatisticsShowTheirAge(t *testing.T) {
 	f := healthyFake()
 	n := f.v.Nodes[0]
 	n.Late, n.StatsAt = true, f.v.At.Add(-22*time.Second)
@@ -387,8 +387,8 @@ func TestOldNumbersOfNodesThatAnswerHaveTheirAge(t *testing.T) {
 	}
 }
 
-// Who paused it first is not who did so since, by way of another program.
-func TestNobodyIsBlamedForThePauseOfAnother(t *testing.T) {
+// The user who paused a channel is not named if another program has paused it again since.
+func TestPauseIsAttributedOnlyToTheUserWhoCausedIt(t *testing.T) {
 	p := &pages{src: healthyFake()}
 	for _, at := range []time.Time{{}, now.Add(-4*time.Minute + time.Second)} {
 		if got := p.pauseOf("orders", "search", true, at); got.By != "ann" {
@@ -396,12 +396,12 @@ func TestNobodyIsBlamedForThePauseOfAnother(t *testing.T) {
 		}
 	}
 	if got := p.pauseOf("orders", "search", true, now); got.By != "" || !got.Since.Equal(now) {
-		t.Errorf("paused since by %+v, want nobody", got)
+		t.Errorf("a later pause is %+v, want no user", got)
 	}
 }
 
-// Whatever else is the matter with it.
-func TestWhatIsPausedSaysSoBesideItsName(t *testing.T) {
+// The pause is shown in addition to any other status.
+func TestPauseIsShownBesideTheName(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	stuck := s.v.Topic("stuck")
 	stuck.Paused, stuck.PausedOn = true, 1
@@ -414,11 +414,11 @@ func TestWhatIsPausedSaysSoBesideItsName(t *testing.T) {
 	later.At = later.At.Add(time.Second)
 	s.v = &later
 	if got := s.get("/topics/orders/search").words(); !strings.Contains(got, "search paused 636 messages queued Unpause") {
-		t.Errorf("paused by somebody who is not known: %s", got)
+		t.Errorf("want a pause without a user in: %s", got)
 	}
 }
 
-func TestLatenciesOfNodesThatKeepDifferentOnes(t *testing.T) {
+func TestLatencyTableMergesDifferentPercentiles(t *testing.T) {
 	f := healthyFake()
 	f.v.Topics[3].Nodes[1].Stats.E2ELatency = &clusterinfo.LatencyStats{Percentiles: []map[string]float64{{"quantile": 0.95, "value": 5e6}}}
 	got := newSite(t, f, "").get("/topics/orders")
@@ -426,14 +426,14 @@ func TestLatenciesOfNodesThatKeepDifferentOnes(t *testing.T) {
 }
 
 // A screen reader must not read out each new number.
-func TestOnlyTheVerdictIsReadOutAndNotItsNumbers(t *testing.T) {
+func TestOnlyTheVerdictIsALiveRegion(t *testing.T) {
 	got := newSite(t, hungFake(), "").get("/topics/slow").body
 	if n := strings.Count(got, "aria-live"); n != 1 || !strings.Contains(got, `aria-live="polite">Critical: nsqd 10.0.0.5:4151 is registered, but does not respond.</span>`) {
-		t.Errorf("%d live regions:\n%s", n, got)
+		t.Errorf("%d live regions, want one with the verdict:\n%s", n, got)
 	}
 }
 
-func TestTheClusterPage(t *testing.T) {
+func TestClusterPageSummarizesEachState(t *testing.T) {
 	newSite(t, healthyFake(), "").get("/cluster").want(t, 200, "3 of 3 voters healthy; the cluster can lose 1 more. Leader: n2 for 21m (term 7).",
 		"Registry identical at index 48211 (b3f19c02).", "Leader history", "no leader", "n2 leads, term 7")
 	s := newSite(t, leaderlessFake(), "")
@@ -449,8 +449,8 @@ func TestTheClusterPage(t *testing.T) {
 	newSite(t, f, "").get("/cluster").want(t, 200, "The registries of the members differ.", "REGISTRIES DIFFER at index 48211.", "Run nsqctl debug bundle to collect data for a bug report")
 }
 
-// What is about to be lost while everything still looks well.
-func TestWhatIsLostInAMoment(t *testing.T) {
+// These faults have no effect yet, but will cause a loss.
+func TestLatentFaultsAreShown(t *testing.T) {
 	f := healthyFake()
 	c, _ := f.v.Cluster()
 	c.Orphans = []string{"10.0.0.2:4151"}
@@ -465,7 +465,7 @@ func TestWhatIsLostInAMoment(t *testing.T) {
 	newSite(t, f, "").get("/nodes/10.0.0.2:4151").want(t, 200, "nsqd 10.0.0.2:4151 is running, but is not registered with any nsqlookupd", "check that its --lookupd-tcp-address lists members of the cluster")
 }
 
-func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
+func TestMemberRemovalRequiresARemainingQuorum(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "The cluster will have 2 voters (2 healthy). A quorum will require 2.", "Type n1 to confirm")
 	s.post("/cluster", "action", "remove", "node", "n1", "confirmed", "1", "typed", "n2").want(t, 422, "The name does not match. Nothing was done.")
@@ -473,7 +473,7 @@ func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
 	s.get("/cluster?confirm=remove&node=n1").want(t, 200, "would not form a quorum")
 	s.post("/cluster", "action", "remove", "node", "n1", "confirmed", "1", "typed", "n1").want(t, 422, "Nothing was done.")
 	if len(s.done) != 0 {
-		t.Fatalf("done: %+v", s.done)
+		t.Fatalf("executed %+v, want no action", s.done)
 	}
 	s.post("/cluster", "action", "remove", "node", "n3", "confirmed", "1", "typed", "n3").want(t, 303)
 	s.post("/cluster", "action", "transfer", "node", "n2").want(t, 200, "Transfer leadership to n2?")
@@ -485,7 +485,7 @@ func TestMembersAreRemovedOnlyIfAMajorityIsLeft(t *testing.T) {
 		names[i] = a.name + " " + a.node
 	}
 	if want := []string{"remove_member n3", "transfer_leadership n1", "snapshot n1"}; !slices.Equal(names, want) {
-		t.Errorf("done: %v, want %v", names, want)
+		t.Errorf("executed %v, want %v", names, want)
 	}
 }
 
@@ -498,24 +498,24 @@ func TestNonAdminsSeeNoButtons(t *testing.T) {
 			continue
 		}
 		got := s.get(path)
-		if n := strings.Count(got.body, `method="post"`); n != 1 { // that of the theme
-			t.Errorf("%s has %d forms that change something", path, n-1)
+		if n := strings.Count(got.body, `method="post"`); n != 1 { // the theme switch
+			t.Errorf("%s has %d forms that change something, want none", path, n-1)
 		}
 		if strings.Contains(got.body, "confirm=") {
-			t.Errorf("%s leads to what a viewer may not do", path)
+			t.Errorf("%s links to an action that a viewer may not perform", path)
 		}
 	}
 	s.role = auth.Operator
 	for _, path := range []string{"/topics/orders", "/topics/orders/billing", "/topics", "/cluster", "/lookup", "/nodes/10.0.0.1:4151"} {
 		if got := s.get(path); strings.Contains(got.body, "confirm=") || strings.Contains(got.body, `value="delete"`) {
-			t.Errorf("%s leads to what an operator may not do", path)
+			t.Errorf("%s links to an action that an operator may not perform", path)
 		}
 	}
 	s.post("/topics/orders", "action", "pause").want(t, 303)
 	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders").want(t, 403)
 }
 
-func TestDestructiveActionsAskFirst(t *testing.T) {
+func TestDestructiveActionsRequireConfirmation(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	ok := []clusterinfo.Result{{Address: "10.0.0.1:4151", Kind: "nsqd"}, {Address: "10.0.0.2:4151", Kind: "nsqd"}, {Address: "n1:4161", Kind: "nsqlookupd"}}
 	s.results = ok
@@ -529,7 +529,7 @@ func TestDestructiveActionsAskFirst(t *testing.T) {
 	s.post("/topics/orders", "action", "tombstone", "confirmed", "1").want(t, 400)
 	s.post("/topics/orders/billing", "action", "tombstone", "confirmed", "1", "node", "10.0.0.1:4151").want(t, 400)
 	if got := s.get("/topics/new?confirm=delete&back=lookup"); !strings.Contains(got.body, `name="back" value="lookup"`) || !strings.Contains(got.body, `href="/lookup" data-cancel`) {
-		t.Errorf("it does not lead back to where one came from:\n%s", got.body)
+		t.Errorf("the confirmation does not lead back to /lookup:\n%s", got.body)
 	}
 	if got := s.get("/topics/new?confirm=delete"); !strings.Contains(got.body, `name="inactive" value="1"`) {
 		t.Errorf("the confirmation does not record that no nsqd has the topic:\n%s", got.body)
@@ -537,30 +537,30 @@ func TestDestructiveActionsAskFirst(t *testing.T) {
 	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders", "inactive", "1").want(t, 422, "An nsqd has created it since", "Drops ")
 	s.post("/topics/orders/billing", "action", "delete", "confirmed", "1", "typed", "billing", "inactive", "1").want(t, 422, "An nsqd has created it since")
 	if len(s.done) != 0 {
-		t.Fatalf("done without a confirmation: %+v", s.done)
+		t.Fatalf("executed without a confirmation: %+v", s.done)
 	}
 	got := s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders")
 	got.want(t, 303)
 	if to := got.header.Get("Location"); to != "/topics" {
-		t.Errorf("leads to %s", to)
+		t.Errorf("redirected to %s, want /topics", to)
 	}
 	flash := (&http.Response{Header: got.header}).Cookies()[0]
-	// The page before may be refreshed once more before the next one is asked for.
+	// The previous page may refresh once more before the browser requests the next one.
 	part := httptest.NewRequest("GET", "http://admin.example/topics", nil)
 	part.AddCookie(flash)
 	part.Header.Set(partHeader, "1")
 	refreshed := httptest.NewRecorder()
 	s.mux.ServeHTTP(refreshed, part)
 	if c := refreshed.Result().Cookies(); refreshed.Code != 200 || len(c) != 0 {
-		t.Errorf("a refresh takes the message: status %d, %v", refreshed.Code, c)
+		t.Errorf("a refresh returns %d with the cookies %v, want 200 and the flash message left alone", refreshed.Code, c)
 	}
 	shown := s.send("GET", "/topics", nil, flash)
 	shown.want(t, 200, "Deleted topic orders on 2 nsqds and 1 nsqlookupd.")
 	if c := (&http.Response{Header: shown.header}).Cookies(); len(c) != 1 || c[0].Name != "flash" || c[0].MaxAge >= 0 {
-		t.Errorf("the message is shown again: %v", c)
+		t.Errorf("cookies are %v, want the flash message to be deleted", c)
 	}
 	if a := s.done[0]; a.name != "delete_topic" || a.topic != "orders" || a.nodes != nil {
-		t.Errorf("did %+v", a)
+		t.Errorf("executed %+v, want delete_topic of orders on all nsqds", a)
 	}
 }
 
@@ -572,16 +572,16 @@ func TestPartialFailuresAreListedAndCanBeRetried(t *testing.T) {
 	got := s.post("/topics/slow/b", "action", "empty", "confirmed", "1")
 	got.want(t, 200, "Partially failed: emptied channel slow / b", "nsqd 10.0.0.2:4151 done 3 ms", "nsqd 10.0.0.4:4151 failed timeout <2s> 2 s", "Retry failed targets")
 	if !strings.Contains(got.body, `name="node" value="10.0.0.4:4151"`) || strings.Contains(got.body, `name="node" value="10.0.0.2:4151"`) {
-		t.Errorf("retries elsewhere:\n%s", got.body)
+		t.Errorf("the form does not retry exactly the failed nsqd:\n%s", got.body)
 	}
 	s.results = s.results[1:]
 	s.post("/topics/slow/b", "action", "empty", "confirmed", "1", "node", "10.0.0.4:4151").want(t, 502, "Failed everywhere")
 	if a := s.done[1]; !slices.Equal(a.nodes, []string{"10.0.0.4:4151"}) {
-		t.Errorf("did %+v", a)
+		t.Errorf("executed %+v, want an action on 10.0.0.4:4151 only", a)
 	}
 }
 
-func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
+func TestUnknownOutcomeIsNotShownAsAFailure(t *testing.T) {
 	late := clusterinfo.Result{Address: "10.0.0.4:4151", Kind: "nsqd", Err: fmt.Errorf("%w: no response within 2s", clusterinfo.ErrUnknownOutcome)}
 	refused := clusterinfo.Result{Address: "10.0.0.3:4151", Kind: "nsqd", Err: errors.New("connection refused")}
 	done := clusterinfo.Result{Address: "10.0.0.2:4151", Kind: "nsqd"}
@@ -606,7 +606,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 			got := s.post("/topics/slow/b", "action", "empty", "confirmed", "1")
 			got.want(t, tt.status, tt.title, "10.0.0.4:4151 unknown unknown outcome (the action may still take effect): no response within 2s", may)
 			if strings.Contains(got.words(), failed) != tt.failed {
-				t.Errorf("it says %q", got.words())
+				t.Errorf("want %q to be present = %t in: %s", failed, tt.failed, got.words())
 			}
 			_, err := actionResponse(tt.results, nil)
 			e, _ := errors.AsType[*httpapi.Error](err)
@@ -636,7 +636,7 @@ func TestWhatIsUnknownIsNotToldAsFailed(t *testing.T) {
 	s.post("/topics", "action", "pause", "confirmed", "1", "expect", expect, "name", "slow").want(t, 504, "Outcome unknown: paused 0 topics", "slow nsqd 10.0.0.4:4151 unknown", may)
 }
 
-func TestBulk(t *testing.T) {
+func TestBulkActionsArePreviewedAndConfirmed(t *testing.T) {
 	s := newSite(t, hungFake(), "")
 	s.get("/topics?confirm=delete&name=audit&name=clicks").want(t, 200, "Delete 2 topics?", "Topics: audit and clicks.", "Drops 477 messages", "Type 2 to confirm")
 	s.get("/topics?confirm=delete&name=audit").want(t, 200, "Delete 1 topic?", "Type audit to confirm")
@@ -655,7 +655,7 @@ func TestBulk(t *testing.T) {
 	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "2", "name", "audit", "name", "orders").want(t, 422, "The set of matching topics has changed.")
 	s.post("/topics", "action", "pause", "q", "s", "all", "1").want(t, 200, "Pause 5 topics?")
 	if len(s.done) != 0 {
-		t.Fatalf("done: %+v", s.done)
+		t.Fatalf("executed %+v, want no action", s.done)
 	}
 	s.post("/topics", "action", "delete", "confirmed", "1", "expect", two, "typed", "2", "name", "audit", "name", "clicks").want(t, 303)
 	var topics []string
@@ -663,7 +663,7 @@ func TestBulk(t *testing.T) {
 		topics = append(topics, a.name+" "+a.topic)
 	}
 	if slices.Sort(topics); !slices.Equal(topics, []string{"delete_topic audit", "delete_topic clicks"}) {
-		t.Errorf("did %v", topics)
+		t.Errorf("executed %v, want the deletion of audit and clicks", topics)
 	}
 	s.results = []clusterinfo.Result{{Address: "10.0.0.4:4151", Kind: "nsqd", Err: errors.New("timeout")}}
 	s.post("/topics", "action", "pause", "confirmed", "1", "expect", expect("/topics?confirm=pause&name=slow"), "name", "slow").want(t, 502, "slow", "timeout")
@@ -671,17 +671,17 @@ func TestBulk(t *testing.T) {
 	s.post("/topics", "action", "pause", "confirmed", "1", "expect", expect("/topics?confirm=pause&name=new"), "name", "new").want(t, 409, "Nothing was changed")
 }
 
-func TestCreateAndPublish(t *testing.T) {
+func TestCreateAndPublishForms(t *testing.T) {
 	s := newSite(t, healthyFake(), "/admin")
 	got := s.post("/topics", "action", "create", "topic", " fresh ", "channel", "")
 	got.want(t, 303)
 	if to := got.header.Get("Location"); to != "/admin/topics/fresh" {
-		t.Errorf("leads to %s", to)
+		t.Errorf("redirected to %s, want /admin/topics/fresh", to)
 	}
 	s.post("/topics/orders", "action", "create", "channel", "c#ephemeral").want(t, 303)
 	for _, twice := range []*sheet{s.post("/topics", "action", "create", "topic", "orders"), s.post("/topics/orders", "action", "create", "channel", "billing")} {
 		if flash := twice.header.Get("Set-Cookie"); twice.status != 303 || !strings.Contains(flash, "already") {
-			t.Errorf("%s, of what exists: %d, %s", twice.path, twice.status, flash)
+			t.Errorf("%s with an existing name returns %d %s, want 303 with a message that it exists", twice.path, twice.status, flash)
 		}
 	}
 	s.post("/topics/orders", "action", "publish", "body", "a\r\nb", "times", "3", "defer", "30s", "node", "10.0.0.1:4151").want(t, 303)
@@ -690,34 +690,34 @@ func TestCreateAndPublish(t *testing.T) {
 	s.post("/topics/orders", "action", "publish", "body", "").want(t, 422, "A message needs a body.")
 	s.post("/topics/orders", "action", "publish", "body", strings.Repeat("x", maxForm)).want(t, 413, "The request is too large.")
 	if len(s.done) != 3 {
-		t.Fatalf("did %+v", s.done)
+		t.Fatalf("executed %+v, want 3 actions", s.done)
 	}
 	if a := s.done[1]; a.name != "create_channel" || a.channel != "c#ephemeral" {
-		t.Errorf("did %+v", a)
+		t.Errorf("executed %+v, want create_channel of c#ephemeral", a)
 	}
 	if a := s.done[2]; string(a.body) != "a\nb" || a.count != 3 || a.deferred != 30*time.Second || a.node != "10.0.0.1:4151" {
-		t.Errorf("did %+v", a)
+		t.Errorf("executed %+v, want the message from the form", a)
 	}
 	s.get("/topics/new").want(t, 200, "inactive", "No nsqd has this topic yet, which is normal for a new topic.")
 }
 
-func TestTheFirstMessageGoesToAnNsqdThatThereIs(t *testing.T) {
+func TestEmptyOverviewSuggestsARunningNSQD(t *testing.T) {
 	f := healthyFake()
 	f.v.Topics = nil
 	newSite(t, f, "").get("/").want(t, 200, "No topic yet", "curl -d 'hello' 'http://10.0.0.1:4151/pub?topic=greetings'")
 }
 
-func TestAWrongNameKeepsTheForm(t *testing.T) {
+func TestInvalidNameKeepsTheFormInput(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
-	s.err = errInvalidTopic
+	s.err = httpapi.NewError(http.StatusBadRequest, "INVALID_TOPIC")
 	got := s.post("/topics", "action", "create", "topic", "two words", "channel", "c")
 	got.want(t, 400, "Invalid topic name.", "Nothing was created.")
 	if !strings.Contains(got.body, `value="two words"`) || !strings.Contains(got.body, `value="c"`) {
-		t.Error("what was typed is lost")
+		t.Error("the form lost its input")
 	}
 }
 
-func TestTheTabSaysWhetherAllIsWell(t *testing.T) {
+func TestPageTitleShowsTheHealth(t *testing.T) {
 	for want, f := range map[string]*fake{"<title>Topics ·": healthyFake(), "<title>✖ Topics ·": deadFake()} {
 		if got := newSite(t, f, "").get("/topics"); !strings.Contains(got.body, want) {
 			t.Errorf("no %s in %.400s", want, got.body)
@@ -725,12 +725,12 @@ func TestTheTabSaysWhetherAllIsWell(t *testing.T) {
 	}
 }
 
-func TestNamesInCSVAreNoCalculations(t *testing.T) {
+func TestCSVEscapesNamesThatLookLikeFormulas(t *testing.T) {
 	f := healthyFake()
 	f.v.Topics[0].Name = "-2-3"
 	got := newSite(t, f, "").get("/topics?format=csv").body
 	if !strings.Contains(got, "\n'-2-3,") || !strings.Contains(got, "\nclicks,") {
-		t.Error(got)
+		t.Errorf("want an apostrophe before -2-3 only, in:\n%s", got)
 	}
 }
 
@@ -743,7 +743,7 @@ func TestPeekFilters(t *testing.T) {
 	s.get("/topics/orders?tab=messages").want(t, 200, "nsqadmin runs with --disable-message-view")
 }
 
-func TestTheTopicListFiltersSortsAndPages(t *testing.T) {
+func TestTopicListFiltersSortsAndPages(t *testing.T) {
 	s := newSite(t, bigFake(1234, 10), "")
 	got := s.get("/topics?sort=-depth&page=2")
 	got.want(t, 200, "Topics 1,234", "All 1,234", "No consumer 246")
@@ -758,43 +758,43 @@ func TestTheTopicListFiltersSortsAndPages(t *testing.T) {
 		return names
 	}
 	if got := order("/topics?sort=-depth"); got[0] != "topic.01233" || got[49] != "topic.01184" {
-		t.Errorf("by depth: %v", got)
+		t.Errorf("sorted by depth: %v, want topic.01233 to topic.01184", got)
 	}
 	if got := order("/topics?q=/7$/&page=99"); len(got) != 24 && len(got) != 23 || got[len(got)-1] != "topic.01227" {
-		t.Errorf("the last page: %v", got)
+		t.Errorf("the last page is %v, want it to end with topic.01227", got)
 	}
 	if got := order("/topics?q=TOPIC.0000"); len(got) != 10 {
-		t.Errorf("in another case: %v", got)
+		t.Errorf("an upper-case filter matches %v, want 10 topics", got)
 	}
 	s.get("/topics?q=/(/").want(t, 200, "Invalid regular expression", "No topic matches the filter.")
 
 	rows, err := csv.NewReader(strings.NewReader(s.get("/topics?q=0001&format=csv").body)).ReadAll()
 	if err != nil || len(rows) != 12 || rows[1][0] != "topic.00001" {
-		t.Errorf("as CSV: %v, %v", rows, err)
+		t.Errorf("CSV is %v, %v; want 12 rows", rows, err)
 	}
 	var out struct{ Topics []exported }
 	if err := json.Unmarshal([]byte(s.get("/topics?q=00012&format=json").body), &out); err != nil || len(out.Topics) != 1 || out.Topics[0].Depth != 12 {
-		t.Errorf("as JSON: %+v, %v", out, err)
+		t.Errorf("JSON is %+v, %v; want one topic with depth 12", out, err)
 	}
 }
 
-func TestUnknownThingsAreFourOhFourWithSuggestions(t *testing.T) {
+func TestUnknownNamesReturn404WithSuggestions(t *testing.T) {
 	s := newSite(t, healthyFake(), "")
 	s.get("/topics/ordes").want(t, 404, "There is no topic called ordes.", "Did you mean", "orders", "TOPIC_NOT_FOUND")
 	if got := s.get("/topics/ordes"); !strings.Contains(got.body, "Create topic ordes") || strings.Contains(s.get("/topics/a%3Cb").body, "Create topic") {
-		t.Error("a topic that could be made cannot, or the other way round")
+		t.Error("want an offer to create the topic only if its name is valid")
 	}
 	s.get("/topics/orders/biling").want(t, 404, "Topic orders has no channel called biling.", "billing", "CHANNEL_NOT_FOUND")
 	s.get("/nodes/10.0.0.9:4151").want(t, 404, "10.0.0.1:4151", "NODE_NOT_FOUND")
 	s.get("/topic").want(t, 404, "topics")
 	s.post("/topics/absent", "action", "delete", "confirmed", "1", "typed", "absent").want(t, 404)
 	if len(s.done) != 0 {
-		t.Errorf("did %+v", s.done)
+		t.Errorf("executed %+v, want no action", s.done)
 	}
 }
 
-func TestWhatNobodyCanKnowIsNotMissing(t *testing.T) {
-	dead := hungFake() // of which nobody has ever answered
+func TestObjectsAreNotReportedMissingBeforeAnyResponse(t *testing.T) {
+	dead := hungFake() // no daemon has ever responded
 	for _, l := range dead.v.Lookupds {
 		l.State, l.AnsweredAt, l.Cluster = clusterinfo.Down, time.Time{}, nil
 	}
@@ -807,13 +807,13 @@ func TestWhatNobodyCanKnowIsNotMissing(t *testing.T) {
 			got := s.get(path)
 			got.want(t, 503, "It is not known yet whether there is a", "No daemon has responded since nsqadmin started.")
 			if got.header.Get("Refresh") != "2" || strings.Contains(got.body, "NOT_FOUND") {
-				t.Errorf("%s of %s: refresh %q\n%s", path, name, got.header.Get("Refresh"), got.body)
+				t.Errorf("%s of %s: Refresh is %q, want 2 and no NOT_FOUND in:\n%s", path, name, got.header.Get("Refresh"), got.body)
 			}
 		}
 		s.post("/topics/fresh", "action", "pause").want(t, 503, "It is not known yet")
 		s.post("/nodes/10.0.0.9:4151", "action", "drain").want(t, 503, "It is not known yet whether there is an nsqd")
 	}
-	f := healthyFake() // whose lookupds name an nsqd that has never answered
+	f := healthyFake() // its nsqlookupds list an nsqd that has never responded
 	lost := nsqd(4, clusterinfo.Down, 0)
 	lost.StatsAt, lost.Stats = time.Time{}, nil
 	f.v.Nodes = append(f.v.Nodes, lost)
@@ -822,11 +822,11 @@ func TestWhatNobodyCanKnowIsNotMissing(t *testing.T) {
 	s.get("/topics/zz").want(t, 200, "zz")
 	s.get("/topics/zz/c").want(t, 503, "It is not known yet whether there is a channel called c.", "None of the nsqds that have topic zz has responded")
 	if got := s.get("/topics/absent"); got.status != 404 || got.header.Get("Refresh") != "" {
-		t.Errorf("absent: %d, refresh %q", got.status, got.header.Get("Refresh"))
+		t.Errorf("an absent topic returns %d with Refresh %q, want 404 without it", got.status, got.header.Get("Refresh"))
 	}
 }
 
-func TestTheThemeIsKeptAndLeadsNowhereElse(t *testing.T) {
+func TestThemeIsStoredAndRedirectStaysLocal(t *testing.T) {
 	s := newSite(t, healthyFake(), "/admin")
 	for back, want := range map[string]string{
 		"/admin/topics": "/admin/topics", "//evil.example": "/admin/evil.example", `/\evil.example`: "/admin/evil.example", "https://evil.example": "/admin/https:/evil.example", "": "/admin/",
@@ -834,21 +834,19 @@ func TestTheThemeIsKeptAndLeadsNowhereElse(t *testing.T) {
 		got := s.post("/theme", "theme", "dark", "back", back)
 		c := (&http.Response{Header: got.header}).Cookies()
 		if to := got.header.Get("Location"); got.status != 303 || to != want || len(c) != 1 || c[0].Value != "dark" || c[0].Path != "/admin" {
-			t.Errorf("%q: %d, to %s, %v", back, got.status, to, c)
+			t.Errorf("back=%q: %d to %s with %v, want 303 to %s with the theme cookie", back, got.status, to, c, want)
 		}
 	}
 	if got := s.send("GET", "/", nil, &http.Cookie{Name: "theme", Value: "dark"}); !strings.Contains(got.body, `data-theme="dark"`) {
-		t.Error("not dark")
+		t.Error("the page ignores the dark theme")
 	}
 	if got := s.send("GET", "/", nil, &http.Cookie{Name: "theme", Value: "x-onload=y"}); strings.Contains(got.body, "data-theme") {
-		t.Error("a theme that there is not")
+		t.Error("the page accepts an invalid theme")
 	}
 }
 
-// ---- what the judge says, as pages show it ----
-
-// What is wrong with an nsqd stands on its page, with the error as it came.
-func TestWhatLostNsqdsAreCalled(t *testing.T) {
+// An nsqd's page shows its problem and the original error.
+func TestNSQDPageExplainsFailedPolls(t *testing.T) {
 	c := clusterinfo.NewClient(clusterinfo.Options{})
 	answers := func(status int, body string) error {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -864,20 +862,20 @@ func TestWhatLostNsqdsAreCalled(t *testing.T) {
 		err    error
 		state  clusterinfo.State
 		given  bool // by --nsqd-http-address
-		before bool // it has answered 41 s ago
+		before bool // it responded 41 s ago
 		word   string
 		text   string
 		do     string
 	}{
-		"500":              {answers(500, `{"message":"<img>"}`), clusterinfo.Down, false, false, "wrong answer", "nsqd 10.0.0.4:4151 returns an unexpected response. Returned 500 <img>.", "the process at this address is an nsqd"},
-		"HTML":             {answers(200, "<html>"), clusterinfo.Down, true, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
-		"null":             {answers(200, "null"), clusterinfo.Suspect, false, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
-		"broken JSON":      {answers(200, `{"topics":[`), clusterinfo.Down, false, true, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
-		"never":            {refused, clusterinfo.Down, false, false, "unreachable", "nsqd 10.0.0.4:4151 is registered, but does not respond.", "--broadcast-address"},
-		"never, given":     {refused, clusterinfo.Down, true, false, "unreachable", "nsqd 10.0.0.4:4151 does not respond. Connection refused.", "that this is its HTTP address"},
-		"not yet":          {refused, clusterinfo.Suspect, true, false, "suspect", "The number of messages on it is unknown.", "that this is its HTTP address"},
-		"not any more":     {refused, clusterinfo.Down, false, true, "down", "nsqd 10.0.0.4:4151 does not respond. Connection refused. It held no messages", "its log"},
-		"not for a moment": {refused, clusterinfo.Suspect, true, true, "suspect", "nsqd 10.0.0.4:4151 does not respond.", "its log"},
+		"500":                         {answers(500, `{"message":"<img>"}`), clusterinfo.Down, false, false, "wrong answer", "nsqd 10.0.0.4:4151 returns an unexpected response. Returned 500 <img>.", "the process at this address is an nsqd"},
+		"HTML":                        {answers(200, "<html>"), clusterinfo.Down, true, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"null":                        {answers(200, "null"), clusterinfo.Suspect, false, false, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"broken JSON":                 {answers(200, `{"topics":[`), clusterinfo.Down, false, true, "wrong answer", "returns an unexpected response. /stats: invalid response: ", "the process at this address is an nsqd"},
+		"never responded":             {refused, clusterinfo.Down, false, false, "unreachable", "nsqd 10.0.0.4:4151 is registered, but does not respond.", "--broadcast-address"},
+		"never responded, configured": {refused, clusterinfo.Down, true, false, "unreachable", "nsqd 10.0.0.4:4151 does not respond. Connection refused.", "that this is its HTTP address"},
+		"no response yet":             {refused, clusterinfo.Suspect, true, false, "suspect", "The number of messages on it is unknown.", "that this is its HTTP address"},
+		"down":                        {refused, clusterinfo.Down, false, true, "down", "nsqd 10.0.0.4:4151 does not respond. Connection refused. It held no messages", "its log"},
+		"briefly unresponsive":        {refused, clusterinfo.Suspect, true, true, "suspect", "nsqd 10.0.0.4:4151 does not respond.", "its log"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := healthyFake()
@@ -892,14 +890,14 @@ func TestWhatLostNsqdsAreCalled(t *testing.T) {
 			f.v.Nodes = append(f.v.Nodes, n)
 			problems := new(verdictCache).evaluate(f, f.v).ofNSQD(n.Address)
 			if len(problems) == 0 || !strings.Contains(problems[0].What+" "+problems[0].Why, tt.text) || !strings.Contains(problems[0].Do, tt.do) {
-				t.Errorf("got %+v", problems)
+				t.Errorf("problems are %+v, want %q with the advice %q", problems, tt.text, tt.do)
 			}
 			newSite(t, f, "").get("/nodes/"+n.Address).want(t, 200, tt.word, "Error details", tt.err.Error())
 		})
 	}
 }
 
-func TestLostDaemonsComeBeforeTopics(t *testing.T) {
+func TestDaemonProblemsAreListedBeforeTopicProblems(t *testing.T) {
 	f := hungFake()
 	m := f.v.Lookupds[0].Cluster.Members[2]
 	*m = clusterinfo.Member{ID: "n3", Role: "unreachable", Voter: true}
@@ -921,7 +919,7 @@ func TestLostDaemonsComeBeforeTopics(t *testing.T) {
 	}
 }
 
-func TestArrangeKeepsTheOrderOfEquals(t *testing.T) {
+func TestSortTableIsStable(t *testing.T) {
 	type row struct {
 		name string
 		n    float64
@@ -930,16 +928,16 @@ func TestArrangeKeepsTheOrderOfEquals(t *testing.T) {
 	columns := []column[row]{{Key: "n", Title: "N", Number: true, compare: func(a, b row) int { return byFloat(a.n, b.n) }}, {Key: "x", Title: "X"}}
 	heads := sortTable(url.Values{"sort": {"-n"}, "q": {"z"}, "page": {"3"}}, "sort", "n", columns, rows)
 	if got := fmt.Sprint(rows); got != "[{d 2} {a 1} {c 1} {b NaN}]" {
-		t.Errorf("got %s", got)
+		t.Errorf("rows are %s, want d, a, c, b", got)
 	}
 	if h := heads[0]; h.Sorted != "descending" || h.Link != "?q=z&sort=n" || heads[1].Link != "" {
-		t.Errorf("heads %+v", heads)
+		t.Errorf("headings are %+v, want N descending and X unsortable", heads)
 	}
 }
 
-// BenchmarkPages are those of 10,000 topics on each of 100 nsqds, with a View that
-// nobody has looked at yet, and with one that was judged, which is what a browser meets:
-// the judge looks at each View as it comes.
+// BenchmarkPages renders pages for 10,000 topics on each of 100 nsqds. "new" includes the health check
+// of a new View. "cached" is what a browser usually gets, because the recorder checks each View when
+// it arrives.
 func BenchmarkPages(b *testing.B) {
 	f := everywhereFake(10000, 100)
 	p := &pages{src: f, verdicts: new(verdictCache), now: func() time.Time { return now }}
@@ -961,6 +959,6 @@ func BenchmarkPages(b *testing.B) {
 			}
 		}
 		b.Run("new"+path, func(b *testing.B) { run(b, true) })
-		b.Run("judged"+path, func(b *testing.B) { run(b, false) })
+		b.Run("cached"+path, func(b *testing.B) { run(b, false) })
 	}
 }

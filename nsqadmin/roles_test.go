@@ -44,19 +44,19 @@ func TestEveryRouteHasARole(t *testing.T) {
 			for role, as := range users {
 				r := auth.WithIdentity(httptest.NewRequest(method, "/", nil), auth.Identity{Role: role})
 				if got := rt.permits(r, method+" "+in.base+path); got != (role >= required) {
-					t.Errorf("%s requires %s; %s is permitted: %t", route, required, role, got)
+					t.Errorf("%s requires %s; %s is permitted: %t, want %t", route, required, role, got, !got)
 				}
 				if role >= required {
 					continue
 				}
 				if got := in.ask(method, strings.NewReplacer("{", "", "}", "").Replace(path), "", as); got.status != http.StatusForbidden {
-					t.Errorf("%s with %s under %s: status %d", route, role, base, got.status)
+					t.Errorf("%s with %s under %s: status %d, want 403", route, role, base, got.status)
 				}
 			}
 		}
 		for _, path := range []string{"", "/", "/topics", "/api/access"} {
 			if got := in.get(path); got.status != http.StatusOK {
-				t.Errorf("GET %q with viewer under %s: status %d", path, base, got.status)
+				t.Errorf("GET %q with viewer under %s: status %d, want 200", path, base, got.status)
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestOversizeBodies(t *testing.T) {
+func TestRequestBodiesAreLimited(t *testing.T) {
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{nsqtest.FreeAddress(t)} })
 	for _, tt := range []struct {
 		path, start   string

@@ -25,15 +25,15 @@ import (
 	"nsqraft/nsqadmin/internal/audit"
 )
 
-// An instance is an nsqadmin of a test.
+// An instance is a running nsqadmin and an HTTP client for it.
 type instance struct {
 	*Server
 	t   *testing.T
 	url string
 }
 
-// start starts an nsqadmin with options that change may have changed; it ends with the
-// test, if not before.
+// start starts an nsqadmin on a free port, after change has adjusted its options. The test's cleanup
+// closes it.
 func start(t *testing.T, change func(o *Options)) *instance {
 	t.Helper()
 	o := DefaultOptions()
@@ -56,7 +56,7 @@ func start(t *testing.T, change func(o *Options)) *instance {
 	return &instance{s, t, "http://" + s.HTTPAddr().String() + s.base}
 }
 
-// startWith starts one that asks lookupds.
+// startWith starts an nsqadmin that polls lookupds.
 func startWith(t *testing.T, lookupds ...*lookupdtest.Lookupd) *instance {
 	t.Helper()
 	return start(t, func(o *Options) {
@@ -66,7 +66,7 @@ func startWith(t *testing.T, lookupds ...*lookupdtest.Lookupd) *instance {
 	})
 }
 
-// A reply is what a request was answered with.
+// A reply is an HTTP response with its body.
 type reply struct {
 	status int
 	header http.Header
@@ -74,7 +74,7 @@ type reply struct {
 	JSON   map[string]any
 }
 
-// ask sends a request; change may change it before.
+// ask sends a request after applying each change to it. It does not follow redirects.
 func (in *instance) ask(method, path, body string, change ...func(*http.Request)) reply {
 	in.t.Helper()
 	ctx, cancel := context.WithTimeout(in.t.Context(), time.Minute)
@@ -86,7 +86,7 @@ func (in *instance) ask(method, path, body string, change ...func(*http.Request)
 	for _, c := range change {
 		c(r)
 	}
-	resp, err := http.DefaultTransport.RoundTrip(r) // without following redirects
+	resp, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
 		in.t.Fatalf("%s %s: %v", method, path, err)
 	}
@@ -96,23 +96,23 @@ func (in *instance) ask(method, path, body string, change ...func(*http.Request)
 		in.t.Fatalf("%s %s: %v", method, path, err)
 	}
 	a := reply{status: resp.StatusCode, header: resp.Header, body: string(text)}
-	json.Unmarshal(text, &a.JSON) // not all of it is JSON
+	json.Unmarshal(text, &a.JSON) // the body need not be JSON
 	return a
 }
 
 func (in *instance) get(path string) reply { in.t.Helper(); return in.ask("GET", path, "") }
 
-// do200 sends a request that must be answered 200 without a warning.
+// do200 sends a request that must return 200 without a warning.
 func (in *instance) do200(method, path, body string) reply {
 	in.t.Helper()
 	a := in.ask(method, path, body)
 	if a.status != http.StatusOK || a.JSON["message"] != "" {
-		in.t.Fatalf("%s %s: %d %s", method, path, a.status, a.body)
+		in.t.Fatalf("%s %s returns %d %s, want 200 without a warning", method, path, a.status, a.body)
 	}
 	return a
 }
 
-// await asks again and again until is likes the answer.
+// await requests path until is accepts the response. what describes the condition in a failure.
 func (in *instance) await(path, what string, is func(reply) bool) reply {
 	in.t.Helper()
 	var a reply
@@ -127,8 +127,8 @@ func has(text string) func(reply) bool {
 	return func(a reply) bool { return strings.Contains(a.body, text) }
 }
 
-// What an action did is in the next answer, whatever the poller's interval.
-func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
+// The effect of an action appears in the next response, whatever the poll interval.
+func TestActionsAreVisibleInTheNextResponse(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	a, b := nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)
 	in := start(t, func(o *Options) {
@@ -137,19 +137,19 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 	})
 	in.do200("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
 	if got := in.do200("GET", "/api/topics?inactive=true", "").body; !strings.Contains(got, `{"t":["c"]}`) {
-		t.Errorf("inactive topics: %s", got)
+		t.Errorf("inactive topics are %s, want t with channel c", got)
 	}
 	got := in.do200("GET", "/api/topics/t", "")
 	if len(got.JSON["nodes"].([]any)) != 0 || len(got.JSON["channels"].([]any)) != 1 {
-		t.Errorf("a topic without producers: %s", got.body)
+		t.Errorf("a topic without producers is %s, want no nsqds and one channel", got.body)
 	}
 	in.do200("POST", "/api/topics", `{"topic":"t","channel":"d"}`)
 	in.do200("GET", "/api/topics/t/d", "")
 	in.do200("DELETE", "/api/topics/t/d", "")
 	a.Publish("t", "1", "2")
 	b.Publish("t", "3")
-	// A topic that came into being behind our back is found, though the last View was
-	// before it, and counted once the nsqlookupd lists its nodes.
+	// A topic that was created directly on an nsqd after the last View is found. Its messages are counted
+	// once the nsqlookupd lists its nsqds.
 	a.Publish("other", "x")
 	in.do200("GET", "/api/topics/other", "")
 	for in.do200("GET", "/api/topics/t", "").JSON["message_count"] != 3.0 {
@@ -186,12 +186,12 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 	}
 	in.do200("DELETE", "/api/topics/t/c", "")
 	if got := in.get("/api/topics/t/c"); got.status != 404 || got.JSON["message"] != "CHANNEL_NOT_FOUND" {
-		t.Errorf("a channel that was deleted: %d %s", got.status, got.body)
+		t.Errorf("a deleted channel returns %d %s, want 404 CHANNEL_NOT_FOUND", got.status, got.body)
 	}
 	in.do200("DELETE", "/api/topics/t", "")
 	for _, method := range []string{"GET", "DELETE"} {
 		if got := in.ask(method, "/api/topics/t", ""); got.status != 404 || got.JSON["message"] != "TOPIC_NOT_FOUND" {
-			t.Errorf("%s of a topic that was deleted: %d %s", method, got.status, got.body)
+			t.Errorf("%s of a deleted topic returns %d %s, want 404 TOPIC_NOT_FOUND", method, got.status, got.body)
 		}
 	}
 	var done []string
@@ -204,8 +204,8 @@ func TestWhatWasDoneIsSeenAtOnce(t *testing.T) {
 	}
 }
 
-// The View may be old where there is much to ask: an action goes to all that have the topic now.
-func TestActionsGoToAllThatHaveTheTopicNow(t *testing.T) {
+// In a large cluster the View may be old, so an action must find the nsqds that have the topic now.
+func TestActionsReachNSQDsThatTheViewLacks(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	a, b := nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)
 	in := start(t, func(o *Options) {
@@ -224,41 +224,41 @@ func TestActionsGoToAllThatHaveTheTopicNow(t *testing.T) {
 	got := in.do200("POST", "/api/topics/t", `{"action":"pause"}`).body
 	for _, n := range []*nsqdtest.NSQD{a, b} {
 		if !strings.Contains(got, n.HTTP) {
-			t.Errorf("paused right after the first message, but not on %s: %s", n.HTTP, got)
+			t.Errorf("a pause right after the first message skipped %s: %s", n.HTTP, got)
 		}
 	}
-	late := nsqdtest.Start(t, lookupd.TCP) // which no View has
+	late := nsqdtest.Start(t, lookupd.TCP) // not in any View
 	late.Publish("t", "3")
 	lookupd.AwaitProducers("t", 3)
 	if got := in.do200("DELETE", "/api/topics/t", "").body; !strings.Contains(got, late.HTTP) {
-		t.Errorf("deleted, but not on an nsqd that has just come: %s", got)
+		t.Errorf("the deletion skipped the new nsqd: %s", got)
 	}
 }
 
-func TestAnActionThatNobodyWasAskedForIsNotDone(t *testing.T) {
+func TestActionWithoutTargetsReportsNoChange(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	in := startWith(t, lookupd)
 	in.do200("POST", "/api/topics", `{"topic":"t","channel":"c"}`)
 	if got := in.ask("POST", "/api/topics/t", `{"action":"empty"}`); got.status != 200 || got.JSON["message"] != "WARNING: nothing was changed: no nsqd has the topic or channel" {
-		t.Errorf("an inactive topic is emptied: %d %s", got.status, got.body)
+		t.Errorf("emptying an inactive topic returns %d %s, want 200 with a warning", got.status, got.body)
 	}
 	form := func(r *http.Request) { r.Header.Set("Content-Type", "application/x-www-form-urlencoded") }
 	for _, path := range []string{"/topics/t", "/topics/t/c"} {
 		got := in.ask("POST", path, "action=empty&confirmed=1", form)
-		if got.status != 409 || !strings.Contains(got.body, "Nothing was changed") || !strings.Contains(got.body, noTargetText) {
-			t.Errorf("empty at %s: %d %s", path, got.status, got.body)
+		if got.status != 409 || !strings.Contains(got.body, "Nothing was changed") || !strings.Contains(got.body, "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes.") {
+			t.Errorf("emptying at %s returns %d %s, want 409", path, got.status, got.body)
 		}
 	}
 	if got := in.recorder.events(1, nil)[0].Text; !strings.Contains(got, "changed nothing") {
-		t.Errorf("the activity says %q", got)
+		t.Errorf("the audit log has %q, want that the action changed nothing", got)
 	}
-	// A pause is for the nsqds that get the topic later.
+	// The registry stores a pause for nsqds that get the topic later.
 	if got := in.do200("POST", "/api/topics/t", `{"action":"pause"}`); !strings.Contains(got.body, `"kind":"nsqlookupd","outcome":"done"`) {
-		t.Errorf("pause of an inactive topic: %s", got.body)
+		t.Errorf("pausing an inactive topic returns %s, want success on the nsqlookupd", got.body)
 	}
 }
 
-func TestBadRequests(t *testing.T) {
+func TestInvalidRequestsAreRejected(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	node := nsqdtest.Start(t, lookupd.TCP)
 	node.Publish("t", "1")
@@ -329,21 +329,21 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("%s %s %s: %d %s, want %d %s", tt.method, tt.path, tt.body, got.status, got.body, tt.status, tt.message)
 		}
 		if got.header.Get("X-Nsq-Content-Type") != "nsq; version=1.0" {
-			t.Errorf("%s %s: not in the V1 form: %v", tt.method, tt.path, got.header)
+			t.Errorf("%s %s has the headers %v, want X-Nsq-Content-Type version 1.0", tt.method, tt.path, got.header)
 		}
 	}
-	if in.monitor.view().Topic("t") == nil || len(in.recorder.events(10, func(e *audit.Event) bool { return e.Kind == "action" })) != 0 {
-		t.Error("one of them did something")
+	if topics, actions := in.get("/api/topics").body, in.get("/api/activity?kind=action").body; !strings.Contains(topics, `"t"`) || actions != `{"events":[]}` {
+		t.Errorf("topics are %s and actions are %s, want topic t and no action", topics, actions)
 	}
 }
 
-func TestMethodsAndPaths(t *testing.T) {
+func TestRoutingBelowABasePath(t *testing.T) {
 	in := start(t, func(o *Options) {
 		o.NSQDHTTPAddresses = []string{nsqdtest.Start(t).HTTP}
 		o.BasePath = "a/b/"
 	})
 	if !strings.HasSuffix(in.url, "/a/b") {
-		t.Fatalf("base path in %s", in.url)
+		t.Fatalf("URL is %s, want the base path /a/b", in.url)
 	}
 	tests := []struct {
 		method, path string
@@ -354,7 +354,7 @@ func TestMethodsAndPaths(t *testing.T) {
 		{"HEAD", "/ping", 200, "", ""},
 		{"GET", "/livez", 200, "", ""},
 		{"GET", "/metrics", 200, "", ""},
-		{"GET", "/", 200, "Content-Security-Policy", contentPolicy}, // where some proxies send all from /a/b
+		{"GET", "/", 200, "Content-Security-Policy", contentPolicy}, // some proxies redirect /a/b here
 		{"GET", "", 200, "Content-Security-Policy", contentPolicy},
 		{"HEAD", "/topics", 200, "Content-Type", "text/html; charset=utf-8"},
 		{"GET", "/topics/", 301, "Location", "/a/b/topics"},
@@ -369,10 +369,10 @@ func TestMethodsAndPaths(t *testing.T) {
 			t.Errorf("%s %s: %d %v, want %d with %s: %s", tt.method, tt.path, got.status, got.header, tt.status, tt.header, tt.want)
 		}
 	}
-	in.await("/readyz", "that it is ready", func(a reply) bool { return a.status == 200 })
+	in.await("/readyz", "readiness", func(a reply) bool { return a.status == 200 })
 }
 
-func TestLargeAnswersAreCompressed(t *testing.T) {
+func TestLargeResponsesAreCompressed(t *testing.T) {
 	node := nsqdtest.Start(t)
 	for i := range 20 {
 		node.Publish(fmt.Sprintf("topic-%02d", i), "x")
@@ -382,7 +382,7 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 	zipped := func(r *http.Request) { r.Header.Set("Accept-Encoding", "gzip") }
 	got := in.ask("GET", "/api/nodes/"+node.HTTP, "", zipped)
 	if got.header.Get("Content-Encoding") != "gzip" {
-		t.Fatalf("answer of %d bytes is not compressed: %v", len(got.body), got.header)
+		t.Fatalf("a response of %d bytes has the headers %v, want gzip encoding", len(got.body), got.header)
 	}
 	r, err := gzip.NewReader(bytes.NewBufferString(got.body))
 	if err != nil {
@@ -390,16 +390,16 @@ func TestLargeAnswersAreCompressed(t *testing.T) {
 	}
 	var answer struct{ Topics []any }
 	if err := json.NewDecoder(r).Decode(&answer); err != nil || len(answer.Topics) != 20 {
-		t.Errorf("%d topics in what was compressed, error %v", len(answer.Topics), err)
+		t.Errorf("decompressed %d topics, error %v; want 20", len(answer.Topics), err)
 	}
 	if got := in.ask("GET", "/ping", "", zipped); got.body != "OK" {
-		t.Errorf("a small answer: %q", got.body)
+		t.Errorf("a small response is %q, want an uncompressed OK", got.body)
 	}
 }
 
-// A hung nsqd adds nothing to an answer: it would be a minute.
-func TestAHungNsqdHoldsUpNobody(t *testing.T) {
-	hung, err := net.Listen("tcp", "127.0.0.1:0") // connects, and never answers
+// A response that waited for the hung nsqd would take a minute.
+func TestHungNSQDDelaysNoResponse(t *testing.T) {
+	hung, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -416,25 +416,25 @@ func TestAHungNsqdHoldsUpNobody(t *testing.T) {
 	for _, path := range []string{"/api/topics", "/api/topics/t", "/api/topics/t/c", "/api/nodes",
 		"/api/counter", "/api/overview", "/topics", "/topics/t", "/topics/t/c", "/nodes", "/nodes/" + hung.Addr().String(), "/"} {
 		if got := in.get(path); got.status != 200 {
-			t.Errorf("%s: %d %s", path, got.status, got.body)
+			t.Errorf("%s returns %d %s, want 200", path, got.status, got.body)
 		}
 	}
 	in.wantStatus(http.StatusBadGateway, "/api/nodes/"+hung.Addr().String())
 	if took := time.Since(started); took > 30*time.Second {
-		t.Errorf("it took %v", took)
+		t.Errorf("the requests took %v, want at most 30s", took)
 	}
-	in.await("/api/topics/t", "a warning about the one that hangs", has("WARNING: nsqd "+hung.Addr().String()))
+	in.await("/api/topics/t", "a warning about the hung nsqd", has("WARNING: nsqd "+hung.Addr().String()))
 }
 
-// A script asks once, so the API waits for the consumers of a slow nsqd longer than a page does.
-func TestAPIWaitsForTheClientsOfASlowNsqd(t *testing.T) {
+// A script makes only one request, so the API waits longer than a page for the clients of a slow nsqd.
+func TestAPIWaitsForTheClientsOfASlowNSQD(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.HTTP})
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("channel") == "c" {
-			time.Sleep(2 * clientsWait)
+			time.Sleep(300 * time.Millisecond) // twice as long as a page waits
 		}
 		proxy.ServeHTTP(w, r)
 	}))
@@ -446,25 +446,25 @@ func TestAPIWaitsForTheClientsOfASlowNsqd(t *testing.T) {
 	in.do200("GET", "/api/topics/t/c", "") // fails on the warning that clients are missing
 }
 
-// A page right after the start waits for the first answers, as the API does.
-func TestPagesRightAfterTheStart(t *testing.T) {
+// Just after startup, a page waits for the first poll, as the API does.
+func TestPagesWaitForTheFirstPoll(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
 	for _, path := range []string{"/topics/t", "/topics/t/c", "/nodes/" + node.HTTP} {
 		in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP} })
 		if got := in.get(path); got.status != 200 {
-			t.Errorf("%s: %d", path, got.status)
+			t.Errorf("%s returns %d, want 200", path, got.status)
 		}
 	}
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{nsqtest.FreeAddress(t)} })
 	if got := in.get("/topics/t"); got.status != 503 || got.header.Get("Retry-After") != "2" {
-		t.Errorf("with nobody there: %d, %v", got.status, got.header)
+		t.Errorf("with no daemon responding: %d %v, want 503 with Retry-After: 2", got.status, got.header)
 	}
 }
 
-// With all nsqlookupds away what was known is still shown, and said to be old.
-func TestWithoutNsqlookupds(t *testing.T) {
+// While no nsqlookupd responds, the last known state is returned with a warning.
+func TestLastKnownStateIsServedWithoutLookupds(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	node := nsqdtest.Start(t, lookupd.TCP)
 	node.Publish("t", "1")
@@ -474,31 +474,30 @@ func TestWithoutNsqlookupds(t *testing.T) {
 	lookupd.Close()
 	got := in.await("/api/nodes", "a warning", has("WARNING: nsqlookupd "+lookupd.HTTP))
 	if !strings.Contains(got.body, `"state":"up"`) {
-		t.Errorf("the nsqd is forgotten: %s", got.body)
+		t.Errorf("/api/nodes returns %s, want the nsqd to be up", got.body)
 	}
 	if got := in.get("/api/topics/t"); got.status != 200 || !strings.Contains(got.body, "WARNING: nsqlookupd") {
-		t.Errorf("the topic: %d %s", got.status, got.body)
+		t.Errorf("the topic returns %d %s, want 200 with a warning", got.status, got.body)
 	}
 	if got := in.ask("POST", "/api/topics/t", `{"action":"pause"}`); got.status != 200 || got.JSON["message"] != "" {
-		t.Errorf("what needs no nsqlookupd: %d %s", got.status, got.body)
+		t.Errorf("a pause returns %d %s, want 200 without a warning", got.status, got.body)
 	}
 	if got := in.ask("POST", "/api/topics", `{"topic":"u"}`); got.status != 502 || !strings.HasPrefix(got.JSON["message"].(string), "UPSTREAM_ERROR: nsqlookupd") {
-		t.Errorf("what does: %d %s", got.status, got.body)
+		t.Errorf("creating a topic returns %d %s, want 502", got.status, got.body)
 	}
 	if got := in.ask("DELETE", "/api/topics/t", ""); got.status != 200 || !strings.HasPrefix(got.JSON["message"].(string), "WARNING: nsqlookupd") {
-		t.Errorf("a topic is deleted where it can be: %d %s", got.status, got.body)
+		t.Errorf("deleting a topic returns %d %s, want 200 with a warning", got.status, got.body)
 	}
 
 	dead := startWith(t, lookupd)
 	for _, path := range []string{"/api/topics", "/api/nodes", "/api/topics/t", "/api/counter", "/api/overview"} {
 		if got := dead.get(path); got.status != 502 || !strings.HasPrefix(got.JSON["message"].(string), "UPSTREAM_ERROR: nsqlookupd") {
-			t.Errorf("%s when nothing is known: %d %s", path, got.status, got.body)
+			t.Errorf("%s without any data returns %d %s, want 502", path, got.status, got.body)
 		}
 	}
 }
 
-// The addresses of nsqlookupds can be changed while it runs.
-func TestConfig(t *testing.T) {
+func TestOptionsAreReadAndChangedAtRunTime(t *testing.T) {
 	first, second := lookupdtest.Start(t), lookupdtest.Start(t)
 	node := nsqdtest.Start(t, second.TCP)
 	in := startWith(t, first)
@@ -524,7 +523,7 @@ func TestConfig(t *testing.T) {
 	in.await("/api/nodes", "the nsqd of the other nsqlookupd", has(node.HTTP))
 }
 
-func TestConfigIsForANetwork(t *testing.T) {
+func TestConfigIsRestrictedToTheAllowedNetworks(t *testing.T) {
 	for cidr, want := range map[string]int{"": 200, "127.0.0.1/8": 200, "192.0.2.0/24": 403, "::/0": 403} {
 		in := start(t, func(o *Options) {
 			o.NSQDHTTPAddresses = []string{"127.0.0.1:1"}
@@ -539,10 +538,11 @@ func TestConfigIsForANetwork(t *testing.T) {
 	}
 }
 
-// A line of a stream is an event's field.
+// A line is one field of a server-sent event.
 type line struct{ name, value string }
 
-// listen returns the lines of /api/events as they come, until the server ends them.
+// listen opens /api/events and returns its fields until the server ends the stream. lastID, unless it
+// is empty, is sent as Last-Event-ID.
 func (in *instance) listen(lastID string) <-chan line {
 	in.t.Helper()
 	r, err := http.NewRequestWithContext(in.t.Context(), "GET", in.url+"/api/events", nil)
@@ -557,7 +557,7 @@ func (in *instance) listen(lastID string) <-chan line {
 		in.t.Fatal(err)
 	}
 	if got := resp.Header.Get("Content-Type"); resp.StatusCode != 200 || !strings.HasPrefix(got, "text/event-stream") {
-		in.t.Fatalf("events: %s, %s", resp.Status, got)
+		in.t.Fatalf("/api/events returns %s with %s, want 200 with text/event-stream", resp.Status, got)
 	}
 	lines := make(chan line, 1000)
 	go func() {
@@ -572,7 +572,7 @@ func (in *instance) listen(lastID string) <-chan line {
 	return lines
 }
 
-// next returns the value of the next line with that name.
+// next returns the value of the next field with that name.
 func next(t *testing.T, lines <-chan line, name string) string {
 	t.Helper()
 	timeout := time.After(30 * time.Second)
@@ -580,36 +580,36 @@ func next(t *testing.T, lines <-chan line, name string) string {
 		select {
 		case l, ok := <-lines:
 			if !ok {
-				t.Fatalf("the stream ends without %s", name)
+				t.Fatalf("the stream ended without the field %s", name)
 			}
 			if l.name == name {
 				return l.value
 			}
 		case <-timeout:
-			t.Fatalf("no %s in the stream", name)
+			t.Fatalf("timed out waiting for the field %s", name)
 		}
 	}
 }
 
-func TestEvents(t *testing.T) {
+func TestEventStreamDeliversAndResumes(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	in := startWith(t, lookupd)
-	in.await("/readyz", "that it is ready", func(a reply) bool { return a.status == 200 })
+	in.await("/readyz", "readiness", func(a reply) bool { return a.status == 200 })
 	lines := in.listen("")
 	var view struct{ At time.Time }
 	for next(t, lines, "event") != "view" {
 	}
 	if err := json.Unmarshal([]byte(next(t, lines, "data")), &view); err != nil || time.Since(view.At) > time.Minute {
-		t.Errorf("view of %v, error %v", view.At, err)
+		t.Errorf("the View's time is %v, error %v; want a recent time", view.At, err)
 	}
 	in.do200("POST", "/api/topics", `{"topic":"t"}`)
 	id := next(t, lines, "id")
 	if got := next(t, lines, "data"); !strings.Contains(got, `"create_topic"`) {
-		t.Errorf("event %s, want that the topic was created", got)
+		t.Errorf("event %s, want create_topic", got)
 	}
 	in.do200("DELETE", "/api/topics/t", "")
 	in.do200("POST", "/api/topics", `{"topic":"u"}`)
-	again := in.listen(id) // as who was away meanwhile
+	again := in.listen(id) // a client that reconnects
 	for _, want := range []string{"delete_topic", "create_topic"} {
 		next(t, again, "id")
 		if got := next(t, again, "data"); !strings.Contains(got, `"`+want+`"`) {
@@ -624,7 +624,7 @@ func TestEvents(t *testing.T) {
 		select {
 		case _, open = <-again:
 		case <-timeout:
-			t.Fatal("a stream goes on after Close")
+			t.Fatal("a stream is still open after Close")
 		}
 	}
 }
@@ -641,9 +641,8 @@ func TestStreamsAreBounded(t *testing.T) {
 	next(t, in.listen(""), "retry")
 }
 
-// Close ends everything that Open began, within seconds, and may be called twice; a
-// Server that could not be opened may be closed too.
-func TestClose(t *testing.T) {
+// Close may be called twice, and after Open has failed.
+func TestCloseIsIdempotentAndWorksAfterAFailedOpen(t *testing.T) {
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{"127.0.0.1:1"} })
 	for range 2 {
 		if err := in.Close(); err != nil {
@@ -651,13 +650,13 @@ func TestClose(t *testing.T) {
 		}
 	}
 	if _, err := net.DialTimeout("tcp", in.HTTPAddr().String(), time.Second); err == nil {
-		t.Error("it still listens")
+		t.Error("the server still accepts connections after Close")
 	}
 	o := DefaultOptions()
 	o.HTTPAddress, o.NSQDHTTPAddresses = "256.0.0.1:1", []string{"127.0.0.1:1"}
 	s := New(o, hclog.NewNullLogger())
 	if err := s.Open(); err == nil {
-		t.Fatal("it listens where nobody can")
+		t.Fatal("Open succeeded with an invalid address")
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)

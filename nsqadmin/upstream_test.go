@@ -14,8 +14,8 @@ import (
 	"nsqraft/nsqadmin/internal/series"
 )
 
-// liar returns the address of a server that answers what answers has for a path, and
-// all else with 404.
+// liar starts a fake daemon and returns its address. It responds with answers[path], and with 404 for
+// other paths.
 func liar(t *testing.T, answers map[string]string) string {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -31,14 +31,14 @@ func liar(t *testing.T, answers map[string]string) string {
 	return strings.TrimPrefix(srv.URL, "http://")
 }
 
-// Whatever daemons say, every answer is one, and a good daemon beside them is shown.
-func TestUpstreamsThatLie(t *testing.T) {
+// nsqadmin responds whatever an nsqlookupd returns, and still shows the data of a working one.
+func TestMalformedLookupdResponsesAreTolerated(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=c", "")
 	host, port, _ := strings.Cut(node.HTTP, ":")
 	good := `{"remote_address":"r:1","hostname":"h","broadcast_address":"` + host + `","tcp_port":1,"http_port":` + port + `,"version":"1.3.0"`
-	honest := liar(t, map[string]string{
+	working := liar(t, map[string]string{
 		"/topics": `{"topics":["t"]}`, "/channels": `{"channels":["c"]}`, "/info": `{"version":"1.3.0"}`, "/ping": "OK",
 		"/nodes": `{"producers":[` + good + `,"topics":["t"],"tombstones":[false]}]}`,
 	})
@@ -47,56 +47,57 @@ func TestUpstreamsThatLie(t *testing.T) {
 		{"null everywhere", `{"topics":null}`, `{"producers":[null,{"topics":null}]}`, `null`},
 		{"no JSON", `<html>`, `}{`, ``},
 		{"other types", `{"topics":{"a":1}}`, `{"producers":"none"}`, `[]`},
-		{"without an end", `{"topics":["`, `{"producers":[`, `{`},
-		{"names that are no names", `{"topics":["<script>alert(1)</script>","a b",""]}`, `{"producers":[]}`, `{}`},
-		{"ports that are none", `{"topics":[]}`, `{"producers":[{"broadcast_address":"x","http_port":-1,"tcp_port":1e9,"topics":[],"tombstones":[]}]}`, `{}`},
-		{"much", `{"topics":[` + strings.Repeat(`"a",`, 200_000) + `"b"]}`, `{"producers":[` + strings.Repeat(`{"topics":["x"],"tombstones":[]},`, 20_000) + `{}]}`, `{}`},
+		{"truncated JSON", `{"topics":["`, `{"producers":[`, `{`},
+		{"invalid names", `{"topics":["<script>alert(1)</script>","a b",""]}`, `{"producers":[]}`, `{}`},
+		{"invalid ports", `{"topics":[]}`, `{"producers":[{"broadcast_address":"x","http_port":-1,"tcp_port":1e9,"topics":[],"tombstones":[]}]}`, `{}`},
+		{"very long lists", `{"topics":[` + strings.Repeat(`"a",`, 200_000) + `"b"]}`, `{"producers":[` + strings.Repeat(`{"topics":["x"],"tombstones":[]},`, 20_000) + `{}]}`, `{}`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			lying := liar(t, map[string]string{"/topics": tt.topics, "/nodes": tt.nodes, "/info": tt.info, "/stats": tt.info, "/cluster": tt.info, "/ping": "OK"})
-			in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{honest, lying} })
+			faulty := liar(t, map[string]string{"/topics": tt.topics, "/nodes": tt.nodes, "/info": tt.info, "/stats": tt.info, "/cluster": tt.info, "/ping": "OK"})
+			in := start(t, func(o *Options) { o.LookupdHTTPAddresses = []string{working, faulty} })
 			in.await("/api/topics/t/c", "the channel", func(a reply) bool { return a.status == 200 })
 			in.await("/api/nodes/"+node.HTTP, "the nsqd", has(`"topic_name":"t"`))
 			for _, path := range []string{"/api/topics", "/api/topics?inactive=true", "/api/topics?detail=1", "/api/nodes", "/api/counter",
 				"/api/overview", "/api/cluster", "/", "/topics", "/topics/t", "/nodes", "/cluster", "/lookup"} {
 				if got := in.get(path); got.status != 200 || strings.Contains(got.body, "<script>alert") {
-					t.Errorf("%s: %d %.300s", path, got.status, got.body)
+					t.Errorf("%s returns %d %.300s, want 200 with escaped names", path, got.status, got.body)
 				}
 			}
 		})
 	}
 }
 
-// An nsqd that lies about its statistics spoils nobody else's.
-func TestNsqdsThatLie(t *testing.T) {
+// Malformed statistics from one nsqd do not affect those of another.
+func TestMalformedNSQDStatisticsAreTolerated(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
+	polled := func(n *clusterinfo.Node) bool { return n != nil && (!n.StatsAt.IsZero() || n.Err != nil) }
 	for _, stats := range []string{
 		`{"topics":[null,{"topic_name":"t","channels":[null,{"channel_name":"c","clients":[null],"depth":-5}],"message_count":-1,"e2e_processing_latency":{"percentiles":[null,{}]}}]}`,
 		`{"topics":[{"topic_name":"t"},{"topic_name":"t"}],"memory":null,"producers":[null]}`,
 		`{"topics":"t"}`, `[]`, `null`, ``, `{"start_time":"x"}`,
 	} {
-		lying := liar(t, map[string]string{"/stats": stats, "/ping": "OK", "/info": `{"version":"1.3.0","broadcast_address":"x","http_port":1,"tcp_port":1}`})
-		in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP, lying} })
-		in.await("/api/nodes", "both", func(a reply) bool {
+		faulty := liar(t, map[string]string{"/stats": stats, "/ping": "OK", "/info": `{"version":"1.3.0","broadcast_address":"x","http_port":1,"tcp_port":1}`})
+		in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP, faulty} })
+		in.await("/api/nodes", "both nsqds", func(a reply) bool {
 			nodes, _ := a.JSON["nodes"].([]any)
-			return len(nodes) == 2 && in.monitor.view().Node(lying) != nil && allPolled(in.monitor.view())
+			return len(nodes) == 2 && polled(in.monitor.view().Node(node.HTTP)) && polled(in.monitor.view().Node(faulty))
 		})
-		for _, path := range []string{"/api/topics/t", "/api/topics/t/c", "/api/nodes/" + lying, "/api/counter", "/api/overview", "/topics/t", "/nodes/" + lying} {
-			if path == "/api/nodes/"+lying && !strings.HasPrefix(stats, `{"topics":[`) {
+		for _, path := range []string{"/api/topics/t", "/api/topics/t/c", "/api/nodes/" + faulty, "/api/counter", "/api/overview", "/topics/t", "/nodes/" + faulty} {
+			if path == "/api/nodes/"+faulty && !strings.HasPrefix(stats, `{"topics":[`) {
 				in.wantStatus(http.StatusBadGateway, path)
 			} else if got := in.get(path); got.status != 200 && got.status != 404 {
-				t.Errorf("%s with %s: %d %.300s", path, stats, got.status, got.body)
+				t.Errorf("%s with %s returns %d %.300s, want 200 or 404", path, stats, got.status, got.body)
 			}
 		}
 		if got := in.get("/api/topics/t"); !strings.Contains(got.body, node.HTTP) {
-			t.Errorf("with %s the other is not shown: %s", stats, got.body)
+			t.Errorf("with %s the topic lacks the working nsqd: %s", stats, got.body)
 		}
 	}
 }
 
-func TestGraphite(t *testing.T) {
+func TestGraphiteIsQueriedAndProxied(t *testing.T) {
 	answers := make(chan string, 1)
 	asked := make(chan *http.Request, 1)
 	graphite := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -125,37 +126,37 @@ func TestGraphite(t *testing.T) {
 		answers <- tt.answer
 		got := in.get("/api/graphite?metric=rate&target=a%20b")
 		if r := <-asked; r.URL.Path != "/g/render" || r.URL.RawQuery != "format=json&from=-120sec&target=a+b&until=-60sec" {
-			t.Errorf("graphite is asked %s", r.URL)
+			t.Errorf("Graphite received %s, want /g/render for the last complete interval", r.URL)
 		}
 		if got.status != tt.status || got.JSON["rate"] != tt.rate {
-			t.Errorf("graphite says %s: %d %s, want %d with rate %v", tt.answer, got.status, got.body, tt.status, tt.rate)
+			t.Errorf("Graphite returns %s: %d %s, want %d with rate %v", tt.answer, got.status, got.body, tt.status, tt.rate)
 		}
 	}
 	answers <- "<script>picture</script>"
 	got := in.ask("GET", "/render?target=x&width=10", "", withPassword("user", "secret"), as("user"))
 	r := <-asked
 	if user, password, _ := r.BasicAuth(); user != "g" || password != "pw" || r.URL.RequestURI() != "/g/render?target=x&width=10" || r.Header.Get("X-Forwarded-User") != "" {
-		t.Errorf("graphite is asked %s as %s:%s with %v", r.URL, user, password, r.Header)
+		t.Errorf("Graphite received %s as %s:%s with %v, want only the credentials of its URL", r.URL, user, password, r.Header)
 	}
 	if got.body != "<script>picture</script>" || got.header.Get("Set-Cookie") != "" || !strings.Contains(got.header.Get("Content-Security-Policy"), "sandbox") {
-		t.Errorf("it is passed on as %v %s", got.header, got.body)
+		t.Errorf("the proxy returns %v %s, want the body in a sandbox and no cookie", got.header, got.body)
 	}
 	graphite.Close()
 	if got := in.get("/render?target=x"); got.status != 502 {
-		t.Errorf("without graphite: %d %s", got.status, got.body)
+		t.Errorf("/render without Graphite returns %d %s, want 502", got.status, got.body)
 	}
 	if got := in.get("/api/graphite?metric=rate&target=x"); got.status != 500 || got.JSON["message"] != "INTERNAL_ERROR" {
-		t.Errorf("a rate without graphite: %d %s", got.status, got.body)
+		t.Errorf("a rate without Graphite returns %d %s, want 500", got.status, got.body)
 	}
 }
 
-func TestLooksAtMessages(t *testing.T) {
+func TestPeekTakesNoMessagesFromOtherChannels(t *testing.T) {
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	a.Publish("t", "before")
 	a.Post("/channel/create?topic=t&channel=c", "")
 	b.Publish("t", "waits for the first channel")
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{a.HTTP, b.HTTP, nsqtest.FreeAddress(t)} })
-	in.await("/api/topics/t", "both", func(r reply) bool {
+	in.await("/api/topics/t", "both nsqds", func(r reply) bool {
 		nodes, _ := r.JSON["nodes"].([]any)
 		return len(nodes) == 2
 	})
@@ -163,7 +164,7 @@ func TestLooksAtMessages(t *testing.T) {
 	go func() { done <- in.get("/api/topics/t/peek?n=3&wait=30s") }()
 	published := int64(1)
 	for got := (reply{}); ; {
-		a.Publish("t", fmt.Sprintf("message %d", published)) // until the channel is there and has seen three
+		a.Publish("t", fmt.Sprintf("message %d", published)) // until the peek has received three
 		published++
 		select {
 		case got = <-done:
@@ -176,41 +177,41 @@ func TestLooksAtMessages(t *testing.T) {
 		}
 		first := messages[0].(map[string]any)
 		if !strings.HasPrefix(first["body"].(string), "message ") || first["node"] != a.HTTP || first["size"].(float64) < 9 || len(first["id"].(string)) != 16 {
-			t.Errorf("a message is shown as %v", first)
+			t.Errorf("the first message is %v, want one published to %s during the peek", first, a.HTTP)
 		}
 		if !strings.Contains(got.JSON["message"].(string), "nsqd "+b.HTTP+": the topic has no channel on this nsqd") {
-			t.Errorf("message %q, want that the nsqd without a channel is left out", got.JSON["message"])
+			t.Errorf("message %q, want a warning that the nsqd without a channel was skipped", got.JSON["message"])
 		}
 		break
 	}
 	a.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == published && c.InFlight == 0 })
 	b.Post("/channel/create?topic=t&channel=c", "")
 	b.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
-	in.await("/api/topics/t", "no channel of ours", func(r reply) bool { return !strings.Contains(r.body, "nsqadmin-peek") })
+	in.await("/api/topics/t", "the removal of the peek's channel", func(r reply) bool { return !strings.Contains(r.body, "nsqadmin-peek") })
 }
 
-func TestMessagesAreHidden(t *testing.T) {
+func TestDisableMessageViewRejectsPeeks(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses, o.DisableMessageView = []string{node.HTTP}, true })
 	if got := in.get("/api/topics/t/peek"); got.status != 403 || got.JSON["message"] != "MESSAGE_VIEW_DISABLED" {
-		t.Errorf("%d %s", got.status, got.body)
+		t.Errorf("got %d %s, want 403 MESSAGE_VIEW_DISABLED", got.status, got.body)
 	}
 }
 
-// A channel may be called peek, as in stock.
-func TestAChannelCalledPeek(t *testing.T) {
+// As in upstream NSQ, a channel may be named peek.
+func TestChannelNamedPeekIsShown(t *testing.T) {
 	node := nsqdtest.Start(t)
 	node.Publish("t", "1")
 	node.Post("/channel/create?topic=t&channel=peek", "")
 	in := start(t, func(o *Options) { o.NSQDHTTPAddresses = []string{node.HTTP} })
 	in.await("/api/topics/t/peek", "the channel", has(`"channel_name":"peek"`))
 	if got := in.get("/api/topics/t/peek?n=1&wait=10ms"); !strings.Contains(got.body, `"messages":`) {
-		t.Errorf("with n: %s", got.body)
+		t.Errorf("with the parameter n: %s, want a list of messages", got.body)
 	}
 }
 
-func TestListsOfTopics(t *testing.T) {
+func TestDetailedTopicListFiltersSortsAndPages(t *testing.T) {
 	s := &api{recorder: &recorder{history: series.NewHistory()}}
 	view := &clusterinfo.View{Topics: []*clusterinfo.Topic{
 		{Name: "alpha", Depth: 1001, MessageCount: 10, Nodes: make([]*clusterinfo.TopicOnNode, 1)},
@@ -262,12 +263,12 @@ func TestListsOfTopics(t *testing.T) {
 	}
 }
 
-func TestPercentilesOfATotal(t *testing.T) {
+func TestPercentilesAreMergedAcrossNSQDs(t *testing.T) {
 	l := newLatency(&clusterinfo.LatencyStats{Count: 3, Percentiles: []map[string]float64{{"quantile": 0.99, "value": 100}, {"quantile": 0.95, "value": 50}}})
 	l.add(&clusterinfo.LatencyStats{Count: 1, Percentiles: []map[string]float64{{"quantile": 0.99, "value": 20}}})
 	l.add(nil)
 	p := l.Percentiles[0]
 	if l.Count != 4 || len(l.Percentiles) != 2 || p["value"] != 100 || p["max"] != 100 || p["min"] != 20 || p["average"] != 80 || p["count"] != 4 {
-		t.Errorf("%d in all, %v", l.Count, l.Percentiles)
+		t.Errorf("count %d, percentiles %v; want 4, and a p99 with min 20, average 80 and max 100", l.Count, l.Percentiles)
 	}
 }

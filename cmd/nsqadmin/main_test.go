@@ -26,7 +26,7 @@ func TestExitCodes(t *testing.T) {
 	tests := []struct {
 		args []string
 		code int
-		out  string // part of what is written
+		out  string // a substring of the output
 	}{
 		{[]string{"--version"}, 0, "nsqadmin v" + nsqadmin.Version + " (built w/go"},
 		{[]string{"-h"}, 0, "--acl-trusted-proxy-cidr"},

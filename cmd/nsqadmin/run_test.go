@@ -14,8 +14,7 @@ import (
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
-// The life of an nsqadmin, as far as signals tell it.
-func TestLifeOfAnNsqadmin(t *testing.T) {
+func TestSignalsReloadAndStopTheServer(t *testing.T) {
 	dir := t.TempDir()
 	config, users := filepath.Join(dir, "nsqadmin.cfg"), filepath.Join(dir, "users.toml")
 	write := func(name, text string) {
@@ -43,17 +42,17 @@ func TestLifeOfAnNsqadmin(t *testing.T) {
 		return resp.StatusCode
 	}
 	if got := program.Run([]string{"--check-health=" + url + "/livez"}, noEnv, out, out); got != 0 {
-		t.Errorf("health check exits with %d", got)
+		t.Errorf("the health check exits with %d, want 0", got)
 	}
 	if got := status(); got != http.StatusUnauthorized {
-		t.Errorf("%d for nobody, want 401", got)
+		t.Errorf("an anonymous client gets %d, want 401", got)
 	}
 	write(users, "anonymous = \"viewer\"\n")
 	write(config, "nsqlookupd_http_addresses = [\"127.0.0.1:1\"]\nlog_level = \"debug\"\n")
 	send(t, syscall.SIGHUP)
 	out.Await(t, `reloaded log_level=debug`)
 	if got := status(); got != http.StatusOK {
-		t.Errorf("%d for nobody after the file lets them, want 200", got)
+		t.Errorf("an anonymous client gets %d after the reload, want 200", got)
 	}
 	write(users, "anonymous = \"god\"\n")
 	send(t, syscall.SIGHUP)
@@ -62,10 +61,10 @@ func TestLifeOfAnNsqadmin(t *testing.T) {
 	select {
 	case got := <-code:
 		if got != 0 {
-			t.Errorf("exit code %d:\n%s", got, out)
+			t.Errorf("exit code %d, want 0:\n%s", got, out)
 		}
 	case <-time.After(10 * time.Second):
-		t.Fatalf("does not end:\n%s", out)
+		t.Fatalf("nsqadmin did not exit after SIGTERM:\n%s", out)
 	}
 	http.DefaultClient.CloseIdleConnections()
 }

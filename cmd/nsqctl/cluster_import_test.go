@@ -21,6 +21,6 @@ func TestImportDoesNotSendTheTokenToSources(t *testing.T) {
 	defer source.Close()
 	member := lookupdtest.StartCluster(t, 1)[0]
 	if out := outputOf(t, member.HTTP, "cluster import --yes --lookupd-token=secret "+source.URL); !strings.Contains(out, "imported 1 topic and 1 channel") {
-		t.Errorf("cluster import printed:\n%s", out)
+		t.Errorf("cluster import did not report 1 topic and 1 channel:\n%s", out)
 	}
 }

@@ -38,7 +38,7 @@ func TestRecoverMovedSurvivor(t *testing.T) {
 	var out bytes.Buffer
 	code := run(t.Context(), []string{"cluster", "recover", "--yes", "--lookupd-http-address=" + survivor.Listener.Addr().String()}, strings.NewReader(""), &out, &out, noEnvironment)
 	if got := out.String(); code != exitOK || strings.Contains(got, "n1:4162") || !strings.Contains(got, "--join=new:4162") {
-		t.Errorf("code %d, output:\n%s", code, got)
+		t.Errorf("code %d, want 0 and only the new address in:\n%s", code, got)
 	}
 }
 
@@ -60,6 +60,6 @@ func TestRecoverWaitsForTheSurvivorDespiteWaitingNodes(t *testing.T) {
 	}
 	c.NodeID, c.Term, c.Members[0].HTTPAddress = "n1", 2, survivor
 	if out := outputOf(t, waiting+","+survivor, "cluster recover --dry-run --timeout=30s"); !strings.Contains(out, "n1 will form a new single-member cluster") {
-		t.Errorf("output:\n%s", out)
+		t.Errorf("want n1 as the survivor in:\n%s", out)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// errorText is what a user reads of err.
+// errorText returns err and its hint, as the user sees them.
 func errorText(err error) string {
 	if f, ok := err.(*failure); ok {
 		return fmt.Sprintf("%v; hint: %s", f.err, f.hint)
@@ -19,18 +19,18 @@ func errorText(err error) string {
 	return fmt.Sprint(err)
 }
 
-// A member that has lost its disk waits to be taken in where the cluster knows it.
-func TestAddressTaken(t *testing.T) {
+// A member that has lost its disk may wait to join at the address that the cluster has for it.
+func TestAddressOfAnUnreachableMemberIsNotTaken(t *testing.T) {
 	c := members("n1 leader up", "n2 follower", "n3 unreachable")
 	for address, taken := range map[string]bool{"n1:4162": true, "n2:4162": true, "n3:4162": false, "n4:4162": false} {
 		if err := addressTaken(c, address); (err != nil) != taken {
-			t.Errorf("%s: %v, want that it is taken: %v", address, err, taken)
+			t.Errorf("%s: error %v, want taken = %v", address, err, taken)
 		}
 	}
 }
 
-// What was done is told to the journal by who is there afterwards.
-func TestStaying(t *testing.T) {
+// A removal is written to the audit log through a member that remains.
+func TestRemainingMembersExcludeTheRemovedOne(t *testing.T) {
 	c := members("n1 leader up", "n2 follower up", "n3 unreachable", "n4 follower up")
 	for gone, want := range map[string][]string{"n1": {"n2:4161", "n4:4161"}, "n2": {"asked:4161"}} {
 		if got := remainingMembers(c, "asked:4161", gone); !slices.Equal(got, want) {
@@ -39,7 +39,7 @@ func TestStaying(t *testing.T) {
 	}
 }
 
-func TestSurvivor(t *testing.T) {
+func TestRecoverySelectsTheMostRecentVoter(t *testing.T) {
 	lost := func() *clusterinfo.Cluster {
 		c := members("n1 candidate", "n2 candidate", "n3 unreachable", "n4 unreachable", "n5 unreachable")
 		c.NodeID = "n1"
@@ -51,7 +51,7 @@ func TestSurvivor(t *testing.T) {
 	tests := []struct {
 		cluster *clusterinfo.Cluster
 		wanted  string
-		want    string // the survivor, or what is said
+		want    string // the survivor, or the error
 	}{
 		{lost(), "", "n2"},
 		{lost(), "n1", "n2 has a more recent log than n1; hint: nsqctl cluster recover n2"},
@@ -70,17 +70,16 @@ func TestSurvivor(t *testing.T) {
 			got = m.ID
 		}
 		if got != tt.want {
-			t.Errorf("asked for %q: %s, want %s", tt.wanted, got, tt.want)
+			t.Errorf("requested %q: %s, want %s", tt.wanted, got, tt.want)
 		}
 	}
 	c := lost()
 	if got := othersThan(c, c.Members[1]); got != "n1, n3, n4 and n5" {
-		t.Errorf("the others are %s", got)
+		t.Errorf("the other members are %s, want n1, n3, n4 and n5", got)
 	}
 }
 
-// Each refusal names the rule that it keeps, and what to do.
-func TestRefusedRemovals(t *testing.T) {
+func TestRefusedRemovalNamesTheCauseAndTheFix(t *testing.T) {
 	for node, tt := range map[string]struct {
 		cluster *clusterinfo.Cluster
 		want    string
@@ -95,8 +94,8 @@ func TestRefusedRemovals(t *testing.T) {
 	}
 }
 
-// A full disk is named as the cause, and the file that was given, not the one that is gone again.
-func TestUnwritten(t *testing.T) {
+// The error names the cause and the requested file, not the temporary file, which is already deleted.
+func TestBackupWriteErrorNamesTheRequestedFile(t *testing.T) {
 	err := backupWriteError("nsq.backup", &fs.PathError{Op: "write", Path: "nsq.backup.7.part", Err: syscall.ENOSPC})
 	if want := "write nsq.backup: no space left on device"; err.Error() != want {
 		t.Errorf("%v, want %s", err, want)

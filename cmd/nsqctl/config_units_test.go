@@ -40,13 +40,13 @@ func TestConfigCheckReportsEveryDurationWithoutAUnit(t *testing.T) {
 			s := settings[i]
 			env := func(name string) (string, bool) { return map[string]string{s.Env: "60000"}[name], name == s.Env }
 			if got := configProblems(t, a.name, "", env); !slices.ContainsFunc(got, reportsMissingUnit) {
-				t.Errorf("%s=60000: the problems are %q", s.Env, got)
+				t.Errorf("%s=60000: the problems are %q, want a missing unit", s.Env, got)
 			}
 			if d, _ := time.ParseDuration(s.Value); d > 0 && d < 100*time.Millisecond {
 				continue // 1 millisecond is plausible
 			}
 			if got := configProblems(t, a.name, s.Key+" = 1", noEnvironment); !slices.ContainsFunc(got, reportsMissingUnit) {
-				t.Errorf("%s: %s = 1: the problems are %q", a.name, s.Key, got)
+				t.Errorf("%s: %s = 1: the problems are %q, want a missing unit", a.name, s.Key, got)
 			}
 		}
 	}
@@ -54,6 +54,6 @@ func TestConfigCheckReportsEveryDurationWithoutAUnit(t *testing.T) {
 
 func TestConfigCheckDetectsTheDaemonDespiteAMissingUnit(t *testing.T) {
 	if got := configProblems(t, "", "msg_timeout = 300", noEnvironment); len(got) != 1 || !reportsMissingUnit(got[0]) {
-		t.Errorf("the problems are %q", got)
+		t.Errorf("the problems are %q, want only a missing unit", got)
 	}
 }

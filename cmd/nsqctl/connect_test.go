@@ -18,14 +18,14 @@ import (
 	"nsqraft/nsqd"
 )
 
-// Who refuses a certificate is there: the hint is not to start it.
-func TestRefusedCertificate(t *testing.T) {
-	ca, stranger := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
+// A daemon that rejects a certificate is running, so the hint must not suggest starting it.
+func TestRejectedCertificateIsExplained(t *testing.T) {
+	ca, otherCA := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
 	ca.Leaf("good")
 	ca.Leaf("revoked")
 	ca.Revoke("revoked")
 	ca.Leaf("expired", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
-	stranger.Leaf("foreign")
+	otherCA.Leaf("foreign")
 	lookupd := lookupdtest.StartClosed(t, ca, `anonymous = "viewer"`)
 	const hint = "\nhint: the nsqlookupd is running but rejected the client certificate from --tls-cert or NSQ_TLS_CERT; its log has the reason\n"
 	for _, tt := range []struct {
@@ -36,34 +36,33 @@ func TestRefusedCertificate(t *testing.T) {
 		{"good", ca, ""},
 		{"revoked", ca, "bad certificate"},
 		{"expired", ca, "expired certificate"},
-		{"foreign", stranger, "unknown certificate authority"},
+		{"foreign", otherCA, "unknown certificate authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			nsqctl := func(command ...string) (code int, said string) {
+			nsqctl := func(command ...string) (code int, messages string) {
 				var stdout, stderr bytes.Buffer
 				code = run(t.Context(), append(command, "--lookupd-http-address=https://"+lookupd.HTTP, "--tls-root-ca-file="+ca.File("ca.pem"),
 					"--tls-cert="+tt.signer.File(tt.name+".pem"), "--tls-key="+tt.signer.File(tt.name+".key")), strings.NewReader(""), &stdout, &stderr, noEnvironment)
 				return code, stderr.String()
 			}
-			code, said := nsqctl("cluster", "status")
+			code, messages := nsqctl("cluster", "status")
 			if tt.alert == "" {
-				if code != exitOK || said != "" {
-					t.Errorf("code %d, stderr %q", code, said)
+				if code != exitOK || messages != "" {
+					t.Errorf("code %d, stderr %q; want 0 and no message", code, messages)
 				}
 				return
 			}
-			if code != exitUnreachable || !strings.Contains(said, errDenied.Error()) || !strings.HasSuffix(said, tt.alert+hint) {
-				t.Errorf("code %d, stderr %q; want %q and its hint", code, said, tt.alert)
+			if code != exitUnreachable || !strings.Contains(messages, errDenied.Error()) || !strings.HasSuffix(messages, tt.alert+hint) {
+				t.Errorf("code %d, stderr %q; want %q and its hint", code, messages, tt.alert)
 			}
-			if code, said := nsqctl("doctor"); code != exitUnreachable || said != "nsqctl doctor: "+errDenied.Error()+"\n" {
-				t.Errorf("doctor: code %d, stderr %q", code, said)
+			if code, messages := nsqctl("doctor"); code != exitUnreachable || messages != "nsqctl doctor: "+errDenied.Error()+"\n" {
+				t.Errorf("doctor: code %d, stderr %q; want %d and %q", code, messages, exitUnreachable, errDenied)
 			}
 		})
 	}
 }
 
-// A look at messages goes through daemons that are closed as every other command does.
-func TestTailOfClosed(t *testing.T) {
+func TestTailWorksOnASecuredCluster(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("queue")
 	lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
@@ -83,13 +82,13 @@ token_sha256 = "%x"
 	})
 	queue.Post("/topic/create?topic=orders", "")
 	queue.Post("/channel/create?topic=orders&channel=billing", "")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var publishing sync.WaitGroup
 	defer publishing.Wait()
 	seen, stop := context.WithCancel(ctx)
 	defer stop()
-	publishing.Go(func() { // what was published before the look is not in it
+	publishing.Go(func() { // tail does not see earlier messages
 		for seen.Err() == nil {
 			queue.Publish("orders", "hello")
 			time.Sleep(20 * time.Millisecond)
@@ -99,12 +98,13 @@ token_sha256 = "%x"
 	var stdout, stderr bytes.Buffer
 	code := run(ctx, []string{"tail", "orders", "-n", "1"}, strings.NewReader(""), &stdout, &stderr, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
 	if code != exitOK || stdout.String() != "hello\n" {
-		t.Errorf("code %d, stdout %q, stderr %q", code, stdout.String(), stderr.String())
+		t.Errorf("code %d, stdout %q, stderr %q; want 0 and hello", code, stdout.String(), stderr.String())
 	}
 }
 
-// A viewer changes nothing, on nsqds neither, which are open here, and reads one reason.
-func TestAViewerChangesNothing(t *testing.T) {
+// A viewer's action is not sent to the nsqds either, although they are unauthenticated here. The error
+// has one reason.
+func TestViewerCannotChangeAnything(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
 	lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
 [users.queue]
@@ -120,43 +120,43 @@ token_sha256 = "%x"
 	queue.Publish("orders", "hello")
 	env := map[string]string{"NSQ_LOOKUPD_TOKEN": "VIEW", "NSQ_TLS_ROOT_CA_FILE": ca.File("ca.pem"), "NSQ_LOOKUPD_HTTP_ADDRESSES": "https://" + lookupd.HTTP}
 	nsqctl := func(command string) (code int, stdout, stderr string) {
-		var out, said bytes.Buffer
-		code = run(t.Context(), strings.Fields(command), strings.NewReader(""), &out, &said, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
-		return code, out.String(), said.String()
+		var out, messages bytes.Buffer
+		code = run(t.Context(), strings.Fields(command), strings.NewReader(""), &out, &messages, func(key string) (string, bool) { v, ok := env[key]; return v, ok })
+		return code, out.String(), messages.String()
 	}
 	for begun := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		if _, topics, _ := nsqctl("topic ls"); strings.Contains(topics, "orders") {
 			break
 		}
-		if time.Since(begun) > patience {
+		if time.Since(begun) > waitTimeout {
 			t.Fatal("the topic is not registered")
 		}
 	}
 	for _, command := range []string{"topic delete orders --yes", "topic empty orders --yes", "topic pause orders", "topic create more"} {
-		code, _, said := nsqctl(command)
-		if code != exitFailed || !strings.Contains(said, "returned 403 FORBIDDEN: role operator is required, but watcher has role viewer") || strings.Contains(said, "audit log") {
-			t.Errorf("%s: code %d, stderr %q", command, code, said)
+		code, _, messages := nsqctl(command)
+		if code != exitFailed || !strings.Contains(messages, "returned 403 FORBIDDEN: role operator is required, but watcher has role viewer") || strings.Contains(messages, "audit log") {
+			t.Errorf("%s: code %d, stderr %q; want 1 and only the 403 error", command, code, messages)
 		}
 	}
 	stats, err := clusterinfo.NewClient(clusterinfo.Options{}).Stats(t.Context(), queue.HTTP, clusterinfo.StatsFilter{})
 	if err != nil || len(stats.Topics) != 1 || stats.Topics[0].Depth != 1 || stats.Topics[0].Paused {
-		t.Errorf("the nsqd has %+v, %v", stats, err)
+		t.Errorf("the nsqd has %+v, %v; want one unchanged topic", stats, err)
 	}
 }
 
-// An address may have a password, for a proxy before the daemon.
-func TestPasswordsOfAddressesAreNotShown(t *testing.T) {
+// An address may contain a password for a proxy in front of the daemon.
+func TestPasswordsInAddressesAreMasked(t *testing.T) {
 	for _, command := range []string{"doctor", "status", "topic ls"} {
-		var said bytes.Buffer
-		code := run(t.Context(), append(strings.Fields(command), "--lookupd-http-address=http://me:4711@127.0.0.1:1"), strings.NewReader(""), &said, &said, noEnvironment)
-		if code == exitOK || strings.Contains(said.String(), "4711") || !strings.Contains(said.String(), "http://***@127.0.0.1:1") {
-			t.Errorf("%s: code %d: %s", command, code, &said)
+		var messages bytes.Buffer
+		code := run(t.Context(), append(strings.Fields(command), "--lookupd-http-address=http://me:4711@127.0.0.1:1"), strings.NewReader(""), &messages, &messages, noEnvironment)
+		if code == exitOK || strings.Contains(messages.String(), "4711") || !strings.Contains(messages.String(), "http://***@127.0.0.1:1") {
+			t.Errorf("%s: code %d, want a failure with a masked password: %s", command, code, &messages)
 		}
 	}
 }
 
 // Members that run but reject lookups are named, and the hint gives the cause.
-func TestNotReadyMembers(t *testing.T) {
+func TestNotReadyMembersAreNamedWithTheCause(t *testing.T) {
 	c := members("n1 candidate", "n2 candidate", "n3 candidate")
 	c.NodeID = "n1"
 	for _, m := range c.Members {

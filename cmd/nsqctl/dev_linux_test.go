@@ -16,21 +16,21 @@ import (
 )
 
 func init() {
-	devSystemTests = map[string]func(*testing.T, string){"keys": devKeys, "a process ends by itself": devProcessEndsByItself}
+	devSystemTests = map[string]func(*testing.T, string){"keys": devKeys, "a process exits unexpectedly": devUnexpectedExit}
 }
 
 // openTerminal returns the two ends of a pseudo terminal.
-func openTerminal(t *testing.T) (person, program *os.File) {
+func openTerminal(t *testing.T) (keyboard, program *os.File) {
 	t.Helper()
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { person.Close() })
-	if err := unix.IoctlSetPointerInt(int(person.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	t.Cleanup(func() { keyboard.Close() })
+	if err := unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)
 	}
-	number, err := unix.IoctlGetInt(int(person.Fd()), unix.TIOCGPTN)
+	number, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func openTerminal(t *testing.T) (person, program *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { program.Close() })
-	return person, program
+	return keyboard, program
 }
 
 func settings(t *testing.T, terminal *os.File) unix.Termios {
@@ -51,11 +51,11 @@ func settings(t *testing.T, terminal *os.File) unix.Termios {
 	return *now
 }
 
-// On a terminal single keys do it, and the terminal is left as it was.
+// On a terminal, single keys run commands, and the terminal settings are restored at exit.
 func devKeys(t *testing.T, bin string) {
 	for name, leave := range map[string]string{"q": "q", "Ctrl-C": "\x03", "SIGTERM": ""} {
 		t.Run(name, func(t *testing.T) {
-			person, program := openTerminal(t)
+			keyboard, program := openTerminal(t)
 			before := settings(t, program)
 			ctx, end := context.WithCancel(t.Context())
 			defer end()
@@ -64,8 +64,8 @@ func devKeys(t *testing.T, bin string) {
 				noEnv := func(string) (string, bool) { return "", false }
 				code <- run(ctx, []string{"dev", "--free-ports", "--no-admin", "--bin-dir", bin}, program, program, program, noEnv)
 			}()
-			screen := bufio.NewReader(person)
-			overdue := time.AfterFunc(devLimit, func() { end(); program.Close() }) // ends a blocking read of person
+			screen := bufio.NewReader(keyboard)
+			overdue := time.AfterFunc(devLimit, func() { end(); program.Close() }) // ends a blocking read of keyboard
 			defer overdue.Stop()
 			expect := func(what string) {
 				t.Helper()
@@ -86,35 +86,35 @@ func devKeys(t *testing.T, bin string) {
 			}
 			expect("Keys  k kill leader")
 			if settings(t, program).Lflag&unix.ICANON != 0 {
-				t.Error("the terminal waits for whole lines")
+				t.Error("the terminal is still in canonical mode")
 			}
-			fmt.Fprint(person, "k")
+			fmt.Fprint(keyboard, "k")
 			expect("is the leader (")
-			fmt.Fprint(person, "s")
+			fmt.Fprint(keyboard, "s")
 			expect("stop which process?")
-			fmt.Fprint(person, "x")
+			fmt.Fprint(keyboard, "x")
 			expect("nothing was stopped")
 			if leave == "" {
 				end()
 			}
-			fmt.Fprint(person, leave)
+			fmt.Fprint(keyboard, leave)
 			select {
 			case c := <-code:
 				if c != 0 {
-					t.Errorf("exit code %d", c)
+					t.Errorf("exit code %d, want 0", c)
 				}
 			case <-time.After(devLimit):
-				t.Fatal("it does not end")
+				t.Fatal("nsqctl dev did not exit")
 			}
 			if after := settings(t, program); !reflect.DeepEqual(before, after) {
-				t.Errorf("the terminal was %+v and is left as %+v", before, after)
+				t.Errorf("the terminal settings were %+v and are now %+v", before, after)
 			}
 		})
 	}
 }
 
-// killByHand kills the process whose command line has a given part.
-func killByHand(t *testing.T, part string) {
+// killByCommandLine kills the process whose command line contains part.
+func killByCommandLine(t *testing.T, part string) {
 	t.Helper()
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range lines {
@@ -131,14 +131,14 @@ func killByHand(t *testing.T, part string) {
 	t.Fatalf("no process has %s in its command line", part)
 }
 
-func devProcessEndsByItself(t *testing.T, bin string) {
+func devUnexpectedExit(t *testing.T, bin string) {
 	dir := t.TempDir()
 	d := startDev(t, "--no-admin", "--bin-dir", bin, "--data-dir", dir, "--lookupds=1", "--nsqds=1")
 	d.expect(`data, logs`)
-	killByHand(t, "--data-path="+filepath.Join(dir, "nsqd1"))
+	killByCommandLine(t, "--data-path="+filepath.Join(dir, "nsqd1"))
 	d.expect(`nsqd1 exited unexpectedly: signal: killed; r restarts it`)
-	d.say("r")
+	d.send("r")
 	d.expect(`started nsqd1 -> listed by n1`)
-	d.say("kill n1")
+	d.send("kill n1")
 	d.expect(`killed n1 \(leader\) -> no leader: 0 of 1 members is not a quorum`)
 }

@@ -18,25 +18,25 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// devLimit only tells a slow machine from a cluster that does not work.
+// devLimit is the timeout of each step. It is long enough for a busy machine.
 const devLimit = time.Minute
 
-// A devRun is an nsqctl dev with somebody who types lines and reads what it says.
+// A devRun is a running nsqctl dev, with its input and output.
 type devRun struct {
 	t    *testing.T
-	say  func(line string)
-	said *bufio.Scanner
+	send  func(line string)
+	output *bufio.Scanner
 	code chan int
-	end  context.CancelFunc // as SIGTERM does
+	end  context.CancelFunc // has the effect of SIGTERM
 }
 
-// startDev runs nsqctl dev on free ports with these flags besides.
+// startDev runs nsqctl dev on free ports, with additional flags.
 func startDev(t *testing.T, flags ...string) *devRun {
 	t.Helper()
 	in, typed := io.Pipe()
 	read, out := io.Pipe()
 	ctx, end := context.WithCancel(t.Context())
-	d := &devRun{t: t, say: func(line string) { fmt.Fprintln(typed, line) }, said: bufio.NewScanner(read), code: make(chan int, 1), end: end}
+	d := &devRun{t: t, send: func(line string) { fmt.Fprintln(typed, line) }, output: bufio.NewScanner(read), code: make(chan int, 1), end: end}
 	go func() {
 		noEnv := func(string) (string, bool) { return "", false }
 		d.code <- run(ctx, append([]string{"dev", "--free-ports"}, flags...), in, out, out, noEnv)
@@ -46,46 +46,46 @@ func startDev(t *testing.T, flags ...string) *devRun {
 	t.Cleanup(func() {
 		end()
 		typed.Close()
-		for d.said.Scan() {
+		for d.output.Scan() {
 		}
 	})
 	return d
 }
 
-// expect reads on until a line matches, and returns what its groups match.
+// expect reads until a line matches pattern, and returns the submatches.
 func (d *devRun) expect(pattern string) []string {
 	d.t.Helper()
 	re := regexp.MustCompile(pattern)
 	overdue := time.AfterFunc(devLimit, d.end)
 	defer overdue.Stop()
 	var seen []string
-	for d.said.Scan() {
-		seen = append(seen, d.said.Text())
-		if m := re.FindStringSubmatch(d.said.Text()); m != nil {
+	for d.output.Scan() {
+		seen = append(seen, d.output.Text())
+		if m := re.FindStringSubmatch(d.output.Text()); m != nil {
 			return m
 		}
 	}
-	d.t.Fatalf("nothing of what was said is %q:\n%s", pattern, strings.Join(seen, "\n"))
+	d.t.Fatalf("no output line matches %q:\n%s", pattern, strings.Join(seen, "\n"))
 	return nil
 }
 
-// ends expects nothing more of interest and the given exit code.
-func (d *devRun) ends(want int) {
+// expectExit reads the remaining output and checks the exit code.
+func (d *devRun) expectExit(want int) {
 	d.t.Helper()
 	var last string
-	for d.said.Scan() {
-		last = d.said.Text()
+	for d.output.Scan() {
+		last = d.output.Text()
 	}
 	if code := <-d.code; code != want {
-		d.t.Errorf("exit code %d, want %d; it said last: %s", code, want, last)
+		d.t.Errorf("exit code %d, want %d; last line: %s", code, want, last)
 	}
 }
 
-// gapPattern is what is said of a failure that other members survive.
+// gapPattern matches the report of a failure that the other members survive.
 const gapPattern = ` -> (n\d) is the leader \(\d+ ms\); next committed write after \d+ ms; 0 of [\d,]+ lookups on n\d and n\d failed$`
 
-// devSystemTests are those parts of TestDev that one system alone can do; bin is where
-// the programs are.
+// devSystemTests holds the subtests of TestDev that are specific to an operating system. bin is the
+// directory of the programs.
 var devSystemTests map[string]func(t *testing.T, bin string)
 
 func TestDev(t *testing.T) {
@@ -95,7 +95,7 @@ func TestDev(t *testing.T) {
 	t.Run("secure", func(t *testing.T) {
 		t.Parallel()
 		dir := filepath.Join(t.TempDir(), "Bob's cluster")
-		for range 2 { // it is closed again with the same certificates
+		for range 2 { // the second run reuses the certificates
 			d := startDev(t, "--secure", "--bin-dir", bin, "--data-dir", dir)
 			d.expect(`nsqlookupds require certificates`)
 			admin := d.expect(`nsqadmin +(http://\S+) +log in as (\S+), password (\S+)$`)
@@ -112,9 +112,9 @@ func TestDev(t *testing.T) {
 					t.Fatal(err)
 				}
 				resp.Body.Close()
-				// What it lets in it may answer with 502, until it has heard of an nsqlookupd.
+				// An authenticated request may return 502 until an nsqlookupd has responded.
 				if refused := resp.StatusCode == http.StatusUnauthorized; refused != (password == "") {
-					t.Errorf("nsqadmin answers password %q with %d", password, resp.StatusCode)
+					t.Errorf("password %q gets status %d, want 401 only without a password", password, resp.StatusCode)
 				}
 			}
 			env := make(map[string]string)
@@ -132,87 +132,87 @@ func TestDev(t *testing.T) {
 				return code, out.String()
 			}
 			if code, out := ask(); code != 0 {
-				t.Errorf("an operator: %d\n%s", code, out)
+				t.Errorf("with a certificate: code %d, want 0:\n%s", code, out)
 			}
 			delete(env, "NSQ_TLS_CERT")
 			delete(env, "NSQ_TLS_KEY")
 			if code, out := ask(); code == 0 || !strings.Contains(out, "a token or a client certificate is required") {
-				t.Errorf("somebody: %d\n%s", code, out)
+				t.Errorf("without a certificate: code %d, want an authentication error:\n%s", code, out)
 			}
-			d.say("kill")
+			d.send("kill")
 			d.expect(`killed (n\d) \(leader\)` + gapPattern)
-			d.say("restart")
+			d.send("restart")
 			d.expect(`started n\d`)
-			d.say("partition")
+			d.send("partition")
 			d.expect(gapPattern)
-			d.say("heal")
+			d.send("heal")
 			d.expect(`healed n\d`)
-			d.say("q")
-			d.ends(0)
+			d.send("q")
+			d.expectExit(0)
 		}
 	})
-	t.Run("lines", func(t *testing.T) {
+	t.Run("line commands", func(t *testing.T) {
 		t.Parallel()
 		d := startDev(t, flags...)
 		d.expect(`data is deleted on exit`)
 		d.expect(`Ready in \d+\.\d s: a write is committed`)
 		dir := d.expect(`data, logs +(/\S+)$`)[1]
 
-		d.say("k")
+		d.send("k")
 		m := d.expect(`killed (n\d) \(leader\)` + gapPattern)
 		if m[1] == m[2] {
-			t.Errorf("%s leads after it was killed", m[1])
+			t.Errorf("%s is the leader after it was killed", m[1])
 		}
-		d.say("")
-		d.say("restart")
+		d.send("")
+		d.send("restart")
 		d.expect(`started ` + m[1] + ` -> caught up with the other members \(\d+ ms\)$`)
 
-		d.say("partition")
+		d.send("partition")
 		m = d.expect(`partitioned (n\d) \(leader\)` + gapPattern)
 		d.expect(m[1] + ` still answers lookups with status 200, marked \d+ ms stale; p heals the partition$`)
-		d.say("p")
+		d.send("p")
 		d.expect(`healed ` + m[1] + ` -> caught up with the other members`)
-		d.say("heal")
+		d.send("heal")
 		d.expect(`no member is partitioned`)
 
-		d.say("stop nsqd1")
+		d.send("stop nsqd1")
 		d.expect(`stopped nsqd1 -> no longer listed by n1, n2 and n3 \(\d+ ms\)`)
-		d.say("r nsqd1")
+		d.send("r nsqd1")
 		d.expect(`started nsqd1 -> listed by n1, n2 and n3 \(\d+ ms\)`)
-		d.say("r")
+		d.send("r")
 		d.expect(`no stopped process to restart`)
 
-		d.say("s")
+		d.send("s")
 		d.expect(`stop requires a process name: n1, n2, n3, nsqd1 and nsqd2$`)
-		d.say("s n3")
+		d.send("s n3")
 		d.expect(`stopped n3 \((leader|follower)\) -> `)
-		d.say("s n2")
+		d.send("s n2")
 		d.expect(`stopped n2 \((leader|follower)\) -> no leader: 1 of 3 members is not a quorum; discovery continues; 0 of [\d,]+ lookups on n1 failed`)
-		d.say("kill")
+		d.send("kill")
 		d.expect(`the cluster has no leader: 1 of 3 members are running and connected, and the quorum is 2`)
-		d.say("kill n2")
+		d.send("kill n2")
 		d.expect(`kill n2: it is not running`)
 
-		d.say("dance")
+		d.send("dance")
 		d.expect(`unknown command "dance"; \? lists the commands`)
-		d.say("kill n7")
+		d.send("kill n7")
 		d.expect(`unknown process "n7"; the processes are n1, n2, n3, nsqd1 and nsqd2`)
-		d.say("p nsqd2")
+		d.send("p nsqd2")
 		d.expect(`only nsqlookupd members can be partitioned`)
-		d.say("?")
+		d.send("?")
 		d.expect(`k, kill \[NAME\] +kill -9 the leader`)
-		d.say("logs n1")
+		d.send("logs n1")
 		d.expect(`n1: .*/n1\.log`)
 		d.expect(`HTTP: listening on|INFO|WARN`)
 
-		d.say("quit")
-		d.ends(0)
+		d.send("quit")
+		d.expectExit(0)
 		if _, err := os.Stat(dir); !os.IsNotExist(err) {
-			t.Errorf("the data is left: %v", err)
+			t.Errorf("the data directory still exists: %v", err)
 		}
 	})
 
-	t.Run("a signal, and the data stays", func(t *testing.T) {
+	t.Run("data is kept after a signal", func(t *testing.T) {
 		t.Parallel()
 		dir := filepath.Join(t.TempDir(), "data")
 		for range 2 {
@@ -220,7 +220,7 @@ func TestDev(t *testing.T) {
 			d.expect(`The data is kept in ` + dir)
 			d.expect(`data, logs`)
 			d.end()
-			d.ends(0)
+			d.expectExit(0)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "n1.log")); err != nil {
 			t.Error(err)
@@ -237,18 +237,18 @@ func TestDev(t *testing.T) {
 		}
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			t.Errorf("nsqadmin answers %s", resp.Status)
+			t.Errorf("nsqadmin returns %s, want 200", resp.Status)
 		}
-		d.say("stop nsqadmin")
+		d.send("stop nsqadmin")
 		d.expect(`stopped nsqadmin$`)
-		d.say("r")
+		d.send("r")
 		d.expect(`started nsqadmin -> responds to /ping \(\d+ ms\)`)
-		d.say("q")
-		d.ends(0)
+		d.send("q")
+		d.expectExit(0)
 		http.DefaultClient.CloseIdleConnections()
 	})
 
-	t.Run("a port is taken", func(t *testing.T) {
+	t.Run("a port is in use", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -256,7 +256,7 @@ func TestDev(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		// As if n1 had been there before, so that no test needs stock's ports.
+		// Give n1 an address from an earlier run, so that the test does not need NSQ's default ports.
 		body := fmt.Sprintf(`{"n1": {"http": %q}}`, l.Addr())
 		if err := os.WriteFile(filepath.Join(dir, "addresses.json"), []byte(body), 0o644); err != nil {
 			t.Fatal(err)
@@ -266,7 +266,7 @@ func TestDev(t *testing.T) {
 		d.expect(`export NSQ_LOOKUPD_HTTP_ADDRESSES=` + m[1] + `$`)
 	})
 
-	t.Run("refused", func(t *testing.T) {
+	t.Run("invalid flags", func(t *testing.T) {
 		t.Parallel()
 		empty := t.TempDir()
 		for want, flags := range map[string][]string{
@@ -275,7 +275,7 @@ func TestDev(t *testing.T) {
 		} {
 			d := startDev(t, flags...)
 			d.expect(want)
-			d.ends(exitFailed)
+			d.expectExit(exitFailed)
 		}
 		for want, flags := range map[string][]string{
 			`the number of nsqlookupds must be 1 to 9, not 0`:  {"--lookupds=0"},
@@ -284,7 +284,7 @@ func TestDev(t *testing.T) {
 		} {
 			d := startDev(t, flags...)
 			d.expect(want)
-			d.ends(exitUsage)
+			d.expectExit(exitUsage)
 		}
 	})
 
@@ -305,7 +305,7 @@ func TestDev(t *testing.T) {
 		d.expect(`^    no    way$`)
 		d.expect(`^    \\x1b\[2Jout$`)
 		d.expect(`^nsqctl dev: n1 exited before the cluster was ready$`)
-		d.ends(exitFailed)
+		d.expectExit(exitFailed)
 	})
 
 	t.Run("a member hangs", func(t *testing.T) {
@@ -317,7 +317,7 @@ func TestDev(t *testing.T) {
 		d := startDev(t, "--no-admin", "--bin-dir", bad, "--lookupds=1", "--nsqds=0")
 		d.expect(`^waiting: not ready: request to n1: .*refused`)
 		d.end()
-		d.ends(exitOK)
+		d.expectExit(exitOK)
 	})
 
 	for name, test := range devSystemTests {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// newPipe returns a pipe to read from that has somebody to write to it.
+// newPipe returns both ends of a pipe. The test's cleanup closes them.
 func newPipe(t *testing.T) (r, w *os.File) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -27,25 +27,24 @@ func newPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// A signal at the question is a no, at once.
-func TestConfirmEndsWithASignal(t *testing.T) {
+func TestSignalDeclinesAConfirmation(t *testing.T) {
 	r, _ := newPipe(t)
 	ctx, end := context.WithCancel(t.Context())
-	said := make(chan bool)
-	go func() { said <- saysYes(ctx, r) }()
+	answer := make(chan bool)
+	go func() { answer <- saysYes(ctx, r) }()
 	end()
 	select {
-	case yes := <-said:
+	case yes := <-answer:
 		if yes {
-			t.Error("a signal is a yes")
+			t.Error("a signal confirmed the action")
 		}
-	case <-time.After(patience):
-		t.Fatal("the question is still asked")
+	case <-time.After(waitTimeout):
+		t.Fatal("the prompt still waits after the signal")
 	}
 }
 
-// A signal ends pub while it waits for a line, and nothing is in doubt.
-func TestPubEndsWithASignal(t *testing.T) {
+// A signal ends pub while it waits for input, and no message has an unknown outcome.
+func TestSignalInterruptsPubWhileItReads(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Skipf("no named pipes here: %v", err)
@@ -57,7 +56,7 @@ func TestPubEndsWithASignal(t *testing.T) {
 		want string
 	}{
 		{"stdin", nil, "published 0 messages to orders in "},
-		{"a named pipe that nobody writes to", []string{fifo}, "nsqctl pub: interrupted"},
+		{"a named pipe without a writer", []string{fifo}, "nsqctl pub: interrupted"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -75,20 +74,20 @@ func TestPubEndsWithASignal(t *testing.T) {
 				if got != exitFailed {
 					t.Errorf("code %d, want %d", got, exitFailed)
 				}
-			case <-time.After(patience):
-				t.Fatal("it waits on")
+			case <-time.After(waitTimeout):
+				t.Fatal("pub still waits after the signal")
 			}
 			if text := stderr.String(); !strings.Contains(text, tt.want) || !strings.Contains(text, "interrupted") || strings.Contains(text, "not known") {
-				t.Errorf("it says %s", text)
+				t.Errorf("stderr is %q, want %q and no unknown outcome", text, tt.want)
 			}
 		})
 	}
 	if t.Failed() {
 		return
 	}
-	// Lets go of who still waits to open it, or is about to.
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
-		w, err := os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails while nobody does
+	// Release the goroutine that waits, or is about to wait, to open the pipe.
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(time.Millisecond) {
+		w, err := os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails while there is no reader
 		if err == nil {
 			w.Close()
 			return
@@ -99,19 +98,19 @@ func TestPubEndsWithASignal(t *testing.T) {
 	}
 }
 
-// A message that was read when the signal came is not sent, and not in doubt.
-func TestPubKnowsWhatItHasNotSent(t *testing.T) {
+// A message that was already read when the signal arrived is not sent, so its outcome is known.
+func TestInterruptedPubSendsNoFurtherMessage(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	var stderr bytes.Buffer
 	code := run(ctx, []string{"pub", "orders", "-m", "x", "--nsqd-http-address", "127.0.0.1:1"}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
 	if code != exitFailed || !strings.Contains(stderr.String(), "pub: interrupted\n") {
-		t.Errorf("code %d: %s", code, stderr.String())
+		t.Errorf("code %d, stderr %q; want 1 and only the interruption", code, stderr.String())
 	}
 }
 
-// A configuration is a file: a pipe may have nobody who writes to it.
-func TestConfigWantsAFile(t *testing.T) {
+// Opening a named pipe without a writer would block.
+func TestConfigRequiresARegularFile(t *testing.T) {
 	fifo := filepath.Join(t.TempDir(), "nsqd.cfg")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Skipf("no named pipes here: %v", err)
@@ -120,7 +119,7 @@ func TestConfigWantsAFile(t *testing.T) {
 		var stderr bytes.Buffer
 		code := run(t.Context(), []string{"config", what, fifo}, strings.NewReader(""), io.Discard, &stderr, noEnvironment)
 		if code != exitUsage || !strings.Contains(stderr.String(), "nsqd.cfg is not a regular file") {
-			t.Errorf("code %d: %s", code, stderr.String())
+			t.Errorf("code %d, stderr %q; want a usage error", code, stderr.String())
 		}
 	}
 }

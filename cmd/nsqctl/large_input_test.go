@@ -20,13 +20,13 @@ func (zeros) Read(p []byte) (int, error) {
 func TestRestoreRejectsAnotherFileWithoutReadingIt(t *testing.T) {
 	cc := &clusterCommands{console: &console{stdin: zeros{}}}
 	if _, err := cc.readBackup(t.Context(), "-"); !errors.Is(err, cluster.ErrNoBackup) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %v", err, cluster.ErrNoBackup)
 	}
 }
 
 func TestPubNamesALineThatIsTooLong(t *testing.T) {
 	err := readMessages(io.MultiReader(strings.NewReader("one\n\n"), zeros{}), false, func([]byte) error { return nil })
 	if err == nil || !strings.Contains(err.Error(), "line 3 is longer than 64") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error for line 3", err)
 	}
 }

@@ -22,11 +22,11 @@ func TestListingFailsIfEveryNSQDDeniesIt(t *testing.T) {
 		}).Publish("orders", "hello")
 	}
 	await := func(want int) { // until the nsqds have registered
-		nsqtest.Poll{Timeout: patience, Interval: 10 * time.Millisecond}.NoError(t, func() error {
-			var out, said bytes.Buffer
-			code := run(t.Context(), []string{"message", "ls", "orders", "--lookupd-http-address=" + lookupd.HTTP}, strings.NewReader(""), &out, &said, noEnvironment)
-			if code != want || strings.Count(said.String(), "--allow-config-from-cidr") < 2 || strings.Contains(said.String(), `\n`) {
-				return fmt.Errorf("code %d, want %d; stderr %q", code, want, &said)
+		nsqtest.Poll{Timeout: waitTimeout, Interval: 10 * time.Millisecond}.NoError(t, func() error {
+			var out, stderr bytes.Buffer
+			code := run(t.Context(), []string{"message", "ls", "orders", "--lookupd-http-address=" + lookupd.HTTP}, strings.NewReader(""), &out, &stderr, noEnvironment)
+			if code != want || strings.Count(stderr.String(), "--allow-config-from-cidr") < 2 || strings.Contains(stderr.String(), `\n`) {
+				return fmt.Errorf("code %d, want %d; stderr %q", code, want, &stderr)
 			}
 			return nil
 		})

@@ -31,7 +31,7 @@ func (w *world) requeue(ts *testscript.TestScript, args []string) {
 	conn, err := net.Dial("tcp", w.nsqds[args[0]].TCP)
 	ts.Check(err)
 	ts.Defer(func() { conn.Close() })
-	ts.Check(conn.SetDeadline(time.Now().Add(patience)))
+	ts.Check(conn.SetDeadline(time.Now().Add(waitTimeout)))
 	_, err = fmt.Fprintf(conn, "  V2SUB %s %s\nRDY %d\n", args[1], args[2], n)
 	ts.Check(err)
 	commands := "RDY 0\n"

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// TestScaledIn asks for pods of a StatefulSet as the API of Kubernetes tells of it.
-func TestScaledIn(t *testing.T) {
+// The test serves StatefulSets as the Kubernetes API does.
+func TestScaledInComparesThePodWithItsStatefulSet(t *testing.T) {
 	account := t.TempDir()
 	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer secret" {
@@ -51,7 +51,7 @@ func TestScaledIn(t *testing.T) {
 		}
 	}
 	if _, err := p.scaledIn(t.Context(), account, "nsqd-1"); err == nil {
-		t.Error("it knows without an account")
+		t.Error("scaledIn succeeded without a service account")
 	}
 	give("secret")
 	for _, tt := range []struct{ pod, want string }{
@@ -73,6 +73,6 @@ func TestScaledIn(t *testing.T) {
 	}
 	give("another")
 	if gone, err := p.scaledIn(t.Context(), account, "nsqd-2"); gone || err == nil || !strings.Contains(err.Error(), "403") {
-		t.Errorf("without the right: %v, %v", gone, err)
+		t.Errorf("without permission: %v, %v; want false and a 403 error", gone, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/api/replicaset"
 )
 
-func TestBestCopy(t *testing.T) {
+func TestBestCopyPrefersTheRegisteredReplica(t *testing.T) {
 	rows := []replicaRow{
 		{Kept: cluster.Kept{ID: "A", Epoch: 2, Messages: 1000, Heard: time.Now()}, Keeper: "b:4151", keeperID: "B"},
 		{Kept: cluster.Kept{ID: "A", Epoch: 5, Messages: 10}, Keeper: "c:4151", keeperID: "C"},
@@ -31,7 +31,7 @@ func TestBestCopy(t *testing.T) {
 	}
 }
 
-func TestCopyState(t *testing.T) {
+func TestReplicaStateText(t *testing.T) {
 	before := time.Now().Add(-90 * time.Second)
 	for want, row := range map[string]replicaRow{
 		"complete":                                        {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},

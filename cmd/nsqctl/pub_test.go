@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMessagesAsTheyAreSaved(t *testing.T) {
+func TestPubReadsLinesInCommonEncodings(t *testing.T) {
 	for input, want := range map[string][]string{
 		"one\ntwo\n":           {"one", "two"},
 		"\ufeffone\r\n\r\ntwo": {"one", "two"},
@@ -22,7 +22,7 @@ func TestMessagesAsTheyAreSaved(t *testing.T) {
 		}
 		got = nil
 		if readMessages(strings.NewReader(input), true, func(body []byte) error { got = append(got, string(body)); return nil }); !slices.Equal(got, []string{input}) {
-			t.Errorf("%q as one message: got %q", input, got)
+			t.Errorf("%q as one message: got %q, want it unchanged", input, got)
 		}
 	}
 }

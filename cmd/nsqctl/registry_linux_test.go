@@ -28,13 +28,13 @@ func TestDeleteRefusesANameThatBecameActiveDuringThePrompt(t *testing.T) {
 			l := lookupdtest.Start(t)
 			n := nsqdtest.Start(t, l.TCP)
 			postTo(t, l.HTTP+"/channel/create?topic=orders&channel=billing")
-			person, program := openTerminal(t)
-			defer time.AfterFunc(time.Minute, func() { program.Close() }).Stop() // ends a blocking read of person
+			keyboard, program := openTerminal(t)
+			defer time.AfterFunc(time.Minute, func() { program.Close() }).Stop() // ends a blocking read of keyboard
 			code := make(chan int, 1)
 			go func() {
 				code <- run(t.Context(), append(strings.Fields(tt.command), "--lookupd-http-address="+l.HTTP), program, new(bytes.Buffer), program, noEnvironment)
 			}()
-			if prompt, err := bufio.NewReader(person).ReadString('?'); err != nil {
+			if prompt, err := bufio.NewReader(keyboard).ReadString('?'); err != nil {
 				t.Fatalf("no prompt: %v after %q", err, prompt)
 			}
 			if tt.activated {
@@ -42,7 +42,7 @@ func TestDeleteRefusesANameThatBecameActiveDuringThePrompt(t *testing.T) {
 				postTo(t, n.HTTP+"/channel/create?topic=orders&channel=billing")
 				l.AwaitProducers("orders", 1)
 			}
-			io.WriteString(person, "yes\n")
+			io.WriteString(keyboard, "yes\n")
 			if got := <-code; got != tt.want {
 				t.Errorf("exit code %d, want %d", got, tt.want)
 			}

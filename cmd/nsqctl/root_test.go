@@ -19,26 +19,26 @@ import (
 
 // Every command has a one-line description and an example, and validates its arguments.
 func TestEveryCommandIsDescribed(t *testing.T) {
-	var look func(cmd *cobra.Command)
-	look = func(cmd *cobra.Command) {
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
 		if cmd.Short == "" || !unicode.IsUpper(rune(cmd.Short[0])) || strings.HasSuffix(cmd.Short, ".") {
-			t.Errorf("%s is described by %q", cmd.CommandPath(), cmd.Short)
+			t.Errorf("%s has the description %q, want a capitalized phrase without a period", cmd.CommandPath(), cmd.Short)
 		}
 		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
 			t.Errorf("the examples of %s do not use it: %q", cmd.CommandPath(), cmd.Example)
 		}
 		if cmd.Runnable() && cmd.Args == nil && !strings.Contains(cmd.Use, "...") && cmd.Name() != "help" {
-			t.Errorf("%s does not look at its arguments", cmd.CommandPath())
+			t.Errorf("%s does not validate its arguments", cmd.CommandPath())
 		}
 		for _, c := range cmd.Commands() {
-			look(c)
+			visit(c)
 		}
 	}
-	look(newRootCommand(newProgram(&console{})))
+	visit(newRootCommand(newProgram(&console{})))
 }
 
-// What may be left out is not left out if it is empty, as that of an unset variable of a script.
-func TestEmptyIsNotLeftOut(t *testing.T) {
+// An empty argument, such as an unset shell variable, must not count as an omitted one.
+func TestEmptyOptionalArgumentIsRejected(t *testing.T) {
 	for _, line := range []string{"cluster recover", "cluster transfer", "channel ls", "known", "known nsqd", "pub orders", "tls issue queue1"} {
 		root := newRootCommand(newProgram(&console{}))
 		cmd, args, err := root.Find(strings.Fields(line))
@@ -47,12 +47,12 @@ func TestEmptyIsNotLeftOut(t *testing.T) {
 		}
 		var f *failure
 		if err := cmd.ValidateArgs(append(args, "")); !errors.As(err, &f) || f.code != exitUsage || !strings.Contains(f.Error(), "is empty") {
-			t.Errorf("%s '': %v, want that it is refused as empty", line, err)
+			t.Errorf("%s '': %v, want a usage error for the empty argument", line, err)
 		}
 	}
 }
 
-func TestConfirm(t *testing.T) {
+func TestConfirmationRequiresYes(t *testing.T) {
 	tests := []struct {
 		typed string
 		ok    bool
@@ -74,7 +74,7 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-func TestPattern(t *testing.T) {
+func TestPatternMatchesWholeNames(t *testing.T) {
 	tests := []struct {
 		source, name string
 		ok           bool
@@ -91,11 +91,11 @@ func TestPattern(t *testing.T) {
 		}
 	}
 	if m := (pattern{}); m.given() || !m.ok("x") {
-		t.Error("no pattern does not match all")
+		t.Error("an unset pattern does not match every name")
 	}
 }
 
-func TestConsequences(t *testing.T) {
+func TestConfirmationPromptStatesTheConsequences(t *testing.T) {
 	objects := []object{
 		{Topic: "orders", Messages: 10206, Clients: 2, Nodes: []string{"a", "b"}},
 		{Topic: "audit", Channel: "eyes", Nodes: []string{"b"}},
@@ -114,7 +114,7 @@ func TestConsequences(t *testing.T) {
 	}
 }
 
-// A bundle goes to a pipe as well, and no file of it is more than it may be.
+// A bundle can be written to a pipe, and each of its files stays within the size limit.
 func TestBundleToStdout(t *testing.T) {
 	l := lookupdtest.Start(t)
 	var stdout, stderr bytes.Buffer
@@ -136,15 +136,15 @@ func TestBundleToStdout(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h.Size > bundleFile || h.Mode != 0o600 || !strings.HasPrefix(h.Name, "nsqctl-bundle-") || strings.Contains(h.Name, "..") {
-			t.Errorf("a file %s of %d bytes, mode %o", h.Name, h.Size, h.Mode)
+			t.Errorf("file %s has %d bytes and mode %o, want a bounded file with mode 600 in the bundle's directory", h.Name, h.Size, h.Mode)
 		}
 	}
 	if files < 10 {
-		t.Errorf("%d files", files)
+		t.Errorf("%d files, want at least 10", files)
 	}
 }
 
-// The bound of all files holds, and what is left out is named.
+// The total size is limited, and the manifest names the omitted files.
 func TestBundleIsBounded(t *testing.T) {
 	var out bytes.Buffer
 	b := newBundle(newProgram(&console{}), &out, "folder", time.Unix(0, 0))
@@ -158,31 +158,31 @@ func TestBundleIsBounded(t *testing.T) {
 	}
 	got := b.manifest.Files
 	if got[0] != (manifestFile{Name: "cut", Cut: true}) || got[1].Error != "the bundle reached its size limit of 512MiB" || got[2].Error != "http://***@h says no" || got[3] != (manifestFile{Name: "fits", Bytes: 10}) {
-		t.Errorf("%+v", got)
+		t.Errorf("the manifest is %+v, want one truncated, two failed and one complete file", got)
 	}
 	if b.failures() != 2 {
 		t.Errorf("%d failures, want 2", b.failures())
 	}
 }
 
-// A turner counts the pages that are written to it and ends the watch after some.
-type turner struct {
+// A pageCounter counts the pages that are written to it, and calls end at page number most.
+type pageCounter struct {
 	pages, most int
 	end         func()
 }
 
-func (w *turner) Write(b []byte) (int, error) {
+func (w *pageCounter) Write(b []byte) (int, error) {
 	if w.pages++; w.pages == w.most {
 		w.end()
 	}
 	return len(b), nil
 }
 
-func TestWatch(t *testing.T) {
+func TestWatchRepeatsTheOutputUntilInterrupted(t *testing.T) {
 	l := lookupdtest.Start(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out := &turner{most: 3, end: cancel}
+	out := &pageCounter{most: 3, end: cancel}
 	var stderr bytes.Buffer
 	code := run(ctx, []string{"status", "--watch=100ms", "--lookupd-http-address", l.HTTP}, strings.NewReader(""), out, &stderr, func(string) (string, bool) { return "", false })
 	if code != exitOK || out.pages != 3 || stderr.Len() > 0 {

@@ -35,34 +35,34 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"))
 }
 
-// patience is how long a script waits for what has to happen.
-const patience = 30 * time.Second
+// waitTimeout limits how long a test waits for a condition.
+const waitTimeout = 30 * time.Second
 
-// TestScripts runs the scripts of testdata. Beside testscript's own commands they have:
+// TestScripts runs the scripts in testdata. In addition to testscript's commands, they can use:
 //
 //	cluster N            start a cluster of N nsqlookupds; $L1, $L2 ... are their HTTP addresses
-//	waiting NAME         start an nsqlookupd NAME that waits to be taken in, at $NAME_RAFT
+//	waiting NAME         start an nsqlookupd NAME that waits to join, at $NAME_RAFT
 //	lookupd NAME...      start nsqlookupds without a cluster; $NAME is their HTTP address
 //	nsqd NAME...         start nsqds that register with all of these, and wait until they have;
 //	                     $NAME is their HTTP address
-//	liar NAME FOLDER     start what answers a GET of /x with the file FOLDER/x of the script, and
-//	                     404 without one; nsqctl takes it for an nsqlookupd. $NAME is its address
-//	loner NAME [LOOKUPD] start an nsqd that registers with that one alone, or with none
-//	down NAME...         end one of them
+//	stub NAME DIR        start a fake nsqlookupd that responds to GET /x with the script's file
+//	                     DIR/x, or with 404; $NAME is its address
+//	solo NAME [LOOKUPD]  start an nsqd that registers only with LOOKUPD, or with none
+//	down NAME...         stop daemons
 //	publish NAME TOPIC N publish N messages at an nsqd
 //	requeue NAME TOPIC CHANNEL N
 //	                     receive N messages at an nsqd, and requeue them
 //	bigfile NAME BYTES   write a file of that many x
 //	messageid NAME TOPIC CHANNEL TEXT
 //	                     set $ID to the first message at an nsqd that contains TEXT
-//	nsqctl& ARGS         run nsqctl beside the script, until "end"
-//	end                  wait for its end; its output is told then
+//	nsqctl& ARGS         run nsqctl in the background, until "end"
+//	end                  wait until it exits, and print its output
 //	watched NAME TOPIC   wait until TOPIC has a channel with a consumer there
-//	nsqctl ARGS [<FILE]  run nsqctl; its output is told without what differs from run to run
+//	nsqctl ARGS [<FILE]  run nsqctl; values that vary between runs are normalized
 //	nsqctl? ARGS         the same, whatever its exit code
 //	code N               the exit code of the last nsqctl
 //	until WORD ARGS      run nsqctl until its stdout matches WORD
-//	settles FILE ARGS    run nsqctl until its stdout is that of the file
+//	settles FILE ARGS    run nsqctl until its stdout equals the file
 //
 // UPDATE=1 writes the output into the scripts.
 func TestScripts(t *testing.T) {
@@ -75,42 +75,42 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"cluster":   worldly((*world).cluster),
-			"waiting":   worldly((*world).waiting),
-			"lookupd":   worldly((*world).lookupd),
-			"liar":      worldly((*world).liar),
-			"nsqd":      worldly((*world).nsqd),
-			"loner":     worldly((*world).loner),
-			"down":      worldly((*world).down),
-			"publish":   worldly((*world).publish),
-			"requeue":   worldly((*world).requeue),
-			"bigfile":   worldly(bigFile),
-			"messageid": worldly(messageID),
-			"code":      worldly((*world).code),
-			"until":     worldly((*world).until),
-			"settles":   worldly((*world).settles),
+			"cluster":   withWorld((*world).cluster),
+			"waiting":   withWorld((*world).waiting),
+			"lookupd":   withWorld((*world).lookupd),
+			"stub":      withWorld((*world).stub),
+			"nsqd":      withWorld((*world).nsqd),
+			"solo":     withWorld((*world).solo),
+			"down":      withWorld((*world).down),
+			"publish":   withWorld((*world).publish),
+			"requeue":   withWorld((*world).requeue),
+			"bigfile":   withWorld(bigFile),
+			"messageid": withWorld(messageID),
+			"code":      withWorld((*world).code),
+			"until":     withWorld((*world).until),
+			"settles":   withWorld((*world).settles),
 			"nsqctl":    runNsqctl,
-			"nsqctl?":   worldly((*world).try),
-			"nsqctl&":   worldly((*world).begin),
-			"end":       worldly((*world).end),
-			"watched":   worldly((*world).watched),
+			"nsqctl?":   withWorld((*world).try),
+			"nsqctl&":   withWorld((*world).begin),
+			"end":       withWorld((*world).end),
+			"watched":   withWorld((*world).watched),
 		},
 	})
 }
 
-// A world is the daemons of one script.
+// A world holds the daemons of one script.
 type world struct {
 	t        testing.TB
 	lookupds []*lookupdtest.Lookupd
 	nsqds    map[string]*nsqdtest.NSQD
 	stops    map[string]func()
-	names    map[string]string // an address to what it is called in outputs
+	names    map[string]string // from an address to its name in normalized output
 	exit     int
-	beside   *beside
+	background   *background
 }
 
-// A beside is an nsqctl that runs beside the script.
-type beside struct {
+// A background is an nsqctl that runs while the script continues.
+type background struct {
 	stdout, stderr bytes.Buffer
 	code           int
 	ended          chan struct{}
@@ -118,10 +118,10 @@ type beside struct {
 
 type worldKey struct{}
 
-func worldly(f func(*world, *testscript.TestScript, []string)) func(*testscript.TestScript, bool, []string) {
+func withWorld(f func(*world, *testscript.TestScript, []string)) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg {
-			ts.Fatalf("this command has no opposite")
+			ts.Fatalf("this command cannot be negated")
 		}
 		f(ts.Value(worldKey{}).(*world), ts, args)
 	}
@@ -152,7 +152,7 @@ func (w *world) lookupd(ts *testscript.TestScript, args []string) {
 	}
 }
 
-// addLookupd makes nsqctl know the first.
+// addLookupd adds an nsqlookupd. nsqctl uses the first one by default.
 func (w *world) addLookupd(ts *testscript.TestScript, name string, l *lookupdtest.Lookupd) {
 	if len(w.lookupds) == 0 {
 		ts.Setenv("NSQ_LOOKUPD_HTTP_ADDRESSES", l.HTTP)
@@ -169,10 +169,10 @@ func (w *world) add(ts *testscript.TestScript, name, http, tcp string, stop func
 	w.stops[name] = stop
 }
 
-func (w *world) liar(ts *testscript.TestScript, args []string) {
-	folder := ts.MkAbs(args[1])
+func (w *world) stub(ts *testscript.TestScript, args []string) {
+	dir := ts.MkAbs(args[1])
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		body, err := os.ReadFile(filepath.Join(folder, filepath.FromSlash(path.Clean("/"+r.URL.Path))))
+		body, err := os.ReadFile(filepath.Join(dir, filepath.FromSlash(path.Clean("/"+r.URL.Path))))
 		if err != nil || r.Method != http.MethodGet {
 			http.Error(rw, `{"message":"NOT_FOUND"}`, http.StatusNotFound)
 			return
@@ -195,7 +195,7 @@ func (w *world) nsqd(ts *testscript.TestScript, args []string) {
 	w.registered()
 }
 
-func (w *world) loner(ts *testscript.TestScript, args []string) {
+func (w *world) solo(ts *testscript.TestScript, args []string) {
 	if len(args) == 1 {
 		w.nsqdsOf(ts, nil, args)
 		return
@@ -275,9 +275,9 @@ func (w *world) settles(ts *testscript.TestScript, args []string) {
 	w.repeat(ts, args[1:], func(stdout string) bool { return stdout == want })
 }
 
-// repeat runs nsqctl until its stdout is right.
+// repeat runs nsqctl until right accepts its normalized stdout.
 func (w *world) repeat(ts *testscript.TestScript, args []string, right func(string) bool) {
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
 		var stdout, stderr bytes.Buffer
 		w.run(ts, args, &stdout, &stderr)
 		is := w.steady(ts, stdout.String())
@@ -285,14 +285,14 @@ func (w *world) repeat(ts *testscript.TestScript, args []string, right func(stri
 			return
 		}
 		if time.Now().After(deadline) {
-			ts.Fatalf("it stays\n%s%s", is, stderr.String())
+			ts.Fatalf("timed out; the last output was:\n%s%s", is, stderr.String())
 		}
 	}
 }
 
 func (w *world) begin(ts *testscript.TestScript, args []string) {
-	b := &beside{ended: make(chan struct{})}
-	w.beside = b
+	b := &background{ended: make(chan struct{})}
+	w.background = b
 	ctx, cancel := context.WithCancel(context.Background())
 	env, args := w.env(ts), w.inside(ts, args)
 	ts.Defer(func() {
@@ -307,25 +307,26 @@ func (w *world) begin(ts *testscript.TestScript, args []string) {
 
 func (w *world) end(ts *testscript.TestScript, _ []string) {
 	select {
-	case <-w.beside.ended:
-	case <-time.After(patience):
-		ts.Fatalf("it does not end")
+	case <-w.background.ended:
+	case <-time.After(waitTimeout):
+		ts.Fatalf("the background nsqctl did not exit")
 	}
-	w.exit = w.beside.code
-	// nsqd notices later than nsqctl that the connection is closed.
+	w.exit = w.background.code
+	// nsqd notices the closed connection later than nsqctl does.
 	for name := range w.nsqds {
-		w.await("nobody looks", func() bool { return w.looks(name, "") == 0 })
+		w.await("no ephemeral channel has a consumer", func() bool { return w.watchers(name, "") == 0 })
 	}
-	fmt.Fprint(ts.Stdout(), w.steady(ts, w.beside.stdout.String()))
-	fmt.Fprint(ts.Stderr(), w.steady(ts, w.beside.stderr.String()))
+	fmt.Fprint(ts.Stdout(), w.steady(ts, w.background.stdout.String()))
+	fmt.Fprint(ts.Stderr(), w.steady(ts, w.background.stderr.String()))
 }
 
 func (w *world) watched(_ *testscript.TestScript, args []string) {
-	w.await("somebody looks at it", func() bool { return w.looks(args[0], args[1]) > 0 })
+	w.await("an ephemeral channel has a consumer", func() bool { return w.watchers(args[0], args[1]) > 0 })
 }
 
-// looks is how many ephemeral channels have a consumer, of a topic or of all.
-func (w *world) looks(node, topic string) (looks int) {
+// watchers returns the number of ephemeral channels with a consumer, in topic or, if it is empty, in
+// all topics.
+func (w *world) watchers(node, topic string) (watchers int) {
 	client := clusterinfo.NewClient(clusterinfo.Options{})
 	stats, err := client.Stats(w.t.Context(), w.nsqds[node].HTTP, clusterinfo.StatsFilter{Topic: topic})
 	if err != nil {
@@ -334,16 +335,16 @@ func (w *world) looks(node, topic string) (looks int) {
 	for _, t := range stats.Topics {
 		for _, c := range t.Channels {
 			if wire.Ephemeral(c.Name) && c.ClientCount > 0 {
-				looks++
+				watchers++
 			}
 		}
 	}
-	return looks
+	return watchers
 }
 
-// await waits until something holds.
+// await waits until holds returns true.
 func (w *world) await(what string, holds func() bool) {
-	nsqtest.Poll{Timeout: patience, Interval: 5 * time.Millisecond}.Until(w.t, what, holds)
+	nsqtest.Poll{Timeout: waitTimeout, Interval: 5 * time.Millisecond}.Until(w.t, what, holds)
 }
 
 func (w *world) try(ts *testscript.TestScript, args []string) {
@@ -357,7 +358,7 @@ func runNsqctl(ts *testscript.TestScript, neg bool, args []string) {
 	w := ts.Value(worldKey{}).(*world)
 	w.try(ts, args)
 	if (w.exit != 0) != neg {
-		ts.Fatalf("exit code %d", w.exit)
+		ts.Fatalf("exit code %d, want failure = %t", w.exit, neg)
 	}
 }
 
@@ -369,7 +370,7 @@ func (w *world) run(ts *testscript.TestScript, args []string, stdout, stderr *by
 	w.exit = run(context.Background(), w.inside(ts, args), strings.NewReader(stdin), stdout, stderr, w.env(ts))
 }
 
-// env is the script's environment, as it is now.
+// env returns a snapshot of the script's environment.
 func (w *world) env(ts *testscript.TestScript) func(string) (string, bool) {
 	values := make(map[string]string)
 	for _, name := range []string{"NSQ_LOOKUPD_HTTP_ADDRESSES", "NO_COLOR", "NSQD_SYNC_EVERY"} {
@@ -378,7 +379,8 @@ func (w *world) env(ts *testscript.TestScript) func(string) (string, bool) {
 	return func(name string) (string, bool) { return values[name], values[name] != "" }
 }
 
-// inside makes files among args those of the script's folder: the test's own is another.
+// inside resolves arguments that start with ./ against the script's directory, which is not the
+// working directory of the test.
 func (w *world) inside(ts *testscript.TestScript, args []string) []string {
 	var out []string
 	for _, arg := range args {
@@ -390,7 +392,7 @@ func (w *world) inside(ts *testscript.TestScript, args []string) []string {
 	return out
 }
 
-// What differs from run to run, and what is told instead.
+// unsteady lists the output that varies between runs, and its replacement.
 var unsteady = []struct {
 	re      *regexp.Regexp
 	instead string
@@ -407,12 +409,12 @@ var unsteady = []struct {
 	{regexp.MustCompile(`\b\d\d:\d\d:\d\d(\.\d+)?\b`), "CLOCK"},
 	{regexp.MustCompile(`\b\d+(\.\d+)?(ms|s|m|h|d)(\d+[smh])?\b`), "TIME"},
 	{regexp.MustCompile(`\b\d+(\.\d+)?[KMGT]iB\b`), "SIZE"},
-	{regexp.MustCompile(`(\S)  +`), "$1  "}, // what stands in for others has another width
+	{regexp.MustCompile(`(\S)  +`), "$1  "}, // replacements change the column widths
 	{regexp.MustCompile(`(?m)^(n\d  \w+(?: \*)?  (?:up|down|behind|not ready))  .*$`), "$1  ..."},
 	{regexp.MustCompile(`(?m)  (?:-|SIZE)  (?:-|TIME)  VERSION$`), "  FREE  UPTIME  VERSION"},
 }
 
-// steady returns what is the same in every run of an output.
+// steady normalizes s, so that it is the same in every run.
 func (w *world) steady(ts *testscript.TestScript, s string) string {
 	s = strings.ReplaceAll(s, ts.MkAbs(".")+"/", "")
 	if len(w.names) == 0 {

@@ -13,12 +13,12 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// A tally is what an nsqd says of the topic orders and its channel billing.
+// A tally holds an nsqd's counters for the topic orders and its channel billing.
 type tally struct {
 	published, depth, inFlight int64
 }
 
-// viewWith is a View of nsqds a and b at a time, with these numbers.
+// viewWith returns a View of the nsqds a and b with these counters.
 func viewWith(at time.Time, a, b tally) *clusterinfo.View {
 	v := &clusterinfo.View{At: at}
 	topic := &clusterinfo.Topic{Name: "orders"}
@@ -40,25 +40,25 @@ func viewWith(at time.Time, a, b tally) *clusterinfo.View {
 	return v
 }
 
-func TestRates(t *testing.T) {
+func TestRatesSkipRestartedAndHungNSQDs(t *testing.T) {
 	start := time.Unix(1000, 0)
 	first := viewWith(start, tally{100, 10, 0}, tally{50, 0, 0})
 	var r rates
 	r.observe(first)
 	row := func(v *clusterinfo.View) topRow { return topTopics(t.Context(), newProgram(new(console)), v, &r)[0] }
 	if got := row(first); got.InRate != nil || got.OutRate != nil {
-		t.Errorf("rates of one answer: %v, %v", *got.InRate, *got.OutRate)
+		t.Errorf("rates after one sample are %v and %v, want none", *got.InRate, *got.OutRate)
 	}
 
-	// a took 20 in 2 s and finished 10 of them; b took 4.
+	// In 2 s, a received 20 messages and finished 10, and b received and finished 4.
 	second := viewWith(start.Add(2*time.Second), tally{120, 20, 0}, tally{54, 0, 0})
 	r.observe(second)
-	r.observe(second) // the same again changes nothing
+	r.observe(second) // a repeated View changes nothing
 	if got := row(second); *got.InRate != 12 || *got.OutRate != 7 {
-		t.Errorf("%v in, %v out a second; want 12, 7", *got.InRate, *got.OutRate)
+		t.Errorf("%v in and %v out per second, want 12 and 7", *got.InRate, *got.OutRate)
 	}
 
-	// a was started anew: what is known is of b.
+	// a has restarted, so only b's rate is known.
 	third := viewWith(start.Add(4*time.Second), tally{1, 1, 0}, tally{64, 0, 0})
 	for _, n := range third.Nodes {
 		if n.Address == "a:4151" {
@@ -67,10 +67,10 @@ func TestRates(t *testing.T) {
 	}
 	r.observe(third)
 	if got := row(third); *got.InRate != 5 {
-		t.Errorf("%v in a second, want 5 of b", *got.InRate)
+		t.Errorf("%v in per second, want b's 5", *got.InRate)
 	}
 
-	// b hangs: nothing is known of it, nor of a topic that is gone.
+	// b hangs, so only a's rate is known.
 	fourth := viewWith(start.Add(6*time.Second), tally{3, 1, 0}, tally{64, 0, 0})
 	for _, n := range fourth.Nodes {
 		if n.Stats.StartTime = 1003; n.Address == "b:4151" {
@@ -79,11 +79,11 @@ func TestRates(t *testing.T) {
 	}
 	r.observe(fourth)
 	if got := row(fourth); *got.InRate != 1 {
-		t.Errorf("%v in a second, want 1 of a", *got.InRate)
+		t.Errorf("%v in per second, want a's 1", *got.InRate)
 	}
 	r.observe(&clusterinfo.View{})
 	if len(r.seen) != 0 {
-		t.Errorf("%d places are kept that are gone", len(r.seen))
+		t.Errorf("%d entries remain for queues that no longer exist, want 0", len(r.seen))
 	}
 }
 
@@ -103,7 +103,7 @@ func TestRatesExcludeEmptiedMessages(t *testing.T) {
 	}
 }
 
-func TestArrange(t *testing.T) {
+func TestTopSortsRowsByColumn(t *testing.T) {
 	rows := []topRow{{Topic: "b", Depth: 1}, {Topic: "c", Depth: 9}, {Topic: "a", Depth: 1}}
 	tests := []struct {
 		column  string
@@ -123,7 +123,7 @@ func TestArrange(t *testing.T) {
 	}
 }
 
-// newTestScreen is a screen of 60 by 10 that shows v.
+// newTestScreen returns a screen of 60 columns and 10 rows that shows v.
 func newTestScreen(t *testing.T, v *clusterinfo.View) *screen {
 	o := &topOptions{}
 	if err := o.set("topics", ""); err != nil {
@@ -160,7 +160,7 @@ func press(s *screen, keys string) (last tea.Cmd) {
 	return last
 }
 
-func TestScreen(t *testing.T) {
+func TestScreenRespondsToKeysAndUpdates(t *testing.T) {
 	start := time.Unix(1000, 0)
 	s := newTestScreen(t, viewWith(start, tally{100, 10, 1}, tally{50, 0, 0}))
 	shows := func(what string, words ...string) {
@@ -189,28 +189,28 @@ func TestScreen(t *testing.T) {
 	press(s, "/B:4<back><enter>")
 	shows("a filter", "[3 nsqds: 1]", "filter: B:", "b:4151")
 	press(s, "1s")
-	shows("a filter of all lists, another order", "[1 topics: 0]", "PUB/Sv", "filter: B:")
+	shows("a filter that applies to all lists, and another order", "[1 topics: 0]", "PUB/Sv", "filter: B:")
 	press(s, "/<esc>r")
 	shows("no filter, reverse", "[1 topics: 1]", "PUB/S^", "orders")
 	s.Update(viewed{viewWith(start.Add(2*time.Second), tally{120, 30, 1}, tally{50, 0, 0})})
 	shows("rates", "30    10.0    0.0")
 	press(s, " ")
 	s.Update(viewed{viewWith(start.Add(4*time.Second), tally{160, 70, 1}, tally{50, 0, 0})})
-	shows("stopped", "(paused)", "30    10.0    0.0")
+	shows("paused", "(paused)", "30    10.0    0.0")
 	press(s, " ")
 	s.Update(viewed{viewWith(start.Add(6*time.Second), tally{160, 70, 1}, tally{50, 0, 0})})
-	shows("goes on", "70     0.0")
+	shows("resumed", "70     0.0")
 	if cmd := press(s, "4"); cmd == nil {
-		t.Error("clients are not asked for")
+		t.Error("the client list was not requested")
 	}
 	s.Update(listed{[]topRow{{Topic: "orders", Channel: "billing", Client: "c1", Remote: "r:1"}}})
 	shows("clients", "[4 clients: 1]", "c1")
 	if cmd := press(s, "14"); cmd != nil {
-		t.Error("clients are asked for twice at a time")
+		t.Error("the client list was requested while a request was pending")
 	}
 	s.Update(refresh{})
 	if cmd := press(s, "q"); cmd == nil || cmd() != tea.Quit() {
-		t.Error("q does not end it")
+		t.Error("q does not quit")
 	}
 }
 
@@ -225,18 +225,17 @@ func TestScreenScrolls(t *testing.T) {
 		{"", "a-topic"}, {"<down><down>", "c-topic"}, {"k", "b-topic"}, {"<end>", "u-topic"}, {"j", "u-topic"}, {"g", "a-topic"}, {"k", "a-topic"},
 	} {
 		if press(s, tt.keys); first() != tt.want {
-			t.Errorf("after %q the first is %s, want %s", tt.keys, first(), tt.want)
+			t.Errorf("after %q the first row is %s, want %s", tt.keys, first(), tt.want)
 		}
 	}
 	press(s, "<end>")
 	s.Update(viewed{&clusterinfo.View{Topics: v.Topics[:1]}})
 	if first() != "a-topic" {
-		t.Errorf("with one topic left the first is %s", first())
+		t.Errorf("with one topic left the first row is %s, want a-topic", first())
 	}
 }
 
-// The whole of it, as Bubble Tea runs it.
-func TestScreenRuns(t *testing.T) {
+func TestScreenRunsInBubbleTea(t *testing.T) {
 	s := newTestScreen(t, viewWith(time.Unix(1000, 0), tally{1, 1, 0}, tally{}))
 	asked := make(chan struct{})
 	s.next = func(*clusterinfo.View) (*clusterinfo.View, bool) {
@@ -253,6 +252,6 @@ func TestScreenRuns(t *testing.T) {
 	_, err := tea.NewProgram(s, tea.WithInput(in), tea.WithOutput(&out), tea.WithEnvironment([]string{"TERM=xterm"}), tea.WithWindowSize(80, 10), tea.WithoutSignals()).Run()
 	keys.Close()
 	if err != nil || s.list().name != "channels" {
-		t.Errorf("ended with %v, showing %s", err, s.list().name)
+		t.Errorf("exited with %v while showing %s, want no error and channels", err, s.list().name)
 	}
 }

@@ -31,7 +31,7 @@ func TestHealthWithoutLookupd(t *testing.T) {
 		{"no nsqd", true, nil, errNoLookupd},
 	} {
 		p := newProgram(new(console))
-		*p.daemons = daemonClient{lookupds: []string{stopped.HTTP}, assumed: tt.assumed, timeout: patience, http: newHTTP(nil)}
+		*p.daemons = daemonClient{lookupds: []string{stopped.HTTP}, assumed: tt.assumed, timeout: waitTimeout, http: newHTTP(nil)}
 		p.daemons.client = p.daemons.newClient()
 		v, err := p.healthView(t.Context(), tt.nsqds)
 		if !errors.Is(err, tt.want) {
@@ -46,7 +46,7 @@ func TestHealthWithoutLookupd(t *testing.T) {
 		}
 		t.Log(out.String())
 		if text := out.String(); !strings.Contains(text, "1 topic, 0 channels, depth 1") || strings.Contains(text, "NSQLOOKUPD") {
-			t.Errorf("%s: status prints\n%s", tt.name, text)
+			t.Errorf("%s: want one topic and no nsqlookupd table in:\n%s", tt.name, text)
 		}
 	}
 }

@@ -13,13 +13,13 @@
 	const fault = (e, text) => faults.add(describe(e) + ' ' + text);
 	const part = document.querySelector('dialog[open]') || document.body; // what is behind a dialog cannot be reached
 
-	// Names: what somebody hears who does not see.
+	// Accessible names, which screen readers announce.
 	const controls = all('a[href], button, input:not([type=hidden]), select, textarea, summary, [tabindex="0"]', part).filter(seen);
 	const leads = new Map();
 	for (const e of controls) {
 		const name = called(e);
 		if (!name) fault(e, 'has no name');
-		if (e.matches('a') && !e.closest('nav, th')) { // which have names too
+		if (e.matches('a') && !e.closest('nav, th')) { // these provide their own context
 			if (leads.has(name) && leads.get(name) !== e.href) fault(e, 'is called ' + name + ', like a link to another place');
 			leads.set(name, e.href);
 		}
@@ -35,7 +35,7 @@
 		names.set(key, e);
 	}
 
-	// Structure: how somebody finds the way who cannot glance.
+	// Structure, by which screen reader users navigate.
 	if (!document.documentElement.lang) faults.add('the page does not say its language');
 	let level = 0;
 	for (const e of all('h1, h2, h3, h4, h5, h6', part).filter(seen)) {
@@ -67,14 +67,14 @@
 		readable(e, text);
 	}
 
-	// Links within a sentence are known by more than their colour.
+	// A link within a sentence must differ by more than its colour.
 	for (const e of all('p a, li a', part).filter(drawn)) {
 		const around = e.parentElement, style = getComputedStyle(e);
 		const beside = [...around.childNodes].filter(n => n.nodeType === 3).map(n => n.data.trim()).join('');
 		if (/\w{2}/.test(beside) && style.display === 'inline' && !style.textDecorationLine.includes('underline')) fault(e, 'is known as a link by its colour only: ' + e.innerText);
 	}
 
-	// Targets: 24 px, or that far from the next (WCAG 2.2, 2.5.8). Those in a sentence are as high as it.
+	// Targets are 24 px in size or 24 px apart (WCAG 2.2, 2.5.8). Inline targets are exempt.
 	const inSentence = e => getComputedStyle(e).display === 'inline' && [...e.parentElement.childNodes].some(n => n.nodeType === 3 && /\w/.test(n.data));
 	const targets = controls.filter(drawn).filter(e => !e.disabled && !inSentence(e)).map(e => {
 		const label = e.matches('input') && e.closest('label');
@@ -88,7 +88,7 @@
 		if (near) fault(t.e, `is a target of ${Math.round(t.box.width)} × ${Math.round(t.box.height)} px beside ${describe(near.e)}: ${called(t.e)}`);
 	}
 
-	// What scrolls can be scrolled by keyboard.
+	// Scrollable regions must be reachable by keyboard.
 	for (const e of all('*', part).filter(drawn)) {
 		const style = getComputedStyle(e);
 		if (!/auto|scroll/.test(style.overflowX + style.overflowY) || e.scrollWidth <= e.clientWidth + 1 && e.scrollHeight <= e.clientHeight + 1) continue;
@@ -132,7 +132,7 @@
 		return layers.reverse().reduce((below, top) => over(top, below), dark ? {r: 18, g: 18, b: 18, a: 1} : {r: 255, g: 255, b: 255, a: 1});
 	}
 
-	// The page is as wide as the window.
+	// The page must not be wider than the window.
 	const wide = document.documentElement.clientWidth;
 	if (document.documentElement.scrollWidth > wide) {
 		let worst = null;

@@ -9,14 +9,13 @@ import (
 	"testing"
 )
 
-// auditScript returns what a person would stumble over who does not see, see well, or use a
-// mouse, a line for each: what WCAG 2.2 AA asks for, as far as a program can tell, and what
-// makes the page wider than the window.
+// auditScript returns one line for each accessibility fault. It checks the WCAG 2.2 AA criteria that
+// can be automated, and that the page is not wider than the window.
 //
 //go:embed audit.js
 var auditScript string
 
-// audit reports what auditScript finds.
+// audit fails the test for each finding of auditScript.
 func (tb *tab) audit(what string) {
 	tb.t.Helper()
 	for _, fault := range eval[[]string](tb, auditScript) {
@@ -24,7 +23,7 @@ func (tb *tab) audit(what string) {
 	}
 }
 
-func TestAuditSeesWhatPeopleStumbleOver(t *testing.T) {
+func TestAuditDetectsAccessibilityFaults(t *testing.T) {
 	var body string
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `<!doctype html><html lang="en"><link rel="icon" href="data:,"><style>.pale { color: #aaa } .dark { color: #333 } .ink { background: #111 }

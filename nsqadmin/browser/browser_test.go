@@ -11,7 +11,7 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// slug makes a file's name of a path.
+// slug converts a path to a file name.
 func slug(path string) string {
 	plain, err := url.PathUnescape(strings.Trim(path, "/"))
 	if err != nil || plain == "" {
@@ -20,7 +20,7 @@ func slug(path string) string {
 	return strings.NewReplacer("/", "-", ":", "-", "#", "", "?", "-", "=", "-", "&", "-", "long-", "", "wide_", "").Replace(plain)
 }
 
-// sweep looks at each page as people have it, on a desk and on a phone, in these colours.
+// sweep audits each page at desktop and phone widths, in each colour scheme.
 func (tb *tab) sweep(name string, paths []string, schemes ...string) {
 	tb.t.Helper()
 	for _, path := range paths {
@@ -28,12 +28,12 @@ func (tb *tab) sweep(name string, paths []string, schemes ...string) {
 		tb.open(path)
 		tb.until("there is a heading", "document.querySelector('h1').innerText !== ''")
 		if over := eval[[]string](tb, `[...document.querySelectorAll('.scroll')].filter(e => e.scrollWidth > e.clientWidth).map(e => e.scrollWidth + ' px in ' + e.clientWidth + ': ' + e.innerText.slice(0, 80))`); len(over) > 0 {
-			tb.t.Errorf("%s has tables of %q", path, over)
+			tb.t.Errorf("%s has tables that overflow: %q", path, over)
 		}
 		for _, width := range []int64{1280, 390} {
 			tb.width(width)
 			if wide := eval[[]string](tb, `[...document.querySelectorAll('td > a, td > b')].filter(e => e.offsetWidth > 260).map(e => e.offsetWidth + ' px: ' + e.innerText)`); len(wide) > 0 {
-				tb.t.Errorf("%s at %d px has names of %q", path, width, wide)
+				tb.t.Errorf("%s at %d px has names wider than 260 px: %q", path, width, wide)
 			}
 			for _, scheme := range schemes {
 				tb.scheme(scheme)
@@ -42,7 +42,7 @@ func (tb *tab) sweep(name string, paths []string, schemes ...string) {
 					tb.shot(fmt.Sprintf("%s-%s-%s-%d", name, slug(path), scheme, width))
 				}
 				if dark := eval[bool](tb, "(c => c.match(/[\\d.]+/g).slice(0, 3).every(v => v < 80))(getComputedStyle(document.body).backgroundColor)"); dark != (scheme == "dark") {
-					tb.t.Errorf("%s, %s: the ground is dark: %v", path, scheme, dark)
+					tb.t.Errorf("%s, %s scheme: dark background is %v", path, scheme, dark)
 				}
 			}
 		}
@@ -51,25 +51,25 @@ func (tb *tab) sweep(name string, paths []string, schemes ...string) {
 	}
 }
 
-func TestEveryPageLightAndDarkWideAndNarrow(t *testing.T) {
-	s, tb := look(t)
+func TestEveryPagePassesTheAuditInEachSchemeAndWidth(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/topics")
 	tb.see("orders")
-	tb.sweep("page", append(pagePaths(s, "orders", "archive"), append(askingPaths(s, "orders", "archive"), "/waiting?topic=lonely", "/topics/lonely?tab=messages", "/topics/clicks/stats")...), "light", "dark")
+	tb.sweep("page", append(pagePaths(s, "orders", "archive"), append(confirmationPaths(s, "orders", "archive"), "/waiting?topic=lonely", "/topics/lonely?tab=messages", "/topics/clicks/stats")...), "light", "dark")
 }
 
-func TestSearchFiltersWhileOneTypes(t *testing.T) {
-	_, tb := look(t)
+func TestSearchFiltersWhileTyping(t *testing.T) {
+	_, tb := openFilledStack(t)
 	tb.open("/topics")
 	tb.see("clicks")
 	tb.stay()
 	listed := func(want string) {
 		t.Helper()
-		tb.until("there are listed "+want, "[...document.querySelectorAll('tbody tr')].map(r => r.dataset.key).join(' ') === "+quote(want))
+		tb.until("the list shows "+want, "[...document.querySelectorAll('tbody tr')].map(r => r.dataset.key).join(' ') === "+quote(want))
 	}
 	tb.press("/", "o", "r", "d")
 	listed("orders")
-	tb.until("the address has the filter", "location.search.includes('q=ord')")
+	tb.until("the URL contains the filter", "location.search.includes('q=ord')")
 	tb.press(kb.Backspace, kb.Backspace, kb.Backspace)
 	listed("clicks empty.topic lonely orders temp#ephemeral")
 	tb.fill("#q", "/^(lone|cli)/")
@@ -80,7 +80,7 @@ func TestSearchFiltersWhileOneTypes(t *testing.T) {
 }
 
 func TestPauseAndUnpauseAChannel(t *testing.T) {
-	s, tb := look(t)
+	s, tb := openFilledStack(t)
 	tb.open("/topics/orders/billing")
 	tb.button("Pause")
 	tb.see("Paused channel orders / billing on 2 nsqds.")
@@ -91,14 +91,14 @@ func TestPauseAndUnpauseAChannel(t *testing.T) {
 	s.holds("orders", "billing", func(c channelStats) bool { return !c.Paused })
 }
 
-func TestEmptyShowsWhatItDropsAndCancelIsFirst(t *testing.T) {
-	s, tb := look(t)
+func TestEmptyPreviewsItsEffectAndFocusesCancel(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/topics/orders/archive")
 	tb.fact("Depth", "240")
 	tb.button("Empty")
 	tb.see("Drops 240 messages on 2 nsqds")
 	tb.until("Cancel has the focus", "document.activeElement.innerText.trim() === 'Cancel'")
-	tb.audit("asking")
+	tb.audit("confirmation dialog")
 	tb.shot("confirm-empty")
 	tb.press(kb.Enter)
 	tb.gone("Drops 240")
@@ -117,8 +117,8 @@ func TestEmptyShowsWhatItDropsAndCancelIsFirst(t *testing.T) {
 	tb.shot("activity")
 }
 
-func TestDeleteWantsTheName(t *testing.T) {
-	s, tb := look(t)
+func TestDeleteRequiresTypingTheName(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/topics/lonely")
 	tb.button("Delete")
 	tb.see("Type lonely to confirm")
@@ -128,11 +128,11 @@ func TestDeleteWantsTheName(t *testing.T) {
 	tb.shot("confirm-delete")
 	tb.button("Delete")
 	tb.see("Deleted topic lonely")
-	tb.until("the others are listed, and it is not", "document.querySelector('tr[data-key=orders]') && !document.querySelector('tr[data-key=lonely]')")
+	tb.until("only the other topics are listed", "document.querySelector('tr[data-key=orders]') && !document.querySelector('tr[data-key=lonely]')")
 	for _, p := range s.NSQDs() {
 		answer, err := s.Ask(t.Context(), p, "GET", "/stats?format=json&topic=lonely")
 		if err != nil || strings.Contains(string(answer.Body), "lonely") {
-			t.Errorf("%s still has it: %s, %v", p.Name, answer.Body, err)
+			t.Errorf("%s still has the topic: %s, %v", p.Name, answer.Body, err)
 		}
 	}
 	tb.expect("404")
@@ -141,8 +141,8 @@ func TestDeleteWantsTheName(t *testing.T) {
 	tb.shot("not-found")
 }
 
-func TestBulkActionOnWhatIsTicked(t *testing.T) {
-	_, tb := look(t)
+func TestBulkActionAppliesToSelectedTopics(t *testing.T) {
+	_, tb := openFilledStack(t)
 	tb.open("/topics")
 	tb.see("orders")
 	tb.button("Delete")
@@ -163,7 +163,7 @@ func TestBulkActionOnWhatIsTicked(t *testing.T) {
 }
 
 func TestTombstoneOneNode(t *testing.T) {
-	s, tb := look(t)
+	s, tb := openFilledStack(t)
 	node := s.NSQDs()[1]
 	tb.open("/topics/orders")
 	tb.see(node.HTTP)
@@ -175,13 +175,13 @@ func TestTombstoneOneNode(t *testing.T) {
 	tb.button("Tombstone")
 	tb.see("Tombstoned topic orders on " + node.HTTP)
 	for _, l := range s.Lookupds() {
-		for end := time.Now().Add(patience); ; time.Sleep(glance) {
+		for end := time.Now().Add(waitTimeout); ; time.Sleep(pollInterval) {
 			listed, err := s.Producers(t.Context(), l, "/lookup?topic=orders&consistent=true")
 			if err != nil && time.Now().Before(end) {
 				continue // an election
 			}
 			if err != nil || len(listed) != 1 || listed[node.TCP] {
-				t.Errorf("%s lists %v for orders, %v; want the other nsqd alone", l.Name, listed, err)
+				t.Errorf("%s lists %v for orders, %v; want only the other nsqd", l.Name, listed, err)
 			}
 			break
 		}
@@ -189,7 +189,7 @@ func TestTombstoneOneNode(t *testing.T) {
 }
 
 func TestPublishAndPeek(t *testing.T) {
-	s, tb := look(t)
+	s, tb := openFilledStack(t)
 	tb.open("/topics/orders?tab=messages")
 	tb.fill("textarea[name=body]", `{"hello":"<script>alert(1)</script>"}`)
 	tb.fill("input[name=times]", "4")
@@ -208,7 +208,7 @@ func TestPublishAndPeek(t *testing.T) {
 		t.Errorf("%d messages shown, want 1 to 10", depth)
 	}
 	tb.until("a reload peeks again", "location.search.includes('peek=1')")
-	tb.gone("nsqadmin-peek") // no channel of ours stays
+	tb.gone("nsqadmin-peek") // the peek's channel is removed
 }
 
 func TestLongNamesDoNotWidenTables(t *testing.T) {
@@ -230,20 +230,20 @@ func TestLongNamesDoNotWidenTables(t *testing.T) {
 	tb.button("Unpause")
 	tb.see("Unpaused channel " + topic)
 	newReader(t, s.base).sees("/", "Channel "+topic+" / "+channel+" has messages and no consumer")
-	tb.sweep("long-names", append(pagePaths(s, topic, channel), askingPaths(s, topic, channel)...), "light")
+	tb.sweep("long-names", append(pagePaths(s, topic, channel), confirmationPaths(s, topic, channel)...), "light")
 }
 
-func TestThemeSwitchIsKept(t *testing.T) {
-	_, tb := look(t)
-	ground := func() string { return eval[string](tb, "getComputedStyle(document.body).backgroundColor") }
+func TestThemeChoicePersists(t *testing.T) {
+	_, tb := openFilledStack(t)
+	background := func() string { return eval[string](tb, "getComputedStyle(document.body).backgroundColor") }
 	tb.scheme("light")
 	tb.open("/")
-	light := ground()
+	light := background()
 	tb.click("#theme button")
 	tb.until("it is dark", "getComputedStyle(document.body).backgroundColor !== "+quote(light))
-	dark := ground()
+	dark := background()
 	tb.open("/nodes")
-	if got := ground(); got != dark {
+	if got := background(); got != dark {
 		t.Errorf("the next page is %s, want %s as chosen", got, dark)
 	}
 	tb.audit("dark by choice on a light system")
@@ -253,8 +253,8 @@ func TestThemeSwitchIsKept(t *testing.T) {
 	tb.audit("light by choice on a dark system")
 }
 
-func TestNamesThatAreHTMLAreHarmless(t *testing.T) {
-	s, tb := look(t)
+func TestHTMLInNamesIsEscaped(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.expect("404")
 	for _, path := range []string{
 		"/topics/%3Cimg%20src%3Dx%20onerror%3Dalert(1)%3E", "/topics/orders/%22%3E%3Cscript%3Ealert(1)%3C%2Fscript%3E",
@@ -263,10 +263,10 @@ func TestNamesThatAreHTMLAreHarmless(t *testing.T) {
 		tb.open(path)
 		tb.until("there is a heading", "document.querySelector('h1') !== null")
 		if n := eval[int](tb, "document.querySelectorAll('main img, main b > script, main script').length"); n != 0 {
-			t.Errorf("%s: %d elements of somebody else's", path, n)
+			t.Errorf("%s: %d injected elements, want 0", path, n)
 		}
 	}
-	// A consumer may call itself anything.
+	// A consumer chooses its own client ID and user agent.
 	cfg := nsq.NewConfig()
 	cfg.ClientID, cfg.UserAgent = "<script>alert(1)</script>", `"><img src=x onerror=alert(1)>`
 	consumer, err := nsq.NewConsumer("orders", "billing", cfg)

@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// focusScript returns the name of what has the focus, and behind ": " why that cannot be seen.
-// "" is the page, or the browser around it.
+// focusScript returns the name of the focused element. If the focus is not visible, the reason follows
+// after ": ". It returns "" if the body or the browser has the focus.
 const focusScript = `(() => {
 	const e = document.activeElement
 	if (!e || e === document.body) return ''
@@ -21,7 +21,8 @@ const focusScript = `(() => {
 	return name
 })()`
 
-// focus returns the name of what has the focus, which must be seen; "" if nothing has it.
+// focus returns the name of the focused element, or "" if there is none. It fails the test if the
+// focus is not visible.
 func (tb *tab) focus() string {
 	tb.t.Helper()
 	name := eval[string](tb, focusScript)
@@ -31,7 +32,7 @@ func (tb *tab) focus() string {
 	return name
 }
 
-// tabTo presses Tab until what is called name has the focus.
+// tabTo presses Tab until the element with that name has the focus.
 func (tb *tab) tabTo(name string) {
 	tb.t.Helper()
 	var passed []string
@@ -43,22 +44,22 @@ func (tb *tab) tabTo(name string) {
 		}
 		passed = append(passed, got)
 	}
-	tb.t.Fatalf("%s: Tab does not lead to %q, but to %q", tb.path(), name, passed)
+	tb.t.Fatalf("%s: Tab never reaches %q; it reaches %q", tb.path(), name, passed)
 }
 
-// A whole story with Tab, Enter, Space and Escape: a channel is in trouble, somebody looks at
-// its messages, drops them, and says that the next problem is known.
-func TestTroubleIsSettledByKeyboardAlone(t *testing.T) {
-	s, tb := look(t)
+// The scenario uses only Tab, Enter, Space and Escape. The user opens a channel that has a problem,
+// lists its messages, empties it, and silences the next problem.
+func TestProblemIsResolvedWithTheKeyboardOnly(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/")
 	tb.see("Channel orders / archive has messages and no consumer.")
 	tb.tabTo("Open: Channel orders / archive has messages and no consumer.")
-	seen := tb.asked(s.base + "/")
-	for end := time.Now().Add(patience); tb.asked(s.base+"/") < seen+3 && time.Now().Before(end); {
-		time.Sleep(glance)
+	seen := tb.requestCount(s.base + "/")
+	for end := time.Now().Add(waitTimeout); tb.requestCount(s.base+"/") < seen+3 && time.Now().Before(end); {
+		time.Sleep(pollInterval)
 	}
 	if got := tb.focus(); got != "Open: Channel orders / archive has messages and no consumer." {
-		t.Errorf("after a refresh %q has the focus", got)
+		t.Errorf("after a refresh %q has the focus, want the same link as before", got)
 	}
 	tb.press(kb.Enter)
 	tb.see("Reporting 2 of 2 nsqds")
@@ -111,8 +112,8 @@ func TestTroubleIsSettledByKeyboardAlone(t *testing.T) {
 	tb.see("1 silenced problem")
 }
 
-func TestKeyboard(t *testing.T) {
-	s, tb := look(t)
+func TestKeyboardShortcuts(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/")
 	for _, way := range [][2]string{{"t", "/topics"}, {"n", "/nodes"}, {"c", "/cluster"}, {"a", "/activity"}, {"o", "/"}} {
 		tb.press("g", way[0])
@@ -129,7 +130,7 @@ func TestKeyboard(t *testing.T) {
 	tb.press("j", "j")
 	second := eval[string](tb, "document.activeElement.innerText.trim()")
 	if outline := eval[string](tb, "(s => s.outlineStyle + s.boxShadow)(getComputedStyle(document.activeElement))"); outline == "nonenone" {
-		t.Error("the focus cannot be seen")
+		t.Error("the focus is not visible")
 	}
 	tb.shot("keyboard-row")
 	tb.press(kb.Enter)
@@ -142,29 +143,29 @@ func TestKeyboard(t *testing.T) {
 	tb.see("Frozen")
 	s.publish("orders", 500)
 	newReader(t, s.base).sees("/topics/orders/archive", "Depth 1,240")
-	time.Sleep(3 * time.Second) // a live page has it within one
+	time.Sleep(3 * time.Second) // a live page would update within a second
 	tb.fact("Depth", "240")
-	tb.until("it says how old its numbers are", "/^Data from .*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
+	tb.until("the page shows the age of its data", "/^Data from .*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
 	tb.shot("frozen")
 	tb.press(" ")
 	tb.fact("Depth", "1,240")
 
-	// The first Tab leads past the menu.
+	// The first Tab reaches the link that skips the menu.
 	tb.open("/nodes")
 	tb.press(kb.Tab)
-	tb.until("the first stop is the way to the content", "document.activeElement.classList.contains('skip')")
+	tb.until("the skip link has the focus", "document.activeElement.classList.contains('skip')")
 }
 
-func TestTypingBesideABoxChangesNothing(t *testing.T) {
-	_, tb := look(t)
+func TestTypingOutsideAFieldPerformsNoAction(t *testing.T) {
+	_, tb := openFilledStack(t)
 	tb.open("/topics/orders/billing")
 	tb.see("Live")
 	for key := 'a'; key <= 'z'; key++ {
-		if key != 'g' { // which only begins a way to another page
+		if key != 'g' { // g starts a navigation shortcut
 			tb.press(string(key), strings.ToUpper(string(key)))
 		}
 	}
-	if n := tb.asked("POST "); n != 0 {
-		t.Errorf("%d requests to change something", n)
+	if n := tb.requestCount("POST "); n != 0 {
+		t.Errorf("%d POST requests, want 0", n)
 	}
 }

@@ -11,17 +11,17 @@ import (
 	"nsqraft/internal/admin/localcluster"
 )
 
-// stay notes that the tab has not left its page; stayed checks it.
+// stay marks the current document. stayed checks that it has not been reloaded since.
 func (tb *tab) stay() { eval[bool](tb, "window.theSamePage = true") }
 
 func (tb *tab) stayed() {
 	tb.t.Helper()
 	if !eval[bool](tb, "window.theSamePage === true") {
-		tb.t.Errorf("%s was loaded anew; what is new should have come by itself", tb.path())
+		tb.t.Errorf("%s was reloaded, want a live update", tb.path())
 	}
 }
 
-// leader returns who leads.
+// leader waits for a leader and returns it.
 func (s *stack) leader() *localcluster.Process {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startWithin)
@@ -34,27 +34,27 @@ func (s *stack) leader() *localcluster.Process {
 		if ctx.Err() != nil {
 			s.t.Fatal(err)
 		}
-		time.Sleep(glance)
+		time.Sleep(pollInterval)
 	}
 }
 
-// namesLeader waits until the page names the member that leads, and returns it. It is
-// another than not.
+// namesLeader waits until the page names the current leader, which must differ from not, and returns
+// it.
 func (tb *tab) namesLeader(s *stack, not *localcluster.Process) *localcluster.Process {
 	tb.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(glance) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(pollInterval) {
 		p := s.leader()
 		if p != not && eval[bool](tb, shows+".includes("+quote("Leader: "+p.Name+" ")+")") {
 			return p
 		}
 		if time.Now().After(end) {
-			tb.t.Fatalf("%s leads, and not within %v the page said so:\n%s", p.Name, patience, tb.text())
+			tb.t.Fatalf("%s is the leader, but the page did not show it within %v:\n%s", p.Name, waitTimeout, tb.text())
 		}
 	}
 }
 
 func TestKilledLeaderIsSeenWithoutAReload(t *testing.T) {
-	s, tb := look(t)
+	s, tb := openFilledStack(t)
 	tb.open("/cluster")
 	old := tb.namesLeader(s, nil)
 	tb.shot("cluster-before")
@@ -79,8 +79,8 @@ func TestKilledLeaderIsSeenWithoutAReload(t *testing.T) {
 	tb.shot("cluster-healed")
 }
 
-func TestLeaderlessClusterSaysWhatWorksAndWhatWaits(t *testing.T) {
-	s, tb := look(t)
+func TestLeaderlessClusterPageListsWhatStillWorks(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/cluster")
 	tb.see("can lose 1 more")
 	tb.stay()
@@ -95,7 +95,7 @@ func TestLeaderlessClusterSaysWhatWorksAndWhatWaits(t *testing.T) {
 	tb.see("each member lists the nsqds connected to it")
 	tb.see("Unavailable Consistent reads and failovers.")
 	tb.see("Start n1 and n2 again")
-	tb.until(last.Name+" waits, and is not said to refuse lookups", "[...document.querySelectorAll('tr')].some(r => r.innerText.includes("+quote(last.Name)+") && r.innerText.includes('waiting'))")
+	tb.until(last.Name+" is shown as waiting", "[...document.querySelectorAll('tr')].some(r => r.innerText.includes("+quote(last.Name)+") && r.innerText.includes('waiting'))")
 	tb.stayed()
 	tb.audit("without a leader")
 	tb.shot("cluster-leaderless")
@@ -110,24 +110,24 @@ func TestLeaderlessClusterSaysWhatWorksAndWhatWaits(t *testing.T) {
 	tb.see("can lose 1 more")
 }
 
-func TestNumbersMoveWithoutAReload(t *testing.T) {
-	s, tb := look(t)
+func TestNumbersUpdateWithoutAReload(t *testing.T) {
+	s, tb := openFilledStack(t)
 	tb.open("/topics/orders/archive")
 	tb.fact("Depth", "240")
 	tb.stay()
 	s.publish("orders", 500)
 	tb.fact("Depth", "1,240")
 	tb.stayed()
-	// There is something new once a second, and no more than that is asked for.
-	begun, before := time.Now(), tb.asked("/topics/orders/archive")
-	for tb.asked("/topics/orders/archive") < before+4 {
-		if time.Since(begun) > patience {
-			t.Fatalf("the page was fetched %d times in %v", tb.asked("/topics/orders/archive")-before, patience)
+	// A new View is announced once per second, and the page is not fetched more often.
+	begun, before := time.Now(), tb.requestCount("/topics/orders/archive")
+	for tb.requestCount("/topics/orders/archive") < before+4 {
+		if time.Since(begun) > waitTimeout {
+			t.Fatalf("the page was fetched %d times in %v, want 4", tb.requestCount("/topics/orders/archive")-before, waitTimeout)
 		}
-		time.Sleep(glance)
+		time.Sleep(pollInterval)
 	}
 	if took := time.Since(begun); took < 2*time.Second {
-		t.Errorf("the page was fetched four times in %v", took)
+		t.Errorf("the page was fetched four times in %v, want at least 2s", took)
 	}
 	s.channel("newcomer/reader")
 	tb.open("/topics")
@@ -138,9 +138,9 @@ func TestNumbersMoveWithoutAReload(t *testing.T) {
 	tb.stayed()
 }
 
-func TestRestartOfNsqadminIsBridged(t *testing.T) {
-	s, tb := look(t)
-	tb.expect("net::ERR_") // while it is away: refused, reset, cut short
+func TestPageReconnectsAfterARestartOfNSQAdmin(t *testing.T) {
+	s, tb := openFilledStack(t)
+	tb.expect("net::ERR_") // requests fail while nsqadmin is down
 	tb.open("/topics/orders/archive")
 	tb.see("Live")
 	tb.stay()
@@ -158,20 +158,20 @@ func TestRestartOfNsqadminIsBridged(t *testing.T) {
 	tb.stayed()
 }
 
-// A link may go without a word, as when a lid is closed: no connection ends, and nothing comes.
-func TestSilenceIsNotLive(t *testing.T) {
-	s, tb := look(t)
-	tb.expect("net::ERR_") // requests that are given up
+// A connection can stall without closing, as when a laptop is suspended.
+func TestStalledConnectionIsNotShownAsLive(t *testing.T) {
+	s, tb := openFilledStack(t)
+	tb.expect("net::ERR_") // aborted requests
 	tb.open("/topics/orders/archive")
 	tb.see("Live")
-	tb.until("it is silent about the age of its numbers", "document.querySelector('#age').hidden")
+	tb.until("the age of the data is hidden", "document.querySelector('#age').hidden")
 	tb.stay()
 	if err := s.Admin().Pause(); err != nil {
 		t.Fatal(err)
 	}
 	tb.see("Reconnecting")
-	tb.until("it says how old its numbers are", "/^Data from .*:.*:.*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
-	tb.until("that can be seen", "getComputedStyle(document.querySelector('#age')).opacity === '1'")
+	tb.until("the page shows the age of its data", "/^Data from .*:.*:.*, \\d+ s old$/.test(document.querySelector('#age').innerText)")
+	tb.until("the age is visible", "getComputedStyle(document.querySelector('#age')).opacity === '1'")
 	tb.shot("silence")
 	s.publish("orders", 500)
 	if err := s.Admin().Resume(); err != nil {
@@ -179,26 +179,26 @@ func TestSilenceIsNotLive(t *testing.T) {
 	}
 	tb.fact("Depth", "1,240")
 	tb.see("Live")
-	tb.until("it is silent about it again", "document.querySelector('#age').hidden")
+	tb.until("the age is hidden again", "document.querySelector('#age').hidden")
 	tb.stayed()
 }
 
-// A hung nsqd costs stock nsqadmin's pages five seconds, and its numbers vanish.
-func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
+// With a hung nsqd, upstream nsqadmin's pages take five seconds and omit its statistics.
+func TestHungNSQDDelaysNoPageAndKeepsItsStatistics(t *testing.T) {
 	s := newStack(t)
 	s.fill()
 	r := newReader(t, s.base)
 	paths := pagePaths(s, "orders", "billing")
 	r.sees("/topics/orders/archive", "240")
-	// Each page at its best: what waits for an nsqd does so every time, what waits for
-	// a busy machine does not.
+	// Use each page's best time. A wait for the nsqd would affect every request, but a busy machine would
+	// not.
 	slowest := func() (took time.Duration, path string) {
 		for _, p := range paths {
-			best := patience
+			best := waitTimeout
 			for range 5 {
 				begun := time.Now()
 				if got := r.get(p); got.status != http.StatusOK {
-					t.Errorf("%s: %d", p, got.status)
+					t.Errorf("%s: status %d, want 200", p, got.status)
 				}
 				best = min(best, time.Since(begun))
 			}
@@ -214,7 +214,7 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	staleDepth := regexp.MustCompile(`\b120 \S+ s ago`) // the page can also show the age of a pause
-	got := r.until("/topics/orders/archive", "says how old the numbers of "+hung.Name+" are", func(s *sheet) bool {
+	got := r.until("/topics/orders/archive", "shows the age of the statistics of "+hung.Name, func(s *response) bool {
 		return staleDepth.MatchString(words(s.doc))
 	})
 	expectPage(t, got, http.StatusOK, "240")
@@ -235,11 +235,11 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 		tb.see(hung.HTTP)
 		tb.audit("with an nsqd stopped")
 		tb.shot("nsqd-stopped-nodes")
-		tb.expect("502") // that of the page that says which nsqd did it
+		tb.expect("502") // the status of the page that lists the result for each nsqd
 		tb.open("/topics/orders/archive")
 		tb.button("Pause")
 		tb.see("Retry failed targets")
-		tb.audit("after an action that one nsqd did not answer")
+		tb.audit("after an action without a response from one nsqd")
 		tb.shot("nsqd-stopped-outcome")
 		tb.width(390)
 		tb.audit("the same on a phone")
@@ -247,7 +247,7 @@ func TestStoppedNSQDSlowsNoPageAndItsNumbersStay(t *testing.T) {
 	if err := hung.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	r.until("/topics/orders/archive", "is up to date again", func(s *sheet) bool {
+	r.until("/topics/orders/archive", "is up to date again", func(s *response) bool {
 		return !staleDepth.MatchString(words(s.doc)) && strings.Contains(words(s.doc), "Reporting 2 of 2 nsqds")
 	})
 }

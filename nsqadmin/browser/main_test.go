@@ -13,15 +13,15 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// root is the repository's, seen from this package.
+// root is the path of the repository, relative to this package.
 const root = "../.."
 
 var (
-	chromium  context.Context // the browser's; nil: there is none
-	noBrowser string          // why
+	chromium  context.Context // the browser's context; nil if there is no browser
+	noBrowser string          // the reason why there is no browser
 )
 
-// must makes it a failure that there is no browser.
+// must makes a missing browser a failure instead of a skip.
 var must = flag.Bool("must", false, "fail without a browser")
 
 func TestMain(m *testing.M) {
@@ -51,7 +51,7 @@ func run(m *testing.M) int {
 	}
 	opts := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path),
-		chromedp.NoSandbox, // it does not start as root otherwise, and sees only what we serve
+		chromedp.NoSandbox, // required to run as root; the browser loads only the tests' pages
 		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1"), // see byName
 		chromedp.UserDataDir(filepath.Join(dir, "profile")),
 		chromedp.WSURLReadTimeout(startWithin),
@@ -68,7 +68,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// findBrowser returns the path of a Chromium, or why there is none.
+// findBrowser returns the path of Chromium or Chrome.
 func findBrowser() (string, error) {
 	wanted := os.Getenv("NSQRAFT_BROWSER")
 	if wanted == "none" {
@@ -85,7 +85,7 @@ func findBrowser() (string, error) {
 	return "", fmt.Errorf("no browser: there is no chromium, chromium-browser, google-chrome or chrome in PATH")
 }
 
-// needBrowser skips a test where there is none.
+// needBrowser skips the test if there is no browser.
 func needBrowser(t *testing.T) {
 	t.Helper()
 	if chromium == nil {

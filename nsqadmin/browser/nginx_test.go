@@ -20,8 +20,8 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// nginx puts one in front of the stack's nsqadmin until the test ends. location is what its
-// configuration says of nsqadmin, which is at 127.0.0.1:4171 there. It returns its port.
+// nginx starts an nginx in front of nsqadmin until the test ends, and returns its port. location is
+// the configuration block, in which 127.0.0.1:4171 stands for nsqadmin.
 func (s *stack) nginx(location string) (port string) {
 	s.t.Helper()
 	program, err := exec.LookPath("nginx")
@@ -42,19 +42,19 @@ http {
 	if err := os.WriteFile(configuration, []byte(text), 0o644); err != nil {
 		s.t.Fatal(err)
 	}
-	var said nsqtest.Output
+	var output nsqtest.Output
 	cmd := exec.Command(program, "-p", dir, "-c", configuration, "-e", "stderr")
-	cmd.Stderr = &said
+	cmd.Stderr = &output
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() {
 		cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil || s.t.Failed() {
-			s.t.Logf("nginx: %v\n%s", err, said.String())
+			s.t.Logf("nginx: %v\n%s", err, output.String())
 		}
 	})
-	for end := time.Now().Add(startWithin); ; time.Sleep(glance) {
+	for end := time.Now().Add(startWithin); ; time.Sleep(pollInterval) {
 		if resp, err := http.Get("http://" + address); err == nil {
 			resp.Body.Close()
 			break
@@ -66,27 +66,26 @@ http {
 	return port
 }
 
-// hasAllPages checks that each page is there for r, which comes by way of a proxy, and that none
-// leads past that to nsqadmin itself.
+// hasAllPages checks that r can load every page through a proxy, and that no link bypasses the proxy.
 func (s *stack) hasAllPages(r *reader) {
 	s.t.Helper()
-	visited := r.crawl(func(from string, got *sheet) {
+	visited := r.crawl(func(from string, got *response) {
 		if strings.HasSuffix(got.at.Path, "/logout") {
 			return
 		}
 		if got.status != http.StatusOK || !strings.HasPrefix(got.at.String(), r.base.String()) {
-			s.t.Errorf("%s, linked from %s: %d", got.at, from, got.status)
+			s.t.Errorf("%s, linked from %s: status %d, want 200 below the proxy's URL", got.at, from, got.status)
 		}
 		if strings.Contains(got.text, `="http://`+s.Admin().HTTP) {
-			s.t.Errorf("%s leads past the proxy", got.at)
+			s.t.Errorf("%s has a link that bypasses the proxy", got.at)
 		}
 	})
 	if visited < 50 {
-		s.t.Errorf("%d links in all", visited)
+		s.t.Errorf("visited %d links, want at least 50", visited)
 	}
 }
 
-// follows checks that a page shows by itself what is new.
+// follows checks that a page updates without a reload.
 func (tb *tab) follows(s *stack) {
 	tb.t.Helper()
 	tb.open("/topics/orders/archive")
@@ -94,18 +93,18 @@ func (tb *tab) follows(s *stack) {
 	before := eval[string](tb, "document.querySelector('.facts dd').textContent")
 	tb.stay()
 	s.publish("orders", 10)
-	tb.until("the depth is another than "+before, "document.querySelector('.facts dd').textContent !== "+quote(before))
+	tb.until("the depth differs from "+before, "document.querySelector('.facts dd').textContent !== "+quote(before))
 	tb.stayed()
 }
 
-// byName is where a browser sees a port of loopback under a name. It tells a server less of
-// what comes from there than of what comes from localhost: see Sec-Fetch-Site.
+// byName returns the URL of a loopback port under a host name. Unlike for localhost, a browser sends
+// no Sec-Fetch-Site header to it over plain HTTP.
 func byName(port string) string { return "http://nsq.test:" + port }
 
-// With nothing but a proxy_pass, nginx asks with a Host of its own. Pages are whole, and live. An
-// action that comes by plain HTTP cannot be told from one of another site: its page says what to set.
-func TestBehindNginxAsItComes(t *testing.T) {
-	s, tb := look(t)
+// With only proxy_pass, nginx replaces the Host header. Pages and live updates work. An action over
+// plain HTTP looks like a cross-origin request, and its error page explains the fix.
+func TestBehindNginxWithDefaultSettings(t *testing.T) {
+	s, tb := openFilledStack(t)
 	port := s.nginx("location / { proxy_pass http://127.0.0.1:4171; }")
 	tb.base = "http://127.0.0.1:" + port
 	s.hasAllPages(newReader(t, tb.base))
@@ -126,7 +125,7 @@ func TestBehindNginxAsItComes(t *testing.T) {
 	s.holds("orders", "archive", func(c channelStats) bool { return c.Paused })
 }
 
-// documented returns what docs/nsqadmin.md has nginx do.
+// documented returns the nginx configuration in docs/nsqadmin.md.
 func documented(t *testing.T) string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(root, "docs", "nsqadmin.md"))
@@ -136,12 +135,12 @@ func documented(t *testing.T) string {
 	_, after, _ := strings.Cut(string(page), "\n```nginx\n")
 	location, _, ok := strings.Cut(after, "\n```\n")
 	if !ok {
-		t.Fatal("docs/nsqadmin.md shows no configuration of nginx")
+		t.Fatal("docs/nsqadmin.md has no nginx configuration")
 	}
 	return location
 }
 
-// As docs/nsqadmin.md says, below a path, with users.
+// The configuration of docs/nsqadmin.md uses a base path and a users file.
 func TestBehindNginxAsDocumented(t *testing.T) {
 	needBrowser(t)
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
@@ -159,7 +158,7 @@ func TestBehindNginxAsDocumented(t *testing.T) {
 	r := newReader(t, strings.Replace(base, "nsq.test", "127.0.0.1", 1))
 	r.header = http.Header{"X-Forwarded-User": {"alice"}}
 	if got := r.get("/config"); got.status != http.StatusForbidden {
-		t.Errorf("who claims to be alice gets %d", got.status)
+		t.Errorf("a client that sets X-Forwarded-User itself gets %d, want 403", got.status)
 	}
 	r.header = http.Header{"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("alice:secret"))}}
 	s.hasAllPages(r)
@@ -175,7 +174,7 @@ func TestBehindNginxAsDocumented(t *testing.T) {
 	tb.shot("nginx-not-logged-in")
 	tb.button("Log in")
 	tb.see("alice, admin")
-	tb.until("it is back where it was", "location.pathname === '/nsq/topics/orders/archive'")
+	tb.until("the browser is back on the original page", "location.pathname === '/nsq/topics/orders/archive'")
 	tb.follows(s)
 	tb.button("Pause")
 	tb.see("Paused channel orders / archive on 2 nsqds.")
@@ -186,12 +185,12 @@ func TestBehindNginxAsDocumented(t *testing.T) {
 	tb.audit("logged out")
 }
 
-// answers has the browser show what is given, "name:password", one for each time that it is asked
-// who it is; for "", and when there is no more, it gives up, as a person does.
+// answers responds to each authentication prompt with the next "name:password" of given. It cancels
+// the prompt for "", and when given is exhausted.
 func (tb *tab) answers(given ...string) {
 	tb.t.Helper()
 	reply := func(run func() error) {
-		go func() { // not in the goroutine that hears the browser
+		go func() { // the event listener must not block
 			if err := run(); err != nil && tb.ctx.Err() == nil {
 				tb.t.Error(err)
 			}

@@ -13,21 +13,21 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-var pictures = flag.String("pictures", "", "folder to write the README's pictures to; empty: none")
+var pictures = flag.String("pictures", "", "directory for the README's screenshots; empty: none")
 
 const (
-	// maxPicture is what one may weigh in the repository.
+	// maxPicture limits the size of a screenshot in the repository, in bytes.
 	maxPicture = 200 << 10
-	// warmUp is how long there is traffic before the first picture, for charts to
-	// have something to show; leadership moves a few times meanwhile.
+	// warmUp is the duration of traffic before the first screenshot, so that the charts have data.
+	// Leadership is transferred several times meanwhile.
 	warmUp    = 4 * time.Minute
 	transfers = 3
 )
 
-// TestPictures makes the README's pictures from a cluster under traffic: make pictures.
+// TestPictures takes the README's screenshots of a cluster under traffic. "make pictures" runs it.
 func TestPictures(t *testing.T) {
 	if *pictures == "" {
-		t.Skip("make pictures makes them")
+		t.Skip("run by make pictures")
 	}
 	s := newStack(t)
 	s.channel("orders/billing", "orders/shipping", "payments/ledger", "payments/fraud", "clicks/stats", "clicks/archive", "mail/sender", "search.updates/indexer", "audit/archive", "metrics#ephemeral/live#ephemeral")
@@ -75,14 +75,14 @@ func TestPictures(t *testing.T) {
 	}
 }
 
-// wave is a rate as of people: it rises and falls, and is never quite the same.
+// wave returns a rate that varies around mean, like real traffic.
 func wave(mean, phase float64) func(time.Duration) float64 {
 	return func(since time.Duration) float64 {
 		return mean * (1 + 0.35*math.Sin(phase+since.Minutes()*2.1) + 0.15*math.Sin(phase*3+since.Seconds()/7))
 	}
 }
 
-// picture writes the window to a file, which must be small enough for a repository.
+// picture writes a screenshot to path, and checks that it is at most maxPicture bytes.
 func (tb *tab) picture(path string) {
 	tb.t.Helper()
 	data, err := chromedp.Run(tb.ctx, chromedp.CaptureScreenshot())

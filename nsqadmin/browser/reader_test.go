@@ -19,7 +19,7 @@ type reader struct {
 	t      *testing.T
 	base   *url.URL
 	http   *http.Client
-	header http.Header // of each request besides; nil for a name: without it
+	header http.Header // added to each request; a nil value removes the header
 }
 
 func newReader(t *testing.T, base string) *reader {
@@ -32,11 +32,11 @@ func newReader(t *testing.T, base string) *reader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &reader{t: t, base: at, http: &http.Client{Jar: jar, Timeout: patience}}
+	return &reader{t: t, base: at, http: &http.Client{Jar: jar, Timeout: waitTimeout}}
 }
 
-// A sheet is a page that a reader was given.
-type sheet struct {
+// A response is a page that a reader has loaded.
+type response struct {
 	status int
 	at     *url.URL // after redirects
 	kind   string   // media type
@@ -45,7 +45,7 @@ type sheet struct {
 	doc    *html.Node
 }
 
-func (r *reader) get(target string) *sheet {
+func (r *reader) get(target string) *response {
 	r.t.Helper()
 	to := parseURL(r.t, target)
 	if !to.IsAbs() {
@@ -58,17 +58,17 @@ func (r *reader) get(target string) *sheet {
 	return r.send(req)
 }
 
-func (r *reader) send(req *http.Request) *sheet {
+func (r *reader) send(req *http.Request) *response {
 	r.t.Helper()
 	for name, values := range r.header {
 		if req.Header.Del(name); len(values) > 0 {
 			req.Header[name] = values
 		}
 	}
-	return r.sheet(r.http.Do(req))
+	return r.response(r.http.Do(req))
 }
 
-func (r *reader) sheet(resp *http.Response, err error) *sheet {
+func (r *reader) response(resp *http.Response, err error) *response {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
@@ -78,7 +78,7 @@ func (r *reader) sheet(resp *http.Response, err error) *sheet {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	s := &sheet{status: resp.StatusCode, at: resp.Request.URL, text: string(body)}
+	s := &response{status: resp.StatusCode, at: resp.Request.URL, text: string(body)}
 	s.kind, _, _ = strings.Cut(resp.Header.Get("Content-Type"), ";")
 	s.policy = resp.Header.Get("Content-Security-Policy")
 	if s.kind == "text/html" {
@@ -132,8 +132,8 @@ func words(n *html.Node) string {
 	return strings.Join(strings.Fields(b.String()), " ")
 }
 
-// links returns where the page leads on this host, and what it loads.
-func (s *sheet) links() (out []*url.URL) {
+// links returns the targets of the page's links and assets on the same host.
+func (s *response) links() (out []*url.URL) {
 	for _, n := range all(s.doc, atom.A, atom.Link, atom.Script, atom.Img) {
 		to := attr(n, "href")
 		if to == "" {
@@ -149,15 +149,15 @@ func (s *sheet) links() (out []*url.URL) {
 	return out
 }
 
-// A form is what a person could fill in.
+// A form is an HTML form with its field values.
 type form struct {
 	*html.Node
 	method string
 	action *url.URL
-	fields url.Values // as they stand; what buttons add is left out
+	fields url.Values // the current values, without those of buttons
 }
 
-func (s *sheet) forms() (out []form) {
+func (s *response) forms() (out []form) {
 	for _, n := range all(s.doc, atom.Form) {
 		f := form{Node: n, method: strings.ToUpper(attr(n, "method")), fields: url.Values{}}
 		f.action, _ = s.at.Parse(attr(n, "action"))
@@ -184,8 +184,8 @@ func (s *sheet) forms() (out []form) {
 	return out
 }
 
-// form returns the one that a button with the given words sends, with what the button adds.
-func (s *sheet) form(t *testing.T, button string) form {
+// form returns the form that the button with this label submits, including the button's value.
+func (s *response) form(t *testing.T, button string) form {
 	t.Helper()
 	var labels []string
 	for _, f := range s.forms() {
@@ -210,8 +210,8 @@ func (s *sheet) form(t *testing.T, button string) form {
 	return form{}
 }
 
-// follow goes where the link with these words leads.
-func (r *reader) follow(s *sheet, label string) *sheet {
+// follow loads the target of the link with this label.
+func (r *reader) follow(s *response, label string) *response {
 	r.t.Helper()
 	for _, n := range all(s.doc, atom.A) {
 		if words(n) == label {
@@ -226,8 +226,8 @@ func (r *reader) follow(s *sheet, label string) *sheet {
 	return nil
 }
 
-// submit sends a form as its button does, with some fields filled in.
-func (r *reader) submit(f form, filled ...string) *sheet {
+// submit sends f, after setting the name-value pairs in filled.
+func (r *reader) submit(f form, filled ...string) *response {
 	r.t.Helper()
 	for i := 0; i+1 < len(filled); i += 2 {
 		f.fields.Set(filled[i], filled[i+1])
@@ -242,46 +242,46 @@ func (r *reader) submit(f form, filled ...string) *sheet {
 		r.t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	req.Header.Set("Sec-Fetch-Site", "same-origin") // as browsers say
+	req.Header.Set("Sec-Fetch-Site", "same-origin") // as a browser does
 	req.Header.Set("Origin", r.base.Scheme+"://"+r.base.Host)
 	return r.send(req)
 }
 
-// until loads a page until ok.
-func (r *reader) until(target, what string, ok func(*sheet) bool) *sheet {
+// until reloads a page until ok accepts it.
+func (r *reader) until(target, what string, ok func(*response) bool) *response {
 	r.t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(4 * glance) {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(4 * pollInterval) {
 		s := r.get(target)
 		if ok(s) {
 			return s
 		}
 		if time.Now().After(end) {
-			r.t.Fatalf("not within %v: %s %s:\n%s", patience, target, what, words(s.doc))
+			r.t.Fatalf("timed out after %v waiting until %s %s:\n%s", waitTimeout, target, what, words(s.doc))
 		}
 	}
 }
 
-// sees waits until a page has text on it.
-func (r *reader) sees(target, text string) *sheet {
+// sees waits until a page contains text.
+func (r *reader) sees(target, text string) *response {
 	r.t.Helper()
-	return r.until(target, "shows "+text, func(s *sheet) bool { return strings.Contains(words(s.doc), text) })
+	return r.until(target, "shows "+text, func(s *response) bool { return strings.Contains(words(s.doc), text) })
 }
 
-// judge reports what is wrong with a page.
-func (s *sheet) judge(t *testing.T) {
+// validate checks the HTML, the content security policy and the basic accessibility of a page.
+func (s *response) validate(t *testing.T) {
 	t.Helper()
 	for _, f := range illFormed(s.text) {
 		t.Errorf("%s: %s", s.at, f)
 	}
 	if !strings.HasPrefix(s.policy, "default-src 'none';") || strings.Contains(s.policy, "unsafe") || !strings.Contains(s.policy, "frame-ancestors 'none'") {
-		t.Errorf("%s: content security policy %q", s.at, s.policy)
+		t.Errorf("%s: content security policy is %q, want one that denies by default and forbids frames", s.at, s.policy)
 	}
 	titles, heads, mains := titlesOf(s.doc), all(s.doc, atom.H1), all(s.doc, atom.Main)
 	if len(titles) != 1 || words(titles[0]) == "" || len(heads) != 1 || words(heads[0]) == "" || len(mains) != 1 {
-		t.Errorf("%s has %d titles, %d first headings and %d main parts, want one of each", s.at, len(titles), len(heads), len(mains))
+		t.Errorf("%s has %d titles, %d h1 headings and %d main elements, want one of each", s.at, len(titles), len(heads), len(mains))
 	}
 	if roots := all(s.doc, atom.Html); attr(roots[0], "lang") == "" {
-		t.Errorf("%s does not say its language", s.at)
+		t.Errorf("%s does not declare its language", s.at)
 	}
 	for _, n := range all(s.doc, atom.Input, atom.Select, atom.Textarea) {
 		if kind := attr(n, "type"); kind != "hidden" && kind != "submit" && !s.labelled(n) {
@@ -290,30 +290,30 @@ func (s *sheet) judge(t *testing.T) {
 	}
 	for _, n := range all(s.doc, atom.A, atom.Button) {
 		if words(n) == "" && attr(n, "aria-label") == "" && attr(n, "title") == "" {
-			t.Errorf("%s: a %s without words (%s)", s.at, n.Data, attr(n, "href"))
+			t.Errorf("%s: a %s element has no label (%s)", s.at, n.Data, attr(n, "href"))
 		}
 	}
 	for _, n := range all(s.doc, atom.Img) {
 		if !has(n, "alt") {
-			t.Errorf("%s: the picture %s has no alt", s.at, attr(n, "src"))
+			t.Errorf("%s: the image %s has no alt attribute", s.at, attr(n, "src"))
 		}
 	}
 	for _, f := range s.forms() {
 		if f.action == nil || f.action.Host != s.at.Host {
-			t.Errorf("%s: a form leads to %v", s.at, f.action)
+			t.Errorf("%s: a form is submitted to %v, want the same host", s.at, f.action)
 		}
 	}
 }
 
-// titlesOf returns the titles of a page; a drawing has some of its own.
+// titlesOf returns the title elements of a page, without those of SVG images.
 func titlesOf(doc *html.Node) []*html.Node {
 	return slices.DeleteFunc(all(doc, atom.Title), func(n *html.Node) bool {
 		return n.Parent == nil || n.Parent.DataAtom != atom.Head || n.Namespace != ""
 	})
 }
 
-// labelled reports whether a person hears what a field is for.
-func (s *sheet) labelled(n *html.Node) bool {
+// labelled reports whether a field has an accessible name.
+func (s *response) labelled(n *html.Node) bool {
 	if attr(n, "aria-label") != "" || attr(n, "aria-labelledby") != "" || attr(n, "title") != "" {
 		return true
 	}
@@ -326,8 +326,8 @@ func (s *sheet) labelled(n *html.Node) bool {
 	return id != "" && slices.ContainsFunc(all(s.doc, atom.Label), func(l *html.Node) bool { return attr(l, "for") == id })
 }
 
-// visits returns the key under which a link counts as seen: pages that differ in the
-// values of a query only are alike.
+// visits returns the key under which crawl counts a link. URLs that differ only in their query values
+// have the same key.
 func visits(u *url.URL) string {
 	keys := make([]string, 0, len(u.Query()))
 	for k := range u.Query() {
@@ -337,9 +337,9 @@ func visits(u *url.URL) string {
 	return u.Path + "?" + strings.Join(keys, "&")
 }
 
-// crawl visits all that can be reached from "/" by links, at most a few of what differs in
-// its query only, and returns the sheets by URL.
-func (r *reader) crawl(judge func(from string, s *sheet)) (visited int) {
+// crawl calls check for each page that is reachable from "/", and returns the number of pages. It
+// visits only a few of the URLs that differ only in their query values.
+func (r *reader) crawl(check func(from string, s *response)) (visited int) {
 	const alike, most = 4, 600
 	seen, counts := make(map[string]bool), make(map[string]int)
 	type way struct{ from, to string }
@@ -349,7 +349,7 @@ func (r *reader) crawl(judge func(from string, s *sheet)) (visited int) {
 		queue = queue[1:]
 		s := r.get(next.to)
 		visited++
-		judge(next.from, s)
+		check(next.from, s)
 		if s.doc == nil {
 			continue
 		}
@@ -365,13 +365,13 @@ func (r *reader) crawl(judge func(from string, s *sheet)) (visited int) {
 	return visited
 }
 
-// expectPage checks status and text of a page, and judges it.
-func expectPage(t *testing.T, s *sheet, status int, text string) {
+// expectPage validates a page and checks its status and text.
+func expectPage(t *testing.T, s *response, status int, text string) {
 	t.Helper()
 	if s.doc == nil {
-		t.Fatalf("%s: %d %s: %.300s", s.at, s.status, s.kind, s.text)
+		t.Fatalf("%s: %d %s, want an HTML page: %.300s", s.at, s.status, s.kind, s.text)
 	}
-	s.judge(t)
+	s.validate(t)
 	if s.status != status || !strings.Contains(words(s.doc), text) {
 		t.Errorf("%s: %d, want %d and %q: %s", s.at, s.status, status, text, words(s.doc))
 	}

@@ -18,18 +18,18 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// A stack is what a test looks at: three nsqlookupds, two nsqds and nsqadmin, as
-// processes on free ports of loopback, all at their defaults.
+// A stack is the cluster under test: three nsqlookupds, two nsqds and nsqadmin. They are processes
+// with default options on free loopback ports.
 type stack struct {
 	*localcluster.Cluster
 	t    *testing.T
-	base string // nsqadmin's
+	base string // nsqadmin's URL
 }
 
-// startWithin bounds the start of all processes on a busy machine.
+// startWithin limits the startup of all processes on a busy machine.
 const startWithin = time.Minute
 
-// newStack starts one; flags are nsqadmin's.
+// newStack starts a stack. flags are passed to nsqadmin.
 func newStack(t *testing.T, flags ...string) *stack {
 	t.Helper()
 	s := &stack{t: t, Cluster: localcluster.New(localcluster.Config{
@@ -64,8 +64,8 @@ func newStack(t *testing.T, flags ...string) *stack {
 	return s
 }
 
-// ready waits until every nsqlookupd lists every nsqd and nsqadmin answers. (Ready of
-// the Cluster does not know of base paths.)
+// ready waits until every nsqlookupd lists every nsqd and nsqadmin responds. Cluster.Ready does not
+// support base paths.
 func (s *stack) ready() {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startWithin)
@@ -78,7 +78,7 @@ func (s *stack) ready() {
 		if ctx.Err() != nil {
 			s.t.Fatalf("not ready: %v", err)
 		}
-		time.Sleep(glance)
+		time.Sleep(pollInterval)
 	}
 }
 
@@ -94,12 +94,12 @@ func (s *stack) answers(ctx context.Context) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("nsqadmin answers /ping with %s", resp.Status)
+		return fmt.Errorf("nsqadmin's /ping returns %s", resp.Status)
 	}
 	return nil
 }
 
-// post sends a request to a daemon and fails the test unless the answer is 200.
+// post sends a request to a daemon and fails the test unless it returns 200.
 func (s *stack) post(p *localcluster.Process, target, body string) {
 	s.t.Helper()
 	resp, err := http.Post("http://"+p.HTTP+target, "application/octet-stream", strings.NewReader(body))
@@ -107,12 +107,12 @@ func (s *stack) post(p *localcluster.Process, target, body string) {
 		s.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if said, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
-		s.t.Fatalf("POST %s to %s: %d %s", target, p.Name, resp.StatusCode, said)
+	if output, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
+		s.t.Fatalf("POST %s to %s: %d %s", target, p.Name, resp.StatusCode, output)
 	}
 }
 
-// channel makes topics and channels, as orders/billing, on both nsqds.
+// channel creates topics and channels, such as orders/billing, on both nsqds.
 func (s *stack) channel(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
@@ -139,7 +139,7 @@ func (s *stack) publish(topic string, count int) {
 	}
 }
 
-// consume has a consumer on each nsqd until the test ends.
+// consume connects a consumer to each nsqd until the test ends.
 func (s *stack) consume(topic, channel string, handle func(*nsq.Message) error) {
 	s.t.Helper()
 	cfg := nsq.NewConfig()
@@ -162,18 +162,18 @@ func (s *stack) consume(topic, channel string, handle func(*nsq.Message) error) 
 	})
 }
 
-// channelStats is what an nsqd says of a channel.
+// channelStats holds an nsqd's statistics of a channel.
 type channelStats struct {
 	Name   string `json:"channel_name"`
 	Depth  int64  `json:"depth"`
 	Paused bool   `json:"paused"`
 }
 
-// holds waits until ok holds for a channel on every nsqd, by its own word.
+// holds waits until ok accepts the statistics of a channel on every nsqd.
 func (s *stack) holds(topic, channel string, ok func(channelStats) bool) {
 	s.t.Helper()
 	for _, p := range s.NSQDs() {
-		for end := time.Now().Add(patience); ; time.Sleep(glance) {
+		for end := time.Now().Add(waitTimeout); ; time.Sleep(pollInterval) {
 			answer, err := s.Ask(context.Background(), p, http.MethodGet, "/stats?format=json&topic="+topic+"&channel="+channel)
 			if err != nil {
 				s.t.Fatal(err)
@@ -190,14 +190,14 @@ func (s *stack) holds(topic, channel string, ok func(channelStats) bool) {
 				break
 			}
 			if time.Now().After(end) {
-				s.t.Fatalf("%s says of %s/%s: %s", p.Name, topic, channel, answer.Body)
+				s.t.Fatalf("%s did not reach the expected state of %s/%s: %s", p.Name, topic, channel, answer.Body)
 			}
 		}
 	}
 }
 
-// traffic publishes on each nsqd until the test ends: so many messages a second,
-// given how long it has been going on.
+// traffic publishes to each nsqd until the test ends. perSecond returns the rate for the time since
+// the start.
 func (s *stack) traffic(topic string, perSecond func(since time.Duration) float64) {
 	s.t.Helper()
 	const pause = 100 * time.Millisecond
@@ -233,12 +233,12 @@ func (s *stack) traffic(topic string, perSecond func(since time.Duration) float6
 	}
 }
 
-// steady is always the same rate.
+// steady returns a constant rate.
 func steady(perSecond float64) func(time.Duration) float64 {
 	return func(time.Duration) float64 { return perSecond }
 }
 
-// fill makes a cluster that has something of everything, and waits until nsqadmin shows it.
+// fill creates topics, channels, messages and a consumer, and waits until nsqadmin shows them.
 func (s *stack) fill() {
 	s.t.Helper()
 	s.channel("orders/billing", "orders/archive", "clicks/stats", "lonely", "empty.topic/reader", "temp#ephemeral/now#ephemeral")

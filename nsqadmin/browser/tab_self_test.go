@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// A tab that overlooks faults would make every other test worthless.
-func TestTabSeesWhatTheBrowserComplainsAbout(t *testing.T) {
+// The other tests rely on a tab to detect these errors.
+func TestTabDetectsBrowserErrors(t *testing.T) {
 	for path, want := range map[string]string{
 		"/inline": "Content Security Policy",
 		"/throws": "exception",
@@ -57,13 +57,13 @@ func TestTabSeesWhatTheBrowserComplainsAbout(t *testing.T) {
 	}
 }
 
-// await waits for a complaint with text in it.
+// await checks that the browser has reported an error that contains text.
 func (tb *tab) await(text string) {
 	tb.t.Helper()
-	tb.until("a complaint about "+text, fmt.Sprint(true)) // the browser has answered, and before that said all
+	tb.until("a browser error about "+text, fmt.Sprint(true)) // earlier events arrive before the response
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
-	if !slices.ContainsFunc(tb.complaints, func(c string) bool { return strings.Contains(c, text) }) {
-		tb.t.Errorf("complaints %q, want one about %q", tb.complaints, text)
+	if !slices.ContainsFunc(tb.errors, func(c string) bool { return strings.Contains(c, text) }) {
+		tb.t.Errorf("browser errors are %q, want one about %q", tb.errors, text)
 	}
 }

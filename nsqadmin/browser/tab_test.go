@@ -23,28 +23,28 @@ import (
 )
 
 const (
-	// patience bounds what a test waits for in a page. It is long for a busy machine:
-	// nothing is judged by it.
-	patience = 30 * time.Second
-	glance   = 50 * time.Millisecond
+	// waitTimeout limits each wait for a page. It is long enough for a busy machine, and is not a
+	// performance requirement.
+	waitTimeout  = 30 * time.Second
+	pollInterval = 50 * time.Millisecond
 
-	// networkChanged ends what the browser is loading, from loopback too, when a network
-	// interface comes or goes, as those of Docker and of other tests do. The page asks again.
+	// networkChanged aborts the browser's requests, even to loopback, when a network interface is added or
+	// removed, as Docker and other tests do. The page then repeats its request.
 	networkChanged = "net::ERR_NETWORK_CHANGED"
 )
 
-// A tab is one window of the browser with a store of its own. Whatever the browser
-// complains about fails the test at its end: errors and warnings on the console,
-// exceptions, requests that fail, and what the content security policy forbids.
+// A tab is a browser window with its own cookies and storage. Any browser error fails the test at its
+// end: console errors and warnings, exceptions, failed requests, and violations of the content
+// security policy.
 type tab struct {
 	t    *testing.T
 	ctx  context.Context
 	base string
 
-	mu         sync.Mutex
-	complaints []string
-	expected   []string
-	requests   []string // method and URL
+	mu       sync.Mutex
+	errors   []string
+	expected []string
+	requests []string // method and URL
 }
 
 // newTab opens a tab whose paths are relative to base.
@@ -55,17 +55,17 @@ func newTab(t *testing.T, base string) *tab {
 	tb := &tab{t: t, ctx: ctx, base: base, expected: []string{networkChanged}}
 	t.Cleanup(func() {
 		cancel()
-		tb.judge()
+		tb.reportErrors()
 	})
 	tb.do(chromedp.EmulateViewport(1280, 900))
-	if err := chromedp.Listen(ctx, tb.hear); err != nil {
+	if err := chromedp.Listen(ctx, tb.record); err != nil {
 		t.Fatal(err)
 	}
 	return tb
 }
 
-// look returns a filled stack and a tab to look at it with.
-func look(t *testing.T) (*stack, *tab) {
+// openFilledStack returns a filled stack and a tab for it.
+func openFilledStack(t *testing.T) (*stack, *tab) {
 	t.Helper()
 	needBrowser(t)
 	s := newStack(t)
@@ -73,8 +73,8 @@ func look(t *testing.T) (*stack, *tab) {
 	return s, newTab(t, s.base)
 }
 
-// hear is told what happens in the tab, before the answer to whatever the test asks next.
-func (tb *tab) hear(event any) {
+// record receives the tab's events. Each arrives before the response to the test's next command.
+func (tb *tab) record(event any) {
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
 		tb.mu.Lock()
@@ -82,55 +82,55 @@ func (tb *tab) hear(event any) {
 		tb.requests = append(tb.requests, e.Request.Method+" "+e.Request.URL)
 	case *log.EventEntryAdded:
 		if e.Entry.Level == log.EntryLevelError || e.Entry.Level == log.EntryLevelWarning {
-			tb.complain(fmt.Sprintf("%s: %s (%s)", e.Entry.Source, e.Entry.Text, e.Entry.URL))
+			tb.addError(fmt.Sprintf("%s: %s (%s)", e.Entry.Source, e.Entry.Text, e.Entry.URL))
 		}
 	case *runtime.EventExceptionThrown:
 		text := e.ExceptionDetails.Text
 		if x := e.ExceptionDetails.Exception; x != nil {
 			text += " " + x.Description
 		}
-		tb.complain("exception: " + text)
+		tb.addError("exception: " + text)
 	case *runtime.EventConsoleAPICalled:
 		if e.Type == runtime.ConsoleAPICalledTypeError || e.Type == runtime.ConsoleAPICalledTypeWarning || e.Type == runtime.ConsoleAPICalledTypeAssert {
 			var words []string
 			for _, arg := range e.Args {
 				words = append(words, string(arg.Value)+arg.Description)
 			}
-			tb.complain("console: " + strings.Join(words, " "))
+			tb.addError("console: " + strings.Join(words, " "))
 		}
 	}
 }
 
-func (tb *tab) complain(text string) {
+func (tb *tab) addError(text string) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
-	tb.complaints = append(tb.complaints, text)
+	tb.errors = append(tb.errors, text)
 }
 
-// expect says that a complaint with text in it is no fault.
+// expect allows browser errors that contain text.
 func (tb *tab) expect(text string) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	tb.expected = append(tb.expected, text)
 }
 
-// judge fails the test for what the browser complained about.
-func (tb *tab) judge() {
+// reportErrors fails the test for each unexpected browser error.
+func (tb *tab) reportErrors() {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
-complaints:
-	for _, c := range tb.complaints {
+next:
+	for _, c := range tb.errors {
 		for _, e := range tb.expected {
 			if strings.Contains(c, e) {
-				continue complaints
+				continue next
 			}
 		}
-		tb.t.Errorf("the browser complains: %s", c)
+		tb.t.Errorf("browser error: %s", c)
 	}
 }
 
-// asked returns how many requests had text in method and URL.
-func (tb *tab) asked(text string) (n int) {
+// requestCount returns the number of requests whose method and URL contain text.
+func (tb *tab) requestCount(text string) (n int) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
 	for _, r := range tb.requests {
@@ -141,16 +141,16 @@ func (tb *tab) asked(text string) (n int) {
 	return n
 }
 
-// do runs actions, within patience.
+// do runs actions within waitTimeout.
 func (tb *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	tb.t.Helper()
 	if chromedp.FromContext(tb.ctx).Target == nil {
-		// The first bounds the tab's life by its context.
+		// The context of the first call determines the tab's lifetime.
 		if err := chromedp.Do(tb.ctx); err != nil {
 			tb.t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		tb.shot("failed-" + strings.ReplaceAll(tb.t.Name(), "/", "-"))
@@ -158,7 +158,7 @@ func (tb *tab) do(actions ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// open goes to a path and returns how long it took until the page was loaded.
+// open navigates to path and returns the load time.
 func (tb *tab) open(path string) time.Duration {
 	tb.t.Helper()
 	begun := time.Now()
@@ -173,7 +173,7 @@ func (tb *tab) open(path string) time.Duration {
 	return time.Since(begun)
 }
 
-// path returns where the tab is.
+// path returns the tab's current path.
 func (tb *tab) path() string {
 	where, _ := chromedp.Run(tb.ctx, chromedp.Location())
 	return strings.TrimPrefix(where, tb.base)
@@ -182,7 +182,7 @@ func (tb *tab) path() string {
 // eval returns the value of a JavaScript expression in the page.
 func eval[T any](tb *tab, expression string) T {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, waitTimeout)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 	if err != nil {
@@ -191,11 +191,10 @@ func eval[T any](tb *tab, expression string) T {
 	return value
 }
 
-// until waits for a JavaScript expression to be true. That the page is being
-// replaced meanwhile is no error.
+// until waits for a JavaScript expression to be true. It tolerates navigation in the meantime.
 func (tb *tab) until(what, expression string) {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, waitTimeout)
 	defer cancel()
 	for {
 		yes, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
@@ -205,13 +204,13 @@ func (tb *tab) until(what, expression string) {
 		select {
 		case <-ctx.Done():
 			tb.shot("failed-" + strings.ReplaceAll(tb.t.Name(), "/", "-"))
-			tb.t.Fatalf("at %s, not within %v: %s (%s; %v)\n%s", tb.path(), patience, what, expression, err, tb.text())
-		case <-time.After(glance):
+			tb.t.Fatalf("at %s, timed out after %v waiting until %s (%s; %v)\n%s", tb.path(), waitTimeout, what, expression, err, tb.text())
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// see waits until the page shows text; how it is broken into lines does not matter.
+// see waits until the page shows text, ignoring line breaks.
 func (tb *tab) see(text string) {
 	tb.t.Helper()
 	tb.until("the page shows "+text, shows+".includes("+quote(text)+")")
@@ -225,28 +224,28 @@ func (tb *tab) gone(text string) {
 	tb.until("the page does not show "+text, "!"+shows+".includes("+quote(text)+")")
 }
 
-// fact waits until the page gives a figure, such as Depth, as want. A number alone may
-// also stand in a time or an address.
+// fact waits until the labelled value name, such as Depth, is want. The number alone could also match
+// a time or an address.
 func (tb *tab) fact(name, want string) {
 	tb.t.Helper()
 	tb.until(name+" is "+want, fmt.Sprintf(`[...document.querySelectorAll('.facts div')].some(f =>
 		f.querySelector('dt').textContent.trim() === %s && f.querySelector('dd').textContent.trim() === %s)`, quote(name), quote(want)))
 }
 
-// text returns what the page shows.
+// text returns the visible text of the page.
 func (tb *tab) text() string {
 	text, _ := chromedp.Run(tb.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 	return text
 }
 
-// click clicks on what a CSS selector finds first.
+// click clicks the first element that matches a CSS selector.
 func (tb *tab) click(selector string) {
 	tb.t.Helper()
 	tb.do(chromedp.Click(chromedp.CSS(selector)))
 }
 
-// button clicks on the button or link with just these words, which a person must be
-// able to reach with the mouse. It is one step for the page, which changes all the time.
+// button clicks the button or link with exactly this label, which must be reachable with the mouse. It
+// finds and clicks the element in one script, because live updates replace elements.
 func (tb *tab) button(words string) {
 	tb.t.Helper()
 	tb.until("there is a button "+words, fmt.Sprintf(`(() => {
@@ -263,9 +262,9 @@ func (tb *tab) button(words string) {
 	})()`, quote(words)))
 }
 
-// press presses keys, one right after the other for the page, however long it takes
-// here, and once it is there to hear them. A key that the page takes for itself writes
-// nothing, as from a keyboard.
+// press waits until the page is loaded and presses keys. They share one timestamp, so the page sees
+// them in quick succession even on a slow machine. As with a real keyboard, a key that the page
+// handles inserts no text.
 func (tb *tab) press(keys ...string) {
 	tb.t.Helper()
 	tb.until("the page is loaded", "document.readyState === 'complete'")
@@ -289,7 +288,7 @@ func (tb *tab) press(keys ...string) {
 	}
 }
 
-// fill writes text into the field that a CSS selector finds, instead of what is there.
+// fill replaces the text of the field that matches a CSS selector.
 func (tb *tab) fill(selector, text string) {
 	tb.t.Helper()
 	tb.until("there is a field "+selector, fmt.Sprintf(`(() => {
@@ -305,7 +304,7 @@ func (tb *tab) fill(selector, text string) {
 	}))
 }
 
-// scheme sets what the system prefers: dark, or light.
+// scheme sets the system's preferred colour scheme: dark or light.
 func (tb *tab) scheme(prefers string) {
 	tb.t.Helper()
 	_, err := chromedp.Call(tb.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -316,16 +315,16 @@ func (tb *tab) scheme(prefers string) {
 	}
 }
 
-// width makes the window so wide.
+// width sets the width of the window.
 func (tb *tab) width(pixels int64) {
 	tb.t.Helper()
 	tb.do(chromedp.EmulateViewport(pixels, 900))
 }
 
-// shot keeps a picture of the window in artefacts/browser.
+// shot saves a screenshot in artefacts/browser.
 func (tb *tab) shot(name string) {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, waitTimeout)
 	defer cancel()
 	picture, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
 	if err == nil {
@@ -336,7 +335,7 @@ func (tb *tab) shot(name string) {
 	}
 }
 
-// keep writes a file and the folders that it needs.
+// keep writes a file and creates its directory if necessary.
 func keep(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/html/atom"
 )
 
-// void elements have no end tag; those of omissible may lack it.
+// Void elements have no end tag. That of omissible elements is optional.
 var (
 	void      = []atom.Atom{atom.Area, atom.Base, atom.Br, atom.Col, atom.Embed, atom.Hr, atom.Img, atom.Input, atom.Link, atom.Meta, atom.Source, atom.Track, atom.Wbr}
 	omissible = []atom.Atom{atom.P, atom.Li, atom.Dt, atom.Dd, atom.Option, atom.Td, atom.Th, atom.Tr, atom.Thead, atom.Tbody, atom.Html, atom.Head, atom.Body, atom.Colgroup}
@@ -19,8 +19,8 @@ var (
 	blocks = []atom.Atom{atom.Div, atom.P, atom.Ul, atom.Ol, atom.Dl, atom.Table, atom.Form, atom.H1, atom.H2, atom.H3, atom.Section, atom.Main, atom.Nav, atom.Header, atom.Footer, atom.Pre, atom.Details, atom.Fieldset, atom.Article, atom.Aside, atom.Hr}
 )
 
-// illFormed returns what is wrong with the text of a page, a line for each fault. A
-// browser repairs all of this, each in its own way.
+// illFormed returns one line for each HTML error in text. Browsers repair these errors, but not all in
+// the same way.
 func illFormed(text string) (faults []string) {
 	type open struct {
 		name string
@@ -96,7 +96,7 @@ func illFormed(text string) (faults []string) {
 	return faults
 }
 
-func TestIllFormedPagesAreSeen(t *testing.T) {
+func TestIllFormedPagesAreDetected(t *testing.T) {
 	const begin = "<!doctype html><html lang=en><head><title>x</title></head><body>"
 	for text, want := range map[string]string{
 		begin + `<p>a<p>b<ul><li>1<li>2</ul><table><tr><td>1<td>2</table><svg><path d="M0 0"/></svg><img alt="">`: "",
@@ -116,12 +116,12 @@ func TestIllFormedPagesAreSeen(t *testing.T) {
 	}
 }
 
-func TestDrawingsHaveTitlesOfTheirOwn(t *testing.T) {
+func TestSVGTitlesAreNotPageTitles(t *testing.T) {
 	doc, err := html.Parse(strings.NewReader(`<!doctype html><title>page</title><body><svg><rect><title>from 10:00 to 11:00</title></rect></svg><svg><head><title>no head of a page</title></head></svg>`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if titles := titlesOf(doc); len(titles) != 1 || words(titles[0]) != "page" {
-		t.Errorf("got %d titles, want that of the page alone", len(titles))
+		t.Errorf("got %d titles, want only the page's", len(titles))
 	}
 }

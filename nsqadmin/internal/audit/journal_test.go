@@ -17,7 +17,7 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// texts returns what events say, the newest first.
+// texts returns the text of each event.
 func texts(events []*Event) (all []string) {
 	for _, e := range events {
 		all = append(all, e.Text)
@@ -25,10 +25,10 @@ func texts(events []*Event) (all []string) {
 	return all
 }
 
-// A journal is that of a test: each id is recorded once.
+// A journal is a fake of the nsqlookupds' journal. It records each ID once.
 type journal []clusterinfo.JournalEntry
 
-// write records what a has to write.
+// write records the pending events of a.
 func (j *journal) write(a *Log) {
 	for e, _ := a.nextUnwritten(); e != nil; e, _ = a.nextUnwritten() {
 		if !slices.ContainsFunc(*j, func(other clusterinfo.JournalEntry) bool { return other.ID == e.key }) {
@@ -38,7 +38,7 @@ func (j *journal) write(a *Log) {
 	}
 }
 
-func TestActivityTakesInTheJournal(t *testing.T) {
+func TestLogMergesTheJournal(t *testing.T) {
 	began := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 	var j journal
 	before := NewLog(began.Add(-time.Hour))
@@ -54,20 +54,20 @@ func TestActivityTakesInTheJournal(t *testing.T) {
 		t.Errorf("after a restart %q, want %q", got, want)
 	}
 	if news, _ := a.After(start); len(news) != 0 {
-		t.Errorf("news are %q: it was before", texts(news))
+		t.Errorf("new events are %q, want none from before the start", texts(news))
 	}
 	if missed, _ := a.After(a.PositionOf(a.Newest(10, nil)[2].ID)); len(missed) != 2 {
-		t.Errorf("who knew the first has missed %q", texts(missed))
+		t.Errorf("a client that has the first event gets %q, want the later ones", texts(missed))
 	}
 
-	// Two events at the same time, one of them seen by both.
+	// Two events have the same time, and both nsqadmins observe one of them.
 	other.Add(&Event{Event: cluster.Event{At: began.Add(time.Second), Kind: "leader", Text: "other saw it"}, key: "leader n1 7"})
 	other.Add(&Event{Event: cluster.Event{At: began.Add(time.Second), Kind: "action", Text: "done at other"}})
 	a.Add(&Event{Event: cluster.Event{At: began.Add(2 * time.Second), Kind: "leader", Text: "a saw it"}, key: "leader n1 7"})
 	a.Add(&Event{Event: cluster.Event{At: began.Add(3 * time.Second), Kind: "action", Text: "done at a"}})
-	told, more := a.After(start)
-	if got, want := texts(told), []string{"a saw it", "done at a"}; !slices.Equal(got, want) {
-		t.Errorf("before it is written there is %q, want %q", got, want)
+	recorded, more := a.After(start)
+	if got, want := texts(recorded), []string{"a saw it", "done at a"}; !slices.Equal(got, want) {
+		t.Errorf("before the write the events are %q, want %q", got, want)
 	}
 	j.write(other)
 	j.write(a)
@@ -76,25 +76,25 @@ func TestActivityTakesInTheJournal(t *testing.T) {
 	select {
 	case <-more:
 	default:
-		t.Error("who waits for an event is not told")
+		t.Error("a waiting reader was not woken")
 	}
 	want := []string{"done at a", "done at other", "other saw it", "before 2", "before 1", "before 0"}
 	got, err := json.Marshal(a.Newest(10, nil))
 	gotOther, err2 := json.Marshal(other.Newest(10, nil))
 	if !slices.Equal(texts(a.Newest(10, nil)), want) || !bytes.Equal(got, gotOther) || err != nil || err2 != nil {
-		t.Errorf("one has\n%s\nthe other\n%s\nwant %q", got, gotOther, want)
+		t.Errorf("one log has\n%s\nthe other\n%s\nwant %q", got, gotOther, want)
 	}
-	// What it had told already is no news, though the other's version counts.
-	if news, _ := a.After(told[1].seq); !slices.Equal(texts(news), []string{"done at other"}) {
-		t.Errorf("news are %q, want that of the other", texts(news))
+	// An event that was already announced is not new, even if the other nsqadmin's version replaces it.
+	if news, _ := a.After(recorded[1].seq); !slices.Equal(texts(news), []string{"done at other"}) {
+		t.Errorf("new events are %q, want only the other nsqadmin's", texts(news))
 	}
 	a.merge(j)
 	if news, _ := a.After(a.LastPosition()); len(news) != 0 || len(a.Newest(10, nil)) != 6 {
-		t.Errorf("the same entries again make %q, news %q", texts(a.Newest(10, nil)), texts(news))
+		t.Errorf("merging the same entries again gives %q with the new events %q, want no change", texts(a.Newest(10, nil)), texts(news))
 	}
 }
 
-func TestActivityKeepsTheNewestOfTheJournal(t *testing.T) {
+func TestLogKeepsTheNewestJournalEntries(t *testing.T) {
 	began := time.UnixMilli(1e12)
 	a, j := NewLog(began), journal{}
 	for i := range MaxEvents + 10 {
@@ -103,7 +103,7 @@ func TestActivityKeepsTheNewestOfTheJournal(t *testing.T) {
 	for range 2 {
 		a.merge(j)
 		if all := a.Newest(MaxEvents+1, nil); len(all) != MaxEvents || all[0].Text != fmt.Sprint(MaxEvents+9) || len(a.byKey) != MaxEvents {
-			t.Fatalf("%d are kept, the newest is %s; %d are known by their keys", len(all), all[0].Text, len(a.byKey))
+			t.Fatalf("%d events are kept, the newest is %s, and %d are indexed; want only the newest MaxEvents", len(all), all[0].Text, len(a.byKey))
 		}
 	}
 }
@@ -122,12 +122,12 @@ func TestEventsFitIntoTheJournal(t *testing.T) {
 		t.Fatalf("%d bytes, more than %d: %s", len(body), maxEntry, body)
 	}
 	if len(got.Results) < 10 || got.Results[0].Address != "10.0.0.198:4151" || got.Results[1].Outcome != "failed" || got.Text != e.Text || len(e.Results) != 200 {
-		t.Errorf("what is written is %+v", got)
+		t.Errorf("the written event is %+v, want a shortened copy with the failures first", got)
 	}
 }
 
-// Two nsqadmins see the same, one a moment after the other, and it is told once; also when
-// one of them was started anew.
+// Two nsqadmins observe the same change at different times, and it is recorded once. This also holds
+// after one of them has restarted.
 func TestSharedObservationIsRecordedOnce(t *testing.T) {
 	const up, down = clusterinfo.Up, clusterinfo.Down
 	var j journal
@@ -137,7 +137,7 @@ func TestSharedObservationIsRecordedOnce(t *testing.T) {
 		for i, w := range observers {
 			at := time.Unix(int64(second), int64(i)*int64(time.Millisecond))
 			w.Observe(&clusterinfo.View{Nodes: []*clusterinfo.Node{{Address: "x:1", State: state, Err: errors.New("refused")}}}, at)
-			if second%2 == 0 { // else all have seen it before anybody hears of it
+			if second%2 == 0 { // otherwise both observe it before either reads the journal
 				j.write(w.activity)
 				a.merge(j)
 				b.merge(j)
@@ -181,7 +181,8 @@ func TestActionsAreLogged(t *testing.T) {
 	}
 }
 
-// What is remembered of an nsqd is told once, also by who was started later, and after the journal has it anew.
+// A problem of an nsqd is recorded once, even if another nsqadmin starts later or the journal is read
+// again.
 func TestProblemIsRecordedOnce(t *testing.T) {
 	now := time.Unix(1000, 0)
 	since := now.Add(-time.Minute)
@@ -205,33 +206,34 @@ func TestProblemIsRecordedOnce(t *testing.T) {
 	var absent cluster.Absence
 	if err := errors.Join(json.Unmarshal(j[0].Text, &lost), json.Unmarshal(j[1].Text, &absent)); err != nil || lost != (cluster.Loss{NSQD: "x:1", Since: since.UTC(), Messages: 7}) ||
 		absent != (cluster.Absence{NSQD: "y:1", Since: since.UTC(), Messages: 9}) {
-		t.Errorf("%v; the journal has %s and %s", err, j[0].Text, j[1].Text)
+		t.Errorf("%v; the journal has %s and %s, want a loss of 7 and an absence with 9 messages", err, j[0].Text, j[1].Text)
 	}
 	j = append(j, clusterinfo.JournalEntry{ID: j[0].ID + cluster.Renewed + "5/5", Text: j[0].Text})
 	later := NewLog(time.Unix(2000, 0))
 	later.merge(j)
 	NewObserver(later).RecordProblems(found, viewOf(&clusterinfo.Cluster{Lost: []cluster.Loss{lost}, Absent: []cluster.Absence{absent}}), now)
 	if got := texts(later.Newest(10, nil)); !slices.Equal(got, []string{"nsqd y:1 is unreachable and holds 9 messages", "nsqd x:1 restarted and lost 7 messages"}) {
-		t.Errorf("who was started later tells %q", got)
+		t.Errorf("an nsqadmin that started later records %q, want no duplicate", got)
 	}
 }
 
-// Whether an nsqd of ours is missed its last word says; how many messages are on it is told after that.
+// The message count of an absent nsqraft nsqd is recorded only after the nsqlookupds have recorded its
+// absence without a count.
 func TestAbsenceWaitsForTheNSQLookupds(t *testing.T) {
 	now := time.Unix(1000, 0)
 	p := health.Problem{Severity: health.Down, Kind: "nsqd-gone", NSQD: "x:1", Size: 9}
 	n := &clusterinfo.Node{Address: "x:1", Producer: clusterinfo.Producer{Version: "1.3.0+raft.1"}}
 	for _, tt := range []struct {
-		absent []cluster.Absence
-		told   bool
+		absent   []cluster.Absence
+		recorded bool
 	}{
 		{nil, false},
 		{[]cluster.Absence{{NSQD: "x:1", Since: now.Add(-time.Second)}}, false},
 		{[]cluster.Absence{{NSQD: "x:1", Since: now.Add(-time.Minute)}}, true},
 		{[]cluster.Absence{{NSQD: "x:1", Since: now.Add(-time.Minute), Messages: 9}}, false},
 	} {
-		if e := absenceEvent(&p, n, &clusterinfo.Cluster{Absent: tt.absent}, now); (e != nil) != tt.told {
-			t.Errorf("with %v absent it tells %v", tt.absent, e)
+		if e := absenceEvent(&p, n, &clusterinfo.Cluster{Absent: tt.absent}, now); (e != nil) != tt.recorded {
+			t.Errorf("with %v absent the event is %v, want recorded = %t", tt.absent, e, tt.recorded)
 		}
 	}
 }

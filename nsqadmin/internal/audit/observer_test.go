@@ -30,9 +30,9 @@ func TestObserverRecordsStateChanges(t *testing.T) {
 		{"slow once", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}}, nil},
 		{"down and up", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", suspect)}}, {Nodes: []*clusterinfo.Node{node("a", down)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
 			[]string{"nsqd a is unreachable: connection refused", "nsqd a is reachable again"}},
-		{"one more", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", clusterinfo.Unknown)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}},
+		{"an nsqd is added", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", clusterinfo.Unknown)}}, {Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}},
 			[]string{"nsqd b was discovered"}},
-		{"one less", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
+		{"an nsqd is removed", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up), node("b", up)}}, {Nodes: []*clusterinfo.Node{node("a", up)}}},
 			[]string{"nsqd b is unreachable and no longer registered with any nsqlookupd"}},
 		{"a drain", []*clusterinfo.View{{Nodes: []*clusterinfo.Node{node("a", up)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}, {Nodes: []*clusterinfo.Node{node("a", draining)}}},
 			[]string{"nsqd a is draining and rejects publishes"}},
@@ -43,7 +43,7 @@ func TestObserverRecordsStateChanges(t *testing.T) {
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
 		}, []string{"n1 and n2 hold different registries at index 8"}},
-		{"once is no proof", []*clusterinfo.View{
+		{"a single difference is ignored", []*clusterinfo.View{
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "z", 8, up)}},
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 8, up), lookupd("n2", "y", 8, up)}},
 			{Lookupds: []*clusterinfo.Lookupd{lookupd("n1", "y", 9, up), lookupd("n2", "z", 9, up)}},

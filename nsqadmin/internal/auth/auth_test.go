@@ -36,7 +36,7 @@ func usersFile(t *testing.T, more string) string {
 	return file
 }
 
-func TestIdentify(t *testing.T) {
+func TestIdentifyReturnsTheUserAndRole(t *testing.T) {
 	const near, far = "127.0.0.1:5000", "192.0.2.1:5000"
 	header := func(user string) func(*http.Request) {
 		return func(r *http.Request) { r.Header.Set("X-Forwarded-User", user) }
@@ -60,33 +60,33 @@ func TestIdentify(t *testing.T) {
 		role    Role
 		refused int // status
 	}{
-		{name: "stock: everybody is admin", remote: far, request: nothing, role: Admin},
-		{name: "and has the name that the proxy gives", remote: near, request: header("x"), user: "x", role: Admin},
-		{name: "also that of basic authentication", remote: near, request: basic("x", ""), user: "x", role: Admin},
-		{name: "which nobody vouches for from afar", remote: far, request: basic("x", ""), role: Admin},
+		{name: "by default every client is an admin", remote: far, request: nothing, role: Admin},
+		{name: "the name comes from the proxy", remote: near, request: header("x"), user: "x", role: Admin},
+		{name: "the name comes from basic authentication", remote: near, request: basic("x", ""), user: "x", role: Admin},
+		{name: "a name from an untrusted address is ignored", remote: far, request: basic("x", ""), role: Admin},
 
 		{name: "an admin user", admins: []string{"x"}, remote: near, request: header("x"), user: "x", role: Admin},
 		{name: "over IPv6", admins: []string{"x"}, remote: "[::1]:5", request: header("x"), user: "x", role: Admin},
 		{name: "another user", admins: []string{"x"}, remote: near, request: header("y"), user: "y"},
-		{name: "nobody", admins: []string{"x"}, remote: near, request: nothing},
-		{name: "a header anybody can send", admins: []string{"x"}, remote: far, request: header("x")},
+		{name: "no user", admins: []string{"x"}, remote: near, request: nothing},
+		{name: "a header from an untrusted address", admins: []string{"x"}, remote: far, request: header("x")},
 		{name: "a proxy that is trusted", admins: []string{"x"}, proxies: []string{"192.0.2.0/24"}, remote: far, request: header("x"), user: "x", role: Admin},
 		{name: "basic authentication gives no rights", admins: []string{"x"}, remote: near, request: basic("x", "p"), user: "x"},
-		{name: "an address that is none", admins: []string{"x"}, remote: "@", request: header("x")},
+		{name: "an invalid remote address", admins: []string{"x"}, remote: "@", request: header("x")},
 
 		{name: "a password", file: users, remote: far, request: basic("a", "secret"), user: "a", role: Admin},
-		{name: "a wrong one", file: users, remote: far, request: basic("a", "Secret"), refused: 401},
+		{name: "a wrong password", file: users, remote: far, request: basic("a", "Secret"), refused: 401},
 		{name: "no such user", file: users, remote: far, request: basic("z", "secret"), refused: 401},
 		{name: "a user without a password", file: users, remote: far, request: basic("b", ""), refused: 401},
 		{name: "a token", file: users, remote: far, request: bearer("token"), user: "b", role: Operator},
-		{name: "a wrong one", file: users, remote: far, request: bearer("a"), refused: 401},
-		{name: "no base64", file: users, remote: far, request: func(r *http.Request) { r.Header.Set("Authorization", "Basic !") }, refused: 401},
+		{name: "a wrong token", file: users, remote: far, request: bearer("a"), refused: 401},
+		{name: "invalid base64", file: users, remote: far, request: func(r *http.Request) { r.Header.Set("Authorization", "Basic !") }, refused: 401},
 		{name: "no credentials", file: users, remote: far, request: nothing, refused: 401},
 		{name: "anonymous", file: open, remote: far, request: nothing},
-		{name: "wrong is not anonymous", file: open, remote: far, request: bearer("a"), refused: 401},
-		{name: "with a file the own host is no proxy", file: users, remote: near, request: header("a"), refused: 401},
-		{name: "unless it is named", file: users, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("b"), user: "b", role: Operator},
-		{name: "an admin user beside the file", file: users, admins: []string{"x"}, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("x"), user: "x", role: Admin},
+		{name: "wrong credentials are not anonymous", file: open, remote: far, request: bearer("a"), refused: 401},
+		{name: "loopback is no trusted proxy with a users file", file: users, remote: near, request: header("a"), refused: 401},
+		{name: "loopback as an explicit proxy", file: users, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("b"), user: "b", role: Operator},
+		{name: "an admin user in addition to the file", file: users, admins: []string{"x"}, proxies: []string{"127.0.0.1/32"}, remote: near, request: header("x"), user: "x", role: Admin},
 	}
 	for _, tt := range tests {
 		o := Config{ACLHTTPHeader: "X-Forwarded-User"}
@@ -109,8 +109,8 @@ func TestIdentify(t *testing.T) {
 	}
 }
 
-// A file that became wrong is not taken, and a user who was taken out is out.
-func TestUsersAreReadAgain(t *testing.T) {
+// An invalid file is ignored, and a removed user loses access.
+func TestUsersFileIsReloaded(t *testing.T) {
 	o := Config{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
 	a, err := NewAuthenticator(o, hclog.NewNullLogger())
@@ -130,10 +130,10 @@ func TestUsersAreReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := a.Reload(); err == nil {
-		t.Error("a broken file is taken")
+		t.Error("Reload accepted an invalid file")
 	}
 	if err := login(); err != nil {
-		t.Errorf("after a reload that failed: %v", err)
+		t.Errorf("after a failed reload: %v, want the previous users", err)
 	}
 	if err := os.WriteFile(o.AuthFile, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -142,12 +142,13 @@ func TestUsersAreReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := login(); err == nil {
-		t.Error("a user who is no longer in the file gets in")
+		t.Error("a user who was removed from the file is still authenticated")
 	}
 }
 
-// Guessers get no more than the places there are, and do not keep out whoever is in.
-func TestGuessingIsBounded(t *testing.T) {
+// Concurrent password checks are limited, and the limit does not affect users who are already
+// authenticated.
+func TestConcurrentPasswordChecksAreLimited(t *testing.T) {
 	o := Config{ACLHTTPHeader: "X-Forwarded-User"}
 	o.AuthFile = usersFile(t, "")
 	a, err := NewAuthenticator(o, hclog.NewNullLogger())
@@ -164,7 +165,7 @@ func TestGuessingIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range bcryptSlots {
-		a.slots <- struct{}{} // all places are taken
+		a.slots <- struct{}{} // occupy all slots
 	}
 	for range bcryptQueue {
 		a.queue <- struct{}{}
@@ -174,13 +175,13 @@ func TestGuessingIsBounded(t *testing.T) {
 		wg.Go(func() {
 			e, _ := errors.AsType[*httpapi.Error](login("wrong"))
 			if e == nil || e.Status != http.StatusServiceUnavailable {
-				t.Errorf("a guess beyond the bound: %v, want 503", e)
+				t.Errorf("a check beyond the limit returns %v, want 503", e)
 			}
 		})
 	}
 	wg.Wait()
 	if err := login("secret"); err != nil {
-		t.Errorf("who is in: %v", err)
+		t.Errorf("an authenticated user gets %v, want no error", err)
 	}
 }
 
@@ -194,15 +195,15 @@ func TestFailuresAreLoggedWithoutSecrets(t *testing.T) {
 		func(r *http.Request) { r.SetBasicAuth("a", "hunter") },
 		func(r *http.Request) { r.SetBasicAuth("hunter", "") },
 		func(r *http.Request) { r.Header.Set("Authorization", "Bearer hunter") },
-		func(*http.Request) {}, // a browser's first request is no failure
+		func(*http.Request) {}, // a browser's first request has no credentials and is not logged
 	} {
 		r := httptest.NewRequest("GET", "/", nil)
 		set(r)
 		if _, err := a.Identify(r); err != ErrUnauthorized {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want an authentication error", err)
 		}
 	}
 	if got := log.String(); strings.Count(got, "authentication failed") != 3 || !strings.Contains(got, "user=a remote=") || strings.Contains(got, "hunter") {
-		t.Errorf("the log is:\n%s", got)
+		t.Errorf("the log must have the failures and no secrets:\n%s", got)
 	}
 }

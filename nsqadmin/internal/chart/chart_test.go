@@ -16,12 +16,12 @@ import (
 	"nsqraft/nsqadmin/internal/series"
 )
 
-var update = flag.Bool("update", false, "write testdata anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
 // now is the time at which the charts end.
 var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 
-// golden compares got with a file of testdata.
+// golden compares got with a file in testdata.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
@@ -38,11 +38,11 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got+"\n" != string(want) {
-		t.Errorf("%s: got\n%s\nwant\n%s(go test -update writes it anew)", name, got, want)
+		t.Errorf("%s: got\n%s\nwant\n%s(go test -update rewrites it)", name, got, want)
 	}
 }
 
-// steps are points a second apart; NaN is a gap.
+// steps returns points that are one second apart. NaN is a gap.
 func steps(values ...float64) []series.Point {
 	points := make([]series.Point, len(values))
 	for i, v := range values {
@@ -55,28 +55,28 @@ func TestPlotsHaveGapsAndStayInTheirBox(t *testing.T) {
 	p := NewPlot("Published", "/s", "pub", steps(0, 5, 10, math.NaN(), 3, 12), now.Add(-5*time.Second), now)
 	golden(t, "plot.svg", string(p.SVG))
 	if p.Now != "12" || p.Top != "20" || p.Nothing || p.Values != "0,5,10,,3,12" {
-		t.Errorf("now %s, top %s, nothing %v, values %s", p.Now, p.Top, p.Nothing, p.Values)
+		t.Errorf("now %s, top %s, nothing %v, values %s; want 12, 20, false and 0,5,10,,3,12", p.Now, p.Top, p.Nothing, p.Values)
 	}
 	if want := "Published over the last 5 s: now 12/s, at most 20/s"; p.Describe != want {
 		t.Errorf("described as %q, want %q", p.Describe, want)
 	}
 	for _, points := range [][]series.Point{nil, steps(math.NaN(), math.NaN())} {
 		if p := NewPlot("x", "", "pub", points, now.Add(-time.Minute), now); !p.Nothing || p.Now != format.Unknown {
-			t.Errorf("of %v: nothing %v, now %s", points, p.Nothing, p.Now)
+			t.Errorf("plot of %v: nothing %v, now %s; want an empty plot", points, p.Nothing, p.Now)
 		}
 	}
 }
 
-func TestSparks(t *testing.T) {
+func TestSparklinesKeepPeaks(t *testing.T) {
 	golden(t, "spark.svg", string(Sparkline("depth", steps(1, 2, 4, 8, 4, 2, 1))))
 	many := make([]float64, 300)
 	many[151] = 7 // a peak that must not be lost
 	thinned := downsample(steps(many...), sparkPoints)
 	if top, _ := maxValue(thinned); len(thinned) != sparkPoints || top != 7 {
-		t.Errorf("%d points, greatest %v", len(thinned), top)
+		t.Errorf("%d points with the maximum %v, want fewer points and the peak of 7", len(thinned), top)
 	}
 	if got := Sparkline("depth", steps(1)); got != "" {
-		t.Errorf("of one point: %s", got)
+		t.Errorf("the sparkline of one point is %s, want none", got)
 	}
 }
 
@@ -94,10 +94,10 @@ func TestLanes(t *testing.T) {
 	golden(t, "lanes.svg", b.String())
 }
 
-func TestShares(t *testing.T) {
+func TestStackedBar(t *testing.T) {
 	golden(t, "shares.svg", string(StackedBar([]int64{700, 200, 100}, "zone", "region", "global")))
 	if got := StackedBar([]int64{0, 0, 0}, "zone", "region", "global"); got != "" {
-		t.Errorf("of nothing: %s", got)
+		t.Errorf("the bar without values is %s, want none", got)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// A scene is a cluster whose counters a test moves, second by second.
+// A scene is a cluster whose counters a test advances one second at a time.
 type scene struct {
 	t     *testing.T
 	h     *History
@@ -26,8 +26,8 @@ func newScene(t *testing.T, nodes ...string) *scene {
 	return s
 }
 
-// say lets a node answer, now, with one topic t that has a channel c.
-func (s *scene) say(node string, startTime, messages, waiting int64) {
+// report sets a node's current statistics: one topic t with a channel c.
+func (s *scene) report(node string, startTime, messages, waiting int64) {
 	s.answer(node, &clusterinfo.NodeStats{StartTime: startTime, Topics: []*clusterinfo.TopicStats{{
 		Name: "t", MessageCount: messages,
 		Channels: []*clusterinfo.ChannelStats{{Name: "c", MessageCount: messages, Depth: waiting}},
@@ -40,8 +40,8 @@ func (s *scene) answer(node string, stats *clusterinfo.NodeStats) {
 	s.nodes[node] = &n
 }
 
-// look shows the history what the nodes said last, and lets a second go by.
-func (s *scene) look() {
+// observe passes the latest statistics to the history, and advances the time by one second.
+func (s *scene) observe() {
 	v := &clusterinfo.View{At: s.now}
 	topics := make(map[string]*clusterinfo.Topic)
 	for _, name := range s.names {
@@ -87,85 +87,85 @@ func (s *scene) want(when string, k Key, in, out float64) {
 	gotIn, gotOut := s.rate(k)
 	same := func(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
 	if !same(gotIn, in) || !same(gotOut, out) {
-		s.t.Errorf("%s: %v in and %v out a second, want %v and %v", when, gotIn, gotOut, in, out)
+		s.t.Errorf("%s: %v in and %v out per second, want %v and %v", when, gotIn, gotOut, in, out)
 	}
 }
 
-func TestRates(t *testing.T) {
+func TestRatesSurviveHangsAndRestarts(t *testing.T) {
 	all, topic, channel := Key{}, Key{Topic: "t"}, Key{"t", "c"}
 	unknown := math.NaN()
 
 	s := newScene(t, "a", "b")
-	s.say("a", 1, 1000, 1000)
-	s.say("b", 1, 500, 500)
-	s.look()
-	s.want("after one answer", all, unknown, unknown)
-	s.say("a", 1, 1010, 1004) // 10 in, 6 out
-	s.say("b", 1, 520, 520)   // 20 in
-	s.look()
-	s.want("after two", all, 30, 6)
-	s.want("after two", topic, 30, 6)
-	s.want("after two", channel, 30, 6)
+	s.report("a", 1, 1000, 1000)
+	s.report("b", 1, 500, 500)
+	s.observe()
+	s.want("after one sample", all, unknown, unknown)
+	s.report("a", 1, 1010, 1004) // 10 in, 6 out
+	s.report("b", 1, 520, 520)   // 20 in
+	s.observe()
+	s.want("after two samples", all, 30, 6)
+	s.want("after two samples", topic, 30, 6)
+	s.want("after two samples", channel, 30, 6)
 	if f, ok := s.h.NodeRates("b"); !ok || f != (Rates{Published: 20}) {
-		t.Errorf("through b: %+v (known: %v), want 20 in", f, ok)
+		t.Errorf("rates of b: %+v (known: %v), want 20 in", f, ok)
 	}
 
 	for range 14 { // b hangs
-		s.say("a", 1, 1010, 1004)
-		s.look()
+		s.report("a", 1, 1010, 1004)
+		s.observe()
 	}
-	s.want("while b is silent its last rate holds", topic, 20, 0)
+	s.want("while b hangs, its last rate is used", topic, 20, 0)
 	for range 15 {
-		s.say("a", 1, 1010, 1004)
-		s.look()
+		s.report("a", 1, 1010, 1004)
+		s.observe()
 	}
-	s.want("until that is long ago", topic, 0, 0)
-	s.say("b", 1, 520+300, 520) // 30 s since its last answer
-	s.look()
-	s.want("it comes back with the mean of its silence", topic, 10, 10)
+	s.want("after b's last rate has expired", topic, 0, 0)
+	s.report("b", 1, 520+300, 520) // 30 s since its last response
+	s.observe()
+	s.want("b responds again, with the mean rate since its last response", topic, 10, 10)
 
-	s.say("b", 2, 7, 900) // restarted: counters anew, and what waited on disk
-	s.look()
+	s.report("b", 2, 7, 900) // restarted: the counters are reset, and the backlog was on disk
+	s.observe()
 	s.want("a restart is neither negative nor a spike", topic, 7, 0)
-	s.say("b", 2, 8, 890)
-	s.look()
-	s.want("and goes on", topic, 1, 11)
+	s.report("b", 2, 8, 890)
+	s.observe()
+	s.want("after the restart", topic, 1, 11)
 
-	s.say("b", 2, 3, 0) // the topic was deleted and made again
-	s.look()
-	s.want("a topic that began anew", topic, 3, 0)
+	s.report("b", 2, 3, 0) // the topic was deleted and created again
+	s.observe()
+	s.want("a recreated topic", topic, 3, 0)
 }
 
-func TestWhatWasEmptiedWasNotFinished(t *testing.T) {
+func TestEmptiedMessagesDoNotCountAsFinished(t *testing.T) {
 	s := newScene(t, "a")
-	s.say("a", 1, 1000, 1000)
-	s.look()
-	s.say("a", 1, 1000, 995)
-	s.look()
+	s.report("a", 1, 1000, 1000)
+	s.observe()
+	s.report("a", 1, 1000, 995)
+	s.observe()
 	s.h.MarkEmptied("t", "c", s.now.Add(-time.Millisecond))
-	s.say("a", 1, 1000, 0)
-	s.look()
+	s.report("a", 1, 1000, 0)
+	s.observe()
 	s.want("emptied", Key{"t", "c"}, 0, 5)
-	s.say("a", 1, 1003, 0)
-	s.look()
-	s.want("and on", Key{"t", "c"}, 3, 3)
+	s.report("a", 1, 1003, 0)
+	s.observe()
+	s.want("after emptying", Key{"t", "c"}, 3, 3)
 }
 
-// Answers a few milliseconds apart, as after an action, give no rate.
-func TestAnswersInARowMakeNoSpike(t *testing.T) {
+// Responses that are a few milliseconds apart, as after an action, yield no rate.
+func TestCloseSamplesCauseNoSpike(t *testing.T) {
 	s := newScene(t, "a")
-	s.say("a", 1, 0, 0)
-	s.look()
-	s.say("a", 1, 10, 10)
-	s.look()
+	s.report("a", 1, 0, 0)
+	s.observe()
+	s.report("a", 1, 10, 10)
+	s.observe()
 	s.now = s.now.Add(-999 * time.Millisecond)
-	s.say("a", 1, 12, 12)
-	s.look()
+	s.report("a", 1, 12, 12)
+	s.observe()
 	s.want("a millisecond later", Key{"t", "c"}, 10, 0)
 }
 
-// What an nsqd sends in another order, or twice, is no news.
-func TestOrderOfAnswersDoesNotMatter(t *testing.T) {
+// Reordered or duplicate entries in an nsqd's statistics do not affect the rates.
+func TestOrderOfStatisticsDoesNotMatter(t *testing.T) {
 	stats := func(count int64, names ...string) *clusterinfo.NodeStats {
 		n := &clusterinfo.NodeStats{StartTime: 1}
 		for _, name := range names {
@@ -175,19 +175,19 @@ func TestOrderOfAnswersDoesNotMatter(t *testing.T) {
 	}
 	s := newScene(t, "n")
 	s.answer("n", stats(100, "c", "a", "b"))
-	s.look()
+	s.observe()
 	s.answer("n", stats(101, "b", "c", "a"))
-	s.look()
+	s.observe()
 	for _, name := range []string{"a", "b", "c"} {
 		s.want(name, Key{Topic: name}, 1, 0)
 	}
 }
 
-func TestSeries(t *testing.T) {
+func TestSeriesHasEvenlySpacedPoints(t *testing.T) {
 	s := newScene(t, "a")
 	for i := range int64(90) {
-		s.say("a", 1, 10*i, i)
-		s.look()
+		s.report("a", 1, 10*i, i)
+		s.observe()
 	}
 	for _, tt := range []struct {
 		m    Metric
@@ -217,7 +217,7 @@ func TestSeries(t *testing.T) {
 		t.Errorf("newest depth %v, want 88.5", last)
 	}
 	if !math.IsNaN(points[0].Value) {
-		t.Errorf("depth of before the start: %v, want NaN", points[0].Value)
+		t.Errorf("depth before the start: %v, want NaN", points[0].Value)
 	}
 	if rates := s.h.Series(Key{"t", "c"}, Published, 10*time.Minute); rates[len(rates)-1].Value != 10 {
 		t.Errorf("newest rate %v, want 10", rates[len(rates)-1].Value)
@@ -227,22 +227,21 @@ func TestSeries(t *testing.T) {
 	}
 }
 
-// A key that does not move costs no rings, and still has its history, with the holes
-// that everything has.
-func TestAtRest(t *testing.T) {
+// An idle key allocates no ring buffers. It still has a history, with the same gaps as all other keys.
+func TestIdleKeysAllocateNoRings(t *testing.T) {
 	s := newScene(t, "a")
 	for range 30 {
-		s.say("a", 1, 5, 5)
-		s.look()
+		s.report("a", 1, 5, 5)
+		s.observe()
 	}
 	s.now = s.now.Add(time.Minute) // this process was stopped
 	for range 30 {
-		s.say("a", 1, 5, 5)
-		s.look()
+		s.report("a", 1, 5, 5)
+		s.observe()
 	}
 	k := Key{"t", "c"}
 	if s.h.tracks[k].rings != nil {
-		t.Fatal("a key at rest has rings")
+		t.Fatal("an idle key has ring buffers")
 	}
 	check := func() {
 		t.Helper()
@@ -258,14 +257,14 @@ func TestAtRest(t *testing.T) {
 			}
 		}
 		if known < 25 || unknown < 25 {
-			t.Errorf("%d points known and %d unknown of a minute each", known, unknown)
+			t.Errorf("%d known and %d unknown points, want a minute of each", known, unknown)
 		}
 	}
 	check()
-	s.say("a", 1, 5, 4)
-	s.look()
+	s.report("a", 1, 5, 4)
+	s.observe()
 	if s.h.tracks[k].rings == nil {
-		t.Fatal("a key that moved has no rings")
+		t.Fatal("an active key has no ring buffers")
 	}
 	points := s.h.Series(k, Depth, 20*time.Second)
 	if points[0].Value != 5 || points[len(points)-1].Value >= 5 {
@@ -277,34 +276,33 @@ func TestGrowth(t *testing.T) {
 	s := newScene(t, "a")
 	k := Key{"t", "c"}
 	if _, ok := s.h.Growth(k, time.Minute); ok {
-		t.Error("growth of nothing")
+		t.Error("growth is known without samples")
 	}
-	s.say("a", 1, 0, 100)
-	s.look()
+	s.report("a", 1, 0, 100)
+	s.observe()
 	if _, ok := s.h.Growth(k, time.Minute); ok {
-		t.Error("growth after one sample")
+		t.Error("growth is known after one sample")
 	}
 	for i := range int64(120) {
-		s.say("a", 1, 0, 100+3*i)
-		s.look()
+		s.report("a", 1, 0, 100+3*i)
+		s.observe()
 	}
 	if got, ok := s.h.Growth(k, time.Minute); !ok || math.Abs(got-3) > 0.1 {
-		t.Errorf("grows by %v a second (known: %v), want 3", got, ok)
+		t.Errorf("grows by %v per second (known: %v), want 3", got, ok)
 	}
 	if got, ok := s.h.Growth(k, time.Hour); ok {
-		t.Errorf("growth of an hour after two minutes: %v", got)
+		t.Errorf("the growth over an hour is %v after two minutes, want unknown", got)
 	}
 	for i := range int64(120) {
-		s.say("a", 1, 0, 457+50*(i/100)) // with a jump
-		s.look()
+		s.report("a", 1, 0, 457+50*(i/100)) // with a jump
+		s.observe()
 	}
 	if got, ok := s.h.Growth(k, time.Minute); !ok || got != 0 {
-		t.Errorf("grows by %v a second (known: %v), want 0", got, ok)
+		t.Errorf("grows by %v per second (known: %v), want 0", got, ok)
 	}
 }
 
-// More keys than there is room for move: those at rest for longest lose their past,
-// and none moves without a bound.
+// If more keys are active than the limit allows, those that have been idle longest lose their history.
 func TestHistoryIsBounded(t *testing.T) {
 	s := newScene(t, "a")
 	round := func(from, to int, depth, others int64) {
@@ -317,50 +315,50 @@ func TestHistoryIsBounded(t *testing.T) {
 			stats.Topics = append(stats.Topics, topic)
 		}
 		s.answer("a", stats)
-		s.look()
+		s.observe()
 	}
 	round(0, 0, 0, 1)
-	round(0, maxSeries-1, 2, 1) // beside everything itself
+	round(0, maxSeries-1, 2, 1) // in addition to the cluster total
 	if s.h.allocated != maxSeries {
-		t.Fatalf("%d keys move, want %d", s.h.allocated, maxSeries)
+		t.Fatalf("%d keys are allocated, want %d", s.h.allocated, maxSeries)
 	}
-	round(0, 2*maxSeries, 3, 1) // nobody rests: no room for those that begin to
+	round(0, 2*maxSeries, 3, 1) // no key is idle, so newly active keys get no buffers
 	if s.h.allocated != maxSeries {
-		t.Errorf("%d keys move, want %d", s.h.allocated, maxSeries)
+		t.Errorf("%d keys are allocated, want %d", s.h.allocated, maxSeries)
 	}
 	late := Key{Topic: fmt.Sprintf("t%05d", 2*maxSeries-1)}
 	if points := s.h.Series(late, Depth, time.Minute); !math.IsNaN(points[len(points)-3].Value) || points[len(points)-1].Value != 3 {
-		t.Errorf("a key without room shows %v, then %v: want NaN, as that is not kept, then 3", points[len(points)-3].Value, points[len(points)-1].Value)
+		t.Errorf("a key without buffers shows %v, then %v; want NaN, then 3", points[len(points)-3].Value, points[len(points)-1].Value)
 	}
 	s.now = s.now.Add(2 * minIdleToEvict)
 	round(2*maxSeries-1, 2*maxSeries, 4, 3)
 	if s.h.tracks[late].rings == nil {
-		t.Error("nobody who rested made room")
+		t.Error("no idle key released its buffers")
 	}
 	if s.h.allocated > maxSeries {
-		t.Errorf("%d keys move, want at most %d", s.h.allocated, maxSeries)
+		t.Errorf("%d keys are allocated, want at most %d", s.h.allocated, maxSeries)
 	}
 }
 
-func TestTopicsThatAreGoneAreForgotten(t *testing.T) {
+func TestDeletedTopicsAreDropped(t *testing.T) {
 	s := newScene(t, "a")
-	s.say("a", 1, 1, 1)
-	s.look()
-	s.say("a", 1, 2, 2)
-	s.look()
+	s.report("a", 1, 1, 1)
+	s.observe()
+	s.report("a", 1, 2, 2)
+	s.observe()
 	s.answer("a", &clusterinfo.NodeStats{StartTime: 1})
-	s.look()
+	s.observe()
 	if _, ok := s.h.Latest(Key{Topic: "t"}, Depth); ok {
-		t.Error("a topic that is gone has a depth")
+		t.Error("a deleted topic has a depth")
 	}
 	s.now = s.now.Add(deletedRetention + time.Minute)
-	s.look()
+	s.observe()
 	if len(s.h.tracks) != 1 || s.h.allocated != 1 {
-		t.Errorf("%d keys are kept and %d move, want that of everything only", len(s.h.tracks), s.h.allocated)
+		t.Errorf("%d keys are kept and %d are allocated, want only the cluster total", len(s.h.tracks), s.h.allocated)
 	}
 }
 
-// 10,000 topics, of which a tenth moves, take a sample without anybody noticing.
+// BenchmarkObserve samples 10,000 topics, of which a tenth are active.
 func BenchmarkObserve(b *testing.B) {
 	h, now := NewHistory(), time.Unix(1_700_000_000, 0)
 	for i := 0; b.Loop(); i++ {

@@ -21,20 +21,20 @@ func TestLeaderPeriods(t *testing.T) {
 	}
 	tests := []struct {
 		name    string
-		seen    []*clusterinfo.Cluster // one a second; nil: nobody says anything
+		seen    []*clusterinfo.Cluster // one per second; nil: no nsqlookupd responds
 		want    []string               // node term from-to
-		started []string               // the periods that are news
+		started []string               // the periods that Observe reports as started
 	}{
-		{"one leader who says nothing", []*clusterinfo.Cluster{led("a", 1, 0), led("a", 1, 0)}, []string{"a 1 0-"}, nil},
-		{"who led before we came", []*clusterinfo.Cluster{led("a", 1, -100)}, []string{"a 1 -100-"}, nil},
+		{"a leader without a start time", []*clusterinfo.Cluster{led("a", 1, 0), led("a", 1, 0)}, []string{"a 1 0-"}, nil},
+		{"a leader from before the first View", []*clusterinfo.Cluster{led("a", 1, -100)}, []string{"a 1 -100-"}, nil},
 		{"a change within a second", []*clusterinfo.Cluster{led("a", 1, 0), led("b", 2, 0)},
 			[]string{"a 1 0-0", " 2 0-1", "b 2 1-"}, []string{"b 2"}},
 		{"no leader for a while", []*clusterinfo.Cluster{led("a", 1, 0), led("", 1, 0), led("", 3, 0), led("c", 4, 3)},
 			[]string{"a 1 0-1", " 3 1-3", "c 4 3-"}, []string{" 1", "c 4"}},
-		{"the same one in another term", []*clusterinfo.Cluster{led("a", 1, 0), led("", 1, 0), led("a", 3, 0)},
+		{"the same leader in another term", []*clusterinfo.Cluster{led("a", 1, 0), led("", 1, 0), led("a", 3, 0)},
 			[]string{"a 1 0-1", " 1 1-2", "a 3 2-"}, []string{" 1", "a 3"}},
-		{"nobody says", []*clusterinfo.Cluster{led("a", 1, 0), nil, nil, led("a", 1, 0)}, []string{"a 1 0-"}, nil},
-		{"nobody says, and then it is another", []*clusterinfo.Cluster{led("a", 1, 0), nil, nil, led("b", 2, 0)},
+		{"no response", []*clusterinfo.Cluster{led("a", 1, 0), nil, nil, led("a", 1, 0)}, []string{"a 1 0-"}, nil},
+		{"no response, then another leader", []*clusterinfo.Cluster{led("a", 1, 0), nil, nil, led("b", 2, 0)},
 			[]string{"a 1 0-0", "b 2 3-"}, []string{"b 2"}},
 		{"not replicated", []*clusterinfo.Cluster{nil, nil}, nil, nil},
 		{"a clock that is ahead", []*clusterinfo.Cluster{led("a", 1, 0), led("", 1, 0), led("b", 2, 900)},
@@ -57,12 +57,12 @@ func TestLeaderPeriods(t *testing.T) {
 			got = append(got, text)
 		}
 		if !slices.Equal(got, tt.want) || !slices.Equal(started, tt.started) {
-			t.Errorf("%s: reigns %q, of which are news %q, want %q and %q", tt.name, got, started, tt.want, tt.started)
+			t.Errorf("%s: periods %q, started %q; want %q and %q", tt.name, got, started, tt.want, tt.started)
 		}
 	}
 }
 
-// A leader that says since when it leads makes the time without one exact.
+// A leader's reported start time makes the leaderless period exact.
 func TestLeaderPeriodStartsAtTheReportedTime(t *testing.T) {
 	start := time.Unix(1_700_000_000, 0)
 	var l LeaderLog
@@ -72,7 +72,7 @@ func TestLeaderPeriodStartsAtTheReportedTime(t *testing.T) {
 	}}, start.Add(time.Second))
 	periods := l.Within(time.Hour, start.Add(time.Second))
 	if len(periods) != 3 || periods[2].From.Sub(start) != 400*time.Millisecond || periods[1].Node != "" {
-		t.Errorf("reigns %+v, want b to lead from 400 ms on, and nobody before", periods)
+		t.Errorf("periods are %+v, want no leader until 400 ms and then b", periods)
 	}
 }
 
@@ -83,9 +83,9 @@ func TestLeaderPeriodsAreBounded(t *testing.T) {
 		l.Observe(&clusterinfo.Cluster{Leader: fmt.Sprint(i), Term: uint64(i)}, start.Add(time.Duration(i)*time.Second))
 	}
 	if len(l.periods) != maxLeaderPeriods {
-		t.Errorf("%d reigns are kept, want %d", len(l.periods), maxLeaderPeriods)
+		t.Errorf("%d periods are kept, want %d", len(l.periods), maxLeaderPeriods)
 	}
 	if got := len(l.Within(10*time.Second, start.Add(2*maxLeaderPeriods*time.Second))); got > 20 {
-		t.Errorf("%d reigns within ten seconds", got)
+		t.Errorf("%d periods within ten seconds, want at most 20", got)
 	}
 }

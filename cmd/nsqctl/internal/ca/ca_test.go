@@ -36,7 +36,7 @@ func TestIssueCheckRevoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := Names(chain[0]); !slices.Equal(got, []string{"host", "10.0.0.1"}) {
-		t.Errorf("names %v", got)
+		t.Errorf("names %v, want host and 10.0.0.1", got)
 	}
 	if !chain[0].NotAfter.Equal(a.Expiry()) {
 		t.Errorf("expiry %v, want that of the CA, %v", chain[0].NotAfter, a.Expiry())
@@ -60,7 +60,7 @@ func TestIssueCheckRevoke(t *testing.T) {
 	}
 }
 
-func TestReasons(t *testing.T) {
+func TestErrorsHaveReasons(t *testing.T) {
 	a := create(t)
 	issue := func(name, host string, lifetime time.Duration) error {
 		_, err := a.Issue(name, []string{host}, lifetime)

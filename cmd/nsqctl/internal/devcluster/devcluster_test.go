@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/server/access"
 )
 
-func TestOptions(t *testing.T) {
+func TestOptionsAreValidatedAndEnableReplication(t *testing.T) {
 	for _, tt := range []struct {
 		o                 Options
 		valid, replicated bool
@@ -23,16 +23,15 @@ func TestOptions(t *testing.T) {
 		{Options{Lookupds: 3, NSQDs: -1}, false, false},
 	} {
 		if err := tt.o.Validate(); (err == nil) != tt.valid {
-			t.Errorf("%+v: %v", tt.o, err)
+			t.Errorf("%+v: error %v, want valid = %t", tt.o, err, tt.valid)
 		}
 		if got := slices.Contains(tt.o.config().Programs["nsqd"].Args, "--copies=2"); got != tt.replicated {
-			t.Errorf("%+v: message replication is %v", tt.o, got)
+			t.Errorf("%+v: message replication is %v, want %v", tt.o, got, tt.replicated)
 		}
 	}
 }
 
-// Complete credentials are reused, and incomplete ones are regenerated.
-func TestCredentials(t *testing.T) {
+func TestCredentialsAreReusedOnlyIfComplete(t *testing.T) {
 	data := t.TempDir()
 	password := func() string {
 		t.Helper()
@@ -86,7 +85,7 @@ func TestCommandsWithoutEffect(t *testing.T) {
 		var out strings.Builder
 		s := &session{out: &out}
 		if quit := s.execute(t.Context(), line); quit != (line == "q") || !strings.Contains(out.String(), want) {
-			t.Errorf("%q: quit %v, output %q", line, quit, out.String())
+			t.Errorf("%q: quit %v, output %q; want %q", line, quit, out.String(), want)
 		}
 	}
 }

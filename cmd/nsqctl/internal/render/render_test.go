@@ -61,8 +61,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// Colours take no room, and there are none but ours.
-func TestColours(t *testing.T) {
+// Colours do not affect column widths, and escape sequences in the data are not passed on.
+func TestColoursDoNotChangeTheLayout(t *testing.T) {
 	got := table(false, true)
 	if !strings.Contains(got, "\x1b[32myes\x1b[m") {
 		t.Errorf("no green yes in %q", got)
@@ -74,7 +74,7 @@ func TestColours(t *testing.T) {
 	}
 }
 
-func TestForms(t *testing.T) {
+func TestCSVAndYAMLOutput(t *testing.T) {
 	tests := []struct{ output, want string }{
 		{"csv", "name,weight_g,ripe,share,tags\n" +
 			"apple,182,true,0.25,red round\n" +
@@ -94,7 +94,7 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// Names that YAML would take for something else stay names.
+// Names that YAML would parse as another type are quoted.
 func TestYAMLStrings(t *testing.T) {
 	var b bytes.Buffer
 	if err := writeYAML(&b, []string{"yes", "null", "1.5", "0x10", "2020-01-01", "a: b", "- c", ""}); err != nil {
@@ -106,10 +106,10 @@ func TestYAMLStrings(t *testing.T) {
 	}
 }
 
-func TestCSVOfWhatIsNoList(t *testing.T) {
+func TestCSVRequiresAList(t *testing.T) {
 	var b bytes.Buffer
 	if err := (&Page{Value: fruits[0]}).Write(&b, "csv", false); !errors.Is(err, ErrNoCSV) {
-		t.Errorf("error %v, output %q", err, b.String())
+		t.Errorf("error %v, output %q; want ErrNoCSV", err, b.String())
 	}
 }
 

@@ -17,24 +17,24 @@ func TestEveryLinkLeadsToAWellFormedPage(t *testing.T) {
 	r := newReader(t, s.base)
 	r.sees("/topics", "orders")
 	kinds := make(map[string]int)
-	visited := r.crawl(func(from string, s *sheet) {
+	visited := r.crawl(func(from string, s *response) {
 		kinds[s.kind]++
 		if s.status != http.StatusOK {
-			t.Errorf("%s, linked from %s: %d", s.at, from, s.status)
+			t.Errorf("%s, linked from %s: status %d, want 200", s.at, from, s.status)
 		}
 		if s.doc != nil {
-			s.judge(t)
+			s.validate(t)
 		}
 	})
 	t.Logf("%d links: %v", visited, kinds)
-	for _, path := range append(pagePaths(s, "orders", "billing"), askingPaths(s, "orders", "billing")...) {
+	for _, path := range append(pagePaths(s, "orders", "billing"), confirmationPaths(s, "orders", "billing")...) {
 		if got := r.get(path); got.status != http.StatusOK {
-			t.Errorf("%s: %d", path, got.status)
+			t.Errorf("%s: status %d, want 200", path, got.status)
 		}
 	}
 }
 
-// pagePaths are all pages, those of one topic and one channel of the given ones.
+// pagePaths returns the paths of all kinds of pages, for the given topic and channel.
 func pagePaths(s *stack, topic, channel string) []string {
 	of, node := "/topics/"+topic, "/nodes/"+s.NSQDs()[0].HTTP
 	return []string{
@@ -44,8 +44,8 @@ func pagePaths(s *stack, topic, channel string) []string {
 	}
 }
 
-// askingPaths are the pages that ask before something is done.
-func askingPaths(s *stack, topic, channel string) []string {
+// confirmationPaths returns the paths of the confirmation pages.
+func confirmationPaths(s *stack, topic, channel string) []string {
 	of := "/topics/" + topic
 	return []string{
 		"/topics?confirm=delete&q=" + topic, of + "?confirm=empty", of + "/" + channel + "?confirm=delete", "/cluster?confirm=transfer",
@@ -53,42 +53,42 @@ func askingPaths(s *stack, topic, channel string) []string {
 	}
 }
 
-func TestEveryLinkWithABasePath(t *testing.T) {
+func TestEveryLinkKeepsTheBasePath(t *testing.T) {
 	s := newStack(t, "--base-path=/ops/nsq")
 	s.fill()
 	r := newReader(t, s.base)
-	visited := r.crawl(func(from string, s *sheet) {
+	visited := r.crawl(func(from string, s *response) {
 		if s.status != http.StatusOK || !strings.HasPrefix(s.at.Path, "/ops/nsq") {
-			t.Errorf("%s, linked from %s: %d", s.at, from, s.status)
+			t.Errorf("%s, linked from %s: status %d, want 200 below the base path", s.at, from, s.status)
 		}
 	})
 	if visited < 50 {
-		t.Errorf("%d links in all", visited)
+		t.Errorf("visited %d links, want at least 50", visited)
 	}
 	got := r.submit(r.sees("/topics/orders/billing", "Depth 240").form(t, "Pause"))
 	expectPage(t, got, http.StatusOK, "Paused channel orders / billing")
 	if got.at.Path != "/ops/nsq/topics/orders/billing" {
-		t.Errorf("the form led to %s", got.at)
+		t.Errorf("the form led to %s, want the channel's page", got.at)
 	}
 	theme := form{method: http.MethodPost, action: parseURL(t, s.base+"/theme"), fields: url.Values{"theme": {"dark"}, "back": {"/nodes"}}}
 	expectPage(t, r.submit(theme), http.StatusOK, "nsqds")
 	for _, path := range []string{"", "/", "/topics"} {
 		if root := all(r.get(path).doc, atom.Html)[0]; attr(root, "data-theme") != "dark" {
-			t.Errorf("%s forgets the theme that was chosen", path)
+			t.Errorf("%s ignores the chosen theme", path)
 		}
 	}
 }
 
-func TestWhoMayOnlyLook(t *testing.T) {
+func TestViewerCannotPerformActions(t *testing.T) {
 	s := newStack(t, "--admin-user=alice")
 	s.fill()
 	r := newReader(t, s.base)
 	for _, path := range []string{"/topics/orders", "/topics/orders/billing", "/cluster", "/lookup", "/nodes/" + s.NSQDs()[0].HTTP} {
 		got := r.sees(path, "")
-		got.judge(t)
+		got.validate(t)
 		for _, n := range all(got.doc, atom.A, atom.Button) {
 			if label := words(n); slices.Contains([]string{"Empty", "Delete", "Tombstone", "Remove", "Drain", "Snapshot now"}, label) {
-				t.Errorf("%s offers %s to somebody who may not", path, label)
+				t.Errorf("%s offers %s to a viewer", path, label)
 			}
 		}
 	}
@@ -102,8 +102,7 @@ func TestWhoMayOnlyLook(t *testing.T) {
 	expectPage(t, got, http.StatusOK, "Emptied topic orders")
 }
 
-// Somebody else's page must not be able to send a form of ours.
-func TestFormsOfOtherSitesAreRefused(t *testing.T) {
+func TestCrossOriginFormsAreRejected(t *testing.T) {
 	s := newStack(t)
 	s.fill()
 	r := newReader(t, s.base)
@@ -120,10 +119,10 @@ func TestFormsOfOtherSitesAreRefused(t *testing.T) {
 	s.holds("orders", "billing", func(c channelStats) bool { return c.Depth == 120 })
 }
 
-// maxAssets is what a browser may have to load beside the page itself.
+// maxAssets limits the bytes that a browser loads in addition to the page.
 const maxAssets = 40 << 10
 
-func TestAssetsAreSmallAndMayBeKept(t *testing.T) {
+func TestAssetsAreSmallAndCacheable(t *testing.T) {
 	s := newStack(t)
 	r := newReader(t, s.base)
 	total := 0
@@ -136,7 +135,7 @@ func TestAssetsAreSmallAndMayBeKept(t *testing.T) {
 		body, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(resp.Header.Get("Cache-Control"), "max-age=") {
-			t.Errorf("%s: %d, Cache-Control %q, %v", to, resp.StatusCode, resp.Header.Get("Cache-Control"), err)
+			t.Errorf("%s: status %d, Cache-Control %q, error %v; want 200 with max-age", to, resp.StatusCode, resp.Header.Get("Cache-Control"), err)
 		}
 		total += len(body)
 	}
@@ -146,7 +145,7 @@ func TestAssetsAreSmallAndMayBeKept(t *testing.T) {
 	}
 }
 
-func TestUnknownNamesAreFourOhFourWithSuggestions(t *testing.T) {
+func TestUnknownNamesReturn404WithSuggestions(t *testing.T) {
 	s := newStack(t)
 	s.fill()
 	r := newReader(t, s.base)
@@ -165,7 +164,7 @@ func TestUnknownNamesAreFourOhFourWithSuggestions(t *testing.T) {
 			t.Errorf("%s: %d %s, want a page with 404", path, got.status, got.kind)
 			continue
 		}
-		got.judge(t)
+		got.validate(t)
 		if !strings.Contains(words(got.doc), want) {
 			t.Errorf("%s does not suggest %s: %s", path, want, words(got.doc))
 		}

@@ -11,8 +11,8 @@ import (
 	"nsqraft/internal/admin/health"
 )
 
-// members makes a cluster of words: "n1 leader up", "n2 follower up", "n3 unreachable",
-// "n4 nonvoter up". It is led by the leader among them.
+// members builds a cluster from descriptions such as "n1 leader up", "n2 follower up", "n3
+// unreachable" and "n4 nonvoter up".
 func members(words ...string) *clusterinfo.Cluster {
 	c := &clusterinfo.Cluster{ClusterID: "c", Term: 7, Role: "follower"}
 	healthy := 0
@@ -40,7 +40,7 @@ func members(words ...string) *clusterinfo.Cluster {
 	return c
 }
 
-func TestClusterVerdict(t *testing.T) {
+func TestClusterSummary(t *testing.T) {
 	three := func(change func(*clusterinfo.Cluster)) *clusterinfo.Cluster {
 		c := members("n1 follower up", "n2 leader up", "n3 follower up")
 		change(c)
@@ -57,16 +57,16 @@ func TestClusterVerdict(t *testing.T) {
 		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7, 2h14m), can lose 1 more. Registry identical at index 100 (b3f19c02)."},
 		{"one lags", three(func(c *clusterinfo.Cluster) { c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff" }), render.Good,
 			"Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical on 2 of 3 at index 100 (b3f19c02)."},
-		{"one lags, and was the same there", three(func(c *clusterinfo.Cluster) {
+		{"one lags with a matching registry", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash = 98, "ff"
 			for _, m := range c.Members {
 				m.Registry = "same"
 			}
 		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
-		{"one lags, and was not", three(func(c *clusterinfo.Cluster) {
+		{"one lags with a different registry", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
 		}), render.Warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: member n3 diverges at index 98."},
-		{"one lags for long", three(func(c *clusterinfo.Cluster) {
+		{"one stays behind", three(func(c *clusterinfo.Cluster) {
 			c.Members[2].AppliedIndex, c.Members[2].Behind = 98, true
 			for _, m := range c.Members {
 				m.Registry = "same"
@@ -79,7 +79,7 @@ func TestClusterVerdict(t *testing.T) {
 		}(), render.Warning, "Degraded: 2 of 3 voters (n3 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
 		{"recovered, and lost members are back", three(func(c *clusterinfo.Cluster) { c.LeftBehind = []string{"n4", "n5"} }), render.Warning,
 			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). This cluster was recovered, and n4 and n5 still run with the old data. Run nsqctl status for instructions."},
-		{"the lost members, with a leader", three(func(c *clusterinfo.Cluster) { c.RecoveredBy = "n4:4162" }), render.Warning,
+		{"the old cluster, with a leader", three(func(c *clusterinfo.Cluster) { c.RecoveredBy = "n4:4162" }), render.Warning,
 			"Split: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 100 (b3f19c02). There are two clusters: the one at n4:4162 was recovered from this one. Run nsqctl status for instructions."},
 		{"removed", func() *clusterinfo.Cluster {
 			c := members("n1 follower")
@@ -98,11 +98,11 @@ func TestClusterVerdict(t *testing.T) {
 			"Joining: 1 of 1 voter (n2 not voting yet), leader n1 (term 7), can lose none. Registry identical at index 100 (b3f19c02)."},
 		{"no leader", members("n1 candidate", "n2 unreachable", "n3 unreachable"), render.Bad,
 			"No leader: 1 of 3 voters reachable, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
-		{"a leader who lost them", members("n1 leader up", "n2 unreachable", "n3 unreachable"), render.Bad,
+		{"a leader without a quorum", members("n1 leader up", "n2 unreachable", "n3 unreachable"), render.Bad,
 			"No quorum: 1 of 3 voters healthy, 2 needed. Lookups are served from the stored registry; new registrations wait for a leader. Registry at index 100 (b3f19c02)."},
 		{"alone", func() *clusterinfo.Cluster { c := members("n1 leader up"); c.Role = "alone"; return c }(), render.Plain,
 			"One nsqlookupd without a cluster (n1): its registry is lost when it exits. Registry at index 100 (b3f19c02)."},
-		{"nothing", &clusterinfo.Cluster{}, render.Bad, "No cluster: this nsqlookupd reports no voters."},
+		{"no voters", &clusterinfo.Cluster{}, render.Bad, "No cluster: this nsqlookupd reports no voters."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -135,7 +135,7 @@ func TestMemberHealth(t *testing.T) {
 	}
 }
 
-func TestRemoval(t *testing.T) {
+func TestRemovalPreviewsTheRemainingQuorum(t *testing.T) {
 	three := members("n1 leader up", "n2 follower up", "n3 follower up")
 	degraded := members("n1 leader up", "n2 follower up", "n3 unreachable")
 	tests := []struct {
@@ -160,9 +160,9 @@ func TestRemoval(t *testing.T) {
 	}
 }
 
-func TestWaitingFor(t *testing.T) {
+func TestClusterWaitConditions(t *testing.T) {
 	lagging := members("n1 leader up", "n2 follower up", "n3 follower up")
-	lagging.Members[2].AppliedIndex, lagging.Members[2].RegistryHash = 98, "ff" // of which it is not known whether it agrees
+	lagging.Members[2].AppliedIndex, lagging.Members[2].RegistryHash = 98, "ff" // whether its registry matches is unknown
 	tests := []struct {
 		cluster *clusterinfo.Cluster
 		state   string
@@ -182,12 +182,12 @@ func TestWaitingFor(t *testing.T) {
 	}
 	for _, tt := range tests {
 		if lacks := waitingFor(tt.cluster, tt.state, tt.members); (lacks != "") != tt.waits {
-			t.Errorf("%s, %d members: lacks %q, want that it waits: %v", tt.state, tt.members, lacks, tt.waits)
+			t.Errorf("%s, %d members: waiting for %q, want waiting = %v", tt.state, tt.members, lacks, tt.waits)
 		}
 	}
 }
 
-func TestBestOfAndSources(t *testing.T) {
+func TestBestResponseAndSources(t *testing.T) {
 	follower := statusResponse{"f:4161", members("n1 leader up", "n2 follower up"), nil}
 	follower.cluster.Role, follower.cluster.NodeID, follower.cluster.Term = "follower", "n2", 9
 	leader := statusResponse{"l:4161", members("n1 leader up", "n2 follower up"), nil}
@@ -195,7 +195,7 @@ func TestBestOfAndSources(t *testing.T) {
 	stale.cluster.Term = 3
 	ahead := statusResponse{"a:4161", members("n1 follower up"), nil}
 	ahead.cluster.Term, ahead.cluster.AppliedIndex = 9, 5
-	stock := statusResponse{"x:4161", nil, clusterinfo.ErrNotClustered}
+	upstream := statusResponse{"x:4161", nil, clusterinfo.ErrNotClustered}
 	dead := statusResponse{"d:4161", nil, errors.New("refused")}
 	tests := []struct {
 		answers []statusResponse
@@ -207,8 +207,8 @@ func TestBestOfAndSources(t *testing.T) {
 		{[]statusResponse{stale, leader}, "l:4161", "l:4161"},
 		{[]statusResponse{follower, ahead}, "a:4161", "a:4161"},
 		{[]statusResponse{dead, leader}, "l:4161", "l:4161"},
-		{[]statusResponse{stock, leader, dead}, "l:4161", "l:4161 x:4161"},
-		{[]statusResponse{stock, dead}, "", "x:4161 d:4161"},
+		{[]statusResponse{upstream, leader, dead}, "l:4161", "l:4161 x:4161"},
+		{[]statusResponse{upstream, dead}, "", "x:4161 d:4161"},
 	}
 	for i, tt := range tests {
 		var addresses []string
@@ -224,7 +224,7 @@ func TestBestOfAndSources(t *testing.T) {
 	}
 }
 
-func TestTargets(t *testing.T) {
+func TestActionsTargetOneMemberOfEachCluster(t *testing.T) {
 	c := members("n1 leader up", "n2 follower up", "n3 unreachable")
 	other := *c
 	other.NodeID, other.Role = "n2", "follower"
@@ -238,11 +238,11 @@ func TestTargets(t *testing.T) {
 		lookupds []*clusterinfo.Lookupd
 		want     string
 	}{
-		{"of a cluster one", []*clusterinfo.Lookupd{lookupd("b", clusterinfo.Up, &other), lookupd("a", clusterinfo.Up, c)}, "a"},
-		{"and not one that is dead", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, c), lookupd("d", clusterinfo.Down, nil)}, "a"},
-		{"of stock all", []*clusterinfo.Lookupd{lookupd("x", clusterinfo.Up, nil), lookupd("y", clusterinfo.Down, nil)}, "x y"},
-		{"of both", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, c), lookupd("x", clusterinfo.Up, nil)}, "a x"},
-		{"of those alone each", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, lone), lookupd("x", clusterinfo.Down, nil)}, "a x"},
+		{"one member of a cluster", []*clusterinfo.Lookupd{lookupd("b", clusterinfo.Up, &other), lookupd("a", clusterinfo.Up, c)}, "a"},
+		{"not a member that is down", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, c), lookupd("d", clusterinfo.Down, nil)}, "a"},
+		{"all upstream nsqlookupds", []*clusterinfo.Lookupd{lookupd("x", clusterinfo.Up, nil), lookupd("y", clusterinfo.Down, nil)}, "x y"},
+		{"a cluster and an upstream nsqlookupd", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, c), lookupd("x", clusterinfo.Up, nil)}, "a x"},
+		{"each standalone nsqlookupd", []*clusterinfo.Lookupd{lookupd("a", clusterinfo.Up, lone), lookupd("x", clusterinfo.Down, nil)}, "a x"},
 	}
 	for _, tt := range tests {
 		if got := strings.Join(targets(&clusterinfo.View{Lookupds: tt.lookupds}), " "); got != tt.want {
@@ -251,7 +251,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// healthy is a View with nothing to say about.
+// healthy returns a View without problems.
 func healthy() *clusterinfo.View {
 	at := time.Now()
 	c := members("n1 leader up", "n2 follower up", "n3 follower up")
@@ -271,8 +271,7 @@ func healthy() *clusterinfo.View {
 	return v
 }
 
-// What is wrong is the judge's to say; status has it with its exit code.
-func TestStatus(t *testing.T) {
+func TestStatusReportsProblemsWithAnExitCode(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*clusterinfo.View)
@@ -280,7 +279,7 @@ func TestStatus(t *testing.T) {
 		code   int
 		want   []string // parts of the problems, in order
 	}{
-		{"nothing", func(*clusterinfo.View) {}, "ok", 0, nil},
+		{"healthy", func(*clusterinfo.View) {}, "ok", 0, nil},
 		{"an upgrade", func(v *clusterinfo.View) { v.Nodes[0].Version = "2" }, "ok", 0, []string{"nsqds: The nsqds run different versions."}},
 		{"a member's disk", func(v *clusterinfo.View) {
 			for _, l := range v.Lookupds {
@@ -318,7 +317,7 @@ func TestStatus(t *testing.T) {
 				}
 			}
 			if len(report.Known) > 0 {
-				t.Errorf("nobody knows of %+v", report.Known)
+				t.Errorf("silenced problems are %+v, want none", report.Known)
 			}
 			if len(report.Problems) != len(tt.want) {
 				t.Errorf("%d problems, want %d: %+v", len(report.Problems), len(tt.want), report.Problems)
@@ -327,8 +326,8 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// What somebody knows of is no failure, and not well either.
-func TestStatusOfKnownProblems(t *testing.T) {
+// A silenced problem is listed, but does not make status fail.
+func TestStatusListsSilencedProblemsWithoutFailing(t *testing.T) {
 	v := healthy()
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
@@ -337,18 +336,18 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
-		t.Fatalf("%v, %+v", pg.Err, report)
+		t.Fatalf("got %v, %+v; want success with one silenced problem", pg.Err, report)
 	}
 	if k := report.Known[0]; k.Kind != "nsqd-gone" || k.By != "ann" || !k.Since.Equal(gone.GoneSince) {
-		t.Errorf("known is %+v", k)
+		t.Errorf("the silenced problem is %+v, want nsqd-gone by ann", k)
 	}
 	if report.Totals.Nodes != 2 || report.Totals.Stale != 1 {
-		t.Errorf("%+v", report.Totals)
+		t.Errorf("totals are %+v, want 2 nsqds of which 1 is stale", report.Totals)
 	}
 	d := &doctor{health: hc}
 	d.addProblems(v)
 	if f := d.findings; len(f) != 1 || f[0].Result != "warn" || f[0].Hint != "" || !strings.HasSuffix(f[0].Text, "This problem is silenced.") {
-		t.Errorf("doctor finds %+v", f)
+		t.Errorf("doctor finds %+v, want one warning about a silenced problem", f)
 	}
 	var out strings.Builder
 	pg.Text(&render.Writer{Out: &out})
@@ -362,11 +361,11 @@ func TestStatusOfKnownProblems(t *testing.T) {
 	hc = &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
 	hc.judge.Noticed(hc.silences)
 	if report = hc.statusPage(v).Value.(statusReport); report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
-		t.Errorf("%q, %+v", report.summary, report.Totals)
+		t.Errorf("got %q, %+v; want 1 nsqd and no mention of a:4151", report.summary, report.Totals)
 	}
 }
 
-func TestStatusSaysForHowLong(t *testing.T) {
+func TestStatusShowsTheAgeOfAProblem(t *testing.T) {
 	v := healthy()
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-2*time.Hour), errors.New("connection refused"), nil
@@ -378,18 +377,19 @@ func TestStatusSaysForHowLong(t *testing.T) {
 	}
 }
 
-// The lists say of a topic and a channel what top says, and that they are paused besides. state keeps its few words.
-func TestCondition(t *testing.T) {
+// The condition combines the health status that top shows with the pause state. The state field holds
+// only the pause state.
+func TestConditionCombinesHealthAndPause(t *testing.T) {
 	tests := []struct {
 		name          string
 		change        func(*clusterinfo.Topic, *clusterinfo.Channel)
 		topic, paused string // as condition and state
 		channel       string
 	}{
-		{"well", func(*clusterinfo.Topic, *clusterinfo.Channel) {}, "ok", "ok", "ok"},
-		{"nobody reads", func(_ *clusterinfo.Topic, c *clusterinfo.Channel) { c.Clients, c.Depth = 0, 5 }, "no consumer", "ok", "no consumer"},
+		{"healthy", func(*clusterinfo.Topic, *clusterinfo.Channel) {}, "ok", "ok", "ok"},
+		{"no consumer", func(_ *clusterinfo.Topic, c *clusterinfo.Channel) { c.Clients, c.Depth = 0, 5 }, "no consumer", "ok", "no consumer"},
 		{"paused", func(top *clusterinfo.Topic, _ *clusterinfo.Channel) { top.Paused, top.PausedOn = true, 2 }, "paused", "paused", "ok"},
-		{"paused, and nobody reads", func(top *clusterinfo.Topic, c *clusterinfo.Channel) {
+		{"paused without a consumer", func(top *clusterinfo.Topic, c *clusterinfo.Channel) {
 			top.Paused, top.PausedOn, c.Clients, c.Depth = true, 2, 0, 5
 		}, "paused, no consumer", "paused", "no consumer"},
 		{"partly paused", func(top *clusterinfo.Topic, _ *clusterinfo.Channel) { top.Paused, top.PausedOn = true, 1 }, "paused on 1 of 2", "paused on 1 of 2", "ok"},

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"nsqraft/internal/admin/clusterinfo"
+)
+
+// serveClusterStatus serves /cluster from status, which receives the number of the request, starting
+// at 1.
+func serveClusterStatus(t *testing.T, status func(request uint64) *clusterinfo.Cluster) (address string) {
+	var requests atomic.Uint64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/cluster" {
+			http.NotFound(w, r)
+			return
+		}
+		json.NewEncoder(w).Encode(status(requests.Add(1)))
+	}))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// lagging returns a cluster whose leader and member n3 have the given applied indexes.
+func lagging(leader, n3 uint64) *clusterinfo.Cluster {
+	c := members("n1 leader up", "n2 follower up", "n3 follower up")
+	for _, m := range c.Members {
+		m.AppliedIndex, m.Registry = leader, "same"
+	}
+	m := c.Members[2]
+	m.AppliedIndex, m.Lag, m.RegistryHash = n3, leader-n3, "ff"
+	return c
+}
+
+func TestLaggingMemberIsReportedOnlyIfItDoesNotCatchUp(t *testing.T) {
+	busy := func(request uint64) *clusterinfo.Cluster { return lagging(100+10*request, 95+10*request) }
+	stuck := func(request uint64) *clusterinfo.Cluster { return lagging(100+request, 98) }
+	unknown := func(request uint64) *clusterinfo.Cluster {
+		c := stuck(request)
+		c.Members[2].Registry = ""
+		return c
+	}
+	tests := []struct {
+		name    string
+		status     func(request uint64) *clusterinfo.Cluster
+		command string
+		code    int
+		want    string
+	}{
+		{"with a brief lag at each poll", busy, "cluster status", exitOK, "Healthy: 3 of 3 voters"},
+		{"with a brief lag at each poll", busy, "cluster wait", exitOK, "Healthy: 3 of 3 voters"},
+		{"with a stuck member", stuck, "cluster status", exitFailed, "Catching up: 3 of 3 voters (n3 behind)"},
+		{"with a stuck member", stuck, "cluster wait --timeout 500ms", exitFailed, "timed out after 500ms: n3 is catching up"},
+		{"with registries that cannot be compared", unknown, "cluster wait --timeout 500ms", exitFailed, "timed out after 500ms: cannot confirm that all registries match: Registry identical on 2 of 3"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.command+" "+tt.name, func(t *testing.T) {
+			var out bytes.Buffer
+			args := append(strings.Fields(tt.command), "--lookupd-http-address", serveClusterStatus(t, tt.status))
+			code := run(t.Context(), args, strings.NewReader(""), &out, &out, noEnvironment)
+			if code != tt.code || !strings.Contains(out.String(), tt.want) {
+				t.Errorf("code %d, want %d with %q:\n%s", code, tt.code, tt.want, &out)
+			}
+		})
+	}
+}
+
+func TestSignalInterruptsClusterWait(t *testing.T) {
+	ctx, end := context.WithCancel(t.Context())
+	defer end()
+	address := serveClusterStatus(t, func(request uint64) *clusterinfo.Cluster {
+		if request == 3 {
+			end()
+		}
+		return members("n1 leader up", "n2 follower up", "n3 unreachable")
+	})
+	var stdout, stderr bytes.Buffer
+	code := run(ctx, []string{"cluster", "wait", "--lookupd-http-address", address}, strings.NewReader(""), &stdout, &stderr, noEnvironment)
+	if want := "nsqctl cluster wait: interrupted: Degraded: 2 of 3 voters"; code != exitFailed || !strings.HasPrefix(stderr.String(), want) {
+		t.Errorf("code %d, stderr %q; want 1 and %q", code, &stderr, want)
+	}
+}
