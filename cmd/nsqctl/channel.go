@@ -67,11 +67,11 @@ func newChannelListCommand(p *program) *cobra.Command {
 					}
 				}
 				rows := []channelRow{}
-				judged := p.health.judge.Look(v).Topics
+				checked := p.health.checker.Look(v).Topics
 				for i, t := range v.Topics {
 					for j, c := range t.Channels {
 						if match.ok(c.Name) && (len(args) == 0 || t.Name == args[0]) {
-							rows = append(rows, newChannelRow(c, judged[i].Channels[j]))
+							rows = append(rows, newChannelRow(c, checked[i].Channels[j]))
 						}
 					}
 				}
@@ -109,14 +109,14 @@ type channelRow struct {
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
-func newChannelRow(c *clusterinfo.Channel, judged health.Channel) channelRow {
+func newChannelRow(c *clusterinfo.Channel, checked health.Channel) channelRow {
 	r := channelRow{
 		Topic: c.Topic, Channel: c.Name, State: pauseState(c.PausedOn, len(c.Nodes)),
 		Depth: c.Depth, MemoryDepth: c.MemoryDepth, BackendDepth: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred,
 		Requeued: c.Requeued, TimedOut: c.TimedOut, Messages: c.MessageCount, Finished: c.Finished, Clients: c.Clients,
 		Nodes: len(c.Nodes), StaleNodes: c.StaleNodes, pausedInRegistry: c.PausedInRegistry,
 	}
-	r.Condition = condition(r.State, judged.State)
+	r.Condition = condition(r.State, checked.State)
 	return r
 }
 
@@ -253,7 +253,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 		return nil, err
 	}
 	t := v.Topic(topic)
-	judged := p.health.topicHealth(v, t).Channels[slices.Index(t.Channels, c)]
+	checked := p.health.topicHealth(v, t).Channels[slices.Index(t.Channels, c)]
 	value := struct {
 		channelRow
 		Nodes   []channelNSQDRow `json:"nodes"`
@@ -261,7 +261,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 
 		PausedInRegistry bool  `json:"paused_in_registry,omitempty"`
 		Pending          int64 `json:"pending_dead_letters,omitempty"`
-	}{newChannelRow(c, judged), []channelNSQDRow{}, []clientRow{}, c.PausedInRegistry, clusterinfo.PendingDeadLetters(c.Policy)}
+	}{newChannelRow(c, checked), []channelNSQDRow{}, []clientRow{}, c.PausedInRegistry, clusterinfo.PendingDeadLetters(c.Policy)}
 	var nsqds []*clusterinfo.Node
 	for _, n := range c.Nodes {
 		value.Nodes = append(value.Nodes, newChannelNSQDRow(n))

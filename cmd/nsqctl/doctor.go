@@ -143,7 +143,7 @@ func (d *doctor) page() *render.Page {
 	return pg
 }
 
-// checks maps each judge problem kind to the name of the doctor check that reports it.
+// checks maps each kind of health problem to the name of the doctor check that reports it.
 var checks = map[string]string{
 	"no-lookupd": "reach", "lookupd-silent": "reach", "not-reached-here": "reach", "nsqd-silent": "reach", "nsqd-not-reached-here": "reach", "nsqd-wrong-answer": "reach", "no-nsqd": "reach", "nsqd-gone": "reach",
 	"no-leader": "quorum", "one-voter": "quorum", "two-voters": "quorum", "no-tolerance": "quorum", "not-replicated": "quorum", "several-clusters": "quorum", "elections": "quorum",
@@ -153,10 +153,10 @@ var checks = map[string]string{
 	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 
-// addProblems adds the judge's problems as findings. Notes and silenced problems are warnings, and
+// addProblems adds the health check's problems as findings. Notes and silenced problems are warnings, and
 // all others are failures. Silenced problems have no hint.
 func (d *doctor) addProblems(v *clusterinfo.View) {
-	open, known := d.health.judge.Look(v).Aside(d.health.silences)
+	open, known := d.health.checker.Look(v).Aside(d.health.silences)
 	for _, p := range open {
 		add := d.fail
 		if p.Severity == health.Note {

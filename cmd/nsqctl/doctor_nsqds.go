@@ -102,7 +102,7 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 			if skews[i] < 0 {
 				direction = "behind"
 			}
-			// Only warn, as the judge does: correctness does not depend on clocks.
+			// Only warn, as the health check does: correctness does not depend on clocks.
 			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", render.Duration(skews[i].Abs()), direction)
 			wrong = true
 		}

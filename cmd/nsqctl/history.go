@@ -10,7 +10,7 @@ import (
 )
 
 // loadHistory reads from the audit log when the paused topics and channels in v were paused, which a
-// single View does not show. Call loadHistory before the judge examines v.
+// single View does not show. Call loadHistory before the health check examines v.
 func (hc *healthChecker) loadHistory(ctx context.Context, v *clusterinfo.View) {
 	ctx, cancel := context.WithTimeout(ctx, min(pollTimeout, hc.daemons.timeout))
 	defer cancel()
@@ -28,5 +28,5 @@ func (hc *healthChecker) loadHistory(ctx context.Context, v *clusterinfo.View) {
 			done = append(done, e)
 		}
 	}
-	hc.judge.PausedBy(done)
+	hc.checker.PausedBy(done)
 }

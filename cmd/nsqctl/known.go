@@ -90,7 +90,7 @@ func (p *program) problems(ctx context.Context) (open []health.Problem, known []
 	}
 	p.health.loadSilences(ctx)
 	p.health.loadHistory(ctx, v)
-	open, known = p.health.judge.Look(v).Aside(p.health.silences)
+	open, known = p.health.checker.Look(v).Aside(p.health.silences)
 	return open, append(known, health.Dormant(p.health.silences, known, v.At)...), v, nil
 }
 

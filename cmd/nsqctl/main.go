@@ -11,26 +11,14 @@
 //	3  no daemon was reachable
 //	4  partial success: some daemons failed
 //
-// Each command group is in the file of the same name. The other main files are:
+// A command group is in the files that start with its name, such as cluster*.go. A command reads
+// the cluster's state as one clusterinfo.View and returns a render.Page, which supports all output
+// formats. A destructive command previews its effect and requires a confirmation or --yes. Changes
+// are recorded in the cluster's audit log. Package health decides what counts as a problem, so nsqctl
+// and nsqadmin agree.
 //
-//	root.go          the program, global flags and exit codes
-//	console.go       pages on stdout; notes, errors and hints on stderr
-//	connect.go       daemon discovery; view.go: polling the daemons
-//	fetch.go         raw GET requests for endpoints that package clusterinfo does not cover
-//	confirm.go       --yes, --dry-run and the confirmation prompt
-//	action.go        actions shared by topics and channels; results.go: their results
-//	policy_edit.go   the preview, confirmation and commit of policy set and rm
-//	redrive_plan.go  the source and the message counts of a redrive
-//	cluster_page.go  the cluster's health summary and member table
-//	problems.go      problems reported by package health, with suggested fixes
-//	doctor_nsqds.go  doctor's checks of broadcast addresses, clocks and fsync latency
-//	top_rates.go     message rates; top_rows.go: the lists; top_screen.go: the terminal UI
-//
-// The packages under internal are:
-//
-//	render      table, JSON, YAML and CSV output, and number formatting
-//	ca          the certificate authority of nsqctl tls
-//	devcluster  the local development cluster of nsqctl dev
+// The packages under internal are render (tables, JSON, YAML and CSV), ca (the certificate authority
+// of nsqctl tls) and devcluster (the local cluster of nsqctl dev).
 package main
 
 import (

@@ -183,11 +183,11 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 			here.Topics = append(here.Topics, t)
 		}
 	}
-	judged := new(health.Judge).Look(here).Topics
+	checked := new(health.Judge).Look(here).Topics
 	for i, t := range here.Topics {
-		value.TopicRows = append(value.TopicRows, newTopicRow(t, judged[i]))
+		value.TopicRows = append(value.TopicRows, newTopicRow(t, checked[i]))
 		for j, c := range t.Channels {
-			value.ChannelRows = append(value.ChannelRows, newChannelRow(c, judged[i].Channels[j]))
+			value.ChannelRows = append(value.ChannelRows, newChannelRow(c, checked[i].Channels[j]))
 		}
 	}
 	pg := &render.Page{Value: value, Rows: value.ChannelRows, Text: func(out *render.Writer) {

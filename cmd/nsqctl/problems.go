@@ -13,11 +13,11 @@ import (
 // history that the checks need from the daemons.
 type healthChecker struct {
 	daemons  *daemonClient
-	judge    health.Judge             // keeps its history across --watch refreshes
+	checker    health.Judge             // keeps its history across --watch refreshes
 	silences map[string]health.Notice // silences, by problem ID
 }
 
-// A problem is the output form of a problem that the judge found.
+// A problem is the output form of a problem that the health check found.
 type problem struct {
 	Severity health.Severity `json:"severity"` // note, degraded or down
 	Subject  string          `json:"subject"`
@@ -91,12 +91,12 @@ func newProblem(g health.Group) problem {
 	return problem{g.Severity, subject, strings.TrimSpace(g.What + " " + g.Why), g.Do, g.Kind, g.Since, problemParts{g.What, g.Why, g.Command, g.Check()}}
 }
 
-// loadSilences loads the silences and passes them to the judge. It ignores errors, because
+// loadSilences loads the silences and passes them to the health check. It ignores errors, because
 // upstream nsqlookupd has no silences.
 func (hc *healthChecker) loadSilences(ctx context.Context) {
 	if kept, err := hc.daemons.client.Notices(ctx, hc.daemons.lookupds); err == nil {
 		hc.silences = health.Notices(kept)
-		hc.judge.Noticed(hc.silences)
+		hc.checker.Noticed(hc.silences)
 	}
 }
 

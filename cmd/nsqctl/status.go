@@ -73,7 +73,7 @@ type totals struct {
 }
 
 func (hc *healthChecker) totals(v *clusterinfo.View) totals {
-	nsqds := hc.judge.Look(v).NSQDs
+	nsqds := hc.checker.Look(v).NSQDs
 	sum := totals{Topics: len(v.Topics), Nodes: len(nsqds)}
 	for _, t := range v.Topics {
 		sum.Channels += len(t.Channels)
@@ -143,7 +143,7 @@ var checkColumns = []render.Column[health.Check]{
 // statusPage returns the output of status.
 func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
-	verdict := hc.judge.Look(v)
+	verdict := hc.checker.Look(v)
 	open, known := verdict.Aside(hc.silences)
 	r.Checks, r.at = verdict.Checks, v.At
 	r.Problems, r.Known = reportedProblems(open), silencedProblems(known)

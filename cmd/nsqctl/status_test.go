@@ -359,7 +359,7 @@ func TestStatusListsSilencedProblemsWithoutFailing(t *testing.T) {
 
 	// Without an expiry, the nsqd is permanently lost and no longer expected.
 	hc = &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
-	hc.judge.Noticed(hc.silences)
+	hc.checker.Noticed(hc.silences)
 	if report = hc.statusPage(v).Value.(statusReport); report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
 		t.Errorf("got %q, %+v; want 1 nsqd and no mention of a:4151", report.summary, report.Totals)
 	}
@@ -408,8 +408,8 @@ func TestConditionCombinesHealthAndPause(t *testing.T) {
 				on.Stats.Depth, on.Stats.ClientCount = c.Depth, c.Clients
 			}
 			v.Topics = []*clusterinfo.Topic{top}
-			judged := new(healthChecker).topicHealth(v, top)
-			row, below := newTopicRow(top, judged), newChannelRow(c, judged.Channels[0])
+			checked := new(healthChecker).topicHealth(v, top)
+			row, below := newTopicRow(top, checked), newChannelRow(c, checked.Channels[0])
 			if row.Condition != tt.topic || row.State != tt.paused || below.Condition != tt.channel {
 				t.Errorf("the topic is %q (%s), its channel %q; want %q (%s), %q", row.Condition, row.State, below.Condition, tt.topic, tt.paused, tt.channel)
 			}

@@ -66,10 +66,10 @@ func newTopicListCommand(p *program) *cobra.Command {
 				v = p.withRegistryOnly(ctx, v)
 				p.console.noteUnread(v)
 				rows := []topicRow{}
-				judged := p.health.judge.Look(v).Topics
+				checked := p.health.checker.Look(v).Topics
 				for i, t := range v.Topics {
 					if match.ok(t.Name) {
-						rows = append(rows, newTopicRow(t, judged[i]))
+						rows = append(rows, newTopicRow(t, checked[i]))
 					}
 				}
 				if len(rows) == 0 {
@@ -107,7 +107,7 @@ type topicRow struct {
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
-func newTopicRow(t *clusterinfo.Topic, judged health.Topic) topicRow {
+func newTopicRow(t *clusterinfo.Topic, checked health.Topic) topicRow {
 	r := topicRow{
 		Topic: t.Name, State: pauseState(t.PausedOn, len(t.Nodes)), Depth: t.Depth, MemoryDepth: t.MemoryDepth, BackendDepth: t.BackendDepth,
 		InFlight: t.InFlight, Deferred: t.Deferred, Requeued: t.Requeued, TimedOut: t.TimedOut, Messages: t.MessageCount, Bytes: t.MessageBytes,
@@ -116,24 +116,24 @@ func newTopicRow(t *clusterinfo.Topic, judged health.Topic) topicRow {
 	for _, c := range t.Channels {
 		r.ChannelsDepth += c.Depth
 	}
-	r.Condition = condition(r.State, judged.State)
+	r.Condition = condition(r.State, checked.State)
 	return r
 }
 
-// topicHealth returns the judge's assessment of t, which must be in v.Topics.
+// topicHealth returns the health of t, which must be in v.Topics.
 func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) health.Topic {
-	return hc.judge.Look(v).Topics[slices.Index(v.Topics, t)]
+	return hc.checker.Look(v).Topics[slices.Index(v.Topics, t)]
 }
 
 // condition combines the pause state of a topic or channel with its health.
-func condition(pause string, judged health.State) string {
+func condition(pause string, checked health.State) string {
 	switch {
 	case pause == "ok":
-		return judged.Word
-	case judged.Severity == health.Fine, strings.HasPrefix(pause, judged.Word):
+		return checked.Word
+	case checked.Severity == health.Fine, strings.HasPrefix(pause, checked.Word):
 		return pause
 	}
-	return pause + ", " + judged.Word
+	return pause + ", " + checked.Word
 }
 
 // pauseState returns the state of a topic or channel that exists on nsqds nodes and is paused
@@ -277,19 +277,19 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 	if err != nil {
 		return nil, err
 	}
-	judged := p.health.topicHealth(v, t)
+	checked := p.health.topicHealth(v, t)
 	value := struct {
 		topicRow
 		Nodes    []topicNSQDRow `json:"nodes"`
 		Channels []channelRow   `json:"channels"`
 
 		PausedInRegistry bool `json:"paused_in_registry,omitempty"`
-	}{newTopicRow(t, judged), []topicNSQDRow{}, []channelRow{}, t.PausedInRegistry}
+	}{newTopicRow(t, checked), []topicNSQDRow{}, []channelRow{}, t.PausedInRegistry}
 	for _, n := range t.Nodes {
 		value.Nodes = append(value.Nodes, newTopicNSQDRow(n))
 	}
 	for i, c := range t.Channels {
-		value.Channels = append(value.Channels, newChannelRow(c, judged.Channels[i]))
+		value.Channels = append(value.Channels, newChannelRow(c, checked.Channels[i]))
 	}
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))

@@ -144,7 +144,7 @@ func (p *program) healthView(ctx context.Context, nsqds []string) (*clusterinfo.
 func (p *program) settledView(ctx context.Context) (*clusterinfo.View, error) {
 	v, err := p.viewAll(ctx)
 	for _, pause := range []time.Duration{100 * time.Millisecond, health.ListingGrace} {
-		if err != nil || !p.health.judge.Unsettled(v) {
+		if err != nil || !p.health.checker.Unsettled(v) {
 			break
 		}
 		select {

@@ -2,16 +2,9 @@
 // against a cluster of real processes. "make browser" runs them. They are skipped if Chromium
 // is not installed. NSQRAFT_BROWSER selects another browser, or none.
 //
-//	main_test.go      the browser and the programs, set up once
-//	stack_test.go     the cluster under test
-//	tab_test.go       one browser tab, and the errors that it reports
-//	browser_test.go   the pages in the browser; keyboard_test.go: without a mouse
-//	live_test.go      live updates, such as a killed leader or a stopped nsqd
-//	nginx_test.go     behind nginx, with its default and the documented configuration
-//	reader_test.go    a client without JavaScript, and its checks of a page
-//	plain_test.go     the pages without JavaScript
-//	wellformed_test.go, audit_test.go  invalid HTML, low contrast and overflow
-//	pictures_test.go  "make pictures"
+// A stack is the cluster under test. A tab is a browser window, which fails its test on any console
+// error, failed request or violation of the content security policy. A reader is a client without
+// JavaScript that validates the HTML of pages. Tests that use only a reader need no browser.
 //
-// Each test saves screenshots in artefacts/browser.
+// Tests with a tab save screenshots in artefacts/browser.
 package browser
