@@ -82,7 +82,7 @@ func (o object) name() string { return strings.TrimSuffix(o.Topic+"/"+o.Channel,
 var objectColumns = []render.Column[object]{
 	{Name: "WOULD", Cell: func(o object) render.Cell { return render.Cell{Text: o.Action} }},
 	{Name: "TOPIC", Cell: func(o object) render.Cell { return render.Cell{Text: o.Topic} }},
-	{Name: "CHANNEL", Cell: func(o object) render.Cell { return render.Cell{Text: render.OrDash(o.Channel)} }},
+	{Name: "CHANNEL", Cell: func(o object) render.Cell { return render.Cell{Text: format.OrDash(o.Channel)} }},
 	{Name: "MESSAGES", Right: true, Cell: number(func(o object) int64 { return o.Messages })},
 	{Name: "CLIENTS", Right: true, Cell: number(func(o object) int64 { return o.Clients })},
 	{Name: "NSQDS", Cell: func(o object) render.Cell { return nsqdsCell(len(o.Nodes), o.stale) }},
@@ -332,7 +332,7 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 	for _, o := range objects {
 		if a.takes && o.kept > 0 {
 			p.console.note("note: Topic %s still keeps %s for its first consumer, because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
-				o.Topic, render.Plural(int(o.kept), "message"), o.Channel, format.Word(o.Topic))
+				o.Topic, format.Count(int(o.kept), "message"), o.Channel, format.Word(o.Topic))
 		}
 	}
 	if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" && a.name == pauseAction.name {
@@ -382,9 +382,9 @@ func confirmationPrompt(a action, objects []object) string {
 	if len(names) > 5 {
 		what = fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 	}
-	cost := fmt.Sprintf("This discards %s on %s", render.Plural(int(messages), "message"), render.Plural(len(nsqds), "nsqd"))
+	cost := fmt.Sprintf("This discards %s on %s", format.Count(int(messages), "message"), format.Count(len(nsqds), "nsqd"))
 	if clients > 0 && a.name == deleteAction.name {
-		cost += fmt.Sprintf(" and disconnects %s", render.Plural(int(clients), "consumer"))
+		cost += fmt.Sprintf(" and disconnects %s", format.Count(int(clients), "consumer"))
 	}
 	return fmt.Sprintf("%s%s %s? %s.", strings.ToUpper(a.name[:1]), a.name[1:], what, cost)
 }

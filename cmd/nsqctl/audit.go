@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 )
 
@@ -85,7 +85,7 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 		if all[0].Channel != "" {
 			kind = "channel"
 		}
-		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, pastTense[all[0].Action]+" "+render.Plural(len(all), kind))
+		record(ctx, lookupds, cluster.Event{Action: all[0].Action + "_" + kind}, pastTense[all[0].Action]+" "+format.Count(len(all), kind))
 		return
 	}
 	for _, d := range all {

@@ -21,6 +21,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/cli/mask"
 	"nsqraft/internal/server/config"
 	"nsqraft/internal/version"
@@ -88,10 +89,10 @@ func (p *program) bundle(ctx context.Context, name string, cpu time.Duration) er
 		if err := file.Close(); err != nil {
 			return fmt.Errorf("write the bundle: %w", err)
 		}
-		p.console.note("%s: %s, %s", name, render.Plural(len(b.manifest.Files), "file"), render.Size(b.written))
+		p.console.note("%s: %s, %s", name, format.Count(len(b.manifest.Files), "file"), format.CompactSize(b.written))
 	}
 	if n := b.failures(); n > 0 {
-		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, render.Plural(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
+		return &failure{exitPartial, fmt.Errorf("%d of %s could not be collected", n, format.Count(len(b.manifest.Files), "file")), "manifest.json in the bundle lists the missing files and the errors"}
 	}
 	return nil
 }
@@ -159,7 +160,7 @@ func (b *bundle) add(name string, body []byte, err error) {
 		f.Cut, err = true, nil
 	}
 	if err == nil && b.written+int64(len(body)) > bundleTotal {
-		err = fmt.Errorf("the bundle reached its size limit of %s", render.Size(bundleTotal))
+		err = fmt.Errorf("the bundle reached its size limit of %s", format.CompactSize(bundleTotal))
 	}
 	switch {
 	case errors.Is(err, errAbsent):

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/wire"
 )
@@ -137,7 +138,7 @@ var channelColumns = []render.Column[channelRow]{
 		if r.Clients == 0 && r.Depth > 0 {
 			return render.Cell{Text: "0", Tone: render.Warning}
 		}
-		return render.Cell{Text: render.Count(r.Clients)}
+		return render.Cell{Text: format.Integer(r.Clients)}
 	}},
 	{Name: "NSQDS", Cell: func(r channelRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
 }
@@ -226,9 +227,9 @@ func newClientRow(topic, channel, nsqd string, c *clusterinfo.ClientStats) clien
 }
 
 var clientColumns = []render.Column[clientRow]{
-	{Name: "CLIENT", Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Client)} }},
-	{Name: "HOST", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Hostname)} }},
-	{Name: "REMOTE", Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.Remote)} }},
+	{Name: "CLIENT", Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Client)} }},
+	{Name: "HOST", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Hostname)} }},
+	{Name: "REMOTE", Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.Remote)} }},
 	{Name: "NSQD", Cell: func(r clientRow) render.Cell { return render.Cell{Text: r.Node} }},
 	{Name: "RDY", Right: true, Cell: number(func(r clientRow) int64 { return r.Ready })},
 	{Name: "IN FLIGHT", Right: true, Cell: number(func(r clientRow) int64 { return r.InFlight })},
@@ -236,10 +237,10 @@ var clientColumns = []render.Column[clientRow]{
 	{Name: "REQUEUED", Right: true, Cell: number(func(r clientRow) int64 { return r.Requeued })},
 	{Name: "MESSAGES", Right: true, Wide: true, Cell: number(func(r clientRow) int64 { return r.Messages })},
 	{Name: "CONNECTED", Right: true, Cell: func(r clientRow) render.Cell {
-		return render.Cell{Text: render.Duration(time.Since(time.Unix(r.Connected, 0)))}
+		return render.Cell{Text: format.CompactDuration(time.Since(time.Unix(r.Connected, 0)))}
 	}},
-	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(strings.Join(r.Traits, " "))} }},
-	{Name: "USER AGENT", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: render.OrDash(r.UserAgent)} }},
+	{Name: "TRAITS", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(strings.Join(r.Traits, " "))} }},
+	{Name: "USER AGENT", Wide: true, Cell: func(r clientRow) render.Cell { return render.Cell{Text: format.OrDash(r.UserAgent)} }},
 }
 
 // channelPage returns the output of channel describe.
@@ -269,7 +270,7 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	}
 	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
-		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, render.Count(c.Depth), render.Count(c.InFlight), render.Plural(int(c.Clients), "consumer"))
+		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, format.Integer(c.Depth), format.Integer(c.InFlight), format.Count(int(c.Clients), "consumer"))
 		if c.Inactive() && t.StaleNodes == 0 {
 			out.Line(render.Plain, "Only the registry has it. %s", health.RegistryOnly(c, v.At))
 		}

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 )
@@ -132,7 +133,7 @@ func (cc *clusterCommands) transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, render.OrDash(before.Leader), time.Since(start).Milliseconds())
+	cc.console.note("%s is now the leader (term %d); previous leader: %s; took %d ms", after.Leader, after.Term, format.OrDash(before.Leader), time.Since(start).Milliseconds())
 	return cc.showTransfer(transferResult{after.Leader, before.Leader, after.Term, time.Since(start).Milliseconds()})
 }
 
@@ -263,7 +264,7 @@ func (cc *clusterCommands) dependents(ctx context.Context, at, member string) st
 		return fmt.Sprintf("no nsqd is registered only through %s", member)
 	}
 	return fmt.Sprintf("%s registered only through %s will not be discoverable after the removal: %s; first add other members to their --lookupd-tcp-address",
-		render.Plural(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
+		format.Count(len(nsqds), "nsqd"), member, strings.Join(nsqds, ", "))
 }
 
 // planRemoval checks that member can be removed. It returns a description of the remaining
@@ -350,7 +351,7 @@ func removal(c *clusterinfo.Cluster, member string) (string, error) {
 		}
 	}
 	spare := healthy - health.Quorum(voters)
-	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, render.Plural(voters, "voter"), healthy, health.Quorum(voters), tolerance(spare))
+	plan := fmt.Sprintf("without %s: %s, %d of them healthy, %d needed; %s", member, format.Count(voters, "voter"), healthy, health.Quorum(voters), tolerance(spare))
 	if gone.Voter && voters == 0 {
 		return plan, &failure{exitFailed, fmt.Errorf("cannot remove %s: it is the last voter", member), "add another member first, or stop this member instead of removing it"}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/fsutil"
@@ -127,7 +128,7 @@ func (cc *clusterCommands) writeBackup(ctx context.Context, from []string, name 
 	if err != nil {
 		return clusterFailure("back up the registry", err)
 	}
-	cc.console.note("%s: %s, %s, as of log entry %d, from %s", name, render.Plural(about.Topics, "topic"), render.Plural(about.Channels, "channel"), about.Index, about.NodeID)
+	cc.console.note("%s: %s, %s, as of log entry %d, from %s", name, format.Count(about.Topics, "topic"), format.Count(about.Channels, "channel"), about.Index, about.NodeID)
 	if !about.Consistent {
 		cc.console.note("the cluster has no leader, so the latest registrations may be missing from the backup")
 	}
@@ -164,7 +165,7 @@ func newClusterRestoreCommand(cc *clusterCommands) *cobra.Command {
 			if err != nil {
 				return restoreFailure(err)
 			}
-			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), render.Duration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
+			cc.console.note("the backup was taken at %s (%s ago) from %s", plan.Backup.Time.Format(time.DateTime+" MST"), format.CompactDuration(time.Since(plan.Backup.Time)), plan.Backup.NodeID)
 			cc.console.note("to restore: %s", summarizeRestored(plan))
 			cc.noteSkipped(plan.Skipped)
 			if len(plan.Policies) > 0 {
@@ -251,16 +252,16 @@ func summarizeRestored(r *cluster.Restored) string {
 		}
 	}
 	if r.Journal > 0 {
-		parts = append(parts, render.Plural(r.Journal, "audit log record"))
+		parts = append(parts, format.Count(r.Journal, "audit log record"))
 	}
 	if r.Notices > 0 {
-		parts = append(parts, render.Plural(r.Notices, "silence"))
+		parts = append(parts, format.Count(r.Notices, "silence"))
 	}
 	if r.ReplicaSets > 0 {
-		parts = append(parts, render.Plural(r.ReplicaSets, "replication record"))
+		parts = append(parts, format.Count(r.ReplicaSets, "replication record"))
 	}
 	if r.Incidents > 0 {
-		parts = append(parts, render.Plural(r.Incidents, "absence or loss record"))
+		parts = append(parts, format.Count(r.Incidents, "absence or loss record"))
 	}
 	if len(parts) == 0 && r.Skipped != (cluster.Skipped{}) {
 		return "nothing"
@@ -277,7 +278,7 @@ func countAndNames(names []string, noun string) string {
 	if len(names) > 5 {
 		shown += ", ..."
 	}
-	return render.Plural(len(names), noun) + " (" + shown + ")"
+	return format.Count(len(names), noun) + " (" + shown + ")"
 }
 
 // restoreWarnings returns the effects of plan on the running nsqds, and on the delivery of messages.
@@ -331,7 +332,7 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 		{s.Incidents, "absence or loss record", "ended since the backup, or a member is too old to store it"},
 	} {
 		if kind.count > 0 {
-			cc.console.note("skipping %s: %s", render.Plural(kind.count, kind.noun), kind.reason)
+			cc.console.note("skipping %s: %s", format.Count(kind.count, kind.noun), kind.reason)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 )
@@ -26,7 +27,7 @@ func (r importRow) name() string { return strings.TrimSuffix(r.Topic+"/"+r.Chann
 
 var importColumns = []render.Column[importRow]{
 	{Name: "TOPIC", Cell: func(r importRow) render.Cell { return render.Cell{Text: r.Topic} }},
-	{Name: "CHANNEL", Cell: func(r importRow) render.Cell { return render.Cell{Text: render.OrDash(r.Channel)} }},
+	{Name: "CHANNEL", Cell: func(r importRow) render.Cell { return render.Cell{Text: format.OrDash(r.Channel)} }},
 	{Name: "NSQDS", Right: true, Cell: number(func(r importRow) int64 { return int64(r.NSQDs) })},
 }
 
@@ -181,7 +182,7 @@ func summarizeImport(rows []importRow) string {
 	for _, r := range rows {
 		topics += one(r.Channel == "")
 	}
-	return render.Plural(topics, "topic") + " and " + render.Plural(len(rows)-topics, "channel")
+	return format.Count(topics, "topic") + " and " + format.Count(len(rows)-topics, "channel")
 }
 
 func importSourceFailure(err error) error {

@@ -41,7 +41,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		return render.Bad, fmt.Sprintf("Left behind: the cluster was recovered without %s. Start it with an empty --data-path and --join=%s.", c.NodeID, c.RecoveredBy)
 	case c.Leader == "":
 		return render.Bad, fmt.Sprintf("No leader: %d of %s reachable, %d needed. %s %s",
-			health.Answering(c), render.Plural(c.Voters, "voter"), health.Quorum(c.Voters), service, registry.Text)
+			health.Answering(c), format.Count(c.Voters, "voter"), health.Quorum(c.Voters), service, registry.Text)
 	case c.FailureTolerance < 0:
 		return render.Bad, fmt.Sprintf("No quorum: %d of %d voters healthy, %d needed. %s %s",
 			up, c.Voters, health.Quorum(c.Voters), service, registry.Text)
@@ -69,7 +69,7 @@ func clusterSummary(c *clusterinfo.Cluster) (render.Tone, string) {
 		silent = fmt.Sprintf(" (%s behind)", strings.Join(laggingMembers(c), ", "))
 	}
 	return mood, fmt.Sprintf("%s: %d of %s%s, leader %s (%s), %s. %s",
-		state, up, render.Plural(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
+		state, up, format.Count(c.Voters, "voter"), silent, c.Leader, leaderTerm(c), tolerance(c.FailureTolerance), registry.Text) + split
 }
 
 // joiningMembers returns the members that will vote once they have caught up.
@@ -119,7 +119,7 @@ func (f *catchUpIndex) missing(c *clusterinfo.Cluster) (late []*clusterinfo.Memb
 func leaderTerm(c *clusterinfo.Cluster) string {
 	for _, m := range c.Members {
 		if m.ID == c.Leader && m.LeaderSinceMS > 0 {
-			return fmt.Sprintf("term %d, %s", c.Term, render.Duration(time.Since(time.UnixMilli(m.LeaderSinceMS))))
+			return fmt.Sprintf("term %d, %s", c.Term, format.CompactDuration(time.Since(time.UnixMilli(m.LeaderSinceMS))))
 		}
 	}
 	return fmt.Sprintf("term %d", c.Term)
@@ -179,7 +179,7 @@ func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
 		}
 	}
 	words := func(f func(m *clusterinfo.Member) string) func(*clusterinfo.Member) render.Cell {
-		return func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(f(m))} }
+		return func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(f(m))} }
 	}
 	type member = *clusterinfo.Member
 	return []render.Column[member]{
@@ -199,9 +199,9 @@ func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
 			if m.LastContactMS < 0 {
 				return "-"
 			}
-			return render.Duration(time.Duration(m.LastContactMS) * time.Millisecond)
+			return format.CompactDuration(time.Duration(m.LastContactMS) * time.Millisecond)
 		})},
-		{Name: "RTT", Cell: ofFollower(leader, func(m member) string { return render.Millis(m.RoundTripMS) })},
+		{Name: "RTT", Cell: ofFollower(leader, func(m member) string { return format.CompactMillis(m.RoundTripMS) })},
 		{Name: "SKEW", Wide: true, Cell: ofFollower(leader, func(m member) string { return fmt.Sprintf("%dms", m.ClockSkewMS) })},
 		{Name: "SNAPSHOT", Cell: words(func(m member) string {
 			if m.SnapshotIndex == 0 {
@@ -209,11 +209,11 @@ func statusColumns(leader string) []render.Column[*clusterinfo.Member] {
 			}
 			return fmt.Sprint(m.SnapshotIndex)
 		})},
-		{Name: "DISK", Cell: words(func(m member) string { return render.Size(m.DataBytes) })},
-		{Name: "FREE", Wide: true, Cell: words(func(m member) string { return render.Size(m.DiskFreeBytes) })},
-		{Name: "FSYNC P99", Wide: true, Cell: words(func(m member) string { return render.Millis(m.FsyncP99MS) })},
-		{Name: "COMMIT P99", Wide: true, Cell: words(func(m member) string { return render.Millis(m.CommitP99MS) })},
-		{Name: "UPTIME", Cell: words(func(m member) string { return render.Seconds(m.UptimeSeconds) })},
+		{Name: "DISK", Cell: words(func(m member) string { return format.CompactSize(m.DataBytes) })},
+		{Name: "FREE", Wide: true, Cell: words(func(m member) string { return format.CompactSize(m.DiskFreeBytes) })},
+		{Name: "FSYNC P99", Wide: true, Cell: words(func(m member) string { return format.CompactMillis(m.FsyncP99MS) })},
+		{Name: "COMMIT P99", Wide: true, Cell: words(func(m member) string { return format.CompactMillis(m.CommitP99MS) })},
+		{Name: "UPTIME", Cell: words(func(m member) string { return format.CompactSeconds(m.UptimeSeconds) })},
 		{Name: "REGISTRY", Wide: true, Cell: words(func(m member) string { return m.RegistryHash[:min(8, len(m.RegistryHash))] })},
 		{Name: "VERSION", Cell: words(func(m member) string { return m.Version })},
 	}
@@ -234,10 +234,10 @@ var identityColumns = []render.Column[*clusterinfo.Member]{
 		}
 		return render.Cell{Text: m.Role}
 	}},
-	{Name: "ADDRESS", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Address)} }},
-	{Name: "HTTP", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.HTTPAddress)} }},
-	{Name: "INSTANCE", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Instance)} }},
-	{Name: "VERSION", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: render.OrDash(m.Version)} }},
+	{Name: "ADDRESS", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(m.Address)} }},
+	{Name: "HTTP", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(m.HTTPAddress)} }},
+	{Name: "INSTANCE", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(m.Instance)} }},
+	{Name: "VERSION", Cell: func(m *clusterinfo.Member) render.Cell { return render.Cell{Text: format.OrDash(m.Version)} }},
 }
 
 // clusterPage returns the output of cluster status.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 )
 
@@ -45,7 +45,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 				return err
 			}
 			others := othersThan(c, survivor)
-			cc.console.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, render.Plural(int(survivor.Topics), "topic"), survivor.LastLogIndex)
+			cc.console.note("%s will form a new single-member cluster with %s and all other data up to log entry %d", survivor.ID, format.Count(int(survivor.Topics), "topic"), survivor.LastLogIndex)
 			own, err := cc.daemons.client.Cluster(ctx, survivor.HTTPAddress)
 			if err != nil {
 				return clusterFailure("read the status of "+survivor.ID, err)
@@ -101,10 +101,10 @@ func survivorOf(c *clusterinfo.Cluster, wanted string) (*clusterinfo.Member, err
 	case c.Voters == 1 && len(alive) == 1:
 		return nil, &failure{exitFailed, fmt.Errorf("%s is the only voter and is reachable: there is nothing to recover", alive[0].ID), "see nsqctl cluster status"}
 	case c.Leader != "" || len(alive) >= health.Quorum(c.Voters):
-		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), render.Plural(c.Voters, "voter"), health.Quorum(c.Voters)),
+		return nil, &failure{exitFailed, fmt.Errorf("%d of %s reachable, and the quorum is %d: there is nothing to recover", len(alive), format.Count(c.Voters, "voter"), health.Quorum(c.Voters)),
 			"see nsqctl cluster status"}
 	case len(alive) == 0:
-		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", render.Plural(c.Voters, "voter")),
+		return nil, &failure{exitFailed, fmt.Errorf("cannot recover: none of %s is reachable, and only a voter can form the new cluster", format.Count(c.Voters, "voter")),
 			"start a voter that still has its data; if there is none, start all members with an empty --data-path and run nsqctl cluster restore FILE"}
 	}
 	best := slices.MaxFunc(alive, func(a, b *clusterinfo.Member) int {

@@ -49,7 +49,7 @@ func TestLaggingMemberIsReportedOnlyIfItDoesNotCatchUp(t *testing.T) {
 	}
 	tests := []struct {
 		name    string
-		status     func(request uint64) *clusterinfo.Cluster
+		status  func(request uint64) *clusterinfo.Cluster
 		command string
 		code    int
 		want    string

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/cli/mask"
 	"nsqraft/internal/server/config"
 	"nsqraft/lookupd"
@@ -210,20 +211,20 @@ func (cc *configCommands) checkConfig(file, name string) error {
 			t.Line(render.Bad, "%s", problem)
 		}
 		if len(s.Problems) == 0 {
-			t.Line(render.Good, "%s is valid for %s: %s, %s", file, s.App, render.Plural(set, "option")+" set", render.Plural(len(s.Settings)-set, "default"))
+			t.Line(render.Good, "%s is valid for %s: %s, %s", file, s.App, format.Count(set, "option")+" set", format.Count(len(s.Settings)-set, "default"))
 		}
 	}}
 	if err := cc.console.write(pg); err != nil {
 		return err
 	}
 	if n := len(s.Problems); n > 0 {
-		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, render.Plural(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
+		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, format.Count(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
 	}
 	return nil
 }
 
 var settingColumns = []render.Column[config.Setting]{
-	{Name: "KEY", Cell: func(s config.Setting) render.Cell { return render.Cell{Text: render.OrDash(s.Key)} }},
+	{Name: "KEY", Cell: func(s config.Setting) render.Cell { return render.Cell{Text: format.OrDash(s.Key)} }},
 	{Name: "VALUE", Cell: func(s config.Setting) render.Cell {
 		if s.Value == "" {
 			return render.Cell{Text: `""`, Tone: render.Faint}

@@ -23,11 +23,11 @@ const devLimit = time.Minute
 
 // A devRun is a running nsqctl dev, with its input and output.
 type devRun struct {
-	t    *testing.T
-	send  func(line string)
+	t      *testing.T
+	send   func(line string)
 	output *bufio.Scanner
-	code chan int
-	end  context.CancelFunc // has the effect of SIGTERM
+	code   chan int
+	end    context.CancelFunc // has the effect of SIGTERM
 }
 
 // startDev runs nsqctl dev on free ports, with additional flags.

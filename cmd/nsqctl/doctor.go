@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/cli/mask"
@@ -138,7 +139,7 @@ func (d *doctor) page() *render.Page {
 		}
 	}}
 	if counts["fail"] > 0 {
-		pg.Err = &failure{exitFailed, fmt.Errorf("%d of %s failed", counts["fail"], render.Plural(len(d.findings), "check")), ""}
+		pg.Err = &failure{exitFailed, fmt.Errorf("%d of %s failed", counts["fail"], format.Count(len(d.findings), "check")), ""}
 	}
 	return pg
 }
@@ -184,9 +185,9 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 		switch {
 		case l.State != clusterinfo.Up:
 		case l.Cluster == nil:
-			ok("reach", "nsqlookupd "+l.Address, "answers in %s; it is not replicated", render.Millis(ms(l.RoundTrip)))
+			ok("reach", "nsqlookupd "+l.Address, "answers in %s; it is not replicated", format.CompactMillis(ms(l.RoundTrip)))
 		default:
-			ok("reach", "nsqlookupd "+l.Address, "answers in %s as %s", render.Millis(ms(l.RoundTrip)), l.Cluster.NodeID)
+			ok("reach", "nsqlookupd "+l.Address, "answers in %s as %s", format.CompactMillis(ms(l.RoundTrip)), l.Cluster.NodeID)
 		}
 	}
 	if c, _ := v.Cluster(); c != nil {
@@ -198,14 +199,14 @@ func (d *doctor) addPassed(v *clusterinfo.View) {
 		if n.Stale() {
 			continue
 		}
-		ok("reach", "nsqd "+n.Address, "answers in %s", render.Millis(ms(n.RoundTrip)))
-		ok("registered", "nsqd "+n.Address, "with %s", render.Plural(len(n.Lookupds), "nsqlookupd"))
+		ok("reach", "nsqd "+n.Address, "answers in %s", format.CompactMillis(ms(n.RoundTrip)))
+		ok("registered", "nsqd "+n.Address, "with %s", format.Count(len(n.Lookupds), "nsqlookupd"))
 		if n.DiskFreeBytes > 0 {
-			ok("disk", "nsqd "+n.Address, "%s free", render.Size(n.DiskFreeBytes))
+			ok("disk", "nsqd "+n.Address, "%s free", format.CompactSize(n.DiskFreeBytes))
 		}
 	}
 	if !found["versions"] && len(v.Nodes) > 0 {
-		d.ok("versions", "nsqds", "%s", render.OrDash(v.Nodes[0].Version))
+		d.ok("versions", "nsqds", "%s", format.OrDash(v.Nodes[0].Version))
 	}
 }
 
@@ -222,10 +223,10 @@ func (d *doctor) cluster(c *clusterinfo.Cluster, found map[string]bool, ok func(
 		subject := "nsqlookupd " + m.ID
 		ok("member", subject, "%s, lag %d", m.Role, m.Lag)
 		if m.FsyncP99MS > 0 {
-			ok("fsync", subject, "%s (p99)", render.Millis(m.FsyncP99MS))
+			ok("fsync", subject, "%s (p99)", format.CompactMillis(m.FsyncP99MS))
 		}
 		if m.DiskFreeBytes > 0 {
-			ok("disk", subject, "%s free", render.Size(m.DiskFreeBytes))
+			ok("disk", subject, "%s free", format.CompactSize(m.DiskFreeBytes))
 		}
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 )
 
@@ -103,12 +103,12 @@ func (d *doctor) checkClocks(ctx context.Context, v *clusterinfo.View) {
 				direction = "behind"
 			}
 			// Only warn, as the health check does: correctness does not depend on clocks.
-			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", render.Duration(skews[i].Abs()), direction)
+			d.warn("clocks", subject, "synchronize the clocks with NTP", "its clock is %s %s this host's clock", format.CompactDuration(skews[i].Abs()), direction)
 			wrong = true
 		}
 	}
 	if !wrong && len(subjects) > 0 {
-		d.ok("clocks", "all daemons", "all clocks are within %s of this host's clock", render.Duration(health.DateSkew))
+		d.ok("clocks", "all daemons", "all clocks are within %s of this host's clock", format.CompactDuration(health.DateSkew))
 	}
 }
 
@@ -143,7 +143,7 @@ func (d *doctor) checkFsync(name string) {
 	}
 	slices.Sort(costs)
 	worst := costs[len(costs)-1]
-	text := fmt.Sprintf("median %s, worst %s of %d", render.Millis(ms(costs[len(costs)/2])), render.Millis(ms(worst)), len(costs))
+	text := fmt.Sprintf("median %s, worst %s of %d", format.CompactMillis(ms(costs[len(costs)/2])), format.CompactMillis(ms(worst)), len(costs))
 	switch {
 	case health.Slow(worst):
 		d.warn("fsync", subject, "this disk is too slow for a member's Raft log; measure again in case it was busy, or use a faster disk", "%s", text)

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 )
@@ -115,8 +116,8 @@ var silenceColumns = []render.Column[silencedProblem]{
 		}
 		return render.Cell{Text: strings.TrimSpace(until + " " + k.text)}
 	}},
-	{Name: "BY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.By)} }},
-	{Name: "WHY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: render.OrDash(k.Why)} }},
+	{Name: "BY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: format.OrDash(k.By)} }},
+	{Name: "WHY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: format.OrDash(k.Why)} }},
 	{Name: "PROBLEM", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Text} }},
 }
 
@@ -163,7 +164,7 @@ func (p *program) silence(ctx context.Context, subject string, n health.Notice, 
 	if withdraw {
 		e.Action, did = "withdraw_notice", "removed the silence on "
 	}
-	what := fmt.Sprintf("%s of %s", render.Plural(len(all), "problem"), subject)
+	what := fmt.Sprintf("%s of %s", format.Count(len(all), "problem"), subject)
 	p.audit.record(ctx, targets(v), e, did+what)
 	p.console.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
 	return nil

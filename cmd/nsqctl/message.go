@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 )
 
@@ -49,9 +50,9 @@ var messageColumns = []render.Column[messageRow]{
 	{Name: "STATE", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.State} }},
 	{Name: "ATTEMPTS", Right: true, Cell: number(func(m messageRow) int64 { return int64(m.Attempts) })},
 	{Name: "AGE", Right: true, Cell: func(m messageRow) render.Cell {
-		return render.Cell{Text: render.Duration(max(0, time.Since(time.Unix(0, m.Timestamp))))}
+		return render.Cell{Text: format.CompactDuration(max(0, time.Since(time.Unix(0, m.Timestamp))))}
 	}},
-	{Name: "SIZE", Right: true, Cell: func(m messageRow) render.Cell { return render.Cell{Text: render.Size(int64(m.Size))} }},
+	{Name: "SIZE", Right: true, Cell: func(m messageRow) render.Cell { return render.Cell{Text: format.CompactSize(int64(m.Size))} }},
 	{Name: "BODY", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.preview} }},
 }
 

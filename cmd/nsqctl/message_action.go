@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/cli/suggest"
@@ -131,7 +132,7 @@ func (c *messageChange) selectMessages(ctx context.Context, q *messageQueue) (ro
 
 // describe names n of the selected messages, and their destination if they have one.
 func (c *messageChange) describe(q *messageQueue, n int) string {
-	text := render.Plural(n, "message") + " of channel " + q.query.Channel + " of topic " + q.query.Topic
+	text := format.Count(n, "message") + " of channel " + q.query.Channel + " of topic " + q.query.Topic
 	if c.to != "" {
 		text += " to topic " + c.to
 	}
@@ -151,7 +152,7 @@ func (p *program) changeMessages(ctx context.Context, topic, channel string, c *
 	case err != nil:
 		return err
 	case more:
-		p.console.note("the selection stops after %s; raise -n or repeat the command for the others", render.Plural(len(rows), "message"))
+		p.console.note("the selection stops after %s; raise -n or repeat the command for the others", format.Count(len(rows), "message"))
 	case len(rows) == 0:
 		p.console.note("no message in %s matches; nothing was changed", q)
 	}

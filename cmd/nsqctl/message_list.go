@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 )
 
@@ -194,7 +194,7 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	pending := q.pendingDeadLetters()
 	switch {
 	case more:
-		con.note("stopped after %s; raise -n to see more", render.Plural(shown, "message"))
+		con.note("stopped after %s; raise -n to see more", format.Count(shown, "message"))
 	case shown > 0 || incomplete != nil:
 	case q.query.Filter != wire.MessageFilter{}:
 		con.note("no message in %s matches the filters", q)
@@ -207,16 +207,16 @@ func (con *console) finishListing(q *messageQueue, shown int, more bool, incompl
 	if t := q.view.Topic(q.query.Topic); t != nil {
 		for _, c := range t.Channels {
 			if kept := c.KeptByTopic(); c.Name == q.query.Channel && kept > 0 {
-				con.note("the topic keeps %s for this copied channel; see nsqctl message ls %s", render.Plural(int(kept), "message"), t.Name)
+				con.note("the topic keeps %s for this copied channel; see nsqctl message ls %s", format.Count(int(kept), "message"), t.Name)
 			}
 		}
 	}
 	if pending > 0 {
-		con.note("the listing omits %s of %s; see nsqctl policy show %s", render.Plural(int(pending), "pending dead letter"), q, q.query.Topic)
+		con.note("the listing omits %s of %s; see nsqctl policy show %s", format.Count(int(pending), "pending dead letter"), q, q.query.Topic)
 	}
 	for _, c := range q.view.Topic(q.query.Topic).Channels {
 		if n := c.Unfinished(); q.query.Channel == "" && n > 0 {
-			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, render.Plural(int(n), "message"), q.query.Topic, c.Name)
+			con.note("channel %s has %s; see nsqctl message ls %s %s", c.Name, format.Count(int(n), "message"), q.query.Topic, c.Name)
 		}
 	}
 	if incomplete == nil {

@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/cli/suggest"
@@ -124,7 +125,7 @@ func nsqdKnown(r nsqdRow) bool { return r.AgeSeconds >= 0 }
 
 var nsqdColumns = []render.Column[nsqdRow]{
 	{Name: "NSQD", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: r.Node} }},
-	{Name: "HOST", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Hostname)} }},
+	{Name: "HOST", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Hostname)} }},
 	{Name: "STATE", Cell: func(r nsqdRow) render.Cell { return daemonState(clusterinfo.State(r.State)) }},
 	{Name: "TOPICS", Right: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Topics) })},
 	{Name: "CHANNELS", Right: true, Wide: true, Cell: ifKnown(nsqdKnown, func(r nsqdRow) int64 { return int64(r.Channels) })},
@@ -136,21 +137,21 @@ var nsqdColumns = []render.Column[nsqdRow]{
 		if r.DiskFreeBytes == 0 {
 			return render.Cell{Text: "none", Tone: render.Bad}
 		}
-		return render.Cell{Text: render.Size(r.DiskFreeBytes)}
+		return render.Cell{Text: format.CompactSize(r.DiskFreeBytes)}
 	}},
 	{Name: "UPTIME", Right: true, Cell: func(r nsqdRow) render.Cell {
 		if r.StartTime <= 0 {
 			return render.Cell{Text: "-"}
 		}
-		return render.Cell{Text: render.Duration(time.Since(time.Unix(r.StartTime, 0)))}
+		return render.Cell{Text: format.CompactDuration(time.Since(time.Unix(r.StartTime, 0)))}
 	}},
-	{Name: "RTT", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.Millis(r.RoundTripMS)} }},
+	{Name: "RTT", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: format.CompactMillis(r.RoundTripMS)} }},
 	{Name: "TCP", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(r.TCPPort)} }},
 	{Name: "ZONE", Wide: true, Cell: func(r nsqdRow) render.Cell {
-		return render.Cell{Text: render.OrDash(strings.Trim(r.Region+"/"+r.Zone, "/"))}
+		return render.Cell{Text: format.OrDash(strings.Trim(r.Region+"/"+r.Zone, "/"))}
 	}},
 	{Name: "NSQLOOKUPDS", Right: true, Wide: true, Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: fmt.Sprint(len(r.Lookupds))} }},
-	{Name: "VERSION", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
+	{Name: "VERSION", Cell: func(r nsqdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Version)} }},
 }
 
 // nsqdView returns the View for the nsqd commands. It queries every nsqlookupd only for the
@@ -318,9 +319,9 @@ func newDrainCommand(p *program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, render.Plural(int(n.Unfinished()), "message"), render.Count(n.InFlight), render.Plural(int(n.Clients), "consumer"))
+			plan := fmt.Sprintf("Drain %s? It has %s, %s in flight, %s.", n.Address, format.Count(int(n.Unfinished()), "message"), format.Integer(n.InFlight), format.Count(int(n.Clients), "consumer"))
 			if pending := n.PendingDeadLetters(); pending > 0 {
-				plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", render.Plural(int(pending), "pending dead letter"))
+				plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", format.Count(int(pending), "pending dead letter"))
 			}
 			if dry {
 				if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
@@ -388,7 +389,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 				}
 			}
 			if left != last {
-				p.console.note("%s: %s left in channels", address, render.Plural(int(left), "message"))
+				p.console.note("%s: %s left in channels", address, format.Count(int(left), "message"))
 			}
 			last = left
 		}

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 )
@@ -65,13 +66,13 @@ var replicaColumns = []render.Column[replicaRow]{
 		if r.Messages == 0 && !r.Complete {
 			return render.Cell{Text: "-"}
 		}
-		return render.Cell{Text: render.Count(int64(r.Messages))}
+		return render.Cell{Text: format.Integer(int64(r.Messages))}
 	}},
 	{Name: "LAG", Right: true, Cell: func(r replicaRow) render.Cell {
 		if r.Lag == nil {
 			return render.Cell{Text: "-"}
 		}
-		return render.Cell{Text: render.Count(*r.Lag)}
+		return render.Cell{Text: format.Integer(*r.Lag)}
 	}},
 	{Name: "STATE", Cell: replicaState},
 }
@@ -89,9 +90,9 @@ func replicaState(r replicaRow) (state render.Cell) {
 	case r.Connected:
 		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Left:
-		state = render.Cell{Text: "primary stopped gracefully " + render.Duration(time.Since(r.Heard)) + " ago"}
+		state = render.Cell{Text: "primary stopped gracefully " + format.CompactDuration(time.Since(r.Heard)) + " ago"}
 	default:
-		state = render.Cell{Text: "primary disconnected for " + render.Duration(time.Since(r.Heard)), Tone: render.Bad}
+		state = render.Cell{Text: "primary disconnected for " + format.CompactDuration(time.Since(r.Heard)), Tone: render.Bad}
 	}
 	if r.Problem != "" {
 		state.Text += ": " + r.Problem
@@ -206,7 +207,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 			if r.Connected {
 				return &failure{exitFailed, fmt.Errorf("cannot fail over %s: it is running and still delivers its own messages", r.Owner), "to stop it and hand over its remaining messages, run: nsqctl nsqd drain --hand-over " + r.Owner}
 			}
-			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, render.Duration(time.Since(r.Heard)))
+			plan := fmt.Sprintf("Make %s deliver the messages of %s, which was last seen %s ago?", r.Keeper, r.Owner, format.CompactDuration(time.Since(r.Heard)))
 			if dry {
 				p.console.note("%s", plan)
 				p.console.note("nothing was changed (--dry-run)")
@@ -226,7 +227,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				return f
 			}
 			p.audit.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
-			p.console.note("%s now delivers %s from %s", r.Keeper, render.Plural(n, "message"), r.Owner)
+			p.console.note("%s now delivers %s from %s", r.Keeper, format.Count(n, "message"), r.Owner)
 			return nil
 		},
 	}

@@ -154,9 +154,9 @@ func writeEnforcement(out *render.Writer, all []clusterinfo.Enforcement) {
 	case len(all) == 0:
 		out.Line(render.Faint, "No nsqd is registered. An nsqd applies the policies when it connects.")
 	case len(others) == 0:
-		out.Line(render.Good, "In effect on %d of %s.", len(all), render.Plural(len(all), "nsqd"))
+		out.Line(render.Good, "In effect on %d of %s.", len(all), format.Count(len(all), "nsqd"))
 	default:
-		out.Line(render.Warning, "In effect on %d of %s. The others:", len(all)-len(others), render.Plural(len(all), "nsqd"))
+		out.Line(render.Warning, "In effect on %d of %s. The others:", len(all)-len(others), format.Count(len(all), "nsqd"))
 		render.Table(out, enforcementColumns, others)
 	}
 }
@@ -172,7 +172,7 @@ func writeAppliedPolicy(out *render.Writer, status *policy.Status) {
 // empty.
 func writePendingDeadLetters(out *render.Writer, name string, pending int64, reason string) {
 	if pending > 0 {
-		out.Line(render.Warning, "%s has %s in addition to its depth.", name, render.Plural(int(pending), "pending dead letter"))
+		out.Line(render.Warning, "%s has %s in addition to its depth.", name, format.Count(int(pending), "pending dead letter"))
 	}
 	if reason != "" {
 		out.Line(render.Bad, "The dead letters of %s cannot be moved: %s", name, reason)
@@ -206,7 +206,7 @@ type policyRow struct {
 
 var policyColumns = []render.Column[policyRow]{
 	{Name: "TOPIC", Cell: func(r policyRow) render.Cell { return render.Cell{Text: r.Topic} }},
-	{Name: "CHANNEL", Cell: func(r policyRow) render.Cell { return render.Cell{Text: render.OrDash(r.Channel)} }},
+	{Name: "CHANNEL", Cell: func(r policyRow) render.Cell { return render.Cell{Text: format.OrDash(r.Channel)} }},
 	{Name: "QUEUES", Right: true, Cell: number(func(r policyRow) int64 { return r.Queues })},
 	{Name: "SETTINGS", Cell: func(r policyRow) render.Cell { return render.Cell{Text: clusterinfo.PolicySettings(&r.Policy)} }},
 }

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
 )
 
@@ -80,8 +81,8 @@ func (r queuePolicyRow) name() string {
 
 var queuePolicyColumns = []render.Column[queuePolicyRow]{
 	{Name: "TOPIC", Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: r.Topic} }},
-	{Name: "CHANNEL", Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: render.OrDash(r.Channel)} }},
-	{Name: "POLICY", Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: render.OrDash(r.Selector)} }},
+	{Name: "CHANNEL", Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: format.OrDash(r.Channel)} }},
+	{Name: "POLICY", Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: format.OrDash(r.Selector)} }},
 	{Name: "STATE", Cell: func(r queuePolicyRow) render.Cell {
 		switch {
 		case !r.Exists:
@@ -94,7 +95,7 @@ var queuePolicyColumns = []render.Column[queuePolicyRow]{
 		return render.Cell{Text: "ok", Tone: render.Good}
 	}},
 	{Name: "DEPTH", Right: true, Cell: number(func(r queuePolicyRow) int64 { return r.Depth })},
-	{Name: "BYTES", Right: true, Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: render.Size(r.Bytes)} }},
+	{Name: "BYTES", Right: true, Cell: func(r queuePolicyRow) render.Cell { return render.Cell{Text: format.CompactSize(r.Bytes)} }},
 	{Name: "DEAD LETTERS", Right: true, Cell: number(func(r queuePolicyRow) int64 { return r.DeadLettered })},
 	{Name: "PENDING", Right: true, Wide: true, Cell: number(func(r queuePolicyRow) int64 { return r.Pending })},
 	{Name: "EXPIRED", Right: true, Cell: number(func(r queuePolicyRow) int64 { return r.Expired })},

@@ -13,7 +13,7 @@ import (
 // history that the checks need from the daemons.
 type healthChecker struct {
 	daemons  *daemonClient
-	checker    health.Judge             // keeps its history across --watch refreshes
+	checker  health.Judge             // keeps its history across --watch refreshes
 	silences map[string]health.Notice // silences, by problem ID
 }
 

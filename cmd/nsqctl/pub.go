@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/cli/typed"
@@ -99,7 +99,7 @@ func readMessages(in io.Reader, whole bool, send func([]byte) error) error {
 		case err != nil:
 			return fmt.Errorf("read the message: %w", err)
 		case len(body) > maxLine:
-			return fmt.Errorf("the message is longer than %s", render.Size(maxLine))
+			return fmt.Errorf("the message is longer than %s", format.CompactSize(maxLine))
 		}
 		return send(body)
 	}
@@ -115,7 +115,7 @@ func readMessages(in io.Reader, whole bool, send func([]byte) error) error {
 		}
 	}
 	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-		return fmt.Errorf("line %d is longer than %s; each line is published as one message", number, render.Size(maxLine))
+		return fmt.Errorf("line %d is longer than %s; each line is published as one message", number, format.CompactSize(maxLine))
 	} else if err != nil {
 		return fmt.Errorf("read a message: %w", err)
 	}
@@ -141,7 +141,7 @@ func (p *program) publish(ctx context.Context, o *pubOptions, messages func(send
 		}
 		return nil
 	})
-	p.console.note("published %s to %s in %s", render.Plural(pub.sent, "message"), o.topic, render.Duration(time.Since(pub.start)))
+	p.console.note("published %s to %s in %s", format.Count(pub.sent, "message"), o.topic, format.CompactDuration(time.Since(pub.start)))
 	return interrupted(ctx, err)
 }
 

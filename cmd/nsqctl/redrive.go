@@ -181,7 +181,7 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 	finished := make(chan struct{})
 	reporter.Go(func() {
 		for ctxtime.SleepOrStop(finished, progressInterval) {
-			p.console.note("moved %s of %s", render.Count(moved.Load()), format.Count(selected, "message"))
+			p.console.note("moved %s of %s", format.Integer(moved.Load()), format.Count(selected, "message"))
 		}
 	})
 	forEachConcurrently(len(plan.results), func(i int) {
@@ -245,7 +245,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 		return err
 	}
 	if f.err == nil {
-		f.err = fmt.Errorf("incomplete on %d of %s", incomplete, render.Plural(len(plan.results), "nsqd"))
+		f.err = fmt.Errorf("incomplete on %d of %s", incomplete, format.Count(len(plan.results), "nsqd"))
 	}
 	return f
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
@@ -97,7 +96,7 @@ func (pl *redrivePlan) selectQueues(v *clusterinfo.View, source *clusterinfo.Top
 		pl.notes = append(pl.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", durable[0], source.Name))
 	default:
 		return usageError("select one with --from-channel", "topic %s has %s (%s), and each has its own copy of the messages",
-			source.Name, render.Plural(len(durable), "channel"), format.List(durable))
+			source.Name, format.Count(len(durable), "channel"), format.List(durable))
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 )
 
 // An actionResult is the result of one action on one topic or channel, across all daemons.
@@ -61,8 +62,8 @@ func (d actionResult) noted() bool {
 
 var resultColumns = []render.Column[actionResult]{
 	{Name: "ACTION", Cell: func(d actionResult) render.Cell { return render.Cell{Text: d.Action} }},
-	{Name: "TOPIC", Cell: func(d actionResult) render.Cell { return render.Cell{Text: render.OrDash(d.Topic)} }},
-	{Name: "CHANNEL", Cell: func(d actionResult) render.Cell { return render.Cell{Text: render.OrDash(d.Channel)} }},
+	{Name: "TOPIC", Cell: func(d actionResult) render.Cell { return render.Cell{Text: format.OrDash(d.Topic)} }},
+	{Name: "CHANNEL", Cell: func(d actionResult) render.Cell { return render.Cell{Text: format.OrDash(d.Channel)} }},
 	{Name: "RESULT", Cell: func(d actionResult) render.Cell {
 		switch {
 		case len(d.Results) == 0:
@@ -70,13 +71,13 @@ var resultColumns = []render.Column[actionResult]{
 		case d.noted():
 			return render.Cell{Text: "saved in the registry: no nsqd has it yet; applies when an nsqd creates it", Tone: render.Good}
 		case d.Failed+d.Unknown == 0:
-			return render.Cell{Text: "done on " + render.Plural(len(d.Results), "daemon"), Tone: render.Good}
+			return render.Cell{Text: "done on " + format.Count(len(d.Results), "daemon"), Tone: render.Good}
 		case d.Failed == 0:
-			return render.Cell{Text: fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, render.Plural(len(d.Results), "daemon")), Tone: render.Warning}
+			return render.Cell{Text: fmt.Sprintf("UNKNOWN on %d of %s", d.Unknown, format.Count(len(d.Results), "daemon")), Tone: render.Warning}
 		case d.Unknown > 0:
-			return render.Cell{Text: fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, render.Plural(len(d.Results), "daemon")), Tone: render.Bad}
+			return render.Cell{Text: fmt.Sprintf("FAILED on %d, UNKNOWN on %d of %s", d.Failed, d.Unknown, format.Count(len(d.Results), "daemon")), Tone: render.Bad}
 		}
-		return render.Cell{Text: fmt.Sprintf("FAILED on %d of %s", d.Failed, render.Plural(len(d.Results), "daemon")), Tone: render.Bad}
+		return render.Cell{Text: fmt.Sprintf("FAILED on %d of %s", d.Failed, format.Count(len(d.Results), "daemon")), Tone: render.Bad}
 	}},
 }
 

@@ -28,7 +28,7 @@ func TestUnknownOutcomesAreNotReportedAsFailures(t *testing.T) {
 		results []clusterinfo.Result
 		code    int
 		cell    string
-		message    string
+		message string
 	}{
 		{[]clusterinfo.Result{done}, exitOK, "done on 1 daemon", ""},
 		{[]clusterinfo.Result{failed}, exitFailed, "FAILED on 1 of 1 daemon", "all requests failed"},

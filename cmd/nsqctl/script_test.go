@@ -80,7 +80,7 @@ func TestScripts(t *testing.T) {
 			"lookupd":   withWorld((*world).lookupd),
 			"stub":      withWorld((*world).stub),
 			"nsqd":      withWorld((*world).nsqd),
-			"solo":     withWorld((*world).solo),
+			"solo":      withWorld((*world).solo),
 			"down":      withWorld((*world).down),
 			"publish":   withWorld((*world).publish),
 			"requeue":   withWorld((*world).requeue),
@@ -100,13 +100,13 @@ func TestScripts(t *testing.T) {
 
 // A world holds the daemons of one script.
 type world struct {
-	t        testing.TB
-	lookupds []*lookupdtest.Lookupd
-	nsqds    map[string]*nsqdtest.NSQD
-	stops    map[string]func()
-	names    map[string]string // from an address to its name in normalized output
-	exit     int
-	background   *background
+	t          testing.TB
+	lookupds   []*lookupdtest.Lookupd
+	nsqds      map[string]*nsqdtest.NSQD
+	stops      map[string]func()
+	names      map[string]string // from an address to its name in normalized output
+	exit       int
+	background *background
 }
 
 // A background is an nsqctl that runs while the script continues.

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 )
 
@@ -123,12 +124,12 @@ func newLookupdRow(l *clusterinfo.Lookupd) lookupdRow {
 
 var lookupdColumns = []render.Column[lookupdRow]{
 	{Name: "NSQLOOKUPD", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: r.Address} }},
-	{Name: "MEMBER", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Node)} }},
+	{Name: "MEMBER", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Node)} }},
 	{Name: "STATE", Cell: func(r lookupdRow) render.Cell { return daemonState(clusterinfo.State(r.State)) }},
-	{Name: "ROLE", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Role)} }},
+	{Name: "ROLE", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Role)} }},
 	{Name: "NSQDS", Right: true, Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: fmt.Sprint(r.Producers)} }},
-	{Name: "RTT", Right: true, Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.Millis(r.RoundTripMS)} }},
-	{Name: "VERSION", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: render.OrDash(r.Version)} }},
+	{Name: "RTT", Right: true, Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: format.CompactMillis(r.RoundTripMS)} }},
+	{Name: "VERSION", Cell: func(r lookupdRow) render.Cell { return render.Cell{Text: format.OrDash(r.Version)} }},
 }
 
 var checkColumns = []render.Column[health.Check]{
@@ -187,13 +188,13 @@ func writeStatus(t *render.Writer, r *statusReport) {
 		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}
 	sum := r.Totals
-	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Topics, "topic"), render.Plural(sum.Channels, "channel"),
-		render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
+	numbers := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", format.Count(sum.Topics, "topic"), format.Count(sum.Channels, "channel"),
+		format.Integer(sum.Depth), format.Integer(sum.InFlight), format.Count(int(sum.Clients), "consumer"))
 	if sum.Deferred > 0 {
-		numbers += ", " + render.Count(sum.Deferred) + " deferred"
+		numbers += ", " + format.Integer(sum.Deferred) + " deferred"
 	}
 	if sum.Stale > 0 {
-		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, render.Plural(sum.Nodes, "nsqd"))
+		numbers += fmt.Sprintf(" (statistics of %d of %s are missing or stale)", sum.Stale, format.Count(sum.Nodes, "nsqd"))
 	}
 	t.Line(render.Plain, "%s", numbers)
 	if len(r.Lookupds) > 0 {

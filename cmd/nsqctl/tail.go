@@ -21,6 +21,7 @@ import (
 	"nsqraft/cmd/internal/consume"
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 )
 
@@ -126,7 +127,7 @@ func (p *program) tail(ctx context.Context, l *tailOptions) error {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
 	if l.during > 0 && shown < l.most {
-		p.console.note("received %s in %s; only messages published during that time are shown", render.Plural(shown, "message"), l.during)
+		p.console.note("received %s in %s; only messages published during that time are shown", format.Count(shown, "message"), l.during)
 	}
 	return nil
 }
@@ -152,13 +153,13 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 	switch {
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
-			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, render.Plural(int(waiting), "message")),
+			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, format.Count(int(waiting), "message")),
 			fmt.Sprintf("view the backlog with nsqctl peek %s --waiting, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
 		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
 	if t.Paused {
-		p.console.note("%s is paused on %s: no messages will arrive from there", l.topic, render.Plural(t.PausedOn, "nsqd"))
+		p.console.note("%s is paused on %s: no messages will arrive from there", l.topic, format.Count(t.PausedOn, "nsqd"))
 	}
 	return lookupds, nil
 }
@@ -253,7 +254,7 @@ func (s *messagePrinter) render(nsqd string, m wire.Message) []byte {
 		return b.Bytes()
 	}
 	if s.l.head {
-		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, render.Plural(len(m.Body), "byte"), m.Attempts)
+		about := fmt.Sprintf("-- %s %s from %s, %s, attempt %d", time.Unix(0, m.Timestamp).Format("15:04:05.000"), m.ID, nsqd, format.Count(len(m.Body), "byte"), m.Attempts)
 		if m.State != "" && m.State != wire.StateWaiting {
 			about += ", " + m.State
 		}

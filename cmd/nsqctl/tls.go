@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/ca"
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/server/access"
 )
 
@@ -169,7 +170,7 @@ func certificatePage(file, authority string, now time.Time) (*render.Page, error
 	}
 	pg := &render.Page{Value: s, Rows: []certificateReport{s}, Text: func(t *render.Writer) {
 		t.Line(render.Plain, "%s, signed by %s", s.Subject, s.Issuer)
-		t.Line(render.Plain, "names  %s", render.OrDash(strings.Join(s.Names, ", ")))
+		t.Line(render.Plain, "names  %s", format.OrDash(strings.Join(s.Names, ", ")))
 		t.Line(render.Plain, "valid  %s to %s", s.NotBefore.Format(time.DateOnly), s.NotAfter.Format(time.DateOnly))
 		for _, wrong := range s.Problems {
 			t.Line(render.Bad, "problem: %s", wrong)

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 )
 
 // topOptions holds the flags of top.
@@ -148,12 +149,12 @@ func (p *program) topPage(v *clusterinfo.View, list listing, rows []topRow) *ren
 // summary returns a one-line summary of the cluster.
 func (hc *healthChecker) summary(v *clusterinfo.View) string {
 	sum := hc.totals(v)
-	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", render.Plural(sum.Nodes, "nsqd"), render.Plural(sum.Topics, "topic"), render.Count(sum.Depth), render.Count(sum.InFlight), render.Plural(int(sum.Clients), "consumer"))
+	s := fmt.Sprintf("%s, %s, depth %s, %s in flight, %s", format.Count(sum.Nodes, "nsqd"), format.Count(sum.Topics, "topic"), format.Integer(sum.Depth), format.Integer(sum.InFlight), format.Count(int(sum.Clients), "consumer"))
 	if sum.Stale > 0 {
 		s += fmt.Sprintf("; %d not responding", sum.Stale)
 	}
 	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		s += fmt.Sprintf("; leader %s, term %d, %s", render.OrDash(c.Leader), c.Term, tolerance(c.FailureTolerance))
+		s += fmt.Sprintf("; leader %s, term %d, %s", format.OrDash(c.Leader), c.Term, tolerance(c.FailureTolerance))
 	}
 	return s
 }

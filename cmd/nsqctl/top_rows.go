@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 )
 
 // A topRow is one row of top: a topic, channel, nsqd or consumer. Fields that do not apply to
@@ -71,7 +72,7 @@ func topColumns(names ...string) []render.Column[topRow] {
 func topColumn(name string) render.Column[topRow] {
 	word := func(f func(topRow) string) render.Column[topRow] {
 		return render.Column[topRow]{Name: name,
-			Cell:  func(r topRow) render.Cell { return render.Cell{Text: render.OrDash(f(r))} },
+			Cell:  func(r topRow) render.Cell { return render.Cell{Text: format.OrDash(f(r))} },
 			Order: func(a, b topRow) int { return strings.Compare(f(a), f(b)) }}
 	}
 	amount := func(f func(topRow) int64) render.Column[topRow] {

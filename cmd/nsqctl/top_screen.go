@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 )
 
 // A screen is the Bubble Tea model of top's terminal UI. Update and View are called
@@ -271,7 +272,7 @@ func (s *screen) tabs() string {
 	for i, l := range listings {
 		name := fmt.Sprintf("%d %s", i+1, l.name)
 		if i == s.opts.listing {
-			name = fmt.Sprintf("[%s: %s]", name, render.Count(int64(len(s.shown))))
+			name = fmt.Sprintf("[%s: %s]", name, format.Integer(int64(len(s.shown))))
 		}
 		names = append(names, name)
 	}

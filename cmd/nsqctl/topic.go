@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/wire"
 )
@@ -190,7 +191,7 @@ func nsqdsCell(nsqds, stale int) render.Cell {
 
 // number returns a cell function that formats a count.
 func number[T any](f func(T) int64) func(T) render.Cell {
-	return func(row T) render.Cell { return render.Cell{Text: render.Count(f(row))} }
+	return func(row T) render.Cell { return render.Cell{Text: format.Integer(f(row))} }
 }
 
 var topicColumns = []render.Column[topicRow]{
@@ -205,7 +206,7 @@ var topicColumns = []render.Column[topicRow]{
 	{Name: "REQUEUED", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.Requeued })},
 	{Name: "TIMED OUT", Right: true, Wide: true, Cell: number(func(r topicRow) int64 { return r.TimedOut })},
 	{Name: "MESSAGES", Right: true, Cell: number(func(r topicRow) int64 { return r.Messages })},
-	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicRow) render.Cell { return render.Cell{Text: render.Size(r.Bytes)} }},
+	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicRow) render.Cell { return render.Cell{Text: format.CompactSize(r.Bytes)} }},
 	{Name: "CHANNELS", Right: true, Cell: number(func(r topicRow) int64 { return int64(r.Channels) })},
 	{Name: "CLIENTS", Right: true, Cell: number(func(r topicRow) int64 { return r.Clients })},
 	{Name: "NSQDS", Cell: func(r topicRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
@@ -238,7 +239,7 @@ func ifKnown[T any](known func(T) bool, f func(T) int64) func(T) render.Cell {
 		if !known(row) {
 			return render.Cell{Text: "?", Tone: render.Warning}
 		}
-		return render.Cell{Text: render.Count(f(row))}
+		return render.Cell{Text: format.Integer(f(row))}
 	}
 }
 
@@ -257,7 +258,7 @@ var topicNSQDColumns = []render.Column[topicNSQDRow]{
 	{Name: "DEPTH", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Depth })},
 	{Name: "ON DISK", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.BackendDepth })},
 	{Name: "MESSAGES", Right: true, Cell: ifKnown(topicNSQDKnown, func(r topicNSQDRow) int64 { return r.Messages })},
-	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicNSQDRow) render.Cell { return render.Cell{Text: render.Size(r.Bytes)} }},
+	{Name: "BYTES", Right: true, Wide: true, Cell: func(r topicNSQDRow) render.Cell { return render.Cell{Text: format.CompactSize(r.Bytes)} }},
 }
 
 func pausedCell(paused bool) render.Cell {
@@ -292,7 +293,7 @@ func (p *program) topicPage(ctx context.Context, name string) (*render.Page, err
 		value.Channels = append(value.Channels, newChannelRow(c, checked.Channels[i]))
 	}
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
-		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, render.Count(t.Depth), render.Count(t.MessageCount), render.Size(t.MessageBytes))
+		out.Line(render.Heading, "Topic %s: %s, depth %s, %s published, %s", t.Name, value.Condition, format.Integer(t.Depth), format.Integer(t.MessageCount), format.CompactSize(t.MessageBytes))
 		writeRegistryPause(out, v, t.PausedInRegistry, t.Paused)
 		writeAppliedPolicy(out, t.Policy)
 		if t.Inactive() {

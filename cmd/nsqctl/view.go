@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
-	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/cli/command"
 )
@@ -69,7 +69,7 @@ func (con *console) noteUnread(v *clusterinfo.View) {
 		unread = max(unread, len(l.ChannelsUnread))
 	}
 	if unread > 0 {
-		con.note("the channels of %s are not counted; nsqctl channel ls lists all", render.Plural(unread, "inactive topic"))
+		con.note("the channels of %s are not counted; nsqctl channel ls lists all", format.Count(unread, "inactive topic"))
 	}
 }
 

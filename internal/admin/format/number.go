@@ -5,7 +5,6 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 )
@@ -74,40 +73,7 @@ func SignedRate(v float64) string {
 	return "+" + text
 }
 
-// Bytes formats a byte count, such as 1.9 MiB. It returns Unknown for a negative n.
-func Bytes[T int | int64 | uint64](n T) string {
-	if n < 0 {
-		return Unknown
-	}
-	return humanize.IBytes(uint64(n))
-}
-
-// Latency formats a duration given in nanoseconds: 420 µs, 33.5 ms, 1m0.3s.
-func Latency(ns float64) string {
-	d := time.Duration(ns)
-	switch {
-	case math.IsNaN(ns) || ns < 0:
-		return Unknown
-	case d == 0:
-		return "0 ms"
-	case d < time.Millisecond:
-		return strconv.FormatInt(d.Microseconds(), 10) + " µs"
-	case d < 100*time.Millisecond:
-		return strings.TrimSuffix(strconv.FormatFloat(float64(d)/1e6, 'f', 1, 64), ".0") + " ms"
-	case d < time.Second:
-		return strconv.FormatFloat(float64(d)/1e6, 'f', 0, 64) + " ms"
-	case d < time.Minute:
-		return strings.TrimSuffix(strconv.FormatFloat(d.Seconds(), 'f', 2, 64), ".00") + " s"
-	}
-	return d.Round(100 * time.Millisecond).String() // 1m0.3s
-}
-
 // Quantile writes 0.999 as "p99.9".
 func Quantile(q float64) string {
 	return "p" + strconv.FormatFloat(math.Round(q*1e6)/1e4, 'f', -1, 64)
-}
-
-// ShellQuote quotes text for a POSIX shell.
-func ShellQuote(text string) string {
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/server/tlsconfig"
 )
 
@@ -70,9 +70,9 @@ func Check(chain []*x509.Certificate, authority string, now time.Time) (wrong []
 	case now.Before(begins.NotBefore):
 		wrong = append(wrong, fmt.Errorf("%s is not valid before %s; check the clock", subject(begins), begins.NotBefore.Format(time.DateTime+" MST")))
 	case left <= 0:
-		wrong = append(wrong, fmt.Errorf("%s expired %s ago", subject(expires), render.Duration(-left)))
+		wrong = append(wrong, fmt.Errorf("%s expired %s ago", subject(expires), format.CompactDuration(-left)))
 	case left < expiresSoon:
-		wrong = append(wrong, fmt.Errorf("%s expires in %s", subject(expires), render.Duration(left)))
+		wrong = append(wrong, fmt.Errorf("%s expires in %s", subject(expires), format.CompactDuration(left)))
 	}
 	if c.IsCA {
 		return wrong

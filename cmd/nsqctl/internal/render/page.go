@@ -2,7 +2,7 @@
 //
 // A Page holds one command's output and writes it as a table, JSON, YAML or CSV. Table and
 // Writer produce the human-readable form, and escape control characters in text that comes
-// from daemons and clients. The remaining functions format single values.
+// from daemons and clients. Package format formats single values.
 package render
 
 import (

@@ -6,7 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"nsqraft/internal/admin/format"
 )
 
 type fruit struct {
@@ -26,7 +27,7 @@ var fruits = []fruit{
 
 var fruitColumns = []Column[fruit]{
 	{Name: "FRUIT", Cell: func(f fruit) Cell { return Cell{Text: f.Name} }},
-	{Name: "GRAMS", Right: true, Cell: func(f fruit) Cell { return Cell{Text: Count(f.Weight)} }},
+	{Name: "GRAMS", Right: true, Cell: func(f fruit) Cell { return Cell{Text: format.Integer(f.Weight)} }},
 	{Name: "SHARE", Wide: true, Cell: func(fruit) Cell { return Cell{Text: "x"} }},
 	{Name: "RIPE", Cell: func(f fruit) Cell {
 		if f.Ripe {
@@ -125,31 +126,6 @@ func TestEscape(t *testing.T) {
 	for _, tt := range tests {
 		if got := Escape(tt.s); got != tt.want {
 			t.Errorf("Escape(%q) = %q, want %q", tt.s, got, tt.want)
-		}
-	}
-}
-
-func TestFormats(t *testing.T) {
-	for _, tt := range []struct {
-		d    time.Duration
-		want string
-	}{
-		{-time.Second, "0ms"}, {0, "0ms"}, {34 * time.Millisecond, "34ms"}, {41 * time.Second, "41s"}, {time.Minute, "1m"},
-		{14*time.Minute + 3*time.Second, "14m3s"}, {2*time.Hour + 14*time.Minute + 59*time.Second, "2h14m"},
-		{3*24*time.Hour + 2*time.Hour, "3d2h"}, {3*24*time.Hour + 5*time.Minute, "3d"},
-	} {
-		if got := Duration(tt.d); got != tt.want {
-			t.Errorf("Duration(%v) = %s, want %s", tt.d, got, tt.want)
-		}
-	}
-	for _, tt := range []struct{ got, want string }{
-		{Millis(0), "-"}, {Millis(0.42), "0.4ms"}, {Millis(34.4), "34ms"}, {Millis(60333), "1m"},
-		{Size(0), "-"}, {Size(-1), "-"}, {Size(1 << 20), "1.0MiB"}, {Size(512), "512B"},
-		{Plural(1, "topic"), "1 topic"}, {Plural(0, "topic"), "0 topics"}, {Plural(1234, "topic"), "1,234 topics"},
-		{Seconds(0), "-"}, {Seconds(90), "1m30s"}, {Count(-1234), "-1,234"},
-	} {
-		if tt.got != tt.want {
-			t.Errorf("got %s, want %s", tt.got, tt.want)
 		}
 	}
 }
