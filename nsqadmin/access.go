@@ -10,10 +10,11 @@ import (
 
 	"nsqraft/internal/server/access"
 	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/backend"
 )
 
 // routeRoles declares the least role that each route requires, without the base path. A route that
-// runs several actions also requires the role in the actions table. publicPaths need no
+// runs several actions also requires the role in the backend's actions table. publicPaths need no
 // credentials.
 var routeRoles = map[string]auth.Role{
 	"GET /ping":                         auth.Viewer,
@@ -104,7 +105,7 @@ func (rt *router) permits(r *http.Request, route string) bool {
 func (rt *router) authorize(w http.ResponseWriter, r *http.Request, route string) bool {
 	permitted := rt.permits(r, route)
 	if !permitted {
-		rt.errors.write(w, r, errForbidden)
+		rt.errors.write(w, r, backend.ErrForbidden)
 	}
 	return permitted
 }
@@ -117,7 +118,7 @@ func (rt *router) authorizePage(next http.Handler) http.Handler {
 			route = strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1) + " " + pattern
 		}
 		if !rt.permits(r, route) {
-			rt.pages.render(w, r, rt.pages.failure(r, errForbidden))
+			rt.pages.WriteError(w, r, backend.ErrForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/logline"
+	"nsqraft/nsqadmin/internal/backend"
 )
 
 // maxConfigValue bounds the body of a PUT /config.
@@ -27,11 +28,10 @@ var (
 
 // configAPI holds the handlers that read and change options at run time.
 type configAPI struct {
-	base            string // the base path without a trailing slash
-	opts            *Options
-	monitor         *monitor
-	lookupdsChanged func() // called after the nsqlookupd addresses have changed
-	log             hclog.Logger
+	base    string // the base path without a trailing slash
+	opts    *Options
+	backend *backend.Backend
+	log     hclog.Logger
 }
 
 func (c *configAPI) routes(rt *httpapi.Router) {
@@ -95,8 +95,7 @@ func (c *configAPI) setLookupds(body []byte) error {
 	if err != nil {
 		return err
 	}
-	c.monitor.setLookupds(addresses)
-	c.lookupdsChanged()
+	c.backend.SetLookupds(addresses)
 	return nil
 }
 
@@ -108,7 +107,7 @@ func (c *configAPI) mayConfigure(r *http.Request) error {
 	}
 	networks, err := access.ParseNetworks(c.opts.AllowConfigFromCIDR)
 	if err != nil {
-		return errForbidden // unreachable after Validate
+		return backend.ErrForbidden // unreachable after Validate
 	}
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
@@ -116,7 +115,7 @@ func (c *configAPI) mayConfigure(r *http.Request) error {
 	}
 	if !networks.Contains(remote.Addr()) {
 		c.log.Warn("request denied: the client address is outside --allow-config-from-cidr", "path", r.URL.Path, "remote", r.RemoteAddr, "allowed", c.opts.AllowConfigFromCIDR)
-		return errForbidden
+		return backend.ErrForbidden
 	}
 	return nil
 }
@@ -127,7 +126,7 @@ func (c *configAPI) option(key string) (value any, ok bool) {
 	case "log_level":
 		return httpapi.LogLevel(c.log.GetLevel()), true
 	case "nsqlookupd_http_addresses":
-		return httpapi.OptionValue(c.monitor.lookupds()), true
+		return httpapi.OptionValue(c.backend.Lookupds()), true
 	}
 	return httpapi.Option(c.opts, key)
 }

@@ -10,6 +10,8 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/tlsconfig"
+	"nsqraft/nsqadmin/internal/api"
+	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/series"
 )
 
@@ -64,26 +66,16 @@ func (m *metricSet) certificates(all ...*certificate) {
 	}
 }
 
-// countAction counts an action by its overall outcome.
-func (m *metricSet) countAction(name string, results []clusterinfo.Result) {
-	failed, unknown := countFailures(results)
-	result := "done"
-	switch {
-	case failed > 0 && failed == len(results):
-		result = "failed"
-	case unknown > 0 && failed+unknown == len(results):
-		result = "unknown"
-	case failed+unknown > 0:
-		result = "partial"
-	}
-	m.actions.WithLabelValues(name, result).Inc()
+func (m *metricSet) countAction(action, outcome string) {
+	m.actions.WithLabelValues(action, outcome).Inc()
 }
+
+func (m *metricSet) countNotification(result string) { m.notifications.WithLabelValues(result).Inc() }
 
 // A viewCollector reads the newest View at each scrape.
 type viewCollector struct {
-	monitor  *monitor
-	recorder *recorder
-	streams  *eventStreams
+	backend *backend.Backend
+	api     *api.API
 }
 
 func gauge(name, help string, labels ...string) *prometheus.Desc {
@@ -113,7 +105,7 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	put := func(desc *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
 	}
-	view := v.monitor.view()
+	view := v.backend.View()
 	var channels, waiting, inFlight, consumers int64
 	for _, t := range view.Topics {
 		channels += int64(len(t.Channels))
@@ -127,7 +119,7 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	put(inFlightGauge, float64(inFlight))
 	put(consumersGauge, float64(consumers))
 	nodes, lookupds := make(map[clusterinfo.State]int), make(map[clusterinfo.State]int)
-	for _, n := range v.recorder.verdict(view).NSQDs {
+	for _, n := range v.backend.Verdict(view).NSQDs {
 		nodes[n.State]++
 	}
 	for _, l := range view.Lookupds {
@@ -140,5 +132,5 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 	if !view.At.IsZero() {
 		put(viewAgeGauge, time.Since(view.At).Seconds())
 	}
-	put(streamsGauge, float64(len(v.streams.slots)))
+	put(streamsGauge, float64(v.api.OpenStreams()))
 }

@@ -66,7 +66,7 @@ func TestConfigPageHidesSecrets(t *testing.T) {
 	o := DefaultOptions()
 	o.LookupdToken, o.NotificationHTTPEndpoint, o.GraphiteURL = "4711", "https://hooks.example.com/4711", "http://u:4711@graphite"
 	shown := make(map[string]string)
-	for _, s := range newPageConfig(o).settings {
+	for _, s := range newPageConfig(o).Settings {
 		shown[s.Name] = s.Value
 	}
 	for name, want := range map[string]string{"lookupd-token": "***", "notification-http-endpoint": "https://hooks.example.com/...", "graphite-url": "http://***@graphite"} {

@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqadmin/internal/backend"
 )
 
 // probes holds the handlers of the health probes and /metrics.
 type probes struct {
 	base    string // the base path without a trailing slash
-	monitor *monitor
+	backend *backend.Backend
 	metrics *metricSet
 }
 
@@ -31,10 +31,10 @@ func ping(*http.Request) (any, error) { return "OK", nil }
 // readyz responds with 200 once every daemon has responded or timed out. It does so even if no
 // daemon responds, because that is when operators need nsqadmin.
 func (p *probes) readyz(*http.Request) (any, error) {
-	v := p.monitor.view()
-	warnings, answered := daemonWarnings(v)
+	v := p.backend.View()
+	warnings, answered := backend.DaemonWarnings(v)
 	var text strings.Builder
-	if !allPolled(v) && time.Since(p.monitor.opened) < firstWait {
+	if p.backend.Starting(v) {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "[-]view failed: the daemons have not been polled yet\n")
 	}
 	fmt.Fprintf(&text, "[+]view ok\n")

@@ -17,6 +17,8 @@ import (
 
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/backend"
+	"nsqraft/nsqadmin/internal/web"
 )
 
 // contentPolicy lets a page load only nsqadmin's own assets. Even a name that evaded the
@@ -30,10 +32,7 @@ const maxLoginForm = 16 << 10
 // gzipFrom is the minimum size, in bytes, of a compressed response.
 const gzipFrom = 4096
 
-var (
-	errCrossOrigin = httpapi.NewError(http.StatusForbidden, "CROSS_ORIGIN")
-	errPanic       = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
-)
+var errPanic = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR")
 
 // A router is the HTTP front end. It applies the middleware and dispatches each request.
 type router struct {
@@ -42,7 +41,7 @@ type router struct {
 	trustedOrigins []string
 	auth           *auth.Authenticator
 	api            *httpapi.Router // everything other than pages and assets
-	pages          *pages
+	pages          *web.Pages
 	errors         errorWriter
 	log            hclog.Logger
 
@@ -67,7 +66,7 @@ func (rt *router) handler() (http.Handler, error) {
 			rt.log.Warn("cross-origin request rejected; if a proxy changes the Host header, set --trusted-origin",
 				"origin", r.Header.Get("Origin"), "host", r.Host, "remote", r.RemoteAddr)
 		})
-		rt.errors.write(w, r, errCrossOrigin)
+		rt.errors.write(w, r, backend.ErrCrossOrigin)
 	}))
 	rt.api.V1(http.MethodGet, rt.base+"/api/access", rt.accessReport)
 	plain := foreign.Handler(rt.authenticated(rt.dispatch()))
@@ -127,7 +126,7 @@ func (rt *router) pagesHandler() http.Handler {
 
 // pageRoutes adds the pages to mux, each behind its role check.
 func (rt *router) pageRoutes(mux chi.Router) {
-	rt.pages.routes(mux.With(rt.authorizePage))
+	rt.pages.Routes(mux.With(rt.authorizePage))
 }
 
 // secureAndRecover is middleware that sets the security headers of pages and recovers from panics.
@@ -198,11 +197,5 @@ func (rt *router) login(w http.ResponseWriter, r *http.Request, id auth.Identity
 		rt.errors.write(w, r, auth.ErrUnauthorized)
 		return
 	}
-	http.Redirect(w, r, localRedirect(rt.base, r.FormValue("back")), http.StatusSeeOther)
-}
-
-// localRedirect turns the requested redirect target wanted into a path below base, so that a
-// request cannot redirect to another site.
-func localRedirect(base, wanted string) string {
-	return base + "/" + strings.TrimLeft(strings.TrimPrefix(wanted, base), "/\\")
+	http.Redirect(w, r, web.LocalRedirect(rt.base, r.FormValue("back")), http.StatusSeeOther)
 }

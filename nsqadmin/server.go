@@ -19,9 +19,10 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
-	"nsqraft/nsqadmin/internal/audit"
+	"nsqraft/nsqadmin/internal/api"
 	"nsqraft/nsqadmin/internal/auth"
-	"nsqraft/nsqadmin/internal/series"
+	"nsqraft/nsqadmin/internal/backend"
+	"nsqraft/nsqadmin/internal/web"
 )
 
 // Version is the version that the pages and --version show. It is the upstream nsqadmin release
@@ -55,13 +56,8 @@ type Server struct {
 	files      *filewatch.Watcher // of the certificates and the users file
 	client     *clusterinfo.Client
 	metrics    *metricSet
-	monitor    *monitor
-	recorder   *recorder
-	silences   *silences
-	journal    *audit.JournalSync
-	notifier   *notifier
-	lists      *clientLists
-	streams    *eventStreams
+	backend    *backend.Backend
+	api        *api.API
 	http       *http.Server
 
 	failed chan error // buffered; the first fatal error
@@ -135,49 +131,45 @@ func (s *Server) Open() (err error) {
 
 // newComponents creates the components that hold state. It starts no goroutine.
 func (s *Server) newComponents() {
-	activity := audit.NewLog(time.Now())
+	o := s.opts
 	s.metrics = newMetricSet()
-	s.monitor = newMonitor(s.client, s.opts, s.log)
-	s.silences = &silences{client: s.client, lookupds: s.monitor.lookupds}
-	s.recorder = &recorder{history: series.NewHistory(), activity: activity, silences: s.silences}
-	s.journal = audit.NewJournalSync(activity, s.client, s.monitor.lookupds, s.log)
-	s.notifier = newNotifier(s.opts, s.metrics.notifications, s.log)
-	s.lists = newClientLists(s.client, s.monitor.view, s.opts.RequestTimeout)
-	s.streams = &eventStreams{
-		monitor: s.monitor, activity: activity, errors: errorWriter{s.base},
-		slots: make(chan struct{}, maxStreams), stopping: s.stopping,
-	}
+	s.backend = backend.New(s.stopping, backend.Config{
+		Client:               s.client,
+		Lookupds:             o.LookupdHTTPAddresses,
+		NSQDs:                o.NSQDHTTPAddresses,
+		PollInterval:         o.PollInterval,
+		ConnectTimeout:       o.ConnectTimeout,
+		RequestTimeout:       o.RequestTimeout,
+		NotificationEndpoint: o.NotificationHTTPEndpoint,
+		DisableMessageView:   o.DisableMessageView,
+		Log:                  s.log,
+		CountAction:          s.metrics.countAction,
+		CountNotification:    s.metrics.countNotification,
+	})
+	s.api = api.New(s.stopping, s.backend, api.Config{
+		BasePath: s.base,
+		Graphite: api.GraphiteConfig{
+			URL: o.GraphiteURL, Proxy: o.ProxyGraphite, StatsdInterval: o.StatsdInterval,
+			ConnectTimeout: o.ConnectTimeout, RequestTimeout: o.RequestTimeout, UserHeader: o.ACLHTTPHeader,
+		},
+		WriteError: errorWriter{s.base}.write,
+		Log:        s.log,
+	})
 	s.metrics.certificates(s.serverCert, s.clientCert)
-	s.metrics.registry.MustRegister(viewCollector{s.monitor, s.recorder, s.streams})
+	s.metrics.registry.MustRegister(viewCollector{s.backend, s.api})
 }
 
 // newRouter creates the HTTP handlers on top of the components.
 func (s *Server) newRouter() *router {
-	executor := &executor{
-		client: s.client, requestTimeout: s.opts.RequestTimeout, monitor: s.monitor,
-		history: s.recorder.history, silences: s.silences, activity: s.recorder.activity,
-		notifier: s.notifier, metrics: s.metrics, log: s.log,
-	}
-	messages := &messageReader{
-		client: s.client, monitor: s.monitor, disabled: s.opts.DisableMessageView,
-		connectTimeout: s.opts.ConnectTimeout, peeks: make(chan struct{}, maxPeeks), stopping: s.stopping,
-	}
-	errs := errorWriter{s.base}
-
 	routes := httpapi.NewRouter(s.log)
-	(&probes{base: s.base, monitor: s.monitor, metrics: s.metrics}).routes(routes)
-	api := &api{base: s.base, monitor: s.monitor, recorder: s.recorder, executor: executor, messages: messages, lists: s.lists, streams: s.streams}
-	api.upstreamRoutes(routes)
-	api.extensionRoutes(routes)
-	(&graphite{base: s.base, opts: s.opts, errors: errs, log: s.log}).routes(routes)
-	(&configAPI{base: s.base, opts: s.opts, monitor: s.monitor, lookupdsChanged: s.journal.Reconnect, log: s.log}).routes(routes)
-
-	src := pageSource{s.monitor, s.recorder, executor, messages, s.lists, newPageConfig(s.opts)}
+	(&probes{base: s.base, backend: s.backend, metrics: s.metrics}).routes(routes)
+	s.api.Routes(routes)
+	(&configAPI{base: s.base, opts: s.opts, backend: s.backend, log: s.log}).routes(routes)
 	return &router{
-		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errs, log: s.log,
+		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errorWriter{s.base}, log: s.log,
 		address: s.opts.HTTPAddress,
 		api:     routes,
-		pages:   &pages{src: src, verdicts: &s.recorder.verdicts, base: s.base, now: time.Now},
+		pages:   web.New(s.backend, newPageConfig(s.opts)),
 	}
 }
 
@@ -190,12 +182,7 @@ func (s *Server) serve(handler http.Handler) {
 		s.http.Handler = requireTLS(handler, s.base)
 	}
 	s.log.Info(scheme + ": listening on " + s.listener.Addr().String())
-	s.wg.Go(func() { s.monitor.poller.Run(s.stopping) })
-	s.wg.Go(func() { s.recorder.run(s.stopping, s.monitor, s.journal) })
-	s.wg.Go(func() { s.journal.Follow(s.stopping) })
-	s.wg.Go(func() { s.silences.run(s.stopping) })
-	s.wg.Go(func() { s.journal.WritePending(s.stopping) })
-	s.wg.Go(func() { s.notifier.run(s.stopping) })
+	s.backend.Start()
 	s.wg.Go(s.warnUnresolved)
 	s.wg.Go(func() { s.files.Run(s.stopping, s.log, s.Reload) })
 	s.wg.Go(func() {
@@ -278,9 +265,8 @@ func (s *Server) Close() error {
 		if s.http.Shutdown(drain) != nil {
 			s.err = s.http.Close()
 		}
-		s.lists.close()
 		s.wg.Wait()
-		s.journal.Flush()
+		s.backend.Close()
 	})
 	return s.err
 }

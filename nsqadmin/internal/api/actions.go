@@ -1,0 +1,136 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/go-chi/chi/v5"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqadmin/internal/backend"
+)
+
+// An actionResponseJSON is the response to an action.
+type actionResponseJSON struct {
+	Message string                `json:"message"`
+	Results []cluster.EventResult `json:"results,omitempty"`
+}
+
+// actionResponse converts the results of an action into an API response.
+func actionResponse(results []clusterinfo.Result, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	var failed []string
+	if len(results) == 0 {
+		failed = append(failed, "nothing was changed: no nsqd has the topic or channel")
+	}
+	for _, r := range results {
+		if r.Err != nil {
+			failed = append(failed, r.Kind+" "+r.Address+": "+clusterinfo.Cause(r.Err))
+		}
+	}
+	if len(results) > 0 && len(failed) == len(results) {
+		if _, unknown := backend.CountFailures(results); unknown > 0 {
+			return nil, httpapi.NewError(http.StatusGatewayTimeout, "UNKNOWN_OUTCOME: "+backend.JoinWarnings(failed))
+		}
+		return nil, backend.UpstreamError(failed)
+	}
+	return actionResponseJSON{backend.WarningOf(failed), backend.EventResults(results)}, nil
+}
+
+func (h *API) postTopics(r *http.Request) (any, error) {
+	var body struct {
+		Topic   string   `json:"topic"`
+		Channel string   `json:"channel"`
+		Nodes   []string `json:"nodes"` // nsqraft extension: also create on these nsqds
+	}
+	if err := readJSON(r, &body); err != nil {
+		return nil, err
+	}
+	a := backend.Action{Name: "create_topic", Topic: body.Topic, Channel: body.Channel, Nodes: body.Nodes}
+	if body.Channel != "" {
+		a.Name = "create_channel"
+	}
+	return actionResponse(h.backend.Execute(r, a))
+}
+
+// postTopic pauses, unpauses or empties a topic or channel. As an nsqraft extension, it also
+// publishes to a topic.
+func (h *API) postTopic(r *http.Request) (any, error) {
+	var body struct {
+		Action string   `json:"action"`
+		Nodes  []string `json:"nodes"` // nsqraft extension: only on these nsqds
+		publishJSON
+	}
+	if err := readJSON(r, &body); err != nil {
+		return nil, err
+	}
+	a := backend.Action{Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel"), Nodes: body.Nodes}
+	switch body.Action {
+	case "pause", "unpause", "empty":
+		a.Name = body.Action + "_topic"
+		if a.Channel != "" {
+			a.Name = body.Action + "_channel"
+		}
+	case "publish":
+		if a.Channel != "" {
+			return nil, backend.ErrInvalidAction
+		}
+		body.publishJSON.applyTo(&a)
+	default:
+		return nil, backend.ErrInvalidAction
+	}
+	return actionResponse(h.backend.Execute(r, a))
+}
+
+func (h *API) deleteTopicOrChannel(r *http.Request) (any, error) {
+	a := backend.Action{Name: "delete_topic", Topic: chi.URLParam(r, "topic"), Channel: chi.URLParam(r, "channel")}
+	if a.Channel != "" {
+		a.Name = "delete_channel"
+	}
+	return actionResponse(h.backend.Execute(r, a))
+}
+
+// deleteNode tombstones a topic on an nsqd.
+func (h *API) deleteNode(r *http.Request) (any, error) {
+	var body struct {
+		Topic string `json:"topic"`
+	}
+	if readJSON(r, &body) != nil {
+		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BODY")
+	}
+	return actionResponse(h.backend.Execute(r, backend.Action{Name: "tombstone_topic_producer", Topic: body.Topic, Node: chi.URLParam(r, "node")}))
+}
+
+// postCluster performs transfer_leadership, remove_member or snapshot on the member named by
+// "node".
+func (h *API) postCluster(r *http.Request) (any, error) {
+	var body struct {
+		Action string `json:"action"`
+		Node   string `json:"node"`
+	}
+	if err := readJSON(r, &body); err != nil {
+		return nil, err
+	}
+	switch body.Action {
+	case "transfer_leadership", "remove_member", "snapshot":
+		return actionResponse(h.backend.Execute(r, backend.Action{Name: body.Action, Node: body.Node}))
+	}
+	return nil, backend.ErrInvalidAction
+}
+
+// postNode drains an nsqd.
+func (h *API) postNode(r *http.Request) (any, error) {
+	var body struct {
+		Action string `json:"action"`
+	}
+	if err := readJSON(r, &body); err != nil {
+		return nil, err
+	}
+	if body.Action != "drain" {
+		return nil, backend.ErrInvalidAction
+	}
+	return actionResponse(h.backend.Execute(r, backend.Action{Name: "drain_nsqd", Node: chi.URLParam(r, "node")}))
+}

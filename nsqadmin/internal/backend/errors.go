@@ -1,0 +1,31 @@
+package backend
+
+import (
+	"net/http"
+
+	"nsqraft/internal/server/httpapi"
+)
+
+// Errors that the front ends also return when they validate a request themselves.
+var (
+	ErrInvalidAction = httpapi.NewError(http.StatusBadRequest, "INVALID_ACTION")
+	ErrInvalidCount  = httpapi.NewError(http.StatusBadRequest, "INVALID_COUNT")
+	ErrInvalidFilter = httpapi.NewError(http.StatusBadRequest, "INVALID_FILTER")
+	ErrForbidden     = httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
+	ErrCrossOrigin   = httpapi.NewError(http.StatusForbidden, "CROSS_ORIGIN")
+	ErrNodeNotFound  = httpapi.NewError(http.StatusNotFound, "NODE_NOT_FOUND")
+)
+
+var (
+	errInvalidTopic       = httpapi.NewError(http.StatusBadRequest, "INVALID_TOPIC")
+	errInvalidChannel     = httpapi.NewError(http.StatusBadRequest, "INVALID_CHANNEL")
+	errInvalidDefer       = httpapi.NewError(http.StatusBadRequest, "INVALID_DEFER")
+	errEmptyMessage       = httpapi.NewError(http.StatusBadRequest, "MSG_EMPTY")
+	errMessagesHidden     = httpapi.NewError(http.StatusForbidden, "MESSAGE_VIEW_DISABLED")
+	errTopicNotFound      = httpapi.NewError(http.StatusNotFound, "TOPIC_NOT_FOUND")
+	errChannelNotFound    = httpapi.NewError(http.StatusNotFound, "CHANNEL_NOT_FOUND")
+	errMessageNotFound    = httpapi.NewError(http.StatusNotFound, "MESSAGE_NOT_FOUND")
+	errNotClustered       = httpapi.NewError(http.StatusNotFound, "NOT_CLUSTERED")
+	errMessageUnavailable = httpapi.NewError(http.StatusBadGateway, "MESSAGE_UNAVAILABLE")
+	errTooManyPeeks       = &httpapi.Error{Status: http.StatusServiceUnavailable, Text: "TOO_MANY_PEEKS", Header: http.Header{"Retry-After": {"5"}}}
+)

@@ -1,0 +1,425 @@
+package web
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqadmin/internal/auth"
+	"nsqraft/nsqadmin/internal/backend"
+)
+
+// A confirmation is the page that asks the user to confirm an irreversible action. With
+// JavaScript, it is shown as a dialog.
+type confirmation struct {
+	Title   string
+	Effects []string // what will happen, with numbers
+	Beware  []string // additional warnings
+	Type    string   // text that the user must type; "": none
+	Button  string
+	Ask     string // an action that the button opens another confirmation for; "": the button acts
+	Danger  bool
+	To      string // path of the form
+	Fields  []field
+	Back    string // where Cancel leads
+	Err     string
+}
+
+type field struct{ Name, Value string }
+
+// A report is the page that lists the result of an action on each daemon, if it did not succeed
+// everywhere.
+type report struct {
+	Title   string
+	Text    string
+	Rows    []reportRow
+	Retry   []field // form fields that retry the action where it failed; nil: none
+	To      string
+	Back    string
+	Failed  int // includes Unknown
+	Unknown int
+	Succeed int
+}
+
+type reportRow struct {
+	Subject string // the topic, in a bulk action
+	Address string
+	Kind    string
+	OK      bool
+	Unknown bool // the action may still take effect
+	Err     string
+	Took    time.Duration
+}
+
+// A formAction describes the action of a button on a topic, a channel or an nsqd.
+type formAction struct {
+	verb, done string // "Empty", "Emptied"
+	needs      auth.Role
+	confirm    bool
+	typed      bool // the name must be typed
+}
+
+var formActions = map[string]formAction{
+	"pause":     {verb: "Pause", done: "Paused", needs: auth.Operator},
+	"unpause":   {verb: "Unpause", done: "Unpaused", needs: auth.Operator},
+	"empty":     {verb: "Empty", done: "Emptied", needs: auth.Admin, confirm: true},
+	"delete":    {verb: "Delete", done: "Deleted", needs: auth.Admin, confirm: true, typed: true},
+	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: auth.Admin, confirm: true},
+}
+
+// button returns the label of the button for the object what.
+func (d formAction) button(what string) string { return d.verb + " " + what }
+
+// titleOf names a topic or channel in a sentence.
+func titleOf(topic, channel string) string {
+	if channel == "" {
+		return "topic " + topic
+	}
+	return "channel " + topic + " / " + channel
+}
+
+// actionName maps a form's action to its upstream name, as in backend.Action.
+func actionName(name, channel string) string {
+	if name == "tombstone" {
+		return "tombstone_topic_producer"
+	}
+	if channel == "" {
+		return name + "_topic"
+	}
+	return name + "_channel"
+}
+
+// confirmPage returns the confirmation for the form action name on a topic or channel. nodes
+// restricts it to some nsqds, and nil means all. wrong is the error from a previous attempt, if
+// any.
+func (p *Pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, channel string, nodes []string, wrong string) (*page, error) {
+	d, ok := formActions[name]
+	if !ok || !d.confirm || name == "tombstone" && (channel != "" || len(nodes) != 1) {
+		return nil, backend.ErrInvalidAction
+	}
+	if _, role := auth.UserOf(r); role < d.needs {
+		return nil, backend.ErrForbidden
+	}
+	c := &confirmation{
+		Title: d.verb + " " + titleOf(topic, channel) + "?", Button: d.verb, Danger: true, Err: wrong,
+		To: p.base + link(trim("topics", topic, channel)...), Back: p.base + link(trim("topics", topic, channel)...),
+		Fields: []field{{"action", name}, {"confirmed", "1"}},
+	}
+	if d.typed {
+		c.Type = topic
+		if channel != "" {
+			c.Type = channel
+		}
+	}
+	if r.FormValue("back") == "lookup" {
+		c.Back = p.base + "/lookup"
+		c.Fields = append(c.Fields, field{"back", "lookup"})
+	}
+	for _, n := range nodes {
+		c.Fields = append(c.Fields, field{"node", n})
+	}
+	t := v.Topic(topic)
+	switch name {
+	case "empty":
+		c.emptying(t, channel, nodes)
+	case "delete":
+		c.deleting(t, channel, nodes)
+		if onNoNSQD(t, channel) {
+			c.Fields = append(c.Fields, field{"inactive", "1"})
+		}
+	case "tombstone":
+		c.Title = fmt.Sprintf("Tombstone topic %s on nsqd %s?", topic, nodes[0])
+		c.Effects, c.Beware = tombstoning(t, nodes[0])
+	}
+	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
+}
+
+func refused(wrong string) int {
+	if wrong != "" {
+		return http.StatusUnprocessableEntity
+	}
+	return 0
+}
+
+func trim(elements ...string) []string {
+	return slices.DeleteFunc(elements, func(s string) bool { return s == "" })
+}
+
+// A holding is the number of messages that one nsqd has in a topic or channel.
+type holding struct {
+	node  *clusterinfo.Node
+	depth int64
+}
+
+// holdings returns the messages on each of nodes (nil: all) in a channel or, if channel is "",
+// in the topic's own queue.
+func holdings(t *clusterinfo.Topic, channel string, nodes []string) (out []holding) {
+	keep := func(n *clusterinfo.Node) bool { return len(nodes) == 0 || slices.Contains(nodes, n.Address) }
+	if channel == "" {
+		for _, n := range t.Nodes {
+			if keep(n.Node) {
+				out = append(out, holding{n.Node, n.Stats.Depth})
+			}
+		}
+		return out
+	}
+	if c := t.Channel(channel); c != nil {
+		for _, n := range c.Nodes {
+			if keep(n.Node) {
+				out = append(out, holding{n.Node, n.Stats.Unfinished()})
+			}
+		}
+	}
+	return out
+}
+
+// everything returns the messages on each of nodes (nil: all) in a topic and its channels.
+func everything(t *clusterinfo.Topic, nodes []string) []holding {
+	hs := holdings(t, "", nodes)
+	for _, c := range t.Channels {
+		for _, more := range holdings(t, c.Name, nodes) {
+			if i := slices.IndexFunc(hs, func(h holding) bool { return h.node == more.node }); i >= 0 {
+				hs[i].depth += more.depth
+			}
+		}
+	}
+	return hs
+}
+
+func total(hs []holding) (n int64) {
+	for _, h := range hs {
+		n += h.depth
+	}
+	return n
+}
+
+// drops describes how many messages are dropped on each nsqd, followed by rest.
+func drops(hs []holding, rest string) string {
+	if len(hs) == 0 {
+		return "The queue exists on no nsqd, so no messages are dropped."
+	}
+	parts := make([]string, len(hs))
+	for i, h := range hs {
+		parts[i] = h.node.Address + " (" + format.Integer(h.depth) + ")"
+	}
+	return fmt.Sprintf("Drops %s on %s: %s.%s", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.List(parts), rest)
+}
+
+func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []string) {
+	hs := holdings(t, channel, nodes)
+	if channel == "" {
+		c.Effects = append(c.Effects, drops(hs, ""), "Only the topic's own queue is emptied. Channels keep their messages.")
+	} else {
+		c.Effects = append(c.Effects, drops(hs, " This includes in-flight and deferred messages."))
+	}
+	c.Effects = append(c.Effects, "Messages published later are not affected.")
+	c.silent(hs)
+}
+
+// onNoNSQD reports whether only the registry has the named channel of t, or t itself if channel is empty.
+func onNoNSQD(t *clusterinfo.Topic, channel string) bool {
+	if channel == "" {
+		return t.Inactive()
+	}
+	c := t.Channel(channel)
+	return c == nil || c.Inactive()
+}
+
+// isLastChannel reports whether the named channel is the only one that receives the messages of t.
+func isLastChannel(t *clusterinfo.Topic, name string) bool {
+	receivers := t.Receivers()
+	return len(receivers) == 1 && receivers[0].Name == name
+}
+
+func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []string) {
+	if channel != "" {
+		c.Effects = append(c.Effects, drops(holdings(t, channel, nodes), ""))
+		if ch := t.Channel(channel); ch != nil && ch.Clients > 0 {
+			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", format.Count(ch.Clients, "consumer")))
+		}
+		if isLastChannel(t, channel) {
+			c.Beware = append(c.Beware, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", t.Name))
+		}
+		c.silent(holdings(t, channel, nodes))
+		return
+	}
+	hs := everything(t, nodes)
+	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.Count(len(t.Channels), "channel")))
+	if t.Clients > 0 {
+		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the topic, without its messages.", format.Count(t.Clients, "consumer")))
+	}
+	c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
+	c.silent(hs)
+}
+
+// silent adds a warning for each unreachable nsqd, which will not receive the action.
+func (c *confirmation) silent(hs []holding) {
+	for _, h := range hs {
+		if h.node.Stale() && h.node.State != clusterinfo.Unknown {
+			c.Beware = append(c.Beware, fmt.Sprintf("%s is unreachable and keeps its %s. Repeat the action when it is reachable.", h.node.Address, format.Count(h.depth, "message")))
+		}
+	}
+}
+
+func tombstoning(t *clusterinfo.Topic, node string) (effects, beware []string) {
+	effects = []string{
+		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", t.Name, node),
+		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
+	}
+	effects = append(effects, "Drops "+format.Count(total(everything(t, []string{node})), "message")+", including in-flight and deferred messages.")
+	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
+}
+
+// act handles the form submission of a topic or channel page.
+func (p *Pages) act(r *http.Request, v *clusterinfo.View, topic, channel string) (*page, error) {
+	name := r.PostForm.Get("action")
+	d, ok := formActions[name]
+	nodes := r.PostForm["node"]
+	if !ok || name == "tombstone" && (channel != "" || len(nodes) != 1) {
+		return nil, backend.ErrInvalidAction
+	}
+	if d.confirm && r.PostForm.Get("confirmed") == "" {
+		return p.confirmPage(r, v, name, topic, channel, nodes, "")
+	}
+	own := topic
+	if channel != "" {
+		own = channel
+	}
+	if d.typed && r.PostForm.Get("typed") != own {
+		return p.confirmPage(r, v, name, topic, channel, nodes, "The name does not match. Nothing was done.")
+	}
+	if r.PostForm.Get("inactive") != "" && !onNoNSQD(v.Topic(topic), channel) {
+		return p.confirmPage(r, v, name, topic, channel, nodes, "An nsqd has created it since the confirmation was shown. Nothing was done.")
+	}
+	a := backend.Action{Name: actionName(name, channel), Topic: topic, Channel: channel, Nodes: nodes}
+	if name == "tombstone" {
+		a.Node, a.Nodes = nodes[0], nil
+	}
+	results, err := p.src.Execute(r, a)
+	if err != nil {
+		return nil, err
+	}
+	self := p.base + link(trim("topics", topic, channel)...)
+	back := self
+	if name == "delete" {
+		if back = p.base + "/topics"; channel != "" {
+			back = p.base + link("topics", topic)
+		}
+	}
+	if r.PostForm.Get("back") == "lookup" {
+		back = p.base + "/lookup"
+	}
+	text := d.done + " " + titleOf(topic, channel)
+	if name == "tombstone" {
+		text += " on " + a.Node
+	}
+	again := []field{{"action", name}, {"confirmed", "1"}, {"typed", own}}
+	return p.finish(text, results, again, self, back), nil
+}
+
+// noTargetText is the message for an action that had no target daemon.
+const noTargetText = "No nsqd has this topic or channel yet. Repeat the action after the first message is published or a consumer subscribes."
+
+// finish redirects to back with the message text if the action succeeded everywhere. Otherwise
+// it returns a page with the results and a form that retries the failed daemons, by posting the
+// fields again to the path to.
+func (p *Pages) finish(text string, results []clusterinfo.Result, again []field, to, back string) *page {
+	if len(results) == 0 {
+		title := "Nothing was changed"
+		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: &report{Title: title, Text: noTargetText, To: to, Back: back}}
+	}
+	o := &report{Title: text, To: to, Back: back, Retry: again}
+	done := map[string]int{}
+	var failed []string
+	for _, res := range results {
+		row := reportRow{Address: res.Address, Kind: res.Kind, OK: res.Err == nil, Unknown: res.Unknown(), Took: res.Took}
+		if row.Unknown {
+			o.Unknown++
+		}
+		if res.Err != nil {
+			row.Err = res.Err.Error()
+			if res.Kind == "nsqd" {
+				failed = append(failed, res.Address)
+			}
+			o.Failed++
+		} else {
+			done[res.Kind]++
+			o.Succeed++
+		}
+		o.Rows = append(o.Rows, row)
+	}
+	if o.Failed == 0 {
+		var where []string
+		for _, kind := range []string{"nsqd", "nsqlookupd"} {
+			if done[kind] > 0 {
+				where = append(where, format.Count(done[kind], kind))
+			}
+		}
+		if len(where) > 0 {
+			text += " on " + format.List(where)
+		}
+		return &page{redirect: back, flash: text + "."}
+	}
+	for _, address := range failed {
+		o.Retry = append(o.Retry, field{"node", address})
+	}
+	if o.Failed > o.Unknown {
+		o.Text = "The failed targets reported no change."
+	}
+	return o.page(text)
+}
+
+func (o *report) page(text string) *page {
+	pg := &page{Template: "outcome", Title: text, Frozen: true, Data: o}
+	if o.Unknown > 0 {
+		o.Text = strings.TrimSpace(o.Text + " Targets marked unknown did not confirm the action, but it may still take effect. Check their state before you retry.")
+	}
+	if o.Unknown == o.Failed {
+		if o.Succeed == 0 {
+			pg.Status = http.StatusGatewayTimeout
+		}
+		o.Title = "Outcome unknown: " + strings.ToLower(text[:1]) + text[1:]
+	} else if o.Succeed == 0 && o.Unknown == 0 {
+		pg.Status = http.StatusBadGateway
+		o.Title = "Failed everywhere: " + strings.ToLower(text[:1]) + text[1:]
+	} else {
+		o.Title = "Partially failed: " + strings.ToLower(text[:1]) + text[1:]
+	}
+	return pg
+}
+
+// A draft is a rejected request to create a topic or channel, with the reason.
+type draft struct {
+	*errorPage
+	Topic, Channel string
+}
+
+// create creates a topic and, if channel is not "", a channel in it.
+func (p *Pages) create(r *http.Request, topic, channel, back string) (*page, error) {
+	topic, channel = strings.TrimSpace(topic), strings.TrimSpace(channel)
+	a := backend.Action{Name: "create_topic", Topic: topic, Channel: channel}
+	if channel != "" {
+		a.Name = "create_channel"
+	}
+	to := p.base + link(trim("topics", topic, channel)...)
+	t := p.src.View().Topic(topic)
+	if _, role := auth.UserOf(r); role >= auth.Operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
+		return &page{redirect: to, flash: "Nothing to create: " + titleOf(topic, channel) + " already exists."}, nil
+	}
+	results, err := p.src.Execute(r, a)
+	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {
+		f := errorPageOf(e)
+		return &page{Template: "create", Title: f.Text, Nav: "topics", Status: e.Status, Frozen: true, Data: &draft{f, topic, channel}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	again := []field{{"action", "create"}, {"topic", topic}, {"channel", channel}}
+	return p.finish("Created "+titleOf(topic, channel), results, again, back, to), nil
+}

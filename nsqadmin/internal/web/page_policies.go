@@ -1,0 +1,123 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/policy"
+	"nsqraft/nsqadmin/internal/backend"
+)
+
+// A policiesPage is the list of policies.
+type policiesPage struct {
+	Unavailable string // why there is no list; "": there is one
+	List        part
+	Rows        []policyRow
+	Unenforced  []clusterinfo.Enforcement
+}
+
+type policyRow struct {
+	*policy.Policy
+	Queues int // existing queues to which it applies
+}
+
+// policyURL returns the query of the policies page with which verb, such as "edit", applies to s.
+func policyURL(verb, value string, s policy.Selector) string {
+	q := url.Values{verb: {value}, "topic": {s.Topic}}
+	if s.Channel != "" {
+		q.Set("channel", s.Channel)
+	}
+	return "?" + q.Encode()
+}
+
+// EditQuery and DeleteQuery return the queries of the row's links.
+func (r policyRow) EditQuery() string   { return policyURL("edit", "1", r.Selector) }
+func (r policyRow) DeleteQuery() string { return policyURL("confirm", "delete", r.Selector) }
+
+// policySettings returns the settings of p, each as "name=value".
+func policySettings(p *policy.Policy) []string {
+	settings := strings.Fields(clusterinfo.PolicySettings(p))
+	for i, flag := range settings {
+		settings[i] = strings.TrimPrefix(flag, "--")
+	}
+	return settings
+}
+
+func (p *Pages) policies(w http.ResponseWriter, r *http.Request) (*page, error) {
+	v, q := p.view(r), r.URL.Query()
+	switch {
+	case q.Has("edit"):
+		return p.editPolicy(r, v)
+	case q.Get("confirm") == "delete":
+		return p.changePolicy(r, v, "delete", policyFormOf(q), false)
+	case q.Has("confirm"):
+		return nil, backend.ErrInvalidAction
+	}
+	data := &policiesPage{Unavailable: backend.PoliciesUnavailable(v)}
+	pg := &page{Template: "policies", Title: "Policies", Nav: "policies", JSON: "/api/policies", Data: data}
+	if data.Unavailable != "" {
+		return pg, nil
+	}
+	stored := v.Policies()
+	queues := countQueues(v, stored.Set)
+	for i := range stored.Policies {
+		data.Rows = append(data.Rows, policyRow{&stored.Policies[i], queues[stored.Policies[i].Selector]})
+	}
+	data.List, data.Rows = partOf(q, data.Rows, func(r policyRow) []string { return []string{r.String(), r.DeadLetterTopic} })
+	data.Unenforced = backend.Unenforced(v)
+	return pg, nil
+}
+
+// countQueues returns the number of channels, and of topics without channels, to which each policy applies.
+func countQueues(v *clusterinfo.View, set *policy.Set) map[policy.Selector]int {
+	counts := make(map[policy.Selector]int)
+	count := func(topic, channel string) {
+		if p := set.Resolve(topic, channel); p != nil {
+			counts[p.Selector]++
+		}
+	}
+	for _, t := range v.Topics {
+		if len(t.Receivers()) == 0 {
+			count(t.Name, "")
+		}
+		for _, c := range t.Receivers() {
+			count(t.Name, c.Name)
+		}
+	}
+	return counts
+}
+
+// A queuePolicy is the effective policy of a topic's own queue or of a channel, with its counters.
+type queuePolicy struct {
+	Channel   string         // "" for the topic's own queue
+	Effective *policy.Policy // nil if it only had one earlier
+	policy.Status
+}
+
+// appendQueuePolicy appends the policy of a queue to list, unless it has neither a policy nor counts. The
+// registry decides which policy is effective. Without it, or if it never had a policy, the nsqds' report in
+// s does, which may be nil.
+func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel string, s *policy.Status) []queuePolicy {
+	q := queuePolicy{Channel: channel}
+	if s != nil {
+		q.Status, q.Effective = *s, s.Applied
+	}
+	if stored := v.Policies(); stored != nil && stored.Set != nil && stored.Revision > 0 {
+		q.Effective = stored.Set.Resolve(topic, channel)
+	}
+	if q.Effective == nil && q.DeadLettered.Total+q.Expired.Total+q.Dropped.Total+q.Rejected.Total == 0 && q.Pending == 0 {
+		return list
+	}
+	return append(list, q)
+}
+
+// newPolicyQuery returns the query of the form for a queue's own policy, or "" if it cannot have one.
+func newPolicyQuery(v *clusterinfo.View, topic, channel string) string {
+	s := policy.Selector{Topic: topic, Channel: channel}
+	if v.Policies() == nil || s.Validate() != nil {
+		return ""
+	}
+	return policyURL("edit", "1", s)
+}

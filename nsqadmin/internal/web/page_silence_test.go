@@ -1,0 +1,46 @@
+package web
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/internal/admin/health"
+)
+
+func TestProblemsAreSilencedAndUnsilenced(t *testing.T) {
+	f := healthyFake()
+	addTopic(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {10, 0}})
+	s := newSite(t, f, "")
+	const id = "no-consumer|zz|cold||"
+	got := s.get("/")
+	got.want(t, 200, "Channel zz / cold has messages and no consumer.", "Silence…")
+	if leads := `href="/known?id=no-consumer%7Czz%7Ccold%7C%7C"`; !strings.Contains(got.body, leads) {
+		t.Errorf("no link with %s", leads)
+	}
+	s.get("/known?id="+id).want(t, 200, "Channel zz / cold has messages and no consumer.", "until Monday")
+	s.get("/known?id=over").want(t, 200, "This problem is no longer reported.")
+	if got := s.post("/known", "id", id, "for", "until Monday", "why", "cold storage"); got.status != 303 {
+		t.Fatalf("status %d, want 303:\n%s", got.status, got.text())
+	}
+	a := f.executed[0]
+	monday := time.Date(2026, 3, 16, 6, 0, 0, 0, time.UTC)
+	if a.Name != "acknowledge_problem" || len(a.Problems) != 1 || a.Problems[0] != id || a.Silence == nil || !a.Silence.Until.Equal(monday) || a.Silence.Severity != health.Degraded || a.Silence.Why != "cold storage" {
+		t.Errorf("executed %+v with the silence %+v, want %s silenced until %v", a, a.Silence, id, monday)
+	}
+	if got := s.post("/known", "id", id, "for", "ever"); got.status != 400 {
+		t.Errorf("an invalid duration returns %d, want 400", got.status)
+	}
+
+	f.silences = map[string]health.Notice{id: *a.Silence}
+	got = s.get("/")
+	got.want(t, 200, "Nothing new is wrong, and 1 problem is silenced: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
+	if fs := htmlFaults(got.body, ""); fs != nil {
+		t.Error(fs)
+	}
+	s.get("/topics/zz/cold").want(t, 200, "has messages and no consumer") // the detail page still lists it
+	s.post("/known", "action", "withdraw", "id", id)
+	if last := f.executed[len(f.executed)-1]; last.Name != "withdraw_notice" || strings.Join(last.Problems, "") != id {
+		t.Errorf("executed %+v, want withdraw_notice", last)
+	}
+}
