@@ -40,6 +40,7 @@ func lagging(leader, n3 uint64) *clusterinfo.Cluster {
 }
 
 func TestLaggingMemberIsReportedOnlyIfItDoesNotCatchUp(t *testing.T) {
+	t.Parallel()
 	busy := func(request uint64) *clusterinfo.Cluster { return lagging(100+10*request, 95+10*request) }
 	stuck := func(request uint64) *clusterinfo.Cluster { return lagging(100+request, 98) }
 	unknown := func(request uint64) *clusterinfo.Cluster {
@@ -73,6 +74,7 @@ func TestLaggingMemberIsReportedOnlyIfItDoesNotCatchUp(t *testing.T) {
 }
 
 func TestSignalInterruptsClusterWait(t *testing.T) {
+	t.Parallel()
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
 	address := serveClusterStatus(t, func(request uint64) *clusterinfo.Cluster {

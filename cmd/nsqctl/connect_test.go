@@ -20,6 +20,7 @@ import (
 
 // A daemon that rejects a certificate is running, so the hint must not suggest starting it.
 func TestRejectedCertificateIsExplained(t *testing.T) {
+	t.Parallel()
 	ca, otherCA := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
 	ca.Leaf("good")
 	ca.Leaf("revoked")
@@ -63,6 +64,7 @@ func TestRejectedCertificateIsExplained(t *testing.T) {
 }
 
 func TestTailWorksOnASecuredCluster(t *testing.T) {
+	t.Parallel()
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("queue")
 	lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
@@ -105,6 +107,7 @@ token_sha256 = "%x"
 // A viewer's action is not sent to the nsqds either, although they are unauthenticated here. The error
 // has one reason.
 func TestViewerCannotChangeAnything(t *testing.T) {
+	t.Parallel()
 	ca := nsqtest.NewAuthority(t)
 	lookupd := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
 [users.queue]

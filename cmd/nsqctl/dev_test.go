@@ -89,6 +89,7 @@ const gapPattern = ` -> (n\d) is the leader \(\d+ ms\); next committed write aft
 var devSystemTests map[string]func(t *testing.T, bin string)
 
 func TestDev(t *testing.T) {
+	t.Parallel()
 	bin := nsqtest.Programs(t, "nsqlookupd", "nsqd", "nsqadmin")
 	flags := []string{"--no-admin", "--bin-dir", bin}
 

@@ -179,6 +179,7 @@ func (w *pageCounter) Write(b []byte) (int, error) {
 }
 
 func TestWatchRepeatsTheOutputUntilInterrupted(t *testing.T) {
+	t.Parallel()
 	l := lookupdtest.Start(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

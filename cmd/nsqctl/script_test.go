@@ -66,6 +66,7 @@ const waitTimeout = 30 * time.Second
 //
 // UPDATE=1 writes the output into the scripts.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata",
 		UpdateScripts:       os.Getenv("UPDATE") != "",
