@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the systemd units, the images, the Kubernetes manifests and the Compose file. The pods of
-# the manifests run as containers. The Compose project runs with an upstream nsqd beside it, while
+# the manifests run as containers. The Compose project runs together with an upstream nsqd, while
 # containers are killed and partitioned. All containers, images and volumes have names that are
 # unique to this run, and are removed at the end.
 # Exit status: 0 if all checks pass, 1 if one fails, 77 without a Docker Engine.
@@ -154,7 +154,7 @@ say "injecting each of nsqdrill's faults into a Compose project"
 # nsqdrill removes its own project, even if it is killed.
 output=$(timeout 330 go test -C .. -count=1 -timeout 5m -v -run '^TestCompose$' ./cmd/nsqdrill/drill/env 2>&1) || die "TestCompose: $output"
 [[ $output == *"--- PASS: TestCompose"* ]] || die "TestCompose did not run: $output"
-say "ok: nsqdrill breaks and heals containers"
+say "ok: nsqdrill injects and undoes faults in containers"
 
 say "starting the Compose project without an existing image"
 docker image rm "$NSQRAFT_IMAGE" >/dev/null
@@ -206,7 +206,7 @@ for i in D1 D2; do
 done
 wait $tail || die "upstream's nsq_tail: $(cat "$work/tail.log")"
 for i in D1 D2; do grep -q "for stock from $i" "$work/tail.log" || die "upstream's consumer received nothing from $i"; done
-say "ok: it received messages from both nsqds"
+say "ok: upstream's consumer received messages from both nsqds"
 
 say "starting an upstream nsqd"
 "$work/nsqd" --tcp-address="127.0.0.1:$S_TCP_PORT" --http-address="127.0.0.1:$S_HTTP_PORT" --broadcast-address=stock --data-path="$work" \
@@ -241,7 +241,7 @@ timeout 30 docker kill "${container[N$first]}" >/dev/null
 for i in $a $b; do lists "$i" orders nsqd-a nsqd-b || die "member $i has lost an nsqd"; done
 say "ok: the other two members still list all nsqds"
 another_leads() { local l; l=$(leader "$a") && [[ $l != "$first" ]]; }
-eventually 10 "another member leads" another_leads
+eventually 10 "another member is the leader" another_leads
 registers nsqd-c "$b" orders
 for i in $a $b; do eventually 5 "member $i lists another nsqd too" lists "$i" orders nsqd-a nsqd-b nsqd-c; done
 

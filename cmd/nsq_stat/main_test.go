@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWrongFlags(t *testing.T) {
+func TestInvalidFlags(t *testing.T) {
 	const from = "--topic=t --channel=c --nsqd-http-address=a:1 "
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
@@ -40,9 +40,9 @@ func TestWrongFlags(t *testing.T) {
 	})
 }
 
-// The rates of a row are sums over the nsqds that are in both samples, each over its
-// own time.
-func TestSince(t *testing.T) {
+// A row's rates are sums over the nsqds that are in both samples. Each nsqd's rate uses the
+// interval between its own responses.
+func TestRatesBetweenSamples(t *testing.T) {
 	begun := time.Now()
 	at := func(seconds int, published, left int64) nodeSample {
 		return nodeSample{begun.Add(time.Duration(seconds) * time.Second), counts{published: published, left: left}}
@@ -54,11 +54,11 @@ func TestSince(t *testing.T) {
 		"steady": at(2, 120, 90), "slow": at(5, 140, 104), "restarted": at(2, 10, 10), "new": at(2, 1, 1), "requeued": at(2, 7, 3),
 	}}
 	r := now.since(before)
-	if r.ingress != 20 || r.egress != 21 { // a second: 20/2+40/4, and 40/2+4/4
+	if r.ingress != 20 || r.egress != 21 { // per second: 20/2+40/4 and 40/2+4/4
 		t.Errorf("rates %v and %v, want 20 and 21", r.ingress, r.egress)
 	}
 	if r.published != 120+140+10+1+7 || r.nodes != 5 || r.failed != 1 {
-		t.Errorf("row %+v", r)
+		t.Errorf("row %+v, want 278 published, 5 nodes and 1 failed node", r)
 	}
 }
 
@@ -66,7 +66,7 @@ const header = `------rate------+----------------depth----------------+---------
 ingress  egress |   total     mem    disk inflt   def |     req     t-o         msgs clients
 `
 
-func TestRows(t *testing.T) {
+func TestHeaderIsRepeatedBetweenRows(t *testing.T) {
 	var out strings.Builder
 	p := &printer{opts: &options{}, w: &out}
 	if err := p.begin(); err != nil {
@@ -84,7 +84,7 @@ func TestRows(t *testing.T) {
 	}
 }
 
-// fill makes two nsqds with topic a, channels c and d, and on the first one topic b.
+// fill starts two nsqds. Both have topic a with channels c and d, and x also has topic b.
 func fill(t *testing.T, lookupds ...string) (x, y *nsqdtest.NSQD) {
 	x, y = nsqdtest.Start(t, lookupds...), nsqdtest.Start(t, lookupds...)
 	for _, n := range []*nsqdtest.NSQD{x, y} {
@@ -98,7 +98,7 @@ func fill(t *testing.T, lookupds ...string) (x, y *nsqdtest.NSQD) {
 	return x, y
 }
 
-// rows decodes what --json printed.
+// rows decodes the output of --json.
 func rows(t *testing.T, c *commandtest.Command) (objects []object) {
 	t.Helper()
 	for line := range strings.Lines(c.Stdout.String()) {
@@ -111,21 +111,21 @@ func rows(t *testing.T, c *commandtest.Command) (objects []object) {
 	return objects
 }
 
-func TestSums(t *testing.T) {
+func TestCountsAreSummedOverNSQDs(t *testing.T) {
 	x, y := fill(t)
 	for _, tt := range []struct {
 		args            string
 		depth, messages int64
 	}{
 		{"--topic=a --channel=c", 3, 3},
-		{"--topic=a", 6, 3}, // waiting in both channels
-		{"", 7, 4},          // and in topic b, which has none
+		{"--topic=a", 6, 3}, // queued in both channels
+		{"", 7, 4},          // includes topic b, which has no channel
 		{"--channel=d", 3, 3},
 	} {
 		args := append(strings.Fields(tt.args), "--json", "--count=2", "--interval=10ms", "--nsqd-http-address="+x.HTTP, "--nsqd-http-address="+y.HTTP)
 		c := commandtest.Start(t, run, args...)
 		if code := c.Wait(); code != 0 {
-			t.Errorf("%s: code %d", tt.args, code)
+			t.Errorf("%s: exit code %d, want 0", tt.args, code)
 		}
 		got := rows(t, c)
 		if len(got) != 2 {
@@ -139,8 +139,8 @@ func TestSums(t *testing.T) {
 	}
 }
 
-// What goes in and out is seen in the rates. How great they are is for TestSince.
-func TestRates(t *testing.T) {
+// The rates reflect messages that enter and leave a channel. TestRatesBetweenSamples checks their values.
+func TestRatesReflectTraffic(t *testing.T) {
 	x, y := fill(t)
 	c := commandtest.Start(t, run, "--topic=a", "--channel=c", "--json", "--interval=50ms", "--nsqd-http-address="+x.HTTP, "--nsqd-http-address="+y.HTTP)
 	c.Stdout.Await(t, `"message_count":3`)
@@ -149,20 +149,20 @@ func TestRates(t *testing.T) {
 	}
 	c.Stdout.Await(t, `"message_count":23`)
 	x.Post("/channel/empty?topic=a&channel=c", "")
-	c.Stdout.Await(t, `"depth":21,.*"message_count":23`) // and not on the way to 23
+	c.Stdout.Await(t, `"depth":21,.*"message_count":23`) // the depth before the channel was emptied is 23
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d after a signal", code)
+		t.Errorf("exit code %d after a signal, want 0", code)
 	}
 	var in, out float64
 	for _, o := range rows(t, c) {
 		in, out = in+o.Ingress, out+o.Egress
 	}
 	if in <= 0 || out <= 0 {
-		t.Errorf("rates say nothing went in and out:\n%s", c.Stdout.String())
+		t.Errorf("total ingress %v and egress %v, want both positive:\n%s", in, out, c.Stdout.String())
 	}
 }
 
-func TestNothingToLookAt(t *testing.T) {
+func TestFailsIfQueueOrDaemonIsMissing(t *testing.T) {
 	x, _ := fill(t)
 	dead := nsqtest.FreeAddress(t)
 	for _, tt := range []struct{ args, want string }{
@@ -173,15 +173,15 @@ func TestNothingToLookAt(t *testing.T) {
 	} {
 		c := commandtest.Start(t, run, strings.Fields(tt.args)...)
 		if code := c.Wait(); code != 1 || c.Stdout.String() != "" {
-			t.Errorf("%s: code %d, stdout %q", tt.args, code, c.Stdout.String())
+			t.Errorf("%s: exit code %d, stdout %q; want 1 and no output", tt.args, code, c.Stdout.String())
 		}
 		c.Stderr.Await(t, tt.want)
 	}
 }
 
-// One nsqlookupd or nsqd that is down is mentioned, and the others are looked at; when
-// all nsqlookupds are gone, the nsqds they had listed are.
-func TestSomeAreDown(t *testing.T) {
+// nsq_stat warns about an unreachable nsqlookupd or nsqd and queries the others. If no nsqlookupd
+// responds, it uses the previous list of nsqds.
+func TestContinuesWhileSomeDaemonsAreDown(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	x, y := fill(t, lookupd.TCP)
 	lookupd.AwaitProducers("a", 2)
@@ -195,13 +195,13 @@ func TestSomeAreDown(t *testing.T) {
 	c.Stdout.Await(t, `"depth":2,.*"nodes":1,"failed_nodes":1`)
 	x.Close()
 	if code := c.Wait(); code != 1 {
-		t.Errorf("code %d when nothing answers any more, want 1", code)
+		t.Errorf("exit code %d after all daemons stopped, want 1", code)
 	}
 }
 
-// An nsqlookupd that speaks TLS alone, and lets in only whom it knows, is asked with a
-// certificate or a token.
-func TestClosedLookupd(t *testing.T) {
+// nsq_stat authenticates with a certificate or a token to an nsqlookupd that requires TLS and
+// credentials.
+func TestSecuredLookupd(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
 	for _, name := range []string{"queue", "watcher", "nobody"} {
 		ca.Leaf(name)
@@ -226,30 +226,30 @@ token_sha256 = "%x"
 	for _, tt := range []struct{ name, args, refusal string }{
 		{"certificate", trust + certificate("watcher"), ""},
 		{"token", trust + " --consumer-opt=auth_secret,s3cret", ""},
-		{"nothing to show", trust, "401 UNAUTHORIZED"},
+		{"no credentials", trust, "401 UNAUTHORIZED"},
 		{"unknown certificate", trust + certificate("nobody"), "no user in --auth-file matches the certificate of nobody"},
 		{"wrong token", trust + " --consumer-opt=auth_secret,guess", "the token is unknown"},
-		{"token for nsqds alone", trust + " --consumer-opt=auth_secret,s3cret --consumer-opt=skip_lookupd_authorization,false", "401 UNAUTHORIZED"},
-		{"no authority", certificate("watcher"), "certificate signed by unknown authority"},
+		{"token only for nsqds", trust + " --consumer-opt=auth_secret,s3cret --consumer-opt=skip_lookupd_authorization,false", "401 UNAUTHORIZED"},
+		{"no CA", certificate("watcher"), "certificate signed by unknown authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := commandtest.Start(t, run, append(strings.Fields(tt.args), "--json", "--interval=20ms", "--lookupd-http-address=https://"+lookupd.HTTP)...)
 			if tt.refusal == "" {
 				c.Stdout.Await(t, `"nodes":1,"failed_nodes":0`) // once the nsqd has registered
 				if code := c.Stop(); code != 0 {
-					t.Errorf("code %d after a signal", code)
+					t.Errorf("exit code %d after a signal, want 0", code)
 				}
 				return
 			}
 			if code := c.Wait(); code != 1 {
-				t.Errorf("code %d, want 1", code)
+				t.Errorf("exit code %d, want 1", code)
 			}
 			c.Stderr.Await(t, tt.refusal)
 		})
 	}
 }
 
-func TestStdoutCloses(t *testing.T) {
+func TestExitsWhenStdoutIsClosed(t *testing.T) {
 	x, _ := fill(t)
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -262,6 +262,6 @@ func TestStdoutCloses(t *testing.T) {
 	}
 	r.Close()
 	if code := c.Wait(); code != 0 {
-		t.Errorf("code %d, want 0", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWrongFlags(t *testing.T) {
+func TestInvalidFlags(t *testing.T) {
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
 		{"--n=many", 2, "many"},
@@ -29,16 +29,16 @@ func TestWrongFlags(t *testing.T) {
 	})
 }
 
-func TestNoSuchTopicName(t *testing.T) {
+func TestInvalidTopicName(t *testing.T) {
 	n := nsqdtest.Start(t)
 	c := commandtest.Start(t, run, "--topic=a b", "--nsqd-tcp-address="+n.TCP)
 	if code := c.Wait(); code != 1 {
-		t.Errorf("code %d, want 1", code)
+		t.Errorf("exit code %d, want 1", code)
 	}
 	c.Stderr.Await(t, "ERROR: consume a b/.*: invalid topic name\n")
 }
 
-func TestPrints(t *testing.T) {
+func TestOutputFormats(t *testing.T) {
 	n := nsqdtest.Start(t)
 	bodies := []string{"plain", "two\nlines", "", "<&>\x01", "\xff\xfe"}
 	n.Post("/topic/create?topic=a", "")
@@ -46,7 +46,7 @@ func TestPrints(t *testing.T) {
 	n.Post("/channel/create?topic=a&channel=topic", "")
 	n.Post("/channel/create?topic=a&channel=json", "")
 	for _, body := range bodies {
-		if body != "" { // which /pub does not take
+		if body != "" { // /pub rejects an empty body
 			n.Publish("a", body)
 		}
 	}
@@ -56,16 +56,16 @@ func TestPrints(t *testing.T) {
 
 	text := commandtest.Start(t, run, args("--channel=text")...)
 	if code, want := text.Wait(), "plain\ntwo\nlines\n<&>\x01\n\xff\xfe\n"; code != 0 || text.Stdout.String() != want {
-		t.Errorf("code %d, %q; want 0, %q", code, text.Stdout.String(), want)
+		t.Errorf("exit code %d, %q; want 0, %q", code, text.Stdout.String(), want)
 	}
 	withTopic := commandtest.Start(t, run, args("--channel=topic", "--print-topic")...)
 	if code, want := withTopic.Wait(), "a | plain\na | two\nlines\na | <&>\x01\na | \xff\xfe\n"; code != 0 || withTopic.Stdout.String() != want {
-		t.Errorf("code %d, %q; want 0, %q", code, withTopic.Stdout.String(), want)
+		t.Errorf("exit code %d, %q; want 0, %q", code, withTopic.Stdout.String(), want)
 	}
 
 	objects := commandtest.Start(t, run, args("--channel=json", "--json")...)
 	if code := objects.Wait(); code != 0 {
-		t.Errorf("code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 	var got []string
 	for line := range strings.Lines(objects.Stdout.String()) {
@@ -74,7 +74,7 @@ func TestPrints(t *testing.T) {
 			t.Fatalf("%q: %v", line, err)
 		}
 		if r.Topic != "a" || r.NSQD != n.TCP || r.Attempts != 1 || len(r.ID) != 16 || r.Timestamp == 0 {
-			t.Errorf("object %s", line)
+			t.Errorf("object %s, want topic a, nsqd %s, 1 attempt, an ID and a timestamp", line, n.TCP)
 		}
 		body := r.Base64
 		if r.Body != nil {
@@ -86,21 +86,21 @@ func TestPrints(t *testing.T) {
 		t.Errorf("bodies %q, want %q", got, want)
 	}
 
-	// All that was printed is finished, the last one too.
+	// Every printed message is finished, including the last.
 	for _, channel := range []string{"text", "topic", "json"} {
 		n.AwaitChannel("a", channel, func(c nsqdtest.Channel) bool { return c.Depth+c.InFlight+c.Deferred == 0 && c.Messages == 4 })
 	}
 }
 
-// Of more messages than were asked for, the others stay in the channel.
-func TestLeavesWhatItDoesNotPrint(t *testing.T) {
+// Messages beyond the limit of -n stay in the channel.
+func TestUnprintedMessagesStayQueued(t *testing.T) {
 	n := nsqdtest.Start(t)
 	n.Post("/topic/create?topic=a", "")
 	n.Post("/channel/create?topic=a&channel=c", "")
 	n.Publish("a", "1", "2", "3", "4", "5", "6", "7")
 	c := commandtest.Start(t, run, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c", "-n=3")
 	if code := c.Wait(); code != 0 || c.Stdout.String() != "1\n2\n3\n" {
-		t.Errorf("code %d, %q; want 0 and three messages", code, c.Stdout.String())
+		t.Errorf("exit code %d, %q; want 0 and three messages", code, c.Stdout.String())
 	}
 	n.AwaitChannel("a", "c", func(c nsqdtest.Channel) bool { return c.Depth == 4 && c.InFlight == 0 && c.Deferred == 0 })
 }
@@ -116,13 +116,13 @@ func TestSeveralTopics(t *testing.T) {
 	n.Publish("b", "second")
 	c.Stdout.Await(t, `b \| second\n`)
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d after a signal", code)
+		t.Errorf("exit code %d after a signal, want 0", code)
 	}
 }
 
-// A reader that goes away, as head does, ends the tail without complaint; one message
-// that was not printed is not lost. A full disk is a failure.
-func TestStdoutCloses(t *testing.T) {
+// If the reader closes the pipe, as head does, nsq_tail exits with code 0 and requeues the message
+// that it could not print. Other write errors are failures.
+func TestStdoutWriteErrors(t *testing.T) {
 	n := nsqdtest.Start(t)
 	n.Post("/topic/create?topic=a", "")
 	n.Post("/channel/create?topic=a&channel=c", "")
@@ -137,15 +137,15 @@ func TestStdoutCloses(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Close()
-	n.Publish("a", "nobody reads this")
+	n.Publish("a", "never read")
 	if code := c.Wait(); code != 0 {
-		t.Errorf("code %d, want 0", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 	n.AwaitChannel("a", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 && c.InFlight == 0 })
 
 	c = commandtest.StartWith(t, run, nil, full{}, "--nsqd-tcp-address="+n.TCP, "--topic=a", "--channel=c")
 	if code := c.Wait(); code != 1 {
-		t.Errorf("code %d with a full disk, want 1", code)
+		t.Errorf("exit code %d with a full disk, want 1", code)
 	}
 	c.Stderr.Await(t, "ERROR: write to stdout: no space\n")
 }

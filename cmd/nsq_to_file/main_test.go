@@ -19,8 +19,7 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
-// Names have the local time, which is 03:00 here when a bubble of synctest begins,
-// wherever the machine is.
+// File names use local time. In this fixed zone, a synctest bubble starts at 03:00.
 func TestMain(m *testing.M) {
 	time.Local = time.FixedZone("EAT", 3*60*60)
 	goleak.VerifyTestMain(m)
@@ -33,7 +32,7 @@ func TestCommandLine(t *testing.T) {
 	tests := []struct {
 		args []string
 		code int
-		say  string // in the last line on stderr, or what is on stdout
+		want string // part of stdout or of the last line of stderr
 	}{
 		{[]string{"--version"}, 0, "nsq_to_file v"},
 		{[]string{"--colour"}, 2, ""},
@@ -67,63 +66,63 @@ func TestCommandLine(t *testing.T) {
 		var stdout, stderr bytes.Buffer
 		code := run(t.Context(), slices.Clone(tt.args), nil, &stdout, &stderr)
 		lines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
-		if said := stdout.String() + lines[len(lines)-1]; code != tt.code || !strings.Contains(said, tt.say) {
-			t.Errorf("%q ends with %d and %q, want %d and %q", tt.args, code, said, tt.code, tt.say)
+		if output := stdout.String() + lines[len(lines)-1]; code != tt.code || !strings.Contains(output, tt.want) {
+			t.Errorf("%q: exit code %d and output %q, want %d and %q", tt.args, code, output, tt.code, tt.want)
 		}
 		if tt.code == 1 && stdout.Len() > 0 {
-			t.Errorf("%q writes %q to stdout", tt.args, stdout.String())
+			t.Errorf("%q: stdout %q, want none", tt.args, stdout.String())
 		}
 	}
 	if _, err := os.Stat(filepath.Join(dir, "made", "here")); err != nil {
-		t.Errorf("--output-dir was not made: %v", err)
+		t.Errorf("--output-dir was not created: %v", err)
 	}
 }
 
-// What can be refused without a word from an nsqd or nsqlookupd leaves nothing behind.
-func TestFoldersAreTried(t *testing.T) {
+// An unwritable output directory is detected before connecting to any daemon.
+func TestUnwritableOutputDirIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o555); err != nil {
 		t.Fatal(err)
 	}
 	if os.Getuid() == 0 {
-		dir = "/proc" // root may write everywhere but there
+		dir = "/proc" // not writable even for root
 		if _, err := os.Stat(dir); err != nil {
-			t.Skipf("for root no folder is closed, and there is no /proc: %v", err)
+			t.Skipf("running as root, and /proc is not available as an unwritable directory: %v", err)
 		}
 	}
 	o := defaultOptions(t)
 	o.outputDir = dir
 	if err := o.prepareFolders(); err == nil || !strings.Contains(err.Error(), "cannot write to --output-dir") {
-		t.Errorf("a folder without write permission: %v", err)
+		t.Errorf("error %v, want \"cannot write to --output-dir\"", err)
 	}
 }
 
-// A program is run, in this process.
+// A program is nsq_to_file running in the test process.
 type program struct {
-	t      *testing.T
-	stop   context.CancelFunc
-	ended  chan int
-	stderr bytes.Buffer // to be read after stop
+	t        *testing.T
+	stop     context.CancelFunc
+	exitCode chan int
+	stderr   bytes.Buffer // read only after the program has exited
 }
 
 func start(t *testing.T, args ...string) *program {
 	ctx, stop := context.WithCancel(t.Context())
-	p := &program{t: t, stop: stop, ended: make(chan int, 1)}
-	go func() { p.ended <- run(ctx, args, nil, nil, &p.stderr) }()
+	p := &program{t: t, stop: stop, exitCode: make(chan int, 1)}
+	go func() { p.exitCode <- run(ctx, args, nil, nil, &p.stderr) }()
 	t.Cleanup(stop)
 	return p
 }
 
-// wantEnd stops the program, which has to end with code.
-func (p *program) wantEnd(code int) {
+// wantExit stops the program and checks its exit code.
+func (p *program) wantExit(code int) {
 	p.t.Helper()
 	p.stop()
-	if got := <-p.ended; got != code {
-		p.t.Errorf("ended with %d, want %d:\n%s", got, code, &p.stderr)
+	if got := <-p.exitCode; got != code {
+		p.t.Errorf("exit code %d, want %d:\n%s", got, code, &p.stderr)
 	}
 }
 
-// awaitFiles waits until the files have what is wanted in them, as wantFiles.
+// awaitFiles waits until the files have the wanted contents, given as for wantFiles.
 func awaitFiles(t *testing.T, dir string, want map[string]string) {
 	t.Helper()
 	eventually(t, func() error {
@@ -137,7 +136,7 @@ func awaitFiles(t *testing.T, dir string, want map[string]string) {
 	})
 }
 
-// The whole program, with one of our nsqds.
+// This test runs the whole program against a real nsqd.
 func TestRecordsTopics(t *testing.T) {
 	d := nsqdtest.Start(t)
 	d.Publish("a", "a1", "a2")
@@ -146,15 +145,15 @@ func TestRecordsTopics(t *testing.T) {
 	p := start(t, "--nsqd-tcp-address="+d.TCP, "--topic=a", "--topic=b", "--topic=none", "--topic-pattern=^.$",
 		"--output-dir="+dir, "--host-identifier=h", "--datetime-format=x", "--sync-interval=20ms", "--skip-empty-files")
 	awaitFiles(t, dir, map[string]string{"a.h.x.log": "a1,a2,", "b.h.x.log": "b1,"})
-	d.Publish("a", "a3") // perhaps it comes too late, and stays in nsqd
-	p.wantEnd(0)
+	d.Publish("a", "a3") // may arrive after the stop and stay in nsqd
+	p.wantExit(0)
 	if _, err := os.Stat(filepath.Join(dir, "none.h.x.log")); err == nil {
 		t.Error("a topic that does not match was recorded")
 	}
 }
 
-// Topics that come to be are found by our nsqlookupd's word, while another is down.
-func TestFindsTopics(t *testing.T) {
+// New topics are discovered through a blocking query, although another nsqlookupd is down.
+func TestDiscoversNewTopics(t *testing.T) {
 	l, down := lookupdtest.Start(t), lookupdtest.Start(t)
 	down.Close()
 	d := nsqdtest.Start(t, l.TCP)
@@ -163,20 +162,20 @@ func TestFindsTopics(t *testing.T) {
 	p := start(t, "--lookupd-http-address="+down.HTTP, "--lookupd-http-address="+l.HTTP, "--topic-pattern=logs|^[.]", "--topic-refresh=1h",
 		"--output-dir="+dir, "--filename-format=<TOPIC>/<DATETIME>", "--datetime-format=x", "--sync-interval=20ms", "--skip-empty-files")
 	awaitFiles(t, dir, map[string]string{"logs.1/x": "a,"})
-	d.Publish("..", "leads out")
-	d.Publish("other", "is not wanted")
+	d.Publish("..", "would escape the output directory")
+	d.Publish("other", "does not match the pattern")
 	d.Publish("logs.2", "b")
 	awaitFiles(t, dir, map[string]string{"logs.1/x": "a,", "logs.2/x": "b,"})
-	p.wantEnd(0)
+	p.wantExit(0)
 	wantFiles(t, dir, map[string]string{"logs.1/x": "a,", "logs.2/x": "b,"})
 	if log := p.stderr.String(); strings.Count(log, "cannot start archiving a topic") != 1 {
-		t.Errorf("the log says something else than once that a topic cannot be recorded:\n%s", log)
+		t.Errorf("want exactly one \"cannot start archiving a topic\" in the log:\n%s", log)
 	}
 }
 
 var eventually = nsqtest.Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}.NoError
 
-func TestClientLog(t *testing.T) {
+func TestClientLogConvertsLevels(t *testing.T) {
 	var out bytes.Buffer
 	log, err := logline.New(logline.Options{Output: &out})
 	if err != nil {
@@ -196,7 +195,7 @@ func TestClientLog(t *testing.T) {
 	}
 }
 
-func TestWarnsOfSharedFile(t *testing.T) {
+func TestWarnsIfTopicsShareAFile(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, flags := range []string{

@@ -16,9 +16,9 @@ func TestStrftime(t *testing.T) {
 		{"%Y/%m/%d/%H%M%S", "2026/03/04/150607"},
 		{"%y%b%B %a%A %I%p %z %Z", "26MarMarch WedWednesday 03PM -0500 XYZ"},
 		{"100%%", "100%"},
-		{"%Q %", "%Q %"}, // as stock: what it does not know stays
+		{"%Q %", "%Q %"}, // like upstream, keeps unknown directives
 		{"", ""},
-		// These are layouts to package time, which stock hands the whole text to.
+		// Upstream passes the whole format to package time, which treats these as layouts.
 		{"log1-Jan-2006-%d", "log1-Jan-2006-04"},
 		{"%%Y", "%Y"},
 	}
@@ -40,8 +40,8 @@ func TestNaming(t *testing.T) {
 	tests := []struct {
 		set   func(*options)
 		topic string
-		want  string // of revision 7
-		err   string // in the error
+		want  string // the name of revision 7
+		err   string // part of the error
 	}{
 		{nil, "orders", "orders." + short + ".2026-03-04_15.log", ""},
 		{func(o *options) { o.gzip = true }, "orders", "orders." + short + "-000007.2026-03-04_15.log.gz", ""},
@@ -71,13 +71,13 @@ func TestNaming(t *testing.T) {
 		n, err := newNaming(o, tt.topic)
 		if err != nil || tt.err != "" {
 			if err == nil || tt.err == "" || !strings.Contains(err.Error(), tt.err) {
-				t.Errorf("%s of %s: error %v, want one with %q", o.filenameFormat, tt.topic, err, tt.err)
+				t.Errorf("format %s, topic %s: error %v, want one containing %q", o.filenameFormat, tt.topic, err, tt.err)
 			}
 			continue
 		}
 		got := withRev(n.at(at), 7)
 		if got != tt.want {
-			t.Errorf("%s of %s: %q, want %q", o.filenameFormat, tt.topic, got, tt.want)
+			t.Errorf("format %s, topic %s: name %q, want %q", o.filenameFormat, tt.topic, got, tt.want)
 		}
 		if any := n.ofAnyTime(); !any.MatchString(got) {
 			t.Errorf("%q is not matched by %v", got, any)
@@ -85,7 +85,7 @@ func TestNaming(t *testing.T) {
 	}
 }
 
-func TestNamesOfAnyTime(t *testing.T) {
+func TestNamePatternMatchesAnyTime(t *testing.T) {
 	o := defaultOptions(t)
 	o.workDir = o.outputDir
 	o.gzip = true

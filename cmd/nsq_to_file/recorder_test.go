@@ -23,7 +23,7 @@ import (
 	"nsqraft/internal/cli/command"
 )
 
-// A feed stands for the consumer of a recorder, and keeps what became of its messages.
+// A feed is a fake consumer for a recorder. It records which messages are finished and requeued.
 type feed struct {
 	t        *testing.T
 	opts     *options
@@ -70,20 +70,20 @@ func (f *feed) OnRequeue(m *nsq.Message, _ time.Duration, _ bool) {
 	f.requeued = append(f.requeued, string(m.Body))
 }
 
-// defaultOptions are those without a flag.
+// defaultOptions returns the options of an empty command line.
 func defaultOptions(t *testing.T) *options {
 	t.Helper()
 	o := &options{source: consume.NewOptions(app, nil)}
 	flags := command.NewFlags(app, io.Discard)
 	o.register(flags)
 	if _, done := flags.Parse(nil, io.Discard); done {
-		t.Fatal("no flags are wrong")
+		t.Fatal("an empty command line was rejected")
 	}
 	return o
 }
 
-// record starts a recorder of topic "orders" on host "web", to be called in a bubble.
-// Its names have the minute, where nothing else is asked for.
+// record starts a recorder of topic "orders" on host "web". It must be called in a synctest bubble.
+// By default, file names contain the hour and the minute.
 func record(t *testing.T, set func(*options)) *feed {
 	t.Helper()
 	o := defaultOptions(t)
@@ -106,7 +106,7 @@ func record(t *testing.T, set func(*options)) *feed {
 	return f
 }
 
-// send sends messages and returns when all is quiet.
+// send delivers messages and waits until the recorder is idle.
 func (f *feed) send(bodies ...string) {
 	for _, body := range bodies {
 		m := nsq.NewMessage(nsq.MessageID{}, []byte(body))
@@ -116,13 +116,13 @@ func (f *feed) send(bodies ...string) {
 	synctest.Wait()
 }
 
-// wait lets d pass.
+// wait advances the clock by d.
 func (f *feed) wait(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// stop ends the recorder as the process does, and returns its error.
+// stop shuts the recorder down in the same steps as the program, and returns its error.
 func (f *feed) stop() error {
 	close(f.stopping)
 	synctest.Wait()
@@ -147,12 +147,12 @@ func (f *feed) wantMaxInFlight(want int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.maxInFlight != want {
-		f.t.Errorf("takes up to %d messages, want %d", f.maxInFlight, want)
+		f.t.Errorf("max-in-flight %d, want %d", f.maxInFlight, want)
 	}
 }
 
-// wantFiles compares what is below dir, by name, without compression and with a comma
-// for each end of a line.
+// wantFiles checks the names and contents of all files below dir. Contents are decompressed, and
+// newlines are replaced with commas.
 func wantFiles(t *testing.T, dir string, want map[string]string) {
 	t.Helper()
 	got := make(map[string]string)
@@ -195,7 +195,7 @@ func unzip(b []byte) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-func TestFinishedOnceSynced(t *testing.T) {
+func TestMessagesAreFinishedAfterSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := record(t, func(o *options) { o.source.Config.MaxInFlight = 4; o.syncInterval = 7 * time.Second })
 		f.send("a", "b")
@@ -205,12 +205,12 @@ func TestFinishedOnceSynced(t *testing.T) {
 		f.want("a b", "")
 		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.03:00.log": "a,b,"})
 
-		f.send("c", "d", "e") // fewer than can be in flight
+		f.send("c", "d", "e") // fewer than max-in-flight
 		f.want("a b", "")
-		f.send("f") // no more will come before these are finished
+		f.send("f") // reaches max-in-flight
 		f.want("a b c d e f", "")
 
-		f.setStarved(true) // as one of several nsqds can be
+		f.setStarved(true) // one of several connections has reached its RDY count
 		f.send("g")
 		f.want("a b c d e f g", "")
 		f.setStarved(false)
@@ -219,7 +219,7 @@ func TestFinishedOnceSynced(t *testing.T) {
 		close(f.stopping)
 		synctest.Wait()
 		f.want("a b c d e f g h", "")
-		f.send("i") // it was on its way
+		f.send("i") // already in flight at the stop
 		f.want("a b c d e f g h i", "")
 		close(f.stopped)
 		if err := <-f.result; err != nil {
@@ -229,8 +229,8 @@ func TestFinishedOnceSynced(t *testing.T) {
 	})
 }
 
-// An nsqd with a short --msg-timeout sends again what waits for a sync.
-func TestSentAgainWhileItWaits(t *testing.T) {
+// An nsqd with a short --msg-timeout redelivers messages that are waiting for a sync.
+func TestRedeliveryBeforeSyncIsNotWrittenTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := record(t, func(o *options) { o.datetimeFormat = "x" })
 		sendAgain := func(id byte, attempts uint16, body string) {
@@ -240,23 +240,23 @@ func TestSentAgainWhileItWaits(t *testing.T) {
 			synctest.Wait()
 		}
 		sendAgain(1, 1, "a")
-		sendAgain(2, 2, "b") // another consumer had it before
+		sendAgain(2, 2, "b") // first delivered to another consumer
 		f.want("", "")
 		f.wait(10 * time.Second)
 		sendAgain(1, 2, "a")
 		f.want("a b a", "")
 		sendAgain(3, 1, "c")
-		f.wait(15 * time.Second) // half of what it was
+		f.wait(15 * time.Second) // the sync interval has been halved
 		f.want("a b a c", "")
-		sendAgain(1, 3, "a") // it is not waiting here
+		sendAgain(1, 3, "a") // no longer waiting for a sync
 		f.stop()
 		f.want("a b a c a", "")
 		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.x.log": "a,b,c,a,"})
 	})
 }
 
-// A message must not be sent a second time because it waits for the sync.
-func TestSyncedBeforeTheTimeout(t *testing.T) {
+// A message must not time out while it waits for a sync.
+func TestSyncIntervalIsBelowMessageTimeout(t *testing.T) {
 	for _, tt := range []struct{ sync, timeout, want time.Duration }{
 		{30 * time.Second, 0, 30 * time.Second},
 		{time.Hour, 0, 30 * time.Second},
@@ -271,8 +271,7 @@ func TestSyncedBeforeTheTimeout(t *testing.T) {
 	}
 }
 
-// Each step is a message, or what else begins with a sign: "+30s" time that passes, "^"
-// a SIGHUP.
+// A step is a message body, a delay such as "+30s", or "^" for SIGHUP.
 func TestRotation(t *testing.T) {
 	work := func(o *options) { o.workDir = o.outputDir + "/work"; o.outputDir += "/out" }
 	tests := []struct {
@@ -299,13 +298,13 @@ func TestRotation(t *testing.T) {
 			"orders.web-000000.03:00.log.gz": "aa,bb,", "orders.web-000001.03:00.log.gz": "cc,"}},
 		{"work-dir", func(o *options) { work(o); o.skipEmptyFiles = true }, "a ^ b ^ ^ c +1m d", map[string]string{
 			"out/orders.web-000000.03:00.log": "a,", "out/orders.web-000001.03:00.log": "b,", "out/orders.web-000002.03:00.log": "c,", "out/orders.web-000000.03:01.log": "d,"}},
-		{"work-dir and gzip in folders", func(o *options) {
+		{"work-dir and gzip with subdirectories", func(o *options) {
 			work(o)
 			o.gzip, o.skipEmptyFiles = true, true
 			o.filenameFormat, o.datetimeFormat = "<TOPIC>/<DATETIME>/x<REV>", "%H/%M"
 		}, "a ^ b +1m c", map[string]string{
 			"out/orders/03/00/x-000000.gz": "a,", "out/orders/03/00/x-000001.gz": "b,", "out/orders/03/01/x-000000.gz": "c,"}},
-		{"the same folder in other words", func(o *options) { o.workDir = o.outputDir + "/./" }, "a ^ b", map[string]string{
+		{"work-dir is another spelling of output-dir", func(o *options) { o.workDir = o.outputDir + "/./" }, "a ^ b", map[string]string{
 			"orders.web.03:00.log": "a,b,"}},
 	}
 	for _, tt := range tests {
@@ -345,7 +344,7 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// What is finished can be read, whatever is cut off behind it.
+// Finished messages can be read even if a truncated gzip member follows them.
 func TestGzipReadableAfterEachSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := record(t, func(o *options) { o.gzip = true; o.datetimeFormat = "x" })
@@ -361,10 +360,10 @@ func TestGzipReadableAfterEachSync(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := unzip(b); string(got) != want || err != nil {
-				t.Fatalf("after %d messages %d bytes can be read, error %v, want %d", i+1, len(got), err, len(want))
+				t.Fatalf("after %d messages: read %d bytes with error %v, want %d bytes", i+1, len(got), err, len(want))
 			}
 			if got, _ := unzip(append(b, "\x1f\x8b\x08 cut off"...)); string(got) != want {
-				t.Fatalf("with a cut tail %d bytes can be read, want %d", len(got), len(want))
+				t.Fatalf("with a truncated member at the end: read %d bytes, want %d", len(got), len(want))
 			}
 		}
 		f.stop()
@@ -383,29 +382,29 @@ func write(t *testing.T, content string, path ...string) string {
 	return name
 }
 
-// What is there already is added to or left alone, never replaced.
-func TestFilesThatAreThere(t *testing.T) {
+// Existing files are appended to or left unchanged.
+func TestExistingFilesAreNeverReplaced(t *testing.T) {
 	work := func(o *options) { o.workDir = o.outputDir + "/work"; o.outputDir += "/out" }
 	tests := []struct {
-		name  string
-		set   func(*options)
-		there map[string]string
-		want  map[string]string // after messages a, b, a SIGHUP, and c
+		name     string
+		set      func(*options)
+		existing map[string]string
+		want     map[string]string // after messages a, b, a SIGHUP, and c
 	}{
-		{"appended to", nil, map[string]string{"orders.web.x.log": "old\n"},
+		{"append", nil, map[string]string{"orders.web.x.log": "old\n"},
 			map[string]string{"orders.web.x.log": "old,a,b,c,"}},
-		{"appended to, cut", nil, map[string]string{"orders.web.x.log": "old\ncut"},
+		{"append after an incomplete line", nil, map[string]string{"orders.web.x.log": "old\ncut"},
 			map[string]string{"orders.web.x.log": "old,cut,a,b,c,"}},
-		{"appended to while small", func(o *options) { o.rotateSize = 6 },
+		{"append below the rotation size", func(o *options) { o.rotateSize = 6 },
 			map[string]string{"orders.web-000000.x.log": "longer\n", "orders.web-000001.x.log": "short\n"},
 			map[string]string{"orders.web-000000.x.log": "longer,", "orders.web-000001.x.log": "short,a,", "orders.web-000002.x.log": "b,", "orders.web-000003.x.log": "c,"}},
 		{"interval", func(o *options) { o.rotateInterval = time.Hour },
 			map[string]string{"orders.web-000000.x.log": "old\n", "orders.web-000002.x.log": "old\n"},
 			map[string]string{"orders.web-000000.x.log": "old,", "orders.web-000001.x.log": "a,b,", "orders.web-000002.x.log": "old,", "orders.web-000003.x.log": "c,"}},
-		{"in the output folder", work,
+		{"in the output directory", work,
 			map[string]string{"out/orders.web-000000.x.log": "old\n", "out/orders.web-000002.x.log": "old\n"},
 			map[string]string{"out/orders.web-000000.x.log": "old,", "out/orders.web-000001.x.log": "a,b,", "out/orders.web-000002.x.log": "old,", "out/orders.web-000003.x.log": "c,"}},
-		{"left over in the work folder", work,
+		{"left over in the work directory", work,
 			map[string]string{"work/orders.web-000000.x.log": "left\n", "work/orders.web-000003.x.log": "l", "out/orders.web-000000.x.log": "old\n", "work/orders.web-000004.x.log": "", "work/other.web-000000.x.log": "other's"},
 			map[string]string{"out/orders.web-000000.x.log": "old,", "out/orders.web-000001.x.log": "left,", "out/orders.web-000003.x.log": "l", "out/orders.web-000002.x.log": "a,b,", "out/orders.web-000004.x.log": "c,", "work/other.web-000000.x.log": "other's"}},
 	}
@@ -419,7 +418,7 @@ func TestFilesThatAreThere(t *testing.T) {
 					if tt.set != nil {
 						tt.set(o)
 					}
-					for name, content := range tt.there {
+					for name, content := range tt.existing {
 						write(t, content, dir, name)
 					}
 				})
@@ -437,8 +436,8 @@ func TestFilesThatAreThere(t *testing.T) {
 	}
 }
 
-// A file appears at the destination while the one for it is written.
-func TestMovedToTheNextRevision(t *testing.T) {
+// The destination name is taken while the file is being written.
+func TestMoveUsesNextRevisionIfDestinationExists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f := record(t, func(o *options) { o.outputDir, o.workDir, o.datetimeFormat = dir+"/out", dir+"/work", "x" })
@@ -451,8 +450,8 @@ func TestMovedToTheNextRevision(t *testing.T) {
 	})
 }
 
-// A file that another process is writing is not taken for one that was left over.
-func TestLockedFilesStay(t *testing.T) {
+// A file that another process is writing is not treated as left over.
+func TestLockedFilesAreNotMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		set := func(o *options) { o.outputDir, o.workDir, o.datetimeFormat = dir+"/out", dir+"/work", "x" }
@@ -469,8 +468,8 @@ func TestLockedFilesStay(t *testing.T) {
 	})
 }
 
-// A move that a crash came into is completed.
-func TestHalfMoved(t *testing.T) {
+// A crash between the link and the unlink leaves the file in both directories.
+func TestInterruptedMoveIsCompleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		left := write(t, "left\n", dir, "work/orders.web-000000.x.log")
@@ -488,10 +487,10 @@ func TestHalfMoved(t *testing.T) {
 	})
 }
 
-// /dev/full stands for a full disk.
-func TestDiskFull(t *testing.T) {
+// /dev/full simulates a full disk.
+func TestFullDiskRequeuesAndPauses(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
-		t.Skipf("no /dev/full here: %v", err)
+		t.Skipf("/dev/full is not available: %v", err)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		var path string
@@ -519,23 +518,23 @@ func TestDiskFull(t *testing.T) {
 		f.send("a", "b", "c")
 		f.want("a b c", "a b c d e f g")
 		if err := f.stop(); err != nil {
-			t.Errorf("recovered, and stopped with %v", err)
+			t.Errorf("stop after recovery = %v, want nil", err)
 		}
 		wantFiles(t, f.opts.outputDir, map[string]string{"orders.web.x.log": "a,b,c,"})
 	})
 }
 
-func TestStoppedWhileItCannotWrite(t *testing.T) {
+func TestStopReturnsPendingWriteError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := record(t, nil)
 		if err := os.Remove(f.opts.outputDir); err != nil {
 			t.Fatal(err)
 		}
-		write(t, "no folder", f.opts.outputDir)
+		write(t, "not a directory", f.opts.outputDir)
 		f.send("a")
 		f.want("", "a")
 		if err := f.stop(); err == nil {
-			t.Error("stopped without an error")
+			t.Error("stop = nil, want the write error")
 		}
 		if err := os.Remove(f.opts.outputDir); err != nil {
 			t.Fatal(err)
@@ -543,8 +542,8 @@ func TestStoppedWhileItCannotWrite(t *testing.T) {
 	})
 }
 
-// Nothing is acknowledged that went to a file without a name.
-func TestFileRemoved(t *testing.T) {
+// Messages that were written to a deleted file are not finished.
+func TestDeletedFileRequeuesMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := record(t, func(o *options) { o.datetimeFormat = "x" })
 		f.send("a")
@@ -564,8 +563,8 @@ func TestFileRemoved(t *testing.T) {
 	})
 }
 
-// What a failed sync has left in a file of its own is taken back.
-func TestAbandonedFile(t *testing.T) {
+// After a failure, a file that the recorder created is truncated to its last sync.
+func TestAbandonDiscardsUnsyncedData(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f.gz")
 	f, err := createFile(path)
 	if err != nil {
@@ -582,7 +581,7 @@ func TestAbandonedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if kept := f.abandon(); !kept {
-		t.Error("says that it was removed")
+		t.Error("abandon = false for a file with synced data, want true")
 	}
 	wantFiles(t, filepath.Dir(path), map[string]string{"f.gz": "kept,"})
 
@@ -591,10 +590,10 @@ func TestAbandonedFile(t *testing.T) {
 	}
 	f.append([]byte("lost"))
 	if kept := f.abandon(); kept {
-		t.Error("an empty file is kept")
+		t.Error("abandon = true for an empty file, want false")
 	}
 	wantFiles(t, filepath.Dir(path), map[string]string{"f.gz": "kept,"})
 	if _, err := createFile(path); err == nil {
-		t.Error("created over a file that is there")
+		t.Error("createFile succeeded for an existing file, want an error")
 	}
 }

@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWrongFlags(t *testing.T) {
+func TestInvalidFlags(t *testing.T) {
 	const from = "--topic=t --nsqd-tcp-address=a:1 "
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
@@ -51,22 +51,22 @@ func TestWrongFlags(t *testing.T) {
 	})
 }
 
-// A request, as the server saw it.
+// A request holds the parts of an HTTP request that the tests check.
 type request struct {
 	method, uri, body string
 	header            http.Header
 }
 
-// A site is an HTTP server that keeps what it was asked.
-type site struct {
+// A fakeServer is an HTTP server that records its requests.
+type fakeServer struct {
 	*httptest.Server
-	status   atomic.Int64 // of its answers
+	status   atomic.Int64 // of its responses
 	mu       sync.Mutex
 	requests []request
 }
 
-func newSite(t *testing.T) *site {
-	s := new(site)
+func newFakeServer(t *testing.T) *fakeServer {
+	s := new(fakeServer)
 	s.status.Store(http.StatusOK)
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -80,13 +80,13 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) asked() []request {
+func (s *fakeServer) received() []request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.requests)
 }
 
-// start runs nsq_to_http on topic t of n, without pauses after failures.
+// start runs nsq_to_http on topic t of n, with backoff disabled.
 func start(t *testing.T, n *nsqdtest.NSQD, args ...string) *commandtest.Command {
 	return commandtest.Start(t, run, append([]string{"--topic=t", "--channel=c", "--nsqd-tcp-address=" + n.TCP,
 		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s"}, args...)...)
@@ -97,31 +97,31 @@ func finished(messages int64) func(nsqdtest.Channel) bool {
 }
 
 func TestPost(t *testing.T) {
-	n, s := nsqdtest.Start(t), newSite(t)
+	n, s := nsqdtest.Start(t), newFakeServer(t)
 	s.status.Store(http.StatusAccepted)
 	c := start(t, n, "--post="+s.URL+"/in?a=%20b", "--content-type=text/x", "--header=X-Key: v: w ", "--header=user-agent:me")
 	n.Publish("t", "a message\n")
 	n.AwaitChannel("t", "c", finished(1))
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d after a signal", code)
+		t.Errorf("exit code %d after a signal, want 0", code)
 	}
-	asked := s.asked()
-	if len(asked) != 1 {
-		t.Fatalf("requests: %v", asked)
+	received := s.received()
+	if len(received) != 1 {
+		t.Fatalf("requests %v, want 1", received)
 	}
-	r := asked[0]
+	r := received[0]
 	if r.method != "POST" || r.uri != "/in?a=%20b" || r.body != "a message\n" || r.header.Get("Content-Type") != "text/x" ||
 		r.header.Get("X-Key") != "v: w" || r.header.Get("User-Agent") != "me" {
-		t.Errorf("request %+v", r)
+		t.Errorf("request %+v, want a POST with the configured URL, the message and the configured headers", r)
 	}
 }
 
 func TestGet(t *testing.T) {
-	n, s := nsqdtest.Start(t), newSite(t)
+	n, s := nsqdtest.Start(t), newFakeServer(t)
 	start(t, n, "--get="+s.URL+"/%20%%20?m=%s&n=1")
 	n.Publish("t", "a & b%s")
 	n.AwaitChannel("t", "c", finished(1))
-	r := s.asked()[0]
+	r := s.received()[0]
 	if want := "/%20%20?m=" + url.QueryEscape("a & b%s") + "&n=1"; r.method != "GET" || r.uri != want || r.body != "" {
 		t.Errorf("request %+v, want GET %s", r, want)
 	}
@@ -130,12 +130,12 @@ func TestGet(t *testing.T) {
 	}
 }
 
-// Where an address has moved, the new one gets the message, with all that belongs to it.
-func TestMoved(t *testing.T) {
+// After a redirect, the new URL receives the same method, message and headers.
+func TestRedirectKeepsTheMessage(t *testing.T) {
 	const message = "a & b/c"
 	for _, status := range []int{301, 302, 303, 307, 308} {
 		for _, flag := range []string{"--post=%s/old", "--get=%s/old?m=%%s"} {
-			n, s := nsqdtest.Start(t), newSite(t)
+			n, s := nsqdtest.Start(t), newFakeServer(t)
 			old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				http.Redirect(w, r, s.URL+"/new?"+r.URL.RawQuery, status)
 			}))
@@ -143,11 +143,11 @@ func TestMoved(t *testing.T) {
 			start(t, n, fmt.Sprintf(flag, old.URL), "--header=X-Key: v")
 			n.Publish("t", message)
 			n.AwaitChannel("t", "c", finished(1))
-			asked := s.asked()
-			if len(asked) != 1 {
-				t.Fatalf("%d, %s: requests: %v", status, flag, asked)
+			received := s.received()
+			if len(received) != 1 {
+				t.Fatalf("%d, %s: requests %v, want 1", status, flag, received)
 			}
-			r := asked[0]
+			r := received[0]
 			want := request{method: "POST", uri: "/new?", body: message}
 			if strings.HasPrefix(flag, "--get") {
 				want = request{method: "GET", uri: "/new?m=" + url.QueryEscape(message)}
@@ -156,29 +156,29 @@ func TestMoved(t *testing.T) {
 				t.Errorf("%d, %s: request %+v, want %+v", status, flag, r, want)
 			}
 			if got := r.header.Get("Content-Type"); want.method == "POST" && got != defaultContentType {
-				t.Errorf("%d: Content-Type %q", status, got)
+				t.Errorf("%d: Content-Type %q, want %q", status, got, defaultContentType)
 			}
 		}
 	}
 }
 
-// A message that cannot be sent to where its address has moved is not finished, and the
-// log says why, without the message.
-func TestMovedWithoutTheMessage(t *testing.T) {
-	n, s := nsqdtest.Start(t), newSite(t)
+// If a redirect would drop the message, the message is requeued. The log gives the reason but not
+// the message body.
+func TestRedirectWithoutTheMessageFails(t *testing.T) {
+	n, s := nsqdtest.Start(t), newFakeServer(t)
 	old := httptest.NewServer(http.RedirectHandler(s.URL+"/login", http.StatusFound))
 	defer old.Close()
 	c := start(t, n, "--get="+old.URL+"/?m=%s")
 	n.Publish("t", "secret-words")
 	n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
 	c.Stderr.Await(t, `GET \S+: 302 Found: redirected to a URL on \S+ that does not contain the message`)
-	if len(s.asked()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
-		t.Errorf("requests %v, log:\n%s", s.asked(), c.Stderr.String())
+	if len(s.received()) > 0 || strings.Contains(c.Stderr.String(), "secret") {
+		t.Errorf("requests %v, want none, and a log without the message body:\n%s", s.received(), c.Stderr.String())
 	}
 }
 
-// What no server takes comes again: a GET that is answered 202, a POST that is refused.
-func TestRefused(t *testing.T) {
+// A message is requeued unless a GET returns 200 or a POST returns a 2xx status.
+func TestRejectedMessageIsRequeued(t *testing.T) {
 	for _, tt := range []struct {
 		flag   string
 		status int64
@@ -186,58 +186,58 @@ func TestRefused(t *testing.T) {
 		{"--get=%s/%%s", http.StatusAccepted},
 		{"--post=%s", http.StatusBadRequest},
 	} {
-		n, s := nsqdtest.Start(t), newSite(t)
+		n, s := nsqdtest.Start(t), newFakeServer(t)
 		s.status.Store(tt.status)
 		c := start(t, n, fmt.Sprintf(tt.flag, s.URL))
 		n.Publish("t", "secret-words")
 		n.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
 		s.status.Store(http.StatusOK)
 		n.AwaitChannel("t", "c", finished(1))
-		if asked := len(s.asked()); asked < 3 {
-			t.Errorf("%s: %d requests, want more", tt.flag, asked)
+		if received := len(s.received()); received < 3 {
+			t.Errorf("%s: %d requests, want at least 3", tt.flag, received)
 		}
 		c.Stderr.Await(t, fmt.Sprintf(`(GET|POST) \S+: server returned %d `, tt.status))
 	}
 }
 
-// The log has no messages and no secrets in it, whatever goes wrong.
-func TestNobodyListens(t *testing.T) {
-	n, s := nsqdtest.Start(t), newSite(t)
+// The log of a failed request contains neither the message nor secrets from the URL.
+func TestConnectionErrorIsLoggedWithoutSecrets(t *testing.T) {
+	n, s := nsqdtest.Start(t), newFakeServer(t)
 	s.Close()
 	c := start(t, n, "--get="+s.URL+"/%s?api_key=secret")
 	n.Publish("t", "secret-words")
 	c.Stderr.Await(t, `GET \S+/%s\?api_key=\*\*\*: dial tcp \S+: connect`)
 	if strings.Contains(c.Stderr.String(), "secret") {
-		t.Errorf("log:\n%s", c.Stderr.String())
+		t.Errorf("the log contains a secret:\n%s", c.Stderr.String())
 	}
 }
 
-func TestSampleNone(t *testing.T) {
-	n, s := nsqdtest.Start(t), newSite(t)
+func TestSampleRateZeroSendsNothing(t *testing.T) {
+	n, s := nsqdtest.Start(t), newFakeServer(t)
 	start(t, n, "--post="+s.URL, "--sample=0")
 	n.Publish("t", "1", "2", "3")
 	n.AwaitChannel("t", "c", finished(3))
-	if asked := s.asked(); len(asked) != 0 {
-		t.Errorf("requests: %v", asked)
+	if received := s.received(); len(received) != 0 {
+		t.Errorf("requests %v, want none", received)
 	}
 }
 
 func TestRoundRobin(t *testing.T) {
-	n, a, b := nsqdtest.Start(t), newSite(t), newSite(t)
+	n, a, b := nsqdtest.Start(t), newFakeServer(t), newFakeServer(t)
 	c := start(t, n, "--mode=round-robin", "--post="+a.URL, "--post="+b.URL, "--status-every=5")
 	for i := range 10 {
 		n.Publish("t", fmt.Sprint(i))
 	}
 	n.AwaitChannel("t", "c", finished(10))
-	if len(a.asked()) != 5 || len(b.asked()) != 5 {
-		t.Errorf("%d and %d requests, want 5 each", len(a.asked()), len(b.asked()))
+	if len(a.received()) != 5 || len(b.received()) != 5 {
+		t.Errorf("%d and %d requests, want 5 each", len(a.received()), len(b.received()))
 	}
 	c.Stderr.Await(t, `\[aggregate\]: finished 5 - 99th: `)
 	c.Stderr.Await(t, `\[`+b.URL+`\]: finished 5 - `)
 }
 
-// A signal lets the requests under way end, and what they sent is finished.
-func TestStopDrains(t *testing.T) {
+// After a signal, active requests complete and their messages are finished.
+func TestStopWaitsForActiveRequests(t *testing.T) {
 	n := nsqdtest.Start(t)
 	begun, end := make(chan struct{}), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -252,12 +252,12 @@ func TestStopDrains(t *testing.T) {
 	go func() { code <- c.Stop() }()
 	select {
 	case <-code:
-		t.Error("ended while a request was under way")
+		t.Error("exited during a request")
 	case <-time.After(50 * time.Millisecond):
 	}
 	close(end)
 	if code := <-code; code != 0 {
-		t.Errorf("code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 	n.AwaitChannel("t", "c", finished(1))
 }

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWrongFlags(t *testing.T) {
+func TestInvalidFlags(t *testing.T) {
 	const from, to = "--topic=t --nsqd-tcp-address=a:1 ", "--destination-nsqd-tcp-address=b:1 "
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
@@ -69,7 +69,7 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-// start runs nsq_to_nsq from n, without pauses after failures.
+// start runs nsq_to_nsq with n as its source, and with backoff disabled.
 func start(t *testing.T, n *nsqdtest.NSQD, args ...string) *commandtest.Command {
 	return commandtest.Start(t, run, append([]string{"--channel=c", "--nsqd-tcp-address=" + n.TCP,
 		"--consumer-opt=max_backoff_duration,0s", "--consumer-opt=default_requeue_delay,0s", "--consumer-opt=max_attempts,0"}, args...)...)
@@ -79,17 +79,17 @@ func finished(messages int64) func(nsqdtest.Channel) bool {
 	return func(c nsqdtest.Channel) bool { return c.Messages == messages && c.Depth+c.InFlight+c.Deferred == 0 }
 }
 
-// received creates a channel for what is published to a topic of n.
-func received(n *nsqdtest.NSQD, topic string) {
+// createSink creates the channel "sink", which collects the messages of a topic of n.
+func createSink(n *nsqdtest.NSQD, topic string) {
 	n.Post("/topic/create?topic="+topic, "")
 	n.Post("/channel/create?topic="+topic+"&channel=sink", "")
 }
 
-func TestTopics(t *testing.T) {
+func TestForwardsToSameOrDestinationTopic(t *testing.T) {
 	from, to := nsqdtest.Start(t), nsqdtest.Start(t)
-	received(to, "a")
-	received(to, "b")
-	received(to, "all")
+	createSink(to, "a")
+	createSink(to, "b")
+	createSink(to, "all")
 	start(t, from, "--topic=a", "--topic=b", "--destination-nsqd-tcp-address="+to.TCP)
 	c := start(t, from, "--topic=a", "--topic=b", "--channel=d", "--destination-nsqd-tcp-address="+to.TCP, "--destination-topic=all")
 	for _, channel := range []string{"c", "d"} {
@@ -103,13 +103,13 @@ func TestTopics(t *testing.T) {
 	to.AwaitChannel("all", "sink", func(c nsqdtest.Channel) bool { return c.Depth == 4 })
 	from.AwaitChannel("a", "c", finished(3))
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d after a signal", code)
+		t.Errorf("exit code %d after a signal, want 0", code)
 	}
 }
 
-func TestDropsAndRepeats(t *testing.T) {
+func TestFilterDropsOrRequeuesMessages(t *testing.T) {
 	from, to := nsqdtest.Start(t), nsqdtest.Start(t)
-	received(to, "t")
+	createSink(to, "t")
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+to.TCP, "--require-json-field=f", "--require-json-value=1", "--whitelist-json-field=g")
 	from.Publish("t", "no JSON", `{"f":2}`, `{"f":1,"g":2}`)
 	from.AwaitChannel("t", "c", finished(3))
@@ -119,13 +119,13 @@ func TestDropsAndRepeats(t *testing.T) {
 	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
 }
 
-// While a destination is down the others get its messages, and no message is lost.
-func TestOneDestinationDies(t *testing.T) {
+// While a destination is down, the others receive its messages. No message is lost.
+func TestFailsOverToAnotherDestination(t *testing.T) {
 	for _, mode := range []string{"hostpool", "round-robin", "epsilon-greedy"} {
 		t.Run(mode, func(t *testing.T) {
 			from, a, b := nsqdtest.Start(t), nsqdtest.Start(t), nsqdtest.Start(t)
-			received(a, "t")
-			received(b, "t")
+			createSink(a, "t")
+			createSink(b, "t")
 			c := start(t, from, "--topic=t", "--mode="+mode, "--destination-nsqd-tcp-address="+a.TCP, "--destination-nsqd-tcp-address="+b.TCP)
 			for i := range 20 {
 				from.Publish("t", fmt.Sprint(i))
@@ -139,21 +139,21 @@ func TestOneDestinationDies(t *testing.T) {
 			from.AwaitChannel("t", "c", finished(40))
 			b.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth+got.Depth >= 40 })
 			if code := c.Stop(); code != 0 {
-				t.Errorf("code %d", code)
+				t.Errorf("exit code %d, want 0", code)
 			}
 		})
 	}
 }
 
-// With no destination nothing is finished, and a signal ends it all the same.
-func TestNoDestination(t *testing.T) {
+// If no destination is reachable, no message is finished, and a signal still stops the program.
+func TestUnreachableDestinationKeepsMessages(t *testing.T) {
 	from := nsqdtest.Start(t)
 	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+nsqtest.FreeAddress(t))
 	from.Publish("t", "m")
 	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Requeued > 1 })
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
-	// go-nsq may end before it has given the message back, which is in flight then.
+	// go-nsq may exit before it requeues the message, which then stays in flight.
 	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth+c.Deferred+c.InFlight == 1 })
 }

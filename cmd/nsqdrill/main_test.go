@@ -16,7 +16,7 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// binDir is the flag that names the daemons as they are in the source.
+// binDir returns the flag that selects daemons built from the current source.
 func binDir(t *testing.T) string { return "--bin-dir=" + nsqtest.Programs(t, "nsqlookupd", "nsqd") }
 
 func call(ctx context.Context, args ...string) (code int, stdout, stderr string) {
@@ -25,7 +25,7 @@ func call(ctx context.Context, args ...string) (code int, stdout, stderr string)
 	return code, out.String(), errs.String()
 }
 
-func TestWrongUsage(t *testing.T) {
+func TestInvalidUsage(t *testing.T) {
 	tests := []struct {
 		args string
 		want string
@@ -65,7 +65,7 @@ func TestWrongUsage(t *testing.T) {
 func TestExplain(t *testing.T) {
 	code, stdout, _ := call(t.Context(), "explain", "leader-kill")
 	if code != 0 || !strings.Contains(stdout, "kill -9 the leader") || !strings.Contains(stdout, "without an acknowledged write") {
-		t.Errorf("exit code %d, %q", code, stdout)
+		t.Errorf("exit code %d, output %q; want 0 and the description and bounds of leader-kill", code, stdout)
 	}
 }
 
@@ -85,7 +85,7 @@ func recheckWithBaseline(t *testing.T, dir string) {
 	}
 }
 
-// A whole run on real processes, and its history checked again.
+// This test runs a drill on real processes, and then checks the recorded history again.
 func TestRunAndCheck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -98,26 +98,26 @@ func TestRunAndCheck(t *testing.T) {
 		}
 	}
 	if !strings.Contains(stdout, "--seed=3") {
-		t.Errorf("the verdict does not say how to do it again:\n%s", stdout)
+		t.Errorf("the verdict lacks the command that repeats the run:\n%s", stdout)
 	}
 	for _, name := range []string{"report.html", "report.json", "report.md", "junit.xml", "history.jsonl.gz"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() == 0 {
-			t.Errorf("no %s: %v", name, err)
+			t.Errorf("%s is missing or empty: %v", name, err)
 		}
 	}
 	if again, text, errs := call(ctx, "check", dir); again != code {
-		t.Errorf("checked once more the exit code is %d, not %d:\n%s\n%s", again, code, text, errs)
+		t.Errorf("check has exit code %d, want %d as for the run:\n%s\n%s", again, code, text, errs)
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "report.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var told report.JSON
-	if err := json.Unmarshal(text, &told); err != nil {
+	var result report.JSON
+	if err := json.Unmarshal(text, &result); err != nil {
 		t.Errorf("report.json: %v", err)
 	}
-	if told.Verdict.ExitCode != code || len(told.Claims) < 20 {
-		t.Errorf("report.json has exit code %d, not %d, and %d claims", told.Verdict.ExitCode, code, len(told.Claims))
+	if result.Verdict.ExitCode != code || len(result.Claims) < 20 {
+		t.Errorf("report.json has exit code %d and %d invariants, want %d and at least 20", result.Verdict.ExitCode, len(result.Claims), code)
 	}
 	interrupted, interrupt := context.WithCancel(ctx)
 	interrupt()
@@ -128,9 +128,8 @@ func TestRunAndCheck(t *testing.T) {
 		t.Errorf("an interrupted check replaced the report: %v", err)
 	}
 	recheckWithBaseline(t, dir)
-	// How long anything takes is not judged here, nor what fails for that: the machine may
-	// be slow.
-	for _, claim := range told.Claims {
+	// Missed bounds and availability failures are accepted, because the machine may be slow.
+	for _, claim := range result.Claims {
 		slow := claim.Status == history.Missed || strings.HasPrefix(claim.ID, "available/")
 		if claim.Status != history.Holds && claim.Status != history.NotTested && !slow {
 			t.Errorf("%s: %s: %s %q", claim.ID, claim.Status, claim.Evidence, claim.Violations)
@@ -138,8 +137,7 @@ func TestRunAndCheck(t *testing.T) {
 	}
 }
 
-// An interrupted run leaves the report of what was seen until then.
-func TestInterrupted(t *testing.T) {
+func TestInterruptedRunWritesAReport(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	dir := nsqtest.DrillDir(t)
@@ -158,12 +156,11 @@ func TestInterrupted(t *testing.T) {
 		t.Errorf("the report does not say that the run was interrupted: %v", err)
 	}
 	if code, stdout, stderr := call(t.Context(), "check", dir); code != exitInterrupted || !strings.Contains(stdout, "nsqdrill was interrupted after") {
-		t.Errorf("checked once more the exit code is %d, want %d:\n%s\n%s", code, exitInterrupted, stdout, stderr)
+		t.Errorf("check has exit code %d, want %d:\n%s\n%s", code, exitInterrupted, stdout, stderr)
 	}
 }
 
-// Before anything was broken there is nothing to report.
-func TestInterruptedAtOnce(t *testing.T) {
+func TestInterruptBeforeTheFirstFaultWritesNoReport(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", binDir(t), "--out="+t.TempDir())
@@ -172,7 +169,7 @@ func TestInterruptedAtOnce(t *testing.T) {
 	}
 }
 
-// An interrupter is a screen that interrupts the run once it shows something.
+// An interrupter is a writer that interrupts the run when the output contains at.
 type interrupter struct {
 	at        string
 	interrupt func()

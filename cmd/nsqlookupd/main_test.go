@@ -22,7 +22,7 @@ func TestExitCodes(t *testing.T) {
 	tests := []struct {
 		args []string
 		code int
-		out  string // part of what is written
+		out  string // part of the output
 	}{
 		{[]string{"--version"}, 0, "nsqlookupd v" + lookupd.Version + " (built w/go"},
 		{[]string{"-version"}, 0, "nsqlookupd v"},

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A trigger keeps what a program writes, and does something once text is among it.
+// A trigger captures a program's output, and calls do once the output contains text.
 type trigger struct {
 	text string
 	do   func()
@@ -32,9 +32,9 @@ func (t *trigger) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// From before it listens a signal ends it in good order: who has connected meanwhile is
-// not left without a word.
-func TestSignalWhileItStarts(t *testing.T) {
+// A signal during startup causes a graceful shutdown, so that clients that have already connected
+// are not dropped abruptly.
+func TestSignalDuringStartupShutsDownGracefully(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		t.Run(sig.String(), func(t *testing.T) {
 			out := &trigger{text: "raft: initial configuration", do: func() {
@@ -48,10 +48,10 @@ func TestSignalWhileItStarts(t *testing.T) {
 			select {
 			case got := <-code:
 				if got != 0 || !strings.Contains(out.buf.String(), "TCP: closing") {
-					t.Errorf("exit code %d:\n%s", got, out.buf.String())
+					t.Errorf("exit code %d, want 0 and \"TCP: closing\":\n%s", got, out.buf.String())
 				}
 			case <-time.After(30 * time.Second):
-				t.Fatal("it does not end")
+				t.Fatal("nsqlookupd did not exit within 30s")
 			}
 		})
 	}

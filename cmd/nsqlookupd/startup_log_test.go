@@ -28,7 +28,7 @@ func TestStandaloneStartLogsNoRaftMessageOrWarning(t *testing.T) {
 			}}
 			args := append([]string{"--tcp-address=127.0.0.1:0", "--http-address=127.0.0.1:0", "--broadcast-address=127.0.0.1"}, flags...)
 			if code := program.Run(args, noEnv, out, out); code != 0 || unwanted.Match(out.buf.Bytes()) {
-				t.Errorf("%s, %s: exit code %d:\n%s", name, start, code, &out.buf)
+				t.Errorf("%s, %s: exit code %d, want 0 and no warning or Raft message:\n%s", name, start, code, &out.buf)
 			}
 		}
 	}

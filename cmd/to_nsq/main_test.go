@@ -21,7 +21,7 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
-func TestWrongFlags(t *testing.T) {
+func TestInvalidFlags(t *testing.T) {
 	commandtest.Refuse(t, run, []commandtest.WrongFlags{
 		{"--no-such-flag", 2, "not defined: -no-such-flag"},
 		{"--rate=fast", 2, "fast"},
@@ -38,20 +38,21 @@ func TestWrongFlags(t *testing.T) {
 	})
 }
 
-// sink creates a channel for what is published to topic t of n.
+// sink creates the channel "sink", which collects the messages of topic t of n.
 func sink(n *nsqdtest.NSQD) {
 	n.Post("/topic/create?topic=t", "")
 	n.Post("/channel/create?topic=t&channel=sink", "")
 }
 
-// received returns the messages that wait in channel sink of topic t, in their order.
+// received waits until the channel "sink" has the given number of messages, and returns them in
+// order.
 func received(t *testing.T, n *nsqdtest.NSQD, messages int64) []string {
 	t.Helper()
 	n.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth >= messages })
 	return n.Take("t", "sink", int(messages))
 }
 
-func TestRecords(t *testing.T) {
+func TestRecordsArePublishedToEveryNSQD(t *testing.T) {
 	for _, tt := range []struct {
 		input, delimiter string
 		want             []string
@@ -72,7 +73,7 @@ func TestRecords(t *testing.T) {
 		c := commandtest.StartWith(t, run, strings.NewReader(tt.input), nil,
 			"--topic=t", "--delimiter="+tt.delimiter, "--nsqd-tcp-address="+a.TCP, "--nsqd-tcp-address="+b.TCP, "--nsqd-tcp-address="+a.TCP)
 		if code := c.Wait(); code != 0 || c.Stdout.String() != "" {
-			t.Errorf("%.20q: code %d, stdout %q", tt.input, code, c.Stdout.String())
+			t.Errorf("%.20q: exit code %d, stdout %q; want 0 and no output", tt.input, code, c.Stdout.String())
 		}
 		for _, n := range []*nsqdtest.NSQD{a, b} {
 			if got := received(t, n, int64(len(tt.want))); !slices.Equal(got, tt.want) {
@@ -85,7 +86,7 @@ func TestRecords(t *testing.T) {
 	}
 }
 
-func TestFailures(t *testing.T) {
+func TestErrorsNameTheRecord(t *testing.T) {
 	n := nsqdtest.Start(t)
 	sink(n)
 	dead := nsqtest.FreeAddress(t)
@@ -94,22 +95,22 @@ func TestFailures(t *testing.T) {
 		stdin      io.Reader
 		want       string
 	}{
-		{"nobody listens", dead, strings.NewReader("a"), "ERROR: record 1: publish to " + dead + ": dial tcp"},
+		{"connection refused", dead, strings.NewReader("a"), "ERROR: record 1: publish to " + dead + ": dial tcp"},
 		{"too big for nsqd", n.TCP, strings.NewReader("\na\n" + strings.Repeat("x", 1<<20+1)), "ERROR: record 3: publish to " + n.TCP + ": E_BAD_MESSAGE PUB message too big 1048577 > 1048576"},
-		{"no delimiter ever", n.TCP, io.MultiReader(strings.NewReader("a\n"), endless{}), `ERROR: record 2 of the input is longer than 128 MiB; check that the delimiter "\\n" is correct`},
-		{"input fails", n.TCP, io.MultiReader(strings.NewReader("a\n"), broken{}), "ERROR: read record 2: input/output error"},
+		{"no delimiter", n.TCP, io.MultiReader(strings.NewReader("a\n"), endless{}), `ERROR: record 2 of the input is longer than 128 MiB; check that the delimiter "\\n" is correct`},
+		{"read error", n.TCP, io.MultiReader(strings.NewReader("a\n"), broken{}), "ERROR: read record 2: input/output error"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := commandtest.StartWith(t, run, tt.stdin, nil, "--topic=t", "--nsqd-tcp-address="+tt.addr)
 			if code := c.Wait(); code != 1 {
-				t.Errorf("code %d, want 1", code)
+				t.Errorf("exit code %d, want 1", code)
 			}
 			c.Stderr.Await(t, tt.want)
 		})
 	}
 }
 
-// endless is an input without end and delimiter.
+// endless is an infinite input without a delimiter.
 type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { clear(p); return len(p), nil }
@@ -118,7 +119,7 @@ type broken struct{}
 
 func (broken) Read([]byte) (int, error) { return 0, fmt.Errorf("input/output error") }
 
-func TestSignal(t *testing.T) {
+func TestSignalStopsWhileWaitingForInput(t *testing.T) {
 	n := nsqdtest.Start(t)
 	sink(n)
 	r, w := io.Pipe()
@@ -127,24 +128,24 @@ func TestSignal(t *testing.T) {
 	fmt.Fprint(w, "a\nb\nunfinished")
 	n.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Depth == 2 })
 	if code := c.Stop(); code != 0 {
-		t.Errorf("code %d after a signal", code)
+		t.Errorf("exit code %d after a signal, want 0", code)
 	}
 }
 
-func TestPace(t *testing.T) {
+func TestPaceLimitsTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pace{rate: 10}
 		send := func(n int) time.Duration {
 			begun := time.Now()
 			for range n {
 				if !p.wait(t.Context()) {
-					t.Fatal("ended")
+					t.Fatal("wait = false before cancellation, want true")
 				}
 			}
 			return time.Since(begun)
 		}
 		if took := send(21); took != 2*time.Second {
-			t.Errorf("21 messages at 10 a second took %v, want 2s", took)
+			t.Errorf("21 messages at 10 per second took %v, want 2s", took)
 		}
 		time.Sleep(time.Hour)
 		if took := send(21); took != time.Second {
@@ -153,14 +154,14 @@ func TestPace(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if p.wait(ctx) {
-			t.Error("goes on when its context has ended")
+			t.Error("wait = true after cancellation, want false")
 		}
 	})
 }
 
-// Of the nsqds that are listed it takes one that has the topic, and another when that
-// one dies. One nsqlookupd that is down does not matter.
-func TestFindsAnNSQD(t *testing.T) {
+// to_nsq prefers an nsqd that has the topic, and switches to another when that nsqd fails. One
+// unreachable nsqlookupd is tolerated.
+func TestDiscoversAnNSQDAndFailsOver(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	nsqds := []*nsqdtest.NSQD{nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP), nsqdtest.Start(t, lookupd.TCP)}
 	for _, n := range nsqds {
@@ -180,16 +181,16 @@ func TestFindsAnNSQD(t *testing.T) {
 	nsqds[1].Close()
 	fmt.Fprint(w, "3\n")
 	if addr := c.Stderr.Await(t, `(?s)publishing to nsqd .*publishing to nsqd (\S+)\n`); addr != nsqds[0].TCP && addr != nsqds[2].TCP {
-		t.Errorf("goes on with %s", addr)
+		t.Errorf("failed over to %s, want %s or %s", addr, nsqds[0].TCP, nsqds[2].TCP)
 	}
 	w.Close()
 	if code := c.Wait(); code != 0 {
-		t.Errorf("code %d", code)
+		t.Errorf("exit code %d, want 0", code)
 	}
 	lookupd.AwaitProducers("t", 1)
 }
 
-func TestFindsNone(t *testing.T) {
+func TestFailsIfNoDiscoveredNSQDAcceptsTheRecord(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	n := nsqdtest.Start(t, lookupd.TCP)
 	sink(n)
@@ -203,7 +204,7 @@ func TestFindsNone(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := commandtest.StartWith(t, run, strings.NewReader(tt.input), nil, "--topic=t", "--lookupd-http-address="+tt.lookupd)
 			if code := c.Wait(); code != 1 {
-				t.Errorf("code %d, want 1", code)
+				t.Errorf("exit code %d, want 1", code)
 			}
 			c.Stderr.Await(t, tt.want)
 		})
@@ -230,8 +231,8 @@ func TestSecretIsSentToLookupdOnlyIfEnabled(t *testing.T) {
 	}
 }
 
-// hungNSQD returns the address of an nsqlookupd that lists one nsqd, which takes
-// connections and says nothing.
+// hungNSQD returns the address of an nsqlookupd that lists one nsqd. That nsqd accepts connections
+// and never responds.
 func hungNSQD(t *testing.T) string {
 	t.Helper()
 	nsqd, err := net.Listen("tcp", "127.0.0.1:0")
@@ -255,7 +256,7 @@ func hungNSQD(t *testing.T) string {
 	return lookupd.Addr().String()
 }
 
-func TestSplitAtKeepsNothingBack(t *testing.T) {
+func TestSplitAtReturnsEveryRecord(t *testing.T) {
 	s := bufio.NewScanner(io.MultiReader(strings.NewReader("a"), strings.NewReader("b;"), strings.NewReader(";c")))
 	s.Split(splitAt(';'))
 	var got []string

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test-alpine.sh COMPAT_IMAGE checks that health checks, wait loops and user management behave as
 # they do on Alpine Linux, the base of upstream NSQ's image. It runs them in the Compose project
-# test-alpine.yaml, beside a real nsqd, and reports every check that fails.
+# test-alpine.yaml, together with a real nsqd, and reports every check that fails.
 set -euo pipefail
 cd "$(dirname "$0")"
 source ../lib.sh
@@ -88,7 +88,7 @@ url=http://nsqd:4151
 for flags in '-T 2' -T2 --timeout=2 '--timeout 2' '-t 1' --tries=1 --no-verbose -nv '-Y off' '-U probe'; do
     on_client 0 OK "wget -q $flags -O- $url/ping"
 done
-# nsqd answers only GET, which is the method of BusyBox's --spider but not of GNU wget's.
+# nsqd accepts only GET, which is the method of BusyBox's --spider but not of GNU wget's.
 on_client 0 '' "wget -q --spider $url/ping && test ! -e ping"
 on_client 0 '*remote file exists' "wget --no-verbose --tries=1 --spider $url/ping"
 on_client 0 '  HTTP/1.1 200 OK*Content-Length: 2*' "wget -S -q -O /dev/null $url/ping"

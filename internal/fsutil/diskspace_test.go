@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-func TestFree(t *testing.T) {
+func TestFreeSpace(t *testing.T) {
 	dir := t.TempDir()
 	free, err := FreeSpace(dir)
 	if errors.Is(err, ErrSpaceUnknown) {
-		t.Skipf("this system does not tell the room on a disk: %v", err)
+		t.Skipf("this system does not report free space: %v", err)
 	}
 	if err != nil || free <= 0 {
-		t.Errorf("got %d, %v, want some", free, err)
+		t.Errorf("FreeSpace = %d, %v; want a positive number", free, err)
 	}
 	if _, err := FreeSpace(filepath.Join(dir, "missing")); err == nil {
-		t.Error("a folder that is not there has free space")
+		t.Error("FreeSpace succeeded for a missing directory, want an error")
 	}
 }

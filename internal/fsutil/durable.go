@@ -19,12 +19,12 @@ func SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(known(d.Sync()), d.Close())
+	return errors.Join(ignoreUnsupported(d.Sync()), d.Close())
 }
 
-// known returns the error of a directory sync, or nil if the error means that the operation is
-// unsupported.
-func known(err error) error {
+// ignoreUnsupported returns the error of a directory sync, or nil if the error means that the
+// operation is unsupported.
+func ignoreUnsupported(err error) error {
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

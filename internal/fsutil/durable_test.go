@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestWriteFileReplacesWhole(t *testing.T) {
+func TestWriteFileReplacesTheContent(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
 	for _, want := range []string{"first", "2nd", ""} {
@@ -21,12 +21,11 @@ func TestWriteFileReplacesWhole(t *testing.T) {
 		}
 	}
 	if names, err := os.ReadDir(dir); len(names) != 1 || err != nil {
-		t.Errorf("the folder has %v, %v, want the file alone", names, err)
+		t.Errorf("the directory contains %v, %v; want only the file", names, err)
 	}
 }
 
-// Which answers to a folder's fsync count as an error.
-func TestFoldersThatCannotBeSynced(t *testing.T) {
+func TestSyncDirIgnoresOnlyUnsupportedErrors(t *testing.T) {
 	refused := func(errno syscall.Errno) error { return &fs.PathError{Op: "sync", Path: "d", Err: errno} }
 	tests := []struct {
 		err    error
@@ -39,11 +38,11 @@ func TestFoldersThatCannotBeSynced(t *testing.T) {
 		{refused(syscall.ENOSPC), false},
 	}
 	for _, tt := range tests {
-		if err := known(tt.err); (err == nil) != tt.passes {
-			t.Errorf("%v: got %v, want it passed: %v", tt.err, err, tt.passes)
+		if err := ignoreUnsupported(tt.err); (err == nil) != tt.passes {
+			t.Errorf("%v: got %v, want ignored = %v", tt.err, err, tt.passes)
 		}
 	}
 	if err := SyncDir(filepath.Join(t.TempDir(), "missing")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a folder that is not there: %v", err)
+		t.Errorf("SyncDir of a missing directory = %v, want fs.ErrNotExist", err)
 	}
 }

@@ -7,19 +7,19 @@ import (
 	"testing"
 )
 
-func TestFolderThatIsLost(t *testing.T) {
+func TestCheckDetectsDeletedOrReplacedDirectory(t *testing.T) {
 	tests := []struct {
 		name string
 		do   func(dir string) error
 		lost bool
 	}{
-		{"nothing", func(string) error { return nil }, false},
-		{"another file comes", func(dir string) error { return WriteFile(filepath.Join(dir, "other"), nil) }, false},
+		{"no change", func(string) error { return nil }, false},
+		{"another file is added", func(dir string) error { return WriteFile(filepath.Join(dir, "other"), nil) }, false},
 		{"the file is written", func(dir string) error { return os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o600) }, false},
 		{"the file is deleted", func(dir string) error { return os.Remove(filepath.Join(dir, "file")) }, true},
 		{"the file is replaced", func(dir string) error { return WriteFile(filepath.Join(dir, "file"), nil) }, true},
-		{"all is deleted", os.RemoveAll, true},
-		{"a copy takes its place", func(dir string) error {
+		{"the directory is deleted", os.RemoveAll, true},
+		{"the directory is replaced by a copy", func(dir string) error {
 			return errors.Join(os.CopyFS(dir+".copy", os.DirFS(dir)), os.Rename(dir, dir+".old"), os.Rename(dir+".copy", dir))
 		}, true},
 	}
@@ -36,7 +36,7 @@ func TestFolderThatIsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := f.Check(); errors.Is(err, ErrLost) != tt.lost || !tt.lost && err != nil {
-			t.Errorf("%s: got %v, want it lost: %v", tt.name, err, tt.lost)
+			t.Errorf("%s: got %v, want ErrLost = %v", tt.name, err, tt.lost)
 		}
 	}
 }

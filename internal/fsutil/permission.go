@@ -15,14 +15,14 @@ import (
 // containerUID is the user of the default container image.
 const containerUID = 65532
 
-// An explained is a permission error with its remedy.
-type explained struct {
+// An explainedError is a permission error with its remedy.
+type explainedError struct {
 	err    error
 	advice string
 }
 
-func (e *explained) Error() string { return e.err.Error() + "; " + e.advice }
-func (e *explained) Unwrap() error { return e.err }
+func (e *explainedError) Error() string { return e.err.Error() + "; " + e.advice }
+func (e *explainedError) Unwrap() error { return e.err }
 
 // ExplainPermission returns err with the process's user and a remedy if err denies access to a
 // file. It returns all other errors unchanged, including nil and errors that it has already
@@ -49,7 +49,7 @@ func current() identity {
 
 func (id identity) explain(err error, dir string) error {
 	path := deniedPath(err)
-	if _, done := errors.AsType[*explained](err); done || path == "" {
+	if _, done := errors.AsType[*explainedError](err); done || path == "" {
 		return err
 	}
 	advice := fmt.Sprintf("the process runs as user %d", id.uid)
@@ -66,7 +66,7 @@ func (id identity) explain(err error, dir string) error {
 	if id.uid == containerUID {
 		advice += fmt.Sprintf("; in a container, you can instead use the image nsqraft:compat, which runs as root, or set fsGroup: %d in Kubernetes", id.gid)
 	}
-	return &explained{err, advice}
+	return &explainedError{err, advice}
 }
 
 // deniedPath returns the file to which err denies access, or "" if err is another kind of error.

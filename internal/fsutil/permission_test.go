@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestExplain(t *testing.T) {
+func TestExplainPermission(t *testing.T) {
 	denied := func(path string) error {
 		return fmt.Errorf("load: %w", &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES})
 	}
@@ -45,11 +45,11 @@ func TestExplain(t *testing.T) {
 				t.Errorf("got  %v\nwant %s", got, want)
 			}
 			if again := tt.id.explain(got, ""); again != got {
-				t.Errorf("explained twice: %v", again)
+				t.Errorf("a second call changed the error to %v", again)
 			}
 		})
 	}
 	if err := ExplainPermission(nil, "/data"); err != nil {
-		t.Errorf("ExplainPermission(nil) = %v", err)
+		t.Errorf("ExplainPermission(nil) = %v, want nil", err)
 	}
 }

@@ -11,25 +11,25 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// What is wrong is said without the value, which may be auth_secret's.
-func TestSecretsAreNotRepeated(t *testing.T) {
+// Errors omit the option's value, because it may be a secret.
+func TestOptionErrorsOmitTheValue(t *testing.T) {
 	for args, want := range map[string]string{
 		"--producer-opt=auth_secret 4711":  "invalid value for flag -producer-opt: separate the option and its value with a comma, not ' ' (to_nsq --help lists all flags)\n",
 		"--producer-opt=auth_secret=4711":  "invalid value for flag -producer-opt: separate the option and its value with a comma, not '=' (to_nsq --help lists all flags)\n",
 		"--producer-opt=auth-secrt,4711":   "invalid value for flag -producer-opt: invalid option auth_secrt (to_nsq --help lists all flags)\n",
 		"--producer-opt|auth_secret,|4711": `to_nsq: ignoring arguments that are not flags: ["***"]` + "\n",
 	} {
-		var said bytes.Buffer
-		f := command.NewFlags("to_nsq", &said)
+		var output bytes.Buffer
+		f := command.NewFlags("to_nsq", &output)
 		f.Var(&ClientOption{Config: nsq.NewConfig()}, "producer-opt", "")
-		if f.Parse(strings.Split(args, "|"), &said); said.String() != want {
-			t.Errorf("%s: says %q, want %q", args, said.String(), want)
+		if f.Parse(strings.Split(args, "|"), &output); output.String() != want {
+			t.Errorf("%s: output %q, want %q", args, output.String(), want)
 		}
 	}
 }
 
-// A certificate and its key go together, in any order.
-func TestHalfAPair(t *testing.T) {
+// tls_cert and tls_key must both be set, in either order.
+func TestClientCertificateRequiresItsKey(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("client")
 	cert, key := "--producer-opt=tls_cert,"+ca.File("client.pem"), "--producer-opt=tls-key,"+ca.File("client.key")
@@ -42,16 +42,16 @@ func TestHalfAPair(t *testing.T) {
 		{[]string{cert}, "WARNING: --producer-opt: tls_cert and tls_key must be set together; no client certificate is presented\n"},
 		{[]string{key}, "WARNING: --producer-opt: tls_cert and tls_key must be set together; no client certificate is presented\n"},
 	} {
-		var said bytes.Buffer
+		var output bytes.Buffer
 		config := nsq.NewConfig()
-		f := command.NewFlags("to_nsq", &said)
+		f := command.NewFlags("to_nsq", &output)
 		f.Var(&ClientOption{Config: config}, "producer-opt", "")
-		code, done := f.Parse(tt.args, &said)
-		if said.String() != tt.want || done {
-			t.Errorf("%s: code %d, done %v, says %q, want %q", strings.Join(tt.args, " "), code, done, said.String(), tt.want)
+		code, done := f.Parse(tt.args, &output)
+		if output.String() != tt.want || done {
+			t.Errorf("%s: exit code %d, done %v, output %q; want not done and %q", strings.Join(tt.args, " "), code, done, output.String(), tt.want)
 		}
-		if shown := config.TlsConfig != nil && len(config.TlsConfig.Certificates) == 1; shown != (len(tt.args) == 2) {
-			t.Errorf("%s: a certificate is shown: %v", strings.Join(tt.args, " "), shown)
+		if presented := config.TlsConfig != nil && len(config.TlsConfig.Certificates) == 1; presented != (len(tt.args) == 2) {
+			t.Errorf("%s: client certificate configured = %v, want %v", strings.Join(tt.args, " "), presented, !presented)
 		}
 	}
 }

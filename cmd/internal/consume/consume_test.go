@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what has to happen.
-const patience = 30 * time.Second
+// waitTimeout limits each wait for an expected event.
+const waitTimeout = 30 * time.Second
 
 // options parses args as a utility does.
 func options(t *testing.T, stderr io.Writer, args ...string) *Options {
@@ -65,7 +65,7 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// What a consumer reads, in order.
+// An inbox receives the bodies of consumed messages, in order.
 type inbox chan string
 
 func (in inbox) HandleMessage(m *nsq.Message) error {
@@ -80,12 +80,12 @@ func (in inbox) expect(t *testing.T, want string) {
 		if got != want {
 			t.Fatalf("consumed %q, want %q", got, want)
 		}
-	case <-time.After(patience):
-		t.Fatalf("%q does not come", want)
+	case <-time.After(waitTimeout):
+		t.Fatalf("timed out waiting for message %q", want)
 	}
 }
 
-// start begins to consume topic/ch until the end of the test.
+// start consumes topic/ch until the test ends.
 func start(t *testing.T, args ...string) inbox {
 	t.Helper()
 	out := new(nsqtest.Output)
@@ -103,7 +103,7 @@ func start(t *testing.T, args ...string) inbox {
 	return in
 }
 
-func TestGivenNSQDs(t *testing.T) {
+func TestConsumesFromConfiguredNSQDs(t *testing.T) {
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	in := start(t, "--nsqd-tcp-address="+a.TCP, "--nsqd-tcp-address="+b.TCP, "--nsqd-tcp-address="+nsqtest.FreeAddress(t))
 	a.Publish("topic", "from a")
@@ -111,7 +111,7 @@ func TestGivenNSQDs(t *testing.T) {
 	b.Publish("topic", "from b")
 	in.expect(t, "from b")
 
-	// b comes back, empty, at the address it had.
+	// Restart b at the same address, with no data.
 	b.Close()
 	tcp := b.TCP
 	b = nsqdtest.StartAt(t, tcp, "127.0.0.1:0")
@@ -119,12 +119,12 @@ func TestGivenNSQDs(t *testing.T) {
 	in.expect(t, "from b again")
 }
 
-// An nsqd that comes late gets its share of max-in-flight at once, not when go-nsq
-// looks again after five seconds.
-func TestShares(t *testing.T) {
+// An nsqd that is added later gets its share of max-in-flight immediately, without waiting five
+// seconds for go-nsq to redistribute it.
+func TestNewNSQDGetsItsShareOfMaxInFlight(t *testing.T) {
 	const nsqds, tries, limit = 12, 2, 4 * time.Second
 	fast := false
-	for i := 0; i < tries && !fast; i++ { // the machine may be slow, but not always
+	for i := 0; i < tries && !fast; i++ { // tolerates one slow attempt on a busy machine
 		t.Run("try", func(t *testing.T) {
 			o := options(t, io.Discard, "--max-in-flight=12", "--consumer-opt=lookupd_poll_interval,10ms")
 			in := make(inbox, nsqds)
@@ -149,20 +149,20 @@ func TestShares(t *testing.T) {
 		})
 	}
 	if !fast {
-		t.Errorf("an nsqd was not heard for %v", limit)
+		t.Errorf("the first message of a new nsqd took at least %v", limit)
 	}
 }
 
-// A consumer finds the nsqds that one of its nsqlookupds lists, those that come later
-// too, and keeps them while no nsqlookupd answers.
-func TestListedNSQDs(t *testing.T) {
+// A consumer discovers the nsqds that any of its nsqlookupds lists, including nsqds that register
+// later. It keeps them while no nsqlookupd responds.
+func TestConsumesFromDiscoveredNSQDs(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	a := nsqdtest.Start(t, lookupd.TCP)
 	a.Publish("topic", "from a")
 	in := start(t, "--lookupd-http-address="+nsqtest.FreeAddress(t), "--lookupd-http-address="+lookupd.HTTP)
 	in.expect(t, "from a")
 
-	// The interval of polling is a minute, the patience of the test half of that.
+	// The poll interval is twice waitTimeout, so only a blocking query finds b in time.
 	b := nsqdtest.Start(t, lookupd.TCP)
 	b.Publish("topic", "from b")
 	in.expect(t, "from b")
@@ -178,12 +178,12 @@ func TestListedNSQDs(t *testing.T) {
 	in.expect(t, "from a again")
 }
 
-// With a secret for nsqd, nsqlookupds are sent it too, as by go-nsq: there may be a
-// proxy that wants it. An address may name what is asked there.
-func TestLookupRequest(t *testing.T) {
-	asked := make(chan *http.Request, 10)
+// Like go-nsq, the consumer also sends auth_secret to nsqlookupds, because a proxy may require it.
+// An nsqlookupd address may include the path of the request.
+func TestLookupRequestPathAndAuthorization(t *testing.T) {
+	requests := make(chan *http.Request, 10)
 	lookupd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked <- r
+		requests <- r
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		io.WriteString(w, `{"channels":[],"producers":[]}`)
 	}))
@@ -196,18 +196,18 @@ func TestLookupRequest(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			start(t, append(strings.Fields(flags), "--lookupd-http-address="+lookupd.URL+"/proxied/lookup")...)
 			select {
-			case r := <-asked:
+			case r := <-requests:
 				if got := r.Header.Get("Authorization"); got != want || r.URL.RequestURI() != "/proxied/lookup?topic=topic" {
-					t.Errorf("asked %s with Authorization %q, want %q", r.URL, got, want)
+					t.Errorf("requested %s with Authorization %q, want /proxied/lookup?topic=topic with %q", r.URL, got, want)
 				}
-			case <-time.After(patience):
-				t.Error("asked nothing")
+			case <-time.After(waitTimeout):
+				t.Error("timed out waiting for a lookup request")
 			}
 		})
 	}
 }
 
-// A topic that is deleted where it was consumed does not come back because of it.
+// The consumer must not recreate a deleted topic by subscribing again.
 func TestDeletedTopicStaysDeleted(t *testing.T) {
 	n := nsqdtest.Start(t)
 	out := new(nsqtest.Output)
@@ -223,18 +223,18 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 	out.Await(t, "there are 0 connections left alive")
 	c.Stop()
 	if _, ok := n.Channel("topic", "ch"); ok {
-		t.Errorf("the topic is there again:\n%s", out)
+		t.Errorf("the deleted topic was recreated:\n%s", out)
 	}
 }
 
-// Messages that a handler takes no more go back once, and are not lost by being
-// handed out again and again.
-func TestNoMore(t *testing.T) {
+// After a handler returns ErrNoMore, messages are requeued once. Repeated deliveries would exhaust
+// their attempts and drop them.
+func TestErrNoMoreRequeuesRemainingMessages(t *testing.T) {
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	var handled atomic.Int64
 	handler := nsq.HandlerFunc(func(m *nsq.Message) error {
 		if handled.Add(1) > 3 {
-			return fmt.Errorf("that is enough: %w", ErrNoMore)
+			return fmt.Errorf("limit reached: %w", ErrNoMore)
 		}
 		return nil
 	})
@@ -255,23 +255,23 @@ func TestNoMore(t *testing.T) {
 		}
 		return depth, inFlight
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
 		depth, inFlight := left()
 		if depth == 2*each-3 && inFlight == 0 {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%d messages wait and %d are in flight, want %d and none", depth, inFlight, 2*each-3)
+			t.Fatalf("depth %d and %d in flight, want %d and 0", depth, inFlight, 2*each-3)
 		}
 	}
 	c.Stop()
 	if depth, inFlight := left(); depth != 2*each-3 || inFlight != 0 {
-		t.Errorf("after the stop %d messages wait and %d are in flight, want %d and none", depth, inFlight, 2*each-3)
+		t.Errorf("after Stop: depth %d and %d in flight, want %d and 0", depth, inFlight, 2*each-3)
 	}
 }
 
-// A consumer that is paused stays so when one more nsqd is connected.
-func TestPausedStaysPaused(t *testing.T) {
+// A paused consumer stays paused when it connects to another nsqd.
+func TestPausedConsumerStaysPausedOnNewConnection(t *testing.T) {
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	out, in := new(nsqtest.Output), make(inbox, 10)
 	o := options(t, out, "--nsqd-tcp-address="+a.TCP)
@@ -289,7 +289,7 @@ func TestPausedStaysPaused(t *testing.T) {
 		n.AwaitChannel("topic", "ch", func(c nsqdtest.Channel) bool { return c.Clients == 1 && c.Depth == 1 })
 	}
 	if len(in) != 0 {
-		t.Errorf("%d messages came while none were asked for", len(in))
+		t.Errorf("received %d messages while paused, want 0", len(in))
 	}
 	c.ChangeMaxInFlight(5)
 	in.expect(t, "m")
@@ -317,8 +317,8 @@ func TestStartErrors(t *testing.T) {
 	}
 }
 
-// Stop lets the handlers end, and what they have done is finished.
-func TestStopDrains(t *testing.T) {
+// Stop waits for running handlers, and sends their results to nsqd.
+func TestStopWaitsForHandlers(t *testing.T) {
 	n := nsqdtest.Start(t)
 	begun, end := make(chan struct{}), make(chan struct{})
 	once := sync.OnceFunc(func() { close(begun) })
@@ -345,11 +345,11 @@ func TestStopDrains(t *testing.T) {
 	}()
 	close(end)
 	<-stopped
-	c.Stop() // harmless
+	c.Stop() // a second call has no effect
 	n.AwaitChannel("topic", "ch", func(c nsqdtest.Channel) bool {
 		return c.InFlight == 0 && c.Requeued == 1 && c.Deferred == 1 && c.Depth == 0
 	})
 	if log := out.String(); strings.Contains(log, lossAddress) || !strings.Contains(log, fmt.Sprintf("(%s) connecting to nsqd", n.TCP)) {
-		t.Errorf("log:\n%s", log)
+		t.Errorf("log:\n%s\nwant a connection to %s and no mention of %s", log, n.TCP, lossAddress)
 	}
 }

@@ -38,7 +38,7 @@ func options(t *testing.T, args ...string) (*Options, error) {
 	return o, nil
 }
 
-func TestFit(t *testing.T) {
+func TestOptionsValidation(t *testing.T) {
 	for arg, want := range map[string]string{
 		"--mode=hostpool":       "",
 		"--mode=round-robin":    "",
@@ -53,7 +53,7 @@ func TestFit(t *testing.T) {
 	}
 }
 
-// pick lets a pool choose n times; whatever goes to broken fails.
+// pick selects n destinations from p. Each attempt on the address broken fails.
 func pick(p *Pool, n int, broken string) []string {
 	var picked []string
 	for range n {
@@ -68,7 +68,7 @@ func pick(p *Pool, n int, broken string) []string {
 	return picked
 }
 
-func TestModes(t *testing.T) {
+func TestModesSelectDestinations(t *testing.T) {
 	abc := []string{"a", "b", "a", "c"}
 	for _, tt := range []struct{ mode, broken, want string }{
 		{"round-robin", "", "abcabc"},
@@ -94,7 +94,7 @@ func TestModes(t *testing.T) {
 	defer p.Close()
 	picked := pick(p, 100, "b")
 	if n := len(picked) - len(slices.DeleteFunc(picked, func(s string) bool { return s == "b" })); n > 1 {
-		t.Errorf("epsilon-greedy chose a destination that fails %d times", n)
+		t.Errorf("epsilon-greedy selected the failing destination %d times, want at most 1", n)
 	}
 }
 

@@ -14,28 +14,28 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-func TestCatalogue(t *testing.T) {
+func TestCatalogueEntriesAreValid(t *testing.T) {
 	names := make(map[string]bool)
 	for _, d := range Catalogue {
 		if names[d.Name] {
-			t.Errorf("there are two drills %s", d.Name)
+			t.Errorf("duplicate drill %s", d.Name)
 		}
 		names[d.Name] = true
 		if d.Explain == "" || strings.HasSuffix(d.Explain, ".") || d.script == nil {
-			t.Errorf("%s: %q has to be a sentence without its full stop, with a script", d.Name, d.Explain)
+			t.Errorf("%s: explanation %q; want a sentence without a final period, and a script", d.Name, d.Explain)
 		}
 		for _, k := range d.Needs {
 			if !slices.Contains(env.Kinds(), k) {
-				t.Errorf("%s needs %s, which no environment knows", d.Name, k)
+				t.Errorf("%s requires the unknown fault kind %s", d.Name, k)
 			}
 		}
 		if _, ok := history.BoundOf(d.Name); !ok {
-			t.Errorf("%s has no number: it may cost anything", d.Name)
+			t.Errorf("%s has no bounds", d.Name)
 		}
 	}
 	for _, name := range smoke {
 		if !names[name] {
-			t.Errorf("the profile smoke has %s, which is no drill", name)
+			t.Errorf("the smoke profile contains the unknown drill %s", name)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestDocsHaveEveryDrill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	promise := func(d time.Duration, after string) string {
+	formatBound := func(d time.Duration, after string) string {
 		if d == 0 {
 			return ""
 		}
@@ -58,20 +58,20 @@ func TestDocsHaveEveryDrill(t *testing.T) {
 		if b.LeaderChanges >= 0 {
 			leaders = strconv.Itoa(b.LeaderChanges)
 		}
-		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, promise(b.WriteGap, "")+promise(b.Recovery, " after the fault"), leaders)
+		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, formatBound(b.WriteGap, "")+formatBound(b.Recovery, " after the fault"), leaders)
 		if !strings.Contains(string(text), row) {
 			t.Errorf("docs/nsqdrill.md lacks this row:\n%s", row)
 		}
 	}
 	if names := "`" + strings.Join(smoke, "`, `") + "`"; !strings.Contains(string(text), names) {
-		t.Errorf("docs/nsqdrill.md does not say that the profile smoke has %s", names)
+		t.Errorf("docs/nsqdrill.md does not list the drills of the smoke profile: %s", names)
 	}
 }
 
-func everything(*Drill) string { return "" }
+func allAvailable(*Drill) string { return "" }
 
-// made returns the names of the first 100 drills of p, or of all if there are fewer.
-func made(p *plan) []string {
+// plannedDrills returns the names of at most the first 100 drills of p.
+func plannedDrills(p *plan) []string {
 	var names []string
 	for d := p.next(); d != nil && len(names) < 100; d = p.next() {
 		names = append(names, d.Name)
@@ -91,36 +91,36 @@ func TestPlan(t *testing.T) {
 		{Options{Drills: []string{"pause-all", "bridge"}, Times: 2}, []string{"pause-all", "bridge", "pause-all", "bridge"}},
 	}
 	for _, tt := range tests {
-		p, err := newPlan(tt.opts, newRand(1), everything)
+		p, err := newPlan(tt.opts, newRand(1), allAvailable)
 		if err != nil {
 			t.Fatalf("%+v: %v", tt.opts, err)
 		}
-		if got := made(p); !slices.Equal(got, tt.want) {
-			t.Errorf("%+v makes %v, want %v", tt.opts, got, tt.want)
+		if got := plannedDrills(p); !slices.Equal(got, tt.want) {
+			t.Errorf("%+v: planned %v, want %v", tt.opts, got, tt.want)
 		}
 	}
 }
 
-func TestPlanByChanceIsThatOfItsSeed(t *testing.T) {
+func TestRandomPlanIsDeterminedBySeed(t *testing.T) {
 	random := func(seed uint64) []string {
-		p, err := newPlan(Options{Profile: "long", Duration: time.Hour}, newRand(seed), everything)
+		p, err := newPlan(Options{Profile: "long", Duration: time.Hour}, newRand(seed), allAvailable)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return made(p)
+		return plannedDrills(p)
 	}
 	if a, b := random(1), random(1); !slices.Equal(a, b) {
-		t.Errorf("one seed made two plans: %v and %v", a, b)
+		t.Errorf("the same seed gave different plans: %v and %v", a, b)
 	}
 	if a, b := random(1), random(2); slices.Equal(a, b) {
-		t.Errorf("two seeds made one plan: %v", a)
+		t.Errorf("different seeds gave the same plan: %v", a)
 	}
-	p, err := newPlan(Options{Profile: "long", Duration: -time.Second}, newRand(1), everything)
+	p, err := newPlan(Options{Profile: "long", Duration: -time.Second}, newRand(1), allAvailable)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := made(p); len(got) > 0 {
-		t.Errorf("drills %v were made after the end of the run", got)
+	if got := plannedDrills(p); len(got) > 0 {
+		t.Errorf("planned %v after the duration elapsed, want none", got)
 	}
 }
 
@@ -135,35 +135,35 @@ func TestPlanSkipsWithAReason(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(p.skipped) != 1 || p.skipped["bridge"] != "no links" {
-		t.Errorf("skipped %v, want the bridge and why", p.skipped)
+		t.Errorf("skipped %v, want only bridge with the reason \"no links\"", p.skipped)
 	}
 	want := slices.DeleteFunc(slices.Clone(Catalogue), func(d *Drill) bool { return d.Copies || d.Name == "bridge" })
-	if got := made(p); slices.Contains(got, "bridge") || len(got) != len(want) {
-		t.Errorf("%d drills of %d are made: %v", len(got), len(want), got)
+	if got := plannedDrills(p); slices.Contains(got, "bridge") || len(got) != len(want) {
+		t.Errorf("planned %d drills, want %d without bridge: %v", len(got), len(want), got)
 	}
 	_, err = newPlan(Options{Drills: []string{"bridge"}}, newRand(1), func(*Drill) string { return "no links" })
 	if err == nil || !strings.Contains(err.Error(), "bridge (no links)") {
-		t.Errorf("a plan of nothing but what cannot be made: %v", err)
+		t.Errorf("plan of only unavailable drills: error %v, want \"bridge (no links)\"", err)
 	}
 }
 
-func TestPlanRefuses(t *testing.T) {
+func TestPlanRejectsInvalidOptions(t *testing.T) {
 	for _, o := range []Options{{Profile: "smok"}, {Drills: []string{"leader-kil"}}, {}} {
-		if _, err := newPlan(o, newRand(1), everything); err == nil {
-			t.Errorf("%+v is taken", o)
+		if _, err := newPlan(o, newRand(1), allAvailable); err == nil {
+			t.Errorf("newPlan(%+v) succeeded, want an error", o)
 		}
 	}
 }
 
-// A storm that has not enough files is not begun.
-func TestStormNeedsFiles(t *testing.T) {
+// reconnect-storm is unavailable if the open file limit is too low.
+func TestReconnectStormRequiresEnoughOpenFiles(t *testing.T) {
 	storm, can := Named("reconnect-storm"), func(env.Kind) string { return "" }
 	for files, want := range map[uint64]string{0: "", 20_000: "", 4096: "need about 17000 open files, but the limit is 4096"} {
 		if why := storm.missing(can, files); !strings.Contains(why, want) || want == "" && why != "" {
-			t.Errorf("with %d files: %q, want %q", files, why, want)
+			t.Errorf("open file limit %d: reason %q, want %q", files, why, want)
 		}
 	}
 	if why := Named("leader-kill").missing(can, 100); why != "" {
-		t.Errorf("a kill with few files: %q", why)
+		t.Errorf("leader-kill with a low open file limit: reason %q, want none", why)
 	}
 }

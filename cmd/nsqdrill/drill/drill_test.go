@@ -21,72 +21,72 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// electionTakes is how long nobody leads a madeUp cluster whose leader is broken.
-const electionTakes = 300 * time.Millisecond
+// electionDuration is how long a fakeCluster has no leader after a fault on its leader.
+const electionDuration = 300 * time.Millisecond
 
-// A madeUp is a cluster in memory, which can be broken, and the clients of it.
-type madeUp struct {
-	cannot    map[env.Kind]string // what cannot be made, and why
-	fails     env.Kind            // whose Begin fails, when it has done half of it
-	hidden    env.Kind            // whose effect is not seen
-	illAfter  env.Kind            // after which the cluster is not well any more
-	stuck     error               // of Heal
-	loadErr   error               // of the clients, at once
-	leaves    time.Time           // from when on nobody leads for twice recoveryTimeout
-	lastErr   error               // of the final reads
-	nsqdErr   error               // of the preflight check of the nsqds
-	noNSQDs   bool
-	older     string // a member that does not know simulated nsqds
-	simulated int    // nsqds of another drill
-	onBegin   func(env.Fault)
+// A fakeCluster is an in-memory cluster that accepts faults. It also acts as the workload.
+type fakeCluster struct {
+	unavailable    map[env.Kind]string // fault kinds that are unavailable, with the reason
+	fails          env.Kind            // Begin fails after it has partly injected this kind
+	hidden         env.Kind            // this kind has no observable effect
+	unhealthyAfter env.Kind            // the cluster never recovers from this kind
+	healErr        error               // returned by Heal
+	loadErr        error               // returned immediately by the workload
+	leaderlessFrom time.Time           // start of a period of 2*recoveryTimeout without a leader
+	lastErr        error               // returned by the final reads
+	nsqdErr        error               // returned by the preflight check of the nsqds
+	noNSQDs        bool
+	older          string // a member that does not report simulated nsqds
+	simulated      int    // number of nsqds that another drill simulates
+	onBegin        func(env.Fault)
 
 	reconnected time.Time // when all nsqds are listed again
 
-	mu      sync.Mutex
-	broken  []env.Fault
-	begun   []string
-	healed  int
-	ill     bool
-	leader  string
-	since   time.Time // when it leads
-	term    uint64
-	rec     *history.Recorder
-	removed bool
+	mu        sync.Mutex
+	broken    []env.Fault
+	begun     []string
+	healed    int
+	unhealthy bool
+	leader    string
+	since     time.Time // when the leader's election completes
+	term      uint64
+	rec       *history.Recorder
+	removed   bool
 }
 
-func newMadeUp() *madeUp { return &madeUp{leader: "n1", term: 1, since: time.Now()} }
+func newFakeCluster() *fakeCluster { return &fakeCluster{leader: "n1", term: 1, since: time.Now()} }
 
-func (m *madeUp) Name() string { return "made up" }
+func (m *fakeCluster) Name() string { return "fake" }
 
-func (m *madeUp) Nodes() []env.Node {
+func (m *fakeCluster) Nodes() []env.Node {
 	return []env.Node{{Name: "n1", HTTP: "n1"}, {Name: "n2", HTTP: "n2"}, {Name: "n3", HTTP: "n3"}}
 }
 
-func (m *madeUp) NSQDs() []env.Node {
+func (m *fakeCluster) NSQDs() []env.Node {
 	if m.noNSQDs {
 		return nil
 	}
 	return []env.Node{{Name: "nsqd1"}, {Name: "nsqd2"}}
 }
 
-func (m *madeUp) Missing(k env.Kind) string { return m.cannot[k] }
+func (m *fakeCluster) Missing(k env.Kind) string { return m.unavailable[k] }
 
-func (m *madeUp) Begin(ctx context.Context, f env.Fault) (verified bool, err error) {
+func (m *fakeCluster) Begin(ctx context.Context, f env.Fault) (verified bool, err error) {
 	m.mu.Lock()
 	m.broken = append(m.broken, f)
 	m.begun = append(m.begun, f.String())
-	m.ill = m.ill || f.Kind == m.illAfter
+	m.unhealthy = m.unhealthy || f.Kind == m.unhealthyAfter
 	m.mu.Unlock()
 	if m.onBegin != nil {
 		m.onBegin(f)
 	}
 	if f.Kind == m.fails {
-		return false, errors.New("no hands")
+		return false, errors.New("injection failed")
 	}
 	return f.Kind != m.hidden, nil
 }
 
-func (m *madeUp) End(ctx context.Context, f env.Fault) error {
+func (m *fakeCluster) End(ctx context.Context, f env.Fault) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -96,10 +96,10 @@ func (m *madeUp) End(ctx context.Context, f env.Fault) error {
 	return nil
 }
 
-func (m *madeUp) Heal(ctx context.Context) error {
+func (m *fakeCluster) Heal(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := errors.Join(ctx.Err(), m.stuck); err != nil {
+	if err := errors.Join(ctx.Err(), m.healErr); err != nil {
 		return err
 	}
 	m.healed++
@@ -107,36 +107,37 @@ func (m *madeUp) Heal(ctx context.Context) error {
 	return nil
 }
 
-func (m *madeUp) Close() error { return nil }
+func (m *fakeCluster) Close() error { return nil }
 
-func (m *madeUp) hit(node string) bool {
+func (m *fakeCluster) isTarget(node string) bool {
 	return slices.ContainsFunc(m.broken, func(f env.Fault) bool { return slices.Contains(f.Targets, node) })
 }
 
-// Cluster is what a node says. The next one leads when the leader is hit.
-func (m *madeUp) Cluster(_ context.Context, node string) (*clusterinfo.Cluster, error) {
+// Cluster returns the status that node reports. After a fault on the leader, the first unaffected
+// member becomes the leader.
+func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Cluster, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.hit(m.leader) {
+	if m.isTarget(m.leader) {
 		for _, n := range m.Nodes() {
-			if !m.hit(n.Name) {
-				m.leader, m.since = n.Name, time.Now().Add(electionTakes)
+			if !m.isTarget(n.Name) {
+				m.leader, m.since = n.Name, time.Now().Add(electionDuration)
 				m.term++
 				break
 			}
 		}
 	}
-	if m.hit(node) {
-		return nil, errors.New("it is broken")
+	if m.isTarget(node) {
+		return nil, errors.New("member is down")
 	}
-	c := &clusterinfo.Cluster{NodeID: node, Ready: !m.ill, Role: "follower", Term: m.term, Voters: 3, FailureTolerance: 1}
+	c := &clusterinfo.Cluster{NodeID: node, Ready: !m.unhealthy, Role: "follower", Term: m.term, Voters: 3, FailureTolerance: 1}
 	if node != m.older {
 		c.SimulatedNSQDs = new(m.simulated)
 	}
 	for _, n := range m.Nodes() {
-		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.hit(n.Name)})
+		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.isTarget(n.Name)})
 	}
-	if away := time.Since(m.leaves); !time.Now().Before(m.since) && (away < 0 || away > 2*recoveryTimeout) {
+	if away := time.Since(m.leaderlessFrom); !time.Now().Before(m.since) && (away < 0 || away > 2*recoveryTimeout) {
 		if c.Leader = m.leader; node == m.leader {
 			c.Role = "leader"
 		}
@@ -144,18 +145,18 @@ func (m *madeUp) Cluster(_ context.Context, node string) (*clusterinfo.Cluster, 
 	return c, nil
 }
 
-func (m *madeUp) Topics(context.Context, []string) ([]string, error) { return nil, nil }
+func (m *fakeCluster) Topics(context.Context, []string) ([]string, error) { return nil, nil }
 
-func (m *madeUp) Producers(context.Context, []string) ([]*clusterinfo.Producer, error) {
+func (m *fakeCluster) Producers(context.Context, []string) ([]*clusterinfo.Producer, error) {
 	return nil, nil
 }
 
-func (m *madeUp) Copies(context.Context, string) (*cluster.Copies, error) {
+func (m *fakeCluster) Copies(context.Context, string) (*cluster.Copies, error) {
 	return &cluster.Copies{Own: &cluster.OwnCopies{Complete: true}}, nil
 }
 
-// Run is one client that writes.
-func (m *madeUp) Run(ctx context.Context) error {
+// Run simulates one client that writes every 100 ms.
+func (m *fakeCluster) Run(ctx context.Context) error {
 	if m.loadErr != nil {
 		return m.loadErr
 	}
@@ -172,56 +173,56 @@ func (m *madeUp) Run(ctx context.Context) error {
 	return nil
 }
 
-// reconnectTakes is how long the nsqds of a madeUp cluster take to register again.
-const reconnectTakes = 4 * time.Second
+// reconnectDuration is how long the nsqds of a fakeCluster need to register again.
+const reconnectDuration = 4 * time.Second
 
-func (m *madeUp) Reconnect() {
+func (m *fakeCluster) Reconnect() {
 	if time.Since(m.reconnected) > reconnectInterval { // otherwise they are already reconnecting
-		m.reconnected = time.Now().Add(reconnectTakes)
+		m.reconnected = time.Now().Add(reconnectDuration)
 	}
 }
 
-func (m *madeUp) Complete(context.Context) bool { return !time.Now().Before(m.reconnected) }
+func (m *fakeCluster) Complete(context.Context) bool { return !time.Now().Before(m.reconnected) }
 
-func (m *madeUp) Storm(context.Context, int, int) (func(), error) { return func() {}, nil }
+func (m *fakeCluster) Storm(context.Context, int, int) (func(), error) { return func() {}, nil }
 
-func (m *madeUp) Crowd(context.Context, int) (func(), error) { return func() {}, nil }
+func (m *fakeCluster) Crowd(context.Context, int) (func(), error) { return func() {}, nil }
 
-func (m *madeUp) Bursts(context.Context, string) func() { return func() {} }
+func (m *fakeCluster) Bursts(context.Context, string) func() { return func() {} }
 
-func (m *madeUp) Slow() func() { return func() {} }
+func (m *fakeCluster) Slow() func() { return func() {} }
 
-func (m *madeUp) Tombstones(context.Context) error { return nil }
+func (m *fakeCluster) Tombstones(context.Context) error { return nil }
 
-func (m *madeUp) MakeTopics(_ context.Context, _ string, n int) ([]string, error) {
+func (m *fakeCluster) MakeTopics(_ context.Context, _ string, n int) ([]string, error) {
 	return make([]string, n), nil
 }
 
-func (m *madeUp) DeleteTopic(context.Context, string, string) error { return nil }
+func (m *fakeCluster) DeleteTopic(context.Context, string, string) error { return nil }
 
-func (m *madeUp) Look(context.Context, []string, time.Duration) error { return nil }
+func (m *fakeCluster) Look(context.Context, []string, time.Duration) error { return nil }
 
-func (m *madeUp) Held(_ context.Context, nsqd string) ([]history.Held, error) {
+func (m *fakeCluster) Held(_ context.Context, nsqd string) ([]history.Held, error) {
 	return []history.Held{{At: m.rec.Now(), Node: nsqd, Topic: "m", Channel: "c", Messages: 7}}, nil
 }
 
-func (m *madeUp) LastReads(context.Context) error { return m.lastErr }
+func (m *fakeCluster) LastReads(context.Context) error { return m.lastErr }
 
-func (m *madeUp) Backlog(context.Context) []history.Backlog {
+func (m *fakeCluster) Backlog(context.Context) []history.Backlog {
 	return []history.Backlog{{Node: "nsqd1", Topic: "m", Channel: "c", Messages: 7}}
 }
 
-func (m *madeUp) Remove(context.Context) error {
+func (m *fakeCluster) Remove(context.Context) error {
 	m.removed = true
 	return nil
 }
 
-func (m *madeUp) Progress() workload.Progress {
+func (m *fakeCluster) Progress() workload.Progress {
 	return workload.Progress{LookupsPerSecond: 12, RegisterP99: 1500 * time.Microsecond, Sessions: 60}
 }
 
-// drill makes a run on m, in no time.
-func (m *madeUp) drill(ctx context.Context, t *testing.T, o Options) (*history.Run, error) {
+// drill runs drills on m. Call it in a synctest bubble.
+func (m *fakeCluster) drill(ctx context.Context, t *testing.T, o Options) (*history.Run, error) {
 	t.Helper()
 	o.Dir = t.TempDir()
 	o.checkNSQDs = func(context.Context, env.Env) error { return m.nsqdErr }
@@ -231,8 +232,8 @@ func (m *madeUp) drill(ctx context.Context, t *testing.T, o Options) (*history.R
 	})
 }
 
-// must is drill of which nothing goes wrong.
-func (m *madeUp) must(t *testing.T, o Options) *history.Run {
+// must is like drill, but fails the test on an error.
+func (m *fakeCluster) must(t *testing.T, o Options) *history.Run {
 	t.Helper()
 	run, err := m.drill(t.Context(), t, o)
 	if err != nil {
@@ -241,69 +242,69 @@ func (m *madeUp) must(t *testing.T, o Options) *history.Run {
 	return run
 }
 
-func told(run *history.Run) (all []string) {
+func faultSummaries(run *history.Run) (all []string) {
 	for _, f := range run.Faults {
 		all = append(all, f.Drill+" "+f.Kind+" "+f.Target)
 	}
 	return all
 }
 
-func TestRun(t *testing.T) {
+func TestRunRecordsFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		run := m.must(t, Options{Drills: []string{"leader-kill", "nsqd-crash"}, Times: 2, Seed: 1})
 		if len(run.Faults) != 4 || len(m.broken) > 0 || m.removed {
-			t.Fatalf("%d faults, left are %v; topics removed: %v", len(run.Faults), m.broken, m.removed)
+			t.Fatalf("%d faults, still active %v, topics removed %v; want 4, none, false", len(run.Faults), m.broken, m.removed)
 		}
 		f := run.Faults[0]
 		if f.OldLeader != "n1" || f.NewLeader != "n2" || !f.Verified || f.End-f.Begin < brief || f.Healed < f.End {
-			t.Errorf("the first fault is %+v", f)
+			t.Errorf("first fault %+v, want a verified and healed fault with a leader change from n1 to n2", f)
 		}
 		if h := run.Faults[1].Held; len(h) != 1 || h[0].Messages != 7 || h[0].Node != run.Faults[1].Target || f.Held != nil {
-			t.Errorf("of the nsqd it is said that it held %+v, of the node %+v", h, f.Held)
+			t.Errorf("held messages: %+v for the nsqd and %+v for the member; want 7 and none", h, f.Held)
 		}
 		if h := run.Header; h.Quiet == 0 || h.Ended != "" || h.Interrupted || h.Length < h.Quiet {
-			t.Errorf("the header is %+v", h)
+			t.Errorf("header %+v, want a completed run with a quiet period", h)
 		}
 	})
 }
 
 func TestPreflightRefusesAnUnusableNSQDBeforeAnyFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		m.nsqdErr = errors.New("status 403")
 		o := Options{Drills: []string{"leader-kill"}, GoesOn: true}
 		if run, err := m.drill(t.Context(), t, o); run != nil || !errors.Is(err, m.nsqdErr) || len(m.begun) > 0 {
-			t.Errorf("the run returned %v after the faults %v", err, m.begun)
+			t.Errorf("run returned %v after faults %v, want the preflight error and no faults", err, m.begun)
 		}
 	})
 }
 
 func TestBacklogIsRecordedIfTheFinalReadsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		m.lastErr = errors.New("7 messages are still to be delivered")
 		run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}})
 		if !errors.Is(err, m.lastErr) || len(run.Header.Backlog) != 1 {
-			t.Errorf("the run returned %v with the backlog %v", err, run.Header.Backlog)
+			t.Errorf("run returned %v with backlog %v, want the read error and one backlog entry", err, run.Header.Backlog)
 		}
 	})
 }
 
-// The same seed makes the same drills hit the same, and what goes wrong in one of them
-// does not change the others.
-func TestSeed(t *testing.T) {
+// The seed determines the drills and their targets. A failed drill does not change the sequence of
+// the others.
+func TestSeedDeterminesDrillsAndTargets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faults := func(seed uint64, fails env.Kind) []string {
-			m := newMadeUp()
+			m := newFakeCluster()
 			m.fails = fails
-			return told(m.must(t, Options{Profile: "long", Duration: 10 * time.Minute, Seed: seed}))
+			return faultSummaries(m.must(t, Options{Profile: "long", Duration: 10 * time.Minute, Seed: seed}))
 		}
 		first := faults(1, "")
 		if again := faults(1, ""); !slices.Equal(first, again) {
-			t.Errorf("one seed made %v\nand %v", first, again)
+			t.Errorf("the same seed gave different faults: %v\nand %v", first, again)
 		}
-		// A drill that fails is over sooner, so that more of them are made.
+		// A failed drill ends early, so more drills fit into the run.
 		drills := func(faults []string) (names []string) {
 			for _, f := range faults {
 				name, _, _ := strings.Cut(f, " ")
@@ -313,71 +314,69 @@ func TestSeed(t *testing.T) {
 		}
 		failing := drills(faults(1, env.Kill))
 		if want := drills(first); !slices.Equal(failing[:20], want[:20]) {
-			t.Errorf("with drills that fail it made %v\nand without %v", failing, want)
+			t.Errorf("drills with failures: %v\nwant the same start as without failures: %v", failing, want)
 		}
 		if other := faults(2, ""); slices.Equal(first, other) {
-			t.Errorf("two seeds made %v", first)
+			t.Errorf("different seeds gave the same faults: %v", first)
 		}
 	})
 }
 
-// The profile long ends when its duration is over.
-func TestLongEnds(t *testing.T) {
+func TestLongProfileStopsAfterItsDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		run := newMadeUp().must(t, Options{Profile: "long", Duration: time.Hour, Seed: 1})
+		run := newFakeCluster().must(t, Options{Profile: "long", Duration: time.Hour, Seed: 1})
 		if l := run.Header.Length; l < time.Hour || l > time.Hour+2*time.Minute || len(run.Faults) < 100 {
-			t.Errorf("an hour took %s and made %d faults", l, len(run.Faults))
+			t.Errorf("a one-hour run took %s with %d faults, want at most 62m and at least 100 faults", l, len(run.Faults))
 		}
 	})
 }
 
-// A fault that cannot be begun is undone, and the run goes on. It proves nothing.
-func TestFaultFails(t *testing.T) {
+// A fault whose injection fails is undone and marked as unverified. The run continues.
+func TestFailedInjectionIsUndone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		m.fails = env.Pause
 		var out bytes.Buffer
 		run := m.must(t, Options{Drills: []string{"leader-pause", "leader-kill"}, Screen: &out})
-		if got := told(run); len(got) != 2 || m.healed != 1 {
-			t.Fatalf("faults %v, healed %d times", got, m.healed)
+		if got := faultSummaries(run); len(got) != 2 || m.healed != 1 {
+			t.Fatalf("faults %v, healed %d times; want 2 faults and 1 heal", got, m.healed)
 		}
 		f := run.Faults[0]
-		if f.Verified || f.End == 0 || f.Healed == 0 || !strings.Contains(f.Note, "no hands") {
-			t.Errorf("the fault that failed is %+v", f)
+		if f.Verified || f.End == 0 || f.Healed == 0 || !strings.Contains(f.Note, "injection failed") {
+			t.Errorf("failed fault %+v, want it unverified, ended and healed, with the error in its note", f)
 		}
-		if !strings.Contains(out.String(), "leader-pause could not be completed: pause n1: no hands") {
-			t.Errorf("it is not said:\n%s", &out)
+		if !strings.Contains(out.String(), "leader-pause could not be completed: pause n1: injection failed") {
+			t.Errorf("the output does not report the failure:\n%s", &out)
 		}
 	})
 }
 
-// A drill that ends before it has broken anything makes the run inconclusive, and one of
-// nsqds is not begun where there is none.
-func TestDrillNotMade(t *testing.T) {
+// A drill that fails before it injects a fault makes the run inconclusive. A drill of nsqds is
+// skipped if the cluster has none.
+func TestIncompleteDrillMakesRunInconclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
-		m.leaves = time.Now().Add(warmUp / 2)
+		m := newFakeCluster()
+		m.leaderlessFrom = time.Now().Add(warmUp / 2)
 		run := m.must(t, Options{Drills: []string{"leader-kill"}})
 		if len(run.Faults) > 0 || len(run.Header.Failed) != 1 || !strings.Contains(run.Header.Failed[0], "leader-kill: the drill requires a leader") {
-			t.Fatalf("faults %v, failed %q", told(run), run.Header.Failed)
+			t.Fatalf("faults %v, failed drills %q; want no faults and leader-kill as failed", faultSummaries(run), run.Header.Failed)
 		}
 		r := &report.Report{Run: run, Claims: history.Check(run, history.Limits{})}
 		if code := r.ExitCode(); code != 3 {
 			t.Errorf("exit code %d, want 3", code)
 		}
-		m = newMadeUp()
+		m = newFakeCluster()
 		m.noNSQDs = true
 		run = m.must(t, Options{Drills: []string{"follower-kill", "nsqd-crash"}})
 		if run.Header.Skipped["nsqd-crash"] == "" || len(run.Header.Failed) > 0 {
-			t.Errorf("without an nsqd: skipped %v, failed %q", run.Header.Skipped, run.Header.Failed)
+			t.Errorf("without an nsqd: skipped %v, failed %q; want nsqd-crash skipped and none failed", run.Header.Skipped, run.Header.Failed)
 		}
 	})
 }
 
-// A fault of which no effect is seen makes the run inconclusive.
-func TestNoEffect(t *testing.T) {
+func TestFaultWithoutEffectMakesRunInconclusive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		m.hidden = env.Kill
 		run := m.must(t, Options{Drills: []string{"leader-kill"}})
 		r := &report.Report{Run: run, Claims: history.Check(run, history.Limits{})}
@@ -387,15 +386,15 @@ func TestNoEffect(t *testing.T) {
 		if !slices.ContainsFunc(r.Claims, func(c history.Claim) bool {
 			return c.ID == "faults/effective" && c.Status == history.Inconclusive
 		}) {
-			t.Errorf("claims %+v", r.Claims)
+			t.Errorf("results %+v, want faults/effective inconclusive", r.Claims)
 		}
 	})
 }
 
-// An interrupt in the middle of a fault heals first; what was seen until then is kept.
-func TestInterrupt(t *testing.T) {
+// An interrupt during a fault undoes the fault and keeps the history so far.
+func TestInterruptUndoesFaultsAndKeepsHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
 		m.onBegin = func(f env.Fault) {
@@ -405,93 +404,90 @@ func TestInterrupt(t *testing.T) {
 		}
 		run, err := m.drill(ctx, t, Options{Drills: []string{"leader-kill", "leader-pause", "follower-kill"}, GoesOn: true})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, ErrLeft) {
-			t.Errorf("the run ends with %v", err)
+			t.Errorf("run returned %v, want context.Canceled without ErrLeft", err)
 		}
 		if len(m.broken) > 0 || m.healed != 1 || !m.removed {
-			t.Errorf("left are %v, healed %d times; topics removed: %v", m.broken, m.healed, m.removed)
+			t.Errorf("still active %v, healed %d times, topics removed %v; want none, 1, true", m.broken, m.healed, m.removed)
 		}
 		if run == nil || len(run.Faults) != 2 || len(run.Ops) < 50 {
-			t.Fatalf("of the run is kept %+v", run)
+			t.Fatalf("history %+v, want 2 faults and at least 50 calls", run)
 		}
 		if f := run.Faults[1]; f.End == 0 || f.Healed != 0 || f.Note != "" {
-			t.Errorf("the last fault is %+v", f)
+			t.Errorf("last fault %+v, want it ended, not healed and without a note", f)
 		}
 		if h := run.Header; !h.Interrupted || h.Quiet != 0 {
-			t.Errorf("the header is %+v", h)
+			t.Errorf("header %+v, want an interrupted run without a quiet period", h)
 		}
 		for _, c := range history.Check(run, history.Limits{}) {
 			if len(c.Violations) > 0 {
-				t.Errorf("the interrupt is taken for a failure: %+v", c)
+				t.Errorf("the interrupt caused a violation: %+v", c)
 			}
 		}
 	})
 }
 
-// What could not be undone at an interrupt is said.
-func TestInterruptLeaves(t *testing.T) {
+func TestInterruptReportsFaultsThatRemain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
-		m.stuck = errors.New("it is stuck")
+		m := newFakeCluster()
+		m.healErr = errors.New("heal failed")
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
 		m.onBegin = func(env.Fault) { interrupt() }
 		_, err := m.drill(ctx, t, Options{Drills: []string{"leader-kill"}})
-		if !errors.Is(err, ErrLeft) || !errors.Is(err, m.stuck) {
-			t.Errorf("the run ends with %v", err)
+		if !errors.Is(err, ErrLeft) || !errors.Is(err, m.healErr) {
+			t.Errorf("run returned %v, want ErrLeft and the error of Heal", err)
 		}
 	})
 }
 
-// A cluster that does not recover ends the run, which keeps what was seen.
-func TestNeverWell(t *testing.T) {
+// The run stops if the cluster does not recover, and keeps the history so far.
+func TestUnhealthyClusterStopsTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
-		m.illAfter = env.Pause
+		m := newFakeCluster()
+		m.unhealthyAfter = env.Pause
 		run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-pause", "leader-kill"}})
 		if err == nil || !strings.Contains(err.Error(), "still unhealthy") {
-			t.Errorf("the run ends with %v", err)
+			t.Errorf("run returned %v, want \"still unhealthy\"", err)
 		}
 		if run == nil || len(run.Faults) != 1 || run.Faults[0].Healed != 0 || run.Header.Ended == "" || run.Header.Interrupted {
-			t.Fatalf("of the run is kept %+v", run)
+			t.Fatalf("history %+v, want one unhealed fault and a reason for the early end", run)
 		}
-		m = newMadeUp()
-		m.ill = true
+		m = newFakeCluster()
+		m.unhealthy = true
 		if run, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}}); run != nil || err == nil || len(m.begun) > 0 {
-			t.Errorf("a cluster that is ill before: %v, %v", err, m.begun)
+			t.Errorf("initially unhealthy cluster: error %v, faults %v; want an error and no faults", err, m.begun)
 		}
 	})
 }
 
-// A workload that cannot run ends the run, and is named as the reason.
-func TestWorkloadFails(t *testing.T) {
+func TestWorkloadErrorStopsTheRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		m.loadErr = errors.New("no clients")
 		_, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}})
 		if !errors.Is(err, m.loadErr) || errors.Is(err, context.Canceled) || len(m.begun) > 0 {
-			t.Errorf("the run ends with %v, after %v", err, m.begun)
+			t.Errorf("run returned %v after faults %v, want the workload's error and no faults", err, m.begun)
 		}
 	})
 }
 
-func TestSkipped(t *testing.T) {
+func TestUnavailableDrillIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
-		m.cannot = map[env.Kind]string{env.Pause: "no signals"}
+		m := newFakeCluster()
+		m.unavailable = map[env.Kind]string{env.Pause: "no signals"}
 		run := m.must(t, Options{Drills: []string{"leader-pause", "leader-kill"}})
 		if got := fmt.Sprint(run.Header.Skipped); got != "map[leader-pause:no signals]" || len(run.Faults) != 1 {
-			t.Errorf("skipped %s, faults %v", got, told(run))
+			t.Errorf("skipped %s, faults %v; want leader-pause skipped and one fault", got, faultSummaries(run))
 		}
 	})
 }
 
-// On a terminal each line of progress is written over the one before; elsewhere there
-// are fewer of them.
-func TestScreen(t *testing.T) {
+// On a terminal, each progress line overwrites the previous one. Other outputs get fewer lines.
+func TestProgressOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		screen := func(terminal bool) (text string, lines int) {
 			var out bytes.Buffer
-			newMadeUp().must(t, Options{Drills: []string{"leader-kill"}, Screen: &out, Terminal: terminal})
+			newFakeCluster().must(t, Options{Drills: []string{"leader-kill"}, Screen: &out, Terminal: terminal})
 			return out.String(), strings.Count(out.String(), "60 sessions")
 		}
 		plain, few := screen(false)
@@ -499,22 +495,21 @@ func TestScreen(t *testing.T) {
 		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 replaced n1 as leader after 30", "  end of kill n1",
 			"n2 is the leader; 12 lookups/s, 100.0 % answered; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
 			if !strings.Contains(plain, want) {
-				t.Errorf("%q is not in\n%s", want, plain)
+				t.Errorf("output lacks %q:\n%s", want, plain)
 			}
 		}
 		if strings.Contains(plain, "\r") || strings.Contains(live, "sessions\n") || !strings.Contains(live, "sessions\r\x1b[K") {
-			t.Errorf("not on a terminal:\n%q\non one:\n%q", plain, live)
+			t.Errorf("want overwritten lines only on a terminal; plain output:\n%q\nterminal output:\n%q", plain, live)
 		}
 		if few < 2 || many < 4*few {
-			t.Errorf("%d lines of progress, %d on a terminal", few, many)
+			t.Errorf("%d plain progress lines and %d on a terminal, want at least 2 and four times as many", few, many)
 		}
 	})
 }
 
-// The file of a run that was interrupted is whole.
-func TestInterruptedFile(t *testing.T) {
+func TestInterruptedRunWritesCompleteFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
+		m := newFakeCluster()
 		ctx, interrupt := context.WithCancel(t.Context())
 		m.onBegin = func(env.Fault) { interrupt() }
 		defer interrupt()
@@ -523,7 +518,7 @@ func TestInterruptedFile(t *testing.T) {
 		again, err := history.ReadDir(dir)
 		if err != nil || len(again.Ops) != len(run.Ops) || !again.Header.Interrupted {
 			entries, _ := os.ReadDir(dir)
-			t.Errorf("read %v, %v; the folder has %v", again, err, entries)
+			t.Errorf("ReadDir = %v, %v; want the whole interrupted run; the directory contains %v", again, err, entries)
 		}
 	})
 }

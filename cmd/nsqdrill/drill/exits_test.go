@@ -11,26 +11,27 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// watched is madeUp of which it is known which processes end by themselves.
-type watched struct {
-	*madeUp
+// A watchedCluster is a fakeCluster that reports unexpected process exits.
+type watchedCluster struct {
+	*fakeCluster
 	ended []env.Exit
 }
 
-func (w *watched) Ended() []env.Exit {
+func (w *watchedCluster) Ended() []env.Exit {
 	all := w.ended
 	w.ended = nil
 	return all
 }
 
-// What has ended by itself is in the record, with its time, bounded, and is a violation.
-func TestEnded(t *testing.T) {
+// Unexpected exits are recorded with their time and are violations. Their number and log size are
+// limited.
+func TestUnexpectedExitsAreRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMadeUp()
-		w := &watched{madeUp: m}
+		m := newFakeCluster()
+		w := &watchedCluster{fakeCluster: m}
 		m.onBegin = func(f env.Fault) {
 			if m.onBegin = nil; f.Kind != env.Kill {
-				t.Errorf("it begins %s", f)
+				t.Errorf("first fault %s, want a kill", f)
 			}
 			for range maxExits + 1 {
 				w.ended = append(w.ended, env.Exit{At: time.Now(), Name: "nsqd1", How: "exit status 2", LogEnd: strings.Repeat("x", maxLogEnd) + "\npanic: no"})
@@ -45,24 +46,24 @@ func TestEnded(t *testing.T) {
 		}
 		h := run.Header
 		if !h.Watched || len(h.Exits) != maxExits {
-			t.Fatalf("watched %v, with %d ends", h.Watched, len(h.Exits))
+			t.Fatalf("watched %v with %d exits, want true with %d", h.Watched, len(h.Exits), maxExits)
 		}
 		if x := h.Exits[0]; x.At != run.Faults[0].Begin || x.Node != "nsqd1" || len(x.LogEnd) != maxLogEnd {
-			t.Errorf("the first is at %s of %s with %d bytes, and the fault began at %s", x.At, x.Node, len(x.LogEnd), run.Faults[0].Begin)
+			t.Errorf("first exit: at %s, node %s, %d bytes of log; want %s, nsqd1, %d", x.At, x.Node, len(x.LogEnd), run.Faults[0].Begin, maxLogEnd)
 		}
 		for _, c := range history.Check(run, history.Limits{}) {
 			if c.ID == "cluster/no-process-ends-by-itself" && (c.Status != history.Violated || !strings.HasSuffix(c.Violations[0], "panic: no")) {
-				t.Errorf("%+v", c)
+				t.Errorf("result %+v, want a violation that ends with the panic", c)
 			}
 		}
 	})
 }
 
-// Of an environment that cannot know nothing is said.
-func TestNotWatched(t *testing.T) {
+// No exits are recorded for an environment that cannot observe them.
+func TestExitsAreNotRecordedWithoutAWatcher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if h := newMadeUp().must(t, Options{Drills: []string{"leader-kill"}, Seed: 1}).Header; h.Watched || h.Exits != nil {
-			t.Errorf("watched %v, with %v", h.Watched, h.Exits)
+		if h := newFakeCluster().must(t, Options{Drills: []string{"leader-kill"}, Seed: 1}).Header; h.Watched || h.Exits != nil {
+			t.Errorf("watched %v with exits %v, want false and none", h.Watched, h.Exits)
 		}
 	})
 }

@@ -9,14 +9,14 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// A laggingCluster is ready and whole, but n2 lacks committed entries until caughtUp.
+// A laggingCluster is ready and has all its members, but n2 lacks committed entries until caughtUp.
 type laggingCluster struct {
-	*madeUp
+	*fakeCluster
 	caughtUp time.Time
 }
 
 func (l laggingCluster) Cluster(ctx context.Context, node string) (*clusterinfo.Cluster, error) {
-	c, err := l.madeUp.Cluster(ctx, node)
+	c, err := l.fakeCluster.Cluster(ctx, node)
 	if err == nil && (node != "n2" || time.Now().After(l.caughtUp)) {
 		c.CommitIndex, c.AppliedIndex = 800, 800
 	}
@@ -25,7 +25,7 @@ func (l laggingCluster) Cluster(ctx context.Context, node string) (*clusterinfo.
 
 func TestLaggingMemberIsNotHealthy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := laggingCluster{newMadeUp(), time.Now().Add(5 * time.Second)}
+		l := laggingCluster{newFakeCluster(), time.Now().Add(5 * time.Second)}
 		h := &health{env: l, nodes: l}
 		if !await(t.Context(), time.Minute, h.healthy) {
 			t.Fatal("the cluster never became healthy")

@@ -20,7 +20,7 @@ func TestPreflightProtectsPublishersFromSimulatedNSQDs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := newMadeUp()
+				m := newFakeCluster()
 				m.older, m.simulated = tt.older, tt.simulated
 				_, err := m.drill(t.Context(), t, Options{Drills: []string{"leader-kill"}, GoesOn: true, Watch: tt.watch})
 				switch {

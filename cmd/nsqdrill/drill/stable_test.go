@@ -8,9 +8,9 @@ import (
 func TestNextDrillWaitsForReconnectionsOnlyAfterARollback(t *testing.T) {
 	for first, waits := range map[string]bool{"rebuilt": true, "lost-majority": true, "kill-all": false} {
 		synctest.Test(t, func(t *testing.T) {
-			run := newMadeUp().must(t, Options{Drills: []string{first, "leader-kill"}})
-			if pause := run.Faults[1].Begin - run.Faults[0].Healed; pause >= reconnectTakes != waits {
-				t.Errorf("the drill after %s started %s after the cluster was healthy; nsqds reconnect in %s", first, pause, reconnectTakes)
+			run := newFakeCluster().must(t, Options{Drills: []string{first, "leader-kill"}})
+			if pause := run.Faults[1].Begin - run.Faults[0].Healed; pause >= reconnectDuration != waits {
+				t.Errorf("the drill after %s started %s after the cluster was healthy; nsqds reconnect in %s", first, pause, reconnectDuration)
 			}
 		})
 	}
@@ -18,7 +18,7 @@ func TestNextDrillWaitsForReconnectionsOnlyAfterARollback(t *testing.T) {
 
 func TestHeaderRecordsRepetitionsAndMachineLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		run := newMadeUp().must(t, Options{Drills: []string{"rolling-restart"}, Times: 2, Runnable: func() int { return 9 }})
+		run := newFakeCluster().must(t, Options{Drills: []string{"rolling-restart"}, Times: 2, Runnable: func() int { return 9 }})
 		if h := run.Header; h.Ran["rolling-restart"] != 2 || h.Runnable != 9 {
 			t.Errorf("the header has the repetitions %v and %v runnable threads, want 2 and 9", h.Ran, h.Runnable)
 		}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Go's programs skip what they cannot read in such a file, so every one has to be a certificate.
-func TestAuthoritiesCanBeRead(t *testing.T) {
+// Go programs silently skip invalid entries of a bundle, so each entry is parsed here.
+func TestBundleContainsOnlyValidCAs(t *testing.T) {
 	var out bytes.Buffer
 	if err := write(&out); err != nil {
 		t.Fatal(err)
@@ -17,13 +17,13 @@ func TestAuthoritiesCanBeRead(t *testing.T) {
 	for rest := out.Bytes(); len(rest) > 0; all++ {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
-			t.Fatalf("%d bytes are no PEM", len(rest))
+			t.Fatalf("the last %d bytes are not PEM", len(rest))
 		}
 		if c, err := x509.ParseCertificate(block.Bytes); err != nil || !c.IsCA {
-			t.Errorf("number %d is no authority: %v", all+1, err)
+			t.Errorf("entry %d is not a CA certificate: %v", all+1, err)
 		}
 	}
 	if all < 50 {
-		t.Errorf("%d authorities, want all of Mozilla's", all)
+		t.Errorf("%d CAs, want at least 50", all)
 	}
 }

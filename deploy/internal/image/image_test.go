@@ -95,7 +95,7 @@ func unpack(t *testing.T, r io.Reader, files map[string]file) {
 	}
 }
 
-func TestVariants(t *testing.T) {
+func TestDefaultAndCompatibleImages(t *testing.T) {
 	for _, tt := range []struct {
 		name, busybox, user, shell string
 		dataOwner                  int
@@ -137,13 +137,13 @@ func TestVariants(t *testing.T) {
 				t.Errorf("sh links to %q and wget to %q, want %q", sh, wget, tt.shell)
 			}
 			if nsqd := root[root["nsqd"].target]; string(nsqd.content) != "program" || nsqd.mode != 0o755 {
-				t.Errorf("/nsqd is %+v", nsqd)
+				t.Errorf("/nsqd is %+v, want the program with mode 0755", nsqd)
 			}
 		})
 	}
 }
 
-func TestUnusableBusybox(t *testing.T) {
+func TestUnusableBusyboxIsRejected(t *testing.T) {
 	for want, path := range map[string]string{
 		"dynamically linked":         program(t, elf.EM_X86_64, elf.PT_INTERP),
 		"built for EM_AARCH64":       program(t, elf.EM_AARCH64, elf.PT_LOAD),

@@ -80,21 +80,21 @@ func decode(t *testing.T, all []*resource.Resource) *manifests {
 		var err error
 		switch name := r.GetName(); r.GetKind() {
 		case "Service":
-			m.services[name], err = strictly[corev1.Service](r)
+			m.services[name], err = decodeStrict[corev1.Service](r)
 		case "StatefulSet":
-			m.statefulSets[name], err = strictly[appsv1.StatefulSet](r)
+			m.statefulSets[name], err = decodeStrict[appsv1.StatefulSet](r)
 		case "Deployment":
-			m.deployments[name], err = strictly[appsv1.Deployment](r)
+			m.deployments[name], err = decodeStrict[appsv1.Deployment](r)
 		case "PodDisruptionBudget":
-			m.budgets[name], err = strictly[policyv1.PodDisruptionBudget](r)
+			m.budgets[name], err = decodeStrict[policyv1.PodDisruptionBudget](r)
 		case "NetworkPolicy":
-			m.policies[name], err = strictly[networkingv1.NetworkPolicy](r)
+			m.policies[name], err = decodeStrict[networkingv1.NetworkPolicy](r)
 		case "Role":
-			m.roles[name], err = strictly[rbacv1.Role](r)
+			m.roles[name], err = decodeStrict[rbacv1.Role](r)
 		case "RoleBinding":
-			_, err = strictly[rbacv1.RoleBinding](r)
+			_, err = decodeStrict[rbacv1.RoleBinding](r)
 		case "ServiceAccount":
-			_, err = strictly[corev1.ServiceAccount](r)
+			_, err = decodeStrict[corev1.ServiceAccount](r)
 		default:
 			err = fmt.Errorf("unsupported kind")
 		}
@@ -105,7 +105,7 @@ func decode(t *testing.T, all []*resource.Resource) *manifests {
 	return m
 }
 
-func strictly[T any](r *resource.Resource) (*T, error) {
+func decodeStrict[T any](r *resource.Resource) (*T, error) {
 	object := new(T)
 	return object, yaml.UnmarshalStrict([]byte(r.MustYaml()), object)
 }
@@ -123,7 +123,7 @@ func TestManifestsFollowTheSchema(t *testing.T) {
 	}
 }
 
-func TestManifestsBelongTogether(t *testing.T) {
+func TestManifestsSelectTheirPods(t *testing.T) {
 	m := decode(t, build(t))
 	pods := map[string]map[string]string{}
 	for name, s := range m.statefulSets {
@@ -144,7 +144,7 @@ func TestManifestsBelongTogether(t *testing.T) {
 
 	policy := m.policies["nsqlookupd"]
 	if !selects(t, &policy.Spec.PodSelector, pods["nsqlookupd"]) {
-		t.Error("the policy is not for nsqlookupds")
+		t.Error("the network policy does not select the nsqlookupd pods")
 	}
 	for _, port := range m.statefulSets["nsqlookupd"].Spec.Template.Spec.Containers[0].Ports {
 		for from, labels := range pods {
@@ -156,7 +156,7 @@ func TestManifestsBelongTogether(t *testing.T) {
 	}
 }
 
-// A pod's host name differs from that of other pods on its node, so it is no failure domain.
+// A pod's host name differs from that of other pods on its node, so it is not a failure domain.
 func TestManifestsUseTheNodeAsFailureDomain(t *testing.T) {
 	set := decode(t, build(t, "copies")).statefulSets["nsqd"]
 	p := &pod{cluster: &cluster{t: t, api: new(api)}, name: "nsqd-0", template: set.Spec.Template}

@@ -58,7 +58,7 @@ type pod struct {
 func newCluster(t *testing.T, services map[string]*corev1.Service) *cluster {
 	image := os.Getenv("NSQRAFT_IMAGE")
 	if image == "" {
-		t.Skip("NSQRAFT_IMAGE names no image")
+		t.Skip("requires the name of an image in NSQRAFT_IMAGE")
 	}
 	c := &cluster{t: t, image: image, id: fmt.Sprint("nsqraft-kubernetes-", os.Getpid()), services: services, pods: map[string]*pod{}}
 	c.secrets = map[string]string{}
@@ -264,49 +264,49 @@ func (p *pod) stop(beforeSignal func()) {
 	if code := p.docker("inspect", "--format", "{{.State.ExitCode}}", p.container()); code != "0" {
 		p.t.Errorf("%s exited with code %s", p.name, code)
 	}
-	p.gone()
+	p.release()
 }
 
 // kill simulates the loss of the pod's node.
 func (p *pod) kill() {
 	p.docker("kill", p.container())
-	p.gone()
+	p.release()
 }
 
-func (p *pod) gone() {
+func (p *pod) release() {
 	p.lastLog, _ = command("docker", "logs", p.container())
 	p.docker("rm", p.container())
 	p.free = append(p.free, p.address)
 	p.address = ""
 }
 
-// probe returns nil if the pod would pass.
+// probe returns nil if the pod would pass the probe.
 func (p *pod) probe(probe *corev1.Probe) error {
-	_, err := p.askAt("http", probe.HTTPGet.Port, "GET", probe.HTTPGet.Path, "")
+	_, err := p.sendTo("http", probe.HTTPGet.Port, "GET", probe.HTTPGet.Path, "")
 	return err
 }
 
 func (p *pod) ready() error { return p.probe(p.spec().ReadinessProbe) }
 
-// lives fails the test if the pod would be restarted.
-func (p *pod) lives() {
+// requireLive fails the test if the pod would fail its liveness probe.
+func (p *pod) requireLive() {
 	p.t.Helper()
 	if err := p.probe(p.spec().LivenessProbe); err != nil {
 		p.t.Errorf("%s would be restarted: %v", p.name, err)
 	}
 }
 
-// ask sends a request to the pod, over TLS if it has an HTTPS port. A status other than 200 is an
+// send sends a request to the pod, over TLS if it has an HTTPS port. A status other than 200 is an
 // error.
-func (p *pod) ask(method, path, body string) (string, error) {
+func (p *pod) send(method, path, body string) (string, error) {
 	scheme := "http"
 	if slices.ContainsFunc(p.spec().Ports, func(port corev1.ContainerPort) bool { return port.Name == "https" }) {
 		scheme = "https"
 	}
-	return p.askAt(scheme, intstr.FromString(scheme), method, path, body)
+	return p.sendTo(scheme, intstr.FromString(scheme), method, path, body)
 }
 
-func (p *pod) askAt(scheme string, port intstr.IntOrString, method, path, body string) (string, error) {
+func (p *pod) sendTo(scheme string, port intstr.IntOrString, method, path, body string) (string, error) {
 	if !p.running() {
 		return "", fmt.Errorf("%s is not running", p.name)
 	}
@@ -341,7 +341,7 @@ func (c *cluster) service(name, method, path, body string) (string, error) {
 		}
 		for _, port := range s.Spec.Ports {
 			if port.Name == "http" {
-				return p.askAt("http", target(port), method, path, body)
+				return p.sendTo("http", target(port), method, path, body)
 			}
 		}
 	}

@@ -16,13 +16,13 @@ import (
 // TestPodsWithTLS checks that the probes, nsqadmin and the preStop hand-over work while the nsqds
 // require client certificates.
 func TestPodsWithTLS(t *testing.T) {
-	s := newStory(t, "copies", "tls")
+	s := newScenario(t, "copies", "tls")
 	s.createSecrets()
 	s.startAll()
-	s.followPage()
+	s.runDocumentedCommands()
 	for _, p := range s.nsqds {
-		if answer, _ := p.askAt("http", intstr.FromString("http"), "POST", "/pub?topic=orders", "x"); !strings.Contains(answer, "TLS_REQUIRED") {
-			t.Errorf("%s answers a plain publish with %q", p.name, answer)
+		if answer, _ := p.sendTo("http", intstr.FromString("http"), "POST", "/pub?topic=orders", "x"); !strings.Contains(answer, "TLS_REQUIRED") {
+			t.Errorf("%s responded to a plaintext publish with %q, want TLS_REQUIRED", p.name, answer)
 		}
 	}
 	s.browse(s.nsqds[0])
@@ -32,17 +32,17 @@ func TestPodsWithTLS(t *testing.T) {
 
 // createSecrets runs the page's commands that issue the certificates, and copies the files that
 // its Secrets name. From then on, the test itself uses nsqadmin's certificate.
-func (s *story) createSecrets() {
+func (s *scenario) createSecrets() {
 	s.t.Helper()
 	dir := s.t.TempDir()
 	script := "nsqctl() { docker run --rm --network none --user $(id -u) --volume \"$PWD:/data\" " + s.image + " /nsqctl \"$@\"; }\n" +
-		strings.Join(regexp.MustCompile(`(?m)^nsqctl tls .*$`).FindAllString(s.page(), -1), "\n")
+		strings.Join(regexp.MustCompile(`(?m)^nsqctl tls .*$`).FindAllString(s.manualPage(), -1), "\n")
 	issue := exec.CommandContext(s.t.Context(), "bash", "-ec", script)
 	issue.Dir = dir
 	if out, err := issue.CombinedOutput(); err != nil {
 		s.t.Fatalf("%s\n%v: %s", script, err, out)
 	}
-	for _, command := range regexp.MustCompile(`(?m)^kubectl -n nsq create secret generic (.*)$`).FindAllStringSubmatch(s.page(), -1) {
+	for _, command := range regexp.MustCompile(`(?m)^kubectl -n nsq create secret generic (.*)$`).FindAllStringSubmatch(s.manualPage(), -1) {
 		args := strings.Fields(command[1])
 		files := make(map[string]string)
 		for _, flag := range args[1:] {

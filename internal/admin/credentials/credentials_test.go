@@ -14,9 +14,9 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// Daemons behind TLS are reached with the authority that signed their certificates, and with a
-// certificate of one's own if they want it.
-func TestRead(t *testing.T) {
+// A client needs the CA that signed the daemon's certificate, and a client certificate if the
+// daemon requires one.
+func TestReadBuildsTLSConfiguration(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("server")
 	a.Leaf("client")
@@ -32,22 +32,22 @@ func TestRead(t *testing.T) {
 	tests := map[string]struct {
 		given Flags
 		env   map[string]string
-		want  string // part of the error, of the files or of the question
+		want  string // part of the error from reading the files or from the request
 	}{
-		"flags":          {Flags{authority: a.File("ca.pem"), cert: a.File("client.pem"), key: a.File("client.key")}, nil, ""},
-		"variables":      {Flags{}, env, ""},
-		"any":            {Flags{insecure: true, cert: a.File("client.pem"), key: a.File("client.key")}, nil, ""},
-		"no authority":   {Flags{cert: a.File("client.pem"), key: a.File("client.key")}, nil, "certificate"},
-		"no certificate": {Flags{authority: a.File("ca.pem")}, nil, "certificate"},
-		"half a pair":    {Flags{cert: a.File("client.pem")}, nil, "--tls-cert and --tls-key must be set together"},
-		"a damaged file": {Flags{authority: damaged}, nil, "--tls-root-ca-file"},
-		"no such file":   {Flags{authority: "nowhere.pem"}, nil, "--tls-root-ca-file"},
+		"flags":                     {Flags{authority: a.File("ca.pem"), cert: a.File("client.pem"), key: a.File("client.key")}, nil, ""},
+		"variables":                 {Flags{}, env, ""},
+		"insecure":                  {Flags{insecure: true, cert: a.File("client.pem"), key: a.File("client.key")}, nil, ""},
+		"no CA":                     {Flags{cert: a.File("client.pem"), key: a.File("client.key")}, nil, "certificate"},
+		"no certificate":            {Flags{authority: a.File("ca.pem")}, nil, "certificate"},
+		"certificate without a key": {Flags{cert: a.File("client.pem")}, nil, "--tls-cert and --tls-key must be set together"},
+		"a damaged file":            {Flags{authority: damaged}, nil, "--tls-root-ca-file"},
+		"no such file":              {Flags{authority: "nowhere.pem"}, nil, "--tls-root-ca-file"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			shown, err := tt.given.Read(func(key string) (string, bool) { v, ok := tt.env[key]; return v, ok })
+			creds, err := tt.given.Read(func(key string) (string, bool) { v, ok := tt.env[key]; return v, ok })
 			if err == nil {
-				client := clusterinfo.NewClient(clusterinfo.Options{TLS: shown.TLS})
+				client := clusterinfo.NewClient(clusterinfo.Options{TLS: creds.TLS})
 				_, err = client.Topics(t.Context(), []string{daemon.URL})
 			}
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {

@@ -13,15 +13,15 @@ import (
 	"nsqraft/internal/api/policy"
 )
 
-// The alerts for Prometheus are no second judge: each says what this one says in one of its
-// situations, and advises the same. The exception is how to silence a problem: a silence set in
-// nsqctl or nsqadmin does not affect an alert's expression.
-func TestAlertsSayTheSame(t *testing.T) {
+// The Prometheus alerts have no rules of their own. Each has the summary and advice of a problem in
+// testdata/situations.txt. The exception is how to silence a problem: a silence set in nsqctl or
+// nsqadmin does not affect an alert's expression.
+func TestAlertsMatchProblemTexts(t *testing.T) {
 	text, err := os.ReadFile("testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	said := string(text)
+	situations := string(text)
 	const (
 		silenceAlert   = "silence this alert in Alertmanager."
 		silenceProblem = "silence this problem in nsqadmin or with `nsqctl known`."
@@ -34,14 +34,14 @@ func TestAlertsSayTheSame(t *testing.T) {
 		if strings.HasPrefix(advice, "The label reason") { // the advice depends on the reason
 			advice = "{{}}"
 		}
-		told := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(advice))
-		if !regexp.MustCompile(told).MatchString(said) {
-			t.Errorf("%s: in no situation it is said\n%s", name, told)
+		expr := fmt.Sprintf(`(?m)^%s %s: %s( .*)?\n  -> %s$`, a.Labels["severity"], a.Labels["problem"], pattern(a.Annotations["summary"]), pattern(advice))
+		if !regexp.MustCompile(expr).MatchString(situations) {
+			t.Errorf("%s: no situation has a problem that matches\n%s", name, expr)
 		}
 	}
 }
 
-// pattern matches what an annotation may become.
+// pattern returns a regular expression that matches every expansion of an annotation's template.
 func pattern(annotation string) string {
 	loops := regexp.MustCompile(`\{\{ range .*\{\{ end \}\}`).ReplaceAllString(annotation, "{{}} ")
 	loops = regexp.MustCompile(`\{\{ with .*\{\{ end \}\}`).ReplaceAllString(loops, "{{}}")
@@ -52,11 +52,10 @@ func pattern(annotation string) string {
 	return strings.Join(fixed, ".+")
 }
 
-// They begin where this one does.
-func TestAlertsHaveTheSameLimits(t *testing.T) {
+func TestAlertsUseTheSameThresholds(t *testing.T) {
 	seconds := func(d time.Duration) string { return fmt.Sprint(d.Seconds()) }
 	days := func(d time.Duration) string { return fmt.Sprintf("%d * 86400", d/(24*time.Hour)) }
-	span := func(d time.Duration) string { return regexp.MustCompile(`^\d+[hm]`).FindString(d.String()) } // of whole ones
+	span := func(d time.Duration) string { return regexp.MustCompile(`^\d+[hm]`).FindString(d.String()) } // whole hours or minutes only
 	all := alerts(t)
 	for name, limits := range map[string][]string{
 		"NSQElections":              {fmt.Sprint(">= ", manyElections), "[" + span(electionSpan) + ":"},
@@ -87,7 +86,7 @@ type alert struct {
 	Labels, Annotations map[string]string
 }
 
-// alerts returns those of deploy/watching, by name.
+// alerts returns the rules of deploy/watching/alerts.yaml by name.
 func alerts(t *testing.T) map[string]alert {
 	t.Helper()
 	text, err := os.ReadFile("../../../deploy/watching/alerts.yaml")

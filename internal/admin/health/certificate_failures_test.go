@@ -20,7 +20,7 @@ func TestCertificateFailuresHaveTheirOwnAdvice(t *testing.T) {
 		{&net.OpError{Op: "remote error", Err: tls.AlertError(certificateRequired)}, "requires a client certificate", "--tls-cert"},
 	} {
 		if why, do := explainFailure(fmt.Errorf("get: %w", tt.err), "Start it."); !strings.Contains(why, tt.why) || !strings.Contains(do, tt.do) {
-			t.Errorf("%v: %q, %q", tt.err, why, do)
+			t.Errorf("%v: reason %q and advice %q, want %q and %q", tt.err, why, do, tt.why, tt.do)
 		}
 	}
 }

@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// Consumers give back all that they get, with a delay. Once that is told it is told at every look, until
-// they finish something.
-func TestFailuresHoldSteady(t *testing.T) {
+// Consumers requeue every message with a delay. Once the problem is reported, every evaluation
+// reports it until they finish a message.
+func TestFailingConsumersAreReportedWithoutFlapping(t *testing.T) {
 	for _, tt := range []struct {
-		messages int
-		delay    time.Duration
-		told     time.Duration // at the latest
+		messages   int
+		delay      time.Duration
+		reportedBy time.Duration // deadline for the first report
 	}{{20, 5 * time.Second, 15 * time.Second}, {20, 90 * time.Second, 15 * time.Second}, {20, 15 * time.Minute, 15 * time.Second}, {2, 90 * time.Second, 4 * time.Minute}} {
 		t.Run(fmt.Sprint(tt.messages, " after ", tt.delay), func(t *testing.T) {
-			w := newWorld()
+			w := newDeployment()
 			w.channel("t", "c", []string{"consumers=1", "finished=100"})
-			w.look()
+			w.evaluate()
 			fails := func() bool {
 				w.now = w.now.Add(time.Second)
-				w.look()
+				w.evaluate()
 				return len(w.last.Problems) == 1 && w.last.Problems[0].Kind == "consumers-fail"
 			}
 			w.now = w.now.Add(time.Minute)
-			w.look()
+			w.evaluate()
 			for second := range 3600 {
 				at := time.Duration(second) * time.Second
 				switch at % (tt.delay + 2*time.Second) {
@@ -33,16 +33,16 @@ func TestFailuresHoldSteady(t *testing.T) {
 				case 2 * time.Second:
 					w.channel("t", "c", []string{"flying=0", fmt.Sprint("deferred=", tt.messages), fmt.Sprint("requeued=", tt.messages)})
 				}
-				if !fails() && at > tt.told {
-					t.Fatalf("after %v it says %q", at, w.told())
+				if !fails() && at > tt.reportedBy {
+					t.Fatalf("after %v: got %q, want consumers-fail", at, w.problems())
 				}
 			}
 			w.channel("t", "c", []string{"flying=0", "deferred=0", fmt.Sprint("finished=", tt.messages)})
 			for range 30 { // hysteresis
 				fails()
 			}
-			if w.told() != "ok" {
-				t.Errorf("30 seconds after all messages were finished: %q", w.told())
+			if w.problems() != "ok" {
+				t.Errorf("30 seconds after all messages were finished: got %q, want ok", w.problems())
 			}
 		})
 	}

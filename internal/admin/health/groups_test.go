@@ -2,8 +2,7 @@ package health
 
 import "testing"
 
-// What is told as one has one advice.
-func TestGrouped(t *testing.T) {
+func TestOnlyProblemsWithTheSameAdviceAreGrouped(t *testing.T) {
 	hung := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "hung", Do: "start them again"}
 	problems := []Problem{hung}
 	for _, topic := range []string{"a", "b", "c", "d"} {
@@ -11,6 +10,6 @@ func TestGrouped(t *testing.T) {
 	}
 	groups := Grouped(problems)
 	if len(groups) != 2 || groups[0].Topic != "hung" || len(groups[1].Members) != 4 || groups[1].Do != "start one" {
-		t.Errorf("%+v", groups)
+		t.Errorf("groups %+v, want topic hung alone and one group of 4", groups)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-func TestCopiedChannelThatARestartRemovesIsNoLoss(t *testing.T) {
+func TestRemovalOfACopiedChannelAtRestartIsNotALoss(t *testing.T) {
 	for _, copied := range []bool{false, true} {
 		j, at := new(Judge), time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 		lost := func(started time.Time, channels ...*clusterinfo.ChannelStats) bool {
@@ -21,7 +21,7 @@ func TestCopiedChannelThatARestartRemovesIsNoLoss(t *testing.T) {
 		lost(started, kept, removed)
 		lost(started, kept, removed)
 		if got := lost(at, kept); got == copied {
-			t.Errorf("copied: %t; a loss is reported: %t", copied, got)
+			t.Errorf("copied %t: loss reported = %t, want %t", copied, got, !copied)
 		}
 	}
 }

@@ -21,13 +21,13 @@ func TestRedriveCommand(t *testing.T) {
 		{"two sources have failed", "channel t/c " + failed + "\nchannel u/c " + failed + "\ntopic dead depth=3", describe},
 		{"the source has no channel", "topic t " + failed + "\ntopic dead depth=3", describe},
 	} {
-		w := newWorld()
+		w := newDeployment()
 		for line := range strings.Lines(tt.script) {
 			if err := w.run(strings.Fields(line)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.look()
+		w.evaluate()
 		i := slices.IndexFunc(w.last.Problems, func(p Problem) bool { return p.Kind == "dead-letters" })
 		if i < 0 || w.last.Problems[i].Command != tt.want || w.last.Topics[0].Word != "dead letters" || w.last.Severity() != Note {
 			t.Errorf("%s: got %+v and state %+v, want the command %q", tt.name, w.last.Problems, w.last.Topics[0].State, tt.want)

@@ -7,8 +7,8 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 )
 
-// A problem that is known is set aside until then, and while it gets no worse.
-func TestNotices(t *testing.T) {
+// A silence applies until it expires, and only while the problem does not get worse.
+func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 	at := time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC)
 	p := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c"}
 	large := Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: "c", Size: 5001, Age: 2 * time.Hour}
@@ -21,30 +21,30 @@ func TestNotices(t *testing.T) {
 		problem Problem
 		known   bool
 	}{
-		"for good":                        {`{"severity":"degraded"}`, p, true},
-		"until later":                     {`{"severity":"degraded","until":"2026-03-14T16:00:00Z"}`, p, true},
-		"until now":                       {`{"severity":"degraded","until":"2026-03-14T15:00:00Z"}`, p, false},
-		"it gets worse":                   {`{"severity":"degraded"}`, worse, false},
-		"within its limits":               {`{"severity":"degraded","max_messages":5001,"max_age":7200000000000}`, large, true},
-		"too many messages":               {`{"severity":"degraded","max_messages":5000}`, large, false},
-		"too old":                         {`{"severity":"degraded","max_age":3600000000000}`, large, false},
-		"it gets better":                  {`{"severity":"down"}`, p, true},
-		"of a later version, or nobody's": {`{"severity":"grave"}`, p, false},
-		"the nsqd is still gone":          {`{"severity":"down","since":"2026-03-14T14:59:58Z"}`, gone, true},
-		"it was back, and has gone again": {`{"severity":"down","since":"2026-03-14T14:00:00Z"}`, gone, false},
-		"it has lost others":              {`{"severity":"degraded","since":"2026-03-14T14:00:00Z"}`, lost, false},
-		"no JSON":                         {`x`, p, false},
+		"permanent":                            {`{"severity":"degraded"}`, p, true},
+		"not expired":                          {`{"severity":"degraded","until":"2026-03-14T16:00:00Z"}`, p, true},
+		"expired":                              {`{"severity":"degraded","until":"2026-03-14T15:00:00Z"}`, p, false},
+		"higher severity":                      {`{"severity":"degraded"}`, worse, false},
+		"within its limits":                    {`{"severity":"degraded","max_messages":5001,"max_age":7200000000000}`, large, true},
+		"too many messages":                    {`{"severity":"degraded","max_messages":5000}`, large, false},
+		"too old":                              {`{"severity":"degraded","max_age":3600000000000}`, large, false},
+		"lower severity":                       {`{"severity":"down"}`, p, true},
+		"unknown severity":                     {`{"severity":"grave"}`, p, false},
+		"the nsqd is still gone":               {`{"severity":"down","since":"2026-03-14T14:59:58Z"}`, gone, true},
+		"the nsqd returned and was lost again": {`{"severity":"down","since":"2026-03-14T14:00:00Z"}`, gone, false},
+		"a later loss of messages":             {`{"severity":"degraded","since":"2026-03-14T14:00:00Z"}`, lost, false},
+		"invalid JSON":                         {`x`, p, false},
 	}
 	for name, tt := range tests {
 		notices := Notices([]clusterinfo.Notice{{Problem: tt.problem.ID(), Text: []byte(tt.notice)}})
 		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: "grows", Severity: Degraded, Topic: "t"}}}).Aside(notices)
 		if (len(known) == 1) != tt.known || len(open)+len(known) != 2 {
-			t.Errorf("%s: open %v, known %v", name, open, known)
+			t.Errorf("%s: open %v, silenced %v; want silenced = %v", name, open, known, tt.known)
 		}
 	}
 }
 
-func TestCalm(t *testing.T) {
+func TestHeadlineMentionsSilencedProblems(t *testing.T) {
 	gone := func(nsqd string) Known {
 		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Notice: Notice{Until: time.Unix(1, 0)}}
 	}
@@ -61,8 +61,8 @@ func TestCalm(t *testing.T) {
 		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
 	}
 	for _, tt := range tests {
-		if got, well := calm(tt.known); got != tt.want || well != (tt.want == "All is well") {
-			t.Errorf("%q, well %v; want %q", got, well, tt.want)
+		if got, healthy := calm(tt.known); got != tt.want || healthy != (tt.want == "All is well") {
+			t.Errorf("got %q, healthy %v; want %q", got, healthy, tt.want)
 		}
 	}
 }

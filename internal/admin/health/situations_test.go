@@ -23,13 +23,12 @@ import (
 	"nsqraft/internal/api/policy"
 )
 
-var update = flag.Bool("update", false, "write what the judge says into testdata/situations.txt")
+var update = flag.Bool("update", false, "write the current results to testdata/situations.txt")
 
-// TestSituations tells the judge the situations in testdata/situations.txt, and wants to hear
-// what stands there. Each begins with "# name"; its lines change a world that is well at first,
-// with three nsqlookupds and the nsqds a and b; "after 10s" lets time pass and has the judge
-// look. What it says at the end stands below "----": severity, kind, what is the matter, and
-// behind "->" what to do.
+// TestSituations runs the scenarios of testdata/situations.txt and compares the reported problems.
+// A scenario starts with "# name". Its lines change a healthy deployment of three nsqlookupds and
+// the nsqds a and b; "after 10s" advances the clock and runs the health checks. The expected
+// problems follow "----": severity, kind and description, and the advice after "->".
 func TestSituations(t *testing.T) {
 	const path = "testdata/situations.txt"
 	text, err := os.ReadFile(path)
@@ -37,28 +36,28 @@ func TestSituations(t *testing.T) {
 		t.Fatal(err)
 	}
 	var written strings.Builder
-	told := 0
+	scenarios := 0
 	for situation := range strings.SplitSeq(strings.TrimPrefix(string(text), "# "), "\n# ") {
 		name, rest, _ := strings.Cut(situation, "\n")
 		script, want, _ := strings.Cut(rest, "----\n")
-		told++
+		scenarios++
 		var got string
 		t.Run(name, func(t *testing.T) {
-			w := newWorld()
+			w := newDeployment()
 			for line := range strings.Lines(script) {
 				if err := w.run(strings.Fields(line)); err != nil {
 					t.Fatalf("%s: %v", strings.TrimSpace(line), err)
 				}
 			}
-			got = w.told()
+			got = w.problems()
 			if want = strings.TrimSpace(want); got != want && !*update {
-				t.Errorf("it says\n%s\nand not\n%s", got, want)
+				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
 		})
 		fmt.Fprintf(&written, "# %s\n%s----\n%s\n\n", name, script, got)
 	}
-	if told < 60 {
-		t.Errorf("only %d situations", told)
+	if scenarios < 60 {
+		t.Errorf("%d scenarios, want at least 60", scenarios)
 	}
 	if *update {
 		if err := os.WriteFile(path, []byte(strings.TrimSuffix(written.String(), "\n")), 0o644); err != nil {
@@ -67,50 +66,50 @@ func TestSituations(t *testing.T) {
 	}
 }
 
-func TestPausedAt(t *testing.T) {
-	w := newWorld()
+func TestPauseTimeIsKnownOnlyIfObserved(t *testing.T) {
+	w := newDeployment()
 	w.channel("t", "c", nil)
 	w.topic("before", []string{"paused"})
-	w.look()
+	w.evaluate()
 	w.topic("t", []string{"paused"})
 	w.now = w.now.Add(time.Minute)
-	w.look()
+	w.evaluate()
 	if before, then := w.last.Topics[0].PausedAt, w.last.Topics[1].PausedAt; !before.IsZero() || !then.Equal(w.now) {
 		t.Errorf("paused at %v and %v, want at an unknown time and at %v", before, then, w.now)
 	}
 }
 
-// No topic and no channel is all right while messages of it may wait on an nsqd that is missed.
-func TestPartlyKnown(t *testing.T) {
+// A topic or channel is not healthy while an unreachable nsqd may hold some of its messages.
+func TestQueuesOfAnUnreachableNSQDArePartlyKnown(t *testing.T) {
 	tests := []struct {
-		name, what string
-		known      bool   // that it is gone
-		words      string // of the topic and of its channel
+		name, command string
+		known         bool   // the nsqd's loss is silenced
+		words         string // states of the topic and its channel
 	}{
-		{"all answer", "nsqd b up", false, "ok, ok"},
-		{"it went before anybody here had asked it", "nsqd b never-and-gone", false, "partly known, partly known"},
-		{"it is listed, and has never answered", "nsqd b never", false, "partly known, partly known"},
-		{"it went, and had answered", "nsqd b gone", false, "partly known, partly known"},
-		{"nobody here had asked it, and it is known to be gone", "nsqd b never-and-gone", true, "ok, ok"},
+		{"all nsqds respond", "nsqd b up", false, "ok, ok"},
+		{"lost before its first poll", "nsqd b never-and-gone", false, "partly known, partly known"},
+		{"listed but never responded", "nsqd b never", false, "partly known, partly known"},
+		{"lost after it had responded", "nsqd b gone", false, "partly known, partly known"},
+		{"lost before its first poll, and silenced", "nsqd b never-and-gone", true, "ok, ok"},
 	}
 	for _, tt := range tests {
-		w := newWorld()
+		w := newDeployment()
 		w.topic("t", []string{"on=a,b"})
 		w.channel("t", "c", []string{"consumers=1"})
-		if tt.what == "nsqd b never" {
+		if tt.command == "nsqd b never" {
 			w.nsqds["b"].Topics = []clusterinfo.ProducerTopic{{Topic: "t"}}
 		}
-		if tt.what != "nsqd b never-and-gone" {
-			w.look()
+		if tt.command != "nsqd b never-and-gone" {
+			w.evaluate()
 		}
 		if tt.known {
-			w.judge.Noticed(map[string]Notice{"nsqd-gone|||b:4151|": {Severity: Down}})
+			w.checker.Noticed(map[string]Notice{"nsqd-gone|||b:4151|": {Severity: Down}})
 		}
-		if err := w.run(strings.Fields(tt.what)); err != nil {
+		if err := w.run(strings.Fields(tt.command)); err != nil {
 			t.Fatal(err)
 		}
 		w.now = w.now.Add(time.Second)
-		w.look()
+		w.evaluate()
 		topic := w.last.Topics[0]
 		if got := topic.Word + ", " + topic.Channels[0].Word; got != tt.words {
 			t.Errorf("%s: the topic and its channel are %s; want %s", tt.name, got, tt.words)
@@ -118,29 +117,29 @@ func TestPartlyKnown(t *testing.T) {
 	}
 }
 
-// A world is what there is to be judged, until the next look.
-type world struct {
-	judge    Judge
-	now      time.Time
-	cluster  *clusterinfo.Cluster // nil: not replicated
-	lookupds []*clusterinfo.Lookupd
-	nsqds    map[string]*clusterinfo.Node
-	topics   map[string]*clusterinfo.TopicStats // the same on each nsqd that has it
-	on       map[string][]string                // nsqds of a topic
-	pausedOn map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
-	drained  map[string]string                  // the nsqd on which nothing waits in a topic/channel
-	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
-	reports  map[string]string                  // see the word "reports"
-	misses   map[string]string                  // see the word "misses"
-	unlisted map[string]string                  // the nsqd for which the registry does not list a topic
-	policies *clusterinfo.RegistryPolicies
-	handed   []time.Time
-	done     []cluster.Event
-	last     *Verdict
+// A deployment is the simulated state that the health checks evaluate.
+type deployment struct {
+	checker   Judge
+	now       time.Time
+	cluster   *clusterinfo.Cluster // nil: not replicated
+	lookupds  []*clusterinfo.Lookupd
+	nsqds     map[string]*clusterinfo.Node
+	topics    map[string]*clusterinfo.TopicStats // identical on each nsqd that has the topic
+	on        map[string][]string                // nsqds of a topic
+	pausedOn  map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
+	drained   map[string]string                  // the nsqd on which a topic/channel has no backlog
+	serving   map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
+	reports   map[string]string                  // see the command "reports"
+	misses    map[string]string                  // see the command "misses"
+	unlisted  map[string]string                  // the nsqd for which the registry does not list a topic
+	policies  *clusterinfo.RegistryPolicies
+	transfers []time.Time
+	done      []cluster.Event
+	last      *Verdict
 }
 
-func newWorld() *world {
-	w := &world{now: time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC), nsqds: make(map[string]*clusterinfo.Node),
+func newDeployment() *deployment {
+	w := &deployment{now: time.Date(2026, 3, 14, 15, 0, 0, 0, time.UTC), nsqds: make(map[string]*clusterinfo.Node),
 		topics: make(map[string]*clusterinfo.TopicStats), on: make(map[string][]string), pausedOn: make(map[string]string), serving: make(map[string]string), drained: make(map[string]string), reports: make(map[string]string),
 		misses: make(map[string]string), unlisted: make(map[string]string)}
 	w.cluster = &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n1", Role: "leader", Leader: "n1", Term: 7, Ready: true, Voters: 3, FailureTolerance: 1}
@@ -167,33 +166,33 @@ func newNSQD(name string) *clusterinfo.Node {
 	}
 }
 
-// run does what a line of a situation says.
-func (w *world) run(words []string) error {
+// run applies one line of a scenario.
+func (w *deployment) run(words []string) error {
 	if len(words) == 0 {
 		return nil
 	}
 	switch words[0] {
-	case "journal": // has what was done so long ago
+	case "journal": // AGE ACTION TOPIC [CHANNEL]: adds an audit log entry
 		ago, err := time.ParseDuration(words[1])
 		e := cluster.Event{At: w.now.Add(-ago), Action: words[2], Topic: words[3]}
 		if len(words) > 4 {
 			e.Channel = words[4]
 		}
 		w.done = append(w.done, e)
-		w.judge.PausedBy(w.done)
+		w.checker.PausedBy(w.done)
 		return err
 	case "after":
 		d, err := time.ParseDuration(words[1])
 		w.now = w.now.Add(d)
-		w.look()
+		w.evaluate()
 		return err
 	case "member":
 		return w.member(words[1], words[2:])
-	case "policies": // of the registry, as JSON; they were changed now
+	case "policies": // the registry's policies as JSON, changed at the current time
 		w.policies = &clusterinfo.RegistryPolicies{Document: policy.Document{Revision: 9, Changed: w.now.UnixNano()}}
 		return json.Unmarshal([]byte(words[1]), &w.policies.Policies)
 	case "cluster":
-		return w.clusterAs(words[1:])
+		return w.setCluster(words[1:])
 	case "lookupd":
 		return w.lookupd(words[1], words[2:])
 	case "nsqd":
@@ -204,17 +203,17 @@ func (w *world) run(words []string) error {
 		topic, name, _ := strings.Cut(words[1], "/")
 		return w.channel(topic, name, words[2:])
 	}
-	return errors.New("unknown word")
+	return errors.New("unknown command")
 }
 
-func (w *world) member(id string, what []string) error {
+func (w *deployment) member(id string, args []string) error {
 	i := slices.IndexFunc(w.cluster.Members, func(m *clusterinfo.Member) bool { return m.ID == id })
 	if i < 0 {
 		w.cluster.Members = append(w.cluster.Members, &clusterinfo.Member{ID: id, HTTPAddress: id + ":4161", Role: "nonvoter"})
 		i = len(w.cluster.Members) - 1
 	}
 	m, l := w.cluster.Members[i], w.lookupds[min(i, len(w.lookupds)-1)]
-	switch what[0] {
+	switch args[0] {
 	case "down":
 		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
 		l.State, l.Err = clusterinfo.Down, syscall.ECONNREFUSED
@@ -223,11 +222,11 @@ func (w *world) member(id string, what []string) error {
 		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
 		w.cluster.FailureTolerance--
 	case "link": // TO KIND: its link to that member is broken
-		m.BrokenLinks = append(m.BrokenLinks, cluster.BrokenLink{From: id, To: what[1], Kind: cluster.LinkKind(what[2]), DurationMS: 9000})
+		m.BrokenLinks = append(m.BrokenLinks, cluster.BrokenLink{From: id, To: args[1], Kind: cluster.LinkKind(args[2]), DurationMS: 9000})
 	case "misses": // its status requests to that member fail
-		w.misses[id] = what[1]
+		w.misses[id] = args[1]
 	case "uptime":
-		m.UptimeSeconds = int64(number(what[1]))
+		m.UptimeSeconds = int64(number(args[1]))
 	case "waits": // it has restarted without its data, and cannot join
 		*m = clusterinfo.Member{ID: id, Role: "unreachable", Voter: true}
 		l.State, l.Err = clusterinfo.Down, &clusterinfo.WaitingError{NodeID: id, Why: "join via n9:4162: connection refused"}
@@ -242,19 +241,19 @@ func (w *world) member(id string, what []string) error {
 		m.Ready, m.Healthy = false, false
 		w.cluster.FailureTolerance--
 	case "fsync":
-		m.FsyncP99MS = number(what[1])
+		m.FsyncP99MS = number(args[1])
 	case "slow-write":
-		m.SlowWriteMS = number(what[1])
+		m.SlowWriteMS = number(args[1])
 	case "clock":
-		m.ClockSkewMS = int64(number(what[1]))
+		m.ClockSkewMS = int64(number(args[1]))
 	case "disk":
-		m.DiskFreeBytes = int64(number(what[1])) << 20
-	case "certificate": // good for so many days
-		m.CertificateExpires = w.now.Add(time.Duration(number(what[1])) * 24 * time.Hour).Unix()
+		m.DiskFreeBytes = int64(number(args[1])) << 20
+	case "certificate": // valid for this many days
+		m.CertificateExpires = w.now.Add(time.Duration(number(args[1])) * 24 * time.Hour).Unix()
 	case "full-disk":
 		m.DiskFreeBytes = 1 // see diskBlock
 	case "keeps":
-		m.DataBytes = int64(number(what[1])) << 20
+		m.DataBytes = int64(number(args[1])) << 20
 	case "differs":
 		m.RegistryHash = "ffffffff"
 	default:
@@ -263,9 +262,9 @@ func (w *world) member(id string, what []string) error {
 	return nil
 }
 
-func (w *world) clusterAs(what []string) error {
+func (w *deployment) setCluster(args []string) error {
 	c := w.cluster
-	switch what[0] {
+	switch args[0] {
 	case "none":
 		w.cluster = nil
 	case "alone":
@@ -284,60 +283,60 @@ func (w *world) clusterAs(what []string) error {
 		c.ServesUncommitted = true
 	case "pauses": // in the registry
 		for _, l := range w.lookupds {
-			l.Paused = what[1:]
+			l.Paused = args[1:]
 		}
 	case "orphans":
-		c.Orphans = what[1:]
+		c.Orphans = args[1:]
 	case "voters":
-		n := int(number(what[1]))
+		n := int(number(args[1]))
 		c.Members, c.Voters, c.FailureTolerance = c.Members[:n], n, (n-1)/2
 		w.lookupds = w.lookupds[:n]
 	case "elects":
-		c.Term += uint64(number(what[1]))
-	case "hands-on": // as somebody wants it
+		c.Term += uint64(number(args[1]))
+	case "hands-on": // a manual leadership transfer
 		c.Term++
-		w.handed = append(w.handed, w.now)
-		w.judge.HandedOn(w.handed)
+		w.transfers = append(w.transfers, w.now)
+		w.checker.HandedOn(w.transfers)
 	case "left-behind": // members of the cluster that this one was recovered from
-		c.LeftBehind = what[1:]
+		c.LeftBehind = args[1:]
 	case "lost-path":
 		c.DataPathLost = true
 	case "absent":
-		c.Absent = append(c.Absent, cluster.Absence{NSQD: what[1], Since: w.now, Messages: int64(number(what[2]))})
-	case "lost": // an nsqd, so many messages a minute ago, as the registry remembers
-		c.Lost = append(c.Lost, cluster.Loss{NSQD: what[1], Since: w.now.Add(-time.Minute), Messages: int64(number(what[2]))})
+		c.Absent = append(c.Absent, cluster.Absence{NSQD: args[1], Since: w.now, Messages: int64(number(args[2]))})
+	case "lost": // NSQD MESSAGES: the registry records a loss of one minute ago
+		c.Lost = append(c.Lost, cluster.Loss{NSQD: args[1], Since: w.now.Add(-time.Minute), Messages: int64(number(args[2]))})
 	case "taken": // PRIMARY REPLICA [COMPLETENESS TAKEN BACKLOG [handed-over]]
-		f := cluster.Copy{NSQD: what[1], Keeper: what[2], Since: w.now, Taken: true, Completeness: "complete"}
-		if len(what) > 3 {
-			f.Completeness, f.Imported, f.Messages, f.Backlog = what[3], true, int64(number(what[4])), int64(number(what[5]))
-			f.HandedOver = len(what) > 6
+		f := cluster.Copy{NSQD: args[1], Keeper: args[2], Since: w.now, Taken: true, Completeness: "complete"}
+		if len(args) > 3 {
+			f.Completeness, f.Imported, f.Messages, f.Backlog = args[3], true, int64(number(args[4])), int64(number(args[5]))
+			f.HandedOver = len(args) > 6
 		}
 		c.Taken = append(c.Taken, f)
 	case "clones":
-		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: what[1:]}}
-	case "returned": // the first nsqd is back, and has copies again
+		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: args[1:]}}
+	case "returned": // the primary has returned and replicates again
 		c.Taken, c.Returned = nil, c.Taken
-	case "kept": // the second has copies of what the first had
-		f := cluster.Copy{NSQD: what[1], Keeper: what[2]}
-		if len(what) > 3 { // COMPLETENESS DELAY, or COMPLETENESS stopped
-			f.Completeness, f.Stopped = what[3], what[4] == "stopped"
-			f.TakeoverAfter = time.Duration(number(what[4])) * time.Second
+	case "kept": // PRIMARY REPLICA: the replica holds the primary's messages
+		f := cluster.Copy{NSQD: args[1], Keeper: args[2]}
+		if len(args) > 3 { // COMPLETENESS DELAY, or COMPLETENESS stopped
+			f.Completeness, f.Stopped = args[3], args[4] == "stopped"
+			f.TakeoverAfter = time.Duration(number(args[4])) * time.Second
 		}
 		c.Kept = append(c.Kept, f)
 	case "topics": // in the registry
 		for _, l := range w.lookupds {
-			l.Topics = what[1:]
+			l.Topics = args[1:]
 		}
 	case "unregistered": // a channel of /unregistered, as JSON
 		var u cluster.UnregisteredChannel
-		err := json.Unmarshal([]byte(what[1]), &u)
+		err := json.Unmarshal([]byte(args[1]), &u)
 		for _, l := range w.lookupds {
 			l.Unregistered = append(l.Unregistered, u)
 		}
 		return err
 	case "registry-only": // TOPIC CHANNEL..., as found on an older nsqlookupd
 		for _, l := range w.lookupds {
-			l.RegistryOnly = map[string][]string{what[1]: what[2:]}
+			l.RegistryOnly = map[string][]string{args[1]: args[2:]}
 		}
 	case "namesakes":
 		c.Namesakes = []clusterinfo.Namesakes{{Address: "a:4151", NSQDs: []string{"h1 (10.0.0.1:5000)", "h2 (10.0.0.2:5000)"}}}
@@ -349,14 +348,14 @@ func (w *world) clusterAs(what []string) error {
 
 var errCertificate = &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
 
-func (w *world) lookupd(address string, what []string) error {
+func (w *deployment) lookupd(address string, args []string) error {
 	i := slices.IndexFunc(w.lookupds, func(l *clusterinfo.Lookupd) bool { return l.Address == address })
 	if i < 0 {
 		w.lookupds = append(w.lookupds, &clusterinfo.Lookupd{Address: address, State: clusterinfo.Up, AnsweredAt: w.now})
 		i = len(w.lookupds) - 1
 	}
 	l := w.lookupds[i]
-	switch what[0] {
+	switch args[0] {
 	case "up":
 	case "silent":
 		l.State, l.Err = clusterinfo.Down, syscall.ECONNREFUSED
@@ -392,9 +391,9 @@ func (w *world) lookupd(address string, what []string) error {
 	return nil
 }
 
-func (w *world) nsqd(name string, what []string) error {
+func (w *deployment) nsqd(name string, args []string) error {
 	n := w.nsqds[name]
-	switch what[0] {
+	switch args[0] {
 	case "new":
 		w.nsqds[name] = newNSQD(name)
 	case "gone":
@@ -427,49 +426,49 @@ func (w *world) nsqd(name string, what []string) error {
 		n.State, n.Err, n.GoneSince, n.Lookupds = clusterinfo.Up, nil, time.Time{}, []string{"n1:4161", "n2:4161", "n3:4161"}
 	case "drains":
 		n.State = clusterinfo.Draining
-	case "was": // another, until now
-		n.Producer = w.nsqds[what[1]].Producer
+	case "was": // NSQD: the same host and ports as that nsqd had
+		n.Producer = w.nsqds[args[1]].Producer
 		n.Stats = &clusterinfo.NodeStats{StartTime: w.now.Unix()}
-	case "clone-of": // another, on a host of the same name
-		n.Hostname = w.nsqds[what[1]].Hostname
+	case "clone-of": // NSQD: has the same host name as that nsqd
+		n.Hostname = w.nsqds[args[1]].Hostname
 		n.Stats = &clusterinfo.NodeStats{StartTime: w.now.Unix()}
 	case "unlisted":
 		n.Lookupds = nil
 	case "listed-by":
-		n.Lookupds = what[1:]
+		n.Lookupds = args[1:]
 	case "ill":
-		n.Stats = &clusterinfo.NodeStats{Health: strings.Join(what[1:], " ")}
+		n.Stats = &clusterinfo.NodeStats{Health: strings.Join(args[1:], " ")}
 	case "disk":
-		n.DiskFreeBytes = int64(number(what[1])) << 20
+		n.DiskFreeBytes = int64(number(args[1])) << 20
 	case "full":
 		n.Full = true
 	case "policies": // their revision, "unsupported" or "untrusted"
-		if what[1] == "untrusted" {
+		if args[1] == "untrusted" {
 			n.Enforcement = clusterinfo.Enforcement{NSQD: n.Address, State: clusterinfo.Untrusted, Reason: "it ignores policy changes, because nsqlookupd n1:4160 has no --auth-file; " + cluster.TrustAdvice}
 			break
 		}
 		var err error
-		if what[1] == "unsupported" {
+		if args[1] == "unsupported" {
 			err = clusterinfo.ErrNoPolicies
 		}
-		n.Enforcement = clusterinfo.EnforcementOf(&w.policies.Document, n.Address, &policy.Document{Revision: uint64(number(what[1]))}, err)
+		n.Enforcement = clusterinfo.EnforcementOf(&w.policies.Document, n.Address, &policy.Document{Revision: uint64(number(args[1]))}, err)
 	case "deaf":
 		n.Deaf = true
 	case "alone":
 		n.Alone = true
-	case "keeps": // so many messages of another, which it has not heard for a minute, for the reason that follows
-		messages := int(number(what[2]))
-		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Owner: what[1], Messages: messages, Heard: w.now.Add(-time.Minute), Problem: strings.Join(what[3:], " ")}}}
-	case "reports": // further keys of its /stats, as JSON
-		w.reports[name] = strings.Join(what[1:], " ")
+	case "keeps": // PRIMARY MESSAGES REASON: is a replica that lost contact a minute ago
+		messages := int(number(args[2]))
+		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Owner: args[1], Messages: messages, Heard: w.now.Add(-time.Minute), Problem: strings.Join(args[3:], " ")}}}
+	case "reports": // additional keys of its /stats, as JSON
+		w.reports[name] = strings.Join(args[1:], " ")
 	case "copied":
 		n.Copies = &cluster.Copies{Own: &cluster.OwnCopies{Complete: true}}
-	case "started": // anew
+	case "started": // restarted
 		n.State, n.GoneSince, n.Stats = clusterinfo.Up, time.Time{}, &clusterinfo.NodeStats{StartTime: w.now.Unix()}
 	case "certificate-for":
-		n.CertificateExpires = w.now.Add(time.Duration(number(what[1])) * 24 * time.Hour).Unix()
+		n.CertificateExpires = w.now.Add(time.Duration(number(args[1])) * 24 * time.Hour).Unix()
 	case "version":
-		n.Version = what[1]
+		n.Version = args[1]
 	case "removed":
 		delete(w.nsqds, name)
 	default:
@@ -478,8 +477,8 @@ func (w *world) nsqd(name string, what []string) error {
 	return nil
 }
 
-// topic and channel take settings such as depth=400, on=a,b or paused.
-func (w *world) topic(name string, settings []string) error {
+// topic applies settings such as depth=400, on=a,b or paused.
+func (w *deployment) topic(name string, settings []string) error {
 	t := w.topics[name]
 	if t == nil {
 		t = &clusterinfo.TopicStats{Name: name}
@@ -511,7 +510,7 @@ func (w *world) topic(name string, settings []string) error {
 	return nil
 }
 
-func (w *world) channel(topic, name string, settings []string) error {
+func (w *deployment) channel(topic, name string, settings []string) error {
 	w.topic(topic, nil)
 	t := w.topics[topic]
 	i := slices.IndexFunc(t.Channels, func(c *clusterinfo.ChannelStats) bool { return c.Name == name })
@@ -569,7 +568,7 @@ func (w *world) channel(topic, name string, settings []string) error {
 }
 
 // policyStatus decodes a policy.Status in whose JSON text NOW stands for the current time.
-func (w *world) policyStatus(text string, s **policy.Status) error {
+func (w *deployment) policyStatus(text string, s **policy.Status) error {
 	*s = nil
 	return json.Unmarshal([]byte(strings.ReplaceAll(text, "NOW", fmt.Sprint(w.now.Unix()))), s)
 }
@@ -579,8 +578,8 @@ func number(text string) float64 {
 	return n
 }
 
-// look has the judge look at the world as it is.
-func (w *world) look() {
+// evaluate runs the health checks on the current state.
+func (w *deployment) evaluate() {
 	var lookupds []*clusterinfo.Lookupd
 	var nodes []*clusterinfo.Node
 	for i, l := range w.lookupds {
@@ -620,7 +619,7 @@ func (w *world) look() {
 					if w.unlisted[topic] != name {
 						n.Topics = append(n.Topics, clusterinfo.ProducerTopic{Topic: topic})
 					}
-					n.Stats.Topics = append(n.Stats.Topics, w.copyOf(topic, name))
+					n.Stats.Topics = append(n.Stats.Topics, w.topicOn(topic, name))
 				}
 			}
 			n.InFlight, n.Finished = 0, 0
@@ -637,11 +636,11 @@ func (w *world) look() {
 		}
 		nodes = append(nodes, &shown)
 	}
-	w.last = w.judge.Look(clusterinfo.NewView(w.now, lookupds, nodes))
+	w.last = w.checker.Look(clusterinfo.NewView(w.now, lookupds, nodes))
 }
 
-// copyOf returns a topic as that nsqd has it.
-func (w *world) copyOf(topic, nsqd string) *clusterinfo.TopicStats {
+// topicOn returns the stats of a topic on one nsqd.
+func (w *deployment) topicOn(topic, nsqd string) *clusterinfo.TopicStats {
 	t := *w.topics[topic]
 	t.Paused = t.Paused || w.pausedOn[topic] == nsqd
 	t.Channels = nil
@@ -662,10 +661,10 @@ func (w *world) copyOf(topic, nsqd string) *clusterinfo.TopicStats {
 	return &t
 }
 
-// told returns what the judge said last.
-func (w *world) told() string {
+// problems returns the last verdict in the format of testdata/situations.txt.
+func (w *deployment) problems() string {
 	if w.last == nil {
-		w.look()
+		w.evaluate()
 	}
 	var lines []string
 	for _, p := range w.last.Problems {
@@ -677,19 +676,19 @@ func (w *world) told() string {
 	return strings.Join(lines, "\n")
 }
 
-// What daemons tell of the past is when a problem began. If they tell nothing, one that was there at
-// the first look may be older.
-func TestSince(t *testing.T) {
-	w := newWorld()
+// A problem's start time comes from the daemons' reports if they have one. Otherwise, a problem
+// that exists in the first evaluation is marked as possibly older.
+func TestProblemStartTimes(t *testing.T) {
+	w := newDeployment()
 	w.run([]string{"member", "n3", "down"})
 	w.cluster.Members[2].LastContactMS = 60_000
 	w.channel("t", "c", []string{"depth=5"})
-	w.look()
+	w.evaluate()
 	begun := w.now
 	w.now = w.now.Add(10 * time.Second)
 	w.cluster.Members[2].LastContactMS = 70_300
 	w.channel("t", "d", []string{"depth=5"})
-	w.look()
+	w.evaluate()
 	want := map[string]Problem{
 		"member-down||":   {Since: begun.Add(-time.Minute)},
 		"no-consumer|t|c": {Since: begun, Older: true},
@@ -701,23 +700,23 @@ func TestSince(t *testing.T) {
 		}
 	}
 	if len(w.last.Problems) != len(want) {
-		t.Errorf("%+v", w.last.Problems)
+		t.Errorf("problems %+v, want %d", w.last.Problems, len(want))
 	}
 }
 
 // A failover concerns one data directory, not every later nsqd at the same address.
 func TestReplacementAfterAFailover(t *testing.T) {
-	w := newWorld()
+	w := newDeployment()
 	w.cluster.Taken = []cluster.Copy{{ID: "old", NSQD: "a:4151", Keeper: "b:4151", Since: w.now, Taken: true, Completeness: "complete"}}
 	w.now = w.now.Add(time.Minute)
-	w.look()
+	w.evaluate()
 	if got := w.last.Checks[1].Evidence; !strings.Contains(got, "list 2 nsqds") {
 		t.Errorf("the running replacement is not counted: %s", got)
 	}
 	w.nsqd("a", []string{"gone"})
 	w.cluster.Absent = []cluster.Absence{{ID: "new", NSQD: "a:4151", Since: w.now}}
-	w.look()
-	if got := w.told(); !strings.HasPrefix(got, "degraded nsqd-gone: nsqd a:4151 disconnected unexpectedly.") {
-		t.Errorf("after the loss of the replacement: %s", got)
+	w.evaluate()
+	if got := w.problems(); !strings.HasPrefix(got, "degraded nsqd-gone: nsqd a:4151 disconnected unexpectedly.") {
+		t.Errorf("after the loss of the replacement: %s; want nsqd-gone", got)
 	}
 }

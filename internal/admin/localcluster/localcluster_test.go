@@ -22,30 +22,30 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// parentFolder is set in a process that TestChildrenEndWithTheirParent starts.
-const parentFolder = "LOCALCLUSTER_TEST_PARENT"
+// parentDirEnv names the variable that passes a directory to the process that
+// TestChildrenExitWithTheirParent starts.
+const parentDirEnv = "LOCALCLUSTER_TEST_PARENT"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(parentFolder); dir != "" {
-		beParent(dir)
+	if dir := os.Getenv(parentDirEnv); dir != "" {
+		runParent(dir)
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// programs returns the folder of those that are started here.
+// programs returns the directory of the binaries that the tests start.
 func programs(t testing.TB) string { return nsqtest.Programs(t, "nsqlookupd", "nsqd") }
 
-// limit only tells a slow machine from a broken cluster.
-const limit = time.Minute
+// waitTimeout is long enough for a slow machine, so only a broken cluster exceeds it.
+const waitTimeout = time.Minute
 
-func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+func waitContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// start returns a cluster of three members and two nsqds that is ready and ends with
-// the test.
+// start returns a ready cluster of three members and two nsqds, which is killed when the test ends.
 func start(t *testing.T, change func(*Config)) *Cluster {
 	t.Helper()
 	cfg := Config{Dir: t.TempDir(), Lookupds: 3, NSQDs: 2, BinDir: programs(t), FreePorts: true}
@@ -65,7 +65,7 @@ func start(t *testing.T, change func(*Config)) *Cluster {
 		c.Kill()
 	})
 	begun := time.Now()
-	if err := c.Ready(within(t)); err != nil {
+	if err := c.Ready(waitContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("ready after %v", time.Since(begun).Round(time.Millisecond))
@@ -75,7 +75,7 @@ func start(t *testing.T, change func(*Config)) *Cluster {
 func eventually(t *testing.T, what string, check func() error) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	nsqtest.Poll{Timeout: limit, Interval: 5 * time.Millisecond}.NoError(t, func() error {
+	nsqtest.Poll{Timeout: waitTimeout, Interval: 5 * time.Millisecond}.NoError(t, func() error {
 		if err := check(); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}
@@ -91,13 +91,13 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// leader waits until one member leads that is none of not.
+// leader waits for a leader that is not in not.
 func leader(t *testing.T, c *Cluster, not ...*Process) *Process {
 	t.Helper()
 	var l *Process
 	eventually(t, "a leader", func() (err error) {
-		if l, err = c.Leader(within(t)); err == nil && slices.Contains(not, l) {
-			err = fmt.Errorf("%s leads", l.Name)
+		if l, err = c.Leader(waitContext(t)); err == nil && slices.Contains(not, l) {
+			err = fmt.Errorf("%s is still the leader", l.Name)
 		}
 		return err
 	})
@@ -108,57 +108,57 @@ func without(all []*Process, not *Process) []*Process {
 	return slices.DeleteFunc(slices.Clone(all), func(p *Process) bool { return p == not })
 }
 
-func TestLeaderDies(t *testing.T) {
+func TestKillAndRestartTheLeader(t *testing.T) {
 	t.Parallel()
 	c := start(t, nil)
 	old := leader(t, c)
 	must(t, old.Kill())
 	if old.State() != Down || old.PID() != 0 {
-		t.Errorf("it is %v with pid %d after kill", old.State(), old.PID())
+		t.Errorf("after Kill: state %v and PID %d, want down and 0", old.State(), old.PID())
 	}
 	if err := old.Kill(); !errors.Is(err, ErrDown) {
 		t.Errorf("killed twice: %v, want ErrDown", err)
 	}
 	survivor := without(c.Lookupds(), old)[0]
-	took := eventually(t, "a write", func() error { return c.Write(within(t), survivor) })
+	took := eventually(t, "a write", func() error { return c.Write(waitContext(t), survivor) })
 	t.Logf("a write %v after the kill", took.Round(time.Millisecond))
 	if l := leader(t, c, old); l == old {
-		t.Errorf("%s leads", l.Name)
+		t.Errorf("%s is still the leader after Kill", l.Name)
 	}
 	must(t, old.Start())
-	must(t, c.Ready(within(t)))
+	must(t, c.Ready(waitContext(t)))
 	select {
 	case e := <-c.Exits():
-		t.Errorf("an end is told of that was asked for: %v", e)
+		t.Errorf("Exits reported a requested exit: %v", e)
 	default:
 	}
 }
 
-func TestPartition(t *testing.T) {
+func TestIsolatedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := start(t, nil)
 	old := leader(t, c)
 	c.Isolate(old)
 	if !c.Isolated(old) {
-		t.Error("it is not isolated")
+		t.Error("Isolated = false after Isolate, want true")
 	}
 	now := leader(t, c, old)
-	if err := c.Write(within(t), old); err == nil {
-		t.Error("a write is committed by a member that is cut off")
+	if err := c.Write(waitContext(t), old); err == nil {
+		t.Error("a partitioned member committed a write")
 	}
-	must(t, c.Write(within(t), now))
-	if listed, err := c.Producers(within(t), old, "/nodes"); err != nil || len(listed) != 2 {
-		t.Errorf("the member that is cut off lists %v, %v; want both nsqds", listed, err)
+	must(t, c.Write(waitContext(t), now))
+	if listed, err := c.Producers(waitContext(t), old, "/nodes"); err != nil || len(listed) != 2 {
+		t.Errorf("the partitioned member lists %v, %v; want both nsqds", listed, err)
 	}
-	if err := c.ReadyMember(within(t), old); err == nil {
-		t.Error("the member that is cut off answers a consistent read")
+	if err := c.ReadyMember(waitContext(t), old); err == nil {
+		t.Error("the partitioned member served a consistent read")
 	}
 	c.Heal()
-	eventually(t, "ready", func() error { return c.ready(within(t)) })
+	eventually(t, "ready", func() error { return c.ready(waitContext(t)) })
 }
 
-// A leader that reaches the others and hears nothing from them gives way.
-func TestOneWayCut(t *testing.T) {
+// A leader that can send to the other members but receives nothing is replaced.
+func TestOneWayCutReplacesTheLeader(t *testing.T) {
 	t.Parallel()
 	c := start(t, nil)
 	old := leader(t, c)
@@ -168,13 +168,12 @@ func TestOneWayCut(t *testing.T) {
 	}
 	c.Shape(cut)
 	now := leader(t, c, old)
-	must(t, c.Write(within(t), now))
+	must(t, c.Write(waitContext(t), now))
 	c.Heal()
-	eventually(t, "ready", func() error { return c.ready(within(t)) })
+	eventually(t, "ready", func() error { return c.ready(waitContext(t)) })
 }
 
-// One pair of followers that does not reach each other hurts nobody.
-func TestPairCut(t *testing.T) {
+func TestCutBetweenFollowersKeepsTheLeader(t *testing.T) {
 	t.Parallel()
 	// The test needs a stable leader, which the default lease of 200 ms does not ensure on a busy machine.
 	c := start(t, func(cfg *Config) {
@@ -184,10 +183,10 @@ func TestPairCut(t *testing.T) {
 	followers := without(c.Lookupds(), l)
 	one, other := followers[0].Name, followers[1].Name
 	c.Shape(map[Link]Shape{{one, other}: {Cut: true}, {other, one}: {Cut: true}})
-	before, err := c.Status(within(t), l)
+	before, err := c.Status(waitContext(t), l)
 	must(t, err)
 	reaches := func(from, to *Process) bool {
-		body, err := c.ok(within(t), from, "GET", "/cluster")
+		body, err := c.ok(waitContext(t), from, "GET", "/cluster")
 		must(t, err)
 		var view struct {
 			Members []struct{ ID, Role string }
@@ -202,19 +201,19 @@ func TestPairCut(t *testing.T) {
 		return false
 	}
 	if reaches(followers[0], followers[1]) || reaches(followers[1], followers[0]) || !reaches(followers[0], l) || !reaches(l, followers[1]) {
-		t.Error("others are parted than those that were to be")
+		t.Error("want only the link between the two followers cut")
 	}
 	for _, p := range c.Lookupds() {
-		must(t, c.Write(within(t), p))
+		must(t, c.Write(waitContext(t), p))
 	}
-	after, err := c.Status(within(t), l)
+	after, err := c.Status(waitContext(t), l)
 	must(t, err)
 	if !after.Leads || after.Term != before.Term {
-		t.Errorf("%+v became %+v", before, after)
+		t.Errorf("the leader's status changed from %+v to %+v, want the same leader and term", before, after)
 	}
 }
 
-func TestDelay(t *testing.T) {
+func TestDelaySlowsWrites(t *testing.T) {
 	t.Parallel()
 	c := start(t, nil)
 	l := leader(t, c)
@@ -224,36 +223,36 @@ func TestDelay(t *testing.T) {
 		late[Link{l.Name, f.Name}], late[Link{f.Name, l.Name}] = Shape{Delay: delay}, Shape{Delay: delay}
 	}
 	c.Shape(late)
-	// The entry has to get to a follower and the answer back.
+	// A commit requires a round trip to a follower.
 	begun := time.Now()
-	must(t, c.Write(within(t), l))
+	must(t, c.Write(waitContext(t), l))
 	if took := time.Since(begun); took < 2*delay {
-		t.Errorf("a write took %v with %v each way", took, delay)
+		t.Errorf("a write took %v, want at least twice the delay of %v", took, delay)
 	}
 }
 
-func TestLeaderPauses(t *testing.T) {
+func TestPausedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := start(t, nil)
 	old := leader(t, c)
 	must(t, old.Pause())
 	if old.State() != Paused {
-		t.Errorf("it is %v", old.State())
+		t.Errorf("state %v, want paused", old.State())
 	}
 	leader(t, c, old)
 	must(t, old.Resume())
-	eventually(t, "ready", func() error { return c.ready(within(t)) })
+	eventually(t, "ready", func() error { return c.ready(waitContext(t)) })
 	must(t, old.Pause())
-	must(t, old.Stop(within(t)))
+	must(t, old.Stop(waitContext(t)))
 }
 
-func TestStopAndStartAgainInTheSameFolder(t *testing.T) {
+func TestReopenKeepsAddressesAndData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	in := func(c *Config) { c.Dir = dir }
 	c := start(t, in)
 	before := *c.Process("n2")
-	_, err := c.ok(within(t), c.Process("n1"), "POST", "/topic/create?topic=kept")
+	_, err := c.ok(waitContext(t), c.Process("n1"), "POST", "/topic/create?topic=kept")
 	must(t, err)
 	must(t, c.Close())
 	for _, p := range c.Processes() {
@@ -266,38 +265,38 @@ func TestStopAndStartAgainInTheSameFolder(t *testing.T) {
 	c = start(t, in)
 	after := c.Process("n2")
 	if after.TCP != before.TCP || after.HTTP != before.HTTP || after.Raft != before.Raft {
-		t.Errorf("n2 was at %s, %s, %s and is at %s, %s, %s", before.TCP, before.HTTP, before.Raft, after.TCP, after.HTTP, after.Raft)
+		t.Errorf("n2 moved from %s, %s, %s to %s, %s, %s", before.TCP, before.HTTP, before.Raft, after.TCP, after.HTTP, after.Raft)
 	}
-	body, err := c.ok(within(t), after, "GET", "/topics?consistent=true")
+	body, err := c.ok(waitContext(t), after, "GET", "/topics?consistent=true")
 	must(t, err)
 	if string(body) != `{"topics":["kept"]}` {
-		t.Errorf("the topics are %s", body)
+		t.Errorf("topics %s, want only kept", body)
 	}
 	must(t, c.Close())
 
 	err = New(Config{Dir: dir, Lookupds: 1, BinDir: programs(t), FreePorts: true}).Open()
 	if err == nil || !strings.Contains(err.Error(), "belongs to a cluster of 3 members, not 1") {
-		t.Errorf("another number of members: %v", err)
+		t.Errorf("Open with another number of members = %v, want an error about the cluster's size", err)
 	}
 	var l net.Listener
-	eventually(t, "its port is free", func() (err error) { // a process that another test starts has it for a moment more
+	eventually(t, "its port is free", func() (err error) { // a child that another test forks may briefly hold the socket
 		l, err = net.Listen("tcp", before.Raft)
 		return err
 	})
 	defer l.Close()
 	err = New(Config{Dir: dir, Lookupds: 3, NSQDs: 2, BinDir: programs(t), FreePorts: true}).Open()
 	if err == nil || !strings.Contains(err.Error(), "the existing cluster data requires it as the Raft address of n2") {
-		t.Errorf("a port between members that is taken: %v", err)
+		t.Errorf("Open with a Raft port in use = %v, want an error about the address of n2", err)
 	}
 }
 
-func TestTakenPorts(t *testing.T) {
+func TestProcessMovesIfItsPortIsInUse(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	blocked, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer blocked.Close()
-	// As if nsqd1 had been there before, so that no test needs stock's ports.
+	// Record the port as nsqd1's previous one, so that the test does not need the standard ports.
 	must(t, writeLayout(dir, []*Process{{Name: "nsqd1", TCP: blocked.Addr().String()}}))
 	c := start(t, func(cfg *Config) { cfg.Dir = dir; cfg.Lookupds = 1; cfg.NSQDs = 1 })
 	at := c.Process("nsqd1").TCP
@@ -306,7 +305,7 @@ func TestTakenPorts(t *testing.T) {
 	}
 }
 
-func TestUsualPortsDoNotMeet(t *testing.T) {
+func TestStandardPortsAreDistinct(t *testing.T) {
 	seen := make(map[string]string)
 	for _, role := range []Role{Lookupd, NSQD, Admin} {
 		for n := 1; n <= most; n++ {
@@ -317,18 +316,18 @@ func TestUsualPortsDoNotMeet(t *testing.T) {
 			for _, addr := range []string{a.TCP, a.HTTP, a.Raft} {
 				who := fmt.Sprint(role, n)
 				if other := seen[addr]; addr != "" && other != "" {
-					t.Errorf("%s is for %s and %s", addr, other, who)
+					t.Errorf("%s is assigned to both %s and %s", addr, other, who)
 				}
 				seen[addr] = who
 			}
 		}
 	}
 	if a := usual(Lookupd, 1); a != (addresses{"127.0.0.1:4160", "127.0.0.1:4161", "127.0.0.1:4162"}) {
-		t.Errorf("the first nsqlookupd is at %v", a)
+		t.Errorf("the first nsqlookupd has %v, want ports 4160 to 4162", a)
 	}
 }
 
-func TestProcessEndsByItself(t *testing.T) {
+func TestUnexpectedExitIsReported(t *testing.T) {
 	t.Parallel()
 	c := start(t, func(cfg *Config) { cfg.Lookupds, cfg.NSQDs = 1, 1 })
 	d := c.Process("nsqd1")
@@ -338,17 +337,17 @@ func TestProcessEndsByItself(t *testing.T) {
 	select {
 	case e := <-c.Exits():
 		if e.Process != d || e.At.IsZero() || e.How != "signal: killed" || !strings.Contains(e.LogEnd, "TCP: listening on") {
-			t.Errorf("%+v", e)
+			t.Errorf("exit %+v, want nsqd1 killed, with a time and the end of its log", e)
 		}
-	case <-time.After(limit):
-		t.Fatal("nobody is told")
+	case <-time.After(waitTimeout):
+		t.Fatal("timed out waiting for the exit")
 	}
-	if err := c.Ready(within(t)); err == nil || !strings.HasPrefix(err.Error(), "nsqd1 exited") {
-		t.Errorf("ready: %v", err)
+	if err := c.Ready(waitContext(t)); err == nil || !strings.HasPrefix(err.Error(), "nsqd1 exited") {
+		t.Errorf("Ready = %v, want \"nsqd1 exited\"", err)
 	}
 }
 
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	binaries := programs(t)
 	empty := t.TempDir()
 	for _, tt := range []struct {
@@ -369,22 +368,21 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// A binary that is not found beside the program and not in PATH.
-func TestFindNowhere(t *testing.T) {
+func TestFindFallsBackToPATH(t *testing.T) {
 	binaries := programs(t)
 	t.Setenv("PATH", t.TempDir())
 	_, err := Find("nsqlookupd", "")
 	if err == nil || !strings.HasSuffix(err.Error(), " or in PATH") {
-		t.Errorf("%v", err)
+		t.Errorf("Find = %v, want an error that ends with \" or in PATH\"", err)
 	}
 	t.Setenv("PATH", binaries)
 	if path, err := Find("nsqlookupd", ""); err != nil || path != filepath.Join(binaries, "nsqlookupd") {
-		t.Errorf("found %q, %v", path, err)
+		t.Errorf("Find = %q, %v; want nsqlookupd in %s", path, err, binaries)
 	}
 }
 
-// Flags after the usual ones, by process and by program.
-func TestFurtherFlags(t *testing.T) {
+// Extra flags apply to all processes of a program or to one process.
+func TestExtraFlags(t *testing.T) {
 	t.Parallel()
 	c := start(t, func(cfg *Config) {
 		cfg.Lookupds, cfg.NSQDs = 1, 2
@@ -393,7 +391,7 @@ func TestFurtherFlags(t *testing.T) {
 			"nsqd2": {Args: []string{"--topology-region=here"}},
 		}
 	})
-	body, err := c.ok(within(t), c.Process("n1"), "GET", "/nodes")
+	body, err := c.ok(waitContext(t), c.Process("n1"), "GET", "/nodes")
 	must(t, err)
 	for _, region := range []string{"everywhere", "here"} {
 		if !strings.Contains(string(body), strconv.Quote(region)) {
@@ -402,21 +400,21 @@ func TestFurtherFlags(t *testing.T) {
 	}
 }
 
-// nsqlookupds that know nothing of each other, as stock's.
-func TestUnreplicated(t *testing.T) {
+// Standalone nsqlookupds, like upstream's, share no state.
+func TestUnreplicatedLookupdsShareNoTopics(t *testing.T) {
 	t.Parallel()
 	c := start(t, func(cfg *Config) { cfg.Unreplicated = true })
-	_, err := c.ok(within(t), c.Process("n1"), "POST", "/topic/create?topic=alone")
+	_, err := c.ok(waitContext(t), c.Process("n1"), "POST", "/topic/create?topic=alone")
 	must(t, err)
-	body, err := c.ok(within(t), c.Process("n2"), "GET", "/topics")
+	body, err := c.ok(waitContext(t), c.Process("n2"), "GET", "/topics")
 	must(t, err)
 	if string(body) != `{"topics":[]}` {
-		t.Errorf("n2 knows %s", body)
+		t.Errorf("n2 has %s, want no topics", body)
 	}
 }
 
-// beParent runs a cluster, writes its children's ids to stdout, and waits to be killed.
-func beParent(dir string) {
+// runParent runs a cluster, prints the PIDs of its processes, and waits to be killed.
+func runParent(dir string) {
 	c := New(Config{Dir: dir, Lookupds: 3, NSQDs: 1, BinDir: os.Getenv(nsqtest.BuiltPrograms), FreePorts: true})
 	if err := c.Open(); err != nil {
 		fmt.Println(err)
@@ -430,13 +428,13 @@ func beParent(dir string) {
 	select {}
 }
 
-func TestChildrenEndWithTheirParent(t *testing.T) {
+func TestChildrenExitWithTheirParent(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
-		t.Skip("only Linux ends children with their parent")
+		t.Skip("only Linux kills children when their parent exits")
 	}
 	parent := exec.Command(os.Args[0])
-	parent.Env = append(os.Environ(), parentFolder+"="+t.TempDir(), nsqtest.BuiltPrograms+"="+programs(t))
+	parent.Env = append(os.Environ(), parentDirEnv+"="+t.TempDir(), nsqtest.BuiltPrograms+"="+programs(t))
 	out, err := parent.StdoutPipe()
 	must(t, err)
 	must(t, parent.Start())
@@ -450,36 +448,36 @@ func TestChildrenEndWithTheirParent(t *testing.T) {
 		pids = append(pids, pid)
 	}
 	if len(pids) != 4 {
-		t.Fatalf("children: %v", pids)
+		t.Fatalf("children %v, want 4", pids)
 	}
 	runs := func(pid int) bool {
-		// A zombie that nobody has waited for yet has no command line.
+		// A zombie process has no command line.
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 		return strings.Contains(string(line), programs(t))
 	}
 	for _, pid := range pids {
 		if !runs(pid) {
-			t.Errorf("child %d does not run", pid)
+			t.Errorf("child %d is not running", pid)
 		}
 	}
 	must(t, parent.Process.Kill())
 	parent.Wait()
 	for _, pid := range pids {
-		eventually(t, "the end of a child", func() error {
+		eventually(t, "the exit of a child", func() error {
 			if runs(pid) {
-				return fmt.Errorf("%d runs", pid)
+				return fmt.Errorf("%d is still running", pid)
 			}
 			return nil
 		})
 	}
 }
 
-// Clients go through proxies, can be parted from a member, and are counted.
+// Client proxies count traffic, and can partition or delay the clients of one member.
 func TestClientProxies(t *testing.T) {
 	t.Parallel()
 	c := start(t, func(cfg *Config) { cfg.ClientProxies = true })
 	p := c.Lookupds()[0]
-	must(t, c.Write(within(t), p))
+	must(t, c.Write(waitContext(t), p))
 	there, back := Link{Clients, p.Name}, Link{p.Name, Clients}
 	before := c.Traffic(there)
 	if before.Passed == 0 || before.Stopped > 0 || before.Late > 0 {
@@ -489,35 +487,35 @@ func TestClientProxies(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if err := c.Write(ctx, p); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a client that is cut off gets %v", err)
+		t.Errorf("write through a cut proxy = %v, want a timeout", err)
 	}
 	if now := c.Traffic(there); now.Passed != before.Passed || now.Stopped == before.Stopped {
-		t.Errorf("traffic was %+v and is %+v, want that something was held back", before, now)
+		t.Errorf("traffic changed from %+v to %+v, want only Stopped to increase", before, now)
 	}
-	must(t, c.Write(within(t), c.Lookupds()[1]))
+	must(t, c.Write(waitContext(t), c.Lookupds()[1]))
 
 	const delay = 30 * time.Millisecond
 	c.Shape(map[Link]Shape{there: {Delay: delay}, back: {Delay: delay}})
 	begun := time.Now()
-	must(t, c.Write(within(t), p))
+	must(t, c.Write(waitContext(t), p))
 	if took := time.Since(begun); took < 2*delay {
-		t.Errorf("a write took %v with %v each way", took, delay)
+		t.Errorf("a write took %v, want at least twice the delay of %v", took, delay)
 	}
 	c.Heal()
-	eventually(t, "ready", func() error { return c.ready(within(t)) })
+	eventually(t, "ready", func() error { return c.ready(waitContext(t)) })
 	must(t, p.Kill())
-	if _, err := c.Ask(within(t), p, "GET", "/ping"); err == nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a member that is gone: %v, want that it refuses", err)
+	if _, err := c.Ask(waitContext(t), p, "GET", "/ping"); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("request to a killed member = %v, want a refused connection", err)
 	}
 }
 
-// Beside stock's nsqlookupds stock's nsqds run, also on hosts of their own.
-func TestStockGetsNoFlagsOfOurs(t *testing.T) {
+// An unreplicated cluster may run upstream's nsqds, also on separate hosts.
+func TestUpstreamGetsNoNsqraftFlags(t *testing.T) {
 	for _, unreplicated := range []bool{false, true} {
 		c := New(Config{Unreplicated: unreplicated, Hosts: map[string]Host{"nsqd1": {Addr: "10.0.0.4"}}})
 		args := c.args(&Process{Name: "nsqd1", Role: NSQD}, addresses{TCP: "10.0.0.4:4150", HTTP: "10.0.0.4:4151"})
-		if ours := slices.Contains(args, "--allow-config-from-cidr=10.0.0.4/24"); ours == unreplicated {
-			t.Errorf("unreplicated %v: %v", unreplicated, args)
+		if hasFlag := slices.Contains(args, "--allow-config-from-cidr=10.0.0.4/24"); hasFlag == unreplicated {
+			t.Errorf("unreplicated %v: arguments %v, want --allow-config-from-cidr only in a replicated cluster", unreplicated, args)
 		}
 	}
 }

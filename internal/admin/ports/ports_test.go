@@ -12,19 +12,19 @@ import (
 	"testing"
 )
 
-// few is a source of which other tests use nothing.
-func few() *source { return &source{first: 19000, blocks: 20, size: 10} }
+// smallSource returns a source with a port range that no other test uses.
+func smallSource() *source { return &source{first: 19000, blocks: 20, size: 10} }
 
-const asked = 15 // more than a block has
+const portsPerClient = 15 // more than one block
 
-// Asked to by its environment this binary is another process: it prints the addresses
-// that it is given, and keeps them until its input ends.
+// With PORTS_TEST_PRINT set, the test binary acts as another process: it prints the addresses that
+// it reserves, and holds them until its input is closed.
 func TestMain(m *testing.M) {
 	if os.Getenv("PORTS_TEST_PRINT") == "" {
 		os.Exit(m.Run())
 	}
-	s := few()
-	for range asked {
+	s := smallSource()
+	for range portsPerClient {
 		addr, err := s.free()
 		if err != nil {
 			addr = err.Error()
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	runtime.KeepAlive(s)
 }
 
-func TestNoneIsGivenTwice(t *testing.T) {
+func TestNoPortIsReservedTwice(t *testing.T) {
 	owner := make(map[string]string)
 	for i := range 3 {
 		name := fmt.Sprint("process ", i)
@@ -49,20 +49,20 @@ func TestNoneIsGivenTwice(t *testing.T) {
 		defer cmd.Wait()
 		defer in.Close()
 		lines := bufio.NewScanner(out)
-		for range asked {
+		for range portsPerClient {
 			if !lines.Scan() {
-				t.Fatalf("%s prints no more: %v", name, lines.Err())
+				t.Fatalf("%s stopped printing addresses: %v", name, lines.Err())
 			}
 			claim(t, owner, lines.Text(), name)
 		}
 	}
-	s := few()
+	s := smallSource()
 	defer s.close()
 	var mu sync.Mutex
-	var asking sync.WaitGroup
+	var clients sync.WaitGroup
 	for range 3 {
-		asking.Go(func() {
-			for range asked {
+		clients.Go(func() {
+			for range portsPerClient {
 				addr, err := s.free()
 				mu.Lock()
 				if err != nil {
@@ -73,24 +73,24 @@ func TestNoneIsGivenTwice(t *testing.T) {
 			}
 		})
 	}
-	asking.Wait()
+	clients.Wait()
 }
 
 func claim(t *testing.T, owner map[string]string, addr, name string) {
 	t.Helper()
 	if !strings.HasPrefix(addr, "127.0.0.1:19") {
-		t.Errorf("%s is given %q", name, addr)
+		t.Errorf("%s got %q, want a port of the test's range", name, addr)
 	}
 	if other, ok := owner[addr]; ok {
-		t.Errorf("%s is given to %s and to %s", addr, other, name)
+		t.Errorf("%s was assigned to both %s and %s", addr, other, name)
 	}
 	owner[addr] = name
 }
 
-// What others listen at is passed over, and when no block is left ports still are,
-// until none is.
-func TestTakenPorts(t *testing.T) {
-	s := few()
+// Ports that are in use are skipped. When all blocks are reserved, single ports are still assigned
+// until none is free.
+func TestPortsInUseAreSkipped(t *testing.T) {
+	s := smallSource()
 	defer s.close()
 	first, err := s.free()
 	must(t, err)
@@ -98,10 +98,10 @@ func TestTakenPorts(t *testing.T) {
 	must(t, err)
 	defer taken.Close()
 	if addr, err := s.free(); err != nil || addr == first || addr == taken.Addr().String() {
-		t.Errorf("after %s, and with %s taken, it is %q, %v", first, taken.Addr(), addr, err)
+		t.Errorf("after %s, with %s in use: got %q, %v; want a third address", first, taken.Addr(), addr, err)
 	}
 
-	others := few()
+	others := smallSource()
 	defer others.close()
 	for others.openBlock() {
 	}
@@ -110,7 +110,7 @@ func TestTakenPorts(t *testing.T) {
 		addr, err := s.free()
 		if err != nil {
 			if want := "no port from 19000 to 19199 is free on 127.0.0.1"; err.Error() != want {
-				t.Errorf("with none left: %v", err)
+				t.Errorf("with no free port: %v, want %q", err, want)
 			}
 			break
 		}
@@ -119,14 +119,14 @@ func TestTakenPorts(t *testing.T) {
 		defer l.Close()
 		held++
 	}
-	// All but the first of each block, the one that was taken at the start, and whatever
-	// else listens on this machine.
+	// The upper bound excludes the first port of each block and the port that the test occupies.
+	// Other listeners on this machine may lower the count.
 	if most := s.blocks*(s.size-1) - 1; held == 0 || held > most {
-		t.Errorf("%d ports were given out, of %d", held, most)
+		t.Errorf("%d ports were assigned, want 1 to %d", held, most)
 	}
 }
 
-// close gives up its blocks, as the end of a process does.
+// close releases the source's blocks, as a process exit does.
 func (s *source) close() {
 	for _, guard := range s.guards {
 		guard.Close()

@@ -17,7 +17,7 @@ func readWhole(file []byte) (*Backup, string, error) {
 	return about, string(text), err
 }
 
-func TestBackup(t *testing.T) {
+func TestBackupRoundTripsAndDetectsDamage(t *testing.T) {
 	const registry = "the registry\nin some bytes"
 	write := func(w io.Writer) error { _, err := io.WriteString(w, registry); return err }
 	var file bytes.Buffer
@@ -25,18 +25,18 @@ func TestBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if about, text, err := readWhole(file.Bytes()); err != nil || about.ClusterID != "c1" || about.Index != 7 || text != registry {
-		t.Fatalf("read back are %+v, %q, %v", about, text, err)
+		t.Fatalf("read %+v, %q, %v; want the backup that was written", about, text, err)
 	}
 	for length := range file.Len() {
 		if _, _, err := readWhole(file.Bytes()[:length]); err == nil {
-			t.Errorf("cut off after %d bytes it counts", length)
+			t.Errorf("a backup truncated to %d bytes was accepted", length)
 		}
 	}
 	for i := range file.Len() {
 		flipped := bytes.Clone(file.Bytes())
 		flipped[i] ^= 0x40
 		if _, _, err := readWhole(flipped); err == nil {
-			t.Errorf("it counts with another byte at %d", i)
+			t.Errorf("a backup with a corrupt byte at offset %d was accepted", i)
 		}
 	}
 	for text, want := range map[string]error{

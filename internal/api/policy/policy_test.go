@@ -73,7 +73,7 @@ func TestThresholds(t *testing.T) {
 		"without settings":    {none.Exceeds(math.MaxInt64, math.MaxInt64) || none.Exhausted(math.MaxUint16) || none.Expired(0, math.MaxInt64), false},
 	} {
 		if tt.got != tt.want {
-			t.Errorf("%s: got %v", name, tt.got)
+			t.Errorf("%s: got %v, want %v", name, tt.got, tt.want)
 		}
 	}
 }

@@ -79,14 +79,14 @@ func TestSetIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.With(rule("other")); !errors.Is(err, ErrTooMany) {
-		t.Errorf("one policy too many: %v", err)
+		t.Errorf("With beyond the limit = %v, want ErrTooMany", err)
 	}
 	if replaced, err := s.With(Policy{Selector: Selector{Topic: "t0"}, MaxDepth: 1}); err != nil || replaced.Resolve("t0", "").Overflow != Reject {
 		t.Errorf("replace a policy of a full set: %v", err)
 	}
 }
 
-// A model holds policies in a list, and answers by trying all names.
+// A model is a reference implementation that holds policies in a list and tries all names.
 type model []Policy
 
 var (

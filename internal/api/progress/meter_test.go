@@ -123,7 +123,7 @@ func TestRatesCoverTheWindow(t *testing.T) {
 		m.Failed(now, 1, 0, 7)
 	}
 	if c := read(100 * time.Second); c.PublishRate != 3 || c.FinishRate != 2 || c.RequeueRate != 1 || c.MaxAttempts != 7 || c.LastFinish != 99 {
-		t.Errorf("during traffic: %+v", c)
+		t.Errorf("during traffic: %+v, want rates of 3, 2 and 1, 7 attempts, and the last finish at 99", c)
 	}
 	want := Channel{LastFinish: 99, SinceFinish: 3501, RequeuesSinceFinish: 1, FailingFor: 3501}
 	if c := read(time.Hour); c != want {
@@ -143,6 +143,6 @@ func TestTally(t *testing.T) {
 	}
 	tally.Add(time.Hour, "t", "c")
 	if r := tally.Read(time.Hour + time.Second); r.Run != 1 || r.For != 1 {
-		t.Errorf("a new run: %+v", r)
+		t.Errorf("after a gap: %+v, want a new run of 1 for 1 s", r)
 	}
 }

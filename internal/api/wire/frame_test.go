@@ -20,12 +20,12 @@ func TestReadLine(t *testing.T) {
 		lines []string
 		err   error
 	}{
-		{"nothing", "", nil, io.EOF},
+		{"empty", "", nil, io.EOF},
 		{"lines", "PING\nREGISTER t c\r\n\n\r\n", []string{"PING", "REGISTER t c", "", ""}, io.EOF},
-		{"a \\r within stays", "a\rb\r\r\n", []string{"a\rb\r"}, io.EOF},
-		{"cut off", "PING\nPIN", []string{"PING"}, io.ErrUnexpectedEOF},
+		{"an inner \\r is kept", "a\rb\r\r\n", []string{"a\rb\r"}, io.EOF},
+		{"truncated", "PING\nPIN", []string{"PING"}, io.ErrUnexpectedEOF},
 		{"newline is the last byte allowed", strings.Repeat("x", max-1) + "\n", []string{strings.Repeat("x", max-1)}, io.EOF},
-		{"newline is one too late", strings.Repeat("x", max) + "\n", nil, ErrLineTooLong},
+		{"newline is one byte past the limit", strings.Repeat("x", max) + "\n", nil, ErrLineTooLong},
 		{"the limit is for each line", strings.Repeat(strings.Repeat("x", 30)+"\n", 3), []string{strings.Repeat("x", 30), strings.Repeat("x", 30), strings.Repeat("x", 30)}, io.EOF},
 		{"short then long", "a\n" + strings.Repeat("x", 1000), []string{"a"}, ErrLineTooLong},
 	}
@@ -53,8 +53,8 @@ func TestReadLine(t *testing.T) {
 	}
 }
 
-// A peer that has sent max bytes is refused then, not when it sends more.
-func TestReadLineRefusesAtMax(t *testing.T) {
+// The error is returned as soon as max bytes have arrived, without waiting for more.
+func TestReadLineFailsAtTheLimit(t *testing.T) {
 	const max = 100
 	for _, size := range []int{16, 4096} {
 		pr, pw := io.Pipe()
@@ -66,17 +66,17 @@ func TestReadLineRefusesAtMax(t *testing.T) {
 	}
 }
 
-// What follows a line in the same segment is left for the next reader.
+// Bytes after a line stay in the buffer for the next read.
 func TestReadLineLeavesTheRest(t *testing.T) {
 	r := bufio.NewReaderSize(strings.NewReader("IDENTIFY\n\x00\x00\x00\x02{}PING\n"), 16)
 	if line, err := ReadLine(r, 4096); err != nil || string(line) != "IDENTIFY" {
-		t.Fatalf("ReadLine = %q, %v", line, err)
+		t.Fatalf("ReadLine = %q, %v; want IDENTIFY", line, err)
 	}
 	if body, err := ReadBody(r, 10); err != nil || string(body) != "{}" {
-		t.Fatalf("ReadBody = %q, %v", body, err)
+		t.Fatalf("ReadBody = %q, %v; want {}", body, err)
 	}
 	if line, err := ReadLine(r, 4096); err != nil || string(line) != "PING" {
-		t.Fatalf("ReadLine = %q, %v", line, err)
+		t.Fatalf("ReadLine = %q, %v; want PING", line, err)
 	}
 }
 
@@ -124,15 +124,15 @@ func TestReadBody(t *testing.T) {
 	}
 }
 
-// A refused size costs no memory: this size would be 2 GiB.
-func TestReadBodyRefusesBeforeAllocating(t *testing.T) {
+// An excessive size, here 2 GiB, is rejected without allocating the body.
+func TestReadBodyChecksTheSizeBeforeAllocating(t *testing.T) {
 	got := testing.AllocsPerRun(10, func() {
 		if _, err := ReadBody(strings.NewReader("\x7f\xff\xff\xff"), 64<<10); err == nil {
-			t.Fatal("no error")
+			t.Fatal("ReadBody succeeded, want an error")
 		}
 	})
 	if got > 5 {
-		t.Errorf("%v allocations for a refused body", got)
+		t.Errorf("%v allocations for a rejected body, want at most 5", got)
 	}
 }
 
@@ -173,8 +173,8 @@ func TestErrorText(t *testing.T) {
 	}
 }
 
-// Whatever arrives, ReadLine gives exactly the lines of the input that are short
-// enough, in order, whatever the size of the buffer.
+// For any input and buffer size, ReadLine returns the input's lines in order, up to the first that
+// is too long.
 func FuzzReadLine(f *testing.F) {
 	f.Add([]byte("PING\r\n\nREGISTER t\nx"), 8, 16)
 	f.Add(bytes.Repeat([]byte("x"), 100), 50, 20)
@@ -218,7 +218,7 @@ func FuzzReadBody(f *testing.F) {
 		max = min(max, 1<<16)
 		body, err := ReadBody(bytes.NewReader(input), max)
 		if err == nil && (len(body) == 0 || len(body) > int(max) || !bytes.Equal(body, input[4:4+len(body)])) {
-			t.Fatalf("got %q of %q", body, input)
+			t.Fatalf("ReadBody returned %q for the input %q", body, input)
 		}
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// listen starts s on a loopback port and closes it with the test.
+// listen serves s on a loopback port until the test ends.
 func listen(t *testing.T, s *Server) (addr string, served <-chan error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,7 +40,7 @@ func dial(t *testing.T, addr string) net.Conn {
 	return conn
 }
 
-// echo answers each byte with itself until the connection ends.
+// echo writes back each byte until the connection is closed.
 func echo(conn net.Conn) { io.Copy(conn, conn) }
 
 func expectEcho(t *testing.T, conn net.Conn) {
@@ -49,14 +49,14 @@ func expectEcho(t *testing.T, conn net.Conn) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil {
-		t.Fatalf("no answer: %v", err)
+		t.Fatalf("no response: %v", err)
 	}
 }
 
-func expectEnd(t *testing.T, conn net.Conn) {
+func expectClosed(t *testing.T, conn net.Conn) {
 	t.Helper()
 	if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("read gave %v; want the end of the connection", err)
+		t.Fatalf("Read = %v, want a closed connection", err)
 	}
 }
 
@@ -75,7 +75,7 @@ func expectServed(t *testing.T, served <-chan error) {
 func TestServerClosesConnectionAfterHandler(t *testing.T) {
 	s := NewServer(ServerOptions{Handler: func(net.Conn) {}, Logger: hclog.NewNullLogger()})
 	addr, _ := listen(t, s)
-	expectEnd(t, dial(t, addr))
+	expectClosed(t, dial(t, addr))
 }
 
 func TestServerCloseWaitsForHandlers(t *testing.T) {
@@ -91,13 +91,13 @@ func TestServerCloseWaitsForHandlers(t *testing.T) {
 	for range 3 {
 		expectEcho(t, dial(t, addr))
 	}
-	for range 2 { // the second call finds nothing to do
+	for range 2 { // the second call has no effect
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 		mu.Lock()
 		if ended != 3 {
-			t.Errorf("%d handlers had ended when Close returned, want 3", ended)
+			t.Errorf("%d handlers had returned when Close returned, want 3", ended)
 		}
 		mu.Unlock()
 	}
@@ -125,7 +125,7 @@ func TestServerStopAccepting(t *testing.T) {
 		t.Error("the listener is still open")
 	}
 	s.Close()
-	expectEnd(t, conn)
+	expectClosed(t, conn)
 
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -153,13 +153,13 @@ func TestServerSurvivesPanic(t *testing.T) {
 	addr, _ := listen(t, s)
 	good, bad := dial(t, addr), dial(t, addr)
 	bad.Write([]byte{'!'})
-	expectEnd(t, bad)
+	expectClosed(t, bad)
 	good.Write([]byte{'.'})
 	expectEcho(t, good)
 	third := dial(t, addr)
 	third.Write([]byte{'.'})
 	expectEcho(t, third)
-	s.Close() // after which log is no longer written
+	s.Close() // the log is not written after Close
 	for _, want := range []string{"[ERROR]", "panic in connection", "boom", bad.LocalAddr().String(), "server_test.go"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("log lacks %q:\n%s", want, log.String())
@@ -172,7 +172,7 @@ func readByte(conn net.Conn, b []byte) bool {
 	return err == nil
 }
 
-// lines is a log of which each line is sent.
+// lines is a log writer that sends each line to a channel.
 type lines chan string
 
 func (l lines) Write(p []byte) (int, error) {
@@ -187,24 +187,24 @@ func TestServerMaxConns(t *testing.T) {
 	first := dial(t, addr)
 	expectEcho(t, first)
 	if s.Full() {
-		t.Error("it is full with one of two connections")
+		t.Error("Full = true with one of two connections, want false")
 	}
 	second := dial(t, addr)
 	expectEcho(t, second)
 	if line := <-log; !s.Full() || !strings.Contains(line, "--max-connections") || !strings.Contains(line, "connections=2") {
-		t.Errorf("with two of two connections it is full: %v; log %q", s.Full(), line)
+		t.Errorf("with two of two connections: Full = %v, log %q; want true and a warning", s.Full(), line)
 	}
 
 	third := dial(t, addr) // in the backlog
 	third.Write([]byte{'x'})
 	third.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if _, err := third.Read(make([]byte, 1)); err == nil {
-		t.Fatal("a third connection was served beside two, MaxConns is 2")
+		t.Fatal("a third connection was served although MaxConns is 2")
 	}
 	third.SetReadDeadline(time.Now().Add(10 * time.Second))
 	first.Close()
 	if _, err := io.ReadFull(third, make([]byte, 1)); err != nil {
-		t.Fatalf("the third connection was not served after the first had ended: %v", err)
+		t.Fatalf("the third connection was not served after the first was closed: %v", err)
 	}
 }
 
@@ -279,7 +279,7 @@ func TestServerBacksOff(t *testing.T) {
 	})
 }
 
-func TestServeReturnsErrorOfLostListener(t *testing.T) {
+func TestServeReturnsErrorOfClosedListener(t *testing.T) {
 	s := NewServer(ServerOptions{Handler: echo, Logger: hclog.NewNullLogger()})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

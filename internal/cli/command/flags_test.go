@@ -34,7 +34,7 @@ func TestParse(t *testing.T) {
 				tt.args, code, done, stdout.String(), stderr.String(), tt.code, tt.done, tt.out, tt.errout)
 		}
 		if !done && !slices.Equal(words, Strings{"a", "b"}) && len(tt.args) == 2 {
-			t.Errorf("%q: words %v", tt.args, words)
+			t.Errorf("%q: words %v, want [a b]", tt.args, words)
 		}
 	}
 }

@@ -11,23 +11,23 @@ import (
 	"testing"
 )
 
-// A named pipe that nobody writes to is waited for until the context ends.
-func TestOpenEndsWithItsContext(t *testing.T) {
+// Opening a named pipe without a writer blocks until the context is canceled.
+func TestCancellationInterruptsOpen(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(name, 0o600); err != nil {
-		t.Skipf("no named pipes here: %v", err)
+		t.Skipf("named pipes are not available: %v", err)
 	}
-	ctx, end := context.WithCancel(t.Context())
-	ended := make(chan error)
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error)
 	go func() {
 		_, err := Open(ctx, name)
-		ended <- err
+		result <- err
 	}()
-	end()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("it ends with %v", err)
+	cancel()
+	if err := <-result; !errors.Is(err, context.Canceled) {
+		t.Errorf("Open = %v, want context.Canceled", err)
 	}
-	// Lets go of the goroutine that is left.
+	// Open the pipe for writing, so that the remaining goroutine exits.
 	w, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,6 @@ func TestNearest(t *testing.T) {
 		}
 	}
 	if got := Nearest("orders", nil); got != "" {
-		t.Errorf("among none: %q", got)
+		t.Errorf("Nearest without names = %q, want \"\"", got)
 	}
 }

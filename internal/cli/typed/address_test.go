@@ -44,7 +44,7 @@ func TestAddresses(t *testing.T) {
 	} {
 		for _, c := range checks {
 			if err := c.err(text); (err == nil) != (want&c.is != 0) {
-				t.Errorf("%s(%q): %v", c.name, text, err)
+				t.Errorf("%s(%q) = %v, want valid = %v", c.name, text, err, want&c.is != 0)
 			}
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestText(t *testing.T) {
+func TestReadFileDecodesByteOrderMarks(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                    "",
 		"a":                                   "a",
@@ -26,16 +26,16 @@ func TestText(t *testing.T) {
 		}
 	}
 	if _, err := ReadFile(t.TempDir() + "/none"); !os.IsNotExist(err) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("ReadFile of a missing file = %v, want a not-exist error", err)
 	}
 }
 
-// Who types a short line is not kept waiting for a mark that does not come.
-func TestTextDoesNotWait(t *testing.T) {
+// A line that is shorter than a byte-order mark is returned without waiting for more input.
+func TestTextDoesNotBlockOnAShortLine(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go io.WriteString(w, "a\n")
 	if line, err := bufio.NewReader(Text(r)).ReadString('\n'); line != "a\n" || err != nil {
-		t.Errorf("got %q, %v", line, err)
+		t.Errorf("got %q, %v; want the line", line, err)
 	}
 }

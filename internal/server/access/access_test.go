@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// A role is a daemon's, for the tests.
+// A role is the role type of a test daemon.
 type role string
 
 func (r *role) UnmarshalText(text []byte) error {
 	if *r = role(text); *r != "reader" && *r != "writer" {
-		return errors.New("there is no role " + string(text))
+		return errors.New("unknown role " + string(text))
 	}
 	return nil
 }
@@ -34,39 +34,39 @@ func load(t *testing.T, text string) (*Users[role], error) {
 	return Load[role](file)
 }
 
-func TestWhoIsWho(t *testing.T) {
+func TestUsersAreFoundByTokenAndCertificate(t *testing.T) {
 	u, err := load(t, "\ufeffanonymous = \"reader\"\r\n[users.ci]\r\nrole = \"writer\"\r\ntoken_sha256 = \""+strings.ToUpper(token)+"\"\r\n"+
 		"[users.\"queue1.example.com\"]\r\nrole = \"reader\"\r\ncertificate = \"queue1.example.com\"\r\n")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if u.Anonymous == nil || *u.Anonymous != "reader" {
-		t.Errorf("anonymous is %v", u.Anonymous)
+		t.Errorf("Anonymous = %v, want reader", u.Anonymous)
 	}
 	if name, role, ok := u.ByToken("secret"); name != "ci" || role != "writer" || !ok {
-		t.Errorf("by token: %q, %q, %v", name, role, ok)
+		t.Errorf("ByToken = %q, %q, %v; want ci, writer, true", name, role, ok)
 	}
 	if name, _, ok := u.ByToken("other"); ok {
-		t.Errorf("an unknown token is that of %q", name)
+		t.Errorf("an unknown token matches user %q", name)
 	}
 	for _, c := range []*x509.Certificate{
 		{DNSNames: []string{"other", "queue1.example.com"}},
 		{Subject: pkix.Name{CommonName: "queue1.example.com"}},
 	} {
 		if name, role, ok := u.ByCertificate(c); name != "queue1.example.com" || role != "reader" || !ok {
-			t.Errorf("by certificate: %q, %q, %v", name, role, ok)
+			t.Errorf("ByCertificate = %q, %q, %v; want queue1.example.com, reader, true", name, role, ok)
 		}
 	}
 	if name, _, ok := u.ByCertificate(&x509.Certificate{DNSNames: []string{"example.com"}}); ok {
-		t.Errorf("an unknown certificate is that of %q", name)
+		t.Errorf("an unknown certificate matches user %q", name)
 	}
 }
 
-func TestRefusedFiles(t *testing.T) {
+func TestLoadRejectsInvalidFiles(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"[users.a]\npassword = \"" + hash + "\"", "user a has no role"},
 		{"[users.a]\nrole = \"reader\"", "user a has no credentials; set password, token_sha256 or certificate"},
-		{"[users.a]\nrole = \"god\"\ncertificate = \"a\"", "there is no role god"},
+		{"[users.a]\nrole = \"god\"\ncertificate = \"a\"", "unknown role god"},
 		{"[users.a]\nrole = \"reader\"\npassword = \"secret\"", "user a has a password that is not a bcrypt hash"},
 		{"[users.a]\nrole = \"reader\"\npassword = \"" + strings.Replace(hash, "$04$", "$15$", 1) + "\"", "bcrypt cost 15; the maximum is 14"},
 		{"[users.a]\nrole = \"reader\"\ntoken_sha256 = \"secret\"", "user a has a token_sha256 that is not 64 hexadecimal digits"},
@@ -85,7 +85,7 @@ func TestRefusedFiles(t *testing.T) {
 		}
 	}
 	if _, err := Load[role](filepath.Join(t.TempDir(), "none")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no file: %v", err)
+		t.Errorf("Load of a missing file = %v, want os.ErrNotExist", err)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestCertificateNamesAreNormalized(t *testing.T) {
 func TestErrorsDoNotRepeatSecrets(t *testing.T) {
 	for _, key := range []string{"password", "token_sha256"} {
 		if _, err := load(t, "[users.a]\n"+key+" = hunter\n"); err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "line 2") {
-			t.Errorf("%s: %v", key, err)
+			t.Errorf("%s: error %v, want the line number without the secret", key, err)
 		}
 	}
 }

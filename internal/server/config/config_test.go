@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// colour is an option that reads itself.
+// colour is an option type that implements encoding.TextUnmarshaler.
 type colour struct{ name string }
 
 func (c *colour) UnmarshalText(text []byte) error {
@@ -35,17 +35,17 @@ type cluster struct {
 
 type options struct {
 	cluster
-	TCPAddress string        `flag:"tcp-address" usage:"<addr>:<port> to listen on"`
-	NodeID     int64         `flag:"node-id" cfg:"id" usage:"unique part of message ids"`
-	Port       uint16        `flag:"port" usage:"a port"`
-	Rate       float64       `flag:"rate" usage:"a rate"`
-	Lifetime   time.Duration `flag:"tombstone-lifetime" usage:"how long a tombstone hides a producer"`
-	Verbose    bool          `flag:"verbose" usage:"say more\nthan usual"`
-	Colour     colour        "flag:\"colour\" usage:\"a `tint`\""
-	DryRun     bool          `flag:"dry-run" cfg:"-" usage:"change nothing"`
-	Prefix     string        `flag:"log-prefix" usage:"what each line begins with"`
-	Guards     []string      `flag:"auth-http-address" usage:"who lets nobody in"`
-	Home       string        `flag:"http-address" usage:"an address that others know by the same variable"`
+	TCPAddress    string        `flag:"tcp-address" usage:"<addr>:<port> to listen on"`
+	NodeID        int64         `flag:"node-id" cfg:"id" usage:"unique part of message ids"`
+	Port          uint16        `flag:"port" usage:"a port"`
+	Rate          float64       `flag:"rate" usage:"a rate"`
+	Lifetime      time.Duration `flag:"tombstone-lifetime" usage:"how long a tombstone hides a producer"`
+	Verbose       bool          `flag:"verbose" usage:"log more\nthan usual"`
+	Colour        colour        "flag:\"colour\" usage:\"a `tint`\""
+	DryRun        bool          `flag:"dry-run" cfg:"-" usage:"change nothing"`
+	Prefix        string        `flag:"log-prefix" usage:"prefix of each line"`
+	AuthAddresses []string      `flag:"auth-http-address" usage:"address of an auth server"`
+	HTTPAddress   string        `flag:"http-address" usage:"an address whose variable other programs also use"`
 
 	Untagged string
 	private  int
@@ -92,7 +92,7 @@ func TestLoad(t *testing.T) {
 		run  run
 		want func(*options) // changes the defaults
 	}{
-		{"nothing", run{}, func(o *options) {}},
+		{"defaults", run{}, func(o *options) {}},
 		{"flags", run{args: []string{
 			"--tcp-address=:1", "-node-id", "2", "--port=3", "--rate=0.5", "-tombstone-lifetime=1m", "--verbose", "--colour=blue",
 			"--dry-run", "--join=a,b", "--join=c"}},
@@ -141,25 +141,25 @@ func TestLoad(t *testing.T) {
 			func(o *options) { o.Join = []string{"flag"} }},
 		{"a flag that sets zero", run{args: []string{"--tcp-address=", "--verbose=false"}, file: "tcp_address = 'file'\nverbose = true"},
 			func(o *options) { o.TCPAddress = "" }},
-		{"an empty variable is none", run{env: map[string]string{"NSQLOOKUPD_TCP_ADDRESS": "", "NSQLOOKUPD_NODE_ID": ""}},
+		{"an empty variable is unset", run{env: map[string]string{"NSQLOOKUPD_TCP_ADDRESS": "", "NSQLOOKUPD_NODE_ID": ""}},
 			func(o *options) {}},
-		{"VERSION in the environment is none of ours", run{env: map[string]string{"NSQLOOKUPD_VERSION": "1.3.0"}}, func(o *options) {}},
-		{"what stands around a value", run{
+		{"the VERSION variable is ignored", run{env: map[string]string{"NSQLOOKUPD_VERSION": "1.3.0"}}, func(o *options) {}},
+		{"whitespace and quotes around values", run{
 			args: []string{"--node-id= 2 ", "--join=a:1, b:2,"},
 			env:  map[string]string{"NSQLOOKUPD_TCP_ADDRESS": "\":1\"\r", "NSQLOOKUPD_PORT": "3\r\n", "NSQLOOKUPD_RATE": "  "},
 			file: "\ufeffverbose = ' true '\r\nhttp_address = \"\ufeffx \"\r\n"},
 			func(o *options) {
-				o.NodeID, o.Join, o.TCPAddress, o.Port, o.Verbose, o.Home = 2, []string{"a:1", "b:2"}, ":1", 3, true, "x"
+				o.NodeID, o.Join, o.TCPAddress, o.Port, o.Verbose, o.HTTPAddress = 2, []string{"a:1", "b:2"}, ":1", 3, true, "x"
 			}},
-		{"spaces that belong to it", run{file: `log_prefix = "[x] "`}, func(o *options) { o.Prefix = "[x] " }},
+		{"significant spaces in the file", run{file: `log_prefix = "[x] "`}, func(o *options) { o.Prefix = "[x] " }},
 		{"spaces in a variable", run{env: map[string]string{"NSQLOOKUPD_LOG_PREFIX": "[x] "}}, func(o *options) { o.Prefix = "[x] " }},
 		{"spaces in quotes", run{env: map[string]string{"NSQLOOKUPD_LOG_PREFIX": `"[x] "`}}, func(o *options) { o.Prefix = "[x] " }},
-		{"lists without elements", run{file: "join = ''\nauth_http_address = []"}, func(o *options) { o.Join, o.Guards = []string{}, []string{} }},
+		{"lists without elements", run{file: "join = ''\nauth_http_address = []"}, func(o *options) { o.Join, o.AuthAddresses = []string{}, []string{} }},
 		{"milliseconds", run{file: "tombstone_lifetime = 1500"}, func(o *options) { o.Lifetime = 1500 * time.Millisecond }},
 		{"milliseconds in text", run{file: `tombstone_lifetime = "1500"`}, func(o *options) { o.Lifetime = 1500 * time.Millisecond }},
-		{"a variable of others gives way to the file", run{file: "http_address = 'file'", env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.Home = "file" }},
-		{"and sets it else", run{env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.Home = "env" }},
-		{"an argument of a variable that is not set", run{args: []string{"--port=3", ""}}, func(o *options) { o.Port = 3 }},
+		{"the file overrides NSQLOOKUPD_HTTP_ADDRESS", run{file: "http_address = 'file'", env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.HTTPAddress = "file" }},
+		{"NSQLOOKUPD_HTTP_ADDRESS applies if the file has no key", run{env: map[string]string{"NSQLOOKUPD_HTTP_ADDRESS": "env"}}, func(o *options) { o.HTTPAddress = "env" }},
+		{"an empty argument from an unset shell variable", run{args: []string{"--port=3", ""}}, func(o *options) { o.Port = 3 }},
 		{"a variable named after the key", run{env: map[string]string{"NSQLOOKUPD_ID": "2"}}, func(o *options) { o.NodeID = 2 }},
 	}
 	for _, tt := range tests {
@@ -186,11 +186,11 @@ func TestConfigFromEnvironment(t *testing.T) {
 	r := run{env: map[string]string{"NSQLOOKUPD_CONFIG": path}}
 	got, warnings, _, err := r.load(t, io.Discard)
 	if err != nil || got.Port != 5 || len(warnings) != 1 {
-		t.Errorf("got port %d, warnings %q, error %v", got.Port, warnings, err)
+		t.Errorf("port %d, warnings %q, error %v; want 5, one warning and no error", got.Port, warnings, err)
 	}
 	r.env["NSQLOOKUPD_STRICT_CONFIG"] = "true"
 	if _, _, _, err := r.load(t, io.Discard); err == nil {
-		t.Error("strict by environment: no error")
+		t.Error("Load succeeded with NSQLOOKUPD_STRICT_CONFIG and an unknown key, want an error")
 	}
 }
 
@@ -203,7 +203,7 @@ func TestFlagsThatWouldBeIgnored(t *testing.T) {
 		{"", "--port=4"},
 	} {
 		if got, warnings, _, err := (run{args: args}).load(t, io.Discard); err != nil || got.Port == 4 || len(warnings) != 1 {
-			t.Errorf("%q: port %d, warnings %q, error %v", args, got.Port, warnings, err)
+			t.Errorf("%q: port %d, warnings %q, error %v; want the last flag ignored with one warning", args, got.Port, warnings, err)
 		}
 		for _, args := range [][]string{append([]string{"--strict-config"}, args...), append(args, "--auth-http-address=a:1")} {
 			if _, _, _, err := (run{args: args}).load(t, io.Discard); !errors.Is(err, ErrUsage) {
@@ -213,7 +213,7 @@ func TestFlagsThatWouldBeIgnored(t *testing.T) {
 	}
 	_, warnings, _, err := run{args: []string{"--port=3", "x"}}.load(t, io.Discard)
 	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], `["x"]`) {
-		t.Errorf("a word: warnings %q, error %v", warnings, err)
+		t.Errorf("positional argument: warnings %q, error %v; want one warning", warnings, err)
 	}
 }
 
@@ -232,8 +232,8 @@ func TestLoadErrors(t *testing.T) {
 		{"integer for bool", run{args: []string{"--strict-config"}, file: `verbose = 0`}, `key verbose in PATH: expected true or false, found 0`},
 		{"number for duration", run{file: `tombstone_lifetime = 1.5`}, `key tombstone_lifetime in PATH: expected a duration such as "60s", found 1.5`},
 		{"bad duration", run{file: `tombstone_lifetime = "5 s"`}, `key tombstone_lifetime in PATH: "5 s" is not a duration such as 60s`},
-		{"endless duration", run{file: `tombstone_lifetime = 9223372036854775807`}, `key tombstone_lifetime in PATH: "9223372036854775807" is not a duration such as 60s`},
-		{"empty list that has to be filled", run{file: `auth_http_address = " , "`}, `key auth_http_address in PATH: the value is empty`},
+		{"overflowing duration", run{file: `tombstone_lifetime = 9223372036854775807`}, `key tombstone_lifetime in PATH: "9223372036854775807" is not a duration such as 60s`},
+		{"blank value for a security list", run{file: `auth_http_address = " , "`}, `key auth_http_address in PATH: the value is empty`},
 		{"bool for list", run{file: `join = true`}, `key join in PATH: expected a list of strings, found true`},
 		{"list of integers", run{file: `join = ["a", 5]`}, `key join in PATH: 5 in the list is not a string`},
 		{"list for string", run{file: `tcp_address = ["a"]`}, `key tcp_address in PATH: expected a string, found a list`},
@@ -251,7 +251,7 @@ func TestLoadErrors(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			_, _, path, err := tt.run.load(t, io.Discard)
 			if err == nil {
-				t.Fatal("no error")
+				t.Fatal("Load succeeded, want an error")
 			}
 			if got := strings.ReplaceAll(err.Error(), path, "PATH"); !strings.HasPrefix(got, tt.want) || errors.Is(err, ErrUsage) {
 				t.Errorf("\n got %s\nwant %s", got, tt.want)
@@ -291,7 +291,7 @@ Example:
 
 Usage of nsqlookupd:
   --auth-http-address string (may be given several times)
-        who lets nobody in
+        address of an auth server
   --colour tint
         a tint (default red)
   --config string
@@ -299,11 +299,11 @@ Usage of nsqlookupd:
   --dry-run
         change nothing
   --http-address string
-        an address that others know by the same variable
+        an address whose variable other programs also use
   --join string (may be given several times)
         member to join
   --log-prefix string
-        what each line begins with
+        prefix of each line
   --node-id int
         unique part of message ids
   --port int
@@ -317,14 +317,14 @@ Usage of nsqlookupd:
   --tombstone-lifetime duration
         how long a tombstone hides a producer (default 45s)
   --verbose
-        say more
+        log more
         than usual
   --version
         print the version and exit
 `
 
-// more is what whoever is wrong is told where to read.
-const more = " (nsqlookupd --help lists all flags)\n"
+// helpHint ends every usage error.
+const helpHint = " (nsqlookupd --help lists all flags)\n"
 
 func TestUsage(t *testing.T) {
 	tests := []struct {
@@ -334,11 +334,11 @@ func TestUsage(t *testing.T) {
 		stderr string
 	}{
 		{"help", []string{"-h"}, flag.ErrHelp, usage},
-		{"unknown flag", []string{"--prot=1"}, ErrUsage, "flag provided but not defined: -prot; did you mean --port?" + more},
-		{"another style", []string{"--TCP_address=1"}, ErrUsage, "flag provided but not defined: -TCP_address; did you mean --tcp-address?" + more},
-		{"bad value", []string{"--port=x"}, ErrUsage, "invalid value \"x\" for flag -port: \"x\" is not a positive integer" + more},
-		{"bad bool", []string{"--verbose=x"}, ErrUsage, "invalid boolean value \"x\" for -verbose: \"x\" is not true or false" + more},
-		{"no value", []string{"--port"}, ErrUsage, "flag needs an argument: -port" + more},
+		{"unknown flag", []string{"--prot=1"}, ErrUsage, "flag provided but not defined: -prot; did you mean --port?" + helpHint},
+		{"another style", []string{"--TCP_address=1"}, ErrUsage, "flag provided but not defined: -TCP_address; did you mean --tcp-address?" + helpHint},
+		{"bad value", []string{"--port=x"}, ErrUsage, "invalid value \"x\" for flag -port: \"x\" is not a positive integer" + helpHint},
+		{"bad bool", []string{"--verbose=x"}, ErrUsage, "invalid boolean value \"x\" for -verbose: \"x\" is not true or false" + helpHint},
+		{"no value", []string{"--port"}, ErrUsage, "flag needs an argument: -port" + helpHint},
 		{"version", []string{"--version", "--config=/nonexistent"}, ErrVersion, ""},
 	}
 	for _, tt := range tests {
@@ -358,7 +358,7 @@ func TestUsage(t *testing.T) {
 func TestUnsupportedTypePanics(t *testing.T) {
 	defer func() {
 		if v := recover(); v == nil || !strings.Contains(v.(string), "option hosts") {
-			t.Errorf("panic %v", v)
+			t.Errorf("panic %v, want one about option hosts", v)
 		}
 	}()
 	var opts struct {
@@ -367,7 +367,7 @@ func TestUnsupportedTypePanics(t *testing.T) {
 	Load("x", &opts, nil, os.LookupEnv, io.Discard)
 }
 
-// demand is a bool with a third value: a flag that may stand without one.
+// demand is a boolean option with a third value. Its flag may be given without a value.
 type demand string
 
 func (d *demand) UnmarshalText(text []byte) error {
@@ -380,7 +380,7 @@ func (d *demand) UnmarshalText(text []byte) error {
 
 func (d demand) IsBoolFlag() bool { return true }
 
-// shares are a list that reads itself.
+// shares is a list type that implements encoding.TextUnmarshaler.
 type shares []string
 
 func (s *shares) UnmarshalText(text []byte) error {
@@ -392,7 +392,7 @@ func TestTextTypesThatAreBoolsOrLists(t *testing.T) {
 	type options struct {
 		Demand demand `flag:"demand" usage:"how much"`
 		Shares shares `flag:"share" usage:"a share"`
-		After  string `flag:"after" usage:"what comes after"`
+		After  string `flag:"after" usage:"a later flag"`
 	}
 	tests := []struct {
 		name string
@@ -438,8 +438,8 @@ func TestTextTypesThatAreBoolsOrLists(t *testing.T) {
 	}
 }
 
-// Whoever looks at flags and file is told what comes from the environment.
-func TestNotes(t *testing.T) {
+// Notes report which environment variables were applied or overridden.
+func TestNotesReportEnvironmentVariables(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "x.cfg")
 	if err := os.WriteFile(file, []byte("http_address = 'file'"), 0o600); err != nil {
 		t.Fatal(err)
@@ -454,8 +454,8 @@ func TestNotes(t *testing.T) {
 	}
 }
 
-// TestSecretsAreNotSaid gives a secret in all ways, right and wrong.
-func TestSecretsAreNotSaid(t *testing.T) {
+// A secret never appears in the output, whether it is given correctly or not.
+func TestOutputOmitsSecrets(t *testing.T) {
 	const secret = "4711"
 	file := func(text string) string {
 		path := filepath.Join(t.TempDir(), "x.cfg")
@@ -467,7 +467,7 @@ func TestSecretsAreNotSaid(t *testing.T) {
 	for _, tt := range []struct {
 		args []string
 		env  string
-		want string // in what is said; "": it is right, and nothing has to be said
+		want string // part of the output; "" if the secret is given correctly
 	}{
 		{nil, secret, "--lookupd-token is ***, from environment variable X_LOOKUPD_TOKEN"},
 		{[]string{"--lookupd-token=" + secret}, "", ""},
@@ -481,18 +481,18 @@ func TestSecretsAreNotSaid(t *testing.T) {
 		var opts struct {
 			Token string `flag:"lookupd-token"`
 		}
-		var said strings.Builder
+		var output strings.Builder
 		env := func(name string) (string, bool) {
 			value, ok := map[string]string{"X_LOOKUPD_TOKEN": tt.env}[name]
 			return value, ok
 		}
-		remarks, err := Load("x", &opts, tt.args, env, &said)
-		fmt.Fprint(&said, remarks, err)
-		if strings.Contains(said.String(), secret) || !strings.Contains(said.String(), tt.want) {
-			t.Errorf("%q, %q: %s, want %q", tt.args, tt.env, &said, tt.want)
+		remarks, err := Load("x", &opts, tt.args, env, &output)
+		fmt.Fprint(&output, remarks, err)
+		if strings.Contains(output.String(), secret) || !strings.Contains(output.String(), tt.want) {
+			t.Errorf("%q, %q: %s, want %q", tt.args, tt.env, &output, tt.want)
 		}
 		if tt.want == "" && opts.Token != secret {
-			t.Errorf("%q: the token is %q", tt.args, opts.Token)
+			t.Errorf("%q: token %q, want %q", tt.args, opts.Token, secret)
 		}
 	}
 }

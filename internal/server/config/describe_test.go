@@ -36,19 +36,19 @@ func TestDescribe(t *testing.T) {
 		}
 	}
 	if opts.NodeID != 5 || !slices.Equal(opts.Join, []string{"c"}) {
-		t.Errorf("options %+v", opts)
+		t.Errorf("options %+v, want node ID 5 and join [c]", opts)
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], `unknown key "tcp_adress"`) || !strings.Contains(warnings[0], "did you mean tcp_address?") {
-		t.Errorf("warnings %q", warnings)
+		t.Errorf("warnings %q, want one about tcp_adress", warnings)
 	}
 	if err == nil || strings.Count(err.Error(), "\n") != 1 || !strings.Contains(err.Error(), `"many" is not`) || !strings.Contains(err.Error(), "NSQLOOKUPD_RATE") {
 		t.Errorf("error %v, want two", err)
 	}
 
 	if settings, _, err := Describe("nsqlookupd", &opts, path+"x", env); settings != nil || err == nil {
-		t.Errorf("a file that is not there: %v, %v", settings, err)
+		t.Errorf("Describe of a missing file = %v, %v; want nil and an error", settings, err)
 	}
 	if keys := Keys(&opts); !slices.Contains(keys, "id") || slices.Contains(keys, "dry_run") || slices.Contains(keys, "-") {
-		t.Errorf("keys %q", keys)
+		t.Errorf("keys %q, want id and no key for dry-run", keys)
 	}
 }

@@ -49,7 +49,7 @@ func TestMisspelledSecurityVariables(t *testing.T) {
 				t.Errorf("got %v, want an error about %q", err, tt.meant)
 			}
 			if (len(remarks.Warnings) > 0) != tt.warns {
-				t.Errorf("warnings: %q", remarks.Warnings)
+				t.Errorf("warnings %q, want a warning = %v", remarks.Warnings, tt.warns)
 			}
 		})
 	}

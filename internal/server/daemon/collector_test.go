@@ -44,11 +44,11 @@ func TestMainRespectsTheCollectorSettings(t *testing.T) {
 	}
 	for _, gogc := range []string{"", "100", "off"} {
 		if limit, live, _ := heap(gogc, "64MiB"); limit-live < 60*mib || limit-live > 64*mib {
-			t.Errorf("GOGC=%s GOMEMLIMIT=64MiB leaves %d MiB for an idle daemon", gogc, (limit-live)/mib)
+			t.Errorf("GOGC=%s GOMEMLIMIT=64MiB leaves %d MiB for an idle daemon, want 60 to 64", gogc, (limit-live)/mib)
 		}
 	}
 	if _, live, goal := heap("400", ""); goal-live > 20*mib { // the runtime's minimum goal is 16 MiB
-		t.Errorf("GOGC=400 lets the heap of an idle daemon grow by %d MiB", (goal-live)/mib)
+		t.Errorf("GOGC=400 lets the heap of an idle daemon grow by %d MiB, want at most 20", (goal-live)/mib)
 	}
 	if _, live, goal := heap("", "1GiB"); goal-live > 8*mib || goal-live < mib {
 		t.Errorf("GOMEMLIMIT=1GiB lets the heap of an idle daemon grow by %d bytes, want about 4 MiB", goal-live)

@@ -14,17 +14,17 @@ import (
 	"nsqraft/internal/server/logline"
 )
 
-// fakeServer notes what was done with it.
+// fakeServer records which of its methods were called.
 type fakeServer struct {
-	drained  chan struct{}
-	failed   chan error
-	draining bool
-	quiet    bool // a drain is over at once
-	closed   bool
-	closeErr error
-	openErr  error
-	badFiles error // of Reload
-	drains   bool
+	drained   chan struct{}
+	failed    chan error
+	draining  bool
+	quiet     bool // a drain completes immediately
+	closed    bool
+	closeErr  error
+	openErr   error
+	reloadErr error // returned by Reload
+	drains    bool
 }
 
 func newFakeServer() *fakeServer {
@@ -34,7 +34,7 @@ func newFakeServer() *fakeServer {
 func (s *fakeServer) Close() error             { s.closed = true; return s.closeErr }
 func (s *fakeServer) Failed() <-chan error     { return s.failed }
 func (s *fakeServer) Open() error              { return s.openErr }
-func (s *fakeServer) Reload() error            { return s.badFiles }
+func (s *fakeServer) Reload() error            { return s.reloadErr }
 func (s *fakeServer) Drained() <-chan struct{} { return s.drained }
 
 func (s *fakeServer) BeginDrain() bool {
@@ -61,14 +61,14 @@ func TestSignals(t *testing.T) {
 	}{
 		{"SIGINT", []os.Signal{intr}, false, nil, 0, false, 0},
 		{"SIGTERM", []os.Signal{term}, false, nil, 0, false, 0},
-		{"SIGHUP kills nothing", []os.Signal{hup, hup, term}, false, nil, 0, false, 2},
+		{"SIGHUP only reloads", []os.Signal{hup, hup, term}, false, nil, 0, false, 2},
 		{"drain, and a second signal", []os.Signal{term, hup, term}, true, nil, 0, true, 1},
 		{"drain, and SIGINT", []os.Signal{term, intr}, true, nil, 0, true, 0},
-		{"drain to its end", []os.Signal{term}, true, func(s *fakeServer) { s.quiet = true }, 0, true, 0},
+		{"drain completes", []os.Signal{term}, true, func(s *fakeServer) { s.quiet = true }, 0, true, 0},
 		{"SIGINT does not drain", []os.Signal{intr}, true, nil, 0, false, 0},
-		{"drain from outside", nil, false, func(s *fakeServer) { close(s.drained) }, 0, false, 0},
-		{"failed", nil, false, func(s *fakeServer) { s.failed <- errors.New("x") }, 1, false, 0},
-		{"not kept", []os.Signal{term}, false, func(s *fakeServer) { s.closeErr = errors.New("disk full") }, 1, false, 0},
+		{"drain requested through the API", nil, false, func(s *fakeServer) { close(s.drained) }, 0, false, 0},
+		{"server fails", nil, false, func(s *fakeServer) { s.failed <- errors.New("x") }, 1, false, 0},
+		{"Close fails", []os.Signal{term}, false, func(s *fakeServer) { s.closeErr = errors.New("disk full") }, 1, false, 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -95,10 +95,10 @@ func TestSignals(t *testing.T) {
 
 type fakeOptions struct {
 	LogLevel logline.Level `flag:"log-level"`
-	wrong    error
+	checkErr error
 }
 
-func (o *fakeOptions) Check() ([]string, error) { return nil, o.wrong }
+func (o *fakeOptions) Check() ([]string, error) { return nil, o.checkErr }
 func (o *fakeOptions) Common() Common           { return Common{LogLevel: o.LogLevel} }
 
 func TestReload(t *testing.T) {
@@ -109,7 +109,7 @@ func TestReload(t *testing.T) {
 	p := &Program{Name: "x", Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info)} }}
 	for _, tt := range []struct {
 		args []string
-		bad  error // of the certificates
+		bad  error // returned by the server's Reload
 		want hclog.Level
 	}{
 		{[]string{"--log-level=debug"}, nil, hclog.Debug},
@@ -118,36 +118,37 @@ func TestReload(t *testing.T) {
 		{nil, nil, hclog.Info},
 	} {
 		noEnv := func(string) (string, bool) { return "", false }
-		p.reload(tt.args, noEnv, new(bytes.Buffer), &fakeServer{badFiles: tt.bad}, log)
+		p.reload(tt.args, noEnv, new(bytes.Buffer), &fakeServer{reloadErr: tt.bad}, log)
 		if got := log.GetLevel(); got != tt.want {
 			t.Errorf("%v: level %v, want %v", tt.args, got, tt.want)
 		}
 	}
 }
 
-// A supervisor that asks for it can tell a configuration that is refused from other failures.
-func TestRefusedConfiguration(t *testing.T) {
-	invalid := errors.New("it makes no sense")
+// With NSQ_CONFIG_EXIT_CODE, a supervisor can distinguish an invalid configuration from other
+// failures.
+func TestExitCodeOfInvalidConfiguration(t *testing.T) {
+	invalid := errors.New("invalid options")
 	for name, tt := range map[string]struct {
-		args   []string
-		wrong  error // of Check
-		opened error
-		stocks int
-		asked  int
+		args           []string
+		checkErr       error // returned by Check
+		openErr        error
+		defaultCode    int
+		configuredCode int
 	}{
-		"unknown flag":   {args: []string{"--colour=red"}, stocks: 2, asked: 78},
-		"no such file":   {args: []string{"--config=/does/not/exist"}, stocks: 1, asked: 78},
-		"invalid":        {wrong: invalid, stocks: 1, asked: 78},
-		"cannot open":    {opened: syscall.ENOSPC, stocks: 1, asked: 1},
-		"asked for help": {args: []string{"--help"}},
+		"unknown flag": {args: []string{"--colour=red"}, defaultCode: 2, configuredCode: 78},
+		"no such file": {args: []string{"--config=/does/not/exist"}, defaultCode: 1, configuredCode: 78},
+		"invalid":      {checkErr: invalid, defaultCode: 1, configuredCode: 78},
+		"cannot open":  {openErr: syscall.ENOSPC, defaultCode: 1, configuredCode: 1},
+		"help":         {args: []string{"--help"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &Program{
 				Name: "x", Version: "1",
-				Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info), wrong: tt.wrong} },
-				New:      func(Options, hclog.Logger) Server { s := newFakeServer(); s.openErr = tt.opened; return s },
+				Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info), checkErr: tt.checkErr} },
+				New:      func(Options, hclog.Logger) Server { s := newFakeServer(); s.openErr = tt.openErr; return s },
 			}
-			for value, want := range map[string]int{"": tt.stocks, "78": tt.asked, "0": tt.stocks, "256": tt.stocks, "x": tt.stocks} {
+			for value, want := range map[string]int{"": tt.defaultCode, "78": tt.configuredCode, "0": tt.defaultCode, "256": tt.defaultCode, "x": tt.defaultCode} {
 				env := func(key string) (string, bool) {
 					v, ok := map[string]string{configExitVariable: value}[key]
 					return v, ok

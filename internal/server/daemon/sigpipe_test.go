@@ -24,7 +24,7 @@ func TestClosedLogPipeDoesNotKillTheDaemon(t *testing.T) {
 			New:      func(Options, hclog.Logger) Server { return s },
 		}
 		if code := p.Run(nil, os.LookupEnv, os.Stdout, os.Stderr); code != 0 || !s.closed {
-			t.Errorf("exit code %d, server closed: %v", code, s.closed)
+			t.Errorf("exit code %d, server closed: %v; want 0 and true", code, s.closed)
 		}
 		return
 	}

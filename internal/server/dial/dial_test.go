@@ -90,7 +90,7 @@ func TestLookupsAreSharedBoundedAndCanceled(t *testing.T) {
 			t.Errorf("%d hosts are cached and Close took %v; want %d and 0s", len(d.hosts), time.Since(began), maxHosts)
 		}
 		if _, err := d.DialContext(t.Context(), "tcp", "peer:1"); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("dial after Close: %v", err)
+			t.Errorf("dial after Close = %v, want net.ErrClosed", err)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-func TestReloads(t *testing.T) {
+func TestReloadsOnceAChangedFileIsStable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := func(name string) string { return filepath.Join(t.TempDir(), name) }
 		first, second, link, next := in("first"), in("second"), in("link"), in("next")
@@ -62,7 +62,7 @@ func TestReloads(t *testing.T) {
 		must(write(second, "back"))
 		want("restored", 5, "back")
 		if n := strings.Count(log.String(), "cannot reload"); n != 1 {
-			t.Errorf("the failure is logged %d times:\n%s", n, log)
+			t.Errorf("the failure was logged %d times, want once:\n%s", n, log)
 		}
 	})
 }

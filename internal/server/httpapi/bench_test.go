@@ -9,9 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// BenchmarkAnswer compares a V1 answer in a Router with a bare handler that
-// writes the same bytes: in memory, where the difference shows, and over
-// loopback with keep-alive, where it should not.
+// BenchmarkAnswer compares a V1 response from a Router with a bare handler that writes the same
+// bytes. The difference should be measurable in memory, but not over loopback with keep-alive.
 func BenchmarkAnswer(b *testing.B) {
 	body := []byte(`{"channels":["c"],"producers":[` + strings.Repeat("x", 200) + `]}`)
 	bare := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

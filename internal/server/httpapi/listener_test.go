@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// oneConn is a listener that has one connection to give.
+// oneConn is a listener whose Accept returns conn.
 type oneConn struct {
 	net.Listener
 	conn net.Conn
@@ -17,7 +17,7 @@ type oneConn struct {
 
 func (l oneConn) Accept() (net.Conn, error) { return l.conn, nil }
 
-func TestWriteToAClientThatDoesNotReadEnds(t *testing.T) {
+func TestWriteTimesOutIfTheClientDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, client := net.Pipe()
 		defer client.Close()
@@ -28,10 +28,10 @@ func TestWriteToAClientThatDoesNotReadEnds(t *testing.T) {
 		defer conn.Close()
 		begun := time.Now()
 		if _, err := conn.Write([]byte("x")); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("got %v, want a deadline", err)
+			t.Errorf("Write = %v, want os.ErrDeadlineExceeded", err)
 		}
 		if took := time.Since(begun); took != writeTimeout {
-			t.Errorf("after %v, want %v", took, writeTimeout)
+			t.Errorf("Write returned after %v, want %v", took, writeTimeout)
 		}
 	})
 }

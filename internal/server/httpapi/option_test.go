@@ -33,6 +33,6 @@ func TestOptionHidesSecrets(t *testing.T) {
 		}
 	}
 	if opts.Auth[0] != "http://u:p@auth:1" {
-		t.Errorf("the option itself has become %q", opts.Auth[0])
+		t.Errorf("Option modified the original value to %q", opts.Auth[0])
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// newTestRouter has one route for each kind of answer.
+// newTestRouter has one route for each kind of response.
 func newTestRouter(log hclog.Logger) *Router {
 	value := func(v any, err error) Handler {
 		return func(*http.Request) (any, error) { return v, err }
@@ -76,8 +76,8 @@ func serve(t testing.TB, h http.Handler) (addr string) {
 	return ln.Addr().String()
 }
 
-// send writes a request and returns the whole answer up to the end of the
-// connection, without its Date.
+// send writes a request and returns everything that the server sends until it closes the
+// connection, without Date headers.
 func send(t *testing.T, addr, request string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -89,14 +89,14 @@ func send(t *testing.T, addr, request string) string {
 	if _, err := io.WriteString(conn, request); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := io.ReadAll(conn)
-	if err != nil && len(answer) == 0 {
+	response, err := io.ReadAll(conn)
+	if err != nil && len(response) == 0 {
 		t.Fatal(err)
 	}
-	return regexp.MustCompile("Date: [^\r]*\r\n").ReplaceAllString(string(answer), "")
+	return regexp.MustCompile("Date: [^\r]*\r\n").ReplaceAllString(string(response), "")
 }
 
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	const (
 		v1     = "X-Nsq-Content-Type: nsq; version=1.0\n"
 		asJSON = "Content-Type: application/json; charset=utf-8\n"
@@ -135,7 +135,7 @@ func TestAnswers(t *testing.T) {
 		{"GET /query", ok(v1 + "Content-Length: 0\n\n")},
 		{"GET /query?topic=%zz", "HTTP/1.1 400 Bad Request\n" + asJSON + v1 + "Content-Length: 29\n\n" + `{"message":"INVALID_REQUEST"}`},
 
-		// HEAD, wherever GET is.
+		// HEAD is allowed wherever GET is.
 		{"HEAD /ping", ok("Content-Length: 2\n" + asText + "\n")},
 		{"HEAD /large", ok("Content-Length: 10000\n" + asJSON + v1 + "\n")},
 		{"HEAD /topic/create", strings.TrimSuffix(notAllowed("OPTIONS, POST"), `{"message":"METHOD_NOT_ALLOWED"}`)},
@@ -179,16 +179,16 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// sortHeader brings the header lines of an answer into an order to compare.
-func sortHeader(answer string) string {
-	head, body, _ := strings.Cut(answer, "\n\n")
+// sortHeader sorts the header lines of a response, so that responses can be compared.
+func sortHeader(response string) string {
+	head, body, _ := strings.Cut(response, "\n\n")
 	lines := strings.Split(head, "\n")
 	slices.Sort(lines[1:])
 	return strings.Join(lines, "\n") + "\n\n" + body
 }
 
-// A panic after the answer has begun must not look like a whole answer.
-func TestLatePanicCutsConnection(t *testing.T) {
+// After a panic, a partly written response must not look complete.
+func TestLatePanicClosesTheConnection(t *testing.T) {
 	addr := serve(t, newTestRouter(hclog.NewNullLogger()))
 	resp, err := http.Get("http://" + addr + "/late")
 	if err == nil {
@@ -196,7 +196,7 @@ func TestLatePanicCutsConnection(t *testing.T) {
 		resp.Body.Close()
 	}
 	if err == nil {
-		t.Error("the client did not notice")
+		t.Error("the client read a complete response, want an error")
 	}
 }
 
@@ -287,11 +287,11 @@ func TestV1BodyReadsTheBody(t *testing.T) {
 	addr := serve(t, newTestRouter(hclog.NewNullLogger()))
 	got := send(t, addr, fmt.Sprintf("PUT /config/x HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", 200000, strings.Repeat("x", 200000)))
 	if !strings.HasSuffix(got, "\r\n\r\nx=200000 bytes") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the body \"x=200000 bytes\"", got)
 	}
 }
 
-// Reading a body leaves no deadline behind that would end a blocking query.
+// The read deadline of the body is cleared, because it would interrupt a blocking query.
 func TestBodyDeadlineIsCleared(t *testing.T) {
 	for _, method := range []string{"POST", "PUT"} {
 		started := make(chan *http.Request)
@@ -321,21 +321,21 @@ func TestBodyDeadlineIsCleared(t *testing.T) {
 		for first := true; len(deadlines) > 0; first = false {
 			last = <-deadlines
 			if first && (last.IsZero() || time.Until(last) > bodyTimeout) {
-				t.Errorf("%s: body read with deadline %v", method, last)
+				t.Errorf("%s: the body was read with deadline %v, want one within %v", method, last, bodyTimeout)
 			}
 		}
 		if !last.IsZero() {
-			t.Errorf("%s: deadline %v was left behind", method, last)
+			t.Errorf("%s: deadline %v was not cleared", method, last)
 		}
 		close(release)
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil || resp.StatusCode != 200 {
-			t.Errorf("%s: got %v, %v", method, resp, err)
+			t.Errorf("%s: got %v, %v; want status 200", method, resp, err)
 		}
 	}
 }
 
-// A body that no handler reads is bounded all the same: net/http reads it.
+// A body that no handler reads also has a deadline, because net/http reads it.
 func TestUnroutedBodyIsBounded(t *testing.T) {
 	deadlines := make(chan time.Time, 10)
 	w := &deadlineRecorder{httptest.NewRecorder(), deadlines}
@@ -343,15 +343,15 @@ func TestUnroutedBodyIsBounded(t *testing.T) {
 	select {
 	case got := <-deadlines:
 		if left := time.Until(got); left <= 0 || left > bodyTimeout || len(deadlines) > 0 {
-			t.Errorf("deadline %v from now, followed by %d others", left, len(deadlines))
+			t.Errorf("deadline %v from now, followed by %d others; want only one, within %v", left, len(deadlines), bodyTimeout)
 		}
 	default:
 		t.Error("no deadline was set")
 	}
 }
 
-// A client that waits for the answer before it sends its body does not wait for long.
-func TestRefusedBodyIsNotAwaited(t *testing.T) {
+// After a rejection, the server waits only briefly for a body that the client has not sent.
+func TestRejectedBodyIsNotAwaited(t *testing.T) {
 	rt := NewRouter(hclog.NewNullLogger())
 	rt.V1Body("PUT", "/", func(*http.Request) (any, error) { return nil, errBodyTooBig })
 	deadlines := make(chan time.Time, 10)
@@ -388,10 +388,10 @@ func TestServerLimits(t *testing.T) {
 	var log bytes.Buffer
 	srv := NewServer(nil, hclog.New(&hclog.LoggerOptions{Output: &log}), ServerOptions{IdleTimeout: time.Second})
 	if srv.ReadHeaderTimeout != 10*time.Second || srv.IdleTimeout != time.Second || srv.ReadTimeout != 0 || srv.WriteTimeout != 0 {
-		t.Errorf("unexpected time-outs: %+v", srv)
+		t.Errorf("server %+v, want only a header timeout of 10s and an idle timeout of 1s", srv)
 	}
 	srv.ErrorLog.Print("http: TLS handshake error")
 	if !strings.Contains(log.String(), "[WARN]  http: TLS handshake error\n") {
-		t.Errorf("log is %q", log.String())
+		t.Errorf("log %q, want the TLS error as a warning", log.String())
 	}
 }

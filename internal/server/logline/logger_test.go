@@ -30,7 +30,7 @@ type pair struct{ a, b int }
 
 func (p *pair) String() string { return fmt.Sprint(p.a, "/", p.b) }
 
-func TestStockLines(t *testing.T) {
+func TestUpstreamFormat(t *testing.T) {
 	tests := []struct {
 		log  func(hclog.Logger)
 		want string
@@ -60,7 +60,7 @@ func TestStockLines(t *testing.T) {
 		}, `ERROR: x: odd`},
 		{func(l hclog.Logger) { fmt.Fprintf(l.StandardWriter(nil), "plain\n") }, `INFO: plain`},
 	}
-	synctest.Test(t, func(t *testing.T) { // the clock stands still
+	synctest.Test(t, func(t *testing.T) { // the clock does not advance
 		for _, tt := range tests {
 			log, out := newLogger(t, Options{Prefix: "[nsqlookupd] ", Level: Level(hclog.Debug)})
 			tt.log(log)
@@ -72,18 +72,18 @@ func TestStockLines(t *testing.T) {
 	})
 }
 
-func TestStockLineTime(t *testing.T) {
+func TestUpstreamFormatTimestamp(t *testing.T) {
 	log, out := newLogger(t, Options{})
 	log.Info("a")
 	if !regexp.MustCompile(`^\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} INFO: a\n$`).MatchString(out.String()) {
-		t.Errorf("got %q", out.String())
+		t.Errorf("got %q, want a timestamp with microseconds", out.String())
 	}
 }
 
 func TestLevels(t *testing.T) {
 	tests := []struct {
 		level string
-		want  string // of each message its first letter
+		want  string // the first letter of each logged level
 	}{
 		{"debug", "diwef"},
 		{"info", "iwef"},
@@ -98,7 +98,7 @@ func TestLevels(t *testing.T) {
 				t.Fatal(err)
 			}
 			if level.String() != strings.ToLower(tt.level) {
-				t.Errorf("text of %s is %s", tt.level, level)
+				t.Errorf("level %s is formatted as %s, want lower case", tt.level, level)
 			}
 			log, out := newLogger(t, Options{Level: level, Format: format})
 			logAll := func() string {
@@ -118,20 +118,20 @@ func TestLevels(t *testing.T) {
 			if got := logAll(); got != tt.want {
 				t.Errorf("%s %s: got %s, want %s", format, tt.level, got, tt.want)
 			}
-			// A change made anywhere is seen everywhere.
+			// SetLevel on a derived logger affects all loggers.
 			log.Named("a").With("k", 1).SetLevel(hclog.Error)
 			if got := logAll(); got != "ef" {
 				t.Errorf("%s after SetLevel: got %s, want ef", format, got)
 			}
 			if log.Named("b").IsWarn() || !log.IsError() {
-				t.Errorf("%s after SetLevel: warn is %v, error %v", format, log.Named("b").IsWarn(), log.IsError())
+				t.Errorf("%s after SetLevel: IsWarn = %v, IsError = %v; want false, true", format, log.Named("b").IsWarn(), log.IsError())
 			}
 		}
 	}
 	for _, bad := range []string{"", "zz", "warning", "trace", "2"} {
 		var level Level
 		if err := level.UnmarshalText([]byte(bad)); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("invalid log level %q", bad)) {
-			t.Errorf("%q: error %v", bad, err)
+			t.Errorf("%q: error %v, want \"invalid log level\"", bad, err)
 		}
 	}
 }
@@ -160,11 +160,12 @@ func TestJSON(t *testing.T) {
 
 func TestUnknownFormat(t *testing.T) {
 	if _, err := New(Options{Format: "xml"}); err == nil || !strings.Contains(err.Error(), `"xml"`) {
-		t.Errorf("error %v", err)
+		t.Errorf("error %v, want one that names the format", err)
 	}
 }
 
-// lineWriter is, like a file, unfit for concurrent lines unless each is one Write.
+// lineWriter records each Write. As with a file, concurrent lines stay intact only if each is a
+// single Write.
 type lineWriter struct{ lines []string }
 
 func (w *lineWriter) Write(p []byte) (int, error) {
@@ -192,15 +193,15 @@ func TestConcurrentLines(t *testing.T) {
 	}
 	for _, line := range out.lines {
 		if !strings.HasSuffix(line, " INFO: a k=1\n") {
-			t.Errorf("got %q", line)
+			t.Errorf("got %q, want one complete line", line)
 		}
 	}
 }
 
-// The one allocation is the caller's, of the variadic slice.
-func TestLevelOffCostsNothing(t *testing.T) {
+// The only allocation is the caller's variadic slice.
+func TestDisabledLevelDoesNotAllocate(t *testing.T) {
 	log, _ := newLogger(t, Options{})
 	if n := testing.AllocsPerRun(100, func() { log.Debug("a", "k", "v") }); n > 1 {
-		t.Errorf("%v allocations for a message that is not written", n)
+		t.Errorf("%v allocations for a disabled level, want at most 1", n)
 	}
 }

@@ -24,7 +24,7 @@ func TestQueueKeepsOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := out.String(); got != want.String() {
-		t.Errorf("%d bytes are written, want %d in their order", len(got), want.Len())
+		t.Errorf("wrote %d bytes, want %d in order", len(got), want.Len())
 	}
 	q.Write([]byte("late\n"))
 	if err := q.Close(); err != nil || out.Len() != want.Len() {
@@ -32,7 +32,7 @@ func TestQueueKeepsOrder(t *testing.T) {
 	}
 }
 
-func TestQueueTakesLinesOneByOne(t *testing.T) {
+func TestQueueWritesEachLineWithoutDelay(t *testing.T) {
 	r, w := io.Pipe()
 	q := NewQueue(w)
 	for _, line := range []string{"one\n", "two\n"} {
@@ -45,24 +45,24 @@ func TestQueueTakesLinesOneByOne(t *testing.T) {
 	q.Close()
 }
 
-// stuck is a writer that takes nothing until it is released.
-type stuck struct {
+// A blockedWriter blocks each Write until release is closed.
+type blockedWriter struct {
 	release chan struct{}
 	mu      sync.Mutex
 	out     bytes.Buffer
 }
 
-func (s *stuck) Write(p []byte) (int, error) {
+func (s *blockedWriter) Write(p []byte) (int, error) {
 	<-s.release
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.Write(p)
 }
 
-// A writer that hangs keeps nobody waiting; the lines that were lost are counted.
-func TestQueueBeforeAWriterThatHangs(t *testing.T) {
+// A blocked writer does not block the callers. The dropped lines are counted.
+func TestQueueDropsLinesWhileItsWriterIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &stuck{release: make(chan struct{})}
+		s := &blockedWriter{release: make(chan struct{})}
 		q := NewQueue(s)
 		line := []byte(strings.Repeat("x", 99) + "\n")
 		const lines = 3 * maxQueue / 100
@@ -71,12 +71,12 @@ func TestQueueBeforeAWriterThatHangs(t *testing.T) {
 		}
 		begun := time.Now()
 		if err := q.Close(); err == nil || time.Since(begun) != closeTimeout {
-			t.Errorf("Close returns %v after %v, want an error after %v", err, time.Since(begun), closeTimeout)
+			t.Errorf("Close returned %v after %v, want an error after %v", err, time.Since(begun), closeTimeout)
 		}
 		close(s.release)
 		<-q.ended
-		// The queue is full once or, if its goroutine is late to take the first lines,
-		// twice; each time it says what was lost.
+		// The queue overflows once, or twice if its goroutine takes the first lines late. It
+		// reports the dropped lines each time.
 		var written, lost int
 		last := ""
 		for last = range strings.Lines(s.out.String()) {
@@ -88,10 +88,10 @@ func TestQueueBeforeAWriterThatHangs(t *testing.T) {
 			}
 		}
 		if !strings.Contains(last, "log lines were lost") {
-			t.Errorf("the last line is %q", last)
+			t.Errorf("last line %q, want the number of lost lines", last)
 		}
 		if written+lost != lines || lost == 0 || written < maxQueue/100 {
-			t.Errorf("%d lines are written and %d lost, of %d", written, lost, lines)
+			t.Errorf("%d lines written and %d lost, want a full queue written and %d in total", written, lost, lines)
 		}
 	})
 }

@@ -25,7 +25,7 @@ func pair(t *testing.T) (certificate, key string) {
 	return text("CERTIFICATE", s.Certificate().Raw), text("PRIVATE KEY", private)
 }
 
-func TestCertificatesAsTheyAreSaved(t *testing.T) {
+func TestPEMFilesWithTextEncodings(t *testing.T) {
 	certificate, key := pair(t)
 	for name, saved := range map[string]func(string) string{
 		"clean":             func(s string) string { return s },
@@ -46,22 +46,22 @@ func TestCertificatesAsTheyAreSaved(t *testing.T) {
 		want := x509.NewCertPool()
 		want.AppendCertsFromPEM([]byte(certificate))
 		if !trust.Pool.Equal(want) {
-			t.Errorf("%s: another pool", name)
+			t.Errorf("%s: the pool does not contain exactly the certificate", name)
 		}
 	}
 }
 
-func TestWrongCertificates(t *testing.T) {
+func TestErrorsNameTheInvalidFile(t *testing.T) {
 	certificate, key := pair(t)
 	cert, private, empty := write(t, certificate), write(t, key), write(t, "")
 	for _, tt := range [][2]string{{cert, empty}, {empty, private}, {private, cert}, {cert, "/none"}} {
 		if _, err := KeyPair(tt[0], tt[1]); err == nil || !strings.Contains(err.Error(), tt[1]) {
-			t.Errorf("%q: %v", tt, err)
+			t.Errorf("KeyPair(%q) = %v, want an error that names the key file", tt, err)
 		}
 	}
 	for _, name := range []string{empty, private, "/none"} {
 		if _, err := Authorities(name); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Authorities(%s) = %v, want an error that names the file", name, err)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestBundleSkipsAllButRevocationLists(t *testing.T) {
 	} {
 		name := write(t, certificate+extra)
 		if trust, err := Bundle(name); (err == nil) != skipped || skipped && len(trust.Skipped) != 1 {
-			t.Errorf("Bundle with %.30q: %+v, %v", extra, trust, err)
+			t.Errorf("Bundle with %.30q = %+v, %v; want skipped = %v", extra, trust, err, skipped)
 		}
 		if _, err := Authorities(name); err == nil {
 			t.Errorf("Authorities accepts %.30q", extra)

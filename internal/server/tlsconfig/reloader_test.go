@@ -39,13 +39,13 @@ func TestReloadReplacesAllFilesOrNone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.Reload(); err == nil || !strings.HasPrefix(err.Error(), "CA: ") || r.Current() != c {
-		t.Errorf("reload without the CA file: error %v, previous configurations kept: %v", err, r.Current() == c)
+		t.Errorf("reload without the CA file: error %v, previous configurations kept: %v; want a CA error and true", err, r.Current() == c)
 	}
 }
 
 func TestEmptyPaths(t *testing.T) {
 	if c, err := tlsconfig.Load(tlsconfig.Options{}); err != nil || c.Server != nil || c.Client.RootCAs != nil {
-		t.Errorf("optional files: %+v, %v", c, err)
+		t.Errorf("Load without files = %+v, %v; want no server configuration and the system's CAs", c, err)
 	}
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("a")

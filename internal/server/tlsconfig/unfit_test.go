@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestUnfitCertificates(t *testing.T) {
+func TestUnusableCertificatesAreExplained(t *testing.T) {
 	begin, end := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	const nameless = "the certificate has no host names or IP addresses (subjectAltName); the common name is ignored"
 	for _, tt := range []struct {
@@ -18,10 +18,10 @@ func TestUnfitCertificates(t *testing.T) {
 		now    time.Time
 		want   string
 	}{
-		{"good", []string{"a"}, nil, true, begin, ""},
-		{"good for an address", nil, []net.IP{{10, 0, 0, 1}}, true, end, ""},
+		{"valid", []string{"a"}, nil, true, begin, ""},
+		{"valid for an IP address", nil, []net.IP{{10, 0, 0, 1}}, true, end, ""},
 		{"expired", []string{"a"}, nil, true, end.Add(time.Second), "the certificate expired on 2027-01-01 00:00:00 UTC"},
-		{"not yet", []string{"a"}, nil, false, begin.Add(-time.Second), "the certificate is not valid before 2026-01-01 00:00:00 UTC; check the system clock"},
+		{"not yet valid", []string{"a"}, nil, false, begin.Add(-time.Second), "the certificate is not valid before 2026-01-01 00:00:00 UTC; check the system clock"},
 		{"nameless server", nil, nil, true, begin, nameless},
 		{"nameless client", nil, nil, false, begin, ""},
 	} {

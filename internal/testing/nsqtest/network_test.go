@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestConnKeepsTheContractOfNetConn(t *testing.T) {
+func TestConnImplementsNetConn(t *testing.T) {
 	nettest.TestConn(t, func() (c1, c2 net.Conn, stop func(), err error) {
 		c1, c2 = connect(t, nsqtest.NewNetwork())
 		return c1, c2, func() { c1.Close(); c2.Close() }, nil
@@ -62,8 +62,8 @@ func receive(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-// silent demands that nothing comes for a minute.
-func silent(t *testing.T, c net.Conn) {
+// expectSilence fails the test if c receives anything within a minute.
+func expectSilence(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(time.Minute))
 	begin := time.Now()
@@ -73,11 +73,11 @@ func silent(t *testing.T, c net.Conn) {
 	}
 }
 
-func TestCutHoldsBackUntilHealed(t *testing.T) {
+func TestCutDelaysDataUntilHealed(t *testing.T) {
 	faults := map[string]func(*nsqtest.Network){
-		"cut":                 func(n *nsqtest.Network) { n.Cut("b", "a:7") },
-		"isolate the dialler": func(n *nsqtest.Network) { n.Isolate("a") },
-		"isolate the dialled": func(n *nsqtest.Network) { n.Isolate("b:1") },
+		"cut":                func(n *nsqtest.Network) { n.Cut("b", "a:7") },
+		"isolate the client": func(n *nsqtest.Network) { n.Isolate("a") },
+		"isolate the server": func(n *nsqtest.Network) { n.Isolate("b:1") },
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -89,8 +89,8 @@ func TestCutHoldsBackUntilHealed(t *testing.T) {
 				send(t, a, "during ")
 				a.Close()
 
-				receive(t, b, "before ") // it had arrived
-				silent(t, b)
+				receive(t, b, "before ") // delivered before the fault
+				expectSilence(t, b)
 				n.Heal()
 				receive(t, b, "during ")
 				if _, err := b.Read(make([]byte, 1)); err != io.EOF {
@@ -102,7 +102,7 @@ func TestCutHoldsBackUntilHealed(t *testing.T) {
 	}
 }
 
-func TestCutFillsTheWriter(t *testing.T) {
+func TestCutBlocksTheWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := nsqtest.NewNetwork()
 		a, b := connect(t, n)
@@ -110,10 +110,10 @@ func TestCutFillsTheWriter(t *testing.T) {
 		a.SetWriteDeadline(time.Now().Add(time.Minute))
 		sent, err := a.Write(make([]byte, 1<<20))
 		if !errors.Is(err, os.ErrDeadlineExceeded) || sent == 0 || sent == 1<<20 {
-			t.Fatalf("wrote %d bytes, %v; want some and a time-out", sent, err)
+			t.Fatalf("wrote %d bytes, %v; want a partial write and a timeout", sent, err)
 		}
 		if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() {
-			t.Errorf("%v is no net.Error that timed out", err)
+			t.Errorf("error %v, want a net.Error that is a timeout", err)
 		}
 		n.Heal()
 		receive(t, b, string(make([]byte, sent)))
@@ -214,7 +214,7 @@ func TestKillBehindACutIsSilent(t *testing.T) {
 		a, b := connect(t, n)
 		n.Cut("a", "b")
 		n.Kill("b")
-		silent(t, a)
+		expectSilence(t, a)
 		n.Heal()
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("read after healing: %v, want ECONNRESET", err)
@@ -224,7 +224,7 @@ func TestKillBehindACutIsSilent(t *testing.T) {
 	})
 }
 
-func TestListenerCloseResetsTheUnaccepted(t *testing.T) {
+func TestListenerCloseResetsUnacceptedConnections(t *testing.T) {
 	n := nsqtest.NewNetwork()
 	l, err := n.Listen("b:1")
 	if err != nil {
@@ -265,7 +265,7 @@ func TestFullBacklogMakesDialsWait(t *testing.T) {
 			cancel()
 		}
 		if !errors.Is(err, context.DeadlineExceeded) || len(conns) == 0 {
-			t.Fatalf("after %d dials: %v, want a time-out", len(conns), err)
+			t.Fatalf("after %d dials: %v, want a timeout", len(conns), err)
 		}
 		time.AfterFunc(time.Minute, func() {
 			if c, err := l.Accept(); err == nil {
@@ -295,8 +295,8 @@ func TestBlockAffectsOnlyConnectionsOpenedInOneDirection(t *testing.T) {
 		n.Block("a", "b")
 		send(t, a, "request")
 		send(t, b, "response")
-		silent(t, a)
-		silent(t, b)
+		expectSilence(t, a)
+		expectSilence(t, b)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := n.Dial(ctx, "a", "b:1"); !errors.Is(err, context.DeadlineExceeded) {
@@ -318,7 +318,7 @@ func TestDropLargeStallsOneDirectionOfOneConnection(t *testing.T) {
 		receive(t, b, "small")
 		send(t, a, "larger")
 		send(t, a, "next")
-		silent(t, b)
+		expectSilence(t, b)
 
 		send(t, b, "the way back")
 		receive(t, a, "the way back")

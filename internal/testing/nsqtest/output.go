@@ -36,7 +36,7 @@ func (o *Output) Await(t testing.TB, pattern string) string {
 	var m []string
 	poll := Poll{Timeout: 30 * time.Second, Interval: 5 * time.Millisecond}
 	if !poll.Try(func() bool { m = re.FindStringSubmatch(o.String()); return m != nil }) {
-		t.Fatalf("nothing matches %q in:\n%s", pattern, o)
+		t.Fatalf("timed out waiting for %q in:\n%s", pattern, o)
 	}
 	return m[len(m)-1]
 }

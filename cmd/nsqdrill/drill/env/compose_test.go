@@ -12,8 +12,8 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// The project in deploy/compose, brought up, broken, and taken down. It takes the image
-// that deploy/docker/build.sh makes.
+// TestCompose starts the project in deploy/compose, injects faults and stops it. It requires the
+// image that deploy/docker/build.sh builds.
 func TestCompose(t *testing.T) {
 	if os.Getenv("NSQRAFT_IMAGE") == "" {
 		t.Skip("needs a Docker Engine, and the name of an image in NSQRAFT_IMAGE")
@@ -24,10 +24,10 @@ func TestCompose(t *testing.T) {
 			t.Setenv(fmt.Sprintf("%s_%s_PORT", name, kind), port)
 		}
 	}
-	e, err := OpenCompose(within(t), ComposeOptions{Dir: t.TempDir(), File: "../../../../deploy/compose/compose.yaml"})
-	watched(t, e, err)
+	e, err := OpenCompose(waitContext(t), ComposeOptions{Dir: t.TempDir(), File: "../../../../deploy/compose/compose.yaml"})
+	manage(t, e, err)
 	if got := fmt.Sprint(namesOf(e.Nodes()), namesOf(e.NSQDs())); got != "[n1 n2 n3] [nsqd1 nsqd2]" {
-		t.Fatalf("found are %s", got)
+		t.Fatalf("services %s, want [n1 n2 n3] [nsqd1 nsqd2]", got)
 	}
 	for _, f := range []Fault{
 		{Kind: Kill, Targets: []string{"n1"}},
@@ -38,7 +38,7 @@ func TestCompose(t *testing.T) {
 		{Kind: Wipe, Targets: []string{"n1"}},
 	} {
 		if why := e.Missing(f.Kind); why != "" {
-			t.Logf("without %s: %s", f, why)
+			t.Logf("skipping %s: %s", f, why)
 			continue
 		}
 		begin(t, e, f)
@@ -46,21 +46,20 @@ func TestCompose(t *testing.T) {
 	}
 	begin(t, e, Fault{Kind: Kill, Targets: []string{"n1"}})
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n2"}})
-	must(t, e.Heal(within(t)))
-	well(t, e)
+	must(t, e.Heal(waitContext(t)))
+	awaitHealthy(t, e)
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n2"}}) // ended by Close
 }
 
-func TestNoSuchProject(t *testing.T) {
+func TestOpenComposeRejectsUnknownProject(t *testing.T) {
 	if _, err := OpenCompose(t.Context(), ComposeOptions{Dir: t.TempDir(), Project: "nsqdrill-nothing"}); err == nil {
-		t.Error("a project that is not there was opened")
+		t.Error("OpenCompose succeeded for an unknown project, want an error")
 	} else {
 		t.Log(err)
 	}
 }
 
-// Who takes TLS alone is asked so.
-func TestClosedContainer(t *testing.T) {
+func TestContainerThatRequiresTLSGetsHTTPSAddress(t *testing.T) {
 	for command, want := range map[string]string{"nsqlookupd": "127.0.0.1:4161", "nsqlookupd --tls-required": "https://127.0.0.1:4161", "nsqlookupd --tls-required=false": "127.0.0.1:4161"} {
 		e := &Compose{opts: ComposeOptions{Shown: credentials.Credentials{LookupdToken: "TOKEN"}}, services: make(map[string]string)}
 		var c container

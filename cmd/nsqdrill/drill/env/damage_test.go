@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// aLog is a file as a node's log has one, with entries that take a sector each.
-func aLog(t *testing.T, entries int) (file string, content []byte) {
+// writeLog creates a file that resembles a member's log, with one entry in each sector.
+func writeLog(t *testing.T, entries int) (file string, content []byte) {
 	t.Helper()
 	for range entries {
 		content = append(content, bytes.Repeat([]byte("entry"), 60)...)
@@ -25,7 +25,7 @@ func aLog(t *testing.T, entries int) (file string, content []byte) {
 // Exactly one bit of one of the last entries is flipped.
 func TestFlipBit(t *testing.T) {
 	for seed := range uint64(20) {
-		file, before := aLog(t, 60)
+		file, before := writeLog(t, 60)
 		must(t, flipBit(file, rand.New(rand.NewPCG(seed, 0))))
 		after, err := os.ReadFile(file)
 		must(t, err)
@@ -34,7 +34,7 @@ func TestFlipBit(t *testing.T) {
 			if n := bits.OnesCount8(before[i] ^ after[i]); n > 0 {
 				flipped += n
 				if i < 49*sector || before[i] == 0 {
-					t.Errorf("seed %d: byte %d was hit, which is %q", seed, i, before[i])
+					t.Errorf("seed %d: flipped byte %d with value %q, want a non-zero byte of the last entries", seed, i, before[i])
 				}
 			}
 		}
@@ -44,10 +44,10 @@ func TestFlipBit(t *testing.T) {
 	}
 }
 
-func TestTear(t *testing.T) {
+func TestTearTruncatesOrOverwritesTheLastEntry(t *testing.T) {
 	shorter, overwritten := 0, 0
 	for seed := range uint64(20) {
-		file, before := aLog(t, 60)
+		file, before := writeLog(t, 60)
 		used := inUse(before)
 		must(t, tear(file, rand.New(rand.NewPCG(seed, 0))))
 		after, err := os.ReadFile(file)
@@ -58,13 +58,13 @@ func TestTear(t *testing.T) {
 		case len(after) == len(before) && !bytes.Equal(after[:used], before[:used]) && bytes.Equal(after[:59*sector], before[:59*sector]) && inUse(after) <= 60*sector:
 			overwritten++
 		default:
-			t.Errorf("seed %d: of %d bytes, %d in use, are left %d", seed, len(before), used, len(after))
+			t.Errorf("seed %d: a file of %d bytes (%d in use) now has %d bytes, and is neither truncated nor overwritten at its end", seed, len(before), used, len(after))
 		}
 	}
 	if shorter == 0 || overwritten == 0 {
-		t.Errorf("cut %d times, overwritten %d times", shorter, overwritten)
+		t.Errorf("truncated %d times and overwritten %d times, want both to occur", shorter, overwritten)
 	}
 	if err := tear(filepath.Join(t.TempDir(), "nothing"), rand.New(rand.NewPCG(0, 0))); err == nil {
-		t.Error("a log that is not there was torn")
+		t.Error("tear succeeded for a missing file, want an error")
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// A guardian runs what is not forgotten, the last first and each whatever became of the
-// others, when its process has ended without closing it; and nothing when it was closed.
-func TestGuardian(t *testing.T) {
+// If its parent exits without closing it, a guardian runs the remaining commands in reverse order,
+// and continues after a failed command. A closed guardian runs nothing.
+func TestGuardianRunsCommandsOnlyIfNotClosed(t *testing.T) {
 	for name, tt := range map[string]struct {
 		closed bool
 		want   string
@@ -21,23 +21,23 @@ func TestGuardian(t *testing.T) {
 		dir := t.TempDir()
 		g, err := newGuardian(dir)
 		must(t, err)
-		said := filepath.Join(dir, "said")
-		say := func(word string) string { return "printf '%s ' " + word + " >>" + quote(said) }
-		must(t, g.expect(say("first")))
-		must(t, g.expect(say("second")))
+		output := filepath.Join(dir, "output")
+		echo := func(word string) string { return "printf '%s ' " + word + " >>" + quote(output) }
+		must(t, g.expect(echo("first")))
+		must(t, g.expect(echo("second")))
 		must(t, g.expect("exit 3"))
-		must(t, g.expect(say("third")))
-		must(t, g.forget(say("second")))
+		must(t, g.expect(echo("third")))
+		must(t, g.forget(echo("second")))
 		if tt.closed {
 			must(t, g.close())
 		} else {
-			must(t, g.input.Close()) // as the system does of a process that is killed
+			must(t, g.input.Close()) // as the kernel does when the parent is killed
 			g.cmd.Wait()
 		}
-		if got, err := os.ReadFile(said); string(got) != tt.want {
-			t.Errorf("%s: it has said %q, %v; want %q", name, got, err, tt.want)
+		if got, err := os.ReadFile(output); string(got) != tt.want {
+			t.Errorf("%s: output %q, %v; want %q", name, got, err, tt.want)
 		}
-		// What has failed, or was not undone, can still be done by hand.
+		// The script remains, so that an operator can run it manually.
 		if _, err := os.Stat(filepath.Join(dir, healScript)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Hooks drive a cluster that another environment has started, and leave it as it was.
-func TestHooks(t *testing.T) {
+// Hooks inject faults into a cluster that another environment started, and undo them in Close.
+func TestHooksInjectAndUndoFaults(t *testing.T) {
 	t.Parallel()
 	under := startProcesses(t, nil)
 	dir := t.TempDir()
@@ -24,9 +24,9 @@ func TestHooks(t *testing.T) {
 		Begin: map[Kind]string{Pause: "kill -STOP " + pid, Delay: "false"},
 		End:   map[Kind]string{Pause: "kill -CONT " + pid, Delay: "echo {http} >> " + dir + "/ended"},
 	})
-	watched(t, e, err)
+	manage(t, e, err)
 	if n := e.Nodes()[2]; n.Name != "n3" || n.HTTP != lookupds[2] {
-		t.Errorf("the third node is %+v", n)
+		t.Errorf("third member %+v, want n3 at %s", n, lookupds[2])
 	}
 	f := Fault{Kind: Pause, Targets: []string{"n1", "n3"}}
 	begin(t, e, f)
@@ -34,24 +34,24 @@ func TestHooks(t *testing.T) {
 	begin(t, e, f) // ended by Close
 
 	if why := e.Missing(Kill); !strings.Contains(why, "no --exec-begin command") {
-		t.Errorf("missing is %q", why)
+		t.Errorf("Missing(Kill) = %q, want \"no --exec-begin command\"", why)
 	}
 	if _, err := e.Begin(t.Context(), Fault{Kind: Kill, Targets: []string{"n1"}}); err == nil {
-		t.Error("something was done without a command")
+		t.Error("Begin succeeded without a command, want an error")
 	}
-	// What fails is undone.
+	// A failed injection is undone.
 	if _, err := e.Begin(t.Context(), Fault{Kind: Delay, Targets: []string{"n2"}, Amount: 1}); err == nil || !strings.Contains(err.Error(), "exit status 1") {
-		t.Errorf("a command that fails: %v", err)
+		t.Errorf("Begin with a failing command = %v, want \"exit status 1\"", err)
 	}
 	if ended, err := os.ReadFile(filepath.Join(dir, "ended")); string(ended) != lookupds[1]+"\n" {
-		t.Errorf("ended are %q, %v", ended, err)
+		t.Errorf("the end command wrote %q, %v; want %q", ended, err, lookupds[1]+"\n")
 	}
 	must(t, e.Close())
-	well(t, under)
+	awaitHealthy(t, under)
 }
 
-// What begins halfway and cannot be undone is tried again, and told.
-func TestHooksThatCannotUndo(t *testing.T) {
+// If a failed injection cannot be undone, Heal retries and reports the failure.
+func TestHealRetriesFailedEndCommand(t *testing.T) {
 	t.Parallel()
 	under := startProcesses(t, nil)
 	n := under.Nodes()[0]
@@ -62,26 +62,26 @@ func TestHooksThatCannotUndo(t *testing.T) {
 		Begin:    map[Kind]string{Delay: "false"}, End: map[Kind]string{Delay: "test -e " + cured},
 	})
 	must(t, err)
-	if _, err := e.Begin(within(t), Fault{Kind: Delay, Targets: []string{n.Name}, Amount: 1}); err == nil {
-		t.Error("it has begun")
+	if _, err := e.Begin(waitContext(t), Fault{Kind: Delay, Targets: []string{n.Name}, Amount: 1}); err == nil {
+		t.Error("Begin succeeded with a failing command, want an error")
 	}
-	if err := e.Heal(within(t)); err == nil {
-		t.Error("nothing is told to be left")
+	if err := e.Heal(waitContext(t)); err == nil {
+		t.Error("Heal succeeded while the end command fails, want an error")
 	}
 	must(t, os.WriteFile(cured, nil, 0o600))
-	must(t, e.Heal(within(t)))
+	must(t, e.Heal(waitContext(t)))
 	must(t, e.Close())
 }
 
-func TestHarmlessNames(t *testing.T) {
+func TestSafeName(t *testing.T) {
 	for name, ok := range map[string]bool{"n1": true, "a.b-c_D9": true, "": false, "-oProxyCommand=x": false, "n 1": false, "n1;": false, ".n": false} {
 		if safeName.MatchString(name) != ok {
-			t.Errorf("%q: want %v", name, ok)
+			t.Errorf("safeName matches %q = %v, want %v", name, !ok, ok)
 		}
 	}
 }
 
-func TestHooksRefuse(t *testing.T) {
+func TestOpenHooksRejectsInvalidOptions(t *testing.T) {
 	for want, o := range map[string]HooksOptions{
 		"requires the HTTP":         {},
 		"no --exec-end command":     {Lookupds: []string{"127.0.0.1:1"}, Begin: map[Kind]string{Kill: "x"}},
@@ -95,8 +95,8 @@ func TestHooksRefuse(t *testing.T) {
 	}
 }
 
-// A name of a node is one word of the shell, whatever is in it.
-func TestFill(t *testing.T) {
+// Each placeholder expands to one shell word, whatever its value contains.
+func TestPlaceholdersAreQuoted(t *testing.T) {
 	n := Node{Name: `n1'; rm -rf "$HOME" #`, HTTP: "h:1", TCP: "h:2"}
 	if got, want := fill("echo {node} {http} {tcp} {other}", n, "n2"), `echo 'n1'\''; rm -rf "$HOME" #' 'h:1' 'h:2' 'n2'`; got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -106,7 +106,7 @@ func TestFill(t *testing.T) {
 		`a '{node}'`: false, `a "x {http}"`: false, `a '\' {node}`: true, `a "\" {node}"`: false, ``: false, `'`: false,
 	} {
 		if err := checkCommand(command); (err == nil) != ok {
-			t.Errorf("%s: %v", command, err)
+			t.Errorf("checkCommand(%s) = %v, want valid = %v", command, err, ok)
 		}
 	}
 }

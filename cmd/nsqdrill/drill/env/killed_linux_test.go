@@ -18,16 +18,16 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// killedFolder is set in a process that TestKilled starts.
-const killedFolder = "DRILL_ENV_TEST_FOLDER"
+// killedDirEnv names the variable that passes a directory to the child process of TestKilledProcessReleasesResources.
+const killedDirEnv = "DRILL_ENV_TEST_FOLDER"
 
-// beKilled has a broken cluster in namespaces and on disks of its own, says so, and waits
-// for its end.
-func beKilled(dir string) {
+// runUntilKilled starts a cluster with namespaces and volumes, injects faults, prints a childReport
+// and blocks until the process is killed.
+func runUntilKilled(dir string) {
 	o := ProcessesOptions{Dir: dir, Lookupds: 3, BinDir: os.Getenv(nsqtest.BuiltPrograms)}
 	e, err := OpenNetns(o)
 	if err == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		err = Started(ctx, e)
 		if err == nil && e.noDisks == "" {
@@ -37,35 +37,35 @@ func beKilled(dir string) {
 			_, err = e.Begin(ctx, Fault{Kind: Pause, Targets: []string{"n2"}})
 		}
 	}
-	said := killedSays{Err: fmt.Sprint(err)}
+	report := childReport{Err: fmt.Sprint(err)}
 	if err == nil {
 		n := e.net.(*namespaces)
-		said = killedSays{Uplink: n.uplink.Attrs().Name, PIDs: []int{n.sw.cmd.Process.Pid}}
+		report = childReport{Uplink: n.uplink.Attrs().Name, PIDs: []int{n.sw.cmd.Process.Pid}}
 		for _, n := range e.Nodes() {
-			said.PIDs = append(said.PIDs, n.PID)
+			report.PIDs = append(report.PIDs, n.PID)
 		}
 	}
-	json.NewEncoder(os.Stdout).Encode(said)
+	json.NewEncoder(os.Stdout).Encode(report)
 	select {}
 }
 
-type killedSays struct {
+type childReport struct {
 	Err, Uplink string
 	PIDs        []int
 }
 
-// Of a drill that was killed nothing is left but data and logs.
-func TestKilled(t *testing.T) {
+// A killed drill leaves no processes, links, mounts or disk images, only data and logs.
+func TestKilledProcessReleasesResources(t *testing.T) {
 	if why := NetnsMissing(); why != "" {
-		t.Skipf("no network namespaces here: %s", why)
+		t.Skipf("network namespaces are not available: %s", why)
 	}
 	dir := t.TempDir()
 	self, err := os.Executable()
 	must(t, err)
 	cmd := exec.Command(self)
-	// As of a command line, where folders are named from where one is.
+	// Use a relative directory, as a command line usually does.
 	cmd.Dir = filepath.Dir(dir)
-	cmd.Env = append(os.Environ(), killedFolder+"="+filepath.Base(dir), nsqtest.BuiltPrograms+"="+programs(t))
+	cmd.Env = append(os.Environ(), killedDirEnv+"="+filepath.Base(dir), nsqtest.BuiltPrograms+"="+programs(t))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	must(t, err)
@@ -74,15 +74,15 @@ func TestKilled(t *testing.T) {
 	cmd.Process.Kill()
 	cmd.Wait()
 	must(t, err)
-	var said killedSays
-	must(t, json.Unmarshal([]byte(line), &said))
-	if said.Err != "" {
-		t.Fatal(said.Err)
+	var report childReport
+	must(t, json.Unmarshal([]byte(line), &report))
+	if report.Err != "" {
+		t.Fatal(report.Err)
 	}
-	for ctx := within(t); ; time.Sleep(20 * time.Millisecond) {
-		_, err := net.InterfaceByName(said.Uplink)
+	for ctx := waitContext(t); ; time.Sleep(20 * time.Millisecond) {
+		_, err := net.InterfaceByName(report.Uplink)
 		left := 0
-		for _, pid := range said.PIDs {
+		for _, pid := range report.PIDs {
 			if unix.Kill(pid, 0) == nil {
 				left++
 			}
@@ -91,10 +91,10 @@ func TestKilled(t *testing.T) {
 			break
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("left are %d processes, and the link: %v", left, err == nil)
+			t.Fatalf("%d processes remain, link exists: %v; want 0 and false", left, err == nil)
 		}
 	}
-	for ctx := within(t); ; time.Sleep(20 * time.Millisecond) {
+	for ctx := waitContext(t); ; time.Sleep(20 * time.Millisecond) {
 		mounts, err := os.ReadFile("/proc/self/mounts")
 		must(t, err)
 		images, err := filepath.Glob(filepath.Join(dir, "*.disk"))
@@ -103,7 +103,7 @@ func TestKilled(t *testing.T) {
 			break
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("left are %q and mounts in\n%s", images, mounts)
+			t.Fatalf("want no disk images and no mounts; images %q, mounts:\n%s", images, mounts)
 		}
 	}
 }

@@ -2,6 +2,6 @@
 
 package env
 
-const killedFolder = "DRILL_ENV_TEST_FOLDER"
+const killedDirEnv = "DRILL_ENV_TEST_FOLDER"
 
-func beKilled(string) {}
+func runUntilKilled(string) {}

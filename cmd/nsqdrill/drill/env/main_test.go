@@ -12,20 +12,20 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(killedFolder); dir != "" {
-		beKilled(dir)
+	if dir := os.Getenv(killedDirEnv); dir != "" {
+		runUntilKilled(dir)
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// programs returns the folder of those that are started here.
+// programs returns the directory of the binaries that the tests start.
 func programs(t testing.TB) string { return nsqtest.Programs(t, "nsqlookupd", "nsqd", "nsqctl") }
 
-// limit only tells a slow machine from a broken cluster.
-const limit = time.Minute
+// waitTimeout is long enough for a slow machine, so only a broken cluster exceeds it.
+const waitTimeout = time.Minute
 
-func within(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+func waitContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -37,10 +37,10 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// well waits until all is, whoever has ended over what was done to it.
-func well(t testing.TB, e Env) {
+// awaitHealthy waits until e is ready. Unlike Started, it ignores processes that have exited.
+func awaitHealthy(t testing.TB, e Env) {
 	t.Helper()
-	for ctx := within(t); ; time.Sleep(readyPause) {
+	for ctx := waitContext(t); ; time.Sleep(readyPause) {
 		err := ready(ctx, e)
 		if err == nil {
 			return
@@ -51,8 +51,9 @@ func well(t testing.TB, e Env) {
 	}
 }
 
-// watched is an environment that ends with the test, with its logs if that failed.
-func watched[E Env](t testing.TB, e E, err error) E {
+// manage waits until e is ready, and closes it when the test ends. It prints the logs if the test
+// failed.
+func manage[E Env](t testing.TB, e E, err error) E {
 	t.Helper()
 	must(t, err)
 	t.Cleanup(func() {
@@ -67,30 +68,30 @@ func watched[E Env](t testing.TB, e E, err error) E {
 			t.Error(err)
 		}
 		if err := e.Close(); err != nil {
-			t.Errorf("closed again: %v", err)
+			t.Errorf("second Close = %v, want nil", err)
 		}
 	})
-	well(t, e)
+	awaitHealthy(t, e)
 	return e
 }
 
-// begin begins a fault, whose effect must be seen.
+// begin injects a fault and requires that its effect is verified.
 func begin(t testing.TB, e Env, f Fault) {
 	t.Helper()
 	begun := time.Now()
-	verified, err := e.Begin(within(t), f)
+	verified, err := e.Begin(waitContext(t), f)
 	must(t, err)
 	if !verified {
-		t.Errorf("%s: its effect is not seen", f)
+		t.Errorf("%s: no effect was observed", f)
 	}
 	t.Logf("%s after %v", f, time.Since(begun).Round(time.Millisecond))
 }
 
-// end ends a fault and waits until all is well.
+// end undoes a fault and waits until the cluster is healthy.
 func end(t testing.TB, e Env, f Fault) {
 	t.Helper()
-	must(t, e.End(within(t), f))
+	must(t, e.End(waitContext(t), f))
 	begun := time.Now()
-	well(t, e)
-	t.Logf("well again %v after %s", time.Since(begun).Round(time.Millisecond), f)
+	awaitHealthy(t, e)
+	t.Logf("recovered %v after %s", time.Since(begun).Round(time.Millisecond), f)
 }

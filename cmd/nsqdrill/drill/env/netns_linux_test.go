@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// openNetns is skipped where there can be no namespaces.
+// openNetns skips the test if network namespaces are not available.
 func openNetns(t *testing.T, o ProcessesOptions) *Processes {
 	t.Helper()
 	if why := NetnsMissing(); why != "" {
@@ -19,10 +19,10 @@ func openNetns(t *testing.T, o ProcessesOptions) *Processes {
 	}
 	o.Dir, o.BinDir, o.NoDisks = t.TempDir(), programs(t), true
 	e, err := OpenNetns(o)
-	return watched(t, e, err)
+	return manage(t, e, err)
 }
 
-func TestFaultsOfNetns(t *testing.T) {
+func TestNetnsFaults(t *testing.T) {
 	e := openNetns(t, ProcessesOptions{NSQDs: 1})
 	ms := time.Millisecond
 	for _, f := range []Fault{
@@ -45,46 +45,45 @@ func TestFaultsOfNetns(t *testing.T) {
 			t.Errorf("%s: %s", f, why)
 			continue
 		}
-		f = aimed(t, e, f)
+		f = withDefaultTargets(t, e, f)
 		begin(t, e, f)
 		end(t, e, f)
 	}
-	drains(t, e)
+	drainNSQD(t, e)
 	if ended := e.Ended(); len(ended) > 0 {
-		t.Errorf("ended by themselves: %+v", ended)
+		t.Errorf("unexpected exits: %+v", ended)
 	}
 }
 
-func TestTogetherInNetns(t *testing.T) {
-	cutEach(t, openNetns(t, ProcessesOptions{}))
+func TestNetnsOverlappingPartitions(t *testing.T) {
+	isolateEach(t, openNetns(t, ProcessesOptions{}))
 }
 
-// What is cut off answers clients and has no leader.
-func TestIsolatedInNetns(t *testing.T) {
+// A partitioned member responds to clients, but loses its leadership and cannot commit.
+func TestNetnsIsolatedLeader(t *testing.T) {
 	e := openNetns(t, ProcessesOptions{})
 	_, leader := follower(t, e)
 	f := Fault{Kind: Isolate, Targets: []string{leader}}
 	begin(t, e, f)
 	must(t, ping(t.Context(), nodeOf(e.cluster.Process(leader))))
-	for ctx := within(t); ; time.Sleep(10 * time.Millisecond) {
+	for ctx := waitContext(t); ; time.Sleep(10 * time.Millisecond) {
 		must(t, ctx.Err())
 		if l, err := e.cluster.Leader(ctx); err == nil && l.Name != leader {
 			break
 		}
 	}
-	if err := e.cluster.Write(within(t), e.cluster.Process(leader)); err == nil {
-		t.Error("a node that is cut off has committed something")
+	if err := e.cluster.Write(waitContext(t), e.cluster.Process(leader)); err == nil {
+		t.Error("a partitioned member committed a write")
 	}
 	end(t, e, f)
 }
 
-// An nsqd that is cut off answers clients.
-func TestNSQDCutOffInNetns(t *testing.T) {
+func TestNetnsPartitionedNSQDServesClients(t *testing.T) {
 	e := openNetns(t, ProcessesOptions{NSQDs: 1})
 	nsqd := e.NSQDs()[0]
 	ctx, quiet := context.WithCancel(t.Context())
 	var talk sync.WaitGroup
-	talk.Go(func() { // it has something to tell nsqlookupds
+	talk.Go(func() { // generates traffic from the nsqd to the nsqlookupds
 		for i := 0; ctx.Err() == nil; i++ {
 			send(ctx, http.MethodPost, nsqd, fmt.Sprint("/topic/create?topic=t", i))
 			time.Sleep(20 * time.Millisecond)
@@ -98,8 +97,7 @@ func TestNSQDCutOffInNetns(t *testing.T) {
 	end(t, e, f)
 }
 
-// When it is closed nothing is left on this machine.
-func TestNetnsLeavesNothing(t *testing.T) {
+func TestNetnsCloseRemovesItsLink(t *testing.T) {
 	e := openNetns(t, ProcessesOptions{Stock: false, Lookupds: 1})
 	name := e.net.(*namespaces).uplink.Attrs().Name
 	if _, err := net.InterfaceByName(name); err != nil || !strings.HasPrefix(name, linkPrefix) {
@@ -108,10 +106,10 @@ func TestNetnsLeavesNothing(t *testing.T) {
 	begin(t, e, Fault{Kind: Unreach, Targets: []string{"n1"}})
 	must(t, e.Close())
 	if _, err := net.InterfaceByName(name); err == nil {
-		t.Errorf("%s is left", name)
+		t.Errorf("link %s still exists after Close", name)
 	}
 }
 
-func TestStockInNetns(t *testing.T) {
-	breakStock(t, openNetns(t, ProcessesOptions{Stock: true, NSQDs: 1}))
+func TestNetnsFaultsOnUpstream(t *testing.T) {
+	injectStockFaults(t, openNetns(t, ProcessesOptions{Stock: true, NSQDs: 1}))
 }

@@ -18,22 +18,22 @@ func startProcesses(t *testing.T, change func(*ProcessesOptions)) *Processes {
 		change(&o)
 	}
 	e, err := OpenProcesses(o)
-	return watched(t, e, err)
+	return manage(t, e, err)
 }
 
-// write has topics committed through a node, so that its log is used.
+// write creates topics through a member, so that its log has entries.
 func write(t testing.TB, e *Processes, node string) {
 	t.Helper()
 	for i := range 20 {
-		_, err := e.cluster.Ask(within(t), e.cluster.Process(node), "POST", "/topic/create?topic=t"+strings.Repeat("x", i+1))
+		_, err := e.cluster.Ask(waitContext(t), e.cluster.Process(node), "POST", "/topic/create?topic=t"+strings.Repeat("x", i+1))
 		must(t, err)
 	}
 }
 
-// follower returns a node that does not lead, and who leads.
+// follower returns the names of a follower and of the leader.
 func follower(t testing.TB, e *Processes) (follower, leader string) {
 	t.Helper()
-	for ctx := within(t); ; time.Sleep(5 * time.Millisecond) {
+	for ctx := waitContext(t); ; time.Sleep(5 * time.Millisecond) {
 		if l, err := e.cluster.Leader(ctx); err == nil {
 			i := slices.IndexFunc(e.nodes, func(n string) bool { return n != l.Name })
 			return e.nodes[i], l.Name
@@ -42,9 +42,9 @@ func follower(t testing.TB, e *Processes) (follower, leader string) {
 	}
 }
 
-// aimed gives a cut without targets two between which something passes: a leader and a
-// follower, as followers have nothing to say to each other.
-func aimed(t testing.TB, e *Processes, f Fault) Fault {
+// withDefaultTargets directs a one-way fault without targets at the leader and a follower, because
+// followers exchange no traffic with each other.
+func withDefaultTargets(t testing.TB, e *Processes, f Fault) Fault {
 	if f.directed() && f.Targets == nil {
 		follower, leader := follower(t, e)
 		f.Targets = []string{leader, follower}
@@ -52,8 +52,8 @@ func aimed(t testing.TB, e *Processes, f Fault) Fault {
 	return f
 }
 
-// Each fault that needs no rights is begun, seen and ended, one after the other.
-func TestFaultsOfProcesses(t *testing.T) {
+// Each fault that needs no privileges is injected, verified and undone in turn.
+func TestUnprivilegedProcessFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	for _, f := range []Fault{
@@ -79,17 +79,16 @@ func TestFaultsOfProcesses(t *testing.T) {
 			t.Errorf("%s: %s", f, why)
 			continue
 		}
-		f = aimed(t, e, f)
+		f = withDefaultTargets(t, e, f)
 		begin(t, e, f)
 		end(t, e, f)
 	}
 	if ended := e.Ended(); len(ended) > 0 {
-		t.Errorf("ended by themselves: %+v", ended)
+		t.Errorf("unexpected exits: %+v", ended)
 	}
 }
 
-// What operators do with nodes that run.
-func TestOperations(t *testing.T) {
+func TestOperatorProcedures(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	for _, f := range []Fault{
@@ -98,28 +97,28 @@ func TestOperations(t *testing.T) {
 		{Kind: Copy, Targets: []string{"n3"}},
 		{Kind: Restore, Targets: []string{"n3"}},
 	} {
-		must(t, e.ctl(within(t), "", "wait", "--members=3"))
+		must(t, e.ctl(waitContext(t), "", "wait", "--members=3"))
 		begin(t, e, f)
 		end(t, e, f)
 	}
-	drains(t, e)
+	drainNSQD(t, e)
 	if ended := e.Ended(); len(ended) > 0 {
-		t.Errorf("ended by themselves: %+v", ended)
+		t.Errorf("unexpected exits: %+v", ended)
 	}
 }
 
-// drains has an nsqd without consumers, which has none to wait for, end by itself.
-func drains(t *testing.T, e *Processes) {
+// drainNSQD drains an nsqd that has no consumers, and checks that it exits without being killed.
+func drainNSQD(t *testing.T, e *Processes) {
 	t.Helper()
-	f := Fault{Kind: Drain, Targets: []string{"nsqd1"}, Amount: limit}
-	if killed, err := e.Begin(within(t), f); killed || err != nil || e.NSQDs()[0].PID != 0 {
-		t.Errorf("drained: killed %v, %v, its process is %d", killed, err, e.NSQDs()[0].PID)
+	f := Fault{Kind: Drain, Targets: []string{"nsqd1"}, Amount: waitTimeout}
+	if killed, err := e.Begin(waitContext(t), f); killed || err != nil || e.NSQDs()[0].PID != 0 {
+		t.Errorf("drain: killed %v, error %v, PID %d; want false, nil, 0", killed, err, e.NSQDs()[0].PID)
 	}
 	end(t, e, f)
 }
 
-// What strace does to a leader's log, for which nobody needs to be root.
-func TestMeddlingWithDisks(t *testing.T) {
+// Disk faults on the leader's log that are injected with strace do not require root.
+func TestStraceDiskFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	if why := e.Missing(SlowFsync); why != "" {
@@ -128,7 +127,7 @@ func TestMeddlingWithDisks(t *testing.T) {
 	_, leader := follower(t, e)
 	stop := make(chan struct{})
 	defer close(stop)
-	go func() { // something to sync
+	go func() { // generates log writes
 		for {
 			select {
 			case <-stop:
@@ -147,12 +146,12 @@ func TestMeddlingWithDisks(t *testing.T) {
 		end(t, e, f)
 	}
 	if _, err := e.Begin(t.Context(), Fault{Kind: DiskFull, Targets: []string{"nsqd1"}}); err == nil || !strings.Contains(err.Error(), "requires root") {
-		t.Errorf("disk of an nsqd: %v", err)
+		t.Errorf("disk fault on an nsqd: error %v, want \"requires root\"", err)
 	}
 }
 
-// A node whose log is damaged serves again, at the latest with an empty folder.
-func TestDamage(t *testing.T) {
+// A member with a damaged log serves again, if necessary after its data directory is emptied.
+func TestMemberRecoversFromDamagedLog(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	write(t, e, "n1")
@@ -160,7 +159,7 @@ func TestDamage(t *testing.T) {
 		victim, _ := follower(t, e)
 		f := Fault{Kind: kind, Targets: []string{victim}}
 		begin(t, e, f)
-		for range 100 { // it has found out by itself, or serves
+		for range 100 { // wait until the member has exited or serves
 			if e.cluster.Process(victim).State() == localcluster.Down || ping(t.Context(), nodeOf(e.cluster.Process(victim))) == nil {
 				break
 			}
@@ -171,31 +170,31 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Two faults of the network at once, of which one ends first.
-func TestFaultsTogether(t *testing.T) {
+// Ending one of two network faults leaves the other in effect.
+func TestOverlappingNetworkFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	one, other := Fault{Kind: Isolate, Targets: []string{"n1"}}, Fault{Kind: Mute, Targets: []string{"n2"}}
 	begin(t, e, one)
 	begin(t, e, other)
-	must(t, e.End(within(t), one))
+	must(t, e.End(waitContext(t), one))
 	if left := effects(e.breakages.faults(), e.nodes); len(left) != 2 || !left[path{"n2", "n1"}].Cut {
-		t.Errorf("left is %v, want n2 mute", left)
+		t.Errorf("remaining effects %v, want only n2 muted", left)
 	}
-	if err := e.End(within(t), one); err == nil {
-		t.Error("ended twice")
+	if err := e.End(waitContext(t), one); err == nil {
+		t.Error("second End succeeded, want an error")
 	}
-	must(t, e.Heal(within(t)))
-	well(t, e)
+	must(t, e.Heal(waitContext(t)))
+	awaitHealthy(t, e)
 }
 
-// One node after the other is cut off, and then one more way that is cut already.
-func TestCutEach(t *testing.T) {
+// Isolate each member in turn, and then cut a link that is already cut.
+func TestOverlappingPartitions(t *testing.T) {
 	t.Parallel()
-	cutEach(t, startProcesses(t, nil))
+	isolateEach(t, startProcesses(t, nil))
 }
 
-func cutEach(t *testing.T, e *Processes) {
+func isolateEach(t *testing.T, e *Processes) {
 	for _, f := range []Fault{
 		{Kind: Isolate, Targets: []string{"n1"}},
 		{Kind: Isolate, Targets: []string{"n2"}},
@@ -204,43 +203,42 @@ func cutEach(t *testing.T, e *Processes) {
 	} {
 		begin(t, e, f)
 	}
-	must(t, e.Heal(within(t)))
-	well(t, e)
+	must(t, e.Heal(waitContext(t)))
+	awaitHealthy(t, e)
 	follower, leader := follower(t, e)
 	begin(t, e, Fault{Kind: Cut, Targets: []string{leader, follower}})
 	begin(t, e, Fault{Kind: Cut, Targets: []string{follower, leader}})
 }
 
-// Heal finds what a drill that broke off has left.
-func TestHealEverything(t *testing.T) {
+// Heal undoes all faults that an aborted drill left, and restarts exited processes.
+func TestHealUndoesAllFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
 	begin(t, e, Fault{Kind: Kill, Targets: []string{"n1"}})
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n2"}})
 	begin(t, e, Fault{Kind: Unreach, Targets: []string{"n3"}})
 	must(t, e.cluster.Process("nsqd1").Kill())
-	must(t, e.Heal(within(t)))
-	well(t, e)
+	must(t, e.Heal(waitContext(t)))
+	awaitHealthy(t, e)
 	if left := e.breakages.faults(); len(left) > 0 {
-		t.Errorf("left is %v", left)
+		t.Errorf("faults %v remain after Heal, want none", left)
 	}
 }
 
-// A cluster, broken in every way that lasts, can be closed.
-func TestCloseWhileBroken(t *testing.T) {
+func TestCloseSucceedsWithActiveFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
 	begin(t, e, Fault{Kind: Pause, Targets: []string{"n1"}})
 	begin(t, e, Fault{Kind: Isolate, Targets: []string{"n2"}})
 	if e.noDisks != "" {
-		t.Logf("with healthy disks: %s", e.noDisks)
+		t.Logf("skipping disk faults: %s", e.noDisks)
 		return
 	}
 	begin(t, e, Fault{Kind: DiskHang, Targets: []string{"n3"}})
 	begin(t, e, Fault{Kind: DiskFull, Targets: []string{"nsqd1"}})
 }
 
-func TestDisks(t *testing.T) {
+func TestVolumeDiskFaults(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, func(o *ProcessesOptions) { o.NoDisks = false })
 	if e.noDisks != "" {
@@ -264,11 +262,11 @@ func TestDisks(t *testing.T) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	must(t, err)
 	if len(left) > 0 || strings.Contains(string(mounts), dir) {
-		t.Errorf("left are %q and mounts in\n%s", left, mounts)
+		t.Errorf("want no disk images and no mounts; images %q, mounts:\n%s", left, mounts)
 	}
 }
 
-func TestRefusedFaults(t *testing.T) {
+func TestBeginRejectsInvalidFaults(t *testing.T) {
 	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), NSQDs: 1, NoDisks: true})
 	e.cluster = localcluster.New(cfg)
 	e.net, e.noDisks = proxies{e.cluster, false}, "none"
@@ -291,11 +289,11 @@ func TestRefusedFaults(t *testing.T) {
 	}
 }
 
-func TestEffects(t *testing.T) {
+func TestNetworkFaultEffects(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3"}
 	ms := time.Millisecond
 	for _, tt := range []struct {
-		what   string
+		name   string
 		faults []Fault
 		want   map[path]effect
 	}{
@@ -313,18 +311,18 @@ func TestEffects(t *testing.T) {
 	} {
 		got := effects(tt.faults, nodes)
 		if len(got) != len(tt.want) {
-			t.Errorf("%s: %v, want %v", tt.what, got, tt.want)
+			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
 		for p, e := range tt.want {
 			if got[p] != e {
-				t.Errorf("%s: %v is %v, want %v", tt.what, p, got[p], e)
+				t.Errorf("%s: %v is %v, want %v", tt.name, p, got[p], e)
 			}
 		}
 	}
 }
 
-// Stock nsqlookupds have nothing between them and nothing on disk.
-func TestMissingOfStock(t *testing.T) {
+// Upstream nsqlookupds have no links to each other and no data on disk.
+func TestFaultsAvailableForUpstream(t *testing.T) {
 	e, cfg := newProcesses("processes", ProcessesOptions{Dir: t.TempDir(), Stock: true})
 	e.cluster = localcluster.New(cfg)
 	e.net = proxies{e.cluster, true}
@@ -334,12 +332,12 @@ func TestMissingOfStock(t *testing.T) {
 			continue // depends on the system
 		}
 		if why := e.Missing(k); (why == "") != slices.Contains(can, k) {
-			t.Errorf("%s: %q", k, why)
+			t.Errorf("Missing(%s) = %q, want available = %v", k, why, slices.Contains(can, k))
 		}
 	}
 }
 
-// The wall clock of one process jumps, both ways, and that of the others does not.
+// The wall clock of the target jumps forward or backward. Other processes are unaffected.
 func TestClockJump(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, nil)
@@ -354,49 +352,49 @@ func TestClockJump(t *testing.T) {
 		begin(t, e, f)
 		if f.Targets[0] == "n1" {
 			if off, err := clockOf(t.Context(), nodeOf(e.cluster.Process("n2"))); err != nil || off.Abs() > time.Minute {
-				t.Errorf("the clock of another is off by %v, %v", off, err)
+				t.Errorf("the clock of n2 is off by %v (error %v), want at most 1m", off, err)
 			}
 		}
-		must(t, e.cluster.Write(within(t), e.cluster.Process("n1")))
+		must(t, e.cluster.Write(waitContext(t), e.cluster.Process("n1")))
 		end(t, e, f)
 		for _, name := range f.Targets {
 			if off, err := clockOf(t.Context(), nodeOf(e.cluster.Process(name))); err != nil || off.Abs() > time.Minute {
-				t.Errorf("after the end the clock of %s is off by %v, %v", name, off, err)
+				t.Errorf("after the fault, the clock of %s is off by %v (error %v), want at most 1m", name, off, err)
 			}
 		}
 	}
 	if ended := e.Ended(); len(ended) > 0 {
-		t.Errorf("ended by themselves: %+v", ended)
+		t.Errorf("unexpected exits: %+v", ended)
 	}
 }
 
-// nsqlookupds that are alone, as stock's are, are broken in the same ways.
-func TestStock(t *testing.T) {
+// Process faults also work on standalone nsqlookupds, such as upstream's.
+func TestProcessFaultsOnUpstream(t *testing.T) {
 	t.Parallel()
 	e := startProcesses(t, func(o *ProcessesOptions) { o.Stock = true })
-	breakStock(t, e)
+	injectStockFaults(t, e)
 }
 
-func breakStock(t *testing.T, e Env) {
+func injectStockFaults(t *testing.T, e Env) {
 	for _, k := range []Kind{Kill, Stop, Pause, Wipe, Unreach} {
 		f := Fault{Kind: k, Targets: []string{"n1"}}
 		begin(t, e, f)
 		end(t, e, f)
 	}
 	if _, err := e.Begin(t.Context(), Fault{Kind: Isolate, Targets: []string{"n1"}}); err == nil || !strings.Contains(err.Error(), "do not connect to each other") {
-		t.Errorf("isolated: %v", err)
+		t.Errorf("isolating a standalone nsqlookupd: error %v, want \"do not connect to each other\"", err)
 	}
 }
 
-// A program that does not start is told of at once, with what it said.
-func TestStartedSaysWhoHasEnded(t *testing.T) {
+// Started immediately reports a process that exits at startup, with its output.
+func TestStartedReportsExitedProcess(t *testing.T) {
 	bad := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(bad, "nsqlookupd"), []byte("#!/bin/sh\necho no such flag\nexit 2\n"), 0o700))
 	e, err := OpenProcesses(ProcessesOptions{Dir: t.TempDir(), Lookupds: 1, BinDir: bad, NoDisks: true, Seed: 1})
 	must(t, err)
 	defer e.Close()
-	err = Started(within(t), e)
+	err = Started(waitContext(t), e)
 	if err == nil || !strings.Contains(err.Error(), "n1 exited (exit status 2)") || !strings.Contains(err.Error(), "no such flag") {
-		t.Errorf("got %v", err)
+		t.Errorf("Started = %v, want the exit status and the output of n1", err)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// repeated is a long run: one simulated one again and again, with other names, under
-// a fault every ten seconds.
+// repeated returns a long run with at least ops calls. It repeats one simulated run with different
+// names, and has a fault in each repetition.
 func repeated(ops int) *Run {
 	part := simulate(1, 6000, "")
 	all := &Run{Header: part.Header}
@@ -66,7 +66,7 @@ func BenchmarkCheckMillion(b *testing.B) {
 	b.ReportMetric(float64(len(run.Ops))*float64(b.N)/b.Elapsed().Seconds(), "ops/s")
 }
 
-// A storm: 5,000 nsqds register one topic, which is looked at while they come.
+// In a reconnect storm, 5,000 nsqds register one topic while clients look it up.
 func BenchmarkCheckStorm(b *testing.B) {
 	run := &Run{Header: Header{Against: "ours", Nodes: []string{"n1", "n2", "n3"}, Grace: 45 * time.Second}}
 	var there []string

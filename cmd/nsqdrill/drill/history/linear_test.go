@@ -11,9 +11,10 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// hard is a history that takes porcupine far longer than a second: many registrations
-// of unknown outcome that toggle, and a last lookup that none explains.
-func hard() *Run {
+// expensiveHistory returns a history that Porcupine needs much longer than a second to check. It
+// has many registrations and removals with unknown outcomes, and a last lookup that no order
+// explains.
+func expensiveHistory() *Run {
 	s := quietRun()
 	for i := range 40 {
 		id := int64(i%20 + 1)
@@ -24,8 +25,7 @@ func hard() *Run {
 	return s.done()
 }
 
-// A search that ends for want of time or memory has shown nothing.
-func TestSearchOutOfBounds(t *testing.T) {
+func TestSearchBeyondItsLimitsIsInconclusive(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		limits Limits
@@ -33,10 +33,10 @@ func TestSearchOutOfBounds(t *testing.T) {
 	}{
 		{"time", Limits{Time: 50 * time.Millisecond, Memory: 1 << 40}, "exceeded the time limit of 50ms"},
 		{"memory", Limits{Time: time.Minute, Memory: 2 << 20}, "exceeded the memory limit of 2 MB"},
-		{"all time", Limits{Total: time.Nanosecond}, "the total time limit for linearizability checks was reached"},
+		{"total time", Limits{Total: time.Nanosecond}, "the total time limit for linearizability checks was reached"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for _, c := range Check(hard(), tt.limits) {
+			for _, c := range Check(expensiveHistory(), tt.limits) {
 				if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want)) {
 					t.Errorf("%s: %s: %s, want it inconclusive with %q", c.ID, c.Status, c.Evidence, tt.want)
 				}
@@ -45,8 +45,8 @@ func TestSearchOutOfBounds(t *testing.T) {
 	}
 }
 
-// A topic with more sessions than the specification holds is no violation, and no pass.
-func TestTopicTooWide(t *testing.T) {
+// A topic with more sessions than the model supports is neither a violation nor a pass.
+func TestTopicWithTooManySessionsIsInconclusive(t *testing.T) {
 	s := quietRun()
 	for i := range maxSessions + 1 {
 		s.session(Register, int64(i+1), 10+i, 11+i, Done)
@@ -54,26 +54,26 @@ func TestTopicTooWide(t *testing.T) {
 	s.see("n1", true, 5, 6).Ops[maxSessions+1].Answer.Known = false
 	for _, c := range Check(s.done(), Limits{}) {
 		if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, "257 sessions")) {
-			t.Errorf("%s: %s", c.Status, c.Evidence)
+			t.Errorf("%s: %s, want it inconclusive with \"257 sessions\"", c.Status, c.Evidence)
 		}
 	}
 }
 
-// One that the searches of single producers do not take either is not said to be left to
-// them; and if there are more than registrations in it, that is a doubt.
-func TestTopicTooWideForAny(t *testing.T) {
+// If the per-producer searches cannot check such a topic either, the evidence reports it as
+// unchecked. The result is inconclusive if the topic has writes other than registrations.
+func TestTopicTooLargeForAnySearch(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		run  func(*script) *script
-		want Status // of the claim of single producers
+		want Status // of linear/producer
 	}{
-		{"registrations alone", func(s *script) *script { return s }, NotTested},
-		{"a channel is made in it", func(s *script) *script {
+		{"only registrations", func(s *script) *script { return s }, NotTested},
+		{"with a created channel", func(s *script) *script {
 			return s.op(500, 501, Op{Kind: CreateChannel, Node: "n1", Topic: "t", Channel: "c"})
 		}, Inconclusive},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			// Another topic is searched, so that there is something to look at.
+			// A second topic is searched, so that the check has evidence.
 			s := quietRun().op(1, 2, Op{Kind: CreateTopic, Node: "n1", Topic: "u"}).op(3, 4, Op{Kind: Lookup, Node: "n1", Topic: "u", Consistent: true, Answer: &Answer{Known: true}}).
 				op(5, 6, Op{Kind: Lookup, Node: "n1", Topic: "t", Consistent: true, Answer: &Answer{}})
 			for i := range maxSessions + 1 {
@@ -84,26 +84,26 @@ func TestTopicTooWideForAny(t *testing.T) {
 			if each.Status != tt.want {
 				t.Errorf("linear/producer: %s, want %s: %s", each.Status, tt.want, each.Evidence)
 			}
-			want, telling := Holds, "1 topics were not checked for linearizability, for example: t has 257 sessions"
+			want, wantText := Holds, "1 topics were not checked for linearizability, for example: t has 257 sessions"
 			if tt.want == Inconclusive {
 				want = Inconclusive
 			}
-			if whole.Status != want || !strings.Contains(whole.Evidence, telling) {
-				t.Errorf("linear/topic: %s, want %s with %q: %s", whole.Status, want, telling, whole.Evidence)
+			if whole.Status != want || !strings.Contains(whole.Evidence, wantText) {
+				t.Errorf("linear/topic: %s, want %s with %q: %s", whole.Status, want, wantText, whole.Evidence)
 			}
 		})
 	}
 }
 
-// A topic that is a set of producers is left to the checks of single producers when the
-// search for it runs out; one with channels is not.
-func TestSearchOfASet(t *testing.T) {
+// If the search of a topic exceeds its limits, the per-producer checks suffice, unless the topic
+// has channels.
+func TestSearchFallsBackToSingleProducers(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		channel string
 		want    string
 	}{
-		{"a set", "", "1 topics were checked only per producer"},
+		{"only producers", "", "1 topics were checked only per producer"},
 		{"with a channel", "x", "exceeded the memory limit"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -117,15 +117,15 @@ func TestSearchOfASet(t *testing.T) {
 			s.see("n1", true, 50, 60)
 			for _, c := range Check(s.done(), Limits{Memory: 1}) {
 				if c.ID == "linear/topic" && (c.Status != Inconclusive || !strings.Contains(c.Evidence, tt.want)) {
-					t.Errorf("%s: %s, want it inconclusive, for nothing was searched, with %q", c.Status, c.Evidence, tt.want)
+					t.Errorf("%s: %s, want it inconclusive with %q", c.Status, c.Evidence, tt.want)
 				}
 			}
 		})
 	}
 }
 
-// A violation is shown with as few calls as there have to be, in words and as a page.
-func TestPictures(t *testing.T) {
+// A violation is reduced to the fewest calls, and reported as text and as an HTML page.
+func TestViolationIsShrunkAndVisualized(t *testing.T) {
 	dir := t.TempDir()
 	s := registered().session(Unregister, 1, 50, 60, Done).see("n1", true, 70, 80, "p1:1")
 	for i := range 50 {
@@ -142,7 +142,7 @@ func TestPictures(t *testing.T) {
 		}
 		page, err := os.ReadFile(filepath.Join(dir, c.Picture))
 		if err != nil || !strings.Contains(string(page), "unregister at n1") {
-			t.Errorf("picture %s: %d bytes, %v", c.Picture, len(page), err)
+			t.Errorf("visualization %s: %d bytes, %v; want it to contain \"unregister at n1\"", c.Picture, len(page), err)
 		}
 	}
 
@@ -150,29 +150,29 @@ func TestPictures(t *testing.T) {
 		op(20, 21, Op{Kind: Lookup, Node: "n1", Topic: "../../good", Consistent: true, Answer: &Answer{Known: true}})
 	for _, c := range Check(right.done(), Limits{Dir: dir}) {
 		if c.ID == "linear/topic" && c.Picture != "porcupine-topic-.._.._good.html" {
-			t.Errorf("picture %q", c.Picture)
+			t.Errorf("visualization %q, want porcupine-topic-.._.._good.html", c.Picture)
 		}
 	}
 	if found, _ := filepath.Glob(filepath.Join(dir, "*")); len(found) != 2 {
-		t.Errorf("pictures %q", found)
+		t.Errorf("visualizations %q, want 2", found)
 	}
 }
 
-func TestTombstonesInOneOrder(t *testing.T) {
+func TestTombstoneLinearizability(t *testing.T) {
 	tomb := Op{Kind: Tombstone, Node: "n1", Topic: "t", Producer: "p1:1", Status: 200}
 	tests := []struct {
 		name string
 		run  *script
 		want Status
 	}{
-		{"hidden, and back at its end", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 46_100, 46_101, "p1:1"), Holds},
-		{"back on one member, and then hidden on another", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 45_040, 45_041, "p1:1").see("n2", true, 45_050, 45_051).see("n2", true, 46_100, 46_101, "p1:1"), Holds},
+		{"hidden, then listed after the expiry", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 46_100, 46_101, "p1:1"), Holds},
+		{"listed on one member, then hidden on another", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 45_040, 45_041, "p1:1").see("n2", true, 45_050, 45_051).see("n2", true, 46_100, 46_101, "p1:1"), Holds},
 		{"hidden for too long, which registry/tombstone-ends reports", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 46_100, 46_101), Holds},
-		{"back too early", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 43_000, 43_001, "p1:1"), Violated},
-		{"registered once more, and hidden still", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51), Holds},
-		{"registered anew, and there", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Unregister, 1, 35, 36, Done).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51, "p1:1"), Holds},
-		{"registered anew, and hidden", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Unregister, 1, 35, 36, Done).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51), Violated},
-		{"of what is not there", quietRun().op(5, 6, tomb).session(Register, 1, 10, 20, Done).see("n1", true, 50, 51, "p1:1"), Holds},
+		{"listed before the expiry", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).see("n1", true, 40, 41).see("n1", true, 43_000, 43_001, "p1:1"), Violated},
+		{"registered again and still hidden", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51), Holds},
+		{"unregistered, registered and listed", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Unregister, 1, 35, 36, Done).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51, "p1:1"), Holds},
+		{"unregistered, registered and hidden", quietRun().session(Register, 1, 10, 20, Done).op(30, 31, tomb).session(Unregister, 1, 35, 36, Done).session(Register, 1, 40, 41, Done).see("n1", true, 50, 51), Violated},
+		{"tombstone before the registration", quietRun().op(5, 6, tomb).session(Register, 1, 10, 20, Done).see("n1", true, 50, 51, "p1:1"), Holds},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -184,8 +184,8 @@ func TestTombstonesInOneOrder(t *testing.T) {
 	}
 }
 
-// Of many lookups only those next to a change matter, and those all do.
-func TestThinKeepsWhatSaysSomething(t *testing.T) {
+// Thinning drops repeated lookups, but keeps every lookup that is adjacent to a change.
+func TestThinningKeepsLookupsNextToChanges(t *testing.T) {
 	s := quietRun().session(Register, 1, 10, 20, Done)
 	for i := range 100 {
 		s.see("n1", true, 30+2*i, 31+2*i, "p1:1")
@@ -195,7 +195,7 @@ func TestThinKeepsWhatSaysSomething(t *testing.T) {
 	for i := range 100 {
 		at := 400 + 2*i
 		if i == 50 {
-			s.see("n1", true, at, at+1) // wrong
+			s.see("n1", true, at, at+1) // incorrect response
 			continue
 		}
 		s.see("n1", true, at, at+1, "p1:1")
@@ -203,14 +203,14 @@ func TestThinKeepsWhatSaysSomething(t *testing.T) {
 	e := newEvidence(s.done(), Limits{})
 	h := e.linearHistory(e.topics[0])
 	if calls := h.of(0); len(calls) > 20 || len(calls) < 10 {
-		t.Errorf("%d calls are left of %d", len(calls), len(h.calls))
+		t.Errorf("%d of %d calls remain, want 10 to 20", len(calls), len(h.calls))
 	}
 	if c := claims(s.done())["linear/producer"]; c.Status != Violated {
 		t.Errorf("%s, want it violated", c.Status)
 	}
 }
 
-func TestAtOnce(t *testing.T) {
+func TestAtOnceCountsConcurrentCalls(t *testing.T) {
 	call := func(from, to int64) porcupine.Operation { return porcupine.Operation{Call: from, Return: to} }
 	for _, tt := range []struct {
 		want  int

@@ -31,7 +31,7 @@ func overlayHistories() []smallHistory {
 	channel := func(kind Kind) Op {
 		return Op{Kind: kind, Node: "n1", Topic: "t", Channel: "c", Session: 1, Producer: "p1:1", Outcome: Unknown, Pending: true}
 	}
-	unanswered := func() *script { return quietRun().session(Register, 1, 10, 20, Done).waits(1, 1_000, 2_000) }
+	unanswered := func() *script { return quietRun().session(Register, 1, 10, 20, Done).pingUnanswered(1, 1_000, 2_000) }
 	transient := func() *script {
 		s := partitioned()
 		for id := range int64(40) {

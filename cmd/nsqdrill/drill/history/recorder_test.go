@@ -16,8 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A run is the same after it has been written and read again.
-func TestRecorderWritesWhatReadReads(t *testing.T) {
+func TestRecordedRunRoundTrips(t *testing.T) {
 	dir := t.TempDir()
 	r, err := NewRecorder(dir)
 	if err != nil {
@@ -46,7 +45,7 @@ func TestRecorderWritesWhatReadReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(run.Ops) != 8*201 || len(run.Samples) != 8 || len(run.Faults) != 2 || run.Faults[0].Healed != 6 {
-		t.Fatalf("%d ops, %d samples, faults %+v", len(run.Ops), len(run.Samples), run.Faults)
+		t.Fatalf("%d calls, %d samples, faults %+v; want 1608 calls, 8 samples and 2 faults, the first healed", len(run.Ops), len(run.Samples), run.Faults)
 	}
 	again, err := ReadDir(dir)
 	if err != nil {
@@ -56,7 +55,7 @@ func TestRecorderWritesWhatReadReads(t *testing.T) {
 	if !reflect.DeepEqual(run.Header, again.Header) || !reflect.DeepEqual(run.Faults, again.Faults) || !reflect.DeepEqual(run.Samples, again.Samples) {
 		t.Errorf("read %+v\nwant %+v", again.Header, run.Header)
 	}
-	sum := func(r *Run) (n uint64) { // those of one moment may be in another order
+	sum := func(r *Run) (n uint64) { // simultaneous calls may be in any order
 		for _, op := range r.Ops {
 			if op.Answer != nil {
 				n += op.Answer.Index*7 + uint64(len(op.Answer.Producers))
@@ -66,15 +65,15 @@ func TestRecorderWritesWhatReadReads(t *testing.T) {
 		return n
 	}
 	if len(again.Ops) != len(run.Ops) || sum(again) != sum(run) {
-		t.Errorf("read other ops than were recorded")
+		t.Errorf("read %d calls with checksum %d, want %d with %d", len(again.Ops), sum(again), len(run.Ops), sum(run))
 	}
-	r.Op(Op{}) // a client that is late
+	r.Op(Op{}) // a call after Close must not panic
 	if _, err := r.Close(Header{}); err == nil {
-		t.Error("closed twice, and no error")
+		t.Error("second Close succeeded, want an error")
 	}
 }
 
-// What is too much to keep is counted, and proves nothing.
+// Calls beyond the limit are counted as dropped, and make the run inconclusive.
 func TestRecorderIsBounded(t *testing.T) {
 	r, err := NewRecorder(t.TempDir())
 	if err != nil {
@@ -96,8 +95,8 @@ func TestRecorderIsBounded(t *testing.T) {
 	}
 }
 
-// A file that cannot be written is told, and no client waits for it.
-func TestRecorderOfFullDisk(t *testing.T) {
+// Close reports a write error, which does not block the clients.
+func TestRecorderReportsFullDisk(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skip("no /dev/full")
 	}
@@ -114,21 +113,21 @@ func TestRecorderOfFullDisk(t *testing.T) {
 	}
 	run, err := r.Close(Header{})
 	if err == nil || !strings.Contains(err.Error(), "no space") {
-		t.Errorf("err = %v, want that there is no space", err)
+		t.Errorf("err = %v, want \"no space\"", err)
 	}
 	if len(run.Ops) != 3*queued {
 		t.Errorf("%d ops in memory, want %d", len(run.Ops), 3*queued)
 	}
 }
 
-func TestReadRefuses(t *testing.T) {
+func TestReadRejectsInvalidFiles(t *testing.T) {
 	tests := []struct{ name, text, want string }{
-		{"nothing", "", "no header"},
-		{"something else", `{"op":{}}`, "not a history"},
+		{"empty", "", "no header"},
+		{"another format", `{"op":{}}`, "not a history"},
 		{"a later version", `{"schema":2}` + "\n" + `{"header":{}}`, "written by a later version of nsqdrill (schema 2, this one reads 1)"},
-		{"a later version of another form", `{"schema":12,"op":"ping"}`, "written by a later version of nsqdrill (schema 12, this one reads 1)"},
+		{"a later version with different field types", `{"schema":12,"op":"ping"}`, "written by a later version of nsqdrill (schema 12, this one reads 1)"},
 		{"a run that was killed", `{"schema":1}` + "\n" + `{"op":{"k":"ping"}}`, "no header at its end"},
-		{"half a line", `{"schema":1}` + "\n" + `{"op":{"k":"pi`, "line 2"},
+		{"truncated line", `{"schema":1}` + "\n" + `{"op":{"k":"pi`, "line 2"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -143,15 +142,14 @@ func TestReadRefuses(t *testing.T) {
 		})
 	}
 	if _, err := read(strings.NewReader("plain text")); err == nil {
-		t.Error("plain text was read")
+		t.Error("read succeeded for plain text, want an error")
 	}
 	if _, err := ReadDir(t.TempDir()); err == nil {
-		t.Error("a file that is not there was read")
+		t.Error("ReadDir succeeded for an empty directory, want an error")
 	}
 }
 
-// A pile has everything in the order in which it came, and moves nothing.
-func TestPile(t *testing.T) {
+func TestChunkedListKeepsOrderAndAddresses(t *testing.T) {
 	var p chunkedList[int]
 	p.add(0)
 	first := &p.last[0]
@@ -159,15 +157,15 @@ func TestPile(t *testing.T) {
 		p.add(i)
 	}
 	if &p.full[1][0] != first {
-		t.Error("the first has moved")
+		t.Error("the first element has moved")
 	}
 	all := p.all()
 	if len(all) != 3*listChunk+1 || p.n != len(all) {
-		t.Fatalf("%d in all, %d counted", len(all), p.n)
+		t.Fatalf("%d elements, count %d; want %d", len(all), p.n, 3*listChunk+1)
 	}
 	for i, v := range all {
 		if v != i {
-			t.Fatalf("at %d is %d", i, v)
+			t.Fatalf("element %d = %d, want %d", i, v, i)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func (s *script) repeat(n, from, step, took int, op Op) *script {
 func (s *script) closes(n, took int) *script {
 	for id := 1; id <= n; id++ {
 		at := 10_000 + id*1_000
-		s.session(Register, int64(id), at, at+10, Done).waits(int64(id), at+20, at+20+took)
+		s.session(Register, int64(id), at, at+10, Done).pingUnanswered(int64(id), at+20, at+20+took)
 	}
 	return s
 }

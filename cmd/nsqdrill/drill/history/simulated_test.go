@@ -11,9 +11,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A simulation makes the history of clients of a registry that is right, but for a
-// defect: each call takes effect at one moment between call and return, default
-// lookups are answered from copies that lag behind and say by how much.
+// A simulation generates the history of clients of a registry that is correct except for one
+// optional defect. Each call takes effect at one instant between its start and its return. Default
+// lookups are served from lagging members, which report their data age.
 type simulation struct {
 	rng     *rand.Rand
 	run     *Run
@@ -24,7 +24,7 @@ type simulation struct {
 	nodes   map[string]*simNode
 	session int64
 	late    []func()       // effects that come after their calls have returned
-	tombs   map[string]int // how many tombstones were asked for, by topic
+	tombs   map[string]int // number of tombstone requests, by topic
 	defect  string
 	message int
 }
@@ -33,23 +33,23 @@ type simClient struct {
 	number   int
 	free     time.Duration // when its next call begins
 	call     time.Duration
-	effect   time.Duration // when that takes effect
+	effect   time.Duration // when the call takes effect
 	ret      time.Duration
 	session  int64
 	producer string
 	node     string
-	unique   bool // registers once, with a topic of many such, and goes
+	unique   bool // registers one shared topic and disconnects
 }
 
 type simTopic struct {
 	known    bool
 	channels map[string]bool
 	sessions map[int64]string // producers
-	tombs    map[string]bool  // producers that are hidden: a tombstone holds longer than a simulation
+	tombs    map[string]bool  // hidden producers; tombstones outlast the simulation
 	versions []simVersion
 }
 
-// A simVersion is the answer of a topic from an index on.
+// A simVersion is the lookup response for a topic, starting at an index.
 type simVersion struct {
 	index  uint64
 	at     time.Duration
@@ -61,31 +61,31 @@ type simNode struct {
 	seen uint64
 }
 
-// simDefects are what a registry may do wrong, and which claims have to notice.
+// simDefects maps each defect to the invariants that must detect it.
 var simDefects = map[string][]string{
-	"":                                  nil,
-	"one registration in 20 is dropped": {"registry/no-lost-registration", "registry/no-stale-consistent-read"},
-	"a consistent read is stale":        {"registry/no-stale-consistent-read"},
-	"acknowledged before commit":        {"registry/no-stale-consistent-read"},
-	"an end in 3 is dropped":            {"registry/no-phantom"},
-	"an unregistration in 3 is dropped": {"registry/no-phantom", "linear/topic"},
-	"a refused write is done":           {"linear/topic"},
-	"a tombstone hides nothing":         {"registry/tombstone", "linear/topic"},
-	"always fresh":                      {"reads/honest-age"},
-	"an older copy":                     {"reads/monotonic"},
-	"a copy skips an entry":             {"reads/equal-index"},
-	"a lookup in 200 fails":             {"available/lookups"},
-	"a command in 100 is late":          {"deadline/commands"},
-	"a session in 10 is lost":           {"deadline/sessions"},
-	"two lead":                          {"cluster/one-leader-a-term"},
-	"the hash differs":                  {"cluster/equal-hash"},
-	"applied before commit":             {"cluster/applied-is-committed"},
-	"a message in 50 is dropped":        {"messages/delivered"},
-	"a message is made up":              {"messages/nothing-from-nowhere"},
+	"":                                    nil,
+	"one registration in 20 is dropped":   {"registry/no-lost-registration", "registry/no-stale-consistent-read"},
+	"a consistent read is stale":          {"registry/no-stale-consistent-read"},
+	"acknowledged before commit":          {"registry/no-stale-consistent-read"},
+	"one disconnect in 3 is dropped":      {"registry/no-phantom"},
+	"an unregistration in 3 is dropped":   {"registry/no-phantom", "linear/topic"},
+	"a refused write takes effect":        {"linear/topic"},
+	"a tombstone hides nothing":           {"registry/tombstone", "linear/topic"},
+	"the reported age is always zero":     {"reads/honest-age"},
+	"a member returns to older data":      {"reads/monotonic"},
+	"a member skips an entry":             {"reads/equal-index"},
+	"a lookup in 200 fails":               {"available/lookups"},
+	"a command in 100 is late":            {"deadline/commands"},
+	"a session in 10 is lost":             {"deadline/sessions"},
+	"two leaders in one term":             {"cluster/one-leader-a-term"},
+	"the hash differs":                    {"cluster/equal-hash"},
+	"applied before commit":               {"cluster/applied-is-committed"},
+	"a message in 50 is dropped":          {"messages/delivered"},
+	"an unpublished message is delivered": {"messages/nothing-from-nowhere"},
 }
 
-// wrong says whether to do the defect of that name this time: once in n.
-func (s *simulation) wrong(name string, n int) bool {
+// inject reports whether the named defect occurs now. The selected defect occurs once in n calls.
+func (s *simulation) inject(name string, n int) bool {
 	if s.defect != name || s.rng.IntN(n) != 0 {
 		return false
 	}
@@ -118,7 +118,7 @@ func simulate(seed uint64, calls int, defect string) *Run {
 	return s.run
 }
 
-// plan decides when the client's next call is made, takes effect, and returns.
+// plan decides when the client's next call starts, takes effect and returns.
 func (s *simulation) plan(c *simClient) {
 	some := func(most time.Duration) time.Duration { return 1 + time.Duration(s.rng.Int64N(int64(most))) }
 	c.call = c.free + some(10*ms)
@@ -148,7 +148,7 @@ func (s *simulation) topic(name string) *simTopic {
 	return t
 }
 
-// commit makes a new version of a topic.
+// commit adds a new version of a topic.
 func (s *simulation) commit(t *simTopic) {
 	s.index++
 	a := &Answer{Known: t.known}
@@ -167,7 +167,7 @@ func (s *simulation) commit(t *simTopic) {
 	t.versions = append(t.versions, simVersion{s.index, s.now, a})
 }
 
-// at returns the answer of a topic as of an index.
+// at returns the topic's lookup response at an index.
 func (t *simTopic) at(index uint64) *Answer {
 	for _, v := range slices.Backward(t.versions) {
 		if v.index <= index {
@@ -208,14 +208,14 @@ func (s *simulation) open(c *simClient, op Op) {
 	s.change(c, op, func(t *simTopic) { t.known, t.sessions[c.session] = true, c.producer })
 }
 
-// close ends the client's session with every topic.
+// close ends the client's session and removes it from every topic.
 func (s *simulation) close(c *simClient, op Op) {
 	op.Kind, op.Session, op.Producer, op.Node = Disconnect, c.session, c.producer, c.node
-	if s.wrong("a session in 10 is lost", 1) {
+	if s.inject("a session in 10 is lost", 1) {
 		op.Kind = Lost
 	}
 	for _, t := range s.topics {
-		if _, ok := t.sessions[c.session]; ok && !s.wrong("an end in 3 is dropped", 3) {
+		if _, ok := t.sessions[c.session]; ok && !s.inject("one disconnect in 3 is dropped", 3) {
 			delete(t.sessions, c.session)
 			delete(t.tombs, c.producer)
 			s.commit(t)
@@ -231,7 +231,7 @@ func (s *simulation) toggle(c *simClient, op Op) {
 	channel := fmt.Sprintf("c%d", s.rng.IntN(2))
 	what := s.rng.IntN(9)
 	if what == 7 && s.tombs[op.Topic] == maxTombstones {
-		what = 0 // a topic with more is not searched: the specification does not hold them
+		what = 0 // the model supports at most maxTombstones for a topic
 	}
 	switch what {
 	default:
@@ -240,7 +240,7 @@ func (s *simulation) toggle(c *simClient, op Op) {
 	case 3, 4:
 		op.Kind, op.Node = Unregister, c.node
 		s.change(c, op, func(t *simTopic) {
-			if !s.wrong("an unregistration in 3 is dropped", 3) {
+			if !s.inject("an unregistration in 3 is dropped", 3) {
 				delete(t.sessions, c.session)
 				delete(t.tombs, c.producer)
 			}
@@ -258,7 +258,7 @@ func (s *simulation) toggle(c *simClient, op Op) {
 		op.Kind, op.Status = Tombstone, 200
 		s.tombs[op.Topic]++
 		s.change(c, op, func(t *simTopic) {
-			if t.sessions[c.session] != "" && !s.wrong("a tombstone hides nothing", 1) {
+			if t.sessions[c.session] != "" && !s.inject("a tombstone hides nothing", 1) {
 				t.tombs[c.producer] = true
 			}
 		})
@@ -268,21 +268,21 @@ func (s *simulation) toggle(c *simClient, op Op) {
 			*t = simTopic{channels: map[string]bool{}, sessions: map[int64]string{}, tombs: map[string]bool{}, versions: t.versions}
 		})
 	}
-	if op.Kind == Register && s.wrong("a command in 100 is late", 30) {
+	if op.Kind == Register && s.inject("a command in 100 is late", 30) {
 		last := &s.run.Ops[len(s.run.Ops)-1]
 		last.Return += 2 * time.Second
 		c.free, c.ret = last.Return, last.Return
 	}
 }
 
-// change does a write, now and then with another outcome than that it is done.
+// change performs a write. A few writes are refused or have an unknown outcome.
 func (s *simulation) change(c *simClient, op Op, do func(*simTopic)) {
 	t := s.topic(op.Topic)
 	effect := func() { do(t); s.commit(t) }
 	switch dice := s.rng.IntN(100); {
 	case dice < 2:
 		op.Outcome = Refused
-		if !s.wrong("a refused write is done", 1) {
+		if !s.inject("a refused write takes effect", 1) {
 			effect = func() {}
 		}
 	case dice < 4:
@@ -290,9 +290,9 @@ func (s *simulation) change(c *simClient, op Op, do func(*simTopic)) {
 		if s.rng.IntN(2) == 0 {
 			effect = func() {}
 		}
-	case op.Kind == Register && s.wrong("one registration in 20 is dropped", 20):
+	case op.Kind == Register && s.inject("one registration in 20 is dropped", 20):
 		effect = func() {}
-	case op.Kind == Register && s.wrong("acknowledged before commit", 3):
+	case op.Kind == Register && s.inject("acknowledged before commit", 3):
 		s.late = append(s.late, effect)
 		effect = func() {}
 	}
@@ -316,18 +316,18 @@ func (s *simulation) look(c *simClient, op Op) {
 		stale = n.lag.Milliseconds() + 1
 	}
 	n.seen = max(n.seen, index)
-	if op.Consistent && s.wrong("a consistent read is stale", 5) {
+	if op.Consistent && s.inject("a consistent read is stale", 5) {
 		index = max(index, 4) - 4
 		op.Return, c.free = s.now+1, s.now+1
 	}
 	if !op.Consistent {
 		switch {
-		case s.wrong("always fresh", 1):
+		case s.inject("the reported age is always zero", 1):
 			stale = 0
 			index = max(index, 8) - 8
-		case s.wrong("an older copy", 20):
+		case s.inject("a member returns to older data", 20):
 			index = max(index, 30) - 30
-		case s.wrong("a lookup in 200 fails", 100):
+		case s.inject("a lookup in 200 fails", 100):
 			op.Outcome, op.Error = Unknown, "EOF"
 			s.add(op)
 			return
@@ -335,14 +335,14 @@ func (s *simulation) look(c *simClient, op Op) {
 	}
 	a := *t.at(index)
 	a.Index, a.StaleMS, a.ContactMS, a.KnownLeader = index, stale, 10, true
-	if op.Node == "n3" && len(a.Producers) > 0 && s.wrong("a copy skips an entry", 2) {
+	if op.Node == "n3" && len(a.Producers) > 0 && s.inject("a member skips an entry", 2) {
 		a.Producers = a.Producers[1:]
 	}
 	op.Answer = &a
 	s.add(op)
 }
 
-// committed returns when an index was.
+// committed returns the time at which an index was committed.
 func (s *simulation) committed(index uint64) time.Duration {
 	at := time.Duration(0)
 	for _, t := range s.topics {
@@ -356,18 +356,18 @@ func (s *simulation) committed(index uint64) time.Duration {
 
 func (s *simulation) sample(node string) {
 	x := Sample{At: s.now, Node: node, Answered: true, Role: "follower", Leader: "n1", Term: 1 + s.index/100, Applied: s.index, Committed: s.index, Ready: true, Hash: fmt.Sprint(s.index)}
-	if node == "n1" || s.wrong("two lead", 3) {
+	if node == "n1" || s.inject("two leaders in one term", 3) {
 		x.Role = "leader"
 	}
-	if s.wrong("the hash differs", 2) {
+	if s.inject("the hash differs", 2) {
 		x.Hash = "other"
 	}
-	if s.wrong("applied before commit", 3) {
+	if s.inject("applied before commit", 3) {
 		x.Applied++
 		x.Hash = ""
 	}
 	s.run.Samples = append(s.run.Samples, x)
-	if node != "n2" { // so that there are pairs
+	if node != "n2" { // a second sample at the same index, for comparison
 		x.Node, x.Role = "n2", "follower"
 		x.Applied, x.Hash = x.Committed, fmt.Sprint(x.Committed)
 		s.run.Samples = append(s.run.Samples, x)
@@ -381,10 +381,10 @@ func (s *simulation) publish(c *simClient, op Op) {
 		op.Outcome = Unknown
 	}
 	s.add(op)
-	if s.wrong("a message in 50 is dropped", 20) {
+	if s.inject("a message in 50 is dropped", 20) {
 		return
 	}
-	if s.wrong("a message is made up", 20) {
+	if s.inject("an unpublished message is delivered", 20) {
 		op.Message = "b-1"
 	}
 	for range 1 + s.rng.IntN(20)/19 {
@@ -394,7 +394,7 @@ func (s *simulation) publish(c *simClient, op Op) {
 	}
 }
 
-// end makes the last lookups.
+// end adds the final lookups.
 func (s *simulation) end() {
 	last := time.Duration(0)
 	for _, op := range s.run.Ops {
@@ -415,8 +415,8 @@ func (s *simulation) end() {
 	s.run.Header.Length = last + time.Second
 }
 
-// What a registry that is right does never cannot be.
-func TestRightRegistryPasses(t *testing.T) {
+// The checkers report no violation for a correct registry.
+func TestCorrectRegistryPasses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := simulate(rapid.Uint64().Draw(t, "seed"), rapid.IntRange(100, 1500).Draw(t, "calls"), "")
 		for _, c := range Check(run, Limits{Time: 30 * time.Second}) {
@@ -433,8 +433,8 @@ func TestRightRegistryPasses(t *testing.T) {
 	})
 }
 
-// Each defect is noticed by each of its claims, in one of a few histories.
-func TestDefectsAreNoticed(t *testing.T) {
+// Each listed invariant detects its defect within ten histories.
+func TestSimulatedDefectsAreDetected(t *testing.T) {
 	for defect, want := range simDefects {
 		if defect == "" {
 			continue
@@ -450,7 +450,7 @@ func TestDefectsAreNoticed(t *testing.T) {
 				}
 			}
 			if len(missing) > 0 {
-				t.Errorf("not noticed: %q", missing)
+				t.Errorf("not detected by %q", missing)
 			}
 		})
 	}

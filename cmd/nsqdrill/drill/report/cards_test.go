@@ -24,8 +24,8 @@ func TestLeaderlessCardCoversTheWholeRun(t *testing.T) {
 	}
 }
 
-func TestFailuresAreHeadedByTheFailure(t *testing.T) {
-	run := madeUp()
+func TestFailureHeadingsNameTheKindOfFailure(t *testing.T) {
+	run := sampleRun()
 	page, err := (&Report{Run: run, Claims: claimsOf(run)}).html()
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-var update = flag.Bool("update", false, "write testdata anew")
+var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 
 // golden compares got with a file in testdata.
 func golden(t *testing.T, name, got string) {
@@ -31,7 +31,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s differs; if it is meant to: go test -update\n%s", file, got)
+		t.Errorf("%s differs; if the change is intended, run go test -update\n%s", file, got)
 	}
 }
 
@@ -53,8 +53,8 @@ func TestStrips(t *testing.T) {
 	}
 }
 
-// What failed once in a long run is wide enough to be seen, and stays inside.
-func TestStripsAreSeen(t *testing.T) {
+// A single failure in a long run is drawn wide enough to be visible, and within the bounds.
+func TestStripsHaveAMinimumWidth(t *testing.T) {
 	all := slices.Repeat([]state{fine}, 1000)
 	all[999] = failing
 	if got, want := strips(all, 0, 0, 100, 4)[failing], "M98.4 0h1.6v4h-1.6z"; got != want {
@@ -77,8 +77,8 @@ func TestLogarithmic(t *testing.T) {
 	}
 }
 
-// small is a run of two seconds in which n1 is killed while it leads.
-func small() *history.Run {
+// smallRun returns a run of two seconds in which the leader n1 is killed.
+func smallRun() *history.Run {
 	run := &history.Run{
 		Header: history.Header{Length: 2 * time.Second, Nodes: []string{"n1", hostile}},
 		Faults: []history.Fault{{ID: 1, Drill: hostile, Kind: "kill", Target: "n1", Begin: 500 * ms, End: 1500 * ms, Healed: 1800 * ms, Verified: true, OldLeader: "n1", NewLeader: hostile}},
@@ -107,44 +107,43 @@ func small() *history.Run {
 	return run
 }
 
-// drawn returns the picture of a run with each element on a line of its own.
-func drawn(run *history.Run, w window) string {
+// timelineSVG returns the timeline of a run with each element on its own line.
+func timelineSVG(run *history.Run, w window) string {
 	j := (&Report{Run: run}).document()
 	return strings.ReplaceAll(string(newScene(run, j.Episodes).timeline(w)), "><", ">\n<") + "\n"
 }
 
 func TestTimeline(t *testing.T) {
-	picture := drawn(small(), window{0, 2 * time.Second})
-	golden(t, "timeline.svg", picture)
-	if strings.Contains(picture, "<script") {
-		t.Error("a name is an element")
+	svg := timelineSVG(smallRun(), window{0, 2 * time.Second})
+	golden(t, "timeline.svg", svg)
+	if strings.Contains(svg, "<script") {
+		t.Error("a name was not escaped: the SVG contains a script element")
 	}
-	d := xml.NewDecoder(strings.NewReader(picture))
+	d := xml.NewDecoder(strings.NewReader(svg))
 	for {
 		_, err := d.Token()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
-			t.Fatalf("the picture is not well-formed: %v", err)
+			t.Fatalf("the SVG is not well-formed: %v", err)
 		}
 	}
 }
 
-// Of stock nothing is drawn that it does not have.
-func TestTimelineOfStock(t *testing.T) {
-	run := small()
+func TestUpstreamTimelineShowsNoLeaders(t *testing.T) {
+	run := smallRun()
 	run.Samples = nil
-	picture := drawn(run, window{0, 2 * time.Second})
+	svg := timelineSVG(run, window{0, 2 * time.Second})
 	for _, word := range []string{"no leader", ">leader<", "reign"} {
-		if strings.Contains(picture, word) {
-			t.Errorf("it shows %q", word)
+		if strings.Contains(svg, word) {
+			t.Errorf("the timeline contains %q, want no leadership", word)
 		}
 	}
 }
 
-func TestColumns(t *testing.T) {
-	run := small()
+func TestColumnsAggregateCalls(t *testing.T) {
+	run := smallRun()
 	c := newScene(run, nil).columns(window{0, 2 * time.Second})
 	n1, other := c.nodes["n1"], c.nodes[hostile]
 	if len(n1.lookups) != 20 {
@@ -156,7 +155,7 @@ func TestColumns(t *testing.T) {
 			want = offline
 		}
 		if i >= 15 && i < 18 {
-			want = fine // it answers before all is well
+			want = fine // it responds before the cluster has recovered
 		}
 		if s != want {
 			t.Errorf("lookups at n1, column %d: %d, want %d", i, s, want)
@@ -172,12 +171,12 @@ func TestColumns(t *testing.T) {
 		}
 	}
 	if other.write[0] != 0.004 || other.write[6] != 0 || c.published[3] != 10 {
-		t.Errorf("curves: %v, %v", other.write, c.published)
+		t.Errorf("write latencies %v and publish rates %v, want 0.004 in column 0, 0 in column 6 and a rate of 10 in column 3", other.write, c.published)
 	}
 }
 
-// A call that is not answered is a failure for as long as its client waited; one that
-// is, is an answer only when it comes.
+// A failed call counts as a failure for as long as its client waited. A successful call counts as a
+// success only when it returns.
 func TestColumnsOfLongCalls(t *testing.T) {
 	run := &history.Run{Header: history.Header{Length: time.Second, Nodes: []string{"n1"}}, Ops: []history.Op{
 		{Kind: history.Lookup, Node: "n1", Call: 100 * ms, Return: 350 * ms, Outcome: history.Unknown},
@@ -190,15 +189,15 @@ func TestColumnsOfLongCalls(t *testing.T) {
 	}
 }
 
-func TestLeaderless(t *testing.T) {
-	run := small()
+func TestLeaderlessPeriodsAndLeaderships(t *testing.T) {
+	run := smallRun()
 	stretches := rolePeriodsOf(run, newOutages(run))
 	none := leaderless(run, stretches)
 	if len(none) != 1 || none[0] != (window{500 * ms, 900 * ms}) {
-		t.Errorf("without a leader: %v", none)
+		t.Errorf("periods without a leader %v, want one from 500ms to 900ms", none)
 	}
 	reigns := leadershipsOf(stretches)
 	if want := []Reign{{"n1", 1, 0, 0.5}, {hostile, 2, 0.9, 2}}; !slices.Equal(reigns, want) {
-		t.Errorf("reigns %v, want %v", reigns, want)
+		t.Errorf("leaderships %v, want %v", reigns, want)
 	}
 }

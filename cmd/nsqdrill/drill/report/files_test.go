@@ -22,9 +22,9 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// hostileReport has hostile names and texts wherever there may be one.
+// hostileReport returns a report with the hostile string in every name and text.
 func hostileReport() *Report {
-	run := small()
+	run := smallRun()
 	run.Header = history.Header{ID: hostile, Length: run.Header.Length, Profile: hostile, Command: hostile, Against: hostile, Env: hostile,
 		Nodes: run.Header.Nodes, NSQDs: []string{hostile}, Versions: map[string]string{hostile: hostile}, Machine: map[string]string{hostile: hostile}, Skipped: map[string]string{hostile: hostile}}
 	run.Faults[0].Kind, run.Faults[0].Note, run.Faults[0].Detail, run.Faults[0].Target = hostile, hostile, hostile, "n1,"+hostile
@@ -37,12 +37,12 @@ func hostileReport() *Report {
 		r.Claims = append(r.Claims, c)
 		r.Previous.Claims = append(r.Previous.Claims, history.Claim{ID: c.ID})
 	}
-	r.Baseline = &Report{Run: small(), Claims: r.Claims}
+	r.Baseline = &Report{Run: smallRun(), Claims: r.Claims}
 	return r
 }
 
-// written returns the files of a report.
-func written(t *testing.T, r *Report) map[string]string {
+// writeReport writes a report and returns the contents of its files by name.
+func writeReport(t *testing.T, r *Report) map[string]string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := r.Write(dir); err != nil {
@@ -59,15 +59,15 @@ func written(t *testing.T, r *Report) map[string]string {
 	return files
 }
 
-func TestHostileNames(t *testing.T) {
+func TestHostileNamesAreEscaped(t *testing.T) {
 	r := hostileReport()
-	files := written(t, r)
+	files := writeReport(t, r)
 	var printed bytes.Buffer
 	r.Print(&printed)
 	files["the terminal"] = printed.String()
 	for name, content := range files {
 		if name == "report.json" {
-			continue // for programs: names are as they are
+			continue // read by programs, so names are unchanged
 		}
 		for _, c := range content {
 			if c != '\n' && (unicode.IsControl(c) || c == '\u202e') {
@@ -77,15 +77,15 @@ func TestHostileNames(t *testing.T) {
 		}
 	}
 	for line := range strings.Lines(files["report.md"]) {
-		if strings.Contains(line, "<") && !strings.HasPrefix(line, "    ") { // which is code
-			t.Errorf("report.md has an element: %s", line)
+		if strings.Contains(line, "<") && !strings.HasPrefix(line, "    ") { // an indented line is a code block
+			t.Errorf("report.md contains an HTML element: %s", line)
 		}
 	}
-	harmless(t, files["report.html"])
+	checkInert(t, files["report.html"])
 }
 
-// harmless fails if a page has elements or addresses that it should not.
-func harmless(t *testing.T, page string) {
+// checkInert fails the test if a page contains scripts, external resources or absolute links.
+func checkInert(t *testing.T, page string) {
 	t.Helper()
 	z := html.NewTokenizer(strings.NewReader(page))
 	for {
@@ -102,26 +102,26 @@ func harmless(t *testing.T, page string) {
 		}
 		switch token.Data {
 		case "script", "img", "link", "iframe", "object", "embed", "base", "form":
-			t.Errorf("there is a <%s>", token.Data)
+			t.Errorf("the page contains <%s>", token.Data)
 		}
 		for _, a := range token.Attr {
 			if strings.HasPrefix(a.Key, "on") || a.Key == "src" || a.Key == "style" {
 				t.Errorf("<%s> has %s=%q", token.Data, a.Key, a.Val)
 			}
 			if a.Key == "href" && (strings.Contains(a.Val, ":") || strings.HasPrefix(a.Val, "/")) {
-				t.Errorf("<%s> leads to %q", token.Data, a.Val)
+				t.Errorf("<%s> links to %q, want a relative link", token.Data, a.Val)
 			}
 		}
 	}
 }
 
-// The page says what there is to say, and loads nothing.
-func TestPage(t *testing.T) {
-	run := madeUp()
+// The page has all sections and loads no external resources.
+func TestPageIsCompleteAndSelfContained(t *testing.T) {
+	run := sampleRun()
 	r := &Report{Run: run, Claims: claimsOf(run), Baseline: stock(), Broken: "the cluster did not recover",
 		Previous: &JSON{Schema: schema, Claims: []history.Claim{{ID: "messages/delivered", Status: history.Violated}}}}
-	page := written(t, r)["report.html"]
-	harmless(t, page)
+	page := writeReport(t, r)["report.html"]
+	checkInert(t, page)
 	for _, want := range []string{
 		"Safety violated", verdictText(r), facts(r, r.document()), "The run did not finish normally", "Upstream NSQ, same drills and seed",
 		"porcupine-topic-orders.html", "Related calls and log lines: topic orders, producer 10.0.0.2:4150", "E_NO_LEADER", "candidate in term",
@@ -129,41 +129,39 @@ func TestPage(t *testing.T) {
 		"needs CAP_NET_ADMIN", "nsqdrill run --profile=standard --seed=7", "Changes since the last run", "1.2 ms", "n2 was leader in term 2 for",
 	} {
 		if !strings.Contains(page, html.EscapeString(want)) && !strings.Contains(page, want) {
-			t.Errorf("it does not say %q", want)
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 	for _, not := range []string{"http://", "https://", "url(", "@import", "ZgotmplZ"} {
 		if strings.Contains(page, not) {
-			t.Errorf("it has %q", not)
+			t.Errorf("the page contains %q", not)
 		}
 	}
 }
 
-// A run in which nothing happened has a report too.
-func TestEmptyRun(t *testing.T) {
+func TestEmptyRunHasAReport(t *testing.T) {
 	r := &Report{Run: &history.Run{}}
-	files := written(t, r)
+	files := writeReport(t, r)
 	if !strings.Contains(files["report.html"], "no invariant was tested") {
 		t.Error("report.html does not say that nothing was tested")
 	}
 	r.Print(io.Discard)
 }
 
-// Ten minutes with many drills stay below 2 MB.
-func TestSize(t *testing.T) {
-	run := repeated(madeUp(), 8)
+func TestTenMinuteReportIsAtMost2MB(t *testing.T) {
+	run := repeated(sampleRun(), 8)
 	r := &Report{Run: run, Claims: claimsOf(run), Baseline: stock()}
 	page, err := r.html()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(page) > 2_000_000 {
-		t.Errorf("report.html of %v with %d ops and %d faults has %d bytes", run.Header.Length, len(run.Ops), len(run.Faults), len(page))
+		t.Errorf("report.html for %v with %d calls and %d faults has %d bytes, want at most 2 MB", run.Header.Length, len(run.Ops), len(run.Faults), len(page))
 	}
 	t.Logf("%d bytes for %v, %d ops, %d faults", len(page), run.Header.Length, len(run.Ops), len(run.Faults))
 }
 
-// repeated makes a run n times as long, with drills of other names each time.
+// repeated returns a run that is n times as long. Each repetition has its own drill names.
 func repeated(run *history.Run, n int) *history.Run {
 	long := &history.Run{Header: run.Header}
 	long.Header.Length *= time.Duration(n)
@@ -186,9 +184,9 @@ func repeated(run *history.Run, n int) *history.Run {
 	return long
 }
 
-// TestSchema holds the fields of report.json to those of testdata/schema-1.txt: some may
-// be added, none taken away or given another type.
-func TestSchema(t *testing.T) {
+// TestJSONSchemaIsCompatible compares the fields of report.json with testdata/schema-1.txt. Fields may be added,
+// but not removed or given another type.
+func TestJSONSchemaIsCompatible(t *testing.T) {
 	fields := make(map[string]string)
 	describe(fields, "", reflect.TypeFor[JSON]())
 	var b strings.Builder
@@ -202,21 +200,21 @@ func TestSchema(t *testing.T) {
 	}
 	for line := range strings.Lines(string(before)) {
 		if !strings.Contains("\n"+b.String(), "\n"+line) {
-			t.Fatalf("of schema %d is gone, or of another type: %s", schema, line)
+			t.Fatalf("a field of schema %d was removed or changed its type: %s", schema, line)
 		}
 	}
 	golden(t, name, b.String())
 
 	var got map[string]any
-	if err := json.Unmarshal([]byte(written(t, hostileReport())["report.json"]), &got); err != nil {
+	if err := json.Unmarshal([]byte(writeReport(t, hostileReport())["report.json"]), &got); err != nil {
 		t.Fatal(err)
 	}
 	if got["schema"] != float64(schema) {
-		t.Errorf("schema %v", got["schema"])
+		t.Errorf("schema %v, want %d", got["schema"], schema)
 	}
 	for _, list := range []string{"claims", "drills", "episodes", "faults", "leaders", "calls"} {
 		if all, ok := got[list].([]any); !ok || len(all) == 0 {
-			t.Errorf("%s: %v", list, got[list])
+			t.Errorf("%s = %v, want a non-empty list", list, got[list])
 		}
 	}
 }
@@ -245,17 +243,17 @@ func describe(fields map[string]string, prefix string, typ reflect.Type) {
 func TestReadPrevious(t *testing.T) {
 	dir := t.TempDir()
 	if ReadPrevious(dir) != nil {
-		t.Error("there is a previous run in an empty folder")
+		t.Error("ReadPrevious returned a run for an empty directory, want nil")
 	}
 	for _, content := range []string{"", "{", "[]", `{"schema": 2}`, `{"schema": 1, "claims": 7}`} {
 		if err := os.WriteFile(filepath.Join(dir, jsonName), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if ReadPrevious(dir) != nil {
-			t.Errorf("%q is a previous run", content)
+			t.Errorf("ReadPrevious accepted %q, want nil", content)
 		}
 	}
-	run := madeUp()
+	run := sampleRun()
 	first := &Report{Run: run, Claims: claimsOf(run)}
 	if err := first.Write(dir); err != nil {
 		t.Fatal(err)
@@ -263,11 +261,11 @@ func TestReadPrevious(t *testing.T) {
 	second := &Report{Run: run, Claims: claimsOf(run)[:3], Previous: ReadPrevious(dir)}
 	second.Claims[2].Status = history.Violated
 	if got := second.document().Changes; len(got) != 1 || got[0].Subject != "registry/no-lost-registration" || !got[0].Worse {
-		t.Errorf("changes: %+v", got)
+		t.Errorf("changes %+v, want only registry/no-lost-registration, as worse", got)
 	}
 }
 
-func TestWriteFails(t *testing.T) {
+func TestWriteErrorNamesEachFile(t *testing.T) {
 	err := (&Report{Run: &history.Run{}}).Write(filepath.Join(t.TempDir(), "none"))
 	if err == nil || !strings.Contains(err.Error(), "report.html") || !strings.Contains(err.Error(), "junit.xml") {
 		t.Errorf("got %v, want an error that names each file", err)
@@ -276,9 +274,9 @@ func TestWriteFails(t *testing.T) {
 
 func TestJUnit(t *testing.T) {
 	r := hostileReport()
-	r.Claims = append(r.Claims, history.Claim{ID: "drill/leader-kill/writes", Title: "Writes go on.", Status: history.Holds, Took: 0.5})
+	r.Claims = append(r.Claims, history.Claim{ID: "drill/leader-kill/writes", Title: "Writes continue.", Status: history.Holds, Took: 0.5})
 	var got suites
-	if err := xml.Unmarshal([]byte(written(t, r)["junit.xml"]), &got); err != nil {
+	if err := xml.Unmarshal([]byte(writeReport(t, r)["junit.xml"]), &got); err != nil {
 		t.Fatal(err)
 	}
 	s := got.Suite
@@ -286,30 +284,30 @@ func TestJUnit(t *testing.T) {
 		t.Errorf("%d tests in %d cases, %d failures, %d errors, %d skipped; want 8, 8, 2, 2, 1", s.Tests, len(s.Cases), s.Failures, s.Errors, s.Skipped)
 	}
 	if c := s.Cases[1]; c.Failure == nil || c.Failure.Type != "violated" || !strings.Contains(c.Failure.Text, "lost: ") {
-		t.Errorf("a violated claim: %+v", c)
+		t.Errorf("case of a violated invariant: %+v, want a failure of type violated", c)
 	}
 	if c := s.Cases[6]; c.Class != "nsqdrill.drill" || c.Name != "leader-kill/writes" || c.Time != "0.500" || c.Failure != nil {
-		t.Errorf("a claim that holds: %+v", c)
+		t.Errorf("case of an invariant that holds: %+v, want leader-kill/writes passed in 0.500 s", c)
 	}
 }
 
 func TestPrint(t *testing.T) {
-	run := madeUp()
+	run := sampleRun()
 	var b bytes.Buffer
-	(&Report{Run: run, Claims: claimsOf(run), Baseline: stock(), Broken: "it ended"}).Print(&b)
+	(&Report{Run: run, Claims: claimsOf(run), Baseline: stock(), Broken: "aborted"}).Print(&b)
 	for _, want := range []string{
 		"violated      linear/topic", "holds         drill/leader-kill/writes", "  power-cut: needs CAP_SYS_ADMIN\n",
-		"The run did not finish normally: it ended\n", "Upstream NSQ, with the same drills and seed: 7 drills injected faults",
+		"The run did not finish normally: aborted\n", "Upstream NSQ, with the same drills and seed: 7 drills injected faults",
 		"\nSafety is violated: ", "To repeat this run: nsqdrill run --profile=standard --seed=7\n",
 	} {
 		if !strings.Contains(b.String(), want) {
-			t.Errorf("it does not say %q:\n%s", want, b.String())
+			t.Errorf("the output lacks %q:\n%s", want, b.String())
 		}
 	}
 }
 
-// The calls around a violation are those of what it names, next to when.
-func TestExcerpt(t *testing.T) {
+// An excerpt has the calls that involve the names in a violation, close to its time.
+func TestExcerptSelectsRelatedCalls(t *testing.T) {
 	op := func(kind history.Kind, topic, producer string, at time.Duration) history.Op {
 		return history.Op{Kind: kind, Client: 1, Node: "n1", Topic: topic, Producer: producer, Call: at, Return: at + ms, Outcome: history.Done}
 	}
@@ -329,7 +327,7 @@ func TestExcerpt(t *testing.T) {
 	f := newFinder(run, newNodeLogs(t.TempDir(), run.Header.Started))
 	got := f.about("lost: 10.0.0.1:4150 of a, registered at 0.001s by n1, is not there at 4.000s in the end", false)
 	if got == nil {
-		t.Fatal("none")
+		t.Fatal("no excerpt for the violation")
 	}
 	var calls []string
 	for _, l := range got.Lines {
@@ -337,26 +335,26 @@ func TestExcerpt(t *testing.T) {
 	}
 	for what, n := range map[string]int{"connect of 10.0.0.1:4150": 1, "register a of 10.0.0.1:4150": 1, "create channel a": 1, "lookup a": maxOfAKind} {
 		if c := len(slices.DeleteFunc(slices.Clone(calls), func(s string) bool { return s != what })); c != n {
-			t.Errorf("%q is there %d times, want %d: %q", what, c, n, calls)
+			t.Errorf("%q occurs %d times, want %d: %q", what, c, n, calls)
 		}
 	}
 	if len(calls) != 3+maxOfAKind {
-		t.Errorf("%d calls: %q", len(calls), calls)
+		t.Errorf("%d calls, want %d: %q", len(calls), 3+maxOfAKind, calls)
 	}
 	if !slices.ContainsFunc(got.Lines, func(l line) bool { return l.At == "4.000 s" }) {
-		t.Error("the lookup at 4 s is not there")
+		t.Error("the excerpt lacks the lookup at 4 s")
 	}
 	if got := f.about("lost: m-1 of a, acknowledged by n1 at 0.003s, never reached channel c", false); len(got.Lines) != 1 || got.Lines[0].What != "publish a message m-1" {
-		t.Errorf("of a message: %+v", got)
+		t.Errorf("excerpt for a message: %+v, want only its publish", got)
 	}
 	if got := f.about("fault 3 at 12.000s: no write for 1.200s", false); got != nil {
-		t.Errorf("of nothing that is named: %+v", got)
+		t.Errorf("excerpt for a violation without names: %+v, want nil", got)
 	}
 }
 
-// What a node logged about what a violation names is among the calls, in its place; so is
-// what it logged then of no client.
-func TestExcerptHasTheLog(t *testing.T) {
+// An excerpt includes, in time order, the log lines that mention the violation's names. It also
+// includes lines from that time that concern no client.
+func TestExcerptIncludesLogLines(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, logsDir), 0o755); err != nil {
 		t.Fatal(err)
@@ -383,7 +381,7 @@ func TestExcerptHasTheLog(t *testing.T) {
 	f := newFinder(run, newNodeLogs(dir, started))
 	got := f.about("lost alive: n1 and n2 lack p of key:a at 10.000s", false)
 	if got == nil {
-		t.Fatal("none")
+		t.Fatal("no excerpt for the violation")
 	}
 	var lines []string
 	for _, l := range got.Lines {
@@ -400,9 +398,9 @@ func TestExcerptHasTheLog(t *testing.T) {
 	}
 }
 
-// A violation has a command that makes its drill again where it was made.
-func TestAgain(t *testing.T) {
-	run := madeUp()
+// A violation has a command that repeats its drill in the same environment.
+func TestReproduceCommandRepeatsTheDrill(t *testing.T) {
+	run := sampleRun()
 	run.Header.Command = "nsqdrill run --profile=standard --env=netns '--exec-begin=kill=ssh {node} kill' --against=both --seed=7"
 	rest := " --times=10 --env=netns '--exec-begin=kill=ssh {node} kill' --seed=7"
 	for _, c := range []struct {
@@ -420,8 +418,8 @@ func TestAgain(t *testing.T) {
 	}
 }
 
-// What package history measures reads as everything else does.
-func TestMeasured(t *testing.T) {
+// Numbers from package history are formatted like the rest of the report.
+func TestFormatMeasurement(t *testing.T) {
 	for got, want := range map[string]string{
 		formatMeasurement("≤ 0.250s"):                                                                 "≤ 0.25 s",
 		formatMeasurement("p50 0.478s, p99 0.516s, max 1.516s of 12345"):                              "p50 0.48 s, p99 0.52 s, max 1.52 s of 12,345",
@@ -435,8 +433,8 @@ func TestMeasured(t *testing.T) {
 	}
 }
 
-// A report in another folder than its run names the files of both.
-func TestFilesBeside(t *testing.T) {
+// A report outside its run's directory links to the files of both directories.
+func TestReportLinksToFilesInBothDirectories(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"run/nodes/n1.log", "run/history.jsonl.gz", "out [1]/porcupine-topic-a.html"} {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755); err != nil {
@@ -446,7 +444,7 @@ func TestFilesBeside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	run := madeUp()
+	run := sampleRun()
 	out := filepath.Join(dir, "out [1]")
 	r := &Report{Run: run, Claims: claimsOf(run), Dir: filepath.Join(dir, "run")}
 	if err := r.Write(out); err != nil {
@@ -458,7 +456,7 @@ func TestFilesBeside(t *testing.T) {
 	}
 	for _, link := range []string{`href="../run/nodes/n1.log"`, `href="../run/history.jsonl.gz"`, `href="porcupine-topic-a.html"`} {
 		if !strings.Contains(string(page), link) {
-			t.Errorf("there is no %s", link)
+			t.Errorf("the page lacks %s", link)
 		}
 	}
 }

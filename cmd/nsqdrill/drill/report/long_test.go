@@ -10,8 +10,8 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// hour returns a run of an hour with 1,000 faults, of 20 drills, and about so many calls.
-func hour(ops int) *history.Run {
+// hourLongRun returns a run of one hour with 1,000 faults of 20 drills, and ops calls.
+func hourLongRun(ops int) *history.Run {
 	const faults, nodes = 1000, 3
 	run := &history.Run{Header: history.Header{Schema: 1, ID: "long", Started: time.Unix(1_700_000_000, 0), Length: time.Hour, Quiet: time.Hour - 10*time.Second,
 		Seed: 1, Profile: "long", Command: "nsqdrill run --profile=long --seed=1", Against: "ours", Nodes: []string{"n1", "n2", "n3"}, NSQDs: []string{"nsqd1"}}}
@@ -43,18 +43,17 @@ func hour(ops int) *history.Run {
 	return run
 }
 
-// A report of an hour is small enough to be opened and mailed.
-func TestLongRun(t *testing.T) {
-	for name, content := range written(t, longReport(100_000)) {
+func TestOneHourReportIsAtMost2MB(t *testing.T) {
+	for name, content := range writeReport(t, longReport(100_000)) {
 		if limit := map[string]int{"report.html": 2_000_000}[name]; limit > 0 && len(content) > limit {
 			t.Errorf("%s has %d bytes, more than %d", name, len(content), limit)
 		}
 	}
 }
 
-// longReport is of an hour in which what can be violated is.
+// longReport returns the report of a one-hour run with 800 missed bounds.
 func longReport(ops int) *Report {
-	r := &Report{Run: hour(ops)}
+	r := &Report{Run: hourLongRun(ops)}
 	for i := range 40 {
 		c := history.Claim{ID: fmt.Sprintf("available/%d", i), Title: "It holds.", Status: history.Missed, Evidence: "100000 calls"}
 		for k := range 20 {

@@ -7,14 +7,14 @@ import (
 	"testing"
 )
 
-var look = flag.String("look", "", "folder in which reports of a made-up run are left, to be looked at")
+var look = flag.String("look", "", "directory in which TestLook writes sample reports")
 
-// TestLook leaves reports where somebody can look at them.
+// TestLook writes sample reports for manual inspection.
 func TestLook(t *testing.T) {
 	if *look == "" {
-		t.Skip("no -look")
+		t.Skip("requires -look")
 	}
-	run := madeUp()
+	run := sampleRun()
 	for name, r := range map[string]*Report{
 		"all":  {Run: run, Claims: claimsOf(run), Baseline: stock(), Previous: &JSON{Schema: schema, Drills: []Drill{{Name: "leader-kill", WriteGap: Spread{Max: 0.2}}}}, Broken: "the cluster did not recover within 1m0s"},
 		"good": {Run: run, Claims: claimsOf(run)[9:10]},

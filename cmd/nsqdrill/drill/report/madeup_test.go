@@ -12,15 +12,14 @@ import (
 
 const ms = time.Millisecond
 
-// hostile is a name as somebody may give it who wants to be in the report more than
-// they should.
+// hostile is a name that tries to inject markup and control characters into a report.
 const hostile = "<script>alert(1)</script>\"'`|*_[x](javascript:alert(1)) ]]>&amp;\x1b[31m\u202e\x00\xff"
 
-// madeUp returns a run with everything in it that a report shows: each kind of fault that
-// is drawn differently, elections, stale answers, failures of nodes that are up and of
-// nodes that are down, messages, sessions that are lost.
-func madeUp() *history.Run {
-	m := &maker{rng: rand.New(rand.NewPCG(1, 2)), run: &history.Run{Header: history.Header{
+// sampleRun returns a run with everything that a report can show: each kind of fault that is drawn
+// differently, elections, stale responses, failures on running and stopped members, messages and
+// lost sessions.
+func sampleRun() *history.Run {
+	m := &runBuilder{rng: rand.New(rand.NewPCG(1, 2)), run: &history.Run{Header: history.Header{
 		Schema: 1, ID: "20260102T030405Z-7", Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Length: 74 * time.Second, Quiet: 70 * time.Second,
 		Seed: 7, Profile: "standard", Command: "nsqdrill run --profile=standard --seed=7", Against: "ours", Env: "processes",
 		Nodes: []string{"n1", "n2", "n3"}, NSQDs: []string{"nsqd1", "nsqd2"},
@@ -55,23 +54,23 @@ func madeUp() *history.Run {
 	return m.run
 }
 
-type maker struct {
+type runBuilder struct {
 	rng    *rand.Rand
 	run    *history.Run
 	reigns []Reign
 }
 
-func (m *maker) leads(node string, from, to time.Duration) {
+func (m *runBuilder) leads(node string, from, to time.Duration) {
 	m.reigns = append(m.reigns, Reign{node, uint64(len(m.reigns) + 1), sec(from), sec(to)})
 }
 
-func (m *maker) fault(drill, kind, target string, begin, end, healed time.Duration, before, after string) {
+func (m *runBuilder) fault(drill, kind, target string, begin, end, healed time.Duration, before, after string) {
 	m.run.Faults = append(m.run.Faults, history.Fault{ID: len(m.run.Faults) + 1, Drill: drill, Kind: kind, Target: target,
 		Begin: begin, Began: begin + 5*ms, End: end, Healed: healed, Verified: true, OldLeader: before, NewLeader: after})
 }
 
-// leader returns who leads, nobody if there is a zero Reign.
-func (m *maker) leader(t time.Duration) Reign {
+// leader returns the leadership at t, or the zero Reign if there is no leader.
+func (m *runBuilder) leader(t time.Duration) Reign {
 	for _, r := range m.reigns {
 		if dur(r.From) <= t && t < dur(r.To) {
 			return r
@@ -80,7 +79,7 @@ func (m *maker) leader(t time.Duration) Reign {
 	return Reign{}
 }
 
-func (m *maker) load() {
+func (m *runBuilder) load() {
 	run := m.run
 	down := newOutages(run)
 	index := uint64(0)
@@ -124,11 +123,11 @@ func (m *maker) load() {
 	slices.SortStableFunc(run.Ops, func(a, b history.Op) int { return int(a.Call - b.Call) })
 }
 
-func (m *maker) took(least time.Duration) time.Duration {
+func (m *runBuilder) took(least time.Duration) time.Duration {
 	return least + time.Duration(m.rng.ExpFloat64()*float64(least)/3)
 }
 
-func (m *maker) lookup(t time.Duration, node string, client int, up bool, leader Reign, index uint64) {
+func (m *runBuilder) lookup(t time.Duration, node string, client int, up bool, leader Reign, index uint64) {
 	op := history.Op{Kind: history.Lookup, Client: client + 1, Node: node, Call: t, Return: t + m.took(400*time.Microsecond), Outcome: history.Done, Topic: "orders", Status: 200}
 	a := &history.Answer{Known: true, Channels: []string{"c"}, Producers: []string{"10.0.0.1:4150", "10.0.0.2:4150"}, Index: index, KnownLeader: leader.Node != "", StaleMS: 20}
 	if leader.Node == "" && t > 45*time.Second && t < 51*time.Second {
@@ -144,7 +143,7 @@ func (m *maker) lookup(t time.Duration, node string, client int, up bool, leader
 	m.run.Ops = append(m.run.Ops, op)
 }
 
-func (m *maker) consistent(t time.Duration, node string, client int, up bool, leader Reign, index uint64) {
+func (m *runBuilder) consistent(t time.Duration, node string, client int, up bool, leader Reign, index uint64) {
 	op := history.Op{Kind: history.Lookup, Consistent: true, Client: client + 21, Node: node, Call: t, Return: t + m.took(2*ms), Outcome: history.Done, Topic: "orders", Status: 200,
 		Answer: &history.Answer{Known: true, Channels: []string{"c"}, Producers: []string{"10.0.0.1:4150"}, Index: index, KnownLeader: true}}
 	if !up || leader.Node == "" {
@@ -153,7 +152,7 @@ func (m *maker) consistent(t time.Duration, node string, client int, up bool, le
 	m.run.Ops = append(m.run.Ops, op)
 }
 
-func (m *maker) write(t time.Duration, node string, client int, up bool, leader Reign) {
+func (m *runBuilder) write(t time.Duration, node string, client int, up bool, leader Reign) {
 	op := history.Op{Kind: history.Register, Client: client + 11, Node: node, Call: t, Return: t + m.took(3*ms), Outcome: history.Done, Topic: "orders", Session: int64(client + 1), Producer: fmt.Sprintf("10.0.0.%d:4150", client+1)}
 	switch {
 	case !up:
@@ -164,11 +163,11 @@ func (m *maker) write(t time.Duration, node string, client int, up bool, leader 
 	m.run.Ops = append(m.run.Ops, op)
 }
 
-// claimsOf returns claims of each status about run, and what history says of its drills.
+// claimsOf returns results of every status, followed by the checked bounds of run's drills.
 func claimsOf(run *history.Run) []history.Claim {
 	claims := []history.Claim{
-		{ID: "record/complete", Title: "Everything that happened was recorded.", Safety: true, Status: history.Holds, Evidence: "11100 ops, 2220 samples, 19 faults"},
-		{ID: "faults/effective", Title: "Every fault had an effect that was seen.", Safety: true, Status: history.Inconclusive, Evidence: "19 faults; inconclusive: fault 19, isolate of n3, was not seen to have an effect"},
+		{ID: "record/complete", Title: "The history is complete.", Safety: true, Status: history.Holds, Evidence: "11100 ops, 2220 samples, 19 faults"},
+		{ID: "faults/effective", Title: "Every fault had an observable effect.", Safety: true, Status: history.Inconclusive, Evidence: "19 faults; inconclusive: fault 19, isolate of n3, had no observable effect"},
 		{ID: "registry/no-lost-registration", Title: "No acknowledged registration is lost.", Safety: true, Status: history.Holds, Evidence: "1204 registrations, looked for in 44100 consistent lookups"},
 		{ID: "registry/no-stale-consistent-read", Title: "A consistent lookup shows everything acknowledged before it began.", Safety: true, Status: history.Violated,
 			Evidence: "44100 lookups", Violations: []string{"stale: a consistent lookup of orders at n3, begun at 23.104s, lacks 10.0.0.2:4150, known since 22.950s", "stale: a consistent lookup of orders at n3, begun at 23.124s, lacks 10.0.0.2:4150, known since 22.950s"}},
@@ -176,13 +175,13 @@ func claimsOf(run *history.Run) []history.Claim {
 			Observed: "longest search: 0.412s for topic orders", Evidence: "14 topics, 5120 calls, 31 of unknown outcome", Picture: "porcupine-topic-orders.html",
 			Violations: []string{"not linearizable: topic orders: 3 of 5 calls in order, the last ones:\n    register orders by 10.0.0.2:4150 at n2 [22.900s, 22.950s]\n  and then none of:\n    lookup orders at n3 [23.104s, 23.106s] = none"}},
 		{ID: "reads/honest-age", Title: "A default lookup is never older than X-Nsq-Stale-Ms says.", Safety: true, Status: history.Holds, Evidence: "10800 lookups, the oldest said 5.980s"},
-		{ID: "reads/bounded-age", Title: "While its member hears the leader, a default lookup lacks nothing acknowledged 250 ms before.", Status: history.Holds, Bound: "0.250s", Observed: "at most 0.041s", Evidence: "9800 lookups"},
+		{ID: "reads/bounded-age", Title: "On a member with leader contact, a default lookup is at most 250 ms stale.", Status: history.Holds, Bound: "0.250s", Observed: "at most 0.041s", Evidence: "9800 lookups"},
 		{ID: "available/lookups", Title: "Lookups on surviving, reachable members never fail.", Status: history.Missed, Bound: "0 failures", Observed: "9 failures, longest gap 0.198s at n2", Evidence: "10230 default lookups on members that were up",
 			Violations: []string{"failed: a lookup of orders at n2, begun at 24.020s, returned at 24.038s: EOF, during fault 3 (isolate of n2)"}},
 		{ID: "cluster/one-leader-a-term", Title: "No two members lead in the same term.", Safety: true, Status: history.Violated, Evidence: "2220 samples, 6 terms",
 			Violations: []string{"two leaders: n2 at 22.700s and n3 at 22.800s, both in term 3"}},
-		{ID: "messages/delivered", Title: "Every acknowledged message is delivered at least once to each channel; what the loss of an nsqd takes with it is stated.", Safety: true, Status: history.Holds, Evidence: "3700 messages"},
-		{ID: "messages/duplicates", Title: "Messages delivered more than once are counted; at least once is what NSQ promises.", Status: history.NotTested, Evidence: "nothing is promised of this"},
+		{ID: "messages/delivered", Title: "Every acknowledged message is delivered at least once to each channel, except for the reported losses of killed nsqds.", Safety: true, Status: history.Holds, Evidence: "3700 messages"},
+		{ID: "messages/duplicates", Title: "Duplicate deliveries are counted; NSQ delivers at least once.", Status: history.NotTested, Evidence: "duplicates are permitted"},
 	}
 	for _, c := range history.Check(run, history.Limits{}) {
 		if strings.HasPrefix(c.ID, "drill/") {
@@ -192,9 +191,9 @@ func claimsOf(run *history.Run) []history.Claim {
 	return claims
 }
 
-// stock returns a run as stock would have made of it: no leaders, no consistent reads.
+// stock returns the sample run as upstream NSQ would produce it, without leaders or indexes.
 func stock() *Report {
-	run := madeUp()
+	run := sampleRun()
 	run.Header.Against = "stock"
 	run.Samples = nil
 	for i := range run.Ops {

@@ -47,9 +47,9 @@ func TestOnlyNarrowMissesAreRepeated(t *testing.T) {
 func TestRepetitionDecidesANarrowMissAndAppearsInTheVerdict(t *testing.T) {
 	met := writes("a", history.Holds, false)
 	for name, tt := range map[string]struct {
-		again *Report
-		code  int
-		says  string
+		again    *Report
+		code     int
+		wantText string
 	}{
 		"met":               {reportOf(met), exitHolds, "drill/a/writes was narrowly missed once, and then met in 3 repetitions"},
 		"missed again":      {reportOf(writes("a", history.Missed, true)), exitMissed, "3 repetitions did not clear it"},
@@ -58,8 +58,8 @@ func TestRepetitionDecidesANarrowMissAndAppearsInTheVerdict(t *testing.T) {
 	} {
 		r := reportOf(writes("a", history.Missed, true))
 		r.AddRepetition(tt.again)
-		if v := r.document().Verdict; v.ExitCode != tt.code || !strings.Contains(v.Sentence, tt.says) {
-			t.Errorf("%s: got %+v, want exit code %d and %q", name, v, tt.code, tt.says)
+		if v := r.document().Verdict; v.ExitCode != tt.code || !strings.Contains(v.Sentence, tt.wantText) {
+			t.Errorf("%s: got %+v, want exit code %d and %q", name, v, tt.code, tt.wantText)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestOmissionsAfterARollbackBelongToItsDrill(t *testing.T) {
 	const s = time.Second
 	r := reportOf()
 	r.Run.Header.Nodes, r.Run.Header.Length = []string{"n1", "n2"}, 30*s
-	m := &maker{run: r.Run}
+	m := &runBuilder{run: r.Run}
 	m.fault("rebuilt", "rebuild", "n1,n2", 5*s, 6*s, 7*s, "", "")
 	m.fault("disk-full", "disk_full", "n2", 10*s, 15*s, 16*s, "", "")
 	r.Run.Ops = []history.Op{{Kind: history.Register, Node: "n1", Topic: "t", Producer: "p:1", Session: 1, Call: s, Return: s, Outcome: history.Done}}

@@ -13,8 +13,8 @@ func claim(status history.Status) history.Claim {
 	return history.Claim{ID: "x/" + string(status), Title: "It is " + string(status) + ".", Status: status}
 }
 
-// unsafe is the status of a safety claim that is inconclusive.
-const unsafe = "unsafe"
+// undecidedSafety is a pseudo-status for a safety invariant that is inconclusive.
+const undecidedSafety = "unsafe"
 
 // An availability failure is not called a safety violation in any format. Refusals yield exit
 // code 1, and timeouts exit code 2.
@@ -49,7 +49,7 @@ func TestAvailabilityVerdicts(t *testing.T) {
 			}
 			var terminal strings.Builder
 			r.Print(&terminal)
-			formats := written(t, r)
+			formats := writeReport(t, r)
 			formats["terminal"] = terminal.String()
 			for name, text := range formats {
 				if strings.Contains(text, "Safety is violated") || strings.Contains(text, "Safety violated") {
@@ -78,27 +78,27 @@ func TestExitCode(t *testing.T) {
 		want     int
 	}{
 		{"all hold", []history.Status{history.Holds, history.Holds}, "", 0},
-		{"what was not tested does not count", []history.Status{history.Holds, history.NotTested}, "", 0},
-		{"safety", []history.Status{history.Holds, history.Violated}, "", 1},
-		{"safety before availability", []history.Status{history.Missed, history.Violated, history.Inconclusive}, "", 1},
-		{"a violation is one although the run ended badly", []history.Status{history.Violated}, "it ended", 1},
-		{"availability", []history.Status{history.Holds, history.Missed}, "", 2},
-		{"a bound, in a run that ended badly", []history.Status{history.Holds, history.Missed}, "it ended", 3},
-		{"a bound, and another undecided", []history.Status{history.Inconclusive, history.Missed}, "", 2},
-		{"a bound, and safety undecided", []history.Status{history.Missed, unsafe}, "", 3},
-		{"safety before safety undecided", []history.Status{history.Violated, unsafe}, "", 1},
+		{"untested invariants are ignored", []history.Status{history.Holds, history.NotTested}, "", 0},
+		{"safety violation", []history.Status{history.Holds, history.Violated}, "", 1},
+		{"a violation outranks a missed bound", []history.Status{history.Missed, history.Violated, history.Inconclusive}, "", 1},
+		{"a violation outranks an aborted run", []history.Status{history.Violated}, "aborted", 1},
+		{"missed bound", []history.Status{history.Holds, history.Missed}, "", 2},
+		{"missed bound in an aborted run", []history.Status{history.Holds, history.Missed}, "aborted", 3},
+		{"missed bound and an inconclusive bound", []history.Status{history.Inconclusive, history.Missed}, "", 2},
+		{"missed bound and inconclusive safety", []history.Status{history.Missed, undecidedSafety}, "", 3},
+		{"a violation outranks inconclusive safety", []history.Status{history.Violated, undecidedSafety}, "", 1},
 		{"inconclusive", []history.Status{history.Holds, history.Inconclusive}, "", 3},
-		{"the run ended badly", []history.Status{history.Holds}, "it ended", 3},
+		{"aborted run", []history.Status{history.Holds}, "aborted", 3},
 		{"nothing was tested", []history.Status{history.NotTested}, "", 3},
-		{"nothing was claimed", nil, "", 3},
-		{"a status that nobody knows holds nothing", []history.Status{"excellent"}, "", 3},
+		{"no invariants", nil, "", 3},
+		{"an unknown status is not a pass", []history.Status{"excellent"}, "", 3},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &Report{Run: &history.Run{}, Broken: tt.broken}
 			for _, s := range tt.statuses {
 				c := claim(s)
-				if s == unsafe {
+				if s == undecidedSafety {
 					c.Safety, c.Status = true, history.Inconclusive
 				}
 				r.Claims = append(r.Claims, c)
@@ -110,7 +110,7 @@ func TestExitCode(t *testing.T) {
 	}
 }
 
-func TestSentence(t *testing.T) {
+func TestVerdictSentence(t *testing.T) {
 	leaderKill := func(times int) *history.Run {
 		run := &history.Run{Header: history.Header{Length: 30 * time.Second, Nodes: []string{"n1", "n2"}}}
 		for i := range times {
@@ -138,21 +138,21 @@ func TestSentence(t *testing.T) {
 		report Report
 		want   string
 	}{
-		{"one drill, many times", Report{Run: leaderKill(3), Claims: []history.Claim{kept}},
+		{"one drill, repeated", Report{Run: leaderKill(3), Claims: []history.Claim{kept}},
 			"The only tested invariant holds. leader-kill, 3 times: the median write outage was 0.70 s and the longest 0.80 s; 0 of 3 lookups failed on members that were up; none omitted a live nsqd; none of 3 acknowledged registrations was lost."},
 		{"once", Report{Run: leaderKill(1), Claims: []history.Claim{lost}},
 			"Safety is violated: of 1 tested invariants, 1 does not hold: “No acknowledged registration is lost”. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; some of 1 acknowledged registrations were lost."},
-		{"lost as stated", Report{Run: published, Claims: []history.Claim{stated}},
+		{"permitted losses", Report{Run: published, Claims: []history.Claim{stated}},
 			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; none of 1 acknowledged messages was lost, except from the memory of a killed nsqd (1 delivery)."},
-		{"with copies", Report{Run: copied, Claims: []history.Claim{again}},
+		{"with replication", Report{Run: copied, Claims: []history.Claim{again}},
 			"The only tested invariant holds. leader-kill, 1 time: the longest write outage was 0.60 s (leader-kill); 0 of 1 lookups failed on members that were up; none omitted a live nsqd; 2 duplicates, 0.5000 % of the deliveries."},
-		{"nothing broken", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Missed)}},
+		{"no faults", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Missed)}},
 			"No safety invariant is violated, but 1 availability bound was missed: “It is missed”. No fault was injected."},
-		{"undecided", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), claim(history.Holds)}},
+		{"inconclusive", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), claim(history.Holds)}},
 			"Inconclusive: no safety violation was found, but 1 invariant could not be verified: “It is inconclusive”. No fault was injected."},
-		{"undecided, and slow", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), {ID: "y", Title: "It is safe.", Safety: true, Status: history.Inconclusive}, claim(history.Missed)}},
+		{"inconclusive with a missed bound", Report{Run: &history.Run{}, Claims: []history.Claim{claim(history.Inconclusive), {ID: "y", Title: "It is safe.", Safety: true, Status: history.Inconclusive}, claim(history.Missed)}},
 			"Inconclusive: no safety violation was found, but 2 invariants could not be verified, including “It is safe”. In addition, 1 availability bound was missed: “It is missed”. No fault was injected."},
-		{"ended badly", Report{Run: &history.Run{}, Claims: []history.Claim{kept}, Broken: "no"},
+		{"aborted run", Report{Run: &history.Run{}, Claims: []history.Claim{kept}, Broken: "no"},
 			"Inconclusive: the run did not finish normally. No safety violation was found up to that point. No fault was injected."},
 	}
 	for _, tt := range tests {
@@ -164,9 +164,9 @@ func TestSentence(t *testing.T) {
 	}
 }
 
-// What a made-up run costs, as it was made up.
-func TestFigures(t *testing.T) {
-	run := madeUp()
+// The measured effects match the timings from which sampleRun was built.
+func TestEpisodeMeasurements(t *testing.T) {
+	run := sampleRun()
 	j := (&Report{Run: run}).document()
 	find := func(drill string) Episode {
 		i := slices.IndexFunc(j.Episodes, func(ep Episode) bool { return ep.Drill == drill })
@@ -185,29 +185,29 @@ func TestFigures(t *testing.T) {
 	within("no leader after leader-kill", kill.NoLeader, 0.6, 0.8)
 	within("no write after leader-kill", kill.WriteGap, 0.6, 0.8)
 	if kill.Target != "n1" || kill.NewLeaderName != "n2" || kill.LookupsFailed != 0 || kill.WritesFailed == 0 {
-		t.Errorf("leader-kill: %+v", kill)
+		t.Errorf("leader-kill: %+v, want target n1, new leader n2, failed writes and no failed lookups", kill)
 	}
 	all := find("no-quorum")
 	within("no leader without a quorum", all.NoLeader, 6.2, 6.5)
 	within("recovery of the quorum", all.Recovery, 0.3, 0.5)
 	if all.StaleLookups < 500 || len(all.Faults) != 3 || all.Target != "n1,n2,n3" {
-		t.Errorf("no-quorum: %+v", all)
+		t.Errorf("no-quorum: %+v, want 3 faults on n1,n2,n3 and at least 500 stale lookups", all)
 	}
 	if ep := find("follower-pause"); ep.NoLeader != 0 || ep.Detected != 0 || ep.Healed != 17.2 {
-		t.Errorf("follower-pause: %+v", ep)
+		t.Errorf("follower-pause: %+v, want no time without a leader, no detection time, and recovery at 17.2 s", ep)
 	}
 	isolated := find("leader-isolated")
 	within("detected", isolated.Detected, 0, 0.2)
 	i := slices.IndexFunc(j.Drills, func(d Drill) bool { return d.Name == "rolling-restart" })
 	if d := j.Drills[i]; d.Times != 3 || d.WriteGap.Count != 3 || d.WriteGap.Max < d.WriteGap.P50 {
-		t.Errorf("rolling-restart: %+v", d)
+		t.Errorf("rolling-restart: %+v, want 3 repetitions with 3 write gaps", d)
 	}
 	if made, failed := lookups(j); failed != 9 || made < 9000 {
 		t.Errorf("%d of %d lookups failed on members that were up, want 9", failed, made)
 	}
 }
 
-func TestChanges(t *testing.T) {
+func TestChangesSincePreviousRun(t *testing.T) {
 	before := &JSON{Schema: schema, Claims: []history.Claim{{ID: "a", Status: history.Violated}, {ID: "b", Status: history.Holds}, {ID: "c", Status: history.Holds}, {ID: "gone"}},
 		Drills: []Drill{{Name: "same", WriteGap: Spread{Max: 0.6}}, {Name: "worse", WriteGap: Spread{Max: 0.6}}}}
 	after := &JSON{Claims: []history.Claim{{ID: "a", Status: history.Holds}, {ID: "b", Status: history.Missed}, {ID: "c", Status: history.Holds}, {ID: "new"}},
@@ -218,7 +218,7 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-func TestShort(t *testing.T) {
+func TestShortFormatsDurations(t *testing.T) {
 	for seconds, want := range map[float64]string{0: "0 s", 0.00042: "420 µs", 0.0124: "12 ms", 0.64: "0.64 s", 12.04: "12.0 s", 59.97: "60.0 s", 74: "1m14s", 100: "1m40s", 3720.4: "1h2m", 120: "2m", 3600: "1h0m", -1: "−1.00 s"} {
 		if got := short(seconds); got != want {
 			t.Errorf("short(%v) = %q, want %q", seconds, got, want)
@@ -226,18 +226,18 @@ func TestShort(t *testing.T) {
 	}
 }
 
-func TestPlain(t *testing.T) {
+func TestPlainEscapesAndTruncates(t *testing.T) {
 	got := plain("a\x1b[31m\u202eb\nc\x00\xff" + strings.Repeat("x", 1000))
 	if want := `a\x1b[31m\u202eb` + "\nc" + `\x00` + "\ufffd"; !strings.HasPrefix(got, want) {
 		t.Errorf("got %q, want it to begin with %q", got, want)
 	}
 	if n := len([]rune(got)); n > longestText+60 {
-		t.Errorf("%d letters are left", n)
+		t.Errorf("%d characters remain, want at most %d", n, longestText+60)
 	}
 }
 
-// A lookup is expected to list whom was registered, has settled, and has not left.
-func TestMissing(t *testing.T) {
+// A lookup must list each nsqd whose registration is old enough to be visible and has not ended.
+func TestMissingCountsOmittedNSQDs(t *testing.T) {
 	s := time.Second
 	op := func(kind history.Kind, node string, at time.Duration, producers ...string) history.Op {
 		op := history.Op{Kind: kind, Client: 1, Node: node, Call: at, Return: at + ms, Outcome: history.Done, Topic: "t", Session: 1, Producer: "p"}
@@ -272,23 +272,23 @@ func TestMissing(t *testing.T) {
 		run  *history.Run
 		want Missing
 	}{
-		{"it failed to reconnect and exited", lookups(op(history.Lost, "n1", 4*s), refused, op(history.Lookup, "n1", 9*s)), Missing{}},
-		{"it registered during a deletion", lookups(slowDelete, op(history.Register, "n1", 3*s), op(history.Lookup, "n1", 9*s)), Missing{}},
-		{"it gave up its only, unreachable member", gaveUp("n1"), Missing{}},
-		{"it gave up one of two members", gaveUp("n1", elsewhere), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
+		{"nsqd failed to reconnect and exited", lookups(op(history.Lost, "n1", 4*s), refused, op(history.Lookup, "n1", 9*s)), Missing{}},
+		{"registered during a deletion", lookups(slowDelete, op(history.Register, "n1", 3*s), op(history.Lookup, "n1", 9*s)), Missing{}},
+		{"nsqd gave up its only, unreachable member", gaveUp("n1"), Missing{}},
+		{"nsqd gave up one of two members", gaveUp("n1", elsewhere), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
 		{"another member was unreachable", gaveUp("n2"), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
-		{"it is there", lookups(op(history.Lookup, "n1", 5*s, "p")), Missing{}},
-		{"it has not settled", lookups(op(history.Lookup, "n1", 1500*ms)), Missing{}},
-		{"it is not there", lookups(op(history.Lookup, "n2", 5*s), op(history.Lookup, "n2", 7*s), op(history.Lookup, "n2", 9*s, "p")), Missing{Lookups: 2, Empty: 2, Longest: 2.001}},
-		{"it says that it is old", lookups(old), Missing{}},
-		{"of stock another member", stock, Missing{}},
+		{"listed", lookups(op(history.Lookup, "n1", 5*s, "p")), Missing{}},
+		{"omitted just after the registration", lookups(op(history.Lookup, "n1", 1500*ms)), Missing{}},
+		{"omitted", lookups(op(history.Lookup, "n2", 5*s), op(history.Lookup, "n2", 7*s), op(history.Lookup, "n2", 9*s, "p")), Missing{Lookups: 2, Empty: 2, Longest: 2.001}},
+		{"omitted by a member that reports stale data", lookups(old), Missing{}},
+		{"omitted by another upstream nsqlookupd", stock, Missing{}},
 		{"the member is down", down, Missing{}},
-		{"it has left", lookups(op(history.Disconnect, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
-		{"it took it back", lookups(op(history.Unregister, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
-		{"it is tombstoned, and registers again", lookups(op(history.Tombstone, "n1", 4*s), op(history.Register, "n1", 5*s), op(history.Lookup, "n1", 9*s)), Missing{}},
-		{"the topic is gone", lookups(op(history.DeleteTopic, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
-		{"it was lost, and not heard of again", lookups(op(history.Lost, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
-		{"it was lost, and came again", lookups(op(history.Lost, "n1", 4*s), op(history.Lookup, "n1", 5*s), op(history.Connect, "n1", 20*s)), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
+		{"disconnected", lookups(op(history.Disconnect, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
+		{"unregistered", lookups(op(history.Unregister, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
+		{"tombstoned and registered again", lookups(op(history.Tombstone, "n1", 4*s), op(history.Register, "n1", 5*s), op(history.Lookup, "n1", 9*s)), Missing{}},
+		{"topic deleted", lookups(op(history.DeleteTopic, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
+		{"session lost permanently", lookups(op(history.Lost, "n1", 4*s), op(history.Lookup, "n1", 5*s)), Missing{}},
+		{"session lost and reconnected", lookups(op(history.Lost, "n1", 4*s), op(history.Lookup, "n1", 5*s), op(history.Connect, "n1", 20*s)), Missing{Lookups: 1, Empty: 1, Longest: 0.001}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -8,13 +8,13 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-func TestVersusStock(t *testing.T) {
+func TestComparisonWithUpstream(t *testing.T) {
 	took := func(d time.Duration, failure string) history.Probe {
 		return history.Probe{Name: "new topic listed", Bound: 2 * time.Second, End: d, Error: failure}
 	}
 	fast, slow, failed := took(ms, ""), took(3000*ms, ""), took(6000*ms, "404")
 	report := func(delivered history.Status, probes ...history.Probe) *Report {
-		run := small()
+		run := smallRun()
 		run.Faults[0].Probes = probes
 		return &Report{Run: run, Claims: []history.Claim{{ID: "messages/delivered", Status: delivered}}}
 	}
@@ -29,15 +29,15 @@ func TestVersusStock(t *testing.T) {
 	}{
 		{"slower within the bound", holds(took(900*ms, "")), holds(fast), equal},
 		{"slower beyond the bound", holds(slow), holds(fast), worse},
-		{"late but faster than stock", holds(slow), holds(failed), equal},
+		{"late but faster than upstream", holds(slow), holds(failed), equal},
 		{"one repetition fails", holds(fast, failed, fast), holds(slow), worse},
 		{"both fail", holds(failed), holds(failed), equal},
 		{"messages are lost", report(history.Violated), holds(), worse},
-		{"stock did not finish", holds(failed), unfinished, "is incomplete"},
+		{"upstream run did not finish", holds(failed), unfinished, "is incomplete"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.ours.Baseline = tt.stock
-			files := written(t, tt.ours)
+			files := writeReport(t, tt.ours)
 			var printed strings.Builder
 			tt.ours.Print(&printed)
 			files["the terminal"] = printed.String()

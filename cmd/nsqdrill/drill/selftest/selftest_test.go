@@ -26,20 +26,20 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-var drills = flag.Bool("drills", false, "make builds with defects and drill them: make drill-selftest")
+var drills = flag.Bool("drills", false, "build the daemons with seeded defects and run drills on them (make drill-selftest)")
 
-// A proof is a drill that shows a defect, and the claim that it violates. A defect may
-// violate others too, and violates that one every time; of several, with a comma, one.
+// A proof names a drill that exposes a defect, and the invariant that must then be violated. If
+// claims is a comma-separated list, one of them must be violated. Other invariants may be violated
+// too.
 type proof struct {
 	defect defect.Defect
 	drill  string
 	claims string
-	disks  bool // the drill is one of disks, for which processes need file systems of their own, or strace
+	disks  bool // the drill injects disk faults, which require separate file systems or strace
 }
 
-// lostLog are the claims that a cluster violates which has forgotten the end of its log:
-// nsqds may have registered again, or the index may have come as far again, but not both
-// before anybody looks.
+// lostLog lists the invariants that detect a lost end of the log. Before the next lookup, either
+// the nsqds may have registered again or the index may have caught up, but not both.
 const lostLog = "registry/no-lost-registration, reads/monotonic"
 
 var proofs = []proof{
@@ -71,13 +71,13 @@ var proofs = []proof{
 func TestEveryDefectHasAProof(t *testing.T) {
 	for _, d := range defect.All {
 		if !slices.ContainsFunc(proofs, func(p proof) bool { return p.defect == d.Name }) {
-			t.Errorf("nothing shows that %s is found: %s", d.Name, d.Explain)
+			t.Errorf("no proof covers the defect %s: %s", d.Name, d.Explain)
 		}
 	}
 }
 
 // An ordinary build contains neither a defect nor the code that selects one.
-func TestOrdinaryBuildsHaveNoTrace(t *testing.T) {
+func TestOrdinaryBuildsContainNoDefectCode(t *testing.T) {
 	traces := []string{"internal/testing/defect", "SEEDED_DEFECT"}
 	for _, d := range defect.All {
 		traces = append(traces, d.Explain)
@@ -87,7 +87,7 @@ func TestOrdinaryBuildsHaveNoTrace(t *testing.T) {
 		program := read(t, filepath.Join(normal, name))
 		for _, trace := range traces {
 			if bytes.Contains(program, []byte(trace)) {
-				t.Errorf("%s has %q in it", name, trace)
+				t.Errorf("%s contains %q", name, trace)
 			}
 		}
 		// The patched build must contain every trace, or the search above proves nothing.
@@ -109,8 +109,8 @@ func read(t *testing.T, path string) []byte {
 	return data
 }
 
-// defectives builds the daemons with the seeded defects, once, and returns their directory.
-var defectives = sync.OnceValues(func() (string, error) {
+// buildDefective builds the daemons with the seeded defects once, and returns their directory.
+var buildDefective = sync.OnceValues(func() (string, error) {
 	root, err := patch.ModuleRoot()
 	if err != nil {
 		return "", err
@@ -124,14 +124,14 @@ func builds(t *testing.T) (normal, defective string) {
 	if !*drills {
 		t.Skip("compiles the daemons twice: make drill-selftest")
 	}
-	defective, err := defectives()
+	defective, err := buildDefective()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return nsqtest.Programs(t, "nsqlookupd", "nsqd", "nsqdrill"), defective
 }
 
-// A row is what came of one proof.
+// A row is the result of one proof.
 type row struct {
 	proof  string
 	drill  string
@@ -151,16 +151,16 @@ func TestDefectsAreFound(t *testing.T) {
 	t.Run("all", func(t *testing.T) {
 		t.Run("none", func(t *testing.T) {
 			t.Parallel()
-			note(row{"none", "all of these", "all invariants hold", hold(t, normal, false)})
+			note(row{"none", "all of these", "all invariants hold", requireSafe(t, normal, false)})
 		})
-		t.Run("none with copies", func(t *testing.T) {
+		t.Run("none with replication", func(t *testing.T) {
 			t.Parallel()
-			note(row{"none", "message replication", "all invariants hold", hold(t, normal, true)})
+			note(row{"none", "message replication", "all invariants hold", requireSafe(t, normal, true)})
 		})
 		for _, p := range proofs {
 			t.Run(string(p.defect), func(t *testing.T) {
 				t.Parallel()
-				took := find(t, normal, defective, p)
+				took := requireDetected(t, normal, defective, p)
 				note(row{string(p.defect), p.drill, p.claims, took})
 			})
 		}
@@ -175,8 +175,8 @@ func TestDefectsAreFound(t *testing.T) {
 	t.Logf("%d of %d:\n%s", len(rows), len(proofs)+2, &text)
 }
 
-// find fails t unless the defect of p is found by the claim of p.
-func find(t *testing.T, normal, defective string, p proof) time.Duration {
+// requireDetected fails t unless an invariant of p detects its defect.
+func requireDetected(t *testing.T, normal, defective string, p proof) time.Duration {
 	d := drill(t, normal, defective, p.defect, p.drill)
 	if p.disks && d.code == 4 && strings.Contains(d.stderr, "none of the drills can run") {
 		t.Skip(d.stderr)
@@ -197,10 +197,10 @@ func find(t *testing.T, normal, defective string, p proof) time.Duration {
 	return d.took
 }
 
-// hold fails t unless an ordinary build is safe under all the drills that show defects, those of
-// nsqds with copies or the others. How long anything takes is not judged here: the machine has
-// other things to do.
-func hold(t *testing.T, normal string, copies bool) time.Duration {
+// requireSafe fails t unless an ordinary build is safe in all drills of the proofs. copies selects
+// the message replication drills or the others. Missed time bounds are accepted, because the
+// machine may be busy.
+func requireSafe(t *testing.T, normal string, copies bool) time.Duration {
 	var names []string
 	for _, p := range proofs {
 		if !slices.Contains(names, p.drill) && nsqdrill.Named(p.drill).Copies == copies {
@@ -209,35 +209,36 @@ func hold(t *testing.T, normal string, copies bool) time.Duration {
 	}
 	d := drill(t, normal, normal, "", names...)
 	if d.code != 0 && d.code != 2 {
-		t.Errorf("exit code %d, want 0, or 2 of a slow machine:\n%s\n%s", d.code, d.stdout, d.stderr)
+		t.Errorf("exit code %d, want 0, or 2 on a slow machine:\n%s\n%s", d.code, d.stdout, d.stderr)
 	}
 	return d.took
 }
 
-// A drilled is what one call of nsqdrill came to.
-type drilled struct {
+// A drillResult is the result of one invocation of nsqdrill.
+type drillResult struct {
 	code           int
-	report         report.JSON // if code is that of a verdict
+	report         report.JSON // set if code is a verdict's exit code
 	stdout, stderr string
 	took           time.Duration
 }
 
-// drill runs the nsqdrill of one folder on the daemons of another, which have the defect.
-func drill(t *testing.T, tool, daemons string, d defect.Defect, names ...string) drilled {
+// drill runs the nsqdrill in the directory tool on the binaries in the directory daemons, with
+// defect d enabled.
+func drill(t *testing.T, tool, daemons string, d defect.Defect, names ...string) drillResult {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	out := nsqtest.DrillDir(t)
 	args := append([]string{"run", "--env=processes", "--bin-dir=" + daemons, "--out=" + out}, names...)
 	cmd := exec.CommandContext(ctx, filepath.Join(tool, "nsqdrill"), args...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it cleans up
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets nsqdrill undo its faults
 	cmd.WaitDelay = 30 * time.Second
 	cmd.Env = append(os.Environ(), "SEEDED_DEFECT="+string(d))
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	begun := time.Now()
 	err := cmd.Run()
-	result := drilled{code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String(), took: time.Since(begun)}
+	result := drillResult{code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String(), took: time.Since(begun)}
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) || ctx.Err() != nil {
 		t.Fatalf("nsqdrill %s: %v\n%s", strings.Join(args, " "), err, result.stderr)
 	}

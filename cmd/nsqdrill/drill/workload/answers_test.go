@@ -17,7 +17,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-func TestSettle(t *testing.T) {
+func TestSetOutcome(t *testing.T) {
 	refused := fmt.Errorf("post: %w", &net.OpError{Op: "dial", Err: errors.New("connection refused")})
 	tests := []struct {
 		status int
@@ -34,7 +34,7 @@ func TestSettle(t *testing.T) {
 		{0, refused, history.Refused},
 		{0, &net.OpError{Op: "read", Err: errors.New("connection reset")}, history.Unknown},
 		{0, context.DeadlineExceeded, history.Unknown},
-		{200, errors.New("the body was cut off"), history.Unknown},
+		{200, errors.New("truncated body"), history.Unknown},
 	}
 	for _, tt := range tests {
 		var r *httpclient.Response
@@ -59,20 +59,20 @@ func TestReadAnswer(t *testing.T) {
 		r    httpclient.Response
 		want *history.Answer // nil: an error
 	}{
-		{"stock", httpclient.Response{Status: 200, Body: []byte(two)},
+		{"upstream", httpclient.Response{Status: 200, Body: []byte(two)},
 			&history.Answer{Known: true, Channels: []string{"c", "d"}, Producers: []string{"a:1", "b:2"}, StaleMS: -1, ContactMS: -1}},
-		{"ours", httpclient.Response{Status: 200, Header: header("7", "12", "-1", "true"), Body: []byte(`{"channels":[],"producers":[]}`)},
+		{"nsqraft", httpclient.Response{Status: 200, Header: header("7", "12", "-1", "true"), Body: []byte(`{"channels":[],"producers":[]}`)},
 			&history.Answer{Known: true, Channels: []string{}, Index: 7, StaleMS: 12, ContactMS: -1, KnownLeader: true}},
 		{"unknown topic", httpclient.Response{Status: 404, Header: header("7", "-1", "0", "false"), Body: []byte(`{"message":"TOPIC_NOT_FOUND"}`)},
 			&history.Answer{Index: 7, StaleMS: -1}},
 		{"no such path", httpclient.Response{Status: 404, Body: []byte(`{"message":"NOT_FOUND"}`)}, nil},
-		{"somebody else's 404", httpclient.Response{Status: 404, Body: []byte(`<html>`)}, nil},
-		{"no list", httpclient.Response{Status: 200, Body: []byte(`{"channels":null,"producers":[]}`)}, nil},
-		{"cut off", httpclient.Response{Status: 200, Body: []byte(two[:50])}, nil},
-		{"index", httpclient.Response{Status: 200, Header: header("-7", "1", "1", "true"), Body: []byte(two)}, nil},
-		{"stale", httpclient.Response{Status: 200, Header: header("7", "", "1", "true"), Body: []byte(two)}, nil},
-		{"contact", httpclient.Response{Status: 200, Header: header("7", "1", "soon", "true"), Body: []byte(two)}, nil},
-		{"leader", httpclient.Response{Status: 200, Header: header("7", "1", "1", "n1"), Body: []byte(two)}, nil},
+		{"404 from another server", httpclient.Response{Status: 404, Body: []byte(`<html>`)}, nil},
+		{"null channel list", httpclient.Response{Status: 200, Body: []byte(`{"channels":null,"producers":[]}`)}, nil},
+		{"truncated body", httpclient.Response{Status: 200, Body: []byte(two[:50])}, nil},
+		{"invalid index", httpclient.Response{Status: 200, Header: header("-7", "1", "1", "true"), Body: []byte(two)}, nil},
+		{"invalid age", httpclient.Response{Status: 200, Header: header("7", "", "1", "true"), Body: []byte(two)}, nil},
+		{"invalid last contact", httpclient.Response{Status: 200, Header: header("7", "1", "soon", "true"), Body: []byte(two)}, nil},
+		{"invalid known leader", httpclient.Response{Status: 200, Header: header("7", "1", "1", "n1"), Body: []byte(two)}, nil},
 	}
 	for _, tt := range tests {
 		got, err := readAnswer(&tt.r)
@@ -82,32 +82,31 @@ func TestReadAnswer(t *testing.T) {
 	}
 }
 
-func TestMessages(t *testing.T) {
+func TestMessageBodiesRevealCorruption(t *testing.T) {
 	bodies := make(map[string]bool)
 	for i := range 1000 {
 		name := fmt.Sprintf("nsqd1a-%d", i)
 		body := messageBody(name)
 		if bodies[string(body)] || strings.Contains(string(body), "\n") || len(body) > len(name)+1+maxPadding {
-			t.Fatalf("body %q", body)
+			t.Fatalf("body %q, want a unique single line of limited length", body)
 		}
 		bodies[string(body)] = true
-		if got, wrong := messageName(body); got != name || wrong != "" {
-			t.Fatalf("%q, %q, want %q", got, wrong, name)
+		if got, problem := messageName(body); got != name || problem != "" {
+			t.Fatalf("messageName = %q, %q; want %q and no problem", got, problem, name)
 		}
 		for _, bad := range [][]byte{body[:len(body)-1], append(body[:len(body):len(body)], 'x'), append([]byte("x"), body...)} {
-			if _, wrong := messageName(bad); wrong == "" {
-				t.Fatalf("nothing wrong with %q, but it is not %q", bad, body)
+			if _, problem := messageName(bad); problem == "" {
+				t.Fatalf("messageName accepted %q, a corrupted form of %q", bad, body)
 			}
 		}
 	}
-	if _, wrong := messageName(nil); wrong == "" {
-		t.Error("nothing is wrong with no body")
+	if _, problem := messageName(nil); problem == "" {
+		t.Error("messageName accepted an empty body")
 	}
 }
 
-// All names are valid, and nobody comes back to a topic of an earlier generation but to
-// look at it.
-func TestNames(t *testing.T) {
+// All names are valid. The topics of an earlier generation are used only for lookups.
+func TestTopicNamesAreValidAndRotate(t *testing.T) {
 	var now time.Duration
 	n := newNames(func() time.Duration { return now }, "zzzzz")
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -115,12 +114,12 @@ func TestNames(t *testing.T) {
 	for ; now < time.Minute; now += 10 * time.Millisecond {
 		topic := n.unique(rng)
 		if begun, ok := first[topic]; ok && now-begun >= uniqueGeneration {
-			t.Fatalf("%s is used %v after it was first", topic, now-begun)
+			t.Fatalf("%s is still used %v after its first use", topic, now-begun)
 		} else if !ok {
 			first[topic] = now
 		}
 		if looked := n.lookup(rng); !wire.ValidTopic(looked) || !wire.ValidTopic(topic) {
-			t.Fatalf("topics %q, %q", looked, topic)
+			t.Fatalf("topics %q and %q, want valid names", looked, topic)
 		}
 	}
 	if got, want := len(n.all()), int(time.Minute/uniqueGeneration)*uniqueTopics; got != want {
@@ -134,17 +133,17 @@ func TestNames(t *testing.T) {
 		}
 	}
 	if stays < 50 {
-		t.Errorf("of 1000 lookups %d are of a topic that stays", stays)
+		t.Errorf("%d of 1000 lookups are of a long-lived topic, want at least 50", stays)
 	}
 }
 
-func TestProgress(t *testing.T) {
-	w := newWorkload(new(calmCluster), newNotebook(), Options{})
-	w.rec.(*notebook).begun = time.Now().Add(-20*time.Second - 500*time.Millisecond)
+func TestProgressCoversRecentCalls(t *testing.T) {
+	w := newWorkload(new(faultFreeEnv), newMemoryRecorder(), Options{})
+	w.rec.(*memoryRecorder).begun = time.Now().Add(-20*time.Second - 500*time.Millisecond)
 	add := func(at time.Duration, kind history.Kind, out history.Outcome) {
 		w.record(history.Op{Kind: kind, Outcome: out, Call: at - 30*time.Millisecond, Return: at})
 	}
-	add(1*time.Second, history.Lookup, history.Done) // long ago
+	add(1*time.Second, history.Lookup, history.Done) // outside the window
 	for i := range 50 {
 		at := 15*time.Second + time.Duration(i)*100*time.Millisecond
 		add(at, history.Lookup, history.Done)

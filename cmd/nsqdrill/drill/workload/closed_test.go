@@ -16,8 +16,8 @@ import (
 	"nsqraft/nsqd"
 )
 
-// Daemons that take TLS alone, and want to know who speaks, get the same load as others.
-func TestClosed(t *testing.T) {
+// The workload also runs against daemons that require TLS and credentials.
+func TestSecuredCluster(t *testing.T) {
 	ca := nsqtest.NewAuthority(t)
 	lookup := lookupdtest.StartClosed(t, ca, fmt.Sprintf(`
 [users.drill]
@@ -39,16 +39,16 @@ certificate = "nsqd"
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := credentials.Credentials{TLS: &tls.Config{RootCAs: trust.Pool}, LookupdToken: "TOKEN"}
-	c := &calmCluster{
-		nodes: []env.Node{{Name: "n1", TCP: lookup.TCP, HTTP: "https://" + lookup.HTTP, Shown: shown}},
-		nsqds: []env.Node{{Name: "nsqd1", TCP: queue.TCP, HTTP: queue.HTTP, Shown: credentials.Credentials{TLS: shown.TLS}}},
+	creds := credentials.Credentials{TLS: &tls.Config{RootCAs: trust.Pool}, LookupdToken: "TOKEN"}
+	c := &faultFreeEnv{
+		nodes: []env.Node{{Name: "n1", TCP: lookup.TCP, HTTP: "https://" + lookup.HTTP, Shown: creds}},
+		nsqds: []env.Node{{Name: "nsqd1", TCP: queue.TCP, HTTP: queue.HTTP, Shown: credentials.Credentials{TLS: creds.TLS}}},
 	}
-	l := newNotebook()
+	l := newMemoryRecorder()
 	end := run(t, newWorkload(c, l, Options{TimeScale: 30, Sessions: 4}))
 	for _, kind := range []history.Kind{history.Register, history.CreateTopic, history.Lookup, history.Publish, history.Finish} {
-		l.awaitThe(t, string(kind), 1, func(op history.Op) bool { return op.Kind == kind && op.Outcome == history.Done })
+		l.awaitNamed(t, string(kind), 1, func(op history.Op) bool { return op.Kind == kind && op.Outcome == history.Done })
 	}
-	l.awaitThe(t, "messages of go-nsq", 1, func(op history.Op) bool { return op.Kind == history.Receive && op.Channel == gonsqChannel })
+	l.awaitNamed(t, "messages of go-nsq", 1, func(op history.Op) bool { return op.Kind == history.Receive && op.Channel == gonsqChannel })
 	end()
 }

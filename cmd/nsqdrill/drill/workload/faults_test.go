@@ -20,24 +20,24 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
-// An oddNode answers nsqds as it is told: a command that answer returns "" for is not
-// answered.
-type oddNode struct {
+// A fakeLookupd responds to each command of an nsqd with the result of answer. It sends no response
+// if that is empty.
+type fakeLookupd struct {
 	ln     net.Listener
 	answer func(line string) string
 	wg     sync.WaitGroup
 
 	mu    sync.Mutex
 	conns []net.Conn
-	ended int // connections that the other side has closed
+	ended int // connections that the client has closed
 }
 
-func newOddNode(t *testing.T, answer func(line string) string) *oddNode {
+func newFakeLookupd(t *testing.T, answer func(line string) string) *fakeLookupd {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &oddNode{ln: ln, answer: answer}
+	o := &fakeLookupd{ln: ln, answer: answer}
 	o.wg.Go(o.accept)
 	t.Cleanup(func() {
 		ln.Close()
@@ -47,12 +47,12 @@ func newOddNode(t *testing.T, answer func(line string) string) *oddNode {
 	return o
 }
 
-// env returns it as a node; its HTTP port refuses.
-func (o *oddNode) env(t *testing.T) *calmCluster {
-	return &calmCluster{nodes: []env.Node{{Name: "n1", TCP: o.ln.Addr().String(), HTTP: nsqtest.FreeAddress(t)}}}
+// env returns an environment with o as its only member. Its HTTP port refuses connections.
+func (o *fakeLookupd) env(t *testing.T) *faultFreeEnv {
+	return &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: o.ln.Addr().String(), HTTP: nsqtest.FreeAddress(t)}}}
 }
 
-func (o *oddNode) accept() {
+func (o *fakeLookupd) accept() {
 	for {
 		conn, err := o.ln.Accept()
 		if err != nil {
@@ -70,10 +70,10 @@ func (o *oddNode) accept() {
 	}
 }
 
-func (o *oddNode) serve(conn net.Conn) {
+func (o *fakeLookupd) serve(conn net.Conn) {
 	io.ReadFull(conn, make([]byte, 4))
 	for {
-		var line []byte // byte by byte, for a body may follow
+		var line []byte // read byte by byte, because a body may follow
 		for b := make([]byte, 1); !strings.HasSuffix(string(line), "\n"); line = append(line, b...) {
 			if _, err := conn.Read(b); err != nil {
 				return
@@ -92,7 +92,7 @@ func (o *oddNode) serve(conn net.Conn) {
 }
 
 // hangUp closes all open connections.
-func (o *oddNode) hangUp() {
+func (o *fakeLookupd) hangUp() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, conn := range o.conns {
@@ -101,43 +101,43 @@ func (o *oddNode) hangUp() {
 	o.conns = nil
 }
 
-func (o *oddNode) closed() int {
+func (o *fakeLookupd) closed() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.ended
 }
 
-// obliging answers as an nsqlookupd does.
-func obliging(line string) string {
+// acceptAll responds like an nsqlookupd that accepts every command.
+func acceptAll(line string) string {
 	if line == "IDENTIFY" {
 		return "{}"
 	}
 	return "OK"
 }
 
-// A stock nsqd waits a second, closes, and comes again at its next tick. It may have been
-// registered.
-func TestUnansweredRegister(t *testing.T) {
-	o := newOddNode(t, func(line string) string {
+// An upstream nsqd waits one second, closes the connection and reconnects at its next tick. The
+// outcome of the registration is unknown.
+func TestUnansweredRegisterLosesTheSession(t *testing.T) {
+	o := newFakeLookupd(t, func(line string) string {
 		if strings.HasPrefix(line, "REGISTER") {
 			return ""
 		}
-		return obliging(line)
+		return acceptAll(line)
 	})
-	l := newNotebook()
+	l := newMemoryRecorder()
 	w := newWorkload(o.env(t), l, Options{Sessions: 1, Unique: -1, Readers: -1, Mutators: -1, TimeScale: 100})
 	run(t, w)
 	connects := l.await(t, 2, ofKind(history.Connect))
-	register := l.those(ofKind(history.Register))[0]
+	register := l.filter(ofKind(history.Register))[0]
 	if register.Outcome != history.Unknown || register.Return-register.Call < stockTimeout || register.Session != connects[0].Session {
-		t.Errorf("REGISTER: %+v", register)
+		t.Errorf("REGISTER %+v, want an unknown outcome in the first session after the timeout", register)
 	}
-	lost := l.those(ofKind(history.Lost))[0]
+	lost := l.filter(ofKind(history.Lost))[0]
 	if lost.Session != register.Session || lost.Error == "" || lost.Call != connects[0].Return || lost.Return < register.Return {
-		t.Errorf("lost: %+v", lost)
+		t.Errorf("lost session %+v, want the session of the REGISTER, with an error", lost)
 	}
 	if connects[1].Session == connects[0].Session || connects[1].Producer != connects[0].Producer || connects[1].Call < lost.Return {
-		t.Errorf("connected again: %+v", connects[1])
+		t.Errorf("second connection %+v, want a new session of the same producer after the loss", connects[1])
 	}
 	eventually(t, func() error {
 		if o.closed() == 0 {
@@ -147,39 +147,39 @@ func TestUnansweredRegister(t *testing.T) {
 	})
 }
 
-// An answer that is not OK is a refusal, and the end of the session.
-func TestRefusedRegister(t *testing.T) {
-	o := newOddNode(t, func(line string) string {
+// An error response counts as a refusal and ends the session.
+func TestRefusedRegisterLosesTheSession(t *testing.T) {
+	o := newFakeLookupd(t, func(line string) string {
 		if strings.HasPrefix(line, "REGISTER") {
 			return "E_BAD_TOPIC"
 		}
-		return obliging(line)
+		return acceptAll(line)
 	})
-	l := newNotebook()
+	l := newMemoryRecorder()
 	w := newWorkload(o.env(t), l, Options{Sessions: -1, Unique: 10, Readers: -1, Mutators: -1})
 	run(t, w)
 	for _, op := range l.await(t, 1, ofKind(history.Register)) {
 		if op.Outcome != history.Refused || op.Error != "E_BAD_TOPIC" {
-			t.Errorf("%+v", op)
+			t.Errorf("REGISTER %+v, want it refused with E_BAD_TOPIC", op)
 		}
 	}
 	l.await(t, 1, ofKind(history.Lost))
 }
 
-// All connections are cut. A unique producer is gone for good; nsqds that stay come back
-// with all that they had: ours at once, stock's at the second tick.
-func TestKilledConnections(t *testing.T) {
-	o := newOddNode(t, obliging)
-	l := newNotebook()
-	opts := nothing
-	opts.Sessions, opts.TimeScale = 2, 10 // the first is as stock, the second as ours
+// After all connections are closed, a unique producer does not reconnect. Long-lived nsqds register
+// all their topics again: nsqraft's immediately, and upstream's at the second tick.
+func TestOnlyLongLivedNSQDsReconnect(t *testing.T) {
+	o := newFakeLookupd(t, acceptAll)
+	l := newMemoryRecorder()
+	opts := noClients
+	opts.Sessions, opts.TimeScale = 2, 10 // one simulates upstream NSQ, the other nsqraft
 	w := newWorkload(o.env(t), l, opts)
 	run(t, w)
 	l.await(t, 2*topicsPerNSQD, ofKind(history.Register))
 	s := w.connect(w.run, l.Client(), w.nodes[0], "once", stockTimeout)
 	stayed := make(chan bool)
 	go func() { stayed <- s.keepAlive(w.run, time.Time{}) }()
-	l.await(t, 1, ofKind(history.Ping)) // from the first tick, or from ours
+	l.await(t, 1, ofKind(history.Ping)) // sent by either nsqd
 	cut := l.Now()
 	o.hangUp()
 	if <-stayed {
@@ -187,32 +187,32 @@ func TestKilledConnections(t *testing.T) {
 	}
 	l.await(t, 4*topicsPerNSQD, ofKind(history.Register))
 	connects := make(map[string]int)
-	for _, op := range l.those(ofKind(history.Connect)) {
+	for _, op := range l.filter(ofKind(history.Connect)) {
 		connects[op.Producer]++
 	}
 	if connects["once:4150"] != 1 {
-		t.Errorf("connects: %v", connects)
+		t.Errorf("connections by producer %v, want 1 for once:4150", connects)
 	}
-	for _, op := range l.those(ofKind(history.Lost)) {
+	for _, op := range l.filter(ofKind(history.Lost)) {
 		if op.Return < cut || op.Call > op.Return {
-			t.Errorf("lost when it was not: %+v", op)
+			t.Errorf("session lost before the connections were closed: %+v", op)
 		}
 	}
-	if n := len(l.those(ofKind(history.Lost))); n != 3 {
+	if n := len(l.filter(ofKind(history.Lost))); n != 3 {
 		t.Errorf("%d sessions were lost, want 3", n)
 	}
 }
 
-// An nsqd that vanishes leaves its connection open until Run ends.
-func TestVanish(t *testing.T) {
-	o := newOddNode(t, obliging)
-	l := newNotebook()
-	w := newWorkload(o.env(t), l, nothing)
+// An nsqd that vanishes leaves its connection open until Run returns.
+func TestVanishedNSQDKeepsItsConnectionOpen(t *testing.T) {
+	o := newFakeLookupd(t, acceptAll)
+	l := newMemoryRecorder()
+	w := newWorkload(o.env(t), l, noClients)
 	end := run(t, w)
 	s := w.connect(w.run, l.Client(), w.nodes[0], "a", stockTimeout)
 	s.vanish()
 	if s.register("t", "") || s.keepAlive(w.run, time.Time{}) || o.closed() != 0 {
-		t.Error("it is still there, or has said goodbye")
+		t.Error("the vanished session is still usable, or its connection was closed")
 	}
 	end()
 	eventually(t, func() error {
@@ -221,15 +221,15 @@ func TestVanish(t *testing.T) {
 		}
 		return nil
 	})
-	if ops := l.those(ofKind(history.Vanish)); len(ops) != 1 || len(l.those(ofKind(history.Disconnect, history.Lost))) != 0 {
-		t.Errorf("%+v", l.ops)
+	if ops := l.filter(ofKind(history.Vanish)); len(ops) != 1 || len(l.filter(ofKind(history.Disconnect, history.Lost))) != 0 {
+		t.Errorf("calls %+v, want one Vanish and no Disconnect or Lost", l.ops)
 	}
 }
 
-// Whatever hangs, or is not there, Run ends soon.
-func TestEndsSoon(t *testing.T) {
+// Run returns promptly after cancellation, even if daemons hang or are unreachable.
+func TestRunStopsPromptly(t *testing.T) {
 	const limit = time.Second
-	silent := func(t *testing.T) string { // takes connections, and that is all
+	silent := func(t *testing.T) string { // accepts connections and never responds
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -239,19 +239,19 @@ func TestEndsSoon(t *testing.T) {
 	}
 	tests := []struct {
 		name string
-		c    func(t *testing.T) *calmCluster
+		c    func(t *testing.T) *faultFreeEnv
 	}{
-		{"all is well", func(t *testing.T) *calmCluster { return clusterOf(t, 1, 1) }},
-		{"nothing is there", func(t *testing.T) *calmCluster {
+		{"healthy daemons", func(t *testing.T) *faultFreeEnv { return clusterOf(t, 1, 1) }},
+		{"unreachable daemons", func(t *testing.T) *faultFreeEnv {
 			gone := env.Node{Name: "x", TCP: nsqtest.FreeAddress(t), HTTP: nsqtest.FreeAddress(t)}
-			return &calmCluster{nodes: []env.Node{gone}, nsqds: []env.Node{gone}}
+			return &faultFreeEnv{nodes: []env.Node{gone}, nsqds: []env.Node{gone}}
 		}},
-		{"all hangs", func(t *testing.T) *calmCluster {
+		{"hung daemons", func(t *testing.T) *faultFreeEnv {
 			hung := env.Node{Name: "x", TCP: silent(t), HTTP: silent(t)}
-			return &calmCluster{nodes: []env.Node{hung}, nsqds: []env.Node{hung}}
+			return &faultFreeEnv{nodes: []env.Node{hung}, nsqds: []env.Node{hung}}
 		}},
-		{"REGISTER hangs", func(t *testing.T) *calmCluster {
-			return newOddNode(t, func(line string) string {
+		{"REGISTER hangs", func(t *testing.T) *faultFreeEnv {
+			return newFakeLookupd(t, func(line string) string {
 				if line == "IDENTIFY" {
 					return "{}"
 				}
@@ -263,32 +263,31 @@ func TestEndsSoon(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := tt.c(t)
 			var took time.Duration
-			for range 5 { // the machine may be slow, but not always
-				l := newNotebook()
+			for range 5 { // tolerates slow attempts on a busy machine
+				l := newMemoryRecorder()
 				end := run(t, newWorkload(c, l, Options{}))
-				time.Sleep(1500 * time.Millisecond) // until everybody does something
+				time.Sleep(1500 * time.Millisecond) // until all clients are active
 				begun := time.Now()
 				end()
 				if took = time.Since(begun); took < limit {
-					check(t, l)
+					checkHistory(t, l)
 					return
 				}
 			}
-			t.Errorf("Run took %v to end", took)
+			t.Errorf("Run returned %v after cancellation, want less than %v", took, limit)
 		})
 	}
 }
 
-// What an nsqd had taken before it was stopped comes when it is back.
-func TestNSQDRestarts(t *testing.T) {
+func TestMessagesAreDeliveredAfterAnNSQDRestart(t *testing.T) {
 	lookup := lookupdtest.Start(t)
 	n := nsqdtest.Start(t, lookup.TCP)
-	c := &calmCluster{
+	c := &faultFreeEnv{
 		nodes: []env.Node{{Name: "n1", TCP: lookup.TCP, HTTP: lookup.HTTP}},
 		nsqds: []env.Node{{Name: "nsqd1", TCP: n.TCP, HTTP: n.HTTP}},
 	}
-	l := newNotebook()
-	opts := nothing
+	l := newMemoryRecorder()
+	opts := noClients
 	opts.Messages = 200
 	w := newWorkload(c, l, opts)
 	end := run(t, w)
@@ -307,12 +306,12 @@ func TestNSQDRestarts(t *testing.T) {
 	checkMessages(t, l)
 }
 
-func TestStorm(t *testing.T) {
+func TestStormRegistersAllNSQDs(t *testing.T) {
 	c := clusterOf(t, 1, 0)
-	l := newNotebook()
-	w := newWorkload(c, l, nothing)
+	l := newMemoryRecorder()
+	w := newWorkload(c, l, noClients)
 	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("before Run: %v", err)
+		t.Errorf("Storm before Run = %v, want ErrNotRunning", err)
 	}
 	end := run(t, w)
 	const n, topics = 200, 3
@@ -321,7 +320,7 @@ func TestStorm(t *testing.T) {
 		t.Fatal(err)
 	}
 	registered := make(map[string]int)
-	for _, op := range l.those(ofKind(history.Register)) {
+	for _, op := range l.filter(ofKind(history.Register)) {
 		if op.Outcome == history.Done {
 			registered[op.Producer]++
 		}
@@ -338,91 +337,88 @@ func TestStorm(t *testing.T) {
 		t.Error(err)
 	}
 	seen := 0
-	for _, op := range l.those(func(op history.Op) bool { return op.Kind == history.Lookup && op.Consistent }) {
+	for _, op := range l.filter(func(op history.Op) bool { return op.Kind == history.Lookup && op.Consistent }) {
 		seen += len(op.Answer.Producers)
 	}
 	if seen != n*topics {
-		t.Errorf("the last lookups show %d producers, want %d", seen, n*topics)
+		t.Errorf("the final lookups list %d producers, want %d", seen, n*topics)
 	}
 	leave()
-	if left, closed := w.Progress().Sessions, len(l.those(ofKind(history.Disconnect))); left != 0 || closed != n {
+	if left, closed := w.Progress().Sessions, len(l.filter(ofKind(history.Disconnect))); left != 0 || closed != n {
 		t.Errorf("%d sessions are left, %d were closed, want none and %d", left, closed, n)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := w.Storm(ctx, 1000, 1); err == nil {
-		t.Log("a thousand were there at once")
+		t.Log("the storm completed before it noticed the cancellation")
 	} else if !errors.Is(err, context.Canceled) {
-		t.Errorf("a storm that was called off: %v", err)
+		t.Errorf("canceled Storm = %v, want context.Canceled", err)
 	}
 	end()
 	if _, err := w.Storm(t.Context(), 1, 1); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("after Run: %v", err)
+		t.Errorf("Storm after Run = %v, want ErrNotRunning", err)
 	}
 	if err := w.LastReads(t.Context()); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("after Run: %v", err)
+		t.Errorf("LastReads after Run = %v, want ErrNotRunning", err)
 	}
 	if left := w.Progress().Sessions; left != 0 {
-		t.Errorf("%d sessions are left", left)
+		t.Errorf("%d sessions remain, want 0", left)
 	}
 }
 
-// Of nodes that do not know what stock does not, nothing is asked that stock does not
-// know.
-func TestStock(t *testing.T) {
+func TestUpstreamWorkloadUsesOnlyUpstreamFeatures(t *testing.T) {
 	c := clusterOf(t, 1, 0)
-	l := newNotebook()
+	l := newMemoryRecorder()
 	w := newWorkload(c, l, Options{Stock: true, Messages: -1})
 	run(t, w)
 	l.await(t, 50, ofKind(history.Lookup))
 	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if ops := l.those(func(op history.Op) bool { return op.Consistent }); len(ops) > 0 {
-		t.Errorf("asked for: %+v", ops[0])
+	if ops := l.filter(func(op history.Op) bool { return op.Consistent }); len(ops) > 0 {
+		t.Errorf("consistent lookup %+v, want none", ops[0])
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s := l.samples[0]; !s.Answered || s.Role != "" {
-		t.Errorf("sample: %+v", s)
+		t.Errorf("sample %+v, want a response without a role", s)
 	}
 }
 
-// A workload is for once, and says what it cannot work with.
-func TestRunOnce(t *testing.T) {
-	at := func(tcp, http string) *calmCluster {
-		return &calmCluster{nodes: []env.Node{{Name: "n1", TCP: tcp, HTTP: http}}}
+func TestRunRejectsInvalidOptionsAndReuse(t *testing.T) {
+	at := func(tcp, http string) *faultFreeEnv {
+		return &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: tcp, HTTP: http}}}
 	}
 	for _, tt := range []struct {
-		c    *calmCluster
+		c    *faultFreeEnv
 		opts Options
 		want string
 	}{
-		{new(calmCluster), Options{}, "requires at least one nsqlookupd"},
+		{new(faultFreeEnv), Options{}, "requires at least one nsqlookupd"},
 		{at("a", "a:1"), Options{}, "TCP address of n1"},
 		{at("a:1", "ftp://a"), Options{}, "HTTP address of n1"},
 		{at("a:1", "a:1"), Options{Grace: 30 * time.Second}, "31s"},
 		{at("a:1", "a:1"), Options{Grace: 3 * time.Second, TimeScale: 10}, "4s"},
 	} {
-		if err := newWorkload(tt.c, newNotebook(), tt.opts).Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := newWorkload(tt.c, newMemoryRecorder(), tt.opts).Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v, want %q", tt.opts, err, tt.want)
 		}
 	}
-	w := newWorkload(clusterOf(t, 1, 0), newNotebook(), nothing)
+	w := newWorkload(clusterOf(t, 1, 0), newMemoryRecorder(), noClients)
 	end := run(t, w)
 	end()
 	if err := w.Run(t.Context()); err == nil {
-		t.Error("it has run twice")
+		t.Error("second Run succeeded, want an error")
 	}
 }
 
-// An nsqd in a container calls itself by a name that nobody outside knows.
-func TestNSQDUnderAnotherName(t *testing.T) {
+// An nsqd in a container advertises a name that does not resolve outside.
+func TestNSQDWithUnresolvableBroadcastAddress(t *testing.T) {
 	c := clusterOf(t, 1, 0)
 	d := nsqdtest.StartAs(t, "nsqd1.invalid", c.nodes[0].TCP)
 	c.nsqds = []env.Node{{Name: "nsqd1", TCP: d.TCP, HTTP: d.HTTP}}
-	l := newNotebook()
-	opts := nothing
+	l := newMemoryRecorder()
+	opts := noClients
 	opts.Messages = 100
 	run(t, newWorkload(c, l, opts))
 	for _, channel := range []string{ownChannel, gonsqChannel} {
@@ -430,10 +426,9 @@ func TestNSQDUnderAnotherName(t *testing.T) {
 	}
 }
 
-// What the workload has made is gone after Remove.
-func TestRemove(t *testing.T) {
+func TestRemoveDeletesTheWorkloadsTopics(t *testing.T) {
 	c := clusterOf(t, 1, 1)
-	w := newWorkload(c, newNotebook(), Options{})
+	w := newWorkload(c, newMemoryRecorder(), Options{})
 	end := run(t, w)
 	if err := w.LastReads(t.Context()); err != nil {
 		t.Error(err)
@@ -443,7 +438,7 @@ func TestRemove(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range append(w.nodes, w.nsqds...) {
-		eventually(t, func() error { // the nsqd tells the node of its topic in its own time
+		eventually(t, func() error { // the nsqd unregisters its topic asynchronously
 			path := "/topics"
 			if n.Name == "nsqd1" {
 				path = "/stats?format=json"

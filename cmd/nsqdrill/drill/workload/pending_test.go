@@ -8,10 +8,10 @@ import (
 	"nsqraft/cmd/nsqdrill/drill/history"
 )
 
-// PENDING keeps the session but is no acknowledgement: a storm waits for the OK.
-func TestPendingIsNoAcknowledgement(t *testing.T) {
+// PENDING keeps the session open but is not an acknowledgement, so a storm waits for OK.
+func TestPendingIsNotAnAcknowledgement(t *testing.T) {
 	var registers atomic.Int32
-	o := newOddNode(t, func(line string) string {
+	o := newFakeLookupd(t, func(line string) string {
 		switch {
 		case line == "IDENTIFY":
 			return `{"pending":true}`
@@ -20,13 +20,13 @@ func TestPendingIsNoAcknowledgement(t *testing.T) {
 		}
 		return "OK"
 	})
-	l := newNotebook()
-	w := newWorkload(o.env(t), l, nothing)
+	l := newMemoryRecorder()
+	w := newWorkload(o.env(t), l, noClients)
 	run(t, w)
 	<-w.started
 	leave, err := w.Storm(t.Context(), 1, 1)
 	defer leave()
-	ops := l.those(ofKind(history.Connect, history.Register, history.Lost))
+	ops := l.filter(ofKind(history.Connect, history.Register, history.Lost))
 	if err != nil || len(ops) != 3 {
 		t.Fatalf("got %+v, %v; want one connection and two registrations", ops, err)
 	}

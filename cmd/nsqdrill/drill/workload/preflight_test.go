@@ -19,7 +19,7 @@ import (
 
 // tlsCluster starts a member and an nsqd with --tls-required=required. It returns them with
 // credentials that trust the nsqd.
-func tlsCluster(t *testing.T, required string) (*calmCluster, *nsqdtest.NSQD, credentials.Credentials) {
+func tlsCluster(t *testing.T, required string) (*faultFreeEnv, *nsqdtest.NSQD, credentials.Credentials) {
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("nsqd")
 	lookup := lookupdtest.Start(t)
@@ -34,14 +34,14 @@ func tlsCluster(t *testing.T, required string) (*calmCluster, *nsqdtest.NSQD, cr
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &calmCluster{nodes: []env.Node{{Name: "n1", TCP: lookup.TCP, HTTP: lookup.HTTP}}}
+	c := &faultFreeEnv{nodes: []env.Node{{Name: "n1", TCP: lookup.TCP, HTTP: lookup.HTTP}}}
 	return c, queue, credentials.Credentials{TLS: &tls.Config{RootCAs: trust.Pool}}
 }
 
 // locate sets c's nsqd as --nsqd-http-address=addr does.
-func locate(t *testing.T, c *calmCluster, addr string, shown credentials.Credentials) {
+func locate(t *testing.T, c *faultFreeEnv, addr string, creds credentials.Credentials) {
 	t.Helper()
-	e, err := env.OpenHooks(t.Context(), env.HooksOptions{Dir: t.TempDir(), Lookupds: []string{c.nodes[0].HTTP}, NSQDs: []string{addr}, Shown: shown})
+	e, err := env.OpenHooks(t.Context(), env.HooksOptions{Dir: t.TempDir(), Lookupds: []string{c.nodes[0].HTTP}, NSQDs: []string{addr}, Shown: creds})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func locate(t *testing.T, c *calmCluster, addr string, shown credentials.Credent
 	}
 }
 
-func checkNoTopics(t *testing.T, c *calmCluster) {
+func checkNoTopics(t *testing.T, c *faultFreeEnv) {
 	t.Helper()
 	a := newAPI(c.nodes[0])
 	defer a.close()
@@ -63,13 +63,13 @@ func checkNoTopics(t *testing.T, c *calmCluster) {
 }
 
 func TestMessagesFlowThroughAnNSQDThatRequiresTLS(t *testing.T) {
-	c, queue, shown := tlsCluster(t, "true")
-	locate(t, c, queue.HTTP, shown)
+	c, queue, creds := tlsCluster(t, "true")
+	locate(t, c, queue.HTTP, creds)
 	byHTTP := c.nsqds[0]
 	if !byHTTP.Secure() || byHTTP.TCP != queue.TCP {
 		t.Fatalf("the addresses are %s and %s, want HTTPS and %s", byHTTP.HTTP, byHTTP.TCP, queue.TCP)
 	}
-	if locate(t, c, byHTTP.HTTP, shown); c.nsqds[0].TCP != queue.TCP {
+	if locate(t, c, byHTTP.HTTP, creds); c.nsqds[0].TCP != queue.TCP {
 		t.Fatalf("with the HTTPS address, the TCP address is %s, want %s", c.nsqds[0].TCP, queue.TCP)
 	}
 	if err := Preflight(t.Context(), c); err != nil {
@@ -77,7 +77,7 @@ func TestMessagesFlowThroughAnNSQDThatRequiresTLS(t *testing.T) {
 	}
 	checkNoTopics(t, c)
 
-	l, opts := newNotebook(), nothing
+	l, opts := newMemoryRecorder(), noClients
 	opts.Messages = 100
 	w := newWorkload(c, l, opts)
 	end := run(t, w)
@@ -109,7 +109,7 @@ func TestPreflightNamesTheFixForMissingTLSFlags(t *testing.T) {
 func TestBacklogReportsQueuedMessagesAndUnreadableNSQDs(t *testing.T) {
 	c := clusterOf(t, 1, 1)
 	c.nsqds = append(c.nsqds, env.Node{Name: "nsqd2", HTTP: "https://" + c.nsqds[0].HTTP}) // the port does not use TLS
-	w := newWorkload(c, newNotebook(), Options{})
+	w := newWorkload(c, newMemoryRecorder(), Options{})
 	defer w.closeIdle()
 	topic := w.names.messages()
 	for _, path := range []string{"/topic/create?", "/channel/create?channel=c&", "/pub?"} {

@@ -9,8 +9,8 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
-// Who publishes seldom is not cut off in between, for which the nsqd would be blamed.
-func TestSeldomPublisherStaysConnected(t *testing.T) {
+// A publisher's connection stays open while it is idle. A timeout would be blamed on the nsqd.
+func TestIdlePublisherStaysConnected(t *testing.T) {
 	t.Parallel()
 	n := nsqdtest.Start(t)
 	q, err := dialQueue(t.Context(), n.TCP, false, nil)
@@ -18,7 +18,7 @@ func TestSeldomPublisherStaysConnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer q.close()
-	time.Sleep(3 * heartbeat) // an nsqd gives up after two
+	time.Sleep(3 * heartbeat) // nsqd disconnects after two missed heartbeats
 	if err := q.do(nsq.Publish("t", []byte("late"))); err != nil {
 		t.Error(err)
 	}

@@ -19,13 +19,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what has to happen. It only tells a slow machine
-// from what never comes: with ten busy processes to a core and the race detector most
-// commands miss stock's deadline of a second, and are tried again.
-const patience = 2 * time.Minute
+// waitTimeout limits each wait for an expected event. It is long because, on an overloaded machine
+// with the race detector, most commands miss upstream's one-second deadline and are retried.
+const waitTimeout = 2 * time.Minute
 
-// A notebook is a recorder in memory.
-type notebook struct {
+// A memoryRecorder is a recorder that keeps the history in memory.
+type memoryRecorder struct {
 	begun time.Time
 
 	mu       sync.Mutex
@@ -35,38 +34,38 @@ type notebook struct {
 	samples  []history.Sample
 }
 
-func newNotebook() *notebook { return &notebook{begun: time.Now()} }
+func newMemoryRecorder() *memoryRecorder { return &memoryRecorder{begun: time.Now()} }
 
-func (l *notebook) Now() time.Duration { return time.Since(l.begun) }
+func (l *memoryRecorder) Now() time.Duration { return time.Since(l.begun) }
 
-func (l *notebook) Client() int {
+func (l *memoryRecorder) Client() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.clients++
 	return l.clients
 }
 
-func (l *notebook) Session() int64 {
+func (l *memoryRecorder) Session() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sessions++
 	return l.sessions
 }
 
-func (l *notebook) Op(op history.Op) {
+func (l *memoryRecorder) Op(op history.Op) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ops = append(l.ops, op)
 }
 
-func (l *notebook) Sample(s history.Sample) {
+func (l *memoryRecorder) Sample(s history.Sample) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.samples = append(l.samples, s)
 }
 
-// those returns the ops for which is says so, in the order they were recorded.
-func (l *notebook) those(is func(history.Op) bool) (ops []history.Op) {
+// filter returns the calls that satisfy is, in the order in which they were recorded.
+func (l *memoryRecorder) filter(is func(history.Op) bool) (ops []history.Op) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, op := range l.ops {
@@ -81,18 +80,18 @@ func ofKind(kinds ...history.Kind) func(history.Op) bool {
 	return func(op history.Op) bool { return slices.Contains(kinds, op.Kind) }
 }
 
-// await waits until n ops are as is says, and returns them.
-func (l *notebook) await(t *testing.T, n int, is func(history.Op) bool) []history.Op {
+// await waits until at least n calls satisfy is, and returns them.
+func (l *memoryRecorder) await(t *testing.T, n int, is func(history.Op) bool) []history.Op {
 	t.Helper()
-	return l.awaitThe(t, "ops", n, is)
+	return l.awaitNamed(t, "ops", n, is)
 }
 
-// awaitThe is await that says what it waited for.
-func (l *notebook) awaitThe(t *testing.T, what string, n int, is func(history.Op) bool) []history.Op {
+// awaitNamed is like await, and names the calls in its failure message.
+func (l *memoryRecorder) awaitNamed(t *testing.T, what string, n int, is func(history.Op) bool) []history.Op {
 	t.Helper()
 	var ops []history.Op
 	eventually(t, func() error {
-		if ops = l.those(is); len(ops) < n {
+		if ops = l.filter(is); len(ops) < n {
 			return fmt.Errorf("%d %s, want %d", len(ops), what, n)
 		}
 		return nil
@@ -100,20 +99,20 @@ func (l *notebook) awaitThe(t *testing.T, what string, n int, is func(history.Op
 	return ops
 }
 
-var eventually = nsqtest.Poll{Timeout: patience, Interval: 5 * time.Millisecond}.NoError
+var eventually = nsqtest.Poll{Timeout: waitTimeout, Interval: 5 * time.Millisecond}.NoError
 
-// A calmCluster is an environment that nobody breaks.
-type calmCluster struct {
+// A faultFreeEnv is an environment that injects no faults.
+type faultFreeEnv struct {
 	env.Env
 	nodes, nsqds []env.Node
 }
 
-func (c *calmCluster) Nodes() []env.Node { return c.nodes }
-func (c *calmCluster) NSQDs() []env.Node { return c.nsqds }
+func (c *faultFreeEnv) Nodes() []env.Node { return c.nodes }
+func (c *faultFreeEnv) NSQDs() []env.Node { return c.nsqds }
 
-// clusterOf has so many nodes n1, n2, ..., and nsqds that register with them.
-func clusterOf(t *testing.T, nodes, nsqds int) *calmCluster {
-	c := new(calmCluster)
+// clusterOf starts the members n1, n2, ..., and nsqds that register with them.
+func clusterOf(t *testing.T, nodes, nsqds int) *faultFreeEnv {
+	c := new(faultFreeEnv)
 	if nodes == 1 {
 		l := lookupdtest.Start(t)
 		c.nodes = []env.Node{{Name: "n1", TCP: l.TCP, HTTP: l.HTTP}}
@@ -133,7 +132,7 @@ func clusterOf(t *testing.T, nodes, nsqds int) *calmCluster {
 	return c
 }
 
-// run has w work until end is called, or the test ends.
+// run runs w until end is called or the test ends.
 func run(t *testing.T, w *Workload) (end func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -157,13 +156,12 @@ func run(t *testing.T, w *Workload) (end func()) {
 	return end
 }
 
-// nothing but what a test adds.
-var nothing = Options{Sessions: -1, Unique: -1, Readers: -1, Mutators: -1, Messages: -1}
+// noClients disables all clients. A test enables the ones that it needs.
+var noClients = Options{Sessions: -1, Unique: -1, Readers: -1, Mutators: -1, Messages: -1}
 
-// Everything that a workload does appears in the history, and makes sense.
-func TestEverything(t *testing.T) {
+func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
 	c := clusterOf(t, 3, 1)
-	l := newNotebook()
+	l := newMemoryRecorder()
 	w := newWorkload(c, l, Options{TimeScale: 30, Sessions: 8})
 	end := run(t, w)
 	for _, kind := range []history.Kind{
@@ -171,7 +169,7 @@ func TestEverything(t *testing.T) {
 		history.CreateChannel, history.DeleteTopic, history.DeleteChannel, history.Tombstone, history.Lookup,
 		history.Publish, history.Receive, history.Finish,
 	} {
-		l.awaitThe(t, string(kind), 1, func(op history.Op) bool {
+		l.awaitNamed(t, string(kind), 1, func(op history.Op) bool {
 			return op.Kind == kind && (op.Outcome == history.Done || kind == history.Disconnect)
 		})
 	}
@@ -180,53 +178,53 @@ func TestEverything(t *testing.T) {
 	}
 	quiet := l.Now()
 	end()
-	check(t, l)
-	checkLast(t, l, w)
+	checkHistory(t, l)
+	checkFinalLookups(t, l, w)
 	checkMessages(t, l)
 	if len(l.samples) == 0 || !l.samples[0].Answered || l.samples[0].Role == "" || l.samples[0].Hash == "" {
-		t.Errorf("%d samples, first %+v", len(l.samples), l.samples[:min(1, len(l.samples))])
+		t.Errorf("%d samples, first %+v; want a response with a role and a hash", len(l.samples), l.samples[:min(1, len(l.samples))])
 	}
-	for _, op := range l.those(ofKind(history.Disconnect)) {
+	for _, op := range l.filter(ofKind(history.Disconnect)) {
 		if op.Call > quiet {
 			return
 		}
 	}
-	t.Error("no session was there until the end")
+	t.Error("no session lasted until the end of the run")
 }
 
-// check says what no history may have in it.
-func check(t *testing.T, l *notebook) {
+// checkHistory checks that each recorded call is well-formed.
+func checkHistory(t *testing.T, l *memoryRecorder) {
 	t.Helper()
 	busy := make(map[int]history.Op)
-	ops := l.those(func(history.Op) bool { return true })
+	ops := l.filter(func(history.Op) bool { return true })
 	slices.SortStableFunc(ops, func(a, b history.Op) int { return int(a.Call - b.Call) })
 	for _, op := range ops {
 		switch {
 		case op.Call > op.Return || op.Return > l.Now():
-			t.Errorf("not in the order of time: %+v", op)
+			t.Errorf("invalid call and return times: %+v", op)
 		case op.Outcome == "" || op.Outcome != history.Done && op.Error == "" && op.Kind != history.Disconnect && op.Kind != history.Vanish:
-			t.Errorf("without outcome, or a reason: %+v", op)
+			t.Errorf("missing outcome or error: %+v", op)
 		case op.Client == 0 && op.Kind != history.Lost && op.Kind != history.Disconnect || op.Node == "":
-			t.Errorf("nobody, or at no node: %+v", op)
+			t.Errorf("missing client or node: %+v", op)
 		case op.Client > 0 && op.Call < busy[op.Client].Return:
-			t.Errorf("two calls at one time: %+v and %+v", busy[op.Client], op)
+			t.Errorf("concurrent calls of one client: %+v and %+v", busy[op.Client], op)
 		case op.Kind == history.Lookup && (op.Answer != nil) != (op.Outcome == history.Done):
-			t.Errorf("answered, but no answer, or the reverse: %+v", op)
+			t.Errorf("a lookup must have a response exactly if it succeeded: %+v", op)
 		}
 		busy[op.Client] = op
 	}
 }
 
-// checkLast says whether each topic was looked up in both ways on each node in the end,
-// and whether what stays is there.
-func checkLast(t *testing.T, l *notebook, w *Workload) {
+// checkFinalLookups checks that each topic had a default and a consistent lookup on each member,
+// and that the long-lived topics have producers.
+func checkFinalLookups(t *testing.T, l *memoryRecorder, w *Workload) {
 	t.Helper()
 	type asked struct {
 		node, topic string
 		consistent  bool
 	}
 	last := make(map[asked]*history.Answer)
-	for _, op := range l.those(ofKind(history.Lookup)) {
+	for _, op := range l.filter(ofKind(history.Lookup)) {
 		if op.Outcome == history.Done {
 			last[asked{op.Node, op.Topic, op.Consistent}] = op.Answer
 		}
@@ -236,35 +234,35 @@ func checkLast(t *testing.T, l *notebook, w *Workload) {
 		for _, topic := range topics {
 			for _, consistent := range []bool{false, true} {
 				if last[asked{n.Name, topic, consistent}] == nil {
-					t.Errorf("%s was not asked for %s (consistent: %v)", n.Name, topic, consistent)
+					t.Errorf("no lookup on %s for %s (consistent: %v)", n.Name, topic, consistent)
 				}
 			}
 		}
 		for _, topic := range w.names.stable {
 			a := last[asked{n.Name, topic, true}]
 			if a == nil || len(a.Producers) == 0 || a.Index == 0 || a.StaleMS < 0 || !a.KnownLeader {
-				t.Errorf("%s says of %s: %+v", n.Name, topic, a)
+				t.Errorf("%s responded for %s with %+v, want producers, an index, an age and a leader", n.Name, topic, a)
 			}
 		}
 	}
 }
 
-// checkMessages says whether all that was published came to both channels, intact.
-func checkMessages(t *testing.T, l *notebook) {
+// checkMessages checks that every acknowledged message reached both channels intact.
+func checkMessages(t *testing.T, l *memoryRecorder) {
 	t.Helper()
 	type at struct{ message, channel string }
 	received, finished := make(map[at]bool), make(map[string]bool)
-	for _, op := range l.those(ofKind(history.Receive, history.Finish)) {
+	for _, op := range l.filter(ofKind(history.Receive, history.Finish)) {
 		switch {
 		case op.Kind == history.Finish:
 			finished[op.Message] = finished[op.Message] || op.Outcome == history.Done
 		case op.Error != "":
-			t.Errorf("%+v", op)
+			t.Errorf("corrupt message: %+v", op)
 		default:
 			received[at{op.Message, op.Channel}] = true
 		}
 	}
-	published := l.those(func(op history.Op) bool { return op.Kind == history.Publish && op.Outcome == history.Done })
+	published := l.filter(func(op history.Op) bool { return op.Kind == history.Publish && op.Outcome == history.Done })
 	if len(published) == 0 {
 		t.Error("nothing was published")
 	}

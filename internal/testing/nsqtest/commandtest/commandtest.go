@@ -12,8 +12,8 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// patience is how long a utility may take to exit.
-const patience = time.Minute
+// exitTimeout is how long a utility may take to exit.
+const exitTimeout = time.Minute
 
 // A Command is a running utility.
 type Command struct {
@@ -62,8 +62,8 @@ func (c *Command) Wait() int {
 	select {
 	case <-c.ended:
 		return c.code
-	case <-time.After(patience):
-		c.t.Fatalf("does not end after %v", patience)
+	case <-time.After(exitTimeout):
+		c.t.Fatalf("the utility did not exit within %v", exitTimeout)
 		return -1
 	}
 }
@@ -87,7 +87,7 @@ func Refuse(t *testing.T, run command.Run, table []WrongFlags) {
 		code := run(ctx, strings.Fields(w.Args), strings.NewReader(""), &stdout, &stderr)
 		said := stderr.String()
 		if code != w.Code || !strings.Contains(said, w.Says) || code == 1 && strings.Count(said, "\n") != 1 || stdout.String() != "" {
-			t.Errorf("%s: code %d, want %d with %q; stdout %q, stderr:\n%s", w.Args, code, w.Code, w.Says, stdout.String(), said)
+			t.Errorf("%s: exit code %d, want %d with %q; stdout %q, stderr:\n%s", w.Args, code, w.Code, w.Says, stdout.String(), said)
 		}
 	}
 }

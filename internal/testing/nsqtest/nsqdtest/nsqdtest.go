@@ -91,7 +91,7 @@ func (n *NSQD) Publish(topic string, bodies ...string) {
 	}
 }
 
-// Post sends a request such as "/topic/create?topic=a", which must be answered 200.
+// Post sends a request such as "/topic/create?topic=a", and requires status 200.
 func (n *NSQD) Post(request, body string) {
 	n.t.Helper()
 	resp, err := http.Post("http://"+n.HTTP+request, "", bytes.NewBufferString(body))
@@ -104,8 +104,8 @@ func (n *NSQD) Post(request, body string) {
 	}
 }
 
-// Take consumes n messages of a channel and returns their bodies in the order they
-// came. It fails the test if that takes half a minute.
+// Take consumes count messages of a channel and returns their bodies in order. It fails the
+// test after 30 seconds.
 func (n *NSQD) Take(topic, channel string, count int) []string {
 	n.t.Helper()
 	if count == 0 {
@@ -184,7 +184,7 @@ func (n *NSQD) Channel(topic, channel string) (c Channel, ok bool) {
 	return Channel{}, false
 }
 
-// AwaitChannel waits until the predicate is accepts the channel's statistics. It fails the
+// AwaitChannel waits until is returns true for the channel's statistics. It fails the
 // test after 30 seconds.
 func (n *NSQD) AwaitChannel(topic, channel string, is func(Channel) bool) {
 	n.t.Helper()
@@ -195,7 +195,7 @@ func (n *NSQD) AwaitChannel(topic, channel string, is func(Channel) bool) {
 			return
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("channel %s/%s stays %+v", topic, channel, c)
+			n.t.Fatalf("channel %s/%s did not reach the expected state; last stats: %+v", topic, channel, c)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

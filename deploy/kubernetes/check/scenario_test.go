@@ -16,21 +16,21 @@ import (
 // TestPods runs a cluster through restarts, quorum loss and scaling. A consumer runs throughout,
 // and must receive every message.
 func TestPods(t *testing.T) {
-	s := newStory(t, "copies")
+	s := newScenario(t, "copies")
 	consumer := s.admin.template.DeepCopy() // it has the addresses of the nsqlookupds
 	consumer.Labels = nil
 	consumer.Spec.Containers[0].Command = []string{"/nsq_tail", "--topic=orders", "--channel=archive", "--consumer-opt=lookupd_poll_interval,1s"}
 	s.consumer = s.add("consumer", "", *consumer)
 
 	s.startAll()
-	s.followPage()
+	s.runDocumentedCommands()
 	for _, p := range s.nsqds {
 		s.publish(p, 10)
 	}
 	s.start(s.consumer)
 	s.allListed()
 	s.eventually("nsqadmin shows all nsqds", func() error {
-		answer, err := s.admin.ask("GET", "/api/nodes", "")
+		answer, err := s.admin.send("GET", "/api/nodes", "")
 		return lists(answer, err, s.nsqds...)
 	})
 
@@ -44,7 +44,7 @@ func TestPods(t *testing.T) {
 
 // TestPodsWithoutComponents checks the default manifests.
 func TestPodsWithoutComponents(t *testing.T) {
-	s := newStory(t)
+	s := newScenario(t)
 	s.startAll()
 	s.sidecarInAnotherNamespace()
 	s.browse(s.nsqds[0])
@@ -63,54 +63,54 @@ func TestPodsWithoutComponents(t *testing.T) {
 	s.drainFromAdmin(s.nsqds[0])
 }
 
-// A story is a cluster and the messages that were published to it.
-type story struct {
+// A scenario is a cluster and the messages that were published to it.
+type scenario struct {
 	*cluster
 	lookupds, nsqds []*pod
 	admin, consumer *pod
 	published       []string
 }
 
-// newStory creates the pods of the manifests with the given components, without starting them.
-func newStory(t *testing.T, components ...string) *story {
+// newScenario creates the pods of the manifests with the given components, without starting them.
+func newScenario(t *testing.T, components ...string) *scenario {
 	m := decode(t, build(t, components...))
 	c := newCluster(t, m.services)
 	c.api.sets = m.statefulSets
-	return &story{
+	return &scenario{
 		cluster: c, lookupds: c.replicas(m.statefulSets["nsqlookupd"]), nsqds: c.replicas(m.statefulSets["nsqd"]),
 		admin: c.add("nsqadmin", "", m.deployments["nsqadmin"].Spec.Template),
 	}
 }
 
 // startAll starts the daemons and waits until they pass their probes.
-func (s *story) startAll() {
+func (s *scenario) startAll() {
 	s.t.Helper()
 	all := slices.Concat(s.nsqds, s.lookupds, []*pod{s.admin})
 	s.start(all...)
 	for _, p := range all {
 		s.eventually(p.name+" is ready", p.ready)
-		p.lives()
+		p.requireLive()
 	}
 }
 
 // browse checks that nsqadmin shows a message that is queued on p.
-func (s *story) browse(p *pod) {
+func (s *scenario) browse(p *pod) {
 	s.t.Helper()
 	const body = "queued-for-browsing"
 	s.enqueue(p, "browsed", body)
 	s.eventually("nsqadmin shows the queued message", func() error {
-		page, err := s.admin.ask("GET", "/waiting?topic=browsed&channel=archive", "")
-		if err == nil && !strings.Contains(page, body) {
-			err = fmt.Errorf("the page lacks the message: %s", page)
+		manualPage, err := s.admin.send("GET", "/waiting?topic=browsed&channel=archive", "")
+		if err == nil && !strings.Contains(manualPage, body) {
+			err = fmt.Errorf("the page lacks the message: %s", manualPage)
 		}
 		return err
 	})
 }
 
 // drainFromAdmin checks that nsqadmin can drain p, which then exits.
-func (s *story) drainFromAdmin(p *pod) {
+func (s *scenario) drainFromAdmin(p *pod) {
 	s.t.Helper()
-	if _, err := s.admin.ask("POST", "/api/nodes/"+p.name+".nsqd."+namespace+".svc:4151", `{"action":"drain"}`); err != nil {
+	if _, err := s.admin.send("POST", "/api/nodes/"+p.name+".nsqd."+namespace+".svc:4151", `{"action":"drain"}`); err != nil {
 		s.t.Fatal(err)
 	}
 	if code := s.docker("wait", p.container()); code != "0" {
@@ -119,10 +119,10 @@ func (s *story) drainFromAdmin(p *pod) {
 }
 
 // enqueue publishes a message to p that stays in the channel archive, which has no consumer.
-func (s *story) enqueue(p *pod, topic, body string) {
+func (s *scenario) enqueue(p *pod, topic, body string) {
 	s.t.Helper()
 	for _, path := range []string{"/topic/create?", "/channel/create?channel=archive&", "/pub?"} {
-		if _, err := p.ask("POST", path+"topic="+topic, body); err != nil {
+		if _, err := p.send("POST", path+"topic="+topic, body); err != nil {
 			s.t.Fatal(err)
 		}
 	}
@@ -130,7 +130,7 @@ func (s *story) enqueue(p *pod, topic, body string) {
 
 // sidecarInAnotherNamespace checks that an nsqd can reach the members by the names that they
 // advertise. It needs them to fetch the channels of a new topic.
-func (s *story) sidecarInAnotherNamespace() {
+func (s *scenario) sidecarInAnotherNamespace() {
 	s.t.Helper()
 	template := s.nsqds[0].template.DeepCopy()
 	template.Labels = nil
@@ -144,7 +144,7 @@ func (s *story) sidecarInAnotherNamespace() {
 		}
 	}
 	s.eventually("all members are advertised", func() error {
-		answer, err := s.lookupds[0].ask("GET", "/cluster", "")
+		answer, err := s.lookupds[0].send("GET", "/cluster", "")
 		if err == nil {
 			err = json.Unmarshal([]byte(answer), &cluster)
 		}
@@ -171,10 +171,10 @@ func (c *cluster) replicas(s *appsv1.StatefulSet) (pods []*pod) {
 
 // grow adds two members with the flag from the manual. The name in that flag resolves to the joining
 // pod first, as it does on IPv6, where the resolver prefers the pod's own network.
-func (s *story) grow() {
+func (s *scenario) grow() {
 	s.t.Helper()
 	set := s.api.sets["nsqlookupd"]
-	join := regexp.MustCompile("--join=[^ `]+").FindString(s.page())
+	join := regexp.MustCompile("--join=[^ `]+").FindString(s.manualPage())
 	args := set.Spec.Template.Spec.Containers[0].Args
 	args[slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "--initial-cluster=") })] = join
 	var added []*pod
@@ -193,20 +193,20 @@ func (s *story) grow() {
 
 // scaleIn restarts the last nsqd, which must keep its message. It then removes that nsqd, which must
 // hand the message over.
-func (s *story) scaleIn() {
+func (s *scenario) scaleIn() {
 	s.t.Helper()
 	set := s.api.sets["nsqd"]
 	last, rest := s.nsqds[len(s.nsqds)-1], s.nsqds[:len(s.nsqds)-1]
 	s.enqueue(last, "kept", "x")
 	holds := func(p *pod) error {
-		answer, err := p.ask("GET", "/stats?format=json&topic=kept&channel=archive", "")
+		answer, err := p.send("GET", "/stats?format=json&topic=kept&channel=archive", "")
 		if err == nil && !strings.Contains(answer, `"depth":1,`) {
 			err = fmt.Errorf("the channel is empty: %s", answer)
 		}
 		return err
 	}
 	inSync := func() error {
-		answer, err := last.ask("GET", "/readyz", "")
+		answer, err := last.send("GET", "/readyz", "")
 		if err == nil && answer != "OK" {
 			err = errors.New(answer)
 		}
@@ -222,19 +222,19 @@ func (s *story) scaleIn() {
 	s.eventually("another nsqd has the message of "+last.name, func() error { return holds(rest[0]) })
 }
 
-func (s *story) page() string {
+func (s *scenario) manualPage() string {
 	s.t.Helper()
-	page, err := os.ReadFile("../../../docs/kubernetes.md")
+	manualPage, err := os.ReadFile("../../../docs/kubernetes.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return string(page)
+	return string(manualPage)
 }
 
-// followPage runs the kubectl exec commands of docs/kubernetes.md.
-func (s *story) followPage() {
+// runDocumentedCommands runs the kubectl exec commands of docs/kubernetes.md.
+func (s *scenario) runDocumentedCommands() {
 	s.t.Helper()
-	commands := regexp.MustCompile(`(?m)^kubectl -n `+namespace+` exec (\S+) -- (.*)$`).FindAllStringSubmatch(s.page(), -1)
+	commands := regexp.MustCompile(`(?m)^kubectl -n `+namespace+` exec (\S+) -- (.*)$`).FindAllStringSubmatch(s.manualPage(), -1)
 	if len(commands) == 0 {
 		s.t.Error("the page has no command for a pod")
 	}
@@ -245,20 +245,20 @@ func (s *story) followPage() {
 }
 
 // publish sends n messages to one nsqd.
-func (s *story) publish(p *pod, n int) {
+func (s *scenario) publish(p *pod, n int) {
 	s.t.Helper()
 	var bodies []string
 	for i := range n {
 		bodies = append(bodies, fmt.Sprint("message ", len(s.published)+i, " to ", p.name))
 	}
 	s.published = append(s.published, bodies...)
-	if _, err := p.ask("POST", "/mpub?topic=orders", strings.Join(bodies, "\n")); err != nil {
+	if _, err := p.send("POST", "/mpub?topic=orders", strings.Join(bodies, "\n")); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
 // consumed returns an error unless the consumer has received all published messages.
-func (s *story) consumed() error {
+func (s *scenario) consumed() error {
 	out, err := command("docker", "logs", s.consumer.container())
 	if err != nil {
 		return err
@@ -293,18 +293,18 @@ func lists(answer string, err error, nsqds ...*pod) error {
 const lookup = "/lookup?topic=orders"
 
 // allListed waits until every member lists every nsqd.
-func (s *story) allListed() {
+func (s *scenario) allListed() {
 	s.t.Helper()
 	for _, p := range s.lookupds {
 		s.eventually(p.name+" lists all nsqds", func() error {
-			answer, err := p.ask("GET", lookup, "")
+			answer, err := p.send("GET", lookup, "")
 			return lists(answer, err, s.nsqds...)
 		})
 	}
 }
 
 // stillListed fails the test unless a lookup through the Service returns exactly these nsqds.
-func (s *story) stillListed(nsqds ...*pod) {
+func (s *scenario) stillListed(nsqds ...*pod) {
 	s.t.Helper()
 	answer, err := s.service("lookup", "GET", lookup, "")
 	if err := lists(answer, err, nsqds...); err != nil {
@@ -313,7 +313,7 @@ func (s *story) stillListed(nsqds ...*pod) {
 }
 
 // restartLookupds restarts the members one at a time, as a rollout does.
-func (s *story) restartLookupds() {
+func (s *scenario) restartLookupds() {
 	s.t.Helper()
 	if _, err := s.service("lookup", "POST", "/topic/create?topic=by_hand", ""); err != nil {
 		s.t.Fatal(err)
@@ -327,14 +327,14 @@ func (s *story) restartLookupds() {
 	}
 	s.allListed()
 	for _, p := range s.lookupds {
-		if topics, err := p.ask("GET", "/topics", ""); !strings.Contains(topics, `"by_hand"`) {
+		if topics, err := p.send("GET", "/topics", ""); !strings.Contains(topics, `"by_hand"`) {
 			s.t.Errorf("%s lost a topic: %s, %v", p.name, topics, err)
 		}
 	}
 }
 
 // restartNSQDs restarts the nsqds one at a time. Each receives messages just before SIGTERM.
-func (s *story) restartNSQDs() {
+func (s *scenario) restartNSQDs() {
 	s.t.Helper()
 	for i, p := range slices.Backward(s.nsqds) {
 		p.stop(func() { s.publish(p, 1000) })
@@ -352,7 +352,7 @@ func (s *story) restartNSQDs() {
 }
 
 // loseQuorum kills two members at once, and deletes the volume of one.
-func (s *story) loseQuorum() {
+func (s *scenario) loseQuorum() {
 	s.t.Helper()
 	last, lost := s.lookupds[0], s.lookupds[1:]
 	for _, p := range lost {
@@ -360,12 +360,12 @@ func (s *story) loseQuorum() {
 	}
 	s.eventually(last.name+" is not ready without a quorum", func() error {
 		if last.ready() == nil {
-			return errors.New("it is still ready")
+			return errors.New("the member is still ready")
 		}
 		return nil
 	})
-	last.lives()
-	answer, err := last.ask("GET", lookup, "")
+	last.requireLive()
+	answer, err := last.send("GET", lookup, "")
 	if err := lists(answer, err, s.nsqds...); err != nil {
 		s.t.Errorf("without a quorum: %v", err)
 	}
