@@ -16,13 +16,8 @@
 //
 // Flags, file names and file contents match upstream NSQ.
 //
-//	main.go      startup and exit codes
-//	options.go   flags, their validation and derived settings
-//	archive.go   archive: which topics have a recorder
-//	recorder.go  recorder: writing, syncing, rotation and error recovery
-//	file.go      file: one file that is being written
-//	move.go      moving files from --work-dir to --output-dir
-//	naming.go    naming: file names
+// An archive decides which topics are recorded, and starts a recorder for each. A recorder writes,
+// syncs and rotates the files of one topic.
 //
 // The main goroutine owns the archive and waits for all others. One goroutine watches the
 // nsqlookupds' topics. Each topic has a recorder goroutine, which alone accesses its files, a

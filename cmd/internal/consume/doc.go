@@ -16,10 +16,6 @@
 // At least one of the nsqds given with --nsqd-tcp-address must be reachable at startup. The
 // consumer reconnects to them in the same way.
 //
-//	options.go   Options: flags, and the go-nsq and clusterinfo settings derived from them
-//	consumer.go  Consumer: start, stop
-//	connect.go   connection management and detection of lost connections
-//
 // Besides go-nsq's goroutines, a Consumer runs one that watches the producers and one for each
 // nsqd. Consumer.Stop waits for them.
 package consume

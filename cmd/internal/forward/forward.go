@@ -1,9 +1,6 @@
 // Package forward distributes messages among destinations for nsq_to_nsq and nsq_to_http. It
 // selects the next destination and logs request latencies.
 //
-//	forward.go  Options, Pool, Attempt: choosing a destination
-//	timing.go   latency log lines
-//
 // In epsilon-greedy mode, go-hostpool runs one goroutine until Pool.Close.
 package forward
 

@@ -4,28 +4,22 @@
 // workload and runs the drills in order, waiting for the cluster to recover after each.
 // It returns the history, which package history checks and package report presents.
 //
-//	drill.go       Options, Run: workload, drills, quiet period, final reads
-//	catalogue.go   the drills and their descriptions
-//	profile.go     selecting and repeating drills: profiles, seeded random order
-//	injector.go    the operations of a script: begin, hold, end, wait for recovery
-//	operations.go  drills of operator procedures, slow catch-up and clocks
-//	links.go       drills that break some of the links between members
-//	copies.go      message replication drills
-//	probes.go      drills that measure discovery and delivery beside upstream NSQ
-//	stock.go       faults that cannot affect upstream NSQ
-//	exits.go       recording unexpected process exits
-//	targets.go     reusing the fault targets of another run
-//	preflight.go   safety checks for a cluster that is in use
-//	health.go      finding the leader and checking cluster health
-//	files_*.go     the open file limit, which reconnect-storm depends on
-//	overload.go    measuring the machine's CPU load
-//	screen.go      progress output
+// Catalogue lists the drills. Each has a script, which selects targets and injects and undoes
+// faults through an injector. After the first error, the injector's methods do nothing, so a script
+// needs no error handling. The seed determines the random order of drills and the random targets.
+// If a run is interrupted, Run undoes the active faults and returns the history so far.
 //
-//	env/       fault injection into processes, namespaces, containers and running clusters
-//	workload/  the clients
-//	history/   the recorded history and its checkers
-//	report/    verdict, HTML, JSON, JUnit
-//	selftest/  tests that the checkers detect seeded defects
+// This package does not decide whether the cluster behaved correctly. The subpackages divide the
+// remaining work:
+//
+//   - env injects faults into processes, network namespaces, containers or a running cluster.
+//   - workload runs the clients.
+//   - history records the calls, checks the invariants, and holds each drill's time bounds.
+//   - report presents the results.
+//   - selftest verifies that the checkers detect seeded defects.
+//
+// A new drill needs an entry in Catalogue, bounds in package history, and a row in
+// docs/nsqdrill.md.
 //
 // Goroutines: Run starts one for the workload, one for progress output and one that samples the
 // CPU load, and waits for them.

@@ -1,13 +1,9 @@
 // Package check tests the manifests of deploy/kubernetes without a Kubernetes cluster. It validates
 // them against the API schema, and runs their pods as Docker containers.
 //
-//	manifests_test.go  the output of Kustomize, and the schema
-//	rollout_test.go    rollout.sh, with kubectl and a simulated API server
-//	pods_test.go       the parts of a kubelet and of cluster DNS that a pod needs
-//	dns_test.go        the resolver behind it
-//	api_test.go        the API requests that a pod sends
-//	tls_test.go        the Secrets of the tls component, and the scenario that uses them
-//	story_test.go      the life cycle of a cluster
+// The tests build the manifests with Kustomize, and simulate the parts of Kubernetes that they
+// depend on: the kubelet's probes and hooks, cluster DNS, volumes, Secrets and a few routes of the
+// API server. rollout.sh runs with the real kubectl against a simulated API server.
 //
 // The container tests require a Docker Engine and an image named by NSQRAFT_IMAGE.
 // deploy/test.sh builds the image and runs them.

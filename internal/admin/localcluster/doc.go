@@ -12,15 +12,6 @@
 // New does no I/O. Open starts all processes without waiting, Ready waits for them, and Close
 // stops them. On Linux, the children are also killed when their parent exits for any reason.
 //
-//	cluster.go    Config and Cluster: from configuration to processes
-//	process.go    Process: start, kill, pause, resume, stop; process_*.go: platform differences
-//	binaries.go   locating the executables
-//	addresses.go  port allocation: previous, standard or free ports
-//	ask.go        Ready, Leader and the HTTP requests behind them
-//	network.go    partitions, delays and rate limits between members
-//	proxy.go      the proxy in front of one port
-//	pipe.go       one direction of a proxied connection
-//
 // Goroutines: each running Process has one that waits for its exit. Each proxy has one that
 // accepts connections, and three more for each connection. All have exited when Close returns.
 package localcluster

@@ -5,12 +5,6 @@
 // The protocol implementations interpret commands and manage deadlines. A caller must set its
 // connection's deadline before it reads or writes with this package.
 //
-//	names.go             topic and channel names
-//	frame.go             lines, sized bodies, replies, protocol errors
-//	server.go            the accept loop
-//	json.go              JSON types that describe an nsqd and its queued messages
-//	unacknowledged_*.go  whether a peer closed its connection before a reply arrived
-//
 // Server.Serve runs on its caller's goroutine and starts one goroutine for each
 // connection; Server.Close waits for those.
 package wire

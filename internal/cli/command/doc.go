@@ -1,5 +1,5 @@
-// Package command provides what all utilities share: flag parsing, --version, signal handling
-// and exit codes.
+// Package command implements the command line of the utilities: flag parsing, --version, signal
+// handling and exit codes.
 //
 // A utility is a Run function, which tests can also call. It returns when its context is
 // canceled; Main cancels the context on SIGINT and SIGTERM. The exit codes match upstream NSQ:
@@ -10,11 +10,6 @@
 //
 // Flags use Go's syntax, with one or two dashes. As in upstream NSQ, diagnostics go to stderr
 // in the format of Go's log package, and data goes to stdout.
-//
-//	main.go   Run, Main
-//	flags.go  Flags, Parse, List, Strings
-//	help.go   Help: the description and example that --help prints
-//	input.go  Input, Open: input that a signal can interrupt
 //
 // The only goroutines are those of os/signal and the one that Open starts, which exits when
 // os.Open returns.

@@ -2,8 +2,4 @@
 // and configuration files, addresses, and text files. It removes the whitespace, quotes and
 // byte-order marks that editors, shells and tools leave around a value. The error for an
 // invalid value quotes that value.
-//
-//	typed.go         single values and lists
-//	address.go       validation of addresses for listening, dialling and advertising
-//	text.go          text files: byte-order marks, UTF-16
 package typed

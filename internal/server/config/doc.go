@@ -31,14 +31,5 @@
 // empty environment variable counts as unset, because Compose files and manifests often pass
 // empty variables.
 //
-//	config.go       Load and the flags it adds
-//	help.go         the output of --help
-//	option.go       one option: its names, its value
-//	duration.go     durations without a unit
-//	rules.go        exceptions for individual options
-//	file.go         the TOML file
-//	environment.go  misspelled variables
-//	describe.go     the effective settings of a file, for tools such as nsqctl
-//
 // The package starts no goroutine and keeps no state.
 package config

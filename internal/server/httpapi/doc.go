@@ -14,13 +14,5 @@
 // Responses have no overall timeout, because blocking queries and profiles can take minutes.
 // Each write has a timeout; see Listener.
 //
-//	handler.go   Handler, Response, Error and their rendering
-//	request.go   query and body of a request
-//	router.go    Router: routing, panics, access log
-//	option.go    GET /config and the command line, without secrets
-//	timed.go     handler latency metrics
-//	server.go    http.Server with the limits all daemons share
-//	listener.go  the connection limit and the write timeout
-//
 // The package starts no goroutine.
 package httpapi

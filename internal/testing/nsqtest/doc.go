@@ -1,15 +1,11 @@
-// Package nsqtest holds the test doubles that more than one package needs.
-// Only tests import it.
+// Package nsqtest holds the test doubles and helpers that more than one package needs. Only tests
+// import it.
 //
-//	network.go    Network: hosts on an in-memory network that can be cut, isolated and killed
-//	conn.go       one end of a connection on it
-//	output.go     Output: captures the output of a program under test
-//	programs.go   Programs: builds this module's binaries for tests
-//	drills.go     DrillDir: keeps the history of nsqdrill if a test fails
-//	authority.go  Authority: a test CA
-//	poll.go       Poll: waits for a condition
-//	address.go    an address that refuses connections until a test listens there
+// Network is an in-memory network whose hosts can be partitioned and killed. It starts no
+// goroutine, and its deadlines follow the clock of the goroutine that set them, so it works inside
+// a testing/synctest bubble. Tests of real processes use Programs to build the binaries,
+// FreeAddress to reserve ports and Authority to issue certificates.
 //
-// A Network starts no goroutine, and its deadlines follow the clock of the
-// goroutine that set them, so it works inside a testing/synctest bubble.
+// The package imports no daemon, so that the daemons' own tests can use it. Helpers that start a
+// daemon are in its subpackages.
 package nsqtest

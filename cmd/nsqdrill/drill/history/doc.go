@@ -10,41 +10,18 @@
 // are NotTested in a run against upstream ("stock"). Every checker resolves ambiguity in favour
 // of the cluster: if two orders of events are possible, one valid order is enough.
 //
-//	history.go              Run, Op, Sample, Fault, Header
-//	recorder.go             Recorder: recording to memory and to a file
-//	file.go                 the file format, Read
-//	claim.go                Claim: the result of a checker
-//	check.go                Check: runs all checkers in order
-//	evidence.go             a run indexed for the checkers: sessions, topics, downtimes
-//	presence.go             when a producer must be listed, and when it may be
-//	freezes.go              machine pauses, which are excluded from measured times
-//	rollbacks.go            rollbacks of the registry to older data
-//	stalls.go               write outages, which extend deadlines
-//	check_registry.go       no lost registrations and no phantom producers
-//	check_topics.go         topics of real nsqds disappear after a deletion or a stop
-//	check_reads.go          default reads: no staler than reported, and monotonic
-//	check_age.go            a member reports its data age while no fault is active
-//	overlay.go              when a PENDING command must be committed
-//	check_overlay.go        uncommitted state is visible, genuine, and eventually committed
-//	check_linear.go         linearizability of writes and consistent reads, with Porcupine
-//	topic_model.go          the sequential specification of one topic
-//	linear_history.go       conversion of calls for Porcupine, and limits on its search
-//	linear_pending.go       PENDING commands that the search can omit
-//	check_available.go      surviving members serve lookups and omit no live nsqd
-//	check_registrations.go  members accept nsqds
-//	check_deadline.go       nsqd's 1 s deadline
-//	check_cluster.go        leaders, terms, hashes, indexes
-//	check_members.go        replaced and removed members
-//	check_exits.go          no process exits unexpectedly
-//	check_messages.go       at-least-once delivery to each channel
-//	backlog.go              messages that were still queued when the run ended
-//	check_publishing.go     publishing depends only on the nsqd
-//	check_refusals.go       daemons without a fault refuse no request
-//	probe.go                Probe: discovery and delivery times, and their bounds
-//	check_bounds.go         each drill's measurements against its bounds
-//	check_links.go          each member of a connected majority commits and reads
-//	bounds.go               the bounds of each drill
-//	figures.go              the measured effects of each fault
+// Check works in two steps. It first indexes the Run as evidence: the sessions, the calls of each
+// topic, when each producer must or may be listed, and the periods that excuse a delay, such as
+// faults, write outages and pauses of the machine. Each checker then reads the evidence and returns
+// the results of its invariants. Linearizability is checked with Porcupine against a sequential
+// model of one topic.
+//
+// Lost or wrong data makes an invariant Violated. A delay that a slow machine can explain makes it
+// at most Missed. BoundOf returns the time bounds of a drill, and Figures measures the effects of
+// its faults.
+//
+// A new invariant needs a checker in the list of CheckContext, and a test history that makes it
+// fail.
 //
 // Goroutines: each Recorder has one, which writes its file and exits in Close. Check runs
 // Porcupine in worker goroutines and waits for them.

@@ -206,7 +206,7 @@ func TestThinningKeepsLookupsNextToChanges(t *testing.T) {
 		t.Errorf("%d of %d calls remain, want 10 to 20", len(calls), len(h.calls))
 	}
 	if c := claims(s.done())["linear/producer"]; c.Status != Violated {
-		t.Errorf("%s, want it violated", c.Status)
+		t.Errorf("%s, want violated", c.Status)
 	}
 }
 

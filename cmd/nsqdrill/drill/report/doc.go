@@ -10,33 +10,13 @@
 // A history can contain arbitrary names, for example of topics. Human-readable output is
 // therefore escaped, and contains no control or invisible characters.
 //
-//	report.go           Report, its exit code, Write
-//	sentence.go         the verdict as quotable text
-//	repetition.go       narrowly missed bounds, and the result of repeating their drills
-//	series.go           the summary of repeated upgrades
-//	json.go             report.json: its types
-//	document.go         report.json: building it from a run
-//	figures.go          the effects of each episode, and totals for each drill
-//	leaders.go          leadership over time, from the samples
-//	calls.go            calls by node and class; node outages
-//	missing.go          lookups that omitted a live nsqd
-//	columns.go          calls aggregated over time, for the timeline
-//	drawing.go          SVG
-//	timeline.go         the timeline of a run, or of a part of it
-//	excerpt.go          the calls related to a violation
-//	page.go             the template data of report.html
-//	page_tables.go      tables of invariants, drills, episodes and calls
-//	page_violations.go  violations with their evidence
-//	legend.go           the legend of the timeline
-//	reproduce.go        the command that repeats a drill
-//	baseline.go         the comparison table for upstream NSQ
-//	versus.go           whether any result is worse than upstream NSQ's
-//	logs.go             log lines around a violation
-//	files.go            the files of a run
-//	format.go           formatting of numbers and names
-//	markdown.go         report.md
-//	junit.go            junit.xml
-//	print.go            the verdict for a terminal
+// A Report holds a run and the results of package history's checkers. The exit code depends only on
+// those results and on whether the run finished normally. The package measures the effects of each
+// fault and summarizes them in the JSON document, from which the other formats take their verdict
+// and measurements. The HTML page also draws a timeline, and shows the calls and log lines that are
+// related to each violation.
+//
+// Programs read report.json, so fields may be added, but not removed or given another type.
 //
 // The package starts no goroutines.
 package report

@@ -8,27 +8,10 @@
 // connected. A unique producer is a simulated nsqd whose address is used for only one
 // session.
 //
-//	workload.go   Options, Workload: starting and stopping the clients
-//	names.go      topic names, and the choice of topics to look up
-//	session.go    an nsqd's connection to an nsqlookupd
-//	nsqd.go       long-lived simulated nsqds, upstream and nsqraft; reconnect storms
-//	unique.go     unique producers
-//	listed.go     checking that all long-lived nsqds are listed
-//	mutator.go    clients that concurrently change a few topics, over TCP and HTTP
-//	crowd.go      topics that enlarge the registry
-//	tombstones.go tombstoning live nsqds
-//	topics.go     creating and deleting topics on real nsqds
-//	discovery.go  new topics and nsqds, and waiting until a member lists them
-//	poison.go     a backlog behind a message that is always requeued
-//	api.go        HTTP requests, and the classification of their outcomes
-//	reader.go     lookups
-//	sampler.go    sampling each member's status
-//	queue.go      a connection to an nsqd
-//	publisher.go  publishing messages
-//	consumer.go   consuming messages
-//	preflight.go  checking that the nsqds accept the workload
-//	final.go      final reads and cleanup
-//	progress.go   statistics for the progress output
+// There are two groups of clients. Registry clients simulate nsqds, change and look up topics, and
+// sample each member's status. Message clients publish to real nsqds and consume from them. A call
+// whose effect the client cannot know, for example after a timeout, is recorded with the outcome
+// Unknown.
 //
 // A caller starts Run in a goroutine, optionally calls Storm, calls LastReads while the
 // sessions are still open, and then cancels Run's context. The seed determines each

@@ -1,24 +1,3 @@
-// Package health implements the health checks of an NSQ deployment. For each problem it reports what is
-// wrong, since when, why it matters and how to fix it. nsqadmin and nsqctl display these results, also
-// as JSON, and have no health rules of their own.
-//
-// The problems answer five general questions, the Checks. Most follow from the measurements that nsqd
-// reports (see package progress), so a single View gives the same verdict as a long series. A Judge keeps
-// history only for what no daemon reports: the progress of upstream nsqds, disk trends, elections and
-// messages lost across a restart.
-//
-// Files:
-//
-//	checks.go       the five questions; limits.go: thresholds and their rationale
-//	cluster.go      members of the lookup cluster; lookupds.go: their reachability from this host;
-//	                links.go: broken links between them
-//	names.go        channels that only the registry has, and topics that it lacks
-//	nsqds.go        nsqds; publishing.go: refusals and crashes; replication.go: replicas and failovers;
-//	                losses.go: messages lost across a restart
-//	topics.go       topics; channels.go: channels; estimate.go: channels on upstream nsqds;
-//	                pauses.go: paused queues; policies.go: queue policies; trust.go: nsqds that distrust the registry
-//	groups.go       grouping of similar problems; silences.go: silences; commands.go: suggested commands
-//	drill.go        a running nsqdrill
 package health
 
 import (
