@@ -99,9 +99,9 @@ func (s *scenario) browse(p *pod) {
 	const body = "queued-for-browsing"
 	s.enqueue(p, "browsed", body)
 	s.eventually("nsqadmin shows the queued message", func() error {
-		manualPage, err := s.admin.send("GET", "/waiting?topic=browsed&channel=archive", "")
-		if err == nil && !strings.Contains(manualPage, body) {
-			err = fmt.Errorf("the page lacks the message: %s", manualPage)
+		page, err := s.admin.send("GET", "/waiting?topic=browsed&channel=archive", "")
+		if err == nil && !strings.Contains(page, body) {
+			err = fmt.Errorf("the page lacks the message: %s", page)
 		}
 		return err
 	})
@@ -224,11 +224,11 @@ func (s *scenario) scaleIn() {
 
 func (s *scenario) manualPage() string {
 	s.t.Helper()
-	manualPage, err := os.ReadFile("../../../docs/kubernetes.md")
+	page, err := os.ReadFile("../../../docs/kubernetes.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return string(manualPage)
+	return string(page)
 }
 
 // runDocumentedCommands runs the kubectl exec commands of docs/kubernetes.md.
