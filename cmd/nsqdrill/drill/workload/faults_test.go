@@ -118,6 +118,7 @@ func acceptAll(line string) string {
 // An upstream nsqd waits one second, closes the connection and reconnects at its next tick. The
 // outcome of the registration is unknown.
 func TestUnansweredRegisterLosesTheSession(t *testing.T) {
+	t.Parallel()
 	o := newFakeLookupd(t, func(line string) string {
 		if strings.HasPrefix(line, "REGISTER") {
 			return ""
@@ -169,6 +170,7 @@ func TestRefusedRegisterLosesTheSession(t *testing.T) {
 // After all connections are closed, a unique producer does not reconnect. Long-lived nsqds register
 // all their topics again: nsqraft's immediately, and upstream's at the second tick.
 func TestOnlyLongLivedNSQDsReconnect(t *testing.T) {
+	t.Parallel()
 	o := newFakeLookupd(t, acceptAll)
 	l := newMemoryRecorder()
 	opts := noClients
@@ -228,6 +230,7 @@ func TestVanishedNSQDKeepsItsConnectionOpen(t *testing.T) {
 
 // Run returns promptly after cancellation, even if daemons hang or are unreachable.
 func TestRunStopsPromptly(t *testing.T) {
+	t.Parallel()
 	const limit = time.Second
 	silent := func(t *testing.T) string { // accepts connections and never responds
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
