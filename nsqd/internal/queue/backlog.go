@@ -26,32 +26,27 @@ type backlog struct {
 	parkThreshold    int         // see backlog_parked.go
 
 	// Guarded by mu.
-	limit      int   // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
-	readyCount int64 // messages that consumers are ready for; raises the limit if there is no store
-	memory     ring
-	reserved   int        // memory slots reserved by calls of put in progress
-	moving     int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
-	diskInUse  bool       // see acquireDisk
-	diskFree   *sync.Cond // broadcast when diskInUse becomes false, and when a move, an admission or enforcer.run ends
-	held       held       // records that were read from disk and not yet released
-	releasable int64      // records that the next releaseFinished releases
+	limit         int       // maximum of memory-only messages; 0 with a store: even deferred messages go to disk
+	startingSlots int       // raises the limit of an ephemeral topic; see startingCapacity
+	ready         readiness // raises the limit of an ephemeral channel; zero in a topic
+	memory        ring
+	reserved      int        // memory slots reserved by calls of put in progress
+	writing       int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
+	diskInUse     bool       // see acquireDisk
+	diskFree      *sync.Cond // broadcast when diskInUse becomes false
+	held          held       // records that were read from disk and not yet released
+	share         reserveShare
 
-	parked      parkedIndex // empty in a topic
-	parkedBytes int64       // their size in the disk queue format
-	compacting  int64       // messages with tickets up to this one are being copied, and must not be parked
-
-	volatileBytes int64 // diskSize of the memory-only messages, including deferred and in-flight ones
-	reservedBytes int64 // share of the disk reserve; see account
+	parked     parkedSet // empty in a topic
+	compacting int64     // messages with tickets up to this one are being copied, and must not be parked
 
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
 	// unless they are parked, and the messages that have an unread copy on disk (see cloneForDisk). It is
 	// nil in a topic, which writes no such copies.
-	known           map[MessageID]*Message
-	knownPeak       int // see shrunk
-	replication     queueLog
-	unreadCopies    int   // unread copies on disk
-	unreadCopyBytes int64 // their size
-	obsoleteCopies  int   // unread copies whose messages are finished
+	known       map[MessageID]*Message
+	knownPeak   int // see shrunk
+	copies      unreadCopies
+	replication queueLog
 
 	borrowed borrowed // empty in a topic
 
@@ -60,20 +55,24 @@ type backlog struct {
 
 	// Policies and moves to other queues; see policy.go and move.go.
 	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
-	outgoing    queueSize                // ready messages that are being moved
-	moves       int                      // in progress
-	movesPaused int                      // see pauseMoves
-	emptied     int                      // how often empty was called
-	readRetryAt int64                    // earliest retry of a failed readOldest, in Unix nanoseconds
+	moves       outgoingMoves
+	emptied     int   // how often empty was called
+	readRetryAt int64 // earliest retry of a failed readOldest, in Unix nanoseconds
 }
 
 func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	b.mu, b.store, b.limit, b.compactThreshold = mu, s, int(limit), compactThreshold
 	b.parkThreshold = parkThreshold
 	b.diskFree = sync.NewCond(mu)
+	b.moves = outgoingMoves{ended: sync.NewCond(mu)}
 	if s != nil {
-		b.recovered.upTo.Store(s.mark.load())
-		b.recovered.stale = b.recovered.upTo.Load() != 0 && b.onDisk() > 0
+		b.share = reserveShare{reserve: s.reserve}
+		if mark := s.mark.load(); mark != 0 {
+			b.recovered.raise(mark)
+			if b.onDisk() > 0 {
+				b.recovered.invalidate()
+			}
+		}
 	}
 }
 
@@ -124,7 +123,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 func (b *backlog) freeSlotsLocked() int {
 	room := b.limit - b.memory.len() - b.reserved
 	if b.store == nil {
-		room += int(b.readyCount)
+		room += b.startingSlots + int(b.ready.slots)
 	}
 	return max(0, room)
 }
@@ -133,7 +132,7 @@ func (b *backlog) freeSlotsLocked() int {
 func (b *backlog) commitPutLocked(inMemory []chunk) {
 	b.reserved -= countOf(inMemory)
 	b.memory.pushAll(inMemory)
-	b.accountLocked(diskSize(inMemory))
+	b.share.add(diskSize(inMemory))
 }
 
 // pushBackLocked appends a message that was already read or delivered to the memory queue.
@@ -149,7 +148,7 @@ func (b *backlog) onDisk() int64 {
 }
 
 // backendDepthLocked returns the number of messages queued on disk, excluding copies.
-func (b *backlog) backendDepthLocked() int64 { return max(0, b.onDisk()-int64(b.unreadCopies)) }
+func (b *backlog) backendDepthLocked() int64 { return max(0, b.onDisk()-int64(b.copies.count)) }
 
 // deferredOnDiskLocked returns how many messages queued on disk are deferred beyond now, in Unix
 // nanoseconds. The result may be too low; see deferredCopies.
@@ -192,7 +191,7 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			continue
 		}
 		if known == nil && b.isParkedLocked(m.ID) { // its earlier record stays
-			b.releasable += b.held.finish(b.held.add(m))
+			b.held.finish(b.held.add(m))
 			b.recovered.remove(m)
 			continue
 		}
@@ -204,19 +203,15 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			fresh = append(fresh, m)
 			continue
 		}
-		b.releasable += b.held.finish(known.ticket)
+		b.held.finish(known.ticket)
 		b.unreserveLocked(known)
 		if known.finished {
 			known.Body = m.Body // gives the record its weight
 		}
 		known.ticket = b.held.add(known)
 		if known.hasUnreadCopy {
-			known.hasUnreadCopy = false
-			b.unreadCopies--
-			// The size of a record that was obsolete before the last restart is unknown.
-			b.unreadCopyBytes = max(0, b.unreadCopyBytes-m.frameSize())
+			b.copies.read(known, m.frameSize())
 			if known.finished {
-				b.obsoleteCopies--
 				b.doneLocked(known)
 			}
 		} else {
@@ -248,15 +243,12 @@ func (b *backlog) markRewrittenLocked(messages, copies []*Message) {
 		if until := copies[i].notBefore; until != 0 {
 			m.notBefore = until // now recorded in the deadlines file
 		}
-		if m.finished { // finished during the write
-			b.obsoleteCopies++
-		} else {
+		if !m.finished { // it may have been finished during the write
 			b.unreserveLocked(m)
-			b.releasable += b.held.finish(m.ticket)
+			b.held.finish(m.ticket)
 		}
-		m.ticket, m.hasUnreadCopy = 0, true
-		b.unreadCopies++
-		b.unreadCopyBytes += copies[i].frameSize()
+		m.ticket = 0
+		b.copies.add(m, copies[i].frameSize())
 		b.known[m.ID] = m
 	}
 	b.releaseFinishedLocked()
@@ -265,12 +257,12 @@ func (b *backlog) markRewrittenLocked(messages, copies []*Message) {
 // evictedLocked forgets messages that left memory for the tail of the disk queue, and releases their
 // earlier records. The caller has held the disk lock since the write, and holds mu.
 func (b *backlog) evictedLocked(batch []chunk) {
-	b.volatileBytes -= volatileSize(batch)
+	b.share.subtract(volatileSize(batch))
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			delete(b.known, m.ID)
 			b.borrowed.repay(m)
-			b.releasable += b.held.finish(m.ticket)
+			b.held.finish(m.ticket)
 		}
 	}
 	b.releaseFinishedLocked()
@@ -308,7 +300,7 @@ func (b *backlog) takeVolatileLocked() (only []chunk) {
 // or its share of the disk reserve; releaseFinished passes the latter on.
 func (b *backlog) unreserveLocked(m *Message) {
 	if !m.stored() {
-		b.volatileBytes -= m.diskSize()
+		b.share.subtract(m.diskSize())
 	}
 	b.borrowed.repay(m)
 }
@@ -324,7 +316,7 @@ func (b *backlog) doneLocked(m *Message) {
 	m.finished = true
 	b.replication.finished(m.ID)
 	if m.hasUnreadCopy {
-		b.obsoleteCopies++
+		b.copies.finish()
 		m.Body = nil // the ID suffices to recognize the copy
 		return
 	}
@@ -332,7 +324,7 @@ func (b *backlog) doneLocked(m *Message) {
 	if m.ticket == 0 {
 		return
 	}
-	b.releasable += b.held.finish(m.ticket)
+	b.held.finish(m.ticket)
 	if m.notBefore != 0 {
 		b.store.deadlines.take(m.ID)
 	}
@@ -355,7 +347,7 @@ func (b *backlog) finishedLocked(batch []chunk) {
 			b.recycleLocked(p.single)
 			continue
 		}
-		b.volatileBytes -= p.diskSize()
+		b.share.subtract(p.diskSize())
 		if b.recovered.size.messages > 0 {
 			eachMessage([]chunk{p}, b.recovered.remove)
 		}
@@ -372,14 +364,13 @@ func (b *backlog) finishedLocked(batch []chunk) {
 // messages.
 func (b *backlog) releaseFinishedLocked() {
 	b.replication.flush()
-	b.accountLocked(0)
+	b.share.settle()
 	b.known = shrunk(b.known, &b.knownPeak)
 	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
-		r.size, r.stale = queueSize{}, false
+		r.setMeasured(queueSize{})
 	}
-	if b.releasable > 0 {
-		b.store.queue.Release(b.releasable)
-		b.releasable = 0
+	if b.held.releasable > 0 {
+		b.store.queue.Release(b.held.takeReleasable())
 	}
 }
 
@@ -393,7 +384,7 @@ func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 	return b.writeReserved(batch, func(size int64) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.accountLocked(-size)
+		b.share.add(-size)
 	})
 }
 
@@ -473,13 +464,12 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.emptied++
 	b.held.forget() // emptying the disk queue drops its held records too
 	b.parked.clear()
-	b.parkedBytes = 0
 	clear(b.known)
 	b.borrowed.repayAll()
-	b.volatileBytes = 0
+	b.share.clear()
 	b.releaseFinishedLocked()
-	b.unreadCopies, b.unreadCopyBytes, b.obsoleteCopies = 0, 0, 0
-	b.recovered.size, b.recovered.away = queueSize{}, queueSize{}
+	b.copies.clear()
+	b.recovered.clear()
 	if b.store == nil {
 		return nil
 	}

@@ -5,12 +5,17 @@ import "iter"
 // held tracks the records that were read from a disk queue and not yet released. Messages are
 // finished in any order, but the queue can release only the records before the first unfinished
 // one. The zero value is ready to use.
+//
+// Invariant: unfinished and finished are the sums over the count records from first on, and the first of
+// these is unfinished. Whenever the queue's mutex is free, releasable is 0.
 type held struct {
 	first  int64        // ticket of the first record; 0 before the first message
 	count  int64        // of records
 	blocks []*heldBlock // in queue order; the first has the ticket first
 
 	unfinished, finished int // total weights of the records
+
+	releasable int64 // finished records before first that the disk queue still holds
 }
 
 // blockTickets is the number of consecutive tickets in a heldBlock.
@@ -106,15 +111,15 @@ func (h *held) add(m *Message) int64 {
 	return ticket
 }
 
-// finish marks the record with the ticket as finished and returns how many records the queue may
-// release. It ignores ticket 0 and records that are already finished or released.
-func (h *held) finish(ticket int64) (release int64) {
+// finish marks the record with the ticket as finished, which may make records releasable. It ignores
+// ticket 0 and records that are already finished or released.
+func (h *held) finish(ticket int64) {
 	if ticket < h.first || ticket >= h.first+h.count {
-		return 0
+		return
 	}
 	r := h.at(ticket)
 	if r.finished {
-		return 0
+		return
 	}
 	if r.message != nil {
 		h.detach(ticket)
@@ -123,16 +128,21 @@ func (h *held) finish(ticket int64) (release int64) {
 	block.weights[i] = -block.weights[i]
 	h.unfinished -= r.weight
 	h.finished += r.weight
-	for ; h.count > 0 && h.blocks[0].weights[h.first%blockTickets] < 0; release++ {
+	for ; h.count > 0 && h.blocks[0].weights[h.first%blockTickets] < 0; h.releasable++ {
 		h.finished += int(h.blocks[0].weights[h.first%blockTickets])
 		if h.first, h.count = h.first+1, h.count-1; h.first%blockTickets == 0 {
 			h.blocks[0], h.blocks = nil, h.blocks[1:]
 		}
 	}
-	if h.count == 0 && release > 0 && cap(h.blocks) > readMessages {
+	if h.count == 0 && cap(h.blocks) > readMessages {
 		h.blocks = nil // frees the array after a burst
 	}
-	return release
+}
+
+// takeReleasable returns how many records the caller must release from the disk queue.
+func (h *held) takeReleasable() (n int64) {
+	n, h.releasable = h.releasable, 0
+	return n
 }
 
 // needsCompaction reports whether the finished records weigh at least pins and more than the unfinished
@@ -163,6 +173,6 @@ func (h *held) oldestUnfinished(pins int) (list []*Message, parked []int64) {
 // forget drops all records and returns how many there were.
 func (h *held) forget() (release int64) {
 	release = h.count
-	*h = held{first: h.first + release}
+	*h = held{first: h.first + release, releasable: h.releasable}
 	return release
 }

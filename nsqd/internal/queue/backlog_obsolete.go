@@ -41,8 +41,8 @@ const maxCountedCopies = 1 << 14
 // deferredCopiesLocked returns how many unread copies are deferred beyond now, in Unix nanoseconds, or
 // an upper bound if the index is large.
 func (b *backlog) deferredCopiesLocked(now int64) (n int64) {
-	if b.unreadCopies == 0 || len(b.known) > maxCountedCopies || b.store.deadlines.len() == 0 {
-		return int64(b.unreadCopies)
+	if b.copies.count == 0 || len(b.known) > maxCountedCopies || b.store.deadlines.len() == 0 {
+		return int64(b.copies.count)
 	}
 	for _, m := range b.known {
 		if m.hasUnreadCopy && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
@@ -57,7 +57,7 @@ func (b *backlog) deferredCopiesLocked(now int64) (n int64) {
 func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
-	for b.obsoleteCopies > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
+	for b.copies.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
 		if c.readAheadUnlocking() != nil {
 			return // saveObsolete covers the rest
 		}
@@ -100,9 +100,8 @@ func (c *Channel) loadObsolete() {
 	for id := range ids {
 		b.store.mark.cover(idNumber(id))
 		c.mu.Lock()
-		b.recovered.stale = true // the sizes of the records are unknown
+		b.recovered.invalidate() // the sizes of the records are unknown
 		b.indexUnreadLocked(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
-		b.obsoleteCopies++
 		c.mu.Unlock()
 	}
 }

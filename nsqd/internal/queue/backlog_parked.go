@@ -21,16 +21,43 @@ import (
 // memory queue that such a batch may join.
 const parkThreshold = 4096
 
+// A parkedSet holds a channel's parked messages. The zero value is empty.
+//
+// Invariant: the index has exactly the parked records of backlog.held, bytes is their size, and the store's
+// deadlines mark the same IDs as parked.
+type parkedSet struct {
+	parkedIndex
+	bytes int64 // in the disk queue format
+}
+
+// add adds a message whose record has the given size in bytes.
+func (s *parkedSet) add(m parkedMessage, size int64) {
+	s.parkedIndex.add(m)
+	s.bytes += size
+}
+
+// remove undoes add for the message with the ticket.
+func (s *parkedSet) remove(ticket, size int64) {
+	s.parkedIndex.remove(ticket)
+	s.bytes -= size
+}
+
+// clear removes all messages.
+func (s *parkedSet) clear() {
+	s.parkedIndex.clear()
+	s.bytes = 0
+}
+
 // deferredSizeLocked returns the size of the deferred messages that are in memory or parked.
 func (c *Channel) deferredSizeLocked() queueSize {
 	b := &c.backlog
-	return queueSize{int64(len(c.deferred) + b.parked.count), c.deferredBytes + b.parkedBytes}
+	return queueSize{int64(len(c.deferred.heap) + b.parked.count), c.deferred.bytes + b.parked.bytes}
 }
 
 // shouldParkLocked reports whether a message that is being deferred must be parked.
 func (c *Channel) shouldParkLocked(m *Message) bool {
 	b := &c.backlog
-	return m.ticket > b.compacting && weightOf(len(c.deferred), c.deferredBytes) >= b.parkThreshold
+	return m.ticket > b.compacting && weightOf(len(c.deferred.heap), c.deferred.bytes) >= b.parkThreshold
 }
 
 // parkLocked parks m, which has a ticket, until m.due.
@@ -38,8 +65,7 @@ func (c *Channel) parkLocked(m *Message) {
 	b := &c.backlog
 	delay := m.due - c.env.clock()
 	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
-	b.parked.add(parkedMessage{m.ticket, idset.Key(m.ID), m.due, m.Attempts})
-	b.parkedBytes += m.frameSize()
+	b.parked.add(parkedMessage{m.ticket, idset.Key(m.ID), m.due, m.Attempts}, m.frameSize())
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
 	c.armForParkedLocked()
@@ -52,13 +78,13 @@ func (b *backlog) isParkedLocked(id MessageID) bool {
 
 // recordOfLocked returns the location of an unreleased record.
 func (b *backlog) recordOfLocked(ticket int64) diskqueue.Record {
-	return b.store.queue.Held(ticket - b.held.first + b.releasable)
+	return b.store.queue.Held(ticket - b.held.first + b.held.releasable)
 }
 
 // ticketFromLocked returns the ticket of the first unreleased record at or after the position. If there
 // is none, the result exceeds all tickets.
 func (b *backlog) ticketFromLocked(at diskqueue.Position) int64 {
-	return b.held.first + max(0, b.store.queue.HeldBefore(at)-b.releasable)
+	return b.held.first + max(0, b.store.queue.HeldBefore(at)-b.held.releasable)
 }
 
 // earliestParkedLocked returns the parked messages that are due first: at most n, none that is due after
@@ -99,8 +125,7 @@ func (b *backlog) readParkedUnlocking(list []parkedMessage) ([]*Message, []diskq
 // caller's.
 func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 	id := MessageID(idset.ID(p.key))
-	b.parked.remove(p.ticket)
-	b.parkedBytes -= int64(frameHeader - headerSize + b.recordOfLocked(p.ticket).Length)
+	b.parked.remove(p.ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.ticket).Length))
 	until := b.store.deadlines.unpark(id)
 	if b.known[id] == nil {
 		if m != nil {
@@ -111,7 +136,7 @@ func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 		}
 		b.store.deadlines.take(id) // it stays unfinished for replication, which can restore it
 	}
-	b.releasable += b.held.finish(p.ticket)
+	b.held.finish(p.ticket)
 	return false
 }
 
@@ -150,9 +175,9 @@ func (c *Channel) evictParkedUnlocking(list []parkedMessage) bool {
 		}
 	}
 	batch := singles(messages)
-	b.moving = int64(len(batch))
+	b.writing = int64(len(batch))
 	written := c.rewriteUnlocking(batch)
-	b.moving = 0
+	b.writing = 0
 	b.evictedLocked(batch[:written])
 	for _, m := range messages[written:] {
 		c.parkLocked(m)
@@ -258,7 +283,7 @@ func (c *Channel) queueParkedUnlocking(list []parkedMessage) {
 // firstDeferredIsParkedLocked reports whether unparkFirst must precede the removal of the deferred
 // message that is due first.
 func (c *Channel) firstDeferredIsParkedLocked() bool {
-	return c.backlog.parked.firstDue() < c.deferred.firstDue()
+	return c.backlog.parked.firstDue() < c.deferred.heap.firstDue()
 }
 
 // unparkFirstUnlocking moves a few parked messages that are due before all others to the deferred heap,
@@ -270,7 +295,7 @@ func (c *Channel) unparkFirstUnlocking() bool {
 	if c.closing || c.env.clock() < c.readAfter {
 		return false
 	}
-	messages, err := c.unparkUnlocking(b.earliestParkedLocked(readMessages, c.deferred.firstDue(), readMessages))
+	messages, err := c.unparkUnlocking(b.earliestParkedLocked(readMessages, c.deferred.heap.firstDue(), readMessages))
 	for _, m := range messages {
 		c.pushDeferredLocked(m)
 	}

@@ -30,7 +30,7 @@ func (r *deliveryRig) unexpected(d Delivery) { r.T.Errorf("message %s is deliver
 func (r *deliveryRig) resident() int {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
-	return r.c.backlog.memory.len() + len(r.c.deferred)
+	return r.c.backlog.memory.len() + len(r.c.deferred.heap)
 }
 
 func TestDeferredBodiesStayOnDisk(t *testing.T) {

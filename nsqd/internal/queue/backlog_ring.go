@@ -7,6 +7,8 @@ import (
 
 // A ring is an in-memory FIFO queue of messages. Its buffer grows and shrinks with the number of
 // chunks that it holds. The zero value is empty.
+//
+// Invariant: count and bytes are the sums over the chunks.
 type ring struct {
 	buf    []chunk // its length is a power of two, or 0
 	head   int     // index of the first chunk

@@ -162,7 +162,8 @@ func TestHeldLetsGoOfTheFinishedPrefix(t *testing.T) {
 						want++
 					}
 				}
-				if got := h.finish(ticket); got != want {
+				h.finish(ticket)
+				if got := h.takeReleasable(); got != want {
 					t.Fatalf("finish %d releases %d, want %d", ticket, got, want)
 				}
 			case "forget":

@@ -39,11 +39,11 @@ func (b *backlog) unfinishedLocked(withOwner int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	n := withOwner + b.depthLocked() + b.moving + b.outgoing.messages
+	n := withOwner + b.depthLocked() + b.writing + b.moves.queued.messages
 	if e := b.enforcer.Load(); e != nil {
 		n += int64(e.pending.len() + e.sending)
 	}
-	if b.moves > 0 || b.diskInUse && !b.store.queue.Drained() { // no counter has the batch in transit
+	if b.moves.active > 0 || b.diskInUse && !b.store.queue.Drained() { // no counter has the batch in transit
 		return max(n, 1)
 	}
 	return n

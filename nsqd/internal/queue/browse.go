@@ -108,7 +108,7 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 		view.Due = wall.Add(time.Duration(m.due - now))
 		visit(&view)
 	}
-	for _, m := range c.deferred {
+	for _, m := range c.deferred.heap {
 		visitTimed(m, stateDeferred)
 	}
 	for _, l := range c.flights.lists {

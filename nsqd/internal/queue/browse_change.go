@@ -121,9 +121,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 
 // indexUnreadLocked records that m has an unread record on disk, which hold must recognize.
 func (b *backlog) indexUnreadLocked(m *Message) {
-	m.hasUnreadCopy = true
-	b.unreadCopies++
-	b.unreadCopyBytes += m.frameSize()
+	b.copies.add(m, m.frameSize())
 	b.known[m.ID] = m
 }
 

@@ -43,7 +43,7 @@ func (b *backlog) mayFetchLocked(most int, later []*Message) bool {
 	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.count >= maxFetched {
 		return false
 	}
-	return b.loadedBytesLocked(later)+b.parkedBytes < maxFetchedBytes
+	return b.loadedBytesLocked(later)+b.parked.bytes < maxFetchedBytes
 }
 
 // loadedBytesLocked returns the size of the messages in the memory queue and in later that were read
@@ -62,7 +62,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
-	for !c.closing && b.mayFetchLocked(most, c.deferred) {
+	for !c.closing && b.mayFetchLocked(most, c.deferred.heap) {
 		if err := c.readAheadUnlocking(); err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 		seen = append(seen, viewOf(m, stateWaiting))
 	}
 	ready := len(seen)
-	for later := slices.Clone(c.deferred); len(later) > 0 && len(seen) < most; {
+	for later := slices.Clone(c.deferred.heap); len(later) > 0 && len(seen) < most; {
 		add(later.popDue(math.MaxInt64), stateDeferred)
 	}
 	for _, p := range parked {
@@ -173,11 +173,8 @@ func (w idSelection) found(ids []MessageID) (found []*Message) {
 // them. It skips messages that are in flight or only on disk.
 func (c *Channel) removeByIDLocked(ids []MessageID) []*Message {
 	w := selectIDs(ids)
-	later := c.deferred
-	c.deferred, c.deferredBytes = nil, 0
-	for _, p := range w.extract(singles(later)) {
+	for _, p := range w.extract(singles(c.deferred.takeAll())) {
 		c.deferred.push(p.single)
-		c.deferredBytes += p.single.frameSize()
 	}
 	waiting := w.extract(c.backlog.memory.take())
 	c.backlog.memory.pushAll(waiting)
@@ -255,7 +252,7 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := selectIDs(ids)
-	w.extract(slices.Concat(singles(c.deferred), c.backlog.memory.all()))
+	w.extract(slices.Concat(singles(c.deferred.heap), c.backlog.memory.all()))
 	found := w.found(ids)
 	bodies, moved := bodiesOf(found), make([]MessageID, len(found))
 	for i, m := range found {
@@ -280,6 +277,6 @@ func (c *Channel) transferAllUnlocking(bodies [][]byte, to *Topic) error {
 	if c.closing {
 		return ErrClosing
 	}
-	_, err := c.Ref().transferUnlocking(bodies, destination{topic: to, likePublish: true})
+	_, err := c.Ref().transferUnlocking(bodies, queueSize{}, destination{topic: to, likePublish: true})
 	return err
 }

@@ -32,23 +32,21 @@ type Channel struct {
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
 
-	mu             queueMutex
-	backlog        backlog
-	flights        flights
-	deferred       deferred
-	deferredBytes  int64                      // in the disk queue format
-	consumers      []*Consumer                // subscribed
-	idle           [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
-	readyConsumers [elsewhere + 1]int         // number of consumers that can accept a message, by distance
-	paused         bool
-	unparking      bool // unparkOnTimer waits for the disk or uses it
-	closing        bool
-	deleted        bool
-	timer          *time.Timer
-	armed          int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
-	latency        *latency
-	meter          *progress.Meter // nil until the first event; see meterAt
-	metered        int64           // see notePublished
+	mu        queueMutex
+	backlog   backlog
+	flights   flights
+	deferred  deferredSet
+	consumers []*Consumer                // subscribed
+	idle      [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
+	paused    bool
+	unparking bool // unparkOnTimer waits for the disk or uses it
+	closing   bool
+	deleted   bool
+	timer     *time.Timer
+	armed     int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
+	latency   *latency
+	meter     *progress.Meter // nil until the first event; see meterAt
+	metered   int64           // see notePublished
 
 	round        int   // deliveries left in the current round; see channel_rounds.go
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
@@ -77,7 +75,8 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	}
 	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
-	c.backlog.borrowed.lender, c.backlog.recovered.topic = t, &t.backlog.recovered.upTo
+	c.backlog.borrowed = borrowed{lender: t}
+	c.backlog.recovered.inheritFrom(&t.backlog.recovered)
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil && !t.ephemeral {
 		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
@@ -118,7 +117,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	c.messages += uint64(len(later))
 	if !c.deleted {
 		c.backlog.commitPutLocked(inMemory)
-		c.backlog.accountLocked(diskSize(later))
+		c.backlog.share.add(diskSize(later))
 		for _, p := range later {
 			c.deferUntilLocked(p.single, now+p.single.notBefore-wall)
 		}
@@ -156,7 +155,7 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
-	c.backlog.accountLocked(diskSize(batch))
+	c.backlog.share.add(diskSize(batch))
 	c.countQueuedLocked(batch, n)
 	c.backlog.enforceUnlocking(batch)
 	return true
@@ -204,18 +203,7 @@ func (c *Channel) deferUntilLocked(m *Message, due int64) {
 func (c *Channel) pushDeferredLocked(m *Message) {
 	m.detachBody()
 	c.deferred.push(m)
-	c.deferredBytes += m.frameSize()
 	c.armLocked(m.due)
-}
-
-// popDeferredLocked removes and returns the earliest deferred message in memory if it is due at now, by
-// queueEnv.clock, and returns nil otherwise.
-func (c *Channel) popDeferredLocked(now int64) *Message {
-	m := c.deferred.popDue(now)
-	if m != nil {
-		c.deferredBytes -= m.frameSize()
-	}
-	return m
 }
 
 // armLocked makes the timer fire at due, by queueEnv.clock, unless it already fires earlier.
@@ -257,13 +245,13 @@ func (c *Channel) onTimer() {
 			c.armLocked(l.first.due)
 		}
 	}
-	for m := c.popDeferredLocked(now); m != nil; m = c.popDeferredLocked(now) {
+	for m := c.deferred.popDue(now); m != nil; m = c.deferred.popDue(now) {
 		if c.retainLocked(m) {
 			c.backlog.pushBackLocked(m)
 		}
 	}
-	if len(c.deferred) > 0 {
-		c.armLocked(c.deferred[0].due)
+	if len(c.deferred.heap) > 0 {
+		c.armLocked(c.deferred.heap[0].due)
 	}
 	c.wakeForBacklogLocked()
 	c.compactOnTimerUnlocking()
@@ -372,7 +360,8 @@ func (c *Channel) empty() error {
 func (c *Channel) dropUnqueuedLocked() {
 	c.backlog.recallPendingLocked()
 	c.noteDroppedLocked(int(c.backlog.depthLocked()+c.deferredSizeLocked().messages) + c.flights.count)
-	c.deferred, c.deferredBytes, c.round = nil, 0, 0
+	c.deferred.takeAll()
+	c.round = 0
 	for _, m := range c.flights.all() {
 		c.endFlightLocked(m)
 	}

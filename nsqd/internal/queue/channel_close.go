@@ -51,27 +51,24 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b.pauseMovesUnlocking()
-	defer b.resumeMovesLocked()
+	b.moves.pauseUnlocking()
+	defer b.moves.resume()
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
 	c.storeBorrowedUnlocking()
 	b.recallPendingLocked()
 	waiting := b.takeVolatileLocked()
-	var rest deferred
-	for _, m := range c.deferred {
+	for _, m := range c.deferred.takeAll() {
 		if m.stored() {
-			rest.push(m)
+			c.deferred.push(m)
 		} else {
 			waiting = append(waiting, chunk{count: 1, single: m})
-			c.deferredBytes -= m.frameSize()
 		}
 	}
-	c.deferred = rest
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
 	copies := cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
-	b.moving = int64(countOf(waiting))
+	b.writing = int64(countOf(waiting))
 	c.mu.Unlock()
 	b.store.mark.cover(highestNumber(copies))
 	// Write the copies of in-flight messages first, so that they are soon read and recognized.
@@ -85,7 +82,7 @@ func (c *Channel) flush() error {
 		waiting, err = b.write(waiting)
 	}
 	c.mu.Lock()
-	b.moving = 0
+	b.writing = 0
 	b.markRewrittenLocked(flying, copies[:len(copies)-len(left)])
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
@@ -115,13 +112,13 @@ func (c *Channel) close() error {
 	b := &c.backlog
 	c.mu.Lock()
 	b.stopEnforcingUnlocking()
-	b.pauseMovesUnlocking()
+	b.moves.pauseUnlocking()
 	b.acquireDiskUnlocking() // waits for a read in progress
 	b.releaseDiskLocked()
 	b.recallPendingLocked()
 	c.skipObsoleteUnlocking()
 	c.evictAllParkedUnlocking()
-	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred))
+	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred.heap))
 	for _, p := range left {
 		if p.single != nil {
 			p.single.notBefore = c.deferralDeadlineLocked(p.single)

@@ -5,8 +5,37 @@ import (
 	"slices"
 )
 
-// deferred holds a channel's deferred messages. It is a binary min-heap ordered by due time,
-// because delays are arbitrary.
+// A deferredSet holds a channel's deferred messages that are in memory. The zero value is empty.
+//
+// Invariant: bytes is the size of the messages in heap.
+type deferredSet struct {
+	heap  deferred
+	bytes int64 // in the disk queue format
+}
+
+func (s *deferredSet) push(m *Message) {
+	s.heap.push(m)
+	s.bytes += m.frameSize()
+}
+
+// popDue removes and returns the earliest message if it is due at now, by queueEnv.clock, and returns nil
+// otherwise.
+func (s *deferredSet) popDue(now int64) *Message {
+	m := s.heap.popDue(now)
+	if m != nil {
+		s.bytes -= m.frameSize()
+	}
+	return m
+}
+
+// takeAll removes and returns all messages.
+func (s *deferredSet) takeAll() []*Message {
+	all := s.heap
+	*s = deferredSet{}
+	return all
+}
+
+// deferred is a binary min-heap of messages, ordered by due time because delays are arbitrary.
 type deferred []*Message
 
 func (d *deferred) push(m *Message) {

@@ -162,21 +162,35 @@ func (c *Channel) wakeForBacklogLocked() {
 	c.wakeConsumersLocked(int(min(c.backlog.depthLocked(), math.MaxInt32)))
 }
 
+// readiness totals the free slots of a channel's consumers.
+//
+// Invariant: slots is the sum of Consumer.freeSlots over the subscribed consumers, and consumers counts
+// those that have a free slot.
+type readiness struct {
+	slots     int64
+	consumers [elsewhere + 1]int // by distance
+}
+
+// update records a change of the consumer's free slots.
+func (r *readiness) update(co *Consumer, before, after int64) {
+	r.slots += after - before
+	switch {
+	case before == 0 && after > 0:
+		r.consumers[co.distance]++
+	case before > 0 && after == 0:
+		r.consumers[co.distance]--
+	}
+}
+
 // setCountsLocked sets the consumer's RDY count and in-flight count, and updates the totals that depend
 // on them.
 func (c *Channel) setCountsLocked(co *Consumer, ready, inFlight int64) {
 	before := co.freeSlots()
 	co.ready, co.inFlight = ready, inFlight
 	after := co.freeSlots()
-	c.backlog.readyCount += after - before
+	c.backlog.ready.update(co, before, after)
 	if c.ephemeral && after > before {
 		c.topic.wakePump()
-	}
-	switch {
-	case before == 0 && after > 0:
-		c.readyConsumers[co.distance]++
-	case before > 0 && after == 0:
-		c.readyConsumers[co.distance]--
 	}
 }
 

@@ -2,6 +2,8 @@ package queue
 
 // flights holds a channel's in-flight messages, in one list per distinct message timeout. Expired
 // messages can therefore be found without visiting every consumer. The zero value is empty.
+//
+// Invariant: count is the number of messages in the lists.
 type flights struct {
 	count int
 	lists map[int64]*flightList // by timeout

@@ -95,8 +95,8 @@ func (m *model) checkResources() error {
 	defer c.topic.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred))
-	if len(b.known) > countOf(loaded)+b.obsoleteCopies {
+	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred.heap))
+	if len(b.known) > countOf(loaded)+b.copies.obsolete {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory", len(b.known), countOf(loaded))
 	}
 	if err := b.checkParkedLocked(); err != nil {

@@ -414,7 +414,7 @@ func (m *model) inMemory() (bodies []int, err error) {
 	m.channel.mu.Lock()
 	defer m.channel.mu.Unlock()
 	waiting := slices.Concat(topic.backlog.memory.first(math.MaxInt), m.channel.backlog.memory.first(math.MaxInt))
-	for _, msg := range slices.Concat(waiting, m.channel.flights.all(), m.channel.deferred) {
+	for _, msg := range slices.Concat(waiting, m.channel.flights.all(), m.channel.deferred.heap) {
 		if !msg.stored() {
 			body, err := strconv.Atoi(string(msg.Body))
 			if err != nil {

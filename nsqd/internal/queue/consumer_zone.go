@@ -33,7 +33,7 @@ const blockedSendTimeout = 50 * time.Millisecond
 // others when it reaches its RDY limit.
 func (c *Channel) mayTakeLocked(co *Consumer) bool {
 	nearer := 0
-	for _, n := range c.readyConsumers[:co.distance] {
+	for _, n := range c.backlog.ready.consumers[:co.distance] {
 		nearer += n
 	}
 	if nearer == 0 {

@@ -147,7 +147,7 @@ func (d *diskMonitor) watchDisk(ctx context.Context, folder *fsutil.Folder, repo
 func (d *diskMonitor) checkSpace() {
 	wasExhausted := d.exhausted()
 	if r := d.reserve; r != nil {
-		if r.searched.Store(wasExhausted); wasExhausted {
+		if r.setSearched(wasExhausted); wasExhausted {
 			d.reclaimSpace()
 		}
 		err := r.adjust()

@@ -38,6 +38,9 @@ const (
 // file, and as free space for what the file does not cover. It estimates the free space from the last
 // measurement and the writes since, and measures again before it refuses a claim. A nil reserve grants
 // every claim. It is safe for concurrent use.
+//
+// Invariant: claimed is not negative. reserved is the sum of the queues' reserveShares, less the messages
+// that a flush in progress has written.
 type reserve struct {
 	free        func() (int64, error) // bytes available in the data path
 	segmentSize int64                 // --max-bytes-per-file
@@ -135,7 +138,7 @@ func (r *reserve) claim(n, margin int64) bool {
 	if r == nil {
 		return true
 	}
-	r.claimed.Add(n)
+	r.beginClaim(n)
 	granted := r.confirm(func() bool {
 		onDisk, _ := r.spare()
 		return onDisk >= margin
@@ -145,6 +148,10 @@ func (r *reserve) claim(n, margin int64) bool {
 	}
 	return granted
 }
+
+// beginClaim reserves n bytes without checking for space, and returns the bytes of all claims. The caller
+// calls release.
+func (r *reserve) beginClaim(n int64) int64 { return r.claimed.Add(n) }
 
 // release ends a claim of n bytes.
 func (r *reserve) release(n int64) {
@@ -166,6 +173,9 @@ func (r *reserve) list(queue string, sign int64) {
 		r.listed.Add(sign * int64(len(queue)+listingSize))
 	}
 }
+
+// setSearched records whether all queues were searched for space, and returns the previous value.
+func (r *reserve) setSearched(searched bool) bool { return r.searched.Swap(searched) }
 
 // refuse records a publish that lacked space. It makes the server unhealthy until acceptsAgain.
 func (r *reserve) refuse(h *health, request spaceRequest, err error) {
@@ -246,21 +256,6 @@ func volatileSize(batch []chunk) (n int64) {
 	return n
 }
 
-// accountLocked adds delta to the size of the memory-only messages and updates the reserve.
-func (b *backlog) accountLocked(delta int64) {
-	// A topic can be emptied while its pump holds a batch, which is then subtracted twice.
-	b.volatileBytes = max(0, b.volatileBytes+delta)
-	if b.store == nil {
-		return
-	}
-	need := b.volatileBytes
-	if need > 0 {
-		need += queueOverhead
-	}
-	b.store.reserve.add(need - b.reservedBytes)
-	b.reservedBytes = need
-}
-
 // admit claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
 func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
@@ -303,7 +298,7 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 		return 0, nil
 	}
 	margin += queues * queueOverhead
-	pending := r.claimed.Add(claim) + queues*queueOverhead
+	pending := r.beginClaim(claim) + queues*queueOverhead
 	if slots != straightToDisk {
 		t.preallocate(channels, pending)
 	}
@@ -319,7 +314,7 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 		return claim, nil
 	}
 	// Consumed segments may occupy the space.
-	if !r.searched.Swap(true) {
+	if !r.setSearched(true) {
 		t.table.reclaimSpace()
 	} else {
 		t.eachDestination(channels, func(st *store) { st.queue.GiveBack() })

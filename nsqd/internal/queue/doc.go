@@ -44,7 +44,14 @@
 //	            it is held again on return, but the guarded state may have changed
 //
 // Comments omit these suffixes. TestLockSuffixes checks the calls. Types that are only parts of a
-// queue, such as ring and flights, have no suffixes: their owner's mutex guards all their methods.
+// queue, such as ring and flights, omit Locked: their owner's mutex guards all their methods.
+//
+// # Counters
+//
+// Counters that must change together belong to one type, such as unreadCopies, reserveShare or
+// outgoingMoves. Other code may read its fields, but only its methods change them, which
+// TestOnlyOwnersChangeCounters enforces. The type's comment states its invariant. With the build tag
+// "invariants", a queue checks the invariants when its mutex is released.
 //
 // # Goroutines
 //

@@ -6,92 +6,194 @@ import (
 	"slices"
 )
 
-// This file states the invariants of topics and channels. With the build tag "invariants", a queueMutex
-// checks them before it is released, and panics at a violation.
+// This file checks the invariants of topics and channels, which the comments of their counters' types
+// state. With the build tag "invariants", a queueMutex runs the checks before it is released, and panics at
+// a violation.
 
 // checkLocked returns the first violated invariant of the topic, and the number of entries that it visited.
 func (t *Topic) checkLocked() (visited int, err error) {
 	if err = t.backlog.checkLocked(); err != nil {
 		err = fmt.Errorf("topic %s: %w", t.name, err)
 	}
-	return t.backlog.memory.chunks, err
+	return t.backlog.entriesLocked(), err
 }
 
 // checkLocked returns the first violated invariant of the channel, and the number of entries that it
 // visited.
 func (c *Channel) checkLocked() (visited int, err error) {
 	b := &c.backlog
-	err = cmp.Or(b.checkLocked(), c.checkCountersLocked())
+	err = cmp.Or(b.checkLocked(), c.flights.check(), c.deferred.check(), b.ready.check(c.consumers))
 	// During I/O and after a close, some messages are only in the variables of the goroutine that writes them.
-	if settled := !b.diskInUse && b.moves == 0 && !c.closing; err == nil && settled {
+	if settled := !b.diskInUse && b.moves.active == 0 && !c.closing; err == nil && settled {
 		err = c.checkResourcesLocked()
 	}
 	if err != nil {
 		err = fmt.Errorf("channel %s/%s: %w", c.topic.name, c.name, err)
 	}
-	visited = b.memory.chunks + c.flights.count + len(c.deferred) + len(c.consumers) + int(b.held.count)
-	if b.store != nil {
-		visited += b.store.deadlines.len()
-	}
-	return visited, err
+	return b.entriesLocked() + c.flights.count + len(c.deferred.heap) + len(c.consumers), err
 }
 
-// checkLocked checks the counters of the memory queue, and the backlog's share of the disk reserve.
+// entriesLocked returns the number of the backlog's entries that a check visits.
+func (b *backlog) entriesLocked() int {
+	n := b.memory.chunks + int(b.held.count) + len(b.known)
+	if b.store != nil {
+		n += b.store.deadlines.len()
+	}
+	if e := b.enforcer.Load(); e != nil {
+		n += e.pending.chunks
+	}
+	return n
+}
+
+// checkLocked checks the counters that topics and channels have in common.
 func (b *backlog) checkLocked() error {
+	err := cmp.Or(b.memory.check(), b.held.check(), b.share.check(), b.copies.check(b.known), b.moves.check(), b.recovered.check())
+	if e := b.enforcer.Load(); e != nil && err == nil {
+		return cmp.Or(e.admitted.check(), e.pending.check())
+	}
+	return err
+}
+
+func (r *ring) check() error {
 	var size queueSize
-	for _, p := range b.memory.all() {
+	for _, p := range r.all() {
 		size = size.plus(queueSize{int64(p.count), int64(p.size())})
 	}
-	if counted := (queueSize{int64(b.memory.len()), b.memory.bytes}); counted != size {
+	if counted := (queueSize{int64(r.len()), r.bytes}); counted != size {
 		return fmt.Errorf("the memory queue has %+v, but counts %+v", size, counted)
 	}
-	need := b.volatileBytes
-	if need > 0 {
-		need += queueOverhead
+	return nil
+}
+
+func (h *held) check() error {
+	var unfinished, finished int
+	for _, r := range h.from(0) {
+		if r.finished {
+			finished += r.weight
+		} else {
+			unfinished += r.weight
+		}
 	}
-	if b.store != nil && b.reservedBytes != need {
-		return fmt.Errorf("%d bytes of disk space are reserved, want %d", b.reservedBytes, need)
+	if unfinished != h.unfinished || finished != h.finished {
+		return fmt.Errorf("held records weigh %d unfinished and %d finished, but count as %d and %d", unfinished, finished, h.unfinished, h.finished)
+	}
+	if h.releasable != 0 || h.count > 0 && h.at(h.first).finished {
+		return fmt.Errorf("finished records at the head were not released; %d are releasable", h.releasable)
 	}
 	return nil
 }
 
-// checkCountersLocked checks the counters of in-flight messages, deferred messages and ready consumers.
-func (c *Channel) checkCountersLocked() error {
-	if n := len(c.flights.all()); n != c.flights.count {
-		return fmt.Errorf("%d in-flight messages are counted as %d", n, c.flights.count)
+func (s *reserveShare) check() error {
+	if s.reserved != s.needed() {
+		return fmt.Errorf("%d bytes of disk space are reserved, want %d", s.reserved, s.needed())
 	}
-	var deferredBytes, free int64
-	for _, m := range c.deferred {
-		deferredBytes += m.frameSize()
-	}
-	if deferredBytes != c.deferredBytes {
-		return fmt.Errorf("%d bytes of deferred messages are counted as %d", deferredBytes, c.deferredBytes)
-	}
-	for _, co := range c.consumers {
-		free += co.freeSlots()
-	}
-	if free != c.backlog.readyCount {
-		return fmt.Errorf("the consumers are ready for %d messages, which are counted as %d", free, c.backlog.readyCount)
+	// The sum of the shares would need the mutexes of all queues, so only the model test compares it.
+	if r := s.reserve; r != nil {
+		if claimed := r.claimed.Load(); claimed < 0 {
+			return fmt.Errorf("the disk reserve has %d claimed bytes", claimed)
+		}
 	}
 	return nil
 }
 
-// checkResourcesLocked checks that the message index, the memory-only bytes and the parked records follow
-// the unfinished messages.
+func (u *unreadCopies) check(known map[MessageID]*Message) error {
+	var count, obsolete int
+	for _, m := range known {
+		if m.hasUnreadCopy {
+			if count++; m.finished {
+				obsolete++
+			}
+		}
+	}
+	if count != u.count || obsolete != u.obsolete || u.bytes < 0 {
+		return fmt.Errorf("%d unread copies, of which %d are obsolete, are counted as %+v", count, obsolete, *u)
+	}
+	return nil
+}
+
+func (s queueSize) negative() bool { return s != s.orZero() }
+
+func (o *outgoingMoves) check() error {
+	if o.active < 0 || o.pauses < 0 || o.queued.negative() || o.active == 0 && o.queued != (queueSize{}) {
+		return fmt.Errorf("%d moves with %+v are active, and there are %d pauses", o.active, o.queued, o.pauses)
+	}
+	return nil
+}
+
+func (a *admissions) check() error {
+	if a.size.negative() || a.size.messages == 0 && a.size.bytes != 0 {
+		return fmt.Errorf("the admitted publishes have the size %+v", a.size)
+	}
+	return nil
+}
+
+func (r *recovered) check() error {
+	if r.size.negative() || r.away.negative() || r.arriving.negative() {
+		return fmt.Errorf("the recovered messages have the size %+v, with %+v away and %+v arriving", r.size, r.away, r.arriving)
+	}
+	return nil
+}
+
+func (f *flights) check() error {
+	n := 0
+	for _, l := range f.lists {
+		for m := l.first; m != nil; m = m.next {
+			n++
+		}
+	}
+	if n != f.count {
+		return fmt.Errorf("%d in-flight messages are counted as %d", n, f.count)
+	}
+	return nil
+}
+
+func (s *deferredSet) check() error {
+	var bytes int64
+	for _, m := range s.heap {
+		bytes += m.frameSize()
+	}
+	if bytes != s.bytes {
+		return fmt.Errorf("%d bytes of deferred messages are counted as %d", bytes, s.bytes)
+	}
+	return nil
+}
+
+func (r *readiness) check(consumers []*Consumer) error {
+	var want readiness
+	for _, co := range consumers {
+		want.update(co, 0, co.freeSlots())
+	}
+	if *r != want {
+		return fmt.Errorf("the consumers are ready for %+v, but count as %+v", want, *r)
+	}
+	return nil
+}
+
+// checkResourcesLocked checks that the message index, the memory-only bytes, the recovered messages and the
+// parked records follow the unfinished messages.
 func (c *Channel) checkResourcesLocked() error {
 	b := &c.backlog
-	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred))
+	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred.heap))
 	if e := b.enforcer.Load(); e != nil {
 		if e.sending > 0 {
 			return nil // the enforcer's goroutine has these messages
 		}
 		loaded = append(loaded, e.pending.all()...)
 	}
-	if len(b.known) > countOf(loaded)+b.obsoleteCopies {
-		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), countOf(loaded), b.obsoleteCopies)
+	if len(b.known) > countOf(loaded)+b.copies.obsolete {
+		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), countOf(loaded), b.copies.obsolete)
 	}
-	if size := volatileSize(loaded); size != b.volatileBytes {
-		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", size, b.volatileBytes)
+	if size := volatileSize(loaded); size != b.share.volatile {
+		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", size, b.share.volatile)
+	}
+	var away queueSize
+	for _, p := range loaded {
+		if m := p.single; m != nil && m.away {
+			away = away.plus(queueSize{1, m.frameSize()})
+		}
+	}
+	if away != b.recovered.away {
+		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", away, b.recovered.away)
 	}
 	if b.store == nil {
 		return nil
@@ -112,8 +214,8 @@ func (b *backlog) checkParkedLocked() error {
 		}
 		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
 	}
-	if count != b.parked.count || bytes != b.parkedBytes {
-		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parkedBytes)
+	if count != b.parked.count || bytes != b.parked.bytes {
+		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parked.bytes)
 	}
 	keys := make(map[uint64]bool)
 	for p := range b.parked.all() {

@@ -12,15 +12,29 @@ import (
 func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 	for want, damage := range map[string]func(c *Channel, by int64){
 		"the memory queue has":    func(c *Channel, by int64) { c.backlog.memory.bytes += by },
-		"disk space are reserved": func(c *Channel, by int64) { c.backlog.reservedBytes += by },
+		"held records weigh":      func(c *Channel, by int64) { c.backlog.held.finished += int(by) },
+		"are releasable":          func(c *Channel, by int64) { c.backlog.held.releasable += by },
+		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.reserved += by },
+		"unread copies":           func(c *Channel, by int64) { c.backlog.copies.obsolete += int(by) },
+		"moves with":              func(c *Channel, by int64) { c.backlog.moves.queued.messages += by },
+		"arriving":                func(c *Channel, by int64) { c.backlog.recovered.arriving.bytes -= by },
+		"are away":                func(c *Channel, by int64) { c.backlog.recovered.away.messages += by },
 		"in-flight messages":      func(c *Channel, by int64) { c.flights.count += int(by) },
-		"deferred messages":       func(c *Channel, by int64) { c.deferredBytes += by },
-		"consumers are ready":     func(c *Channel, by int64) { c.backlog.readyCount += by },
-		"messages are indexed":    func(c *Channel, by int64) { c.backlog.obsoleteCopies -= 2 * int(by) },
-		"parked records":          func(c *Channel, by int64) { c.backlog.parkedBytes += by },
-		"memory-only messages": func(c *Channel, by int64) {
-			c.backlog.volatileBytes += by
-			c.backlog.reservedBytes += by
+		"deferred messages":       func(c *Channel, by int64) { c.deferred.bytes += by },
+		"consumers are ready":     func(c *Channel, by int64) { c.backlog.ready.slots += by },
+		"parked records":          func(c *Channel, by int64) { c.backlog.parked.bytes += by },
+		"memory-only messages":    func(c *Channel, by int64) { c.backlog.share.add(by) },
+		"messages are indexed": func(c *Channel, by int64) {
+			for _, id := range []MessageID{{1}, {2}} {
+				if delete(c.backlog.known, id); by > 0 {
+					c.backlog.known[id] = &Message{ID: id}
+				}
+			}
+		},
+		"admitted publishes": func(c *Channel, by int64) {
+			if c.backlog.enforcer.Store(nil); by > 0 {
+				c.backlog.enforcer.Store(&enforcer{admitted: admissions{size: queueSize{bytes: 1}}})
+			}
 		},
 	} {
 		inLab(t, nil, func(l *lab) {

@@ -5,7 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -20,6 +20,9 @@ const (
 )
 
 var lockSuffixes = map[lockNeed]string{needsLock: "Locked", releasesLock: "Unlocking"}
+
+// queueCondWait matches a wait on a condition variable of a backlog or an enforcer.
+var queueCondWait = regexp.MustCompile(`\.(diskFree|ended|runEnded)\.Wait$`)
 
 func lockNeedOf(name string) lockNeed {
 	for need, suffix := range lockSuffixes {
@@ -44,7 +47,7 @@ func missingSuffix(f *ast.FuncDecl) (suffix, callee string) {
 		switch {
 		case strings.HasSuffix(name, ".mu.Lock"), strings.HasSuffix(name, ".mu.RLock"):
 			locked = true
-		case strings.HasSuffix(name, ".mu.Unlock"), strings.HasSuffix(name, ".diskFree.Wait"):
+		case strings.HasSuffix(name, ".mu.Unlock"), queueCondWait.MatchString(name):
 			need = releasesLock
 		}
 		if need > highest {
@@ -56,19 +59,8 @@ func missingSuffix(f *ast.FuncDecl) (suffix, callee string) {
 }
 
 func TestLockSuffixes(t *testing.T) {
-	names, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	suffixed := 0
-	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, file := range parseSources(t) {
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok {
@@ -78,7 +70,7 @@ func TestLockSuffixes(t *testing.T) {
 				suffixed++
 			}
 			if suffix, callee := missingSuffix(f); suffix != "" {
-				t.Errorf("%s: %s calls %s, so it must lock the mutex first or have the suffix %s", name, f.Name.Name, callee, suffix)
+				t.Errorf("%s: %s calls %s, so it must lock the mutex first or have the suffix %s", sourcePositions.Position(f.Pos()), f.Name.Name, callee, suffix)
 			}
 		}
 	}

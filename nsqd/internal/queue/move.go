@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"nsqraft/nsqd/internal/replication"
@@ -25,13 +26,45 @@ type destination struct {
 	recovered bool // some of the messages may be duplicates from a crash; see policy_recovered.go
 }
 
+// outgoingMoves tracks the moves from one queue that are in progress.
+//
+// Invariant: no counter is negative, and queued is zero unless a move is active.
+type outgoingMoves struct {
+	active int
+	queued queueSize  // the messages of the active moves that still count towards the queue's depth and size
+	pauses int        // calls of pause without a resume
+	ended  *sync.Cond // uses the queue's mutex; broadcast when a move ends
+}
+
+// begin records the start of a move. The caller must call end with the same size.
+func (o *outgoingMoves) begin(queued queueSize) {
+	o.active++
+	o.queued = o.queued.plus(queued)
+}
+
+func (o *outgoingMoves) end(queued queueSize) {
+	o.active--
+	o.queued = o.queued.minus(queued)
+	o.ended.Broadcast()
+}
+
+// pauseUnlocking waits for the active moves. Until resume, mayRemove is false, so no other move starts.
+func (o *outgoingMoves) pauseUnlocking() {
+	for o.pauses++; o.active > 0; {
+		o.ended.Wait()
+	}
+}
+
+// resume undoes one pause.
+func (o *outgoingMoves) resume() { o.pauses-- }
+
 // moveUnlocking moves as many as possible of the messages, which the caller has taken from the queue. It
 // calls moved, if not nil, just before it finishes them. The caller must requeue the messages in left;
-// err is not nil if the destination accepted none. mayRemove is true.
-func (q Ref) moveUnlocking(messages []*Message, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
+// err is not nil if the destination accepted none. mayRemove is true. For queued, see transfer.
+func (q Ref) moveUnlocking(messages []*Message, queued queueSize, to destination, moved func([]*Message)) (n int, left []*Message, err error) {
 	emptied := q.emptied
 	to.recovered = to.channel == nil && slices.ContainsFunc(messages, func(m *Message) bool { return q.recovered.includes(m.ID) })
-	n, err = q.transferUnlocking(bodiesOf(messages), to)
+	n, err = q.transferUnlocking(bodiesOf(messages), queued, to)
 	if n > 0 && moved != nil {
 		moved(messages[:n])
 	}
@@ -45,15 +78,15 @@ func (q Ref) moveUnlocking(messages []*Message, to destination, moved func([]*Me
 }
 
 // transferUnlocking is the first half of every move. It stores the first n bodies in the destination,
-// and the caller must then finish their messages. See destination.receive for n.
-func (q Ref) transferUnlocking(bodies [][]byte, to destination) (n int, err error) {
-	q.moves++
+// and the caller must then finish their messages. See destination.receive for n. During the transfer,
+// queued is added to the queue's depth and size.
+func (q Ref) transferUnlocking(bodies [][]byte, queued queueSize, to destination) (n int, err error) {
+	q.moves.begin(queued)
 	q.mu.Unlock()
 	n, err = to.receive(bodies)
 	q.mu.Lock()
 	q.topic.env.moves.Add(1)
-	q.moves--
-	q.diskFree.Broadcast()
+	q.moves.end(queued)
 	if n > 0 {
 		q.replication.forwarding()
 	}
@@ -74,20 +107,8 @@ func (q Ref) moveQueuedUnlocking(messages []*Message, to destination, moved func
 	for _, m := range messages {
 		size.bytes += m.frameSize()
 	}
-	q.outgoing = q.outgoing.plus(size)
-	defer func() { q.outgoing = q.outgoing.minus(size) }()
-	return q.moveUnlocking(messages, to, moved)
+	return q.moveUnlocking(messages, size, to, moved)
 }
-
-// pauseMovesUnlocking waits for the moves in progress, and allows no others until resumeMoves.
-func (b *backlog) pauseMovesUnlocking() {
-	for b.movesPaused++; b.moves > 0; {
-		b.diskFree.Wait()
-	}
-}
-
-// resumeMovesLocked undoes one pauseMoves.
-func (b *backlog) resumeMovesLocked() { b.movesPaused-- }
 
 // recallPendingLocked returns the pending dead letters to the memory queue, from which they are written
 // to disk like any other message. They are diverted again instead of being delivered.

@@ -30,10 +30,10 @@ func (q Ref) Redrive(ctx context.Context, to *Channel, limit int) policy.Redrive
 func (q Ref) redrive(ctx context.Context, to destination, limit int) (result policy.Redriven) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	ready := func() int64 { return q.depthLocked() + q.outgoing.messages }
+	ready := func() int64 { return q.depthLocked() + q.moves.queued.messages }
 	if q.channel != nil {
 		ready = func() int64 {
-			return q.depthLocked() + q.outgoing.messages - q.deferredOnDiskLocked(time.Now().UnixNano())
+			return q.depthLocked() + q.moves.queued.messages - q.deferredOnDiskLocked(time.Now().UnixNano())
 		}
 	}
 	var err error

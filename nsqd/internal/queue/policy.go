@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,7 +29,7 @@ func (q Ref) followPolicy() {
 	}
 	e := q.enforcer.Load()
 	if e == nil && p != (policy.Policy{}) {
-		e = &enforcer{Ref: q}
+		e = &enforcer{Ref: q, admitted: admissions{ended: sync.NewCond(q.mu)}, runEnded: sync.NewCond(q.mu)}
 		q.enforcer.Store(e)
 	}
 	if e == nil || e.policy == p {
@@ -59,9 +60,9 @@ type enforcer struct {
 	// Guarded by the queue's mutex. Times are in Unix nanoseconds.
 	policy   policy.Policy // zero while none applies
 	counts   policy.Status // only its counters and Blocked
-	admitted queueSize     // publishes that have passed the size limit and are still in progress
-	refused  queueSize     // the last publish, if it was rejected
-	unmarked bool          // the read mark may not cover the reads before the limit applied
+	admitted admissions
+	refused  queueSize // the last publish, if it was rejected
+	unmarked bool      // the read mark may not cover the reads before the limit applied
 
 	pending    ring           // messages that wait for the dead-letter topic
 	checkHead  bool           // see divertHead
@@ -72,10 +73,11 @@ type enforcer struct {
 
 	warnings []string // to be logged by run
 
-	timer   *time.Timer
-	armed   int64 // when the timer fires; 0 if it is not armed
-	running bool  // run is in progress; it arms the timer when it ends
-	stopped bool
+	timer    *time.Timer
+	armed    int64      // when the timer fires; 0 if it is not armed
+	running  bool       // run is in progress; it arms the timer when it ends
+	runEnded *sync.Cond // broadcast when running becomes false
+	stopped  bool
 }
 
 // maxPolicyWait bounds the timer, because message ages follow the wall clock, which can be set.
@@ -116,7 +118,7 @@ func (e *enforcer) run() {
 	e.movePendingUnlocking()
 	e.logWarningsUnlocking()
 	e.running = false
-	e.diskFree.Broadcast()
+	e.runEnded.Broadcast()
 	e.scheduleLocked()
 }
 
@@ -217,7 +219,7 @@ func (b *backlog) stopEnforcingUnlocking() {
 		e.timer.Stop()
 	}
 	for e.running {
-		b.diskFree.Wait()
+		e.runEnded.Wait()
 	}
 }
 

@@ -160,7 +160,7 @@ func (e *enforcer) movePendingUnlocking() {
 		batch, size = append(batch, m), size+m.frameSize()
 	}
 	e.sending = len(batch)
-	_, left, err := e.moveUnlocking(batch, target, e.countMovedLocked(p))
+	_, left, err := e.moveUnlocking(batch, queueSize{}, target, e.countMovedLocked(p))
 	e.sending = 0
 	if e.policy != p {
 		e.reconsiderLocked(left)

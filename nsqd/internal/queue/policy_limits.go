@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"nsqraft/internal/api/policy"
@@ -32,6 +33,29 @@ func (e *enforcer) exactSizeUnlocking(extra queueSize) queueSize {
 	}
 }
 
+// admissions tracks the publishes that have passed one queue's size limit and are still in progress.
+//
+// Invariant: size is not negative, and has no bytes without messages.
+type admissions struct {
+	size  queueSize
+	ended *sync.Cond // uses the queue's mutex; broadcast when a publish ends
+}
+
+// begin reserves space for a publish. The caller must call end with the same size.
+func (a *admissions) begin(size queueSize) { a.size = a.size.plus(size) }
+
+func (a *admissions) end(size queueSize) {
+	a.size = a.size.minus(size)
+	a.ended.Broadcast()
+}
+
+// awaitEndUnlocking waits until a publish ends, unless none is in progress.
+func (a *admissions) awaitEndUnlocking() {
+	if a.size.messages > 0 {
+		a.ended.Wait()
+	}
+}
+
 // An admission is the space that one publish has reserved in the queues that have a reject limit.
 type admission struct {
 	size   queueSize
@@ -42,8 +66,7 @@ type admission struct {
 func (a admission) release() {
 	for _, e := range a.queues {
 		e.mu.Lock()
-		e.admitted = e.admitted.minus(a.size)
-		e.diskFree.Broadcast()
+		e.admitted.end(a.size)
 		e.mu.Unlock()
 	}
 }
@@ -87,16 +110,16 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 		reserved := 0
 		for i, e := range queues {
 			e.mu.Lock()
-			switch after := e.exactSizeUnlocking(size.plus(e.admitted)).plus(size); {
+			switch after := e.exactSizeUnlocking(size.plus(e.admitted.size)).plus(size); {
 			case e.rejects.Load() && e.exceeds(after):
 				if err = e.fullErrorLocked(after); counted {
 					e.refused = size
 					e.countLocked(&e.counts.Rejected, int(size.messages), "rejects publishes, because the queue is full")
 				}
-			case e.rejects.Load() && e.exceeds(after.plus(e.admitted)):
+			case e.rejects.Load() && e.exceeds(after.plus(e.admitted.size)):
 				contended = e
 			case i == reserved:
-				e.admitted = e.admitted.plus(size)
+				e.admitted.begin(size)
 				reserved++
 			}
 			e.mu.Unlock()
@@ -110,9 +133,7 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 		}
 		// A publish in progress may already be part of the size, or may fail. Its outcome decides.
 		contended.mu.Lock()
-		if contended.admitted.messages > 0 {
-			contended.diskFree.Wait()
-		}
+		contended.admitted.awaitEndUnlocking()
 		contended.mu.Unlock()
 	}
 }
@@ -140,14 +161,14 @@ func (e *enforcer) dropsOldestLocked() bool { return e.policy.Overflow == policy
 
 // overflowsLocked reports whether the queue exceeds a drop-oldest limit.
 func (e *enforcer) overflowsLocked() bool {
-	return e.dropsOldestLocked() && e.exceeds(e.countedLocked().minus(e.outgoing))
+	return e.dropsOldestLocked() && e.exceeds(e.countedLocked().minus(e.moves.queued))
 }
 
 // dropOldestUnlocking discards about n messages at most while the queue exceeds a drop-oldest limit, and
 // leaves the rest to run.
 func (e *enforcer) dropOldestUnlocking(n int) {
 	for n > 0 && e.overflowsLocked() {
-		size := e.exactSizeUnlocking(queueSize{}).minus(e.outgoing)
+		size := e.exactSizeUnlocking(queueSize{}).minus(e.moves.queued)
 		if e.suspendedLocked() || !e.overflowsLocked() {
 			break
 		}
@@ -190,8 +211,8 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 // deferredPublishedLocked returns the publish time of the deferred message that is due first, or
 // math.MaxInt64 if there is none.
 func (e *enforcer) deferredPublishedLocked() int64 {
-	if c := e.channel; c != nil && len(c.deferred) > 0 {
-		return c.deferred[0].Timestamp
+	if c := e.channel; c != nil && len(c.deferred.heap) > 0 {
+		return c.deferred.heap[0].Timestamp
 	}
 	return math.MaxInt64
 }
@@ -206,5 +227,5 @@ func (e *enforcer) popOldestOrDeferredLocked() *Message {
 	if m := e.popOldestLocked(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDiskLocked(limit) {
 		return m
 	}
-	return e.channel.popDeferredLocked(math.MaxInt64)
+	return e.channel.deferred.popDue(math.MaxInt64)
 }

@@ -196,7 +196,7 @@ func (m *policyModel) sizeOf(keep func(int) bool, inFlight bool) (size queueSize
 func (m *policyModel) exact() bool {
 	m.source.mu.Lock()
 	defer m.source.mu.Unlock()
-	return !m.killed && m.source.obsoleteCopies == 0
+	return !m.killed && m.source.copies.obsolete == 0
 }
 
 func (m *policyModel) take() {

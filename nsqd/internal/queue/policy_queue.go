@@ -64,7 +64,7 @@ func (p *chunk) published() int64 {
 
 // sizeLocked returns the size of the ready and deferred messages. It is exact unless diskInUse is true.
 func (q Ref) sizeLocked() queueSize {
-	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.outgoing).plus(q.unreadSizeLocked())
+	size := queueSize{int64(q.memory.len()), q.memory.bytes}.plus(q.moves.queued).plus(q.unreadSizeLocked())
 	if c := q.channel; c != nil {
 		size = size.plus(c.deferredSizeLocked())
 	}
@@ -77,10 +77,10 @@ func (b *backlog) unreadSizeLocked() queueSize {
 		return queueSize{}
 	}
 	messages, bytes := b.store.queue.UnreadSize()
-	if messages -= int64(b.unreadCopies); messages <= 0 {
+	if messages -= int64(b.copies.count); messages <= 0 {
 		return queueSize{}
 	}
-	return queueSize{messages, max(0, bytes-b.unreadCopyBytes)}
+	return queueSize{messages, max(0, bytes-b.copies.bytes)}
 }
 
 // mayRemoveLocked reports whether queued messages may be dropped or moved. That requires the server to
@@ -88,7 +88,7 @@ func (b *backlog) unreadSizeLocked() queueSize {
 func (q Ref) mayRemoveLocked() bool {
 	env := q.topic.env
 	closing := q.channel == nil && q.topic.closing || q.channel != nil && q.channel.closing
-	return !closing && q.movesPaused == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
+	return !closing && q.moves.pauses == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
 }
 
 // headsLocked returns the publish time of the first message in memory, and an estimate of that of the

@@ -15,6 +15,8 @@ import (
 
 // recovered tracks the messages of a backlog that its size limit does not count. It is guarded by the
 // backlog's mutex.
+//
+// Invariant: no size is negative, and away is the size of the messages that have Message.away set.
 type recovered struct {
 	upTo     atomic.Uint64  // their highest idNumber; may be read without the mutex
 	topic    *atomic.Uint64 // upTo of a channel's topic, which passes such messages on; read-only
@@ -25,6 +27,36 @@ type recovered struct {
 }
 
 func (r *recovered) includes(id MessageID) bool { return idNumber(id) <= r.upTo.Load() }
+
+// inheritFrom makes inherit use the recovered messages of the channel's topic. r is not in use yet.
+func (r *recovered) inheritFrom(topic *recovered) { r.topic = &topic.upTo }
+
+// raise includes all messages up to the idNumber. The caller must update or invalidate the size.
+func (r *recovered) raise(number uint64) { r.upTo.Store(max(r.upTo.Load(), number)) }
+
+// invalidate records that the size may be too low.
+func (r *recovered) invalidate() { r.stale = true }
+
+// setEstimated replaces the size. A stale size stays stale.
+func (r *recovered) setEstimated(size queueSize) { r.size = size }
+
+// setMeasured replaces the size, which is then no longer stale.
+func (r *recovered) setMeasured(size queueSize) { r.size, r.stale = size, false }
+
+// clear forgets the sizes, because the queue is being emptied.
+func (r *recovered) clear() { r.size, r.away = queueSize{}, queueSize{} }
+
+// add is called when recovered messages join the backlog.
+func (r *recovered) add(size queueSize) { r.size = r.size.plus(size) }
+
+// beginWrite precedes the write of recovered messages. The caller must call endWrite with the same size.
+func (r *recovered) beginWrite(size queueSize) { r.arriving = r.arriving.plus(size) }
+
+func (r *recovered) endWrite(size queueSize, written bool) {
+	if r.arriving = r.arriving.minus(size); written {
+		r.add(size)
+	}
+}
 
 // remove is called when a message or a duplicate record leaves the backlog.
 func (r *recovered) remove(m *Message) {
@@ -89,15 +121,13 @@ func (b *backlog) putStored(batch []chunk) error {
 			size = size.plus(queueSize{1, m.frameSize()})
 		}
 	})
-	r.arriving = r.arriving.plus(size)
+	r.beginWrite(size)
 	b.mu.Unlock()
 	b.store.mark.cover(r.upTo.Load())
 	err := b.store.put(batch)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.arriving = r.arriving.minus(size); err == nil {
-		r.size = r.size.plus(size)
-	}
+	r.endWrite(size, err == nil)
 	return err
 }
 
@@ -126,8 +156,8 @@ func (q Ref) recoverUpTo(number uint64) {
 	}
 	q.acquireDiskUnlocking()
 	q.releaseDiskLocked()
-	q.recovered.upTo.Store(max(q.recovered.upTo.Load(), number))
-	q.recovered.size = q.loadedRecoveredLocked().plus(q.unreadSizeLocked())
+	q.recovered.raise(number)
+	q.recovered.setEstimated(q.loadedRecoveredLocked().plus(q.unreadSizeLocked()))
 }
 
 // loadedRecoveredLocked returns the size of the recovered messages that are in memory or parked.
@@ -161,7 +191,7 @@ func (q Ref) recountUnlocking() {
 	if !r.stale {
 		return
 	}
-	r.size, r.stale = q.loadedRecoveredLocked(), false
+	r.setMeasured(q.loadedRecoveredLocked())
 	copies, discarded := make(idSet), new(idset.Set)
 	for id, m := range q.known {
 		if m.hasUnreadCopy {
@@ -188,9 +218,9 @@ func (q Ref) recountUnlocking() {
 	})
 	q.mu.Lock()
 	if err == nil {
-		q.unreadCopyBytes = copyBytes
+		q.copies.setBytes(copyBytes)
 	} else { // any unread message may be a recovered one
 		found = q.unreadSizeLocked()
 	}
-	r.size = r.size.plus(found)
+	r.add(found)
 }

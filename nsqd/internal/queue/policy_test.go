@@ -491,8 +491,8 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	}
 	// A dead letter can be redriven and finished before the move that copied it releases the original.
 	c.mu.Lock()
-	c.backlog.pauseMovesUnlocking()
-	c.backlog.resumeMovesLocked()
+	c.backlog.moves.pauseUnlocking()
+	c.backlog.moves.resume()
 	c.mu.Unlock()
 	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
 		t.Errorf("%d messages are left after %d dead letters", left, moved)

@@ -151,7 +151,8 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	if b.discarded != nil {
 		keys.AddAll(b.discarded)
 	}
-	b.discarded, b.recovered.stale = keys, true
+	b.discarded = keys
+	b.recovered.invalidate()
 	if q.serving.Load() { // otherwise see skipFinished
 		skipDiscardedUnlocking(t, c)
 	}

@@ -85,7 +85,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool) progress.Chann
 	now := c.env.clock()
 	p := progress.Channel{Finished: c.finished, Dropped: c.dropped}
 	p.Queue, p.MaxAttempts = c.backlog.measureLocked(wall, now, readyOnDisk)
-	for _, m := range c.deferred[:min(len(c.deferred), maxScanned)] {
+	for _, m := range c.deferred.heap[:min(len(c.deferred.heap), maxScanned)] {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 	}
 	scanned := 0
@@ -142,7 +142,7 @@ func (b *backlog) measureLocked(wall time.Time, now int64, readyOnDisk bool) (q 
 		q.DiskBytes = b.store.queue.Bytes()
 	}
 	q.OldestAge = progress.Seconds(time.Duration(wall.UnixNano() - oldest))
-	q.Bytes = q.DiskBytes + b.volatileBytes
+	q.Bytes = q.DiskBytes + b.share.volatile
 	return q, attempts
 }
 

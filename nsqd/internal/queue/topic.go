@@ -79,7 +79,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 		t.backlog.replication = queueLog{log: env.replication, queue: name}
 	}
 	if starting {
-		t.starting, t.backlog.readyCount = 1, startingCapacity
+		t.starting, t.backlog.startingSlots = 1, startingCapacity
 	}
 	return t, nil
 }
@@ -275,7 +275,7 @@ func (t *Topic) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.starting--; t.starting == 0 {
-		t.backlog.readyCount = 0
+		t.backlog.startingSlots = 0
 	}
 	t.updateDestinationsLocked()
 }
@@ -358,16 +358,16 @@ func (t *Topic) flush() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := &t.backlog; b.store != nil {
-		b.pauseMovesUnlocking()
-		defer b.resumeMovesLocked()
+		b.moves.pauseUnlocking()
+		defer b.moves.resume()
 		b.acquireDiskUnlocking()
 		t.recallLoansLocked(false)
 		waiting := b.takeVolatileLocked()
-		b.moving = int64(countOf(waiting))
+		b.writing = int64(countOf(waiting))
 		t.mu.Unlock()
 		left, err := b.write(waiting)
 		t.mu.Lock()
-		b.moving = 0
+		b.writing = 0
 		b.memory.pushAll(left)
 		b.releaseDiskLocked()
 		errs = append(errs, err)
@@ -385,7 +385,7 @@ func (t *Topic) close() error {
 	})
 	t.mu.Lock()
 	t.backlog.stopEnforcingUnlocking()
-	t.backlog.pauseMovesUnlocking()
+	t.backlog.moves.pauseUnlocking()
 	t.backlog.acquireDiskUnlocking() // waits for a read in progress
 	t.backlog.releaseDiskLocked()
 	t.recallLoansLocked(true)

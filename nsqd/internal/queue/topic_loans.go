@@ -161,7 +161,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		case m == nil:
 			m = l.message.forChannel()
 			if b.recovered.inherit(m.ID); b.recovered.includes(m.ID) {
-				b.recovered.size = b.recovered.size.plus(queueSize{1, m.frameSize()})
+				b.recovered.add(queueSize{1, m.frameSize()})
 			}
 			b.borrowed.add(m, l)
 			b.known[m.ID] = m

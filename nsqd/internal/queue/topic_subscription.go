@@ -64,7 +64,7 @@ func (t *Topic) subscribe(saved *savedTopic) {
 	t.reportQueueLocked(nil)
 	if held {
 		t.starting++
-		t.backlog.readyCount = startingCapacity
+		t.backlog.startingSlots = startingCapacity
 	}
 }
 
