@@ -1,9 +1,9 @@
 package nsqd
 
 import (
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // Options configure a Server. Each field corresponds to a flag of nsqd, which docs/reference/flags.md lists.
@@ -26,7 +26,7 @@ func DefaultOptions() *Options { return options.Default() }
 // Stats is a snapshot of an nsqd's topics and clients. Its JSON encoding is that of /stats in upstream
 // nsqd v1.3.0, with additional keys. To list its fields and those of its parts, run:
 //
-//	go doc -all nsqraft/nsqd/internal/stats
+//	go doc -all nsqraft/internal/api/stats
 type Stats = stats.Stats
 
 // The parts of Stats.

@@ -17,12 +17,12 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 )
 
-// NodeStats is an nsqd's response to /stats?format=json, with upstream NSQ's field names. It is
-// separate from nsqd's own type for two reasons: it must decode the response of any nsqd since 0.3,
-// and nsqadmin returns parts of it with keys that upstream nsqadmin includes and nsqd omits.
+// NodeStats is the response to /stats?format=json of any nsqd since upstream 0.3. Unlike stats.Stats, it
+// is validated: names are valid, unique and sorted. It also has the time of the nsqd's clock.
 type NodeStats struct {
 	Version   string         `json:"version"`
 	Health    string         `json:"health"`
@@ -58,7 +58,8 @@ func (s *NodeStats) Left() (messages int64) {
 	return messages
 }
 
-// TopicStats holds the stats of one topic on one nsqd.
+// TopicStats holds the stats of one topic on one nsqd. Unlike in stats.Topic, nil marks the parts that the
+// nsqd does not report, and the counters are signed, because callers subtract one poll from another.
 type TopicStats struct {
 	Name         string          `json:"topic_name"`
 	Channels     []*ChannelStats `json:"channels"`
@@ -78,7 +79,8 @@ func (t *TopicStats) HasOrdinaryChannel() bool {
 	return slices.ContainsFunc(t.Channels, func(c *ChannelStats) bool { return !c.Copied })
 }
 
-// ChannelStats holds the stats of one channel on one nsqd.
+// ChannelStats holds the stats of one channel on one nsqd. It differs from stats.Channel as TopicStats does
+// from stats.Topic, and in the meaning of Depth.
 type ChannelStats struct {
 	Name          string            `json:"channel_name"`
 	Depth         int64             `json:"depth"`
@@ -107,7 +109,8 @@ type ChannelStats struct {
 	GlobalCount      int64 `json:"global_msg_count,omitempty"`
 }
 
-// ClientStats holds the stats of one consumer or producer.
+// ClientStats holds the stats of one consumer or producer. Unlike stats.Client, it has signed counters and
+// always encodes the keys for authentication, because nsqadmin's API must return them as upstream's does.
 type ClientStats struct {
 	ClientID        string `json:"client_id"`
 	Hostname        string `json:"hostname"`
@@ -140,33 +143,15 @@ type ClientStats struct {
 	TLSNegotiatedProtocolIsMutual bool   `json:"tls_negotiated_protocol_is_mutual"`
 }
 
-// A PubCount is the number of messages that a producer published to one topic.
-type PubCount struct {
-	Topic string `json:"topic"`
-	Count int64  `json:"count"`
-}
+// The parts of /stats that need no conversion.
+type (
+	PubCount     = stats.PubCount
+	LatencyStats = stats.Latency
+	MemoryStats  = stats.Memory
+)
 
-// LatencyStats are percentiles of the time from publish to finish, in nanoseconds.
-type LatencyStats struct {
-	Count       int                  `json:"count"`
-	Percentiles []map[string]float64 `json:"percentiles"`
-}
-
-// MemoryStats holds the Go runtime statistics of an nsqd. Sizes are in bytes, and pauses in
-// microseconds.
-type MemoryStats struct {
-	HeapObjects       uint64 `json:"heap_objects"`
-	HeapIdleBytes     uint64 `json:"heap_idle_bytes"`
-	HeapInUseBytes    uint64 `json:"heap_in_use_bytes"`
-	HeapReleasedBytes uint64 `json:"heap_released_bytes"`
-	GCPauseUsec100    uint64 `json:"gc_pause_usec_100"`
-	GCPauseUsec99     uint64 `json:"gc_pause_usec_99"`
-	GCPauseUsec95     uint64 `json:"gc_pause_usec_95"`
-	NextGCBytes       uint64 `json:"next_gc_bytes"`
-	GCTotalRuns       uint32 `json:"gc_total_runs"`
-}
-
-// A StatsFilter selects the data that Stats requests.
+// A StatsFilter selects the data that Stats requests. Unlike stats.Filter, it has the parameters that only
+// the HTTP API accepts.
 type StatsFilter struct {
 	Topic, Channel string // "" for all
 	Clients        bool   // include the clients of each channel
@@ -177,11 +162,11 @@ type StatsFilter struct {
 
 // Stats returns the stats of one nsqd.
 func (c *Client) Stats(ctx context.Context, nsqd string, f StatsFilter) (*NodeStats, error) {
-	stats, err := c.statsOf(ctx, nsqd, f, nil)
+	node, err := c.statsOf(ctx, nsqd, f, nil)
 	if err != nil {
 		return nil, wrapDaemonError(nsqd, err)
 	}
-	return stats, nil
+	return node, nil
 }
 
 func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *time.Duration) (*NodeStats, error) {
@@ -202,22 +187,22 @@ func (c *Client) statsOf(ctx context.Context, nsqd string, f StatsFilter, cost *
 	if f.Channel != "" {
 		query.Set("channel", f.Channel)
 	}
-	stats := new(NodeStats)
+	node := new(NodeStats)
 	err := c.do(ctx, nsqd, &request{path: "/stats", query: query, limit: statsLimit, cost: cost, read: func(body io.Reader, h http.Header) error {
-		stats.clock, _ = http.ParseTime(h.Get("Date"))
-		return decodeStats(json.NewDecoder(body), stats, false)
+		node.clock, _ = http.ParseTime(h.Get("Date"))
+		return decodeStats(json.NewDecoder(body), node, false)
 	}})
 	if err != nil {
 		return nil, err
 	}
 	if !f.Clients { // versions before 1.0 always include clients
-		for _, t := range stats.Topics {
+		for _, t := range node.Topics {
 			for _, ch := range t.Channels {
 				ch.Clients = nil
 			}
 		}
 	}
-	return stats, nil
+	return node, nil
 }
 
 // decodeStats decodes /stats one topic at a time, so that only one topic's JSON text is held in

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
@@ -20,7 +21,6 @@ import (
 	"nsqraft/nsqd/internal/metrics"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/stats"
 )
 
 var (

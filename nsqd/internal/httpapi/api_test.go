@@ -18,13 +18,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

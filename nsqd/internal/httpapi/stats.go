@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // stats handles /stats. It returns JSON for format=json, and text for any other format.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/version"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

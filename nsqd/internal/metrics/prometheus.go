@@ -10,12 +10,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // maxMetricQueues bounds the cardinality of /metrics. Only this many topics and channels in total,

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/internal/api/progress"
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 )
 
 var (

@@ -11,10 +11,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/listen"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // statsdDial is the timeout for resolving the statsd daemon's name.

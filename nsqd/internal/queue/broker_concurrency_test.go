@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // A deliveryRig drives one consumer of channel t:c without a connection.

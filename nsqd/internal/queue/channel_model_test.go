@@ -15,8 +15,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

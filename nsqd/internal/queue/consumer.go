@@ -3,7 +3,7 @@ package queue
 import (
 	"time"
 
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 )
 
 // ConsumerConfig holds the settings of a subscription.

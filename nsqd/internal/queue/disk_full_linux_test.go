@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 )
 
 func TestCopiedChannelDoesNotStopTrafficOnAFullDisk(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

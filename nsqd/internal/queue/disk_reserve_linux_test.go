@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

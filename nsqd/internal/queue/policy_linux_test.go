@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/stats"
 )
 
 func TestFailoverDeliversUnfinishedMessagesPerChannel(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/beorn7/perks/quantile"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/version"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // QueueStats returns the statistics that f selects, with topics and channels sorted by name. It leaves

@@ -5,8 +5,8 @@ import (
 
 	"github.com/beorn7/perks/quantile"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // A latency estimates latency percentiles over a sliding window. The window has two halves: the

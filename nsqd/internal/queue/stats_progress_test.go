@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

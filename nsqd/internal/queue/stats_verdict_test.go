@@ -13,8 +13,8 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	checks "nsqraft/internal/admin/health"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

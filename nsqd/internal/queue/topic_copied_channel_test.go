@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"testing"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/logline"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testhook"
 	"nsqraft/nsqd/internal/testkit"
 )

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/nsqd/internal/stats"
+	"nsqraft/internal/api/stats"
 )
 
 // clients is the set of connected TCP clients. The zero value is empty.

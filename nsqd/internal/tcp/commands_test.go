@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/klauspost/compress/s2"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
-	"nsqraft/nsqd/internal/stats"
 	"nsqraft/nsqd/internal/testkit"
 )
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/access"
 	"nsqraft/nsqd/internal/auth"
@@ -20,7 +21,6 @@ import (
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // Config holds the dependencies of a Server. All fields are required.

@@ -12,12 +12,12 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // New is nsqd.New with access to the server's components.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // An HTTPClient asks one server.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // A Lab is a server on a network in memory, without HTTP: with synctest its time is

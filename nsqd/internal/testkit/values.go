@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/stats"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/version"
-	"nsqraft/nsqd/internal/stats"
 )
 
 // Texts converts bodies to strings.

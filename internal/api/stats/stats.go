@@ -1,4 +1,5 @@
-// Package stats declares the document that nsqd serves at /stats. Package nsqd exports its types.
+// Package stats declares the document that nsqd serves at /stats. Package nsqd exports its types, and
+// package clusterinfo decodes the document for the administrative tools.
 package stats
 
 import (

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// The keys of stock's JSON, in its order, with null where stock has null.
-func TestStatsJSON(t *testing.T) {
+func TestJSONHasUpstreamKeyOrderAndNulls(t *testing.T) {
 	got, err := json.Marshal(Stats{Version: "1.3.0", Health: "OK", StartTime: 7, Topics: []Topic{{
 		Name: "t", Channels: []Channel{{Name: "c"}},
 	}}})
@@ -18,24 +17,24 @@ func TestStatsJSON(t *testing.T) {
 	}
 }
 
-func TestReadMemory(t *testing.T) {
+func TestReadMemoryAgreesWithReadMemStats(t *testing.T) {
 	runtime.GC()
 	m := ReadMemory()
 	if m.HeapObjects == 0 || m.HeapInUseBytes == 0 || m.NextGCBytes == 0 || m.GCTotalRuns == 0 || m.GCPauseUsec100 < m.GCPauseUsec95 {
-		t.Errorf("got %+v", m)
+		t.Errorf("got %+v, want nonzero heap and GC values, and ordered pauses", m)
 	}
 	var old runtime.MemStats
 	runtime.ReadMemStats(&old)
 	if near := func(a, b uint64) bool { return a < 2*b+1<<20 && b < 2*a+1<<20 }; !near(m.HeapIdleBytes, old.HeapIdle) ||
 		!near(m.HeapInUseBytes, old.HeapInuse) || !near(m.HeapReleasedBytes, old.HeapReleased) || !near(m.HeapObjects, old.HeapObjects) {
-		t.Errorf("got %+v, far from %+v", m, old)
+		t.Errorf("got %+v, want values near %+v", m, old)
 	}
 }
 
-func TestPauseUsec(t *testing.T) {
+func TestPauseQuantilesUseUpstreamFormula(t *testing.T) {
 	var pauses []time.Duration
 	if got := pauseUsec(pauses, 1); got != 0 {
-		t.Errorf("of none: %d", got)
+		t.Errorf("without pauses: got %d, want 0", got)
 	}
 	for i := range 100 {
 		pauses = append(pauses, time.Duration(i)*time.Microsecond)
