@@ -15,17 +15,13 @@
 // others. Take performs a failover: it passes the unfinished messages to the caller, once the
 // primary is considered lost.
 //
-//	record.go  the encoding of replication records
-//	sender.go  the primary's side; dial.go the connection
-//	keeper.go  the replica's side; shelf.go one primary's copies, queue.go one of its queues,
-//	           unfinished.go the state saved for a closed queue; ids.go a set of IDs
-//	replace.go the end of a resend; salvage.go delivery of the messages that a primary has lost
-//	export.go  reading a copy without consuming it
-//
-// A Keeper's files are in format 2: format 1 plus the files named in salvage.go,
-// which earlier versions ignore. testdata has both; every later version opens them.
+// A Keeper's files are in format 2: format 1 plus the files for Salvage, which earlier versions
+// ignore. testdata has both; every later version opens them.
 //
 // If the connection closes, the primary starts a new resend, to the same replica if possible.
 // The replica retains the old copy until the new one is complete and synced. Messages of the old
 // copy that the primary neither resent nor finished are then passed to Salvage.
+//
+// Deprecated: nsqd replicates messages with a newer protocol, which has no exported API. nsqd uses
+// Keeper only to upgrade from version 0.4.0 or earlier, and no longer uses Sender.
 package copies

@@ -74,6 +74,8 @@ type Address struct{ TCP, HTTP string }
 
 // A Sender replicates this nsqd's unfinished messages to a replica. It is safe for concurrent use.
 // The methods that report events do not block.
+//
+// Deprecated: No program uses Sender. It remains only because it is a released name.
 type Sender struct {
 	o    SenderOptions
 	head []byte // the header of each command, with a placeholder for the body size
@@ -86,6 +88,8 @@ type Sender struct {
 }
 
 // NewSender returns a Sender that does nothing before Run.
+//
+// Deprecated: See Sender.
 func NewSender(o SenderOptions) *Sender {
 	return &Sender{o: o, head: headOf(o.ID)}
 }
