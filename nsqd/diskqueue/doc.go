@@ -29,19 +29,6 @@
 // meta file is then truncated before the removal and rewritten after it. If Open finds it
 // empty, the queue reads all remaining segments.
 //
-// # Source files
-//
-//	queue.go    Options, Queue and its state; Open, Close, Empty, Delete, Depth
-//	put.go      appending: Put, PutFrames
-//	next.go     reading: Next, Release; handling of corrupt data
-//	held.go     locating and reading again the messages that are not released
-//	sync.go     sync rounds: group commit, positions, segment removal; the timer
-//	recover.go  the meta file; recovery in Open
-//	scan.go     parsing frames, and finding the next one after corrupt data
-//	unread.go   snapshots of the unread messages
-//	peek.go     reading unread messages from a position, without consuming them
-//	disk.go     the file system interface, through which tests inject faults
-//
 // # Concurrency
 //
 // The locks are acquired in this order: the sync round (only one runs at a time, see

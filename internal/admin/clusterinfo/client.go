@@ -29,7 +29,7 @@ type Options struct {
 	Authorization  string   // Authorization header of every request; "": none
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
 	NSQDToken      string   // bearer token, sent only to nsqds that ask for credentials; "": none
-	Hosts          []string // fallback hosts for daemons whose names do not resolve: see fallback.go
+	Hosts          []string // fallback hosts for daemons whose names do not resolve: see client_fallback.go
 }
 
 // A Client sends HTTP requests to nsqlookupds and nsqds. It is safe for concurrent use.
@@ -56,7 +56,7 @@ type discoveryCache struct {
 	mu         sync.Mutex
 	elsewhere  map[string]*url.URL  // by address: the URL to use for a daemon that requires TLS, or whose name does not resolve
 	tokens     map[string]bool      // addresses known to be nsqlookupds
-	secrecy    map[string]tlsPolicy // by host:port of nsqlookupds: see secure.go
+	secrecy    map[string]tlsPolicy // by host:port of nsqlookupds: see client_secure.go
 	challenged map[string]bool      // by host:port: nsqds that have asked for credentials
 }
 
