@@ -24,27 +24,27 @@ func TestCertificatesGiveRolesOverHTTPS(t *testing.T) {
 		{"operator", "POST /topic/empty?topic=t", "200 "},
 		{"public", "GET /stats", "403 " + testkit.ErrorBody("FORBIDDEN: no user in --auth-file matches the certificate of public")},
 	} {
-		if got := testkit.HTTPSClient(t, s, testkit.Presenting(ca, tt.certificate)).Ask(tt.request, strings.NewReader("1")); got != tt.want {
+		if got := testkit.HTTPSClient(t, s, testkit.Presenting(ca, tt.certificate)).Call(tt.request, strings.NewReader("1")); got != tt.want {
 			t.Errorf("%s with %s: %s, want %s", tt.request, tt.certificate, got, tt.want)
 		}
 	}
 	if s.Draining() {
-		t.Error("a viewer has started a drain")
+		t.Error("a viewer started a drain")
 	}
 }
 
 func TestUnverifiedCertificatesGiveNoRole(t *testing.T) {
 	s, ca := testkit.OpenSecured(t, func(o *Options) { o.TLSClientAuthPolicy = "require" })
-	if got := testkit.HTTPSClient(t, s, testkit.Presenting(ca, "admin")).Ask("GET /stats", nil); !strings.HasPrefix(got, "401 ") {
-		t.Errorf("got %s", got)
+	if got := testkit.HTTPSClient(t, s, testkit.Presenting(ca, "admin")).Call("GET /stats", nil); !strings.HasPrefix(got, "401 ") {
+		t.Errorf("got %s, want 401", got)
 	}
 }
 
 func TestProbesNeedNeitherTLSNorCredentials(t *testing.T) {
 	s, _ := testkit.OpenSecured(t, func(o *Options) { o.TLSClientAuthPolicy = "require-verify" })
 	for _, path := range []string{"/ping", "/livez", "/readyz", "/readyz?publish=true"} {
-		if got := testkit.NewHTTPClient(t, s).Ask("GET "+path, nil); got != "200 OK" {
-			t.Errorf("%s: %s", path, got)
+		if got := testkit.NewHTTPClient(t, s).Call("GET "+path, nil); got != "200 OK" {
+			t.Errorf("%s: got %s, want 200 OK", path, got)
 		}
 	}
 }
@@ -68,12 +68,12 @@ func TestPublishCheckAgreesWithPublishes(t *testing.T) {
 				s.Drain()
 			}
 			c := testkit.NewHTTPClient(t, s)
-			check, publish := c.Ask("GET /readyz?publish=true", nil), c.Ask("POST /pub?topic=t", strings.NewReader("x"))
+			check, publish := c.Call("GET /readyz?publish=true", nil), c.Call("POST /pub?topic=t", strings.NewReader("x"))
 			if strings.HasPrefix(check, "200") != tt.accepts || strings.HasPrefix(publish, "200") != tt.accepts {
-				t.Errorf("the check returns %s, and a publish %s", check, publish)
+				t.Errorf("the check returned %s, and a publish %s; want both to succeed: %t", check, publish, tt.accepts)
 			}
-			if got := c.Ask("GET /readyz", nil) + "; " + c.Ask("GET /readyz?publish=maybe", nil); !strings.HasPrefix(got, "503") || !strings.HasSuffix(got, "400 INVALID_ARG_PUBLISH") {
-				t.Errorf("got %s", got)
+			if got := c.Call("GET /readyz", nil) + "; " + c.Call("GET /readyz?publish=maybe", nil); !strings.HasPrefix(got, "503") || !strings.HasSuffix(got, "400 INVALID_ARG_PUBLISH") {
+				t.Errorf("got %s, want 503 without a parameter and a refusal of the invalid one", got)
 			}
 		})
 	}
@@ -100,7 +100,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 		}
 	}
 	if got := testkit.Exchange(t, kept, testkit.Pub("t", "x")); got != "OK" {
-		t.Errorf("another client: %q", got)
+		t.Errorf("another client got %q, want OK", got)
 	}
 }
 

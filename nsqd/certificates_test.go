@@ -13,7 +13,7 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// load reads the certificate of a called "nsqd" for options that set may change.
+// load loads a's certificate "nsqd". set may change the options first.
 func load(t testing.TB, a *nsqtest.Authority, set func(*Options)) *certificates {
 	t.Helper()
 	o := DefaultOptions()
@@ -29,8 +29,8 @@ func load(t testing.TB, a *nsqtest.Authority, set func(*Options)) *certificates 
 	return c
 }
 
-// handshake returns the serial number of the certificate that the server shows, and
-// the server's view of the handshake.
+// handshake returns the serial number of the server's certificate. The server's error takes precedence over the
+// client's.
 func handshake(server, client *tls.Config) (int64, error) {
 	a, b := net.Pipe()
 	defer a.Close()
@@ -38,7 +38,7 @@ func handshake(server, client *tls.Config) (int64, error) {
 	done := make(chan error, 1)
 	go func() {
 		err := tls.Server(a, server).Handshake()
-		a.Close() // so that a client that waits for more ends
+		a.Close() // unblocks a client that is still reading
 		done <- err
 	}()
 	conn := tls.Client(b, client)
@@ -55,13 +55,13 @@ func handshake(server, client *tls.Config) (int64, error) {
 	return conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(), nil
 }
 
-func TestClientsMustMeetThePolicy(t *testing.T) {
-	ours, theirs := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
-	ours.Leaf("nsqd")
-	ours.Leaf("friend")
-	theirs.Leaf("stranger")
+func TestTLSClientsMustMeetThePolicy(t *testing.T) {
+	trusted, untrusted := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
+	trusted.Leaf("nsqd")
+	trusted.Leaf("friend")
+	untrusted.Leaf("stranger")
 	pool := x509.NewCertPool()
-	pem, err := os.ReadFile(ours.File("ca.pem"))
+	pem, err := os.ReadFile(trusted.File("ca.pem"))
 	if err != nil || !pool.AppendCertsFromPEM(pem) {
 		t.Fatal(err)
 	}
@@ -76,18 +76,18 @@ func TestClientsMustMeetThePolicy(t *testing.T) {
 		client *tls.Config
 		ok     bool
 	}{
-		{"none asked for", "", options.TLS12, client(v13), true},
-		{"too old", "", tls.VersionTLS13, client(v12), false},
-		{"old enough", "", options.TLS12, client(v12), true},
-		{"any", "require", options.TLS12, client(v13, theirs.Pair("stranger")), true},
-		{"none but any needed", "require", options.TLS12, client(v12), false},
-		{"ours", "require-verify", options.TLS12, client(v13, ours.Pair("friend")), true},
-		{"another's", "require-verify", options.TLS12, client(v12, theirs.Pair("stranger")), false},
+		{"no certificate required", "", options.TLS12, client(v13), true},
+		{"TLS version too old", "", tls.VersionTLS13, client(v12), false},
+		{"minimum TLS version", "", options.TLS12, client(v12), true},
+		{"any certificate", "require", options.TLS12, client(v13, untrusted.Pair("stranger")), true},
+		{"missing certificate", "require", options.TLS12, client(v12), false},
+		{"trusted CA", "require-verify", options.TLS12, client(v13, trusted.Pair("friend")), true},
+		{"untrusted CA", "require-verify", options.TLS12, client(v12, untrusted.Pair("stranger")), false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			c := load(t, ours, func(o *Options) {
-				o.TLSClientAuthPolicy, o.TLSMinVersion, o.TLSRootCAFile = tt.policy, tt.min, ours.File("ca.pem")
+			c := load(t, trusted, func(o *Options) {
+				o.TLSClientAuthPolicy, o.TLSMinVersion, o.TLSRootCAFile = tt.policy, tt.min, trusted.File("ca.pem")
 			})
 			if _, err := handshake(c.server(), tt.client); (err == nil) != tt.ok {
 				t.Errorf("got %v, want accepted %v", err, tt.ok)
@@ -96,7 +96,7 @@ func TestClientsMustMeetThePolicy(t *testing.T) {
 	}
 }
 
-func TestReloadIsSeenByListenersAndKeepsTheOldWhenTheNewIsBad(t *testing.T) {
+func TestReloadAppliesOnlyAValidCertificate(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	c := load(t, a, func(o *Options) { o.TLSRootCAFile = a.File("ca.pem") })
@@ -114,7 +114,7 @@ func TestReloadIsSeenByListenersAndKeepsTheOldWhenTheNewIsBad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Reload(); err == nil || !strings.Contains(err.Error(), "failed to build TLS config") {
-		t.Errorf("a bad certificate: got %v", err)
+		t.Errorf("reload of an invalid certificate returned %v, want a TLS configuration error", err)
 	}
 	if got, err := handshake(server, client()); err != nil || got != before {
 		t.Errorf("certificate %d, %v after a failed reload, want %d", got, err, before)
@@ -124,11 +124,11 @@ func TestReloadIsSeenByListenersAndKeepsTheOldWhenTheNewIsBad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := handshake(server, client()); err != nil || got == before {
-		t.Errorf("certificate %d, %v after a reload, want another than %d", got, err, before)
+		t.Errorf("certificate %d, %v after a reload, want one other than %d", got, err, before)
 	}
 }
 
-func TestWithoutCertificateThereIsNoServer(t *testing.T) {
+func TestServerTLSRequiresACertificate(t *testing.T) {
 	o := DefaultOptions()
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
@@ -142,6 +142,6 @@ func TestWithoutCertificateThereIsNoServer(t *testing.T) {
 	}
 	o.TLSCert, o.TLSKey = filepath.Join(t.TempDir(), "x"), "y"
 	if _, err := loadCertificates(o); err == nil || !strings.Contains(err.Error(), "failed to build TLS config - ") {
-		t.Errorf("certificate that is not there: %v", err)
+		t.Errorf("a missing certificate returned %v, want a TLS configuration error", err)
 	}
 }

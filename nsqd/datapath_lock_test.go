@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDataPathBelongsToOne(t *testing.T) {
+func TestDataPathLockIsExclusive(t *testing.T) {
 	dir := t.TempDir()
 	lock, err := lockDataPath(dir)
 	if err != nil {
@@ -17,14 +17,14 @@ func TestDataPathBelongsToOne(t *testing.T) {
 	}
 	want := "failed to lock data-path: cannot flock directory " + dir + " - "
 	if _, err := lockDataPath(dir); err == nil || !strings.HasPrefix(err.Error(), want) || !strings.HasSuffix(err.Error(), " (possibly in use by another instance of nsqd)") {
-		t.Errorf("taken twice: got %v, want %s…", err, want)
+		t.Errorf("second lock: got %v, want %s…", err, want)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
 	lock, err = lockDataPath(dir)
 	if err != nil {
-		t.Fatalf("after the first has closed it: %v", err)
+		t.Fatalf("lock after a release: %v", err)
 	}
 	lock.Close()
 }

@@ -14,20 +14,20 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// A logBook keeps what is logged.
-type logBook struct {
+// A logRecorder collects log output.
+type logRecorder struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *logBook) Write(p []byte) (int, error) {
+func (l *logRecorder) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-// await waits until the log has all of the words in one line.
-func (l *logBook) await(t *testing.T, words ...string) {
+// await waits until one line of the log contains all of the words.
+func (l *logRecorder) await(t *testing.T, words ...string) {
 	t.Helper()
 	var text string
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
@@ -47,23 +47,23 @@ func (l *logBook) await(t *testing.T, words ...string) {
 	t.Errorf("no line with %q in\n%s", words, text)
 }
 
-// What goes wrong for others is in nsqd's log, as an error: there people look for it.
-func TestComplaints(t *testing.T) {
+// Misconfigurations and protocol errors of clients appear in nsqd's log.
+func TestConfigurationAndClientErrorsAreLogged(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(web.Close)
-	book := new(logBook)
+	logs := new(logRecorder)
 	o := testkit.Options(t)
 	o.LookupdTCPAddresses = []string{strings.TrimPrefix(web.URL, "http://")}
-	s := testkit.New(o, hclog.New(&hclog.LoggerOptions{Output: book}))
+	s := testkit.New(o, hclog.New(&hclog.LoggerOptions{Output: logs}))
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	book.await(t, "this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address")
+	logs.await(t, "this address is an HTTP port; set --lookupd-tcp-address to nsqlookupd's --tcp-address")
 
 	c := testkit.Dial(t, s, testkit.Sub("t", "c"), strings.Repeat("FIN 0123456789abcdef\n", 3))
 	c.Want("OK")
-	book.await(t, "[ERROR]", "E_FIN_FAILED FIN 0123456789abcdef failed ID not in flight")
+	logs.await(t, "[ERROR]", "E_FIN_FAILED FIN 0123456789abcdef failed ID not in flight")
 	testkit.Dial(t, s, "WHAT\n")
-	book.await(t, "[ERROR]", "exiting ioloop", "E_INVALID")
+	logs.await(t, "[ERROR]", "exiting ioloop", "E_INVALID")
 }

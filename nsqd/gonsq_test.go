@@ -20,9 +20,8 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// stockProducer and stockConsumer are go-nsq's, on the server; they end with the
-// test.
-func stockProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Producer {
+// goNSQProducer and goNSQConsumer return go-nsq clients of the server, which stop when the test ends.
+func goNSQProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Producer {
 	t.Helper()
 	p, err := nsq.NewProducer(s.TCPAddr().String(), config)
 	if err != nil {
@@ -33,7 +32,7 @@ func stockProducer(t *testing.T, s *testkit.Server, config *nsq.Config) *nsq.Pro
 	return p
 }
 
-func stockConsumer(t *testing.T, s *testkit.Server, config *nsq.Config, topic, channel string, handle nsq.HandlerFunc) *nsq.Consumer {
+func goNSQConsumer(t *testing.T, s *testkit.Server, config *nsq.Config, topic, channel string, handle nsq.HandlerFunc) *nsq.Consumer {
 	t.Helper()
 	c, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
@@ -51,7 +50,7 @@ func stockConsumer(t *testing.T, s *testkit.Server, config *nsq.Config, topic, c
 	return c
 }
 
-// A tally counts what is received.
+// A tally counts the received messages by body.
 type tally struct {
 	mu   sync.Mutex
 	seen map[string]int
@@ -73,7 +72,7 @@ func (y *tally) len() int {
 	return len(y.seen)
 }
 
-func TestStockClient(t *testing.T) {
+func TestGoNSQPublishesAndConsumes(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	secrets := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -108,13 +107,13 @@ func TestStockClient(t *testing.T) {
 			config.MaxInFlight = 20
 			config.TlsV1, config.TlsConfig = strings.Contains(tt.name, "TLS"), testkit.Trusting(t, a)
 			tt.client(config)
-			p := stockProducer(t, s, config)
+			p := goNSQProducer(t, s, config)
 			var got tally
 			handle := func(m *nsq.Message) error {
 				got.count(string(m.Body))
 				return nil
 			}
-			stockConsumer(t, s, config, "t", "c", handle)
+			goNSQConsumer(t, s, config, "t", "c", handle)
 			const n = 100
 			var many [][]byte
 			for i := range n {
@@ -132,7 +131,7 @@ func TestStockClient(t *testing.T) {
 			}
 			testkit.Eventually(t, "all messages are received", func() bool { return got.len() == 2*n+1 })
 			if d := time.Since(begun); d < 50*time.Millisecond {
-				t.Errorf("what was deferred has come after %v", d)
+				t.Errorf("the deferred message arrived after %v, want at least 50ms", d)
 			}
 			testkit.Eventually(t, "all are finished", func() bool {
 				c := s.Stats(StatsFilter{Clients: true}).Topics[0].Channels[0]
@@ -140,41 +139,41 @@ func TestStockClient(t *testing.T) {
 			})
 			c := s.Stats(StatsFilter{Clients: true}).Topics[0].Channels[0]
 			if st := c.Clients[0]; st.TLS != config.TlsV1 || st.Snappy != config.Snappy || st.Deflate != config.Deflate || st.Authed != (config.AuthSecret != "") {
-				t.Errorf("stats: %+v", st)
+				t.Errorf("the client's stats are %+v, want its negotiated features", st)
 			}
 			if c.TimeoutCount != 0 || c.RequeueCount != 0 {
-				t.Errorf("%d time-outs, %d requeues", c.TimeoutCount, c.RequeueCount)
+				t.Errorf("%d timeouts and %d requeues, want none", c.TimeoutCount, c.RequeueCount)
 			}
 		})
 	}
 }
 
-func TestStockClientIsRefused(t *testing.T) {
+func TestGoNSQFailsWithoutValidTLS(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	s := testkit.StartServer(t, func(o *Options) {
 		o.TLSCert, o.TLSKey, o.TLSRequired = a.File("nsqd.pem"), a.File("nsqd.key"), options.TLSRequiredForAll
 	})
 	config := nsq.NewConfig()
-	p := stockProducer(t, s, config)
+	p := goNSQProducer(t, s, config)
 	if err := p.Publish("t", []byte("m")); err == nil || !strings.Contains(err.Error(), "TLS required") && !errors.Is(err, nsq.ErrNotConnected) && !errors.Is(err, nsq.ErrStopped) {
-		t.Errorf("without TLS: %v", err)
+		t.Errorf("a publish without TLS returned %v, want a refusal", err)
 	}
 	config = nsq.NewConfig()
 	config.TlsV1, config.TlsConfig = true, new(tls.Config)
-	if err := stockProducer(t, s, config).Ping(); err == nil {
-		t.Error("a client trusts whom it does not know")
+	if err := goNSQProducer(t, s, config).Ping(); err == nil {
+		t.Error("the client accepted a certificate from an unknown CA")
 	}
 }
 
-// A consumer whose handler fails backs off, and gets all in the end.
-func TestStockClientBacksOff(t *testing.T) {
+// A consumer whose handler fails backs off, and eventually receives all messages.
+func TestGoNSQBacksOffAndRecovers(t *testing.T) {
 	s := testkit.StartServer(t, nil)
 	config := nsq.NewConfig()
 	config.MaxInFlight = 5
 	config.BackoffMultiplier, config.MaxBackoffDuration = time.Millisecond, 20*time.Millisecond
 	config.DefaultRequeueDelay = 0
-	p := stockProducer(t, s, config)
+	p := goNSQProducer(t, s, config)
 	const n = 30
 	var got tally
 	for i := range n {
@@ -182,7 +181,7 @@ func TestStockClientBacksOff(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	stockConsumer(t, s, config, "t", "c", func(m *nsq.Message) error {
+	goNSQConsumer(t, s, config, "t", "c", func(m *nsq.Message) error {
 		if m.Attempts == 1 && len(m.Body) == 1 {
 			return errors.New("not this time")
 		}
@@ -196,22 +195,22 @@ func TestStockClientBacksOff(t *testing.T) {
 	})
 }
 
-// Over a restart nothing is lost, and a stock consumer finds back. A stock producer
-// does too, but go-nsq has a data race there.
-func TestStockClientOverRestart(t *testing.T) {
+// A restart loses no message, and a go-nsq consumer reconnects. A producer would too, but go-nsq has a data race
+// in that path.
+func TestGoNSQConsumerReconnectsAfterARestart(t *testing.T) {
 	for _, memory := range []int64{10000, 0} {
-		folder, address := t.TempDir(), nsqtest.FreeAddress(t)
+		dir, address := t.TempDir(), nsqtest.FreeAddress(t)
 		start := func() *testkit.Server {
-			return testkit.StartServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = folder, address, memory })
+			return testkit.StartServer(t, func(o *Options) { o.DataPath, o.TCPAddress, o.MemQueueSize = dir, address, memory })
 		}
 		s := start()
 		config := nsq.NewConfig()
-		config.LookupdPollInterval = 20 * time.Millisecond // also how soon it connects anew
+		config.LookupdPollInterval = 20 * time.Millisecond // also the reconnect delay
 		config.MaxInFlight = 7
 		const n = 50
 		publish := func(from int) {
 			t.Helper()
-			p := stockProducer(t, s, config)
+			p := goNSQProducer(t, s, config)
 			for i := from; i < from+n; i++ {
 				if err := p.Publish("t", fmt.Append(nil, i)); err != nil {
 					t.Fatal(err)
@@ -223,8 +222,8 @@ func TestStockClientOverRestart(t *testing.T) {
 		}
 		var got tally
 		release := make(chan struct{})
-		stockConsumer(t, s, config, "t", "c", func(m *nsq.Message) error {
-			<-release // in flight over the restart
+		goNSQConsumer(t, s, config, "t", "c", func(m *nsq.Message) error {
+			<-release // stays in flight across the restart
 			got.count(string(m.Body))
 			return nil
 		})

@@ -8,7 +8,7 @@ import (
 )
 
 // A missing ID is created, but an invalid one is not replaced.
-func TestLoadDataID(t *testing.T) {
+func TestDataIDIsCreatedOnlyIfMissing(t *testing.T) {
 	const created = "CREATED"
 	dir := t.TempDir()
 	path := filepath.Join(dir, dataIDFile)
@@ -25,7 +25,7 @@ func TestLoadDataID(t *testing.T) {
 			t.Errorf("%q: got %q, %v, want %q", text, id, err, want)
 		}
 		if now, err := os.ReadFile(path); err != nil || string(now) != stored {
-			t.Errorf("%q has become %q, %v", text, now, err)
+			t.Errorf("%q: the file contains %q, %v; want %q", text, now, err, stored)
 		}
 	}
 }

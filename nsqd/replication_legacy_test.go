@@ -48,17 +48,17 @@ func TestManualFailoverOfOldCopies(t *testing.T) {
 		o := testkit.Options(t)
 		addOldCopies(t, o.DataPath, fixture)
 		c := testkit.NewHTTPClient(t, testkit.OpenServer(t, o))
-		if got := c.Ask("GET /copies", nil); !strings.Contains(got, lostPrimary) {
-			t.Errorf("%s: GET /copies: %s", fixture, got)
+		if got := c.Call("GET /copies", nil); !strings.Contains(got, lostPrimary) {
+			t.Errorf("%s: GET /copies returned %s, want it to list %s", fixture, got, lostPrimary)
 		}
-		if got := c.Ask("POST /copies/take?id="+lostPrimary, nil); got != want {
+		if got := c.Call("POST /copies/take?id="+lostPrimary, nil); got != want {
 			t.Errorf("%s: got %s, want %s", fixture, got, want)
 		}
 		if b := c.Stats("topic=orders&channel=b").Topics[0].Channels[0]; b.Depth+int64(b.DeferredCount) != 21 {
-			t.Errorf("%s: channel b has %+v", fixture, b)
+			t.Errorf("%s: channel b has %+v, want 21 messages", fixture, b)
 		}
-		if got := c.Ask("GET /copies/taken?id="+takenPrimary, nil); !strings.HasPrefix(got, "200 old:c 2\n") {
-			t.Errorf("%s: GET /copies/taken: %q", fixture, got)
+		if got := c.Call("GET /copies/taken?id="+takenPrimary, nil); !strings.HasPrefix(got, "200 old:c 2\n") {
+			t.Errorf("%s: GET /copies/taken returned %q, want two messages of old:c", fixture, got)
 		}
 	}
 }
@@ -83,10 +83,10 @@ func TestOldCopiesNeedPermissionForEveryTopic(t *testing.T) {
 			l.Replication.Run()
 			f := &testkit.FakeAuth{Answers: make(map[string]func(*http.Request) (*http.Response, error))}
 			l.Auth().HTTP.Transport = f
-			f.Says("auth:1", 200, testkit.Grants(60, `{"topic":"^(`+tt.topics+`)$","channels":[".*"],"permissions":["`+tt.permission+`"]}`))
+			f.SetResponse("auth:1", 200, testkit.Grants(60, `{"topic":"^(`+tt.topics+`)$","channels":[".*"],"permissions":["`+tt.permission+`"]}`))
 			p := l.Dial(testkit.AuthCommand("s"))
 			p.Want(testkit.Authed)
-			p.Say(tt.command)
+			p.Send(tt.command)
 			if _, got, err := p.Frame(); err != nil || !strings.HasPrefix(string(got), tt.want) {
 				t.Errorf("%q with %s on %s: got %q, %v; want %s", tt.command, tt.permission, tt.topics, got, err, tt.want)
 			}

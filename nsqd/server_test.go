@@ -12,7 +12,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestPublishToFinish(t *testing.T) {
+func TestPublishedMessagesAreDeliveredAndFinished(t *testing.T) {
 	s := testkit.StartServer(t, nil)
 	p := testkit.Dial(t, s, testkit.Pub("orders", "one"), testkit.MPub("orders", "two", "three"))
 	p.Want("OK", "OK")
@@ -25,16 +25,16 @@ func TestPublishToFinish(t *testing.T) {
 		}
 		c.Fin(m)
 	}
-	c.Say("FIN 0123456789abcdef\n")
+	c.Send("FIN 0123456789abcdef\n")
 	c.Want("E_FIN_FAILED FIN 0123456789abcdef failed ID not in flight")
 	st := s.Stats(StatsFilter{Clients: true})
 	if got := fmt.Sprint(st.Topics[0].Channels[0].Clients[0].FinishCount); got != "3" {
-		t.Errorf("%s finished", got)
+		t.Errorf("%s messages were finished, want 3", got)
 	}
 }
 
-// A server pushes what it knows, under its own address.
-func TestStatsdOfAServer(t *testing.T) {
+// The statsd keys of a server contain its broadcast address and HTTP port.
+func TestServerPushesStatsdUnderItsAddress(t *testing.T) {
 	daemon, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -52,10 +52,10 @@ func TestStatsdOfAServer(t *testing.T) {
 	for {
 		n, _, err := daemon.ReadFrom(buf)
 		if err != nil {
-			t.Fatalf("%v before %q came", err, want)
+			t.Fatalf("got %v before a packet with %q", err, want)
 		}
 		if n > o.StatsdUDPPacketSize {
-			t.Errorf("a packet of %d bytes", n)
+			t.Errorf("a packet has %d bytes, want at most %d", n, o.StatsdUDPPacketSize)
 		}
 		if strings.Contains(string(buf[:n]), want) {
 			break

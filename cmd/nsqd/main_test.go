@@ -13,7 +13,7 @@ import (
 
 func noEnv(string) (string, bool) { return "", false }
 
-func TestExitCodes(t *testing.T) {
+func TestExitCodeAndMessageOfEachStartupError(t *testing.T) {
 	dir := t.TempDir()
 	config := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -25,7 +25,7 @@ func TestExitCodes(t *testing.T) {
 	tests := []struct {
 		args []string
 		code int
-		out  string // part of what is written
+		out  string // part of the output
 	}{
 		{[]string{"--version"}, 0, "nsqd v" + nsqd.Version + " (built w/go"},
 		{[]string{"-version"}, 0, "nsqd v1.3.0"},
@@ -56,9 +56,8 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// Every flag of stock v1.3.0 and its key in the configuration file is known.
-func TestFlagsAndKeysOfStock(t *testing.T) {
-	flags := map[string]string{ // of flag: a value; those with a key of another name are below
+func TestEveryUpstreamFlagAndKeyIsAccepted(t *testing.T) {
+	flags := map[string]string{ // sample values by flag; the next map has the flags whose keys have other names
 		"auth-http-request-method": "post", "broadcast-address": "a", "broadcast-tcp-port": "1", "broadcast-http-port": "2",
 		"data-path": "d", "deflate": "false", "e2e-processing-latency-window-time": "1m", "http-address": "127.0.0.1:0",
 		"http-client-connect-timeout": "1s", "http-client-request-timeout": "1s", "https-address": "127.0.0.1:0", "log-level": "warn",
@@ -71,7 +70,7 @@ func TestFlagsAndKeysOfStock(t *testing.T) {
 		"sync-timeout": "1s", "tcp-address": "127.0.0.1:0", "tls-cert": "c", "tls-client-auth-policy": "require", "tls-key": "k",
 		"tls-min-version": "tls1.3", "tls-required": "tcp-https", "tls-root-ca-file": "r", "verbose": "true", "worker-id": "true",
 	}
-	names := map[string][2]string{ // of flag: key, value
+	names := map[string][2]string{ // key and value by flag
 		"node-id": {"id", "7"}, "lookupd-tcp-address": {"nsqlookupd_tcp_addresses", "a:1"}, "auth-http-address": {"auth_http_addresses", "a:1"},
 		"e2e-processing-latency-percentile": {"e2e_processing_latency_percentiles", "0.9,0.5"}, "enable-experiment": {"enable_experiment", "topology-aware-consumption"},
 	}
@@ -98,7 +97,7 @@ func TestFlagsAndKeysOfStock(t *testing.T) {
 			t.Error(err)
 		}
 		if opts.NodeID != 7 || len(opts.E2EPercentiles) != 2 || len(opts.LookupdTCPAddresses) != 1 || opts.TLSMinVersion.String() != "tls1.3" {
-			t.Errorf("got %+v", opts)
+			t.Errorf("got %+v, want the configured values", opts)
 		}
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
-// The life of an nsqd, as far as signals tell it, with an nsqlookupd.
-func TestLifeOfAnNsqd(t *testing.T) {
+// An nsqd starts, registers with an nsqlookupd, reloads on SIGHUP and exits on SIGTERM.
+func TestNSQDRegistersReloadsAndExits(t *testing.T) {
 	for _, tt := range []struct {
 		mode string
-		says string // at the end
+		logs string // logged at the exit
 	}{
 		{"shutdown", "NSQ: bye"},
 		{"drain", "drained"},
@@ -50,14 +50,14 @@ func TestLifeOfAnNsqd(t *testing.T) {
 				}
 				resp.Body.Close()
 				if resp.StatusCode != http.StatusOK {
-					t.Fatalf("%s answers %s", path, resp.Status)
+					t.Fatalf("%s returned %s, want 200", path, resp.Status)
 				}
 			}
 			post("/topic/create?topic=t")
 			post("/channel/create?topic=t&channel=c")
 			out.Await(t, `LOOKUPD\(\S+\): channel REGISTER t c\n`)
 			if got := program.Run([]string{"--check-health=http://" + addr + "/ping"}, noEnv, out, out); got != 0 {
-				t.Errorf("health check exits with %d", got)
+				t.Errorf("the health check exited with %d, want 0", got)
 			}
 
 			write("log_level = \"debug\"\n")
@@ -67,19 +67,19 @@ func TestLifeOfAnNsqd(t *testing.T) {
 			select {
 			case got := <-code:
 				if got != 0 {
-					t.Errorf("exit code %d:\n%s", got, out)
+					t.Errorf("exit code %d, want 0:\n%s", got, out)
 				}
 			case <-time.After(10 * time.Second):
-				t.Fatalf("does not end:\n%s", out)
+				t.Fatalf("nsqd did not exit:\n%s", out)
 			}
-			if !strings.Contains(out.String(), tt.says) {
-				t.Errorf("no %q in:\n%s", tt.says, out)
+			if !strings.Contains(out.String(), tt.logs) {
+				t.Errorf("no %q in:\n%s", tt.logs, out)
 			}
 			metadata, err := os.ReadFile(filepath.Join(dir, "nsqd.dat"))
 			if err != nil || !strings.Contains(string(metadata), `"c"`) {
-				t.Errorf("nsqd.dat: %s, %v", metadata, err)
+				t.Errorf("nsqd.dat is %s, %v; want it to list channel c", metadata, err)
 			}
-			lookupd.AwaitProducers("t", 0) // it notices the end of the connection somewhat later
+			lookupd.AwaitProducers("t", 0) // nsqlookupd notices the disconnect slightly later
 			http.DefaultClient.CloseIdleConnections()
 		})
 	}

@@ -14,7 +14,7 @@ import (
 	"nsqraft/nsqd/diskqueue"
 )
 
-// unpack returns a folder with what is in the archive.
+// unpack extracts the archive into a temporary directory.
 func unpack(t *testing.T, archive string) (dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
@@ -42,17 +42,16 @@ func unpack(t *testing.T, archive string) (dir string) {
 	}
 }
 
-// Format 1 is what the first version with copies has on disk: every later one delivers it. Of the owner
-// A a keeper has three messages, one of them delivered twice and one deferred, and of B it has
-// given two away.
-func TestFormat1(t *testing.T) {
+// Every version must deliver the files of format 1. In the fixture, the replica has three messages of primary A,
+// of which one was delivered twice and one is deferred. It has taken over two messages of primary B.
+func TestFormat1FixtureFailsOver(t *testing.T) {
 	k, err := OpenKeeper(unpack(t, "testdata/format1.tar"), diskqueue.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer k.Close()
 	if all := k.List(); len(all) != 1 || all[0].ID != "A" || all[0].Owner != "a:4151" || all[0].TakeoverAfter != time.Minute {
-		t.Errorf("kept are %+v", all)
+		t.Errorf("the copies are %+v, want one of primary A", all)
 	}
 	var got strings.Builder
 	if _, err := k.Take("A", func(queue string, messages []Message) error {
@@ -68,6 +67,6 @@ func TestFormat1(t *testing.T) {
 	}
 	taken, err := k.Taken("B")
 	if want := "t:c 2\n00000000000000050000000000000006"; err != nil || string(taken) != want {
-		t.Errorf("taken are %q, %v, want %q", taken, err, want)
+		t.Errorf("the taken messages are %q, %v; want %q", taken, err, want)
 	}
 }

@@ -7,12 +7,11 @@ import (
 	"testing"
 )
 
-// TestIDSet does the same to an idSet and to a map.
-func TestIDSet(t *testing.T) {
+func TestIDSetMatchesAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	set, want := newIDSet(), make(map[ID]struct{})
 	id := func() ID {
-		if r.IntN(10) == 0 { // an id is any bytes
+		if r.IntN(10) == 0 { // an ID may consist of any bytes
 			return ID([]byte{14: byte(r.IntN(3)), 15: byte(r.IntN(3))})
 		}
 		return ID(fmt.Appendf(nil, "%016x", r.IntN(200)))
@@ -47,6 +46,6 @@ func TestIDSet(t *testing.T) {
 		got[id] = struct{}{}
 	}
 	if len(want) == 0 || !maps.Equal(got, want) {
-		t.Errorf("%d ids, want %d", len(got), len(want))
+		t.Errorf("%d IDs, want %d", len(got), len(want))
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"nsqraft/nsqd/diskqueue"
 )
 
-// A keeper gives back the room of what is finished, and later gives away all the rest, once.
-func TestKeeperMakesRoom(t *testing.T) {
+// A Keeper frees the disk space of finished messages, and a failover delivers each remaining message once.
+func TestKeeperFreesTheSpaceOfFinishedMessages(t *testing.T) {
 	dir := t.TempDir()
 	k, err := OpenKeeper(dir, diskqueue.Options{MaxBytesPerFile: 4 << 20, SyncTimeout: 20 * time.Millisecond})
 	if err != nil {
@@ -57,23 +57,23 @@ func TestKeeperMakesRoom(t *testing.T) {
 		}
 	}
 	if used > messages*size*2/3 {
-		t.Errorf("%d MB are used for %d MB", used>>20, len(want)*size>>20)
+		t.Errorf("%d MB are used for %d MB of unfinished messages, want at most two thirds of the written bytes", used>>20, len(want)*size>>20)
 	}
 	taken, err := k.Take("A", func(_ string, some []Message) error {
 		for _, m := range some {
 			if !want[m.ID] {
-				t.Errorf("message %s is finished, or comes twice", m.ID)
+				t.Errorf("message %s is finished or a duplicate", m.ID)
 			}
 			delete(want, m.ID)
 		}
 		return nil
 	})
 	if err != nil || taken != messages/10 || len(want) > 0 {
-		t.Errorf("%d messages, %v; %d are missing", taken, err, len(want))
+		t.Errorf("Take returned %d, %v, and %d messages are missing; want %d and none missing", taken, err, len(want), messages/10)
 	}
 }
 
-// While the registry is asked whether copies are outdated, the owner may have sent new ones, and be gone.
+// During the registry query that finds a copy outdated, its primary may send a new copy and disconnect.
 func TestNewCopiesAreNotForgotten(t *testing.T) {
 	k, err := OpenKeeper(t.TempDir(), diskqueue.Options{})
 	if err != nil {
@@ -95,16 +95,16 @@ func TestNewCopiesAreNotForgotten(t *testing.T) {
 	before := send()
 	now := send()
 	if err := k.ForgetListed(before); err != ErrConnected || len(k.List()) != 1 {
-		t.Errorf("the new ones: %v, %+v", err, k.List())
+		t.Errorf("ForgetListed of a replaced copy returned %v and left %+v, want ErrConnected and the new copy", err, k.List())
 	}
 	if err := k.ForgetListed(now); err != nil || len(k.List()) != 0 {
-		t.Errorf("the same ones: %v, %+v", err, k.List())
+		t.Errorf("ForgetListed of the current copy returned %v and left %+v, want no copy", err, k.List())
 	}
 }
 
-// An owner that is lost before it has sent all anew is succeeded with what it had sent before, but not
-// with what it has deleted or emptied since.
-func TestNothingThatWasDeletedComesBack(t *testing.T) {
+// If a primary is lost during a resend, the failover delivers its earlier copy, except the queues that it has
+// deleted or emptied since.
+func TestFailoverOmitsDeletedAndEmptiedQueues(t *testing.T) {
 	k, err := OpenKeeper(t.TempDir(), diskqueue.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -148,6 +148,6 @@ func TestNothingThatWasDeletedComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := []string{"t 0", "t.diskqueue.old:c 4", "t:emptied 9"}; !slices.Equal(got, want) {
-		t.Errorf("the keeper delivers %q, want %q", got, want)
+		t.Errorf("the failover delivered %q, want %q", got, want)
 	}
 }

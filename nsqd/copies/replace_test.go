@@ -40,6 +40,6 @@ func TestOldCopyStaysUntilTheNewOneIsSynced(t *testing.T) {
 	}
 	disconnect()
 	if n, err := k.Take("A", func(string, []Message) error { return nil }); n != 1 || err != nil {
-		t.Errorf("the failover delivers %d messages: %v", n, err)
+		t.Errorf("the failover delivered %d messages, %v; want 1", n, err)
 	}
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// An nsqd that does not know KEEP is told apart from one that refuses it.
-func TestKeeperOfAnOlderVersion(t *testing.T) {
+func TestSenderReportsAnNSQDWithoutKEEP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		older := func(context.Context, string) (net.Conn, error) {
 			near, far := net.Pipe()
@@ -30,7 +29,7 @@ func TestKeeperOfAnOlderVersion(t *testing.T) {
 		defer cancel()
 		s.Run(ctx, "")
 		if got := s.Problem(); !strings.Contains(got, "b:4150: that nsqd runs a version that does not support replication") {
-			t.Errorf("the problem is %q", got)
+			t.Errorf("the problem is %q, want an unsupported version", got)
 		}
 	})
 }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	stock "github.com/nsqio/go-diskqueue"
+	upstream "github.com/nsqio/go-diskqueue"
 )
 
 const batchSize, bodySize = 200, 200
@@ -15,7 +15,7 @@ func BenchmarkPut200x200(b *testing.B) {
 	for i := range batch {
 		batch[i] = body
 	}
-	b.Run("ours", func(b *testing.B) {
+	b.Run("nsqraft", func(b *testing.B) {
 		q := mustOpen(b, b.TempDir(), Options{})
 		b.SetBytes(batchSize * bodySize)
 		b.ReportAllocs()
@@ -27,8 +27,8 @@ func BenchmarkPut200x200(b *testing.B) {
 		b.StopTimer()
 		q.Delete()
 	})
-	b.Run("stock", func(b *testing.B) {
-		q := openBenchStock(b)
+	b.Run("upstream", func(b *testing.B) {
+		q := openBenchUpstream(b)
 		b.SetBytes(batchSize * bodySize)
 		b.ReportAllocs()
 		for b.Loop() {
@@ -43,18 +43,18 @@ func BenchmarkPut200x200(b *testing.B) {
 	})
 }
 
-func openBenchStock(b *testing.B) stock.Interface {
-	return stock.New("t", b.TempDir(), 100<<20, 1, 1<<20, 2500, 2*time.Second, func(stock.LogLevel, string, ...any) {})
+func openBenchUpstream(b *testing.B) upstream.Interface {
+	return upstream.New("t", b.TempDir(), 100<<20, 1, 1<<20, 2500, 2*time.Second, func(upstream.LogLevel, string, ...any) {})
 }
 
-// BenchmarkNext200x200 takes what was put without the clock, 200 at a time.
+// BenchmarkNext200x200 reads messages 200 at a time. Writing them is not timed.
 func BenchmarkNext200x200(b *testing.B) {
 	body := make([]byte, bodySize)
 	batch := make([][]byte, batchSize)
 	for i := range batch {
 		batch[i] = body
 	}
-	b.Run("ours", func(b *testing.B) {
+	b.Run("nsqraft", func(b *testing.B) {
 		q := mustOpen(b, b.TempDir(), Options{})
 		for range b.N {
 			q.Put(batch...)
@@ -72,8 +72,8 @@ func BenchmarkNext200x200(b *testing.B) {
 		b.StopTimer()
 		q.Delete()
 	})
-	b.Run("stock", func(b *testing.B) {
-		q := openBenchStock(b)
+	b.Run("upstream", func(b *testing.B) {
+		q := openBenchUpstream(b)
 		for range b.N * batchSize {
 			q.Put(body)
 		}

@@ -5,28 +5,28 @@ import (
 	"testing"
 	"time"
 
-	stock "github.com/nsqio/go-diskqueue"
+	upstream "github.com/nsqio/go-diskqueue"
 )
 
-func openStock(dir string, max int64) stock.Interface {
-	return stock.New("t", dir, max, 1, 1000, 2500, time.Hour, func(stock.LogLevel, string, ...any) {})
+func openUpstream(dir string, max int64) upstream.Interface {
+	return upstream.New("t", dir, max, 1, 1000, 2500, time.Hour, func(upstream.LogLevel, string, ...any) {})
 }
 
-func stockTake(q stock.Interface, n int) (all []string) {
+func takeFromUpstream(q upstream.Interface, n int) (all []string) {
 	for range n {
 		select {
 		case m := <-q.ReadChan():
 			all = append(all, string(m))
 		case <-time.After(5 * time.Second):
-			return append(all, "nothing more")
+			return append(all, "timed out")
 		}
 	}
 	return all
 }
 
-// TestStockAndOursTakeTurns hands one folder back and forth, each putting some
-// messages and taking some, with segments that end everywhere.
-func TestStockAndOursTakeTurns(t *testing.T) {
+// Upstream's queue and this one use one directory in turns. Each writes and reads some messages, with segment
+// boundaries at all positions.
+func TestFilesAreInterchangeableWithUpstream(t *testing.T) {
 	for _, max := range []int64{30, 100, 107, 1 << 20} {
 		dir := t.TempDir()
 		put, taken := 0, 0
@@ -36,30 +36,30 @@ func TestStockAndOursTakeTurns(t *testing.T) {
 			messages := numbered(put, put+step.put)
 			var got []string
 			if turn%2 == 0 {
-				q := openStock(dir, max)
+				q := openUpstream(dir, max)
 				if d := q.Depth(); d != int64(put-taken) {
-					t.Fatalf("max %d, turn %d: stock finds %d messages, want %d", max, turn, d, put-taken)
+					t.Fatalf("max %d, turn %d: upstream's queue has %d messages, want %d", max, turn, d, put-taken)
 				}
 				for _, m := range messages {
 					if err := q.Put([]byte(m)); err != nil {
 						t.Fatal(err)
 					}
 				}
-				got = stockTake(q, step.take)
+				got = takeFromUpstream(q, step.take)
 				if err := q.Close(); err != nil {
 					t.Fatal(err)
 				}
 			} else {
-				before, _ := filepath.Glob(filepath.Join(dir, "*.bad")) // of stock, at segment boundaries
+				before, _ := filepath.Glob(filepath.Join(dir, "*.bad")) // upstream creates these at segment boundaries
 				q := mustOpen(t, dir, Options{MaxBytesPerFile: max, MinMessage: 1, MaxMessage: 1000})
 				if d := q.Depth(); d != int64(put-taken) {
-					t.Fatalf("max %d, turn %d: ours finds %d messages, want %d", max, turn, d, put-taken)
+					t.Fatalf("max %d, turn %d: the queue has %d messages, want %d", max, turn, d, put-taken)
 				}
 				mustPut(t, q, messages...)
 				for len(got) < step.take {
 					batch, err := q.Next(step.take-len(got), 1<<20)
 					if err != nil || batch == nil {
-						t.Fatalf("max %d, turn %d: %v, %v", max, turn, batch, err)
+						t.Fatalf("max %d, turn %d: Next returned %v, %v; want messages", max, turn, batch, err)
 					}
 					for _, m := range batch {
 						got = append(got, string(m))
@@ -69,7 +69,7 @@ func TestStockAndOursTakeTurns(t *testing.T) {
 					t.Fatal(err)
 				}
 				if after, _ := filepath.Glob(filepath.Join(dir, "*.bad")); len(after) != len(before) {
-					t.Fatalf("max %d, turn %d: damage where there is none: %q, before %q", max, turn, after, before)
+					t.Fatalf("max %d, turn %d: the .bad files are %q, want only %q", max, turn, after, before)
 				}
 			}
 			want(t, got, numbered(taken, taken+step.take))

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// damages returns what of the reports is damage.
+// damages returns the reports that are of type Damage.
 func damages(r *reports) []*Damage {
 	var all []*Damage
 	for _, err := range r.all() {
@@ -21,7 +21,7 @@ func damages(r *reports) []*Damage {
 	return all
 }
 
-func TestDamageTellsTheLengthThatWasRead(t *testing.T) {
+func TestDamageReportsTheInvalidLength(t *testing.T) {
 	for head, reason := range map[string]string{
 		"\x7f\x00\x00\x01": "the length field is 2130706433 (allowed: 1 to 50), and 28 bytes remain in the file",
 		"\xff\xff\xff\xff": "the length field is -1 (allowed: 1 to 50), and 28 bytes remain in the file",
@@ -44,9 +44,9 @@ func TestDamageTellsTheLengthThatWasRead(t *testing.T) {
 	}
 }
 
-// TestWhatIsMissingAtOpenIsReportedOnce has 5 segments of 10 messages, of which
-// 12 are read: one segment is removed, the second begun.
-func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
+// The queue has 5 segments of 10 messages, of which 12 are read. The first segment is therefore removed, and the
+// second is partly read.
+func TestOpenReportsMissingDataOnce(t *testing.T) {
 	const size = 4 + 14
 	remove := func(n int) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
@@ -83,27 +83,27 @@ func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
 		left    []string
 		reports []string
 	}{
-		{"first gone", steps{remove(1)}, m(20, 50), []string{segmentName(1) + " is damaged: the file is missing, 8 messages are missing"}},
-		{"middle gone", steps{remove(2)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
-		{"last gone", steps{remove(4)}, m(12, 40), []string{segmentName(4) + " is damaged from byte 0 to 180: the file is missing, 10 messages are missing"}},
-		{"two gone", steps{remove(2), remove(3)}, join(m(12, 20), m(40, 50)), []string{
+		{"first missing", steps{remove(1)}, m(20, 50), []string{segmentName(1) + " is damaged: the file is missing, 8 messages are missing"}},
+		{"middle missing", steps{remove(2)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
+		{"last missing", steps{remove(4)}, m(12, 40), []string{segmentName(4) + " is damaged from byte 0 to 180: the file is missing, 10 messages are missing"}},
+		{"two adjacent missing", steps{remove(2), remove(3)}, join(m(12, 20), m(40, 50)), []string{
 			segmentName(2) + " is damaged: the file is missing, as are all files up to " + segmentName(3) + ", 20 messages are missing"}},
-		{"two apart", steps{remove(1), remove(3)}, join(m(20, 30), m(40, 50)), []string{
+		{"two separate missing", steps{remove(1), remove(3)}, join(m(20, 30), m(40, 50)), []string{
 			segmentName(1) + " is damaged: the file is missing, 18 messages are missing in total",
 			segmentName(3) + " is damaged: the file is missing, 18 messages are missing in total"}},
-		{"all gone", steps{remove(1), remove(2), remove(3), remove(4)}, nil, []string{"as are all files up to " + segmentName(4) + ", 38 messages are missing"}},
+		{"all missing", steps{remove(1), remove(2), remove(3), remove(4)}, nil, []string{"as are all files up to " + segmentName(4) + ", 38 messages are missing"}},
 		{"first empty", steps{cut(1, 0)}, m(20, 50), []string{segmentName(1) + " is damaged from byte 0 to 36: the file is shorter than the queue's metadata records, 8 messages are missing"}},
 		{"middle empty", steps{cut(2, 0)}, join(m(12, 20), m(30, 50)), []string{segmentName(2) + " is damaged: the file is empty, 10 messages are missing"}},
 		{"last empty", steps{cut(4, 0)}, m(12, 40), []string{segmentName(4) + " is damaged from byte 0 to 180: the file is shorter than the queue's metadata records, 10 messages are missing"}},
-		{"last cut", steps{cut(4, 3*size)}, m(12, 43), []string{segmentName(4) + " is damaged from byte 54 to 180: the file is shorter than the queue's metadata records, 7 messages are missing"}},
-		{"more than the positions know", steps{remove(2), meta("28\n1,36\n3,180\n")}, join(m(12, 20), m(30, 50)), []string{
+		{"last truncated", steps{cut(4, 3*size)}, m(12, 43), []string{segmentName(4) + " is damaged from byte 54 to 180: the file is shorter than the queue's metadata records, 7 messages are missing"}},
+		{"segment after the write position", steps{remove(2), meta("28\n1,36\n3,180\n")}, join(m(12, 20), m(30, 50)), []string{
 			segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
-		{"more in the last", steps{remove(2), meta("35\n1,36\n4,126\n")}, join(m(12, 20), m(30, 50)), []string{
+		{"messages after the write position", steps{remove(2), meta("35\n1,36\n4,126\n")}, join(m(12, 20), m(30, 50)), []string{
 			segmentName(2) + " is damaged: the file is missing, 10 messages are missing"}},
-		{"read beyond written", steps{meta("38\n4,36\n1,36\n")}, m(10, 50), []string{
+		{"read position after the write position", steps{meta("38\n4,36\n1,36\n")}, m(10, 50), []string{
 			"meta.dat is damaged from byte 0 to 13: the read position 4,36 is beyond the write position 1,36; all segments are read from the beginning"}},
-		{"read beyond all", steps{meta("38\n9,0\n4,180\n")}, m(10, 50), []string{"the read position 9,0 is beyond the write position 4,180"}},
-		{"nothing", nil, m(12, 50), nil},
+		{"read position after all segments", steps{meta("38\n9,0\n4,180\n")}, m(10, 50), []string{"the read position 9,0 is beyond the write position 4,180"}},
+		{"no damage", nil, m(12, 50), nil},
 	} {
 		for _, crashes := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/%v", tt.name, crashes), func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
 				}
 				got := damages(&r)
 				if len(got) != len(tt.reports) || len(r.all()) != len(got) {
-					t.Fatalf("reports %v", r.all())
+					t.Fatalf("the reports are %v, want %q", r.all(), tt.reports)
 				}
 				for i, d := range got {
 					if !strings.Contains(d.Error(), tt.reports[i]) {
@@ -138,7 +138,7 @@ func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
 				}
 				if crashes {
 					if len(got) > 0 != q.armed {
-						t.Error("positions are not to be written")
+						t.Error("the timer must be armed exactly if there was damage, to save the positions")
 					}
 					q.flush(false)
 					dir = crash(t, dir)
@@ -152,20 +152,19 @@ func TestWhatIsMissingAtOpenIsReportedOnce(t *testing.T) {
 					t.Fatal(err)
 				}
 				if n := len(r.all()); n != len(tt.reports) {
-					t.Errorf("reported again: %v", r.all()[len(tt.reports):])
+					t.Errorf("the second Open reported %v, want nothing", r.all()[len(tt.reports):])
 				}
 				noBad(t, dir)
 				if files, _ := filepath.Glob(filepath.Join(dir, "*.0*.dat")); len(files) > 1 {
-					t.Errorf("left for ever: %q", files)
+					t.Errorf("the segments %q remain, want at most one", files)
 				}
 			})
 		}
 	}
 }
 
-// TestWhatIsMissingFromASegmentThatIsNotCountedIsReported cuts one between two
-// messages, which only who reads it can know.
-func TestWhatIsMissingFromASegmentThatIsNotCountedIsReported(t *testing.T) {
+// A segment is truncated between two messages, which only reading it can reveal.
+func TestTruncationBetweenMessagesIsReportedByTheReader(t *testing.T) {
 	const size = 4 + 14
 	for _, tt := range []struct{ segment, keep, missing int }{{0, 2, 8}, {0, 5, 5}, {2, 5, 5}, {3, 1, 9}} {
 		dir := t.TempDir()
@@ -182,20 +181,20 @@ func TestWhatIsMissingFromASegmentThatIsNotCountedIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		q = mustOpen(t, dir, o)
-		mustPut(t, q, "after", "and more") // in a segment of their own
+		mustPut(t, q, "after", "and more") // in a new segment
 		got := drain(t, q)
 		left := append([]string{}, all[2:10*tt.segment+tt.keep]...)
 		want(t, got, append(append(left, all[10*(tt.segment+1):]...), "after", "and more"))
 		d := damages(&r)
 		if len(d) != 1 || d[0].Reason != fmt.Sprintf("%d messages are missing from the segments up to and including this one", tt.missing) || d[0].File != segmentName(4) {
-			t.Errorf("%v: reported %v", tt, r.all())
+			t.Errorf("%v: reported %v, want one report of the missing messages", tt, r.all())
 		}
 		if err := q.Close(); err != nil {
 			t.Fatal(err)
 		}
 		drain(t, mustOpen(t, dir, o))
 		if len(r.all()) != 1 {
-			t.Errorf("%v: reported again: %v", tt, r.all())
+			t.Errorf("%v: after a restart, the reports are %v, want no new one", tt, r.all())
 		}
 	}
 }

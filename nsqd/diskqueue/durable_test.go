@@ -34,7 +34,7 @@ func TestDurableReportsAFailedSyncUntilItsMessagesAreConsumed(t *testing.T) {
 	}
 }
 
-func TestConsumedMessagesStayWhileTheirHolderRefuses(t *testing.T) {
+func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 	var refusal error = syscall.EIO
 	dir := t.TempDir()
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 16, SyncEvery: -1, SyncTimeout: 1 << 50, MayLetGo: func() error { return refusal }})

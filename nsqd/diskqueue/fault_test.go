@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// A faultyDisk fails where it is told to.
+// A faultyDisk injects errors into selected operations.
 type faultyDisk struct {
 	disk
 	mu    sync.Mutex
 	fault map[string]error // by operation
-	room  int              // bytes that a failing write writes all the same
-	space int64            // bytes that all files may have; 0: any
+	room  int              // bytes that a failing write still writes
+	space int64            // limit on the total size of the files; 0 means none
 	step  func()           // called before each change
 	syncs int
 }
@@ -70,7 +70,7 @@ func (d *faultyDisk) changes() {
 	}
 }
 
-// used returns how many bytes all files have.
+// used returns the total size of the files in bytes.
 func (d *faultyDisk) used() (sum int64) {
 	names, _ := d.disk.List()
 	for _, name := range names {
@@ -137,7 +137,7 @@ func openFaulty(t *testing.T, o Options) (*Queue, *faultyDisk, string) {
 	return q, d, dir
 }
 
-func TestAFailedPutLeavesNothingBehind(t *testing.T) {
+func TestFailedPutLeavesNoMessages(t *testing.T) {
 	for _, faults := range [][]string{{"open"}, {"write"}, {"write", "truncate"}} {
 		for _, before := range []int{0, 3, 5} {
 			t.Run(fmt.Sprintf("%v/%d", faults, before), func(t *testing.T) {
@@ -172,8 +172,8 @@ func TestAFailedPutLeavesNothingBehind(t *testing.T) {
 					noBad(t, dir)
 					return
 				}
-				// What could not be cut off is damage to the next process, which
-				// takes whole messages in it for what they look like.
+				// After a failed truncation, the next process sees the remains as damage, and delivers any whole
+				// message in them.
 				var left []string
 				for _, m := range drain(t, q) {
 					if m != "message 000500" {
@@ -186,7 +186,7 @@ func TestAFailedPutLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestAFailedReadKeepsThePlace(t *testing.T) {
+func TestFailedReadKeepsTheReadPosition(t *testing.T) {
 	for _, tt := range []struct {
 		op  string
 		err error
@@ -205,7 +205,7 @@ func TestAFailedReadKeepsThePlace(t *testing.T) {
 	}
 }
 
-func TestABadSectorCostsItsSegmentOnly(t *testing.T) {
+func TestBadSectorLosesOnlyItsSegment(t *testing.T) {
 	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 40})
 	mustPut(t, q, numbered(0, 4)...)
 	d.set("read", syscall.EIO)
@@ -214,7 +214,7 @@ func TestABadSectorCostsItsSegmentOnly(t *testing.T) {
 	}
 	d.fault["read"] = syscall.EIO
 	if _, err := q.Next(1, 1); err == nil {
-		t.Fatal("no error from the next segment")
+		t.Fatal("the read of the next segment succeeded, want an error")
 	}
 	d.set("read", nil)
 	want(t, drain(t, q), numbered(2, 4))
@@ -223,7 +223,7 @@ func TestABadSectorCostsItsSegmentOnly(t *testing.T) {
 	}
 }
 
-func TestAfterAFailedFsyncTheSegmentGetsNoMore(t *testing.T) {
+func TestFailedFsyncStartsANewSegment(t *testing.T) {
 	var r reports
 	q, d, dir := openFaulty(t, Options{SyncEvery: 1, Failed: r.add})
 	mustPut(t, q, "a")
@@ -235,7 +235,7 @@ func TestAfterAFailedFsyncTheSegmentGetsNoMore(t *testing.T) {
 		t.Fatalf("Sync: got %v, want EIO", err)
 	}
 	if len(r.all()) == 0 {
-		t.Fatal("not reported")
+		t.Fatal("the failed fsync was not reported")
 	}
 	d.set("sync", nil)
 	mustPut(t, q, "c")
@@ -245,7 +245,7 @@ func TestAfterAFailedFsyncTheSegmentGetsNoMore(t *testing.T) {
 	want(t, drain(t, q), []string{"a", "b", "c"})
 }
 
-func TestSyncIsShared(t *testing.T) {
+func TestConcurrentPutsShareFsyncs(t *testing.T) {
 	q, d, _ := openFaulty(t, Options{SyncEvery: 1, SyncTimeout: time.Hour})
 	var wg sync.WaitGroup
 	const n = 200
@@ -258,11 +258,11 @@ func TestSyncIsShared(t *testing.T) {
 	}
 	wg.Wait()
 	if d.syncs > n/2 {
-		t.Errorf("%d fsyncs for %d messages", d.syncs, n)
+		t.Errorf("%d fsyncs for %d messages, want at most %d", d.syncs, n, n/2)
 	}
 }
 
-func TestAFullDiskIsMadeRoomOnByReading(t *testing.T) {
+func TestReadingFreesAFullDisk(t *testing.T) {
 	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 100, SyncTimeout: time.Hour})
 	mustPut(t, q, numbered(0, 50)...)
 	d.set("meta", syscall.ENOSPC)
@@ -271,15 +271,15 @@ func TestAFullDiskIsMadeRoomOnByReading(t *testing.T) {
 		t.Fatalf("got %v, want ENOSPC", err)
 	}
 	if files, _ := filepath.Glob(filepath.Join(dir, "*.dat")); len(files) != 1 { // the meta file
-		t.Fatalf("left %q", files)
+		t.Fatalf("the files %q remain, want only the meta file", files)
 	}
 	mustPut(t, q, "last")
 	d.set("meta", nil)
 	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), []string{"last"})
 }
 
-// TestADiskThatTheQueueFilledRecovers crashes before each change of a file too.
-func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
+// The test also simulates a crash before each change of a file.
+func TestQueueRecoversAfterFillingTheDisk(t *testing.T) {
 	for _, segment := range []int64{100, 1 << 20} {
 		for _, hold := range []bool{false, true} {
 			for _, first := range []string{"put", "positions"} {
@@ -301,7 +301,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 						}
 						all = append(all, m)
 					}
-					d.space = d.used() // not even the positions have room
+					d.space = d.used() // not even the positions fit
 					all = append([]string{"early"}, all...)
 					var got []string
 					for len(got) < len(all)-1 {
@@ -312,7 +312,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 						got = append(got, string(messages[0]))
 					}
 					if hold {
-						// What is held is needed.
+						// Held messages still occupy their space.
 						if err := q.Put([]byte("no room")); !errors.Is(err, syscall.ENOSPC) {
 							t.Fatalf("got %v, want ENOSPC", err)
 						}
@@ -331,7 +331,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 					mustPut(t, q, "last")
 					d.step = nil
 					if len(crashed) < 4 {
-						t.Fatalf("%d crashes", len(crashed))
+						t.Fatalf("%d crashes were simulated, want at least 4", len(crashed))
 					}
 					check := func(dir string, must ...string) {
 						t.Helper()
@@ -342,7 +342,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 						left := drain(t, q)
 						for _, m := range left {
 							if m != "last" && !slices.Contains(all, m) {
-								t.Errorf("got %q", m)
+								t.Errorf("got %q, which was never written", m)
 							}
 						}
 						for _, m := range must {
@@ -351,7 +351,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 							}
 						}
 						if len(r.all()) > 0 {
-							t.Errorf("reported: %v", r.all())
+							t.Errorf("reported %v, want nothing", r.all())
 						}
 						mustPut(t, q, "afterwards")
 						want(t, drain(t, q), []string{"afterwards"})
@@ -359,7 +359,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 						q.Close()
 						noBad(t, dir)
 						if files, _ := filepath.Glob(filepath.Join(dir, "*.0*.dat")); len(files) > 1 {
-							t.Errorf("left for ever: %q", files)
+							t.Errorf("the segments %q remain, want at most one", files)
 						}
 					}
 					for _, dir := range crashed {
@@ -367,7 +367,7 @@ func TestADiskThatTheQueueFilledRecovers(t *testing.T) {
 					}
 					check(crash(t, dir), "last")
 					if d.used() > 200 { // a small segment may stay
-						t.Errorf("%d bytes left", d.used())
+						t.Errorf("%d bytes remain, want at most 200", d.used())
 					}
 					mustPut(t, q, numbered(0, 50)...)
 					want(t, drain(t, q), append([]string{"last"}, numbered(0, 50)...))

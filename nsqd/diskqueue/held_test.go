@@ -63,7 +63,7 @@ func TestRereadReportsDamage(t *testing.T) {
 		}
 		got, err := q.Reread([]Record{q.Held(0), q.Held(1), q.Held(2)})
 		if err != nil || string(got[0]) != "a" || got[1] != nil || string(got[2]) != "c" || len(reported.all()) != 1 {
-			t.Errorf("%s: read %q, error %v, reported %v", name, got, err, reported.all())
+			t.Errorf("%s: read %q, error %v, reported %v; want a, nil and c, and one report", name, got, err, reported.all())
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestQueueIsAFIFO compares a queue with a slice under random steps. The slice
-// is what was put, with two marks: what was released, and taken.
+// TestQueueIsAFIFO compares a queue with a slice under random operations. The slice has all written messages, and
+// two indexes mark the released and the read ones.
 func TestQueueIsAFIFO(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "diskqueue")
@@ -57,7 +57,7 @@ func TestQueueIsAFIFO(t *testing.T) {
 				n := rapid.IntRange(1, 12).Draw(t, "n")
 				got, err := q.Next(n, rapid.IntRange(0, 300).Draw(t, "bytes"))
 				if err != nil || len(got) > n || (len(got) == 0) != (taken == len(all)) {
-					t.Fatalf("%d messages, %v, of %d", len(got), err, len(all)-taken)
+					t.Fatalf("Next returned %d messages, %v, with %d unread", len(got), err, len(all)-taken)
 				}
 				for _, m := range got {
 					if string(m) != all[taken] {
@@ -122,8 +122,8 @@ func TestQueueIsAFIFO(t *testing.T) {
 					f.Close()
 				}
 				q = reopen()
-				// What was taken may come again, from as far back as the positions
-				// were written; nothing that was put is missing.
+				// Messages read since the positions were last written may be returned again, but none may be
+				// missing.
 				var got []string
 				for {
 					m, err := q.Next(100, 1<<20)
@@ -151,11 +151,11 @@ func TestQueueIsAFIFO(t *testing.T) {
 					t.Fatalf("depth %d, want %d", got, len(all)-taken)
 				}
 				if bad, _ := filepath.Glob(filepath.Join(dir, "*.bad")); len(bad) > 0 {
-					t.Fatalf("damage where there is none: %q", bad)
+					t.Fatalf("unexpected .bad files: %q", bad)
 				}
 				for _, d := range damages(&r) {
 					if d.Reason != "removed an incomplete message from the end of the file" {
-						t.Fatalf("damage where there is none: %v", d)
+						t.Fatalf("unexpected damage: %v", d)
 					}
 				}
 			},

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// reports collects what a queue tells of.
+// reports collects the errors that a queue passes to Options.Failed.
 type reports struct {
 	mu  sync.Mutex
 	got []error
@@ -57,7 +57,7 @@ func mustPut(t testing.TB, q *Queue, messages ...string) {
 	}
 }
 
-// drain takes all there is.
+// drain reads all unread messages.
 func drain(t testing.TB, q *Queue) []string {
 	t.Helper()
 	var all []string
@@ -68,7 +68,7 @@ func drain(t testing.TB, q *Queue) []string {
 		}
 		if messages == nil {
 			if d := q.Depth(); d != 0 {
-				t.Fatalf("depth %d of a drained queue", d)
+				t.Fatalf("the drained queue has depth %d, want 0", d)
 			}
 			return all
 		}
@@ -96,22 +96,22 @@ func numbered(from, to int) []string {
 func noBad(t testing.TB, dir string) {
 	t.Helper()
 	if bad, _ := filepath.Glob(filepath.Join(dir, "*.bad")); len(bad) > 0 {
-		t.Fatalf("damage where there is none: %q", bad)
+		t.Fatalf("unexpected .bad files: %q", bad)
 	}
 }
 
-func TestMessagesComeBackInOrderOverSegmentsAndRestarts(t *testing.T) {
+func TestOrderIsKeptAcrossSegmentsAndRestarts(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{MaxBytesPerFile: 100, MinMessage: 1}
 	q := mustOpen(t, dir, o)
 	all := numbered(0, 50)
-	mustPut(t, q, all[:20]...) // one Put over several segments
+	mustPut(t, q, all[:20]...) // one Put that spans several segments
 	for _, m := range all[20:] {
 		mustPut(t, q, m)
 	}
 	first, err := q.Next(3, 1<<20)
 	if err != nil || len(first) != 3 {
-		t.Fatalf("got %d messages, %v", len(first), err)
+		t.Fatalf("got %d messages, %v; want 3", len(first), err)
 	}
 	if err := q.Close(); err != nil {
 		t.Fatal(err)
@@ -127,18 +127,18 @@ func TestMessagesComeBackInOrderOverSegmentsAndRestarts(t *testing.T) {
 	noBad(t, dir)
 }
 
-func TestNextKeepsToItsBoundsButReturnsOne(t *testing.T) {
+func TestNextRespectsItsLimitsButReturnsAtLeastOneMessage(t *testing.T) {
 	q := mustOpen(t, t.TempDir(), Options{})
 	mustPut(t, q, "aaaa", "bbbb", "cccc", "dddd")
 	for _, tt := range []struct{ messages, bytes, want int }{{1, 100, 1}, {9, 8, 2}, {9, 1, 1}, {9, 9, 0}} {
 		got, err := q.Next(tt.messages, tt.bytes)
 		if err != nil || len(got) != tt.want {
-			t.Fatalf("Next(%d, %d): %d messages, %v", tt.messages, tt.bytes, len(got), err)
+			t.Fatalf("Next(%d, %d) returned %d messages, %v; want %d", tt.messages, tt.bytes, len(got), err, tt.want)
 		}
 	}
 }
 
-func TestReaderLevelWithWriterAtARollMakesNoBadFile(t *testing.T) {
+func TestCaughtUpReaderCreatesNoBadFileAtASegmentBoundary(t *testing.T) {
 	dir := t.TempDir()
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 100})
 	for _, m := range numbered(0, 100) {
@@ -154,7 +154,7 @@ func TestReaderLevelWithWriterAtARollMakesNoBadFile(t *testing.T) {
 	}
 }
 
-func TestHeldMessagesComeBackUntilReleased(t *testing.T) {
+func TestHeldMessagesSurviveARestartUntilReleased(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{MaxBytesPerFile: 100, Hold: true}
 	q := mustOpen(t, dir, o)
@@ -179,7 +179,7 @@ func TestHeldMessagesComeBackUntilReleased(t *testing.T) {
 	noBad(t, dir)
 }
 
-func TestEmptyAndDelete(t *testing.T) {
+func TestEmptyAndDeleteRemoveTheFiles(t *testing.T) {
 	dir := t.TempDir()
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 100})
 	mustPut(t, q, numbered(0, 30)...)
@@ -188,7 +188,7 @@ func TestEmptyAndDelete(t *testing.T) {
 	}
 	want(t, drain(t, q), nil)
 	if files, _ := filepath.Glob(filepath.Join(dir, "*.dat")); len(files) != 1 {
-		t.Fatalf("left %q", files)
+		t.Fatalf("the files %q remain, want only the meta file", files)
 	}
 	mustPut(t, q, "new")
 	if err := q.Close(); err != nil {
@@ -200,14 +200,14 @@ func TestEmptyAndDelete(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := q.Put([]byte("x")); err == nil {
-		t.Fatal("put into a deleted queue")
+		t.Fatal("Put succeeded after Delete")
 	}
 	if entries, _ := os.ReadDir(dir); len(entries) != 0 {
-		t.Fatalf("left %v", entries)
+		t.Fatalf("%v remain after Delete, want no files", entries)
 	}
 }
 
-func TestPutFramesBelievesNothing(t *testing.T) {
+func TestPutFramesRejectsInvalidFrames(t *testing.T) {
 	q := mustOpen(t, t.TempDir(), Options{MinMessage: 2, MaxMessage: 8})
 	for name, tt := range map[string]struct {
 		frames string
@@ -230,7 +230,7 @@ func TestPutFramesBelievesNothing(t *testing.T) {
 	want(t, drain(t, q), []string{"ab", "cde"})
 }
 
-// crash copies what is on disk now, as another machine would find it.
+// crash returns a copy of the directory's current files.
 func crash(t testing.TB, dir string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -242,13 +242,13 @@ func crash(t testing.TB, dir string) string {
 
 func segmentName(n int) string { return fmt.Sprintf("t.diskqueue.%06d.dat", n) }
 
-func TestWhatWasSyncedCountsAfterACrash(t *testing.T) {
+func TestSyncedMessagesSurviveACrash(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		suffix string
 		reads  int
 	}{
-		{"nothing after", "", 0},
+		{"no suffix", "", 0},
 		{"half a length", "\x00\x00", 0},
 		{"half a message", "\x00\x00\x00\x0emess", 3},
 		{"zeros", strings.Repeat("\x00", 70), 3},
@@ -275,7 +275,7 @@ func TestWhatWasSyncedCountsAfterACrash(t *testing.T) {
 				t.Errorf("depth %d, want 120", d)
 			}
 			if got := len(r.all()); (got > 0) != (tt.suffix != "") {
-				t.Errorf("reports %v", r.all())
+				t.Errorf("the reports are %v, want some only for a partial write", r.all())
 			}
 			mustPut(t, q, "after")
 			want(t, drain(t, q), append(all, "after"))
@@ -284,7 +284,7 @@ func TestWhatWasSyncedCountsAfterACrash(t *testing.T) {
 	}
 }
 
-func TestAQueueAtRestHoldsNothing(t *testing.T) {
+func TestIdleQueueHasNoTimerOrOpenFile(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		q, err := Open(dir, "t", Options{})
@@ -295,14 +295,14 @@ func TestAQueueAtRestHoldsNothing(t *testing.T) {
 		q.Next(1, 10)
 		time.Sleep(3 * time.Second)
 		if text, err := os.ReadFile(filepath.Join(dir, "t.diskqueue.meta.dat")); err != nil || string(text) != "1\n0,5\n0,10\n" {
-			t.Errorf("meta %q, %v", text, err)
+			t.Errorf("the meta file has %q, %v; want the current positions", text, err)
 		}
 		time.Sleep(3 * time.Second)
 		q.mu.Lock()
 		armed, out, in := q.armed, q.out, q.in
 		q.mu.Unlock()
 		if armed || out != nil || in != nil || q.window.keep != nil {
-			t.Errorf("armed %v, open %v %v", armed, out, in)
+			t.Errorf("timer armed: %v, open files: %v and %v; want none", armed, out, in)
 		}
 		want(t, drain(t, q), []string{"b"})
 		if err := q.Close(); err != nil {
@@ -311,9 +311,9 @@ func TestAQueueAtRestHoldsNothing(t *testing.T) {
 	})
 }
 
-// Messages are synced after each SyncEvery; positions, which cost as much, no later than
-// SyncTimeout after they have changed.
-func TestPositionsFollowLater(t *testing.T) {
+// Messages are synced after every SyncEvery. Writing the positions costs another fsync, so it may wait for
+// SyncTimeout.
+func TestPositionsAreSavedWithinTheSyncTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		d := &faultyDisk{disk: osDisk(dir), fault: map[string]error{}}
@@ -345,7 +345,7 @@ func TestPositionsFollowLater(t *testing.T) {
 			put()
 		}
 		if now := synced() - syncs; now != 5 || positions() != before {
-			t.Errorf("%d syncs for 5 × SyncEvery messages, positions %q, before %q", now, positions(), before)
+			t.Errorf("%d syncs for 5 × SyncEvery messages, and the positions %q; want 5 and %q", now, positions(), before)
 		}
 		if _, err := q.Next(20, 1000); err != nil {
 			t.Fatal(err)
@@ -360,7 +360,7 @@ func TestPositionsFollowLater(t *testing.T) {
 	})
 }
 
-func TestConcurrentPutNextSync(t *testing.T) {
+func TestConcurrentWritersKeepTheirOrder(t *testing.T) {
 	dir := t.TempDir()
 	q := mustOpen(t, dir, Options{MaxBytesPerFile: 4000, SyncEvery: 100, SyncTimeout: time.Millisecond, Hold: true})
 	const writers, each = 4, 300
@@ -405,18 +405,18 @@ func frame(b []byte, m string) []byte {
 	return append(b, m...)
 }
 
-// message is one that plausible accepts: as nsqd's, it has a head to be known by.
+// message returns a message that plausible accepts. Like nsqd's, it has a recognizable header.
 func message(i int) string { return fmt.Sprintf("0123456789abcdef%06d body", i) }
 
 func plausible(head []byte) bool { return bytes.HasPrefix(head, []byte("0123456789abcdef")) }
 
-func TestDamageCostsOnlyWhatIsDamaged(t *testing.T) {
+func TestDamageLosesOnlyTheDamagedMessages(t *testing.T) {
 	const size = 4 + 27
 	for _, tt := range []struct {
 		name      string
 		damage    func(segment []byte) []byte
 		lost      []int // with Plausible
-		lostBlind int   // of the segment's 10, without
+		lostBlind int   // of the segment's 10 messages, without Plausible
 	}{
 		{"length too large", func(b []byte) []byte { b[3*size] = 0x7f; return b }, []int{3}, 7},
 		{"length negative", func(b []byte) []byte { b[3*size] = 0xff; return b }, []int{3}, 7},
@@ -474,15 +474,15 @@ func TestDamageCostsOnlyWhatIsDamaged(t *testing.T) {
 					q = mustOpen(t, dir, o)
 					mustPut(t, q, message(99))
 					got := drain(t, q)
-					var sound []string
+					var intact []string
 					for _, m := range got {
 						if plausible([]byte(m)) && len(m) == 27 && !strings.Contains(m, "\x00") {
-							sound = append(sound, m)
+							intact = append(intact, m)
 						}
 					}
-					want(t, sound, append(left, message(99)))
-					if len(got)-len(sound) > 1 {
-						t.Errorf("garbage delivered: %q", got)
+					want(t, intact, append(left, message(99)))
+					if len(got)-len(intact) > 1 {
+						t.Errorf("delivered %q, want at most one corrupt message", got)
 					}
 
 					o.Plausible, o.Failed = nil, nil
@@ -495,7 +495,7 @@ func TestDamageCostsOnlyWhatIsDamaged(t *testing.T) {
 						}
 					}
 					if n != 31-tt.lostBlind {
-						t.Errorf("blind: %d messages, want %d", n, 31-tt.lostBlind)
+						t.Errorf("without Plausible: %d messages, want %d", n, 31-tt.lostBlind)
 					}
 				})
 			}
@@ -503,18 +503,18 @@ func TestDamageCostsOnlyWhatIsDamaged(t *testing.T) {
 	}
 }
 
-func TestAMetaFileThatIsTrueIsBelieved(t *testing.T) {
+func TestOpenTrustsAConsistentMetaFile(t *testing.T) {
 	dir := t.TempDir()
 	o := Options{MaxBytesPerFile: 20}
 	q := mustOpen(t, dir, o)
-	all := numbered(0, maxProbe+100) // one segment each: more than are looked for by name
+	all := numbered(0, maxProbe+100) // one segment each, which exceeds maxProbe
 	mustPut(t, q, all...)
 	if err := q.Close(); err != nil {
 		t.Fatal(err)
 	}
 	q = mustOpen(t, dir, o)
 	if left := q.segments[0].left; left != unknown {
-		t.Errorf("the first segment was read: %d messages", left)
+		t.Errorf("Open counted %d messages in the first segment, want it unread", left)
 	}
 	if d := q.Depth(); d != int64(len(all)) {
 		t.Errorf("depth %d, want %d", d, len(all))
@@ -522,7 +522,7 @@ func TestAMetaFileThatIsTrueIsBelieved(t *testing.T) {
 	want(t, drain(t, q), all)
 }
 
-func TestCloseLosesNothingThatAPutHasReturned(t *testing.T) {
+func TestCloseKeepsEverySuccessfulPut(t *testing.T) {
 	for range 20 {
 		dir := t.TempDir()
 		q := mustOpen(t, dir, Options{MaxBytesPerFile: 100})
@@ -556,7 +556,7 @@ func TestCloseLosesNothingThatAPutHasReturned(t *testing.T) {
 		}
 		wg.Wait()
 		if q.out != nil || q.in != nil {
-			t.Fatal("files left open")
+			t.Fatal("files are open after Close")
 		}
 		q = mustOpen(t, dir, Options{})
 		if got := len(drain(t, q)); got != done {

@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// A recorder is a daemon that notes the requests that change something.
+// A recorder is a daemon that records its requests.
 type recorder struct {
 	mu     sync.Mutex
 	got    []string
-	answer string // "" 200, else "404 {...}"
+	answer string // such as "404 {...}"; "" means 200
 }
 
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -48,7 +48,7 @@ func failures(results []Result) (failed []string) {
 	return failed
 }
 
-func TestActionsAskWhatTheyShould(t *testing.T) {
+func TestActionsSendTheExpectedRequests(t *testing.T) {
 	for name, tt := range map[string]struct {
 		act           func(*Client, Targets) []Result
 		lookupd, nsqd string
@@ -69,14 +69,14 @@ func TestActionsAskWhatTheyShould(t *testing.T) {
 			equal(t, "nsqd", nsqd.requests(), tt.nsqd)
 			equal(t, "failures", failures(results), []string(nil))
 			if last := results[len(results)-1]; last.Kind != "nsqd" || (len(results) == 2) != (strings.HasPrefix(name, "create") || strings.HasPrefix(name, "delete")) {
-				t.Errorf("results: %+v", results)
+				t.Errorf("the results are %+v, want nsqd's last, and nsqlookupd's only for a creation or deletion", results)
 			}
 		})
 	}
 }
 
-// Nsqds have no roles. Who may not do a thing in the registry does not do it there.
-func TestWhatAnNSQLookupdDeniesIsDoneNowhere(t *testing.T) {
+// An nsqd may have no roles, so an action that the registry denies must not be sent to it.
+func TestActionDeniedByAnNSQLookupdSkipsTheNSQDs(t *testing.T) {
 	for name, act := range map[string]func(*Client, Targets) []Result{
 		"create channel": func(c *Client, on Targets) []Result { return c.CreateChannel(t.Context(), on, "t", "c") },
 		"delete topic":   func(c *Client, on Targets) []Result { return c.DeleteTopic(t.Context(), on, "t") },
@@ -102,9 +102,8 @@ func TestWhatAnNSQLookupdDeniesIsDoneNowhere(t *testing.T) {
 	}
 }
 
-// A6: stock nsqadmin gives up deleting when nobody knows a thing, and leaves it
-// wherever it comes later.
-func TestDeleteGoesOnWhereNothingIsThere(t *testing.T) {
+// Upstream nsqadmin aborts a deletion if no nsqlookupd lists the name, and so leaves it on the nsqds.
+func TestDeleteTreatsNotFoundAsSuccess(t *testing.T) {
 	for _, text := range []string{"TOPIC_NOT_FOUND", "CHANNEL_NOT_FOUND"} {
 		gone := `404 {"message":"` + text + `"}`
 		lookupds := []string{serve(t, &recorder{answer: gone}), serve(t, &recorder{answer: gone}), dead(t)}
@@ -116,16 +115,16 @@ func TestDeleteGoesOnWhereNothingIsThere(t *testing.T) {
 			"channel": c.DeleteChannel(t.Context(), Targets{lookupds, nsqds}, "t", "c"),
 		} {
 			if len(results) != 6 {
-				t.Fatalf("%s: %d results, want one of each daemon", what, len(results))
+				t.Fatalf("%s: %d results, want one per daemon", what, len(results))
 			}
 			for i, r := range results {
 				equal(t, what+" address", r.Address, append(append([]string{}, lookupds...), nsqds...)[i])
 				if failed, want := r.Err != nil, i == 2 || i == 4; failed != want {
-					t.Errorf("%s: result %d: %v", what, i, r.Err)
+					t.Errorf("%s: result %d has the error %v, want an error: %t", what, i, r.Err, want)
 				}
 			}
 		}
-		equal(t, "where it was", len(strings.Split(there.requests(), "\n")), 2)
+		equal(t, "requests to the nsqd that has the topic", len(strings.Split(there.requests(), "\n")), 2)
 	}
 }
 
@@ -134,7 +133,7 @@ func TestDeletesReachLookupdsFirst(t *testing.T) {
 	var order []string
 	note := func(kind string, pause time.Duration) string {
 		return serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			time.Sleep(pause) // the slow one shall be first nevertheless
+			time.Sleep(pause) // the nsqlookupd must be first although it is slower
 			mu.Lock()
 			defer mu.Unlock()
 			order = append(order, kind)
@@ -145,23 +144,23 @@ func TestDeletesReachLookupdsFirst(t *testing.T) {
 	equal(t, "order", order, []string{"l", "n"})
 }
 
-func TestOneThatHangsKeepsNoOther(t *testing.T) {
+func TestHungDaemonDelaysNoOtherAction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.hang("hung:1", true)
-		net.set("well:1", "/channel/empty", "")
+		net.set("healthy:1", "/channel/empty", "")
 		c := NewClient(Options{})
 		c.http = &http.Client{Transport: net}
-		results := c.Empty(t.Context(), Targets{NSQDs: []string{"hung:1", "well:1"}}, "t", "c")
+		results := c.Empty(t.Context(), Targets{NSQDs: []string{"hung:1", "healthy:1"}}, "t", "c")
 		if !errors.Is(results[0].Err, context.DeadlineExceeded) || results[1].Err != nil {
-			t.Errorf("got %+v", results)
+			t.Errorf("got %+v, want a timeout only for the hung nsqd", results)
 		}
-		equal(t, "time it took", results[0].Took, 5*time.Second)
-		equal(t, "time the other took", results[1].Took, time.Duration(0))
+		equal(t, "duration of the hung request", results[0].Took, 5*time.Second)
+		equal(t, "duration of the other request", results[1].Took, time.Duration(0))
 	})
 }
 
-func TestWhatWasNotAnsweredMayStillHappen(t *testing.T) {
+func TestUnansweredActionHasAnUnknownOutcome(t *testing.T) {
 	closed := httptest.NewServer(http.NotFoundHandler())
 	closed.Close()
 	cut := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
@@ -169,13 +168,13 @@ func TestWhatWasNotAnsweredMayStillHappen(t *testing.T) {
 		address string
 		unknown bool
 	}{
-		"hangs":              {hanging(t), true},
-		"hangs up":           {serve(t, cut), true},
-		"unknown outcome":    {serve(t, &recorder{answer: `504 {"message":"UNKNOWN_OUTCOME"}`}), true},
-		"refuses":            {serve(t, &recorder{answer: `400 {"message":"INVALID_REQUEST"}`}), false},
-		"without a leader":   {serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`}), false},
-		"refuses to connect": {strings.TrimPrefix(closed.URL, "http://"), false},
-		"is no address":      {":", false},
+		"hangs":                      {hanging(t), true},
+		"closes the connection":      {serve(t, cut), true},
+		"reports an unknown outcome": {serve(t, &recorder{answer: `504 {"message":"UNKNOWN_OUTCOME"}`}), true},
+		"refuses":                    {serve(t, &recorder{answer: `400 {"message":"INVALID_REQUEST"}`}), false},
+		"has no leader":              {serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`}), false},
+		"refuses to connect":         {strings.TrimPrefix(closed.URL, "http://"), false},
+		"has an invalid address":     {":", false},
 	} {
 		c := NewClient(Options{RequestTimeout: 200 * time.Millisecond})
 		for _, r := range []Result{
@@ -185,24 +184,24 @@ func TestWhatWasNotAnsweredMayStillHappen(t *testing.T) {
 			{Err: c.Drain(t.Context(), tt.address)},
 		} {
 			if r.Err == nil || r.Unknown() != tt.unknown {
-				t.Errorf("one that %s: got %v, unknown %v, want %v", name, r.Err, r.Unknown(), tt.unknown)
+				t.Errorf("a daemon that %s: got %v, unknown %v, want %v", name, r.Err, r.Unknown(), tt.unknown)
 			}
 		}
 	}
 	c := NewClient(Options{RequestTimeout: 50 * time.Millisecond})
 	if _, err := c.Topics(t.Context(), []string{hanging(t)}); errors.Is(err, ErrUnknownOutcome) {
-		t.Errorf("a question that was not answered: %v", err)
+		t.Errorf("a query that timed out returned %v, want no unknown outcome", err)
 	}
 }
 
-func TestWhatIsNotThereCannotBePaused(t *testing.T) {
+func TestPauseReportsMissingTopicsAndRegistryFailures(t *testing.T) {
 	nsqd := serve(t, &recorder{answer: `404 {"message":"TOPIC_NOT_FOUND"}`})
 	results := newClient().Pause(t.Context(), Targets{NSQDs: []string{nsqd}}, "t", "", true)
 	if e, ok := errors.AsType[*StatusError](results[0].Err); !ok || e.Text != "TOPIC_NOT_FOUND" {
 		t.Errorf("got %v, want the refusal", results[0].Err)
 	}
-	// Nsqds that get a topic later begin paused too, where an nsqlookupd notes it; that it refuses
-	// to is told, unless it is stock's.
+	// An nsqlookupd records the pause for nsqds that get the topic later. Its refusal is reported, unless it is an
+	// upstream nsqlookupd.
 	for _, tt := range []struct {
 		lookupds []string
 		failed   int
@@ -217,33 +216,33 @@ func TestWhatIsNotThereCannotBePaused(t *testing.T) {
 			t.Errorf("got %+v, want %d failures", results, tt.failed)
 		}
 	}
-	// Without an nsqd that has it, what was noted is all that was done.
+	// If no nsqd has the topic, the only result is the nsqlookupd's.
 	noted := newClient().Pause(t.Context(), Targets{Lookupds: []string{dead(t), serve(t, new(recorder))}}, "t", "", true)
 	if len(noted) != 1 || noted[0].Kind != "nsqlookupd" || noted[0].Err != nil {
-		t.Errorf("got %+v, want one nsqlookupd that has noted it", noted)
+		t.Errorf("got %+v, want one successful result from an nsqlookupd", noted)
 	}
-	// A path that is not there is no topic that is not there.
+	// A 404 for an unknown route does not mean that the topic is missing.
 	results = newClient().DeleteTopic(t.Context(), Targets{NSQDs: []string{serve(t, http.NotFoundHandler())}}, "t")
 	if results[0].Err == nil {
-		t.Error("something that is no nsqd has deleted a topic")
+		t.Error("a deletion on a server that is not an nsqd succeeded")
 	}
 }
 
-func TestInvalidNamesAreSentToNobody(t *testing.T) {
+func TestInvalidNamesAreNeverSent(t *testing.T) {
 	r := new(recorder)
 	address := serve(t, r)
 	on := Targets{[]string{address}, []string{address}}
 	c := newClient()
 	for _, name := range []string{"*", "", "a b", "<script>", "a/b", strings.Repeat("x", 65)} {
 		for what, results := range map[string][]Result{
-			"create topic":           c.CreateTopic(t.Context(), on, name),
-			"delete topic":           c.DeleteTopic(t.Context(), on, name),
-			"create channel":         c.CreateChannel(t.Context(), on, "t", name),
-			"create channel of":      c.CreateChannel(t.Context(), on, name, "c"),
-			"delete channel":         c.DeleteChannel(t.Context(), on, "t", name),
-			"tombstone":              c.Tombstone(t.Context(), []string{address}, "n:1", name),
-			"pause topic":            c.Pause(t.Context(), on, name, "", true),
-			"empty channel of topic": c.Empty(t.Context(), on, name, "c"),
+			"create topic":            c.CreateTopic(t.Context(), on, name),
+			"delete topic":            c.DeleteTopic(t.Context(), on, name),
+			"create channel":          c.CreateChannel(t.Context(), on, "t", name),
+			"create channel in topic": c.CreateChannel(t.Context(), on, name, "c"),
+			"delete channel":          c.DeleteChannel(t.Context(), on, "t", name),
+			"tombstone":               c.Tombstone(t.Context(), []string{address}, "n:1", name),
+			"pause topic":             c.Pause(t.Context(), on, name, "", true),
+			"empty channel of topic":  c.Empty(t.Context(), on, name, "c"),
 		} {
 			for _, result := range results {
 				if result.Err == nil {
@@ -258,7 +257,7 @@ func TestInvalidNamesAreSentToNobody(t *testing.T) {
 	equal(t, "requests", r.requests(), "")
 }
 
-func TestTombstone(t *testing.T) {
+func TestTombstoneAlsoDeletesTheTopicOnTheNSQD(t *testing.T) {
 	lookupd, nsqd := new(recorder), new(recorder)
 	node := serve(t, nsqd)
 	results := newClient().Tombstone(t.Context(), []string{serve(t, lookupd)}, "http://"+node+"/", "t")
@@ -267,7 +266,7 @@ func TestTombstone(t *testing.T) {
 	equal(t, "nsqd", nsqd.requests(), "POST /topic/delete?topic=t")
 }
 
-func TestPublishDrainAndMembers(t *testing.T) {
+func TestPublishDrainAndMembershipSendTheExpectedRequests(t *testing.T) {
 	r := new(recorder)
 	address := serve(t, r)
 	c := newClient()
@@ -295,11 +294,11 @@ func TestPublishDrainAndMembers(t *testing.T) {
 		"POST /cluster/add?address=h%3A4162",
 		"POST /cluster/snapshot?",
 	}, "\n"))
-	stock := serve(t, daemon{"/config/drain": `400 {"message":"INVALID_OPTION"}`})
-	if e, ok := errors.AsType[*StatusError](c.Drain(t.Context(), stock)); !ok || e.Status != 400 {
-		t.Error("stock can be drained")
+	upstream := serve(t, daemon{"/config/drain": `400 {"message":"INVALID_OPTION"}`})
+	if e, ok := errors.AsType[*StatusError](c.Drain(t.Context(), upstream)); !ok || e.Status != 400 {
+		t.Error("the drain of an upstream nsqd did not fail with status 400")
 	}
-	if err := c.RemoveMember(t.Context(), stock, "n1"); !errors.Is(err, ErrNotClustered) {
-		t.Errorf("stock has members: %v", err)
+	if err := c.RemoveMember(t.Context(), upstream, "n1"); !errors.Is(err, ErrNotClustered) {
+		t.Errorf("RemoveMember on upstream returned %v, want ErrNotClustered", err)
 	}
 }

@@ -42,9 +42,9 @@ func record(t *testing.T, lookupds []string, id, entry string) {
 
 func is(want string) func(string) bool { return func(got string) bool { return got == want } }
 
-// Each member has all entries, in whatever order they are asked, and one that is away
-// keeps nobody from it.
-func TestJournalOfACluster(t *testing.T) {
+// Every member has all entries, whichever one received them. An unreachable member does not prevent reads or
+// writes.
+func TestAuditLogIsSharedByAllMembers(t *testing.T) {
 	members := lookupdtest.StartCluster(t, 3)
 	all := []string{dead(t), members[0].HTTP, members[1].HTTP, members[2].HTTP}
 	seen, _ := watchJournal(t, all...)
@@ -63,15 +63,15 @@ func TestJournalOfACluster(t *testing.T) {
 	}
 	notices, err := c.Notices(t.Context(), all[1:2])
 	if err != nil || len(notices) != 1 || notices[0].Problem != "disk" || string(notices[0].Text) != `{"by":"ann"}` {
-		t.Errorf("notices %s, %v", notices, err)
+		t.Errorf("the silences are %s, %v; want only the one for disk", notices, err)
 	}
 	if err := c.Record(t.Context(), all, "d", []byte(`nothing`)); err == nil || errors.Is(err, ErrNoJournal) {
-		t.Errorf("an entry that is no JSON: %v", err)
+		t.Errorf("an entry with invalid JSON returned %v, want a refusal", err)
 	}
 }
 
-// Nsqlookupds that are not in one cluster have a journal each, and all of them count.
-func TestJournalsOfSeveral(t *testing.T) {
+// Standalone nsqlookupds have separate audit logs, which the watch merges.
+func TestAuditLogsOfStandaloneLookupdsAreMerged(t *testing.T) {
 	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 	record(t, []string{a.HTTP}, "a", `{}`)
 	record(t, []string{b.HTTP}, "b", `{}`)
@@ -81,17 +81,17 @@ func TestJournalsOfSeveral(t *testing.T) {
 	until(t, seen, "one", is("b{}"))
 	a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
 	record(t, []string{a.HTTP}, "c", `{}`)
-	until(t, seen, "started anew", is("c{} b{}"))
+	until(t, seen, "after a restart", is("c{} b{}"))
 }
 
-func TestNoJournal(t *testing.T) {
-	stock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func TestUpstreamHasNoAuditLog(t *testing.T) {
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		http.Error(w, `{"message":"NOT_FOUND"}`, http.StatusNotFound)
 	}))
-	defer stock.Close()
+	defer upstream.Close()
 	c := newClient()
-	for _, lookupds := range [][]string{nil, {stock.URL}} {
+	for _, lookupds := range [][]string{nil, {upstream.URL}} {
 		_, err := c.Notices(t.Context(), lookupds)
 		for _, err := range []error{err, c.Record(t.Context(), lookupds, "a", nil), c.Acknowledge(t.Context(), lookupds, "a", nil)} {
 			if !errors.Is(err, ErrNoJournal) {
@@ -99,10 +99,10 @@ func TestNoJournal(t *testing.T) {
 			}
 		}
 	}
-	_, failed := watchJournal(t, stock.URL)
+	_, failed := watchJournal(t, upstream.URL)
 	until(t, failed, "a watch", func(err error) bool { return errors.Is(err, ErrNoJournal) })
-	// One that is away may keep one.
-	if err := c.Record(t.Context(), []string{stock.URL, dead(t)}, "a", nil); err == nil || errors.Is(err, ErrNoJournal) {
-		t.Errorf("while one does not answer: %v", err)
+	// An unreachable nsqlookupd may have an audit log.
+	if err := c.Record(t.Context(), []string{upstream.URL, dead(t)}, "a", nil); err == nil || errors.Is(err, ErrNoJournal) {
+		t.Errorf("with an unreachable nsqlookupd: got %v, want an error other than ErrNoJournal", err)
 	}
 }

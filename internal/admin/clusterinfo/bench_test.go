@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// large returns what is known of nsqds that each have the same topics with two
-// channels each.
+// large returns a snapshot of nsqds that all have the same topics, with two channels each.
 func large(topics, nsqds int) *snapshot {
 	s := &snapshot{at: time.Now()}
 	var names []string
@@ -29,18 +28,18 @@ func large(topics, nsqds int) *snapshot {
 	return s
 }
 
-// BenchmarkView puts together the View of 10,000 topics on each of 100 nsqds.
+// BenchmarkView builds the View of 10,000 topics on each of 100 nsqds.
 func BenchmarkView(b *testing.B) {
 	s := large(10_000, 100)
 	b.ReportAllocs()
 	for b.Loop() {
 		if v := NewView(s.at, s.lookupds, s.nodes); len(v.Topics) != 10_000 || len(v.Topics[0].Nodes) != 100 {
-			b.Fatal("not the whole View")
+			b.Fatal("the View is incomplete")
 		}
 	}
 }
 
-// BenchmarkDecodeStats decodes what an nsqd of 10,000 topics says.
+// BenchmarkDecodeStats decodes the /stats response of an nsqd with 10,000 topics.
 func BenchmarkDecodeStats(b *testing.B) {
 	text, err := json.Marshal(large(10_000, 1).nodes[0].Stats)
 	if err != nil {

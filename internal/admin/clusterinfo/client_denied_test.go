@@ -36,10 +36,10 @@ func TestCredentialsReachAnNSQDWithRoles(t *testing.T) {
 			"an admin's certificate": {Options{TLS: presenting("admin")}, true},
 		} {
 			c := NewClient(tt.options)
-			for range 2 { // the second request uses what the first has revealed
+			for range 2 { // the second request uses the cached discovery
 				err := errors.Join(c.MayDrain(t.Context(), n.HTTP), c.Publish(t.Context(), n.HTTP, "t", []byte("x"), 0))
 				if (err == nil) != tt.allowed || err != nil && !DeniedRole(err) {
-					t.Errorf("--tls-required=%s, %s: %v", required, name, err)
+					t.Errorf("--tls-required=%s, %s: got %v, want allowed: %t", required, name, err, tt.allowed)
 				}
 			}
 			if got := c.ConsumerTLS(t.Context(), n.HTTP); tt.allowed && (got != nil) != (required == "true") {

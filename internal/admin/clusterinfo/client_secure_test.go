@@ -12,18 +12,18 @@ import (
 	"testing"
 )
 
-// A member is told of by host:port alone. How it is asked follows from how it was found.
-func TestMembersAreAskedAsTheyWereFound(t *testing.T) {
+// A member's address has no scheme. Whether requests use TLS depends on how the member was discovered.
+func TestMembersUseTLSAccordingToTheirDiscovery(t *testing.T) {
 	for _, tt := range []struct {
 		name                    string
-		givenTLS, trust, member bool // over TLS: the given one, the member; an authority is configured
+		givenTLS, trust, member bool // the configured address uses TLS; a CA is configured; the member uses TLS
 		want                    string
 	}{
 		{"all over TLS", true, true, true, "tls Bearer TOKEN"},
-		{"found over TLS, speaks none", true, true, false, ""},
-		{"found in plain, with an authority", false, true, true, "tls Bearer TOKEN"},
-		{"found in plain, with an authority, speaks no TLS", false, true, false, "plain Bearer TOKEN"},
-		{"all in plain", false, false, false, "plain Bearer TOKEN"},
+		{"discovered over TLS, member without TLS", true, true, false, ""},
+		{"discovered without TLS, with a CA", false, true, true, "tls Bearer TOKEN"},
+		{"discovered without TLS, with a CA, member without TLS", false, true, false, "plain Bearer TOKEN"},
+		{"no TLS", false, false, false, "plain Bearer TOKEN"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			seen := ""
@@ -54,7 +54,7 @@ func TestMembersAreAskedAsTheyWereFound(t *testing.T) {
 			if tt.givenTLS {
 				given = "https://" + given
 			}
-			o := Options{ConnectTimeout: patience, RequestTimeout: patience, LookupdToken: "TOKEN"}
+			o := Options{ConnectTimeout: testTimeout, RequestTimeout: testTimeout, LookupdToken: "TOKEN"}
 			if tt.trust {
 				o.TLS = &tls.Config{RootCAs: roots}
 			}
@@ -64,32 +64,32 @@ func TestMembersAreAskedAsTheyWereFound(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := c.Topics(t.Context(), []string{cluster.Members[0].HTTPAddress}); (err == nil) != (tt.want != "") {
-				t.Errorf("asking the member: %v", err)
+				t.Errorf("the request to the member returned %v, want success: %t", err, tt.want != "")
 			}
 			equal(t, "seen by the member", seen, tt.want)
 		})
 	}
 }
 
-// An nsqlookupd that wanted TLS once does not get the token without it, whatever it wants now.
-func TestTokenIsNotSentInPlainAfterTLS(t *testing.T) {
+// Once an nsqlookupd has required TLS, the token is never sent to it without TLS.
+func TestTokenIsNotSentInPlaintextAfterTLS(t *testing.T) {
 	secure := httptest.NewTLSServer(daemon{"/topics": `{"topics":[]}`})
 	defer secure.Close()
-	var shown []string
+	var tokens []string
 	plain := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		shown = append(shown, r.Header.Get("Authorization"))
+		tokens = append(tokens, r.Header.Get("Authorization"))
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprintf(w, `{"message": "TLS_REQUIRED", "https_port": %s}`, secure.URL[strings.LastIndex(secure.URL, ":")+1:])
 	}))
 	roots := x509.NewCertPool()
 	roots.AddCert(secure.Certificate())
-	c := NewClient(Options{ConnectTimeout: patience, RequestTimeout: patience, LookupdToken: "TOKEN", TLS: &tls.Config{RootCAs: roots}})
+	c := NewClient(Options{ConnectTimeout: testTimeout, RequestTimeout: testTimeout, LookupdToken: "TOKEN", TLS: &tls.Config{RootCAs: roots}})
 	if _, err := c.Topics(t.Context(), []string{plain}); err != nil {
 		t.Fatal(err)
 	}
 	secure.Close()
-	for range 2 { // the first finds the connection gone
+	for range 2 { // the first request finds the connection closed
 		c.Topics(t.Context(), []string{plain})
 	}
-	equal(t, "shown in plain", shown, []string{"Bearer TOKEN", ""})
+	equal(t, "tokens sent without TLS", tokens, []string{"Bearer TOKEN", ""})
 }

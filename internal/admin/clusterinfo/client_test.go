@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// A daemon answers over HTTP what a test says: bodies by path.
+// A daemon is an HTTP handler with fixed response bodies, by path.
 type daemon map[string]string
 
 func (d daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -32,15 +32,15 @@ func (d daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, body)
 }
 
-// patience is what a test waits for something that must come.
-const patience = 30 * time.Second
+// testTimeout is how long a test waits for an expected event.
+const testTimeout = 30 * time.Second
 
-// newClient returns a Client for daemons that answer, on however slow a machine.
+// newClient returns a Client whose timeouts suit a slow machine.
 func newClient() *Client {
-	return NewClient(Options{ConnectTimeout: patience, RequestTimeout: patience})
+	return NewClient(Options{ConnectTimeout: testTimeout, RequestTimeout: testTimeout})
 }
 
-// serve returns the address at which h answers.
+// serve starts a server with the handler and returns its address.
 func serve(t testing.TB, h http.Handler) string {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -48,7 +48,7 @@ func serve(t testing.TB, h http.Handler) string {
 	return strings.TrimPrefix(srv.URL, "http://")
 }
 
-// dead returns an address where nobody listens.
+// dead returns the address of a closed port.
 func dead(t testing.TB) string {
 	t.Helper()
 	srv := httptest.NewServer(http.NotFoundHandler())
@@ -88,33 +88,33 @@ func TestNamesAreTheUnionOfAllLookupds(t *testing.T) {
 	equal(t, "channels", channels, []string{"x", "y"})
 	equal(t, "error", err, nil)
 	topics, err = c.Topics(t.Context(), nil)
-	equal(t, "topics of nobody", len(topics), 0)
+	equal(t, "topics without nsqlookupds", len(topics), 0)
 	equal(t, "error", err, nil)
 }
 
-func TestErrorsSayWhoFailed(t *testing.T) {
+func TestErrorsNameTheFailedDaemons(t *testing.T) {
 	up := serve(t, daemon{"/topics": `{"topics":["a"]}`})
-	ill := serve(t, daemon{"/topics": `500 {"message":"INTERNAL_ERROR"}`})
+	failing := serve(t, daemon{"/topics": `500 {"message":"INTERNAL_ERROR"}`})
 	down := dead(t)
 	c := newClient()
 
-	topics, err := c.Topics(t.Context(), []string{up, ill, down})
+	topics, err := c.Topics(t.Context(), []string{up, failing, down})
 	equal(t, "topics", topics, []string{"a"})
 	partial, ok := errors.AsType[*PartialError](err)
 	if !ok || partial.Asked != 3 || len(partial.Errors) != 2 || partial.Errors[0].Address > partial.Errors[1].Address {
 		t.Errorf("two of three fail: got %v, want a PartialError about both", err)
 	}
 	if e, ok := errors.AsType[*StatusError](err); !ok || e.Status != 500 || e.Text != "INTERNAL_ERROR" {
-		t.Errorf("got %v, want the status within", err)
+		t.Errorf("got %v, want it to wrap the status 500", err)
 	}
 
-	topics, err = c.Topics(t.Context(), []string{ill, down})
+	topics, err = c.Topics(t.Context(), []string{failing, down})
 	equal(t, "topics", len(topics), 0)
 	if total, ok := errors.AsType[*TotalError](err); !ok || len(total.Errors) != 2 {
 		t.Errorf("all fail: got %v, want a TotalError about both", err)
 	}
-	_, err = c.Topics(t.Context(), []string{ill})
-	if e, ok := err.(*DaemonError); !ok || e.Address != ill {
+	_, err = c.Topics(t.Context(), []string{failing})
+	if e, ok := err.(*DaemonError); !ok || e.Address != failing {
 		t.Errorf("the only one fails: got %#v, want a DaemonError", err)
 	}
 }
@@ -140,7 +140,7 @@ func TestProducersAreMergedByAddress(t *testing.T) {
 	equal(t, "lookupds", len(producers[1].RemoteAddresses), 2)
 }
 
-// A2: stock nsqadmin dies of lists of different lengths, one longer than the other.
+// Upstream nsqadmin panics if the lists of topics and tombstones differ in length.
 func TestListsOfDifferentLengthsAreHarmless(t *testing.T) {
 	for _, lists := range []string{
 		`"topics":["t","u"],"tombstones":[true]`, `"topics":["t","u"]`, `"topics":["t","u"],"tombstones":null`,
@@ -149,29 +149,29 @@ func TestListsOfDifferentLengthsAreHarmless(t *testing.T) {
 		address := serve(t, daemon{"/nodes": `{"producers":[{"broadcast_address":"n","tcp_port":1,"http_port":2,` + lists + `}]}`})
 		producers, err := newClient().Producers(t.Context(), []string{address})
 		if err != nil || len(producers) != 1 {
-			t.Errorf("%s: got %v, %v", lists, producers, err)
+			t.Errorf("%s: got %v, %v; want one producer", lists, producers, err)
 		}
 	}
 }
 
-func TestTopicProducers(t *testing.T) {
+func TestTopicProducersHandlesEnvelopesAndUnknownTopics(t *testing.T) {
 	c := newClient()
 	unknown := serve(t, daemon{"/lookup": `404 {"message":"TOPIC_NOT_FOUND"}`})
 	old := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // before 1.0
-		equal(t, "topic asked for", r.URL.Query().Get("topic"), "a&b")
+		equal(t, "requested topic", r.URL.Query().Get("topic"), "a&b")
 		io.WriteString(w, `{"status_code":200,"status_txt":"OK","data":{"channels":[],"producers":[{"broadcast_address":"n","tcp_port":1,"http_port":2}]}}`)
 	}))
 	producers, err := c.TopicProducers(t.Context(), []string{unknown, old}, "a&b")
 	if err != nil || len(producers) != 1 || producers[0].HTTPAddress() != "n:2" {
-		t.Errorf("got %v, %v, want the one of the wrapped answer", producers, err)
+		t.Errorf("got %v, %v; want the producer in the envelope", producers, err)
 	}
 	producers, err = c.TopicProducers(t.Context(), []string{unknown}, "t")
 	if err != nil || len(producers) != 0 {
-		t.Errorf("unknown topic: got %v, %v", producers, err)
+		t.Errorf("unknown topic: got %v, %v; want no producers and no error", producers, err)
 	}
-	// Something else that answers 404 is no nsqlookupd.
+	// Any other 404 means that the server is not an nsqlookupd.
 	if _, err = c.TopicProducers(t.Context(), []string{serve(t, daemon{})}, "t"); err == nil {
-		t.Error("404 NOT_FOUND is taken for an unknown topic")
+		t.Error("404 NOT_FOUND was treated as an unknown topic")
 	}
 }
 
@@ -181,7 +181,7 @@ const someStats = `{"version":"1.3.0","health":"OK","start_time":7,"future":{"x"
 	null,{"topic_name":"<b>"},{"topic_name":"t","depth":77},{"topic_name":"s","channels":null}],
 	"memory":{"heap_objects":1},"producers":[{"client_id":"p","pub_counts":[{"topic":"t","count":2}]},null]}`
 
-func TestStats(t *testing.T) {
+func TestStatsAreDecodedAndValidated(t *testing.T) {
 	var asked url.Values
 	address := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = r.URL.Query()
@@ -198,26 +198,26 @@ func TestStats(t *testing.T) {
 	}
 	topic := stats.Topics[1]
 	if topic.E2ELatency == nil || len(topic.Channels) != 1 {
-		t.Fatalf("got %+v", topic)
+		t.Fatalf("got %+v, want a latency and one channel", topic)
 	}
 	ch := topic.Channels[0]
 	if ch.Depth != 3 || ch.ClientCount != 1 || len(ch.Clients) != 1 || ch.E2ELatency != nil {
-		t.Errorf("got %+v", ch)
+		t.Errorf("got %+v, want depth 3, one client and no latency", ch)
 	}
 	if len(stats.Producers) != 1 || stats.Producers[0].PubCounts[0].Count != 2 || stats.Memory.HeapObjects != 1 || stats.StartTime != 7 {
-		t.Errorf("got %+v", stats)
+		t.Errorf("got %+v, want one producer, the memory statistics and the start time", stats)
 	}
 	stats, err = c.Stats(t.Context(), address, StatsFilter{})
 	if err != nil || stats.Topics[1].Channels[0].Clients != nil || stats.Topics[1].Channels[0].ClientCount != 1 {
-		t.Errorf("clients that were not asked for: got %v, want their number alone", err)
+		t.Errorf("without Clients: got %v, want only the client count", err)
 	}
 	wrapped := serve(t, daemon{"/stats": `{"status_code":200,"status_txt":"OK","data":` + someStats + `}`})
 	if stats, err = c.Stats(t.Context(), wrapped, StatsFilter{}); err != nil || len(stats.Topics) != 2 {
-		t.Errorf("wrapped: got %v, %v", stats, err)
+		t.Errorf("in an envelope: got %v, %v; want two topics", stats, err)
 	}
 }
 
-func TestWhatCannotBeParsedIsAnError(t *testing.T) {
+func TestUnparsableResponseIsAnError(t *testing.T) {
 	c := newClient()
 	for name, body := range map[string]string{
 		"empty":           ``,
@@ -238,7 +238,7 @@ func TestWhatCannotBeParsedIsAnError(t *testing.T) {
 		if err == nil {
 			t.Errorf("/stats, %s: no error", name)
 		} else if len(err.Error()) > 500 {
-			t.Errorf("/stats, %s: an error of %d bytes", name, len(err.Error()))
+			t.Errorf("/stats, %s: the error has %d bytes, want at most 500", name, len(err.Error()))
 		}
 		if _, err := c.Producers(t.Context(), []string{address}); err == nil {
 			t.Errorf("/nodes, %s: no error", name)
@@ -249,7 +249,7 @@ func TestWhatCannotBeParsedIsAnError(t *testing.T) {
 	}
 }
 
-func TestEndlessAnswersEnd(t *testing.T) {
+func TestResponsesAreBoundedInSizeAndTime(t *testing.T) {
 	endless := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		chunk := []byte(strings.Repeat(`"aaaaaaaa",`, 10_000))
 		io.WriteString(w, `{"members":[`)
@@ -274,25 +274,25 @@ func TestEndlessAnswersEnd(t *testing.T) {
 	for name, address := range map[string]string{"drip": serve(t, drip), "hanging": hanging(t)} {
 		_, err := c.Topics(t.Context(), []string{address})
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no response within 50ms") {
-			t.Errorf("%s: got %v, want how long it was waited for", name, err)
+			t.Errorf("%s: got %v, want an error that names the timeout", name, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.Topics(ctx, []string{hanging(t)}); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: got %v", err)
+		t.Errorf("cancelled: got %v, want context.Canceled", err)
 	}
 }
 
-func TestLongRefusalsAreCutShort(t *testing.T) {
+func TestLongErrorBodiesAreTruncated(t *testing.T) {
 	address := serve(t, daemon{"/topics": "500 " + strings.Repeat("x\x1b\n", 100_000)})
 	_, err := newClient().Topics(t.Context(), []string{address})
 	if err == nil || len(err.Error()) > textLimit+100 {
-		t.Errorf("got an error of %d bytes", len(err.Error()))
+		t.Errorf("the error has %d bytes, want at most %d", len(err.Error()), textLimit+100)
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestAddressesAreParsedAsBaseURLs(t *testing.T) {
 	for address, want := range map[string]string{
 		"h:1":            "http://h:1",
 		"[::1]:1":        "http://[::1]:1",
@@ -312,14 +312,14 @@ func TestAddresses(t *testing.T) {
 	address := serve(t, daemon{"/proxied/topics": `{"topics":["a"]}`})
 	topics, err := newClient().Topics(t.Context(), []string{"http://" + address + "/proxied/"})
 	if err != nil || len(topics) != 1 {
-		t.Errorf("a path: got %v, %v", topics, err)
+		t.Errorf("with a path prefix: got %v, %v; want one topic", topics, err)
 	}
 }
 
-func TestClusterOfStock(t *testing.T) {
+func TestClusterRecognizesUpstreamAndInvalidResponses(t *testing.T) {
 	c := newClient()
 	if _, err := c.Cluster(t.Context(), serve(t, daemon{})); !errors.Is(err, ErrNotClustered) {
-		t.Errorf("stock: got %v, want %v", err, ErrNotClustered)
+		t.Errorf("upstream: got %v, want %v", err, ErrNotClustered)
 	}
 	for _, body := range []string{`{}`, `{"message":"OK"}`, `{"members":[{"id":"n1"}]}`, `{"node_id":"n1"}`, `{"node_id":"n1","members":null}`, `null`} {
 		if cl, err := c.Cluster(t.Context(), serve(t, daemon{"/cluster": body})); !errors.Is(err, ErrNotClustered) {
@@ -327,29 +327,29 @@ func TestClusterOfStock(t *testing.T) {
 		}
 	}
 	if _, err := c.Cluster(t.Context(), serve(t, daemon{"/cluster": `{"node_id":"n4","role":"nonvoter","members":[]}`})); err != nil {
-		t.Errorf("one that waits to be taken in: %v", err)
+		t.Errorf("a member that has not joined yet: %v", err)
 	}
 	cl, err := c.Cluster(t.Context(), serve(t, daemon{"/cluster": `{"node_id":"n2","leader":"n2","members":[{"id":"n2"},null,{"id":"n1"}],"later":1}`}))
 	if err != nil || cl.Leader != "n2" || len(cl.Members) != 2 || cl.Members[0].ID != "n1" {
-		t.Errorf("got %+v, %v", cl, err)
+		t.Errorf("got %+v, %v; want the leader n2 and two sorted members", cl, err)
 	}
 }
 
-func TestWholeCluster(t *testing.T) {
-	well := Member{Role: "follower", Voter: true, Healthy: true}
+func TestClusterIsWholeOnlyWithALeaderAndAllVoters(t *testing.T) {
+	healthy := Member{Role: "follower", Voter: true, Healthy: true}
 	tests := map[string]struct {
 		leader string
 		third  Member
 		want   bool
 	}{
-		"all vote":                      {"n1", well, true},
-		"no leader":                     {"", well, false},
-		"one is down":                   {"n1", Member{Role: "unreachable", Voter: true}, false},
-		"one joins":                     {"n1", Member{Role: "nonvoter", Healthy: true}, false},
-		"one comes back without a disk": {"n1", Member{Role: "nonvoter", Voter: true}, false},
+		"all vote":                     {"n1", healthy, true},
+		"no leader":                    {"", healthy, false},
+		"one is down":                  {"n1", Member{Role: "unreachable", Voter: true}, false},
+		"one joins":                    {"n1", Member{Role: "nonvoter", Healthy: true}, false},
+		"one returns without its disk": {"n1", Member{Role: "nonvoter", Voter: true}, false},
 	}
 	for name, tt := range tests {
-		c := &Cluster{Leader: tt.leader, Voters: 3, Members: []*Member{&well, &well, &tt.third}}
+		c := &Cluster{Leader: tt.leader, Voters: 3, Members: []*Member{&healthy, &healthy, &tt.third}}
 		if got := c.Whole(); got != tt.want {
 			t.Errorf("%s: whole %v, want %v", name, got, tt.want)
 		}

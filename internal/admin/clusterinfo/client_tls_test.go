@@ -13,13 +13,13 @@ import (
 	"testing"
 )
 
-func TestDaemonsThatDemandTLSAreAskedOverIt(t *testing.T) {
+func TestClientSwitchesToHTTPSWhenTLSIsRequired(t *testing.T) {
 	secure := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		fmt.Fprintf(w, `{"topics":["%s-%d"]}`, r.Method, len(body))
 	}))
-	secure.Config.ErrorLog = log.New(io.Discard, "", 0) // it tells of the client that does not trust it
+	secure.Config.ErrorLog = log.New(io.Discard, "", 0) // it would log the failed handshake
 	secure.StartTLS()
 	defer secure.Close()
 	_, port, _ := net.SplitHostPort(secure.Listener.Addr().String())
@@ -32,7 +32,7 @@ func TestDaemonsThatDemandTLSAreAskedOverIt(t *testing.T) {
 
 	roots := x509.NewCertPool()
 	roots.AddCert(secure.Certificate())
-	c := NewClient(Options{RequestTimeout: patience, ConnectTimeout: patience, TLS: &tls.Config{RootCAs: roots}})
+	c := NewClient(Options{RequestTimeout: testTimeout, ConnectTimeout: testTimeout, TLS: &tls.Config{RootCAs: roots}})
 	for range 3 {
 		topics, err := c.Topics(t.Context(), []string{plain})
 		if err != nil {
@@ -40,18 +40,18 @@ func TestDaemonsThatDemandTLSAreAskedOverIt(t *testing.T) {
 		}
 		equal(t, "topics", topics, []string{"GET-0"})
 	}
-	equal(t, "refusals", refusals, 1) // it is remembered
+	equal(t, "refusals", refusals, 1) // the HTTPS port is cached
 
-	// A certificate that is not trusted is an error, not a reason to go on without.
+	// An untrusted certificate is an error, and causes no fallback to plain HTTP.
 	if _, err := newClient().Topics(t.Context(), []string{plain}); err == nil {
-		t.Error("an unknown authority is trusted")
+		t.Error("a certificate from an unknown CA was accepted")
 	}
-	// It has been restarted without TLS.
+	// The daemon restarts without TLS.
 	secure.Close()
 	c.Topics(t.Context(), []string{plain})
 	before := refusals
 	c.Topics(t.Context(), []string{plain})
-	equal(t, "asked in plain again", refusals, before+1)
+	equal(t, "plain requests after the restart", refusals, before+1)
 }
 
 func TestRefusalsWithoutAPortAreErrors(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRate(t *testing.T) {
+func TestRateIgnoresADecreasingCounter(t *testing.T) {
 	if got := Rate(10, 15, 2*time.Second); got != 2.5 {
 		t.Errorf("got %v, want 2.5", got)
 	}

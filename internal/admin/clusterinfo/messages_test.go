@@ -10,8 +10,8 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// An nsqd from before paging ignores the filters, and all IDs but the first.
-func TestMessagesOfOlderNSQD(t *testing.T) {
+// An nsqd without paging ignores the filters, and all IDs but the first.
+func TestMessagesAreFilteredLocallyForAnOlderNSQD(t *testing.T) {
 	nsqd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Nsq-Content-Type", "nsq; version=1.0")
 		if id := r.FormValue("id"); id != "" {
@@ -24,10 +24,10 @@ func TestMessagesOfOlderNSQD(t *testing.T) {
 	c := NewClient(Options{})
 	page, err := c.MessagePage(t.Context(), nsqd.URL, MessageQuery{Topic: "t", Limit: 10, Filter: wire.MessageFilter{MinAttempts: 2}})
 	if err != nil || len(page.Messages) != 1 || page.Messages[0].ID != "b" || !errors.Is(page.Incomplete, errNoPaging) {
-		t.Errorf("page: %+v, %v", page, err)
+		t.Errorf("the page is %+v, %v; want only message b, and errNoPaging", page, err)
 	}
 	if found, err := c.FindMessages(t.Context(), nsqd.URL, "t", "c", "a", "b"); err != nil || len(found) != 2 || found[1].ID != "b" {
-		t.Errorf("found: %+v, %v", found, err)
+		t.Errorf("found %+v, %v; want messages a and b", found, err)
 	}
 }
 

@@ -110,7 +110,7 @@ func TestPolicyPreviewFollowsMessages(t *testing.T) {
 				t.Errorf("got %+v and Discards() = %v, want %+v", got.Effects, got.Discards(), tt.want)
 			}
 			if got := change.Preview(&View{Nodes: []*Node{{Address: "down", State: Down}}}); got.Discards() != tt.unknown {
-				t.Errorf("with an nsqd that is down, Discards() = %v", got.Discards())
+				t.Errorf("with an nsqd that is down, Discards() = %v, want %v", got.Discards(), tt.unknown)
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 	"nsqraft/internal/api/progress"
 )
 
-func TestPolicyPreview(t *testing.T) {
+func TestPolicyPreviewEstimatesTheEffects(t *testing.T) {
 	// Each nsqd has 100 ready, 10 deferred and 10 in-flight messages of 100 bytes. The oldest has
 	// waited for an hour.
 	node := func(address string, state State) *Node {
@@ -76,7 +76,7 @@ func TestPolicyPreview(t *testing.T) {
 }
 
 // An upstream nsqd applies the policies to its backlog when it is upgraded.
-func TestPolicyPreviewOfUpstreamNSQD(t *testing.T) {
+func TestPolicyPreviewCoversUpstreamNSQDs(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		published int64 // messages of 70 bytes since nsqd started
@@ -109,7 +109,7 @@ func TestPolicyPreviewOfUpstreamNSQD(t *testing.T) {
 }
 
 // Overlaps must agree with the order in which policy.Set matches policies.
-func TestPolicyOverlaps(t *testing.T) {
+func TestPolicyOverlapsAgreeWithPrecedence(t *testing.T) {
 	doc := new(policy.Document)
 	for _, topic := range []string{"*", "a*", "ab*", "b*", "a", "ab", "abc"} {
 		for _, channel := range []string{"", "x", "yy"} {
@@ -146,7 +146,7 @@ func TestPolicyOverlaps(t *testing.T) {
 	}
 }
 
-func TestEnforcementOf(t *testing.T) {
+func TestEnforcementComparesRevisionsAndClusters(t *testing.T) {
 	some := []policy.Policy{{Selector: policy.Selector{Topic: "t"}, Exempt: true}}
 	doc := func(cluster string, revision uint64, policies []policy.Policy) *policy.Document {
 		return &policy.Document{Cluster: cluster, Revision: revision, Policies: policies}

@@ -35,10 +35,10 @@ const (
 
 func refusesConnections(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 
-// forPolling returns a Client like c that gives up on an unresponsive daemon after patience. It reads
+// forPolling returns a Client like c that gives up on an unresponsive daemon after timeout. It reads
 // large responses one at a time, so that the cost of each can be measured.
-func (c *Client) forPolling(patience time.Duration) *Client {
-	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: patience, discoveryCache: c.discoveryCache}
+func (c *Client) forPolling(timeout time.Duration) *Client {
+	return &Client{http: c.http, opts: c.opts, turns: make(chan struct{}, 1), unresponsiveAfter: timeout, discoveryCache: c.discoveryCache}
 }
 
 // A lookupdPoll is the polling state of an nsqlookupd.
@@ -396,12 +396,12 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 	if time.Since(n.upstreamAt) < recheck {
 		return a, nil
 	}
-	draining, ours, err := p.client.draining(ctx, n.address)
+	draining, supported, err := p.client.draining(ctx, n.address)
 	if err != nil {
 		return a, err
 	}
 	a.draining = draining
-	if !ours {
+	if !supported {
 		n.upstreamAt = time.Now()
 		a.gauges = &unknownGauges
 		return a, nil
@@ -416,9 +416,9 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 	return a, nil
 }
 
-// draining reports whether an nsqd is draining. ours is false if it does not support draining, which
+// draining reports whether an nsqd is draining. supported is false if it cannot drain, which
 // identifies upstream nsqd.
-func (c *Client) draining(ctx context.Context, nsqd string) (yes, ours bool, err error) {
+func (c *Client) draining(ctx context.Context, nsqd string) (yes, supported bool, err error) {
 	err = c.do(ctx, nsqd, &request{path: "/config/drain", read: func(body io.Reader, _ http.Header) error {
 		text, err := io.ReadAll(body)
 		yes = string(text) == "true"

@@ -8,7 +8,7 @@ import (
 )
 
 // The TCP check uses the address that an nsqd advertises now, not the first one that was seen.
-func TestTCPPortChanges(t *testing.T) {
+func TestTCPCheckFollowsTheAdvertisedPort(t *testing.T) {
 	const nsqd = "127.0.0.1:4151" // served by the fake network
 	daemons := newFakeNet()
 	daemons.lookupd("l:4161", "")
@@ -24,7 +24,7 @@ func TestTCPPortChanges(t *testing.T) {
 	}
 	open, closed := listen(), listen()
 	closed.Close()
-	p := poll(t, daemons, PollerOptions{Lookupds: []string{"l:4161"}, Interval: 10 * time.Millisecond, Timeout: patience})
+	p := poll(t, daemons, PollerOptions{Lookupds: []string{"l:4161"}, Interval: 10 * time.Millisecond, Timeout: testTimeout})
 	for _, l := range []net.Listener{closed, open, closed} {
 		port := l.Addr().(*net.TCPAddr).Port
 		daemons.set("l:4161", "/nodes", fmt.Sprintf(`{"producers":[{"broadcast_address":"127.0.0.1","tcp_port":%d,"http_port":4151}]}`, port))

@@ -16,13 +16,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// A fakeNet is a network of daemons by host. Those that are not there refuse
-// connections, those that hang never answer.
+// A fakeNet is a network of daemons, by host. A missing daemon refuses connections, and a hung one never responds.
 type fakeNet struct {
 	mu      sync.Mutex
 	daemons map[string]daemon
 	hung    map[string]bool
-	slow    map[string]time.Duration // by host and path: how long an answer takes
+	slow    map[string]time.Duration // response delays, by host and path
 	asked   map[string]int           // by host and path
 }
 
@@ -53,7 +52,7 @@ func (n *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// set makes the daemon at host answer body to path.
+// set sets the response of the daemon at host for the path.
 func (n *fakeNet) set(host, path, body string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -63,7 +62,7 @@ func (n *fakeNet) set(host, path, body string) {
 			d[p] = b
 		}
 	}
-	n.daemons[host] = d // a new one, for the old one is read without the lock
+	n.daemons[host] = d // replaced, because the old map is read without the lock
 }
 
 func (n *fakeNet) remove(host string) {
@@ -84,7 +83,7 @@ func (n *fakeNet) count(what string) int {
 	return n.asked[what]
 }
 
-// lookupd makes a stock nsqlookupd that lists nsqds as "host:port topic,topic".
+// lookupd adds an upstream nsqlookupd. Each of its nsqds is given as "host:port topic,topic".
 func (n *fakeNet) lookupd(host string, topics string, nsqds ...string) {
 	var rows []string
 	for _, nsqd := range nsqds {
@@ -105,7 +104,7 @@ func jsonList(names string) string {
 	return `["` + strings.ReplaceAll(names, ",", `","`) + `"]`
 }
 
-// nsqd makes a stock nsqd of one topic t with one channel c.
+// nsqd adds an upstream nsqd that has topic t with channel c.
 func (n *fakeNet) nsqd(host string, depth int) {
 	n.set(host, "/stats", fmt.Sprintf(`{"version":"1.3.0","health":"OK","topics":[{"topic_name":"t","depth":%d,"backend_depth":1,"message_count":9,"message_bytes":90,
 		"channels":[{"channel_name":"c","depth":%d,"in_flight_count":2,"deferred_count":1,"message_count":100,"client_count":3,"paused":true,
@@ -114,7 +113,7 @@ func (n *fakeNet) nsqd(host string, depth int) {
 	n.set(host, "/config/drain", `400 {"message":"INVALID_OPTION"}`)
 }
 
-// poll runs a Poller on net for the time of a synctest bubble.
+// poll runs a Poller on net until the test ends.
 func poll(t *testing.T, net http.RoundTripper, o PollerOptions) *Poller {
 	c := newClient()
 	c.http = &http.Client{Transport: net}
@@ -132,14 +131,14 @@ func poll(t *testing.T, net http.RoundTripper, o PollerOptions) *Poller {
 	return p
 }
 
-// after lets the time go by and returns the View.
+// after lets d pass and returns the View.
 func after(p *Poller, d time.Duration) *View {
 	time.Sleep(d)
 	synctest.Wait()
 	return p.View()
 }
 
-func TestViewSumsUp(t *testing.T) {
+func TestViewSumsTheStatsOfAllNSQDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l1:1", "t,idle", "n2:4151 t", "n1:4151 t")
@@ -149,49 +148,49 @@ func TestViewSumsUp(t *testing.T) {
 		net.nsqd("n2:4151", 7)
 		o := PollerOptions{Lookupds: []string{"l1:1", "l2:1"}}
 		if v := NewPoller(newClient(), o, hclog.NewNullLogger()).View(); v == nil || !v.At.IsZero() {
-			t.Fatal("before the first answer there is no empty View")
+			t.Fatal("the View before the first response is not empty")
 		}
 		p := poll(t, net, o)
 		v := after(p, 3*time.Second)
 		if len(v.Nodes) != 2 || v.Nodes[0].Address != "n1:4151" || v.Nodes[0].State != Up || len(v.Nodes[0].Lookupds) != 2 || len(v.Nodes[1].Lookupds) != 1 {
-			t.Fatalf("nodes: %+v", v.Nodes)
+			t.Fatalf("the nodes are %+v, want n1 and n2 with their nsqlookupds", v.Nodes)
 		}
 		n := v.Node("n2:4151")
 		if n == nil || n != v.Node("host-n2:4151") || n.Depth != 14 || n.InFlight != 2 || n.Clients != 3 || n.Messages != 9 || n.Finished != 90 || n.DiskFreeBytes != -1 || n.Stale() {
-			t.Errorf("n2: %+v", n)
+			t.Errorf("n2 is %+v, want the sums of its queues", n)
 		}
 		if v.Node("n3:4151") != nil || v.Topic("x") != nil {
-			t.Error("what is unknown is found")
+			t.Error("the View has an unknown node or topic")
 		}
 		topic := v.Topic("t")
 		if topic == nil || topic.Depth != 12 || topic.MemoryDepth != 10 || topic.BackendDepth != 2 || topic.MessageCount != 18 || topic.MessageBytes != 180 ||
 			topic.Clients != 6 || topic.InFlight != 4 || topic.Deferred != 2 || topic.Finished != 182 || !topic.Registered || topic.Inactive() || topic.StaleNodes != 0 || topic.Paused {
-			t.Fatalf("t: %+v", topic)
+			t.Fatalf("topic t is %+v, want the sums of both nsqds", topic)
 		}
 		if len(topic.Nodes) != 2 || topic.Nodes[0].Node != v.Nodes[0] || topic.Nodes[1].Stats.Depth != 7 {
-			t.Errorf("nodes of t: %+v", topic.Nodes)
+			t.Errorf("the nodes of t are %+v, want n1 and n2", topic.Nodes)
 		}
 		c := topic.Channel("c")
 		if c == nil || c.Topic != "t" || c.Depth != 12 || c.Finished != 182 || !c.Paused || c.PausedOn != 2 || len(c.Nodes) != 2 || c.Clients != 6 {
-			t.Fatalf("c: %+v", c)
+			t.Fatalf("channel c is %+v, want the sums of both nsqds", c)
 		}
 		if c.E2ELatency.Count != 2 || c.E2ELatency.Percentiles[0]["value"] != 7 {
-			t.Errorf("percentiles: %+v, want those of the slowest", c.E2ELatency)
+			t.Errorf("the percentiles are %+v, want the maximum over the nsqds", c.E2ELatency)
 		}
 		idle := v.Topic("idle")
 		if idle == nil || !idle.Inactive() || !idle.Registered || len(idle.Channels) != 2 || idle.Channel("x") == nil || idle.Channel("t") != nil {
-			t.Errorf("idle: %+v", idle)
+			t.Errorf("topic idle is %+v, want it inactive with two registered channels", idle)
 		}
 		if l := v.Lookupds[0]; l.Address != "l1:1" || l.State != Up || l.Version != "1.3.0" || l.StaleMS != -1 || l.Cluster != nil || len(l.Producers) != 2 {
-			t.Errorf("l1: %+v", l)
+			t.Errorf("l1 is %+v, want a healthy upstream nsqlookupd", l)
 		}
 		if c, from := v.Cluster(); c != nil || from != nil {
-			t.Error("stock has a cluster")
+			t.Error("the View of upstream nsqlookupds has a cluster")
 		}
 	})
 }
 
-func TestHungNSQDDelaysNobody(t *testing.T) {
+func TestHungNSQDDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t", "n2:4151 t")
@@ -207,9 +206,9 @@ func TestHungNSQDDelaysNobody(t *testing.T) {
 			equal(t, "depth on n1", v.Nodes[0].Stats.Topics[0].Depth, int64(100+i))
 			n2 := v.Nodes[1]
 			if n2.Stats.Topics[0].Depth != 7 || n2.StatsAt.After(stopped) {
-				t.Fatalf("n2: %+v, want its last numbers and their time", n2)
+				t.Fatalf("n2 is %+v, want its last stats and their time", n2)
 			}
-			since := time.Since(stopped) // a question was in flight then, of which the state is told 2 s later
+			since := time.Since(stopped) // a request was in progress then, whose timeout shows 2 s later
 			if since > 4*time.Second && since < downAfter-2*time.Second {
 				equal(t, "state after "+since.String(), n2.State, Suspect)
 			}
@@ -219,33 +218,33 @@ func TestHungNSQDDelaysNobody(t *testing.T) {
 		}
 		topic := p.View().Topic("t")
 		equal(t, "stale nodes", topic.StaleNodes, 1)
-		equal(t, "depth with the last known", topic.Depth, int64(119+7))
+		equal(t, "depth including the last known stats", topic.Depth, int64(119+7))
 		if !errors.Is(p.View().Nodes[1].Err, context.DeadlineExceeded) {
-			t.Errorf("n2: %v, want a deadline", p.View().Nodes[1].Err)
+			t.Errorf("n2 has the error %v, want a timeout", p.View().Nodes[1].Err)
 		}
 		net.hang("n2:4151", false)
-		equal(t, "state when it answers again", after(p, 4*time.Second).Nodes[1].State, Up)
+		equal(t, "state when it responds again", after(p, 4*time.Second).Nodes[1].State, Up)
 	})
 }
 
-// An nsqd that has much to tell, or is behind a thin link, is well as long as it answers
-// anything; for its numbers there is the time of a request.
-func TestSlowNumbersAreNoDeadNSQD(t *testing.T) {
+// An nsqd with large stats or a slow link is up as long as it responds to /ping. Its stats have the whole request
+// timeout.
+func TestNSQDWithSlowStatsStaysUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.nsqd("n1:4151", 5)
-		net.slow["n1:4151/stats"] = patience - time.Second
+		net.slow["n1:4151/stats"] = testTimeout - time.Second
 		p := poll(t, net, PollerOptions{NSQDs: []string{"n1:4151"}, Timeout: time.Second})
 		for range 5 {
-			n := after(p, 2*patience).Nodes[0]
+			n := after(p, 2*testTimeout).Nodes[0]
 			if n.State != Up || n.Stats == nil || n.Stats.Topics[0].Depth != 5 {
-				t.Fatalf("it is %s: %v", n.State, n.Err)
+				t.Fatalf("the nsqd is %s with the error %v, want it up with its stats", n.State, n.Err)
 			}
 		}
 	})
 }
 
-func TestRefusedIsDownAtOnce(t *testing.T) {
+func TestRefusedConnectionMarksAnNSQDDownImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t,u")
@@ -253,9 +252,9 @@ func TestRefusedIsDownAtOnce(t *testing.T) {
 		v := after(p, 2*time.Second)
 		n := v.Nodes[0]
 		if n.State != Down || n.Stats != nil || !n.StatsAt.IsZero() || !n.Stale() {
-			t.Errorf("got %+v, want one that never answered", n)
+			t.Errorf("got %+v, want a node that is down and has no stats", n)
 		}
-		// Its topics are not without producers.
+		// Its topics still have a producer.
 		topic := v.Topic("u")
 		if topic.Inactive() || topic.Nodes[0].Stats.Name != "u" || topic.StaleNodes != 1 {
 			t.Errorf("u: %+v, want it on the node that is down", topic)
@@ -263,7 +262,7 @@ func TestRefusedIsDownAtOnce(t *testing.T) {
 	})
 }
 
-func TestGoneNSQDsStayForAWhile(t *testing.T) {
+func TestUnlistedNSQDsStayInTheViewForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t", "n2:4151 t", "n3:4151 t")
@@ -277,31 +276,31 @@ func TestGoneNSQDsStayForAWhile(t *testing.T) {
 		net.remove("n2:4151")
 		v := after(p, 4*time.Minute)
 		if len(v.Nodes) != 3 || !v.Nodes[0].GoneSince.IsZero() || v.Nodes[1].GoneSince.IsZero() || v.Nodes[1].State != Down || len(v.Nodes[1].Lookupds) != 0 {
-			t.Fatalf("after 4 minutes: %+v", v.Nodes)
+			t.Fatalf("after 4 minutes: got %+v, want three nodes, with n2 down and unlisted", v.Nodes)
 		}
 		v = after(p, 2*time.Minute)
 		if len(v.Nodes) != 2 || v.Node("n2:4151") != nil {
-			t.Fatalf("after 6 minutes: %+v, want n2 gone", v.Nodes)
+			t.Fatalf("after 6 minutes: got %+v, want n2 removed", v.Nodes)
 		}
 		if n3 := v.Node("n3:4151"); n3 == nil || n3.State != Up || n3.GoneSince.IsZero() {
-			t.Errorf("n3, which answers: %+v", n3)
+			t.Errorf("n3 is %+v, want it up and unlisted", n3)
 		}
 		before := net.count("n2:4151/stats")
 		after(p, time.Minute)
-		equal(t, "questions to n2", net.count("n2:4151/stats"), before)
+		equal(t, "requests to n2", net.count("n2:4151/stats"), before)
 
-		// One that went with messages is missed for longer.
+		// An nsqd that was lost with messages stays in the View for longer.
 		net.remove("n3:4151")
 		v = after(p, time.Hour)
 		if n3 := v.Node("n3:4151"); n3 == nil || n3.State != Down || n3.Stats.Left() != 5 {
-			t.Errorf("n3, which went with messages: %+v", n3)
+			t.Errorf("n3 is %+v, want it down with 5 messages", n3)
 		}
 	})
 }
 
-// A stray is there, whether it answers or not: it may have died with messages, together with the
-// only nsqlookupd that it was registered with.
-func TestStrays(t *testing.T) {
+// A stray nsqd is shown whether it responds or not. It may have failed with messages, together with the only
+// nsqlookupd that listed it.
+func TestStrayNSQDsAreInTheView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t")
@@ -311,20 +310,20 @@ func TestStrays(t *testing.T) {
 		p := poll(t, net, PollerOptions{Lookupds: []string{"l:1"}})
 		v := after(p, 20*time.Minute)
 		if n := v.Node("dead:4151"); len(v.Nodes) != 3 || n.State != Down || n.GoneSince.IsZero() {
-			t.Fatalf("nodes %v, dead %+v; want three, and dead gone", v.Nodes, n)
+			t.Fatalf("the nodes are %v, and dead is %+v; want three, with dead down and unlisted", v.Nodes, n)
 		}
 		if n := v.Node("lost:4151"); n.State != Up || n.GoneSince.IsZero() || len(n.Lookupds) != 0 || n.Depth != 6 {
-			t.Errorf("lost: %+v", n)
+			t.Errorf("lost is %+v, want it up and unlisted", n)
 		}
 		net.lookupd("l:1", "t", "n1:4151 t", "lost:4151 t", "dead:4151 t")
 		v = after(p, 20*time.Minute)
 		if n := v.Node("lost:4151"); len(v.Nodes) != 3 || !n.GoneSince.IsZero() || len(n.Lookupds) != 1 {
-			t.Errorf("lost, listed again: %+v", n)
+			t.Errorf("lost is %+v, want it listed again", n)
 		}
 	})
 }
 
-func TestNSQDsAreAskedOnWithoutLookupds(t *testing.T) {
+func TestNSQDsArePolledWhileAllLookupdsAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l1:1", "t", "n1:4151 t")
@@ -337,16 +336,16 @@ func TestNSQDsAreAskedOnWithoutLookupds(t *testing.T) {
 		net.nsqd("n1:4151", 2)
 		v := after(p, 20*time.Minute)
 		if v.Lookupds[0].State != Down || v.Lookupds[1].State != Down || v.Lookupds[0].Err == nil {
-			t.Errorf("lookupds: %+v", v.Lookupds)
+			t.Errorf("the nsqlookupds are %+v, want both down", v.Lookupds)
 		}
 		n := v.Node("n1:4151")
 		if n == nil || n.State != Up || !n.GoneSince.IsZero() || n.Depth != 4 || time.Since(n.StatsAt) > 2*time.Second {
-			t.Errorf("n1: %+v, want fresh numbers", n)
+			t.Errorf("n1 is %+v, want current stats", n)
 		}
 	})
 }
 
-func TestAnswersThatLieAreShown(t *testing.T) {
+func TestInvalidResponsesMarkADaemonSuspect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t")
@@ -357,15 +356,15 @@ func TestAnswersThatLieAreShown(t *testing.T) {
 		net.set("l:1", "/nodes", `<html>`)
 		v := after(p, 3*time.Second)
 		if n := v.Nodes[0]; n.State != Suspect || n.Err == nil || n.Stats.Topics[0].Depth != 1 {
-			t.Errorf("n1: %+v", n)
+			t.Errorf("n1 is %+v, want it suspect with its last stats", n)
 		}
 		if l := v.Lookupds[0]; l.State != Suspect || l.Err == nil || len(l.Producers) != 1 {
-			t.Errorf("l: %+v", l)
+			t.Errorf("the nsqlookupd is %+v, want it suspect with its last producers", l)
 		}
 	})
 }
 
-func TestRefreshShowsWhatIsNew(t *testing.T) {
+func TestRefreshUpdatesTheViewImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t", "n2:4151 t", "n3:4151")
@@ -376,7 +375,7 @@ func TestRefreshShowsWhatIsNew(t *testing.T) {
 		if err := p.Refresh(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		equal(t, "depth", p.View().Topic("t").Depth, int64(2)) // found by the first question, asked by the second
+		equal(t, "depth", p.View().Topic("t").Depth, int64(2)) // the first request discovers the nsqds, and the second reads their stats
 		for i := range 3 {
 			net.nsqd("n2:4151", 10+i)
 			start := time.Now()
@@ -390,10 +389,10 @@ func TestRefreshShowsWhatIsNew(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := p.Refresh(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("one that was up hangs: got %v", err)
+			t.Errorf("with a hung nsqd that was up: got %v, want a timeout", err)
 		}
 		if err := p.Refresh(t.Context()); err != nil || p.View().Node("n2:4151").State != Suspect {
-			t.Errorf("it is not up any more: got %v, %+v", err, p.View().Node("n2:4151"))
+			t.Errorf("with a suspect nsqd: got %v, %+v; want no error", err, p.View().Node("n2:4151"))
 		}
 	})
 }
@@ -408,13 +407,13 @@ func TestChangedIsClosedByTheNextView(t *testing.T) {
 			v := p.View()
 			<-changed
 			if !p.View().At.After(v.At) {
-				t.Fatal("no newer View")
+				t.Fatal("Changed was closed without a newer View")
 			}
 		}
 	})
 }
 
-func TestSetLookupds(t *testing.T) {
+func TestSetLookupdsReplacesThePolledLookupds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l1:1", "t", "n1:4151 t")
@@ -426,33 +425,33 @@ func TestSetLookupds(t *testing.T) {
 		p.SetLookupds([]string{"l2:1", "l2:1"})
 		v := after(p, 3*time.Second)
 		if len(v.Lookupds) != 1 || v.Lookupds[0].Address != "l2:1" || v.Node("n2:4151") == nil || v.Node("n1:4151").GoneSince.IsZero() {
-			t.Errorf("got %+v, %+v", v.Lookupds, v.Nodes)
+			t.Errorf("got %+v, %+v; want only l2, with n2 listed and n1 unlisted", v.Lookupds, v.Nodes)
 		}
 		before := net.count("l1:1/nodes")
 		after(p, time.Minute)
-		equal(t, "questions to the old one", net.count("l1:1/nodes"), before)
+		equal(t, "requests to the removed nsqlookupd", net.count("l1:1/nodes"), before)
 	})
 }
 
-func TestGivenNSQDs(t *testing.T) {
+func TestConfiguredNSQDsArePolledWithoutLookupds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.nsqd("n1:4151", 1)
 		p := poll(t, net, PollerOptions{NSQDs: []string{"n1:4151", "http://n2:4151/x", "n1:4151"}})
 		v := after(p, 10*time.Minute)
 		if len(v.Nodes) != 2 {
-			t.Fatalf("got %+v", v.Nodes)
+			t.Fatalf("got %+v, want two nodes", v.Nodes)
 		}
 		if n := v.Node("n1:4151"); n.State != Up || n.BroadcastAddress != "b" || len(n.Topics) != 1 || !n.GoneSince.IsZero() || n != v.Node("b:2") {
-			t.Errorf("n1: %+v", n)
+			t.Errorf("n1 is %+v, want it up with the values of its /info", n)
 		}
 		if n := v.Node("http://n2:4151/x"); n.State != Down || n.HTTPAddress() != "n2:4151" {
-			t.Errorf("n2: %+v", n)
+			t.Errorf("n2 is %+v, want it down at n2:4151", n)
 		}
 	})
 }
 
-func TestWhatOnlyOursSay(t *testing.T) {
+func TestViewHasTheFieldsThatOnlyNsqraftReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t")
@@ -464,22 +463,22 @@ func TestWhatOnlyOursSay(t *testing.T) {
 		p := poll(t, net, PollerOptions{Lookupds: []string{"l:1"}})
 		v := after(p, 3*time.Second)
 		if c, from := v.Cluster(); c == nil || c.Leader != "n2" || from.Address != "l:1" {
-			t.Errorf("cluster: %+v", c)
+			t.Errorf("the cluster is %+v, want the leader n2", c)
 		}
 		if n := v.Nodes[0]; n.State != Up || n.DiskFreeBytes != 1_500_000_000 || n.CertificateExpires != 1_800_000_000 || n.Copies == nil || len(n.Copies.Kept) != 1 {
-			t.Errorf("n1: %+v", n)
+			t.Errorf("n1 is %+v, want its free space, certificate expiry and copies", n)
 		}
 		net.set("n1:4151", "/config/drain", "true")
 		if n := after(p, 3*time.Second).Nodes[0]; n.State != Draining || n.Stale() {
 			t.Errorf("n1: %+v, want it draining", n)
 		}
 		if asked := net.count("n1:4151/metrics"); asked != 1 {
-			t.Errorf("/metrics was asked for %d times in 6 s", asked)
+			t.Errorf("%d requests for /metrics in 6 s, want 1", asked)
 		}
 	})
 }
 
-func TestStockIsNotAskedForOurs(t *testing.T) {
+func TestUpstreamIsNotPolledForNsqraftRoutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.lookupd("l:1", "t", "n1:4151 t")
@@ -491,12 +490,12 @@ func TestStockIsNotAskedForOurs(t *testing.T) {
 		}
 		equal(t, "requests for /channels, one in each round", net.count("l:1/channels"), net.count("l:1/topics"))
 		if n := net.count("n1:4151/stats"); n < 45 || n > 51 {
-			t.Errorf("/stats was asked for %d times in 50 s", n)
+			t.Errorf("%d requests for /stats in 50 s, want 45 to 51", n)
 		}
 	})
 }
 
-func TestManyInactiveTopicsAreAskedAboutInTurn(t *testing.T) {
+func TestChannelsOfManyInactiveTopicsAreReadInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const topics = 3*channelsAtOnce + 1
 		names := make([]string, topics)
@@ -509,20 +508,20 @@ func TestManyInactiveTopicsAreAskedAboutInTurn(t *testing.T) {
 		p := poll(t, net, PollerOptions{Lookupds: []string{"l:1"}})
 		v := after(p, 100*time.Millisecond)
 		if len(v.Topics) != topics || net.count("l:1/channels") != channelsAtOnce {
-			t.Fatalf("%d topics, %d questions in the first round", len(v.Topics), net.count("l:1/channels"))
+			t.Fatalf("%d topics and %d requests in the first round, want %d and %d", len(v.Topics), net.count("l:1/channels"), topics, channelsAtOnce)
 		}
 		for _, topic := range after(p, 5*time.Second).Topics {
 			if topic.Channel("c") == nil {
 				t.Fatalf("%s: its channel is not known after 5 s", topic.Name)
 			}
 		}
-		equal(t, "questions in 5 s", net.count("l:1/channels"), topics)
+		equal(t, "requests in 5 s", net.count("l:1/channels"), topics)
 	})
 }
 
-// Long answers are read one after the other. Who waits for that is not late, and who
-// has a short answer does not wait.
-func TestLongAnswersTakeTurns(t *testing.T) {
+// Large responses are read one at a time. The wait does not count towards the timeout, and small responses do not
+// wait.
+func TestLargeResponsesAreReadOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*largeResponse))
@@ -530,7 +529,7 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 		c := newClient()
 		c.http = &http.Client{Transport: net}
 		c = c.forPolling(time.Second)
-		c.turns <- struct{}{} // somebody reads
+		c.turns <- struct{}{} // another large response is being read
 		var cost time.Duration
 		answered := make(chan error, 1)
 		go func() {
@@ -540,18 +539,18 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if _, err := c.statsOf(t.Context(), "short:1", StatsFilter{}, nil); err != nil || len(answered) > 0 {
-			t.Errorf("the short one: %v, %d answers to the long one", err, len(answered))
+			t.Errorf("the small request returned %v, and %d large ones finished; want no error and 0", err, len(answered))
 		}
 		<-c.turns
 		if err := <-answered; err != nil {
-			t.Errorf("the long one: %v", err)
+			t.Errorf("the large request: %v", err)
 		}
-		equal(t, "what it cost", cost, time.Duration(0))
+		equal(t, "cost of the wait", cost, time.Duration(0))
 		equal(t, "turns taken afterwards", len(c.turns), 0)
 	})
 }
 
-func TestCostlyDaemonsAreAskedLess(t *testing.T) {
+func TestExpensiveDaemonsArePolledLessOften(t *testing.T) {
 	for _, tt := range []struct {
 		cost, total time.Duration
 		least, most time.Duration
@@ -571,60 +570,60 @@ func TestCostlyDaemonsAreAskedLess(t *testing.T) {
 	}
 }
 
-func TestWhatFailsSlowsNobodyElse(t *testing.T) {
+func TestFailingDaemonDoesNotSlowThePollingOfOthers(t *testing.T) {
 	net := newFakeNet()
 	c := newClient()
 	c.http = &http.Client{Transport: net}
-	p := NewPoller(c, PollerOptions{NSQDs: []string{"endless:1", "well:1"}}, hclog.NewNullLogger())
-	endless, well := &p.nodes["endless:1"].pollState, &p.nodes["well:1"].pollState
+	p := NewPoller(c, PollerOptions{NSQDs: []string{"endless:1", "healthy:1"}}, hclog.NewNullLogger())
+	endless, healthy := &p.nodes["endless:1"].pollState, &p.nodes["healthy:1"].pollState
 	finish := func(s *pollState, cost time.Duration, err error) time.Duration {
 		pause, ok := p.finish(t.Context(), s, 0, func() {}, cost, err)
 		if !ok {
-			t.Fatal("it is not asked any more")
+			t.Fatal("polling has stopped")
 		}
 		return pause
 	}
 	for range 2 {
 		if got := finish(endless, 2*time.Second, errTooLong); got < 10*time.Second {
-			t.Errorf("the endless one is asked again after %v", got)
+			t.Errorf("the failing nsqd is polled again after %v, want at least 10s", got)
 		}
-		equal(t, "pause of the other", finish(well, time.Millisecond, nil), time.Second)
+		equal(t, "pause of the healthy nsqd", finish(healthy, time.Millisecond, nil), time.Second)
 	}
 	finish(endless, 2*time.Second, nil)
-	if got := finish(well, time.Millisecond, nil); got < 4*time.Second {
-		t.Errorf("an answer that costs much is no reason to ask the other later than after %v", got)
+	if got := finish(healthy, time.Millisecond, nil); got < 4*time.Second {
+		t.Errorf("after an expensive response, the other nsqd's pause is %v, want at least 4s", got)
 	}
 	finish(endless, 0, errTooLong)
-	equal(t, "cost of all in the end", p.total, time.Millisecond)
+	equal(t, "final total cost", p.total, time.Millisecond)
 }
 
-func TestOldNumbersOfOneThatIsUpAreLate(t *testing.T) {
+func TestOldStatsOfARunningNSQDAreMarkedLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.nsqd("long:1", 5)
-		net.nsqd("well:1", 5)
-		p := poll(t, net, PollerOptions{NSQDs: []string{"long:1", "well:1"}})
+		net.nsqd("healthy:1", 5)
+		p := poll(t, net, PollerOptions{NSQDs: []string{"long:1", "healthy:1"}})
 		if n := after(p, 3*time.Second).Node("long:1"); n.State != Up || n.Late {
-			t.Fatalf("at first it is %s, late %v", n.State, n.Late)
+			t.Fatalf("at first the nsqd is %s and late is %v, want up and false", n.State, n.Late)
 		}
-		p.client.turns <- struct{}{} // somebody reads
+		p.client.turns <- struct{}{} // another large response is being read
 		net.set("long:1", "/stats", `{"topics":[]}`+strings.Repeat(" ", 2*largeResponse))
 		v := after(p, 10*time.Second)
 		if n := v.Node("long:1"); n.State != Up || !n.Late || v.At.Sub(n.StatsAt) < 5*time.Second {
-			t.Errorf("while it waits for its turn it is %s, late %v, of %v ago", n.State, n.Late, v.At.Sub(n.StatsAt))
+			t.Errorf("while its response waits, the nsqd is %s, late is %v and its stats are %v old; want up, true and at least 5s", n.State, n.Late, v.At.Sub(n.StatsAt))
 		}
-		if n := v.Node("well:1"); n.Late {
-			t.Error("the other is late too")
+		if n := v.Node("healthy:1"); n.Late {
+			t.Error("the other nsqd is late too")
 		}
 		<-p.client.turns
 		if n := after(p, 3*time.Second).Node("long:1"); n.Late {
-			t.Error("it is late after it was read")
+			t.Error("the nsqd is late after its response was read")
 		}
 	})
 }
 
 // A member that rejects lookups is still identified by its cluster status.
-func TestStatusOfNotReadyMember(t *testing.T) {
+func TestMemberThatIsNotReadyKeepsItsStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newFakeNet()
 		net.set("l:4161", "/topics", `503 {"message":"NOT_READY"}`)
@@ -633,12 +632,12 @@ func TestStatusOfNotReadyMember(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		l := p.View().Lookupds[0]
 		if c := l.Status(); l.State == Up || c == nil || c.NodeID != "n3" || c.RecoveredBy != "n1:4162" {
-			t.Errorf("state %s, status %+v, error %v", l.State, c, l.Err)
+			t.Errorf("state %s, status %+v, error %v; want the status of n3, which is not up", l.State, c, l.Err)
 		}
 		net.remove("l:4161")
 		time.Sleep(2 * time.Second)
 		if c := p.View().Lookupds[0].Status(); c != nil {
-			t.Errorf("status of a stopped member: %+v", c)
+			t.Errorf("a stopped member has the status %+v, want none", c)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestRedrive(t *testing.T) {
+func TestRedriveMovesBatchesUpToItsLimit(t *testing.T) {
 	const missing, old = `{"message":"CHANNEL_NOT_FOUND"}`, `{"message":"NOT_FOUND"}`
 	batch := func(moved, remaining int) string { return fmt.Sprintf(`{"moved":%d,"remaining":%d}`, moved, remaining) }
 	for _, tt := range []struct {

@@ -94,11 +94,11 @@ func (p *Poller) reconcile(now time.Time) {
 			n.goneSince = now
 		}
 		alive := n.state == Up || n.state == Draining
-		patience := time.Duration(goneFor)
+		retention := time.Duration(goneFor)
 		if n.stats != nil && n.stats.Left() > 0 {
-			patience = goneWithMessagesFor
+			retention = goneWithMessagesFor
 		}
-		if !alive && !strays[address] && absent[address].IsZero() && now.Sub(n.goneSince) >= patience && now.Sub(n.answeredAt) >= patience {
+		if !alive && !strays[address] && absent[address].IsZero() && now.Sub(n.goneSince) >= retention && now.Sub(n.answeredAt) >= retention {
 			p.dropLocked(&n.pollState)
 			delete(p.nodes, address)
 		}

@@ -18,7 +18,7 @@ import (
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 )
 
-// watchTopics calls WatchTopics until the test ends, and returns what it tells.
+// watchTopics runs WatchTopics until the test ends, and returns channels with its results and errors.
 func watchTopics(t *testing.T, c *Client, interval time.Duration, lookupds ...string) (topics chan []string, failed chan error) {
 	topics, failed = make(chan []string, 100), make(chan error, 100)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -34,10 +34,10 @@ func watchTopics(t *testing.T, c *Client, interval time.Duration, lookupds ...st
 	return topics, failed
 }
 
-// until receives from ch until it is what want describes.
+// until receives from ch until want accepts a value.
 func until[T any](t *testing.T, ch <-chan T, what string, want func(T) bool) {
 	t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(testTimeout)
 	var last T
 	for {
 		select {
@@ -46,7 +46,7 @@ func until[T any](t *testing.T, ch <-chan T, what string, want func(T) bool) {
 				return
 			}
 		case <-timeout:
-			t.Fatalf("%s: got %v last", what, last)
+			t.Fatalf("%s: timed out; the last value was %v", what, last)
 		}
 	}
 }
@@ -62,8 +62,8 @@ func create(t *testing.T, lookupd, topic string) {
 	}
 }
 
-// The interval is an hour: what is seen is seen by blocking queries.
-func TestNewTopicsAreSeenAtOnce(t *testing.T) {
+// The polling interval is an hour, so only blocking queries can report the changes.
+func TestWatchReportsNewTopicsImmediately(t *testing.T) {
 	l := lookupdtest.Start(t)
 	c := newClient()
 	topics, failed := watchTopics(t, c, time.Hour, l.HTTP)
@@ -72,21 +72,21 @@ func TestNewTopicsAreSeenAtOnce(t *testing.T) {
 		start := time.Now()
 		create(t, l.HTTP, want[i])
 		until(t, topics, "created", these(want...))
-		t.Logf("seen %v after it was asked for", time.Since(start))
+		t.Logf("reported %v after the request", time.Since(start))
 	}
 	c.DeleteTopic(t.Context(), Targets{Lookupds: []string{l.HTTP}}, "b")
 	until(t, topics, "deleted", these("a", "c"))
 
-	// One that was restarted has forgotten all, and its index is lower.
+	// A restarted nsqlookupd has lost its data, and has a lower index.
 	l.Close()
-	until(t, failed, "while it is away", func(err error) bool { return err != nil })
+	until(t, failed, "while it is down", func(err error) bool { return err != nil })
 	l = lookupdtest.StartAt(t, l.TCP, l.HTTP)
 	until(t, topics, "restarted", these())
 	create(t, l.HTTP, "d")
 	until(t, topics, "created", these("d"))
 }
 
-func TestOthersAreBelievedWhileOneFails(t *testing.T) {
+func TestWatchUsesTheOtherLookupdsWhileOneFails(t *testing.T) {
 	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 	create(t, a.HTTP, "a")
 	create(t, b.HTTP, "b")
@@ -98,7 +98,7 @@ func TestOthersAreBelievedWhileOneFails(t *testing.T) {
 	until(t, topics, "created", these("a", "c"))
 }
 
-// register announces an nsqd of topic, for as long as the connection is open.
+// register registers an nsqd with the topic until the connection closes.
 func register(t *testing.T, lookupd string, port int, topic string) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", lookupd)
@@ -106,7 +106,7 @@ func register(t *testing.T, lookupd string, port int, topic string) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	identity, _ := json.Marshal(map[string]any{"broadcast_address": "127.0.0.1", "hostname": "h", "tcp_port": port, "http_port": port + 1, "version": "1.3.0"})
 	fmt.Fprintf(conn, "  V1IDENTIFY\n%s%s", binary.BigEndian.AppendUint32(nil, uint32(len(identity))), identity)
 	fmt.Fprintf(conn, "REGISTER %s\n", topic)
@@ -122,7 +122,7 @@ func register(t *testing.T, lookupd string, port int, topic string) net.Conn {
 	return conn
 }
 
-func TestNewProducersAreSeenAtOnce(t *testing.T) {
+func TestWatchReportsNewProducersImmediately(t *testing.T) {
 	l := lookupdtest.Start(t)
 	seen := make(chan []*Producer, 100)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -140,7 +140,7 @@ func TestNewProducersAreSeenAtOnce(t *testing.T) {
 			return slices.EqualFunc(got, want, func(p *Producer, port int) bool { return p.TCPPort == port })
 		}
 	}
-	until(t, seen, "of an unknown topic", ports())
+	until(t, seen, "an unknown topic", ports())
 	create(t, l.HTTP, "another")
 	first := register(t, l.TCP, 1000, "t")
 	until(t, seen, "registered", ports(1000))
@@ -150,7 +150,7 @@ func TestNewProducersAreSeenAtOnce(t *testing.T) {
 	until(t, seen, "without the first", ports(2000))
 }
 
-func TestStockIsPolled(t *testing.T) {
+func TestWatchPollsUpstream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := newFakeNet()
 		fake.lookupd("l1:1", "a")
@@ -162,20 +162,20 @@ func TestStockIsPolled(t *testing.T) {
 		equal(t, "at first", <-topics, []string{"a", "b"})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		equal(t, "changes while nothing changes", len(topics), 0)
+		equal(t, "notifications without a change", len(topics), 0)
 		if n := fake.count("l1:1/topics"); n < 5 || n > 7 {
-			t.Errorf("asked %d times in a minute, want every 10 s", n)
+			t.Errorf("%d requests in a minute, want one every 10 s", n)
 		}
 		fake.lookupd("l1:1", "a,c")
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
-		equal(t, "a new one", <-topics, []string{"a", "b", "c"})
+		equal(t, "with a new topic", <-topics, []string{"a", "b", "c"})
 
 		fake.remove("l2:1")
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
 		equal(t, "without the second", <-topics, []string{"a", "c"})
-		equal(t, "failures while one answers", len(failed), 0)
+		equal(t, "failures while one nsqlookupd responds", len(failed), 0)
 
 		fake.remove("l1:1")
 		time.Sleep(3 * time.Minute)
@@ -185,17 +185,17 @@ func TestStockIsPolled(t *testing.T) {
 			t.Errorf("%d failures in 3 minutes, want pauses that grow to 10 s", n)
 		}
 		if err := <-failed; !strings.Contains(err.Error(), "all 2 requests failed") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want an error for both nsqlookupds", err)
 		}
 		fake.lookupd("l2:1", "a,c")
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
-		equal(t, "changes when it is back with the same", len(topics), 0)
+		equal(t, "notifications when it returns with the same topics", len(topics), 0)
 	})
 }
 
-// Too many blocking queries are answered at once: that must not become a storm.
-func TestAnswersAtOnceAreNoStorm(t *testing.T) {
+// An overloaded nsqlookupd answers blocking queries immediately. The client must then limit its request rate.
+func TestWatchLimitsItsRateIfQueriesDoNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
 		c := newClient()
@@ -208,12 +208,12 @@ func TestAnswersAtOnceAreNoStorm(t *testing.T) {
 		synctest.Wait()
 		equal(t, "topics", <-topics, []string{"a"})
 		if n := asked.Load(); n < 30 || n > 80 {
-			t.Errorf("asked %d times in a minute", n)
+			t.Errorf("%d requests in a minute, want 30 to 80", n)
 		}
 	})
 }
 
-// A transport answers each request with a body, at an index that is always the same.
+// A transport responds to each request with a body and a constant index.
 type transport func(*http.Request) string
 
 func (f transport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -224,7 +224,7 @@ func (f transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-func TestFirstAnswerWaitsForTheOthersALittle(t *testing.T) {
+func TestFirstResultWaitsBrieflyForSlowLookupds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := newFakeNet()
 		fake.lookupd("l1:1", "a")

@@ -23,7 +23,7 @@ func TestErrorNamesTheServerWithoutSecrets(t *testing.T) {
 	}
 }
 
-func TestState(t *testing.T) {
+func TestStateAllowsOnlyGrantedTopicsAndChannels(t *testing.T) {
 	now := time.Now()
 	s, err := parse([]byte(`{"ttl":60,"identity":"me","authorizations":[
 		{"topic":"^in$","channels":["^work"],"permissions":["subscribe"]},
@@ -32,7 +32,7 @@ func TestState(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Identity != "me" || s.Grants() != 2 || !s.Expires.Equal(now.Add(time.Minute)) {
-		t.Errorf("got %+v", s)
+		t.Errorf("got %+v, want the identity me with 2 grants for a minute", s)
 	}
 	for _, tt := range []struct {
 		topic, channel string
@@ -46,7 +46,7 @@ func TestState(t *testing.T) {
 		{"checkout", "workers", false},
 	} {
 		if got := s.Allows(tt.topic, tt.channel); got != tt.want {
-			t.Errorf("Allows(%q, %q) = %v", tt.topic, tt.channel, got)
+			t.Errorf("Allows(%q, %q) = %v, want %v", tt.topic, tt.channel, got, tt.want)
 		}
 	}
 }

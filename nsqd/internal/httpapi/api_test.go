@@ -28,8 +28,8 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// The answers of stock, in an order in which each step has what it needs.
-func TestHTTPAnswers(t *testing.T) {
+// The wanted responses are upstream's. Each step depends on the state that the earlier ones leave.
+func TestHTTPResponsesMatchUpstream(t *testing.T) {
 	o := testkit.Options(t)
 	o.MaxMsgSize, o.MaxBodySize = 100, 250
 	o.TopologyZone = "z"
@@ -144,54 +144,53 @@ func TestHTTPAnswers(t *testing.T) {
 		{"POST /topic/delete?topic=t", "", 404, testkit.ErrorBody("TOPIC_NOT_FOUND")},
 	} {
 		want := fmt.Sprint(step.status, " ", step.want)
-		if got := c.Ask(step.request, strings.NewReader(step.body)); got != want {
+		if got := c.Call(step.request, strings.NewReader(step.body)); got != want {
 			t.Errorf("%s: got %q, want %q", step.request, got, want)
 		}
 	}
 }
 
-// What is published is in the channel, and the counters say so.
-func TestHTTPPublish(t *testing.T) {
+func TestHTTPPublishesAreQueuedAndCounted(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
-	c.Ask("POST /topic/create?topic=t", nil)
-	c.Ask("POST /channel/create?topic=t&channel=c", nil)
-	c.Ask("POST /pub?topic=t", strings.NewReader("one"))
-	c.Ask("POST /mpub?topic=t", strings.NewReader("two\nthree\n"))
-	c.Ask("POST /mpub?topic=t&binary=true", bytes.NewReader(testkit.MPubBody("four", "five\nlines")))
-	c.Ask("POST /pub?topic=t&defer=60000", strings.NewReader("six"))
-	c.Ask("POST /mpub?topic=t&defer=60000", strings.NewReader("seven\neight"))
+	c.Call("POST /topic/create?topic=t", nil)
+	c.Call("POST /channel/create?topic=t&channel=c", nil)
+	c.Call("POST /pub?topic=t", strings.NewReader("one"))
+	c.Call("POST /mpub?topic=t", strings.NewReader("two\nthree\n"))
+	c.Call("POST /mpub?topic=t&binary=true", bytes.NewReader(testkit.MPubBody("four", "five\nlines")))
+	c.Call("POST /pub?topic=t&defer=60000", strings.NewReader("six"))
+	c.Call("POST /mpub?topic=t&defer=60000", strings.NewReader("seven\neight"))
 
 	got := c.Stats("topic=t&include_clients=false").Topics[0]
 	if got.MessageCount != 8 || got.MessageBytes != uint64(len("onetwothreefourfive\nlinessixseveneight")) || got.Depth != 0 {
-		t.Errorf("topic: got %+v", got)
+		t.Errorf("the topic has %+v, want 8 published messages and none queued", got)
 	}
 	if ch := got.Channels[0]; ch.Name != "c" || ch.MessageCount != 8 || ch.Depth != 5 || ch.DeferredCount != 3 || ch.Clients != nil {
-		t.Errorf("channel: got %+v", ch)
+		t.Errorf("the channel has %+v, want 5 queued and 3 deferred messages", ch)
 	}
 
-	c.Ask("POST /channel/pause?topic=t&channel=c", nil)
-	c.Ask("POST /topic/pause?topic=t", nil)
+	c.Call("POST /channel/pause?topic=t&channel=c", nil)
+	c.Call("POST /topic/pause?topic=t", nil)
 	got = c.Stats("").Topics[0]
 	if !got.Paused || !got.Channels[0].Paused {
-		t.Errorf("paused: got %+v", got)
+		t.Errorf("got %+v, want a paused topic and channel", got)
 	}
-	c.Ask("POST /channel/empty?topic=t&channel=c", nil)
+	c.Call("POST /channel/empty?topic=t&channel=c", nil)
 	if ch := c.Stats("").Topics[0].Channels[0]; ch.Depth != 0 || ch.DeferredCount != 0 {
-		t.Errorf("emptied: got %+v", ch)
+		t.Errorf("got %+v, want an empty channel", ch)
 	}
 }
 
-func TestHTTPStats(t *testing.T) {
+func TestHTTPStatsAppliesItsFilters(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
 	for _, request := range []string{"topic/create?topic=b", "topic/create?topic=a", "channel/create?topic=a&channel=y", "channel/create?topic=a&channel=x"} {
-		c.Ask("POST /"+request, nil)
+		c.Call("POST /"+request, nil)
 	}
 	for query, want := range map[string]string{
 		"topic=nothing": `"topics":null,`,
 	} {
-		if got := c.Ask("GET /stats?format=json&"+query, nil); !strings.Contains(got, want) {
+		if got := c.Call("GET /stats?format=json&"+query, nil); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", query, got, want)
 		}
 	}
@@ -215,31 +214,31 @@ func TestHTTPStats(t *testing.T) {
 		}
 	}
 	if c.Stats("include_mem=false").Memory != nil || c.Stats("include_mem=no").Memory == nil || c.Stats("").Memory.HeapInUseBytes == 0 {
-		t.Error("memory is not what was asked for")
+		t.Error("include_mem does not select the memory statistics")
 	}
 	resp := c.Send("GET /stats?include_mem=0", nil)
 	if got := c.Read(resp); !strings.HasPrefix(got, "nsqd v"+version.Version+" (built w/go") || strings.Contains(got, "Memory") ||
 		!strings.Contains(got, "\n   [b              ] depth: 0     be-depth: 0     msgs: 0        e2e%: \n") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want upstream's text format without the memory statistics", got)
 	}
 	if v := resp.Header.Get("X-Nsq-Content-Type"); v != "nsq; version=1.0" {
-		t.Errorf("got X-Nsq-Content-Type %q", v)
+		t.Errorf("X-Nsq-Content-Type is %q, want nsq; version=1.0", v)
 	}
 }
 
-func TestHTTPInfo(t *testing.T) {
+func TestHTTPInfoDescribesTheServer(t *testing.T) {
 	o := testkit.Options(t)
 	o.BroadcastAddress, o.TopologyRegion = "here", "r"
 	s := testkit.OpenServer(t, o)
 	host, _ := os.Hostname()
 	want := fmt.Sprintf(`200 {"version":%q,"broadcast_address":"here","hostname":%q,"http_port":%d,"tcp_port":%d,"start_time":%d,"max_heartbeat_interval":60000000000,"max_output_buffer_size":65536,"max_output_buffer_timeout":30000000000,"max_deflate_level":6,"topology_zone":"","topology_region":"r"}`,
 		version.Version, host, listen.Port(s.HTTPAddr()), listen.Port(s.TCPAddr()), s.StartTime().Unix())
-	if got := testkit.NewHTTPClient(t, s).Ask("GET /info", nil); got != want {
+	if got := testkit.NewHTTPClient(t, s).Call("GET /info", nil); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
 
-func TestHTTPLogLevel(t *testing.T) {
+func TestHTTPConfigSetsTheLogLevel(t *testing.T) {
 	o := testkit.Options(t)
 	log := hclog.New(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Info})
 	s := testkit.New(o, log)
@@ -250,40 +249,40 @@ func TestHTTPLogLevel(t *testing.T) {
 	c := testkit.NewHTTPClient(t, s)
 	for i, level := range []string{"debug", "INFO", "warn", "Error", "fatal"} {
 		want := fmt.Sprint("200 ", i+1)
-		if got := c.Ask("PUT /config/log_level", strings.NewReader(level)); got != want {
+		if got := c.Call("PUT /config/log_level", strings.NewReader(level)); got != want {
 			t.Errorf("%s: got %s, want %s", level, got, want)
 		}
-		if got := c.Ask("GET /config/log_level", nil); got != want {
+		if got := c.Call("GET /config/log_level", nil); got != want {
 			t.Errorf("after %s: got %s, want %s", level, got, want)
 		}
 	}
 	if log.GetLevel() != hclog.Off {
-		t.Errorf("the logger's level is %v", log.GetLevel())
+		t.Errorf("the logger's level is %v, want %v", log.GetLevel(), hclog.Off)
 	}
 }
 
-func TestHTTPConfigForbidden(t *testing.T) {
+func TestHTTPConfigChangesRequireTheCIDR(t *testing.T) {
 	for _, cidr := range []string{"", "10.0.0.0/8"} {
 		o := testkit.Options(t)
 		o.AllowConfigFromCIDR = cidr
 		c := testkit.NewHTTPClient(t, testkit.OpenServer(t, o))
 		for _, option := range []string{"log_level", "nsqlookupd_tcp_addresses", "drain", "nothing"} {
-			if got := c.Ask("PUT /config/"+option, strings.NewReader("debug")); got != "403 "+testkit.ErrorBody("FORBIDDEN") {
-				t.Errorf("from %q, %s: got %s", cidr, option, got)
+			if got := c.Call("PUT /config/"+option, strings.NewReader("debug")); got != "403 "+testkit.ErrorBody("FORBIDDEN") {
+				t.Errorf("with the CIDR %q, PUT of %s: got %s, want 403", cidr, option, got)
 			}
 		}
-		if got := c.Ask("GET /config/log_level", nil); !strings.HasPrefix(got, "200 ") {
-			t.Errorf("reading: got %s", got)
+		if got := c.Call("GET /config/log_level", nil); !strings.HasPrefix(got, "200 ") {
+			t.Errorf("GET: got %s, want 200", got)
 		}
 	}
 }
 
-func TestHTTPDrain(t *testing.T) {
+func TestHTTPDrainRefusesPublishes(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
-	c.Ask("POST /topic/create?topic=t", nil)
-	if got := c.Ask("PUT /config/drain", nil); got != "200 true" {
-		t.Fatalf("got %s", got)
+	c.Call("POST /topic/create?topic=t", nil)
+	if got := c.Call("PUT /config/drain", nil); got != "200 true" {
+		t.Fatalf("got %s, want 200 true", got)
 	}
 	for request, want := range map[string]string{
 		"GET /livez":                 "200 OK",
@@ -299,14 +298,14 @@ func TestHTTPDrain(t *testing.T) {
 		if strings.HasPrefix(request, "POST") {
 			body = strings.NewReader("x")
 		}
-		if got := c.Ask(request, body); got != want {
+		if got := c.Call(request, body); got != want {
 			t.Errorf("%s: got %s, want %s", request, got, want)
 		}
 	}
 }
 
-// One that takes no more clients says so, and goes on with all else.
-func TestHTTPFull(t *testing.T) {
+// At --max-connections, nsqd stays ready and reports the limit in /readyz and /metrics.
+func TestHTTPReportsTheConnectionLimit(t *testing.T) {
 	o := testkit.Options(t)
 	o.MaxConnections = 1
 	s := testkit.OpenServer(t, o)
@@ -318,46 +317,45 @@ func TestHTTPFull(t *testing.T) {
 	defer conn.Close()
 	for deadline := time.Now().Add(10 * time.Second); !s.TCP.Full(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("not full with the one client that it may have")
+			t.Fatal("the server is not full with one client and --max-connections=1")
 		}
 	}
-	if got := c.Ask("GET /readyz", nil); !strings.HasPrefix(got, "200 OK - ") || !strings.Contains(got, "--max-connections") {
-		t.Errorf("readyz: got %s", got)
+	if got := c.Call("GET /readyz", nil); !strings.HasPrefix(got, "200 OK - ") || !strings.Contains(got, "--max-connections") {
+		t.Errorf("/readyz returned %s, want 200 with a note on --max-connections", got)
 	}
-	if got := c.Ask("GET /metrics", nil); !strings.Contains(got, "nsqd_connections_full 1\n") {
-		t.Error("the metrics do not say so")
+	if got := c.Call("GET /metrics", nil); !strings.Contains(got, "nsqd_connections_full 1\n") {
+		t.Error("/metrics lacks nsqd_connections_full 1")
 	}
 }
 
-// While the server closes, requests that still come are told so.
 func TestHTTPClosingIsNotReady(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
 	s.Stop()
 	for request, want := range map[string]string{"GET /readyz": "503 NOK - closing", "GET /livez": "200 OK"} {
-		if got := c.Ask(request, nil); got != want {
+		if got := c.Call(request, nil); got != want {
 			t.Errorf("%s: got %s, want %s", request, got, want)
 		}
 	}
 }
 
-func TestHTTPMetrics(t *testing.T) {
+func TestHTTPMetricsCoverQueuesAndRequests(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
-	c.Ask("POST /pub?topic=t", strings.NewReader("x"))
-	c.Ask("POST /channel/create?topic=t&channel=c", nil)
-	c.Ask("POST /topic/create?topic=x%23ephemeral", nil)
-	c.Ask("POST /pub?topic=", strings.NewReader("x"))
+	c.Call("POST /pub?topic=t", strings.NewReader("x"))
+	c.Call("POST /channel/create?topic=t&channel=c", nil)
+	c.Call("POST /topic/create?topic=x%23ephemeral", nil)
+	c.Call("POST /pub?topic=", strings.NewReader("x"))
 	if _, err := fsutil.FreeSpace(s.Options.DataPath); err == nil {
 		testkit.Eventually(t, "the free space is measured", func() bool {
 			_, known := s.Queues.(*queue.Broker).DiskFree()
 			return known
 		})
-		if got := c.Ask("GET /metrics?name[]=nsqd_disk_free_bytes", nil); !strings.Contains(got, "\nnsqd_disk_free_bytes ") || strings.Contains(got, "nsqd_topics") {
-			t.Errorf("the free space alone: got %s", got)
+		if got := c.Call("GET /metrics?name[]=nsqd_disk_free_bytes", nil); !strings.Contains(got, "\nnsqd_disk_free_bytes ") || strings.Contains(got, "nsqd_topics") {
+			t.Errorf("got %s, want only nsqd_disk_free_bytes", got)
 		}
 	}
-	got := c.Ask("GET /metrics", nil)
+	got := c.Call("GET /metrics", nil)
 	for _, want := range []string{
 		"nsqd_healthy 1\n", "nsqd_listed 1\n", "nsqd_topics 2\n", "nsqd_channels 1\n", "nsqd_queues_left_out 1\n",
 		`nsqd_topic_messages_total{topic="t"} 1` + "\n",
@@ -368,7 +366,7 @@ func TestHTTPMetrics(t *testing.T) {
 		`nsqd_build_info{goversion="`,
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("no %s", want)
+			t.Errorf("/metrics lacks %s", want)
 		}
 	}
 	if strings.Contains(got, "ephemeral\"") {
@@ -376,9 +374,8 @@ func TestHTTPMetrics(t *testing.T) {
 	}
 }
 
-// Bodies that lie about their length, or have none: refused in time, and what they
-// hold is not kept.
-func TestHTTPBadBodies(t *testing.T) {
+// Oversized and malformed bodies are refused promptly, and publish nothing.
+func TestHTTPRefusesOversizedAndMalformedBodies(t *testing.T) {
 	o := testkit.Options(t)
 	o.MaxMsgSize, o.MaxBodySize = 100<<10, 300<<10
 	s := testkit.OpenServer(t, o)
@@ -414,8 +411,8 @@ func TestHTTPBadBodies(t *testing.T) {
 				}
 				defer conn.Close()
 				conn.SetDeadline(time.Now().Add(30 * time.Second))
-				go io.WriteString(conn, tt.request) // may fail: the server reads no more
-				if tt.want == "" {                  // it waits for more, for a time that httpapi bounds
+				go io.WriteString(conn, tt.request) // may fail, because the server stops reading
+				if tt.want == "" {                  // the server waits for more, until httpapi's timeout
 					return
 				}
 				resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -430,14 +427,14 @@ func TestHTTPBadBodies(t *testing.T) {
 		}
 	})
 	if topics := c.Stats("").Topics; len(topics) != 0 {
-		t.Errorf("topics came of it: %+v", topics)
+		t.Errorf("the refused requests created the topics %+v, want none", topics)
 	}
-	if got := c.Ask("POST /pub?topic=t", strings.NewReader("x")); got != "200 OK" {
-		t.Errorf("others: got %s", got)
+	if got := c.Call("POST /pub?topic=t", strings.NewReader("x")); got != "200 OK" {
+		t.Errorf("a later publish returned %s, want 200 OK", got)
 	}
 }
 
-func TestHTTPUnixSocket(t *testing.T) {
+func TestHTTPListensOnAUnixSocket(t *testing.T) {
 	dir, err := os.MkdirTemp("", "nsqd") // t.TempDir's name may be too long for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -445,7 +442,7 @@ func TestHTTPUnixSocket(t *testing.T) {
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "http.sock")
 
-	// The socket of a process that is gone.
+	// A stale socket is replaced.
 	stale, err := net.Listen("unix", path)
 	if err != nil {
 		t.Fatal(err)
@@ -462,33 +459,33 @@ func TestHTTPUnixSocket(t *testing.T) {
 		},
 	}}}
 	defer c.CloseIdleConnections()
-	if got := c.Ask("GET /ping", nil); got != "200 OK" {
-		t.Errorf("got %s", got)
+	if got := c.Call("GET /ping", nil); got != "200 OK" {
+		t.Errorf("/ping returned %s, want 200 OK", got)
 	}
-	if got := c.Ask("GET /info", nil); !strings.Contains(got, `"http_port":-1,`) {
-		t.Errorf("got %s", got)
+	if got := c.Call("GET /info", nil); !strings.Contains(got, `"http_port":-1,`) {
+		t.Errorf("/info returned %s, want the http_port -1", got)
 	}
-	if got := c.Ask("PUT /config/nsqlookupd_tcp_addresses", strings.NewReader("[]")); got != "200 []" {
-		t.Errorf("config over the socket: got %s", got)
+	if got := c.Call("PUT /config/nsqlookupd_tcp_addresses", strings.NewReader("[]")); got != "200 []" {
+		t.Errorf("PUT /config returned %s, want 200 []", got)
 	}
 
-	// Somebody listens on it.
+	// A socket in use is not replaced.
 	if ln, err := listen.Listen(path); err == nil {
 		ln.Close()
 		t.Error("a socket in use was replaced")
 	}
-	if got := c.Ask("GET /ping", nil); got != "200 OK" {
-		t.Errorf("after another has tried: got %s", got)
+	if got := c.Call("GET /ping", nil); got != "200 OK" {
+		t.Errorf("after the second Listen, /ping returned %s, want 200 OK", got)
 	}
 	c.CloseIdleConnections()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Lstat(path); !os.IsNotExist(err) {
-		t.Errorf("the socket was left: %v", err)
+		t.Errorf("after Close, Lstat returned %v, want no socket", err)
 	}
 
-	// What is no socket is never removed.
+	// A regular file is not replaced.
 	if err := os.WriteFile(path, []byte("data"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -497,11 +494,11 @@ func TestHTTPUnixSocket(t *testing.T) {
 		t.Error("a file was replaced")
 	}
 	if data, err := os.ReadFile(path); err != nil || string(data) != "data" {
-		t.Errorf("the file holds %q, %v", data, err)
+		t.Errorf("the file contains %q, %v; want it unchanged", data, err)
 	}
 }
 
-func TestHTTPS(t *testing.T) {
+func TestTLSRequiredAllowsOnlyHTTPS(t *testing.T) {
 	o := testkit.Options(t)
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("server")
@@ -511,7 +508,7 @@ func TestHTTPS(t *testing.T) {
 	plain := testkit.NewHTTPClient(t, s)
 	want := fmt.Sprintf(`403 {"message": "TLS_REQUIRED", "https_port": %d}`, listen.Port(s.HTTPSAddr()))
 	for _, request := range []string{"GET /stats", "POST /ping", "POST /pub?topic=t", "GET /nowhere"} {
-		if got := plain.Ask(request, nil); got != want {
+		if got := plain.Call(request, nil); got != want {
 			t.Errorf("%s: got %s, want %s", request, got, want)
 		}
 	}
@@ -519,48 +516,48 @@ func TestHTTPS(t *testing.T) {
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}}
 	defer secure.CloseIdleConnections()
-	if got := secure.Ask("POST /pub?topic=t", strings.NewReader("x")); got != "200 OK" {
-		t.Errorf("got %s", got)
+	if got := secure.Call("POST /pub?topic=t", strings.NewReader("x")); got != "200 OK" {
+		t.Errorf("the publish returned %s, want 200 OK", got)
 	}
-	if got := secure.Ask("GET /metrics", nil); !strings.Contains(got, fmt.Sprintf("\nnsqd_certificate_expiry_timestamp_seconds %v\n", float64(a.Pair("server").Leaf.NotAfter.Unix()))) {
-		t.Errorf("the end of the certificate is not told: %s", got)
+	if got := secure.Call("GET /metrics", nil); !strings.Contains(got, fmt.Sprintf("\nnsqd_certificate_expiry_timestamp_seconds %v\n", float64(a.Pair("server").Leaf.NotAfter.Unix()))) {
+		t.Errorf("/metrics lacks the certificate's expiry: %s", got)
 	}
-	if got := secure.Ask("PUT /config/nsqlookupd_tcp_addresses", strings.NewReader("[]")); got != "200 []" {
-		t.Errorf("got %s", got)
+	if got := secure.Call("PUT /config/nsqlookupd_tcp_addresses", strings.NewReader("[]")); got != "200 []" {
+		t.Errorf("PUT /config returned %s, want 200 []", got)
 	}
 }
 
-func TestHTTPIsNotRequired(t *testing.T) {
+func TestHTTPCanBeDisabled(t *testing.T) {
 	o := testkit.Options(t)
 	o.HTTPAddress = ""
 	s := testkit.OpenServer(t, o)
 	if s.HTTPAddr() != nil || s.HTTPSAddr() != nil {
-		t.Errorf("listens on %v and %v", s.HTTPAddr(), s.HTTPSAddr())
+		t.Errorf("the server listens on %v and %v, want no HTTP listener", s.HTTPAddr(), s.HTTPSAddr())
 	}
 }
 
-// Close lets a request that is being answered end, but no longer than httpDrain.
-func TestHTTPClose(t *testing.T) {
+// Close waits for a request in progress, but for no longer than httpDrain.
+func TestCloseBoundsTheWaitForHTTPRequests(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	conn, err := net.Dial("tcp", s.HTTPAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	io.WriteString(conn, "POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nha") // the rest never comes
+	io.WriteString(conn, "POST /pub?topic=t HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nha") // the rest of the body is never sent
 	begun := time.Now()
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
 	if took := time.Since(begun); took > httpDrain+5*time.Second {
-		t.Errorf("took %v", took)
+		t.Errorf("Close took %v, want about %v at most", took, httpDrain)
 	}
 	if _, err := net.DialTimeout("tcp", s.HTTPAddr().String(), time.Second); err == nil {
-		t.Error("still listens")
+		t.Error("the port is open after Close")
 	}
 }
 
-func TestHTTPPortTaken(t *testing.T) {
+func TestOpenFailsIfTheHTTPPortIsInUse(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -569,6 +566,6 @@ func TestHTTPPortTaken(t *testing.T) {
 	o := testkit.Options(t)
 	o.HTTPAddress = ln.Addr().String()
 	if err := testkit.New(o, hclog.NewNullLogger()).Open(); err == nil || !strings.Contains(err.Error(), "listen for HTTP: ") {
-		t.Errorf("got %v", err)
+		t.Errorf("Open returned %v, want a listen error", err)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// What stock v1.3.0 prints of the same options.
-func TestOptionsAsStockPrintsThem(t *testing.T) {
+// The wanted values are those that upstream v1.3.0 prints for the same options.
+func TestConfigValuesHaveUpstreamsFormat(t *testing.T) {
 	opts := options.Default()
 	opts.NodeID = 617
 	opts.DataPath = "/data"
@@ -67,12 +67,12 @@ func TestOptionsAsStockPrintsThem(t *testing.T) {
 	}
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[options.Options]()) {
 		if k := httpapi.OptionValue(reflect.ValueOf(opts).Elem().FieldByIndex(field.Index).Interface()); k == nil {
-			t.Errorf("%s renders as nothing", field.Name)
+			t.Errorf("%s has no value for /config", field.Name)
 		}
 	}
 }
 
-func TestMayConfigure(t *testing.T) {
+func TestMayConfigureChecksTheRemoteAddress(t *testing.T) {
 	tests := []struct {
 		cidr, remote string
 		unix         bool
@@ -116,10 +116,10 @@ func TestMayConfigure(t *testing.T) {
 		}
 		r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, local))
 		if got := a.mayConfigure(r); got != tt.want {
-			t.Errorf("%+v: got %v", tt, got)
+			t.Errorf("%+v: got %v, want %v", tt, got, tt.want)
 		}
 	}
 	if _, err := New(Config{Options: &options.Options{AllowConfigFromCIDR: "127.0.0.1"}}); err == nil || !strings.Contains(err.Error(), "--allow-config-from-cidr") {
-		t.Errorf("no network: got %v", err)
+		t.Errorf("an address without a prefix length returned %v, want an error", err)
 	}
 }

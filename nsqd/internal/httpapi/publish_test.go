@@ -23,9 +23,8 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// What a client is told of the body of an /mpub?binary=true, with its length known
-// and without.
-func TestReadBinary(t *testing.T) {
+// Each body of /mpub?binary=true is read with and without a Content-Length.
+func TestReadBinaryValidatesCountsAndSizes(t *testing.T) {
 	opts := &options.Options{MaxMsgSize: 10, MaxBodySize: 104}
 	tests := []struct {
 		name string
@@ -38,22 +37,22 @@ func TestReadBinary(t *testing.T) {
 		{"nothing", "", nil, "BAD_BODY"},
 		{"half a count", "\x00\x00", nil, "BAD_BODY"},
 		{"no messages", "\x00\x00\x00\x00", nil, "BAD_BODY"},
-		{"less than none", "\xff\xff\xff\xff", nil, "BAD_BODY"},
+		{"negative count", "\xff\xff\xff\xff", nil, "BAD_BODY"},
 		{"huge count", "\x7f\xff\xff\xff", nil, "BAD_BODY"},
 		{"half a size", "\x00\x00\x00\x01\x00\x00\x00", nil, "BAD_MESSAGE"},
-		{"size cut", "\x00\x00\x00\x02\x00\x00\x00\x05aaaaa\x00", nil, "BAD_MESSAGE"},
+		{"truncated second size", "\x00\x00\x00\x02\x00\x00\x00\x05aaaaa\x00", nil, "BAD_MESSAGE"},
 		{"empty message", string(testkit.MPubBody("a", "")), nil, "BAD_MESSAGE"},
 		{"negative message", "\x00\x00\x00\x01\xff\xff\xff\xfea", nil, "BAD_MESSAGE"},
 		{"too big", string(testkit.MPubBody("0123456789a")), nil, "BAD_MESSAGE"},
 		{"huge", "\x00\x00\x00\x01\x7f\xff\xff\xffa", nil, "BAD_MESSAGE"},
 		{"cut", string(testkit.MPubBody("abc"))[:10], nil, "BAD_MESSAGE"},
-		{"a byte behind", string(testkit.MPubBody("a")) + "b", []string{"a"}, ""},
-		{"more than may be", string(testkit.MPubBody(slices.Repeat([]string{"0123456789"}, 11)...)), nil, "BAD_BODY"},
+		{"trailing byte", string(testkit.MPubBody("a")) + "b", []string{"a"}, ""},
+		{"body too large", string(testkit.MPubBody(slices.Repeat([]string{"0123456789"}, 11)...)), nil, "BAD_BODY"},
 	}
 	for _, tt := range tests {
 		for _, length := range []int64{int64(len(tt.body)), -1} {
 			if length > opts.MaxBodySize {
-				continue // refused before
+				continue // refused before readBinary
 			}
 			r := &http.Request{ContentLength: length, Body: io.NopCloser(strings.NewReader(tt.body))}
 			got, err := readBinary(r, opts)
@@ -70,7 +69,7 @@ func TestReadBinary(t *testing.T) {
 	}
 }
 
-func TestReadBody(t *testing.T) {
+func TestReadBodyEnforcesItsLimit(t *testing.T) {
 	for _, size := range []int{0, 1, 1000, protocol.BodyChunk - 1, protocol.BodyChunk, protocol.BodyChunk + 1, 300_000} {
 		want := bytes.Repeat([]byte("x"), size)
 		for _, tt := range []struct {
@@ -106,13 +105,12 @@ func TestReadBody(t *testing.T) {
 	}
 	broken := &http.Request{ContentLength: 10, Body: io.NopCloser(iotest.TimeoutReader(iotest.OneByteReader(strings.NewReader("0123456789"))))}
 	if _, err := readBody(broken, 100, errBodyTooBig); err != error(errBodyBroken) {
-		t.Errorf("broken: got %v", err)
+		t.Errorf("a failing read returned %v, want %v", err, errBodyBroken)
 	}
 }
 
-// A length that is only announced makes no memory, and one without end little more
-// than the limit.
-func TestReadBodyMemory(t *testing.T) {
+// A declared length alone allocates no memory. An endless body allocates little more than the limit.
+func TestReadBodyAllocatesOnlyForReceivedBytes(t *testing.T) {
 	announced := func() *http.Request {
 		return &http.Request{ContentLength: 100 << 20, Body: io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF))}
 	}
@@ -126,7 +124,7 @@ func TestReadBodyMemory(t *testing.T) {
 		most  int64
 	}{
 		{"announced", announced, 200 << 20, protocol.BodyChunk},
-		// Doubling copies what there was: once more in all, and it is garbage.
+		// The doubling of the buffer allocates the limit once more in total.
 		{"endless", endless, 4 << 20, 2*4<<20 + protocol.BodyChunk},
 	} {
 		var before, after runtime.MemStats
@@ -134,7 +132,7 @@ func TestReadBodyMemory(t *testing.T) {
 		_, err := readBody(tt.r(), tt.limit, errBodyTooBig)
 		runtime.ReadMemStats(&after)
 		if got := int64(after.TotalAlloc - before.TotalAlloc); err == nil || got > tt.most+16<<10 {
-			t.Errorf("%s: %v, %d bytes made, want at most %d", tt.name, err, got, tt.most)
+			t.Errorf("%s: %v, %d bytes allocated, want at most %d", tt.name, err, got, tt.most)
 		}
 	}
 }
@@ -143,7 +141,7 @@ type endlessReader struct{}
 
 func (endlessReader) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestDeferArg(t *testing.T) {
+func TestDeferArgIsParsedAndBounded(t *testing.T) {
 	tests := []struct {
 		query  string
 		opts   options.Options
@@ -161,7 +159,7 @@ func TestDeferArg(t *testing.T) {
 		{"defer=", options.Options{MaxReqTimeout: time.Hour}, 0, true},
 		{"defer=1s", options.Options{MaxReqTimeout: time.Hour}, 0, true},
 		{"defer=1.5", options.Options{MaxReqTimeout: time.Hour}, 0, true},
-		// Times a million, it is 448 ms modulo 2^64 nanoseconds.
+		// In nanoseconds, this value overflows to 448 ms.
 		{"defer=18446744073710", options.Options{MaxReqTimeout: time.Hour}, 0, true},
 		{"defer=9223372036854775808", options.Options{MaxReqTimeout: time.Hour}, 0, true},
 	}
@@ -174,7 +172,7 @@ func TestDeferArg(t *testing.T) {
 	}
 }
 
-func TestRefusePlain(t *testing.T) {
+func TestPlainHTTPRefusalNamesTheHTTPSPort(t *testing.T) {
 	w := httptest.NewRecorder()
 	refusePlain(httpapi.NewRouter(hclog.NewNullLogger()), 4152).ServeHTTP(w, httptest.NewRequest("POST", "/pub?topic=t", strings.NewReader("x")))
 	if want := `{"message": "TLS_REQUIRED", "https_port": 4152}`; w.Code != 403 || w.Body.String() != want || w.Header().Get("X-Nsq-Content-Type") == "" {
@@ -184,7 +182,7 @@ func TestRefusePlain(t *testing.T) {
 
 func TestUnreplicatedPublishHasAnUnknownOutcome(t *testing.T) {
 	if err := new(API).publishError(queue.ErrNotCopied); !strings.Contains(err.Error(), "WRITE_FAILED") {
-		t.Errorf("an HTTP publisher reads %v, which is not the code of an unknown outcome", err)
+		t.Errorf("the error is %v, want WRITE_FAILED", err)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestStatsText(t *testing.T) {
+func TestStatsTextHasUpstreamsLayout(t *testing.T) {
 	started, now := time.Unix(1000, 0).UTC(), time.Unix(4661, 500e6)
 	head := "nsqd v" + version.Version + " (built w/" + runtime.Version() + ")\n" +
 		"start_time 1970-01-01T00:16:40Z\nuptime 1h1m1.5s\n"
@@ -58,7 +58,7 @@ Producers: None
 	}
 }
 
-func TestHumanNanoseconds(t *testing.T) {
+func TestHumanNanosecondsChoosesTheUnit(t *testing.T) {
 	for ns, want := range map[float64]string{0: "0.0ns", 1000: "1000.0ns", 1001: "1.0us", 2.56e6: "2.6ms", 1e9: "1000.0ms", 61e9: "61.0s"} {
 		if got := humanNanoseconds(ns); got != want {
 			t.Errorf("%v: got %s, want %s", ns, got, want)

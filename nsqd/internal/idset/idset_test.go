@@ -24,7 +24,7 @@ func bitmapOf(t *testing.T, s *Set, base uint64) (b bitmap) {
 		}
 	}
 	if count != s.Count() {
-		t.Fatalf("Count is %d for %v", s.Count(), ranges)
+		t.Fatalf("Count is %d for %v, want %d", s.Count(), ranges, count)
 	}
 	return b
 }
@@ -72,7 +72,7 @@ func idOf(time, node, counter uint64) [16]byte {
 func TestConsecutiveIDsHaveConsecutiveKeys(t *testing.T) {
 	last, next := Key(idOf(77, 5, 4095)), Key(idOf(78, 5, 0))
 	if next != last+1 || Number(next) != 78<<12 || Key(idOf(78, 6, 0)) == next {
-		t.Errorf("keys %x and %x", last, next)
+		t.Errorf("the keys are %x and %x, want consecutive ones", last, next)
 	}
 }
 
@@ -80,6 +80,6 @@ func TestKeepNewestIgnoresTheNodeID(t *testing.T) {
 	old, recent := Key(idOf(1, 900, 0)), Key(idOf(2, 3, 0))
 	s := Of(Range{old, old}, Range{recent, recent})
 	if s.KeepNewest(1); s.Has(old) || !s.Has(recent) {
-		t.Errorf("kept %v", slices.Collect(s.All()))
+		t.Errorf("kept %v, want only the recent ID", slices.Collect(s.All()))
 	}
 }

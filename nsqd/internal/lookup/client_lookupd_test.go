@@ -18,8 +18,7 @@ import (
 
 var eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
 
-// registered returns the topics that an nsqlookupd knows of an nsqd, "" if it does
-// not know any nsqd.
+// registered returns the nsqds that an nsqlookupd lists, with their topics, or "" if there are none.
 func registered(t *testing.T, httpAddr string) string {
 	t.Helper()
 	resp, err := http.Get("http://" + httpAddr + "/nodes")
@@ -44,54 +43,53 @@ func registered(t *testing.T, httpAddr string) string {
 	return strings.Join(names, " ")
 }
 
-// The story of an nsqd and two nsqlookupds of ours, over real sockets.
-func TestLinksWithOurLookupds(t *testing.T) {
+// An nsqd registers with two nsqraft nsqlookupds over real sockets.
+func TestRegistrationsFollowChangesAndRestarts(t *testing.T) {
 	defer http.DefaultClient.CloseIdleConnections()
 	a, b := lookupdtest.Start(t), lookupdtest.Start(t)
 	before := goleak.IgnoreCurrent()
-	has := &having{all: []Registration{{"t1", "c1"}, {"t2", ""}}}
+	has := &fakeNSQD{all: []Registration{{"t1", "c1"}, {"t2", ""}}}
 	l, _ := newTestLinks(t, nil, has, a.TCP, b.TCP)
 	l.Open()
-	knows := func(want string, of ...*lookupdtest.Lookupd) {
+	wantListed := func(want string, of ...*lookupdtest.Lookupd) {
 		t.Helper()
 		for _, lookupd := range of {
-			eventually(t, fmt.Sprintf("%s knows %q", lookupd.HTTP, want), func() bool { return registered(t, lookupd.HTTP) == want })
+			eventually(t, fmt.Sprintf("%s lists %q", lookupd.HTTP, want), func() bool { return registered(t, lookupd.HTTP) == want })
 		}
 	}
-	knows("nsqd:t1,t2", a, b)
-	// A topic may be known before its channels are.
+	wantListed("nsqd:t1,t2", a, b)
+	// A topic may be registered before its channels.
 	known, unknown := subscribe(l, "t1"), subscribe(l, "unknown")
-	eventually(t, "they know c1", func() bool { return known.String() == "c1" })
+	eventually(t, "the topic has channel c1", func() bool { return known.String() == "c1" })
 	if got := <-unknown.released; got != "" {
-		t.Errorf("channels of an unknown topic: %v", got)
+		t.Errorf("an unknown topic has the channels %v, want none", got)
 	}
 
 	has.change(Registration{"t3", ""}, true)
 	l.Notify("t3", "", true)
 	has.change(Registration{"t1", ""}, false)
 	l.Notify("t1", "", false)
-	knows("nsqd:t2,t3", a, b)
+	wantListed("nsqd:t2,t3", a, b)
 
-	// One restarts with nothing in its memory.
+	// One nsqlookupd restarts without its data.
 	a.Close()
 	has.change(Registration{"t4", ""}, true)
 	l.Notify("t4", "", true)
-	knows("nsqd:t2,t3,t4", b)
+	wantListed("nsqd:t2,t3,t4", b)
 	a = lookupdtest.StartAt(t, a.TCP, a.HTTP)
-	knows("nsqd:t2,t3,t4", a)
+	wantListed("nsqd:t2,t3,t4", a)
 
 	l.SetAddresses([]string{a.TCP})
-	knows("", b)
+	wantListed("", b)
 	l.Close()
-	knows("", a)
+	wantListed("", a)
 	a.Close()
 	b.Close()
 	http.DefaultClient.CloseIdleConnections()
 	goleak.VerifyNone(t, before)
 }
 
-// Thousands of registrations are there at once.
-func TestReplayToOurLookupd(t *testing.T) {
+func TestThousandsOfRegistrationsAreReplayed(t *testing.T) {
 	lookupd := lookupdtest.Start(t)
 	has := many(3000)
 	begun := time.Now()
@@ -109,13 +107,12 @@ func TestReplayToOurLookupd(t *testing.T) {
 	t.Logf("%d registrations in %v", len(has.all), time.Since(begun))
 	l.Close()
 	if strings.Contains(lines.String(), "ERROR") {
-		t.Errorf("something failed:\n%s", lines)
+		t.Errorf("the log has an error:\n%s", lines)
 	}
 }
 
-// A host that cannot be resolved, a port where nobody is, and one that accepts and is
-// silent: they are let go at once.
-func TestLinksEndAtOnce(t *testing.T) {
+// Close does not wait for an unresolvable host, a closed port or a silent server.
+func TestCloseInterruptsConnectionAttempts(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +129,7 @@ func TestLinksEndAtOnce(t *testing.T) {
 	begun := time.Now()
 	l.Close()
 	if took := time.Since(begun); took > time.Second {
-		t.Errorf("close took %v", took)
+		t.Errorf("Close took %v, want at most 1s", took)
 	}
 	goleak.VerifyNone(t, before)
 }

@@ -13,34 +13,34 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// What is remembered of a cluster counts only for the nsqlookupds by which it was found.
-func TestRememberedMembers(t *testing.T) {
+// Stored members apply only with the configured addresses through which they were discovered.
+func TestStoredMembersApplyOnlyToTheSameAddresses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), membersFile)
 	members := map[string]string{"n2/1": "b:4160"}
 	l := &Client{config: Config{Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
 	if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
-		t.Errorf("without a file: %v", got)
+		t.Errorf("without a file: got %v, want no members", got)
 	}
 	l.saveMembers(file, membership{Members: members})
 	if got := l.loadMembers(file).Members; !maps.Equal(got, members) {
-		t.Errorf("remembers %v, want %v", got, members)
+		t.Errorf("loaded %v, want %v", got, members)
 	}
 	other := &Client{config: Config{Addresses: []string{"z:4160"}}, log: l.log}
 	if got := other.loadMembers(file).Members; got == nil || len(got) > 0 {
-		t.Errorf("given another: %v", got)
+		t.Errorf("with another configured address: got %v, want no members", got)
 	}
 	for _, text := range []string{"", "{", "null", `{"given":["a:4160"]}`} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
-			t.Errorf("%q: %v", text, got)
+			t.Errorf("%q: got %v, want no members", text, got)
 		}
 	}
 }
 
 func TestMembersAreDroppedOnlyByTheirOwnCluster(t *testing.T) {
-	says := func(node, id, members string, changes ...func(*report)) report {
+	reportOf := func(node, id, members string, changes ...func(*report)) report {
 		r := report{node, cluster.Status{ClusterID: id, Instance: node, Role: "follower", Leader: "some", Ready: true}}
 		for name := range strings.FieldsSeq(members) {
 			r.Members = append(r.Members, &cluster.Member{Instance: name, TCPAddress: name})
@@ -60,9 +60,9 @@ func TestMembersAreDroppedOnlyByTheirOwnCluster(t *testing.T) {
 		}
 	}
 	const before, after = "n0 n1 n2", "n2 n3 n4"
-	m := newMembership([]string{"n0"}).updated([]report{says("n0", "old", before, leaderless)})
+	m := newMembership([]string{"n0"}).updated([]report{reportOf("n0", "old", before, leaderless)})
 	check("start without a quorum", m, before)
-	m = m.updated([]report{says("n2", "new", "n2", leaderless)}).updated([]report{says("n2", "new", after)})
+	m = m.updated([]report{reportOf("n2", "new", "n2", leaderless)}).updated([]report{reportOf("n2", "new", after)})
 	check("recovery", m, after)
 
 	for _, tt := range []struct {
@@ -71,13 +71,13 @@ func TestMembersAreDroppedOnlyByTheirOwnCluster(t *testing.T) {
 		want    string
 	}{
 		{"no answer", nil, after},
-		{"left behind", []report{says("n0", "old", before, leftBehind)}, after},
-		{"old member without a leader", []report{says("n0", "old", before, leaderless), says("n3", "new", after)}, after},
-		{"old members with a leader", []report{says("n0", "old", before)}, "n0 n1 " + after},
-		{"started without cluster flags", []report{says("n2", "other", "n2", alone)}, after},
-		{"partitioned", []report{says("n2", "new", "n2", leaderless)}, after},
-		{"lagging", []report{says("n2", "new", "n2 n3"), says("n3", "new", after)}, after},
-		{"replaced", []report{says("n2", "new", "n2 n3 n5")}, "n2 n3 n5"},
+		{"left behind", []report{reportOf("n0", "old", before, leftBehind)}, after},
+		{"old member without a leader", []report{reportOf("n0", "old", before, leaderless), reportOf("n3", "new", after)}, after},
+		{"old members with a leader", []report{reportOf("n0", "old", before)}, "n0 n1 " + after},
+		{"started without cluster flags", []report{reportOf("n2", "other", "n2", alone)}, after},
+		{"partitioned", []report{reportOf("n2", "new", "n2", leaderless)}, after},
+		{"lagging", []report{reportOf("n2", "new", "n2 n3"), reportOf("n3", "new", after)}, after},
+		{"replaced", []report{reportOf("n2", "new", "n2 n3 n5")}, "n2 n3 n5"},
 	} {
 		check(tt.name, m.updated(tt.reports).updated(tt.reports), tt.want)
 	}

@@ -29,7 +29,7 @@ func parseOffer(text string) offer {
 	return offer{&wire.Policies{Cluster: cluster, Changed: changed, Revision: uint64(min(changed, 1))}, confirmed}
 }
 
-func TestChoosePolicies(t *testing.T) {
+func TestChoosePoliciesPrefersTheLatestChange(t *testing.T) {
 	for _, tt := range []struct{ name, current, offers, want string }{
 		{"first policies, even from a starting member", "0", "- A5", "A5"},
 		{"a change", "A5", "A5! A6", "A6"},
@@ -104,15 +104,15 @@ func exempt(t *testing.T, lookupd *lookupdtest.Lookupd, topic string) {
 	}
 }
 
-func TestPoliciesOfSeveralRegistries(t *testing.T) {
+func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 	a, b, empty := lookupdtest.Start(t), lookupdtest.Start(t), lookupdtest.Start(t)
 	exempt(t, a, "a")
-	l, lines := newTestLinks(t, nil, new(having), a.TCP)
+	l, lines := newTestLinks(t, nil, new(fakeNSQD), a.TCP)
 	topic, store := subscribe(l, "t"), new(fakePolicyStore)
 	l.policies.store = store
 	l.Open()
 	if <-topic.released; !store.has("a") {
-		t.Errorf("the topic starts with the policies %+v", store.Current())
+		t.Errorf("the topic starts with the policies %+v, want those of registry a", store.Current())
 	}
 
 	l.SetAddresses([]string{a.TCP, b.TCP})
@@ -142,14 +142,14 @@ func TestPoliciesArePolledWithoutASubscription(t *testing.T) {
 			w.WriteHeader(tt.status)
 			fmt.Fprint(w, `{"cluster_id":"A","revision":7,"changed_ns":1,"policies":[]}`)
 		}))
-		l, _ := newTestLinks(t, nil, new(having))
+		l, _ := newTestLinks(t, nil, new(fakeNSQD))
 		k, store := newLink(l, server.Listener.Addr().String()), new(fakePolicyStore)
 		k.peer.HTTPPort = server.Listener.Addr().(*net.TCPAddr).Port
 		k.peer.Version = "1.3.0+raft"
 		l.policies = &policyFeed{store: store, links: func() []*link { return []*link{k} }, log: hclog.NewNullLogger()}
 		k.pollPolicies()
 		if answered := k.offer.policies != nil; answered != tt.answered || store.Current().Revision != tt.revision {
-			t.Errorf("after status %d: answered is %v and the policies are %+v", tt.status, answered, store.Current())
+			t.Errorf("after status %d: answered is %v and the policies are %+v; want %v and revision %d", tt.status, answered, store.Current(), tt.answered, tt.revision)
 		}
 		server.Close()
 	}

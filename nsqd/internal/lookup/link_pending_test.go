@@ -31,10 +31,10 @@ func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {
 			c.answer("PENDING")
 			want(false, line)
 		}
-		c.obey("PING")
+		c.acknowledge("PING")
 		want(true, "the commit")
 		if took := time.Since(begun); took > time.Second {
-			t.Errorf("the commit was noticed after %v", took)
+			t.Errorf("the commit was noticed after %v, want at most 1s", took)
 		}
 	})
 }
@@ -43,16 +43,16 @@ func TestRestartedMemberIsReconnectedWithinASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		other := listenAs(t, network, "other:4160")
-		l, _ := newTestLinks(t, network, new(having), "restarted:4160", "other:4160")
+		l, _ := newTestLinks(t, network, new(fakeNSQD), "restarted:4160", "other:4160")
 		l.Open()
-		other.accept().welcome().obey("PING")
+		other.accept().welcome().acknowledge("PING")
 		time.Sleep(10 * time.Second)
 		restarted := listenAs(t, network, "restarted:4160")
 		for range 3 {
 			begun := time.Now()
 			restarted.accept().conn.Close()
 			if took := time.Since(begun); took > time.Second {
-				t.Fatalf("reconnected after %v", took)
+				t.Fatalf("reconnected after %v, want at most 1s", took)
 			}
 		}
 	})

@@ -25,20 +25,20 @@ import (
 	"nsqraft/internal/testing/nsqtest"
 )
 
-// having is what an nsqd has, and may be changed while it is linked.
-type having struct {
+// A fakeNSQD has the registrations of an nsqd. They may change while it is connected.
+type fakeNSQD struct {
 	mu  sync.Mutex
 	all []Registration
 }
 
-func (h *having) current() []Registration {
+func (h *fakeNSQD) current() []Registration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.all)
 }
 
-// change makes registration r exist or not. A topic goes with its channels.
-func (h *having) change(r Registration, exists bool) {
+// change adds or removes a registration. Removing a topic also removes its channels.
+func (h *fakeNSQD) change(r Registration, exists bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.all = slices.DeleteFunc(h.all, func(o Registration) bool { return o == r || r.Channel == "" && o.Topic == r.Topic && !exists })
@@ -47,31 +47,31 @@ func (h *having) change(r Registration, exists bool) {
 	}
 }
 
-// logged is what has been logged.
-type logged struct {
+// A logBuffer collects log output.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-var someone = wire.Identity{Version: "1.3.0+raft", TCPPort: 4150, HTTPPort: 4151, BroadcastAddress: "nsqd", Hostname: "nsqd"}
+var testIdentity = wire.Identity{Version: "1.3.0+raft", TCPPort: 4150, HTTPPort: 4151, BroadcastAddress: "nsqd", Hostname: "nsqd"}
 
-// newTestLinks dials on network, or for real if that is nil. They are closed with
-// the test.
-func newTestLinks(t *testing.T, network *nsqtest.Network, has *having, addrs ...string) (*Client, *logged) {
+// newTestLinks returns a Client that dials on network, or on real sockets if that is nil. It is closed when the
+// test ends.
+func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs ...string) (*Client, *logBuffer) {
 	t.Helper()
-	lines := new(logged)
+	lines := new(logBuffer)
 	log, err := logline.New(logline.Options{Output: lines})
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *having, addrs ...
 	t.Cleanup(func() { dialer.Close() })
 	l := New(Config{
 		Addresses: addrs, ConnectTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
-		Identity: func() wire.Identity { return someone }, Registrations: has.current, State: func() string { return "" },
+		Identity: func() wire.Identity { return testIdentity }, Registrations: has.current, State: func() string { return "" },
 	}, dialer, log)
 	if network != nil {
 		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
@@ -89,7 +89,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *having, addrs ...
 	return l, lines
 }
 
-// fakeLookupd accepts connections one after the other.
+// A fakeLookupd accepts one connection at a time.
 type fakeLookupd struct {
 	t  testing.TB
 	ln net.Listener
@@ -122,7 +122,7 @@ type fakeConn struct {
 
 const welcome = `{"tcp_port":4160,"http_port":4161,"version":"1.3.0","broadcast_address":"lookupd","hostname":"lookupd"}`
 
-// hello reads what begins a connection, and does not answer.
+// hello reads the protocol magic and IDENTIFY, without responding.
 func (c *fakeConn) hello() wire.Identity {
 	c.t.Helper()
 	magic := make([]byte, 4)
@@ -147,8 +147,8 @@ func (c *fakeConn) hello() wire.Identity {
 
 func (c *fakeConn) welcome() *fakeConn {
 	c.t.Helper()
-	if id := c.hello(); id != someone {
-		c.t.Fatalf("IDENTIFY says %+v, want %+v", id, someone)
+	if id := c.hello(); id != testIdentity {
+		c.t.Fatalf("IDENTIFY has %+v, want %+v", id, testIdentity)
 	}
 	c.answer(welcome)
 	return c
@@ -173,8 +173,8 @@ func (c *fakeConn) answer(texts ...string) {
 	}
 }
 
-// obey answers OK to each of the lines.
-func (c *fakeConn) obey(lines ...string) {
+// acknowledge expects each of the lines and responds with OK.
+func (c *fakeConn) acknowledge(lines ...string) {
 	c.t.Helper()
 	for _, line := range lines {
 		c.expect(line)
@@ -182,8 +182,8 @@ func (c *fakeConn) obey(lines ...string) {
 	}
 }
 
-// ended waits until the nsqd has closed the connection.
-func (c *fakeConn) ended() {
+// awaitClose waits until the nsqd has closed the connection.
+func (c *fakeConn) awaitClose() {
 	c.t.Helper()
 	if _, err := io.Copy(io.Discard, c.r); err != nil && !strings.Contains(err.Error(), "reset") {
 		c.t.Fatal(err)
@@ -191,28 +191,28 @@ func (c *fakeConn) ended() {
 	c.conn.Close()
 }
 
-func TestLinkTellsWhatIsThereAndWhatChanges(t *testing.T) {
+func TestLinkRegistersExistingQueuesAndChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		has := &having{all: []Registration{{"a", ""}, {"a", "x"}, {"b", ""}, {"c", "y"}}}
+		has := &fakeNSQD{all: []Registration{{"a", ""}, {"a", "x"}, {"b", ""}, {"c", "y"}}}
 		l, lines := newTestLinks(t, network, has, "lookupd:4160")
 		l.Open()
 		c := lookupd.accept().welcome()
-		c.obey("REGISTER a x", "REGISTER b", "REGISTER c y", "PING")
+		c.acknowledge("REGISTER a x", "REGISTER b", "REGISTER c y", "PING")
 		for _, n := range []notice{
 			{Registration{"d", ""}, true}, {Registration{"d", "z"}, true}, {Registration{"a", "x"}, false}, {Registration{"d", ""}, false}, {Registration{"d", ""}, true},
 		} {
 			has.change(n.Registration, n.exists)
 			l.Notify(n.Topic, n.Channel, n.exists)
 		}
-		c.obey("REGISTER d", "REGISTER d z", "UNREGISTER a x", "UNREGISTER d", "REGISTER d")
+		c.acknowledge("REGISTER d", "REGISTER d z", "UNREGISTER a x", "UNREGISTER d", "REGISTER d")
 
-		// A restart: everything again, at once.
+		// After a restart of the nsqlookupd, everything is registered again immediately.
 		before := time.Now()
 		c.conn.Close()
 		c = lookupd.accept().welcome()
-		c.obey("REGISTER a", "REGISTER b", "REGISTER c y", "REGISTER d", "PING")
+		c.acknowledge("REGISTER a", "REGISTER b", "REGISTER c y", "REGISTER d", "PING")
 		if took := time.Since(before); took > minBackoff {
 			t.Errorf("registered again after %v, want at most %v", took, minBackoff)
 		}
@@ -229,30 +229,30 @@ func TestLinkTellsWhatIsThereAndWhatChanges(t *testing.T) {
 		}
 
 		l.Close()
-		c.ended()
+		c.awaitClose()
 	})
 }
 
-func TestLinkPingsAndGivesUpOnSilence(t *testing.T) {
+func TestLinkPingsAndReconnectsAfterATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, lines := newTestLinks(t, network, new(having), "lookupd:4160")
+		l, lines := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
 		l.Open()
 		c := lookupd.accept().welcome()
 		begun := time.Now()
-		c.obey("PING") // the end of the replay
+		c.acknowledge("PING") // the end of the replay
 		for range 3 {
-			c.obey("PING")
+			c.acknowledge("PING")
 		}
 		if got := time.Since(begun); got != 3*pingInterval {
 			t.Errorf("three PINGs after %v, want %v", got, 3*pingInterval)
 		}
 		c.expect("PING")
 		silent := time.Now()
-		c.ended()
+		c.awaitClose()
 		if got := time.Since(silent); got != answerTimeout {
-			t.Errorf("given up after %v without an answer, want %v", got, answerTimeout)
+			t.Errorf("disconnected after %v without a response, want %v", got, answerTimeout)
 		}
 		lookupd.accept().welcome()
 		if want := "ERROR: LOOKUPD(lookupd:4160): PING - no response within 5s"; !strings.Contains(lines.String(), want) {
@@ -261,12 +261,12 @@ func TestLinkPingsAndGivesUpOnSilence(t *testing.T) {
 	})
 }
 
-// An nsqlookupd that was restarted, or a connection that broke, hides nobody at once.
+// An nsqd stays listed for a while after its nsqlookupd stops responding.
 func TestListedWhileOneNsqlookupdAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b := listenAs(t, network, "a:4160"), listenAs(t, network, "b:4160")
-		l, lines := newTestLinks(t, network, new(having))
+		l, lines := newTestLinks(t, network, new(fakeNSQD))
 		l.Open()
 		want := func(listed bool, when string) {
 			t.Helper()
@@ -275,31 +275,31 @@ func TestListedWhileOneNsqlookupdAnswers(t *testing.T) {
 				t.Errorf("%s: listed %v, want %v", when, l.Listed(), listed)
 			}
 		}
-		want(true, "without any")
+		want(true, "without nsqlookupds")
 		l.SetAddresses([]string{"a:4160", "b:4160"})
-		refuses, takes := a.accept(), b.accept()
+		refuses, accepts := a.accept(), b.accept()
 		refuses.hello()
-		takes.hello()
-		want(false, "while none has answered")
+		accepts.hello()
+		want(false, "before any response")
 		refuses.answer("E_INVALID")
 		want(false, "refused by one")
-		takes.answer(welcome)
-		want(true, "taken in by the other")
-		takes.obey("PING")
-		time.Sleep(listedFor - time.Second) // it never answers again
+		accepts.answer(welcome)
+		want(true, "accepted by the other")
+		accepts.acknowledge("PING")
+		time.Sleep(listedFor - time.Second) // it never responds again
 		want(true, "a moment later")
 		time.Sleep(time.Second)
 		want(false, "after three pings")
 		time.Sleep(pingInterval)
 		if got := strings.Count(lines.String(), Unlisted); got != 1 {
-			t.Errorf("the log says it %d times, want once:\n%s", got, lines)
+			t.Errorf("the warning was logged %d times, want once:\n%s", got, lines)
 		}
 	})
 }
 
 func TestLinkBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, lines := newTestLinks(t, nil, new(having), "lookupd:4160")
+		l, lines := newTestLinks(t, nil, new(fakeNSQD), "lookupd:4160")
 		var dials []time.Time
 		l.Dial = func(context.Context, string) (net.Conn, error) {
 			dials = append(dials, time.Now())
@@ -316,7 +316,7 @@ func TestLinkBacksOff(t *testing.T) {
 			backoff = min(2*backoff, maxBackoff)
 		}
 		if len(dials) < 600 {
-			t.Errorf("%d attempts in five minutes", len(dials))
+			t.Errorf("%d attempts in five minutes, want at least 600", len(dials))
 		}
 		if n := strings.Count(lines.String(), "ERROR: LOOKUPD(lookupd:4160): connect - "); n < 4 || n > 6 {
 			t.Errorf("the same failure is logged %d times in five minutes, want it once a minute", n)
@@ -324,68 +324,68 @@ func TestLinkBacksOff(t *testing.T) {
 	})
 }
 
-// An nsqlookupd logs each refusal, and goes on refusing until somebody has changed a file.
-func TestWhoIsRefusedComesSeldom(t *testing.T) {
+// An nsqlookupd logs each refusal, and refuses until an operator changes its configuration.
+func TestDeniedNSQDReconnectsSlowly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		l, _ := newTestLinks(t, network, new(having), "lookupd:4160")
+		l, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
 		l.Open()
 		revoked := lookupd.accept()
 		revoked.welcome()
-		revoked.obey("PING")
+		revoked.acknowledge("PING")
 		revoked.conn.Close()
 		if synctest.Wait(); !l.Listed() {
-			t.Error("it is not listed after a connection broke")
+			t.Error("the nsqd is unlisted directly after a disconnect")
 		}
 		var last time.Time
 		for i := range 10 {
 			c := lookupd.accept()
 			c.hello()
 			if gap := time.Since(last); i > 0 && (gap < deniedBackoff/2 || gap > deniedBackoff) {
-				t.Errorf("it came back after %v, want %v to %v", gap, deniedBackoff/2, deniedBackoff)
+				t.Errorf("reconnected after %v, want %v to %v", gap, deniedBackoff/2, deniedBackoff)
 			}
 			last = time.Now()
 			c.answer("E_UNAUTHORIZED the token is unknown")
-			c.ended()
+			c.awaitClose()
 			if synctest.Wait(); l.Listed() {
-				t.Error("it is listed by who refuses it")
+				t.Error("the nsqd counts as listed by an nsqlookupd that refuses it")
 			}
 		}
-		lookupd.accept().welcome().obey("PING")
+		lookupd.accept().welcome().acknowledge("PING")
 	})
 }
 
-// While the only connection holds, an nsqlookupd that was away may be tried seconds from now;
-// once it breaks, nobody would list this nsqd for so long.
-func TestTheOthersAreTriedAtOnceWhenAConnectionEnds(t *testing.T) {
+// While one connection works, the next attempt at an unreachable nsqlookupd may be seconds away. When that
+// connection closes, no nsqlookupd would list the nsqd for that time.
+func TestDisconnectRetriesTheOtherLookupdsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		b := listenAs(t, network, "b:4160")
-		l, _ := newTestLinks(t, network, new(having), "a:4160", "b:4160")
+		l, _ := newTestLinks(t, network, new(fakeNSQD), "a:4160", "b:4160")
 		l.Open()
 		conn := b.accept()
 		conn.welcome()
-		conn.obey("PING")
+		conn.acknowledge("PING")
 		time.Sleep(10 * time.Second)
 		a := listenAs(t, network, "a:4160")
 		conn.conn.Close()
 		lost := time.Now()
 		a.accept().hello()
 		if waited := time.Since(lost); waited > 10*time.Millisecond {
-			t.Errorf("the other nsqlookupd was tried after %v", waited)
+			t.Errorf("the other nsqlookupd was tried after %v, want at most 10ms", waited)
 		}
 	})
 }
 
-func TestBadAnswersEndTheConnection(t *testing.T) {
+func TestInvalidResponsesCloseTheConnection(t *testing.T) {
 	frame := func(text string) string {
 		return string(binary.BigEndian.AppendUint32(nil, uint32(len(text)))) + text
 	}
 	tests := []struct {
 		name   string
-		answer string // to all that is asked
-		close  bool   // afterwards
+		answer string // to all commands
+		close  bool   // after the response
 		log    string
 	}{
 		{"length -1", "\xff\xff\xff\xff", false, "IDENTIFY - invalid response: body size -1 is not in 1..16384"},
@@ -393,15 +393,15 @@ func TestBadAnswersEndTheConnection(t *testing.T) {
 		{"huge length", "\x7f\xff\xff\xff", false, "IDENTIFY - invalid response: body size 2147483647 is"},
 		{"HTTP", "HTTP/1.1 400 Bad Request\r\n\r\n", false, "IDENTIFY - this address is an HTTP port"},
 		{"no JSON", frame("garbage"), false, "parsing response - garbage"},
-		{"JSON of another kind", frame(`[1]`), false, "parsing response - [1]"},
+		{"JSON of another type", frame(`[1]`), false, "parsing response - [1]"},
 		{"a line break", frame("a\nFATAL: x"), false, `parsing response - a\nFATAL: x`},
 		{"an error to IDENTIFY", frame("E_BAD_BODY IDENTIFY missing fields"), true, "IDENTIFY - E_BAD_BODY IDENTIFY missing fields"},
 		{"an error to REGISTER", frame(welcome) + frame("E_INVALID no"), false, "REGISTER a - E_INVALID no"},
 		{"JSON to REGISTER", frame(welcome) + frame(welcome), false, "REGISTER a - {"},
-		{"too many answers", frame(welcome) + frame("OK") + frame("OK") + frame("OK"), false, "connection closed - received a response with no command outstanding: OK"},
-		{"half an answer", frame(welcome) + "\x00\x00\x00\x02O", true, "REGISTER a - failed to read body: unexpected EOF"},
-		{"half an answer, and silence", frame(welcome) + "\x00\x00\x00\x02O", false, "REGISTER a - no response within 5s"},
-		{"nothing", "", true, "IDENTIFY - nsqlookupd has closed the connection"},
+		{"too many responses", frame(welcome) + frame("OK") + frame("OK") + frame("OK"), false, "connection closed - received a response with no command outstanding: OK"},
+		{"truncated response", frame(welcome) + "\x00\x00\x00\x02O", true, "REGISTER a - failed to read body: unexpected EOF"},
+		{"truncated response and silence", frame(welcome) + "\x00\x00\x00\x02O", false, "REGISTER a - no response within 5s"},
+		{"closed without a response", "", true, "IDENTIFY - nsqlookupd has closed the connection"},
 		{"silence", "", false, "IDENTIFY - no response within 5s"},
 	}
 	for _, tt := range tests {
@@ -409,7 +409,7 @@ func TestBadAnswersEndTheConnection(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := nsqtest.NewNetwork()
 				lookupd := listenAs(t, network, "lookupd:4160")
-				l, lines := newTestLinks(t, network, &having{all: []Registration{{"a", ""}}}, "lookupd:4160")
+				l, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"a", ""}}}, "lookupd:4160")
 				l.Open()
 				c := lookupd.accept()
 				c.hello()
@@ -418,10 +418,10 @@ func TestBadAnswersEndTheConnection(t *testing.T) {
 				if tt.close {
 					c.conn.Close()
 				} else {
-					c.ended()
+					c.awaitClose()
 				}
-				// It comes back, and all is well if that was a passing weakness.
-				lookupd.accept().welcome().obey("REGISTER a")
+				// The link reconnects, and works if the fault was temporary.
+				lookupd.accept().welcome().acknowledge("REGISTER a")
 				synctest.Wait()
 				if want := "ERROR: LOOKUPD(lookupd:4160): " + tt.log; !strings.Contains(lines.String(), want) {
 					t.Errorf("no line with %q in:\n%s", want, lines)
@@ -431,15 +431,15 @@ func TestBadAnswersEndTheConnection(t *testing.T) {
 	}
 }
 
-func many(n int) *having {
-	has := new(having)
+func many(n int) *fakeNSQD {
+	has := new(fakeNSQD)
 	for i := range n {
 		has.all = append(has.all, Registration{fmt.Sprintf("topic%05d", i), "c"})
 	}
 	return has
 }
 
-func TestReplayIsPipelinedAndBeginsAnew(t *testing.T) {
+func TestReplayIsPipelinedAndRestartsAfterADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
@@ -448,13 +448,13 @@ func TestReplayIsPipelinedAndBeginsAnew(t *testing.T) {
 		l.Open()
 		c := lookupd.accept()
 		c.hello()
-		// Many commands come before the first is answered, but not all.
+		// Commands are pipelined, up to maxOutstanding.
 		for i := range maxOutstanding - maxChunk {
 			c.expect("REGISTER " + has.all[i].Topic + " c")
 		}
 		synctest.Wait()
 		if n := c.r.Buffered(); n > 0 {
-			t.Errorf("%d bytes came beyond %d commands without an answer", n, maxOutstanding)
+			t.Errorf("%d more bytes arrived after %d unanswered commands, want none", n, maxOutstanding)
 		}
 		c.answer(welcome)
 		for range 100 {
@@ -464,16 +464,16 @@ func TestReplayIsPipelinedAndBeginsAnew(t *testing.T) {
 
 		c = lookupd.accept().welcome()
 		for _, r := range has.all {
-			c.obey("REGISTER " + r.Topic + " c")
+			c.acknowledge("REGISTER " + r.Topic + " c")
 		}
 	})
 }
 
-// state is what an nsqlookupd knows of an nsqd.
+// state holds an nsqlookupd's registrations of one nsqd.
 type state map[string]map[string]bool
 
-// obey does what line says.
-func (s state) obey(line string) {
+// apply applies a REGISTER or UNREGISTER command.
+func (s state) apply(line string) {
 	words := append(strings.Fields(line), "")
 	topic, channel := "", ""
 	if len(words) > 2 {
@@ -496,25 +496,25 @@ func (s state) obey(line string) {
 	}
 }
 
-func (h *having) state() state {
+func (h *fakeNSQD) state() state {
 	s := make(state)
 	for _, r := range h.current() {
-		s.obey("REGISTER " + r.Topic + " " + r.Channel)
+		s.apply("REGISTER " + r.Topic + " " + r.Channel)
 	}
 	return s
 }
 
-func TestTooManyChangesAreToldOnTheWhole(t *testing.T) {
+func TestLaggingLinkSendsOnlyTheDifference(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		lookupd := listenAs(t, network, "lookupd:4160")
-		has := &having{all: []Registration{{"old", "x"}, {"older", "x"}, {"older", "y"}}}
+		has := &fakeNSQD{all: []Registration{{"old", "x"}, {"older", "x"}, {"older", "y"}}}
 		l, _ := newTestLinks(t, network, has, "lookupd:4160")
 		l.Open()
 		c := lookupd.accept().welcome()
-		c.obey("REGISTER old x", "REGISTER older x", "REGISTER older y")
+		c.acknowledge("REGISTER old x", "REGISTER older x", "REGISTER older y")
 
-		// The nsqlookupd answers nothing for a while.
+		// The nsqlookupd does not respond for a while.
 		change := func(r Registration, exists bool) {
 			has.change(r, exists)
 			l.Notify(r.Topic, r.Channel, exists)
@@ -533,26 +533,25 @@ func TestTooManyChangesAreToldOnTheWhole(t *testing.T) {
 		for !reflect.DeepEqual(known, has.state()) {
 			line, err := c.r.ReadString('\n')
 			if err != nil {
-				t.Fatalf("%v, known are %v, want %v", err, known, has.state())
+				t.Fatalf("%v; the registrations are %v, want %v", err, known, has.state())
 			}
 			commands++
-			known.obey(line)
+			known.apply(line)
 			c.answer("OK")
 		}
 		if commands > 2*maxOutstanding {
-			t.Errorf("%d commands for so many changes in between", commands)
+			t.Errorf("%d commands were sent, want at most %d", commands, 2*maxOutstanding)
 		}
 	})
 }
 
-// Whatever changes and whenever connections end, an nsqlookupd that holds still for
-// a moment knows what there is.
+// After any sequence of changes and disconnects, the nsqlookupd's registrations converge to the nsqd's.
 func TestLinkConverges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network := nsqtest.NewNetwork()
 			lookupd := listenAs(t, network, "lookupd:4160")
-			has := new(having)
+			has := new(fakeNSQD)
 			l, _ := newTestLinks(t, network, has, "lookupd:4160")
 			l.Open()
 			c := lookupd.accept().welcome()
@@ -565,7 +564,7 @@ func TestLinkConverges(t *testing.T) {
 					if err != nil {
 						return
 					}
-					known.obey(line)
+					known.apply(line)
 					c.answer("OK")
 				}
 			}
@@ -577,13 +576,13 @@ func TestLinkConverges(t *testing.T) {
 				case 1:
 					settle()
 					if want := has.state(); !reflect.DeepEqual(known, want) {
-						rt.Fatalf("known are %v, want %v", known, want)
+						rt.Fatalf("the registrations are %v, want %v", known, want)
 					}
 				default:
 					r := Registration{rapid.SampledFrom([]string{"a", "b"}).Draw(rt, "topic"), rapid.SampledFrom([]string{"", "x", "y"}).Draw(rt, "channel")}
 					exists := rapid.Bool().Draw(rt, "exists")
 					if r.Channel != "" && has.state()[r.Topic] == nil {
-						continue // a channel is made in a topic, and deleted from one
+						continue // a channel can change only in an existing topic
 					}
 					has.change(r, exists)
 					l.Notify(r.Topic, r.Channel, exists)
@@ -591,32 +590,32 @@ func TestLinkConverges(t *testing.T) {
 			}
 			settle()
 			if want := has.state(); !reflect.DeepEqual(known, want) {
-				rt.Fatalf("known are %v, want %v", known, want)
+				rt.Fatalf("the registrations are %v, want %v", known, want)
 			}
 			l.Close()
 		})
 	})
 }
 
-func TestSetKeepsWhatStays(t *testing.T) {
+func TestSetAddressesKeepsUnchangedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
 		a, b, c := listenAs(t, network, "a:1"), listenAs(t, network, "b:1"), listenAs(t, network, "c:1")
-		l, lines := newTestLinks(t, network, &having{all: []Registration{{"x", ""}}}, "a:1", "b:1", "a:1")
+		l, lines := newTestLinks(t, network, &fakeNSQD{all: []Registration{{"x", ""}}}, "a:1", "b:1", "a:1")
 		l.Open()
 		toA, toB := a.accept().welcome(), b.accept().welcome()
-		toA.obey("REGISTER x", "PING")
-		toB.obey("REGISTER x", "PING")
+		toA.acknowledge("REGISTER x", "PING")
+		toB.acknowledge("REGISTER x", "PING")
 		if got := l.Addresses(); !slices.Equal(got, []string{"a:1", "b:1"}) {
-			t.Errorf("addresses %v", got)
+			t.Errorf("the addresses are %v, want a:1 and b:1", got)
 		}
 		l.SetAddresses([]string{"c:1", "b:1"})
-		toA.ended()
-		c.accept().welcome().obey("REGISTER x")
+		toA.awaitClose()
+		c.accept().welcome().acknowledge("REGISTER x")
 		l.Notify("x", "y", true)
-		toB.obey("REGISTER x y")
+		toB.acknowledge("REGISTER x y")
 		if got := l.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
-			t.Errorf("addresses %v", got)
+			t.Errorf("the addresses are %v, want c:1 and b:1", got)
 		}
 		if want := "LOOKUP(a:1): removing peer"; !strings.Contains(lines.String(), want) {
 			t.Errorf("no line with %q in:\n%s", want, lines)
@@ -625,32 +624,32 @@ func TestSetKeepsWhatStays(t *testing.T) {
 		l.SetAddresses([]string{"a:1"})
 		l.Notify("z", "", true)
 		if got := l.Addresses(); !slices.Equal(got, []string{"c:1", "b:1"}) {
-			t.Errorf("addresses %v after close", got)
+			t.Errorf("after Close, the addresses are %v, want them unchanged", got)
 		}
 	})
 }
 
-func TestOneThatHangsHoldsUpNobody(t *testing.T) {
+func TestHungLookupdDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := nsqtest.NewNetwork()
-		good, mute := listenAs(t, network, "good:1"), listenAs(t, network, "mute:1")
+		good, silent := listenAs(t, network, "good:1"), listenAs(t, network, "mute:1")
 		network.Cut("nsqd", "away:1")
 		has := many(3 * maxOutstanding)
 		l, _ := newTestLinks(t, network, has, "away:1", "mute:1", "good:1")
 		begun := time.Now()
 		l.Open()
-		mute.accept().hello()
+		silent.accept().hello()
 		c := good.accept().welcome()
 		for _, r := range has.all {
-			c.obey("REGISTER " + r.Topic + " c")
+			c.acknowledge("REGISTER " + r.Topic + " c")
 		}
-		c.obey("PING")
+		c.acknowledge("PING")
 		l.Notify("new", "", true)
-		c.obey("REGISTER new")
+		c.acknowledge("REGISTER new")
 		l.Close()
-		c.ended()
+		c.awaitClose()
 		if took := time.Since(begun); took > 0 {
-			t.Errorf("the others took %v", took)
+			t.Errorf("the healthy nsqlookupd was delayed by %v, want no delay", took)
 		}
 	})
 }
@@ -669,7 +668,7 @@ func FuzzAnswers(f *testing.F) {
 			c.hello()
 			c.conn.Write(data)
 			c.conn.Close()
-			lookupd.accept().welcome() // it is still there
+			lookupd.accept().welcome() // the link reconnects
 			l.Close()
 		})
 	})

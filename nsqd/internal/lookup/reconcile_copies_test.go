@@ -46,7 +46,7 @@ func (m *model) kinds() string {
 	return strings.Join(names, " ")
 }
 
-func TestCopiedChannels(t *testing.T) {
+func TestCopiedChannelsFollowTheRegistry(t *testing.T) {
 	for _, tt := range []struct{ name, steps, want string }{
 		{"only the first query gives ordinary channels", "l1^ x 1 a; l1^ x 2 a b; restart", "a b*"},
 		{"a retry of the first query gives copies", "l1 x 1 a", "a*"},

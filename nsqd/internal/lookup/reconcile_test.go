@@ -109,7 +109,7 @@ func (m *model) String() string {
 	return strings.TrimSpace(strings.Join(names, " "))
 }
 
-func TestReconcile(t *testing.T) {
+func TestReconcilerAppliesChannelsAndPauses(t *testing.T) {
 	for _, tt := range []struct{ name, steps, want string }{
 		{"later channel", "ask x 1 a; hear x 2 a b", "a b"},
 		{"the registry deletes no ordinary channel", "ask x 1 a; hear x 2", "a"},
@@ -153,7 +153,7 @@ func TestDeletionsAreBoundedButListedOnesAreKept(t *testing.T) {
 	}
 	m.do("poll listed")
 	if m.do("poll listed"); m.String() != "" || len(m.deleted) != keptDeletions+1 {
-		t.Errorf("channels %q, %d deletions", m, len(m.deleted))
+		t.Errorf("channels %q and %d deletions, want none and %d", m, len(m.deleted), keptDeletions+1)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestDeletedChannelStaysDeleted(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				if deleted && m.local["c"] {
-					t.Fatal("the channel came back")
+					t.Fatal("the deleted channel was created again")
 				}
 			},
 		})

@@ -48,7 +48,7 @@ func TestRenewReplacesOneRegistrationAtATime(t *testing.T) {
 				}
 				load("old")
 				network := nsqtest.NewNetwork()
-				l, _ := newTestLinks(t, network, new(having), tt.addrs...)
+				l, _ := newTestLinks(t, network, new(fakeNSQD), tt.addrs...)
 				l.config.TLS = current.Load
 
 				var mu sync.Mutex

@@ -195,13 +195,13 @@ func openWith(t *testing.T, registries ...registry) (l *Client, fakes []*fakeReg
 		}()
 		t.Cleanup(func() { links.Close(); server.Close() })
 	}
-	l, _ = newTestLinks(t, network, new(having), addrs...)
+	l, _ = newTestLinks(t, network, new(fakeNSQD), addrs...)
 	l.Open()
 	synctest.Wait()
 	return l, fakes
 }
 
-func TestHoldOfANewTopic(t *testing.T) {
+func TestNewTopicIsHeldUntilTheLookupdsAnswer(t *testing.T) {
 	const s, never = time.Second, time.Hour
 	for _, tt := range []struct {
 		name        string
@@ -245,7 +245,7 @@ func TestHoldOfANewTopic(t *testing.T) {
 func TestRejectedIdentifyDoesNotCountAsListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if l, _ := openWith(t, registry{cluster: "x", closing: true}); l.Listed() || l.Committed() {
-			t.Errorf("listed: %t, committed: %t", l.Listed(), l.Committed())
+			t.Errorf("listed: %t, committed: %t; want neither", l.Listed(), l.Committed())
 		}
 	})
 }
@@ -265,7 +265,7 @@ func TestHungLookupdDelaysOnceAndItsLateAnswerCounts(t *testing.T) {
 		subscribe(l, "second").wantRelease(t, "a", 0, 0)
 		time.Sleep(8 * time.Second)
 		if got := first.String(); got != "a h" {
-			t.Errorf("after the late answer: %q", got)
+			t.Errorf("after the late answer, the channels are %q, want a and h", got)
 		}
 		subscribe(l, "third").wantRelease(t, "a h", time.Millisecond, time.Millisecond)
 	})
@@ -292,7 +292,7 @@ func TestAnswerForADeletedTopicIsIgnored(t *testing.T) {
 	})
 }
 
-func TestIdleStreamAsksNothing(t *testing.T) {
+func TestIdleStreamSendsNoQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, fakes := openWith(t, registry{channels: "a", cluster: "x"})
 		const n = 3 * maxBatch
@@ -322,11 +322,11 @@ func TestPollingReachesAllTopicsAtABoundedRate(t *testing.T) {
 		time.Sleep(2*sweepInterval + time.Second)
 		for _, topic := range topics {
 			if topic.String() != "later" {
-				t.Fatalf("%s has %q", topic.sub.name, topic)
+				t.Fatalf("%s has %q, want the new channel", topic.sub.name, topic)
 			}
 		}
 		if asked := fakes[0].asked.Load(); asked != 2*sweepSize {
-			t.Errorf("%d questions in two sweeps", asked)
+			t.Errorf("%d queries in two sweeps, want %d", asked, 2*sweepSize)
 		}
 	})
 }

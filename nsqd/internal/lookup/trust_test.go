@@ -38,7 +38,7 @@ func (m *model) doOrIgnore(step string) {
 	m.receive(answer{SubscriptionEvent: e, address: "l1", connection: 1, initial: true, untrusted: true})
 }
 
-func TestPausesOfAnUntrustedRegistry(t *testing.T) {
+func TestPausesOfAnUntrustedRegistryAreIgnored(t *testing.T) {
 	for _, tt := range []struct{ name, steps, want string }{
 		{"new topic", "create a; ignore x 1 ! a! b!", "a b"},
 		{"new topic, polled", "create a; ignore-poll ! a! b!", "a b"},
@@ -101,8 +101,8 @@ func TestPausesFollowOnlyTrustedAnswers(t *testing.T) {
 
 // guardedClient returns a Client with links that do not connect. An address that starts with "found"
 // was discovered.
-func guardedClient(t *testing.T, addrs ...string) (*Client, *logged, *fakePolicyStore) {
-	l, lines := newTestLinks(t, nil, new(having))
+func guardedClient(t *testing.T, addrs ...string) (*Client, *logBuffer, *fakePolicyStore) {
+	l, lines := newTestLinks(t, nil, new(fakeNSQD))
 	store := new(fakePolicyStore)
 	l.config.Guarded, l.policies.store = true, store
 	for _, addr := range addrs {
@@ -115,7 +115,7 @@ func guardedClient(t *testing.T, addrs ...string) (*Client, *logged, *fakePolicy
 	return l, lines, store
 }
 
-func TestTrustInSeveralLookupds(t *testing.T) {
+func TestTrustRequiresEveryMemberToBeSecured(t *testing.T) {
 	type statements = map[string]statement
 	secure, open := statement{"x", wire.Protected}, statement{"x", wire.NoAuthFile}
 	for _, tt := range []struct {
@@ -124,14 +124,14 @@ func TestTrustInSeveralLookupds(t *testing.T) {
 		settings, replication string // the trusted addresses
 	}{
 		{"secured cluster", statements{"a": secure, "b": secure}, "a b", "a b"},
-		{"one open member", statements{"a": secure, "b": open}, "", ""},
+		{"one unauthenticated member", statements{"a": secure, "b": open}, "", ""},
 		{"one older member", statements{"a": secure, "b": {"x", ""}}, "", ""},
 		{"unknown protection", statements{"a": {"x", "future"}}, "", ""},
 		{"open Raft port", statements{"a": {"x", wire.OpenRaftPort}}, "", ""},
 		{"anonymous nsqds", statements{"a": secure, "b": {"x", wire.AnonymousNSQD}}, "a b", ""},
-		{"another registry is open", statements{"a": secure, "b": {"y", wire.AnonymousOperator}, "c": {}}, "a", "a"},
+		{"another registry is unauthenticated", statements{"a": secure, "b": {"y", wire.AnonymousOperator}, "c": {}}, "a", "a"},
 		{"discovered member", statements{"a": secure, "found": secure}, "a found", "a found"},
-		{"discovered member of an open cluster", statements{"a": open, "found": {"y", wire.Protected}}, "", ""},
+		{"discovered member of an unauthenticated cluster", statements{"a": open, "found": {"y", wire.Protected}}, "", ""},
 	} {
 		l, _, _ := guardedClient(t, slices.Sorted(maps.Keys(tt.statements))...)
 		for _, k := range l.links {
@@ -166,15 +166,15 @@ func TestSecuredMemberWaitsForTheOtherMembers(t *testing.T) {
 		offerPolicies(l.links[1], statement{"x", wire.NoAuthFile}, 5)
 		synctest.Wait()
 		if got := store.Current(); got.Revision != 0 || strings.Count(lines.String(), "ignoring changes of policies") != 1 {
-			t.Errorf("the policies are %+v, and the log is:\n%s", got, lines)
+			t.Errorf("the policies are %+v, want none and one warning in:\n%s", got, lines)
 		}
 		if u := l.Untrusted(); len(u) != 2 || u[0].Reason != "nsqlookupd open has no --auth-file" || !slices.Equal(u[0].Ignored, []string{"policies"}) {
-			t.Errorf("the report is %+v", u)
+			t.Errorf("the report is %+v, want two untrusted nsqlookupds with ignored policies", u)
 		}
 
 		offerPolicies(l.links[1], statement{"x", wire.Protected}, 5)
 		if got := store.Current(); got.Changed != 5 || l.Untrusted() != nil {
-			t.Errorf("with both secured, the policies are %+v and the report is %+v", got, l.Untrusted())
+			t.Errorf("with both secured, the policies are %+v and the report is %+v; want change 5 and no report", got, l.Untrusted())
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestSilentLookupdDelaysTrustOnlyBriefly(t *testing.T) {
 		l, _, store := guardedClient(t, "secured", "silent")
 		begun := time.Now()
 		if offerPolicies(l.links[0], statement{"x", wire.Protected}, 5); store.Current().Changed != 5 || time.Since(begun) != statementWait {
-			t.Errorf("the policies are %+v after %v", store.Current(), time.Since(begun))
+			t.Errorf("the policies are %+v after %v, want change 5 after %v", store.Current(), time.Since(begun), statementWait)
 		}
 	})
 }
@@ -198,7 +198,7 @@ func TestUntrustedRegistryDoesNotDisplacePolicies(t *testing.T) {
 			t.Errorf("the stored policies were replaced by %+v", store.Current())
 		}
 		if offerPolicies(l.links[1], statement{"y", wire.Protected}, 7); store.Current().Changed != 7 {
-			t.Errorf("after a trusted change, the policies are %+v", store.Current())
+			t.Errorf("after a trusted change, the policies are %+v, want change 7", store.Current())
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// However many topics there are, no more than so many have series of their own.
+// Only a limited number of queues get their own series.
 func TestMetricsAreBounded(t *testing.T) {
 	collect := func(most int) (series int, text string) {
 		ch := make(chan prometheus.Metric)

@@ -16,7 +16,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestStatsdKeys(t *testing.T) {
+func TestStatsdReportsGaugesAndCounterDeltas(t *testing.T) {
 	p := &Statsd{
 		opts:   &options.Options{StatsdUDPPacketSize: 1 << 16, StatsdMemStats: true},
 		prefix: "nsq.h_4151.",
@@ -70,7 +70,7 @@ nsq.h_4151.mem.gc_runs:4|c
 		t.Errorf("got %q, want %q", got, want)
 	}
 
-	// Nothing has happened since; without memory and what is ephemeral.
+	// The second push has unchanged counters, and excludes memory statistics and ephemeral queues.
 	p.opts.StatsdMemStats, p.opts.StatsdExcludeEphemeral = false, true
 	got = p.packets()
 	for _, key := range []string{"topic.orders.message_count:0|c\n", "topic.orders.depth:4|g\n"} {
@@ -84,14 +84,14 @@ nsq.h_4151.mem.gc_runs:4|c
 		}
 	}
 
-	// The topic was deleted and made anew, with fewer messages than it had.
+	// The topic was deleted and created again, so its counter has decreased.
 	p.last.Topics[0].MessageCount = 1000
 	if got = p.packets(); !strings.Contains(string(got[0]), "topic.orders.message_count:123|c\n") {
-		t.Errorf("new topic: got %q", got)
+		t.Errorf("recreated topic: got %q, want a message_count of 123", got)
 	}
 }
 
-func TestStatsdPackets(t *testing.T) {
+func TestStatsdLinesAreSplitAtThePacketSize(t *testing.T) {
 	l := statsdLines{prefix: "p.", size: 20}
 	for _, key := range []string{"a", "b", "c", strings.Repeat("k", 30), "d"} {
 		l.gauge(key, 1) // p.a:1|g and a newline: 8 bytes
@@ -102,7 +102,7 @@ func TestStatsdPackets(t *testing.T) {
 	}
 }
 
-func TestStatsdSpread(t *testing.T) {
+func TestStatsdPacketsAreSpreadOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
 		var at []time.Duration
@@ -117,7 +117,7 @@ func TestStatsdSpread(t *testing.T) {
 		cancel()
 		begun, at = time.Now(), nil
 		if spread(ended, packets, 8*time.Second, send); len(at) != 4 || at[3] != 0 {
-			t.Errorf("ended: sent at %v, want all at once", at)
+			t.Errorf("after cancellation: sent at %v, want all at once", at)
 		}
 	})
 	for interval, want := range map[time.Duration]time.Duration{
@@ -131,8 +131,8 @@ func TestStatsdSpread(t *testing.T) {
 	}
 }
 
-// The daemon gets a packet each interval, and closing ends the goroutine.
-func TestStatsdPushes(t *testing.T) {
+// The statsd server gets a packet in each interval, and cancellation ends the goroutine.
+func TestStatsdPushesInEachInterval(t *testing.T) {
 	daemon, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestStatsdPushes(t *testing.T) {
 	<-done
 }
 
-func TestStatsdPrefix(t *testing.T) {
+func TestStatsdPrefixExpandsTheHostAndPort(t *testing.T) {
 	http := &net.TCPAddr{Port: 4151}
 	tests := []struct {
 		opts options.Options

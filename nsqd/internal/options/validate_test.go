@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-func TestOptionsValidate(t *testing.T) {
+func TestCheckReportsErrorsAndWarnings(t *testing.T) {
 	tests := []struct {
 		name string
 		set  func(*Options)
-		want string // part of the sentence; empty: valid
+		want string // part of the error; empty if the options are valid
 	}{
 		{"defaults", func(*Options) {}, ""},
 		{"highest node id", func(o *Options) { o.NodeID = 1023 }, ""},
@@ -22,23 +22,23 @@ func TestOptionsValidate(t *testing.T) {
 		{"negative node id", func(o *Options) { o.NodeID = -1 }, "--node-id must be [0,1024)"},
 		{"no TCP", func(o *Options) { o.TCPAddress = "" }, "--tcp-address"},
 		{"unix socket", func(o *Options) { o.TCPAddress, o.HTTPAddress = "/run/nsqd.sock", "" }, ""},
-		{"a port alone", func(o *Options) { o.TCPAddress = "4150" }, `warning: --tcp-address "4150" is not host:port`},
-		{"a host alone", func(o *Options) { o.HTTPAddress = "127.0.0.1" }, `warning: --http-address "127.0.0.1" is not host:port`},
+		{"only a port", func(o *Options) { o.TCPAddress = "4150" }, `warning: --tcp-address "4150" is not host:port`},
+		{"only a host", func(o *Options) { o.HTTPAddress = "127.0.0.1" }, `warning: --http-address "127.0.0.1" is not host:port`},
 		{"IPv6 without brackets", func(o *Options) { o.TCPAddress = "::1:4150" }, "warning: --tcp-address"},
 		{"a broadcast address with a port", func(o *Options) { o.BroadcastAddress = "10.0.0.5:4150" }, `warning: --broadcast-address "10.0.0.5:4150" must be a host, without a port`},
 		{"lookupds", func(o *Options) { o.LookupdTCPAddresses = []string{"a:4160", "[::1]:4160", ":4160"} }, ""},
 		{"lookupd without port", func(o *Options) { o.LookupdTCPAddresses = []string{"a"} }, `warning: --lookupd-tcp-address: "a" must be host:port`},
 		{"lookupd with a huge port", func(o *Options) { o.LookupdTCPAddresses = []string{"a:70000"} }, "warning: --lookupd-tcp-address"},
-		{"lookupd with a line end", func(o *Options) { o.LookupdTCPAddresses = []string{"a\n:1"} }, "warning: --lookupd-tcp-address"},
+		{"lookupd with a newline", func(o *Options) { o.LookupdTCPAddresses = []string{"a\n:1"} }, "warning: --lookupd-tcp-address"},
 		{"many lookupds", func(o *Options) { o.LookupdTCPAddresses = slices.Repeat([]string{"a:1"}, 101) }, ""},
 		{"auth servers", func(o *Options) { o.AuthHTTPAddresses = []string{"a:80", "https://a/auth?x=1"} }, ""},
-		{"auth server of another kind", func(o *Options) { o.AuthHTTPAddresses = []string{"ftp://a"} }, "--auth-http-address"},
+		{"auth server with an unsupported scheme", func(o *Options) { o.AuthHTTPAddresses = []string{"ftp://a"} }, "--auth-http-address"},
 		{"auth server on port 80", func(o *Options) { o.AuthHTTPAddresses = []string{"a", "a/prefix"} }, ""},
 		{"replication with an unreachable address", func(o *Options) { o.Copies, o.BroadcastAddress = 2, "0.0.0.0" }, "--copies=2 requires an address"},
 		{"auth method", func(o *Options) { o.AuthHTTPMethod = "POST" }, ""},
 		{"bad auth method", func(o *Options) { o.AuthHTTPMethod = "put" }, "--auth-http-request-method"},
 		{"no network", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
-		{"a secret with a line end", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
+		{"a secret with a newline", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
 		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1" }, "--allow-config-from-cidr"},
 		{"no memory queue", func(o *Options) { o.MemQueueSize = 0 }, ""},
 		{"negative memory queue", func(o *Options) { o.MemQueueSize = -1 }, "--mem-queue-size must be 0 or greater"},
@@ -55,13 +55,13 @@ func TestOptionsValidate(t *testing.T) {
 		{"percentiles", func(o *Options) { o.E2EPercentiles = Percentiles{1, 0.5} }, ""},
 		{"percentile 0", func(o *Options) { o.E2EPercentiles = Percentiles{0} }, "invalid E2E processing latency percentile: 0"},
 		{"percentile over 1", func(o *Options) { o.E2EPercentiles = Percentiles{1.1} }, "invalid E2E processing latency percentile: 1.1"},
-		{"percentile that is none", func(o *Options) { o.E2EPercentiles = Percentiles{math.NaN()} }, "warning: --e2e-processing-latency-percentile"},
+		{"percentile NaN", func(o *Options) { o.E2EPercentiles = Percentiles{math.NaN()} }, "warning: --e2e-processing-latency-percentile"},
 		{"experiment", func(o *Options) { o.EnableExperiments = []string{ExperimentTopology} }, ""},
 		{"unknown experiment", func(o *Options) { o.EnableExperiments = []string{"x"} }, "--enable-experiment"},
 		{"long zone", func(o *Options) { o.TopologyZone = strings.Repeat("z", 256) }, "--topology-zone"},
-		{"zone with a line end", func(o *Options) { o.TopologyZone = "z\n" }, "--topology-zone"},
+		{"zone with a newline", func(o *Options) { o.TopologyZone = "z\n" }, "--topology-zone"},
 		{"drain", func(o *Options) { o.SigtermMode = "drain" }, ""},
-		{"unknown end", func(o *Options) { o.SigtermMode = "now" }, "--sigterm-mode"},
+		{"unknown SIGTERM mode", func(o *Options) { o.SigtermMode = "now" }, "--sigterm-mode"},
 		{"unknown format", func(o *Options) { o.LogFormat = "xml" }, "--log-format"},
 	}
 	for _, tt := range tests {
@@ -82,7 +82,7 @@ func TestOptionsValidate(t *testing.T) {
 	}
 }
 
-// noEffect are the numbers that are read for stock's sake and mean nothing.
+// noEffect lists the numeric flags that are accepted only for compatibility with upstream.
 var noEffect = []string{"queue-scan-selection-count", "queue-scan-worker-pool-max"}
 
 func TestEveryNumberHasBounds(t *testing.T) {
@@ -97,7 +97,7 @@ func TestEveryNumberHasBounds(t *testing.T) {
 			o := Default()
 			reflect.ValueOf(o).Elem().Field(i).SetInt(n)
 			if err := checkOptions(o); err == nil || !strings.Contains(err.Error(), "--"+name) {
-				t.Errorf("%s=%d: got %v, want a sentence that names the flag", name, n, err)
+				t.Errorf("%s=%d: got %v, want an error that names the flag", name, n, err)
 			}
 			if again, _ := o.Check(); len(again) > 0 {
 				t.Errorf("%s=%d: still out of range after Check: %q", name, n, again)
@@ -106,7 +106,7 @@ func TestEveryNumberHasBounds(t *testing.T) {
 	}
 }
 
-func TestValidateFillsIn(t *testing.T) {
+func TestValidateSetsDerivedOptions(t *testing.T) {
 	o := Default()
 	o.MaxReqTimeout, o.TLSCert, o.TLSKey, o.TLSClientAuthPolicy = 2*time.Hour, "c", "k", "require"
 	o.TLSMinVersion, o.BroadcastAddress, o.E2EPercentiles = 0, "", Percentiles{0.5, 0.99}
@@ -114,13 +114,13 @@ func TestValidateFillsIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if o.MaxDeferTimeout != 2*time.Hour {
-		t.Errorf("longest deferral %v, want that of a requeue", o.MaxDeferTimeout)
+		t.Errorf("--max-defer-timeout is %v, want the value of --max-req-timeout", o.MaxDeferTimeout)
 	}
 	if o.TLSRequired != TLSRequiredForAll || o.TLSMinVersion != TLS12 {
 		t.Errorf("TLS required %v from %v, want true from tls1.2", o.TLSRequired, o.TLSMinVersion)
 	}
 	if o.BroadcastAddress == "" {
-		t.Error("no address to broadcast")
+		t.Error("the broadcast address is empty")
 	}
 	if !slices.Equal(o.E2EPercentiles, Percentiles{0.5, 0.99}) {
 		t.Errorf("percentiles %v, want the order kept", o.E2EPercentiles)
@@ -128,15 +128,15 @@ func TestValidateFillsIn(t *testing.T) {
 	o = Default()
 	o.TLSCert, o.TLSKey, o.TLSClientAuthPolicy, o.TLSRequired = "c", "k", "require-verify", TLSRequiredForTCP
 	if err := o.Validate(); err != nil || o.TLSRequired != TLSRequiredForTCP {
-		t.Errorf("TLS required %v, %v; a policy changed what was set", o.TLSRequired, err)
+		t.Errorf("TLS required is %v, %v; want the client auth policy to keep tcp-https", o.TLSRequired, err)
 	}
 }
 
-func TestTexts(t *testing.T) {
+func TestOptionTypesParseAndFormatText(t *testing.T) {
 	tests := []struct {
 		into interface{ UnmarshalText([]byte) error }
 		text string
-		want string // String afterwards; empty: refused
+		want string // the result of String; empty if the text is refused
 	}{
 		{new(TLSRequired), "true", "true"},
 		{new(TLSRequired), "1", "true"},
@@ -163,8 +163,7 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-// What passed Validate stays as it is when it is validated again, and the texts are
-// read without harm.
+// Parsing never panics, and a second Validate changes nothing.
 func FuzzOptions(f *testing.F) {
 	f.Add("a:1", "true", "tls1.2", "0.5", int64(1), int64(time.Second))
 	f.Add("[::1]:x", "tcp-https", "", "NaN,1e-400", int64(-1), int64(math.MaxInt64))

@@ -51,7 +51,7 @@ func TestDeferredBodiesStayOnDisk(t *testing.T) {
 				r.put(total, 'd', size, tt.delay)
 				r.consume(total, func(d Delivery) { r.req(d, time.Hour) })
 				if grown, n := liveHeapBytes()-before, r.counts().DeferredCount; grown > total*size/5 || n != total {
-					l.T.Errorf("%d of %d messages are deferred, in %d bytes", n, total, grown)
+					l.T.Errorf("%d messages are deferred in %d bytes, want %d in at most %d", n, grown, total, total*size/5)
 				}
 				if tt.restart {
 					l.Shutdown()
@@ -61,7 +61,7 @@ func TestDeferredBodiesStayOnDisk(t *testing.T) {
 				r.consume(1, r.unexpected)
 				r.sleep(2 * time.Second)
 				if n, s := r.resident(), r.counts(); n > 3*threshold || s.Depth != total || s.DeferredCount != 0 {
-					l.T.Errorf("when all are due: %d in memory, depth %d, %d deferred", n, s.Depth, s.DeferredCount)
+					l.T.Errorf("when all are due: %d in memory, depth %d, %d deferred; want at most %d, %d, 0", n, s.Depth, s.DeferredCount, 3*threshold, total)
 				}
 				seen, body := make(map[MessageID]bool), bytes.Repeat([]byte{'d'}, size)
 				r.consume(math.MaxInt, func(d Delivery) {
@@ -129,7 +129,7 @@ func TestDamageLosesOnlyTheDamagedParkedMessage(t *testing.T) {
 		r.consume(3, r.fin)
 		_, err = os.Stat(path + ".bad")
 		if s := r.counts(); s.FinishCount != 2 || s.DeferredCount != 0 || s.Progress.DiskBytes != 0 || err != nil {
-			l.T.Errorf("%d finished, %d deferred, %d bytes retained; preserved file: %v", s.FinishCount, s.DeferredCount, s.Progress.DiskBytes, err)
+			l.T.Errorf("%d finished, %d deferred, %d bytes retained, preserved file: %v; want 2, 0, 0 and a .bad file", s.FinishCount, s.DeferredCount, s.Progress.DiskBytes, err)
 		}
 	})
 }
@@ -137,26 +137,26 @@ func TestDamageLosesOnlyTheDamagedParkedMessage(t *testing.T) {
 func TestParkedIndexMatchesAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var x parkedIndex
-	twin := make(map[int64]parkedMessage)
+	reference := make(map[int64]parkedMessage)
 	for step := range 5000 {
 		m := parkedMessage{1 + r.Int64N(4*pageTickets), r.Uint64(), r.Int64N(50), uint16(step)}
-		if got, ok := x.get(m.ticket); got != twin[m.ticket] {
-			t.Fatalf("step %d: got %v, want %v", step, got, twin[m.ticket])
+		if got, ok := x.get(m.ticket); got != reference[m.ticket] {
+			t.Fatalf("step %d: got %v, want %v", step, got, reference[m.ticket])
 		} else if ok {
 			x.remove(m.ticket)
-			delete(twin, m.ticket)
+			delete(reference, m.ticket)
 		} else if step/1000%2 == 0 {
 			x.add(m)
-			twin[m.ticket] = m
+			reference[m.ticket] = m
 		}
 		if step%10 != 0 {
 			continue
 		}
-		want := slices.SortedFunc(maps.Values(twin), func(a, b parkedMessage) int {
+		want := slices.SortedFunc(maps.Values(reference), func(a, b parkedMessage) int {
 			return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.ticket, b.ticket))
 		})
 		want = slices.DeleteFunc(want, func(p parkedMessage) bool { return p.due > m.due })
-		if got := x.earliest(func(p parkedMessage) bool { return p.due <= m.due }); !slices.Equal(got, want) || x.count != len(twin) {
+		if got := x.earliest(func(p parkedMessage) bool { return p.due <= m.due }); !slices.Equal(got, want) || x.count != len(reference) {
 			t.Fatalf("step %d: due at %d are %v, want %v", step, m.due, got, want)
 		}
 	}
@@ -165,23 +165,23 @@ func TestParkedIndexMatchesAMap(t *testing.T) {
 func TestKeyMapMatchesAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var m keyMap
-	twin := make(map[uint64]int64)
+	reference := make(map[uint64]int64)
 	for phase := range 4 {
 		for range 30_000 {
 			key, value := r.Uint64N(8*keyBlock), r.Int64N(5)-2
-			if got := m.get(key); got != twin[key] {
-				t.Fatalf("key %d has %d, want %d", key, got, twin[key])
+			if got := m.get(key); got != reference[key] {
+				t.Fatalf("key %d has %d, want %d", key, got, reference[key])
 			}
 			if phase%2 == 1 {
 				value = 0
 			}
 			m.set(key, value)
-			if twin[key] = value; value == 0 {
-				delete(twin, key)
+			if reference[key] = value; value == 0 {
+				delete(reference, key)
 			}
 		}
-		if got := maps.Collect(m.all()); !maps.Equal(got, twin) || m.count != len(twin) {
-			t.Fatalf("phase %d: %d entries, counted as %d, want %d", phase, len(got), m.count, len(twin))
+		if got := maps.Collect(m.all()); !maps.Equal(got, reference) || m.count != len(reference) {
+			t.Fatalf("phase %d: %d entries, counted as %d, want %d", phase, len(got), m.count, len(reference))
 		}
 	}
 }

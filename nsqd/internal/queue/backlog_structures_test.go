@@ -15,9 +15,9 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// The structures that messages are kept in do what plain slices do.
+// These tests compare the queue's data structures with plain slices.
 
-// packed returns messages of which nobody has had any yet.
+// packed returns a batch of newly published messages.
 func packed(bodies ...string) []chunk {
 	var s Batch
 	for i, b := range bodies {
@@ -28,12 +28,11 @@ func packed(bodies ...string) []chunk {
 	return s.chunks
 }
 
-// What goes into a ring alone or packed with others comes out of it in order, whichever way
-// it is taken.
-func TestRingIsAQueue(t *testing.T) {
+// A ring returns single and packed messages in order, with every method of removal.
+func TestRingMatchesASlice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r ring
-		var twin []string
+		var reference []string
 		next := 0
 		number := func() string { next++; return fmt.Sprint(next) }
 		bodiesOf := func(batch []chunk) (all []string) {
@@ -49,92 +48,92 @@ func TestRingIsAQueue(t *testing.T) {
 			switch rapid.SampledFrom([]string{"single", "packed", "packed", "pop", "pop", "some", "clear"}).Draw(t, "step") {
 			case "single":
 				for range n {
-					twin = append(twin, number())
-					r.push(chunk{count: 1, single: &Message{Body: []byte(twin[len(twin)-1])}})
+					reference = append(reference, number())
+					r.push(chunk{count: 1, single: &Message{Body: []byte(reference[len(reference)-1])}})
 				}
 			case "packed":
 				var bodies []string
 				for range n {
 					bodies = append(bodies, number())
 				}
-				twin = append(twin, bodies...)
+				reference = append(reference, bodies...)
 				first, rest := split(packed(bodies...), rapid.IntRange(0, n).Draw(t, "split"))
 				r.pushAll(first)
 				r.pushAll(rest)
 			case "pop":
 				for range n {
 					m := r.pop()
-					if len(twin) == 0 {
+					if len(reference) == 0 {
 						if m != nil {
-							t.Fatalf("popped %q of nothing", m.Body)
+							t.Fatalf("popped %q from an empty ring, want nil", m.Body)
 						}
 						break
 					}
-					if m == nil || string(m.Body) != twin[0] {
-						t.Fatalf("popped %v, want %q", m, twin[0])
+					if m == nil || string(m.Body) != reference[0] {
+						t.Fatalf("popped %v, want %q", m, reference[0])
 					}
-					twin = twin[1:]
+					reference = reference[1:]
 				}
 			case "some":
-				n = min(n, len(twin))
-				if got := bodiesOf(r.popSome(n)); !slices.Equal(got, twin[:n]) {
-					t.Fatalf("popped %q, want %q", got, twin[:n])
+				n = min(n, len(reference))
+				if got := bodiesOf(r.popSome(n)); !slices.Equal(got, reference[:n]) {
+					t.Fatalf("popped %q, want %q", got, reference[:n])
 				}
-				twin = twin[n:]
+				reference = reference[n:]
 			case "clear":
 				if n > 90 {
 					r.clear()
-					twin = nil
+					reference = nil
 				}
 			}
-			if r.len() != len(twin) || !slices.Equal(bodiesOf(r.all()), twin) {
-				t.Fatalf("length %d, %q, want %d, %q", r.len(), bodiesOf(r.all()), len(twin), twin)
+			if r.len() != len(reference) || !slices.Equal(bodiesOf(r.all()), reference) {
+				t.Fatalf("length %d, %q, want %d, %q", r.len(), bodiesOf(r.all()), len(reference), reference)
 			}
 			if most := max(minRing, 8*r.chunks); len(r.buf) > most {
-				t.Fatalf("%d chunks take %d places", r.chunks, len(r.buf))
+				t.Fatalf("%d chunks use %d slots, want at most %d", r.chunks, len(r.buf), most)
 			}
-			for i := range len(r.buf) - r.chunks { // nothing is kept alive
+			for i := range len(r.buf) - r.chunks { // free slots must not retain memory
 				if p := r.buf[(r.head+r.chunks+i)&(len(r.buf)-1)]; p.frames != nil || p.single != nil {
-					t.Fatal("a place that is free holds messages")
+					t.Fatal("a free slot references messages")
 				}
 			}
 		}
 	})
 }
 
-func TestDeferredGivesWhatIsDueInOrder(t *testing.T) {
+func TestDeferredHeapReturnsDueMessagesInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var d deferred
-		var twin []int64
+		var reference []int64
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
 			at := int64(rapid.IntRange(0, 30).Draw(t, "at"))
 			if rapid.Bool().Draw(t, "push") {
 				d.push(&Message{due: at})
-				twin = append(twin, at)
-				slices.Sort(twin)
+				reference = append(reference, at)
+				slices.Sort(reference)
 				continue
 			}
 			for {
 				m := d.popDue(at)
-				if len(twin) == 0 || twin[0] > at {
+				if len(reference) == 0 || reference[0] > at {
 					if m != nil {
-						t.Fatalf("at %d popped what is due at %d", at, m.due)
+						t.Fatalf("at %d, popped a message that is due at %d, want nil", at, m.due)
 					}
 					break
 				}
-				if m == nil || m.due != twin[0] {
-					t.Fatalf("at %d popped %v, want due %d", at, m, twin[0])
+				if m == nil || m.due != reference[0] {
+					t.Fatalf("at %d popped %v, want due %d", at, m, reference[0])
 				}
-				twin = twin[1:]
+				reference = reference[1:]
 			}
-			if len(d) != len(twin) {
-				t.Fatalf("%d left, want %d", len(d), len(twin))
+			if len(d) != len(reference) {
+				t.Fatalf("%d left, want %d", len(d), len(reference))
 			}
 		}
 	})
 }
 
-func TestHeldLetsGoOfTheFinishedPrefix(t *testing.T) {
+func TestHeldReleasesTheFinishedPrefix(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var h held
 		finished := make(map[int64]bool) // all tickets that are held
@@ -152,7 +151,7 @@ func TestHeldLetsGoOfTheFinishedPrefix(t *testing.T) {
 				if len(tickets) == 0 {
 					continue
 				}
-				ticket := rapid.SampledFrom(tickets).Draw(t, "ticket") // perhaps one that is gone
+				ticket := rapid.SampledFrom(tickets).Draw(t, "ticket") // may already be released
 				want := int64(0)
 				if _, ok := finished[ticket]; ok {
 					finished[ticket] = true
@@ -183,31 +182,31 @@ func TestHeldLetsGoOfTheFinishedPrefix(t *testing.T) {
 func TestFlightListIsSorted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var l flightList
-		var twin []*Message
+		var reference []*Message
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
-			if len(twin) == 0 || rapid.Bool().Draw(t, "insert") {
+			if len(reference) == 0 || rapid.Bool().Draw(t, "insert") {
 				m := &Message{due: int64(rapid.IntRange(0, 10).Draw(t, "due"))}
 				l.insert(m)
-				twin = append(twin, m)
-				slices.SortStableFunc(twin, func(a, b *Message) int { return cmp.Compare(a.due, b.due) })
+				reference = append(reference, m)
+				slices.SortStableFunc(reference, func(a, b *Message) int { return cmp.Compare(a.due, b.due) })
 			} else {
-				i := rapid.IntRange(0, len(twin)-1).Draw(t, "remove")
-				l.remove(twin[i])
-				if twin[i].prev != nil || twin[i].next != nil {
-					t.Fatal("a message that is removed still has neighbours")
+				i := rapid.IntRange(0, len(reference)-1).Draw(t, "remove")
+				l.remove(reference[i])
+				if reference[i].prev != nil || reference[i].next != nil {
+					t.Fatal("a removed message is still linked")
 				}
-				twin = slices.Delete(twin, i, i+1)
+				reference = slices.Delete(reference, i, i+1)
 			}
-			var forth, back []*Message
+			var forwards, back []*Message
 			for m := l.first; m != nil; m = m.next {
-				forth = append(forth, m)
+				forwards = append(forwards, m)
 			}
 			for m := l.last; m != nil; m = m.prev {
 				back = append(back, m)
 			}
 			slices.Reverse(back)
-			if !slices.Equal(forth, twin) || !slices.Equal(back, twin) {
-				t.Fatalf("has %d forth and %d back, want %d in order", len(forth), len(back), len(twin))
+			if !slices.Equal(forwards, reference) || !slices.Equal(back, reference) {
+				t.Fatalf("the list has %d messages forwards and %d backwards, want %d in order", len(forwards), len(back), len(reference))
 			}
 		}
 	})
@@ -235,13 +234,12 @@ func TestMessageRoundTrip(t *testing.T) {
 	})
 }
 
-// While many wait, messages that are published one by one are packed, and a topic that has
-// none left keeps nothing of it.
-func TestSinglesArePackedInACrowd(t *testing.T) {
-	inLab(t, func(o *options.Options) { o.MemQueueSize = 1 << 20 }, func(l *lab) { singlesInACrowd(l) })
+// With a long backlog, single publishes are packed into chunks. An emptied topic frees the packer's buffer.
+func TestSinglePublishesArePackedBehindABacklog(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 1 << 20 }, func(l *lab) { checkSinglePublishesArePacked(l) })
 }
 
-func singlesInACrowd(l *lab) {
+func checkSinglePublishesArePacked(l *lab) {
 	t := l.T
 	topic, err := l.Topic("t")
 	if err != nil {
@@ -255,7 +253,7 @@ func singlesInACrowd(l *lab) {
 		}
 		channels = append(channels, c)
 	}
-	synctest.Wait() // the topic has begun
+	synctest.Wait() // lets the topic start
 	const messages = 5000
 	var want []string
 	for i := range messages {
@@ -265,15 +263,15 @@ func singlesInACrowd(l *lab) {
 		}
 	}
 	for _, c := range channels {
-		if places := c.backlog.memory.chunks; places > 200 {
-			t.Errorf("%d messages are in %d places", messages, places)
+		if chunks := c.backlog.memory.chunks; chunks > 200 {
+			t.Errorf("%d messages use %d chunks, want at most 200", messages, chunks)
 		}
 		var got []string
 		for _, m := range c.backlog.memory.first(messages) {
 			got = append(got, string(m.Body))
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("channel %s has %d others", c.name, len(got))
+			t.Errorf("channel %s has %d messages, want the %d published ones in order", c.name, len(got), len(want))
 		}
 		if err := c.Empty(); err != nil {
 			t.Fatal(err)
@@ -281,6 +279,6 @@ func singlesInACrowd(l *lab) {
 	}
 	runtime.GC()
 	if topic.packer.buffer.Value() != nil {
-		t.Error("memory of messages is kept that are gone")
+		t.Error("the packer's buffer is retained after the channels were emptied")
 	}
 }

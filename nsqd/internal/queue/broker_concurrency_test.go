@@ -18,43 +18,43 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// Producers and consumers of several channels do all they may at the same time, while
-// somebody pauses and resumes. Each channel's messages are finished once, all of them.
-func TestCrowd(t *testing.T) {
-	ways := maps.Clone(storages)
-	ways["zones"] = func(o *options.Options) {
+// Producers and consumers of several channels send all kinds of commands concurrently, while the topic and its
+// channels are paused and resumed. Each channel must finish every message exactly once.
+func TestConcurrentClientsFinishEveryMessageOnce(t *testing.T) {
+	modes := maps.Clone(storages)
+	modes["zones"] = func(o *options.Options) {
 		o.TopologyZone, o.TopologyRegion, o.EnableExperiments = "z0", "r0", []string{options.ExperimentTopology}
 	}
-	for name, change := range ways {
+	for name, change := range modes {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, change, func(l *lab) { newCrowd(l).play() })
+			inLab(t, change, func(l *lab) { newClientGroup(l).run() })
 		})
 	}
 }
 
 const (
-	crowdProducers = 4
-	crowdConsumers = 4 // per channel
-	crowdMessages  = 300
-	crowdTimeout   = time.Second
+	groupProducers = 4
+	groupConsumers = 4 // per channel
+	groupMessages  = 300
+	groupTimeout   = time.Second
 )
 
-type crowd struct {
+type clientGroup struct {
 	*lab
 	channels []string
 
 	mu       sync.Mutex
 	finished map[string]map[string]int // by channel and body: FINs that did not fail
 	peers    map[*testkit.Peer]struct{}
-	over     bool
+	stopped  bool
 	errs     []error
 }
 
-func newCrowd(l *lab) *crowd {
-	return &crowd{lab: l, channels: []string{"a", "b", "c"}, finished: make(map[string]map[string]int), peers: make(map[*testkit.Peer]struct{})}
+func newClientGroup(l *lab) *clientGroup {
+	return &clientGroup{lab: l, channels: []string{"a", "b", "c"}, finished: make(map[string]map[string]int), peers: make(map[*testkit.Peer]struct{})}
 }
 
-func (c *crowd) play() {
+func (c *clientGroup) run() {
 	topic, err := c.Topic("t")
 	if err != nil {
 		c.T.Fatal(err)
@@ -67,47 +67,47 @@ func (c *crowd) play() {
 	}
 	var producers, others sync.WaitGroup
 	stop := make(chan struct{})
-	for i := range crowdProducers {
-		producers.Go(func() { c.note(c.produce(i)) })
+	for i := range groupProducers {
+		producers.Go(func() { c.recordError(c.produce(i)) })
 	}
 	for _, name := range c.channels {
-		for range crowdConsumers {
+		for range groupConsumers {
 			others.Go(func() {
-				for c.going() {
-					c.note(c.consume(name))
+				for c.running() {
+					c.recordError(c.consume(name))
 				}
 			})
 		}
 	}
-	others.Go(func() { c.note(c.disturb(topic, stop)) })
+	others.Go(func() { c.recordError(c.togglePauses(topic, stop)) })
 	producers.Wait()
 	close(stop)
 	begun := time.Now()
 	for !c.done(topic) {
 		if time.Sleep(time.Second); time.Since(begun) > time.Hour {
-			c.T.Errorf("not done after %v: %+v", time.Since(begun), topic.stats(stats.Filter{}))
+			c.T.Errorf("messages are still unfinished after %v: %+v", time.Since(begun), topic.stats(stats.Filter{}))
 			break
 		}
 	}
-	time.Sleep(time.Minute) // what consumers have not read yet is stale, and they hear so
+	time.Sleep(time.Minute) // lets consumers read their stale messages and the resulting errors
 	c.end()
 	others.Wait()
 	for _, err := range c.errs {
 		c.T.Error(err)
 	}
 	for _, name := range c.channels {
-		if got := len(c.finished[name]); got != crowdProducers*crowdMessages {
-			c.T.Errorf("%s: %d messages were finished, of %d", name, got, crowdProducers*crowdMessages)
+		if got := len(c.finished[name]); got != groupProducers*groupMessages {
+			c.T.Errorf("%s: %d messages were finished, want %d", name, got, groupProducers*groupMessages)
 		}
 		for body, n := range c.finished[name] {
 			if n != 1 {
-				c.T.Errorf("%s: message %s was finished %d times", name, body, n)
+				c.T.Errorf("%s: message %s was finished %d times, want once", name, body, n)
 			}
 		}
 	}
 }
 
-func (c *crowd) done(topic *Topic) bool {
+func (c *clientGroup) done(topic *Topic) bool {
 	s := topic.stats(stats.Filter{})
 	for _, ch := range s.Channels {
 		if ch.Depth > 0 || ch.InFlightCount > 0 || ch.DeferredCount > 0 {
@@ -117,80 +117,80 @@ func (c *crowd) done(topic *Topic) bool {
 	return s.Depth == 0
 }
 
-func (c *crowd) going() bool {
+func (c *clientGroup) running() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.over
+	return !c.stopped
 }
 
-func (c *crowd) note(err error) {
+func (c *clientGroup) recordError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil && !c.over {
+	if err != nil && !c.stopped {
 		c.errs = append(c.errs, err)
 	}
 }
 
-// end makes the consumers end.
-func (c *crowd) end() {
+// end closes all connections, which stops the clients.
+func (c *clientGroup) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.over = true
+	c.stopped = true
 	for p := range c.peers {
 		p.Conn.Close()
 	}
 }
 
-func (c *crowd) join(say string) *testkit.Peer {
-	p := c.Dial(say)
+func (c *clientGroup) join(command string) *testkit.Peer {
+	p := c.Dial(command)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.peers[p] = struct{}{}
-	if c.over {
+	if c.stopped {
 		p.Conn.Close()
 	}
 	return p
 }
 
-func (c *crowd) leave(p *testkit.Peer) {
+func (c *clientGroup) leave(p *testkit.Peer) {
 	p.Conn.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.peers, p)
 }
 
-func (c *crowd) produce(number int) error {
+func (c *clientGroup) produce(number int) error {
 	p := c.join("")
 	defer c.leave(p)
-	for i := 0; i < crowdMessages; {
+	for i := 0; i < groupMessages; {
 		body := func() string { i++; return fmt.Sprintf("%d-%d", number, i) }
-		var say string
+		var command string
 		switch r := rand.IntN(10); {
 		case r < 6:
-			say = testkit.Pub("t", body())
+			command = testkit.Pub("t", body())
 		case r < 8:
-			say = testkit.DPub("t", fmt.Sprint(rand.IntN(3000)), body())
+			command = testkit.DPub("t", fmt.Sprint(rand.IntN(3000)), body())
 		default:
 			var bodies []string
-			for range min(1+rand.IntN(40), crowdMessages-i) {
+			for range min(1+rand.IntN(40), groupMessages-i) {
 				bodies = append(bodies, body())
 			}
-			say = testkit.MPub("t", bodies...)
+			command = testkit.MPub("t", bodies...)
 		}
-		if _, err := io.WriteString(p.Conn, say); err != nil {
+		if _, err := io.WriteString(p.Conn, command); err != nil {
 			return err
 		}
 		if _, payload, err := p.Frame(); err != nil || string(payload) != "OK" {
-			return fmt.Errorf("a publish is answered %q, %v", payload, err)
+			return fmt.Errorf("publish returned %q, %v; want OK", payload, err)
 		}
 		time.Sleep(time.Duration(rand.IntN(100)) * time.Millisecond)
 	}
 	return nil
 }
 
-// consume subscribes, deals with some messages in all ways, and leaves.
-func (c *crowd) consume(channel string) error {
-	p := c.join(testkit.Identify(fmt.Sprintf(`"msg_timeout":%d,"topology_zone":"z%d","topology_region":"r%d"`, crowdTimeout.Milliseconds(), rand.IntN(3), rand.IntN(2))) + testkit.Sub("t", channel) + fmt.Sprintf("RDY %d\n", 1+rand.IntN(20)))
+// consume subscribes, finishes, requeues or ignores some messages, and disconnects.
+func (c *clientGroup) consume(channel string) error {
+	p := c.join(testkit.Identify(fmt.Sprintf(`"msg_timeout":%d,"topology_zone":"z%d","topology_region":"r%d"`, groupTimeout.Milliseconds(), rand.IntN(3), rand.IntN(2))) + testkit.Sub("t", channel) + fmt.Sprintf("RDY %d\n", 1+rand.IntN(20)))
 	defer c.leave(p)
 	bodies := make(map[MessageID]string)
 	closing := false
@@ -200,7 +200,7 @@ func (c *crowd) consume(channel string) error {
 			return err
 		}
 		if string(payload) == "CLOSE_WAIT" {
-			return nil // it has heard about all that it has finished
+			return nil // the errors for all earlier FINs have arrived
 		}
 		if id, ok := bytes.CutPrefix(payload, []byte("E_FIN_FAILED FIN ")); ok {
 			c.count(channel, bodies[MessageID(id[:16])], -1)
@@ -210,38 +210,38 @@ func (c *crowd) consume(channel string) error {
 			return errors.New(string(payload))
 		}
 		if kind != protocol.FrameMessage || closing {
-			continue // what comes now times out
+			continue // messages after CLS time out
 		}
 		m, err := testkit.DecodeMessage(payload)
 		if err != nil {
 			return err
 		}
 		bodies[m.ID] = string(m.Body)
-		var say string
+		var command string
 		switch r := rand.IntN(20); {
 		case r < 2:
-			say = fmt.Sprintf("REQ %s %d\n", m.ID, rand.IntN(2)*rand.IntN(2000))
-		case r == 2: // it forgets about it
+			command = fmt.Sprintf("REQ %s %d\n", m.ID, rand.IntN(2)*rand.IntN(2000))
+		case r == 2: // lets the message time out
 		case r == 3:
-			time.Sleep(crowdTimeout * 11 / 10)
+			time.Sleep(groupTimeout * 11 / 10)
 			fallthrough
 		default:
-			say = fmt.Sprintf("TOUCH %s\nFIN %s\n", m.ID, m.ID)
+			command = fmt.Sprintf("TOUCH %s\nFIN %s\n", m.ID, m.ID)
 			c.count(channel, string(m.Body), 1)
 		}
 		if left--; left == 0 {
 			closing = true
-			say += "CLS\n"
+			command += "CLS\n"
 		} else if rand.IntN(20) == 0 {
-			say += fmt.Sprintf("RDY %d\n", 1+rand.IntN(20))
+			command += fmt.Sprintf("RDY %d\n", 1+rand.IntN(20))
 		}
-		if _, err := io.WriteString(p.Conn, say); err != nil {
+		if _, err := io.WriteString(p.Conn, command); err != nil {
 			return err
 		}
 	}
 }
 
-func (c *crowd) count(channel, body string, n int) {
+func (c *clientGroup) count(channel, body string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.finished[channel][body] += n
@@ -250,8 +250,8 @@ func (c *crowd) count(channel, body string, n int) {
 	}
 }
 
-// disturb pauses and resumes until stop is closed.
-func (c *crowd) disturb(topic *Topic, stop chan struct{}) error {
+// togglePauses pauses and resumes until stop is closed.
+func (c *clientGroup) togglePauses(topic *Topic, stop chan struct{}) error {
 	for {
 		ch := topic.FindChannel(c.channels[rand.IntN(len(c.channels))])
 		for _, paused := range []bool{true, false} {
@@ -269,14 +269,13 @@ func (c *crowd) disturb(topic *Topic, stop chan struct{}) error {
 	}
 }
 
-// Who comes to an ephemeral channel while the last of the others goes is not thrown
-// out with it.
-func TestEphemeralCrowd(t *testing.T) {
+// A consumer that subscribes to an ephemeral channel while the last other consumer leaves is not disconnected.
+func TestSubscribeRacesWithEphemeralChannelDeletion(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
-		c := newCrowd(l)
+		c := newClientGroup(l)
 		var wg sync.WaitGroup
 		for i := range 8 {
-			wg.Go(func() { c.note(c.comeAndGo(i)) })
+			wg.Go(func() { c.recordError(c.resubscribe(i)) })
 		}
 		wg.Wait()
 		for _, err := range c.errs {
@@ -284,18 +283,18 @@ func TestEphemeralCrowd(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if topics := l.topics.sorted(); len(topics) != 0 {
-			t.Errorf("%d topics are left", len(topics))
+			t.Errorf("%d topics remain, want 0", len(topics))
 		}
 	})
 }
 
-func (c *crowd) comeAndGo(number int) error {
+func (c *clientGroup) resubscribe(number int) error {
 	for i := range 300 {
 		p := c.join(testkit.Sub("t#ephemeral", "c#ephemeral") + "RDY 1\n" + testkit.Pub("t#ephemeral", fmt.Sprint(number, i)))
 		for oks := 0; oks < 2; {
 			kind, payload, err := p.Frame()
 			if err != nil || kind == protocol.FrameError {
-				return fmt.Errorf("turn %d: got %q, %v", i, payload, err)
+				return fmt.Errorf("iteration %d: got %q, %v; want no error", i, payload, err)
 			}
 			if string(payload) == "OK" {
 				oks++
@@ -306,28 +305,27 @@ func (c *crowd) comeAndGo(number int) error {
 	return nil
 }
 
-// Topics and channels are deleted and emptied while they are in use; in the end they
-// are as good as new.
-func TestDeletingCrowd(t *testing.T) {
+// Topics and channels are deleted and emptied while they are in use. Afterwards they must work like new ones.
+func TestDeleteAndEmptyRaceWithClients(t *testing.T) {
 	for name, change := range storages {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, change, func(l *lab) {
-				c := newCrowd(l)
+				c := newClientGroup(l)
 				for _, name := range c.channels {
 					c.finished[name] = make(map[string]int)
 				}
 				var others sync.WaitGroup
 				for i := range 3 {
 					others.Go(func() {
-						for c.going() {
+						for c.running() {
 							c.publishTo(fmt.Sprint("t", i%2))
 						}
 					})
 				}
 				for i := range 6 {
 					others.Go(func() {
-						for c.going() {
-							c.drop(fmt.Sprint("t", i%2), c.channels[i%3])
+						for c.running() {
+							c.finishAll(fmt.Sprint("t", i%2), c.channels[i%3])
 						}
 					})
 				}
@@ -348,7 +346,7 @@ func TestDeletingCrowd(t *testing.T) {
 						err = ch.Empty()
 					default:
 						if err = topic.DeleteChannel(ch.name); errors.Is(err, ErrChannelNotFound) {
-							err = nil // it was in a topic that is deleted
+							err = nil // its topic was deleted
 						}
 					}
 					if err != nil {
@@ -357,7 +355,7 @@ func TestDeletingCrowd(t *testing.T) {
 				}
 				c.end()
 				others.Wait()
-				synctest.Wait() // what they had sent was dealt with
+				synctest.Wait() // lets the server process the clients' last commands
 				for _, topic := range []string{"t0", "t1"} {
 					if err := l.DeleteTopic(topic); err != nil && !errors.Is(err, ErrTopicNotFound) {
 						t.Error(err)
@@ -374,8 +372,8 @@ func TestDeletingCrowd(t *testing.T) {
 	}
 }
 
-// publishTo publishes until it is refused, or all ends.
-func (c *crowd) publishTo(topic string) {
+// publishTo publishes until a publish is refused or the connection closes.
+func (c *clientGroup) publishTo(topic string) {
 	p := c.join("")
 	defer c.leave(p)
 	for i := 0; ; i++ {
@@ -391,8 +389,8 @@ func (c *crowd) publishTo(topic string) {
 	}
 }
 
-// drop subscribes, and finishes what comes until it is thrown out.
-func (c *crowd) drop(topic, channel string) {
+// finishAll subscribes and finishes messages until the connection closes.
+func (c *clientGroup) finishAll(topic, channel string) {
 	p := c.join(testkit.Sub(topic, channel) + "RDY 10\n")
 	defer c.leave(p)
 	for {

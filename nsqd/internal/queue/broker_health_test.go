@@ -7,7 +7,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestHTTPUnhealthy(t *testing.T) {
+func TestWriteFailureShowsInProbesAndStats(t *testing.T) {
 	s := openServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s.Server)
 	s.health.failed("t", io.ErrShortWrite)
@@ -17,11 +17,11 @@ func TestHTTPUnhealthy(t *testing.T) {
 		"GET /livez":  "200 OK",
 		"GET /readyz": "503 NOK - disk: short write",
 	} {
-		if got := c.Ask(request, nil); got != want {
+		if got := c.Call(request, nil); got != want {
 			t.Errorf("%s: got %s, want %s", request, got, want)
 		}
 	}
 	if got := c.Stats("").Health; got != "NOK - short write" {
-		t.Errorf("health: got %s", got)
+		t.Errorf("health is %q, want %q", got, "NOK - short write")
 	}
 }

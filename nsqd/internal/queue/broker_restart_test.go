@@ -15,7 +15,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// storages are the ways to keep messages.
+// storages has the options of each storage mode.
 var storages = map[string]func(*options.Options){
 	"memory": func(*options.Options) {},
 	"spill":  func(o *options.Options) { o.MemQueueSize = 2 },
@@ -23,15 +23,15 @@ var storages = map[string]func(*options.Options){
 	"synced": func(o *options.Options) { o.SyncEvery = 1 },
 }
 
-// inLabs runs a story with each of them. The story may have its lab restarted.
-func inLabs(t *testing.T, story func(t *testing.T, start func() *lab)) {
+// inLabs runs a scenario in each storage mode. Every call of start uses the same data directory.
+func inLabs(t *testing.T, scenario func(t *testing.T, start func() *lab)) {
 	for name, change := range storages {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				folder := t.TempDir()
-				story(t, func() *lab {
+				dir := t.TempDir()
+				scenario(t, func() *lab {
 					return newLab(t, func(o *options.Options) {
-						o.DataPath = folder
+						o.DataPath = dir
 						change(o)
 					})
 				})
@@ -40,14 +40,14 @@ func inLabs(t *testing.T, story func(t *testing.T, start func() *lab)) {
 	}
 }
 
-func TestRestart(t *testing.T) {
+func TestRestartKeepsMessagesAttemptsDelaysAndPauses(t *testing.T) {
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		l := start()
 		c := l.Consumer("t", "c", 2)
 		l.Consumer("t", "gone#ephemeral", 0)
 		l.Publish("t", "waits 1", "waits 2", "waits 3", "waits 4")
-		flies, given := c.Message(), c.Message()
-		c.Say(fmt.Sprintf("RDY 1\nREQ %s 50000\n", given.ID))
+		inFlight, requeued := c.Message(), c.Message()
+		c.Send(fmt.Sprintf("RDY 1\nREQ %s 50000\n", requeued.ID))
 		synctest.Wait()
 		begun := time.Now()
 		p := l.Dial(testkit.DPub("t", "30000", "late"), testkit.Pub("alone", "in the topic"), testkit.DPub("alone", "40000", "late in the topic"))
@@ -70,30 +70,30 @@ func TestRestart(t *testing.T) {
 			t.Errorf("depth %d, %d deferred, want 5 together", s.Depth, s.DeferredCount)
 		}
 		if l.FindTopic("t").FindChannel("gone#ephemeral") != nil {
-			t.Error("an ephemeral channel is back")
+			t.Error("an ephemeral channel exists after the restart")
 		}
 		c = l.Consumer("t", "c", 10)
 		attempts := make(map[string]uint16)
 		for range 3 {
 			m := c.Message()
 			attempts[string(m.Body)] = m.Attempts
-			if m.ID == flies.ID && m.Timestamp != flies.Timestamp {
-				t.Errorf("published at %d, want %d", m.Timestamp, flies.Timestamp)
+			if m.ID == inFlight.ID && m.Timestamp != inFlight.Timestamp {
+				t.Errorf("published at %d, want %d", m.Timestamp, inFlight.Timestamp)
 			}
 			c.Fin(m)
 		}
 		want := map[string]uint16{"waits 1": 1, "waits 2": 1, "waits 3": 1, "waits 4": 1}
-		want[string(flies.Body)] = 2 // it was in flight
-		delete(want, string(given.Body))
+		want[string(inFlight.Body)] = 2 // it was in flight
+		delete(want, string(requeued.Body))
 		if !maps.Equal(attempts, want) {
 			t.Errorf("attempts %v, want %v", attempts, want)
 		}
 		c.Fin(c.WantMessage("late", 1))
 		testkit.Elapsed(t, begun, 30*time.Second, "late")
-		c.Fin(c.WantMessage(string(given.Body), 2))
-		testkit.Elapsed(t, begun, 50*time.Second, "what was given back")
+		c.Fin(c.WantMessage(string(requeued.Body), 2))
+		testkit.Elapsed(t, begun, 50*time.Second, "the requeued message")
 
-		// What was paused is, with what it has.
+		// Paused queues stay paused and keep their messages.
 		if s := l.Channel("paused", "c"); !s.Paused || s.Depth != 1 {
 			t.Errorf("paused %v, depth %d, want true, 1", s.Paused, s.Depth)
 		}
@@ -107,28 +107,26 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// What a drain has copied to disk while it was in flight, and was given back with a delay since,
-// keeps the delay.
+// A drain copies an in-flight message to disk. A later requeue with a delay must survive the restart.
 func TestRequeueInADrainKeepsItsDelay(t *testing.T) {
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		l := start()
 		c := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
-		given := c.Message()
+		requeued := c.Message()
 		l.Drain()
 		synctest.Wait()
 		begun := time.Now()
-		c.Say(fmt.Sprintf("RDY 0\nREQ %s 50000\n", given.ID)) // so that it does not read the copy
+		c.Send(fmt.Sprintf("RDY 0\nREQ %s 50000\n", requeued.ID)) // RDY 0 keeps the channel from reading the copy
 		synctest.Wait()
 		l.Shutdown()
 		l = start()
 		l.Consumer("t", "c", 1).WantMessage("m", 2)
-		testkit.Elapsed(t, begun, 50*time.Second, "what was given back")
+		testkit.Elapsed(t, begun, 50*time.Second, "the requeued message")
 	})
 }
 
-// Many restarts in a row wear nothing out.
-func TestManyRestarts(t *testing.T) {
+func TestAttemptsAccumulateAcrossRestarts(t *testing.T) {
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		l := start()
 		l.Publish("t", "1", "2", "3", "4", "5", "6")
@@ -136,7 +134,7 @@ func TestManyRestarts(t *testing.T) {
 			c := l.Consumer("t", "c", 6)
 			for range 6 - i {
 				if m := c.Message(); int(m.Attempts) != i+1 {
-					t.Errorf("after %d restarts, message %s is at attempt %d", i, m.Body, m.Attempts)
+					t.Errorf("after %d restarts, message %s has %d attempts, want %d", i, m.Body, m.Attempts, i+1)
 				} else if string(m.Body) == fmt.Sprint(i+1) {
 					c.Fin(m)
 				}
@@ -151,9 +149,9 @@ func TestManyRestarts(t *testing.T) {
 	})
 }
 
-// Whatever was acknowledged when the server is closed amidst of its work has been
-// sent to a consumer that finished it, or comes after the restart.
-func TestCloseAmidst(t *testing.T) {
+// The server closes under load. Every acknowledged message is finished before that, or is delivered after the
+// restart.
+func TestCloseUnderLoadLosesNoAcknowledgedMessage(t *testing.T) {
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		l := start()
 		var mu sync.Mutex
@@ -210,7 +208,7 @@ func TestCloseAmidst(t *testing.T) {
 		l.Shutdown()
 		wg.Wait()
 		if len(acknowledged) < 100 {
-			t.Errorf("only %d messages were published", len(acknowledged))
+			t.Errorf("%d messages were published, want at least 100", len(acknowledged))
 		}
 		l = start()
 		c := l.Consumer("t", "c", 100)

@@ -16,8 +16,8 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// What is not finished in time goes to somebody else, or to the same again.
-func TestMessageTimeout(t *testing.T) {
+// A message that is not finished in time is delivered again, to the same or another consumer.
+func TestTimedOutMessageIsRedelivered(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		slow := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
@@ -25,27 +25,26 @@ func TestMessageTimeout(t *testing.T) {
 		slow.WantMessage("m", 1)
 		m := slow.WantMessage("m", 2)
 		testkit.Elapsed(t, begun, time.Minute, "again")
-		slow.Say("RDY 0\n")
+		slow.Send("RDY 0\n")
 		quick := l.Dial(testkit.Identify(`"msg_timeout":2000`), testkit.Sub("t", "c"), "RDY 1\n")
 		quick.Want("OK", "OK")
 		quick.WantMessage("m", 3)
-		testkit.Elapsed(t, begun, 2*time.Minute, "to another")
+		testkit.Elapsed(t, begun, 2*time.Minute, "delivery to another consumer")
 		slow.Fin(m)
 		slow.Want(fmt.Sprintf("E_FIN_FAILED FIN %s failed client does not own message", m.ID))
-		slow.Say(fmt.Sprintf("REQ %s 0\nTOUCH %s\n", m.ID, m.ID))
+		slow.Send(fmt.Sprintf("REQ %s 0\nTOUCH %s\n", m.ID, m.ID))
 		slow.Want(fmt.Sprintf("E_REQ_FAILED REQ %s failed client does not own message", m.ID),
 			fmt.Sprintf("E_TOUCH_FAILED TOUCH %s failed client does not own message", m.ID))
 		quick.Fin(quick.WantMessage("m", 4))
-		testkit.Elapsed(t, begun, 2*time.Minute+2*time.Second, "with a time-out of its own")
+		testkit.Elapsed(t, begun, 2*time.Minute+2*time.Second, "delivery after the consumer's own timeout")
 		quick.WantNone(time.Hour)
 		if c := l.Channel("t", "c"); c.TimeoutCount != 3 || c.RequeueCount != 0 || c.InFlightCount != 0 {
-			t.Errorf("%d time-outs, %d requeues, %d in flight, want 3, 0, 0", c.TimeoutCount, c.RequeueCount, c.InFlightCount)
+			t.Errorf("%d timeouts, %d requeues, %d in flight, want 3, 0, 0", c.TimeoutCount, c.RequeueCount, c.InFlightCount)
 		}
 	})
 }
 
-// What a client that goes has in flight waits for its time-out.
-func TestLeaving(t *testing.T) {
+func TestMessagesOfADisconnectedConsumerWaitForTheirTimeout(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		gone := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
@@ -61,7 +60,7 @@ func TestLeaving(t *testing.T) {
 	})
 }
 
-func TestTouch(t *testing.T) {
+func TestTouchExtendsTheTimeoutUpToTheMaximum(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
@@ -69,17 +68,17 @@ func TestTouch(t *testing.T) {
 		m := p.WantMessage("m", 1)
 		for time.Since(begun) < 14*time.Minute {
 			p.WantNone(50 * time.Second)
-			p.Say(fmt.Sprintf("TOUCH %s\n", m.ID))
+			p.Send(fmt.Sprintf("TOUCH %s\n", m.ID))
 		}
 		again := p.WantMessage("m", 2)
-		testkit.Elapsed(t, begun, 15*time.Minute, "again, in spite of being touched")
-		p.Say("TOUCH 0123456789abcdef\n")
+		testkit.Elapsed(t, begun, 15*time.Minute, "redelivery despite TOUCH")
+		p.Send("TOUCH 0123456789abcdef\n")
 		p.Want("E_TOUCH_FAILED TOUCH 0123456789abcdef failed ID not in flight")
 		p.Fin(again)
 	})
 }
 
-func TestRequeue(t *testing.T) {
+func TestRequeueAppliesAndBoundsTheDelay(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
@@ -89,10 +88,10 @@ func TestRequeue(t *testing.T) {
 			want  time.Duration
 		}{{"0", 0}, {"", 0}, {"1", time.Millisecond}, {"5000", 5 * time.Second}, {"3600001", time.Hour}, {"99999999999999999999", time.Hour}} {
 			begun := time.Now()
-			p.Say(fmt.Sprintf("REQ %s %s\n", m.ID, tt.delay))
+			p.Send(fmt.Sprintf("REQ %s %s\n", m.ID, tt.delay))
 			if tt.want > 0 {
 				if c := l.Channel("t", "c"); c.DeferredCount != 1 || c.InFlightCount != 0 || c.Depth != 0 {
-					t.Errorf("REQ %s: %d deferred, %d in flight, depth %d", tt.delay, c.DeferredCount, c.InFlightCount, c.Depth)
+					t.Errorf("REQ %s: %d deferred, %d in flight, depth %d; want 1, 0, 0", tt.delay, c.DeferredCount, c.InFlightCount, c.Depth)
 				}
 			}
 			m = p.WantMessage("m", i+2)
@@ -102,19 +101,19 @@ func TestRequeue(t *testing.T) {
 		if c := l.Channel("t", "c"); c.RequeueCount != 6 || c.Clients[0].RequeueCount != 6 || c.Clients[0].MessageCount != 7 {
 			t.Errorf("%d requeues, %d of the client, %d messages; want 6, 6, 7", c.RequeueCount, c.Clients[0].RequeueCount, c.Clients[0].MessageCount)
 		}
-		p.Say("REQ " + m.ID.String() + " 0\n")
+		p.Send("REQ " + m.ID.String() + " 0\n")
 		p.Want("E_REQ_FAILED REQ " + m.ID.String() + " failed ID not in flight")
-		p.Say("REQ " + m.ID.String() + " -1\n")
+		p.Send("REQ " + m.ID.String() + " -1\n")
 		p.Want("E_INVALID REQ could not parse timeout -1")
 		p.WantClosed()
 	})
 }
 
-// What is deferred on disk waits for its time, and for no consumer: it is told as deferred.
-func TestDeferredOnDisk(t *testing.T) {
+// A message on disk that is not due yet counts as deferred, not towards the depth.
+func TestMessagesOnDiskCountAsDeferredUntilDue(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		l.Consumer("t", "c", 1).Conn.Close()
-		synctest.Wait() // else it may get a message still
+		synctest.Wait() // otherwise the consumer may still receive a message
 		want := func(when string, depth int64, deferred int) {
 			t.Helper()
 			synctest.Wait()
@@ -127,22 +126,22 @@ func TestDeferredOnDisk(t *testing.T) {
 		want("at first", 1, 2)
 		c := l.Consumer("t", "c", 10)
 		c.Fin(c.WantMessage("now", 1))
-		want("a consumer has looked for more", 0, 2)
+		want("after a consumer has read the disk queue", 0, 2)
 		c.Fin(c.WantMessage("soon", 1))
 		want("a minute later", 0, 1)
 	})
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		l.Consumer("t", "c", 1).Conn.Close()
-		synctest.Wait() // else it may get a message still
+		synctest.Wait() // otherwise the consumer may still receive a message
 		l.Dial(testkit.DPub("t", "60000", "m")).Want("OK")
 		time.Sleep(2 * time.Minute)
 		if c := l.Channel("t", "c"); c.Depth != 1 || c.DeferredCount != 0 {
-			t.Errorf("after its time: depth %d, %d deferred; want 1, 0", c.Depth, c.DeferredCount)
+			t.Errorf("when it is due: depth %d, %d deferred; want 1, 0", c.Depth, c.DeferredCount)
 		}
 	})
 }
 
-func TestDeferredPublish(t *testing.T) {
+func TestDPUBDelaysDeliveryAndValidatesItsTimeout(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.Consumer("t", "a", 10), l.Consumer("t", "b", 10)
 		p := l.Dial(testkit.DPub("t", "3000", "late"), testkit.DPub("t", "1000", "soon"), testkit.DPub("t", "0", "now"))
@@ -163,8 +162,8 @@ func TestDeferredPublish(t *testing.T) {
 		b.Fin(b.WantMessage("soon", 1))
 		b.Fin(b.WantMessage("late", 1))
 
-		// One that waits in the topic, for want of a channel, is late by no more than that.
-		p.Say(testkit.DPub("u", "60000", "m"))
+		// The time that a message spends in a topic without channels counts towards its delay.
+		p.Send(testkit.DPub("u", "60000", "m"))
 		p.Want("OK")
 		begun = time.Now()
 		time.Sleep(10 * time.Second)
@@ -172,7 +171,7 @@ func TestDeferredPublish(t *testing.T) {
 		c.Fin(c.WantMessage("m", 1))
 		testkit.Elapsed(t, begun, time.Minute, "m")
 
-		for _, tt := range []struct{ say, want string }{
+		for _, tt := range []struct{ command, want string }{
 			{"DPUB t\n", "E_INVALID DPUB insufficient number of parameters"},
 			{"DPUB t x\n", "E_INVALID DPUB could not parse timeout x"},
 			{"DPUB t -1\n", "E_INVALID DPUB could not parse timeout -1"},
@@ -181,42 +180,42 @@ func TestDeferredPublish(t *testing.T) {
 			{"DPUB t 9223372036854775807\n", "E_INVALID DPUB timeout 9223372036854775807 out of range 0-3600000"},
 			{"DPUB t$ 1\n", `E_BAD_TOPIC DPUB topic name "t$" is not valid`},
 		} {
-			p := l.Dial(tt.say)
+			p := l.Dial(tt.command)
 			p.Want(tt.want)
 			p.WantClosed()
 		}
 	})
 }
 
-func TestReadyBoundsWhatIsInFlight(t *testing.T) {
+func TestRDYBoundsInFlightMessages(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Dial(testkit.Sub("t", "c"))
 		p.Want("OK")
 		l.Publish("t", "1", "2", "3", "4", "5", "6")
 		p.WantNone(time.Second)
-		p.Say("RDY\n") // one
+		p.Send("RDY\n") // the default count is 1
 		one := p.WantMessage("1", 1)
 		p.WantNone(time.Second)
-		p.Say("RDY 3\n")
+		p.Send("RDY 3\n")
 		two, three := p.WantMessage("2", 1), p.WantMessage("3", 1)
 		p.WantNone(time.Second)
 		p.Fin(one)
 		four := p.WantMessage("4", 1)
-		p.Say("RDY 1\n")
+		p.Send("RDY 1\n")
 		synctest.Wait()
 		p.Fin(two)
 		p.Fin(three)
 		p.WantNone(time.Second)
 		p.Fin(four)
 		five := p.WantMessage("5", 1)
-		p.Say("RDY 0\n")
+		p.Send("RDY 0\n")
 		synctest.Wait()
 		p.Fin(five)
 		p.WantNone(time.Second)
-		p.Say("RDY 2500\n")
+		p.Send("RDY 2500\n")
 		p.Fin(p.WantMessage("6", 1))
 		if c := l.Channel("t", "c"); c.Clients[0].ReadyCount != 2500 {
-			t.Errorf("ready count %d", c.Clients[0].ReadyCount)
+			t.Errorf("the ready count is %d, want 2500", c.Clients[0].ReadyCount)
 		}
 		for line, want := range map[string]string{
 			"RDY 2501\n":                 "E_INVALID RDY count 2501 out of range 0-2500",
@@ -225,7 +224,7 @@ func TestReadyBoundsWhatIsInFlight(t *testing.T) {
 			"RDY x\n":                    "E_INVALID RDY could not parse count x",
 		} {
 			p := l.Consumer("t", "c", 0)
-			p.Say(line)
+			p.Send(line)
 			p.Want(want)
 			p.WantClosed()
 		}
@@ -235,8 +234,8 @@ func TestReadyBoundsWhatIsInFlight(t *testing.T) {
 	})
 }
 
-// Clients stop reading at CLOSE_WAIT: a message behind it would be in flight to nobody.
-func TestNoMessageComesBehindCloseWait(t *testing.T) {
+// Clients stop reading at CLOSE_WAIT, so a later message would stay in flight until it times out.
+func TestNoMessageFollowsCloseWait(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.Topic("t")
 		many := slices.Repeat([]string{"m"}, 500)
@@ -246,7 +245,7 @@ func TestNoMessageComesBehindCloseWait(t *testing.T) {
 			var publishing sync.WaitGroup
 			publishing.Go(func() { l.Publish("t", many...) })
 			p.Message()
-			p.Say("CLS\n")
+			p.Send("CLS\n")
 			for closing := false; !closing; {
 				kind, payload, err := p.Frame()
 				if err != nil {
@@ -261,7 +260,7 @@ func TestNoMessageComesBehindCloseWait(t *testing.T) {
 	})
 }
 
-func TestPausedChannel(t *testing.T) {
+func TestPausedChannelDeliversNothing(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Consumer("t", "c", 2)
 		l.Publish("t", "1")
@@ -272,7 +271,7 @@ func TestPausedChannel(t *testing.T) {
 		}
 		l.Publish("t", "2")
 		p.WantNone(30 * time.Second)
-		p.Say(fmt.Sprintf("REQ %s 0\n", one.ID)) // it may be given back meanwhile
+		p.Send(fmt.Sprintf("REQ %s 0\n", one.ID)) // a paused channel accepts a requeue
 		p.WantNone(30 * time.Second)
 		if s := l.Channel("t", "c"); !s.Paused || s.Depth != 2 {
 			t.Errorf("paused %v, depth %d, want true, 2", s.Paused, s.Depth)
@@ -285,7 +284,7 @@ func TestPausedChannel(t *testing.T) {
 	})
 }
 
-func TestPausedTopic(t *testing.T) {
+func TestPausedTopicKeepsItsMessages(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Consumer("t", "c", 5)
 		l.Publish("t", "1")
@@ -299,7 +298,7 @@ func TestPausedTopic(t *testing.T) {
 		if s := l.Stats(stats.Filter{}).Topics[0]; !s.Paused || s.Depth != 2 || s.Channels[0].Depth != 0 {
 			t.Errorf("paused %v, depth %d, of the channel %d; want true, 2, 0", s.Paused, s.Depth, s.Channels[0].Depth)
 		}
-		// A channel that comes meanwhile has what was published before it came too.
+		// A channel that is created during the pause also receives the earlier messages.
 		late := l.Consumer("t", "late", 5)
 		late.WantNone(time.Second)
 		if err := topic.SetPaused(false); err != nil {
@@ -312,7 +311,7 @@ func TestPausedTopic(t *testing.T) {
 	})
 }
 
-func TestEmpty(t *testing.T) {
+func TestEmptyDropsQueuedDeferredAndInFlightMessages(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Consumer("t", "c", 1)
 		l.Publish("t", "1", "2", "3")
@@ -323,13 +322,13 @@ func TestEmpty(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c := l.Channel("t", "c"); c.Depth != 0 || c.InFlightCount != 0 || c.DeferredCount != 0 {
-			t.Errorf("after Empty, depth %d, %d in flight, %d deferred", c.Depth, c.InFlightCount, c.DeferredCount)
+			t.Errorf("after Empty: depth %d, %d in flight, %d deferred; want 0, 0, 0", c.Depth, c.InFlightCount, c.DeferredCount)
 		}
 		p.Fin(one)
 		p.Want("E_FIN_FAILED FIN " + one.ID.String() + " failed ID not in flight")
 		p.WantNone(time.Hour)
 		l.Publish("t", "4")
-		p.Fin(p.WantMessage("4", 1)) // its ready count is whole again
+		p.Fin(p.WantMessage("4", 1)) // the dropped message no longer counts against RDY
 
 		l.Publish("u", "1", "2")
 		if err := l.FindTopic("u").Empty(); err != nil {
@@ -339,7 +338,7 @@ func TestEmpty(t *testing.T) {
 	})
 }
 
-func TestDeleteWhileSubscribed(t *testing.T) {
+func TestDeleteDisconnectsConsumers(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.Consumer("t", "a", 10), l.Consumer("t", "b", 10)
 		p := l.Dial(testkit.MPub("t", "1", "2"))
@@ -354,9 +353,9 @@ func TestDeleteWhileSubscribed(t *testing.T) {
 		b.WantMessage("2", 1)
 		b.WantClosed()
 		if topic.FindChannel("b") != nil || topic.DeleteChannel("b") != ErrChannelNotFound {
-			t.Error("the channel is still there")
+			t.Error("the deleted channel still exists")
 		}
-		b = l.Consumer("t", "b", 10) // a new one
+		b = l.Consumer("t", "b", 10) // creates a new channel
 		b.Fin(one)
 		b.Want("E_FIN_FAILED FIN " + one.ID.String() + " failed ID not in flight")
 		b.WantNone(10 * time.Minute)
@@ -366,12 +365,12 @@ func TestDeleteWhileSubscribed(t *testing.T) {
 		}
 		a.WantClosed()
 		b.WantClosed()
-		p = l.Dial(testkit.Pub("t", "3")) // which makes it anew
+		p = l.Dial(testkit.Pub("t", "3")) // creates the topic again
 		p.Want("OK")
 		if err := l.DeleteTopic("t"); err != nil {
 			t.Fatal(err)
 		}
-		p.Say(testkit.Pub("t", "4")) // on a connection that knew the old one
+		p.Send(testkit.Pub("t", "4")) // this connection has used the deleted topic
 		p.Want("OK")
 		a = l.Consumer("t", "a", 1)
 		a.Fin(a.WantMessage("4", 1))
@@ -381,11 +380,11 @@ func TestDeleteWhileSubscribed(t *testing.T) {
 	})
 }
 
-func TestEphemeral(t *testing.T) {
+func TestEphemeralQueuesAreDeletedWhenUnused(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 3 }, func(l *lab) {
-		// A channel goes with its last consumer, an ephemeral topic with its last channel.
+		// An ephemeral channel is deleted with its last consumer, and an ephemeral topic with its last channel.
 		a, b := l.Consumer("t#ephemeral", "c#ephemeral", 0), l.Consumer("t#ephemeral", "c#ephemeral", 0)
-		l.Publish("t#ephemeral", "1", "2", "3", "4", "5") // more than there is room for
+		l.Publish("t#ephemeral", "1", "2", "3", "4", "5") // more than --mem-queue-size
 		if c := l.Channel("t#ephemeral", "c#ephemeral"); c.Depth != 3 || c.MessageCount != 5 {
 			t.Errorf("depth %d, %d messages; want 3 kept of 5", c.Depth, c.MessageCount)
 		}
@@ -394,15 +393,15 @@ func TestEphemeral(t *testing.T) {
 		if c := l.Channel("t#ephemeral", "c#ephemeral"); c.ClientCount != 1 {
 			t.Errorf("%d clients, want 1", c.ClientCount)
 		}
-		b.Say("RDY 1\n")
+		b.Send("RDY 1\n")
 		b.WantMessage("1", 1)
 		b.Conn.Close()
 		synctest.Wait()
 		if l.FindTopic("t#ephemeral") != nil {
-			t.Error("the ephemeral topic stays without channels")
+			t.Error("the ephemeral topic exists without channels")
 		}
 
-		// In a topic that stays, it does.
+		// A durable topic outlives its ephemeral channel.
 		a = l.Consumer("t", "c#ephemeral", 1)
 		a.Conn.Close()
 		synctest.Wait()
@@ -410,34 +409,34 @@ func TestEphemeral(t *testing.T) {
 			t.Error("want a topic without channels")
 		}
 
-		// A topic that never had a channel stays.
+		// An ephemeral topic that never had a channel is kept.
 		l.Publish("never#ephemeral", "1")
 		time.Sleep(time.Hour)
 		if l.FindTopic("never#ephemeral") == nil {
-			t.Error("an ephemeral topic goes before it had a channel")
+			t.Error("an ephemeral topic was deleted before it had a channel")
 		}
 
-		// Nobody is left behind on a channel that goes while he comes.
+		// A consumer that subscribes during the deletion is not left on the deleted channel.
 		for range 50 {
 			x := l.Consumer("churn#ephemeral", "c#ephemeral", 1)
 			x.Conn.Close()
 			y := l.Dial(testkit.Sub("churn#ephemeral", "c#ephemeral"), "RDY 1\n")
 			y.Want("OK")
 			l.Publish("churn#ephemeral", "m")
-			// It goes where the topic goes.
+			// It either receives the message or is disconnected.
 			if kind, payload, err := y.Frame(); err == nil && (kind != protocol.FrameMessage || !strings.HasSuffix(string(payload), "m")) {
-				t.Fatalf("got frame %d %q", kind, payload)
+				t.Fatalf("got frame %d %q, want the message", kind, payload)
 			}
 			y.Conn.Close()
 			synctest.Wait()
 		}
 		if b := l.saved(); strings.Contains(b, "ephemeral") {
-			t.Errorf("nsqd.dat has what is ephemeral: %s", b)
+			t.Errorf("nsqd.dat has an ephemeral queue: %s", b)
 		}
 	})
 }
 
-// saved returns what nsqd.dat would hold.
+// saved describes the topics that nsqd.dat would list.
 func (l *lab) saved() string {
 	var names []string
 	for _, t := range l.topics.sorted() {
@@ -449,7 +448,7 @@ func (l *lab) saved() string {
 	return strings.Join(names, " ")
 }
 
-func TestSampling(t *testing.T) {
+func TestSampleRateDeliversAShareAndDropsTheRest(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Dial(testkit.Identify(`"sample_rate":25,"msg_timeout":900000`), testkit.Sub("t", "c"), "RDY 2500\n")
 		p.Want("OK", "OK")
@@ -462,7 +461,7 @@ func TestSampling(t *testing.T) {
 			t.Errorf("of 4000 messages %d are delivered and %d left, want a quarter and none", c.InFlightCount, c.Depth)
 		}
 		if c.Clients[0].SampleRate != 25 {
-			t.Errorf("sample rate %d", c.Clients[0].SampleRate)
+			t.Errorf("the sample rate is %d, want 25", c.Clients[0].SampleRate)
 		}
 		if err := l.FindTopic("t").FindChannel("c").Empty(); err != nil {
 			t.Fatal(err)
@@ -470,7 +469,7 @@ func TestSampling(t *testing.T) {
 	})
 }
 
-func TestMaxChannelConsumers(t *testing.T) {
+func TestMaxChannelConsumersLimitsSubscriptions(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MaxChannelConsumers = 2 }, func(l *lab) {
 		a := l.Consumer("t", "c", 1)
 		l.Consumer("t", "c", 1)
@@ -484,17 +483,17 @@ func TestMaxChannelConsumers(t *testing.T) {
 	})
 }
 
-func TestFanOut(t *testing.T) {
+func TestEveryChannelReceivesEveryMessage(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p := l.Dial(testkit.Pub("t", "before"))
 		p.Want("OK")
 		channels := []*testkit.Peer{l.Consumer("t", "a", 100), l.Consumer("t", "b", 100), l.Consumer("t", "c", 100)}
-		p.Say(testkit.MPub("t", "1", "2") + testkit.Pub("t", "3"))
+		p.Send(testkit.MPub("t", "1", "2") + testkit.Pub("t", "3"))
 		p.Want("OK", "OK")
 		ids := make(map[MessageID]int)
 		for i, c := range channels {
 			want := []string{"1", "2", "3"}
-			if i == 0 { // it was there first
+			if i == 0 { // the first channel receives the topic's backlog
 				want = slices.Insert(want, 0, "before")
 			}
 			for _, body := range want {
@@ -506,9 +505,9 @@ func TestFanOut(t *testing.T) {
 			}
 		}
 		if len(ids) != 4 {
-			t.Errorf("4 messages have %d ids", len(ids))
+			t.Errorf("4 messages have %d IDs, want 4", len(ids))
 		}
-		// A channel that does not finish does not matter to the others.
+		// Timeouts in one channel do not affect the others.
 		for _, body := range []string{"1", "2", "3"} {
 			channels[1].Fin(channels[1].WantMessage(body, 2))
 		}
@@ -517,7 +516,7 @@ func TestFanOut(t *testing.T) {
 	})
 }
 
-func TestZones(t *testing.T) {
+func TestNearestConsumerIsPreferred(t *testing.T) {
 	inLab(t, func(o *options.Options) {
 		o.TopologyZone, o.TopologyRegion = "z1", "r1"
 		o.EnableExperiments = []string{options.ExperimentTopology}
@@ -543,13 +542,13 @@ func TestZones(t *testing.T) {
 			t.Errorf("%d in the zone, %d in the region, %d elsewhere; want 2, 1, 1", c.ZoneLocalCount, c.RegionLocalCount, c.GlobalCount)
 		}
 		if c.Clients[2].TopologyZone != "z1" || c.Clients[2].TopologyRegion != "r1" {
-			t.Errorf("the client is in %q, %q", c.Clients[2].TopologyZone, c.Clients[2].TopologyRegion)
+			t.Errorf("the client is in zone %q and region %q, want z1 and r1", c.Clients[2].TopologyZone, c.Clients[2].TopologyRegion)
 		}
-		// When the near ones go, the far one has all.
+		// Without nearer consumers, the distant one receives all messages.
 		zone.Conn.Close()
 		region.Conn.Close()
 		synctest.Wait()
-		far.Say("RDY 10\n")
+		far.Send("RDY 10\n")
 		l.Publish("t", "5")
 		far.WantMessage("5", 1)
 		if err := l.FindTopic("t").FindChannel("c").Empty(); err != nil {
@@ -558,23 +557,23 @@ func TestZones(t *testing.T) {
 	})
 }
 
-// A consumer in the zone that does not read is no reason for the others to wait.
-func TestDeafConsumerInTheZone(t *testing.T) {
+// A consumer in the same zone that does not read must not block the distant ones.
+func TestBlockedLocalConsumerYieldsToDistantOnes(t *testing.T) {
 	inLab(t, func(o *options.Options) {
 		o.TopologyZone, o.EnableExperiments = "z1", []string{options.ExperimentTopology}
 	}, func(l *lab) {
-		time.Sleep(time.Second) // the server's clock begins at 0, which it never is later
-		deaf := l.Dial(testkit.Identify(`"topology_zone":"z1"`), testkit.Sub("t", "c"), "RDY 2500\n")
-		deaf.Want("OK", "OK")
+		time.Sleep(time.Second) // the server's clock starts at 0, which also means "not sending"
+		blocked := l.Dial(testkit.Identify(`"topology_zone":"z1"`), testkit.Sub("t", "c"), "RDY 2500\n")
+		blocked.Want("OK", "OK")
 		far := l.Consumer("t", "c", 10)
 		body := strings.Repeat("x", 200<<10)
-		l.Publish("t", body, body, body, body) // more than the network holds
+		l.Publish("t", body, body, body, body) // more than the connection buffers
 		l.Publish("t", "m")
 		begun := time.Now()
 		for m := far.Message(); string(m.Body) != "m"; m = far.Message() {
 			far.Fin(m)
 		}
-		testkit.Elapsed(t, begun, blockedSendTimeout, "delivered far away")
+		testkit.Elapsed(t, begun, blockedSendTimeout, "delivery to the distant consumer")
 		if err := l.FindTopic("t").FindChannel("c").Empty(); err != nil {
 			t.Fatal(err)
 		}
@@ -605,18 +604,18 @@ func TestConsumersShareFairly(t *testing.T) {
 		}
 		for i, n := range counts {
 			if n < rounds*each/consumers/3 {
-				t.Errorf("consumer %d has %d of %d messages: %v", i, n, rounds*each, counts)
+				t.Errorf("consumer %d has %d of %d messages, want at least a third of an equal share: %v", i, n, rounds*each, counts)
 			}
 		}
 	})
 }
 
-func TestDrain(t *testing.T) {
+func TestDrainRefusesNewWorkAndWaitsForConsumers(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		p, c := l.Dial(testkit.Pub("t", "0")), l.Consumer("t", "c", 1)
 		p.Want("OK")
 		zero := c.WantMessage("0", 1)
-		p.Say(testkit.MPub("t", "1", "2"))
+		p.Send(testkit.MPub("t", "1", "2"))
 		p.Want("OK")
 		l.Drain()
 		l.Drain()
@@ -625,34 +624,34 @@ func TestDrain(t *testing.T) {
 			t.Fatal("drained with messages in flight")
 		case <-time.After(30 * time.Second):
 		}
-		for _, say := range []string{testkit.Pub("t", "x"), testkit.Pub("new", "x")} {
-			p := l.Dial(say)
+		for _, command := range []string{testkit.Pub("t", "x"), testkit.Pub("new", "x")} {
+			p := l.Dial(command)
 			p.Want("E_PUB_FAILED PUB failed exiting")
 			p.WantClosed()
 		}
-		for say, want := range map[string]string{
+		for command, want := range map[string]string{
 			testkit.MPub("t", "x"):      "E_MPUB_FAILED MPUB failed exiting",
 			testkit.DPub("t", "5", "x"): "E_DPUB_FAILED DPUB failed exiting",
 			testkit.Sub("t", "c"):       "E_SUB_FAILED SUB failed exiting",
 			testkit.Sub("new", "c"):     "E_SUB_FAILED SUB failed exiting",
 		} {
-			p := l.Dial(say)
+			p := l.Dial(command)
 			p.Want(want)
 			p.WantClosed()
 		}
-		// Those that are connected go on, until nothing is left for them.
+		// Connected consumers continue until their channels are empty.
 		c.Fin(zero)
 		c.Fin(c.WantMessage("1", 1))
 		c.Fin(c.WantMessage("2", 1))
 		begun := time.Now()
 		<-l.Drained()
 		if d := time.Since(begun); d > drainTick {
-			t.Errorf("drained %v after the last message", d)
+			t.Errorf("drained %v after the last message, want at most %v", d, drainTick)
 		}
 	})
 }
 
-func TestDrainTakesTooLong(t *testing.T) {
+func TestDrainEndsAtItsTimeout(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.DrainTimeout = 10 * time.Second }, func(l *lab) {
 		c := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
@@ -660,13 +659,13 @@ func TestDrainTakesTooLong(t *testing.T) {
 		begun := time.Now()
 		l.Drain()
 		<-l.Drained()
-		testkit.Elapsed(t, begun, 10*time.Second, "it is given up")
+		testkit.Elapsed(t, begun, 10*time.Second, "the end of the drain")
 		c.Fin(m)
 		synctest.Wait()
 	})
 }
 
-func TestDrainOfNothing(t *testing.T) {
+func TestDrainWithoutMessagesEnds(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.Consumer("t", "c", 1)
 		l.Drain()
@@ -674,9 +673,9 @@ func TestDrainOfNothing(t *testing.T) {
 	})
 }
 
-// A new topic begins with the channels that an nsqlookupd knows of it. Its messages
-// wait for them. The request that creates the topic waits for at most 250 ms.
-func TestPrecreatedChannels(t *testing.T) {
+// A new topic gets the channels that an nsqlookupd lists for it, and holds its messages until then. The request
+// that creates the topic waits for at most 250 ms.
+func TestNewTopicWaitsForTheRegistrysChannels(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.LookupdTCPAddresses = []string{"lookupd:4160"} }, func(l *lab) {
 		answers := make(chan string)
 		l.Lookupd.HTTP.Transport = testkit.RoundTrip(func(r *http.Request) (*http.Response, error) {
@@ -698,7 +697,7 @@ func TestPrecreatedChannels(t *testing.T) {
 		testkit.Elapsed(t, begun, 250*time.Millisecond, "answered")
 		time.Sleep(250 * time.Millisecond)
 		if c := l.Channel("t", "own"); c.MessageCount != 0 {
-			t.Errorf("a channel has messages while others may come")
+			t.Errorf("the channel has %d messages before the nsqlookupd has responded, want 0", c.MessageCount)
 		}
 		answers <- `{"channels":["a","b","c#ephemeral"]}`
 		own.Fin(own.WantMessage("m", 1))

@@ -220,7 +220,7 @@ func TestBrowserFiltersReachBehindBacklog(t *testing.T) {
 	for prefix, filter := range map[string]wire.MessageFilter{
 		"poison": {MinAttempts: 3}, "later": {State: stateDeferred}, "xxx": {State: stateWaiting, Contains: "needle"},
 	} {
-		for _, q := range []PageQuery{unhurried(1, filter), {Limit: 1, Filter: filter}} { // the second is always out of time
+		for _, q := range []PageQuery{unhurried(1, filter), {Limit: 1, Filter: filter}} { // the deadline of the second has always passed
 			if got := listAll(t, b.browser(), q); len(got) != 1 || !bytes.HasPrefix(got[0].Body, []byte(prefix)) || got[0].Truncated != (prefix == "xxx") {
 				t.Errorf("%+v: %d messages, want only %s", filter, len(got), prefix)
 			}
@@ -238,7 +238,7 @@ func TestBrowserFiltersReachBehindBacklog(t *testing.T) {
 }
 
 // A message that a consumer reads between the search and the change is not adopted a second time.
-func TestChangeOfMessageReadMeanwhile(t *testing.T) {
+func TestChangeDoesNotDuplicateAMessageReadDuringTheSearch(t *testing.T) {
 	for _, requeue := range []bool{false, true} {
 		b := newBrowsedChannel(t, 0)
 		b.publish(0, "one")
@@ -252,7 +252,7 @@ func TestChangeOfMessageReadMeanwhile(t *testing.T) {
 		result, err := b.change(t.Context(), []MessageID{id}, op)
 		b.publish(0, "two")
 		if depth, _ := b.browser().counts(); err != nil || (result.Done == 1) != requeue || depth != 1 {
-			t.Errorf("requeue %v: %+v, depth %d, %v", requeue, result, depth, err)
+			t.Errorf("requeue %v: got %+v, depth %d, %v; want depth 1, and a deletion only after a requeue", requeue, result, depth, err)
 		}
 	}
 }
@@ -268,15 +268,15 @@ func checkBrowserBoundsBytes(l *lab) {
 	body := strings.Repeat("x", 1<<20)
 	b.publish(0, slices.Repeat([]string{body}, total)...)
 	c := l.HTTPClient()
-	_, previews := c.Look("topic=t&channel=c&cursor=&limit=500")
+	_, previews := c.ListMessages("topic=t&channel=c&cursor=&limit=500")
 	if m := previews.Messages; len(m) != total || previews.More || !m[0].Truncated || m[0].Size != len(body) {
-		t.Fatalf("%d previews, more: %v", len(m), previews.More)
+		t.Fatalf("%d previews, more: %v; want %d truncated ones and no more", len(m), previews.More, total)
 	}
-	if _, whole := c.Look("topic=t&channel=c&body=full&limit=500"); len(whole.Messages) != pageBytes/len(body) || whole.Next == "" || string(whole.Messages[0].Body) != body {
-		t.Errorf("%d whole bodies, next %q", len(whole.Messages), whole.Next)
+	if _, whole := c.ListMessages("topic=t&channel=c&body=full&limit=500"); len(whole.Messages) != pageBytes/len(body) || whole.Next == "" || string(whole.Messages[0].Body) != body {
+		t.Errorf("%d whole bodies, next %q; want %d and a cursor", len(whole.Messages), whole.Next, pageBytes/len(body))
 	}
-	if got := c.Ask("GET /messages?topic=t&channel=c&body=raw&id="+previews.Messages[total-1].ID, nil); got != "200 "+body {
-		t.Errorf("download: %.40s", got)
+	if got := c.Call("GET /messages?topic=t&channel=c&body=raw&id="+previews.Messages[total-1].ID, nil); got != "200 "+body {
+		t.Errorf("the download is %.40s, want the whole body", got)
 	}
 	if unread := b.backlog.onDisk(); unread != total {
 		t.Errorf("%d messages are unread, want %d", unread, total)
@@ -285,7 +285,7 @@ func checkBrowserBoundsBytes(l *lab) {
 	for _, m := range previews.Messages {
 		ids += "&id=" + m.ID
 	}
-	if got, want := c.Ask("POST /messages/hurry?topic=t&channel=c"+ids, nil), `200 {"done":24,"over_memory_limit":8}`; got != want {
+	if got, want := c.Call("POST /messages/hurry?topic=t&channel=c"+ids, nil), `200 {"done":24,"over_memory_limit":8}`; got != want {
 		t.Errorf("hurry: %s, want %s", got, want)
 	}
 }
@@ -307,14 +307,14 @@ func TestMessagesRejectsBadParameters(t *testing.T) {
 		"POST /messages/delete?topic=t&channel=c&" + strings.Repeat(id, maxListed+1): "400 TOO_MANY_MESSAGE_IDS",
 	} {
 		status, code, _ := strings.Cut(want, " ")
-		if got := c.Ask(request, nil); got != status+` {"message":"`+code+`"}` {
+		if got := c.Call(request, nil); got != status+` {"message":"`+code+`"}` {
 			t.Errorf("%.80s: %s, want %s", request, got, want)
 		}
 	}
 }
 
 // The files are fixtures of format 1. A file that does not describe the queue hides no message.
-func TestObsoleteFile(t *testing.T) {
+func TestObsoleteFileHidesMessagesOnlyIfValid(t *testing.T) {
 	for name, tt := range map[string]struct {
 		file string
 		want []string

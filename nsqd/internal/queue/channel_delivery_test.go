@@ -122,7 +122,7 @@ func TestFailingMessagesDoNotStarveTheDisk(t *testing.T) {
 					good, attempts := 0, make(map[MessageID]uint16)
 					r.consume(1000+6*tt.bad, func(d Delivery) {
 						if attempts[d.ID]++; d.Attempts != attempts[d.ID] {
-							l.T.Fatalf("delivery %d has attempts=%d", attempts[d.ID], d.Attempts)
+							l.T.Fatalf("delivery %d has attempts=%d, want the same number", attempts[d.ID], d.Attempts)
 						}
 						if d.Body[0] == 'b' {
 							tt.fail(r, d)
@@ -245,7 +245,7 @@ func TestSlowMessagesDoNotRetainSharedBuffers(t *testing.T) {
 				})
 				grown := liveHeapBytes() - before
 				if s := r.counts(); grown > 2<<20 || s.DeferredCount+s.InFlightCount != slow {
-					l.T.Errorf("%d unfinished messages of %d bytes retain %d bytes", s.DeferredCount+s.InFlightCount, tt.size, grown)
+					l.T.Errorf("%d unfinished messages of %d bytes retain %d bytes, want 40 messages in at most 2 MiB", s.DeferredCount+s.InFlightCount, tt.size, grown)
 				}
 			})
 		})

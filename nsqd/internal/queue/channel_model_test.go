@@ -20,24 +20,23 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// Whatever is published is delivered, to one consumer at a time, until it is
-// finished, and then not again: over time-outs, requeues, pauses, consumers that go
-// and restarts, with little memory or none.
+// Every published message is delivered, to one consumer at a time, until it is finished, and never afterwards.
+// That holds across timeouts, requeues, pauses, disconnects and restarts, with a small memory queue or none.
 //
-// A kill at any moment loses only what was in memory and not on disk: nothing without a
-// memory queue, with --sync-every=1, and once a drain has begun. What was published
-// before it may come again after it was finished, but still to one at a time.
+// A kill loses only memory-only messages. There are none without a memory queue, with --sync-every=1, and once a
+// drain has begun. A message published before a kill may be delivered again after it was finished, but still
+// to one consumer at a time.
 //
-// Liveness: every due message is delivered within a bounded number of deliveries, however many
-// others are requeued, deferred or time out. For the resource bounds see checkResources.
+// Liveness: every due message is delivered within a bounded number of deliveries, however many others are
+// requeued, deferred or time out. For the resource bounds see checkResources.
 func TestNothingIsLostOrDeliveredTwiceAtATime(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var err error
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {
-			// rapid ends a run by a panic, which it catches on its own goroutine only.
+			// rapid ends a run with a panic, which it catches only on its own goroutine.
 			defer func() { thrown = recover() }()
-			err = playModel(t, rt)
+			err = runModel(t, rt)
 		})
 		if thrown != nil {
 			panic(thrown)
@@ -48,30 +47,29 @@ func TestNothingIsLostOrDeliveredTwiceAtATime(t *testing.T) {
 	})
 }
 
-// A model plays with one channel and knows what each of its messages should be
-// doing.
+// A model drives one channel and tracks the expected state of each message.
 type model struct {
 	t         *testing.T
 	rt        *rapid.T
 	opts      *options.Options
-	pins      int // of the backlog
+	pins      int // the backlog's compactThreshold
 	parkFrom  int // its parkThreshold
 	server    *testServer
 	channel   *Channel
 	consumers []*modelConsumer
 	published int
 
-	waiting  map[int]time.Time      // unfinished and with nobody: not before this time
-	flying   map[int]*modelConsumer // with somebody
+	waiting  map[int]time.Time      // queued or deferred, with the earliest delivery time
+	flying   map[int]*modelConsumer // in flight
 	finished map[int]bool
 	requeued map[int]bool
-	killed   int          // what was published up to this one may come again
+	killed   int          // messages up to this number may be delivered again
 	lossy    map[int]bool // may have been lost in a kill
 }
 
 type modelConsumer struct {
 	*Consumer
-	allowed int // messages in flight: its ready count
+	allowed int // its RDY count
 	has     map[int]modelFlight
 }
 
@@ -85,7 +83,7 @@ const (
 	modelMaxTimeout = 25 * time.Second
 )
 
-func playModel(t *testing.T, rt *rapid.T) error {
+func runModel(t *testing.T, rt *rapid.T) error {
 	m := &model{t: t, rt: rt, waiting: make(map[int]time.Time), flying: make(map[int]*modelConsumer), finished: make(map[int]bool), lossy: make(map[int]bool), requeued: make(map[int]bool)}
 	m.opts = options.Default()
 	m.opts.DataPath = t.TempDir()
@@ -105,7 +103,7 @@ func playModel(t *testing.T, rt *rapid.T) error {
 			return err
 		}
 	}
-	if m.server.Draining() { // so that all that is left can be asked for
+	if m.server.Draining() { // a draining server accepts no new consumers
 		if err := m.restart(); err != nil {
 			return err
 		}
@@ -124,7 +122,7 @@ func playModel(t *testing.T, rt *rapid.T) error {
 	return m.stop()
 }
 
-// start opens the server on what an earlier one has left.
+// start opens a server on the existing data directory.
 func (m *model) start() error {
 	m.server = newServer(m.opts, testkit.Log(m.rt))
 	if err := m.server.topics.load(); err != nil {
@@ -149,7 +147,7 @@ func (m *model) stop() error {
 	}
 	err := errors.Join(m.server.metadata.save(), m.server.topics.close())
 	m.server.Stop()
-	m.server.background.Wait() // what it still writes is not to meet the end of its folder
+	m.server.background.Wait() // background writes must end before the directory is removed
 	return err
 }
 
@@ -225,7 +223,7 @@ func (m *model) allow(co *modelConsumer, n int) {
 	m.channel.setReady(co.Consumer, int64(n))
 }
 
-// leave ends a subscription; what it has stays in flight until it times out.
+// leave ends a subscription. Its messages stay in flight until they time out.
 func (m *model) leave(i int) {
 	m.channel.unsubscribe(m.consumers[i].Consumer)
 	m.consumers = slices.Delete(m.consumers, i, i+1)
@@ -241,7 +239,7 @@ func (m *model) take() error {
 }
 
 func (m *model) takeFor(co *modelConsumer) (int, error) {
-	m.wait(0) // what is due has fallen due
+	m.wait(0) // lets due timers fire
 	batch := m.channel.take(co.Consumer, nil)
 	for _, d := range batch {
 		body, err := strconv.Atoi(string(d.Body))
@@ -272,7 +270,7 @@ func (m *model) takeFor(co *modelConsumer) (int, error) {
 	return len(batch), nil
 }
 
-// pick returns a message that a consumer has, 0 if there is none.
+// pick returns a message that is in flight to a subscribed consumer, or 0 if there is none.
 func (m *model) pick() (int, *modelConsumer) {
 	bodies := slices.Sorted(maps.Keys(m.flying))
 	bodies = slices.DeleteFunc(bodies, func(b int) bool { return !slices.Contains(m.consumers, m.flying[b]) })
@@ -296,12 +294,12 @@ func (m *model) finishMessage(co *modelConsumer, body int) (err error) {
 	if err != nil {
 		return fmt.Errorf("finish %d: %w", body, err)
 	}
-	m.land(body)
+	m.endFlight(body)
 	m.finished[body] = true
 	return nil
 }
 
-func (m *model) land(body int) {
+func (m *model) endFlight(body int) {
 	delete(m.flying[body].has, body)
 	delete(m.flying, body)
 }
@@ -319,7 +317,7 @@ func (m *model) requeueMessage(co *modelConsumer, body int, delay time.Duration)
 	if err := m.channel.requeue(co.Consumer, co.has[body].id, delay); err != nil {
 		return fmt.Errorf("requeue %d: %w", body, err)
 	}
-	m.land(body)
+	m.endFlight(body)
 	m.waiting[body] = time.Now().Add(delay)
 	m.requeued[body] = true
 	return nil
@@ -342,13 +340,13 @@ func (m *model) touch() error {
 	return nil
 }
 
-// wait lets time pass. What is not finished in time is given back.
+// wait lets time pass, and requeues the messages that time out.
 func (m *model) wait(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 	for body, co := range m.flying {
 		if due := co.has[body].due; !due.After(time.Now()) {
-			m.land(body)
+			m.endFlight(body)
 			m.waiting[body] = due
 		}
 	}
@@ -359,39 +357,39 @@ func (m *model) restart() error {
 		return err
 	}
 	for body := range m.flying {
-		m.land(body)
+		m.endFlight(body)
 		m.waiting[body] = time.Now()
 	}
-	return m.again()
+	return m.startLater()
 }
 
-// again starts the server some time after it has ended.
-func (m *model) again() error {
-	// Not at once: ids of another life are told apart by the time.
+// startLater starts the server after some downtime.
+func (m *model) startLater() error {
+	// Message IDs derive from the clock, so it must advance.
 	time.Sleep(time.Duration(rapid.IntRange(2, 5000).Draw(m.rt, "down")) * time.Millisecond)
 	return m.start()
 }
 
-// kill goes on with the files as they are at this moment.
+// kill restarts the server on a copy of its current files.
 func (m *model) kill() error {
-	synctest.Wait() // what is being written is written
+	synctest.Wait() // lets writes in progress finish
 	inMemory, err := m.inMemory()
 	if err != nil {
 		return err
 	}
-	folder := m.t.TempDir()
-	if err := os.CopyFS(folder, os.DirFS(m.opts.DataPath)); err != nil {
+	dir := m.t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(m.opts.DataPath)); err != nil {
 		return err
 	}
 	if err := m.stop(); err != nil {
 		return err
 	}
 	opts := *m.opts
-	opts.DataPath = folder
+	opts.DataPath = dir
 	m.opts = &opts
 	m.killed = m.published
 	for body := range m.flying {
-		m.land(body)
+		m.endFlight(body)
 		m.waiting[body] = time.Now()
 	}
 	for body := range m.waiting {
@@ -402,11 +400,10 @@ func (m *model) kill() error {
 	for _, body := range inMemory {
 		m.lossy[body] = true
 	}
-	return m.again()
+	return m.startLater()
 }
 
-// inMemory returns the messages that are in memory only, and an error if they should not
-// be.
+// inMemory returns the memory-only messages. It fails if the storage mode allows none.
 func (m *model) inMemory() (bodies []int, err error) {
 	topic := m.channel.topic
 	topic.mu.Lock()
@@ -429,7 +426,7 @@ func (m *model) inMemory() (bodies []int, err error) {
 	return bodies, nil
 }
 
-// drain takes and finishes all that is left.
+// drain takes and finishes all remaining messages.
 func (m *model) drain() error {
 	m.join()
 	co := m.consumers[len(m.consumers)-1]
@@ -442,7 +439,7 @@ func (m *model) drain() error {
 		var ids []MessageID
 		for _, body := range slices.SortedFunc(maps.Keys(co.has), cmp.Compare[int]) {
 			ids = append(ids, co.has[body].id)
-			m.land(body)
+			m.endFlight(body)
 			m.finished[body] = true
 		}
 		m.channel.finish(co.Consumer, ids, func(id MessageID, e error) { err = fmt.Errorf("finish %s: %w", id, e) })
@@ -460,7 +457,7 @@ func (m *model) drain() error {
 		}
 	}
 	if s := m.channel.stats(stats.Filter{}, newStream(m.opts)); s.Depth != 0 || s.InFlightCount != 0 || s.DeferredCount != 0 {
-		return fmt.Errorf("with all finished, depth is %d, %d in flight, %d deferred", s.Depth, s.InFlightCount, s.DeferredCount)
+		return fmt.Errorf("with all messages finished: depth %d, %d in flight, %d deferred; want 0, 0, 0", s.Depth, s.InFlightCount, s.DeferredCount)
 	}
 	return nil
 }

@@ -10,10 +10,10 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// A consumer that leaves while messages are on their way to it has said its last words
-// before: they count, though writing to it fails.
-func TestLastCommandsCount(t *testing.T) {
-	const messages = 50 // more than the network holds
+// A consumer disconnects while messages are being written to it. Its last commands must be processed although the
+// write fails.
+func TestCommandsBeforeADisconnectAreProcessed(t *testing.T) {
+	const messages = 50 // more than the connection buffers
 	inLab(t, nil, func(l *lab) {
 		for i := range 2 {
 			topic := fmt.Sprintf("t%d", i)
@@ -22,13 +22,13 @@ func TestLastCommandsCount(t *testing.T) {
 				l.Publish(topic, strings.Repeat("x", 10_000))
 			}
 			finished, requeued := c.Message(), c.Message()
-			synctest.Wait() // until no more can be written
+			synctest.Wait() // until the server's write blocks
 			if i%2 == 0 {
-				c.Say("NOP\n") // the server waits to write for longer than to read, or the other way round
+				c.Send("NOP\n") // changes whether the server's read or its write has waited longer
 				synctest.Wait()
 			}
 			l.Network.Cut("peer", "nsqd")
-			c.Say(fmt.Sprintf("FIN %s\nREQ %s 0\n%sCLS\n", finished.ID, requeued.ID, testkit.Pub(topic+".said", "m")))
+			c.Send(fmt.Sprintf("FIN %s\nREQ %s 0\n%sCLS\n", finished.ID, requeued.ID, testkit.Pub(topic+".said", "m")))
 			c.Conn.Close()
 			l.Network.Heal()
 			synctest.Wait()
@@ -43,8 +43,7 @@ func TestLastCommandsCount(t *testing.T) {
 	})
 }
 
-// What clients have said when the server closes counts too.
-func TestLastCommandsCountWhenTheServerCloses(t *testing.T) {
+func TestCommandsBeforeAShutdownAreProcessed(t *testing.T) {
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		const messages = 2000 // more FINs than are read at a time
 		l := start()
@@ -54,11 +53,11 @@ func TestLastCommandsCountWhenTheServerCloses(t *testing.T) {
 		for range messages {
 			fmt.Fprintf(&fins, "FIN %s\n", c.Message().ID)
 		}
-		c.Say(fins.String())
+		c.Send(fins.String())
 		l.Shutdown()
 		l = start()
 		if left := l.Channel("t", "c").Depth; left != 0 {
-			t.Errorf("%d finished messages are left", left)
+			t.Errorf("%d finished messages are queued after the restart, want 0", left)
 		}
 	})
 }

@@ -9,8 +9,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// As many consumers are woken as there are messages for, however many wait.
-func TestNobodyIsWokenInVain(t *testing.T) {
+func TestOneMessageWakesOneConsumer(t *testing.T) {
 	for name, change := range map[string]func(*options.Options){
 		"alike": func(*options.Options) {},
 		"zones": func(o *options.Options) {
@@ -18,12 +17,12 @@ func TestNobodyIsWokenInVain(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { wakeFew(t, change) })
+			synctest.Test(t, func(t *testing.T) { checkOneConsumerIsWoken(t, change) })
 		})
 	}
 }
 
-func wakeFew(t *testing.T, change func(*options.Options)) {
+func checkOneConsumerIsWoken(t *testing.T, change func(*options.Options)) {
 	o := options.Default()
 	o.DataPath = t.TempDir()
 	change(o)
@@ -53,7 +52,7 @@ func wakeFew(t *testing.T, change func(*options.Options)) {
 		}
 		consumers[i] = co
 	}
-	// woken returns who was woken and what he got, after it was seen that it is one.
+	// woken checks that exactly one consumer was woken, and returns it with the message that it takes.
 	woken := func(what string) (*Consumer, MessageID) {
 		t.Helper()
 		synctest.Wait()
@@ -68,19 +67,19 @@ func wakeFew(t *testing.T, change func(*options.Options)) {
 			}
 		}
 		if n != 1 {
-			t.Fatalf("%s: %d of %d consumers were woken for one message", what, n, len(consumers))
+			t.Fatalf("%s: %d of %d consumers were woken for one message, want 1", what, n, len(consumers))
 		}
 		if s.env.zoneAware && one.zone != "here" {
-			t.Fatalf("%s: one that is far was woken", what)
+			t.Fatalf("%s: a consumer in another zone was woken", what)
 		}
 		batch := c.take(one, nil)
 		if len(batch) != 1 {
-			t.Fatalf("%s: who was woken got %d messages", what, len(batch))
+			t.Fatalf("%s: the woken consumer got %d messages, want 1", what, len(batch))
 		}
-		c.take(one, nil) // it waits until it has finished that
+		c.take(one, nil) // the consumer is at its RDY limit until it finishes the message
 		return one, batch[0].ID
 	}
-	// idle has a consumer wait that would be woken for a message that another has got.
+	// idle adds a consumer to the idle ones without letting it take a message.
 	idle := func(co *Consumer) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -95,7 +94,7 @@ func wakeFew(t *testing.T, change func(*options.Options)) {
 	finish := func(co *Consumer, id MessageID) {
 		t.Helper()
 		c.finish(co, []MessageID{id}, func(id MessageID, err error) { t.Errorf("FIN %s: %v", id[:], err) })
-		<-co.wake // for its RDY
+		<-co.wake // it is below its RDY limit again
 		if got := c.take(co, nil); got != nil {
 			t.Fatalf("took %v after all was finished", got)
 		}
@@ -124,7 +123,7 @@ func wakeFew(t *testing.T, change func(*options.Options)) {
 	idle(co)
 	finish(woken("timed out"))
 
-	// One that leaves when it was woken.
+	// A woken consumer that unsubscribes passes the message on.
 	publish(0)
 	synctest.Wait()
 	for i, co := range consumers {

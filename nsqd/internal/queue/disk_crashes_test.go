@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestCrashRecord(t *testing.T) {
+func TestCrashRecordCountsRecentCrashes(t *testing.T) {
 	const format1 = `{"format":1,"count":2,"first":900,"last":950}`
 	for _, c := range []struct {
 		name, stored string
@@ -30,7 +30,7 @@ func TestCrashRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := recordStart(dir, time.Unix(c.now, 0)); got.Count != 0 || err != nil {
-			t.Errorf("%s, after a graceful exit: got %+v, %v", c.name, got, err)
+			t.Errorf("%s, after a graceful exit: got %+v, %v; want no crashes", c.name, got, err)
 		}
 	}
 }

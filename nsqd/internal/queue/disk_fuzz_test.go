@@ -14,8 +14,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// Whatever is in nsqd.dat, it is refused, or what is made of it is saved and made
-// again.
+// Any nsqd.dat is either refused and left unchanged, or loaded into a state that saves and loads unchanged.
 func FuzzMetadata(f *testing.F) {
 	f.Add([]byte(`{"topics":[{"name":"a","paused":true,"channels":[{"name":"x","paused":true},{"name":"y#ephemeral"}]},{"name":"b","channels":null}],"version":"1.3.0"}`))
 	f.Add([]byte(`{"topics":[{"name":"a"},{"name":"a","channels":[{"name":"x"},{"name":"x"}]},{"name":"../b"},{"name":"c","channels":[{"name":"../x"}]}]}`))
@@ -33,7 +32,7 @@ func FuzzMetadata(f *testing.F) {
 			s := newServer(o, hclog.NewNullLogger())
 			if err := s.topics.load(); err != nil {
 				if now, err := os.ReadFile(path); i > 0 || err != nil || !bytes.Equal(now, content) {
-					t.Fatalf("what cannot be read has become %q, %v", now, err)
+					t.Fatalf("after a failed load, nsqd.dat is %q, %v; want it unchanged", now, err)
 				}
 				return
 			}
@@ -47,12 +46,12 @@ func FuzzMetadata(f *testing.F) {
 			contents[i] = string(b)
 		}
 		if contents[0] != contents[1] {
-			t.Errorf("saved %s\nand then %s", contents[0], contents[1])
+			t.Errorf("the first save wrote %s\nand the second %s", contents[0], contents[1])
 		}
 	})
 }
 
-// Whatever is in a file of deadlines, they are read, and written as they were read.
+// Any deadlines file can be read, and is written back with the same deadlines.
 func FuzzDeadlines(f *testing.F) {
 	record := appendDeadline(nil, MessageID([]byte("0123456789abcdef")), 1<<60)
 	f.Add(record)
@@ -68,7 +67,7 @@ func FuzzDeadlines(f *testing.F) {
 			t.Fatal(err)
 		}
 		if d.len() > len(content)/deadlineSize {
-			t.Errorf("%d deadlines in %d bytes", d.len(), len(content))
+			t.Errorf("%d deadlines in %d bytes, want at most one per record", d.len(), len(content))
 		}
 		read := maps.Collect(d.byID.all())
 		if err := d.close(); err != nil {
@@ -78,20 +77,20 @@ func FuzzDeadlines(f *testing.F) {
 			t.Fatal(err)
 		}
 		if again := maps.Collect(d.byID.all()); !maps.Equal(again, read) {
-			t.Errorf("read %v, and then %v", read, again)
+			t.Errorf("read %v, and after a rewrite %v", read, again)
 		}
 		for key, until := range read {
 			if got := d.take(idset.ID(key)); got != until {
-				t.Errorf("until %d, want %d", got, until)
+				t.Errorf("the deadline is %d, want %d", got, until)
 			}
 		}
-		if d.len() > 0 && !bytes.Contains(content, make([]byte, 8)) { // 0 is no deadline
-			t.Errorf("%d are left when all are taken", d.len())
+		if d.len() > 0 && !bytes.Contains(content, make([]byte, 8)) { // 0 means no deadline
+			t.Errorf("%d deadlines remain after all were taken, want 0", d.len())
 		}
 	})
 }
 
-// A message on disk is one of at least its header, and is written as it was read.
+// A record decodes if it has a whole header, and then encodes to the same bytes.
 func FuzzMessage(f *testing.F) {
 	f.Add((&Message{ID: MessageID([]byte("0123456789abcdef")), Timestamp: 1, Attempts: 2, Body: []byte("body")}).appendFrame(nil)[4:])
 	f.Add(make([]byte, headerSize))
@@ -99,10 +98,10 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m Message
 		if err := m.decode(b); (err != nil) != (len(b) < headerSize) {
-			t.Fatalf("%d bytes: %v", len(b), err)
+			t.Fatalf("decoding %d bytes returned %v, want an error only without a whole header", len(b), err)
 		} else if err != nil {
 			if plausible(b) {
-				t.Error("what cannot be decoded is plausible")
+				t.Error("a record that cannot be decoded is plausible")
 			}
 			return
 		}

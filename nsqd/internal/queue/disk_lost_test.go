@@ -12,12 +12,12 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// While the data path is gone nsqd says so, and acknowledges only what it can keep in
-// memory. When it is put back all is well, and nothing that was acknowledged is missing.
-func TestDataPathLost(t *testing.T) {
+// While the data directory is missing, nsqd reports that and acknowledges only messages that fit in memory. When
+// the directory returns, nsqd is healthy again and has every acknowledged message.
+func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*options.Options)
-		answer string // to a publisher meanwhile
+		answer string // to a publish while the directory is missing
 	}{
 		"in memory":          {func(*options.Options) {}, "200 OK"},
 		"--sync-every=1":     {func(o *options.Options) { o.SyncEvery = 1 }, "503 " + testkit.ErrorBody("WRITE_FAILED")},
@@ -46,7 +46,7 @@ func TestDataPathLost(t *testing.T) {
 			acknowledged := int64(0)
 			publish := func(want string) {
 				t.Helper()
-				got := c.Ask("POST /pub?topic=t", strings.NewReader("m"))
+				got := c.Call("POST /pub?topic=t", strings.NewReader("m"))
 				if got != want {
 					t.Errorf("publish: got %s, want %s", got, want)
 				}
@@ -55,33 +55,33 @@ func TestDataPathLost(t *testing.T) {
 				}
 			}
 			publish("200 OK")
-			publish("200 OK") // which leaves a file open, but in memory
+			publish("200 OK") // leaves a file open, unless the message stays in memory
 
 			away := o.DataPath + ".away"
 			if err := os.Rename(o.DataPath, away); err != nil {
 				t.Fatal(err)
 			}
-			const said = "was deleted or replaced while it was in use"
-			testkit.Eventually(t, "ping says so", func() bool {
-				got := c.Ask("GET /ping", nil)
-				return strings.HasPrefix(got, "500 NOK - ") && strings.Contains(got, said)
+			const problem = "was deleted or replaced while it was in use"
+			testkit.Eventually(t, "/ping reports the missing directory", func() bool {
+				got := c.Call("GET /ping", nil)
+				return strings.HasPrefix(got, "500 NOK - ") && strings.Contains(got, problem)
 			})
-			if got := c.Ask("GET /readyz", nil); !strings.HasPrefix(got, "503 NOK - ") || !strings.Contains(got, said) {
-				t.Errorf("readyz: got %s", got)
+			if got := c.Call("GET /readyz", nil); !strings.HasPrefix(got, "503 NOK - ") || !strings.Contains(got, problem) {
+				t.Errorf("/readyz returned %s, want 503 with %q", got, problem)
 			}
-			if got := c.Stats("").Health; !strings.Contains(got, said) {
-				t.Errorf("health: got %s", got)
+			if got := c.Stats("").Health; !strings.Contains(got, problem) {
+				t.Errorf("health is %s, want it to contain %q", got, problem)
 			}
 			publish(tt.answer)
 			publish(tt.answer)
-			if got := strings.Count(lines.String(), said); got != 1 {
-				t.Errorf("the log says it %d times, want once:\n%s", got, lines)
+			if got := strings.Count(lines.String(), problem); got != 1 {
+				t.Errorf("the problem was logged %d times, want once:\n%s", got, lines)
 			}
 
 			if err := os.Rename(away, o.DataPath); err != nil {
 				t.Fatal(err)
 			}
-			testkit.Eventually(t, "all is well again", func() bool { return c.Ask("GET /ping", nil) == "200 OK" })
+			testkit.Eventually(t, "the server is healthy again", func() bool { return c.Call("GET /ping", nil) == "200 OK" })
 			publish("200 OK")
 			if err := s.Close(); err != nil {
 				t.Fatal(err)

@@ -9,12 +9,12 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestMetadataOfALaterVersion(t *testing.T) {
+func TestMetadataInALaterFormatIsRefused(t *testing.T) {
 	for content, refused := range map[string]bool{
 		`{"format":2,"topics":{"any":"form"}}`: true,
 		`{"topics":[],"format":3}`:             true,
 		`{"format":1,"topics":[]}`:             false,
-		`{"topics":[],"version":"99.0.0"}`:     false, // of a later version, in a form that this one reads
+		`{"topics":[],"version":"99.0.0"}`:     false, // a later version that uses the same format
 	} {
 		opts := options.Default()
 		opts.DataPath = t.TempDir()
@@ -56,9 +56,9 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 	deleted("orders", s.DeleteTopic("orders"))
 }
 
-func TestMetadataWithAByteOrderMark(t *testing.T) {
+func TestMetadataMayStartWithAByteOrderMark(t *testing.T) {
 	b := []byte("\ufeff" + `{"format":9,"topics":[{"name":"t"}]}`)
 	if saved, err := decodeMetadata(b); err != nil || len(saved.Topics) != 1 || formatOf(b) != 9 {
-		t.Errorf("got %+v in format %d, %v", saved, formatOf(b), err)
+		t.Errorf("got %+v in format %d, %v; want one topic in format 9", saved, formatOf(b), err)
 	}
 }

@@ -53,7 +53,7 @@ func (l *lab) wantState(ping int, state string) {
 	l.T.Helper()
 	time.Sleep(2 * probeInterval)
 	synctest.Wait()
-	if got := l.HTTPClient().Ask("GET /ping", nil); !strings.HasPrefix(got, fmt.Sprint(ping)) || l.State() != state {
+	if got := l.HTTPClient().Call("GET /ping", nil); !strings.HasPrefix(got, fmt.Sprint(ping)) || l.State() != state {
 		l.T.Errorf("/ping returns %q and the state is %q, want %d and %q", got, l.State(), ping, state)
 	}
 }
@@ -96,7 +96,7 @@ func TestTrafficContinuesOnADiskThatAnotherProgramFills(t *testing.T) {
 					}
 				}
 				l.wantState(200, "")
-				if metrics := l.HTTPClient().Ask("GET /metrics", nil); !strings.Contains(metrics, "nsqd_disk_free_bytes 0\n") {
+				if metrics := l.HTTPClient().Call("GET /metrics", nil); !strings.Contains(metrics, "nsqd_disk_free_bytes 0\n") {
 					t.Error("the metrics do not report the full disk")
 				}
 				if reserve == 0 {

@@ -64,7 +64,7 @@ func TestShutdownOnAFullDiskLosesNothing(t *testing.T) {
 				}
 				acknowledged := l.fillDisk(tt.delay)
 				if used := acknowledged * 1000 * max(1, len(tt.channels)); used < smallVolumeSize*85/100 || l.Health() == nil {
-					l.T.Errorf("refused after %d of %d bytes, with health %v", used, smallVolumeSize, l.Health())
+					l.T.Errorf("refused after %d of %d bytes, with health %v; want at least 85 %% and an error", used, smallVolumeSize, l.Health())
 				}
 				if slices.Contains(tt.channels, "c") {
 					newDeliveryRig(l, 600).consume(600, func(Delivery) {})
@@ -105,7 +105,7 @@ func TestParkedMessagesSurviveAFullDisk(t *testing.T) {
 				}
 				r.sleep(15 * time.Second)
 				if n := r.resident(); n > 400 {
-					l.T.Errorf("%d of %d due messages are in memory", n, total)
+					l.T.Errorf("%d of %d due messages are in memory, want at most 400", n, total)
 				}
 				for before := -1; before < int(r.counts().FinishCount); r.sleep(0) {
 					before = int(r.counts().FinishCount)
@@ -143,7 +143,7 @@ func TestVolumeOfUnknownSizeAcceptsPublishes(t *testing.T) {
 	inLab(t, onTmpfs(t, 0, 1000), func(l *lab) { l.Publish("t", "accepted") })
 }
 
-func TestShutdownWithoutAReserveSavesWhatFits(t *testing.T) {
+func TestShutdownWithoutAReserveSavesTheMessagesThatFit(t *testing.T) {
 	o := testkit.Options(t)
 	onTmpfs(t, smallVolumeSize, 10_000)(o)
 	o.DiskReserve = 0
@@ -279,7 +279,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 						r.check(syscall.Mount("", l.opts.DataPath, "", syscall.MS_REMOUNT, "size=64m"))
 						r.sleep(3 * readRetry)
 						if depth := l.Stats(stats.Filter{}).Topics[0].Depth; depth != 0 {
-							l.T.Errorf("%d messages are still in the topic", depth)
+							l.T.Errorf("%d messages are still in the topic, want 0", depth)
 						}
 					}
 					deliveries += finishUpTo(2*n, rigs, seen)
@@ -288,7 +288,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 					}
 					r.sleep(3 * probeInterval)
 					if err, left := l.Health(), l.topics.unfinishedCount(); err != nil || left != 0 {
-						l.T.Errorf("after the backlog was consumed: health %v, %d messages left", err, left)
+						l.T.Errorf("after the backlog was consumed: health %v, %d messages left; want no error and 0", err, left)
 					}
 				})
 			})

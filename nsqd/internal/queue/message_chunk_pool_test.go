@@ -23,7 +23,7 @@ func TestReusedBuffersDoNotOverwriteQueuedMessages(t *testing.T) {
 		consume := func(r *deliveryRig) {
 			r.consume(math.MaxInt, func(d Delivery) {
 				if d.Attempts != 1 {
-					l.T.Fatalf("a new message has attempts=%d", d.Attempts)
+					l.T.Fatalf("a new message has attempts=%d, want 1", d.Attempts)
 				}
 				got[string(d.Body)]++
 				r.fin(d)
@@ -55,7 +55,7 @@ func TestFlushDoesNotCopyLargeMessages(t *testing.T) {
 		r.check(r.c.flush())
 		runtime.ReadMemStats(&after)
 		if allocated, depth := after.TotalAlloc-before.TotalAlloc, r.counts().BackendDepth; allocated > 2*size || depth != messages {
-			l.T.Errorf("writing %d of %d messages allocated %d bytes", depth, messages, allocated)
+			l.T.Errorf("writing %d of %d messages allocated %d bytes, want all messages and at most 2 MiB", depth, messages, allocated)
 		}
 	})
 }

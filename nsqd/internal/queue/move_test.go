@@ -58,7 +58,7 @@ func TestOnlyEphemeralMessagesMoveToAnEphemeralTopic(t *testing.T) {
 			t.Fatal(err)
 		}
 		request := fmt.Sprintf("POST /messages/move?topic=t&channel=%s&to=u%%23ephemeral&id=%s", channel, queuedIDs(t, source.channel)[0])
-		if got := strings.TrimSpace(testkit.NewHTTPClient(t, s.Server).Ask(request, nil)); got != want {
+		if got := strings.TrimSpace(testkit.NewHTTPClient(t, s.Server).Call(request, nil)); got != want {
 			t.Errorf("from channel %s: %s, want %s", channel, got, want)
 		}
 		if left, moved := len(queuedIDs(t, source.channel)), len(queuedIDs(t, target.channel)); left+moved != 1 || (left == 1) != (channel == "c") {

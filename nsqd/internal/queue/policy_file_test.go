@@ -56,11 +56,11 @@ func TestPoliciesFollowTheRegistryAndSurviveRestarts(t *testing.T) {
 	}
 	s.restart()
 	if got := enforced(); got != `{"revision":0,"policies":[]}` {
-		t.Errorf("a new nsqd enforces %s", got)
+		t.Errorf("a new nsqd enforces %s, want no policies", got)
 	}
 	s.restart()
 	if _, err := os.Stat(filepath.Join(s.dir, policyFileName)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the policy file before the first change: %v", err)
+		t.Errorf("before the first change, stat of the policy file returned %v, want no file", err)
 	}
 
 	change("/policy/set", `{"topic":"gone","max_age":"1h"}`) // the nsqd has no topic
@@ -110,7 +110,7 @@ func TestPolicyFileFormat(t *testing.T) {
 		{Selector: policy.Selector{Topic: "orders", Channel: "billing"}, MaxAttempts: 5, DeadLetterTopic: "orders.dead"},
 	}
 	if d := f.enforced(); d.Cluster != "c1" || d.Revision != 42 || d.Changed != 1700000000e9 || !slices.Equal(d.Policies, want) || !slices.Equal(f.set.All(), want) {
-		t.Errorf("loaded %+v\n%s", d, &f.logged)
+		t.Errorf("loaded %+v, want revision 42 of cluster c1 with %+v\n%s", d, want, &f.logged)
 	}
 	copied := newTestPolicyFile(t.TempDir())
 	copied.Replace(f.Current())
@@ -142,7 +142,7 @@ func TestUnusablePolicyFileIsReportedAndNotApplied(t *testing.T) {
 		f.save()
 		left, _ := os.ReadFile(f.path())
 		if log := f.logged.String(); f.set != nil || f.Current().Revision != 0 || !strings.Contains(log, tt.want) || !strings.Contains(log, f.path()) || string(left) != tt.content {
-			t.Errorf("%s: applied %v, left %q and logged %s", tt.name, f.set.All(), left, log)
+			t.Errorf("%s: applied %v, left %q and logged %s; want no policies, an unchanged file and %q", tt.name, f.set.All(), left, log, tt.want)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		f.Replace(&wire.Policies{Revision: 3, List: json.RawMessage(`[{"topic":"t","max_depth":1}]`)})
 		synctest.Wait()
 		if text := f.health.text(); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
-			t.Errorf("%d policies apply, and health is %s", f.set.Len(), text)
+			t.Errorf("%d policies apply, and health is %s; want 1 and a write error", f.set.Len(), text)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
@@ -163,12 +163,12 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		time.Sleep(metadataRetry)
 		synctest.Wait()
 		if stored, err := readPolicyFile(f.path()); err != nil || stored.Revision != 3 || f.health.err() != nil {
-			t.Errorf("stored %+v, %v; health is %s", stored, err, f.health.text())
+			t.Errorf("stored %+v, %v, and health is %s; want revision 3 and OK", stored, err, f.health.text())
 		}
 	})
 }
 
-func TestPoliciesOfALaterVersion(t *testing.T) {
+func TestUnsupportedPoliciesAreStoredButNotEnforced(t *testing.T) {
 	list := `[{"topic":"*","max_depth":5,"overflow":"drop-oldest"},{"topic":"key","max_depth":1,"rate":3},` +
 		`{"max_age":{"ready":"1h"},"topic":"type","channel":"c"},{"topic":"value","max_depth":1,"overflow":"spill"},{"topic":"a*b","max_depth":1},7]`
 	f := newTestPolicyFile(t.TempDir())
@@ -180,17 +180,17 @@ func TestPoliciesOfALaterVersion(t *testing.T) {
 		{Selector: policy.Selector{Topic: "value"}, Exempt: true},
 	}
 	if !slices.Equal(f.set.All(), want) || !strings.Contains(f.logged.String(), "upgrade nsqd: policies=5") {
-		t.Errorf("applied %+v and logged %s", f.set.All(), &f.logged)
+		t.Errorf("applied %+v and logged %s; want %+v and advice to upgrade", f.set.All(), &f.logged, want)
 	}
 	f.save()
 	if stored, err := readPolicyFile(f.path()); err != nil || string(stored.List) != list {
-		t.Errorf("an upgraded nsqd would load %+v, %v", stored, err)
+		t.Errorf("an upgraded nsqd would load %+v, %v; want the original list", stored, err)
 	}
 
 	f.Replace(&wire.Policies{Revision: 2, List: json.RawMessage(`[{"topic":"t","max_age":"1s","dead_letter_topic":"t"}]`)})
 	f.save()
 	if stored, err := readPolicyFile(f.path()); f.enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
-		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v", f.enforced().Revision, stored, err)
+		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v; want revision 1", f.enforced().Revision, stored, err)
 	}
 }
 
@@ -211,6 +211,6 @@ func TestLargestPolicyDocumentIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if f.load(); !slices.Equal(f.enforced().Policies, all) {
-		t.Errorf("loaded %d policies\n%s", f.set.Len(), &f.logged)
+		t.Errorf("loaded %d policies, want %d\n%s", f.set.Len(), len(all), &f.logged)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestPoliciesOnAFullDisk(t *testing.T) {
+func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 	for name, deadLetters := range map[string]string{"expiry frees it": "", "dead letters wait": "dead"} {
 		for _, memory := range []int64{0, 1000} {
 			t.Run(name, func(t *testing.T) {
@@ -25,7 +25,7 @@ func TestPoliciesOnAFullDisk(t *testing.T) {
 					time.Sleep(3 * probeInterval)
 					if s := l.status("t", "c"); deadLetters != "" {
 						if s.Blocked == "" || s.Depth+int64(s.ExpiredMoved) != n {
-							t.Errorf("with %d messages on a full disk, the status is %+v", n, s)
+							t.Errorf("with %d messages on a full disk, the status is %+v; want a blocked move and no loss", n, s)
 						}
 						if err := syscall.Mount("", l.opts.DataPath, "", syscall.MS_REMOUNT, "size=64m"); err != nil {
 							t.Fatal(err)
@@ -36,7 +36,7 @@ func TestPoliciesOnAFullDisk(t *testing.T) {
 						}
 					}
 					if s, err := l.status("t", "c"), l.Health(); s.Depth != 0 || s.Expired.Total != uint64(n) || err != nil {
-						t.Errorf("after %d messages expired, health is %v and the status %+v", n, err, s)
+						t.Errorf("after %d messages expired, health is %v and the status %+v; want no error and an empty queue", n, err, s)
 					}
 					if err := os.WriteFile(filepath.Join(l.opts.DataPath, "filler"), make([]byte, smallVolumeSize/2), 0o600); err != nil {
 						t.Error(err)

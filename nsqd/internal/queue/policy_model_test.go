@@ -34,7 +34,7 @@ func checkPolicies(t *testing.T, crashing bool) {
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {
 			defer func() { thrown = recover() }() // rapid catches its panics only on its own goroutine
-			playPolicies(t, rt, crashing)
+			runPolicyModel(t, rt, crashing)
 		})
 		if thrown != nil {
 			panic(thrown)
@@ -63,7 +63,7 @@ type policyModel struct {
 	fresh        map[int]bool // were published after the last kill
 }
 
-func playPolicies(t *testing.T, rt *rapid.T, crashing bool) {
+func runPolicyModel(t *testing.T, rt *rapid.T, crashing bool) {
 	m := &policyModel{t: t, rt: rt, opts: options.Default(), settled: make(map[int]int), gone: make(map[int]bool), fresh: make(map[int]bool)}
 	m.opts.DataPath = t.TempDir()
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")

@@ -217,7 +217,7 @@ func TestLimitIsExactAgainAfterTheRecoveredMessages(t *testing.T) {
 		l.publishEach("t", 0, crashLimit)
 		err := r.c.topic.Publish([][]byte{[]byte("12345")}, 0)
 		if s := l.status("t", "c"); s.Depth != crashLimit || s.Dropped.Total+s.Rejected.Total != 1 {
-			l.T.Errorf("a publish beyond the limit returned %v, and the status is %+v", err, s)
+			l.T.Errorf("a publish beyond the limit returned %v, and the status is %+v; want one dropped or rejected message", err, s)
 		}
 		l.Shutdown()
 		if files, _ := filepath.Glob(filepath.Join(l.opts.DataPath, "*.read.dat")); len(files) > 0 {

@@ -112,10 +112,10 @@ func (l *lab) diskUse(queue string) (bytes int64) {
 
 var twoAttempts = policy.Policy{Selector: testkit.On("t", "c"), MaxAttempts: 2, DeadLetterTopic: "dead"}
 
-func TestDeadLetterAfterTheLastAttempt(t *testing.T) {
+func TestMessageIsDeadLetteredAfterItsLastAttempt(t *testing.T) {
 	for name, fail := range map[string]func(*testkit.Peer, *testkit.Message){
-		"requeue":         func(p *testkit.Peer, m *testkit.Message) { p.Say(fmt.Sprintf("REQ %s 0\n", m.ID)) },
-		"delayed requeue": func(p *testkit.Peer, m *testkit.Message) { p.Say(fmt.Sprintf("REQ %s 3600000\n", m.ID)) },
+		"requeue":         func(p *testkit.Peer, m *testkit.Message) { p.Send(fmt.Sprintf("REQ %s 0\n", m.ID)) },
+		"delayed requeue": func(p *testkit.Peer, m *testkit.Message) { p.Send(fmt.Sprintf("REQ %s 3600000\n", m.ID)) },
 		"timeout":         func(*testkit.Peer, *testkit.Message) { time.Sleep(time.Minute) },
 		"disconnect":      func(p *testkit.Peer, _ *testkit.Message) { p.Conn.Close(); time.Sleep(time.Minute) },
 	} {
@@ -125,11 +125,11 @@ func TestDeadLetterAfterTheLastAttempt(t *testing.T) {
 				queueOf(t, l.Broker, "t", "other")
 				c := l.Consumer("t", "c", 1)
 				l.Publish("t", "poison\x00\n")
-				c.Say(fmt.Sprintf("REQ %s 0\n", c.WantMessage("poison\x00\n", 1).ID))
+				c.Send(fmt.Sprintf("REQ %s 0\n", c.WantMessage("poison\x00\n", 1).ID))
 				fail(c, c.WantMessage("poison\x00\n", 2))
 				s := l.Channel("t", "c")
 				if s.Depth+int64(s.InFlightCount+s.DeferredCount) != 0 || s.Policy.DeadLettered.Total != 1 || s.Policy.Pending != 0 {
-					t.Errorf("the source reports %+v and %+v", s, s.Policy)
+					t.Errorf("the source reports %+v and %+v, want no messages and one dead letter", s, s.Policy)
 				}
 				l.killed().Consumer("dead", "c", 1).WantMessage("poison\x00\n", 1)
 				l.wantBodies("t", "other", "poison\x00\n")
@@ -159,25 +159,25 @@ func TestFullDeadLetterTopicBlocksNothing(t *testing.T) {
 		c := l.Consumer("t", "c", 1)
 		poison := l.publishEach("t", 0, 10)
 		for range poison {
-			c.Say(fmt.Sprintf("REQ %s 0\n", c.Message().ID))
+			c.Send(fmt.Sprintf("REQ %s 0\n", c.Message().ID))
 		}
 		l.Publish("t", "good")
 		c.Fin(c.WantMessage("good", 1))
 		c.WantNone(70 * time.Second)
 		s := l.status("t", "c")
 		if dead := l.status("dead", ""); s.Pending != 7 || !strings.Contains(s.Blocked, "max-depth 3") || dead.Depth != 3 || dead.Rejected.Total != 0 {
-			l.T.Errorf("the source reports %+v, and the target %+v", s, dead)
+			l.T.Errorf("the source reports %+v, and the target %+v; want 7 blocked dead letters and 3 moved", s, dead)
 		}
 		l.Shutdown()
 		l = newLab(l.T, inDir(l.opts.DataPath))
 		l.setPolicies(policies...)
 		if s := l.status("t", "c"); s.Pending != 7 || s.Blocked == "" {
-			l.T.Errorf("after a restart, the source reports %+v", s)
+			l.T.Errorf("after a restart, the source reports %+v, want 7 blocked dead letters", s)
 		}
 		l.wantBodies("dead", "c", poison...)
 		l.wantBodies("t", "c")
 		if s := l.status("t", "c"); s.Pending != 0 || s.Blocked != "" {
-			l.T.Errorf("after the target was consumed, the source reports %+v", s)
+			l.T.Errorf("after the target was consumed, the source reports %+v, want no pending dead letters", s)
 		}
 	})
 }
@@ -241,7 +241,7 @@ func TestRejectRefusesTheWholePublish(t *testing.T) {
 			Want("OK", "OK", "E_MPUB_FAILED MPUB"+full, "OK", "E_PUB_FAILED PUB"+full, "E_DPUB_FAILED DPUB"+full, "OK")
 		refused := l.Stats(stats.Filter{}).Refusals.Publishes[progress.QueueFull].Count
 		if s := l.status("t", "c"); s.Depth != 10 || s.Rejected.Total != 4 || !s.Full || refused != 3 {
-			l.T.Errorf("the status is %+v after %d refusals", s, refused)
+			l.T.Errorf("the status is %+v after %d refusals, want a full queue of 10, 4 rejected messages and 3 refusals", s, refused)
 		}
 		l.wantBodies("t", "c", want...)
 		l.wantBodies("t", "other", want...)
@@ -276,7 +276,7 @@ func TestConcurrentPublishersFillTheLimitExactly(t *testing.T) {
 				accepted.Add(2)
 			}
 			if depth := max(statusOf(a).Depth, statusOf(b).Depth); depth != limit {
-				t.Errorf("a publish was refused at depth %d", depth)
+				t.Errorf("a publish was refused at depth %d, want %d", depth, limit)
 			}
 		})
 	}
@@ -292,11 +292,11 @@ func TestDropOldestKeepsTheNewestAndFreesDiskSpace(t *testing.T) {
 			all := l.publishEach("t", 0, 1500)
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: 300, Overflow: policy.DropOldest})
 			if s := l.status("t", channel); s.Depth != 300 || s.Dropped.Total != 1200 {
-				l.T.Errorf("after the policy was set: %+v", s)
+				l.T.Errorf("after the policy was set: %+v, want 300 queued and 1200 dropped", s)
 			}
 			all = append(all, l.publishEach("t", 1500, 2500)...)
 			if s, used := l.status("t", channel), l.diskUse(queue); s.Depth != 300 || s.Bytes != 300*35 || s.Dropped.Total != 2200 || used > 32<<10 {
-				l.T.Errorf("with %d bytes on disk: %+v", used, s)
+				l.T.Errorf("with %d bytes on disk: %+v, want 300 queued, 2200 dropped and the space freed", used, s)
 			}
 			l.wantBodies("t", "c", all[2200:]...)
 		})
@@ -309,7 +309,7 @@ func TestDropOldestDropsDeferredButNotInFlightMessages(t *testing.T) {
 		c := l.Consumer("t", "c", 1)
 		l.Publish("t", "in flight")
 		m := c.WantMessage("in flight", 1)
-		c.Say("RDY 0\n")
+		c.Send("RDY 0\n")
 		l.Dial(testkit.DPub("t", "500", "deferred")).Want("OK")
 		time.Sleep(time.Millisecond)
 		kept := l.publishEach("t", 0, 2)
@@ -319,7 +319,7 @@ func TestDropOldestDropsDeferredButNotInFlightMessages(t *testing.T) {
 	})
 }
 
-func TestExpiryWithoutConsumers(t *testing.T) {
+func TestMessagesExpireWithoutConsumers(t *testing.T) {
 	for _, tt := range []struct{ channel, deadLetters string }{{"c", ""}, {"", ""}, {"c", "dead"}, {"", "dead"}} {
 		inEachStorage(t, func(l *lab) {
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(20 * time.Second), DeadLetterTopic: tt.deadLetters})
@@ -332,7 +332,7 @@ func TestExpiryWithoutConsumers(t *testing.T) {
 			}
 			time.Sleep(3 * time.Second)
 			if s, used := l.status("t", tt.channel), l.diskUse(q.store.name); s.Depth != 10 || s.Expired.Total != 1500 || used > 16<<10 {
-				l.T.Errorf("%+v: with %d bytes on disk: %+v", tt, used, s)
+				l.T.Errorf("%+v: with %d bytes on disk: %+v, want 10 queued, 1500 expired and at most 16 KiB", tt, used, s)
 			}
 			if l.wantBodies("t", "c", young...); tt.deadLetters != "" {
 				l.wantBodies("dead", "c", old...)
@@ -347,7 +347,7 @@ func TestExpiryWithoutConsumers(t *testing.T) {
 	}
 }
 
-func TestExpiryOfDeferredAndInFlightMessages(t *testing.T) {
+func TestDeferredAndInFlightMessagesExpireWhenTheyReturn(t *testing.T) {
 	inEachStorage(t, func(l *lab) {
 		l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(10 * time.Second)})
 		c := l.Consumer("t", "c", 10)
@@ -357,10 +357,10 @@ func TestExpiryOfDeferredAndInFlightMessages(t *testing.T) {
 		c.WantMessage("timed out", 1)
 		time.Sleep(15 * time.Second)
 		c.Fin(finished)
-		c.Say(fmt.Sprintf("REQ %s 0\n", requeued.ID))
+		c.Send(fmt.Sprintf("REQ %s 0\n", requeued.ID))
 		c.WantNone(70 * time.Second)
 		if s := l.Channel("t", "c"); s.FinishCount != 1 || s.Policy.Expired.Total != 3 || s.Policy.Depth != 0 {
-			l.T.Errorf("%d messages were finished, and the status is %+v", s.FinishCount, s.Policy)
+			l.T.Errorf("%d messages were finished, and the status is %+v; want 1 finished and 3 expired", s.FinishCount, s.Policy)
 		}
 	})
 }
@@ -372,7 +372,7 @@ func TestExpiredMessagesWaitForAFullDeadLetterTopic(t *testing.T) {
 		old := l.publishEach("t", 0, 20)
 		time.Sleep(2 * time.Minute)
 		if s := l.status("t", "c"); s.Depth != 15 || s.Blocked == "" || s.ExpiredMoved != 5 {
-			l.T.Errorf("the status is %+v", s)
+			l.T.Errorf("the status is %+v, want 15 blocked messages and 5 moved", s)
 		}
 		l.Publish("t", "young")
 		l.wantBodies("t", "c", "young")
@@ -380,7 +380,7 @@ func TestExpiredMessagesWaitForAFullDeadLetterTopic(t *testing.T) {
 	})
 }
 
-func TestPolicyOverHTTP(t *testing.T) {
+func TestHTTPReportsFullQueuesAndRedrives(t *testing.T) {
 	s := openServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s.Server)
 	setPolicies(t, s.Broker, policy.Policy{Selector: testkit.On("t", "c"), MaxDepth: 3})
@@ -402,11 +402,11 @@ func TestPolicyOverHTTP(t *testing.T) {
 		{"POST /messages/redrive?topic=t&channel=other&to=u&to_channel=c", "", `200 {"moved":0,"remaining":0}`},
 		{"POST /messages/redrive?topic=t&channel=c&to=t&to_channel=other", "", `200 {"moved":3,"remaining":0}`},
 	} {
-		if got := strings.TrimSpace(c.Ask(step.request, strings.NewReader(step.body))); got != step.want {
+		if got := strings.TrimSpace(c.Call(step.request, strings.NewReader(step.body))); got != step.want {
 			t.Errorf("%s: %s, want %s", step.request, got, step.want)
 		}
 	}
-	metrics := c.Ask(http.MethodGet+" /metrics", nil)
+	metrics := c.Call(http.MethodGet+" /metrics", nil)
 	for _, want := range []string{`nsqd_policy_rejected_total{channel="c",topic="t"} 5`, `nsqd_publishes_refused_total{reason="queue_full"} 2`} {
 		if !strings.Contains(metrics, want) {
 			t.Errorf("/metrics lacks %s", want)
@@ -486,7 +486,7 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	all.Wait()
 	for n := range times {
 		if got := times[n].Load(); got != 1 {
-			t.Fatalf("message %d was finished %d times; the source reports %+v", n, got, statusOf(source))
+			t.Fatalf("message %d was finished %d times, want once; the source reports %+v", n, got, statusOf(source))
 		}
 	}
 	// A dead letter can be redriven and finished before the move that copied it releases the original.
@@ -495,7 +495,7 @@ func TestConcurrentMovesNeitherLoseNorDuplicate(t *testing.T) {
 	c.backlog.moves.resume()
 	c.mu.Unlock()
 	if left, moved := s.topics.unfinishedCount(), statusOf(source).DeadLettered.Total; left != 0 || moved == 0 {
-		t.Errorf("%d messages are left after %d dead letters", left, moved)
+		t.Errorf("%d messages are left after %d dead letters, want none left and some dead letters", left, moved)
 	}
 }
 
@@ -518,7 +518,7 @@ func TestPoliciesFreeDiskSpaceWithinAFile(t *testing.T) {
 					time.Sleep(tt.pause)
 				}
 				if used := l.diskUse("t:c"); used > tt.most {
-					t.Errorf("the queue uses %d bytes after 12 MB were published", used)
+					t.Errorf("the queue uses %d bytes after 12 MB were published, want at most %d", used, tt.most)
 				}
 				kept := l.status("t", "c").Depth
 				l.Publish("t", "last")

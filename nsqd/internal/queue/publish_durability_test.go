@@ -20,12 +20,12 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// With --sync-every=1 a message that is acknowledged is in a topic and channel that
-// nsqd.dat names: else a crash forgets both, and their files with them.
-func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
+// With --sync-every=1, nsqd.dat lists the topic and channel of an acknowledged message. Otherwise a restart after
+// a crash would ignore their files.
+func TestSyncedPublishSavesMetadataFirst(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
-	s := newServer(o, hclog.NewNullLogger()) // whose metadataFile.run does not run
+	s := newServer(o, hclog.NewNullLogger()) // not opened, so nothing is saved in the background
 	topic, _, err := s.topics.open("t", false, false)
 	if err != nil {
 		t.Fatal(err)
@@ -42,16 +42,16 @@ func TestAcknowledgedMeansNamedInMetadata(t *testing.T) {
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil || len(saved.Topics) != 1 || len(saved.Topics[0].Channels) != 1 {
-		t.Errorf("nsqd.dat is %s, %v", b, err)
+		t.Errorf("nsqd.dat is %s, %v; want one topic with one channel", b, err)
 	}
 	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A message that cannot be named there is not acknowledged; nsqd.dat is tried again,
-// and until then the server is ill.
-func TestMetadataThatCannotBeWritten(t *testing.T) {
+// While nsqd.dat cannot be written, publishes to a new topic fail and the server is unhealthy. The next publish
+// retries the write.
+func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := newServer(o, hclog.NewNullLogger())
@@ -59,14 +59,14 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.metadata.path(), 0o700); err != nil { // no file can take its name
+	if err := os.Mkdir(s.metadata.path(), 0o700); err != nil { // a file cannot replace a directory
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == nil {
-		t.Error("a message is acknowledged whose topic nsqd.dat does not name")
+		t.Error("a message was acknowledged although nsqd.dat does not list its topic")
 	}
 	if s.Health() == nil {
-		t.Error("health is OK")
+		t.Error("health is OK, want an error")
 	}
 	if err := os.Remove(s.metadata.path()); err != nil {
 		t.Fatal(err)
@@ -75,14 +75,14 @@ func TestMetadataThatCannotBeWritten(t *testing.T) {
 		t.Error(err)
 	}
 	if err := s.Health(); err != nil {
-		t.Errorf("health is %v", err)
+		t.Errorf("health is %v, want no error", err)
 	}
 	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestMetadataThatIsNone(t *testing.T) {
+func TestInvalidMetadataIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		"":               "unexpected end of JSON input",
 		`{"topics":12}`:  "topics must not be a JSON number",
@@ -100,7 +100,7 @@ func TestMetadataThatIsNone(t *testing.T) {
 	}
 }
 
-// os.CreateTemp would take "" for another folder, perhaps on another disk.
+// For an empty path, os.CreateTemp would use the temporary directory, which may be on another disk.
 func TestProbeIsInTheWorkingDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
@@ -109,9 +109,9 @@ func TestProbeIsInTheWorkingDirectory(t *testing.T) {
 	}
 }
 
-// What is ill for the want of room is well again when there is room, even if nobody
-// writes to it; what is ill for another reason is not.
-func TestHealthEndsWithTheWant(t *testing.T) {
+// An error from a full disk ends when there is space again, even if the queue gets no more writes. Other errors
+// remain.
+func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options.Default()
 		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
@@ -128,7 +128,7 @@ func TestHealthEndsWithTheWant(t *testing.T) {
 		}
 		time.Sleep(2 * probeInterval)
 		if err := s.Health(); err != nil {
-			t.Errorf("health is %v", err)
+			t.Errorf("health is %v, want no error", err)
 		}
 		broken := errors.New("input/output error")
 		s.health.failed("broken", broken)
@@ -141,11 +141,13 @@ func TestHealthEndsWithTheWant(t *testing.T) {
 	})
 }
 
-// One message that is not finished for long does not keep all others on disk, and a
-// crash does not bring those back. It comes back itself.
-func TestOneUnfinishedMessageHoldsUpNobody(t *testing.T) { synctest.Test(t, holdsUpNobody) }
+// A message that stays unfinished does not retain all later ones on disk. A crash brings back that message, but
+// few of the finished ones.
+func TestUnfinishedMessageRetainsFewOthersOnDisk(t *testing.T) {
+	synctest.Test(t, checkUnfinishedMessageRetainsFewOthers)
+}
 
-func holdsUpNobody(t *testing.T) {
+func checkUnfinishedMessageRetainsFewOthers(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.SyncEvery = t.TempDir(), 1
 	s := newServer(o, hclog.NewNullLogger())
@@ -191,7 +193,7 @@ func holdsUpNobody(t *testing.T) {
 	if err := c.requeue(co, late, time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	c.take(co, nil) // takes nothing, and lets go of what can go
+	c.take(co, nil) // delivers nothing, but releases the finished records
 	time.Sleep(2 * o.SyncTimeout)
 	crashed := filepath.Join(t.TempDir(), "crashed")
 	if err := os.CopyFS(crashed, os.DirFS(o.DataPath)); err != nil {
@@ -206,18 +208,17 @@ func holdsUpNobody(t *testing.T) {
 	if err := r.topics.load(); err != nil {
 		t.Fatal(err)
 	}
-	// What was read since the positions were written comes again, but not all of it.
+	// Only the messages read since the positions were last written are delivered again.
 	if depth := r.FindTopic("t").FindChannel("c").stats(stats.Filter{}, newStream(o)).Depth; depth < 1 || depth > 2*compactThreshold {
-		t.Errorf("after a crash %d messages come again, of %d", depth, finished)
+		t.Errorf("after a crash, %d messages are queued, want 1 to %d", depth, 2*compactThreshold)
 	}
 	if err := r.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A publish that comes too late for a channel that is being deleted misses it, and
-// nobody is ill.
-func TestDeletedChannelIsNotIll(t *testing.T) {
+// A publish that races with the deletion of a channel skips that channel without an error.
+func TestPublishToADeletedChannelIsNoHealthProblem(t *testing.T) {
 	o := options.Default()
 	o.DataPath, o.MemQueueSize = t.TempDir(), 0
 	s := newServer(o, hclog.NewNullLogger())
@@ -236,17 +237,17 @@ func TestDeletedChannelIsNotIll(t *testing.T) {
 		t.Errorf("publish to a deleted channel: %v", err)
 	}
 	if err := s.Health(); err != nil {
-		t.Errorf("health is %v", err)
+		t.Errorf("health is %v, want no error", err)
 	}
 	if err := s.topics.close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A deferred message keeps its time over crashes at any moment: after it was moved
-// and before the positions say so, and after other deadlines have been written.
-func TestDeferredMessageOverCrashes(t *testing.T) {
-	for name, pins := range map[string]int{"moved": 20, "in its place": compactThreshold} {
+// A deferred message keeps its deadline across crashes: after compaction has moved it but before the positions are
+// saved, and after other deadlines were written.
+func TestDeferredMessageKeepsItsDeadlineAcrossCrashes(t *testing.T) {
+	for name, pins := range map[string]int{"moved": 20, "not moved": compactThreshold} {
 		t.Run(name, func(t *testing.T) { deferredOverCrashes(t, pins) })
 	}
 }
@@ -258,7 +259,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 		dir := t.TempDir()
 		begin := func(n int) (*testServer, *Topic, *Channel, *Consumer) {
 			t.Helper()
-			if n > 0 { // the one before is not closed: it crashes
+			if n > 0 { // the previous server is not closed, as in a crash
 				crashed := filepath.Join(dir, strings.Repeat("x", n))
 				if err := os.CopyFS(crashed, os.DirFS(o.DataPath)); err != nil {
 					t.Fatal(err)
@@ -295,7 +296,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 				}
 			}
 		}
-		// drain finishes what is delivered, and returns how often that was the late one.
+		// drain finishes all deliveries, and returns how many were of the deferred message.
 		drain := func(c *Channel, co *Consumer) (late int) {
 			for batch := c.take(co, nil); len(batch) > 0; batch = c.take(co, nil) {
 				for _, d := range batch {
@@ -315,7 +316,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 			if drain(c, co) > 0 {
 				t.Fatalf("the deferred message is delivered early, after %d crashes", n-1)
 			}
-			for range 4 { // more deadlines, which make their file be written anew
+			for range 4 { // more deadlines cause a rewrite of their file
 				publish(topic, 1, "soon", time.Millisecond)
 			}
 			if drain(c, co) > 0 {
@@ -329,14 +330,13 @@ func deferredOverCrashes(t *testing.T, pins int) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if late := drain(c, co); late != 1 {
-			t.Errorf("after its time the deferred message is delivered %d times, want once", late)
+			t.Errorf("after its deadline, the deferred message was delivered %d times, want once", late)
 		}
 	})
 }
 
-// A deadline that is not written whole spoils none of those that are written later;
-// and what was not taken is not remembered.
-func TestDeadlineThatIsNotWritten(t *testing.T) {
+// A partly written deadline does not corrupt later ones, and the deadline of a refused message is not stored.
+func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "deadlines")
 	d, err := openDeadlines(path, synced{})
 	if err != nil {
@@ -352,9 +352,9 @@ func TestDeadlineThatIsNotWritten(t *testing.T) {
 	if _, err := whole.Write([]byte("half")); err != nil {
 		t.Fatal(err)
 	}
-	whole.Close() // the next write fails behind half a record
+	whole.Close() // the next write fails, and the file ends in half a record
 	if err := d.add(message("0000000000000002")); err == nil {
-		t.Fatal("a write to a closed file is no error")
+		t.Fatal("a write to a closed file succeeded")
 	}
 	(&store{deadlines: d}).forget(message("0000000000000002"))
 	if err := d.add(message("0000000000000003")); err != nil {
@@ -374,23 +374,22 @@ func TestDeadlineThatIsNotWritten(t *testing.T) {
 	}
 }
 
-// killed returns a server on the lab's files as they are at this moment: what is there
-// if somebody kills it.
+// killed returns a server on a copy of the lab's current files, which are those that kill -9 would leave.
 func (l *lab) killed() *lab {
 	l.T.Helper()
-	synctest.Wait() // what is being written is written
-	folder := l.T.TempDir()
-	if err := os.CopyFS(folder, os.DirFS(l.opts.DataPath)); err != nil {
+	synctest.Wait() // lets writes in progress finish
+	dir := l.T.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(l.opts.DataPath)); err != nil {
 		l.T.Fatal(err)
 	}
-	return newLab(l.T, func(o *options.Options) { o.DataPath, o.MemQueueSize = folder, l.opts.MemQueueSize })
+	return newLab(l.T, func(o *options.Options) { o.DataPath, o.MemQueueSize = dir, l.opts.MemQueueSize })
 }
 
-// bodies returns what a consumer of the channel is sent, and finishes it.
+// bodies consumes the channel and returns the bodies of its messages.
 func (l *lab) bodies(topic, channel string) (all []string) {
 	l.T.Helper()
 	c := l.Consumer(topic, channel, 100)
-	c.Patience = time.Second
+	c.Timeout = time.Second
 	for {
 		_, payload, err := c.Next()
 		if err != nil {
@@ -412,8 +411,7 @@ func numbers(from, to int) (all []string) {
 	return all
 }
 
-// A kill brings back what was on disk and is not finished, whatever was read ahead, and
-// nothing else.
+// After a kill, exactly the unfinished messages on disk are delivered, including those that were read ahead.
 func TestReadAheadIsNotLost(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		c := l.Consumer("t", "c", 1)
@@ -421,20 +419,20 @@ func TestReadAheadIsNotLost(t *testing.T) {
 		for range 30 {
 			c.Fin(c.Message())
 		}
-		c.Message() // is in flight
+		c.Message() // stays in flight
 		time.Sleep(2 * l.opts.SyncTimeout)
 		if got := l.killed().bodies("t", "c"); !slices.Equal(got, numbers(30, 1000)) {
-			t.Errorf("after a kill %d messages come: %.100q", len(got), got)
+			t.Errorf("after a kill, %d messages were delivered, want 970: %.100q", len(got), got)
 		}
 	})
 }
 
-// What was on disk in a topic stays on disk when its channels get it.
-func TestTopicHandsOverOnDisk(t *testing.T) {
+// A topic's messages on disk move to its channels' disk queues, not to their memory.
+func TestTopicMovesItsDiskBacklogToDisk(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
 		l.Publish("t", numbers(0, 100)...)
 		topic := l.FindTopic("t")
-		for _, name := range []string{"a", "b"} { // the first gets all, the other nothing
+		for _, name := range []string{"a", "b"} { // the first channel receives the whole backlog
 			if _, err := topic.Channel(name); err != nil {
 				t.Fatal(err)
 			}
@@ -445,16 +443,16 @@ func TestTopicHandsOverOnDisk(t *testing.T) {
 		got := k.bodies("t", "a")
 		slices.SortFunc(got, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 		if want := numbers(10, 100); !slices.Equal(got, want) {
-			t.Errorf("after a kill %d messages come, want the %d that were on disk: %.100q", len(got), len(want), got)
+			t.Errorf("after a kill, %d messages were delivered, want the %d that were on disk: %.100q", len(got), len(want), got)
 		}
 		if got := k.bodies("t", "b"); len(got) > 0 {
-			t.Errorf("a channel that came later has %q", got)
+			t.Errorf("the later channel has %q, want no messages", got)
 		}
 	})
 }
 
-// From its beginning on a drain may be killed: what is not finished is on disk.
-func TestDrainIsCutShort(t *testing.T) {
+// All unfinished messages are on disk from the start of a drain.
+func TestKillDuringADrainLosesNothing(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		slow := l.Consumer("t", "slow", 5)
 		if _, err := l.FindTopic("t").Channel("idle"); err != nil {
@@ -472,11 +470,11 @@ func TestDrainIsCutShort(t *testing.T) {
 		k := l.killed()
 		for channel, want := range map[string]int{"slow": 101, "idle": 101} {
 			if c := k.Channel("t", channel); c.Depth+int64(c.DeferredCount) != int64(want) || c.DeferredCount != 1 {
-				t.Errorf("killed at once, %s has %d messages and %d deferred, want %d in all", channel, c.Depth, c.DeferredCount, want)
+				t.Errorf("after an immediate kill, %s has %d queued and %d deferred messages, want %d in total", channel, c.Depth, c.DeferredCount, want)
 			}
 		}
 		if got := k.bodies("alone", "new"); !slices.Equal(got, []string{"in the topic"}) {
-			t.Errorf("killed at once, the topic without channels has %q", got)
+			t.Errorf("after an immediate kill, the topic without channels has %q, want its message", got)
 		}
 
 		finished := make(map[string]bool)
@@ -491,19 +489,18 @@ func TestDrainIsCutShort(t *testing.T) {
 		got := k.bodies("t", "slow")
 		for _, body := range got {
 			if finished[body] || body == "late" {
-				t.Errorf("killed later, %s is delivered", body)
+				t.Errorf("after a later kill, the finished or deferred message %s was delivered", body)
 			}
 		}
 		if len(got) != 80 || k.Channel("t", "slow").DeferredCount != 1 {
-			t.Errorf("killed later, %d messages come, want 80, and one more later", len(got))
+			t.Errorf("after a later kill, %d messages were delivered, want 80 and one deferred message", len(got))
 		}
 	})
 }
 
-// What nsqd has no room for, an ephemeral channel drops; what its consumers are ready
-// for finds room, in a topic of any kind. An ordinary channel of an ephemeral topic has
-// all the room there is.
-func TestEphemeralWithoutMemory(t *testing.T) {
+// An ephemeral channel accepts as many messages as fit in memory, plus those that its consumers are ready for, and
+// drops the rest. A durable channel of an ephemeral topic drops none.
+func TestEphemeralChannelDropsOnlyBeyondItsCapacity(t *testing.T) {
 	for _, tt := range []struct {
 		topic, channel string
 		memory         int64
@@ -531,9 +528,8 @@ func TestEphemeralWithoutMemory(t *testing.T) {
 	}
 }
 
-// What is published while the lookupds are asked for the channels of a new topic is for
-// those channels too.
-func TestEphemeralTopicThatStarts(t *testing.T) {
+// Messages published while a new topic waits for the nsqlookupds also reach its channels.
+func TestStartingEphemeralTopicKeepsItsMessages(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		topic, _, err := l.topics.open("t#ephemeral", false, true)
 		if err != nil {
@@ -548,9 +544,9 @@ func TestEphemeralTopicThatStarts(t *testing.T) {
 	})
 }
 
-// What waits in a topic stays there until an ephemeral channel has room for it: who looks
-// at the topic for a moment takes what is sent to it, and no more.
-func TestEphemeralReadsWhatHasWaited(t *testing.T) {
+// A topic keeps its backlog until an ephemeral channel has capacity. A short subscription removes only the
+// messages that were sent to it.
+func TestTopicBacklogWaitsForEphemeralCapacity(t *testing.T) {
 	for _, memory := range []int64{0, 3, 10_000} {
 		t.Run(fmt.Sprint(memory), func(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
@@ -563,7 +559,7 @@ func TestEphemeralReadsWhatHasWaited(t *testing.T) {
 			})
 		})
 	}
-	t.Run("for a moment", func(t *testing.T) {
+	t.Run("short subscription", func(t *testing.T) {
 		inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 			l.Publish("t", numbers(0, 1000)...)
 			c := l.Consumer("t", "c#ephemeral", 5)
@@ -582,16 +578,15 @@ func TestEphemeralReadsWhatHasWaited(t *testing.T) {
 	})
 }
 
-// Room comes without a FIN too: from messages that are sampled away, and from a channel that
-// is emptied.
-func TestEphemeralFindsRoomWithoutAFin(t *testing.T) {
+// Sampling and emptying the channel also free capacity.
+func TestEphemeralCapacityIsFreedWithoutAFIN(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		l.Publish("t", numbers(0, 5000)...)
 		c := l.Dial(testkit.Identify(`"sample_rate":10,"msg_timeout":900000`), testkit.Sub("t", "c#ephemeral"), "RDY 1000\n")
 		c.Want("OK", "OK")
 		time.Sleep(time.Second)
 		if depth := l.FindTopic("t").backlogDepth(); depth != 0 {
-			t.Errorf("%d messages still wait for a consumer that wants a tenth of them", depth)
+			t.Errorf("%d messages are still in the topic of a sampling consumer, want 0", depth)
 		}
 	})
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 10 }, func(l *lab) {
@@ -603,7 +598,7 @@ func TestEphemeralFindsRoomWithoutAFin(t *testing.T) {
 		for _, want := range []int64{15, 5, 0} {
 			synctest.Wait()
 			if depth := l.FindTopic("t").backlogDepth(); depth != want {
-				t.Errorf("%d messages wait in the topic, want %d", depth, want)
+				t.Errorf("%d messages are in the topic, want %d", depth, want)
 			}
 			if err := channel.Empty(); err != nil {
 				t.Fatal(err)

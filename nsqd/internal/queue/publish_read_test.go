@@ -35,7 +35,7 @@ func bodies(s *Batch) (all [][]byte) {
 	return all
 }
 
-// Whatever comes is refused, or begins with exactly what mpub makes of the result.
+// Any input is either refused, or starts with the MPUB encoding of the decoded messages.
 func FuzzMPUBBody(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Add(testkit.MPubBody("a"))
@@ -48,22 +48,22 @@ func FuzzMPUBBody(f *testing.F) {
 		got, err := ReadBatch(bufio.NewReader(bytes.NewReader(body)), &options.Options{MaxBodySize: 1 << 20, MaxMsgSize: most})
 		if err != nil {
 			if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != "E_BAD_BODY" && e.Code != "E_BAD_MESSAGE" {
-				t.Fatalf("error %v", err)
+				t.Fatalf("got the error %v, want E_BAD_BODY or E_BAD_MESSAGE", err)
 			}
 			return
 		}
 		if !bytes.HasPrefix(body, testkit.MPubBody(testkit.Texts(bodies(got))...)) {
-			t.Fatalf("%q does not give %q", bodies(got), body)
+			t.Fatalf("the messages %q do not encode to a prefix of %q", bodies(got), body)
 		}
 		for _, b := range bodies(got) {
 			if len(b) == 0 || len(b) > most || cap(b) != len(b) {
-				t.Fatalf("message of length %d and capacity %d", len(b), cap(b))
+				t.Fatalf("a message has length %d and capacity %d, want equal values within the limit", len(b), cap(b))
 			}
 		}
 	})
 }
 
-func TestSplitLines(t *testing.T) {
+func TestSplitLinesSkipsEmptyLinesAndLimitsTheirSize(t *testing.T) {
 	tests := []struct {
 		body string
 		want []string
@@ -85,8 +85,7 @@ func TestSplitLines(t *testing.T) {
 	}
 }
 
-// However long the body, a line that stays keeps a small part of it alive, and the memory
-// of a chunk is in use.
+// A retained line keeps only one bounded chunk alive, however long the body is. Chunks are mostly full.
 func TestLinesShareChunks(t *testing.T) {
 	for _, line := range []int{1, 100, 5000, protocol.BodyChunk - 1, protocol.BodyChunk, protocol.BodyChunk + 1, 3 * protocol.BodyChunk} {
 		var body []byte
@@ -101,15 +100,15 @@ func TestLinesShareChunks(t *testing.T) {
 		}
 		for _, p := range got.chunks {
 			if size := cap(p.frames); size > max(protocol.BodyChunk, frameHeader+line) || len(p.frames) < size*7/8 && len(p.frames) < size-frameHeader-line {
-				t.Errorf("lines of %d bytes: %d bytes in %d", line, len(p.frames), size)
+				t.Errorf("lines of %d bytes: a chunk uses %d of %d bytes, want a bounded and mostly full chunk", line, len(p.frames), size)
 			}
 		}
 	}
 }
 
-// Bodies around the sizes of chunks and buffers come out of an MPUB as they went in,
-// and cannot reach into each other.
-func TestMPUBBodiesOfAnySize(t *testing.T) {
+// Bodies with sizes near those of chunks and buffers are decoded intact, and appending to one does not overwrite
+// another.
+func TestMPUBDecodesBodiesOfAnySize(t *testing.T) {
 	sizes := rapid.OneOf(rapid.IntRange(1, 300), rapid.SampledFrom([]int{protocol.ReadBuffer - 4, protocol.ReadBuffer, protocol.BodyChunk - 8, protocol.BodyChunk - 4, protocol.BodyChunk - 1, protocol.BodyChunk, protocol.BodyChunk + 1, 2*protocol.BodyChunk + 3, 4 * protocol.BodyChunk, 5*protocol.BodyChunk + 1}))
 	rapid.Check(t, func(t *rapid.T) {
 		var bodies []string
@@ -126,13 +125,13 @@ func TestMPUBBodiesOfAnySize(t *testing.T) {
 			t.Fatal(err)
 		}
 		if rest, err := r.ReadString('\n'); rest != "NOP\n" {
-			t.Fatalf("behind the body comes %q, %v", rest, err)
+			t.Fatalf("the body is followed by %q, %v; want the next command", rest, err)
 		}
 		for i := range got {
 			_ = append(got[i], "overwritten"...)
 		}
 		if !slices.Equal(testkit.Texts(got), bodies) {
-			t.Fatalf("%d bodies differ from those that were sent", len(got))
+			t.Fatalf("the %d decoded bodies differ from the sent ones", len(got))
 		}
 	})
 }

@@ -53,7 +53,7 @@ func TestPrimaryHoldsDeliveryUntilFailoverIsKnown(t *testing.T) {
 	co := r.subscribe(c)
 	r.awaitProblem("cannot") // it has tried to reach the replica
 	if early := c.take(co, nil); len(early) > 0 {
-		t.Fatalf("%d messages are delivered", len(early))
+		t.Fatalf("%d messages were delivered, want 0", len(early))
 	}
 	r.replica = r.start(inDir(r.replica.opts.DataPath))
 	r.wantDelivered(r.primary, "t", "c", sortedNumbers(10, 20))
@@ -66,7 +66,7 @@ func TestPrimaryKeepsMessagesUntilFailoverIsReplicated(t *testing.T) {
 	r.replica = r.start(withReplica)
 	refusing := func(o *options.Options) {
 		o.AuthHTTPAddresses, o.LookupdTrust = []string{replicationAuthServer(t)}, true
-	} // is nobody's replica
+	} // no primary can use it as a replica
 	r.primary = r.start(withReplica, refusing)
 	r.awaitSync()
 	topic, _ := r.queue(r.primary, "t", "c")
@@ -131,7 +131,7 @@ func TestImportPersistsMetadata(t *testing.T) {
 	m := &Message{ID: MessageID([]byte("0123456789abcdef")), Timestamp: time.Now().UnixNano(), Body: []byte("m")}
 	r.must(s.replication.Import([]replication.Batch{{Queues: []string{"t:imported"}, Frames: m.appendFrame(nil)}}))
 	if saved, err := os.ReadFile(s.metadata.path()); err != nil || !strings.Contains(string(saved), `"imported"`) {
-		t.Errorf("nsqd.dat is %s, %v", saved, err)
+		t.Errorf("nsqd.dat is %s, %v; want it to list the imported channel", saved, err)
 	}
 }
 
@@ -155,7 +155,7 @@ func TestHandOverIncludesCopiesOfAbsentPrimaries(t *testing.T) {
 			t.Error("the drain ends although no other nsqd has the messages")
 		case <-time.After(4 * drainTick):
 		}
-		heir := r.start()
+		successor := r.start()
 		r.await("the drain ends", func() bool {
 			select {
 			case <-r.replica.Drained():
@@ -165,7 +165,7 @@ func TestHandOverIncludesCopiesOfAbsentPrimaries(t *testing.T) {
 			}
 		})
 		r.must(r.replica.Close())
-		r.wantDelivered(heir, "t", "c", sortedNumbers(0, 100))
+		r.wantDelivered(successor, "t", "c", sortedNumbers(0, 100))
 	})
 }
 
@@ -177,7 +177,7 @@ func TestHandOverNeedsAReplicaOnlyForMessages(t *testing.T) {
 		r.publish(topic, 0, messages, 0)
 		s.HandOver()
 		if err := s.Close(); (err != nil) != (messages > 0) {
-			t.Errorf("Close returns %v", err)
+			t.Errorf("Close returned %v, want an error only if there are messages", err)
 		}
 	})
 }
@@ -190,10 +190,10 @@ func TestDisablingReplicationDeletesTheCopy(t *testing.T) {
 	r.publish(topic, 0, 100, 0)
 	r.must(r.primary.Close())
 	if problem := r.primary.Replication.Status().Problem; problem != "" {
-		t.Errorf("after a graceful exit, the primary reports %q", problem)
+		t.Errorf("after a graceful exit, the primary reports %q, want no problem", problem)
 	}
 	if status := r.record(); !status.Stopped || status.State == replicaset.FailedOver {
-		t.Errorf("after a graceful exit, the record is %+v", status)
+		t.Errorf("after a graceful exit, the record is %+v, want it stopped without a failover", status)
 	}
 	r.primary = r.start(inDir(r.primary.opts.DataPath))
 	r.await("the copy and the record are deleted", func() bool { return r.held().ID == "" && r.record().Epoch == 0 })
@@ -201,8 +201,8 @@ func TestDisablingReplicationDeletesTheCopy(t *testing.T) {
 	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 100))
 }
 
-// A primary that restarts with an earlier clock and an older ledger does not reuse the IDs of
-// finished messages. Its replica would take the new messages for finished.
+// A primary that restarts with an earlier clock and an older ledger does not reuse the IDs of finished messages.
+// Its replica would treat the new messages as finished.
 func TestPrimaryWithAnEarlierClockReusesNoID(t *testing.T) {
 	t.Parallel()
 	r := newReplicatedPair(t)

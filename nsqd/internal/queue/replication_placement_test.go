@@ -15,7 +15,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestReplicaPlacement(t *testing.T) {
+func TestPrimaryChoosesTheBestPlacedReplica(t *testing.T) {
 	type candidate struct {
 		zone, domain string
 		messages     int
@@ -24,7 +24,7 @@ func TestReplicaPlacement(t *testing.T) {
 	// The last candidate is the best one. The primary is in zone a and domain a1.
 	runTogether(t, map[string][]candidate{
 		"the least loaded":           {{messages: 200}, {messages: 300}, {messages: 100}},
-		"one that responds":          {{unreachable: true}, {unreachable: true}, {messages: 900}},
+		"the reachable one":          {{unreachable: true}, {unreachable: true}, {messages: 900}},
 		"another domain before load": {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2", messages: 900}},
 		"another zone before load":   {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2"}, {zone: "b", domain: "b1", messages: 900}},
 	}, func(t *testing.T, candidates []candidate) {
@@ -72,7 +72,7 @@ func TestSameDomainIsLoggedOnce(t *testing.T) {
 	}{{"near", 1}, {"near", 1}, {"far", 1}, {"near", 2}} {
 		previous := r.replica
 		if r.replica = r.start(in(step.domain)); previous != nil {
-			previous.Node().Replica.Drain(false) // spares the wait for its return
+			previous.Node().Replica.Drain(false) // the primary then does not wait for its return
 			r.publish(topic, 0, 1, 0)
 			r.awaitSync()
 			r.must(previous.Close())
@@ -137,7 +137,7 @@ func TestReplicationSecurityOptions(t *testing.T) {
 		"an untrusted primary":             {mutual, changes{trust(ca), cert(other, "primary")}, "certificate"},
 		"a secret":                         {changes{auth}, changes{secret("all")}, ""},
 		"a secret over TLS":                {append(changes{auth}, secure...), changes{trust(ca), secret("all")}, ""},
-		"a secret for a replica in plain":  {changes{auth}, changes{trust(ca), secret("all")}, "--copies-auth-secret is not sent"},
+		"a secret without TLS":             {changes{auth}, changes{trust(ca), secret("all")}, "--copies-auth-secret is not sent"},
 		"no secret":                        {changes{auth}, nil, "set --copies-auth-secret on this nsqd"},
 		"a wrong secret":                   {changes{auth}, changes{secret("x")}, "AUTH failed"},
 		"a secret for another topic":       {changes{auth}, changes{secret("orders")}, `AUTH failed for REPLICATE on "payments"`},
@@ -155,7 +155,7 @@ func TestReplicationSecurityOptions(t *testing.T) {
 		}
 		r.awaitProblem(c.problem)
 		if n := r.held().Messages; n > 0 {
-			t.Errorf("the replica has %d messages", n)
+			t.Errorf("the replica has %d messages, want 0", n)
 		}
 	})
 }

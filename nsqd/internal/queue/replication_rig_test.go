@@ -225,8 +225,8 @@ func (r *replicationRig) wantUnfinished(s *testServer, want int) {
 	}
 }
 
-// crash ends the primary without a word to its replica or the registry. It returns a directory with
-// what kill -9 would leave.
+// crash stops the primary without notifying its replica or the registry. It returns a directory with the files
+// that kill -9 would leave.
 func (r *replicationRig) crash() (dir string) {
 	r.t.Helper()
 	r.primary.Node().Stop()
@@ -239,7 +239,7 @@ func (r *replicationRig) crash() (dir string) {
 	return dir
 }
 
-// takeOver has the replica deliver the copy, which must have that many messages.
+// takeOver starts a failover on the replica, whose copy must have the wanted number of messages.
 func (r *replicationRig) takeOver(want int) {
 	r.t.Helper()
 	got, err := r.replica.Node().Replica.Takeover(r.t.Context(), r.primary.Replication.ID())

@@ -122,7 +122,7 @@ func TestEmptyAndDeleteAreReplicated(t *testing.T) {
 		remove func(*testServer) error
 		left   int    // of 40 messages
 		gone   string // a queue that no longer exists
-		away   bool   // the replica is down meanwhile
+		away   bool   // the replica is down during the removal
 	}
 	cases := make(map[string]removal)
 	for name, c := range map[string]removal{
@@ -216,11 +216,11 @@ func TestPublishFailsWithoutRequiredReplica(t *testing.T) {
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == ErrNotCopied {
 		queued++
 	} else if err != replication.ErrNoReplica { // a heartbeat was refused first
-		t.Errorf("the first publish returns %v", err)
+		t.Errorf("the first publish returned %v, want %v or %v", err, ErrNotCopied, replication.ErrNoReplica)
 	}
 	r.awaitProblem("draining")
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != replication.ErrNoReplica {
-		t.Errorf("the second publish returns %v", err)
+		t.Errorf("the second publish returned %v, want %v", err, replication.ErrNoReplica)
 	}
 	r.wantUnfinished(r.primary, queued)
 }

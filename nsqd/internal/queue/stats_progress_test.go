@@ -14,7 +14,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestChannelProgress(t *testing.T) {
+func TestChannelProgressFollowsItsMessages(t *testing.T) {
 	for _, memory := range []int64{0, 100} {
 		inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
 			co := l.Consumer("t", "c", 0)
@@ -22,18 +22,18 @@ func TestChannelProgress(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			p := l.Channel("t", "c").Progress
 			if p.OldestAge != 10 || p.Bytes < 2*int64(frameHeader+3) || p.DiskBytes > 0 != (memory == 0) || p.PublishRate != 0.2 || p.ServedFor != 10 {
-				t.Errorf("memory %d, queued: %+v", memory, p)
+				t.Errorf("memory %d, queued: got %+v, want two messages that are 10 s old", memory, p)
 			}
 
-			co.Say("RDY 2\n")
+			co.Send("RDY 2\n")
 			first, second := co.Message(), co.Message()
 			co.Fin(first)
-			co.Say(fmt.Sprintf("RDY 0\nREQ %s 5000\n", second.ID))
+			co.Send(fmt.Sprintf("RDY 0\nREQ %s 5000\n", second.ID))
 			finished := time.Now().Unix()
 			time.Sleep(7 * time.Second)
 			p = l.Channel("t", "c").Progress
 			if p.OldestAge != 2 || p.Finished != 1 || p.LastFinish != finished || p.SinceFinish != 7 || p.MaxAttempts != 1 || p.RequeuesSinceFinish != 1 {
-				t.Errorf("memory %d, after a finish and a delayed requeue: %+v", memory, p)
+				t.Errorf("memory %d, after a finish and a delayed requeue: got %+v, want one finish 7 s ago and an oldest age of 2 s", memory, p)
 			}
 			if got := l.Stats(stats.Filter{Clients: true}).Topics[0].Channels[0].Clients[0].LastFinishTime; got != finished {
 				t.Errorf("the consumer last finished at %d, want %d", got, finished)
@@ -44,35 +44,35 @@ func TestChannelProgress(t *testing.T) {
 			}
 			p = l.Channel("t", "c").Progress
 			if p.Queue != (progress.Queue{}) || p.Dropped != 1 || p.Finished != 1 || p.RequeuesSinceFinish != 0 {
-				t.Errorf("memory %d, emptied: %+v", memory, p)
+				t.Errorf("memory %d, emptied: got %+v, want an empty queue, one drop and one finish", memory, p)
 			}
 		})
 	}
 }
 
-func TestEphemeralOverflowIsDropped(t *testing.T) {
+func TestEphemeralOverflowCountsAsDropped(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 2 }, func(l *lab) {
 		l.Consumer("t", "c#ephemeral", 0)
 		l.Publish("t", "1", "2", "3", "4", "5")
 		if p := l.Channel("t", "c#ephemeral").Progress; p.Dropped != 3 || p.Finished != 0 {
-			t.Errorf("%+v", p)
+			t.Errorf("got %+v, want 3 dropped messages and none finished", p)
 		}
 	})
 }
 
-func TestHungAndCrashedConsumers(t *testing.T) {
+func TestProgressCountsHungAndCrashedConsumers(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MsgTimeout = 2 * time.Second }, func(l *lab) {
 		co := l.Consumer("t", "c", 1)
 		l.Publish("t", "m")
 		co.Message()
 		co.WantMessage("m", 2)
 		if p := l.Channel("t", "c").Progress; p.HungConsumers != 1 || p.TimeoutsSinceFinish != 1 || p.MaxAttempts != 2 {
-			t.Errorf("after a timeout: %+v", p)
+			t.Errorf("after a timeout: got %+v, want 1 hung consumer, 1 timeout and 2 attempts", p)
 		}
 		co.Conn.Close()
 		time.Sleep(time.Second)
 		if p := l.Channel("t", "c").Progress; p.Abandons != 1 || p.UnservedFor != 1 || p.OldestInFlight != 1 {
-			t.Errorf("after a crash: %+v", p)
+			t.Errorf("after a crash: got %+v, want 1 abandon, and 1 s without consumers and in flight", p)
 		}
 	})
 }
@@ -89,13 +89,13 @@ func TestGracefulCloseIsNoCrash(t *testing.T) {
 				co.Fin(first)
 			}
 			if c.closes {
-				co.Say("CLS\n")
+				co.Send("CLS\n")
 				co.Frame()
 			}
 			co.Conn.Close()
 			time.Sleep(time.Second)
 			if p := l.Channel("t", "c").Progress; p.Abandons > 0 != c.abandons {
-				t.Errorf("%+v: %+v", c, p)
+				t.Errorf("got abandons in %+v, want %+v", p, c)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestGracefulCloseIsNoCrash(t *testing.T) {
 func TestOldestAgeSurvivesRestart(t *testing.T) {
 	o := testkit.Options(t)
 	s := openServer(t, o)
-	testkit.NewHTTPClient(t, s.Server).Ask("POST /pub?topic=t", strings.NewReader("m"))
+	testkit.NewHTTPClient(t, s.Server).Call("POST /pub?topic=t", strings.NewReader("m"))
 	published := time.Now()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
@@ -128,25 +128,25 @@ func TestRefusedPublishesAreCounted(t *testing.T) {
 		synctest.Wait()
 		r := l.Stats(stats.Filter{}).Refusals
 		if large := r.Publishes[progress.TooLarge]; large.Run != 4 || large.Topic != "t" || r.Publishes[progress.Invalid].Count != 2 || r.Consecutive != 6 {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want a run of 4 oversized publishes to t, and 2 invalid ones", r)
 		}
 		l.Publish("t", "m")
 		time.Sleep(progress.Window)
 		r = l.Stats(stats.Filter{}).Refusals
 		if large := r.Publishes[progress.TooLarge]; large.Run != 0 || large.Count != 4 || r.Consecutive != 0 {
-			t.Errorf("a minute after an accepted publish: %+v", r)
+			t.Errorf("a minute after an accepted publish: got %+v, want a count of 4 and no run", r)
 		}
 	})
 }
 
 func TestFailedAuthenticationsAreCounted(t *testing.T) {
 	testkit.InAuthLab(t, "get", []string{"auth"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-		f.Says("auth", 500, "")
+		f.SetResponse("auth", 500, "")
 		l.Dial(testkit.AuthCommand("secret")).Frame()
 		l.Dial(testkit.Pub("t", "m")).Frame()
 		r := l.Stats(stats.Filter{}).Refusals
 		if r.Auths[progress.QueryFailed].Count != 1 || r.Auths[progress.NoAuth].Count != 1 || r.Publishes[progress.Unauthorized].Count != 1 {
-			t.Errorf("%+v", r)
+			t.Errorf("got %+v, want one failed query, one missing AUTH and one unauthorized publish", r)
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// A behaviour is what the simulated producers and consumers do during one phase.
+// A behaviour describes the simulated producers and consumers during one phase.
 type behaviour string
 
 const (
@@ -34,12 +34,12 @@ const (
 
 var faults = []behaviour{absent, requeuingAll, hanging, backingOff, crashing, overloaded, oversized}
 
-// A ledger is the test's own account of a workload. It uses nothing that nsqd measures.
+// A ledger is the test's own record of a workload. It uses none of nsqd's measurements.
 type ledger struct {
 	unfinished   int
 	progressed   time.Time // when a message was last finished, or none was unfinished
 	refused      int       // publishes since the last accepted one
-	lastAbnormal time.Time // when a fault was last active, or its backlog was last worked off
+	lastAbnormal time.Time // when a fault was last active, or its backlog last existed
 }
 
 // A workload drives one channel, one second at a time.
@@ -227,7 +227,7 @@ func (w *workload) verify(phases []behaviour) {
 			}
 			raised = b != working && alarms != nil
 		}
-		for b == working && time.Since(w.lastAbnormal) < 70*time.Second { // the next fault begins from health
+		for b == working && time.Since(w.lastAbnormal) < 70*time.Second { // the next fault starts on a healthy channel
 			w.step(b)
 			w.alarms(&estimating, true)
 		}

@@ -41,7 +41,7 @@ func (s *subscribedServer) consume(channel string, from, to int) {
 		got = append(got, string(m.Body))
 		p.Fin(m)
 	}
-	p.Say("CLS\n")
+	p.Send("CLS\n")
 	p.Want("CLOSE_WAIT")
 	p.Conn.Close()
 	if want := numbers(from, to); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
@@ -79,7 +79,7 @@ func TestCopiedChannelLeavesTheBacklogToTheFirstLocalChannel(t *testing.T) {
 	}
 }
 
-func TestCopiedChannelReceivesWhatOrdinaryChannelsReceive(t *testing.T) {
+func TestCopiedChannelReceivesTheSameMessagesAsOrdinaryChannels(t *testing.T) {
 	s := newServerWithCopy(t)
 	s.consume("tail#ephemeral", 0, 100)
 	s.want("a=100")

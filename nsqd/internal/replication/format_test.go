@@ -12,9 +12,9 @@ import (
 
 var writeFixture = flag.String("write-fixture", "", "write the data directories of a new format to this directory")
 
-// TestFormat2 opens the files of a primary N0 and its replica N1. Ten messages were published to two
+// TestFormat2FixtureIsRestored opens the files of a primary N0 and its replica N1. Ten messages were published to two
 // channels, one of which has finished the first and deferred the second.
-func TestFormat2(t *testing.T) {
+func TestFormat2FixtureIsRestored(t *testing.T) {
 	if *writeFixture != "" {
 		writeFormat(t, *writeFixture)
 	}
@@ -35,13 +35,13 @@ func TestFormat2(t *testing.T) {
 	}
 	a := s.hosts[0]
 	if p := a.process.primary; p.ledger.count() != 19 || p.ledger["t:x"].finished.Count() != 1 || p.config.Replica.ID != "N1" {
-		t.Fatalf("the ledger has %d unfinished messages and the record %+v", p.ledger.count(), p.config)
+		t.Fatalf("the ledger has %d unfinished messages and the record %+v, want those of the fixture", p.ledger.count(), p.config)
 	}
 	s.until("the primary has restored its queues", s.settled)
 	x := a.storage["t:x"].current
 	deferred := slices.IndexFunc(x, func(m simMessage) bool { return m.body == 1 && m.attempts == 3 && m.until == 42 })
 	if len(x) != 9 || deferred < 0 || len(a.storage["t:y"].current) != 10 || !a.storage["t"].paused {
-		t.Errorf("restored %v and %v", x, a.storage["t:y"].current)
+		t.Errorf("restored %v and %v, want the fixture's messages", x, a.storage["t:y"].current)
 	}
 }
 

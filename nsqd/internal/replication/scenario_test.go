@@ -107,7 +107,7 @@ func TestFailoverReportsItsCompleteness(t *testing.T) {
 	}
 }
 
-func TestNoAutomaticFailover(t *testing.T) {
+func TestAutomaticFailoverRequiresALostPrimaryAndAQuorum(t *testing.T) {
 	for name, fault := range map[string]func(*scenario){
 		"after a graceful stop": func(s *scenario) { s.shutDown(s.a) },
 		"after a graceful stop that the replica missed": func(s *scenario) {
@@ -150,7 +150,7 @@ func (s *scenario) soon(done func() bool) {
 }
 
 // Each case hits a window that random faults rarely do. a has 300 messages at first.
-func TestMessagesSurvive(t *testing.T) {
+func TestMessagesSurviveRareFaultWindows(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts int
 		fault func(*scenario)
@@ -161,7 +161,7 @@ func TestMessagesSurvive(t *testing.T) {
 			r.Epoch, r.Replica, r.Obsolete = r.Epoch+1, replicaset.Member{}, []replicaset.Obsolete{{ID: s.b.id, Session: 1}}
 			s.commit(s.a.id, r.Epoch-1, r)
 		}},
-		"the primary's loss while it sends what a topic has passed on": {2, func(s *scenario) {
+		"the primary's loss while it sends a topic's forwarded messages": {2, func(s *scenario) {
 			s.shutDown(s.b)
 			s.setPaused(s.a.process, false)
 			for range 300 {
@@ -172,7 +172,7 @@ func TestMessagesSurvive(t *testing.T) {
 			s.advance(50 * time.Millisecond)
 			s.kill(s.a.process, false)
 		}},
-		"the primary's loss while it sends what a channel has forwarded": {2, func(s *scenario) {
+		"the primary's loss while it sends a channel's forwarded messages": {2, func(s *scenario) {
 			s.setPaused(s.a.process, false)
 			q := s.a.process.queues
 			for range 300 {
@@ -195,7 +195,7 @@ func TestMessagesSurvive(t *testing.T) {
 			s.advance(50 * time.Millisecond)
 			s.kill(s.a.process, false)
 		}},
-		"a power cut of a new replica that is just in sync": {3, func(s *scenario) {
+		"a power failure of a new replica that has just got in sync": {3, func(s *scenario) {
 			s.kill(s.b.process, false)
 			s.soon(func() bool { return s.a.process.primary.Status().Complete && s.record(s.a.id).Replica.ID != s.b.id })
 			next := s.host(s.record(s.a.id).Replica.ID)
@@ -342,10 +342,10 @@ func TestCloneIsRefused(t *testing.T) {
 	s.boot(clone)
 	s.advance(10 * time.Second)
 	if got := clone.process.primary.Status(); got.Problem != replicaset.ErrCloned.Error() || got.Keeper != "" || !clone.process.queues.resumed {
-		t.Errorf("the clone has status %+v", got)
+		t.Errorf("the clone has status %+v, want a refusal", got)
 	}
 	if got := s.a.process.primary.Status(); !got.Complete || s.copies(s.a) != 1 {
-		t.Errorf("the original has status %+v and %d copies", got, s.copies(s.a))
+		t.Errorf("the original has status %+v and %d copies, want it unaffected", got, s.copies(s.a))
 	}
 }
 
@@ -366,7 +366,7 @@ func TestDisablingReplicationMergesAndReleasesTheCopy(t *testing.T) {
 	s.kill(s.a.process, false)
 	s.a.storage["t:x"].current = nil
 	s.bootWith(s.a, 1)
-	s.until("the copy and the record are gone", func() bool { return s.copies(s.a) == 0 && s.record(s.a.id).Epoch == 0 })
+	s.until("the copy and the record are deleted", func() bool { return s.copies(s.a) == 0 && s.record(s.a.id).Epoch == 0 })
 	if s.queued() != 10 || !s.a.process.queues.resumed || WasPrimary(diskHandle{s.a.disk, s.a.process.alive}) {
 		t.Errorf("%d messages are queued in %v, want 10 and no key", s.queued(), s.a.disk.names())
 	}
@@ -378,7 +378,7 @@ func TestFailoverIsForgottenAfterItsRetention(t *testing.T) {
 	s.kill(s.a.process, false)
 	s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
 	s.now = s.now.Add(replicaset.Retention)
-	s.until("the record and the copy are gone", func() bool { return s.record(s.a.id).Epoch == 0 && len(s.b.process.replica.sorted()) == 0 })
+	s.until("the record and the copy are deleted", func() bool { return s.record(s.a.id).Epoch == 0 && len(s.b.process.replica.sorted()) == 0 })
 }
 
 func TestPrimaryLeavesItsFailureDomain(t *testing.T) {
@@ -414,7 +414,7 @@ func TestPrimariesSampleDifferentCandidates(t *testing.T) {
 	}
 }
 
-func TestPlacement(t *testing.T) {
+func TestCandidatesAreOrderedByFailureDomain(t *testing.T) {
 	self := replicaset.Node{ID: "SELF", TCP: "self", Hostname: "pod-0", Domain: "node-1", Zone: "a"}
 	nodes := []replicaset.Node{ // the best first
 		{ID: "A", TCP: "other zone", Hostname: "pod-1", Domain: "node-2", Zone: "b"},
@@ -429,7 +429,7 @@ func TestPlacement(t *testing.T) {
 	for i := range 6 {
 		best, _ := p.candidates(self, nodes[i:], false)
 		if i < 5 && (len(best) != 1 || best[0] != nodes[i]) || i == 5 && len(best) > 0 {
-			t.Errorf("without the first %d nodes, the candidates are %v", i, best)
+			t.Errorf("without the first %d nodes, the candidates are %v, want only the best remaining one", i, best)
 		}
 	}
 }

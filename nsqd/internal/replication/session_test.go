@@ -47,18 +47,18 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 		payload  []byte
 		want     string // in the error; empty if the message is finished
 	}{
-		"the primary":              {"key", "orders", false, nil, requestRecords, finish, ""},
-		"another key":              {"guess", "orders", false, nil, requestRecords, finish, "copies.key"},
-		"another topic":            {"key", "logs", false, nil, requestRecords, finish, "unauthorized"},
-		"a put to another topic":   {"key", "orders", false, nil, requestRecords, putRecord(m.batch("orders:c", "logs")).appendTo(nil), "unauthorized"},
-		"a read-only session":      {"key", "orders", true, nil, requestRecords, finish, "read-only"},
-		"a truncated record":       {"key", "orders", false, nil, requestRecords, finish[:len(finish)-1], "truncated"},
-		"a path as the queue":      {"key", "orders", false, nil, requestRecords, finishRecord("../x", m).appendTo(nil), "not a valid"},
-		"an unknown request":       {"key", "orders", false, nil, 99, finish, "later version"},
-		"an unhealthy replica":     {"key", "orders", false, func(p *process) { p.unhealthy = errors.New("EIO") }, requestRecords, finish, "unhealthy"},
-		"a hand-over to a leaver":  {"key", "orders", false, func(p *process) { p.replica.Drain(true) }, requestHandOff, nil, "draining"},
-		"a sync with a gap":        {"key", "orders", false, nil, requestSync, record{kind: recordUnfinished, queues: []string{"orders:c"}, keys: numbered(2).keys()}.appendTo(nil), "lacks 1 messages"},
-		"a sync of a removed copy": {"key", "orders", false, func(p *process) { clear(p.host.disk.files) }, requestSync, nil, "missing"},
+		"the primary":                   {"key", "orders", false, nil, requestRecords, finish, ""},
+		"another key":                   {"guess", "orders", false, nil, requestRecords, finish, "copies.key"},
+		"another topic":                 {"key", "logs", false, nil, requestRecords, finish, "unauthorized"},
+		"a put to another topic":        {"key", "orders", false, nil, requestRecords, putRecord(m.batch("orders:c", "logs")).appendTo(nil), "unauthorized"},
+		"a read-only session":           {"key", "orders", true, nil, requestRecords, finish, "read-only"},
+		"a truncated record":            {"key", "orders", false, nil, requestRecords, finish[:len(finish)-1], "truncated"},
+		"a path as the queue":           {"key", "orders", false, nil, requestRecords, finishRecord("../x", m).appendTo(nil), "not a valid"},
+		"an unknown request":            {"key", "orders", false, nil, 99, finish, "later version"},
+		"an unhealthy replica":          {"key", "orders", false, func(p *process) { p.unhealthy = errors.New("EIO") }, requestRecords, finish, "unhealthy"},
+		"a hand-over to a leaving nsqd": {"key", "orders", false, func(p *process) { p.replica.Drain(true) }, requestHandOff, nil, "draining"},
+		"a sync with a gap":             {"key", "orders", false, nil, requestSync, record{kind: recordUnfinished, queues: []string{"orders:c"}, keys: numbered(2).keys()}.appendTo(nil), "lacks 1 messages"},
+		"a sync of a removed copy":      {"key", "orders", false, func(p *process) { clear(p.host.disk.files) }, requestSync, nil, "missing"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSimulation(0, profile{}, 1)

@@ -85,7 +85,7 @@ func TestSimulationReplaysExactly(t *testing.T) {
 
 type tally struct{ faults, destructive, deliveries, duplicates int }
 
-// A fate is what the clients know about one message.
+// A fate is the clients' record of one message.
 type fate struct {
 	published time.Time
 	moved     time.Time // when it last left a topic
@@ -110,7 +110,7 @@ type simulation struct {
 	profile
 	messages   []*fate
 	faultTimes []time.Time
-	wounded    time.Time // when the last destructive fault was at the latest noticed; zero once it is repaired
+	wounded    time.Time // the latest time at which the last destructive fault is noticed; zero once it is repaired
 	pending    int       // faults that have yet to end
 	backups    map[*host]*host
 	records    []replicaset.Config // a backup of the registry
@@ -188,7 +188,7 @@ func (s *simulation) pick() *process {
 	return nil
 }
 
-// act does what one client does.
+// act performs one operation of a client.
 func (s *simulation) act() {
 	p := s.pick()
 	if p == nil {
@@ -210,7 +210,7 @@ func (s *simulation) act() {
 		s.consume(p, n%2, n < 85)
 	case n < 99:
 		s.setPaused(p, n == 95)
-	case s.rng.IntN(4) == 0 && q.resumed && s.wounded.IsZero(): // an empty also drops what damage has hidden
+	case s.rng.IntN(4) == 0 && q.resumed && s.wounded.IsZero(): // emptying also drops the messages that damage has hidden
 		s.empty(p, s.rng.IntN(2))
 	}
 }
@@ -253,7 +253,7 @@ func (s *simulation) consume(p *process, channel int, finish bool) {
 	if !finish {
 		m.attempts++
 		if c.attempts, c.requeued = m.attempts, s.now; p != s.messages[m.body].origin {
-			c.attempts = 0 // a crash of the new owner resets the attempts, as it does without replication
+			c.attempts = 0 // a crash of the new primary resets the attempts, as it does without replication
 		}
 		q.current = append(q.current, m)
 		p.primary.Requeue(name, m.key(), m.attempts, 0)
@@ -300,8 +300,8 @@ func (s *simulation) empty(p *process, channel int) {
 	p.primary.Save()
 }
 
-// operate does what the manual asks of an operator: it fails over a permanently lost nsqd if that
-// is reported as not automatic. It also notices when a destructive fault is repaired.
+// operate follows the manual's instructions for operators: it fails over a permanently lost nsqd if that is
+// reported as not automatic. It also notices when a destructive fault is repaired.
 func (s *simulation) operate() {
 	for _, p := range s.running() {
 		for _, k := range p.replica.List() {

@@ -331,7 +331,7 @@ type connection struct {
 	broken   bool
 }
 
-// carry runs deliver after a delay. A partition holds it back.
+// carry runs deliver after a delay. A partition postpones it.
 func (c *connection) carry(direction int, deliver func()) {
 	w := c.from.world
 	at := w.now.Add(w.upTo(10 * time.Millisecond))

@@ -16,7 +16,7 @@ func TestEveryCommandHasARole(t *testing.T) {
 		for role := access.Public; required != access.Public && role <= access.Member; role++ {
 			got := testkit.Exchange(t, testkit.DialTLS(t, s, testkit.Presenting(ca, role.String())), command+"\n\x00\x00\x00\x00") // REPLICATE needs a body size
 			if strings.HasPrefix(got, "E_UNAUTHORIZED") != (role < required) {
-				t.Errorf("%s with %s: %q", command, role, got)
+				t.Errorf("%s with role %s: got %q, want a refusal only below role %s", command, role, got, required)
 			}
 		}
 	}

@@ -15,46 +15,46 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestAuthQuestion(t *testing.T) {
+func TestAuthQueryHasUpstreamsParameters(t *testing.T) {
 	for method, want := range map[string]string{"get": "GET /auth", "post": "POST /auth"} {
 		testkit.InAuthLab(t, method, []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-			f.Says("auth:1", 200, testkit.Grants(60, testkit.Everything))
+			f.SetResponse("auth:1", 200, testkit.Grants(60, testkit.Everything))
 			p := l.Dial(testkit.AuthCommand("s3cr&t ü"))
 			p.Want(testkit.Authed)
 			if f.Path != want {
-				t.Errorf("asked %s, want %s", f.Path, want)
+				t.Errorf("the request was %s, want %s", f.Path, want)
 			}
 			if got := f.Values.Encode(); got != "common_name=&remote_ip=peer&secret=s3cr%26t+%C3%BC&tls=false" {
-				t.Errorf("%s asks %s", method, got)
+				t.Errorf("%s sent the parameters %s, want the client's address, secret and TLS state", method, got)
 			}
-			p.Say(testkit.Pub("t#ephemeral", "m") + testkit.Sub("t#ephemeral", "c"))
+			p.Send(testkit.Pub("t#ephemeral", "m") + testkit.Sub("t#ephemeral", "c"))
 			p.Want("OK", "OK")
 			c := l.Channel("t#ephemeral", "c").Clients[0]
 			if !c.Authed || c.AuthIdentity != "me" || c.AuthIdentityURL != "http://me" {
-				t.Errorf("stats: %+v", c)
+				t.Errorf("the client's stats are %+v, want the identity me", c)
 			}
 		})
 	}
-	// A URL is asked as it is.
+	// A full URL keeps its path and query.
 	testkit.InAuthLab(t, "get", []string{"http://auth:1/deep/path?x=1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-		f.Says("auth:1", 200, testkit.Grants(60, testkit.Everything))
+		f.SetResponse("auth:1", 200, testkit.Grants(60, testkit.Everything))
 		l.Dial(testkit.AuthCommand("s")).Want(testkit.Authed)
 		if f.Path != "GET /deep/path" || f.Values.Get("x") != "1" || f.Values.Get("secret") != "s" {
-			t.Errorf("asked %s %v", f.Path, f.Values)
+			t.Errorf("the request was %s %v, want the configured path and query with the secret", f.Path, f.Values)
 		}
 	})
 }
 
-func TestAuthFirst(t *testing.T) {
+func TestCommandsRequireAUTHFirst(t *testing.T) {
 	testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-		f.Says("auth:1", 200, testkit.Grants(60, testkit.Everything))
-		for say, want := range map[string]string{
+		f.SetResponse("auth:1", 200, testkit.Grants(60, testkit.Everything))
+		for input, want := range map[string]string{
 			testkit.Pub("t", "m"):      "E_AUTH_FIRST AUTH required before PUB",
 			testkit.MPub("t", "m"):     "E_AUTH_FIRST AUTH required before MPUB",
 			testkit.DPub("t", "", "m"): "E_AUTH_FIRST AUTH required before DPUB",
 			testkit.Sub("t", "c"):      "E_AUTH_FIRST AUTH required before SUB",
 		} {
-			p := l.Dial(say)
+			p := l.Dial(input)
 			p.Want(want)
 			p.WantClosed()
 		}
@@ -64,31 +64,31 @@ func TestAuthFirst(t *testing.T) {
 		p := l.Dial(testkit.AuthCommand("s"), testkit.AuthCommand("s"))
 		p.Want(testkit.Authed, "E_INVALID AUTH already set")
 		p.WantClosed()
-		for say, want := range map[string]string{
+		for input, want := range map[string]string{
 			"AUTH\n\x00\x00\x00\x00": "E_BAD_BODY AUTH invalid body size 0",
 			"AUTH\n\xff\xff\xff\xfe": "E_BAD_BODY AUTH invalid body size -2",
 			"AUTH\n\x7f\xff\xff\xff": "E_BAD_BODY AUTH body too big 2147483647 > 5242880",
 		} {
-			p := l.Dial(say)
+			p := l.Dial(input)
 			p.Want(want)
 			p.WantClosed()
 		}
 		if serverOf(l.TCP).queues.FindTopic("t") != nil {
-			t.Error("who is not allowed to makes topics")
+			t.Error("an unauthenticated client created a topic")
 		}
 	})
 }
 
-func TestPermissions(t *testing.T) {
+func TestAuthorizationsRestrictPublishAndSubscribe(t *testing.T) {
 	for _, tt := range []struct {
 		authorization string
-		refused       []string // commands of the four
+		refused       []string // of PUB, MPUB, DPUB and SUB
 	}{
 		{testkit.Everything, nil},
 		{`{"topic":"t","channels":[".*"],"permissions":["publish"]}`, []string{"SUB"}},
 		{`{"topic":"t","channels":[".*"],"permissions":["subscribe"]}`, []string{"PUB", "MPUB", "DPUB"}},
 		{`{"topic":"other","channels":[".*"],"permissions":["subscribe","publish"]}`, []string{"PUB", "MPUB", "DPUB", "SUB"}},
-		// Expressions are not anchored, in stock neither.
+		// As in upstream, the expressions are not anchored.
 		{`{"topic":"opi","channels":["h"],"permissions":["subscribe","publish"]}`, []string{"PUB", "MPUB", "DPUB"}},
 		{`{"topic":"^topic$","channels":["^chan$"],"permissions":["subscribe","publish"]}`, []string{"PUB", "MPUB", "DPUB"}},
 		{`{"topic":"^opi$","channels":[".*"],"permissions":["subscribe","publish"]}`, []string{"PUB", "MPUB", "DPUB", "SUB"}},
@@ -96,89 +96,89 @@ func TestPermissions(t *testing.T) {
 		{`{"topic":"topic","channels":[],"permissions":["subscribe","publish"]}`, []string{"PUB", "MPUB", "DPUB", "SUB"}},
 	} {
 		testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-			f.Says("auth:1", 200, testkit.Grants(60, tt.authorization))
-			for command, say := range map[string]string{
+			f.SetResponse("auth:1", 200, testkit.Grants(60, tt.authorization))
+			for command, input := range map[string]string{
 				"PUB": testkit.Pub("topic#ephemeral", "m"), "MPUB": testkit.MPub("topic#ephemeral", "m"), "DPUB": testkit.DPub("topic#ephemeral", "0", "m"),
 				"SUB": testkit.Sub("topic#ephemeral", "chan"),
 			} {
 				if strings.Contains(tt.authorization, "topic$") {
-					say = strings.ReplaceAll(say, "#ephemeral", "")
+					input = strings.ReplaceAll(input, "#ephemeral", "")
 				}
-				p := l.Dial(testkit.AuthCommand("s"), say)
+				p := l.Dial(testkit.AuthCommand("s"), input)
 				if _, payload, err := p.Frame(); err != nil || !strings.Contains(string(payload), `"identity":"me"`) {
 					t.Fatalf("%s: AUTH got %q, %v", tt.authorization, payload, err)
 				}
 				if _, payload, err := p.Frame(); err != nil {
 					t.Errorf("%s: %s: %v", tt.authorization, command, err)
 				} else if got, want := string(payload) == "OK", !slices.Contains(tt.refused, command); got != want {
-					t.Errorf("%s: %s is answered %q", tt.authorization, command, payload)
+					t.Errorf("%s: %s returned %q, want success: %t", tt.authorization, command, payload, want)
 				} else if !got && !strings.HasPrefix(string(payload), "E_UNAUTHORIZED AUTH failed for "+command+` on "topic`) {
-					t.Errorf("%s: %s is answered %q", tt.authorization, command, payload)
+					t.Errorf("%s: %s returned %q, want E_UNAUTHORIZED", tt.authorization, command, payload)
 				}
 			}
 		})
 	}
 }
 
-// Once its time is over, an answer is asked for anew; what it says then counts.
-func TestAuthIsAskedAgain(t *testing.T) {
+// After its TTL, an authorization is queried again, and the new response applies.
+func TestAuthIsQueriedAgainAfterItsTTL(t *testing.T) {
 	testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-		f.Says("auth:1", 200, testkit.Grants(10, testkit.Everything))
+		f.SetResponse("auth:1", 200, testkit.Grants(10, testkit.Everything))
 		p := l.Dial(testkit.AuthCommand("s"))
 		p.Want(testkit.Authed)
-		say := func(want string, asked int) {
+		input := func(want string, asked int) {
 			t.Helper()
-			p.Say(testkit.Pub("t#ephemeral", "m"))
+			p.Send(testkit.Pub("t#ephemeral", "m"))
 			p.Want(want)
-			if len(f.Asked) != asked {
-				t.Errorf("asked %d times, want %d", len(f.Asked), asked)
+			if len(f.Queried) != asked {
+				t.Errorf("%d queries, want %d", len(f.Queried), asked)
 			}
 		}
-		say("OK", 1)
+		input("OK", 1)
 		time.Sleep(10*time.Second - time.Nanosecond)
-		say("OK", 1)
+		input("OK", 1)
 		time.Sleep(time.Nanosecond)
-		say("OK", 2)
+		input("OK", 2)
 		if f.Values.Get("secret") != "s" {
-			t.Errorf("asked again about %q", f.Values)
+			t.Errorf("the second query had %q, want the same secret", f.Values)
 		}
 		time.Sleep(9 * time.Second)
-		say("OK", 2)
-		f.Says("auth:1", 200, testkit.Grants(10, `{"topic":"other","channels":[".*"],"permissions":["publish"]}`))
+		input("OK", 2)
+		f.SetResponse("auth:1", 200, testkit.Grants(10, `{"topic":"other","channels":[".*"],"permissions":["publish"]}`))
 		time.Sleep(time.Second)
-		say(`E_UNAUTHORIZED AUTH failed for PUB on "t#ephemeral" ""`, 3)
+		input(`E_UNAUTHORIZED AUTH failed for PUB on "t#ephemeral" ""`, 3)
 		p.WantClosed()
 
-		f.Says("auth:1", 200, testkit.Grants(10, testkit.Everything))
+		f.SetResponse("auth:1", 200, testkit.Grants(10, testkit.Everything))
 		p = l.Dial(testkit.AuthCommand("s"))
 		p.Want(testkit.Authed)
-		f.Says("auth:1", 403, "no longer")
+		f.SetResponse("auth:1", 403, "no longer")
 		time.Sleep(time.Minute)
-		say("E_AUTH_FAILED AUTH failed", 5)
+		input("E_AUTH_FAILED AUTH failed", 5)
 		p.WantClosed()
 
-		// A consumer is not asked about again, as in stock.
-		f.Says("auth:1", 200, testkit.Grants(10, testkit.Everything))
+		// As in upstream, a subscribed consumer is not checked again.
+		f.SetResponse("auth:1", 200, testkit.Grants(10, testkit.Everything))
 		c := l.Dial(testkit.AuthCommand("s"), testkit.Sub("t#ephemeral", "c"), "RDY 1\n")
 		c.Want(testkit.Authed, "OK")
-		f.Says("auth:1", 403, "no longer")
+		f.SetResponse("auth:1", 403, "no longer")
 		for range 2 {
 			c.Fin(c.Message())
 		}
 	})
 }
 
-func TestBadAuthAnswers(t *testing.T) {
+func TestInvalidAuthResponsesFailAUTH(t *testing.T) {
 	huge := testkit.Grants(60, strings.Repeat(testkit.Everything+",", 1<<20/len(testkit.Everything))+testkit.Everything)
 	for name, answer := range map[string]struct {
 		code int
 		body string
-		want string // "": AUTH failed
+		want string // "" means E_AUTH_FAILED
 	}{
 		"no TTL":              {200, testkit.Grants(0, testkit.Everything), ""},
 		"a TTL below 0":       {200, testkit.Grants(-1, testkit.Everything), ""},
-		"an endless TTL":      {200, testkit.Grants(1<<62, testkit.Everything), testkit.Authed},
-		"a TTL beyond":        {200, `{"ttl":1e99}`, ""},
+		"a huge TTL":          {200, testkit.Grants(1<<62, testkit.Everything), testkit.Authed},
+		"a TTL out of range":  {200, `{"ttl":1e99}`, ""},
 		"unknown permissions": {200, testkit.Grants(60, `{"topic":".*","channels":[".*"],"permissions":["publish","admin"]}`), ""},
 		"a bad topic":         {200, testkit.Grants(60, `{"topic":"(","channels":[".*"],"permissions":["publish"]}`), ""},
 		"a bad channel":       {200, testkit.Grants(60, `{"topic":".*","channels":["["],"permissions":["publish"]}`), ""},
@@ -191,7 +191,7 @@ func TestBadAuthAnswers(t *testing.T) {
 		"more than 1 MiB":     {200, huge, ""},
 	} {
 		testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-			f.Says("auth:1", answer.code, answer.body)
+			f.SetResponse("auth:1", answer.code, answer.body)
 			p := l.Dial(testkit.AuthCommand("s"))
 			want := answer.want
 			if want == "" {
@@ -208,12 +208,12 @@ func TestBadAuthAnswers(t *testing.T) {
 	}
 }
 
-// endless is the body of an answer without an end.
+// endless is a response body that never ends.
 type endless struct{ read *int }
 
 func (e endless) Read(p []byte) (int, error) { *e.read += len(p); return len(p), nil }
 
-func TestAuthAnswerWithoutEnd(t *testing.T) {
+func TestEndlessAuthResponseIsCutOff(t *testing.T) {
 	testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
 		var read int
 		f.Answers["auth:1"] = func(*http.Request) (*http.Response, error) {
@@ -223,14 +223,14 @@ func TestAuthAnswerWithoutEnd(t *testing.T) {
 		p.Want("E_AUTH_FAILED AUTH failed")
 		p.WantClosed()
 		if read > 4<<20 {
-			t.Errorf("%d bytes of an answer were read", read)
+			t.Errorf("%d bytes of the response were read, want at most 4 MiB", read)
 		}
 	})
 }
 
-// A server that hangs, or is down, costs its time-out; another is asked then. Nobody
-// else waits.
-func TestAuthServerHangs(t *testing.T) {
+// An auth server that hangs or is down delays the client by at most the request timeout. The next server is then
+// queried.
+func TestHungAuthServerTimesOut(t *testing.T) {
 	hang := func(r *http.Request) (*http.Response, error) {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
@@ -239,24 +239,24 @@ func TestAuthServerHangs(t *testing.T) {
 		f.Answers["hung:1"] = hang
 		p, begun := l.Dial(testkit.AuthCommand("s")), time.Now()
 		p.Want("E_AUTH_FAILED AUTH failed")
-		testkit.Elapsed(t, begun, l.Options.HTTPRequestTimeout, "it is given up")
+		testkit.Elapsed(t, begun, l.Options.HTTPRequestTimeout, "the failure")
 		p.WantClosed()
 	})
 	testkit.InAuthLab(t, "get", []string{"hung:1", "down:1", "good:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
 		f.Answers["hung:1"] = hang
 		f.Answers["down:1"] = func(*http.Request) (*http.Response, error) { return nil, errors.New("refused") }
-		f.Says("good:1", 200, testkit.Grants(60, testkit.Everything))
-		for range 20 { // whichever is the first
+		f.SetResponse("good:1", 200, testkit.Grants(60, testkit.Everything))
+		for range 20 { // the first server is chosen at random
 			begun := time.Now()
 			p := l.Dial(testkit.AuthCommand("s"))
 			p.Want(testkit.Authed)
 			if d := time.Since(begun); d > l.Options.HTTPRequestTimeout {
-				t.Errorf("it took %v", d)
+				t.Errorf("AUTH took %v, want at most %v", d, l.Options.HTTPRequestTimeout)
 			}
 			p.Conn.Close()
 		}
 	})
-	// Close does not wait for it.
+	// Close does not wait for the query.
 	testkit.InAuthLab(t, "get", []string{"hung:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
 		f.Answers["hung:1"] = hang
 		l.Dial(testkit.AuthCommand("s"))
@@ -269,8 +269,7 @@ func TestAuthServerHangs(t *testing.T) {
 	})
 }
 
-// The auth server hears who has shown a certificate.
-func TestAuthOverTLS(t *testing.T) {
+func TestAuthQueryHasTheCertificatesCommonName(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	a.Leaf("client")
@@ -282,17 +281,17 @@ func TestAuthOverTLS(t *testing.T) {
 	}, func(l *testkit.Lab) {
 		f := &testkit.FakeAuth{Answers: make(map[string]func(*http.Request) (*http.Response, error))}
 		l.Auth().HTTP.Transport = f
-		f.Says("auth:1", 200, testkit.Grants(60, testkit.Everything))
+		f.SetResponse("auth:1", 200, testkit.Grants(60, testkit.Everything))
 		p := l.Dial()
 		negotiate(p, `"tls_v1":true`)
 		if err := handshake(p, trust); err != nil {
 			t.Fatal(err)
 		}
 		p.Want("OK")
-		p.Say(testkit.AuthCommand("s"))
+		p.Send(testkit.AuthCommand("s"))
 		p.Want(testkit.Authed)
 		if f.Values.Get("tls") != "true" || f.Values.Get("common_name") != "client" {
-			t.Errorf("asked %v", f.Values)
+			t.Errorf("the query had %v, want tls=true and common_name=client", f.Values)
 		}
 	})
 }

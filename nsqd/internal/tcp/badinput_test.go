@@ -17,8 +17,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// Lengths that cannot be are refused before memory is made for them.
-func TestBadLengths(t *testing.T) {
+func TestInvalidLengthsAreRefusedBeforeAllocation(t *testing.T) {
 	const (
 		zero, minus, least, huge = "\x00\x00\x00\x00", "\xff\xff\xff\xff", "\x80\x00\x00\x00", "\x7f\xff\xff\xff"
 		one, ten                 = "\x00\x00\x00\x01", "\x00\x00\x00\x0a"
@@ -26,7 +25,7 @@ func TestBadLengths(t *testing.T) {
 	tooBig := "\x00\x10\x00\x01" // a byte more than 1 MiB
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		other := l.Consumer("t", "c", 1)
-		for _, tt := range []struct{ say, want string }{
+		for _, tt := range []struct{ input, want string }{
 			{"PUB t\n" + zero, "E_BAD_MESSAGE PUB invalid message body size 0"},
 			{"PUB t\n" + minus, "E_BAD_MESSAGE PUB invalid message body size -1"},
 			{"PUB t\n" + least, "E_BAD_MESSAGE PUB invalid message body size -2147483648"},
@@ -44,44 +43,44 @@ func TestBadLengths(t *testing.T) {
 			{"MPUB t\n" + ten + one + zero, "E_BAD_MESSAGE MPUB invalid message(0) body size 0"},
 			{"MPUB t\n" + ten + one + minus, "E_BAD_MESSAGE MPUB invalid message(0) body size -1"},
 			{"MPUB t\n" + ten + one + huge, "E_BAD_MESSAGE MPUB message too big 2147483647 > 1048576"},
-			// It announces little and sends much.
+			// The messages exceed the declared body size.
 			{"MPUB t\n" + ten + "\x00\x00\x00\x06" + strings.Repeat("\x00\x10\x00\x00"+strings.Repeat("x", 1<<20), 5) + one, "E_BAD_BODY MPUB body too big 5242881 > 5242880"},
 		} {
 			before := testkit.Heap()
-			p := l.Dial(tt.say)
+			p := l.Dial(tt.input)
 			p.Want(tt.want)
 			p.WantClosed()
 			if grown := testkit.Heap() - before; grown > 1<<20 {
-				t.Errorf("%q: memory has grown by %d bytes", tt.say, grown)
+				t.Errorf("%q: memory has grown by %d bytes", tt.input, grown)
 			}
 		}
-		// Nothing of them was published.
+		// None of these commands has published a message.
 		l.Publish("t", "m")
 		other.Fin(other.WantMessage("m", 1))
 		other.WantNone(time.Hour)
 	})
 }
 
-// A body that does not come takes no memory, and ends with the client's silence.
-func TestBodiesThatDoNotCome(t *testing.T) {
+// A declared body that is not sent uses no memory, and its connection times out.
+func TestUnsentBodiesUseNoMemoryAndTimeOut(t *testing.T) {
 	testkit.InLab(t, func(o *options.Options) { o.ClientTimeout = time.Minute }, func(l *testkit.Lab) {
 		before := testkit.Heap()
 		var peers []*testkit.Peer
 		for range 100 {
-			for _, say := range []string{
+			for _, input := range []string{
 				"PUB t#ephemeral\n\x00\x10\x00\x00half", // 1 MiB
 				"IDENTIFY\n\x00\x50\x00\x00{",           // 5 MiB
 				"AUTH\n\x00\x50\x00\x00s",
 				"MPUB t#ephemeral\n\x00\x50\x00\x00\x00\x0f\xff\xff\x00\x00\x00\x01x", // with a million messages
 				"MPUB t#ephemeral\n\x00\x50\x00\x00\x00\x00\x00\x01\x00\x10\x00\x00x", // with a large one
 			} {
-				peers = append(peers, l.Dial(say))
+				peers = append(peers, l.Dial(input))
 			}
 		}
 		synctest.Wait()
-		// A connection has its buffers, on both sides, and a body its first part.
+		// Each connection has its buffers on both sides, and the first chunk of its body.
 		if grown, most := testkit.Heap()-before, int64(len(peers))*(protocol.BodyChunk+128<<10); grown > most {
-			t.Errorf("%d bodies that are announced take %d bytes, want less than %d", len(peers), grown, most)
+			t.Errorf("%d declared bodies use %d bytes, want less than %d", len(peers), grown, most)
 		}
 		begun := time.Now()
 		for _, p := range peers {
@@ -94,13 +93,13 @@ func TestBodiesThatDoNotCome(t *testing.T) {
 	})
 }
 
-func TestLongLines(t *testing.T) {
+func TestOverlongLineClosesTheConnection(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
-		// As long as may be: the line and its newline.
+		// The longest line, including its newline.
 		p := l.Dial(strings.Repeat("x", maxLine-1) + "\n")
 		p.Want("E_INVALID invalid command " + strings.Repeat("x", maxLine-1))
 		p.WantClosed()
-		// One more, and no answer, as in stock.
+		// As in upstream, a longer line closes the connection without a response.
 		p = l.Dial(strings.Repeat("x", maxLine) + "\n")
 		p.WantClosed()
 		p = l.Dial(strings.Repeat("NOP ", maxLine))
@@ -108,10 +107,9 @@ func TestLongLines(t *testing.T) {
 	})
 }
 
-// A client that sends a byte now and then has two heartbeats for a command, wherever
-// it is.
-func TestSlowloris(t *testing.T) {
-	for name, say := range map[string]string{
+// A client that sends one byte at a time has two heartbeat intervals for each part of a command.
+func TestSlowSenderIsDisconnected(t *testing.T) {
+	for name, input := range map[string]string{
 		"magic": "  V2", "line": "NOP and so on, for ever", "size": "PUB t\n\x00\x00\x00\x40", "body": "PUB t\n\x00\x00\x00\x40" + strings.Repeat("x", 64),
 		"MPUB": "MPUB t\n\x00\x00\x00\x40\x00\x00\x00\x01\x00\x00\x00\x38" + strings.Repeat("x", 56), "IDENTIFY": "IDENTIFY\n\x00\x00\x00\x40{" + strings.Repeat(" ", 63),
 	} {
@@ -119,15 +117,15 @@ func TestSlowloris(t *testing.T) {
 			p := l.Connect()
 			begun := time.Now()
 			if name != "magic" {
-				p.Say("  V2NOP\n")
+				p.Send("  V2NOP\n")
 			}
-			if i := strings.Index(say, "\x00\x00\x00\x40"); i >= 0 && name != "size" {
-				p.Say(say[:i+4])
-				say = say[i+4:]
+			if i := strings.Index(input, "\x00\x00\x00\x40"); i >= 0 && name != "size" {
+				p.Send(input[:i+4])
+				input = input[i+4:]
 			}
 			go func() {
-				for i := range say {
-					if _, err := io.WriteString(p.Conn, say[i:i+1]); err != nil {
+				for i := range input {
+					if _, err := io.WriteString(p.Conn, input[i:i+1]); err != nil {
 						return
 					}
 					time.Sleep(800 * time.Millisecond)
@@ -138,24 +136,23 @@ func TestSlowloris(t *testing.T) {
 				t.Fatal("the connection stays open")
 			}
 			if d := time.Since(begun); d > 3*time.Second {
-				t.Errorf("%s: closed after %v", name, d)
+				t.Errorf("%s: closed after %v, want at most 3s", name, d)
 			}
-			time.Sleep(time.Second) // the writer ends
+			time.Sleep(time.Second) // lets the writer exit
 		})
 	}
 }
 
-// A consumer that never reads is closed once a write to it has taken a heartbeat
-// interval. Until then it holds no more than it said it is ready for, and holds up
-// nobody.
-func TestConsumerThatNeverReads(t *testing.T) {
+// A consumer that never reads is disconnected once a write has blocked for a heartbeat interval. Until then it
+// holds at most its RDY count of messages, and blocks no other consumer.
+func TestConsumerThatNeverReadsIsDisconnected(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
-		deaf := l.Dial(testkit.Identify(`"heartbeat_interval":10000`), testkit.Sub("t", "c"), "RDY 2500\n")
-		deaf.Want("OK", "OK")
+		blocked := l.Dial(testkit.Identify(`"heartbeat_interval":10000`), testkit.Sub("t", "c"), "RDY 2500\n")
+		blocked.Want("OK", "OK")
 		synctest.Wait()
 		body := strings.Repeat("x", 100<<10)
 		for range 3 {
-			l.Publish("t", body, body, body, body, body) // more than the network holds
+			l.Publish("t", body, body, body, body, body) // more than the connection buffers
 		}
 		begun := time.Now()
 		quick := l.Consumer("t", "c", 10)
@@ -163,19 +160,19 @@ func TestConsumerThatNeverReads(t *testing.T) {
 		for m := quick.Message(); string(m.Body) != "small"; m = quick.Message() {
 			quick.Fin(m)
 		}
-		testkit.Elapsed(t, begun, 0, "another gets messages")
+		testkit.Elapsed(t, begun, 0, "delivery to another consumer")
 		flying := l.Channel("t", "c").InFlightCount
 		if flying > 15 {
-			t.Errorf("%d messages in flight", flying)
+			t.Errorf("%d messages are in flight, want at most 15", flying)
 		}
-		// Its commands are answered, no more.
+		// The blocked write times out.
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		c := l.Channel("t", "c")
 		if c.ClientCount != 1 {
 			t.Errorf("after 10 s there are %d clients, want 1", c.ClientCount)
 		}
-		// What it had comes back.
+		// Its in-flight messages are delivered again.
 		time.Sleep(time.Minute)
 		for c := l.Channel("t", "c"); c.InFlightCount+int(c.Depth) > 0; c = l.Channel("t", "c") {
 			quick.Fin(quick.Message())
@@ -183,8 +180,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 	})
 }
 
-// A publisher that never reads its answers is closed too.
-func TestPublisherThatNeverReads(t *testing.T) {
+func TestPublisherThatNeverReadsIsDisconnected(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		p := l.Dial(testkit.Identify(`"heartbeat_interval":10000`))
 		p.Want("OK")
@@ -199,8 +195,8 @@ func TestPublisherThatNeverReads(t *testing.T) {
 	})
 }
 
-// What panics in one connection is logged, and ends that and no other.
-func TestPanicInAConnection(t *testing.T) {
+// A panic in one connection is logged, and closes only that connection.
+func TestPanicClosesOnlyItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lines := new(testkit.LogBuffer)
 		log, err := logline.New(logline.Options{Output: lines})
@@ -212,10 +208,10 @@ func TestPanicInAConnection(t *testing.T) {
 		victim := l.Consumer("u", "c", 1)
 		for c := range serverOf(l.TCP).clients.all {
 			if c.conn.RemoteAddr().String() == victim.Conn.LocalAddr().String() {
-				c.srv = nil // it panics with the next publish
+				c.srv = nil // the next publish panics
 			}
 		}
-		victim.Say(testkit.Pub("t", "x"))
+		victim.Send(testkit.Pub("t", "x"))
 		victim.WantClosed()
 		l.Publish("t", "m")
 		other.Fin(other.WantMessage("m", 1))
@@ -226,26 +222,26 @@ func TestPanicInAConnection(t *testing.T) {
 			t.Errorf("%d clients, want 1", n)
 		}
 		if !strings.Contains(lines.String(), "panic in connection") {
-			t.Errorf("nothing is logged of it in:\n%s", lines)
+			t.Errorf("the panic is not in the log:\n%s", lines)
 		}
 	})
 }
 
-// len is for tests.
+// len returns the number of connected clients.
 func (cs *clients) len() int {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	return len(cs.all)
 }
 
-// Connections that end at any byte of what they say leave nothing behind.
-func TestConnectionsThatBreak(t *testing.T) {
-	say := "  V2" + testkit.Identify(`"client_id":"x"`) + testkit.Sub("t#ephemeral", "c#ephemeral") + "RDY 1\n" + testkit.Pub("t#ephemeral", "m") + testkit.MPub("t#ephemeral", "m", "n") +
+// A connection that closes at any byte of its input leaves no client and no ephemeral channel.
+func TestInterruptedConnectionsLeakNothing(t *testing.T) {
+	input := "  V2" + testkit.Identify(`"client_id":"x"`) + testkit.Sub("t#ephemeral", "c#ephemeral") + "RDY 1\n" + testkit.Pub("t#ephemeral", "m") + testkit.MPub("t#ephemeral", "m", "n") +
 		testkit.DPub("t#ephemeral", "1000", "m") + "FIN 0123456789abcdef\nREQ 0123456789abcdef 0\nCLS\n"
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
-		for i := range len(say) {
+		for i := range len(input) {
 			p := l.Connect()
-			p.Say(say[:i])
+			p.Send(input[:i])
 			if i%2 == 0 {
 				synctest.Wait()
 			}
@@ -253,10 +249,10 @@ func TestConnectionsThatBreak(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := serverOf(l.TCP).clients.len(); n != 0 {
-			t.Errorf("%d clients are left", n)
+			t.Errorf("%d clients remain, want 0", n)
 		}
 		if topics := l.Stats(stats.Filter{Topic: "t#ephemeral"}).Topics; len(topics) > 0 && len(topics[0].Channels) > 0 {
-			t.Errorf("the ephemeral topic is left with %v", topics[0].Channels)
+			t.Errorf("the ephemeral topic has the channels %v, want none", topics[0].Channels)
 		}
 	})
 }

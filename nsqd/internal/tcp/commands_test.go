@@ -13,37 +13,37 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-func TestHeartbeats(t *testing.T) {
+func TestUnansweredHeartbeatsCloseTheConnection(t *testing.T) {
 	testkit.InLab(t, func(o *options.Options) { o.ClientTimeout = time.Minute }, func(l *testkit.Lab) {
-		// Who does not answer is closed with the second.
+		// A client that does not respond is disconnected at the second heartbeat.
 		p, begun := l.Dial(), time.Now()
 		p.WantHeartbeat()
 		testkit.Elapsed(t, begun, 30*time.Second, "a heartbeat")
 		p.WantHeartbeat()
 		if _, _, err := p.Next(); err == nil {
-			t.Error("a client that answers no heartbeat gets more")
+			t.Error("a client that ignored two heartbeats is still connected")
 		}
-		testkit.Elapsed(t, begun, 60*time.Second, "the end")
+		testkit.Elapsed(t, begun, 60*time.Second, "the disconnect")
 
-		// Who answers stays, at any pace.
+		// A client that responds stays connected.
 		p, begun = l.Dial(testkit.Identify(`"heartbeat_interval":1000`)), time.Now()
 		p.Want("OK")
 		for i := range 10 {
 			p.WantHeartbeat()
 			testkit.Elapsed(t, begun, time.Duration(i+1)*time.Second, "a heartbeat")
-			p.Say("NOP\n")
+			p.Send("NOP\n")
 		}
 		p.WantHeartbeat()
 		p.WantHeartbeat()
 		p.WantClosed()
 
-		// A client that is never silent gets them all the same.
+		// A busy client gets heartbeats too.
 		p = l.Dial(testkit.Identify(`"heartbeat_interval":1000`))
 		p.Want("OK")
 		beats := 0
 		for range 50 {
 			time.Sleep(100 * time.Millisecond)
-			p.Say(testkit.Pub("busy#ephemeral", "x"))
+			p.Send(testkit.Pub("busy#ephemeral", "x"))
 			for answered := false; !answered; {
 				_, payload, err := p.Next()
 				if err != nil {
@@ -55,7 +55,7 @@ func TestHeartbeats(t *testing.T) {
 			}
 		}
 		if beats < 4 || beats > 5 {
-			t.Errorf("%d heartbeats in 5 s, want one each", beats)
+			t.Errorf("%d heartbeats in 5 s, want one per second", beats)
 		}
 		if err := serverOf(l.TCP).queues.FindTopic("busy#ephemeral").Empty(); err != nil {
 			t.Error(err)
@@ -63,38 +63,38 @@ func TestHeartbeats(t *testing.T) {
 	})
 }
 
-func TestWithoutHeartbeats(t *testing.T) {
+func TestDisabledHeartbeatsForbidSUB(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		p := l.Dial(testkit.Identify(`"heartbeat_interval":-1`))
 		p.Want("OK")
-		p.Patience = 3 * time.Hour
+		p.Timeout = 3 * time.Hour
 		if _, payload, err := p.Next(); err == nil {
 			t.Errorf("got %q, want nothing for hours", payload)
 		}
-		p.Say(testkit.Sub("t", "c"))
+		p.Send(testkit.Sub("t", "c"))
 		p.Want("E_INVALID cannot SUB with heartbeats disabled")
 		p.WantClosed()
 	})
 }
 
-func TestStartClose(t *testing.T) {
+func TestCLSStopsDeliveriesButAllowsResponses(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		p := l.Consumer("t", "c", 2)
 		l.Publish("t", "1", "2", "3")
 		one, two := p.WantMessage("1", 1), p.WantMessage("2", 1)
-		p.Say("CLS\n")
+		p.Send("CLS\n")
 		p.Want("CLOSE_WAIT")
 		if c := l.Channel("t", "c"); c.Clients[0].State != 4 {
 			t.Errorf("state %d, want 4", c.Clients[0].State)
 		}
-		p.Say(fmt.Sprintf("RDY 5\nTOUCH %s\n", one.ID))
+		p.Send(fmt.Sprintf("RDY 5\nTOUCH %s\n", one.ID))
 		p.Fin(one)
-		p.Say(fmt.Sprintf("REQ %s 0\n", two.ID))
+		p.Send(fmt.Sprintf("REQ %s 0\n", two.ID))
 		p.WantNone(time.Minute)
 		other := l.Consumer("t", "c", 10)
 		other.Fin(other.WantMessage("3", 1))
 		other.Fin(other.WantMessage("2", 2))
-		p.Say("CLS\n")
+		p.Send("CLS\n")
 		p.Want("E_INVALID cannot CLS in current state")
 		p.WantClosed()
 		p = l.Dial("CLS\n")
@@ -103,32 +103,31 @@ func TestStartClose(t *testing.T) {
 	})
 }
 
-// Answers come in the order of the commands, however they arrive.
-func TestPipelining(t *testing.T) {
+// Responses are in the order of the commands, however the input is split.
+func TestPipelinedCommandsAreAnsweredInOrder(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
-		var say strings.Builder
+		var input strings.Builder
 		var want []string
 		for range 2000 {
-			say.WriteString(testkit.Pub("t#ephemeral", "m"))
+			input.WriteString(testkit.Pub("t#ephemeral", "m"))
 			want = append(want, "OK")
 		}
-		say.WriteString("NOP\r\n" + testkit.DPub("t#ephemeral", "", "m") + "PUB t$\n")
+		input.WriteString("NOP\r\n" + testkit.DPub("t#ephemeral", "", "m") + "PUB t$\n")
 		want = append(want, "OK", `E_BAD_TOPIC PUB topic name "t$" is not valid`)
-		p := l.Dial(say.String())
+		p := l.Dial(input.String())
 		p.Want(want...)
 		p.WantClosed()
 
 		p = l.Dial()
 		for _, b := range []byte(testkit.Pub("t#ephemeral", "m") + "SUB t#ephemeral c\n") { // byte by byte
-			p.Say(string(b))
+			p.Send(string(b))
 			synctest.Wait()
 		}
 		p.Want("OK", "OK")
 	})
 }
 
-// The answer to SUB is the first a consumer hears.
-func TestAnswerBeforeTheFirstMessage(t *testing.T) {
+func TestSUBResponsePrecedesTheFirstMessage(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		for range 20 {
 			l.Publish("t", "m")
@@ -142,10 +141,10 @@ func TestAnswerBeforeTheFirstMessage(t *testing.T) {
 	})
 }
 
-func TestSubscribeErrors(t *testing.T) {
+func TestInvalidCommandsReturnUpstreamsErrors(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		id := " 0123456789abcdef"
-		for say, want := range map[string]string{
+		for input, want := range map[string]string{
 			"SUB t\n":                          "E_INVALID SUB insufficient number of parameters",
 			"SUB t$ c\n":                       `E_BAD_TOPIC SUB topic name "t$" is not valid`,
 			"SUB t c$\n":                       `E_BAD_CHANNEL SUB channel name "c$" is not valid`,
@@ -168,21 +167,21 @@ func TestSubscribeErrors(t *testing.T) {
 			"MPUB\n":                           "E_INVALID MPUB insufficient number of parameters",
 			"MPUB t$\n":                        `E_BAD_TOPIC E_BAD_TOPIC MPUB topic name "t$" is not valid`,
 		} {
-			p := l.Dial(say)
-			if strings.HasPrefix(say, "SUB t c\n") {
+			p := l.Dial(input)
+			if strings.HasPrefix(input, "SUB t c\n") {
 				p.Want("OK")
 			}
 			p.Want(want)
 			p.WantClosed()
 		}
 		p := l.Connect()
-		p.Say("  V1")
+		p.Send("  V1")
 		p.Want("E_BAD_PROTOCOL")
 		p.WantClosed()
 	})
 }
 
-func TestStatsOfClients(t *testing.T) {
+func TestStatsDescribeProducersAndConsumers(t *testing.T) {
 	testkit.InLab(t, nil, func(l *testkit.Lab) {
 		begun := time.Now().Unix()
 		p := l.Dial(testkit.Identify(`"client_id":"id","hostname":"host","user_agent":"agent/1"`), testkit.MPub("b", "1", "2"), testkit.Pub("a", "1"), testkit.Pub("c", "1"), testkit.Pub("a", "2"))
@@ -202,17 +201,17 @@ func TestStatsOfClients(t *testing.T) {
 		}
 		if got.ClientID != "id" || got.Hostname != "host" || got.UserAgent != "agent/1" || got.Version != "V2" || got.State != 0 ||
 			got.RemoteAddress != p.Conn.LocalAddr().String() || got.ConnectTime != begun {
-			t.Errorf("of the producer: %+v", got)
+			t.Errorf("the producer's stats are %+v, want the values of its IDENTIFY and connection", got)
 		}
 		got = l.Channel("a", "x").Clients[0]
 		if got.ClientID != "peer" || got.Hostname != "peer" || got.State != 3 || got.ReadyCount != 10 || got.InFlightCount != 1 ||
 			got.MessageCount != 2 || got.FinishCount != 1 || got.RequeueCount != 0 || got.PubCounts != nil {
-			t.Errorf("of the consumer: %+v", got)
+			t.Errorf("the consumer's stats are %+v, want RDY 10, 2 messages, 1 in flight and 1 finished", got)
 		}
 		p.Conn.Close()
 		synctest.Wait()
 		if s := l.Stats(stats.Filter{Clients: true}); s.Producers != nil {
-			t.Errorf("producers that are gone: %v", s.Producers)
+			t.Errorf("after the disconnect, the producers are %v, want none", s.Producers)
 		}
 		for _, topic := range []string{"a", "b", "c"} {
 			if err := l.DeleteTopic(topic); err != nil {

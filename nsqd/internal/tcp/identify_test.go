@@ -26,7 +26,7 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// flushing is a connection through a compressor.
+// flushing is a connection that compresses and flushes each write.
 type flushing struct {
 	net.Conn
 	w interface {
@@ -43,35 +43,35 @@ func (f flushing) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// negotiate identifies, and returns the answer.
+// negotiate sends IDENTIFY and returns the response.
 func negotiate(p *testkit.Peer, fields string) negotiated {
 	p.T.Helper()
-	p.Say(testkit.Identify(`"feature_negotiation":true,` + fields))
+	p.Send(testkit.Identify(`"feature_negotiation":true,` + fields))
 	kind, payload, err := p.Frame()
 	var n negotiated
 	if err != nil || kind != protocol.FrameResponse || json.Unmarshal(payload, &n) != nil {
-		p.T.Fatalf("got frame %d %q, %v", kind, payload, err)
+		p.T.Fatalf("got frame %d %q, %v; want the negotiated features", kind, payload, err)
 	}
 	return n
 }
 
-// handshake goes over to TLS.
+// handshake upgrades the connection to TLS.
 func handshake(p *testkit.Peer, config *tls.Config) error {
 	conn := tls.Client(p.Conn, config)
-	conn.SetDeadline(time.Now().Add(p.Patience))
+	conn.SetDeadline(time.Now().Add(p.Timeout))
 	err := conn.Handshake()
 	p.Conn, p.Reader = conn, bufio.NewReader(conn)
 	return err
 }
 
-// unfold goes over to snappy.
-func unfold(p *testkit.Peer) {
-	p.Reader = bufio.NewReader(s2.NewReader(p.Reader)) // some of it may have come already
+// useSnappy upgrades the connection to snappy.
+func useSnappy(p *testkit.Peer) {
+	p.Reader = bufio.NewReader(s2.NewReader(p.Reader)) // compressed data may already be buffered
 	p.Conn = flushing{p.Conn, s2.NewWriter(p.Conn, s2.WriterSnappyCompat(), s2.WriterConcurrency(1))}
 }
 
-// inflate goes over to deflate.
-func inflate(p *testkit.Peer) {
+// useDeflate upgrades the connection to deflate.
+func useDeflate(p *testkit.Peer) {
 	p.Reader = bufio.NewReader(flate.NewReader(p.Reader))
 	w, err := flate.NewWriter(p.Conn, 6)
 	if err != nil {
@@ -80,22 +80,22 @@ func inflate(p *testkit.Peer) {
 	p.Conn = flushing{p.Conn, w}
 }
 
-// trade publishes small and large messages on p and has them delivered to it.
-func trade(t *testing.T, l *testkit.Lab, p *testkit.Peer) {
+// publishAndConsume sends small and large messages through p in both directions.
+func publishAndConsume(t *testing.T, l *testkit.Lab, p *testkit.Peer) {
 	t.Helper()
 	large := strings.Repeat("0123456789abcdef", 20_000)
-	p.Say(testkit.Pub("t", "small") + testkit.Pub("t", large) + testkit.MPub("t", "x", large, "y"))
+	p.Send(testkit.Pub("t", "small") + testkit.Pub("t", large) + testkit.MPub("t", "x", large, "y"))
 	p.Want("OK", "OK", "OK")
-	p.Say(testkit.Sub("t", "c") + "RDY 10\n")
+	p.Send(testkit.Sub("t", "c") + "RDY 10\n")
 	p.Want("OK")
 	for _, body := range []string{"small", large, "x", large, "y"} {
 		p.Fin(p.WantMessage(body, 1))
 	}
-	p.WantNone(time.Hour) // with heartbeats through it all
-	l.Channel("t", "c")   // waits
+	p.WantNone(time.Hour) // heartbeats also pass through the layers
+	l.Channel("t", "c")   // waits until the server is idle
 }
 
-func TestUpgrades(t *testing.T) {
+func TestMessagesPassThroughTLSAndCompression(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	trust := testkit.Trusting(t, a)
@@ -108,7 +108,7 @@ func TestUpgrades(t *testing.T) {
 		{"snappy", `"snappy":true`, false, true, false, 6},
 		{"deflate", `"deflate":true`, false, false, true, 6},
 		{"deflate 1", `"deflate":true,"deflate_level":1`, false, false, true, 1},
-		{"deflate beyond", `"deflate":true,"deflate_level":9`, false, false, true, 6},
+		{"deflate above the maximum", `"deflate":true,"deflate_level":9`, false, false, true, 6},
 		{"TLS and snappy", `"tls_v1":true,"snappy":true`, true, true, false, 6},
 		{"TLS and deflate", `"tls_v1":true,"deflate":true,"deflate_level":3`, true, false, true, 3},
 	} {
@@ -117,7 +117,7 @@ func TestUpgrades(t *testing.T) {
 				p := l.Dial()
 				n := negotiate(p, tt.fields+`,"heartbeat_interval":60000`)
 				if n.TLSv1 != tt.tls || n.Snappy != tt.snappy || n.Deflate != tt.deflated || n.DeflateLevel != tt.level {
-					t.Fatalf("negotiated %+v", n)
+					t.Fatalf("negotiated %+v, want %+v", n, tt)
 				}
 				if tt.tls {
 					if err := handshake(p, trust); err != nil {
@@ -126,27 +126,27 @@ func TestUpgrades(t *testing.T) {
 					p.Want("OK")
 				}
 				if tt.snappy {
-					unfold(p)
+					useSnappy(p)
 					p.Want("OK")
 				}
 				if tt.deflated {
-					inflate(p)
+					useDeflate(p)
 					p.Want("OK")
 				}
-				trade(t, l, p)
+				publishAndConsume(t, l, p)
 				c := l.Channel("t", "c").Clients[0]
 				if c.TLS != tt.tls || c.Snappy != tt.snappy || c.Deflate != tt.deflated {
-					t.Errorf("stats: TLS %v, snappy %v, deflate %v", c.TLS, c.Snappy, c.Deflate)
+					t.Errorf("stats: TLS %v, snappy %v, deflate %v; want %+v", c.TLS, c.Snappy, c.Deflate, tt)
 				}
 				if tt.tls && (c.TLSVersion != "TLS1.3" || c.CipherSuite == "") {
-					t.Errorf("stats: %q, %q", c.TLSVersion, c.CipherSuite)
+					t.Errorf("stats: version %q, cipher suite %q; want TLS1.3 and a suite", c.TLSVersion, c.CipherSuite)
 				}
 			})
 		})
 	}
 }
 
-func TestNegotiation(t *testing.T) {
+func TestIdentifyNegotiatesAndValidatesFeatures(t *testing.T) {
 	testkit.InLab(t, func(o *options.Options) {
 		o.MsgTimeout, o.MaxMsgTimeout = 30*time.Second, 10*time.Minute
 		o.TopologyZone, o.TopologyRegion = "z", "r"
@@ -193,12 +193,12 @@ func TestNegotiation(t *testing.T) {
 			p.Want("E_BAD_BODY IDENTIFY " + want)
 			p.WantClosed()
 		}
-		for say, want := range map[string]string{
+		for input, want := range map[string]string{
 			"IDENTIFY\n\x00\x00\x00\x00": "E_BAD_BODY IDENTIFY invalid body size 0",
 			"IDENTIFY\n\xff\xff\xff\xff": "E_BAD_BODY IDENTIFY invalid body size -1",
 			"IDENTIFY\n\x7f\xff\xff\xff": "E_BAD_BODY IDENTIFY body too big 2147483647 > 5242880",
 		} {
-			p := l.Dial(say)
+			p := l.Dial(input)
 			p.Want(want)
 			p.WantClosed()
 		}
@@ -206,14 +206,14 @@ func TestNegotiation(t *testing.T) {
 	testkit.InLab(t, func(o *options.Options) { o.SnappyEnabled, o.DeflateEnabled = false, false }, func(l *testkit.Lab) {
 		p := l.Dial()
 		if n := negotiate(p, `"snappy":true,"deflate":true`); n.Snappy || n.Deflate {
-			t.Errorf("negotiated what is switched off: %+v", n)
+			t.Errorf("negotiated %+v, want no compression", n)
 		}
-		p.Say(testkit.Pub("t#ephemeral", "m"))
+		p.Send(testkit.Pub("t#ephemeral", "m"))
 		p.Want("OK")
 	})
 }
 
-func TestTLSRequired(t *testing.T) {
+func TestTLSRequiredRefusesPlainCommands(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	trust := testkit.Trusting(t, a)
@@ -243,13 +243,13 @@ func TestTLSRequired(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.Want("OK")
-			p.Say(testkit.Pub("t#ephemeral", "m"))
+			p.Send(testkit.Pub("t#ephemeral", "m"))
 			p.Want("OK")
 		})
 	}
 }
 
-func TestTLSPolicies(t *testing.T) {
+func TestClientAuthPolicyIsEnforced(t *testing.T) {
 	a, stranger := nsqtest.NewAuthority(t), nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	a.Leaf("client")
@@ -260,11 +260,11 @@ func TestTLSPolicies(t *testing.T) {
 		want         bool
 	}{
 		{"none", "", func(*tls.Config) {}, true},
-		{"any is required, none shown", "require", func(*tls.Config) {}, false},
-		{"any is required, a stranger's", "require", func(c *tls.Config) { c.Certificates = []tls.Certificate{stranger.Pair("stranger")} }, true},
-		{"ours is required, none shown", "require-verify", func(*tls.Config) {}, false},
-		{"ours is required, a stranger's", "require-verify", func(c *tls.Config) { c.Certificates = []tls.Certificate{stranger.Pair("stranger")} }, false},
-		{"ours is required", "require-verify", func(c *tls.Config) { c.Certificates = []tls.Certificate{a.Pair("client")} }, true},
+		{"require, no certificate", "require", func(*tls.Config) {}, false},
+		{"require, untrusted certificate", "require", func(c *tls.Config) { c.Certificates = []tls.Certificate{stranger.Pair("stranger")} }, true},
+		{"require-verify, no certificate", "require-verify", func(*tls.Config) {}, false},
+		{"require-verify, untrusted certificate", "require-verify", func(c *tls.Config) { c.Certificates = []tls.Certificate{stranger.Pair("stranger")} }, false},
+		{"require-verify, trusted certificate", "require-verify", func(c *tls.Config) { c.Certificates = []tls.Certificate{a.Pair("client")} }, true},
 		{"too old", "", func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS11, tls.VersionTLS11 }, false},
 		{"1.2", "", func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }, true},
 	} {
@@ -282,7 +282,7 @@ func TestTLSPolicies(t *testing.T) {
 					}
 					return
 				}
-				kind, payload, err := p.Frame() // with TLS 1.3 the client hears only now
+				kind, payload, err := p.Frame() // with TLS 1.3, the client sees a refusal only now
 				if ok := err == nil && kind == protocol.FrameResponse && string(payload) == "OK"; ok != tt.want {
 					t.Errorf("got frame %d %q, %v; want it to work: %v", kind, payload, err, tt.want)
 				}
@@ -291,33 +291,32 @@ func TestTLSPolicies(t *testing.T) {
 	}
 }
 
-// A handshake has five seconds, with heartbeats or without.
-func TestHandshakeThatStalls(t *testing.T) {
+// A handshake times out after five seconds, with or without heartbeats.
+func TestStalledHandshakeTimesOut(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	for _, heartbeat := range []string{"1000", "-1", "0"} {
 		testkit.InLab(t, func(o *options.Options) { o.TLSCert, o.TLSKey = a.File("nsqd.pem"), a.File("nsqd.key") }, func(l *testkit.Lab) {
 			p, begun := l.Dial(), time.Now()
 			negotiate(p, `"tls_v1":true,"heartbeat_interval":`+heartbeat)
-			p.Say("\x16\x03\x01") // and no more
+			p.Send("\x16\x03\x01") // an incomplete record
 			if kind, payload, err := p.Frame(); err != nil || kind != protocol.FrameError || !strings.HasPrefix(string(payload), "E_IDENTIFY_FAILED IDENTIFY failed") {
-				t.Errorf("got frame %d %q, %v", kind, payload, err)
+				t.Errorf("got frame %d %q, %v; want E_IDENTIFY_FAILED", kind, payload, err)
 			}
-			testkit.Elapsed(t, begun, handshakeTimeout, "it is given up")
+			testkit.Elapsed(t, begun, handshakeTimeout, "the timeout")
 			p.WantClosed()
 		})
 	}
 }
 
-// What is no TLS, snappy or deflate ends the connection it comes on, and nothing
-// else.
-func TestMalformedLayers(t *testing.T) {
+// Invalid TLS, snappy or deflate data closes only its own connection.
+func TestMalformedTLSOrCompressionClosesOnlyItsConnection(t *testing.T) {
 	a := nsqtest.NewAuthority(t)
 	a.Leaf("nsqd")
 	garbage := []string{
 		"GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\xff\xff", strings.Repeat("\x00", 1000), strings.Repeat("\xff", 100_000),
 		"\xff\x06\x00\x00sNaPpY\x00\xff\xff\xff" + strings.Repeat("x", 1000), // a chunk of 16 MiB
-		"\xff\x06\x00\x00sNaPpY\x00\x0a\x00\x00abcd\xff\xff\xff\xff\x0fxx",   // that unfolds to 4 GiB
+		"\xff\x06\x00\x00sNaPpY\x00\x0a\x00\x00abcd\xff\xff\xff\xff\x0fxx",   // a chunk that decompresses to 4 GiB
 		"\xff\x06\x00\x00sNaPpY\x01\x08\x00\x00abcdNOP\n",                    // with a wrong checksum
 		"\xff\x06\x00\x00sNaPpY\x02\x00\x00\x00", "\xff\x06\x00\x00sNaPpX",
 	}
@@ -343,9 +342,8 @@ func TestMalformedLayers(t *testing.T) {
 	})
 }
 
-// A few bytes that unfold to gigabytes are taken in parts, and are too long a line,
-// or too large a body.
-func TestDecompressionBombs(t *testing.T) {
+// Highly compressed input is decompressed in parts, so the limits on lines and bodies apply before memory grows.
+func TestDecompressionUsesBoundedMemory(t *testing.T) {
 	for _, layer := range []string{"snappy", "deflate"} {
 		for name, bomb := range map[string]string{
 			"line": strings.Repeat("x", 8<<20),
@@ -379,7 +377,7 @@ func TestDecompressionBombs(t *testing.T) {
 				}
 				if name == "NOPs" {
 					if _, err := p.Conn.Write(nil); err != nil {
-						t.Errorf("%s: who sends many commands is closed: %v", layer, err)
+						t.Errorf("%s: a client that sent many valid commands was disconnected: %v", layer, err)
 					}
 					return
 				}

@@ -13,8 +13,8 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// mayOpen raises the limit of descriptors to n, or as far as it goes, and returns it.
-func mayOpen(t *testing.T, n uint64) int {
+// raiseFileLimit raises the limit on open files to n or the hard limit, and returns the new limit.
+func raiseFileLimit(t *testing.T, n uint64) int {
 	t.Helper()
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -27,10 +27,10 @@ func mayOpen(t *testing.T, n uint64) int {
 	return int(limit.Cur)
 }
 
-// resident returns the bytes of memory that the process has.
+// resident returns the process's resident memory in bytes.
 func resident(t *testing.T) int64 {
 	t.Helper()
-	testkit.Heap() // what is garbage does not count
+	testkit.Heap() // collects garbage first
 	b, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
 		t.Skip(err)
@@ -42,13 +42,13 @@ func resident(t *testing.T) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// What one connection of many that idle costs. It takes two descriptors each.
-func TestIdleConnections(t *testing.T) {
+// Each connection needs two file descriptors.
+func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("with -short")
 	}
 	const others = 200
-	n := (mayOpen(t, 40_000+others) - others) / 2
+	n := (raiseFileLimit(t, 40_000+others) - others) / 2
 	if n < 5000 {
 		t.Skipf("only %d connections are allowed", n)
 	}
@@ -84,17 +84,16 @@ func TestIdleConnections(t *testing.T) {
 				c.Close()
 			}
 		}
-		testkit.Eventually(t, "they are gone", func() bool { return serverOf(s.TCP).clients.len() <= 1 })
+		testkit.Eventually(t, "all clients have disconnected", func() bool { return serverOf(s.TCP).clients.len() <= 1 })
 	}()
 	testkit.Eventually(t, "all are connected", func() bool { return serverOf(s.TCP).clients.len() == n })
-	// What is resident is for the reader: it depends on what was there before, and on
-	// the race detector.
+	// The resident size is only logged, because it depends on earlier tests and on the race detector.
 	per := (testkit.Heap() - heapBefore) / int64(n)
 	t.Logf("%d idle connections: with the client's side %d bytes each on the heap, %d resident", n, per, (resident(t)-before)/int64(n))
 	if per > protocol.ReadBuffer+4<<10 {
-		t.Errorf("an idle connection takes %d bytes", per)
+		t.Errorf("an idle connection uses %d bytes, want at most %d", per, protocol.ReadBuffer+4<<10)
 	}
-	// Others are served.
+	// Other clients are still served.
 	p := testkit.Dial(t, s, testkit.Pub("t#ephemeral", "m"))
 	p.Want("OK")
 }

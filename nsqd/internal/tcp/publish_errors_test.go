@@ -26,7 +26,7 @@ const fullQueueText = " failed queue is full: topic full would exceed max-depth 
 func fillTopic(t testing.TB, s *testkit.Server, p *testkit.Peer) {
 	t.Helper()
 	testkit.ReceivePolicies(t, s, policy.Policy{Selector: testkit.On("full", ""), MaxDepth: 1})
-	p.Say(testkit.Pub("full", "m"))
+	p.Send(testkit.Pub("full", "m"))
 	p.Want("OK")
 }
 
@@ -57,11 +57,11 @@ func TestFullQueueClosesTheConnectionUnlessTheClientMatchesResponsesInOrder(t *t
 				testkit.InLab(t, func(o *options.Options) { o.NonfatalPublishErrors = tt.flag }, func(l *testkit.Lab) {
 					p := l.Dial()
 					if tt.fields != "" {
-						p.Say(testkit.Identify(tt.fields))
+						p.Send(testkit.Identify(tt.fields))
 						p.Want("OK")
 					}
 					fillTopic(l.T, l.Server, p)
-					p.Say(testkit.Pub("other", "before") + text + testkit.Pub("other", "after"))
+					p.Send(testkit.Pub("other", "before") + text + testkit.Pub("other", "after"))
 					p.Want("OK", "E_"+command+"_FAILED "+command+fullQueueText)
 					want := uint64(1)
 					if tt.open {
@@ -111,13 +111,13 @@ func TestFatalErrorDoesNotResetAClientThatIsStillWriting(t *testing.T) {
 			s := testkit.StartServer(t, nil)
 			p := testkit.Dial(t, s)
 			fillTopic(t, s, p)
-			p.Say(tt.first + tt.refused + rest)
+			p.Send(tt.first + tt.refused + rest)
 			p.Want("OK", tt.want)
 			if _, payload, err := p.Frame(); !errors.Is(err, io.EOF) {
 				t.Errorf("got %q and error %v, want EOF", payload, err)
 			}
 			if n := publishedTo(s, "other"); n != 0 {
-				t.Errorf("%d publishes ran after the error", n)
+				t.Errorf("%d publishes ran after the error, want 0", n)
 			}
 		})
 	}
@@ -143,7 +143,7 @@ func TestShutdownDoesNotReportAnInterruptedPublishAsBad(t *testing.T) {
 
 func TestResponseDoesNotWaitForASlowPipelinedPublish(t *testing.T) {
 	testkit.InAuthLab(t, "get", []string{"auth:1"}, func(l *testkit.Lab, f *testkit.FakeAuth) {
-		f.Says("auth:1", 200, testkit.Grants(1, testkit.Everything))
+		f.SetResponse("auth:1", 200, testkit.Grants(1, testkit.Everything))
 		p := l.Dial(testkit.AuthCommand("s"))
 		p.Want(testkit.Authed)
 		time.Sleep(time.Second)
@@ -152,10 +152,10 @@ func TestResponseDoesNotWaitForASlowPipelinedPublish(t *testing.T) {
 			return testkit.Respond(200, testkit.Grants(1, testkit.Everything))
 		}
 		start := time.Now()
-		p.Say(testkit.Identify("") + testkit.Pub("t#ephemeral", "m")) // the publish queries the auth server again
+		p.Send(testkit.Identify("") + testkit.Pub("t#ephemeral", "m")) // the publish queries the auth server again
 		p.Want("OK")
 		if took := time.Since(start); took != 0 {
-			l.T.Errorf("the first response took %v", took)
+			l.T.Errorf("the first response took %v, want no delay", took)
 		}
 		p.Want("OK")
 	})
@@ -174,7 +174,7 @@ type pipeliningWriter struct {
 func (w *pipeliningWriter) send(command string, bodies []string) {
 	if w.peer == nil {
 		w.peer = w.l.Dial()
-		w.peer.Patience = time.Millisecond
+		w.peer.Timeout = time.Millisecond
 	}
 	w.outstanding = append(w.outstanding, bodies)
 	io.WriteString(w.peer.Conn, command) // receive detects a closed connection
@@ -202,7 +202,7 @@ func (w *pipeliningWriter) receive() bool {
 	return err == nil
 }
 
-func TestPipeliningClientNeverTakesARejectedPublishForAccepted(t *testing.T) {
+func TestPipeliningClientNeverReportsARejectedPublishAsAccepted(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			testkit.InLab(t, nil, func(l *testkit.Lab) { runPipeliningWriter(l, rand.New(rand.NewPCG(seed, 0))) })
@@ -218,14 +218,14 @@ func runPipeliningWriter(l *testkit.Lab, rng *rand.Rand) {
 	consume := func(c *testkit.Peer, topic string) {
 		time.Sleep(time.Second) // for the deferred messages
 		n := l.Channel(topic, "c").Depth
-		c.Say(fmt.Sprintf("RDY %d\n", n))
+		c.Send(fmt.Sprintf("RDY %d\n", n))
 		var fins string
 		for range n {
 			m := c.Message()
 			delivered[string(m.Body)] = true
 			fins += fmt.Sprintf("FIN %s\n", m.ID)
 		}
-		c.Say("RDY 0\n" + fins)
+		c.Send("RDY 0\n" + fins)
 	}
 	w := &pipeliningWriter{l: l}
 	for step := range 300 {
@@ -249,7 +249,7 @@ func runPipeliningWriter(l *testkit.Lab, rng *rand.Rand) {
 	consume(consumers[0], "limited")
 	consume(consumers[1], "other")
 	if w.rejections == 0 || len(w.published) == 0 {
-		l.T.Fatalf("the run had %d rejections and %d published messages", w.rejections, len(w.published))
+		l.T.Fatalf("the run had %d rejections and %d published messages, want some of each", w.rejections, len(w.published))
 	}
 	for _, body := range w.published {
 		if !delivered[body] {

@@ -7,22 +7,22 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
-// Client libraries count the body of an MPUB in ways of their own; count and lengths
-// say where it ends, and the connection is in step afterwards.
-func TestMPUBAsClientsFrameIt(t *testing.T) {
+// Client libraries compute the body size of an MPUB differently. The message count and lengths determine its end,
+// so the next command is parsed correctly.
+func TestMPUBAcceptsEveryClientsBodySize(t *testing.T) {
 	bodies := []string{"one", "a second", "3"}
-	alone := 0
+	messageBytes := 0
 	for _, b := range bodies {
-		alone += len(b)
+		messageBytes += len(b)
 	}
 	for _, tt := range []struct {
 		client string
 		size   int
 	}{
-		{"go-nsq, pynsq, nsqjs, JavaNSQClient: all that follows", 4 + alone + 4*len(bodies)},
-		{"nsq-ruby, krakow, elixir_nsq: without the count", alone + 4*len(bodies)},
-		{"nsq.js: the bodies alone", alone},
-		{"one that counts the size too", 4 + 4 + alone + 4*len(bodies)},
+		{"go-nsq, pynsq, nsqjs, JavaNSQClient: the whole body", 4 + messageBytes + 4*len(bodies)},
+		{"nsq-ruby, krakow, elixir_nsq: without the count", messageBytes + 4*len(bodies)},
+		{"nsq.js: only the messages", messageBytes},
+		{"including the size field", 4 + 4 + messageBytes + 4*len(bodies)},
 		{"least", 1},
 		{"most", 5 << 20},
 	} {

@@ -11,18 +11,18 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// A FakeAuth answers for auth servers, which are hosts of any name.
+// A FakeAuth is an HTTP transport that simulates auth servers at any host name.
 type FakeAuth struct {
 	mu      sync.Mutex
 	Answers map[string]func(*http.Request) (*http.Response, error) // by host
-	Asked   []string                                               // hosts
-	Values  url.Values                                             // of the last question
+	Queried []string                                               // the hosts of all queries
+	Values  url.Values                                             // of the last query
 	Path    string
 }
 
 func (f *FakeAuth) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
-	f.Asked = append(f.Asked, r.URL.Host)
+	f.Queried = append(f.Queried, r.URL.Host)
 	f.Values, f.Path = r.URL.Query(), r.Method+" "+r.URL.Path
 	if r.Body != nil {
 		f.Values = nil
@@ -33,25 +33,24 @@ func (f *FakeAuth) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer(r)
 }
 
-// Says sets the response of the auth server host.
-func (f *FakeAuth) Says(host string, code int, body string) {
+// SetResponse sets the response of the auth server host.
+func (f *FakeAuth) SetResponse(host string, code int, body string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.Answers[host] = func(*http.Request) (*http.Response, error) { return Respond(code, body) }
 }
 
-// InAuthLab runs a story with auth servers, each of which has its address as its
-// name.
-func InAuthLab(t *testing.T, method string, servers []string, story func(l *Lab, f *FakeAuth)) {
+// InAuthLab runs a scenario with fake auth servers at the given addresses.
+func InAuthLab(t *testing.T, method string, servers []string, scenario func(l *Lab, f *FakeAuth)) {
 	t.Helper()
 	InLab(t, func(o *options.Options) { o.AuthHTTPAddresses, o.AuthHTTPMethod = servers, method }, func(l *Lab) {
 		f := &FakeAuth{Answers: make(map[string]func(*http.Request) (*http.Response, error))}
 		l.Auth().HTTP.Transport = f
-		story(l, f)
+		scenario(l, f)
 	})
 }
 
-// Grants returns an auth server's answer.
+// Grants returns the body of an auth server's response.
 func Grants(ttl int64, authorizations string) string {
 	return fmt.Sprintf(`{"ttl":%d,"identity":"me","identity_url":"http://me","authorizations":[%s]}`, ttl, authorizations)
 }

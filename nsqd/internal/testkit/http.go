@@ -14,7 +14,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// An HTTPClient asks one server.
+// An HTTPClient sends requests to one server.
 type HTTPClient struct {
 	T    testing.TB
 	Base string
@@ -37,15 +37,14 @@ func (d directTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// Ask sends a request such as "GET /ping", without redirects, and returns the answer as
-// "status body".
-func (c *HTTPClient) Ask(request string, body io.Reader) string {
+// Call sends a request such as "GET /ping", without following redirects, and returns the response as "status body".
+func (c *HTTPClient) Call(request string, body io.Reader) string {
 	c.T.Helper()
 	resp := c.Send(request, body)
 	return fmt.Sprint(resp.StatusCode, " ", c.Read(resp))
 }
 
-// Send is Ask, but returns the unread response.
+// Send is Call, but returns the unread response.
 func (c *HTTPClient) Send(request string, body io.Reader) *http.Response {
 	c.T.Helper()
 	method, target, _ := strings.Cut(request, " ")
@@ -71,7 +70,7 @@ func (c *HTTPClient) Read(resp *http.Response) string {
 	return string(b)
 }
 
-// Stats returns what /stats says with the query.
+// Stats returns the response of /stats for the query.
 func (c *HTTPClient) Stats(query string) stats.Stats {
 	c.T.Helper()
 	resp := c.Send("GET /stats?format=json&"+query, nil)
@@ -85,10 +84,10 @@ func (c *HTTPClient) Stats(query string) stats.Stats {
 // ErrorBody returns the body of an error response with the given text.
 func ErrorBody(text string) string { return `{"message":"` + text + `"}` }
 
-// Look returns what /messages shows, in words: "waiting one, deferred two".
-func (c *HTTPClient) Look(query string) (shown string, answer wire.Messages) {
+// ListMessages returns the response of /messages, and a summary such as "waiting one, deferred two".
+func (c *HTTPClient) ListMessages(query string) (shown string, answer wire.Messages) {
 	c.T.Helper()
-	text := c.Ask("GET /messages?"+query, nil)
+	text := c.Call("GET /messages?"+query, nil)
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(text, "200 ")), &answer); err != nil {
 		c.T.Fatalf("%s: %v", text, err)
 	}
@@ -99,7 +98,7 @@ func (c *HTTPClient) Look(query string) (shown string, answer wire.Messages) {
 	return strings.Join(words, ", "), answer
 }
 
-// RoundTrip stands in for the network of an HTTP client.
+// A RoundTrip is a function that implements http.RoundTripper.
 type RoundTrip func(*http.Request) (*http.Response, error)
 
 func (f RoundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }

@@ -20,8 +20,8 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// A Lab is a server on a network in memory, without HTTP: with synctest its time is
-// the test's. Its heartbeats are rare unless a client asks for others.
+// A Lab is a server on an in-memory network, without an HTTP listener, so it can run on synctest's clock. Its
+// heartbeat interval is very long unless a client requests another.
 type Lab struct {
 	*Server
 	T       testing.TB
@@ -31,10 +31,10 @@ type Lab struct {
 	CloseMayFail bool
 }
 
-// InLab runs a story in a lab of its own.
-func InLab(t *testing.T, change func(*options.Options), story func(l *Lab)) {
+// InLab runs a scenario with a new Lab in a synctest bubble.
+func InLab(t *testing.T, change func(*options.Options), scenario func(l *Lab)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { story(NewLab(t, change)) })
+	synctest.Test(t, func(t *testing.T) { scenario(NewLab(t, change)) })
 }
 
 // NewLab returns a Lab that is closed at the end of the test. change may be nil.
@@ -77,7 +77,7 @@ func NewLabLogging(t testing.TB, log hclog.Logger, change func(*options.Options)
 	return l
 }
 
-// Connect connects to the lab's server and says nothing.
+// Connect connects to the lab's server and sends nothing.
 func (l *Lab) Connect() *Peer {
 	l.T.Helper()
 	conn, err := l.Network.Dial(context.Background(), "peer", "nsqd:4150")
@@ -85,14 +85,14 @@ func (l *Lab) Connect() *Peer {
 		l.T.Fatal(err)
 	}
 	l.T.Cleanup(func() { conn.Close() })
-	return &Peer{T: l.T, Conn: conn, Reader: bufio.NewReader(conn), Patience: 24 * time.Hour}
+	return &Peer{T: l.T, Conn: conn, Reader: bufio.NewReader(conn), Timeout: 24 * time.Hour}
 }
 
-// Dial connects to the lab's server, says the magic, and lines.
-func (l *Lab) Dial(say ...string) *Peer {
+// Dial connects to the lab's server, and sends the protocol magic and the commands.
+func (l *Lab) Dial(commands ...string) *Peer {
 	l.T.Helper()
 	p := l.Connect()
-	p.Say("  V2" + strings.Join(say, ""))
+	p.Send("  V2" + strings.Join(commands, ""))
 	return p
 }
 
@@ -105,7 +105,7 @@ func (l *Lab) Consumer(topic, channel string, n int) *Peer {
 	return p
 }
 
-// Publish has a peer publish the bodies, and leave.
+// Publish publishes the bodies with one MPUB on a new connection, and closes it.
 func (l *Lab) Publish(topic string, bodies ...string) {
 	l.T.Helper()
 	p := l.Dial(MPub(topic, bodies...))
@@ -114,7 +114,7 @@ func (l *Lab) Publish(topic string, bodies ...string) {
 	synctest.Wait()
 }
 
-// Channel returns what is known of a channel, which must be there.
+// Channel returns the stats of a channel, which must exist.
 func (l *Lab) Channel(topic, channel string) stats.Channel {
 	l.T.Helper()
 	synctest.Wait()
@@ -154,7 +154,7 @@ func (l *Lab) AcceptAsLookupd(addr string) {
 	}()
 }
 
-// Shutdown closes the lab's server. It may be called by the end of the test again.
+// Shutdown closes the lab's server, and fails the test after an error.
 func (l *Lab) Shutdown() {
 	l.T.Helper()
 	if err := l.Close(); err != nil {

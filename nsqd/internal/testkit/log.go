@@ -10,7 +10,7 @@ import (
 	"nsqraft/internal/server/logline"
 )
 
-// LogBuffer is what has been logged.
+// A LogBuffer collects log output. It is safe for concurrent use.
 type LogBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -28,7 +28,7 @@ func (l *LogBuffer) String() string {
 	return l.buf.String()
 }
 
-// Log shows what is worth a warning, or all with -v and NSQD_LOG set.
+// Log returns a logger that writes errors to stderr, or all levels if NSQD_LOG is set.
 func Log(t interface{ Fatal(...any) }) hclog.Logger {
 	level := hclog.Error
 	if os.Getenv("NSQD_LOG") != "" {

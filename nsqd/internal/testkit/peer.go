@@ -16,37 +16,37 @@ import (
 	"nsqraft/nsqd/internal/protocol"
 )
 
-// A Peer is a client of protocol V2 that says what a test wants it to.
+// A Peer is a client of protocol V2 that sends raw commands.
 type Peer struct {
 	T      testing.TB
 	Conn   net.Conn
 	Reader *bufio.Reader
 
-	Patience time.Duration // how long it waits for a frame
+	Timeout time.Duration // how long it waits for a frame
 }
 
-// Dial connects to the server, says the magic, and lines.
-func Dial(t testing.TB, s *Server, say ...string) *Peer {
+// Dial connects to the server, and sends the protocol magic and the commands.
+func Dial(t testing.TB, s *Server, commands ...string) *Peer {
 	t.Helper()
 	conn, err := net.Dial(s.TCPAddr().Network(), s.TCPAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	p := &Peer{T: t, Conn: conn, Reader: bufio.NewReader(conn), Patience: frameTimeout}
-	p.Say("  V2" + strings.Join(say, ""))
+	p := &Peer{T: t, Conn: conn, Reader: bufio.NewReader(conn), Timeout: frameTimeout}
+	p.Send("  V2" + strings.Join(commands, ""))
 	return p
 }
 
-// Say sends text.
-func (p *Peer) Say(text string) {
+// Send sends text.
+func (p *Peer) Send(text string) {
 	p.T.Helper()
 	if _, err := io.WriteString(p.Conn, text); err != nil {
 		p.T.Fatal(err)
 	}
 }
 
-// Sized returns body behind its size.
+// Sized returns body with a size prefix.
 func Sized(body string) string {
 	return string(binary.BigEndian.AppendUint32(nil, uint32(len(body)))) + body
 }
@@ -66,12 +66,12 @@ func MPub(topic string, bodies ...string) string {
 	return "MPUB " + topic + "\n" + Sized(string(b))
 }
 
-// frameTimeout is how long a test waits for what has to come.
+// frameTimeout is how long a test waits for an expected frame.
 const frameTimeout = 10 * time.Second
 
 // Next returns the next frame.
 func (p *Peer) Next() (kind uint32, payload []byte, err error) {
-	p.Conn.SetReadDeadline(time.Now().Add(p.Patience))
+	p.Conn.SetReadDeadline(time.Now().Add(p.Timeout))
 	var head [8]byte
 	if _, err := io.ReadFull(p.Reader, head[:]); err != nil {
 		return 0, nil, err
@@ -81,14 +81,14 @@ func (p *Peer) Next() (kind uint32, payload []byte, err error) {
 	return binary.BigEndian.Uint32(head[4:]), payload, err
 }
 
-// Frame returns the next frame that is no heartbeat. It answers those.
+// Frame returns the next frame that is not a heartbeat. It responds to heartbeats.
 func (p *Peer) Frame() (kind uint32, payload []byte, err error) {
 	for {
 		kind, payload, err := p.Next()
 		if err != nil || !bytes.Equal(payload, protocol.Heartbeat) {
 			return kind, payload, err
 		}
-		io.WriteString(p.Conn, "NOP\n") // if it cannot, the next frame tells
+		io.WriteString(p.Conn, "NOP\n") // the next read reports a closed connection
 	}
 }
 
@@ -116,7 +116,7 @@ func (p *Peer) WantClosed() {
 	}
 }
 
-// Message returns the next frame, which has to be a message.
+// Message returns the next frame, which must be a message.
 func (p *Peer) Message() *Message {
 	p.T.Helper()
 	kind, payload, err := p.Frame()
@@ -152,28 +152,27 @@ func DecodeMessage(payload []byte) (*Message, error) {
 	}, nil
 }
 
-// WantNone fails the test if a frame but heartbeats comes within d.
+// WantNone fails the test if a frame other than a heartbeat arrives within d.
 func (p *Peer) WantNone(d time.Duration) {
 	p.T.Helper()
-	patience := p.Patience
-	defer func() { p.Patience = patience }()
+	timeout := p.Timeout
+	defer func() { p.Timeout = timeout }()
 	for end := time.Now().Add(d); ; {
-		p.Patience = time.Until(end)
+		p.Timeout = time.Until(end)
 		kind, payload, err := p.Next()
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return
 		case err != nil:
-			p.T.Fatalf("waiting for nothing: %v", err)
+			p.T.Fatalf("got %v, want an open connection without frames", err)
 		case !bytes.Equal(payload, protocol.Heartbeat):
 			p.T.Fatalf("got frame %d %q, want none", kind, payload)
 		}
-		p.Say("NOP\n")
+		p.Send("NOP\n")
 	}
 }
 
-// WantMessage fails the test unless the next frame is a message with that body and
-// so many attempts, and returns it.
+// WantMessage returns the next frame, which must be a message with the given body and attempt count.
 func (p *Peer) WantMessage(body string, attempts int) *Message {
 	p.T.Helper()
 	m := p.Message()
@@ -183,13 +182,13 @@ func (p *Peer) WantMessage(body string, attempts int) *Message {
 	return m
 }
 
-// Identify returns an IDENTIFY with these keys and values of its JSON.
+// Identify returns an IDENTIFY command with the given JSON fields.
 func Identify(fields string) string { return "IDENTIFY\n" + Sized("{"+fields+"}") }
 
 // Fin sends FIN for m.
-func (p *Peer) Fin(m *Message) { p.T.Helper(); p.Say(fmt.Sprintf("FIN %s\n", m.ID)) }
+func (p *Peer) Fin(m *Message) { p.T.Helper(); p.Send(fmt.Sprintf("FIN %s\n", m.ID)) }
 
-// MPubBody returns the body of an MPUB with the right lengths.
+// MPubBody returns the body of an MPUB command.
 func MPubBody(bodies ...string) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(bodies)))
 	for _, body := range bodies {

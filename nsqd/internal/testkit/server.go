@@ -43,7 +43,7 @@ func ReceivePolicies(t testing.TB, s *Server, policies ...policy.Policy) {
 	s.Policies.Replace(&wire.Policies{Revision: s.Policies.Current().Revision + 1, List: list})
 }
 
-// Options listen on ports that are free and keep data in a folder of the test.
+// Options returns the default options with free loopback ports and a temporary data directory.
 func Options(t testing.TB) *options.Options {
 	o := options.Default()
 	o.TCPAddress, o.HTTPAddress, o.HTTPSAddress = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
@@ -69,8 +69,8 @@ func OpenServer(t testing.TB, o *options.Options) *Server {
 	return s
 }
 
-// StartServer starts a server on free ports, with its data in a folder of the
-// test's own unless change says otherwise, and closes it with the test.
+// StartServer starts a server on free ports, and closes it when the test ends. Its data directory is a temporary
+// one unless change sets another.
 func StartServer(t testing.TB, change func(*options.Options)) *Server {
 	t.Helper()
 	o := options.Default()

@@ -20,7 +20,7 @@ func Texts(bodies [][]byte) []string {
 	return s
 }
 
-// SomeStats are those of a topic with two channels and of an ephemeral topic.
+// SomeStats returns sample stats with a topic that has two channels, and an ephemeral topic.
 func SomeStats() stats.Stats {
 	latency := stats.Latency{Count: 3, Percentiles: []map[string]float64{{"quantile": 0.99, "value": 1.5e6}}}
 	return stats.Stats{
@@ -63,7 +63,7 @@ var NonfatalErrors = Identify(`"nonfatal_publish_errors":true`)
 // Eventually fails the test unless a condition becomes true within 10 seconds.
 var Eventually = nsqtest.Poll{Timeout: 10 * time.Second, Interval: 5 * time.Millisecond}.Until
 
-// Elapsed says how long it is since begun.
+// Elapsed fails the test unless exactly want has passed since begun.
 func Elapsed(t testing.TB, begun time.Time, want time.Duration, what string) {
 	t.Helper()
 	if got := time.Since(begun); got != want {
@@ -71,7 +71,7 @@ func Elapsed(t testing.TB, begun time.Time, want time.Duration, what string) {
 	}
 }
 
-// Heap returns how much memory is in use.
+// Heap returns the size of the live heap in bytes.
 func Heap() int64 {
 	runtime.GC()
 	var stats runtime.MemStats

@@ -245,7 +245,7 @@ func TestTakenListIsConverted(t *testing.T) {
 	}
 }
 
-func TestDecide(t *testing.T) {
+func TestDecideAppliesTheRulesForOldCopies(t *testing.T) {
 	assigned := func(keeper, owner string) cluster.Copy { return cluster.Copy{NSQD: "p", Keeper: keeper, Owner: owner} }
 	const there, gone = cluster.OwnerThere, cluster.OwnerGone
 	stopped := replicaset.Status{Config: replicaset.Config{Epoch: 1}}
@@ -301,7 +301,7 @@ func put(t *testing.T, stream *keepStream, ids ...copies.ID) {
 	}
 }
 
-func TestStreamReachesTheKeeper(t *testing.T) {
+func TestStreamReachesALegacyReplica(t *testing.T) {
 	w, s := openWorld(t, t.TempDir())
 	stream, session := streamTo(t, s)
 	stream.Complete()
