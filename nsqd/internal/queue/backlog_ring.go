@@ -21,6 +21,9 @@ const minRing = 16
 
 func (r *ring) len() int { return r.count }
 
+// at returns the chunk that has i others before it.
+func (r *ring) at(i int) *chunk { return &r.buf[(r.head+i)&(len(r.buf)-1)] }
+
 // push appends a chunk, which must hold at least one message.
 func (r *ring) push(p chunk) {
 	r.count += p.count

@@ -3,12 +3,11 @@ package queue
 import (
 	"cmp"
 	"fmt"
-	"slices"
 )
 
 // This file checks the invariants of topics and channels, which the comments of their counters' types
 // state. With the build tag "invariants", a queueMutex runs the checks before it is released, and panics at
-// a violation.
+// a violation. The checks run very often, so they do not copy a queue's messages.
 
 // checkLocked returns the first violated invariant of the topic, and the number of entries that it visited.
 func (t *Topic) checkLocked() (visited int, err error) {
@@ -56,7 +55,8 @@ func (b *backlog) checkLocked() error {
 
 func (r *ring) check() error {
 	var size queueSize
-	for _, p := range r.all() {
+	for i := range r.chunks {
+		p := r.at(i)
 		size = size.plus(queueSize{int64(p.count), int64(p.size())})
 	}
 	if counted := (queueSize{int64(r.len()), r.bytes}); counted != size {
@@ -169,31 +169,61 @@ func (r *readiness) check(consumers []*Consumer) error {
 	return nil
 }
 
+// loadedTotals sums the unfinished messages that are in memory.
+type loadedTotals struct {
+	count    int
+	volatile int64     // see reserveShare
+	away     queueSize // see recovered
+}
+
+func (t *loadedTotals) addMessage(m *Message) {
+	t.count++
+	if !m.stored() {
+		t.volatile += m.diskSize()
+	}
+	if m.away {
+		t.away = t.away.plus(queueSize{1, m.frameSize()})
+	}
+}
+
+func (t *loadedTotals) addRing(r *ring) {
+	for i := range r.chunks {
+		if p := r.at(i); p.single != nil {
+			t.addMessage(p.single)
+		} else {
+			t.count, t.volatile = t.count+p.count, t.volatile+p.diskSize()
+		}
+	}
+}
+
 // checkResourcesLocked checks that the message index, the memory-only bytes, the recovered messages and the
 // parked records follow the unfinished messages.
 func (c *Channel) checkResourcesLocked() error {
 	b := &c.backlog
-	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred.heap))
+	var loaded loadedTotals
+	loaded.addRing(&b.memory)
+	for _, l := range c.flights.lists {
+		for m := l.first; m != nil; m = m.next {
+			loaded.addMessage(m)
+		}
+	}
+	for _, m := range c.deferred.heap {
+		loaded.addMessage(m)
+	}
 	if e := b.enforcer.Load(); e != nil {
 		if e.sending > 0 {
 			return nil // the enforcer's goroutine has these messages
 		}
-		loaded = append(loaded, e.pending.all()...)
+		loaded.addRing(&e.pending)
 	}
-	if len(b.known) > countOf(loaded)+b.copies.obsolete {
-		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), countOf(loaded), b.copies.obsolete)
+	if len(b.known) > loaded.count+b.copies.obsolete {
+		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.copies.obsolete)
 	}
-	if size := volatileSize(loaded); size != b.share.volatile {
-		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", size, b.share.volatile)
+	if loaded.volatile != b.share.volatile {
+		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.volatile)
 	}
-	var away queueSize
-	for _, p := range loaded {
-		if m := p.single; m != nil && m.away {
-			away = away.plus(queueSize{1, m.frameSize()})
-		}
-	}
-	if away != b.recovered.away {
-		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", away, b.recovered.away)
+	if loaded.away != b.recovered.away {
+		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", loaded.away, b.recovered.away)
 	}
 	if b.store == nil {
 		return nil
