@@ -21,6 +21,7 @@ import (
 // Producers and consumers of several channels send all kinds of commands concurrently, while the topic and its
 // channels are paused and resumed. Each channel must finish every message exactly once.
 func TestConcurrentClientsFinishEveryMessageOnce(t *testing.T) {
+	t.Parallel()
 	modes := maps.Clone(storages)
 	modes["zones"] = func(o *options.Options) {
 		o.TopologyZone, o.TopologyRegion, o.EnableExperiments = "z0", "r0", []string{options.ExperimentTopology}
@@ -307,6 +308,7 @@ func (c *clientGroup) resubscribe(number int) error {
 
 // Topics and channels are deleted and emptied while they are in use. Afterwards they must work like new ones.
 func TestDeleteAndEmptyRaceWithClients(t *testing.T) {
+	t.Parallel()
 	for name, change := range storages {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, change, func(l *lab) {

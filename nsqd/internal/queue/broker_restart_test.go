@@ -152,6 +152,7 @@ func TestAttemptsAccumulateAcrossRestarts(t *testing.T) {
 // The server closes under load. Every acknowledged message is finished before that, or is delivered after the
 // restart.
 func TestCloseUnderLoadLosesNoAcknowledgedMessage(t *testing.T) {
+	t.Parallel()
 	inLabs(t, func(t *testing.T, start func() *lab) {
 		l := start()
 		var mu sync.Mutex

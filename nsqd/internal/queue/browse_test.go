@@ -128,6 +128,7 @@ func (b *browsedChannel) completeCompaction() {
 // The listing equals a ledger after any mix of publishes, deliveries, changes and restarts, and
 // consumers receive exactly the messages in the ledger.
 func TestBrowserMatchesLedger(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))

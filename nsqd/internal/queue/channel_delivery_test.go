@@ -181,6 +181,7 @@ func TestRequeuingEverythingLeavesTheBacklogOnDisk(t *testing.T) {
 }
 
 func TestDiskUsageFollowsUnfinishedMessages(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		deferred, finished, size int
 		delay                    time.Duration // of the finished messages

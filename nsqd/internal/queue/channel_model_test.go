@@ -30,6 +30,7 @@ import (
 // Liveness: every due message is delivered within a bounded number of deliveries, however many others are
 // requeued, deferred or time out. For the resource bounds see checkResources.
 func TestNothingIsLostOrDeliveredTwiceAtATime(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		var err error
 		var thrown any

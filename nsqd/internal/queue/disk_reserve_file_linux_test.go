@@ -73,6 +73,7 @@ func (r *deliveryRig) publishUntilRefused(size int) (n int) {
 }
 
 func TestTrafficContinuesOnADiskThatAnotherProgramFills(t *testing.T) {
+	t.Parallel()
 	for name, reserve := range map[string]int64{"default": options.Default().DiskReserve, "no reserve": 0} {
 		t.Run(name, func(t *testing.T) {
 			volume := onSharedVolume(t)
@@ -134,6 +135,7 @@ func TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp(t *testing.T) 
 }
 
 func TestShutdownUsesTheReserve(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		before int // messages that were acknowledged while the disk had space
 		topics int

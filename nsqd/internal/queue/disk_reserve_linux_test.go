@@ -237,6 +237,7 @@ func finishUpTo(limit int, rigs []*deliveryRig, seen map[string]bool) (deliverie
 }
 
 func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	const n = 3600
 	for name, tt := range map[string]struct {
 		memQueueSize int64

@@ -30,6 +30,7 @@ func TestPoliciesAccountForEveryMessage(t *testing.T) { checkPolicies(t, false) 
 func TestLimitsIgnoreMessagesThatAKillBringsBack(t *testing.T) { checkPolicies(t, true) }
 
 func checkPolicies(t *testing.T, crashing bool) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		var thrown any
 		synctest.Test(t, func(t *testing.T) {

@@ -81,6 +81,7 @@ func (l *lab) wantAmong(topic string, want []string) {
 }
 
 func TestLimitKeepsUnfinishedMessagesAfterACrash(t *testing.T) {
+	t.Parallel()
 	for _, exits := range []string{"kill", "kill kill", "kill stop", "kill stop kill"} {
 		t.Run(exits, func(t *testing.T) {
 			underEachLimit(t, func(l *lab, p policy.Policy) {
@@ -109,6 +110,7 @@ func TestLimitKeepsInFlightMessagesAfterACrash(t *testing.T) {
 }
 
 func TestLimitIgnoresDeletedMessagesAfterARestart(t *testing.T) {
+	t.Parallel()
 	for _, exits := range []string{"kill", "stop", "stop kill"} {
 		t.Run(exits, func(t *testing.T) {
 			underEachLimit(t, func(l *lab, p policy.Policy) {
@@ -178,6 +180,7 @@ func TestExpiredDuplicatesDisplaceNoDeadLetters(t *testing.T) {
 }
 
 func TestLimitBoundsAQueueAcrossCrashes(t *testing.T) {
+	t.Parallel()
 	for _, consumed := range []bool{false, true} {
 		t.Run(fmt.Sprint("consumed=", consumed), func(t *testing.T) {
 			underEachLimit(t, func(l *lab, p policy.Policy) {

@@ -286,6 +286,7 @@ func TestConcurrentPublishersFillTheLimitExactly(t *testing.T) {
 }
 
 func TestDropOldestKeepsTheNewestAndFreesDiskSpace(t *testing.T) {
+	t.Parallel()
 	for _, channel := range []string{"c", ""} {
 		inEachStorage(t, func(l *lab) {
 			queue := queueOf(l.T, l.Broker, "t", channel).store.name
@@ -320,6 +321,7 @@ func TestDropOldestDropsDeferredButNotInFlightMessages(t *testing.T) {
 }
 
 func TestMessagesExpireWithoutConsumers(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ channel, deadLetters string }{{"c", ""}, {"", ""}, {"c", "dead"}, {"", "dead"}} {
 		inEachStorage(t, func(l *lab) {
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(20 * time.Second), DeadLetterTopic: tt.deadLetters})

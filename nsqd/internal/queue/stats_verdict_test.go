@@ -171,6 +171,7 @@ func (w *workload) exported(kind string) bool {
 // A Judge without history, a Judge with history and /metrics must agree. The estimate for upstream nsqd
 // must meet the same requirements, except for refused publishes, which it cannot see.
 func TestVerdictMatchesLedger(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(2 * len(faults)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inLab(t, func(o *options.Options) { o.MaxMsgSize = 10 }, func(l *lab) {
