@@ -170,6 +170,10 @@ type Decision struct {
 	Exited  bool // it has probably exited
 	Missing bool // it may have left messages behind
 
+	// In the stage Ended: the nsqd has given up on a response and is probably running, so its sessions
+	// on other members stay listed even if this member cannot commit.
+	TimedOut bool
+
 	// In the stage Missing: this member's status reports the absence, although it is not recorded.
 	ShowAbsent bool
 }
@@ -236,7 +240,8 @@ func Decide(f Facts) (d Decision) {
 			// An upstream nsqd also closes a connection when a response times out, and then needs up to
 			// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
 			// have been stalled. The socket does: an nsqd that gave up never read the last response.
-			d.Exited = f.Close.EOF && !f.Close.Unacknowledged
+			d.TimedOut = f.Close.Reset || f.Close.EOF && f.Close.Unacknowledged
+			d.Exited = f.Close.EOF && !d.TimedOut
 		}
 
 	case Exited:

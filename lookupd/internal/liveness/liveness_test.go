@@ -74,8 +74,8 @@ func TestDecide(t *testing.T) {
 		{"Ended", Ended, []rule{
 			{"closed by the member", Facts{}, end},
 			{"upstream nsqd closes", Facts{Close: Close{EOF: true}}, exited},
-			{"upstream nsqd times out before the response", Facts{Close: Close{EOF: true, Unacknowledged: true}}, end},
-			{"upstream nsqd times out with an unread response", Facts{Close: Close{Reset: true, Deferring: true}}, end},
+			{"upstream nsqd times out before the response", Facts{Close: Close{EOF: true, Unacknowledged: true}}, Decision{Action: End, TimedOut: true}},
+			{"upstream nsqd times out with an unread response", Facts{Close: Close{Reset: true, Deferring: true}}, Decision{Action: End, TimedOut: true}},
 			{"nsqraft nsqd closes during a command", Facts{Nsqraft: true, Close: Close{EOF: true, Unacknowledged: true}}, exited},
 			{"nsqd that accepts PENDING closes during a command", Facts{AcceptsPending: true, Close: Close{EOF: true, Unacknowledged: true}}, exited},
 			{"nsqraft nsqd resets", Facts{Nsqraft: true, Close: Close{Reset: true}}, end},

@@ -195,6 +195,23 @@ func TestOverlayIsBounded(t *testing.T) {
 	})
 }
 
+// An upstream nsqd whose command times out closes only that connection, and keeps running.
+func TestUpstreamTimeoutWithoutAQuorumKeepsTheSessionsOnOtherMembers(t *testing.T) {
+	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+		n := c.Members["n1"]
+		c.Members["n2"].NSQD("slow", simcluster.UpstreamNSQD, "t")
+		c.Members["n2"].NSQD("exited", simcluster.UpstreamNSQD, "t")
+		slow, exited := n.ResettingNSQD("slow", simcluster.UpstreamNSQD, "t"), n.NSQD("exited", simcluster.UpstreamNSQD, "t")
+		c.Net.Isolate(n.ID)
+		slow.Close()
+		exited.Close()
+		time.Sleep(time.Second)
+		n.API.WantHostsFor(10*time.Second, "t", "slow")
+		c.RestoreQuorum()
+		n.API.WantHosts("t&consistent=true", "exited slow") // the test has not closed the connections to n2
+	})
+}
+
 // The nsqds of 0.1.0 to 0.4.0 reconnect when they read PENDING.
 func TestLegacyNSQDStaysListedWhileItReconnects(t *testing.T) {
 	simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {

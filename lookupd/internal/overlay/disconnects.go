@@ -22,14 +22,16 @@ type disconnect struct {
 	proposal  *replica.Proposal  // the direct attempt to end the session, or nil
 	abandon   context.CancelFunc // of proposal
 	shown     bool               // merged views omit the session, and the Overlay commits its end
-	overdue   bool               // merged views also omit the nsqd's sessions on other members
+	overdue   bool               // merged views also omit the nsqd's sessions on other members, unless running is set
+	running   bool               // the nsqd has closed only this connection
 	committed bool
 }
 
 // End ends the session in the registry, now or when the member can commit. It does not wait.
-func (s *Session) End() {
+// running is true if the nsqd has probably closed only this connection.
+func (s *Session) End(running bool) {
 	o := s.overlay
-	d := &disconnect{producer: s.producer, at: time.Now()}
+	d := &disconnect{producer: s.producer, at: time.Now(), running: running}
 	if !s.Deferring() {
 		ctx, cancel := context.WithCancel(context.Background())
 		d.proposal, d.abandon = o.member.Submit(ctx, fsm.EndSession(s.id.Serial)), cancel
@@ -49,7 +51,8 @@ func (s *Session) End() {
 	if s.local {
 		key = disconnectKey{producer: s.producer}
 	}
-	if o.disconnects[key] != nil {
+	if earlier := o.disconnects[key]; earlier != nil {
+		earlier.running = running
 		o.invalidate()
 		return
 	}

@@ -145,7 +145,7 @@ func (o *Overlay) appendRemovals(list []*fsmpb.Mutation) []*fsmpb.Mutation {
 	}
 	// EndProducer has no effect on an nsqd that has reconnected.
 	for _, d := range o.disconnects {
-		if d.overdue {
+		if d.overdue && !d.running {
 			list = append(list, fsm.EndProducer(d.producer))
 		}
 	}

@@ -89,7 +89,7 @@ func (s *session) recordDeparture() {
 // commitEnd removes the session from the registry. It does not wait for the commit.
 func (s *session) commitEnd() {
 	if s.tracked != nil {
-		s.tracked.End()
+		s.tracked.End(liveness.Decide(s.closeFacts(liveness.Ended)).TimedOut)
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

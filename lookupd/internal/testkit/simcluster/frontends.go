@@ -2,10 +2,14 @@ package simcluster
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -80,7 +84,27 @@ func (f *FrontEnds) Identified(i int) *testkit.Conn {
 // NSQD connects an nsqd that registers names and completes its replay.
 func (f *FrontEnds) NSQD(host, kind string, names ...string) *testkit.Conn {
 	f.t.Helper()
-	c := f.Dial()
+	return register(f.Dial(), host, kind, names)
+}
+
+// ResettingNSQD is like NSQD, but closing the connection resets it, as a socket with an unread
+// response does.
+func (f *FrontEnds) ResettingNSQD(host, kind string, names ...string) *testkit.Conn {
+	f.t.Helper()
+	return register(testkit.Dial(f.t, func(c net.Conn) { f.sessions.Handle(resettingConn{c}) }), host, kind, names)
+}
+
+type resettingConn struct{ net.Conn }
+
+func (c resettingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if errors.Is(err, io.EOF) {
+		err = syscall.ECONNRESET
+	}
+	return n, err
+}
+
+func register(c *testkit.Conn, host, kind string, names []string) *testkit.Conn {
 	c.Command(Handshake(host, kind))
 	for _, name := range names {
 		c.Command("REGISTER " + name + "\n")
