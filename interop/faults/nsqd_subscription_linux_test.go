@@ -45,8 +45,10 @@ func TestNewTopicGetsRegisteredChannelsWithoutAQuorum(t *testing.T) {
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
 	d := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
-	d.Publish("orders", "message")
+	// The registry may respond before or after the publish, so channel a must exist by then.
+	d.CreateTopic("orders")
 	d.CreateChannel("orders", "a")
+	d.Publish("orders", "message")
 	d.AwaitOrders(1, "a", "b")
 
 	other := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
