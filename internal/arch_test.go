@@ -28,6 +28,8 @@ type rule struct {
 var rules = []rule{
 	{dir: "fsm"},
 	{dir: "nsqd/diskqueue", may: []string{"internal/fsutil"}},
+	{dir: "lookupd/internal/liveness"}, // a pure function
+	{dir: "lookupd/internal/testkit", may: []string{"lookupd", "fsm", "internal"}},
 	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "cmd/nsqdrill/drill/history"}},
 	{dir: "nsqd/internal/replication", may: append(shared("server", "cli", "api"), "nsqd"), tests: []string{"internal/testing/nsqtest", "fsm"}}, // the simulation
 	{dir: "nsqd/internal/testkit", may: []string{"nsqd", "internal"}},
@@ -58,17 +60,42 @@ func shared(groups ...string) []string {
 
 // testsOnly reports whether released programs must not import dir.
 func testsOnly(dir string) bool {
-	return within(dir, "internal/testing") || within(dir, "nsqd/internal/testkit")
+	return within(dir, "internal/testing") || within(dir, root(dir)+"/internal/testkit")
 }
 
-// nsqdLayers numbers nsqd's packages from the bottom; those that are not listed are in layer 0. A
-// package above layer 0 may be imported only from a higher layer.
-var nsqdLayers = map[string]int{
+// layers numbers the packages of each daemon from the bottom; those that are not listed are in
+// layer 0. Within a daemon, a package above layer 0 may be imported only from a higher layer.
+var layers = map[string]int{
+	"lookupd/replica":              1,
+	"lookupd/internal/commandset":  2,
+	"lookupd/internal/metrics":     2,
+	"lookupd/internal/maintenance": 3,
+	"lookupd/internal/overlay":     3,
+	"lookupd/internal/api":         4,
+	"lookupd/internal/session":     4,
+	"lookupd":                      5,
+
 	"nsqd/internal/queue":   1,
-	"nsqd/internal/tcp":     2,
 	"nsqd/internal/metrics": 2,
+	"nsqd/internal/tcp":     2,
 	"nsqd/internal/httpapi": 3,
 	"nsqd":                  4,
+
+	"nsqadmin/internal/backend": 1,
+	"nsqadmin/internal/api":     2,
+	"nsqadmin/internal/web":     2,
+	"nsqadmin":                  3,
+}
+
+// upward reports whether an import within one daemon violates its layers. Tests may start the higher
+// layers, and so may the testkit of lookupd and nsqadmin. nsqd's testkit is imported by the tests inside
+// each layer, so it stays at the bottom.
+func upward(from, to string, test bool) bool {
+	daemon := root(from)
+	if root(to) != daemon || test || testsOnly(from) && daemon != "nsqd" {
+		return false
+	}
+	return layers[to] >= max(layers[from], 1)
 }
 
 // raftUsers may import hashicorp/raft and its stores.
@@ -91,14 +118,12 @@ func refusal(from, path string, test bool) string {
 		switch {
 		case test && slices.ContainsFunc(r.tests, allowed):
 			return ""
-		case test && within(from, "nsqd/internal") && local == "nsqd": // links a whole server
-			return ""
-		case test && local == "nsqd/internal/testkit" && r.dir == "nsqd":
+		case test && within(local, r.dir+"/internal/testkit"):
 			return ""
 		case testsOnly(local) && !testsOnly(from):
 			return "is for tests only"
-		case within(from, "nsqd/internal") && nsqdLayers[local] >= max(nsqdLayers[from], 1):
-			return "is not in a lower layer of nsqd"
+		case upward(from, local, test):
+			return "is not in a lower layer of " + root(from)
 		case within(from, "cmd") && within(local, "cmd"):
 			if command(from) != command(local) && command(local) != "internal" {
 				return "belongs to another command"
@@ -124,6 +149,12 @@ func refusal(from, path string, test bool) string {
 	return ""
 }
 
+// root returns the top-level directory that contains dir.
+func root(dir string) string {
+	top, _, _ := strings.Cut(dir, "/")
+	return top
+}
+
 // command returns the command to which a subdirectory of cmd belongs.
 func command(dir string) string { return strings.Split(dir, "/")[1] }
 
@@ -133,26 +164,26 @@ func within(path, dir string) bool {
 }
 
 func TestImportRules(t *testing.T) {
-	root := ".."
+	top := ".."
 	files := 0
-	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(top, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if d.IsDir() {
-			if base := d.Name(); name != root && (base == "testdata" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_")) {
+			if base := d.Name(); name != top && (base == "testdata" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_")) {
 				return fs.SkipDir
 			}
-			if _, err := os.Stat(filepath.Join(name, "go.mod")); name != root && err == nil {
+			if _, err := os.Stat(filepath.Join(name, "go.mod")); name != top && err == nil {
 				return fs.SkipDir // a module of its own, such as interop
 			}
 			return nil
 		}
-		if !strings.HasSuffix(name, ".go") || name == filepath.Join(root, "internal", "arch_test.go") {
+		if !strings.HasSuffix(name, ".go") || name == filepath.Join(top, "internal", "arch_test.go") {
 			return nil
 		}
 		files++
-		dir, err := filepath.Rel(root, filepath.Dir(name))
+		dir, err := filepath.Rel(top, filepath.Dir(name))
 		if err != nil {
 			return err
 		}
@@ -166,7 +197,7 @@ func TestImportRules(t *testing.T) {
 				return err
 			}
 			if why := refusal(filepath.ToSlash(dir), path, strings.HasSuffix(name, "_test.go")); why != "" {
-				t.Errorf("%s imports %s, which %s", strings.TrimPrefix(name, root+"/"), path, why)
+				t.Errorf("%s imports %s, which %s", strings.TrimPrefix(name, top+"/"), path, why)
 			}
 		}
 		return nil
@@ -180,7 +211,7 @@ func TestImportRules(t *testing.T) {
 }
 
 // The rules are checked against hypothetical imports.
-func TestRefusal(t *testing.T) {
+func TestRulesAllowAndRejectImports(t *testing.T) {
 	tests := []struct {
 		from, path string
 		test       bool
@@ -246,6 +277,18 @@ func TestRefusal(t *testing.T) {
 		{from: "internal/api/policy", path: "nsqraft/internal/fsutil"},
 		{from: "internal/fsutil", path: "nsqraft/internal/version"},
 		{from: "internal/ungrouped", path: "fmt"},
+		{from: "lookupd/internal/session", path: "nsqraft/lookupd/internal/overlay", allowed: true},
+		{from: "lookupd/internal/session", path: "nsqraft/lookupd/internal/api"},
+		{from: "lookupd/internal/api", path: "nsqraft/lookupd/internal/session"},
+		{from: "lookupd/internal/api", path: "nsqraft/lookupd/internal/testkit/simcluster"},
+		{from: "lookupd/internal/api", path: "nsqraft/lookupd/internal/testkit/simcluster", test: true, allowed: true},
+		{from: "lookupd/internal/liveness", path: "nsqraft/fsm"},
+		{from: "lookupd/replica", path: "nsqraft/lookupd/internal/overlay"},
+		{from: "lookupd/replica/internal/peernet", path: "nsqraft/lookupd/replica"},
+		{from: "nsqadmin", path: "nsqraft/nsqadmin/internal/testkit"},
+		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/backend", allowed: true},
+		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/api"},
+		{from: "nsqadmin/internal/backend", path: "nsqraft/nsqadmin/internal/web"},
 		{from: "util", path: "fmt"},
 	}
 	for _, tt := range tests {
