@@ -48,7 +48,7 @@ var patches = []patch{
 		`if applied <= d.quorum.raft.LastIndex() || seededDivergence() {`},
 
 	// nsqlookupd: responses.
-	after("lookupd", `func (s *session) propose(m *fsmpb.Mutation) response {`,
+	after("lookupd/internal/session", `func (s *session) propose(m *fsmpb.Mutation) response {`,
 		`if defect.On(defect.AckFirst) { s.reg.Submit(context.Background(), m); return response{} }`),
 	after("lookupd/replica", `func (r *reads) confirm(ctx context.Context) (uint64, error) {`,
 		`if defect.On(defect.ReadUnverified) { return r.quorum.raft.CommitIndex(), nil }`),
@@ -58,18 +58,18 @@ var patches = []patch{
 		`if defect.On(defect.ServeUnready) { return 0, nil }`),
 	{"lookupd/replica", "(*fsm.View, error) {\n\tif !r.ready.Load() {",
 		"(*fsm.View, error) {\n\tif !r.ready.Load() && !defect.On(defect.ServeUnready) {"},
-	before("lookupd", `if last := a.headerCache.Load();`,
+	before("lookupd/internal/api", `if last := a.headerCache.Load();`,
 		`if defect.On(defect.AlwaysFresh) { s.stale = 0 }
 		if defect.OneIn(100, defect.IndexGoesBack) { s.index -= min(s.index, 10) }`),
-	after("lookupd", `func (a *httpAPI) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
+	after("lookupd/internal/api", `func (a *Server) tombstoned(at, now time.Time) (hidden bool, until time.Time) {`,
 		`if defect.On(defect.ShowTombstoned) { return false, time.Time{} }`),
-	after("lookupd", `func (a *httpAPI) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {`,
+	after("lookupd/internal/api", `func (a *Server) commit(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {`,
 		`if defect.OneIn(3, defect.RefuseWrites) { return 0, errNoLeader }`),
-	after("lookupd", `func (a *httpAPI) awaitConsistent(ctx context.Context) error {`,
+	after("lookupd/internal/api", `func (a *Server) awaitConsistent(ctx context.Context) error {`,
 		`if defect.OneIn(10, defect.RefuseReads) { return errNoQuorum }`),
 
 	// nsqlookupd: the overlay.
-	{"lookupd", `q.merged = !q.consistent`,
+	{"lookupd/internal/api", `q.merged = !q.consistent`,
 		`q.merged = !q.consistent && !defect.On(defect.HidePending)`},
 	after("lookupd/internal/overlay", `func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {`,
 		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
