@@ -19,34 +19,4 @@
 // A registration is one REGISTER command. The registry benchmarks simulate nsqds. Each is a
 // connection that sends the same commands as upstream nsqd v1.3.0, one at a time unless stated
 // otherwise, with the same 1 s timeout.
-//
-//	main.go        flags, the groups in order
-//	report.go      rows, medians, the table in Markdown and JSON
-//	page.go        the tables of docs/figures.md
-//	process.go     daemons, ports, directories
-//	usage*.go      resource usage of a process: CPU, memory, I/O
-//	cluster.go     three nsqraft members, or three upstream nsqlookupds
-//	nsqd.go        simulated nsqds
-//	query.go       HTTP: single requests, and load over keep-alive connections
-//	bare.go        a bare net/http handler, in a process of its own
-//	etcd.go        three etcd members, and keys put into them
-//	reads.go       rows: /lookup, /nodes
-//	writes.go      rows: registrations, latency, the reconnect storm
-//	failover.go    rows: the leader killed, stopped, paused
-//	hang.go        rows: the leader's disk hung; file systems to hang
-//	million.go     rows: a million registrations: lookup, memory, restart, unit costs
-//	v2.go          connections to an nsqd
-//	daemon.go      nsqds as processes, nsqraft's and upstream's
-//	certificate.go a TLS certificate for nsqd
-//	duel.go        a row that compares two sides in alternating runs
-//	messages.go    rows: nsqd throughput compared with upstream
-//	latencies.go   rows: from PUB to delivery
-//	waiting.go     rows: the cost of queued messages and idle topics
-//	workloads.go   rows: a large memory queue, deferred messages, shutdown
-//	gonsq.go       rows: an application that uses go-nsq
-//	policies.go    rows: queue policies that are not triggered
-//	nats.go        rows: nsqd compared with NATS JetStream
-//	copies.go      rows: --copies=2
-//	growth.go      rows: connections and PINGs; log and snapshots under a day's mutations
-//	tenfold.go     rows: costs at 1, 10 and 100 times the workload size
 package main

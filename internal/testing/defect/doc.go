@@ -7,9 +7,4 @@
 //
 // The tests in cmd/nsqdrill/drill/selftest run drills against such builds. They also check
 // that an ordinary build contains no defect code.
-//
-//	list.go        the defects and their descriptions
-//	selected.go    selection of a defect at run time
-//	patch/         the code of the defects, and the build that applies it
-//	builddefects/  the command that runs this build
 package defect

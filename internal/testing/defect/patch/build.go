@@ -1,10 +1,8 @@
 // Package patch builds nsqlookupd and nsqd with the seeded defects. It passes patched copies of
 // source files to go build -overlay, and never modifies the source tree.
 //
-//	patches.go  the replacements in existing files
-//	testdata/   files added to packages, under their paths in the module
-//	apply.go    computes the patched files
-//	build.go    runs the build
+// patches.go has the replacements in existing files. Files to add are in testdata, under their paths in
+// the module.
 package patch
 
 import (
