@@ -138,7 +138,7 @@ type snapshot struct {
 // Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.view.WriteSnapshot(sink); err != nil {
-		sink.Cancel()
+		sink.Cancel() // the write error is reported
 		return err
 	}
 	if err := sink.Close(); err != nil {

@@ -109,7 +109,7 @@ func (s *Server) Open() error {
 	} {
 		if err := open(); err != nil {
 			for _, undo := range slices.Backward(s.cleanups) {
-				undo()
+				undo() // the first error is reported
 			}
 			return err
 		}
@@ -331,7 +331,7 @@ func (s *Server) Close() error {
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 		defer cancel()
 		s.member.HandOver(ctx)
-		s.tcp.StopAccepting()
+		s.tcp.StopAccepting() // fails only if the listener is closed
 		s.sessions.Leave()
 		s.member.Leave(ctx)
 		s.log.Info("TCP: closing")

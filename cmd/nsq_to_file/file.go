@@ -114,8 +114,8 @@ func (f *file) append(body []byte) error {
 		f.buf.WriteByte('\n')
 	} else {
 		f.member = true
-		f.gz.Write(body)
-		f.gz.Write([]byte{'\n'})
+		f.gz.Write(body)         // into memory
+		f.gz.Write([]byte{'\n'}) // into memory
 	}
 	if f.buf.Len() >= maxBuffer {
 		return f.flush()

@@ -61,7 +61,7 @@ func (r *recorder) moveLeft() {
 	r.unmoved = false
 	dir := r.opts.workDir
 	pattern, depth := r.names.ofAnyTime(), strings.Count(r.names.at(time.Now()), "/")
-	filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error { // the callback skips unreadable entries
 		if err != nil {
 			return nil // an unreadable entry was not written by this program
 		}

@@ -77,7 +77,7 @@ func (al *auditLog) recordResults(ctx context.Context, v *clusterinfo.View, all 
 		// Every request failed and is reported as such, so do not also report an audit log
 		// error.
 		record = func(ctx context.Context, lookupds []string, e cluster.Event, text string) {
-			al.appendEvent(ctx, lookupds, e, text)
+			al.appendEvent(ctx, lookupds, e, text) // best effort
 		}
 	}
 	if len(all) > maxRecorded {

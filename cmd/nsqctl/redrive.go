@@ -110,7 +110,7 @@ func (r *redriveResult) fail(err error) {
 	r.Outcome, r.Error, r.err = "failed", err.Error(), err
 	if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
 		r.Outcome = "unknown"
-	} else if err == errInterrupted {
+	} else if errors.Is(err, errInterrupted) {
 		r.Outcome = "interrupted"
 	}
 }
@@ -234,7 +234,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 			continue
 		}
 		incomplete++
-		if r.err == errInterrupted {
+		if errors.Is(r.err, errInterrupted) {
 			f.err = errInterrupted
 			continue
 		}

@@ -88,7 +88,7 @@ func measurePauses(b *bench) error {
 		if err := leader.Signal(syscall.SIGSTOP); err != nil {
 			return err
 		}
-		defer leader.Signal(syscall.SIGCONT)
+		defer leader.Signal(syscall.SIGCONT) // fails only if the process has exited
 		for {
 			u, err := usageOf(leader.Process)
 			if err != nil {

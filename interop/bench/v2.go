@@ -71,7 +71,7 @@ func (c *v2Client) next() (kind uint32, err error) {
 	if size < 4 || size > 8<<20 {
 		return 0, fmt.Errorf("invalid frame size of %d bytes", size)
 	}
-	c.r.Discard(8)
+	c.r.Discard(8) // cannot fail after Peek
 	if size -= 4; cap(c.body) < size {
 		c.body = make([]byte, 2*size)
 	}

@@ -338,7 +338,7 @@ func (w *writer) settle(ctx context.Context, outcome fsm.Outcome) {
 	w.resolveHeld(ErrUnknown)
 	w.epoch.Store(max(outcome.Epoch, w.epoch.Load()) + 1)
 	w.onFenced()
-	w.begin(ctx)
+	w.begin(ctx) // a later batch meets the same error
 }
 
 // acknowledge records that a batch of this writer was applied at index. Local reads wait for that

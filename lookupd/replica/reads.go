@@ -58,7 +58,7 @@ func (r *reads) readable(ctx context.Context) (*fsm.View, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownWritesWait)
 	defer cancel()
-	r.awaitIndex(ctx, acked)
+	r.awaitIndex(ctx, acked) // after a timeout, the older view is served
 	return r.local.view(), nil
 }
 

@@ -101,7 +101,7 @@ func (k *Keeper) salvage(dir string, give func(queue string, messages []Message)
 	}
 	defer func() {
 		for _, q := range queues {
-			q.close()
+			q.close() // best effort
 		}
 	}()
 	resent := readResent(dir)

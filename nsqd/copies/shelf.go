@@ -344,7 +344,7 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 			}
 			defer func() {
 				for _, q := range queues {
-					q.close()
+					q.close() // noteTaken has recorded the progress
 				}
 			}()
 		}

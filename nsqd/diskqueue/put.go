@@ -108,8 +108,8 @@ func (q *Queue) put(frames []byte, n int64) error {
 	case every == 1:
 		err = q.wait(batch)
 	case every > 0 && unsynced >= 2*every:
-		// Wait for the sync, but do not fail this Put if it fails. The round reports the error.
-		q.wait(batch)
+		// Wait for the sync, but do not fail this Put if it fails.
+		q.wait(batch) // the round reports the error
 	case every > 0:
 		// A few large messages can fill a segment. Its fsync then overlaps the next writes.
 		q.mu.Lock()

@@ -52,7 +52,7 @@ func (q *Queue) wait(b *batch) error {
 			q.mu.Lock()
 			continue
 		}
-		q.round(q.beginLocked(), false, false)
+		q.round(q.beginLocked(), false, false) // b.err holds the result
 		q.mu.Lock()
 	}
 }

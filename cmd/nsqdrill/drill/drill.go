@@ -283,7 +283,7 @@ func underLoad(ctx context.Context, load load, scr *screen, f func(context.Conte
 	if loadErr == nil {
 		return err
 	}
-	if err == ctx.Err() {
+	if err == ctx.Err() { //nolint:errorlint // a wrapped or joined error has more to report
 		err = nil // f was canceled because the workload failed
 	}
 	return errors.Join(fmt.Errorf("run the workload: %w", loadErr), err)

@@ -108,7 +108,7 @@ func firstOf(lookupds []string, ask func(address string) error) error {
 		if err == nil {
 			return nil
 		}
-		if err != ErrNoJournal {
+		if !errors.Is(err, ErrNoJournal) {
 			failed = append(failed, &DaemonError{address, err})
 		}
 	}

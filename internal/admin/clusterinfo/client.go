@@ -277,7 +277,7 @@ func (c *Client) do(ctx context.Context, address string, q *request) error {
 	err := c.exchange(asked, address, q, t)
 	if err != nil && ctx.Err() == nil {
 		switch context.Cause(asked) {
-		case context.DeadlineExceeded:
+		case context.DeadlineExceeded: //nolint:errorlint // both causes are set by this function
 			err = fmt.Errorf("no response within %v: %w", q.timeout, context.DeadlineExceeded)
 		case errUnresponsive:
 			err = fmt.Errorf("no response within %v, not even to /ping: %w", c.unresponsiveAfter, context.DeadlineExceeded)
@@ -336,12 +336,12 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 	if err != nil {
 		return err
 	}
-	resp, err := c.send(ctx, base, q)
+	resp, err := c.send(ctx, base, q) //nolint:bodyclose // it is closed below, and sent again only after an error
 	if c.lacksTLS(address, err) {
 		if base, known, err = c.base(address); err != nil {
 			return err
 		}
-		resp, err = c.send(ctx, base, q)
+		resp, err = c.send(ctx, base, q) //nolint:bodyclose // it is closed below, and sent again only after an error
 	}
 	if errors.As(err, new(*net.DNSError)) {
 		if at := c.findOnHosts(ctx, address, base); at != nil {

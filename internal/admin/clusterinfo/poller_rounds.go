@@ -461,7 +461,7 @@ func refusesTCP(ctx context.Context, address string) bool {
 func (c *Client) gaugesOf(ctx context.Context, nsqd string) *gauges {
 	g := unknownGauges
 	values := map[string]*int64{"nsqd_disk_free_bytes": &g.diskFree, "nsqd_certificate_expiry_timestamp_seconds": &g.expiry, "nsqd_connections_full": &g.full, "nsqd_copies_complete": &g.copied}
-	c.do(ctx, nsqd, &request{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error {
+	c.do(ctx, nsqd, &request{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error { // after an error, the remaining gauges stay unknown
 		lines := bufio.NewScanner(body)
 		for lines.Scan() {
 			name, value, _ := strings.Cut(lines.Text(), " ")

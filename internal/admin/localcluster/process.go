@@ -195,7 +195,7 @@ func (p *Process) Stop(ctx context.Context) error {
 	}
 	r.asked.Store(true)
 	r.cmd.Process.Signal(syscall.SIGTERM) // an error means that it has already exited
-	r.resume()
+	r.resume()                            // if this fails, the process is killed after the timeout
 	if p.ends(ctx, r) {
 		return fmt.Errorf("stop %s: it did not exit in time and was killed", p.Name)
 	}

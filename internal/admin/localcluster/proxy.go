@@ -218,7 +218,7 @@ func reset(conn net.Conn) {
 		conn = secure.NetConn()
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		tcp.SetLinger(0)
+		tcp.SetLinger(0) // fails only if the connection is closed
 	}
 	conn.Close()
 }

@@ -179,7 +179,7 @@ func (rt *Router) recover(answer *answer, r *http.Request) {
 	if v == nil {
 		return
 	}
-	if v != http.ErrAbortHandler {
+	if v != http.ErrAbortHandler { //nolint:errorlint // net/http compares the panic value in the same way
 		rt.log.Error("panic in request", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr,
 			"panic", v, "stack", string(debug.Stack()))
 		if answer.status == 0 {

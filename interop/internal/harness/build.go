@@ -104,7 +104,7 @@ func build() error {
 	if *Race {
 		nsqraft = []string{"-race", "./cmd/..."}
 		// By default, the race detector delays every exit by one second.
-		os.Setenv("GORACE", "atexit_sleep_ms=0")
+		os.Setenv("GORACE", "atexit_sleep_ms=0") // fails only for an invalid name
 	}
 	// The parent directory is the root of the nsqraft module.
 	if err := host.Build("..", out+"/", nsqraft...); err != nil {

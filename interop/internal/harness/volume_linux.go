@@ -53,7 +53,7 @@ func NewVolume(t testing.TB, mount ...string) *Volume {
 	if err := v.attach(); err != nil {
 		t.Skipf("needs root and mount: %v", err)
 	}
-	t.Cleanup(func() { v.detach() })
+	t.Cleanup(func() { v.detach() }) // fails if the test has already unmounted it
 	return v
 }
 

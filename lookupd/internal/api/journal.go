@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -141,7 +142,7 @@ func (a *Server) commitNote(r *http.Request, m *fsmpb.Mutation) error {
 // instead of errNoLeader.
 func (a *Server) commitNew(r *http.Request, m *fsmpb.Mutation) (fsm.Result, error) {
 	result, err := a.commit(r, m)
-	if err == errNoLeader && a.reg.Freshness().LeaderKnown && a.reg.CommandSet() < fsm.CommandSetOf(m) {
+	if errors.Is(err, errNoLeader) && a.reg.Freshness().LeaderKnown && a.reg.CommandSet() < fsm.CommandSetOf(m) {
 		return 0, errOlderMember
 	}
 	return result, err

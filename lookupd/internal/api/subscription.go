@@ -131,7 +131,7 @@ func (s *subscriber) serve(conn net.Conn, in io.Reader) error {
 	s.out.WriteString("\r\n")
 	err := s.run(ctx, requests)
 	s.write(wire.SubscriptionEvent{Error: err.Error()})
-	s.out.Flush()
+	s.out.Flush() // the connection closes next
 	return err
 }
 
@@ -291,7 +291,7 @@ func (s *subscriber) sendPolicies(consistent bool) {
 func (s *subscriber) write(e wire.SubscriptionEvent) {
 	s.protection = s.api.rules.Protection()
 	e.Cluster, e.Index, e.Protection = s.api.member.ClusterID(), s.committed.Index(), s.protection
-	json.NewEncoder(s.out).Encode(e)
+	json.NewEncoder(s.out).Encode(e) // the next Flush returns a write error
 }
 
 // topicSettings returns the committed settings of a topic, plus its pending channels.

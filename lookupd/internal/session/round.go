@@ -109,11 +109,11 @@ func (s *session) pendingResponse(a response) []byte {
 }
 
 // announceBeforeClose answers an IDENTIFY that was neither committed nor deferred. The nsqd needs
-// the HTTP address in the response to ask for the channels of a new topic. Write errors are
-// ignored, because the connection closes next.
+// the HTTP address in the response to ask for the channels of a new topic.
 func (s *session) announceBeforeClose() {
-	wire.WriteFrame(s.w, fmt.Appendf(nil, `%s,"pending":true,"closing":true}`, s.identifyResponse[:len(s.identifyResponse)-1]))
-	s.w.Flush()
+	response := fmt.Appendf(nil, `%s,"pending":true,"closing":true}`, s.identifyResponse[:len(s.identifyResponse)-1])
+	wire.WriteFrame(s.w, response) // Flush returns the error
+	s.w.Flush()                    // the connection closes next
 }
 
 // background commits a mutation that no answer waits for.

@@ -100,7 +100,7 @@ func (v *Server) Handle(conn net.Conn) {
 	if string(magic[:]) != magicV1 {
 		v.logger.Error(fmt.Sprintf("client(%s) bad protocol magic %q", remote, magic[:]))
 		conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-		wire.WriteFrame(conn, []byte("E_BAD_PROTOCOL"))
+		wire.WriteFrame(conn, []byte("E_BAD_PROTOCOL")) // the connection closes next
 		return
 	}
 	v.logger.Info(fmt.Sprintf("CLIENT(%s): desired protocol magic '%s'", remote, magic[:]))

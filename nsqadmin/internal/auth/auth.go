@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -193,7 +194,7 @@ func (a *Authenticator) Identify(r *http.Request) (Identity, error) {
 			return Identity{name, role}, nil
 		case "basic":
 			id, err := a.byPassword(r.Context(), u, value)
-			if err == ErrUnauthorized {
+			if errors.Is(err, ErrUnauthorized) {
 				name, _, _ := r.BasicAuth()
 				if u.Users[name] == nil {
 					name = "(unknown)" // it may be a password that was typed into the wrong field

@@ -184,7 +184,7 @@ func (x *executor) resolve(ctx context.Context, a *Action, about object) (*clust
 	x.monitor.Refresh(ctx, a.Topic)
 	v = x.monitor.View()
 	err := checkExists(v, a, about)
-	if (err == errTopicNotFound || err == errChannelNotFound) && len(x.holders(ctx, a, v)) > 0 {
+	if (errors.Is(err, errTopicNotFound) || errors.Is(err, errChannelNotFound)) && len(x.holders(ctx, a, v)) > 0 {
 		return v, nil // a full poll takes longer than Refresh waits
 	}
 	return v, err

@@ -58,7 +58,7 @@ func fingerprint(rows []*backend.TopicHealth) string {
 // confirmBulk previews an action on the ticked rows, or on all rows if none is ticked.
 func (p *Pages) confirmBulk(r *http.Request, name string, rows []*backend.TopicHealth) (*page, error) {
 	if r.Form == nil {
-		r.ParseForm()
+		r.ParseForm() // malformed fields are ignored, as in FormValue
 	}
 	return p.previewBulk(r, name, selected(r, rows), "")
 }

@@ -152,7 +152,7 @@ func (p *Pages) page(h pageHandler) http.Handler {
 			}
 		}
 		pg, err := h(w, r)
-		if err == errSent {
+		if errors.Is(err, errSent) {
 			return
 		}
 		if err != nil {

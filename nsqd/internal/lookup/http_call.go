@@ -49,7 +49,7 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 			continue
 		}
 		if err := l.trust.check(k, wire.Protection.CoversReplication); err != nil {
-			if result == ErrUnreachable {
+			if errors.Is(result, ErrUnreachable) {
 				result = err
 			}
 			continue
@@ -60,7 +60,7 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 			l.answered.Store(k)
 			return err
 		}
-		if l.answered.Store(links[(i+1)%len(links)]); !ok || !refused.UnknownPath() || result == ErrUnreachable {
+		if l.answered.Store(links[(i+1)%len(links)]); !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
 	}

@@ -47,7 +47,7 @@ func (l *Client) sendLine(ctx context.Context, addr, line string) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(farewellTimeout))
 	if _, err := conn.Write([]byte(line)); err == nil {
-		wire.ReadBody(bufio.NewReader(conn), maxAnswer)
+		wire.ReadBody(bufio.NewReader(conn), maxAnswer) // only waits for the response
 	}
 }
 

@@ -49,7 +49,7 @@ func ReadSize(r *bufio.Reader) (int32, error) {
 		return 0, err
 	}
 	n := int32(binary.BigEndian.Uint32(b))
-	r.Discard(4)
+	r.Discard(4) // cannot fail after Peek
 	return n, nil
 }
 

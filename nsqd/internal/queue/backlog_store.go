@@ -68,7 +68,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		},
 	})
 	if err != nil {
-		s.deadlines.close()
+		s.deadlines.close() // the first error is reported
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	s.loadHeadSince()

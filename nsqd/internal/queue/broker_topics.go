@@ -213,7 +213,7 @@ func (tt *topicTable) delete(name string) error {
 		return ErrTopicNotFound
 	}
 	if !t.ephemeral {
-		defer tt.env.metadata.persist()
+		defer tt.env.metadata.persist() // persist logs a failure and retries
 	}
 	return tt.discard(t)
 }

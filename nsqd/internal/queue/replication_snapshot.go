@@ -134,7 +134,7 @@ func (s *queueSnapshot) readDisk(yield func([]chunk, error) bool) {
 			}
 			return nil
 		})
-		if err != nil && err != errSnapshotClosed {
+		if err != nil && !errors.Is(err, errSnapshotClosed) {
 			yield(nil, err)
 		}
 		return err == nil

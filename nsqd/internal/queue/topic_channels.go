@@ -98,7 +98,7 @@ func (t *Topic) DeleteChannel(name string) error {
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
 	if !t.closing && !t.ephemeral {
-		defer t.env.metadata.persist()
+		defer t.env.metadata.persist() // persist logs a failure and retries
 	}
 	if ok {
 		t.detachLocked(c)

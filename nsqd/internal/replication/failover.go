@@ -146,7 +146,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 			why = c.beginImport()
 		}
 	}
-	if why == replicaset.ErrConflict || why == nil && act != wait {
+	if errors.Is(why, replicaset.ErrConflict) || why == nil && act != wait {
 		c.pollAt, why = time.Time{}, nil
 		signal(c.r.wakeFailover)
 	}

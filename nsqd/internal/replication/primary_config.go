@@ -44,8 +44,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	proposed, err := p.reconcile(ctx, self)
 	p.mu.Lock()
 	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
-	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || refused && err != replicaset.ErrConflict {
-		p.cloned = err == replicaset.ErrCloned
+	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || refused && !errors.Is(err, replicaset.ErrConflict) {
+		p.cloned = errors.Is(err, replicaset.ErrCloned)
 	}
 	if err != nil {
 		p.refreshed = time.Time{}
@@ -57,8 +57,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 			}
 		}
 	}
-	routine := err == nil || err == replicaset.ErrConflict || err == replicaset.ErrUnregistered || errors.Is(err, context.Canceled)
-	if !routine && (!p.warned && p.o.Now().Sub(p.opened) > startupTime || p.cloned && err != p.configErr) {
+	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) || errors.Is(err, context.Canceled)
+	if !routine && (!p.warned && p.o.Now().Sub(p.opened) > startupTime || p.cloned && !errors.Is(err, p.configErr)) {
 		p.warned = true
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
 	}
@@ -73,7 +73,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		p.retire()
 	case idle:
 		return time.Second
-	case err == replicaset.ErrConflict, err == nil && proposed:
+	case errors.Is(err, replicaset.ErrConflict), err == nil && proposed:
 		return 0
 	case err != nil:
 		return retryInterval
@@ -193,5 +193,5 @@ func (p *Primary) Stop() bool {
 
 // registryFails reports whether the last request to the registry failed. mu is held.
 func (p *Primary) registryFails() bool {
-	return p.configErr != nil && p.configErr != replicaset.ErrConflict
+	return p.configErr != nil && !errors.Is(p.configErr, replicaset.ErrConflict)
 }

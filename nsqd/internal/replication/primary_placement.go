@@ -285,7 +285,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	signal(p.wakeLinks)
 	signal(p.wakeConfig)
 	if l.readOnly {
-		if p.side = nil; err != errMerged {
+		if p.side = nil; !errors.Is(err, errMerged) {
 			p.o.Log.Debug("failed to merge the copy of a former replica", "nsqd", l.node.HTTP, "err", err)
 		}
 		return
@@ -301,7 +301,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 			p.lostAt = p.o.Now()
 		}
 	}
-	if err == errRescan || err == errUpgraded {
+	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
 		return
 	}
 	p.failures[l.node.TCP] = failure{p.o.Now(), err, l.relayed}

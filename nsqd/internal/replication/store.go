@@ -279,7 +279,7 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches
 		return nil, err
 	}
 	size := 0
-	for records := range entries(content) {
+	for records := range entries(content) { // a damaged entry ends the loop, and is reported below
 		for _, r := range records {
 			if r.kind != recordPut {
 				continue

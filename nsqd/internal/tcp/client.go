@@ -127,10 +127,9 @@ func (c *client) disconnect(why error) {
 		return
 	}
 	c.conn.SetWriteDeadline(last.until)
-	// After CloseRead, data already received can still be read, followed by EOF. An error means
-	// that the connection is already closed.
+	// After CloseRead, data already received can still be read, followed by EOF.
 	if half, ok := c.conn.(interface{ CloseRead() error }); ok {
-		half.CloseRead()
+		half.CloseRead() // fails only if the connection is closed
 	} else {
 		c.conn.Close()
 	}
@@ -173,7 +172,7 @@ func (c *client) closeWrite(reason error) (lingers bool) {
 // then lose the error frame and the responses before it.
 func discardInput(conn net.Conn) {
 	if conn.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
-		io.Copy(io.Discard, conn)
+		io.Copy(io.Discard, conn) // ends at EOF or at the deadline
 	}
 }
 

@@ -277,7 +277,7 @@ func (c *client) finish(params [][]byte) error {
 			break
 		}
 		c.fins = append(c.fins, protocol.MessageID(next[4:]))
-		c.in.Discard(finLine)
+		c.in.Discard(finLine) // cannot fail after Peek
 	}
 	var refused []error
 	c.consumer.Finish(c.fins, func(id protocol.MessageID, err error) {

@@ -44,7 +44,7 @@ func openKeyboard(stdin io.Reader, stdout io.Writer, quit func()) (*keyboard, er
 		}
 		k.keys = true
 		k.out = rawWriter{stdout}
-		k.reset = func() { term.Restore(int(f.Fd()), before) }
+		k.reset = func() { term.Restore(int(f.Fd()), before) } // fails only if the terminal is gone
 	}
 	reader := stdin
 	// This fails for a regular file, which needs no cancelling: reading one never blocks.

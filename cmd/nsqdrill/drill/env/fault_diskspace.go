@@ -59,7 +59,7 @@ func (e *Processes) Unfinished(node string) (size int64) {
 // bytesIn returns the total size of the files in dir. Files deleted during the walk are
 // ignored.
 func bytesIn(dir string) (size int64) {
-	filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+	filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error { // after an error, the size is a lower bound
 		if errors.Is(err, fs.ErrNotExist) || err == nil && entry.IsDir() {
 			return nil
 		}

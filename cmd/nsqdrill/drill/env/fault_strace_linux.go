@@ -74,14 +74,14 @@ func injectSyscallFault(ctx context.Context, pid int, m syscallFault) (undo, boo
 			said = <-over
 		}
 		over <- said // for a repeated call
-		cmd.Wait()
+		cmd.Wait()   // the error only reports the signal
 		return nil
 	}
 	select {
 	case <-shown:
 		return end, true, nil
 	case said := <-over:
-		cmd.Wait()
+		cmd.Wait() // strace's output is the better explanation
 		return nil, false, fmt.Errorf("strace exited: %s", strings.TrimSpace(said))
 	case <-time.After(2 * seenWithin): // the process made no such system call
 	case <-ctx.Done():

@@ -229,7 +229,7 @@ func (v *volume) frozen() bool {
 	defer dir.Close()
 	err = unix.IoctlSetInt(int(dir.Fd()), fiFreeze, 0)
 	if err == nil { // it was not frozen, so undo the probe
-		unix.IoctlSetInt(int(dir.Fd()), fiThaw, 0)
+		unix.IoctlSetInt(int(dir.Fd()), fiThaw, 0) // fails only if it is already thawed
 	}
 	return errors.Is(err, unix.EBUSY)
 }

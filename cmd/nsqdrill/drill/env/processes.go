@@ -116,7 +116,7 @@ func (e *Processes) openDisks() {
 		v, err := newVolume(e.opts.Dir, name, guard)
 		if err != nil {
 			e.noDisks = "per-process file systems require root, mkfs.ext4 and mount: " + err.Error()
-			e.closeDisks()
+			e.closeDisks() // the first error is reported, and close tries again
 			return
 		}
 		e.disks[name] = v

@@ -25,7 +25,7 @@ func (r *Report) Print(w io.Writer) {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\n", statusMark(c.Status).Word, oneLine(c.ID), cut(oneLine(text), 100))
 	}
-	table.Flush()
+	table.Flush() // printing is best effort
 	for _, v := range r.violations(nil) {
 		if len(v.Told) == 0 {
 			continue
@@ -56,7 +56,7 @@ func (r *Report) Print(w io.Writer) {
 		for _, x := range j.Versus {
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", x.Drill, x.Measure, x.Ours, x.Stock, ifBad(x.Worse, "WORSE"))
 		}
-		table.Flush()
+		table.Flush() // printing is best effort
 		fmt.Fprintf(w, "\n%s\n", r.versusSentence())
 	}
 	fmt.Fprintf(w, "\n%s\n", j.Verdict.Sentence)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -133,7 +134,7 @@ func (w *Workload) consumeOver(q *queueConn, client int) {
 	}
 	for {
 		m, err := q.nextMessage()
-		if _, refused := err.(protocolError); refused {
+		if _, refused := errors.AsType[protocolError](err); refused {
 			continue // such as a late FIN; nsqd closes the connection after a fatal error
 		}
 		if err != nil {

@@ -97,8 +97,8 @@ func (p *Port) Serve(peer peerpb.PeerServer, introduction peerpb.IntroductionSer
 	peerpb.RegisterIntroductionServer(introServer, introduction)
 	p.servers = []*grpc.Server{peerServer, introServer}
 	p.wg.Go(p.accept)
-	p.wg.Go(func() { peerServer.Serve(p.peer) })
-	p.wg.Go(func() { introServer.Serve(p.introduction) })
+	p.wg.Go(func() { peerServer.Serve(p.peer) })          // returns at shutdown
+	p.wg.Go(func() { introServer.Serve(p.introduction) }) // returns at shutdown
 }
 
 // StopServices stops the gRPC services and cancels their running requests. Raft's connections stay
@@ -443,7 +443,7 @@ func writeMessage(w io.Writer, m proto.Message) error {
 		return fmt.Errorf("handshake message of %d bytes is too large", len(body))
 	}
 	bw := bufio.NewWriterSize(w, len(body)+2)
-	binary.Write(bw, binary.BigEndian, uint16(len(body)))
+	binary.Write(bw, binary.BigEndian, uint16(len(body))) // Flush returns the error
 	bw.Write(body)
 	return bw.Flush()
 }

@@ -84,7 +84,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	}
 	defer func() {
 		if err != nil {
-			closeAll()
+			closeAll() // the first error is reported
 		}
 	}()
 	values := checksummedValues{bolt}
