@@ -26,7 +26,7 @@ stress vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
-SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
+SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
 # Vet has its own target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
