@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -63,39 +64,48 @@ func testsOnly(dir string) bool {
 	return within(dir, "internal/testing") || within(dir, root(dir)+"/internal/testkit")
 }
 
-// layers numbers the packages of each daemon from the bottom; those that are not listed are in
-// layer 0. Within a daemon, a package above layer 0 may be imported only from a higher layer.
-var layers = map[string]int{
-	"lookupd/replica":              1,
-	"lookupd/internal/commandset":  2,
-	"lookupd/internal/metrics":     2,
-	"lookupd/internal/maintenance": 3,
-	"lookupd/internal/overlay":     3,
-	"lookupd/internal/api":         4,
-	"lookupd/internal/session":     4,
-	"lookupd":                      5,
-
-	"nsqd/internal/queue":   1,
-	"nsqd/internal/metrics": 2,
-	"nsqd/internal/tcp":     2,
-	"nsqd/internal/httpapi": 3,
-	"nsqd":                  4,
-
-	"nsqadmin/internal/backend": 1,
-	"nsqadmin/internal/api":     2,
-	"nsqadmin/internal/web":     2,
-	"nsqadmin":                  3,
+// layers lists the packages of each daemon from the top. A package may import only from the layers
+// below its own. Packages that are not listed form the lowest layer.
+var layers = map[string][][]string{
+	"lookupd": {
+		{".", "internal/testkit/simcluster"},
+		{"internal/api", "internal/session"},
+		{"internal/maintenance", "internal/overlay"},
+		{"internal/commandset", "internal/metrics", "internal/security", "internal/testkit"},
+		{"replica"},
+		{"replica/internal/storage"},
+		{"replica/internal/peernet", "internal/presence", "wal"},
+	},
+	"nsqd": {
+		{"."},
+		{"internal/httpapi"}, // serves /metrics
+		{"internal/metrics", "internal/tcp"},
+		{"internal/queue", "internal/testkit"},
+		{"internal/replication/legacy", "internal/testhook"},
+		{"internal/options", "internal/replication", "copies"},
+	},
+	"nsqadmin": {
+		{"internal/testkit"},
+		{"."},
+		{"internal/api", "internal/web"},
+		{"internal/backend", "internal/chart"},
+	},
 }
 
-// upward reports whether an import within one daemon violates its layers. Tests may start the higher
-// layers, and so may the testkit of lookupd and nsqadmin. nsqd's testkit is imported by the tests inside
-// each layer, so it stays at the bottom.
-func upward(from, to string, test bool) bool {
-	daemon := root(from)
-	if root(to) != daemon || test || testsOnly(from) && daemon != "nsqd" {
-		return false
+// depth returns the index of the layer of dir, which belongs to a daemon.
+func depth(dir string) int {
+	daemon := root(dir)
+	for i, layer := range layers[daemon] {
+		if slices.ContainsFunc(layer, func(name string) bool { return path.Join(daemon, name) == dir }) {
+			return i
+		}
 	}
-	return layers[to] >= max(layers[from], 1)
+	return len(layers[daemon])
+}
+
+// violatesLayers reports whether an import within one daemon fails to point downward.
+func violatesLayers(from, to string) bool {
+	return layers[root(from)] != nil && root(to) == root(from) && depth(to) <= depth(from)
 }
 
 // raftUsers may import hashicorp/raft and its stores.
@@ -122,7 +132,7 @@ func refusal(from, path string, test bool) string {
 			return ""
 		case testsOnly(local) && !testsOnly(from):
 			return "is for tests only"
-		case upward(from, local, test):
+		case !test && violatesLayers(from, local): // a test may start the higher layers
 			return "is not in a lower layer of " + root(from)
 		case within(from, "cmd") && within(local, "cmd"):
 			if command(from) != command(local) && command(local) != "internal" {
@@ -289,6 +299,9 @@ func TestRulesAllowAndRejectImports(t *testing.T) {
 		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/backend", allowed: true},
 		{from: "nsqadmin/internal/web", path: "nsqraft/nsqadmin/internal/api"},
 		{from: "nsqadmin/internal/backend", path: "nsqraft/nsqadmin/internal/web"},
+		{from: "lookupd/wal", path: "nsqraft/lookupd/internal/presence"},
+		{from: "lookupd/replica", path: "nsqraft/lookupd/internal/security"},
+		{from: "nsqd/internal/protocol", path: "nsqraft/nsqd/internal/replication"},
 		{from: "util", path: "fmt"},
 	}
 	for _, tt := range tests {
