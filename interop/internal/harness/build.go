@@ -100,9 +100,9 @@ func build() error {
 	if err != nil {
 		return err
 	}
-	nsqraft := []string{"./cmd/..."}
+	nsqraft := []string{"-tags=invariants", "./cmd/..."} // nsqd's queues check their counters
 	if *Race {
-		nsqraft = []string{"-race", "./cmd/..."}
+		nsqraft = append([]string{"-race"}, nsqraft...)
 		// By default, the race detector delays every exit by one second.
 		os.Setenv("GORACE", "atexit_sleep_ms=0") // fails only for an invalid name
 	}
