@@ -43,8 +43,9 @@
 //	Unlocking   the caller holds the mutex, and the function may release it during I/O or a wait;
 //	            it is held again on return, but the guarded state may have changed
 //
-// Comments omit these suffixes. TestLockSuffixes checks the calls. Types that are only parts of a
-// queue, such as ring and flights, omit Locked: their owner's mutex guards all their methods.
+// Comments omit these suffixes. TestLockSuffixes checks that each caller has such a suffix or takes
+// a lock, but not which lock or when. Types that are only parts of a queue, such as ring and
+// flights, omit Locked: their owner's mutex guards all their methods.
 //
 // # Counters
 //
