@@ -24,13 +24,13 @@ import (
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
-// damageEnv names a file that lists one data directory on each line. TestOpenFolders opens each
-// directory and prints the result. It runs in a subprocess, because a corrupt file might crash the
-// process.
-const damageEnv = "NSQRAFT_TEST_OPEN_FOLDERS"
+// damageEnv names a file that lists one data directory on each line.
+// TestSubprocessOpensDataDirectories opens each directory and prints the result. It runs in a
+// subprocess, because a corrupt file might crash the process.
+const damageEnv = "NSQRAFT_TEST_OPEN_DIRECTORIES"
 
-// TestOpenFolders is the subprocess of TestDamagedDisk.
-func TestOpenFolders(t *testing.T) {
+// TestSubprocessOpensDataDirectories is the subprocess of TestDamagedDisk.
+func TestSubprocessOpensDataDirectories(t *testing.T) {
 	list := os.Getenv(damageEnv)
 	if list == "" {
 		t.Skip("runs only as a subprocess of TestDamagedDisk")
@@ -229,7 +229,7 @@ func openInSubprocess(t *testing.T, dirs []string) []string {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestOpenFolders$", "-test.v")
+		cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSubprocessOpensDataDirectories$", "-test.v")
 		cmd.Env = append(os.Environ(), damageEnv+"="+list)
 		out, err := cmd.CombinedOutput()
 		before := len(results)

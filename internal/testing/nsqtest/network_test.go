@@ -208,7 +208,7 @@ func TestKillResetsAndRefuses(t *testing.T) {
 	})
 }
 
-func TestKillBehindACutIsSilent(t *testing.T) {
+func TestKillOfAPartitionedHostSendsNoReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := nsqtest.NewNetwork()
 		a, b := connect(t, n)

@@ -53,7 +53,7 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 	}
 }
 
-func TestRoundTrip(t *testing.T) {
+func TestRecordsSurviveTheRegistryUnchanged(t *testing.T) {
 	var full replicaset.Config
 	fill(t, reflect.ValueOf(&full).Elem(), new(int))
 	configs := []replicaset.Config{{Primary: replicaset.Member{ID: "A"}, Epoch: 1, Created: time.Unix(0, 0).UTC()}}
