@@ -510,7 +510,10 @@ func (b *backlog) close(messages []chunk) error {
 		left, err = b.writeUnreserved(b.store.put, read)
 	}
 	if err == nil && b.parked.count == 0 {
-		if release := b.held.forget(); release > 0 {
+		b.mu.Lock() // the disk queue's timer still takes the mutex, and so checks the invariants
+		release := b.held.forget()
+		b.mu.Unlock()
+		if release > 0 {
 			b.store.queue.Release(release)
 		}
 	} else if errors.Is(err, syscall.ENOSPC) {
