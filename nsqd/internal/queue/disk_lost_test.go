@@ -66,6 +66,8 @@ func TestMissingDataDirectoryIsReportedAndLosesNothing(t *testing.T) {
 				got := c.Call("GET /ping", nil)
 				return strings.HasPrefix(got, "500 NOK - ") && strings.Contains(got, problem)
 			})
+			// nsqd records a failure before it logs it, because it holds no lock during I/O.
+			testkit.Eventually(t, "the missing directory is logged", func() bool { return strings.Contains(lines.String(), problem) })
 			if got := c.Call("GET /readyz", nil); !strings.HasPrefix(got, "503 NOK - ") || !strings.Contains(got, problem) {
 				t.Errorf("/readyz returned %s, want 503 with %q", got, problem)
 			}
