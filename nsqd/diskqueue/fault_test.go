@@ -223,7 +223,7 @@ func TestBadSectorLosesOnlyItsSegment(t *testing.T) {
 	}
 }
 
-func TestFailedFsyncStartsANewSegment(t *testing.T) {
+func TestFailedFsyncStartsTheNextSegment(t *testing.T) {
 	var r reports
 	q, d, dir := openFaulty(t, Options{SyncEvery: 1, Failed: r.add})
 	mustPut(t, q, "a")

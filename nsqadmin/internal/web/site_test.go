@@ -181,7 +181,7 @@ func TestHTMLFaultsAreDetected(t *testing.T) {
 	}
 }
 
-// allPaths returns the paths of all kinds of pages, including those of the objects in f.
+// allPaths returns the path of each kind of page, including the pages of the objects in f.
 func allPaths(f *fake) []string {
 	paths := []string{"/", "/topics", "/topics?q=o&f=paused&sort=-depth&page=2", "/topics?q=/(/", "/nodes", "/nodes?sort=-depth", "/cluster", "/lookup", "/counter",
 		"/policies", "/policies?q=/(/", "/policies?edit=1", "/policies?edit=1&topic=orders&channel=billing",

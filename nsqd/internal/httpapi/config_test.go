@@ -16,7 +16,7 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// The wanted values are those that upstream v1.3.0 prints for the same options.
+// Upstream v1.3.0 prints the wanted values for the same options.
 func TestConfigValuesHaveUpstreamsFormat(t *testing.T) {
 	opts := options.Default()
 	opts.NodeID = 617

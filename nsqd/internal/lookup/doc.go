@@ -7,8 +7,8 @@
 // It receives the registry's settings from a stream, or by polling an nsqlookupd that offers none. With
 // access control, the nsqd ignores the settings of an nsqlookupd that it does not trust.
 //
-// Each topic has a reconciler, which decides which answers count and what they change. It performs no I/O
-// and reads no clock. The policyFeed decides which registry's queue policies apply.
+// Each topic has a reconciler, which selects the valid responses and derives the topic's changes from them.
+// It performs no I/O and reads no clock. The policyFeed decides which registry's queue policies apply.
 //
 // To follow another setting, add it to wire.TopicSettings and to Update, and copy it in
 // reconciler.apply.

@@ -112,7 +112,7 @@ func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 	l.policies.store = store
 	l.Open()
 	if <-topic.released; !store.has("a") {
-		t.Errorf("the topic starts with the policies %+v, want those of registry a", store.Current())
+		t.Errorf("the topic starts with the policies %+v, want the policies of registry a", store.Current())
 	}
 
 	l.SetAddresses([]string{a.TCP, b.TCP})

@@ -5,7 +5,7 @@ package queue
 // zero value counts none.
 //
 // Invariant: count is the number of messages in backlog.known with hasUnreadCopy, and obsolete is the
-// number of those that are finished. bytes is not negative.
+// number of finished messages among them. bytes is not negative.
 type unreadCopies struct {
 	count    int
 	obsolete int

@@ -165,7 +165,7 @@ func (c *Channel) wakeForBacklogLocked() {
 // readiness totals the free slots of a channel's consumers.
 //
 // Invariant: slots is the sum of Consumer.freeSlots over the subscribed consumers, and consumers counts
-// those that have a free slot.
+// the consumers with a free slot.
 type readiness struct {
 	slots     int64
 	consumers [elsewhere + 1]int // by distance

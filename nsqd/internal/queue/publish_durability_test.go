@@ -374,7 +374,7 @@ func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	}
 }
 
-// killed returns a server on a copy of the lab's current files, which are those that kill -9 would leave.
+// killed returns a server on a copy of the lab's current files, as kill -9 would leave them.
 func (l *lab) killed() *lab {
 	l.T.Helper()
 	synctest.Wait() // lets writes in progress finish
@@ -411,7 +411,7 @@ func numbers(from, to int) (all []string) {
 	return all
 }
 
-// After a kill, exactly the unfinished messages on disk are delivered, including those that were read ahead.
+// After a kill, exactly the unfinished messages on disk are delivered, including read-ahead messages.
 func TestReadAheadIsNotLost(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
 		c := l.Consumer("t", "c", 1)
@@ -498,7 +498,7 @@ func TestKillDuringADrainLosesNothing(t *testing.T) {
 	})
 }
 
-// An ephemeral channel accepts as many messages as fit in memory, plus those that its consumers are ready for, and
+// An ephemeral channel accepts as many messages as fit in memory, plus the free RDY slots of its consumers, and
 // drops the rest. A durable channel of an ephemeral topic drops none.
 func TestEphemeralChannelDropsOnlyBeyondItsCapacity(t *testing.T) {
 	for _, tt := range []struct {

@@ -106,7 +106,7 @@ func TestLinesShareChunks(t *testing.T) {
 	}
 }
 
-// Bodies with sizes near those of chunks and buffers are decoded intact, and appending to one does not overwrite
+// Bodies near the size of a chunk or buffer are decoded intact, and appending to one does not overwrite
 // another.
 func TestMPUBDecodesBodiesOfAnySize(t *testing.T) {
 	sizes := rapid.OneOf(rapid.IntRange(1, 300), rapid.SampledFrom([]int{protocol.ReadBuffer - 4, protocol.ReadBuffer, protocol.BodyChunk - 8, protocol.BodyChunk - 4, protocol.BodyChunk - 1, protocol.BodyChunk, protocol.BodyChunk + 1, 2*protocol.BodyChunk + 3, 4 * protocol.BodyChunk, 5*protocol.BodyChunk + 1}))
