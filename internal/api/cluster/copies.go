@@ -65,6 +65,9 @@ type OwnCopies struct {
 
 	Missing   int64    `json:"missing,omitempty"`    // messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have
 	MissingOn []string `json:"missing_on,omitempty"` // HTTP addresses of those nsqds
+
+	// DiskFailure is the reason why this nsqd cannot serve its messages and leaves them to its replica.
+	DiskFailure string `json:"disk_failure,omitempty"`
 }
 
 // The replication states of a primary.
@@ -90,4 +93,21 @@ type Kept struct {
 	Problem       string        `json:"problem,omitempty"` // why the replica does not, or would not, fail over automatically
 
 	Epoch uint64 `json:"epoch,omitempty"` // of the replication record that the primary last presented
+
+	// The remaining fields are empty in the responses of version 0.5.0 and earlier.
+	Bytes int64 `json:"bytes,omitempty"` // disk space of the copy
+	// PrimaryDown is set while the primary is disconnected and the registry does not confirm that it works.
+	PrimaryDown bool `json:"primary_down,omitempty"`
+	// Importing is set during a failover. Messages is then the number left, and Problem says why they wait.
+	Importing bool `json:"importing,omitempty"`
+	// TakeoverAfterStop is the failover delay after a graceful stop in nanoseconds; 0: no automatic failover.
+	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
+}
+
+// Discarded is the response of an nsqd to POST /copies/delete and POST /copies/empty. They apply the
+// deletion or emptying of a topic or channel to the copies of disconnected primaries.
+type Discarded struct {
+	Messages  int64    `json:"messages"`            // counted per channel
+	Primaries []string `json:"primaries"`           // HTTP addresses of the primaries whose copies had the queue
+	Unreached []string `json:"unreached,omitempty"` // those whose copies may have it and cannot be changed now
 }
