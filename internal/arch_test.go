@@ -28,7 +28,7 @@ type rule struct {
 // rules are in order of precedence: a subdirectory comes before its parent.
 var rules = []rule{
 	{dir: "fsm"},
-	{dir: "nsqd/diskqueue", may: []string{"internal/fsutil"}},
+	{dir: "nsqd/diskqueue", may: []string{"internal/fsutil", "nsqd/internal/datadir", "nsqd/internal/iolock"}},
 	{dir: "lookupd/internal/liveness"}, // a pure function
 	{dir: "lookupd/internal/testkit", may: []string{"lookupd", "fsm", "internal"}},
 	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "cmd/nsqdrill/drill/history"}},
@@ -83,6 +83,7 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
+		{"diskqueue", "internal/lookup"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},

@@ -52,8 +52,9 @@ const (
 // A Server is one nsqlookupd: a Raft member with TCP and HTTP listeners that serve its registry.
 type Server struct {
 	// Read-only after New.
-	opts *Options
-	log  hclog.Logger
+	opts      *Options
+	log       hclog.Logger
+	listenTCP func(address string) (net.Listener, error)
 
 	// Set by Open.
 	metrics      *metrics.Metrics
@@ -89,7 +90,8 @@ func New(opts *Options, log hclog.Logger) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
-	return &Server{opts: opts, log: log, failed: make(chan error, 1)}
+	listenTCP := func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+	return &Server{opts: opts, log: log, listenTCP: listenTCP, failed: make(chan error, 1)}
 }
 
 // Open binds the ports, restores the state in --data-path and starts serving. It does not wait
@@ -120,18 +122,18 @@ func (s *Server) Open() error {
 // listen binds the ports for nsqds and HTTP clients. Early connections wait in the listen
 // backlog.
 func (s *Server) listen() (err error) {
-	if s.tcpListener, err = net.Listen("tcp", s.opts.TCPAddress); err != nil {
+	if s.tcpListener, err = s.listenTCP(s.opts.TCPAddress); err != nil {
 		return fmt.Errorf("listen for nsqds: %w", err)
 	}
 	s.cleanups = append(s.cleanups, s.tcpListener.Close)
-	if s.httpListener, err = net.Listen("tcp", s.opts.HTTPAddress); err != nil {
+	if s.httpListener, err = s.listenTCP(s.opts.HTTPAddress); err != nil {
 		return fmt.Errorf("listen for HTTP: %w", err)
 	}
 	s.cleanups = append(s.cleanups, s.httpListener.Close)
 	if s.opts.OperatorHTTPAddress == "" {
 		return nil
 	}
-	if s.operatorHTTP, err = net.Listen("tcp", s.opts.OperatorHTTPAddress); err != nil {
+	if s.operatorHTTP, err = s.listenTCP(s.opts.OperatorHTTPAddress); err != nil {
 		return fmt.Errorf("listen on --operator-http-address: %w", err)
 	}
 	s.cleanups = append(s.cleanups, s.operatorHTTP.Close)
@@ -166,7 +168,7 @@ func (s *Server) openPort() (err error) {
 	if !s.opts.member().Clustered() {
 		return nil
 	}
-	if s.env.Listener, err = net.Listen("tcp", s.opts.RaftAddress); err != nil {
+	if s.env.Listener, err = s.listenTCP(s.opts.RaftAddress); err != nil {
 		return fmt.Errorf("listen for other members: %w", err)
 	}
 	s.cleanups = append(s.cleanups, s.env.Listener.Close)

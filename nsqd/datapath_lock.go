@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // lockDataPath locks dir, or the working directory if dir is empty, until the result is closed or
@@ -14,6 +15,9 @@ import (
 func lockDataPath(dir string) (io.Closer, error) {
 	if dir == "" {
 		dir = "."
+	}
+	if datadir.Mounted(dir) { // no other process can reach it
+		return io.NopCloser(nil), nil
 	}
 	f, err := os.Open(dir)
 	if err != nil {

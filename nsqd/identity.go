@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"nsqraft/internal/api/replicaset"
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // dataIDFile holds the ID of the data directory. The name dates from when only replication had one.
@@ -22,10 +22,10 @@ const dataIDFile = "copies.id"
 // because the operator may still be able to restore the right one.
 func loadDataID(dir string) (string, error) {
 	path := filepath.Join(dir, dataIDFile)
-	id, err := os.ReadFile(path)
+	id, err := datadir.ReadFile(path)
 	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
-		err = fsutil.WriteFile(path, id)
+		err = datadir.ReplaceFile(path, id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("load or create the replication ID: %w", err)

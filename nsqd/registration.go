@@ -2,7 +2,6 @@ package nsqd
 
 import (
 	"crypto/tls"
-	"os"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/listen"
@@ -34,7 +33,7 @@ func (s *Server) newLookupClient(queues *queue.Broker) *lookup.Client {
 
 // identity returns the IDENTIFY body for the nsqlookupds.
 func (s *Server) identity() wire.Identity {
-	host, err := os.Hostname()
+	host, err := s.hostname()
 	if err != nil {
 		host = s.opts.BroadcastAddress
 	}

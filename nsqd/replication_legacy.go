@@ -1,9 +1,9 @@
 package nsqd
 
 import (
-	"os"
 	"path/filepath"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/replication/legacy"
 )
@@ -12,7 +12,7 @@ import (
 
 // hasDataID reports whether the data directory has an ID already.
 func hasDataID(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, dataIDFile))
+	_, err := datadir.Stat(filepath.Join(dir, dataIDFile))
 	return err == nil
 }
 

@@ -13,10 +13,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/internal/fsutil"
 	netdial "nsqraft/internal/server/dial"
 	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/httpapi"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/metrics"
 	"nsqraft/nsqd/internal/queue"
@@ -30,6 +31,7 @@ type Server struct {
 	log      hclog.Logger
 	instance string // random: see wire.Identity
 	domain   string // the failure domain
+	hostname func() (string, error)
 	failed   chan error
 	stopping context.Context // cancelled when Close begins
 	stop     context.CancelFunc
@@ -52,7 +54,7 @@ type Server struct {
 	auth     *auth.Client
 
 	background sync.WaitGroup // of security.watch
-	closed     sync.Once
+	closed     iolock.Once
 	closeErr   error
 }
 
@@ -67,6 +69,7 @@ func New(opts *Options, log hclog.Logger) *Server {
 		instance: rand.Text(),
 		failed:   make(chan error, 8),
 		domain:   failureDomain(opts),
+		hostname: os.Hostname,
 	}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.replication = &replicator{opened: make(chan struct{}), stopping: s.stopping}
@@ -135,7 +138,7 @@ func (s *Server) openDataPath() (err error) {
 	if s.lock, err = lockDataPath(s.opts.DataPath); err != nil {
 		return err
 	}
-	folder, err := fsutil.NoteFolder(s.opts.DataPath)
+	checkDataPath, err := datadir.Watch(s.opts.DataPath)
 	if err != nil {
 		return err
 	}
@@ -157,7 +160,7 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	s.replication.queuesLoaded()
-	s.queues.Start(folder)
+	s.queues.Start(checkDataPath)
 	return nil
 }
 

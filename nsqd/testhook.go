@@ -18,6 +18,10 @@ func newForTests(opts *Options, log hclog.Logger) *testhook.Server {
 		API: s, Options: opts, Queues: s.queues, TCP: s.tcp, Lookupd: s.lookupd, Policies: s.queues.PolicyStore(),
 		Replication: s.replication, Registry: replicationRegistry{s.lookupd},
 		OpenDataPath: s.openDataPath, Stop: s.stop, Self: s.node,
+		RunOn: func(h testhook.Host) {
+			s.tcp.Listen, s.http.Listen, s.dialer.Replacement = h.Listen, h.Listen, h.Dial
+			s.hostname = func() (string, error) { return h.Name, nil }
+		},
 		Auth: func() *auth.Client { return s.auth },
 		Node: func() *replication.Node { return s.replication.node },
 		Routes: func() (*routing.Router, error) {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A file is an open segment, or the meta file while it is being written.
@@ -34,7 +34,7 @@ type disk interface {
 	Sync() error // makes creations, renames and removals durable
 }
 
-type osFile struct{ *os.File }
+type osFile struct{ datadir.File }
 
 func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()
@@ -49,36 +49,39 @@ type osDisk string
 func (d osDisk) path(name string) string { return filepath.Join(string(d), name) }
 
 func (d osDisk) Open(name string, flag int) (file, error) {
-	f, err := os.OpenFile(d.path(name), flag, 0o600)
+	f, err := datadir.OpenFile(d.path(name), flag)
 	if err != nil {
 		return nil, err
 	}
 	return osFile{f}, nil
 }
 
-func (d osDisk) Size(name string) (int64, error) { return fileSize(d.path(name)) }
+func (d osDisk) Size(name string) (int64, error) {
+	path := d.path(name)
+	if !datadir.Mounted(path) {
+		return fileSize(path)
+	}
+	info, err := datadir.Stat(path)
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
+}
 
 func (d osDisk) Remove(name string) error {
-	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (d osDisk) Rename(from, to string) error { return os.Rename(d.path(from), d.path(to)) }
-func (d osDisk) Link(from, to string) error   { return os.Link(d.path(from), d.path(to)) }
+func (d osDisk) Rename(from, to string) error { return datadir.Rename(d.path(from), d.path(to)) }
+func (d osDisk) Link(from, to string) error   { return datadir.Link(d.path(from), d.path(to)) }
 
-func (d osDisk) Same(a, b string) bool {
-	one, err := os.Stat(d.path(a))
-	if err != nil {
-		return false
-	}
-	other, err := os.Stat(d.path(b))
-	return err == nil && os.SameFile(one, other)
-}
+func (d osDisk) Same(a, b string) bool { return datadir.Same(d.path(a), d.path(b)) }
 
 func (d osDisk) Read(name string, most int) ([]byte, error) {
-	f, err := os.Open(d.path(name))
+	f, err := datadir.OpenFile(d.path(name), os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
@@ -86,13 +89,6 @@ func (d osDisk) Read(name string, most int) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, int64(most)))
 }
 
-func (d osDisk) List() ([]string, error) {
-	f, err := os.Open(string(d))
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return f.Readdirnames(-1)
-}
+func (d osDisk) List() ([]string, error) { return datadir.Names(string(d)) }
 
-func (d osDisk) Sync() error { return fsutil.SyncDir(string(d)) }
+func (d osDisk) Sync() error { return datadir.SyncDir(string(d)) }

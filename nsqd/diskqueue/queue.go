@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/iolock"
 )
 
 // ErrClosed is returned by operations on a queue after Close or Delete.
@@ -133,11 +135,11 @@ type Queue struct {
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in append.
-	writing sync.Mutex
+	writing iolock.Mutex
 	begun   bool // a meta file exists, possibly an empty one
 
 	// reading serializes reads. It is held during pread(2).
-	reading  sync.Mutex
+	reading  iolock.Mutex
 	in       file // nil: closed
 	inNumber int64
 	window   window
@@ -184,7 +186,7 @@ type Queue struct {
 	closed   bool
 
 	background sync.WaitGroup // tick
-	closing    sync.Once
+	closing    iolock.Once
 	closeErr   error
 }
 

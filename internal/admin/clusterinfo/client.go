@@ -30,6 +30,9 @@ type Options struct {
 	LookupdToken   string   // bearer token, sent only to nsqlookupds; "": none
 	NSQDToken      string   // bearer token, sent only to nsqds that ask for credentials; "": none
 	Hosts          []string // fallback hosts for daemons whose names do not resolve: see client_fallback.go
+
+	// Dial opens the connections; nil: TCP. Simulations set it.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // A Client sends HTTP requests to nsqlookupds and nsqds. It is safe for concurrent use.

@@ -1,6 +1,7 @@
 package clusterinfo
 
 import (
+	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -29,11 +30,20 @@ func (t *connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	return transport.RoundTrip(r)
 }
 
+func (o *Options) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, o.ConnectTimeout)
+	defer cancel()
+	if o.Dial != nil {
+		return o.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, network, address)
+}
+
 // secure makes new connections use config. Requests in progress complete on their existing
 // connections.
 func (t *connections) secure(config *tls.Config) {
 	before := t.current.Swap(&http.Transport{
-		DialContext:            (&net.Dialer{Timeout: t.opts.ConnectTimeout}).DialContext,
+		DialContext:            t.opts.dial,
 		TLSClientConfig:        config,
 		TLSHandshakeTimeout:    t.opts.ConnectTimeout,
 		MaxResponseHeaderBytes: headerLimit,

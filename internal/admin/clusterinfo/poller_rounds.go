@@ -7,7 +7,6 @@ import (
 	"hash/maphash"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -409,7 +408,7 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 	if time.Since(n.gaugesAt) >= gaugesEvery || consumers != n.probed {
 		n.gaugesAt, n.probed = time.Now(), consumers
 		a.gauges = p.client.gaugesOf(ctx, n.address)
-		if consumers != "" && refusesTCP(ctx, consumers) {
+		if consumers != "" && p.client.refusesTCP(ctx, consumers) {
 			a.gauges.refusedAt = consumers
 		}
 	}
@@ -448,10 +447,10 @@ var unknownGauges = gauges{diskFree: -1, copied: -1}
 
 // refusesTCP reports whether address refuses connections. Other errors do not count: this host may be
 // unable to resolve or route to a healthy nsqd.
-func refusesTCP(ctx context.Context, address string) bool {
+func (c *Client) refusesTCP(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := c.opts.dial(ctx, "tcp", address)
 	if err == nil {
 		conn.Close()
 	}

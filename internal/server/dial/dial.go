@@ -30,6 +30,9 @@ const (
 // when the lookup is slow or fails. It forgets them when DNS reports that the name does not
 // exist. The zero value is ready to use. A Dialer is safe for concurrent use.
 type Dialer struct {
+	// Replacement, if not nil, opens all connections in place of DNS and TCP. Simulations set it.
+	Replacement func(ctx context.Context, address string) (net.Conn, error)
+
 	// Tests replace these. Nil selects package net.
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	dialIP     func(ctx context.Context, network, address string) (net.Conn, error)
@@ -53,6 +56,9 @@ type lookup struct {
 
 // DialContext connects to address, a host:port, as net.Dialer.DialContext does.
 func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if d.Replacement != nil {
+		return d.Replacement(ctx, address)
+	}
 	host, port, err := net.SplitHostPort(address)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
 		return d.connect(ctx, network, address)

@@ -31,6 +31,9 @@ const (
 
 // Listeners owns the HTTP and HTTPS listeners and their servers.
 type Listeners struct {
+	// Listen opens the HTTP listener. A test may replace it before Open.
+	Listen func(address string) (net.Listener, error)
+
 	// Read-only.
 	opts *options.Options
 	log  hclog.Logger
@@ -50,7 +53,7 @@ type Listeners struct {
 
 // NewListeners returns Listeners that do not listen yet. fail reports the failure of a listener.
 func NewListeners(opts *options.Options, log hclog.Logger, fail func(error)) *Listeners {
-	return &Listeners{opts: opts, log: log, fail: fail}
+	return &Listeners{Listen: listen.Listen, opts: opts, log: log, fail: fail}
 }
 
 // Open opens the configured listeners and starts serving handler. config is nil if there is no
@@ -62,7 +65,7 @@ func (h *Listeners) Open(handler *httpapi.Router, config *tls.Config) (err error
 		}
 	}()
 	if h.opts.HTTPAddress != "" {
-		if h.plain, err = listen.Listen(h.opts.HTTPAddress); err != nil {
+		if h.plain, err = h.Listen(h.opts.HTTPAddress); err != nil {
 			return fmt.Errorf("listen for HTTP: %w", err)
 		}
 	}

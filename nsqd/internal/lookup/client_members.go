@@ -8,14 +8,13 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
 	"nsqraft/internal/api/cluster"
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // With --lookupd-follow, an nsqd connects to every member of the cluster and tracks changes
@@ -81,7 +80,7 @@ func (m membership) equal(other membership) bool {
 // loadMembers returns the membership stored in file, or an empty one.
 func (l *Client) loadMembers(file string) membership {
 	var m membership
-	text, err := os.ReadFile(file)
+	text, err := datadir.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(text, &m)
 	}
@@ -98,7 +97,7 @@ func (l *Client) saveMembers(file string, m membership) {
 	m.Given = l.config.Addresses // the next start does not know of SetAddresses
 	text, err := json.Marshal(m)
 	if err == nil {
-		err = fsutil.WriteFile(file, text)
+		err = datadir.ReplaceFile(file, text)
 	}
 	if err != nil {
 		l.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)

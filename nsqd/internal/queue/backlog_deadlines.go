@@ -8,7 +8,9 @@ import (
 	"path/filepath"
 	"sync"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/iolock"
 )
 
 // deadlines stores the deferral deadlines of the messages in a disk queue, whose format has no
@@ -29,9 +31,9 @@ type deadlines struct {
 	unread map[int64]int64 // number of unread messages that are due in each Unix second
 
 	// writing is held while the file is written, and is acquired before mu. Lookups do not need it.
-	writing sync.Mutex
-	file    *os.File // opened for the first record
-	records int      // in file
+	writing iolock.Mutex
+	file    datadir.File // opened for the first record
+	records int          // in file
 }
 
 const deadlineSize = len(MessageID{}) + 8
@@ -41,7 +43,7 @@ const maxObsoleteDeadlines = 4096
 
 func openDeadlines(path string, durability durability) (*deadlines, error) {
 	d := &deadlines{path: path, durability: durability, unread: make(map[int64]int64)}
-	b, err := os.ReadFile(path)
+	b, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
 	}
@@ -109,7 +111,7 @@ func (d *deadlines) append(records []byte) error {
 		if err := d.rewrite(); err != nil { // includes these records, which are already in byID
 			return err
 		}
-		f, err := os.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+		f, err := datadir.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
 		if err != nil {
 			return err
 		}
@@ -144,7 +146,7 @@ func (d *deadlines) rewrite() error {
 	if len(records) > 0 {
 		return writeFile(d.path, records)
 	}
-	if err := os.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

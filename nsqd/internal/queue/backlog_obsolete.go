@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A disk queue cannot remove a record from its middle. The record of a message that was deleted or
@@ -77,7 +78,7 @@ func (c *Channel) saveObsolete() {
 	if len(file.IDs) == 0 {
 		return
 	}
-	meta, err := os.ReadFile(c.storeFile(queueMetaSuffix))
+	meta, err := datadir.ReadFile(c.storeFile(queueMetaSuffix))
 	if err == nil {
 		file.Queue = string(meta)
 		text, _ := json.Marshal(file) // strings always have an encoding
@@ -109,7 +110,7 @@ func (c *Channel) loadObsolete() {
 // takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
 func (c *Channel) takeObsoleteFile() (idSet, error) {
 	path := c.storeFile(obsoleteSuffix)
-	text, err := os.ReadFile(path)
+	text, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -117,8 +118,8 @@ func (c *Channel) takeObsoleteFile() (idSet, error) {
 		return nil, err
 	}
 	var file obsoleteFile
-	meta, err := os.ReadFile(c.storeFile(queueMetaSuffix))
-	switch err = errors.Join(err, json.Unmarshal(text, &file), os.Remove(path)); {
+	meta, err := datadir.ReadFile(c.storeFile(queueMetaSuffix))
+	switch err = errors.Join(err, json.Unmarshal(text, &file), datadir.Remove(path)); {
 	case err != nil:
 		return nil, err
 	case file.Format != obsoleteFormat:

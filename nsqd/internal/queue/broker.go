@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 )
@@ -113,15 +112,15 @@ func (b *Broker) Load() error {
 	return nil
 }
 
-// Start starts the goroutines that maintain the data directory, which dataPath identifies. It must
-// precede the first client.
-func (b *Broker) Start(dataPath *fsutil.Folder) {
+// Start starts the goroutines that maintain the data directory. checkDataPath is the result of
+// datadir.Watch. Start must precede the first client.
+func (b *Broker) Start(checkDataPath func() error) {
 	b.replication.serving.Store(true)
 	ctx := b.env.stopping
 	b.background.Go(func() { b.metadata.run(ctx) })
 	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.disk.watchHealth(ctx) })
-	b.background.Go(func() { b.disk.watchDisk(ctx, dataPath, b.stateReporter()) })
+	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })
 }
 
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.

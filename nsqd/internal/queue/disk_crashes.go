@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"nsqraft/internal/api/progress"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // crashFile exists in the data directory from startup until a graceful exit, so finding it at startup
@@ -28,7 +28,7 @@ type crashRecord struct {
 // valid even if it could not be written.
 func recordStart(dir string, now time.Time) (crashRecord, error) {
 	path, r := filepath.Join(dir, crashFile), crashRecord{Format: 1}
-	if text, err := os.ReadFile(path); err == nil {
+	if text, err := datadir.ReadFile(path); err == nil {
 		// A power failure may leave the file empty or damaged, which is still a crash.
 		if json.Unmarshal(text, &r) != nil || r.Format != 1 || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {
 			r = crashRecord{Format: 1, First: now.Unix()}
@@ -40,12 +40,12 @@ func recordStart(dir string, now time.Time) (crashRecord, error) {
 	if err != nil {
 		return r, err
 	}
-	return r, os.WriteFile(path, text, 0o600)
+	return r, datadir.WriteFile(path, text)
 }
 
 // recordExit removes crashFile from dir.
 func recordExit(dir string) error {
-	if err := os.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,8 @@ import (
 
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 )
@@ -37,7 +38,7 @@ type metadataFile struct {
 	version atomic.Int64 // incremented for each change, as soon as the change is visible
 	saved   atomic.Int64 // the file includes all changes up to this version
 	written atomic.Bool  // this server has written the file
-	writing sync.Mutex   // held while the file is written
+	writing iolock.Mutex // held while the file is written
 
 	mu     sync.Mutex
 	events []event // sent to the nsqlookupds after the file is written
@@ -96,10 +97,10 @@ func (f *metadataFile) path() string { return filepath.Join(f.opts.DataPath, "ns
 // read returns the topics listed in nsqd.dat, or none if the file does not exist.
 func (f *metadataFile) read() ([]savedTopic, error) {
 	path := f.path()
-	if info, err := os.Stat(path); err == nil && info.Size() > maxMetadata {
+	if info, err := datadir.Stat(path); err == nil && info.Size() > maxMetadata {
 		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
 	}
-	b, err := os.ReadFile(path)
+	b, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -177,7 +178,7 @@ func (f *metadataFile) save() error {
 
 // hasContent reports whether the file at path holds exactly b.
 func hasContent(path string, b []byte) bool {
-	stored, err := os.ReadFile(path)
+	stored, err := datadir.ReadFile(path)
 	return err == nil && bytes.Equal(stored, b)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -114,14 +114,14 @@ const watchInterval = time.Second
 // watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
 // the free space, and calls reportState before each check. It runs in its own goroutine,
 // because a hung disk blocks the caller of these checks.
-func (d *diskMonitor) watchDisk(ctx context.Context, folder *fsutil.Folder, reportState func()) {
+func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var growth <-chan struct{}
 	if d.reserve != nil {
 		growth = d.reserve.file.wake
 	}
 	for {
 		reportState()
-		err := folder.Check()
+		err := checkDataPath()
 		switch known := d.health.dataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:
 			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
@@ -156,7 +156,7 @@ func (d *diskMonitor) checkSpace() {
 		}
 		d.reserveFailed = err != nil
 	}
-	if free, err := fsutil.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
+	if free, err := datadir.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
 		d.free.Store(&free)
 	} else {
 		d.free.Store(nil)
@@ -172,11 +172,11 @@ const reserveWarning = "cannot preallocate the disk reserve; other programs can 
 
 // probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
 func probe(dir string) error {
-	f, err := os.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
+	f, err := datadir.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer datadir.Remove(f.Name())
 	_, err = f.Write(make([]byte, probeSize))
 	return errors.Join(err, f.Sync(), f.Close())
 }

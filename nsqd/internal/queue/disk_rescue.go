@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A shutdown frees the reserve's file to write the queue files, and another program can win the race for
@@ -92,7 +94,7 @@ func writeRescued(path string, size int64, queues []rescuedQueue) (written int, 
 	if size == 0 {
 		return 0, nil
 	}
-	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	file, err := datadir.OpenFile(path, os.O_WRONLY)
 	if err != nil {
 		return 0, err
 	}
@@ -123,14 +125,10 @@ func writeRescued(path string, size int64, queues []rescuedQueue) (written int, 
 }
 
 func renameDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
+	if err := datadir.Rename(from, to); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(to))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return datadir.SyncDir(filepath.Dir(to))
 }
 
 var (
@@ -173,7 +171,7 @@ func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
 func (tt *topicTable) loadRescued() error {
 	env := tt.env
 	path := filepath.Join(env.opts.DataPath, rescueFileName)
-	b, err := os.ReadFile(path)
+	b, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -199,11 +197,11 @@ func (tt *topicTable) loadRescued() error {
 	switch {
 	case damaged:
 		env.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
-		return os.Rename(path, path+".bad")
+		return datadir.Rename(path, path+".bad")
 	case volatile:
 		return errors.Join(renameDurably(path, reservePath(env.opts)), env.reserve.adjust())
 	}
-	return os.Remove(path)
+	return datadir.Remove(path)
 }
 
 // requeueRescued queues the messages durably, or else in memory, and reports the latter. It creates the

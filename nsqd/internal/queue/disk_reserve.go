@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"syscall"
 
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -46,7 +46,7 @@ type reserve struct {
 	segmentSize int64                 // --max-bytes-per-file
 	file        reserveFile
 	rescue      rescue
-	scarce      sync.Mutex // held while a flush writes on a full disk; see backlog.writeReserved
+	scarce      iolock.Mutex // held while a flush writes on a full disk; see backlog.writeReserved
 
 	reserved atomic.Int64 // bytes for memory-only messages
 	listed   atomic.Int64 // bytes for nsqd.dat
@@ -77,7 +77,7 @@ func newReserve(o *options.Options) *reserve {
 		return nil
 	}
 	return &reserve{
-		free:        func() (int64, error) { return fsutil.FreeSpace(filepath.Clean(o.DataPath)) },
+		free:        func() (int64, error) { return datadir.FreeSpace(filepath.Clean(o.DataPath)) },
 		segmentSize: o.MaxBytesPerFile,
 		file:        reserveFile{wake: make(chan struct{}, 1)},
 	}

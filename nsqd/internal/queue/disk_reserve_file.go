@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -36,7 +38,7 @@ type reserveFile struct {
 
 	filled atomic.Bool // the file system cannot allocate space without writing it
 
-	resizing sync.Mutex // held while the size changes
+	resizing iolock.Mutex // held while the size changes
 
 	mu       sync.Mutex
 	wanted   int64         // bytes that waiting publishers need
@@ -47,8 +49,8 @@ type reserveFile struct {
 // reserve removes it.
 func (r *reserve) open(o *options.Options) error {
 	path := reservePath(o)
-	if info, err := os.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
-		if err := os.Remove(path); err != nil {
+	if info, err := datadir.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
+		if err := datadir.Remove(path); err != nil {
 			return err
 		}
 	}
@@ -56,7 +58,7 @@ func (r *reserve) open(o *options.Options) error {
 		return nil
 	}
 	headroom := o.DiskReserve
-	if total, err := fsutil.TotalSpace(o.DataPath); err == nil {
+	if _, total, err := datadir.Space(o.DataPath); err == nil {
 		headroom = min(headroom, total/4)
 	}
 	r.file.path = path
@@ -92,7 +94,7 @@ func (r *reserve) adjust() error {
 		if f.size.Store(target); r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
 			f.size.Store(size)
 		} else {
-			err = os.Truncate(f.path, target)
+			err = datadir.Truncate(f.path, target)
 		}
 	}
 	f.growing.Store(f.size.Load() >= target-headroom/8)
@@ -109,7 +111,7 @@ func roundUp(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize
 
 // stat updates and returns the size, because an operator may have deleted the file. f.resizing is held.
 func (f *reserveFile) stat() (size int64) {
-	if info, err := os.Stat(f.path); err == nil {
+	if info, err := datadir.Stat(f.path); err == nil {
 		size = info.Size()
 	}
 	f.size.Store(size)
@@ -134,13 +136,13 @@ func (r *reserve) grow(target int64) error {
 
 // allocate occupies n bytes at the offset, which is the end of the file. f.resizing is held.
 func (f *reserveFile) allocate(offset, n int64) (err error) {
-	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, 0o600)
+	file, err := datadir.OpenFile(f.path, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	if !f.filled.Load() {
-		if err = fsutil.Allocate(file, offset, n); !errors.Is(err, errors.ErrUnsupported) {
+		if err = file.Allocate(offset, n); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
 		f.filled.Store(true)
@@ -214,7 +216,7 @@ func (f *reserveFile) shrinkBy(n, keep int64) bool {
 		return false
 	}
 	f.size.Store(max(keep, size-n))
-	return os.Truncate(f.path, max(keep, size-n)) == nil
+	return datadir.Truncate(f.path, max(keep, size-n)) == nil
 }
 
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start
@@ -230,7 +232,7 @@ func (r *reserve) close() error {
 		f.stat()
 		return r.grow(headroom)
 	}
-	if err := os.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 const (
@@ -42,10 +42,10 @@ func writePolicyFile(path string, p *wire.Policies) error {
 
 // readPolicyFile returns an error that wraps fs.ErrNotExist if there is no file.
 func readPolicyFile(path string) (*wire.Policies, error) {
-	if info, err := os.Stat(path); err == nil && info.Size() > maxPolicyFile {
+	if info, err := datadir.Stat(path); err == nil && info.Size() > maxPolicyFile {
 		return nil, fmt.Errorf("the file is corrupt: it has %d bytes, and the maximum is %d", info.Size(), maxPolicyFile)
 	}
-	content, err := os.ReadFile(path)
+	content, err := datadir.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -4,12 +4,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/iolock"
 )
 
 const (
@@ -33,7 +33,7 @@ type readMark struct {
 
 	enabled atomic.Bool // the file is kept up to date
 
-	writing sync.Mutex // guards the following fields, and is held while the file is written
+	writing iolock.Mutex // guards the following fields, and is held while the file is written
 	exists  bool
 	highest uint64 // number that the file must cover
 	saved   uint64 // number in the file
@@ -67,7 +67,7 @@ func highestNumber(messages []*Message) uint64 {
 // load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
 // messages. New messages get higher numbers.
 func (r *readMark) load() uint64 {
-	text, err := os.ReadFile(r.path)
+	text, err := datadir.ReadFile(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -103,7 +103,7 @@ func (r *readMark) cover(number uint64) {
 func (r *readMark) save(number uint64) {
 	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
 	if writeFile(r.path, text) != nil {
-		os.WriteFile(r.path, nil, 0o600) // the disk queue reports a failing disk
+		datadir.WriteFile(r.path, nil) // the disk queue reports a failing disk
 	}
 	r.exists, r.saved, r.savedAt = true, number, time.Now()
 }
@@ -114,7 +114,7 @@ func (r *readMark) reset(number uint64) {
 	defer r.writing.Unlock()
 	switch {
 	case number == 0 && r.exists:
-		os.Remove(r.path) // a remaining file only exempts some messages from the limit
+		datadir.Remove(r.path) // a remaining file only exempts some messages from the limit
 	case number != r.saved:
 		r.save(number)
 	}

@@ -1,9 +1,9 @@
 package queue
 
 import (
-	"os"
 	"sync"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -13,7 +13,7 @@ type durability interface {
 	// value of --mem-queue-size.
 	inMemory(most int64) int64
 	// write appends b to an auxiliary file of a queue, such as its deadlines.
-	write(f *os.File, b []byte) error
+	write(f datadir.File, b []byte) error
 	// forEachChannel calls put for each of the n channels that receive a batch, and waits for all
 	// calls.
 	forEachChannel(n int, put func(i int))
@@ -38,7 +38,7 @@ type buffered struct{}
 
 func (buffered) inMemory(most int64) int64 { return most }
 
-func (buffered) write(f *os.File, b []byte) error {
+func (buffered) write(f datadir.File, b []byte) error {
 	_, err := f.Write(b)
 	return err
 }
@@ -65,7 +65,7 @@ type synced struct{}
 
 func (synced) inMemory(int64) int64 { return 0 }
 
-func (synced) write(f *os.File, b []byte) error {
+func (synced) write(f datadir.File, b []byte) error {
 	if _, err := f.Write(b); err != nil {
 		return err
 	}

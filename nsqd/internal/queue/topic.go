@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -31,7 +32,7 @@ type Topic struct {
 
 	// putting is read-locked from the time messages enter the replication log until they are
 	// queued in the topic or its channels. See excludePuts.
-	putting sync.RWMutex
+	putting iolock.RWMutex
 	ids     idBlock
 
 	mu           queueMutex

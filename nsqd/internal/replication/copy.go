@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"sync"
 	"time"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/iolock"
 )
 
 const factsFile = "state.json"
@@ -50,11 +50,11 @@ type heldCopy struct {
 
 	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
 	// It is acquired after mu.
-	syncing sync.Mutex
+	syncing iolock.Mutex
 
 	// mu gives one session or step its turn with the copy, and is held during that turn's I/O.
 	// Status requests do not need it.
-	mu           sync.Mutex
+	mu           iolock.Mutex
 	facts        copyFacts
 	store        *store   // nil until it is loaded, and after damage was found
 	session      *Session // nil if the primary is not connected

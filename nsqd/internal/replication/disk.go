@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A Disk is an nsqd's data directory. Names are relative to it and use slashes.
@@ -48,7 +48,7 @@ func (d Dir) path(name string) string { return filepath.Join(d.Path, filepath.Fr
 
 // List implements Disk.
 func (d Dir) List(dir string) ([]Entry, error) {
-	files, err := os.ReadDir(d.path(dir))
+	files, err := datadir.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -62,26 +62,26 @@ func (d Dir) List(dir string) ([]Entry, error) {
 }
 
 // ReadFile implements Disk.
-func (d Dir) ReadFile(name string) ([]byte, error) { return os.ReadFile(d.path(name)) }
+func (d Dir) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.path(name)) }
 
 // WriteFile implements Disk.
 func (d Dir) WriteFile(name string, content []byte) error {
 	if err := d.makeDir(filepath.Dir(name)); err != nil {
 		return err
 	}
-	return fsutil.WriteFile(d.path(name), content)
+	return datadir.ReplaceFile(d.path(name), content)
 }
 
 // makeDir never creates the data directory itself, whose loss must be noticed.
 func (d Dir) makeDir(dir string) error {
-	if _, err := os.Stat(d.path(dir)); err == nil || dir == "." {
+	if _, err := datadir.Stat(d.path(dir)); err == nil || dir == "." {
 		return err
 	}
 	parent := filepath.Dir(dir)
 	if err := d.makeDir(parent); err != nil {
 		return err
 	}
-	if err := os.Mkdir(d.path(dir), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := datadir.Mkdir(d.path(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return d.SyncDir(parent)
@@ -90,7 +90,7 @@ func (d Dir) makeDir(dir string) error {
 // Create implements Disk.
 func (d Dir) Create(name string) (File, error) {
 	// Without O_APPEND, the next write to a truncated file would restore its size and hide the damage.
-	f, err := os.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
+	f, err := datadir.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND)
 	if err != nil {
 		return nil, err
 	}
@@ -98,13 +98,13 @@ func (d Dir) Create(name string) (File, error) {
 }
 
 // SyncDir implements Disk.
-func (d Dir) SyncDir(dir string) error { return fsutil.SyncDir(d.path(dir)) }
+func (d Dir) SyncDir(dir string) error { return datadir.SyncDir(d.path(dir)) }
 
 // Remove implements Disk.
-func (d Dir) Remove(name string) error { return os.RemoveAll(d.path(name)) }
+func (d Dir) Remove(name string) error { return datadir.RemoveAll(d.path(name)) }
 
 type admittedFile struct {
-	*os.File
+	datadir.File
 	admit func(size int64) (done func(), err error)
 }
 
@@ -117,4 +117,4 @@ func (f admittedFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-func (f admittedFile) Sync() error { return fsutil.SyncData(f.File) }
+func (f admittedFile) Sync() error { return f.SyncData() }

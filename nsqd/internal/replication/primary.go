@@ -10,6 +10,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/iolock"
 )
 
 // A Primary replicates an nsqd's own messages. It implements Log. Three independent steps advance
@@ -26,7 +27,7 @@ type Primary struct {
 	wakeConfig chan struct{}
 	wakeLinks  chan struct{}
 
-	saving sync.Mutex // held while the ledger is written; acquired before mu
+	saving iolock.Mutex // held while the ledger is written; acquired before mu
 
 	mu         sync.Mutex // never held during I/O or a call of Queues
 	ledger     ledger

@@ -17,6 +17,7 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/queue"
 )
@@ -90,7 +91,7 @@ type client struct {
 
 	// writing is held while a frame is written, so that frames do not interleave. Each write times
 	// out after the heartbeat interval.
-	writing     sync.Mutex
+	writing     iolock.Mutex
 	out         io.Writer
 	flush       func() error // flushes the compressor after a write; nil without compression
 	writeFailed bool         // a write has failed, so further writes are skipped

@@ -43,6 +43,9 @@ type Security struct {
 
 // A Server serves protocol V2 on the TCP port.
 type Server struct {
+	// Listen opens the listener. A test may replace it before Open.
+	Listen func(address string) (net.Listener, error)
+
 	// Read-only once a client can connect.
 	opts        *options.Options
 	log         hclog.Logger
@@ -62,7 +65,7 @@ type Server struct {
 
 // New returns a Server that does not listen yet.
 func New(c Config) *Server {
-	return &Server{opts: c.Options, log: c.Log, queues: c.Queues, replication: c.Replication, stopping: c.Stopping, fail: c.Fail}
+	return &Server{Listen: listen.Listen, opts: c.Options, log: c.Log, queues: c.Queues, replication: c.Replication, stopping: c.Stopping, fail: c.Fail}
 }
 
 // Secure sets the server's Security. It must precede Open and Accept.
@@ -80,7 +83,7 @@ func (s *Server) Producers() []stats.Client { return s.clients.producers() }
 
 // Open opens the listener and starts serving.
 func (s *Server) Open() error {
-	ln, err := listen.Listen(s.opts.TCPAddress)
+	ln, err := s.Listen(s.opts.TCPAddress)
 	if err != nil {
 		return fmt.Errorf("listen (%s) failed - %w", s.opts.TCPAddress, err)
 	}

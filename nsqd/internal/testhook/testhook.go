@@ -5,6 +5,7 @@
 package testhook
 
 import (
+	"context"
 	"net"
 	"time"
 
@@ -53,6 +54,8 @@ type Server struct {
 	Replication Replication
 	Registry    replication.Registry
 
+	RunOn func(Host) // moves the server to a simulated network; it must precede Open
+
 	OpenDataPath func() error // the part of Open that precedes the listeners
 	Stop         func()       // cancels the background work, as Close does first
 
@@ -61,6 +64,13 @@ type Server struct {
 	Node   func() *replication.Node
 	Self   func() replicaset.Node // this nsqd as the registry lists it
 	Routes func() (*httpapi.Router, error)
+}
+
+// A Host is a machine on a simulated network. Its addresses have the form "host:port".
+type Host struct {
+	Name   string
+	Listen func(address string) (net.Listener, error)
+	Dial   func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // TCP is the server of protocol V2.

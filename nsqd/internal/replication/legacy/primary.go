@@ -13,8 +13,9 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
-	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -41,8 +42,8 @@ type Primary struct {
 	boot      []byte               // empty if the system has no boot IDs
 	powerLost bool                 // the last run may have lost unsynced messages that a copy in format 1 has
 
-	marking sync.Mutex // held while bootFile is changed
-	marked  bool       // bootFile exists and is to be emptied at a graceful exit
+	marking iolock.Mutex // held while bootFile is changed
+	marked  bool         // bootFile exists and is to be emptied at a graceful exit
 
 	mu       sync.Mutex
 	previous string
@@ -52,14 +53,14 @@ type Primary struct {
 func openPrimary(o *Options) (*Primary, error) {
 	p := &Primary{o: o}
 	p.boot, _ = os.ReadFile(bootIDPath) // without it, a power failure looks like a crash
-	before, err := os.ReadFile(o.path(bootFile))
+	before, err := datadir.ReadFile(o.path(bootFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("check for a power failure: %w", err)
 	}
 	p.powerLost = len(p.boot) > 0 && len(before) > 0 && string(before) != string(p.boot) && !o.SyncWrites
 	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
 	p.recalled = o.Copies < 2 || err != nil && !upgraded
-	os.Remove(o.path(historyFile)) // nothing reads it, so a failure is harmless
+	datadir.Remove(o.path(historyFile)) // nothing reads it, so a failure is harmless
 	if p.recalled || p.powerLost {
 		return p, nil
 	}
@@ -73,14 +74,14 @@ func (p *Primary) mark() error {
 	if p.marked {
 		return nil
 	}
-	err := fsutil.WriteFile(p.o.path(bootFile), p.boot)
+	err := datadir.ReplaceFile(p.o.path(bootFile), p.boot)
 	p.marked = err == nil
 	return err
 }
 
 // unmark records that no copy in format 1 is current.
 func (p *Primary) unmark() {
-	if err := os.RemoveAll(p.o.path(bootFile)); err != nil {
+	if err := datadir.RemoveAll(p.o.path(bootFile)); err != nil {
 		p.o.Log.Warn("failed to remove a file of an earlier version", "err", err)
 	}
 	p.marked = false
@@ -93,7 +94,7 @@ func (p *Primary) close() error {
 	if !p.marked {
 		return nil
 	}
-	if err := os.Truncate(p.o.path(bootFile), 0); !errors.Is(err, fs.ErrNotExist) {
+	if err := datadir.Truncate(p.o.path(bootFile), 0); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -118,12 +119,12 @@ func (p *Primary) Start() {
 	if p.own == nil {
 		return
 	}
-	b, err := os.ReadFile(p.o.path(takenFile))
+	b, err := datadir.ReadFile(p.o.path(takenFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if err == nil && !p.finishTaken(b) {
-		err = os.Remove(p.o.path(takenFile))
+		err = datadir.Remove(p.o.path(takenFile))
 	}
 	if err != nil {
 		p.o.Log.Warn("failed to convert the list of messages that a replica took over; some may be delivered twice", "err", err)
@@ -230,8 +231,8 @@ func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last 
 	if !p.finishTaken(list) {
 		return nil
 	}
-	before, _ := os.ReadFile(p.o.path(takenFile)) // Start has reported an error
-	return fsutil.WriteFile(p.o.path(takenFile), append(before, list...))
+	before, _ := datadir.ReadFile(p.o.path(takenFile)) // Start has reported an error
+	return datadir.ReplaceFile(p.o.path(takenFile), append(before, list...))
 }
 
 // withdraw tells the registry that this nsqd, which runs with --copies=1, needs no copy in format
