@@ -33,13 +33,14 @@ type Status struct {
 	DataPathLost bool        `json:"data_path_lost,omitempty"` // the queried member's data path was deleted or replaced; its data is lost when it exits
 	Namesakes    []Namesakes `json:"namesakes,omitempty"`
 	Clones       []Clones    `json:"clones,omitempty"`
-	Orphans      []string    `json:"orphans,omitempty"`  // sorted HTTP addresses of nsqds not connected to any running member; they stay listed until --session-grace expires
-	Absent       []Absence   `json:"absent,omitempty"`   // nsqds that disconnected unexpectedly in the last 30 days and have not returned
-	Lost         []Loss      `json:"lost,omitempty"`     // nsqds that lost messages in a restart during the last day, as observed by nsqadmin
-	Taken        []Copy      `json:"taken,omitempty"`    // nsqds whose messages failed over to a replica during the last day
-	Returned     []Copy      `json:"returned,omitempty"` // like Taken, for nsqds that have since returned; their messages are not lost
-	Kept         []Copy      `json:"kept,omitempty"`     // Absent nsqds that have a replica but have not failed over yet; the replica may also be down
-	Strays       []string    `json:"strays,omitempty"`   // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
+	Orphans      []string    `json:"orphans,omitempty"`           // sorted HTTP addresses of nsqds not connected to any running member; they stay listed until --session-grace expires
+	Absent       []Absence   `json:"absent,omitempty"`            // nsqds that disconnected unexpectedly in the last 30 days and have not returned
+	Lost         []Loss      `json:"lost,omitempty"`              // nsqds that lost messages in a restart during the last day, as observed by nsqadmin
+	Taken        []Copy      `json:"taken,omitempty"`             // nsqds whose messages failed over to a replica during the last day
+	Returned     []Copy      `json:"returned,omitempty"`          // like Taken, for nsqds that have since returned; their messages are not lost
+	Earlier      []Copy      `json:"earlier_failovers,omitempty"` // failovers before the last day that moved messages to an nsqd that is registered
+	Kept         []Copy      `json:"kept,omitempty"`              // Absent nsqds that have a replica but have not failed over yet; the replica may also be down
+	Strays       []string    `json:"strays,omitempty"`            // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
 
 	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").
 	// It is set only in answers to GET /cluster?paused=true.

@@ -18,15 +18,18 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields Absent, Lost, Taken, Returned and Kept of st. missing is the result of
-// Missing, plus any absences that are not committed yet.
+// Fill sets the fields Absent, Lost, Taken, Returned, Earlier and Kept of st. missing is the
+// result of Missing, plus any absences that are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
-	st.Absent, st.Taken, st.Returned, st.Kept, st.Lost = nil, nil, nil, nil, losses(v, now)
+	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
 	roster := RosterOf(v)
 	all := failovers(v, roster, missing, now)
 	for _, f := range all {
 		switch {
 		case now.Sub(f.Since) >= lossRetention:
+			if f.KeeperID != "" && (f.Messages > 0 || !f.Imported) && roster.Has(f.KeeperID, f.Keeper) { // it may still have the only copy
+				st.Earlier = append(st.Earlier, f.Copy)
+			}
 		case f.returned:
 			st.Returned = append(st.Returned, f.Copy)
 		default:

@@ -42,9 +42,9 @@ func summary(st *cluster.Status) string {
 	for _, l := range st.Lost {
 		words = append(words, fmt.Sprintf("lost(%s %d)", l.NSQD, l.Messages))
 	}
-	for i, copies := range [][]cluster.Copy{st.Taken, st.Returned, st.Kept} {
+	for i, copies := range [][]cluster.Copy{st.Taken, st.Returned, st.Earlier, st.Kept} {
 		for _, c := range copies {
-			words = append(words, fmt.Sprintf("%s(%s %s %s)", []string{"taken", "returned", "kept"}[i], c.ID, c.Keeper, c.Completeness))
+			words = append(words, fmt.Sprintf("%s(%s %s %s)", []string{"taken", "returned", "earlier", "kept"}[i], c.ID, c.Keeper, c.Completeness))
 		}
 	}
 	return strings.Join(words, " ")
@@ -100,6 +100,8 @@ func TestStatusReportsAbsencesLossesAndFailovers(t *testing.T) {
 		{"the replica is lost days later without replicating", log{absence("A", "a", old), record(replicaset.FailedOver, old, none), absence("B", "b", now)},
 			"absent(A a:4151 0) absent(B b:4151 0) kept(A b:4151 complete)"},
 		{"an old failover", log{absence("A", "a", old), record(replicaset.FailedOver, old, replicated)}, ""},
+		{"an old failover to a registered replica", log{record(replicaset.Resuming, old, replicaset.Failover{Messages: 5, Imported: true}), fsm.OpenSession(1, nsqd("B", "b"))}, "earlier(A b:4151 complete)"},
+		{"an old failover without messages", log{record(replicaset.Resuming, old, replicaset.Failover{Imported: true}), fsm.OpenSession(1, nsqd("B", "b"))}, ""},
 		{"hand-over", log{gone, record(replicaset.FailedOver, now, replicaset.Failover{HandedOver: true})}, "taken(A b:4151 complete)"},
 		{"absent again after a failover", log{gone, record(replicaset.Resuming, now, replicated)}, "absent(A a:4151 0) returned(A b:4151 complete) kept(A b:4151 incomplete)"},
 	} {
