@@ -2,10 +2,8 @@ package clusterinfo
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 )
 
@@ -24,7 +21,7 @@ const memberTimeout = 30 * time.Second
 // A Result is the outcome of an action on one daemon.
 type Result struct {
 	Address string
-	Kind    string // "nsqlookupd" or "nsqd"
+	Kind    string // "nsqlookupd", "nsqd" or KindReplica
 	Err     error  // nil on success, which includes deleting something that does not exist
 	Took    time.Duration
 }
@@ -37,6 +34,7 @@ func (r *Result) Unknown() bool { return errors.Is(r.Err, ErrUnknownOutcome) }
 type Targets struct {
 	Lookupds []string // a cluster member replicates the change; sending it to every member is harmless
 	NSQDs    []string // HTTP addresses
+	Holders  []string // see CopyHolders; only a deletion or emptying is sent to them
 }
 
 // each runs an action on all nsqlookupds concurrently, and then on all nsqds concurrently. A failure
@@ -153,22 +151,29 @@ func (c *Client) CreateChannel(ctx context.Context, t Targets, topic, channel st
 	})
 }
 
-// DeleteTopic deletes topic and its channels. The nsqlookupds come first, so that an nsqd that was not
-// reached cannot restore the topic from the registry.
+// DeleteTopic deletes topic and its channels. The copies on t.Holders come first, so that no failover
+// restores the topic afterwards. The nsqlookupds are next, so that an nsqd that was not reached cannot
+// restore it from the registry.
 func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Result {
-	remove := func(address string) error { return c.delete(ctx, address, object{topic: topic}) }
-	return t.each(remove, remove)
+	return c.deleteEverywhere(ctx, t, object{topic: topic})
 }
 
-// DeleteChannel deletes one channel.
-func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel string) []Result {
-	remove := func(address string) error {
-		if channel == "" { // an empty name would delete the topic
-			return errors.New("a channel name is required")
-		}
-		return c.delete(ctx, address, object{topic, channel})
+func (c *Client) deleteEverywhere(ctx context.Context, t Targets, o object) []Result {
+	var copies []Result
+	if len(t.Holders) > 0 && o.check() == nil && len(c.denials(ctx, t.Lookupds)) == 0 {
+		copies = c.discardCopies(ctx, t.Holders, Discard{Topic: o.topic, Channel: o.channel})
 	}
-	return t.each(remove, remove)
+	remove := func(address string) error { return c.delete(ctx, address, o) }
+	return append(t.each(remove, remove), copies...)
+}
+
+// DeleteChannel deletes one channel, in the same order as DeleteTopic.
+func (c *Client) DeleteChannel(ctx context.Context, t Targets, topic, channel string) []Result {
+	if channel == "" { // an empty name would delete the topic
+		refuse := func(string) error { return errors.New("a channel name is required") }
+		return t.each(refuse, refuse)
+	}
+	return c.deleteEverywhere(ctx, t, object{topic, channel})
 }
 
 // Pause pauses a topic, or one of its channels if channel is not empty. With paused false, it unpauses
@@ -210,16 +215,23 @@ func pauseFailure(noted []Result) (refused []Result) {
 }
 
 // Empty discards the messages of a channel or, if channel is empty, the topic's messages that have not
-// been copied to a channel. It changes only nsqds. The nsqlookupds are asked for authorization, and
-// have a Result only if they deny the action.
+// been copied to a channel. It changes the copies on t.Holders and then the nsqds. The nsqlookupds are
+// asked for authorization, and have a Result only if they deny the action.
 func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []Result {
 	o := object{topic, channel}
-	var asked []Result
+	var asked, copies []Result
 	if o.check() == nil {
-		asked = onEach("nsqlookupd", t.Lookupds, func(address string) error { return c.mayChange(ctx, address) })
-		asked = slices.DeleteFunc(asked, func(r Result) bool { return !denied(r) })
+		if asked = c.denials(ctx, t.Lookupds); len(asked) == 0 {
+			copies = c.discardCopies(ctx, t.Holders, Discard{Topic: topic, Channel: channel, Empty: true})
+		}
 	}
-	return append(asked, t.onNSQDs(asked, func(address string) error { return c.change(ctx, address, o, "empty") })...)
+	return slices.Concat(asked, t.onNSQDs(asked, func(address string) error { return c.change(ctx, address, o, "empty") }), copies)
+}
+
+// denials returns the Results of the nsqlookupds that do not let the client change topics.
+func (c *Client) denials(ctx context.Context, lookupds []string) []Result {
+	asked := onEach("nsqlookupd", lookupds, func(address string) error { return c.mayChange(ctx, address) })
+	return slices.DeleteFunc(asked, func(r Result) bool { return !denied(r) })
 }
 
 // mayChange checks whether the client may change topics, by sending /topic/create without a name. An
@@ -236,7 +248,7 @@ func (c *Client) Tombstone(ctx context.Context, lookupds []string, node, topic s
 	if base, err := parseAddress(node); err == nil {
 		listedAs = base.Host
 	}
-	return Targets{lookupds, []string{node}}.each(func(address string) error {
+	return Targets{Lookupds: lookupds, NSQDs: []string{node}}.each(func(address string) error {
 		if err := o.check(); err != nil {
 			return err
 		}
@@ -285,28 +297,6 @@ func (c *Client) Advertised(ctx context.Context, nsqd string) (string, error) {
 // HandOver is like Drain, but makes the nsqd's replica deliver the remaining messages.
 func (c *Client) HandOver(ctx context.Context, nsqd string) error {
 	return wrapDaemonError(nsqd, c.do(ctx, nsqd, &request{method: http.MethodPut, path: "/config/drain", body: []byte("hand-over"), again: true}))
-}
-
-// Copies returns the replication state of an nsqraft nsqd, both as a primary and as a replica.
-func (c *Client) Copies(ctx context.Context, nsqd string) (*cluster.Copies, error) {
-	copies := new(cluster.Copies)
-	err := c.do(ctx, nsqd, &request{path: "/copies", read: func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(copies) }})
-	if err != nil {
-		return nil, wrapDaemonError(nsqd, err)
-	}
-	return copies, nil
-}
-
-// TakeCopies triggers a failover: the replica nsqd starts delivering the messages of the primary with
-// the given ID. It returns the number of those messages.
-func (c *Client) TakeCopies(ctx context.Context, nsqd, id string) (int, error) {
-	var taken struct {
-		Messages int `json:"messages"`
-	}
-	err := c.do(ctx, nsqd, &request{method: http.MethodPost, path: "/copies/take", query: url.Values{"id": {id}}, read: func(body io.Reader, _ http.Header) error {
-		return json.NewDecoder(body).Decode(&taken)
-	}})
-	return taken.Messages, wrapDaemonError(nsqd, err)
 }
 
 // TransferLeadership makes node the leader of lookupd's cluster. An empty node selects the most

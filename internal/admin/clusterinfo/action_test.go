@@ -64,7 +64,7 @@ func TestActionsSendTheExpectedRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lookupd, nsqd := new(recorder), new(recorder)
-			results := tt.act(newClient(), Targets{[]string{serve(t, lookupd)}, []string{serve(t, nsqd)}})
+			results := tt.act(newClient(), Targets{Lookupds: []string{serve(t, lookupd)}, NSQDs: []string{serve(t, nsqd)}})
 			equal(t, "lookupd", lookupd.requests(), tt.lookupd)
 			equal(t, "nsqd", nsqd.requests(), tt.nsqd)
 			equal(t, "failures", failures(results), []string(nil))
@@ -91,7 +91,7 @@ func TestActionDeniedByAnNSQLookupdSkipsTheNSQDs(t *testing.T) {
 			t.Run(name+" "+status, func(t *testing.T) {
 				nsqd := new(recorder)
 				lookupd := serve(t, &recorder{answer: status + ` {"message":"FORBIDDEN: x is viewer"}`})
-				results := act(newClient(), Targets{[]string{lookupd}, []string{serve(t, nsqd)}})
+				results := act(newClient(), Targets{Lookupds: []string{lookupd}, NSQDs: []string{serve(t, nsqd)}})
 				equal(t, "nsqd", nsqd.requests(), "")
 				equal(t, "failures", failures(results), []string{
 					"nsqlookupd: returned " + status + " FORBIDDEN: x is viewer",
@@ -111,8 +111,8 @@ func TestDeleteTreatsNotFoundAsSuccess(t *testing.T) {
 		nsqds := []string{serve(t, &recorder{answer: gone}), dead(t), serve(t, there)}
 		c := newClient()
 		for what, results := range map[string][]Result{
-			"topic":   c.DeleteTopic(t.Context(), Targets{lookupds, nsqds}, "t"),
-			"channel": c.DeleteChannel(t.Context(), Targets{lookupds, nsqds}, "t", "c"),
+			"topic":   c.DeleteTopic(t.Context(), Targets{Lookupds: lookupds, NSQDs: nsqds}, "t"),
+			"channel": c.DeleteChannel(t.Context(), Targets{Lookupds: lookupds, NSQDs: nsqds}, "t", "c"),
 		} {
 			if len(results) != 6 {
 				t.Fatalf("%s: %d results, want one per daemon", what, len(results))
@@ -139,7 +139,7 @@ func TestDeletesReachLookupdsFirst(t *testing.T) {
 			order = append(order, kind)
 		}))
 	}
-	targets := Targets{[]string{note("l", 50*time.Millisecond)}, []string{note("n", 0)}}
+	targets := Targets{Lookupds: []string{note("l", 50*time.Millisecond)}, NSQDs: []string{note("n", 0)}}
 	newClient().DeleteTopic(t.Context(), targets, "t")
 	equal(t, "order", order, []string{"l", "n"})
 }
@@ -211,7 +211,7 @@ func TestPauseReportsMissingTopicsAndRegistryFailures(t *testing.T) {
 		{[]string{dead(t)}, 0},
 		{[]string{dead(t), serve(t, &recorder{answer: `503 {"message":"NO_LEADER"}`})}, 1},
 	} {
-		results := newClient().Pause(t.Context(), Targets{tt.lookupds, []string{serve(t, new(recorder))}}, "t", "", true)
+		results := newClient().Pause(t.Context(), Targets{Lookupds: tt.lookupds, NSQDs: []string{serve(t, new(recorder))}}, "t", "", true)
 		if len(failures(results)) != tt.failed || len(results) != tt.failed+1 {
 			t.Errorf("got %+v, want %d failures", results, tt.failed)
 		}
@@ -231,7 +231,7 @@ func TestPauseReportsMissingTopicsAndRegistryFailures(t *testing.T) {
 func TestInvalidNamesAreNeverSent(t *testing.T) {
 	r := new(recorder)
 	address := serve(t, r)
-	on := Targets{[]string{address}, []string{address}}
+	on := Targets{Lookupds: []string{address}, NSQDs: []string{address}}
 	c := newClient()
 	for _, name := range []string{"*", "", "a b", "<script>", "a/b", strings.Repeat("x", 65)} {
 		for what, results := range map[string][]Result{

@@ -60,7 +60,7 @@ func TestViewFollowsRealDaemons(t *testing.T) {
 		await(t, p, "the free space", func(v *View) bool { return v.Nodes[0].DiskFreeBytes > 0 })
 	}
 
-	both := Targets{[]string{l.HTTP}, []string{one.HTTP, two.HTTP}}
+	both := Targets{Lookupds: []string{l.HTTP}, NSQDs: []string{one.HTTP, two.HTTP}}
 	must := func(results []Result) {
 		t.Helper()
 		if failed := failures(results); failed != nil {

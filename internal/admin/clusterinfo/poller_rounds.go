@@ -307,6 +307,7 @@ type nodePoll struct {
 	gaugesAt   time.Time
 	probed     string // the TCP address that was checked at gaugesAt
 	synced     syncedPolicies
+	holding    bool // it stored copies at its last response to /copies
 
 	// Guarded by Poller.mu.
 	self        *Producer       // from its /info; static nsqds only
@@ -328,7 +329,8 @@ type nodeResponse struct {
 	roundTrip   time.Duration
 	draining    bool
 	enforcement Enforcement
-	gauges      *gauges // nil if not requested in this round
+	gauges      *gauges         // nil if not requested in this round
+	copies      *cluster.Copies // nil unless requested without the gauges
 }
 
 // startNode starts polling n. p.mu must be held.
@@ -367,6 +369,9 @@ func (n *nodePoll) apply(a nodeResponse) {
 	}
 	if a.gauges != nil {
 		n.gauges = *a.gauges
+	}
+	if a.copies != nil {
+		n.gauges.copies = a.copies
 	}
 	if a.draining {
 		n.state = Draining
@@ -411,6 +416,9 @@ func (p *Poller) pollNode(ctx context.Context, n *nodePoll, consumers string, co
 		if consumers != "" && p.client.refusesTCP(ctx, consumers) {
 			a.gauges.refusedAt = consumers
 		}
+		n.holding = a.gauges.copies != nil && len(a.gauges.copies.Kept) > 0
+	} else if n.holding { // the progress of a failover must be as recent as the stats
+		a.copies, _ = p.client.Copies(ctx, n.address) // after an error, the last response stays valid
 	}
 	return a, nil
 }
