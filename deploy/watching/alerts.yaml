@@ -220,12 +220,28 @@ groups:
           description: Raise its --max-connections, or find the clients that open so many connections.
 
       - alert: NSQDNoCopies # replication needs time to catch up after a start or the loss of the replica
-        expr: nsqd_copies_complete == 0
+        expr: nsqd_copies_complete == 0 unless nsqd_healthy == 0
         for: 5m
         labels: {severity: degraded, problem: no-copies}
         annotations:
           summary: nsqd {{ $labels.instance }} has messages that are not replicated. It runs with --copies=2, but no replica has all of its messages.
           description: Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.
+
+      - alert: NSQDOrphanedCopy # a restart of the primary, or the default failover delay, ends sooner
+        expr: nsqd_copies_orphaned_messages > 0
+        for: 2m
+        labels: {severity: down, problem: copies-left}
+        annotations:
+          summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
+          description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it.
+
+      - alert: NSQDFailoverUnfinished
+        expr: nsqd_copies_importing_messages > 0
+        for: 5m
+        labels: {severity: down, problem: failover-unfinished}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has not finished a failover.
+          description: Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically.
 
       - alert: NSQDDiskNearlyFull
         expr: nsqd_disk_free_bytes < 1073741824 >= 107374182.4

@@ -90,7 +90,10 @@ func (l *evaluation) nsqds() {
 			l.verdict.NSQDs = append(l.verdict.NSQDs, n)
 		}
 	}
+	l.unfinishedFailovers()
 	l.undeliveredReplicas()
+	l.orphanedCopies()
+	l.singleCopies()
 	l.judge.disks = disks
 	l.noNSQD()
 	l.allDraining()
@@ -209,7 +212,9 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	if n.Deaf {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
 	}
+	l.diskFailure(n)
 	l.unreplicated(n)
+	l.unreplicatingReplica(n)
 	l.missingMessages(n)
 	l.refusals(n)
 	l.crashes(n)
@@ -229,11 +234,14 @@ func (l *evaluation) undeliveredReplicas() {
 			continue
 		}
 		for _, k := range n.Copies.Kept {
+			if l.importing(heldCopy{k, n}) {
+				continue
+			}
 			if l.stranded(&k) {
 				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
 					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
 					Why:  fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.", n.Address, format.Count(k.Messages, "message"), k.Problem),
-					Do:   "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.", Command: l.nsqctl("nsqd takeover", k.Owner)})
+					Do:   startOrTakeOver, Command: l.nsqctl("nsqd takeover", k.Owner)})
 			} else if l.unclaimed(&k, n) {
 				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
 				messages[k.Owner] += int64(k.Messages)
@@ -260,7 +268,7 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 		return false
 	}
 	n := l.view.Node(k.Owner)
-	if n == nil || n.Stale() || n.Stats == nil || n.Copies != nil && n.Copies.Own != nil {
+	if n == nil || n.Stale() || n.Stats == nil || n.Replication() != nil || n.Copies != nil && n.Copies.Own != nil {
 		return false
 	}
 	if k.Messages == 0 && k.Heard.Sub(time.Unix(keeper.Stats.StartTime, 0)) > replicationGrace { // otherwise the replica has not counted the messages since it started
@@ -269,7 +277,7 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	patience := outdatedTime
 	// If the registry lists the stopped primary's ID as absent, the nsqd at its address is another one.
 	replaced := k.Left && l.cluster != nil && slices.ContainsFunc(l.cluster.Kept, func(c cluster.Copy) bool { return c.ID != "" && c.ID == k.ID })
-	if k.Problem != "" || replaced {
+	if k.Problem != "" || replaced || !n.Is(k.ID, k.Owner) {
 		patience = replicationGrace
 	}
 	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
@@ -450,7 +458,12 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	default:
 		p.Do = "Check its process and its log."
 	}
-	switch {
+	switch f, failedOver := l.failoverWhileRegistered(n); {
+	case failedOver:
+		p.Why, p.Size = sentence(why)+"Its messages have failed over to nsqd "+f.Keeper+".", 0
+		if gone := (Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}); l.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
+			l.add(gone)
+		}
 	case !known:
 		p.Why = sentence(why) + "The number of messages on it is unknown."
 	case left > 0:

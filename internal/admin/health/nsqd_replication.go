@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -19,6 +20,8 @@ func ReplicationState(n *clusterinfo.Node) State {
 		return State{Fine, true, "unknown", "the nsqd does not respond"}
 	case own == nil:
 		return State{Fine, true, "off", "its messages are not replicated"}
+	case own.DiskFailure != "":
+		return State{Degraded, false, "disk failed", own.DiskFailure}
 	case own.Complete && own.SameDomain:
 		return State{Note, false, "in sync", "its replica, nsqd " + own.Keeper + ", is in the same failure domain"}
 	case own.Complete:
@@ -38,7 +41,7 @@ func (l *evaluation) young(n *clusterinfo.Node) bool {
 func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 	own, alone := n.Replication(), n.Alone
 	if own != nil { // more recent than the gauge
-		alone = !own.Complete
+		alone = !own.Complete && own.DiskFailure == ""
 	}
 	if !alone || l.young(n) || l.cluster != nil && l.cluster.Leader == "" { // without a leader no failover is possible, which is reported separately
 		return
@@ -57,7 +60,9 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
-			if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
+			if own.Keeper == "" && strings.Contains(own.Problem, "--copies-disk-percent") {
+				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. A smaller backlog also needs less space."
+			} else if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
 				p.Do = "Fix the cause that the primary reports. Its log has the details."
 			}
 		}
@@ -97,7 +102,8 @@ func (l *evaluation) clones() {
 }
 
 // failedOver completes p for the departed nsqd n, whose messages heir delivers. It returns false if the
-// failover was planned and complete. A failover is harmless only if it is known to be complete.
+// replica was in sync and the failover was planned, or is left to unfinishedFailovers. A failover is
+// harmless only if it is known to be complete.
 func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
 	f := latestCopy(n.Address, l.cluster.Taken)
 	p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
@@ -110,7 +116,7 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 		p.Severity, p.Size = Note, 0
 		p.Why = "The replica was in sync when the primary disconnected." + counts
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
-		return !f.HandedOver
+		return !f.HandedOver && !unimported(f) && !l.takingOver(f)
 	}
 	if p.Size = cmp.Or(f.Backlog, p.Size); p.Size > f.Messages {
 		counts += " The primary last reported " + format.Count(p.Size, "message") + "."
@@ -131,24 +137,22 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 	f := latestCopy(n.Address, l.cluster.Kept)
 	p.Severity = Down
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
-	p.Do = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
-	p.Command = l.nsqctl("nsqd takeover", n.Address)
+	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd takeover", n.Address)
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
-	if k := keptBy(l.view.Node(keeper), n.Address); !known && k != nil {
+	k := keptBy(l.view.Node(keeper), n.Address)
+	if !known && k != nil {
 		delay, stopped, known = k.TakeoverAfter, k.Left, true
 	}
 	p.Why = "Its replica is nsqd " + keeper + ". "
-	switch left := delay - l.view.At.Sub(n.GoneSince); {
+	switch elapsed := l.view.At.Sub(n.GoneSince); {
 	case !known:
 		p.Why += "It takes over after the primary's --takeover-after delay, unless the primary was stopped gracefully."
+	case stopped && k != nil: // only the replica knows the delay after a stop
+		p.Why += failoverOutlook(k.TakeoverAfterStop, true, l.view.At.Sub(k.Heard))
 	case stopped:
-		p.Why += "There is no automatic failover, because the primary was stopped gracefully."
-	case delay == 0:
-		p.Why += "There is no automatic failover, because --takeover-after is 0."
-	case left >= time.Second:
-		p.Why += "Failover begins in " + format.Span(left.Round(time.Second)) + "."
+		p.Why += "The primary was stopped gracefully, so a failover requires its --takeover-after-stop."
 	default:
-		p.Why += "The failover delay has passed."
+		p.Why += failoverOutlook(delay, false, elapsed)
 	}
 	if f.Completeness == "incomplete" {
 		p.Why += " The replica was not in sync, so keep the primary's disk."

@@ -306,12 +306,16 @@ func (w *deployment) setCluster(args []string) error {
 	case "lost": // NSQD MESSAGES: the registry records a loss of one minute ago
 		c.Lost = append(c.Lost, cluster.Loss{NSQD: args[1], Since: w.now.Add(-time.Minute), Messages: int64(number(args[2]))})
 	case "taken": // PRIMARY REPLICA [COMPLETENESS TAKEN BACKLOG [handed-over]]
-		f := cluster.Copy{NSQD: args[1], Keeper: args[2], Since: w.now, Taken: true, Completeness: "complete"}
+		f := cluster.Copy{NSQD: args[1], Keeper: args[2], Since: w.now, Taken: true, Completeness: "complete", Messages: 400, Imported: true, Replicated: true}
 		if len(args) > 3 {
 			f.Completeness, f.Imported, f.Messages, f.Backlog = args[3], true, int64(number(args[4])), int64(number(args[5]))
 			f.HandedOver = len(args) > 6
 		}
 		c.Taken = append(c.Taken, f)
+	case "failover": // changes the latest one, as JSON
+		return json.Unmarshal([]byte(args[1]), &c.Taken[len(c.Taken)-1])
+	case "earlier": // the failovers are older than a day
+		c.Taken, c.Earlier = nil, c.Taken
 	case "clones":
 		c.Clones = []cluster.Clones{{ID: "d1", NSQDs: args[1:]}}
 	case "returned": // the primary has returned and replicates again
@@ -459,6 +463,9 @@ func (w *deployment) nsqd(name string, args []string) error {
 	case "keeps": // PRIMARY MESSAGES REASON: is a replica that lost contact a minute ago
 		messages := int(number(args[2]))
 		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Owner: args[1], Messages: messages, Heard: w.now.Add(-time.Minute), Problem: strings.Join(args[3:], " ")}}}
+	case "stores": // a copy whose primary was in contact ten seconds ago, as JSON
+		n.Copies = &cluster.Copies{Kept: []cluster.Kept{{Heard: w.now.Add(-10 * time.Second)}}}
+		return json.Unmarshal([]byte(strings.Join(args[1:], " ")), &n.Copies.Kept[0])
 	case "reports": // additional keys of its /stats, as JSON
 		w.reports[name] = strings.Join(args[1:], " ")
 	case "copied":

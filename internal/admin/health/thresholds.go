@@ -17,6 +17,12 @@ const (
 	// outdatedTime is the time within which a replica deletes or delivers outdated copies if that
 	// needs no operator decision.
 	outdatedTime = 2 * time.Minute
+	// importTolerance covers clock differences, and the messages that a replica receives from
+	// publishers while it takes over a copy. Those are queued ahead of older ones.
+	importTolerance = 10 * time.Second
+	// usualDelivery and usualDeferral are the defaults of nsqd's --msg-timeout and --max-req-timeout.
+	usualDelivery = time.Minute
+	usualDeferral = time.Hour
 	// linkGrace is how long after a member's start the other members may still report their links to it
 	// as broken.
 	linkGrace = 5 * time.Second

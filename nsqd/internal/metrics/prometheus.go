@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
@@ -90,6 +91,8 @@ var (
 	descDiskFree  = describe("disk_free_bytes", "Free space in the file system of the data directory, in bytes.")
 	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
+	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
+	descImporting = describe("copies_importing_messages", "Stored messages that a failover has yet to move into this nsqd's queues, counted once per channel.")
 	descExpiry    = describe("certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate, in Unix seconds.")
 	descTopics    = describe("topics", "Number of topics, including ephemeral topics.")
 	descChannels  = describe("channels", "Number of channels in all topics, including ephemeral channels.")
@@ -121,7 +124,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descExpiry, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelLatency,
@@ -147,11 +150,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	if own := snapshot.Copies; own != nil {
 		g.gauge(descCopied, boolValue(own.Complete))
 	}
-	kept := 0
-	for _, k := range snapshot.Kept {
-		kept += k.Messages
-	}
-	g.gauge(descKept, float64(kept))
+	g.copies(snapshot.Kept)
 	if expires := tlsconfig.Expiry(s.Certificates()...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
 	}
@@ -170,6 +169,22 @@ func (g gatherer) gauge(d *prometheus.Desc, value float64, labels ...string) {
 
 func (g gatherer) counter(d *prometheus.Desc, value uint64, labels ...string) {
 	g <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
+}
+
+// copies emits the totals over the copies that this nsqd stores for others.
+func (g gatherer) copies(all []cluster.Kept) {
+	var kept, orphaned, importing int
+	for _, k := range all {
+		kept += k.Messages
+		if k.Importing {
+			importing += k.Messages
+		} else if k.PrimaryDown {
+			orphaned += k.Messages
+		}
+	}
+	g.gauge(descKept, float64(kept))
+	g.gauge(descOrphaned, float64(orphaned))
+	g.gauge(descImporting, float64(importing))
 }
 
 // queues emits the totals over all topics and channels, and individual series for the first queues

@@ -1,12 +1,14 @@
 package metrics
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -30,5 +32,26 @@ func TestMetricsAreBounded(t *testing.T) {
 		if got, text := collect(most); got != want {
 			t.Errorf("at most %d queues: %d series, want %d\n%s", most, got, want, text)
 		}
+	}
+}
+
+func TestCopiesWithoutAWorkingPrimaryAreCounted(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
+		gatherer(ch).copies([]cluster.Kept{
+			{Messages: 1, Connected: true}, {Messages: 20}, {Messages: 300, PrimaryDown: true}, {Messages: 4000, PrimaryDown: true, Importing: true},
+		})
+	}))
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := make(map[string]float64)
+	for _, f := range families {
+		got[f.GetName()] = f.GetMetric()[0].GetGauge().GetValue()
+	}
+	want := map[string]float64{"nsqd_copies_kept_messages": 4321, "nsqd_copies_orphaned_messages": 300, "nsqd_copies_importing_messages": 4000}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

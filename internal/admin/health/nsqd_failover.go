@@ -1,0 +1,189 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// The checks in this file rely on what the holders of copies report. The registry's records only add to
+// that, because they may be missing, late, or show an intent instead of a result.
+
+const startOrTakeOver = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
+
+// A heldCopy is a copy as its responding holder reports it.
+type heldCopy struct {
+	cluster.Kept
+	holder *clusterinfo.Node
+}
+
+// disconnectedCopies returns the copies whose primaries are not connected, the largest first.
+func (l *evaluation) disconnectedCopies() (all []heldCopy) {
+	for _, n := range l.view.Nodes {
+		if n.Stale() || n.Copies == nil {
+			continue
+		}
+		for _, k := range n.Copies.Kept {
+			if !k.Connected {
+				all = append(all, heldCopy{k, n})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b heldCopy) int { return cmp.Compare(b.Messages, a.Messages) })
+	return all
+}
+
+// reported tells whether a problem of one of the kinds, and worse than a note, concerns that nsqd.
+func (l *evaluation) reported(nsqd string, kinds ...string) bool {
+	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
+		return p.NSQD == nsqd && p.Severity != Note && slices.Contains(kinds, p.Kind)
+	})
+}
+
+// unimported reports whether the registry awaits the end of the failover f. Replicas of version 0.4.0
+// and earlier do not report it.
+func unimported(f cluster.Copy) bool { return f.Taken && f.Completeness != "" && !f.Imported }
+
+// importing reports whether the holder is taking over c. A holder of version 0.5.0 does not say so.
+func (l *evaluation) importing(c heldCopy) bool {
+	return c.Importing || l.cluster != nil && c.Bytes == 0 && slices.ContainsFunc(l.cluster.Taken, func(f cluster.Copy) bool {
+		return unimported(f) && f.ID == c.ID && f.NSQD == c.Owner && c.holder.Is(f.KeeperID, f.Keeper)
+	})
+}
+
+// takingOver reports whether a holder is still taking over a copy of the primary of f.
+func (l *evaluation) takingOver(f cluster.Copy) bool {
+	return slices.ContainsFunc(l.disconnectedCopies(), func(c heldCopy) bool { return c.Importing && c.ID == f.ID && c.Owner == f.NSQD })
+}
+
+// unfinishedFailovers reports the failovers that have not moved all messages into the replica's queues.
+func (l *evaluation) unfinishedFailovers() {
+	const kind = "failover-unfinished"
+	problem := func(primary, holder string) Problem {
+		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: l.nsqctl("nsqd copies"),
+			What: fmt.Sprintf("nsqd %s has not finished a failover.", holder),
+			Do:   "Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
+	}
+	for _, c := range l.disconnectedCopies() {
+		if !l.importing(c) || l.reported(c.Owner, kind) {
+			continue
+		}
+		p := problem(c.Owner, c.holder.Address)
+		p.Size = int64(c.Messages)
+		p.Why = fmt.Sprintf("It has yet to take over %s of nsqd %s, counted per channel.", format.Count(c.Messages, "message"), c.Owner)
+		if c.Problem != "" {
+			p.Severity, p.Why = Down, p.Why+" The failover is blocked: "+strings.TrimSuffix(c.Problem, ".")+"."
+		}
+		l.add(p)
+	}
+	if l.cluster == nil {
+		return
+	}
+	for _, f := range l.cluster.Taken {
+		if unimported(f) && l.isRegistered(f.Keeper) && !l.reported(f.NSQD, kind) {
+			p := problem(f.NSQD, f.Keeper)
+			p.Why = fmt.Sprintf("It has not confirmed that it has taken over all messages of nsqd %s. The number of messages left is unknown.", f.NSQD)
+			l.add(p)
+		}
+	}
+}
+
+// orphanedCopies reports each copy with unfinished messages and no working primary, unless an earlier
+// check has reported those messages.
+func (l *evaluation) orphanedCopies() {
+	for _, c := range l.disconnectedCopies() {
+		if c.Messages == 0 || l.view.Serving(c.ID, c.Owner) || l.reported(c.Owner, "copies-left", "failover-unfinished", "disk-failed") {
+			continue
+		}
+		n := l.view.Node(c.Owner)
+		// A holder that reports sizes also reports whether the registry confirms that the primary works.
+		if c.Bytes > 0 && !c.PrimaryDown && n != nil && n.GoneSince.IsZero() && n.Stale() {
+			continue
+		}
+		if n != nil && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
+			continue
+		}
+		l.add(Problem{Kind: "copies-left", Severity: Down, NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd takeover", c.Owner),
+			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
+			Why:  fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s", c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
+			Do:   "Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it."})
+	}
+}
+
+// outlook returns a sentence that says when the holder of k fails over.
+func (l *evaluation) outlook(k *cluster.Kept) string {
+	switch {
+	case k.Problem != "":
+		return "The failover is blocked: " + strings.TrimSuffix(k.Problem, ".") + "."
+	case k.Left:
+		return failoverOutlook(k.TakeoverAfterStop, true, l.view.At.Sub(k.Heard))
+	}
+	return failoverOutlook(k.TakeoverAfter, false, l.view.At.Sub(k.Heard))
+}
+
+// failoverOutlook returns a sentence that says when a failover begins. delay is the one that applies to
+// the primary's exit, which was graceful if stopped is set.
+func failoverOutlook(delay time.Duration, stopped bool, elapsed time.Duration) string {
+	switch left := delay - elapsed; {
+	case delay == 0 && stopped:
+		return "There is no automatic failover, because the primary was stopped gracefully."
+	case delay == 0:
+		return "There is no automatic failover, because --takeover-after is 0."
+	case left < time.Second:
+		return "The failover delay has passed."
+	case stopped:
+		return "The primary was stopped gracefully. Unless it returns, failover begins in " + format.Span(left.Round(time.Second)) + "."
+	default:
+		return "Failover begins in " + format.Span(left.Round(time.Second)) + "."
+	}
+}
+
+// failoverWhileRegistered returns the failover of an nsqd that is still registered, because it is frozen
+// or partitioned or its disk has failed.
+func (l *evaluation) failoverWhileRegistered(n *clusterinfo.Node) (f cluster.Copy, found bool) {
+	if l.cluster == nil || !n.GoneSince.IsZero() {
+		return f, false
+	}
+	f = latestCopy(n.Address, l.cluster.Taken)
+	replaced := !n.Is(f.ID, f.NSQD) || n.DataID() == "" && n.Stats != nil && n.Stats.StartTime > f.Since.Unix()
+	return f, f.Completeness != "" && !replaced
+}
+
+// diskFailure reports a responding primary that leaves its messages to its replica.
+func (l *evaluation) diskFailure(n *clusterinfo.Node) {
+	if n.DiskFailure() == "" {
+		return
+	}
+	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: l.nsqctl("nsqd copies"),
+		What: fmt.Sprintf("nsqd %s cannot serve its messages, because its disk has failed.", n.Address),
+		Why:  sentence(strings.TrimSuffix(n.DiskFailure(), ".")),
+		Do:   "Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd takeover` with its address."}
+	copies := l.disconnectedCopies()
+	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
+	switch f, failedOver := l.failoverWhileRegistered(n); {
+	case i >= 0 && l.importing(copies[i]):
+		p.Why += "nsqd " + copies[i].holder.Address + " is taking over its messages."
+	case failedOver && !f.Imported:
+		p.Why += "nsqd " + f.Keeper + " is taking over its messages."
+	case failedOver && (i < 0 || copies[i].Messages == 0):
+		p.Why += fmt.Sprintf("nsqd %s has taken over %s.", f.Keeper, format.Count(f.Messages, "message"))
+		if f.Completeness == "complete" {
+			p.Severity, p.Why = Degraded, p.Why+" The failover is complete."
+		} else {
+			p.Why += " The failed disk may hold the only copy of others."
+		}
+	case i >= 0:
+		c := copies[i]
+		p.Size, p.Command = int64(c.Messages), l.nsqctl("nsqd takeover", n.Address)
+		p.Why += fmt.Sprintf("nsqd %s has a copy of %s. %s", c.holder.Address, format.Count(c.Messages, "message"), l.outlook(&c.Kept))
+	default:
+		p.Why += "No responding nsqd has a copy that awaits a failover."
+	}
+	l.add(p)
+}
