@@ -134,8 +134,8 @@ func (x *executor) Execute(r *http.Request, a Action) ([]clusterinfo.Result, err
 		return nil, ErrForbidden
 	}
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
-	// a timeout, and an action makes at most two in sequence once its targets are known.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*holdersWait+3*x.requestTimeout)
+	// a timeout, and an action makes at most four in sequence once its targets are known.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 4*holdersWait+5*x.requestTimeout)
 	defer cancel()
 	v, err := x.resolve(ctx, &a, kind.object)
 	if err != nil {
@@ -184,8 +184,8 @@ func (x *executor) resolve(ctx context.Context, a *Action, about object) (*clust
 	x.monitor.Refresh(ctx, a.Topic)
 	v = x.monitor.View()
 	err := checkExists(v, a, about)
-	if (errors.Is(err, errTopicNotFound) || errors.Is(err, errChannelNotFound)) && len(x.holders(ctx, a, v)) > 0 {
-		return v, nil // a full poll takes longer than Refresh waits
+	if (errors.Is(err, errTopicNotFound) || errors.Is(err, errChannelNotFound)) && (len(x.holders(ctx, a, v)) > 0 || x.onlyInCopies(ctx, a, v)) {
+		return v, nil // a full poll takes longer than Refresh waits, and no View has the queues of copies
 	}
 	return v, err
 }
@@ -390,11 +390,11 @@ func (x *executor) creators(a *Action, v *clusterinfo.View) clusterinfo.Targets 
 }
 
 func (x *executor) deleteTopic(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	return x.client.DeleteTopic(ctx, x.targets(ctx, a, v), a.Topic)
+	return x.client.DeleteTopic(ctx, x.discardTargets(ctx, a, v), a.Topic)
 }
 
 func (x *executor) deleteChannel(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	return x.client.DeleteChannel(ctx, x.targets(ctx, a, v), a.Topic, a.Channel)
+	return x.client.DeleteChannel(ctx, x.discardTargets(ctx, a, v), a.Topic, a.Channel)
 }
 
 func (x *executor) pause(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
@@ -407,11 +407,11 @@ func (x *executor) pause(ctx context.Context, a *Action, v *clusterinfo.View) []
 
 func (x *executor) empty(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
 	if a.Channel == "" {
-		return x.client.Empty(ctx, x.targets(ctx, a, v), a.Topic, "")
+		return x.client.Empty(ctx, x.discardTargets(ctx, a, v), a.Topic, "")
 	}
 	// Record the time before and after, because the nsqds may be polled in between.
 	x.history.MarkEmptied(a.Topic, a.Channel, time.Now())
-	results := x.client.Empty(ctx, x.targets(ctx, a, v), a.Topic, a.Channel)
+	results := x.client.Empty(ctx, x.discardTargets(ctx, a, v), a.Topic, a.Channel)
 	x.history.MarkEmptied(a.Topic, a.Channel, time.Now())
 	return results
 }

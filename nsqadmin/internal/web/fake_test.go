@@ -28,6 +28,7 @@ var now = time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC)
 // A fake is a Source with a fixed View. It derives rates from names, so they are the same in every
 // run.
 type fake struct {
+	copies      clusterinfo.CopiesPreview
 	v           *clusterinfo.View
 	leaders     []series.LeaderPeriod
 	auditLog    []*audit.Event
@@ -134,6 +135,10 @@ func (f *fake) Clients(_ context.Context, topic, channel, node string) (map[stri
 
 func (f *fake) CurrentPolicies(_ context.Context, v *clusterinfo.View) *policy.Document {
 	return &v.Policies().Document
+}
+
+func (f *fake) PreviewCopies(context.Context, *clusterinfo.View, ...backend.Action) clusterinfo.CopiesPreview {
+	return f.copies
 }
 
 func (f *fake) Execute(_ *http.Request, a backend.Action) ([]clusterinfo.Result, error) {

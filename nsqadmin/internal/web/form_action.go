@@ -137,6 +137,7 @@ func (p *Pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, c
 		c.Title = fmt.Sprintf("Tombstone topic %s on nsqd %s?", topic, nodes[0])
 		c.Effects, c.Beware = tombstoning(t, nodes[0])
 	}
+	c.addCopies(p.src.PreviewCopies(r.Context(), v, backend.Action{Name: actionName(name, channel), Topic: topic, Channel: channel, Nodes: nodes}))
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
 }
 
@@ -258,6 +259,14 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 	c.silent(hs)
 }
 
+// addCopies adds the effect on the copies of absent primaries.
+func (c *confirmation) addCopies(p clusterinfo.CopiesPreview) {
+	if len(p.Primaries) > 0 {
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s from the copies that replicas store for the absent nsqd %s.", format.Count(p.Messages, "message"), format.List(p.Primaries)))
+	}
+	c.Beware = append(c.Beware, p.Warnings...)
+}
+
 // silent adds a warning for each unreachable nsqd, which will not receive the action.
 func (c *confirmation) silent(hs []holding) {
 	for _, h := range hs {
@@ -356,7 +365,7 @@ func (p *Pages) finish(text string, results []clusterinfo.Result, again []field,
 	}
 	if o.Failed == 0 {
 		var where []string
-		for _, kind := range []string{"nsqd", "nsqlookupd"} {
+		for _, kind := range []string{"nsqd", clusterinfo.KindReplica, "nsqlookupd"} {
 			if done[kind] > 0 {
 				where = append(where, format.Count(done[kind], kind))
 			}
@@ -365,6 +374,9 @@ func (p *Pages) finish(text string, results []clusterinfo.Result, again []field,
 			text += " on " + format.List(where)
 		}
 		return &page{redirect: back, flash: text + "."}
+	}
+	if slices.ContainsFunc(results, func(r clusterinfo.Result) bool { return r.Kind == clusterinfo.KindReplica && r.Err != nil }) {
+		failed = nil // an action that is restricted to some nsqds does not reach copies
 	}
 	for _, address := range failed {
 		o.Retry = append(o.Retry, field{"node", address})

@@ -112,6 +112,13 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	case "unpause":
 		c.Effects = append(c.Effects, "The topics resume passing messages to their channels.")
 	}
+	if len(rows) <= maxBulk {
+		actions := make([]backend.Action, len(rows))
+		for i, t := range rows {
+			actions[i] = backend.Action{Name: actionName(name, ""), Topic: t.Name}
+		}
+		c.addCopies(p.src.PreviewCopies(r.Context(), p.src.View(), actions...))
+	}
 	switch {
 	case len(rows) == 0:
 		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""

@@ -239,3 +239,12 @@ func TestInvalidNameKeepsTheFormInput(t *testing.T) {
 		t.Error("the form lost its input")
 	}
 }
+
+func TestConfirmationsIncludeTheCopiesOfAbsentPrimaries(t *testing.T) {
+	s := newSite(t, healthyFake(), "")
+	s.fake.copies = clusterinfo.CopiesPreview{Messages: 7, Primaries: []string{"a:4151"}, Warnings: []string{"A copy cannot be reached."}}
+	topic := s.fake.v.Topics[0].Name
+	for _, path := range []string{"/topics/" + topic + "?confirm=delete", "/topics?confirm=empty&name=" + topic} {
+		s.get(path).want(t, 200, "Drops 7 messages from the copies that replicas store for the absent nsqd a:4151.", "A copy cannot be reached.")
+	}
+}

@@ -36,6 +36,7 @@ type Source interface {
 	Clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
 	CurrentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document
 	Execute(r *http.Request, a backend.Action) ([]clusterinfo.Result, error)
+	PreviewCopies(ctx context.Context, v *clusterinfo.View, actions ...backend.Action) clusterinfo.CopiesPreview
 	Peek(r *http.Request, topic string, count int, wait time.Duration) ([]*backend.PeekedMessage, error)
 	QueuedMessages(r *http.Request, q backend.QueuedQuery) (*backend.QueuedList, error)
 	QueuedBody(r *http.Request, q backend.QueuedQuery, id string) ([]byte, error)
