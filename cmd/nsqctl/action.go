@@ -72,8 +72,13 @@ type object struct {
 	Messages int64    `json:"messages"` // messages that it holds
 	Clients  int64    `json:"clients"`  // connected consumers
 	Nodes    []string `json:"nodes"`
-	stale    int
-	kept     int64 // see clusterinfo.Channel.KeptByTopic
+	// InCopies is the part of Messages that replicas store for absent primaries.
+	InCopies int64    `json:"messages_in_copies,omitempty"`
+	Warnings []string `json:"warnings,omitempty"` // see clusterinfo.CopiesPreview
+
+	stale  int
+	kept   int64            // see clusterinfo.Channel.KeptByTopic
+	byNSQD map[string]int64 // the messages that each nsqd has reported
 }
 
 // name returns "topic" or "topic/channel".
@@ -89,15 +94,19 @@ var objectColumns = []render.Column[object]{
 }
 
 func topicObject(a action, t *clusterinfo.Topic) object {
-	o := object{Action: a.name, Topic: t.Name, Messages: t.Depth, Nodes: []string{}, stale: t.StaleNodes}
+	o := object{Action: a.name, Topic: t.Name, Messages: t.Depth, Nodes: []string{}, stale: t.StaleNodes, byNSQD: make(map[string]int64)}
 	if a.name != emptyAction.name {
 		o.Clients = t.Clients
 		for _, c := range t.Channels {
 			o.Messages += c.Unfinished()
+			for _, n := range c.Nodes {
+				o.byNSQD[n.Node.Address] += n.Stats.Unfinished()
+			}
 		}
 	}
 	for _, n := range t.Nodes {
 		o.Nodes = append(o.Nodes, n.Node.Address)
+		o.byNSQD[n.Node.Address] += n.Stats.Depth
 	}
 	return o
 }
@@ -108,9 +117,11 @@ func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) objec
 	o := object{
 		Action: a.name, Topic: c.Topic, Channel: c.Name,
 		Messages: c.Unfinished(), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes, kept: c.KeptByTopic(),
+		byNSQD: make(map[string]int64),
 	}
 	for _, n := range c.Nodes {
 		o.Nodes = append(o.Nodes, n.Node.Address)
+		o.byNSQD[n.Node.Address] = n.Stats.Unfinished()
 	}
 	for _, n := range t.Nodes {
 		if n.Node.Stale() && !slices.Contains(o.Nodes, n.Node.Address) {
@@ -127,6 +138,7 @@ type selection struct {
 	yes, dry bool
 
 	unread []string // with inactive: the missing nsqds, whose topics and channels are unknown
+	copies copiesPreviewer
 }
 
 // findUnreadNSQDs sets s.unread from v, and reports that those nsqds restrict the selection.
@@ -197,8 +209,9 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 					return nil, nil, err
 				}
 				p.findUnreadNSQDs(&s, v)
+				s.copies = p.findCopies(ctx, v, a)
 				objects, err := topicObjects(v, a, &s, args)
-				return v, objects, err
+				return v, s.copies.addTo(objects, s.inactive), err
 			})
 		},
 	}
@@ -225,8 +238,9 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 					return nil, nil, err
 				}
 				p.findUnreadNSQDs(&s, v)
+				s.copies = p.findCopies(ctx, v, a)
 				objects, err := channelObjects(v, a, &s, args)
-				return v, objects, err
+				return v, s.copies.addTo(objects, s.inactive), err
 			})
 		},
 	}
@@ -238,11 +252,14 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 func topicObjects(v *clusterinfo.View, a action, s *selection, args []string) ([]object, error) {
 	objects := []object{}
 	for _, name := range args {
-		t, err := topicOf(v, name)
-		if err != nil {
+		switch t, err := topicOf(v, name); {
+		case err == nil:
+			objects = append(objects, topicObject(a, t))
+		case s.copies.have(name, ""):
+			objects = append(objects, object{Action: a.name, Topic: name, Nodes: []string{}})
+		default:
 			return nil, err
 		}
-		objects = append(objects, topicObject(a, t))
 	}
 	for _, t := range v.Topics {
 		if s.selectsTopic(t) {
@@ -258,11 +275,14 @@ func channelObjects(v *clusterinfo.View, a action, s *selection, args []string) 
 	if !s.bulk() {
 		t := v.Topic(args[0])
 		for _, name := range args[1:] {
-			c, err := channelOf(v, args[0], name)
-			if err != nil {
+			switch c, err := channelOf(v, args[0], name); {
+			case err == nil:
+				objects = append(objects, channelObject(a, t, c))
+			case name != "" && s.copies.have(args[0], name):
+				objects = append(objects, object{Action: a.name, Topic: args[0], Channel: name, Nodes: []string{}})
+			default:
 				return nil, err
 			}
-			objects = append(objects, channelObject(a, t, c))
 		}
 		return objects, nil
 	}
@@ -298,6 +318,7 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 	if err != nil {
 		return err
 	}
+	p.console.noteWarnings(objects)
 	if s.dry {
 		p.console.note("nothing was changed (--dry-run)")
 		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
@@ -320,9 +341,13 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 			}
 		}
 	}
+	var holders []string
+	if a.takes {
+		holders = p.daemons.client.CopyHolders(ctx, v) // a primary may have disconnected since the preview
+	}
 	var all []actionResult
 	for _, o := range objects {
-		to := clusterinfo.Targets{Lookupds: targets(v), NSQDs: o.Nodes}
+		to := clusterinfo.Targets{Lookupds: targets(v), NSQDs: o.Nodes, Holders: holders}
 		all = append(all, newActionResult(a.name, o.Topic, o.Channel, a.do(ctx, p.daemons.client, to, o.Topic, o.Channel)))
 		if ctx.Err() != nil {
 			break
@@ -367,11 +392,12 @@ func checkStillInactive(ctx context.Context, confirmed []object, find objectFind
 // confirmationPrompt returns the confirmation prompt for a, including the number of affected
 // messages and consumers.
 func confirmationPrompt(a action, objects []object) string {
-	var messages, clients int64
+	var messages, inCopies, clients int64
 	nsqds := make(map[string]bool)
 	var names []string
 	for _, o := range objects {
 		messages += o.Messages
+		inCopies += o.InCopies
 		clients += o.Clients
 		for _, n := range o.Nodes {
 			nsqds[n] = true
@@ -383,6 +409,9 @@ func confirmationPrompt(a action, objects []object) string {
 		what = fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), len(names)-5)
 	}
 	cost := fmt.Sprintf("This discards %s on %s", format.Count(int(messages), "message"), format.Count(len(nsqds), "nsqd"))
+	if inCopies > 0 {
+		cost += fmt.Sprintf(" (%s in the copies of absent nsqds)", format.Integer(inCopies))
+	}
 	if clients > 0 && a.name == deleteAction.name {
 		cost += fmt.Sprintf(" and disconnects %s", format.Count(int(clients), "consumer"))
 	}

@@ -14,7 +14,7 @@ func TestChannelActionsIncludeHungNSQDs(t *testing.T) {
 	other := &clusterinfo.Node{Address: "b:1", State: clusterinfo.Up}
 	hung := &clusterinfo.Node{Address: "c:1", State: clusterinfo.Down}
 	topic := &clusterinfo.Topic{Name: "orders", Nodes: []*clusterinfo.TopicOnNode{{Node: up}, {Node: other}, {Node: hung}}}
-	channel := &clusterinfo.Channel{Topic: "orders", Name: "billing", Nodes: []*clusterinfo.ChannelOnNode{{Node: up}}}
+	channel := &clusterinfo.Channel{Topic: "orders", Name: "billing", Nodes: []*clusterinfo.ChannelOnNode{{Node: up, Stats: new(clusterinfo.ChannelStats)}}}
 	if got := channelObject(pauseAction, topic, channel).Nodes; !slices.Equal(got, []string{"a:1", "c:1"}) {
 		t.Errorf("billing is paused on %v, want a:1 and c:1", got)
 	}

@@ -48,7 +48,7 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.nsqdPage(ctx, args[0]) })
 			},
 		},
-		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p),
+		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p), newRemoveCopyCommand(p),
 	)
 	for _, cmd := range append([]*cobra.Command{g}, g.Commands()...) {
 		cmd.Example = strings.ReplaceAll(cmd.Example, "nsqctl nsqd ", "nsqctl "+name+" ")
@@ -323,6 +323,11 @@ func newDrainCommand(p *program) *cobra.Command {
 			if pending := n.PendingDeadLetters(); pending > 0 {
 				plan += fmt.Sprintf(" This includes %s, which a drain does not deliver.", format.Count(int(pending), "pending dead letter"))
 			}
+			if handOver {
+				for _, warning := range v.HandOverWarnings(n) {
+					p.console.note("warning: %s", warning)
+				}
+			}
 			if dry {
 				if err := p.daemons.client.MayDrain(ctx, n.Address); err != nil {
 					return drainFailure(err)
@@ -339,18 +344,24 @@ func newDrainCommand(p *program) *cobra.Command {
 			}
 			p.audit.record(ctx, targets(v), cluster.Event{Action: "drain_nsqd", Node: n.Address}, "began to drain nsqd "+n.Address)
 			p.console.note("%s is draining", n.Address)
-			if wait {
-				return p.awaitDrained(ctx, n.Address)
+			if !wait {
+				return nil
 			}
-			return nil
+			left, err := p.awaitDrained(ctx, n.Address, n.Unfinished())
+			if err != nil || !handOver {
+				return err
+			}
+			return p.confirmHandOver(ctx, n, left)
 		},
 	}
 	addConfirmFlags(cmd, &yes, &dry)
 	cmd.Flags().BoolVar(&handOver, "hand-over", false, "hand the remaining messages over to the replica; use this if the nsqd will not return")
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd has exited")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the nsqd has exited; with --hand-over, fail unless a replica has taken over its messages")
 	cmd.Flags().BoolVar(&scaledIn, "if-scaled-in", false, "for the preStop hook of a StatefulSet pod: after 5s, drain and wait for the exit if a scale-down removes this pod, otherwise do nothing; NSQD must be an HTTP address")
 	return cmd
 }
+
+const needsAdminRole = "use a --tls-cert or --nsqd-token that has the role admin in the nsqd's --auth-file"
 
 func drainFailure(err error) error {
 	f := &failure{exitFailed, fmt.Errorf("drain: %w", err), ""}
@@ -363,7 +374,7 @@ func drainFailure(err error) error {
 	case errors.As(err, &status) && strings.Contains(status.Error(), "NO_COPIES"):
 		f.hint = "--hand-over requires an nsqd that runs with --copies=2; without --hand-over, the nsqd drains and keeps the remaining messages on disk"
 	case clusterinfo.DeniedRole(err):
-		f.hint = "use a --tls-cert or --nsqd-token that has the role admin in the nsqd's --auth-file"
+		f.hint = needsAdminRole
 	case errors.As(err, &status) && status.Status == 403:
 		f.hint = "the nsqd accepts this request only from its --allow-config-from-cidr networks, by default from its own host; run nsqctl there, or add this host to the list"
 	case errors.As(err, &status):
@@ -373,15 +384,16 @@ func drainFailure(err error) error {
 }
 
 // awaitDrained waits until the nsqd at address stops accepting connections, and reports its
-// remaining messages meanwhile.
-func (p *program) awaitDrained(ctx context.Context, address string) error {
+// remaining messages meanwhile. It returns the nsqd's last message count, or unfinished if there was none.
+func (p *program) awaitDrained(ctx context.Context, address string, unfinished int64) (int64, error) {
 	for last := int64(-1); ; {
 		stats, err := p.daemons.client.Stats(ctx, address, clusterinfo.StatsFilter{})
 		if notReached(err) {
 			p.console.note("%s has exited", address)
-			return nil
+			return unfinished, nil
 		}
 		if err == nil {
+			unfinished = stats.Left()
 			left := int64(0)
 			for _, t := range stats.Topics {
 				for _, c := range t.Channels {
@@ -395,7 +407,7 @@ func (p *program) awaitDrained(ctx context.Context, address string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s to exit: %w", address, ctx.Err())
+			return unfinished, fmt.Errorf("wait for %s to exit: %w", address, ctx.Err())
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

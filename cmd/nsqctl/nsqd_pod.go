@@ -48,7 +48,8 @@ func (p *program) preStop(ctx context.Context, address string, drain func(contex
 	if err := drain(asked, address); err != nil {
 		return drainFailure(err)
 	}
-	return p.awaitDrained(ctx, address)
+	_, err = p.awaitDrained(ctx, address, 0)
+	return err
 }
 
 // scaledIn asks the Kubernetes API whether pod's ordinal is beyond the replica count of its

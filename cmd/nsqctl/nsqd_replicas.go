@@ -68,12 +68,19 @@ var replicaColumns = []render.Column[replicaRow]{
 		}
 		return render.Cell{Text: format.Integer(int64(r.Messages))}
 	}},
+	{Name: "SIZE", Right: true, Cell: func(r replicaRow) render.Cell {
+		if r.Bytes == 0 {
+			return render.Cell{Text: "-"}
+		}
+		return render.Cell{Text: format.CompactSize(r.Bytes)}
+	}},
 	{Name: "LAG", Right: true, Cell: func(r replicaRow) render.Cell {
 		if r.Lag == nil {
 			return render.Cell{Text: "-"}
 		}
 		return render.Cell{Text: format.Integer(*r.Lag)}
 	}},
+	{Name: "ID", Wide: true, Cell: func(r replicaRow) render.Cell { return render.Cell{Text: format.OrDash(r.ID)} }},
 	{Name: "STATE", Cell: replicaState},
 }
 
@@ -81,6 +88,11 @@ func replicaState(r replicaRow) (state render.Cell) {
 	switch {
 	case r.Keeper == "":
 		state = render.Cell{Text: "no replica", Tone: render.Bad}
+	case r.Importing:
+		state = render.Cell{Text: "failing over, " + format.Count(r.Messages, "message") + " left", Tone: render.Warning}
+		if r.Problem != "" {
+			state.Tone = render.Bad
+		}
 	case r.Connected && r.State == cluster.ReplicationCatchingUp:
 		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Connected && r.Complete && r.Problem != "": // complete, but a failover would not happen
@@ -91,6 +103,9 @@ func replicaState(r replicaRow) (state render.Cell) {
 		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Left:
 		state = render.Cell{Text: "primary stopped gracefully " + format.CompactDuration(time.Since(r.Heard)) + " ago"}
+		if r.TakeoverAfterStop > 0 {
+			state.Text += ", failover after " + format.CompactDuration(r.TakeoverAfterStop)
+		}
 	default:
 		state = render.Cell{Text: "primary disconnected for " + format.CompactDuration(time.Since(r.Heard)), Tone: render.Bad}
 	}
@@ -122,7 +137,7 @@ func (p *program) replicas(ctx context.Context) ([]replicaRow, *clusterinfo.View
 			rows = append(rows, replicaRow{Kept: k, Keeper: v.Nodes[i].Address, keeperID: cmp.Or(a.ID, own.ID)})
 		}
 		if a.Own != nil && a.Own.Keeper == "" {
-			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: a.Own.Problem}, State: a.Own.State})
+			rows = append(rows, replicaRow{Kept: cluster.Kept{Owner: v.Nodes[i].Address, Problem: cmp.Or(a.Own.DiskFailure, a.Own.Problem)}, State: a.Own.State})
 		}
 	}
 	for i, a := range answers { // add the state that primaries report about their replicas
@@ -175,10 +190,12 @@ func newTakeoverCommand(p *program) *cobra.Command {
 		Use: "takeover NSQD", Short: "Fail over the messages of a permanently lost nsqd to its replica",
 		Example: examples("nsqctl nsqd takeover queue1:4151 --dry-run", "nsqctl nsqd takeover queue1:4151 --yes"),
 		Long: "Makes the replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
-			"down. Use this command if NSQD ran with --takeover-after=0, or if it stopped\n" +
-			"gracefully and will not return. Also use it if the nsqlookupds cannot authorize\n" +
-			"an automatic failover: they are upstream or older versions, or their registry\n" +
-			"was rebuilt.",
+			"down, or its disk must have failed. Use this command if NSQD ran with\n" +
+			"--takeover-after=0, or if it stopped gracefully and will not return. Also use it\n" +
+			"if the nsqlookupds cannot authorize an automatic failover: they are upstream or\n" +
+			"older versions, or their registry was rebuilt.\n\n" +
+			"It exits with 4 if some messages wait for disk space on the replica. The failover\n" +
+			"then continues in the background.",
 		Args: exactly("NSQD"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -217,6 +234,11 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				return err
 			}
 			n, err := p.daemons.client.TakeCopies(ctx, r.Keeper, r.ID)
+			event := cluster.Event{Action: "take_over", Node: r.Owner}
+			if errors.Is(err, clusterinfo.ErrFailoverWaits) {
+				p.audit.record(ctx, targets(v), event, "began to fail over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+				return p.waitingFailover(ctx, r)
+			}
 			if err != nil {
 				f := &failure{exitFailed, fmt.Errorf("fail over: %w", err), "it is safe to run the command again; messages that have already failed over are kept"}
 				if notReached(err) {
@@ -226,11 +248,23 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				}
 				return f
 			}
-			p.audit.record(ctx, targets(v), cluster.Event{Action: "take_over", Node: r.Owner}, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
+			p.audit.record(ctx, targets(v), event, "failed over the messages of nsqd "+r.Owner+" to "+r.Keeper)
 			p.console.note("%s now delivers %s from %s", r.Keeper, format.Count(n, "message"), r.Owner)
 			return nil
 		},
 	}
 	addConfirmFlags(cmd, &yes, &dry)
 	return cmd
+}
+
+// waitingFailover returns the error for a failover of the copy r that waits for disk space.
+func (p *program) waitingFailover(ctx context.Context, r replicaRow) error {
+	left := "some messages"
+	if copies, err := p.daemons.client.Copies(ctx, r.Keeper); err == nil {
+		if i := slices.IndexFunc(copies.Kept, func(k cluster.Kept) bool { return k.ID == r.ID }); i >= 0 {
+			left = format.Count(copies.Kept[i].Messages, "message")
+		}
+	}
+	return &failure{exitPartial, fmt.Errorf("the failover has begun, but %s lacks the disk space for %s", r.Keeper, left),
+		"it continues in the background; start consumers or free disk space there, and watch nsqctl nsqd copies"}
 }

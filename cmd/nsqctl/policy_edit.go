@@ -50,6 +50,8 @@ type policyPlan struct {
 	// orphaned lists the nsqds that still have the policies of a lost registry. The first change in a new
 	// registry replaces those.
 	orphaned []string
+
+	authWarning string // see clusterinfo.Client.DeadLetterAuthWarning
 }
 
 // needsConfirmation reports whether the change may lose messages or policies, or may be a mistake.
@@ -83,6 +85,7 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 		result.Action = "delete"
 	}
 	plan := &policyPlan{clusterPolicies: cp, change: change, result: result, expanded: looksExpanded(cp.view, change)}
+	plan.authWarning = p.daemons.client.DeadLetterAuthWarning(ctx, cp.view, change.New)
 	if cp.doc.Revision == 0 {
 		for _, e := range p.daemons.client.PolicyEnforcement(ctx, cp.doc, cp.view.Nodes, 0) {
 			if e.State == clusterinfo.OtherCluster || e.State == clusterinfo.Untrusted {
@@ -179,6 +182,9 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 	}
 	if warning := clusterinfo.AttemptsWarning(c.New); warning != "" {
 		con.note("warning: %s", warning)
+	}
+	if plan.authWarning != "" {
+		con.note("warning: %s", plan.authWarning)
 	}
 	for _, sentence := range r.Preview.Sentences() {
 		con.note("warning: %s", sentence)
