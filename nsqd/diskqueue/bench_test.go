@@ -1,6 +1,9 @@
 package diskqueue
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,4 +89,36 @@ func BenchmarkNext200x200(b *testing.B) {
 		b.StopTimer()
 		q.Delete()
 	})
+}
+
+// BenchmarkChecksums compares writing and reading with and without checksums. It does not sync.
+func BenchmarkChecksums(b *testing.B) {
+	for _, size := range []struct{ messages, body int }{{1, bodySize}, {batchSize, bodySize}, {1, 50_000}} {
+		batch := slices.Repeat([][]byte{[]byte(nsqMessage(1, 0, 1, strings.Repeat("X", size.body)))}, size.messages)
+		for _, op := range []string{"Put", "Next"} {
+			for _, checksums := range []bool{false, true} {
+				b.Run(fmt.Sprintf("%s%dx%d/checksums=%v", op, size.messages, size.body, checksums), func(b *testing.B) {
+					q := mustOpen(b, b.TempDir(), Options{Checksums: checksums, MinMessage: headerSize, SyncEvery: -1, SyncTimeout: time.Hour})
+					b.SetBytes(int64(size.messages * size.body))
+					b.ReportAllocs()
+					b.ResetTimer()
+					for range b.N {
+						if err := q.Put(batch...); err != nil {
+							b.Fatal(err)
+						}
+					}
+					if op == "Next" {
+						b.ResetTimer()
+						for q.Depth() > 0 {
+							if _, err := q.Next(size.messages, 1<<20); err != nil {
+								b.Fatal(err)
+							}
+						}
+					}
+					b.StopTimer()
+					q.Delete()
+				})
+			}
+		}
+	}
 }

@@ -28,5 +28,6 @@ func (q *Queue) bytesFromLocked(from position) (n int64) {
 func (q *Queue) UnreadSize() (messages, bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.depthLocked(), q.bytesFromLocked(q.head)
+	_, lost := q.lostLocked()
+	return q.depthLocked(), max(0, q.bytesFromLocked(q.head)-lost)
 }

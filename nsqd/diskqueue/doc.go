@@ -8,7 +8,7 @@
 //   - A Put that fails with a write error leaves none of its messages in the queue.
 //   - A failed read does not move the read position.
 //   - Corruption loses only the corrupt part of a file. It is reported, and the file is
-//     preserved with the suffix .bad.
+//     preserved with the suffix .bad. Corruption inside a message is detected only with checksums.
 //   - After a crash, messages read during the last SyncTimeout may be returned again.
 //
 // The caller defines the message format, locks the directory against other processes, and
@@ -28,6 +28,35 @@
 // On a full disk, the positions can be written only after consumed segments are removed. The
 // meta file is then truncated before the removal and rewritten after it. If Open finds it
 // empty, the queue reads all remaining segments.
+//
+// # Checksum files, format 1
+//
+// With Options.Checksums, each segment has a file <name>.diskqueue.%06d.crc, which other
+// programs ignore. It has one entry of 38 bytes for each frame, in the order of the frames.
+// Integers are big-endian.
+//
+//	 1 byte   the format number
+//	 7 bytes  the offset of the frame in the segment
+//	 4 bytes  the length of the message
+//	18 bytes  the message's attempts and ID
+//	 4 bytes  the CRC-32C of the message's timestamp and body
+//	 4 bytes  the CRC-32C of the preceding 34 bytes
+//
+// Next, Reread, Peek and snapshots compare each message with the valid entry for its offset:
+//
+//	same ID, other length or content    the message is corrupt and is skipped
+//	same content, other attempts or ID  the header is corrected from the entry
+//	other ID and content, or no entry   the message is unverified
+//
+// An unverified message may be intact: a program without checksums may have written it, or the
+// checksum file may be damaged. It may also be an incomplete write from before a power failure.
+// It is therefore skipped only if Distrust reports another copy. The messages of a
+// segment without a checksum file are returned unchecked, unless the segment is newer than the
+// meta file.
+//
+// Entries are written before their frames, so every frame has one after the process is killed.
+// They are synced only with the positions and with a full segment, because their loss loses no
+// message.
 //
 // # Concurrency
 //

@@ -36,3 +36,33 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+// FuzzChecksums applies arbitrary changes to a segment or to its checksum file. A changed checksum file
+// must lose no message, and a changed segment must not yield a known ID with other content.
+func FuzzChecksums(f *testing.F) {
+	f.Add(true, uint16(35), []byte{0xff})
+	f.Add(true, uint16(43), []byte{nsqFrameSize})
+	f.Add(true, uint16(60), make([]byte, 90))
+	f.Add(false, uint16(0), appendEntries(nil, frame(nil, nsqMessage(1, 2, 99, "stale")), 0))
+	f.Add(false, uint16(50), make([]byte, 100))
+	f.Fuzz(func(t *testing.T, inSegment bool, offset uint16, data []byte) {
+		dir, o, all := t.TempDir(), checksumOptions(new(reports)), nsqMessages(0, 10)
+		q := mustOpen(t, dir, o)
+		mustPut(t, q, all...)
+		name := checksumName(0)
+		if inSegment {
+			name = segmentName(0)
+		}
+		edit(t, dir, name, func(b []byte) []byte { copy(b[int(offset)%len(b):], data); return b })
+		got := drain(t, q)
+		if !inSegment {
+			want(t, got, all)
+		}
+		for i, m := range got {
+			at := q.Held(int64(i)).Offset
+			if original := all[at/nsqFrameSize]; at%nsqFrameSize == 0 && m[idAt:headerSize] == original[idAt:headerSize] && m != original {
+				t.Errorf("got %q, want %q", m, original)
+			}
+		}
+	})
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"sort"
 	"syscall"
@@ -125,14 +124,15 @@ type rereader struct {
 	q      *Queue
 	file   file // nil: closed
 	number int64
+	end    int64 // size of the segment
 }
 
-// read returns the message at the record, or the reason why it is lost.
+// read returns the message at the record, or nil if it is lost. reason describes any damage.
 func (r *rereader) read(record Record) (message []byte, reason string, err error) {
 	if r.file == nil || r.number != record.Segment {
 		r.close()
 		r.number = record.Segment
-		r.file, err = r.q.dir.Open(r.q.file(record.Segment), os.O_RDONLY)
+		r.file, r.end, err = r.q.openNumber(record.Segment)
 	}
 	frame := make([]byte, prefix+record.Length)
 	if err == nil {
@@ -150,7 +150,31 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 	if n, ok := r.q.format.length(frame); !ok || n != int64(record.Length) {
 		return nil, fmt.Sprintf("invalid message header: the length field is %d, and was %d", binary.BigEndian.Uint32(frame), record.Length), nil
 	}
-	return frame[prefix:], "", nil
+	m, err := verify(r.file, frame[prefix:], record.Offset, r.end)
+	switch {
+	case err != nil:
+		return nil, "", err
+	case m == nil:
+		return frame[prefix:], "", nil
+	case m.repair(frame[prefix:]):
+		return frame[prefix:], m.reason, nil
+	}
+	return nil, m.reason, nil
+}
+
+// openNumber is openSegment for the segment with the number, whose size it also returns.
+func (q *Queue) openNumber(number int64) (f file, size int64, err error) {
+	q.mu.Lock()
+	i := q.indexLocked(number)
+	if i == len(q.segments) || q.segments[i].number != number {
+		q.mu.Unlock()
+		return nil, 0, fs.ErrNotExist
+	}
+	s := q.segments[i]
+	size = s.size
+	q.mu.Unlock()
+	f, err = q.openSegment(s)
+	return f, size, err
 }
 
 func (r *rereader) close() {
@@ -177,7 +201,7 @@ func (q *Queue) strikeHeld(number int64) bool {
 	return true
 }
 
-// reportHeld reports that the record is lost and preserves its segment, unless it was released.
+// reportHeld reports that the record is damaged and preserves its segment, unless it was released.
 func (q *Queue) reportHeld(record Record, reason string) {
 	q.mu.Lock()
 	if len(q.held) == 0 || (position{record.Segment, record.Offset}).before(q.held[0].at) {
@@ -185,13 +209,9 @@ func (q *Queue) reportHeld(record Record, reason string) {
 		return
 	}
 	s := q.segments[q.indexLocked(record.Segment)]
-	kept := s.kept
-	s.kept = true
-	if q.segments[len(q.segments)-1] == s {
-		q.sealed = true // new messages must not be appended to a corrupt segment
-	}
+	first := q.markCorruptLocked(s)
 	q.mu.Unlock()
-	if !kept {
+	if first {
 		q.keep(s)
 	}
 	q.report(&Damage{File: q.file(s.number), From: record.Offset, To: record.Offset + prefix + int64(record.Length), Reason: reason})

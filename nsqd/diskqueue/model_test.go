@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -28,7 +29,18 @@ func TestQueueIsAFIFO(t *testing.T) {
 		if rapid.Bool().Draw(t, "plausible") {
 			o.Plausible = plausible
 		}
+		// In a queue with nsqd's header, each process may write checksums or not.
+		shortest, generate := 22, message
+		withHeader := rapid.Bool().Draw(t, "header")
+		if withHeader {
+			shortest, o.MinMessage = headerSize, headerSize
+			generate = func(i int) string { return nsqMessages(i, i+1)[0] }
+			if o.Plausible != nil {
+				o.Plausible = hasHexID
+			}
+		}
 		reopen := func() *Queue {
+			o.Checksums = withHeader && rapid.IntRange(0, 3).Draw(t, "checksums") < 3
 			q, err := Open(dir, "t", o)
 			if err != nil {
 				t.Fatal(err)
@@ -42,7 +54,7 @@ func TestQueueIsAFIFO(t *testing.T) {
 		put := func(n int) {
 			var b [][]byte
 			for range n {
-				m := message(serial)[:rapid.IntRange(22, 27).Draw(t, "length")]
+				m := generate(serial)[:rapid.IntRange(shortest, shortest+5).Draw(t, "length")]
 				serial++
 				all = append(all, m)
 				b = append(b, []byte(m))
@@ -86,6 +98,18 @@ func TestQueueIsAFIFO(t *testing.T) {
 					t.Fatal(err)
 				}
 			},
+			"damage checksums": func(t *rapid.T) {
+				files, _ := filepath.Glob(filepath.Join(dir, "*.crc"))
+				if len(files) == 0 {
+					t.Skip("there is no checksum file")
+				}
+				f, err := os.OpenFile(rapid.SampledFrom(files).Draw(t, "file"), os.O_WRONLY, 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer f.Close()
+				f.WriteAt(rapid.SliceOfN(rapid.Byte(), 1, 50).Draw(t, "bytes"), rapid.Int64Range(0, 200).Draw(t, "offset"))
+			},
 			"empty": func(t *rapid.T) {
 				if err := q.Empty(); err != nil {
 					t.Fatal(err)
@@ -113,7 +137,7 @@ func TestQueueIsAFIFO(t *testing.T) {
 				dir = to
 				if files, _ := filepath.Glob(filepath.Join(dir, "*.0*.dat")); len(files) > 0 {
 					slices.Sort(files)
-					suffix := rapid.SampledFrom([]string{"", "\x00", "\x00\x00\x00\x18abc", string(make([]byte, 50))}).Draw(t, "suffix")
+					suffix := rapid.SampledFrom([]string{"", "\x00", "\x00\x00\x00\x1babc", string(make([]byte, 50))}).Draw(t, "suffix")
 					f, err := os.OpenFile(files[len(files)-1], os.O_WRONLY|os.O_APPEND, 0)
 					if err != nil {
 						t.Fatal(err)
@@ -152,6 +176,12 @@ func TestQueueIsAFIFO(t *testing.T) {
 				}
 				if bad, _ := filepath.Glob(filepath.Join(dir, "*.bad")); len(bad) > 0 {
 					t.Fatalf("unexpected .bad files: %q", bad)
+				}
+				checksums, _ := filepath.Glob(filepath.Join(dir, "*.crc"))
+				for _, name := range checksums {
+					if _, err := os.Stat(strings.TrimSuffix(name, ".crc") + ".dat"); err != nil {
+						t.Fatalf("%s has no segment: %v", name, err)
+					}
 				}
 				for _, d := range damages(&r) {
 					if d.Reason != "removed an incomplete message from the end of the file" {

@@ -93,6 +93,24 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 			continue
 		}
 
+		length, _ := q.window.begins(head.offset)
+		m, err := q.window.verify(head.offset, length)
+		if err != nil {
+			return nil, damage, err
+		}
+		if !m.repair(q.window.bytes(head.offset+prefix, length)) {
+			to, lost := q.window.endOfLoss(m)
+			q.mu.Lock()
+			q.uncountLocked(s, lost)
+			q.mu.Unlock()
+			damage = append(damage, q.skip(s, head.offset, to, m.reason))
+			continue
+		}
+		if m != nil {
+			q.preserve(s)
+			damage = append(damage, &Damage{File: q.file(s.number), From: head.offset, To: head.offset + prefix + headerSize, Reason: m.reason})
+		}
+
 		to := q.gather(head.offset, maxMessages, maxBytes)
 		memory := slices.Clone(q.window.bytes(head.offset, to-head.offset))
 		messages = make([][]byte, len(q.lengths))
@@ -105,11 +123,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 
 		q.mu.Lock()
 		q.head.offset = to
-		n := int64(len(messages))
-		q.depth -= n
-		if s.left != unknown {
-			s.left -= n
-		}
+		q.uncountLocked(s, int64(len(messages)))
 		if q.o.Hold {
 			q.holdLocked(head, to, q.lengths)
 		}
@@ -119,6 +133,16 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		q.mu.Unlock()
 		return messages, damage, nil
 	}
+}
+
+// uncountLocked records that Next has returned or skipped n messages of s. A corrupt length can have
+// hidden some of them from count.
+func (q *Queue) uncountLocked(s *segment, n int64) {
+	if s.left != unknown {
+		n = min(n, s.left)
+		s.left -= n
+	}
+	q.depth -= n
 }
 
 func (q *Queue) appendMissedLocked(damage []error) []error {
@@ -134,7 +158,7 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
-		f, err := q.dir.Open(q.file(s.number), os.O_RDONLY)
+		f, err := q.openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {
 			return "", &shortError{end: 0}
 		}
@@ -160,8 +184,8 @@ func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 }
 
 // gather stores in q.lengths the lengths of the messages from offset on that are completely in the
-// window, within the given limits. The first message must be in the window. It returns the offset
-// after the last message.
+// window, within the given limits. The first message must be in the window and verified. It returns
+// the offset after the last message.
 func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 	w := &q.window
 	q.lengths = q.lengths[:0]
@@ -179,6 +203,9 @@ func (q *Queue) gather(offset int64, maxMessages, maxBytes int) (end int64) {
 			return offset
 		}
 		if _, ok, err := w.frame(offset); !ok || err != nil {
+			return offset
+		}
+		if m, err := w.verify(offset, n); m != nil || err != nil {
 			return offset
 		}
 	}
@@ -229,18 +256,33 @@ func (q *Queue) skip(s *segment, from, to int64, reason string) error {
 	q.mu.Lock()
 	q.head.offset = to
 	q.skipped = true
-	if q.segments[len(q.segments)-1] == s {
-		// New messages must not be appended to a corrupt segment.
-		q.sealed = true
-	}
-	kept := s.kept
-	s.kept = true
+	first := q.markCorruptLocked(s)
 	q.changedLocked()
 	q.mu.Unlock()
-	if !kept {
+	if first {
 		q.keep(s)
 	}
 	return &Damage{File: q.file(s.number), From: from, To: to, Reason: reason}
+}
+
+// markCorruptLocked ensures that no messages are appended to s. If it returns true, the caller must call
+// keep.
+func (q *Queue) markCorruptLocked(s *segment) (first bool) {
+	if q.segments[len(q.segments)-1] == s {
+		q.sealed = true
+	}
+	first, s.kept = !s.kept, true
+	return first
+}
+
+// preserve treats s, the segment at the read position, as corrupt without skipping a part of it.
+func (q *Queue) preserve(s *segment) {
+	q.mu.Lock()
+	first := q.markCorruptLocked(s)
+	q.mu.Unlock()
+	if first {
+		q.keep(s)
+	}
 }
 
 // keep preserves a corrupt segment for inspection by linking it to a .bad name. If hard links are

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 )
 
 // A Position is the location of a message in a queue. The zero value precedes all messages.
@@ -71,7 +70,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 	if start.offset >= end {
 		return false, false, nil
 	}
-	f, err := q.dir.Open(q.file(start.segment), os.O_RDONLY)
+	f, _, err := q.openNumber(start.segment)
 	if errors.Is(err, fs.ErrNotExist) { // not damage if the segment was consumed in the meantime
 		return false, q.IsUnread(Position{start.segment, end - 1}), nil
 	}
@@ -81,20 +80,11 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 	defer f.Close()
 	w := window{format: q.format, file: f, end: end}
 	for offset := start.offset; offset < w.end; {
-		length, ok, err := w.frame(offset)
-		next := offset + prefix + length
-		if err == nil && !ok {
-			damaged = true
-			next, err = w.resume(offset)
-		}
-		if short, is := errors.AsType[*shortError](err); is {
-			damaged, w.end = true, short.end
-			continue
-		}
+		message, next, ok, err := w.message(offset)
 		if err != nil {
 			return false, damaged, err
 		}
-		if ok && !visit(Position{start.segment, offset}, w.bytes(offset+prefix, length)) {
+		if damaged = damaged || !ok; ok && !visit(Position{start.segment, offset}, message) {
 			return true, damaged, nil
 		}
 		offset = next

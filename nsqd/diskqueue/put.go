@@ -134,7 +134,11 @@ type piece struct {
 // batch that they belong to, and the number of messages in that batch.
 func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
 	if q.o.Admit != nil {
-		done, err := q.o.Admit(int64(len(frames)))
+		size := int64(len(frames))
+		if q.o.Checksums {
+			size += n * entrySize
+		}
+		done, err := q.o.Admit(size)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -179,6 +183,7 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 				if err = last.file.Sync(); err != nil {
 					break
 				}
+				q.syncChecksums(last.file)
 				last.file.Close()
 				pieces[len(pieces)-1].file = nil
 			}
@@ -195,7 +200,7 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		}
 		last.start, last.end, last.messages = last.end, last.end+fits, messages
 		pieces = append(pieces, last)
-		if err = q.writeAt(last.file, frames[:fits], last.start); err != nil {
+		if err = q.writeFrames(last.file, frames[:fits], last.start); err != nil {
 			break
 		}
 		frames = frames[fits:]
@@ -286,7 +291,8 @@ func (q *Queue) fit(frames []byte, size int64) (bytes, messages int64) {
 }
 
 // reopen opens a segment for appending. It returns nil if the segment must not be extended, because
-// the file is missing, is too short, or has excess bytes that cannot be truncated.
+// the file is missing, is too short, or has excess bytes that cannot be truncated, or because its checksum
+// file is unusable.
 func (q *Queue) reopen(s *segment) (file, error) {
 	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -300,6 +306,10 @@ func (q *Queue) reopen(s *segment) (file, error) {
 		err = f.Truncate(s.size)
 	}
 	if err != nil || size < s.size {
+		f.Close()
+		return nil, nil
+	}
+	if f, err = q.withChecksums(s, f); err != nil {
 		f.Close()
 		return nil, nil
 	}
@@ -323,7 +333,12 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 	for {
 		f, err := q.dir.Open(q.file(number), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 		if err == nil {
-			return &segment{number: number}, f, nil
+			s := &segment{number: number}
+			if f, err = q.withChecksums(s, f); err != nil {
+				q.undo([]piece{{segment: s, file: f, created: true}})
+				return nil, nil, err
+			}
+			return s, f, nil
 		}
 		if !errors.Is(err, fs.ErrExist) {
 			return nil, nil, err
@@ -341,12 +356,12 @@ func (q *Queue) undo(pieces []piece) {
 				p.file.Truncate(0) // in case it cannot be removed
 				p.file.Close()
 			}
-			if err := q.dir.Remove(q.file(p.segment.number)); err != nil {
+			if err := errors.Join(q.dir.Remove(q.file(p.segment.number)), q.removeChecksums(p.segment)); err != nil {
 				q.report(fmt.Errorf("undo a failed write: %w", err))
 			}
 			continue
 		}
-		if err := p.file.Truncate(p.start); err != nil {
+		if err := undoFrames(p.file, p.start); err != nil {
 			q.mu.Lock()
 			q.sealed = true
 			q.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -60,6 +61,11 @@ type Options struct {
 	// it to find the next message after corrupt data. If it is nil, corruption loses the rest of
 	// the segment.
 	Plausible func(head []byte) bool
+
+	// Checksums makes Put record each message in a checksum file. The messages must start with nsqd's
+	// header, and MinMessage must be at least its 26 bytes. With such a MinMessage, existing checksum files
+	// are verified and removed even without this option.
+	Checksums bool
 
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
@@ -116,6 +122,10 @@ type segment struct {
 	kept    bool  // it was preserved as a .bad file
 	keep    bool  // to be renamed to .bad instead of removed
 	strikes int   // I/O errors of Reread since it last gave up a message
+	damaged bool  // a Snapshot has skipped a part of it
+
+	checksummed atomic.Bool // it has a checksum file, or should have one
+	distrusted  spans       // see Distrust
 
 	extents []*extent // of the snapshots that still have to read it
 }
@@ -156,6 +166,7 @@ type Queue struct {
 	held     []held
 	holding  int64 // messages in held
 	depth    int64
+	losses   []loss  // in order; included in depth
 	skipped  bool    // corruption was reported that may have made the depth wrong
 	missed   *Damage // to be reported by the next call of Next
 	sealed   bool    // the last segment accepts no more messages
@@ -185,6 +196,8 @@ type Queue struct {
 	settled  time.Time // when tick last wrote the positions
 	closed   bool
 
+	replaceable atomic.Pointer[func(message []byte) bool] // see Distrust; not guarded by mu
+
 	background sync.WaitGroup // tick
 	closing    iolock.Once
 	closeErr   error
@@ -202,6 +215,9 @@ func Open(dir, name string, o Options) (*Queue, error) {
 
 func open(dir disk, name string, o Options) (*Queue, error) {
 	o = o.withDefaults()
+	if o.Checksums && o.MinMessage < headerSize {
+		return nil, fmt.Errorf("open disk queue %s: Options.Checksums requires a MinMessage of at least %d", name, headerSize)
+	}
 	q := &Queue{
 		dir:    dir,
 		name:   name,
@@ -236,7 +252,8 @@ func (q *Queue) depthLocked() int64 {
 	if q.head == q.tailLocked() {
 		return 0
 	}
-	return max(q.depth, 1)
+	lost, _ := q.lostLocked()
+	return max(q.depth-lost, 1)
 }
 
 // Empty drops all messages, including held ones, and removes the segments. Messages that Next
@@ -284,7 +301,7 @@ func (q *Queue) drop(meta bool) error {
 		q.forgetMeta()
 	}
 	for _, s := range segments {
-		if err := q.dir.Remove(q.file(s.number)); err != nil {
+		if err := errors.Join(q.dir.Remove(q.file(s.number)), q.removeChecksums(s)); err != nil {
 			errs = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err))
 		}
 	}

@@ -150,6 +150,9 @@ func (q *Queue) recover() error {
 	if err != nil {
 		return err
 	}
+	if err := q.findChecksums(meta.tail); err != nil {
+		return err
+	}
 	var missing []*Damage
 	if sound && !complete {
 		missing = q.missing(meta)
@@ -476,7 +479,7 @@ func (q *Queue) removeStale(first int64) {
 			return
 		}
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", name)
-		if err := q.dir.Remove(name); err != nil {
+		if err := errors.Join(q.dir.Remove(name), q.dir.Remove(q.checksumFile(n))); err != nil {
 			q.report(fmt.Errorf("remove a consumed segment: %w", err))
 			return
 		}

@@ -155,6 +155,31 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	return n, true, nil
 }
 
+// message returns the verified message whose frame starts at offset, and the offset of the next frame.
+// If the segment is corrupt there, ok is false. A truncated file shortens the window's segment.
+func (w *window) message(offset int64) (message []byte, next int64, ok bool, err error) {
+	length, ok, err := w.frame(offset)
+	if err == nil && !ok {
+		next, err = w.resume(offset)
+	}
+	if short, is := errors.AsType[*shortError](err); is {
+		w.end = short.end
+		return nil, offset, false, nil
+	}
+	if err != nil || !ok {
+		return nil, next, false, err
+	}
+	message = w.bytes(offset+prefix, length)
+	m, err := w.verify(offset, length)
+	if err != nil {
+		return nil, 0, false, err
+	}
+	if !m.repair(message) {
+		return nil, m.next, false, nil
+	}
+	return message, offset + prefix + length, true, nil
+}
+
 // resume returns the first offset after the corruption at offset where a valid frame starts that is
 // followed by another one or by the end of the segment. If there is none, it returns the end of the
 // segment.

@@ -105,12 +105,15 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	var errs []error
 	for _, f := range rolled {
 		errs = append(errs, f.Sync())
+		q.syncChecksums(f)
 		f.Close()
 	}
 	if out != nil {
 		if err := out.Sync(); err != nil {
 			errs = append(errs, err)
 			q.abandon(out)
+		} else if positions {
+			q.syncChecksums(out)
 		}
 	}
 	if created {
@@ -271,6 +274,9 @@ func (q *Queue) removeSegments(gone []*segment) error {
 			err = q.dir.Rename(name, name+".bad")
 		} else {
 			err = q.dir.Remove(name)
+		}
+		if err == nil {
+			err = q.removeChecksums(s)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("remove a consumed segment: %w", err))

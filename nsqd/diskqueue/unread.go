@@ -1,10 +1,11 @@
 package diskqueue
 
 import (
+	"encoding/binary"
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
+	"syscall"
 )
 
 // unreadChunk is the approximate number of bytes that Snapshot.Read passes to show at a time.
@@ -17,6 +18,8 @@ type Snapshot struct {
 	q       *Queue
 	depth   int64
 	extents []*extent
+
+	replaceable *func([]byte) bool // see Distrust; Read retires it
 }
 
 // An extent is the part of a segment that belongs to a Snapshot.
@@ -34,6 +37,7 @@ func (q *Queue) Snapshot() *Snapshot {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.snapshotLocked()
+	s.replaceable = q.replaceable.Load()
 	for _, e := range s.extents {
 		e.segment.extents = append(e.segment.extents, e)
 	}
@@ -89,7 +93,7 @@ func (q *Queue) retain(s *segment) {
 	extents := slices.Clone(s.extents)
 	q.mu.Unlock()
 	for _, e := range extents {
-		f, err := q.dir.Open(q.file(s.number), os.O_RDONLY)
+		f, err := q.openSegment(s)
 		q.mu.Lock()
 		needed := slices.Contains(s.extents, e)
 		if needed {
@@ -104,7 +108,8 @@ func (q *Queue) retain(s *segment) {
 
 // Read calls show with the messages in the format of PutFrames; frames is valid during the
 // call. damaged reports that messages were skipped because a file is missing, truncated or
-// corrupt. Read may be called once.
+// corrupt. As in Next, a persistent I/O error counts as corruption of the rest of its segment. Read may
+// be called once.
 func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, err error) {
 	var shown int64
 	for _, e := range s.extents {
@@ -112,8 +117,9 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 		switch {
 		case errors.Is(err, errDropped):
 			return damaged, nil
-		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.EIO):
 			damaged = true
+			s.noteDamage(e)
 			continue
 		case err != nil:
 			return damaged, err
@@ -124,11 +130,22 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 			return show(frames, n)
 		})
 		f.Close()
+		if skipped {
+			s.noteDamage(e)
+		}
 		if damaged = damaged || skipped; err != nil {
 			return damaged, err
 		}
 	}
+	s.q.replaceable.CompareAndSwap(s.replaceable, nil)
 	return damaged || shown < s.depth, nil
+}
+
+// noteDamage makes HasDamage report the segment of e.
+func (s *Snapshot) noteDamage(e *extent) {
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
+	e.segment.damaged = true
 }
 
 // errDropped means that the queue removed a segment on purpose and did not retain it.
@@ -136,7 +153,10 @@ var errDropped = errors.New("diskqueue: segment dropped")
 
 // open returns the file of e, which the caller closes.
 func (s *Snapshot) open(e *extent) (file, error) {
-	f, err := s.q.dir.Open(s.q.file(e.segment.number), os.O_RDONLY)
+	f, err := s.q.openSegment(e.segment)
+	for strikes := 1; errors.Is(err, syscall.EIO) && strikes < maxStrikes; strikes++ {
+		f, err = s.q.openSegment(e.segment)
+	}
 	retained, errRetained := s.release(e)
 	switch {
 	case err != nil && (retained != nil || errRetained != nil):
@@ -177,21 +197,17 @@ func (w *window) show(offset int64, show func([]byte, int) error) (damaged bool,
 	var frames []byte
 	n := 0
 	for offset < w.end {
-		length, ok, err := w.frame(offset)
-		next := offset + prefix + length
-		if err == nil && !ok {
-			damaged = true
-			next, err = w.resume(offset)
+		message, next, ok, err := w.message(offset)
+		for strikes := 1; errors.Is(err, syscall.EIO) && strikes < maxStrikes; strikes++ {
+			message, next, ok, err = w.message(offset)
 		}
-		if short, is := errors.AsType[*shortError](err); is {
-			damaged, w.end = true, short.end
-			continue
-		}
-		if err != nil {
+		if errors.Is(err, syscall.EIO) {
+			next = w.end
+		} else if err != nil {
 			return damaged, err
 		}
-		if ok {
-			frames, n = append(frames, w.bytes(offset, next-offset)...), n+1
+		if damaged = damaged || !ok; ok {
+			frames, n = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...), n+1
 		}
 		if offset = next; len(frames) >= unreadChunk {
 			if err := show(frames, n); err != nil {

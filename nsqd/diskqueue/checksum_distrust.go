@@ -1,0 +1,48 @@
+package diskqueue
+
+import (
+	"slices"
+	"sort"
+)
+
+// Distrust makes reads treat an unverified message as corrupt if replaceable returns true for it. The
+// caller must be able to obtain a good copy of such a message, or no longer need it. replaceable must be
+// safe for concurrent use, and must not call the queue.
+//
+// The queue asks replaceable until the next Distrust, or until a later Snapshot was read to its end,
+// because its answers become outdated. A message that it has selected stays corrupt until Close.
+// Distrust does no I/O.
+func (q *Queue) Distrust(replaceable func(message []byte) bool) { q.replaceable.Store(&replaceable) }
+
+// distrusts reports whether the unverified message whose frame starts at offset in s counts as corrupt.
+func (q *Queue) distrusts(s *segment, offset int64, message []byte) bool {
+	replaceable := q.replaceable.Load()
+	selected := replaceable != nil && (*replaceable)(message)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if selected {
+		s.distrusted.add(offset, offset+prefix+int64(len(message)))
+	}
+	return s.distrusted.contains(offset)
+}
+
+// A span is the part of a segment from an offset up to, but excluding, another.
+type span struct{ from, to int64 }
+
+// spans are sorted, and neither overlap nor touch.
+type spans []span
+
+func (s spans) contains(offset int64) bool {
+	i := sort.Search(len(s), func(i int) bool { return s[i].to > offset })
+	return i < len(s) && s[i].from <= offset
+}
+
+func (s *spans) add(from, to int64) {
+	all := *s
+	first := sort.Search(len(all), func(i int) bool { return all[i].to >= from })
+	end := first
+	for ; end < len(all) && all[end].from <= to; end++ {
+		from, to = min(from, all[end].from), max(to, all[end].to)
+	}
+	*s = slices.Replace(all, first, end, span{from, to})
+}

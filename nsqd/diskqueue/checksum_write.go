@@ -1,0 +1,131 @@
+package diskqueue
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// A checksumWriter is a segment that is open for writing, together with its checksum file. Sync covers
+// only the segment. Queue.writing guards the sizes.
+type checksumWriter struct {
+	file
+	checksums file
+	size      int64 // of the checksum file
+	previous  int64 // size before the Put in progress
+}
+
+func (w *checksumWriter) Close() error { return errors.Join(w.checksums.Close(), w.file.Close()) }
+
+// withChecksums prepares f, the open file of s, for appending. It removes the entries after the end of
+// s, which a crash or an earlier segment with that number has left. After an error, f is still open.
+func (q *Queue) withChecksums(s *segment, f file) (file, error) {
+	if !q.o.Checksums {
+		return f, nil
+	}
+	checksums, err := q.dir.Open(q.checksumFile(s.number), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return f, err
+	}
+	var keep int64
+	size, err := checksums.Size()
+	if err == nil && size > 0 && s.size > 0 {
+		r := entryReader{file: checksums}
+		keep, err = r.search(s.size, max(1, s.size/(size/entrySize+1)))
+		if keep *= entrySize; r.file == nil {
+			err = syscall.EIO
+		}
+	}
+	if err == nil && size > keep {
+		err = checksums.Truncate(keep)
+	}
+	if err != nil {
+		checksums.Close()
+		return f, err
+	}
+	s.checksummed.Store(true)
+	return &checksumWriter{file: f, checksums: checksums, size: keep, previous: keep}, nil
+}
+
+// writeFrames appends frames to a segment at offset. Their entries are written first, so that no frame
+// lacks its entry after the process is killed.
+func (q *Queue) writeFrames(f file, frames []byte, offset int64) error {
+	if w, ok := f.(*checksumWriter); ok {
+		pooled := buffers.Get().(*[]byte)
+		entries := appendEntries((*pooled)[:0], frames, offset)
+		w.previous, w.size = w.size, w.size+int64(len(entries))
+		err := q.writeAt(w.checksums, entries, w.previous)
+		if cap(entries) <= maxPooled {
+			*pooled = entries
+			buffers.Put(pooled)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return q.writeAt(f, frames, offset)
+}
+
+// undoFrames undoes the last writeFrames of f, which began at offset.
+func undoFrames(f file, offset int64) error {
+	err := f.Truncate(offset)
+	if w, ok := f.(*checksumWriter); ok && err == nil { // frames that remain keep their entries
+		w.size = w.previous
+		err = w.checksums.Truncate(w.size)
+	}
+	return err
+}
+
+// syncChecksums syncs the checksum file that belongs to f, if there is one. A failure endangers no
+// message, because messages without an entry are still returned.
+func (q *Queue) syncChecksums(f file) {
+	if w, ok := f.(*checksumWriter); ok {
+		if err := w.checksums.Sync(); err != nil {
+			q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): cannot sync a checksum file", q.name), "err", err)
+		}
+	}
+}
+
+// removeChecksums removes the checksum file of s. It follows the removal of s itself.
+func (q *Queue) removeChecksums(s *segment) error {
+	if !s.checksummed.Load() && !q.o.Checksums {
+		return nil
+	}
+	return q.dir.Remove(q.checksumFile(s.number))
+}
+
+// findChecksums determines which segments have checksum files. recorded is the write position in the
+// meta file, or zero.
+//
+// A power failure can lose the checksum file of a new segment. Such a segment gets an empty one, so
+// that its messages count as unverified, also after another restart.
+func (q *Queue) findChecksums(recorded position) error {
+	if q.o.MinMessage < headerSize {
+		return nil
+	}
+	for i, s := range q.segments {
+		name := q.checksumFile(s.number)
+		_, err := q.dir.Size(name)
+		if !errors.Is(err, fs.ErrNotExist) {
+			if err != nil {
+				return err
+			}
+			s.checksummed.Store(true)
+			continue
+		}
+		// Of the new segments, only the last ones can be unsynced.
+		if q.o.Checksums && !(position{segment: s.number}).before(recorded) && len(q.segments)-i <= maxRolled+1 {
+			s.checksummed.Store(true)
+			if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil { // otherwise only this process knows
+				f.Close()
+			}
+		}
+	}
+	// In a segment that mixes messages with and without checksums, the latter would count as unverified.
+	if n := len(q.segments); n > 0 && q.segments[n-1].size > 0 && q.segments[n-1].checksummed.Load() != q.o.Checksums {
+		q.sealed = true
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package diskqueue
+
+import (
+	"slices"
+	"sort"
+)
+
+// A loss is a run of adjacent unread messages that a read has found corrupt. The queue's size excludes
+// them before Next reaches them. Otherwise they would count twice once the caller has put good copies, and
+// a size limit could drop other messages in their place.
+type loss struct {
+	at       position
+	end      int64 // offset after the last message
+	messages int64
+}
+
+// noteLoss records that the frame between at and the offset end is corrupt, unless Next has passed it or
+// it is already recorded.
+func (q *Queue) noteLoss(at position, end int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at.before(q.head) {
+		return
+	}
+	i := sort.Search(len(q.losses), func(i int) bool { return at.before(q.losses[i].at) })
+	if i > 0 {
+		if previous := &q.losses[i-1]; previous.at.segment == at.segment && previous.end >= at.offset {
+			if previous.end == at.offset {
+				previous.end, previous.messages = end, previous.messages+1
+			}
+			return
+		}
+	}
+	q.losses = slices.Insert(q.losses, i, loss{at, end, 1})
+}
+
+// lostLocked returns the number of unread messages that are known to be corrupt, and their size in bytes.
+func (q *Queue) lostLocked() (messages, bytes int64) {
+	for len(q.losses) > 0 && q.losses[0].at.before(q.head) {
+		q.losses = q.losses[1:]
+	}
+	for _, l := range q.losses {
+		messages, bytes = messages+l.messages, bytes+l.end-l.at.offset
+	}
+	return messages, bytes
+}
