@@ -179,6 +179,7 @@ func (b *backlog) releaseDiskLocked() {
 // holdLocked records that messages were read from disk, and returns those that the backlog does not
 // already have. A message can have two records on disk, because of cloneForDisk or after a crash.
 func (b *backlog) holdLocked(messages []*Message) []*Message {
+	b.replaceDamagedParkedLocked(messages)
 	fresh := messages[:0]
 	for _, m := range messages {
 		known := b.known[m.ID]
@@ -220,6 +221,9 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 	}
 	if b.discarded != nil && b.onDisk() == 0 {
 		b.discarded = nil
+	}
+	if b.copies.count > 0 && b.onDisk() == 0 {
+		b.forgetLostCopiesLocked()
 	}
 	b.releaseFinishedLocked()
 	return fresh

@@ -57,6 +57,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		MayLetGo:        letGo,
 		RetryWrite:      s.reserve.spend,
 		Plausible:       plausible,
+		Checksums:       o.Copies > 1,
 		Log:             e.log,
 		Failed: func(err error) {
 			// Corrupt data was logged and is skipped, so the queue remains healthy.

@@ -13,14 +13,18 @@ type parkedView struct {
 	at diskqueue.Position
 }
 
-// viewParkedUnlocking reads parked messages without changing the channel. It omits damaged messages, and
-// messages that have left the index meanwhile.
+// viewParkedUnlocking reads parked messages, which stay parked. It drops damaged messages, and omits
+// messages that have left the index meanwhile. The caller does not hold the disk lock.
 func (c *Channel) viewParkedUnlocking(list []parkedMessage) (views []parkedView, damaged bool, err error) {
 	messages, records, err := c.backlog.readParkedUnlocking(list)
+	for i, m := range messages {
+		if m == nil && c.dropDamagedParkedUnlocking(list[i]) {
+			damaged = true
+		}
+	}
 	now, wall := c.env.clock(), time.Now()
 	for i, m := range messages {
 		if _, parked := c.backlog.parked.get(list[i].ticket); !parked || m == nil {
-			damaged = damaged || parked
 			continue
 		}
 		view := parkedView{viewOf(m, stateDeferred), records[i].Position}

@@ -1,0 +1,76 @@
+package queue
+
+import (
+	"nsqraft/nsqd/internal/idset"
+)
+
+// This file keeps a backlog consistent when its disk queue skips damaged records.
+
+// replaceDamagedParkedLocked drops the earlier records of those messages that are parked, if these records
+// may be damaged. The messages were just read from disk: replication restores a damaged message by
+// appending it, and hold would drop that record as a duplicate. The disk lock is free or the caller's.
+func (b *backlog) replaceDamagedParkedLocked(messages []*Message) {
+	if b.parked.count == 0 || !b.store.queue.HasDamage() {
+		return
+	}
+	duplicates := make(map[uint64]*Message)
+	for _, m := range messages {
+		if b.known[m.ID] == nil && b.isParkedLocked(m.ID) {
+			duplicates[idset.Key(m.ID)] = m
+		}
+	}
+	var replaced []parkedMessage
+	for p := range b.parked.all() {
+		if len(replaced) == len(duplicates) {
+			break
+		}
+		if duplicates[p.key] != nil {
+			replaced = append(replaced, p)
+		}
+	}
+	for _, p := range replaced {
+		m := duplicates[p.key]
+		m.Attempts, m.notBefore = max(m.Attempts, p.attempts), b.dropParkedLocked(p)
+		b.recovered.remove(m)
+	}
+}
+
+// dropDamagedParkedUnlocking drops a message whose record is damaged, and reports whether it was still
+// parked. Otherwise each listing would report the damage again. The caller does not hold the disk lock.
+func (c *Channel) dropDamagedParkedUnlocking(p parkedMessage) bool {
+	b := &c.backlog
+	b.acquireDiskUnlocking()
+	defer b.releaseDiskLocked()
+	_, parked := b.parked.get(p.ticket)
+	if parked && !c.closing {
+		b.dropParkedLocked(p)
+		b.releaseFinishedLocked()
+	}
+	return parked
+}
+
+// dropParkedLocked finishes the record of a parked message, but not the message, which replication can
+// restore. It keeps and returns the deadline. The disk lock is free or the caller's.
+func (b *backlog) dropParkedLocked(p parkedMessage) (until int64) {
+	b.parked.remove(p.ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.ticket).Length))
+	b.held.finish(p.ticket)
+	return b.store.deadlines.unpark(idset.ID(p.key))
+}
+
+// forgetLostCopiesLocked is called when the disk queue has no unread records, although messages still have
+// unread copies. Those records were damaged, so the unfinished messages are in memory only. The caller
+// holds the disk lock.
+func (b *backlog) forgetLostCopiesLocked() {
+	for id, m := range b.known {
+		if !m.hasUnreadCopy {
+			continue
+		}
+		if b.copies.read(m, 0); m.finished {
+			delete(b.known, id)
+			b.store.deadlines.take(id)
+		} else if !m.stored() {
+			b.share.add(m.diskSize())
+		}
+	}
+	b.copies.setBytes(0)
+}
