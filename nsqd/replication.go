@@ -31,7 +31,8 @@ type replicator struct {
 	node   *replication.Node
 	legacy *legacy.Service
 
-	leaving atomic.Bool // the remaining messages go to the replica at shutdown
+	leaving    atomic.Bool // the remaining messages go to the replica at shutdown
+	diskFailed bool        // set by announceExit
 }
 
 // openReplication loads the identity and the replication state. It precedes the loading of the queues.
@@ -60,6 +61,7 @@ func (s *Server) openReplication() (err error) {
 	node, err := s.openNode(&replication.Options{
 		ID: id, Instance: s.instance, Self: s.node,
 		Copies: s.opts.Copies, Required: s.opts.CopiesRequired > 1, TakeoverAfter: s.opts.TakeoverAfter,
+		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
 		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
@@ -142,13 +144,26 @@ func (r *replicator) NewSession(allow func(topic string) error) *replication.Ses
 	return r.node.Replica.NewSession(allow)
 }
 
-// Load implements tcp.Replication. It includes this nsqd's own messages and those it stores for others.
-func (r *replicator) Load() int {
-	load := r.queues.Unfinished()
-	for _, k := range r.Stored() {
-		load += replication.LoadPerCopy + k.Messages
+// Load implements tcp.Replication.
+func (r *replicator) Load(bytes int64) int { return r.node.Replica.Load(bytes, r.Stored()) }
+
+// Remove implements httpapi.Replication.
+func (r *replicator) Remove(primary string) (int64, error) {
+	if r.legacy.Holds(primary) {
+		return 0, legacy.ErrOldFormat
 	}
-	return load
+	return r.node.Replica.Remove(primary)
+}
+
+// Discard implements httpapi.Replication.
+func (r *replicator) Discard(m replication.Removal) cluster.Discarded {
+	result := r.node.Replica.Discard(m)
+	for _, k := range r.legacy.List() {
+		if !k.Connected {
+			result.Unreached = append(result.Unreached, k.Owner)
+		}
+	}
+	return result
 }
 
 // Takeover implements httpapi.Replication.
@@ -173,7 +188,7 @@ func (r *replicator) HandOver() {
 }
 
 // placed reports whether a drain may end. In a hand-over, this nsqd first takes over the copies of
-// absent primaries. A replica must then accept all remaining messages.
+// absent primaries. A replica must then take over all remaining messages.
 func (r *replicator) placed() bool {
 	if !r.leaving.Load() {
 		return true
@@ -182,20 +197,32 @@ func (r *replicator) placed() bool {
 		return false
 	}
 	p := r.node.Primary
-	if status := r.Status(); status == nil || status.Keeper == "" && r.queues.Unfinished() == 0 {
-		return r.queues.Unfinished() == 0
+	if status := r.Status(); status == nil || status.Keeper == "" && r.empty() {
+		return r.empty()
 	}
 	return p.HandOver()
 }
 
 // returning reports whether other nsqds should wait for this one instead of delivering its messages.
 func (r *replicator) returning() bool {
-	return !r.leaving.Load() && r.queues.DataPathError() == nil
+	return !r.leaving.Load() && !r.diskFailed && r.queues.DataPathError() == nil
+}
+
+// empty reports whether this nsqd has no unfinished message. Queues that cannot be read count none, so
+// the ledger is asked too.
+func (r *replicator) empty() bool {
+	return r.queues.Unfinished() == 0 && (r.node == nil || r.node.Primary == nil || !r.node.Primary.Unfinished())
 }
 
 // announceExit is the first step of a shutdown, while the nsqlookupds are still connected.
 func (r *replicator) announceExit() {
-	if r.running() && r.returning() {
+	if !r.running() {
+		return
+	}
+	if p := r.node.Primary; p != nil && r.returning() {
+		r.diskFailed = !p.DiskWorks()
+	}
+	if r.returning() {
 		r.node.AnnounceExit()
 	}
 }
@@ -212,8 +239,8 @@ func (r *replicator) stop() (handedOver bool, err error) {
 	case r.returning():
 		r.node.Leave()
 	case r.leaving.Load():
-		if handedOver = r.node.HandOver(); !handedOver && r.queues.Unfinished() > 0 {
-			err = errors.New("hand-over failed: no replica confirmed that it has the remaining messages")
+		if handedOver = r.node.HandOver(); !handedOver && !r.empty() {
+			err = errors.New("hand-over failed: no replica confirmed that it has taken over the remaining messages; keep this disk")
 		} else if !r.legacy.Settled() || !r.node.Replica.Settled() {
 			err = errors.New("hand-over failed: messages of an absent nsqd remain on this disk")
 		}

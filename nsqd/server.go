@@ -197,7 +197,7 @@ func (s *Server) close() error {
 	errs = append(errs, err)
 	defer s.queues.SpendReserve()()
 	if s.lock != nil {
-		if handedOver || s.queues.Unfinished() == 0 {
+		if handedOver || s.replication.empty() {
 			s.lookupd.Farewell()
 		}
 		errs = append(errs, s.queues.CloseTopics())

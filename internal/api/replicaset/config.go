@@ -103,6 +103,9 @@ const (
 	Retention = 30 * 24 * time.Hour
 )
 
+// FailedOver reports whether the holders deliver the primary's messages.
+func (c Config) FailedOver() bool { return c.State == FailedOver }
+
 // Holders returns the nsqds whose copies may be needed, the replica first.
 func (c Config) Holders() []Member {
 	var all []Member

@@ -128,6 +128,9 @@ func (a *API) Routes() *httpapi.Router {
 
 	v1("GET", "/copies", a.copies)
 	v1("POST", "/copies/take", a.takeCopies)
+	v1("POST", "/copies/remove", a.removeCopy)
+	v1("POST", "/copies/delete", a.discardInCopies(true))
+	v1("POST", "/copies/empty", a.discardInCopies(false))
 	rt.Handle("GET", "/copies/taken", http.HandlerFunc(a.takenCopies))
 
 	v1("GET", "/config/{opt}", a.getConfig)

@@ -168,7 +168,7 @@ func (a *API) publishError(err error) error {
 	if errors.Is(err, replication.ErrNoReplica) {
 		return errNoReplica
 	}
-	if a.queues.DataPathError() == nil && !errors.Is(err, queue.ErrReserved) { // those are logged once, by health
+	if a.queues.DataPathError() == nil && !errors.Is(err, queue.ErrReserved) && !errors.Is(err, replication.ErrDiskFailed) { // those are logged once, by health
 		a.log.Error("publish failed", "err", err)
 	}
 	return errNotWritten

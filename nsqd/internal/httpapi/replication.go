@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strconv"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/replication/legacy"
@@ -25,6 +27,10 @@ type Replication interface {
 	AwaitOpen() error
 	// Takeover queues the stored messages of a lost primary, and returns their number.
 	Takeover(ctx context.Context, primary string) (int64, error)
+	// Remove deletes the copy of a disconnected primary, and returns its number of messages.
+	Remove(primary string) (int64, error)
+	// Discard applies a deletion or emptying to the copies of disconnected primaries.
+	Discard(replication.Removal) cluster.Discarded
 	// Legacy returns the replica for primaries of version 0.4.0 and earlier.
 	Legacy() *legacy.Service
 }
@@ -38,6 +44,17 @@ func (a *API) copies(*http.Request) (any, error) {
 
 // takeCopies handles POST /copies/take, the manual failover of a permanently lost primary.
 func (a *API) takeCopies(req *http.Request) (any, error) {
+	return a.changeCopy(req, "TAKE_FAILED", func(id string) (int64, error) { return a.replication.Takeover(a.stopping, id) })
+}
+
+// removeCopy handles POST /copies/remove.
+func (a *API) removeCopy(req *http.Request) (any, error) {
+	return a.changeCopy(req, "REMOVE_FAILED", a.replication.Remove)
+}
+
+// changeCopy applies change to the copy that the request names, and returns the number of messages. failed
+// is the error code for an unexpected failure.
+func (a *API) changeCopy(req *http.Request, failed string, change func(id string) (int64, error)) (any, error) {
 	params, err := httpapi.Query(req)
 	if err != nil {
 		return nil, err
@@ -46,19 +63,52 @@ func (a *API) takeCopies(req *http.Request) (any, error) {
 		return nil, httpError(err)
 	}
 	id := params.Get("id")
-	taken, err := a.replication.Takeover(a.stopping, id)
+	messages, err := change(id)
 	switch {
 	case errors.Is(err, replication.ErrNoCopy):
 		return nil, httpapi.NewError(http.StatusNotFound, "NOT_KEPT")
 	case errors.Is(err, replication.ErrConnected):
 		return nil, httpapi.NewError(http.StatusConflict, "OWNER_CONNECTED")
+	case errors.Is(err, replication.ErrNoSpace):
+		return nil, httpapi.NewError(http.StatusInsufficientStorage, "NO_SPACE")
+	case errors.Is(err, legacy.ErrOldFormat):
+		return nil, httpapi.NewError(http.StatusConflict, failed+": "+err.Error())
 	case err != nil:
-		a.log.Error("failover failed", "id", id, "taken", taken, "err", err)
-		return nil, httpapi.NewError(http.StatusInternalServerError, "TAKE_FAILED")
+		a.log.Error("failed to change the copy of another nsqd's messages", "path", req.URL.Path, "id", id, "messages", messages, "err", err)
+		return nil, httpapi.NewError(http.StatusInternalServerError, failed)
 	}
 	return struct {
 		Messages int64 `json:"messages"`
-	}{taken}, nil
+	}{messages}, nil
+}
+
+// discardInCopies returns the handler of POST /copies/delete, or else of POST /copies/empty.
+func (a *API) discardInCopies(deletes bool) httpapi.Handler {
+	return func(req *http.Request) (any, error) {
+		params, err := httpapi.Query(req)
+		if err != nil {
+			return nil, err
+		}
+		m := replication.Removal{Delete: deletes}
+		if m.Queue, err = topicArg(params); err != nil {
+			return nil, err
+		}
+		if params.Has("channel") {
+			if !wire.ValidChannel(params.Get("channel")) {
+				return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_CHANNEL")
+			}
+			m.Queue += ":" + params.Get("channel")
+		}
+		if params.Has("dry_run") {
+			if m.DryRun, err = strconv.ParseBool(params.Get("dry_run")); err != nil {
+				return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_DRY_RUN: the value must be true or false")
+			}
+		}
+		if err := a.replication.AwaitOpen(); err != nil {
+			return nil, httpError(err)
+		}
+		return a.replication.Discard(m), nil
+	}
 }
 
 // takenCopies handles GET /copies/taken, which returns the same list as TAKEN.

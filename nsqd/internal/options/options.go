@@ -52,11 +52,13 @@ type Options struct {
 	DiskReserve     int64         `flag:"disk-reserve" usage:"disk space to preallocate beyond the messages in memory, in bytes, so that publishes succeed on a full disk and a shutdown can still write their messages; with 0, nsqd reserves no space, and a shutdown on a full disk loses the messages in memory, as in upstream NSQ"`
 
 	// Message replication.
-	Copies           int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
-	CopiesRequired   int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
-	TakeoverAfter    time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
-	FailureDomain    string        `flag:"failure-domain" usage:"failure domain of this nsqd, such as its Kubernetes node or its rack; replicas are placed in a different failure domain (default: the machine, which containers share)"`
-	CopiesAuthSecret string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
+	Copies            int           `flag:"copies" usage:"number of nsqds that store each message, including this one: 1, or 2 to replicate messages to another nsqd, which delivers them if this host is lost"`
+	CopiesRequired    int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
+	CopiesDiskPercent int           `flag:"copies-disk-percent" usage:"share of the file system of --data-path, in percent, that this nsqd may use as the replica of other nsqds; with 0, it stores no copies"`
+	TakeoverAfter     time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly or its disk fails its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd takeover"`
+	TakeoverAfterStop time.Duration `flag:"takeover-after-stop" usage:"failover delay after a graceful stop, for a host that does not return; it should exceed any restart or upgrade; 0 disables this failover"`
+	FailureDomain     string        `flag:"failure-domain" usage:"failure domain of this nsqd, such as its Kubernetes node or its rack; replicas are placed in a different failure domain (default: the machine, which containers share)"`
+	CopiesAuthSecret  string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
 	// Messages and commands.
 	MsgTimeout      time.Duration `flag:"msg-timeout" usage:"default time that a consumer has to finish a message before it is requeued"`
@@ -139,9 +141,10 @@ func Default() *Options {
 		SyncTimeout:     2 * time.Second,
 		DiskReserve:     8 << 20,
 
-		Copies:         1,
-		CopiesRequired: 1,
-		TakeoverAfter:  time.Minute,
+		Copies:            1,
+		CopiesRequired:    1,
+		CopiesDiskPercent: 50,
+		TakeoverAfter:     time.Minute,
 
 		MsgTimeout:    time.Minute,
 		MaxMsgTimeout: 15 * time.Minute,

@@ -31,13 +31,14 @@ type queueEnv struct {
 	background  *sync.WaitGroup // Broker.Release waits for it
 	stopping    context.Context // cancelled when the server begins to close
 
-	ids      idGenerator
-	refusals refusals
-	policies atomic.Pointer[policy.Set] // see topicTable.applyPolicies
-	moves    atomic.Uint64              // counts the moves between queues, before their sources finish the messages
-	diskLow  atomic.Bool                // the last measurement found less than lowSpace bytes free
-	draining atomic.Bool                // new topics and messages are rejected
-	held     atomic.Bool                // delivery waits until replication knows which messages a failover took
+	ids       idGenerator
+	refusals  refusals
+	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages
+	diskLow   atomic.Bool                // the last measurement found less than lowSpace bytes free
+	published atomic.Bool                // a publish has begun since replicationQueues.Published
+	draining  atomic.Bool                // new topics and messages are rejected
+	held      atomic.Bool                // delivery waits, because a replica may deliver the same messages
 }
 
 // clock returns the monotonic time since the server was created, in nanoseconds.

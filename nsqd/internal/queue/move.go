@@ -201,7 +201,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		return s, receipt, ErrClosing
 	}
 	if d.needsReplica(channels) {
-		if err := t.env.replication.Admit(); err != nil {
+		if err := t.env.replication.Admit(t.name); err != nil {
 			return s, receipt, err
 		}
 	}

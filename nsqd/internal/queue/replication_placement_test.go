@@ -3,6 +3,7 @@ package queue
 import (
 	"crypto/x509"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -11,7 +12,6 @@ import (
 
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/options"
-	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -20,17 +20,20 @@ func TestPrimaryChoosesTheBestPlacedReplica(t *testing.T) {
 		zone, domain string
 		messages     int
 		unreachable  bool
+		copies       int
 	}
 	// The last candidate is the best one. The primary is in zone a and domain a1.
 	runTogether(t, map[string][]candidate{
-		"the least loaded":           {{messages: 200}, {messages: 300}, {messages: 100}},
-		"the reachable one":          {{unreachable: true}, {unreachable: true}, {messages: 900}},
-		"another domain before load": {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2", messages: 900}},
-		"another zone before load":   {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2"}, {zone: "b", domain: "b1", messages: 900}},
+		"the least loaded":              {{messages: 200}, {messages: 300}, {messages: 100}},
+		"the reachable one":             {{unreachable: true}, {unreachable: true}, {messages: 900}},
+		"a replicating one before load": {{}, {messages: 900, copies: 2}},
+		"another domain before load":    {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2", messages: 900}},
+		"another zone before load":      {{zone: "a", domain: "a1"}, {zone: "a", domain: "a2"}, {zone: "b", domain: "b1", messages: 900}},
 	}, func(t *testing.T, candidates []candidate) {
 		r := newReplicationRig(t)
 		for i, c := range candidates {
 			r.replica = r.start(func(o *options.Options) {
+				o.Copies = max(1, c.copies)
 				if o.TopologyZone, o.FailureDomain = c.zone, c.domain; c.unreachable {
 					address, err := net.ResolveTCPAddr("tcp", nsqtest.FreeAddress(t))
 					r.must(err)
@@ -51,7 +54,9 @@ func TestPrimaryReturnsToItsReplica(t *testing.T) {
 	r := newReplicatedPair(t)
 	topic, _ := r.queue(r.primary, "t", "c")
 	r.publish(topic, 0, 10, 0)
-	testkit.Dial(t, r.replica.Server, "LOAD\n").Want(fmt.Sprint(replication.LoadPerCopy + 10))
+	const oneCopy, withoutReplication = 100_000, 1 << 29
+	testkit.Dial(t, r.replica.Server, "LOAD\n").Want(fmt.Sprint(withoutReplication + oneCopy + 10))
+	testkit.Dial(t, r.replica.Server, "LOAD 9000000000000000000\n").Want(fmt.Sprint(math.MaxInt))
 	r.start()
 	r.must(r.primary.Close())
 	r.primary = r.start(withReplica, inDir(r.primary.opts.DataPath))

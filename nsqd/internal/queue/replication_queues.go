@@ -75,24 +75,27 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	}
 	var stores []*store
 	for _, queue := range slices.Sorted(maps.Keys(messages)) {
-		s, err := q.put(queue, messages[queue], foreign)
+		s, receipt, err := q.put(queue, messages[queue], foreign)
 		if err != nil {
 			return err
 		}
 		if s != nil {
 			stores = append(stores, s)
 		}
+		if foreign { // a restore is paced by its own link
+			defer receipt.Wait()
+		}
 	}
-	return errors.Join(forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() }), q.env.metadata.persist())
+	return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })
 }
 
 // put writes messages to the disk queue of a topic or channel, which it creates if necessary, and
-// returns that queue's store.
-func (q *replicationQueues) put(queue string, messages []*Message, foreign bool) (*store, error) {
+// returns that queue's store. After an error, none of them is queued.
+func (q *replicationQueues) put(queue string, messages []*Message, foreign bool) (_ *store, receipt replication.Receipt, err error) {
 	topic, channel, isChannel := strings.Cut(queue, ":")
 	t, err := q.topics.create(topic, false)
 	if err != nil {
-		return nil, err
+		return nil, receipt, err
 	}
 	b, put := t.Ref(), t.enqueue
 	var channels []*Channel
@@ -100,10 +103,13 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 		c := t.FindChannel(channel)
 		if c == nil || foreign { // a copy must not be removed with the messages of a failover
 			if c, err = t.Channel(channel); err != nil {
-				return nil, err
+				return nil, receipt, err
 			}
 		}
 		b, put, channels = c.Ref(), c.enqueue, []*Channel{c}
+	}
+	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
+		return nil, receipt, err
 	}
 	if foreign {
 		number := t.takeIDs(time.Now(), len(messages))
@@ -115,19 +121,19 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 	batch := singles(messages)
 	size := diskSize(batch)
 	if !q.env.reserve.claim(size, rewriteMargin) {
-		return nil, ErrReserved
+		return nil, receipt, ErrReserved
 	}
 	defer q.env.reserve.release(size)
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
-		return nil, ErrClosing
+		return nil, receipt, ErrClosing
 	}
-	t.replicate(t.replicatedQueues(channels), batch)
+	receipt = t.replicate(t.replicatedQueues(channels), batch)
 	if _, err = put(batch, true); err != nil && foreign {
 		b.replication.withdraw(batch)
 	}
-	return b.store, err
+	return b.store, receipt, err
 }
 
 // Discard implements replication.Queues.
@@ -200,6 +206,21 @@ func (q *replicationQueues) Resume() {
 			c.wakeForBacklogLocked()
 			c.mu.Unlock()
 		}
+	}
+}
+
+// Hold implements replication.Queues.
+func (q *replicationQueues) Hold() { q.env.held.Store(true) }
+
+// replicationName is the key of replication's failure in the server's health. No queue has this name.
+const replicationName = " replication"
+
+// SetFailure implements replication.Queues.
+func (q *replicationQueues) SetFailure(err error) {
+	if err == nil {
+		q.env.health.succeeded(replicationName)
+	} else {
+		q.env.health.failed(replicationName, errors.New(err.Error())) // unwrapped, so that no probe clears it
 	}
 }
 

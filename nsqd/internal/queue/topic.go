@@ -141,7 +141,7 @@ func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Recei
 	defer t.publishing.Done()
 	queues := t.replicatedQueues(channels)
 	if len(queues) > 0 {
-		if err := t.env.replication.Admit(); err != nil {
+		if err := t.env.replication.Admit(t.name); err != nil {
 			return nil, err
 		}
 	}
@@ -187,6 +187,9 @@ func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
 	defer t.mu.Unlock()
 	if t.closing || t.env.draining.Load() {
 		return nil, ErrClosing
+	}
+	if !t.env.published.Load() { // publishers do not contend for a value that they only read
+		t.env.published.Store(true)
 	}
 	t.publishing.Add(1)
 	t.packer.packLocked(s)

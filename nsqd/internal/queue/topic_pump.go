@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"nsqraft/nsqd/internal/replication"
 )
 
 // wakePump wakes a pump that is waiting for capacity in the channels.
@@ -53,7 +55,8 @@ func (t *Topic) runPump() {
 		t.pumpStopped.Broadcast()
 	}()
 	b := &t.backlog
-	for t.destinations != nil && !t.closing && b.depthLocked() > 0 {
+	var previous, receipt replication.Receipt
+	for t.destinations != nil && !t.closing && !t.env.held.Load() && b.depthLocked() > 0 {
 		var err error
 		switch room := capacityOfLocked(t.destinations); {
 		case room == 0 || !t.mayLendLocked():
@@ -67,7 +70,9 @@ func (t *Topic) runPump() {
 			channels := t.receiversLocked(countOf(batch))
 			t.passing = int64(countOf(batch))
 			t.mu.Unlock()
-			err = t.moveToChannels(channels, batch)
+			receipt, err = t.moveToChannels(channels, batch)
+			previous.Wait() // keeps the pump one batch ahead of the replica
+			previous = receipt
 			t.mu.Lock()
 			if t.passing = 0; err != nil {
 				b.memory.pushAll(batch)
@@ -96,7 +101,7 @@ func (t *Topic) readAheadUnlocking() error {
 // moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and
 // finishes the batch in the topic. If a channel lacks disk space, the topic lends it the batch instead.
 // After an error, the caller still owns the batch. mu is not held.
-func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
+func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
 	claim, refused := t.admitQueued(channels, batch)
 	defer t.env.reserve.release(claim)
 	given, stored := slices.Clone(batch), false
@@ -109,7 +114,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if t.backlog.replication.log != nil { // a channel may have been deleted since the pump chose it
-		t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given)
+		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given)
 	}
 	errs := make([]error, len(channels))
 	durabilityOf(t.env.opts).forEachChannel(len(channels), func(i int) {
@@ -127,7 +132,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 		if isShortage(err) {
 			borrowers = append(borrowers, channels[i])
 		} else if err != nil {
-			return errors.Join(errs...)
+			return receipt, errors.Join(errs...)
 		}
 	}
 	t.mu.Lock()
@@ -138,7 +143,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) error {
 	} else {
 		t.backlog.finishedLocked(batch)
 	}
-	return nil
+	return receipt, nil
 }
 
 // syncChannels writes nsqd.dat and syncs the channels' disk queues. The topic's disk queue calls it

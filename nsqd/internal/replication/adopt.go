@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"slices"
 	"time"
 
@@ -27,7 +26,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	defer c.publish()
 	fresh := c.deleted
 	if c.store == nil && !fresh {
-		return errors.New("the copy is not loaded yet")
+		return errNotLoaded
 	}
 	c.endSession(false)
 	err := c.create(func(f *copyFacts) {

@@ -1,12 +1,14 @@
 package replication
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/api/cluster"
@@ -32,6 +34,11 @@ type copyFacts struct {
 	Whole         bool          `json:"whole,omitempty"`       // it did so while the copy was in sync
 	Changed       time.Time     `json:"changed"`
 
+	// Also from that session, unless the primary runs version 0.5.0.
+	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
+	Renews            bool          `json:"renews,omitempty"`  // the primary renews its record; see lease.go
+	Partial           bool          `json:"partial,omitempty"` // the copy was never in sync, and no publish has depended on it
+
 	// From a failover.
 	Importing   bool      `json:"importing,omitempty"`   // the messages are being moved into this nsqd's queues
 	Imported    bool      `json:"imported,omitempty"`    // all were moved, and the primary has not returned
@@ -47,6 +54,8 @@ type heldCopy struct {
 	r       *Replica
 	primary string
 	dir     string
+
+	size atomic.Int64 // of the files, in bytes; changed with mu held
 
 	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
 	// It is acquired after mu.
@@ -65,7 +74,10 @@ type heldCopy struct {
 	deleted      bool                    // it has no files
 	dropped      bool                    // it is no longer in Replica.copies
 	diskProblem  string
+	granted      int64 // bytes that the copy may grow before the next measurement; see reserve
+	tight        bool  // the copy is close to its limit
 	supervision
+	importState
 
 	// Guarded by Replica.mu.
 	status cluster.Kept
@@ -113,7 +125,7 @@ func (c *heldCopy) create(change func(*copyFacts)) error {
 	if !c.deleted {
 		return c.update(change)
 	}
-	s, _, err := openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize)
+	s, _, err := openStore(c.r.o.Disk, c.dir, c.r.segmentSize())
 	if err == nil {
 		err = c.update(change)
 	}
@@ -129,19 +141,43 @@ func (c *heldCopy) publish() {
 	s := cluster.Kept{
 		ID: c.primary, Owner: f.Address, Heard: c.heard, TakeoverAfter: f.TakeoverAfter, Left: f.Left, HandedOver: f.HandedOver,
 		Epoch: f.Epoch, Complete: c.completeness == replicaset.Complete, Connected: c.session != nil && !c.session.hello.ReadOnly,
+		PrimaryDown: c.primaryDown && c.session == nil, Importing: f.Importing, TakeoverAfterStop: f.TakeoverAfterStop,
 	}
 	if s.Connected && !s.Complete {
 		s.Began = c.began
 	}
-	if s.Problem = c.diskProblem; s.Problem == "" {
-		s.Problem = c.problem
+	if s.Problem = cmp.Or(c.diskProblem, c.problem); f.Importing {
+		s.Problem = cmp.Or(c.diskProblem, c.importProblem)
 	}
 	if c.store != nil {
 		s.Messages = int(c.store.ledger.count())
+		c.size.Store(c.store.size())
 	}
+	s.Bytes = c.size.Load()
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
 	c.status, c.hidden = s, c.deleted || f.Imported && s.Messages == 0
+}
+
+// streaming reports whether the primary is connected and responsive. mu is held.
+func (c *heldCopy) streaming() bool {
+	s := c.session
+	return s != nil && !s.hello.ReadOnly && s.pulse.silence(c.r.o.Now()) < quietTime
+}
+
+// shrink stores records that only finish messages or change queues, and has their space freed. They also
+// take effect if the write fails: that can cause duplicates after a restart, but frees a full disk. mu is held.
+func (c *heldCopy) shrink(records []record) error {
+	err := c.store.write(records...)
+	if err != nil {
+		for _, r := range records {
+			c.store.ledger.apply(r)
+		}
+		c.store.finishes = true
+	}
+	c.reclaimAll = c.reclaimAll || c.store.ledger.count() == 0
+	signal(c.r.wakeDisk)
+	return err
 }
 
 // sync makes the store durable. mu is held.
@@ -194,9 +230,12 @@ func (c *heldCopy) endSession(clean bool) {
 
 // load reads the store, without holding mu, because that can take seconds.
 func (c *heldCopy) load() {
-	s, damaged, err := openStore(c.r.o.Disk, c.dir, c.r.o.SegmentSize)
+	s, damaged, err := openStore(c.r.o.Disk, c.dir, c.r.segmentSize())
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.deleted || c.store != nil { // an operator has removed it meanwhile
+		return
+	}
 	defer c.publish()
 	if err != nil {
 		c.explainDisk(err)
@@ -224,7 +263,7 @@ func (c *heldCopy) maintain() (more bool) {
 		c.mu.Lock()
 	}
 	defer c.mu.Unlock()
-	if c.session != nil && c.r.o.Now().Sub(c.session.heard) > sessionTimeout {
+	if c.session != nil && c.session.pulse.silence(c.r.o.Now()) > sessionTimeout {
 		c.endSession(false)
 	}
 	s := c.store
@@ -237,7 +276,7 @@ func (c *heldCopy) maintain() (more bool) {
 	var dead []*segment
 	err := s.check()
 	if err == nil {
-		dead, err = s.prepareReclaim(c.reclaimAll)
+		dead, err = s.prepareReclaim(c.reclaimAll, c.tight)
 		c.reclaimAll = false
 	}
 	if err == nil {

@@ -22,6 +22,8 @@ type Disk interface {
 	SyncDir(dir string) error
 	// Remove removes a file or a directory tree, if it exists.
 	Remove(name string) error
+	// Space returns the free and the total space of the file system, in bytes.
+	Space() (free, total int64, err error)
 }
 
 // An Entry is a file or a directory.
@@ -102,6 +104,9 @@ func (d Dir) SyncDir(dir string) error { return datadir.SyncDir(d.path(dir)) }
 
 // Remove implements Disk.
 func (d Dir) Remove(name string) error { return datadir.RemoveAll(d.path(name)) }
+
+// Space implements Disk.
+func (d Dir) Space() (free, total int64, err error) { return datadir.Space(d.Path) }
 
 type admittedFile struct {
 	datadir.File

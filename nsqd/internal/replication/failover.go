@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -22,13 +21,14 @@ const (
 
 // supervision is what a holder remembers about a copy between two calls of StepFailover.
 type supervision struct {
-	pollAt     time.Time
-	running    time.Time // when the registry last listed the primary as running
-	stranger   string    // a process that presented the primary's ID with another key
-	recorded   bool      // the registry knows of this nsqd's failover
-	created    bool      // the queues for the import exist
-	reclaimAll bool
-	problem    string // why a failover is or would be blocked
+	pollAt      time.Time
+	watch       watch
+	primaryDown bool   // the last read of the record did not show a working primary
+	released    bool   // the copy was deleted although the record lists it
+	stranger    string // a process that presented the primary's ID with another key
+	recorded    bool   // the registry knows of this nsqd's failover
+	reclaimAll  bool
+	problem     string // why a failover is or would be blocked
 }
 
 // An action is what a holder does about the copy of a disconnected primary.
@@ -52,12 +52,10 @@ func (r *Replica) StepFailover(ctx context.Context) time.Duration {
 	for _, c := range r.sorted() {
 		c.supervise(ctx)
 		c.mu.Lock()
-		switch more, err := c.importSome(); {
-		case err != nil:
-			c.explain(fmt.Errorf("failed to take over the messages: %w", err))
+		switch more, _ := c.importSome(); { // the status reports an error
 		case more:
 			next = 0
-		case c.facts.Provisional && c.session != nil, c.orphaned():
+		case c.facts.Importing, c.facts.Provisional && (c.session != nil || c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute), c.orphaned():
 			next = min(next, retryInterval)
 		}
 		c.confirm()
@@ -82,11 +80,11 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	o := c.r.o
 	c.mu.Lock()
 	now, session := o.Now(), c.facts.Session
-	if c.session != nil || c.store == nil && !c.deleted {
+	if c.session != nil && c.session.pulse.silence(now) < quietTime || c.store == nil && !c.deleted {
 		c.mu.Unlock()
 		return
 	}
-	if !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout) {
+	if c.session == nil && !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout) {
 		c.explain(c.beginImport())
 	}
 	due := !now.Before(c.pollAt)
@@ -99,18 +97,21 @@ func (c *heldCopy) supervise(ctx context.Context) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.session != nil || c.facts.Session != session {
+	if c.facts.Session != session {
 		return
 	}
-	if c.pollAt = o.Now().Add(pollInterval); err != nil {
-		if o.Now().Sub(c.r.opened) > startupTime {
+	if c.pollAt = now.Add(pollInterval); err != nil {
+		c.watch.read = time.Time{}
+		if c.session == nil && o.Now().Sub(c.r.opened) > startupTime {
+			c.primaryDown = o.Now().Sub(c.heard) > minSilence
 			c.explain(err)
 		}
 		return
 	}
-	if status.Running {
-		c.running = o.Now()
+	if c.observe(status, o.Now()); c.session != nil {
+		return
 	}
+	c.primaryDown = !c.primaryWorks(status, o.Now())
 	c.recorded = c.recorded || status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID
 	act, why := c.decide(status, o.Now())
 	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self, Failover: c.failover(status)}
@@ -122,13 +123,13 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	case inherit:
 		why = c.beginImport()
 	case discard:
-		why = c.delete()
+		why = c.delete("deleting an obsolete copy of another nsqd's messages")
 	case forget:
 		c.drop()
 	case report:
 		proposal.Kind = replicaset.Report
 	case failOver, announce:
-		proposal.Kind, proposal.Forced = replicaset.FailOver, act == announce || c.orphaned()
+		proposal.Kind, proposal.Forced = replicaset.FailOver, act == announce || c.orphaned() || status.Running || status.Stopped && c.facts.TakeoverAfterStop > 0
 	case progress:
 		proposal.Kind = replicaset.Progress
 	case release:
@@ -171,7 +172,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f, self := &c.facts, c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		if obsolete >= 0 || s.Holds(self) && !s.Running {
+		if obsolete >= 0 || s.Holds(self) && (!s.Running || c.released) {
 			return release, nil
 		}
 		return forget, nil
@@ -194,7 +195,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 		return wait, errNoRecord
 	case c.stranger == s.Instance: // the registered primary cannot read this copy
 		return inherit, nil
-	case !s.Running && c.failoverDue(s, now):
+	case c.primaryDown && c.failoverDue(s, now):
 		return failOver, nil
 	case !s.Holds(self):
 		return report, nil
@@ -209,7 +210,7 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	sameProcess := f.Instance == s.Instance || f.Instance == ""
 	switch recorded := s.Failover; {
 	case s.Epoch == 0:
-	case !c.recorded && sameProcess && (!s.Running || f.HandedOver):
+	case !c.recorded && sameProcess && (c.primaryDown || f.HandedOver):
 		return announce
 	case !s.Holds(self) && s.Running:
 		return report
@@ -219,22 +220,25 @@ func (c *heldCopy) decideAfterFailover(s replicaset.Status) action {
 	return wait
 }
 
-// failoverDue reports whether to propose the failover of a primary that is not running. mu is held.
+// failoverDue reports whether to propose the failover of a primary that does not work. mu is held.
 func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	if s.State == replicaset.FailedOver || s.Replaced || c.orphaned() {
 		return true
 	}
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
-	if !inSync && c.running.After(since) { // the primary went on without this nsqd
-		since = c.running
+	if !inSync && c.watch.alive.After(since) { // the primary went on without this nsqd
+		since = c.watch.alive
 	}
 	// A record that is older than the copy was restored from a backup.
 	left, delay := s.Stopped, s.TakeoverAfter
 	if c.facts.Instance == s.Instance || c.facts.Epoch > s.Epoch {
 		left, delay = left || c.facts.Left, c.facts.TakeoverAfter
 	}
-	return !left && delay > 0 && now.Sub(since) > delay
+	if left {
+		delay = c.facts.TakeoverAfterStop
+	}
+	return delay > 0 && now.Sub(since) > delay
 }
 
 // failover describes this nsqd's failover for the record s. mu is held.
@@ -263,21 +267,32 @@ func (c *heldCopy) explain(err error) {
 	c.publish()
 }
 
-// delete removes the files of the copy. mu is held.
-func (c *heldCopy) delete() error {
-	c.r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "owner", c.facts.Address)
+// delete removes the files of the copy, and logs the reason. mu is held.
+func (c *heldCopy) delete(reason string) error {
+	c.r.o.Log.Info(reason, "owner", c.facts.Address)
 	// Without its finish records, a partly removed copy would look unfinished. The facts go last,
 	// so that the next start repeats the removal.
-	segments, s := c.store.segments, c.store
-	c.closeStore()
-	if err := s.drop(slices.Clone(segments)); err != nil {
-		return err
+	if s := c.store; s != nil {
+		c.closeStore()
+		if err := s.drop(slices.Clone(s.segments)); err != nil {
+			return err
+		}
 	}
 	if err := c.r.o.Disk.Remove(c.dir); err != nil {
 		return err
 	}
-	c.deleted, c.facts = true, copyFacts{}
+	c.deleted, c.facts, c.diskProblem = true, copyFacts{}, ""
+	c.size.Store(0)
 	return nil
+}
+
+// release is delete for a copy that the record does not list as obsolete. mu is held.
+func (c *heldCopy) release(reason string) error {
+	c.endSession(false)
+	err := c.delete(reason)
+	c.released, c.pollAt = err == nil, time.Time{}
+	signal(c.r.wakeFailover)
+	return err
 }
 
 // drop removes a deleted copy from the replica. mu is held.

@@ -25,10 +25,12 @@ type Queue struct {
 // A Log receives the changes of an nsqd's durable queues. Only Save does I/O, so the other methods
 // may be called with the queues' locks held.
 type Log interface {
-	// Admit returns ErrNoReplica if a publish must be refused.
-	Admit() error
+	// Admit returns ErrNoReplica, or an error that wraps ErrDiskFailed, if a publish to the topic must
+	// be refused.
+	Admit(topic string) error
 	// Append is called before the messages are queued, and so before a consumer can finish them.
-	// It does not retain the batches.
+	// The batches belong to one topic, and are not retained. The caller must wait for the receipt
+	// before it appends much more, because nothing else bounds the messages in transit.
 	Append(batches []Batch) Receipt
 	// Finish reports messages that left a queue, by their keys. It does not retain keys.
 	Finish(queue string, keys []idset.Range)
@@ -58,18 +60,31 @@ type Queues interface {
 	// Create creates the missing queues. A topic passes on no message until all its channels exist.
 	Create([]Queue) error
 	// Restore durably queues this nsqd's own messages again, with their IDs. Import does so with
-	// another nsqd's messages, and assigns new IDs. Each batch names one queue.
+	// another nsqd's messages, and assigns new IDs. Each batch names one queue. In an Import that is
+	// the same queue, which has none of the messages after any error but a failed fsync.
 	Restore([]Batch) error
 	Import([]Batch) error
+	// Awaited reports whether a queue is empty and has consumers for its next messages.
+	Awaited(queue string) bool
+	// Reclaim frees the disk space of a queue's finished messages as far as possible.
+	Reclaim(queue string)
 	// Discard drops the queued messages with these keys, because they were finished elsewhere. It
 	// takes ownership of keys.
 	Discard(queue string, keys *idset.Set)
-	// Resume starts delivery, which a Primary holds back at first.
+	// Resume starts delivery, which a Primary holds back at first. Hold stops it again.
 	Resume()
+	Hold()
 	// Unfinished returns the number of unfinished messages, counted per channel.
 	Unfinished() int
+	// Size estimates the bytes of a copy of the unfinished messages: if the channels of each topic
+	// share all bodies, and if they share none.
+	Size() (shared, separate int64)
+	// Published reports whether a client has tried to publish since the last call.
+	Published() bool
 	// Health returns an error while the nsqd cannot store messages safely.
 	Health() error
+	// SetFailure makes Health return err, until it is called with nil.
+	SetFailure(err error)
 }
 
 // A Cursor reads a snapshot. It may return a message twice, and skips damaged ones.
@@ -96,6 +111,7 @@ var ErrUnsupported = errors.New("upstream and older nsqlookupds do not support r
 type Network interface {
 	// Connect does not block. It dials l.Address, and then advances l until it has ended.
 	Connect(l *Link)
-	// Loads returns how many messages each nsqd stores, or math.MaxInt if it does not respond.
-	Loads(ctx context.Context, addresses []string) []int
+	// Loads returns the result of each nsqd's Replica.Load for a copy of that many bytes, or
+	// math.MaxInt if it does not respond.
+	Loads(ctx context.Context, addresses []string, bytes int64) []int
 }

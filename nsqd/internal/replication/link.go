@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	// responseTimeout is how long a link waits for the next response, and so bounds a publisher's
-	// wait for a frozen replica.
+	// responseTimeout is how long a link waits for the next response or other progress, and so bounds a
+	// publisher's wait for a frozen replica.
 	responseTimeout = 3 * time.Second
 	// heartbeatInterval is the interval between the empty requests on an idle link.
 	heartbeatInterval = time.Second
-	// maxBehind bounds the bytes that are queued for a replica. A link that exceeds it is closed.
+	// maxBehind bounds the queued bytes of finishes and requeues, for which no writer waits. A link that
+	// exceeds it is closed.
 	maxBehind = 64 << 20
 )
 
@@ -36,7 +37,7 @@ const (
 var errMerged = errors.New("the copy was merged")
 
 // A Link is a primary's connection to one holder. A read-only link merges the copy of a former
-// replica and then ends.
+// replica, trims it if necessary, and then ends.
 //
 // The Network writes the commands from Next, passes responses to Receive, calls Tick a few times per
 // second, and calls Work from one goroutine. It calls Fail if the connection breaks, and Release
@@ -65,12 +66,17 @@ type Link struct {
 	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
 	markSize    int               // bytes that were queued with it, which do not count towards maxBehind
 	covered     map[string]uint64 // marked, for the last answered requestSync
+	refused     refusals          // since the link was last synced
+	reverifyAt  time.Time         // see reverificationDue
+	last        *request          // of a read-only link, which ends with its response
+	handOver    *handOver         // nil unless one was requested
+	unlisted    bool              // the last check did not find the holder in the registry
 
 	merge
 }
 
 // newLink returns a link whose greeting is queued. p.mu is held.
-func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool) *Link {
+func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool, bytes int64) *Link {
 	l := &Link{
 		p: p, node: node, readOnly: readOnly, holder: replicaset.Member{ID: node.ID, Address: node.HTTP},
 		relayed: node.ID == "" && p.o.Legacy != nil,
@@ -79,6 +85,7 @@ func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool) *
 	text, _ := json.Marshal(hello{ // cannot fail
 		Primary: p.o.ID, Key: p.key, Instance: p.o.Instance, Address: address, To: node.ID, Epoch: p.config.Epoch,
 		TakeoverAfter: p.o.TakeoverAfter, Required: p.o.Required, ReadOnly: readOnly,
+		Revision: revision, Bytes: bytes, TakeoverAfterStop: p.o.TakeoverAfterStop,
 	})
 	l.out.send(requestHello, text)
 	return l
@@ -102,8 +109,19 @@ func (l *Link) Next(written []byte) []byte {
 	return data
 }
 
+// Progress records that the holder is still at work on its next response.
+func (l *Link) Progress() {
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	l.waiting = l.p.o.Now()
+}
+
 // Receive handles a response, and takes ownership of it.
 func (l *Link) Receive(response []byte) {
+	if len(response) >= responseHeader && binary.BigEndian.Uint64(response) == 0 {
+		l.Progress()
+		return
+	}
 	p := l.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,27 +133,30 @@ func (l *Link) Receive(response []byte) {
 		l.end(errors.New("received a response that matches no request"))
 		return
 	}
+	defer close(req.done)
+	flags, payload, wasProvisional := response[8], response[responseHeader:], l.provisional
 	l.heard = p.o.Now()
 	l.waiting, l.position = l.heard, max(l.position, req.position)
-	wasProvisional := l.provisional
-	l.provisional = response[8]&flagProvisional != 0
-	req.replicated = l.recorded()
-	close(req.done)
+	l.provisional, req.replicated = flags&flagProvisional != 0, l.recorded()
 	if len(l.out.sent) == maxInFlight-1 {
 		signal(l.urgent)
 	}
-	switch req.kind {
-	case requestHello, requestFetch:
-		l.reply = response[responseHeader:]
-	case requestSync:
-		l.phase, l.covered, l.marked, l.markSize = synced, l.marked, nil, 0
+	switch h := l.handOver; {
+	case flags&flagRefused != 0:
+		l.noteRefusals(req, payload)
+	case req == l.last:
+		l.trimmed()
+	case req.kind == requestHandOff && flags&flagPending == 0: // an earlier version, or nothing to move
+		h.accepted, p.left, p.handedOver = true, true, true
+	case req.kind == requestHandOff, h != nil && h.accepted:
+		h.accepted, h.pending = true, flags&flagPending != 0
+	case req.kind == requestHello, req.kind == requestFetch:
+		l.reply = payload
+	case req.kind == requestSync:
+		l.phase, l.covered, l.marked, l.markSize, l.refused = synced, l.marked, nil, 0, nil
 		p.linkSynced(l)
-	case requestHandOff:
-		p.left, p.handedOver = true, true
-	case requestRecords:
-		if l.phase == synced && l.provisional == wasProvisional {
-			return
-		}
+	case l.phase == synced && l.provisional == wasProvisional:
+		return
 	}
 	signal(l.workable)
 }
@@ -155,8 +176,13 @@ func (l *Link) Tick() {
 	case l.phase == ended:
 	case len(l.out.sent) > 0 && now.Sub(l.waiting) > responseTimeout:
 		l.end(fmt.Errorf("no response within %v", responseTimeout))
-	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional):
+	case l.out.bytes-l.out.bodies > maxBehind+l.markSize:
+		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
+	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil):
 		l.send(requestRecords, nil)
+	}
+	if l.reverificationDue() {
+		signal(l.workable)
 	}
 }
 

@@ -73,7 +73,11 @@ func (l *Link) nextStep() func() error {
 		return l.scanSome
 	case l.phase == repairing && l.fetching == nil:
 		l.fetch()
-	case l.phase == synced && l.marked == nil && !l.coversMerged():
+	case l.handOver != nil:
+		if h := l.handOver; h.accepted && !h.pending && !l.p.left {
+			return l.endHandOver
+		}
+	case l.phase == synced && l.marked == nil && !l.coversMerged(), l.reverificationDue():
 		l.mark()
 	}
 	return nil
@@ -102,12 +106,15 @@ func (l *Link) accept(reply []byte) (err error) {
 	// A queue that only nsqd.dat has lost still has its files, which the scan must see.
 	maps.DeleteFunc(own, func(_ string, a *account) bool { return a.unfinished.Empty() })
 	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {
-		return fmt.Errorf("create the queues that the replica lists: %w", err)
+		return p.repairFailed(fmt.Errorf("create the queues that the replica lists: %w", err))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.phase == ended {
 		return nil
+	}
+	if l.remote = remote; l.mayRelease() { // only a scan shows that the copy is not needed
+		p.verified = false
 	}
 	if l.verifies = !p.verified; l.verifies { // one link at a time may add messages to the ledger
 		if l.readOnly && p.streaming() != nil {
@@ -116,7 +123,8 @@ func (l *Link) accept(reply []byte) (err error) {
 			other.end(errMergeLater)
 		}
 	}
-	l.phase, l.remote, l.holder.ID, l.need = scanning, remote, remote.Holder, make(map[string]*idset.Set)
+	l.phase, l.holder.ID, l.need = scanning, remote.Holder, make(map[string]*idset.Set)
+	p.alone = p.alone && l.readOnly
 	delete(p.merged, l.holder.ID)
 	for _, queue := range p.ledger.names() {
 		own, theirs := p.ledger[queue], remote.ledger.account(queue)
@@ -199,7 +207,7 @@ func (l *Link) scanSome() error {
 	}
 	batches, err := l.scan.cursor.Next()
 	if err != nil && err != io.EOF {
-		return fmt.Errorf("read the backlog of %s: %w", queue, err)
+		return p.repairFailed(fmt.Errorf("read the backlog of %s: %w", queue, err))
 	}
 	keys := make([]*idset.Set, len(batches))
 	for i, b := range batches {
@@ -326,10 +334,14 @@ func (l *Link) fetch() {
 		return
 	}
 	l.phase, l.repaired = verifying, true
-	if l.noteMerged(); l.readOnly {
-		l.end(errMerged)
+	if l.readOnly {
+		l.trim()
 	} else {
+		l.noteMerged()
 		l.mark()
+	}
+	if len(l.p.unmerged()) == 0 {
+		l.p.repairs = streak{}
 	}
 }
 
@@ -366,13 +378,15 @@ func (l *Link) restore(reply []byte) error {
 	}
 	p.mu.Unlock()
 	if err := p.o.Queues.Restore(batches); err != nil {
-		err = fmt.Errorf("restore messages from the replica: %w", err)
+		err = p.repairFailed(fmt.Errorf("restore messages from the replica: %w", err))
 		l.Fail(err)
 		p.Damaged() // the ledger may list messages that were not queued
 		return err
 	}
 	p.mu.Lock()
-	l.fetching = nil
+	if l.fetching = nil; len(batches) > 0 {
+		p.repairs = streak{}
+	}
 	p.mu.Unlock()
 	return nil
 }

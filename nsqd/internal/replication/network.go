@@ -40,6 +40,7 @@ func (n *tcpNetwork) Connect(l *Link) {
 			l.Fail(err)
 			return
 		}
+		conn.receiving = l.Progress
 		var all sync.WaitGroup
 		if l.relayed {
 			all.Go(func() { l.Fail(l.p.o.Legacy.Relay(n.ctx, l, conn)) })
@@ -130,7 +131,7 @@ func work(l *Link) {
 }
 
 // Loads implements Network.
-func (n *tcpNetwork) Loads(ctx context.Context, addresses []string) []int {
+func (n *tcpNetwork) Loads(ctx context.Context, addresses []string, bytes int64) []int {
 	select {
 	case <-time.After(rand.N(probeJitter)):
 	case <-ctx.Done():
@@ -141,7 +142,7 @@ func (n *tcpNetwork) Loads(ctx context.Context, addresses []string) []int {
 	var probes sync.WaitGroup
 	for i, address := range addresses {
 		probes.Go(func() {
-			answer, err := n.peers.Ask(ctx, address, "LOAD\n", maxControl)
+			answer, err := n.peers.Ask(ctx, address, "LOAD "+strconv.FormatInt(bytes, 10)+"\n", maxControl)
 			if err == nil {
 				loads[i], err = strconv.Atoi(string(answer))
 			}

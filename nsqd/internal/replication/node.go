@@ -50,6 +50,7 @@ func (n *Node) Run() {
 		n.run(p.wakeConfig, p.StepConfig)
 		n.run(p.wakeLinks, p.StepLinks)
 		n.run(nil, func(context.Context) time.Duration { return p.StepLedger() })
+		n.run(nil, func(context.Context) time.Duration { return p.StepHealth() })
 	}
 }
 
@@ -94,8 +95,8 @@ func (n *Node) Leave() {
 	}
 }
 
-// HandOver makes a last attempt to have the replica deliver this nsqd's messages, and reports
-// whether it has accepted them.
+// HandOver makes a last attempt to have the replica deliver this nsqd's messages, and returns the result
+// of Primary.HandOver.
 func (n *Node) HandOver() bool {
 	p := n.Primary
 	if p == nil {
@@ -106,7 +107,7 @@ func (n *Node) HandOver() bool {
 		accepted = p.HandOver()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return accepted || p.streaming() == nil && !p.handedOver
+		return accepted || p.streaming() == nil && !p.left
 	})
 	return accepted
 }

@@ -15,11 +15,13 @@ type Options struct {
 	// Self returns how this nsqd is registered. It is first called by a Step method or a Session.
 	Self func() replicaset.Node
 
-	Copies        int           // --copies
-	Required      bool          // --copies-required=2
-	TakeoverAfter time.Duration // --takeover-after
-	SyncWrites    bool          // --sync-every=1: a replica syncs before it acknowledges
-	SegmentSize   int64         // of a copy's files, in bytes
+	Copies            int           // --copies
+	Required          bool          // --copies-required=2
+	TakeoverAfter     time.Duration // --takeover-after
+	TakeoverAfterStop time.Duration // --takeover-after-stop
+	DiskPercent       int           // --copies-disk-percent
+	SyncWrites        bool          // --sync-every=1: a replica syncs before it acknowledges
+	SegmentSize       int64         // the most for a copy's files, in bytes
 
 	Queues   Queues
 	Registry Registry

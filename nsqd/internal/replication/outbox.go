@@ -23,23 +23,29 @@ type request struct {
 	number   uint64
 	data     []byte // the whole command; nil once it was handed to the connection
 	size     int
+	bodies   int   // the part of size in recordPut
 	position int64 // Primary.position after the last Append in this request or before it
 
 	done       chan struct{} // closed when the request is answered or abandoned
 	replicated bool          // a recorded replica has acknowledged it; set before done is closed
+	refused    refusals      // the exceptions; set before done is closed
 }
 
 // A Receipt tracks appended messages. The zero value means that they were not sent to a replica.
-type Receipt struct{ request *request }
+type Receipt struct {
+	request *request
+	topic   string
+}
 
 // Wait reports whether a replica that the registry knows has acknowledged the messages. It returns
-// within the link's timeout.
+// when the link makes no progress.
 func (r Receipt) Wait() bool {
 	if r.request == nil {
 		return false
 	}
 	<-r.request.done
-	return r.request.replicated
+	_, refused := r.request.refused[r.topic]
+	return r.request.replicated && !refused
 }
 
 // An outbox batches records into requests and tracks them until they are answered.
@@ -49,6 +55,7 @@ type outbox struct {
 	sent     []*request // oldest first
 	finishes map[string][]idset.Range
 	bytes    int // in all three lists
+	bodies   int // the part of bytes in recordPut
 	number   uint64
 	spare    []byte
 }
@@ -68,9 +75,12 @@ func (o *outbox) add(r record) *request {
 	if o.open == nil || len(o.open.data) >= requestSize {
 		o.begin(requestRecords)
 	}
-	req := o.open
+	req, before := o.open, o.open.size
 	req.data = r.appendTo(req.data)
 	o.bytes, req.size = o.bytes+len(req.data)-req.size, len(req.data)
+	if r.kind == recordPut {
+		req.bodies, o.bodies = req.bodies+req.size-before, o.bodies+req.size-before
+	}
 	return req
 }
 
@@ -146,7 +156,7 @@ func (o *outbox) answered(number uint64) *request {
 		return nil
 	}
 	req := o.sent[0]
-	o.sent, o.bytes = o.sent[1:], o.bytes-req.size
+	o.sent, o.bytes, o.bodies = o.sent[1:], o.bytes-req.size, o.bodies-req.bodies
 	return req
 }
 

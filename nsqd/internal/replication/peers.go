@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +52,8 @@ type Conn struct {
 	net.Conn
 	in     *bufio.Reader
 	verify func() error // nil without TLS
+
+	receiving func() // called for each part of a large response; may be nil
 }
 
 // Dial connects to the TCP address of an nsqd.
@@ -175,7 +178,7 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 		if size < 0 || size > int64(limit) {
 			return nil, fmt.Errorf("invalid response size of %d bytes", size)
 		}
-		body, err := readGrowing(c.in, size)
+		body, err := c.readBody(size)
 		if err != nil {
 			return nil, err
 		}
@@ -194,14 +197,21 @@ func (c *Conn) Response(limit int) ([]byte, error) {
 	}
 }
 
-// readGrowing reads size bytes, and allocates a large buffer only as the bytes arrive.
-func readGrowing(r io.Reader, size int64) ([]byte, error) {
-	if size <= 2*readLimit {
-		b := make([]byte, size)
-		_, err := io.ReadFull(r, b)
-		return b, err
+// partSize is the number of bytes that readBody reads at a time.
+const partSize = 32 << 10
+
+// readBody reads size bytes, and allocates a large buffer only as the bytes arrive.
+func (c *Conn) readBody(size int64) ([]byte, error) {
+	body := make([]byte, 0, min(size, 2*readLimit))
+	for int64(len(body)) < size {
+		if len(body) > 0 && c.receiving != nil {
+			c.receiving()
+		}
+		n := int(min(size-int64(len(body)), partSize))
+		body = slices.Grow(body, n)[:len(body)+n]
+		if _, err := io.ReadFull(c.in, body[len(body)-n:]); err != nil {
+			return nil, err
+		}
 	}
-	var b bytes.Buffer
-	_, err := io.CopyN(&b, r, size)
-	return b.Bytes(), err
+	return body, nil
 }

@@ -3,8 +3,8 @@ package replication
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/api/cluster"
@@ -13,9 +13,9 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 )
 
-// A Primary replicates an nsqd's own messages. It implements Log. Three independent steps advance
-// it, so that an unavailable registry delays neither of the others: StepConfig, StepLinks and
-// StepLedger. Each returns the time until it is due again, and must not overlap with itself.
+// A Primary replicates an nsqd's own messages. It implements Log. Four independent steps advance
+// it, so that neither the registry nor the disk delays the others: StepConfig, StepLinks, StepLedger and
+// StepHealth. Each returns the time until it is due again, and must not overlap with itself.
 //
 // With Options.Copies of 1, a Primary only merges the copies of an earlier run, releases them, and
 // then does nothing.
@@ -23,33 +23,34 @@ type Primary struct {
 	// Read-only.
 	o          *Options
 	key        string
-	opened     time.Time
 	wakeConfig chan struct{}
 	wakeLinks  chan struct{}
 
-	saving iolock.Mutex // held while the ledger is written; acquired before mu
+	saving   iolock.Mutex // held while the ledger is written; acquired before mu
+	resuming sync.Mutex   // held while delivery is started or stopped; acquired before mu
+	failed   atomic.Bool  // failure is not nil
 
-	mu         sync.Mutex // never held during I/O or a call of Queues
-	ledger     ledger
-	open       map[string]bool // the queues that exist in this process
-	empties    map[string]int  // how often each queue was emptied before the ledger was verified
-	dirty      bool            // the ledger or config has changed since it was saved
-	saveFailed bool
-	retired    bool   // see retire
-	verified   bool   // the ledger was compared with the queues, and no damage was found since
-	intact     uint64 // a random number that changes whenever messages or the ledger are lost
-	position   int64  // the number of messages appended, counted per channel
+	mu       sync.Mutex // never held during I/O or a call of Queues
+	opened   time.Time  // when the primary was opened, or came back after a disk failure
+	ledger   ledger
+	open     map[string]bool // the queues that exist in this process
+	empties  map[string]int  // how often each queue was emptied before the ledger was verified
+	dirty    bool            // the ledger or config has changed since it was saved
+	retired  bool            // see retire
+	verified bool            // the ledger was compared with the queues, and no damage was found since
+	intact   uint64          // a random number that changes whenever messages or the ledger are lost
+	position int64           // the number of messages appended, counted per channel
 
 	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
 	greeted    map[string]bool   // the holders whose finishes were applied
 	heir       string            // the holder that the registry named in a failover of this nsqd
-	holding    bool              // delivery has not started yet
+	holding    bool              // delivery is held back
 	left       bool              // the nsqd is exiting, or needs no Primary any more
-	handingOff *Link             // the link on which a hand-over was requested
 	handedOver bool
 
 	configState
+	diskState
 	placement
 }
 
@@ -70,16 +71,16 @@ func (p *Primary) inSync() *Link {
 }
 
 // Admit implements Log.
-func (p *Primary) Admit() error {
-	if !p.o.Required {
+func (p *Primary) Admit(topic string) error {
+	if !p.o.Required && !p.failed.Load() {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.refusing() {
+	if p.failure == nil && (p.refusing() || p.o.Required && p.main.refused[topic] != "") {
 		return ErrNoReplica
 	}
-	return nil
+	return p.failure
 }
 
 func (p *Primary) refusing() bool {
@@ -111,16 +112,13 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	}
 	p.dirty = true
 	l := p.streaming()
-	if l != nil && l.out.bytes > maxBehind+l.markSize {
-		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
-	}
-	if l == nil || l.phase == ended {
+	if l == nil {
 		return Receipt{}
 	}
 	req := l.out.add(putRecord(b))
 	req.position = p.position
 	signal(l.urgent)
-	return Receipt{req}
+	return Receipt{req, topicOf(b.Queues[0])}
 }
 
 // Finish implements Log.
@@ -242,7 +240,7 @@ var errRescan = errors.New("this nsqd found damage on its disk and compares its 
 func (p *Primary) Damaged() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.verified = false
+	p.verified, p.dirty = false, true // the save tests the disk
 	p.invalidateMerges(nil)
 }
 
@@ -286,31 +284,13 @@ func (p *Primary) watermark() watermark {
 }
 
 // replicated reports whether an in-sync replica has the messages up to w, unless some may be lost.
-// It is true with --copies=1, which promises no second copy.
+// It is true if none is left, and with --copies=1, which promises no second copy.
 func (p *Primary) replicated(w watermark) (replicated, lost bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.inSync()
 	lost = p.o.Copies > 1 && w.Intact != 0 && w.Intact != p.intact
-	return !lost && (p.o.Copies < 2 || l != nil && l.position >= w.position), lost
-}
-
-// HandOver asks an in-sync replica to deliver this nsqd's messages, and reports whether one has
-// accepted. It does not block, and is called until it returns true. No more messages may be queued.
-func (p *Primary) HandOver() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	l := p.inSync()
-	if l == nil || p.handingOff == l || p.handedOver {
-		return p.handedOver
-	}
-	// Until the registry lists the earlier replicas as obsolete, they would deliver their copies too.
-	recorded := p.config.Replica.ID == l.holder.ID && l.coversMerged() && len(p.superseded(l.covered)) == 0
-	if recorded || l.relayed || p.registryFails() {
-		p.handingOff = l
-		l.send(requestHandOff, nil)
-	}
-	return p.handedOver
+	return !lost && (p.o.Copies < 2 || p.verified && p.ledger.count() == 0 || l != nil && l.position >= w.position), lost
 }
 
 // Leave tells the replica that this nsqd exits and will return. It starts no more links.
@@ -319,7 +299,7 @@ func (p *Primary) Leave() Receipt {
 	defer p.mu.Unlock()
 	p.left = true
 	if l := p.streaming(); l != nil && !p.handedOver {
-		return Receipt{l.send(requestLeave, nil)}
+		return Receipt{request: l.send(requestLeave, nil)}
 	}
 	return Receipt{}
 }
@@ -367,11 +347,17 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		if p.cloned {
 			s.Problem = replicaset.ErrCloned.Error()
 		}
+		if p.failure != nil {
+			s.Problem, s.DiskFailure = p.failure.Error(), p.failure.Error()
+		}
 		return s
 	}
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
-	if s.Complete = l.phase == synced && p.config.State == replicaset.InSync && p.config.Replica.ID == l.holder.ID; s.Complete {
+	recorded := p.config.Replica.ID == l.holder.ID && (p.config.State == replicaset.InSync || l.handOver != nil)
+	if s.Complete = l.phase == synced && recorded; s.Complete {
 		s.State = cluster.ReplicationInSync
+	} else if len(l.refused) > 0 {
+		s.Problem = l.refusalProblem()
 	} else if l.phase == synced && p.registryFails() {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configErr.Error()
 	}

@@ -117,7 +117,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
 		p.started = false
 		return
 	}
-	if c.State == replicaset.FailedOver && p.started { // holders now know finishes that this nsqd lacks
+	if c.FailedOver() && p.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "nsqd", c.Failover.By.Address)
 		clear(p.merged)
 	}
@@ -146,7 +146,8 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	}
 	next := replicaset.Proposal{Primary: self, Epoch: p.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
-	case p.handingOff != nil && p.handingOff.phase != ended, p.left:
+	case p.handingOver(), p.left:
+	case p.failure != nil && (p.started || c.FailedOver()):
 	case p.o.Copies < 2 && len(c.Holders()) == 0:
 	case !p.started:
 		next.Kind, next.TakeoverAfter, next.StoredEpoch, next.StoredHolders = replicaset.Start, p.o.TakeoverAfter, c.Epoch, c.Holders()
@@ -157,6 +158,8 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	case p.o.Copies < 2:
 		if next.Superseded = p.superseded(p.merged); len(next.Superseded) > 0 {
 			next.Kind = replicaset.Retire
+		} else if p.renewalDue() {
+			next.Kind = replicaset.Degrade
 		}
 	case l != nil && l.phase == synced:
 		next.Member, next.Superseded = l.holder, p.superseded(l.covered)
@@ -165,7 +168,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 		}
 	case l != nil && (!l.recorded() || c.Joining.ID != "" && c.Joining.ID != l.holder.ID):
 		next.Kind, next.Member = replicaset.Join, l.holder
-	case c.State == replicaset.InSync, next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
+	case c.State == replicaset.InSync, p.renewalDue(), next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
 		next.Kind = replicaset.Degrade
 	}
 	return next

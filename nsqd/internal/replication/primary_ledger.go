@@ -122,6 +122,8 @@ func (p *Primary) Start() {
 
 // resumeIfReady starts delivery once it is known which messages a holder has taken over.
 func (p *Primary) resumeIfReady() {
+	p.resuming.Lock()
+	defer p.resuming.Unlock()
 	p.mu.Lock()
 	c, waited := p.config, p.o.Now().Sub(p.opened)
 	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
@@ -135,7 +137,7 @@ func (p *Primary) resumeIfReady() {
 		ready = false
 	}
 	ready = ready && p.recalled()
-	resume := p.holding && (ready || waited >= holdTimeout)
+	resume := p.holding && p.failure == nil && (ready || waited >= holdTimeout)
 	p.holding = p.holding && !resume
 	p.mu.Unlock()
 	if !resume {
@@ -150,8 +152,12 @@ func (p *Primary) resumeIfReady() {
 // StepLedger saves the ledger, and starts delivery when that is due.
 func (p *Primary) StepLedger() time.Duration {
 	p.resumeIfReady()
+	unhealthy := p.o.Queues.Health() != nil
 	p.mu.Lock()
-	limit, holding := memoryDegraded, p.holding
+	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || due && p.ledger.count() > 0) {
+		p.dirty = true
+	}
+	limit, holding := memoryDegraded, p.holding && p.failure == nil
 	if l := p.inSync(); l != nil && l.holder.ID == p.config.Replica.ID && len(p.config.Holders()) == 1 && p.config.State == replicaset.InSync {
 		limit = memoryInSync
 		for _, a := range p.ledger {
@@ -180,17 +186,24 @@ func (p *Primary) save() int {
 		return 0
 	}
 	header, sets := ledgerHeader{format, p.o.ID, p.intact, p.config, p.lastReplica}, p.ledger.cloneSets()
-	p.dirty = false
+	p.dirty, p.saved, p.unsaved = false, p.o.Now(), true
 	p.mu.Unlock()
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
 	err := p.o.Disk.WriteFile(ledgerFile, b)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil && !p.saveFailed {
-		p.o.Log.Warn("failed to save the replication ledger; after a restart, some finished messages may be delivered again", "err", err)
+	if p.unsaved = false; err == nil {
+		p.saves = streak{}
+		return len(b)
 	}
-	p.dirty, p.saveFailed = p.dirty || err != nil, err != nil
+	if p.saves.err == nil {
+		p.o.Log.Warn("failed to save the replication ledger; after a restart, some finished messages may be delivered again", "err", err)
+	} else if isShortage(p.saves.err) {
+		p.saves = streak{}
+	}
+	p.dirty = true
+	p.saves.add(err, p.o.Now())
 	return len(b)
 }
 

@@ -34,9 +34,10 @@ const (
 	// maxExplained bounds the number of failed candidates in the status.
 	maxExplained = 3
 
-	// LoadPerCopy is the load, in messages, that an nsqd adds for each copy that it holds, to
-	// account for future traffic.
-	LoadPerCopy = 100_000
+	// fullRetry is the delay before a holder without disk space is asked again. trimInterval is the
+	// interval between the visits that trim copies.
+	fullRetry    = time.Second
+	trimInterval = time.Second
 )
 
 // placement is a Primary's state for choosing the nsqds to link to.
@@ -49,12 +50,17 @@ type placement struct {
 	moveAfter   time.Time          // earliest time of the next search for a better one
 	moves       int                // attempts to leave such a replica
 	linkProblem string
+
+	alone       bool      // there is no candidate, or each has refused
+	outgrew     bool      // a copy has not fitted although its estimated size did
+	listedAfter time.Time // earliest time of the next checkListed
 }
 
 type failure struct {
 	at      time.Time
 	err     error
 	relayed bool
+	refused bool // another attempt would probably fail too
 }
 
 // The distances of a candidate, the best first.
@@ -78,20 +84,27 @@ func distance(self, other replicaset.Node) int {
 	return otherZone
 }
 
-// StepLinks connects to a replica if there is none, and to a former replica that is not merged yet.
+// StepLinks connects to a replica if there is none, and to a holder whose copy must be merged or trimmed.
 func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	now, self := p.o.Now(), p.o.Self()
 	p.mu.Lock()
-	idle := p.left || p.cloned
+	idle := p.left || p.cloned || p.failure != nil
 	early := !p.asked && now.Sub(p.opened) < greetingWait // the registry may yet report a clone
 	early = early || !p.recalled()
 	needsMain := p.main == nil && p.o.Copies > 1
 	relaying := p.main != nil && p.main.relayed
-	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.unmerged()) > 0
-	mayMove := p.inSync() != nil && p.sameDomain && !now.Before(p.moveAfter) && p.handingOff == nil
+	needsSide := p.side == nil && !now.Before(p.sideAfter) && len(p.toVisit()) > 0
+	mayMove := p.inSync() != nil && p.sameDomain && !now.Before(p.moveAfter) && !p.handingOver()
+	var replica *Link
+	if !relaying && !p.handingOver() && !now.Before(p.listedAfter) {
+		replica = p.streaming()
+	}
 	p.mu.Unlock()
 	if early {
 		return retryInterval
+	}
+	if replica != nil && !idle {
+		p.checkListed(ctx, replica)
 	}
 	if idle || !needsMain && !needsSide && !mayMove && !relaying {
 		return time.Second
@@ -101,7 +114,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	if relaying {
 		p.leaveRelay(self, nodes)
 	} else if mayMove {
-		p.leaveDomain(self, nodes)
+		p.leaveDomain(ctx, self, nodes)
 	}
 	if needsMain {
 		next = p.linkReplica(ctx, self, nodes, err)
@@ -112,17 +125,61 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	return next
 }
 
+var errUnlisted = errors.New("the registry no longer lists that nsqd, so it could not fail over")
+
+// checkListed ends the link if a registry with a quorum has twice not listed its holder.
+func (p *Primary) checkListed(ctx context.Context, l *Link) {
+	id := l.holder.ID // no longer changes
+	status, err := p.o.Registry.Get(ctx, id)
+	unlisted := err == nil && !status.Running
+	if unlisted {
+		nodes, err := p.o.Registry.Nodes(ctx)
+		unlisted = err == nil && !slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return n.ID == id })
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.listedAfter = p.o.Now().Add(refreshInterval); unlisted {
+		p.listedAfter = p.o.Now().Add(refreshInterval / 2)
+	}
+	if unlisted && l.unlisted && l.phase != ended {
+		l.end(errUnlisted)
+		p.lostAt, p.lastReplica, p.dirty = time.Time{}, replicaset.Node{}, true
+	}
+	l.unlisted = unlisted
+}
+
+// copySize returns the bytes that a holder needs for this nsqd's messages. mu is not held.
+func (p *Primary) copySize() int64 {
+	shared, separate := p.o.Queues.Size()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.outgrew {
+		return separate
+	}
+	return shared
+}
+
+// loads returns the load of each node, which is math.MaxInt if it cannot hold this nsqd's messages.
+func (p *Primary) loads(ctx context.Context, nodes []replicaset.Node) []int {
+	addresses := make([]string, len(nodes))
+	for i, n := range nodes {
+		addresses[i] = n.TCP
+	}
+	return p.o.Network.Loads(ctx, addresses, p.copySize())
+}
+
 var errBetterReplica = errors.New("an nsqd in another failure domain is available")
 
 // leaveDomain ends the link to a replica in this nsqd's failure domain if nodes has a better one.
 // That replica keeps its copy until its successor is in sync.
-func (p *Primary) leaveDomain(self replicaset.Node, nodes []replicaset.Node) {
+func (p *Primary) leaveDomain(ctx context.Context, self replicaset.Node, nodes []replicaset.Node) {
+	better := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		return n.ID == "" || n.ID == p.o.ID || n.State != "" || distance(self, n) >= sameDomain
+	})
+	found := len(better) > 0 && slices.Min(p.loads(ctx, better[:min(len(better), mostProbed)])) < math.MaxInt
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	better := func(n replicaset.Node) bool {
-		return n.ID != "" && n.ID != p.o.ID && n.State == "" && distance(self, n) < sameDomain
-	}
-	if l := p.inSync(); l != nil && p.handingOff == nil && slices.ContainsFunc(nodes, better) {
+	if l := p.inSync(); l != nil && l.handOver == nil && found {
 		l.end(errBetterReplica)
 		p.moves = min(p.moves+1, 8)
 	}
@@ -137,7 +194,8 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	if len(best) == 0 && !awaited && (err == nil || p.o.Now().Sub(p.opened) > startupTime) {
 		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
 	}
-	recent := len(best) > 0 && p.o.Now().Sub(p.failures[best[0].TCP].at) < retryInterval
+	p.alone = !awaited && (len(best) == 0 || p.failures[best[0].TCP].refused) // the oldest failure comes first
+	recent := len(best) > 0 && p.failedRecently(best[0])
 	p.mu.Unlock()
 	if len(best) == 0 && !awaited {
 		return time.Second / 2
@@ -146,15 +204,12 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	}
 	node := best[0]
 	if len(best) > 1 {
-		addresses := make([]string, len(best))
-		for i, n := range best {
-			addresses[i] = n.TCP
-		}
-		loads := p.o.Network.Loads(ctx, addresses)
+		loads := p.loads(ctx, best)
 		node = best[slices.Index(loads, slices.Min(loads))]
 	}
+	bytes := p.copySize()
 	p.mu.Lock()
-	if p.left || p.cloned {
+	if p.left || p.cloned || p.failure != nil {
 		p.mu.Unlock()
 		return time.Second
 	}
@@ -165,11 +220,19 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	if near && !p.sameDomain {
 		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
 	}
-	l := p.newLink(node, self.HTTP, false)
+	l := p.newLink(node, self.HTTP, false, bytes)
 	p.main, p.sameDomain = l, near
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
 	return time.Second
+}
+
+// failedRecently reports whether it is too early for another link to n. A holder without disk space
+// is not disturbed while its copy is trimmed. mu is held.
+func (p *Primary) failedRecently(n replicaset.Node) bool {
+	f := p.failures[n.TCP]
+	age := p.o.Now().Sub(f.at)
+	return age < retryInterval || isFull(f.err) && (age < fullRetry || p.side != nil && p.side.node.TCP == n.TCP)
 }
 
 // candidates returns the equally good candidates for the replica. awaited reports that the recorded
@@ -249,21 +312,34 @@ func (p *Primary) unmerged() []replicaset.Member {
 	})
 }
 
-// linkFormer starts a read-only link to an unmerged holder among nodes.
-func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
-	p.mu.Lock()
-	unmerged := p.unmerged()
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return !slices.ContainsFunc(unmerged, func(m replicaset.Member) bool { return m.ID == n.ID })
-	})
-	if p.sideAfter = p.o.Now().Add(time.Second); len(nodes) == 0 && !p.holding {
-		p.sideAfter = p.o.Now().Add(refreshInterval)
+// toVisit returns the holders that need a read-only link. Without a replica, these are all of them,
+// because any may lack disk space. mu is held.
+func (p *Primary) toVisit() []replicaset.Member {
+	if !p.alone {
+		return p.unmerged()
 	}
-	if len(nodes) == 0 || p.left || p.cloned || !p.verified && p.streaming() != nil {
+	return slices.DeleteFunc(p.config.Holders(), func(m replicaset.Member) bool { return p.main != nil && p.main.holder.ID == m.ID })
+}
+
+// linkFormer starts a read-only link to a holder among nodes.
+func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
+	bytes := p.copySize()
+	p.mu.Lock()
+	holders := p.toVisit()
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
+		return !slices.ContainsFunc(holders, func(m replicaset.Member) bool { return m.ID == n.ID })
+	})
+	switch now := p.o.Now(); {
+	case len(nodes) > 0, p.holding:
+		p.sideAfter = now.Add(trimInterval)
+	case p.main == nil || p.streaming() != nil: // otherwise the only holder may be about to refuse that link
+		p.sideAfter = now.Add(refreshInterval)
+	}
+	if len(nodes) == 0 || p.left || p.cloned || p.failure != nil || !p.verified && p.streaming() != nil {
 		p.mu.Unlock()
 		return
 	}
-	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self.HTTP, true) // random, so that a failing one blocks no other
+	l := p.newLink(nodes[p.o.Random()%uint64(len(nodes))], self.HTTP, true, bytes) // random, so that a failing one blocks no other
 	p.side = l
 	p.mu.Unlock()
 	p.o.Network.Connect(l)
@@ -275,7 +351,7 @@ func (p *Primary) linkSynced(l *Link) {
 		return
 	}
 	clear(p.failures)
-	p.lastReplica, p.linkProblem, p.dirty = l.node, "", true
+	p.lastReplica, p.linkProblem, p.dirty, p.outgrew = l.node, "", true, false
 	p.lastReplica.ID = l.holder.ID
 	signal(p.wakeConfig)
 }
@@ -296,15 +372,17 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if was == synced {
 		p.lostAt = l.heard
 	}
-	if refused, ok := errors.AsType[*wire.Error](err); ok && l.holder.ID == p.config.Replica.ID {
-		if p.lostAt = (time.Time{}); refused.Code == CodeBusy {
+	if errors.As(err, new(*wire.Error)) && l.holder.ID == p.config.Replica.ID {
+		if p.lostAt = (time.Time{}); isBusy(err) {
 			p.lostAt = p.o.Now()
 		}
 	}
 	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
 		return
 	}
-	p.failures[l.node.TCP] = failure{p.o.Now(), err, l.relayed}
+	full, busy := isFull(err), isBusy(err)
+	p.outgrew = p.outgrew || full && was != greeting && was != synced
+	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || was == greeting && !busy}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 	if was == synced {
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())

@@ -13,13 +13,18 @@ import (
 // A primary sends requests as bodies of the protocol V2 command REPLICATE, and may pipeline them. A
 // request consists of its kind, its 8-byte number and a payload. Numbers start at 1 on each
 // connection. A response consists of the request's number, a byte of flags and a payload. An error
-// frame ends the session.
+// frame ends the session. A response with the number 0 only reports progress.
 const (
 	// Command is the command line that precedes the 4-byte size of a request.
 	Command = "REPLICATE\n"
 
 	requestHeader  = 1 + 8
 	responseHeader = 8 + 1
+
+	// revision is the revision of the protocol that both sides announce in the greeting. Version 0.5.0 has
+	// revision 0. Revision 1 adds progress reports, the flags flagPending and flagRefused, finishes and
+	// requestRelease in read-only sessions, and the renewal of the record.
+	revision = 1
 )
 
 type requestKind byte
@@ -31,11 +36,20 @@ const (
 	requestFetch   requestKind = 4 // recordUnfinished lists wanted messages; the response has some as recordPut
 	requestLeave   requestKind = 5 // the primary exits and will return
 	requestHandOff requestKind = 6 // the primary exits, and the replica is to deliver its messages
+	requestRelease requestKind = 7 // the primary has merged the copy, and the holder is to delete it
 )
 
-// flagProvisional in a response means that the holder has taken over messages and has not
-// replicated them yet. Until then, the primary keeps its own copies of them.
-const flagProvisional = 1 << 0
+// The flags of a response.
+const (
+	// flagProvisional means that the holder has taken over messages and has not replicated them yet.
+	// Until then, the primary keeps its own copies of them.
+	flagProvisional = 1 << 0
+	// flagPending means that an accepted hand-over is still in progress.
+	flagPending = 1 << 1
+	// flagRefused means that the holder has dropped the messages of some topics: in this request, or for a
+	// requestSync since the previous one. The payload, if any, is this request's refusals in JSON.
+	flagRefused = 1 << 2
+)
 
 // A hello opens a session.
 type hello struct {
@@ -47,7 +61,11 @@ type hello struct {
 	Epoch         uint64        `json:"epoch"`
 	TakeoverAfter time.Duration `json:"takeover_after"`
 	Required      bool          `json:"required"`  // the primary acknowledges only replicated messages
-	ReadOnly      bool          `json:"read_only"` // the primary only merges the copy
+	ReadOnly      bool          `json:"read_only"` // the primary only merges and trims the copy
+
+	Revision          int           `json:"revision,omitempty"`
+	Bytes             int64         `json:"bytes,omitempty"` // the estimated size of a complete copy
+	TakeoverAfterStop time.Duration `json:"takeover_after_stop,omitempty"`
 }
 
 // A summary describes a copy. It is encoded as a 4-byte length, JSON and the records of the ledger.
@@ -55,7 +73,11 @@ type summary struct {
 	Holder  string `json:"holder"`
 	Session uint64 `json:"session,string"`
 	Taken   bool   `json:"taken"` // finished messages include some that the holder took over
-	ledger  ledger
+
+	Full    bool `json:"full,omitempty"`    // the holder has no disk space for the stream
+	Surplus bool `json:"surplus,omitempty"` // it also asks for requestRelease
+
+	ledger ledger
 }
 
 // appendWithHeader appends the length of header's JSON, and the JSON.
@@ -82,14 +104,29 @@ const (
 	CodeBusy = "E_REPLICATE_BUSY"
 	// CodeFailed asks the primary to try another nsqd.
 	CodeFailed = "E_REPLICATE_FAILED"
+	// CodeFull is CodeFailed for a lack of disk space.
+	CodeFull = "E_REPLICATE_FULL"
 )
 
 func busy(text string) error { return &wire.Error{Code: CodeBusy, Text: text} }
+
+// isBusy and isFull report whether err is a holder's refusal with CodeBusy or CodeFull.
+func isBusy(err error) bool { return hasCode(err, CodeBusy) }
+func isFull(err error) bool { return hasCode(err, CodeFull) }
+
+func hasCode(err error, code string) bool {
+	refused, ok := errors.AsType[*wire.Error](err)
+	return ok && refused.Code == code
+}
 
 // refusal returns err as a protocol error.
 func refusal(err error) error {
 	if _, ok := errors.AsType[*wire.Error](err); ok {
 		return err
 	}
-	return &wire.Error{Code: CodeFailed, Text: fmt.Sprintf("REPLICATE failed: %v", err)}
+	code := CodeFailed
+	if isDiskFull(err) {
+		code = CodeFull
+	}
+	return &wire.Error{Code: code, Text: fmt.Sprintf("REPLICATE failed: %v", err)}
 }

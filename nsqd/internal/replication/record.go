@@ -218,6 +218,27 @@ func selectFrames(frames []byte, all, wanted *idset.Set) (selected []byte) {
 	return selected
 }
 
+// firstBytes returns the first messages of the batches: up to limit bytes, but at least one.
+func firstBytes(batches []Batch, limit int64) []Batch {
+	for i, b := range batches {
+		if limit -= int64(len(b.Frames)); limit >= 0 {
+			continue
+		}
+		n := 0
+		for _, frame := range eachFrame(b.Frames) {
+			if int64(n+len(frame)) > limit+int64(len(b.Frames)) && (n > 0 || i > 0) {
+				break
+			}
+			n += len(frame)
+		}
+		if b.Frames = b.Frames[:n]; n == 0 {
+			return batches[:i]
+		}
+		return append(batches[:i:i], b)
+	}
+	return batches
+}
+
 func topicOf(queue string) string {
 	topic, _, _ := strings.Cut(queue, ":")
 	return topic

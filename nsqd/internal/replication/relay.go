@@ -10,7 +10,6 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
-	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -169,21 +168,18 @@ func (p *Primary) olderCopy(candidates []replicaset.Node) int {
 	if p.o.Legacy == nil {
 		return -1
 	}
-	isBusy := func(n replicaset.Node) bool {
-		refused, ok := errors.AsType[*wire.Error](p.failures[n.TCP].err)
-		return ok && refused.Code == CodeBusy
-	}
+	wasBusy := func(n replicaset.Node) bool { return isBusy(p.failures[n.TCP].err) }
 	previous, _ := p.o.Legacy.Recalled()
 	i := slices.IndexFunc(candidates, func(n replicaset.Node) bool {
-		return previous != "" && n.HTTP == previous && (p.failures[n.TCP].err == nil || isBusy(n))
+		return previous != "" && n.HTTP == previous && (p.failures[n.TCP].err == nil || wasBusy(n))
 	})
 	switch {
 	case i >= 0 && candidates[i].ID != "":
 		return i
 	case slices.ContainsFunc(candidates, p.upgraded), !slices.ContainsFunc(candidates, func(n replicaset.Node) bool { return n.ID == "" }):
 		return -1
-	case slices.ContainsFunc(candidates, isBusy):
-		return slices.IndexFunc(candidates, isBusy)
+	case slices.ContainsFunc(candidates, wasBusy):
+		return slices.IndexFunc(candidates, wasBusy)
 	}
 	return i
 }
@@ -199,7 +195,7 @@ func (p *Primary) leaveRelay(self replicaset.Node, nodes []replicaset.Node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.main
-	if l == nil || !l.relayed || p.handingOff == l {
+	if l == nil || !l.relayed || l.handOver != nil {
 		return
 	}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -26,10 +27,12 @@ const (
 )
 
 var (
-	// ErrConnected is returned for an attempt to take over the copy of a connected primary.
+	// ErrConnected is returned for an attempt to take over or remove the copy of a connected primary.
 	ErrConnected = errors.New("the primary is still connected and delivers its own messages")
 	// ErrNoCopy is returned if this nsqd holds no copy of a primary.
 	ErrNoCopy = errors.New("this nsqd stores no copy for that primary")
+
+	errNotLoaded = errors.New("the copy is not loaded yet")
 )
 
 // A Replica holds the copies of other nsqds' messages. Sessions fill the copies. StepDisk loads,
@@ -47,6 +50,9 @@ type Replica struct {
 	copies   map[string]*heldCopy
 	draining bool      // no more records are accepted
 	leaving  time.Time // when this nsqd began its own hand-over; zero if it has not
+
+	crowdedUntil time.Time // see checkCrowding
+	yieldFrom    int64     // the size in bytes above which a copy yields until then
 }
 
 // OpenReplica finds the stored copies, which StepDisk then loads. own is the Primary of the same
@@ -62,6 +68,10 @@ func OpenReplica(o *Options, own *Primary) (*Replica, error) {
 			c := r.newCopy(e.Name)
 			if err := c.loadFacts(); err != nil {
 				return nil, err
+			}
+			files, _ := o.Disk.List(c.dir) // the load reports an error
+			for _, f := range files {
+				c.size.Add(f.Size)
 			}
 			c.publish()
 			r.copies[e.Name] = c
@@ -112,6 +122,30 @@ func (r *Replica) List() []cluster.Kept {
 	return list
 }
 
+// The parts of Load, in messages.
+const (
+	// loadPerCopy accounts for the future traffic of a primary.
+	loadPerCopy = 100_000
+	// loadWithoutReplication puts an nsqd last that would keep messages with one copy after a failover.
+	loadWithoutReplication = 1 << 29
+)
+
+// Load returns the number by which a primary compares its candidate replicas, the lowest being the best.
+// It is math.MaxInt if this nsqd would refuse a copy of that many bytes. copies are all that it stores.
+func (r *Replica) Load(bytes int64, copies []cluster.Kept) int {
+	if r.accepting() != nil || r.checkRoom(0, bytes) != nil {
+		return math.MaxInt
+	}
+	load := r.o.Queues.Unfinished()
+	for _, k := range copies {
+		load += loadPerCopy + k.Messages
+	}
+	if r.o.Copies < 2 {
+		load += loadWithoutReplication
+	}
+	return load
+}
+
 // Drain makes this nsqd refuse records and hand-overs, so that its primaries move elsewhere. With
 // leaving, it also takes over the copies of the primaries that do not show up.
 func (r *Replica) Drain(leaving bool) {
@@ -153,6 +187,7 @@ func (r *Replica) accepting() error {
 
 // StepDisk loads, checks, syncs and compacts the copies, and ends silent sessions.
 func (r *Replica) StepDisk() time.Duration {
+	r.checkCrowding()
 	next := syncInterval
 	for _, c := range r.sorted() {
 		if c.maintain() {

@@ -225,8 +225,8 @@ func TestMessagesSurviveRareFaultWindows(t *testing.T) {
 			s.boot(s.b)
 		}},
 		"damage while the replica is down and being replaced": {3, func(s *scenario) {
+			s.a.storage[simTopic].current = nil // unnoticed until the scan for the successor
 			s.shutDown(s.b)
-			s.a.storage[simTopic].current = nil
 			s.soon(func() bool { return s.record(s.a.id).Replica.ID != s.b.id })
 			s.boot(s.b)
 		}},

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/binary"
@@ -28,10 +29,13 @@ type Session struct {
 	allow func(topic string) error
 	copy  *heldCopy // nil before the greeting
 	hello hello
-	last  uint64    // number of the last request
-	heard time.Time // guarded by copy.mu
+	last  uint64 // number of the last request
+	pulse pulse
 
-	informed bool // the greeting was not provisional, so the primary applies its finishes
+	informed      bool   // the greeting was not provisional, so the primary applies its finishes
+	gap           bool   // messages were refused since the last requestSync
+	handedOver    uint64 // the copy's session number at a hand-over; 0 before one
+	handedNothing bool   // the copy was empty then
 }
 
 // NewSession returns a session for a new connection. allow returns an error unless the client may
@@ -57,7 +61,7 @@ func (s *Session) Handle(request []byte) ([]byte, error) {
 	} else {
 		response, err = s.serve(response, kind, payload)
 	}
-	if err != nil {
+	if s.pulse.beat(&s.hello, s.r.o.Now(), time.Time{}); err != nil {
 		return nil, refusal(err)
 	}
 	return response, nil
@@ -87,6 +91,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	case o.Legacy != nil && o.Legacy.Converting(h.Primary):
 		return nil, busy("this nsqd is converting its copy from an earlier version")
 	}
+	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime))
 	c := s.r.acquire(h.Primary, true)
 	defer c.mu.Unlock()
 	defer c.publish()
@@ -95,7 +100,11 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	}
 	c.endSession(false)
 	c.contact = o.Now()
+	full := s.checkRoom(c)
 	if !h.ReadOnly {
+		if err := cmp.Or(s.r.accepting(), full); err != nil {
+			return nil, err
+		}
 		if err := s.beginWriting(c); err != nil {
 			return nil, err
 		}
@@ -104,14 +113,29 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 			return nil, err
 		}
 	}
-	s.copy, s.heard, c.session, c.heard, c.problem = c, c.contact, s, c.contact, ""
+	s.pulse.beat(h, o.Now(), time.Time{})
+	s.copy, c.session, c.heard, c.problem, c.primaryDown = c, s, o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
-	response = appendWithHeader(response, summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken})
+	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken}
 	if c.store == nil { // a read-only session without a copy
-		return response, nil
+		c.released = full != nil
+		return appendWithHeader(response, own), nil
 	}
-	return c.store.ledger.appendTo(response, recordQueue, recordFinish, recordUnfinished), nil
+	if own.Full = full != nil; own.Full {
+		own.Surplus = c.facts.Partial && !h.Required || c.store.ledger.count() == 0 || c.yields(h)
+		c.tight, c.store.finishes = true, c.store.finishes || !c.tight
+	}
+	return c.store.ledger.appendTo(appendWithHeader(response, own), recordQueue, recordFinish, recordUnfinished), nil
+}
+
+// checkRoom returns an error unless the copy can hold the primary's messages. c.mu is held.
+func (s *Session) checkRoom(c *heldCopy) error {
+	size, bytes := c.size.Load(), s.hello.Bytes
+	if s.hello.Revision > 0 { // an earlier version sends its finishes only with the stream
+		bytes = max(bytes, size)
+	}
+	return s.r.checkRoom(size, bytes)
 }
 
 // admit returns an error unless the client may use the copy. c.mu is held.
@@ -151,14 +175,12 @@ func hashKey(key string) string {
 // beginWriting gives the copy a new session number, which voids every earlier permission to delete
 // it. c.mu is held.
 func (s *Session) beginWriting(c *heldCopy) error {
-	if err := s.r.accepting(); err != nil {
-		return err
-	}
 	h := &s.hello
 	err := c.create(func(f *copyFacts) {
 		*f = copyFacts{
 			KeyHash: hashKey(h.Key), Session: s.r.o.Random(), Instance: h.Instance, Address: h.Address, Epoch: h.Epoch,
 			TakeoverAfter: h.TakeoverAfter, Taken: f.Taken, Provisional: f.Provisional, Moved: f.Moved,
+			TakeoverAfterStop: h.TakeoverAfterStop, Renews: h.Revision > 0, Partial: (c.deleted || f.Partial) && !h.Required,
 		}
 	})
 	if err == nil {
@@ -176,64 +198,78 @@ func (c *heldCopy) flag(response []byte) {
 
 // serve handles a request after the greeting.
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
-	records, err := decodeRecords(payload)
+	now := s.r.o.Now()
+	if kind != requestRecords || s.r.o.SyncWrites {
+		s.pulse.beat(&s.hello, now, now.Add(syncTime))
+	}
+	all, err := decodeRecords(payload)
 	if err != nil {
 		return nil, err
 	}
-	if payload, records, err = s.authorize(payload, records); err != nil {
+	records, refused, err := s.authorize(all)
+	if err != nil {
 		return nil, err
+	} else if len(records) < len(all) {
+		payload = encodeRecords(records)
 	}
 	c := s.copy
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.session != s {
+	c.flag(response)
+	if s.handedOver != 0 && kind == requestRecords && s.hello.Revision > 0 { // the copy no longer changes
+		return response, s.reportHandOver(response)
+	} else if c.session != s {
 		return nil, busy("the session has ended")
 	}
-	now := s.r.o.Now()
-	s.heard, c.heard, c.contact = now, now, now
-	c.flag(response)
+	c.heard, c.contact = now, now
 	switch {
 	case kind == requestFetch && c.store != nil:
 		return s.fetch(response, records)
-	case s.hello.ReadOnly && kind == requestRecords && len(records) == 0:
-		return response, nil
 	case s.hello.ReadOnly:
-		return nil, errors.New("the session is read-only")
+		return response, s.trim(kind, records)
 	}
-	if err = s.r.accepting(); err == nil {
+	if refused != nil {
+		s.gap, c.completeness = true, replicaset.Incomplete
+	}
+	if refused != nil || kind == requestSync && s.gap {
+		response[8] |= flagRefused
+	}
+	if err = s.r.accepting(); err == nil && c.yields(&s.hello) {
+		err = errCrowded
+	} else if err == nil {
 		err = s.write(kind, payload, records)
+	}
+	if err == nil && kind == requestHandOff {
+		err = s.acceptHandOver(response)
 	}
 	if err != nil {
 		c.completeness = replicaset.Incomplete
 		c.endSession(false)
+	} else if refused != nil {
+		text, _ := json.Marshal(refused) // cannot fail
+		response = append(response, text...)
 	}
 	return response, err
 }
 
-// authorize returns the records that the client may store. The client needs no permission for a
-// topic without messages, whose other records are dropped.
-func (s *Session) authorize(payload []byte, records []record) ([]byte, []record, error) {
-	var allowed string // the last topic that was allowed
-	var refused error
-	kept := slices.DeleteFunc(slices.Clone(records), func(r record) bool {
-		for _, queue := range r.queues {
-			if topicOf(queue) == allowed {
-				continue
-			}
-			if err := s.allow(topicOf(queue)); err != nil {
-				if r.kind == recordPut || r.kind == recordUnfinished {
-					refused = err
-				}
-				return true
-			}
-			allowed = topicOf(queue)
-		}
-		return false
-	})
-	if refused != nil || len(kept) == len(records) {
-		return payload, records, refused
+// trim handles a request of a read-only session, which can only shrink the copy. copy.mu is held.
+func (s *Session) trim(kind requestKind, records []record) error {
+	c := s.copy
+	adds := slices.ContainsFunc(records, func(r record) bool { return r.kind != recordFinish && r.kind != recordQueue })
+	switch {
+	case kind == requestRecords && len(records) == 0:
+		return nil
+	case s.hello.Revision == 0, c.store == nil, adds, kind != requestRecords && kind != requestRelease:
+		return errors.New("the session is read-only")
 	}
-	return encodeRecords(kept), kept, nil
+	defer c.publish()
+	if kind == requestRelease {
+		return c.release("deleting the copy of another nsqd's messages for lack of disk space; its primary has all of them")
+	}
+	if err := c.shrink(records); !isDiskFull(err) {
+		return err
+	}
+	return nil
 }
 
 // write handles a request that changes the copy. copy.mu is held.
@@ -246,8 +282,16 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		records = slices.DeleteFunc(records, c.store.ledger.repeats)
 		payload = encodeRecords(records)
 	}
+	if slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut }) {
+		if err := c.reserve(int64(len(payload))); err != nil {
+			return err
+		}
+	}
 	if err := c.store.append(payload, records); err != nil {
 		return err
+	}
+	if len(payload) > 0 {
+		c.size.Add(int64(entryHeader + len(payload)))
 	}
 	for _, r := range records {
 		if r.kind != recordUnfinished {
@@ -278,17 +322,16 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	whole := c.completeness == replicaset.Complete
 	switch kind {
 	case requestSync:
+		if s.gap {
+			s.gap = false
+			return nil
+		}
 		c.completeness = replicaset.Complete
-		if c.facts.Taken && s.informed {
-			return c.update(func(f *copyFacts) { f.Taken = false })
+		if c.facts.Taken && s.informed || c.facts.Partial {
+			return c.update(func(f *copyFacts) { f.Taken, f.Partial = f.Taken && !s.informed, false })
 		}
 	case requestLeave:
 		return c.update(func(f *copyFacts) { f.Left, f.Whole = true, whole })
-	case requestHandOff:
-		if err := c.update(func(f *copyFacts) { f.HandedOver, f.Whole = true, whole }); err != nil {
-			return err
-		}
-		c.endSession(true)
 	}
 	return nil
 }
@@ -296,6 +339,9 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 // fewQueues is the number of queues up to which the status is updated with every request. Beyond
 // it, StepDisk updates it.
 const fewQueues = 64
+
+// fetchLimit bounds the messages in a response, in bytes, so that a slow link carries it in time.
+const fetchLimit = 1 << 20
 
 // fetch appends some of the wanted messages to response. copy.mu is held.
 func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
@@ -308,7 +354,7 @@ func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 		s.copy.invalidate(err)
 		return nil, err
 	}
-	for _, b := range batches {
+	for _, b := range firstBytes(batches, fetchLimit) {
 		response = putRecord(b).appendTo(response)
 	}
 	return response, nil

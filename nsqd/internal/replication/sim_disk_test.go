@@ -25,6 +25,9 @@ type simDisk struct {
 	files   map[string]*simFile
 	removed map[string]*simFile // their removal is not synced
 	full    bool
+	broken  bool // writes fail with EIO
+
+	size, foreign int64 // of the file system, 0 if it is unlimited, and of the other files on it
 }
 
 func newSimDisk() *simDisk {
@@ -117,6 +120,8 @@ func (d diskHandle) writable() error {
 		return errDead
 	} else if d.full {
 		return syscall.ENOSPC
+	} else if d.broken {
+		return syscall.EIO
 	}
 	return nil
 }
@@ -162,6 +167,14 @@ func (d diskHandle) Remove(name string) error {
 		}
 	}
 	return nil
+}
+
+func (d diskHandle) Space() (free, total int64, err error) {
+	free = d.size - d.foreign
+	for _, f := range d.files {
+		free -= int64(len(f.data))
+	}
+	return max(free, 0), d.size, nil
 }
 
 type fileHandle struct {

@@ -15,6 +15,8 @@ const simTopic = "t"
 
 var simChannels = []string{"t:x", "t:y"}
 
+const simMessageSize = frameHeader + 4
+
 type simMessage struct {
 	id       [16]byte
 	body     uint32 // index in world.messages
@@ -87,6 +89,9 @@ type simQueues struct {
 	storage simStorage
 	number  uint64 // of the last message ID
 	resumed bool
+
+	awaited   map[string]bool // the queues with a waiting consumer
+	published bool            // clients publish all the time
 }
 
 func (q *simQueues) newID() (id [16]byte) {
@@ -207,6 +212,22 @@ func (q *simQueues) Discard(queue string, keys *idset.Set) {
 }
 
 func (q *simQueues) Resume() { q.resumed = true }
+func (q *simQueues) Hold()   { q.resumed = false }
+
+func (q *simQueues) Awaited(queue string) bool {
+	return q.awaited[queue] && len(q.storage[queue].current) == 0
+}
+func (q *simQueues) Reclaim(string)       {}
+func (q *simQueues) Published() bool      { return q.published }
+func (q *simQueues) SetFailure(err error) { q.unhealthy = err }
+
+func (q *simQueues) Size() (shared, separate int64) {
+	for _, s := range q.storage {
+		bytes := int64(len(s.current)) * simMessageSize
+		shared, separate = max(shared, bytes), separate+bytes
+	}
+	return shared, separate
+}
 
 func (q *simQueues) Unfinished() (n int) {
 	for _, s := range q.storage {

@@ -223,7 +223,7 @@ func (s *simulation) moved(m simMessage) {
 }
 
 func (s *simulation) publish(p *process) {
-	if p.primary.Admit() != nil {
+	if p.primary.Admit(simTopic) != nil {
 		return
 	}
 	m := simMessage{id: p.queues.newID(), body: uint32(len(s.messages))}

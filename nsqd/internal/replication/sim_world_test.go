@@ -32,11 +32,12 @@ type world struct {
 	trace    hash.Hash64 // of everything that happens
 	verbose  bool
 
-	hosts       []*host
-	connections []*connection
-	sent        int // bytes of requests
-	required    bool
-	takeover    time.Duration
+	hosts             []*host
+	connections       []*connection
+	sent              int // bytes of requests
+	required          bool
+	takeover          time.Duration
+	takeoverAfterStop time.Duration
 
 	registry   *fsm.Registry
 	index      uint64
@@ -217,6 +218,7 @@ func (w *world) bootWith(h *host, copies int) {
 	o := &Options{
 		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node },
 		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: 600,
+		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50,
 		Queues: p.queues, Registry: p, Network: p, Disk: diskHandle{h.disk, p.alive},
 		Log: hclog.NewNullLogger(), Now: func() time.Time { return w.now }, Random: w.rng.Uint64,
 	}
@@ -243,6 +245,7 @@ func (w *world) bootWith(h *host, copies int) {
 	p.start(func() time.Duration { return p.primary.StepConfig(ctx) }, p.primary.wakeConfig)
 	p.start(func() time.Duration { return p.primary.StepLinks(ctx) }, p.primary.wakeLinks)
 	p.start(p.primary.StepLedger)
+	p.start(p.primary.StepHealth)
 	p.start(func() time.Duration { h.storage.sync(); return 2 * time.Second })
 	w.after(w.upTo(100*time.Millisecond), func() { // a new session replaces the one at its address
 		w.registered = slices.DeleteFunc(w.registered, func(other *process) bool { return other.node.TCP == p.node.TCP })
@@ -404,7 +407,7 @@ func (p *process) Connect(l *Link) {
 	})
 }
 
-func (p *process) Loads(_ context.Context, addresses []string) []int {
+func (p *process) Loads(_ context.Context, addresses []string, _ int64) []int {
 	return p.world.rng.Perm(len(addresses))
 }
 

@@ -2,10 +2,8 @@ package replication
 
 import (
 	"bytes"
-	"errors"
 	"path"
 	"slices"
-	"syscall"
 )
 
 // A store frees disk space in three steps: prepareReclaim appends the records that are still needed
@@ -13,8 +11,9 @@ import (
 
 // prepareReclaim returns segments that can be dropped after the next sync. These are the segments
 // without unfinished messages. If finished messages still take more space than unfinished ones, it
-// also copies the unfinished messages out of the emptiest segment. With all, it ignores the cost.
-func (s *store) prepareReclaim(all bool) ([]*segment, error) {
+// also copies the unfinished messages out of the emptiest segment. With all, it ignores the cost of a
+// checkpoint. With tight, it tolerates only an eighth of that waste.
+func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if !s.finishes && !all {
 		return nil, nil
 	}
@@ -43,6 +42,9 @@ func (s *store) prepareReclaim(all bool) ([]*segment, error) {
 			emptiest, mostWasted = seg, waste
 		}
 	}
+	if tight {
+		live /= 8
+	}
 	s.compacting = wasted > live+2*max(s.segmentSize, s.checkpointSize)
 	if !s.compacting && (len(dead) == 0 || freed < 2*s.checkpointSize && !all) {
 		return nil, nil
@@ -57,10 +59,21 @@ func (s *store) prepareReclaim(all bool) ([]*segment, error) {
 	if err == nil {
 		err = s.checkpoint(dead)
 	}
-	if errors.Is(err, syscall.ENOSPC) { // losing finish records causes duplicates, but frees the disk
+	if isDiskFull(err) { // losing finish records causes duplicates, but frees the disk
 		err = nil
 	}
 	return dead, err
+}
+
+// reclaimable reports whether prepareReclaim may find a segment to drop.
+func (s *store) reclaimable() bool { return s.finishes && len(s.segments) > 1 }
+
+// size returns the bytes of all segments.
+func (s *store) size() (bytes int64) {
+	for _, seg := range s.segments {
+		bytes += seg.size
+	}
+	return bytes
 }
 
 // rewrite appends the unfinished messages of seg again.

@@ -73,7 +73,7 @@ func TestStoreMatchesModel(t *testing.T) {
 			for _, a := range s.ledger {
 				a.finished.KeepNewest(1)
 			}
-			dead, err := s.prepareReclaim(false)
+			dead, err := s.prepareReclaim(false, false)
 			check(err)
 			check(s.beginSync()())
 			check(s.drop(dead))

@@ -1,8 +1,11 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,13 +13,36 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-// A holder takes over a copy in batches. It imports a batch into its own queues, which syncs them,
-// and then finishes the batch in the copy. A crash in between duplicates one batch. A returning
-// primary ends the import and delivers the rest.
+// A holder takes over a copy in batches. It imports a queue's part of a batch, which syncs it, and then
+// finishes that part in the copy. A crash in between duplicates one batch. A returning primary ends the
+// import and delivers the rest.
+//
+// Each channel stores the bodies that it shares in the copy, so the import may not fit. Once the spare
+// disk space is used up, only the queues whose consumers are waiting receive more.
+
+// ErrNoSpace means that a failover waits for consumers to free disk space.
+var ErrNoSpace = errors.New("the failover waits for disk space; only channels with consumers receive their messages")
+
+// maxImportRetry bounds the delay after repeated failures of one queue. An import whose fsync fails
+// duplicates its messages.
+const maxImportRetry = time.Minute
+
+// importState is the progress of an import in this process.
+type importState struct {
+	created       bool                     // the queues for the import exist
+	failing       map[string]importFailure // by queue
+	importProblem string                   // why some messages wait
+}
+
+type importFailure struct {
+	err   error
+	delay time.Duration
+	until time.Time
+}
 
 // beginImport records the decision to take over the copy. mu is held.
 func (c *heldCopy) beginImport() error {
-	c.created, c.stranger = false, ""
+	c.importState, c.stranger = importState{}, ""
 	moved := c.facts.Moved
 	if c.r.own != nil && !c.facts.Provisional {
 		moved = c.r.own.watermark()
@@ -26,49 +52,107 @@ func (c *heldCopy) beginImport() error {
 	})
 }
 
-// importSome takes over one batch if an import is in progress, and reports whether more remain. mu
-// is held.
+// importSome takes over one batch if an import is in progress, and reports whether it can continue at
+// once. The error is the reason why some messages wait. mu is held.
 func (c *heldCopy) importSome() (more bool, err error) {
 	if !c.facts.Importing || c.store == nil || c.session != nil {
 		return false, nil
 	}
 	defer c.publish()
-	o := c.r.o
+	more, err = c.importBatch()
+	problem := ""
+	if err != nil {
+		problem = err.Error()
+	}
+	if problem != "" && c.importProblem == "" {
+		c.r.o.Log.Warn("the failover of another nsqd's messages is blocked", "owner", c.facts.Address, "why", problem)
+	}
+	c.importProblem = problem
+	return more, err
+}
+
+func (c *heldCopy) importBatch() (more bool, err error) {
 	if !c.created {
-		if err := o.Queues.Create(c.store.ledger.queuesInUse()); err != nil {
-			return false, err
+		if err := c.r.o.Queues.Create(c.store.ledger.queuesInUse()); err != nil {
+			return false, fmt.Errorf("create the queues: %w", err)
 		}
 		c.created = true
 	}
-	batches, err := c.store.read(c.store.ledger)
+	wanted, limit, blocked := c.importable()
+	batches, err := c.store.read(wanted)
 	if err != nil {
 		c.invalidate(err)
 		return false, err
 	}
-	if len(batches) == 0 {
+	if len(batches) == 0 && blocked == nil {
 		return false, c.endImport()
 	}
-	if err := o.Queues.Import(batches); err != nil {
-		return false, err
+	parts := make(map[string][]Batch)
+	for _, b := range firstBytes(batches, limit) {
+		parts[b.Queues[0]] = append(parts[b.Queues[0]], b)
 	}
-	if c.r.own != nil {
+	for _, queue := range slices.Sorted(maps.Keys(parts)) {
+		blocked = cmp.Or(blocked, c.importPart(queue, parts[queue]))
+	}
+	return len(batches) > 0, blocked
+}
+
+// importable returns the part of the copy that may be imported now, and the size of a batch in bytes. The
+// error is the reason for omitting a queue. mu is held.
+func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
+	o := c.r.o
+	s := o.space()
+	tight := s.spare() <= 0
+	wanted = make(ledger)
+	for _, queue := range c.store.ledger.names() {
+		a := c.store.ledger[queue]
+		if tight {
+			o.Queues.Reclaim(queue)
+		}
+		switch f := c.failing[queue]; {
+		case a.unfinished.Empty():
+		case o.Now().Before(f.until):
+			blocked = f.err
+		case tight && !o.Queues.Awaited(queue):
+			blocked = cmp.Or(blocked, ErrNoSpace)
+		default:
+			wanted[queue] = a
+		}
+	}
+	if tight {
+		return wanted, s.free / 4, blocked
+	}
+	return wanted, s.spare(), blocked
+}
+
+// importPart moves messages of one queue from the copy into this nsqd's queues. mu is held.
+func (c *heldCopy) importPart(queue string, batches []Batch) error {
+	o := c.r.o
+	if err := o.Queues.Import(batches); err != nil {
+		f := importFailure{err: fmt.Errorf("queue the messages of %s: %w", queue, err), delay: pollInterval}
+		if isDiskFull(err) {
+			f.err = ErrNoSpace
+		} else {
+			f.delay = min(max(f.delay, 2*c.failing[queue].delay), maxImportRetry)
+		}
+		if f.until = o.Now().Add(f.delay); c.failing == nil {
+			c.failing = make(map[string]importFailure)
+		}
+		c.failing[queue] = f
+		return f.err
+	}
+	if delete(c.failing, queue); c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
-	var finishes []record
+	var keys []idset.Range
 	for _, b := range batches {
-		keys, _ := keysOf(nil, b.Frames)
-		finishes = slices.AppendSeq(finishes, keyRecords(recordFinish, b.Queues[0], keys))
+		keys, _ = keysOf(keys, b.Frames)
 	}
-	before := c.store.ledger.count()
-	if err = c.store.write(finishes...); err != nil {
-		for _, r := range finishes { // on a full disk, at least this process must not import them again
-			c.store.ledger.apply(r)
-		}
-		c.store.finishes = true
-	}
-	c.facts.Messages += before - c.store.ledger.count()
-	signal(c.r.wakeDisk)
-	return true, nil
+	unfinished := &c.store.ledger[queue].unfinished
+	before := unfinished.Count()
+	c.shrink(slices.Collect(keyRecords(recordFinish, queue, keys))) // the next checkpoint makes up for a failure
+	c.facts.Messages += before - unfinished.Count()
+	return nil
 }
 
 func (c *heldCopy) endImport() error {
@@ -159,7 +243,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	case c.session != nil:
 		return 0, ErrConnected
 	case c.store == nil:
-		return 0, errors.New("the copy is not loaded yet")
+		return 0, errNotLoaded
 	}
 	if err := c.beginImport(); err != nil {
 		return 0, err
@@ -174,7 +258,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		c.mu.Lock()
 		c.recorded = errRegistry == nil
 	}
-	for more := true; more && err == nil && ctx.Err() == nil; {
+	for more := true; more && ctx.Err() == nil; {
 		more, err = c.importSome()
 		c.mu.Unlock() // lets a returning primary in
 		c.mu.Lock()

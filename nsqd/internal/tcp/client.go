@@ -143,6 +143,7 @@ func (c *client) end(reason error) {
 	c.legacy.close()
 	if c.replica != nil {
 		c.replica.session.Close(errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) || errors.Is(reason, syscall.ECONNRESET))
+		c.replica.reporting.Wait()
 	}
 	if c.consumer == nil {
 		return
@@ -201,6 +202,10 @@ func (c *client) read(p []byte) (int, error) {
 			return 0, err
 		}
 		n, err := c.conn.Read(p)
+		if n > 0 && c.replica != nil { // a large request may take long on a slow link
+			c.lastCommand = time.Now()
+			c.replica.session.Receiving()
+		}
 		if n > 0 || err == nil {
 			return n, err
 		}

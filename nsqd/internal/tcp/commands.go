@@ -135,7 +135,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 	case "LINEAGE":
 		return c.lineage(params)
 	case "LOAD":
-		return c.load()
+		return c.load(params)
 	case "TAKE":
 		return c.take(params)
 	case "TAKEN":

@@ -3,6 +3,8 @@ package tcp
 import (
 	"io"
 	"strconv"
+	"sync"
+	"time"
 
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/replication"
@@ -15,8 +17,8 @@ type Replication interface {
 	AwaitOpen() error
 	// NewSession returns the replica's end of a connection from a primary. allow authorizes a topic.
 	NewSession(allow func(topic string) error) *replication.Session
-	// Load returns the number by which a primary compares its candidate replicas.
-	Load() int
+	// Load returns the number by which a primary compares its candidate replicas for a copy of that size.
+	Load(bytes int64) int
 	// Legacy returns the replica for primaries of version 0.4.0 and earlier.
 	Legacy() *legacy.Service
 }
@@ -26,8 +28,26 @@ const maxReusedRequest = 1 << 20
 
 // A replicationSession is the state of a connection from a primary.
 type replicationSession struct {
-	session *replication.Session
-	buffer  []byte
+	session   *replication.Session
+	buffer    []byte
+	reporting sync.WaitGroup // reportProgress
+}
+
+// reportProgress keeps the primary waiting while a request arrives slowly or waits for the disk. It
+// returns when the client ends.
+func (c *client) reportProgress(session *replication.Session) {
+	tick := time.NewTicker(replication.ProgressInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-c.done:
+			return
+		}
+		if response := session.Progress(); response != nil {
+			c.writeFrame(protocol.FrameResponse, response)
+		}
+	}
 }
 
 // replicate handles REPLICATE. The client is authorized before its request is read.
@@ -40,7 +60,9 @@ func (c *client) replicate() ([]byte, error) {
 			return nil, protocol.Errorf(replication.CodeFailed, "REPLICATE failed: %v", err)
 		}
 		allow := func(topic string) error { return c.authorize("REPLICATE", topic, "") }
-		c.replica = &replicationSession{session: c.srv.replication.NewSession(allow)}
+		session := c.srv.replication.NewSession(allow)
+		c.replica = &replicationSession{session: session}
+		c.replica.reporting.Go(func() { c.reportProgress(session) })
 	}
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
@@ -79,9 +101,17 @@ func readReusing(c *client, buffer *[]byte, n int) (b []byte, err error) {
 }
 
 // load handles LOAD, with which a primary that is selecting a replica asks for this nsqd's load.
-func (c *client) load() ([]byte, error) {
+// Its optional parameter is the size of the copy in bytes.
+func (c *client) load(params [][]byte) ([]byte, error) {
 	if err := c.authorizePeer("LOAD"); err != nil {
 		return nil, err
 	}
-	return strconv.AppendInt(nil, int64(c.srv.replication.Load()), 10), nil
+	var bytes int64
+	if len(params) > 1 {
+		bytes, _ = strconv.ParseInt(string(params[1]), 10, 64) // earlier versions ignore any parameter
+	}
+	if err := c.srv.replication.AwaitOpen(); err != nil {
+		return nil, protocol.Errorf(replication.CodeFailed, "LOAD failed: %v", err)
+	}
+	return strconv.AppendInt(nil, int64(c.srv.replication.Load(bytes)), 10), nil
 }

@@ -57,7 +57,16 @@ func queuesNamed(names []string) []replication.Queue {
 }
 
 // List returns the status of the copies.
-func (r *Replica) List() []cluster.Kept { return r.keeper.List() }
+func (r *Replica) List() []cluster.Kept {
+	list := r.keeper.List()
+	for i := range list { // such a primary has one replica, and reconnects at once
+		list[i].PrimaryDown = !list[i].Connected
+	}
+	return list
+}
+
+// ErrOldFormat is returned for an attempt to remove a copy in format 1.
+var ErrOldFormat = errors.New("the copy belongs to an nsqd of version 0.4.0 or earlier, and can only be taken over")
 
 func (r *Replica) find(primary string) (cluster.Kept, bool) {
 	all := r.keeper.List()

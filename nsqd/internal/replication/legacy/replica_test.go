@@ -95,6 +95,7 @@ type world struct {
 func (w *world) Create([]replication.Queue) error { return nil }
 func (w *world) Health() error                    { return nil }
 func (w *world) Committed() bool                  { return true }
+func (w *world) Published() bool                  { return false }
 
 func (w *world) Import(batches []replication.Batch) error {
 	for _, b := range batches {
@@ -137,7 +138,7 @@ func (w *world) want(t *testing.T, messages []string) {
 func openWorld(t *testing.T, dir string) (*world, *Service) {
 	w := &world{assigned: make(map[string]cluster.Copy), records: make(map[string]replicaset.Status)}
 	o := &replication.Options{
-		ID: "SELF", Self: func() replicaset.Node { return replicaset.Node{ID: "SELF", HTTP: self} }, Copies: 1,
+		ID: "SELF", Self: func() replicaset.Node { return replicaset.Node{ID: "SELF", HTTP: self} }, Copies: 1, DiskPercent: 50,
 		SegmentSize: replication.DefaultSegmentSize, Queues: w, Registry: w, Log: hclog.NewNullLogger(), Now: time.Now, Random: rand.Uint64,
 		Disk: replication.Dir{Path: dir, Admit: func(int64) (func(), error) {
 			if w.diskFull {

@@ -1,0 +1,157 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+)
+
+// A primary whose disk fails gives way: it behaves towards its holders as if it had crashed, and as if it
+// had restarted once the disk works again. Saving the ledger is the test of the disk.
+
+const (
+	// probeInterval is the longest time between two saves of a ledger that lists messages.
+	probeInterval = 5 * time.Second
+	// failureTime is how long a disk error must persist.
+	failureTime = 3 * time.Second
+	// minStallTime is the least time for which a disk must hang, or lack the space for a repair. The
+	// failover delay applies if it is longer, because such a state usually passes.
+	minStallTime = 10 * time.Second
+)
+
+// ErrDiskFailed is wrapped by the error for a publish to a primary that has given way.
+var ErrDiskFailed = errors.New("this nsqd cannot serve its messages and leaves them to its replica")
+
+// diskState is a Primary's knowledge of its own disk.
+type diskState struct {
+	saved    time.Time // when the last save began
+	unsaved  bool      // that save has not returned
+	saves    streak
+	repairs  streak // of the reads and writes that a merge needs
+	failure  error  // why the primary has given way; nil if it has not
+	failedAt time.Time
+}
+
+// A streak is a series of failures without a success. The zero value is empty.
+type streak struct {
+	first, last time.Time
+	err         error
+}
+
+func (s *streak) add(err error, now time.Time) {
+	if s.err == nil {
+		s.first = now
+	}
+	s.last, s.err = now, err
+}
+
+func (s *streak) lasts(d time.Duration) bool { return s.err != nil && s.last.Sub(s.first) >= d }
+
+// isShortage reports whether err is a lack of disk space or file descriptors.
+func isShortage(err error) bool {
+	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// repairFailed records that a merge failed because of this nsqd's queues, and returns err. mu is not held.
+func (p *Primary) repairFailed(err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.repairs.add(err, p.o.Now())
+	return err
+}
+
+// diagnose returns why this nsqd cannot serve its messages, or nil. mu is held.
+func (p *Primary) diagnose(now time.Time) error {
+	if now.Sub(p.repairs.last) > p.failoverDelay()+holdTimeout { // no merge runs while the primary gives way
+		p.repairs = streak{}
+	}
+	stall := max(minStallTime, p.failoverDelay())
+	switch {
+	case p.unsaved && now.Sub(p.saved) > stall:
+		return fmt.Errorf("a write to its disk has not returned within %v", stall)
+	case p.saves.lasts(failureTime) && !isShortage(p.saves.err): // consumers can still free a full disk
+		return p.saves.err
+	case p.repairs.lasts(failureTime) && !isShortage(p.repairs.err), p.repairs.lasts(stall):
+		return p.repairs.err
+	}
+	return nil
+}
+
+// failoverDelay returns the failover delay, or a substitute if there is no automatic failover.
+func (p *Primary) failoverDelay() time.Duration { return delayOrDefault(p.o.TakeoverAfter) }
+
+// StepHealth gives way when the disk fails, and returns when it works again.
+func (p *Primary) StepHealth() time.Duration {
+	p.mu.Lock()
+	now := p.o.Now()
+	cause, failed := p.diagnose(now), p.failure != nil
+	expired := failed && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
+	p.holding = p.holding && !expired
+	idle := p.left || p.o.Copies < 2 || len(p.config.Holders()) == 0
+	p.mu.Unlock()
+	switch {
+	case failed && cause == nil:
+		p.comeBack()
+	case expired:
+		p.o.Log.Warn("no replica has taken over; delivering the messages that this nsqd can still read")
+		p.o.Queues.Resume()
+	case !failed && cause != nil && !idle:
+		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
+	}
+	return time.Second
+}
+
+// giveWay disconnects from the holders. If the replica will deliver all messages, this nsqd stops doing so.
+func (p *Primary) giveWay(failure error) {
+	p.resuming.Lock()
+	defer p.resuming.Unlock()
+	p.mu.Lock()
+	hold := p.inSync() != nil && p.o.TakeoverAfter > 0
+	p.failure, p.failedAt, p.holding, p.verified = failure, p.o.Now(), p.holding || hold, false
+	p.failed.Store(true)
+	p.invalidateMerges(nil)
+	p.mu.Unlock()
+	if p.o.Queues.SetFailure(failure); hold {
+		p.o.Queues.Hold()
+	}
+}
+
+// comeBack undoes giveWay. As after a restart, delivery waits for the news of a failover.
+func (p *Primary) comeBack() {
+	p.o.Log.Info("connecting to the replica again, because the disk may have recovered")
+	p.o.Queues.SetFailure(nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failure, p.opened, p.lostAt, p.refreshed = nil, p.o.Now(), p.o.Now(), time.Time{}
+	p.failed.Store(false)
+	clear(p.greeted)
+	signal(p.wakeConfig)
+	signal(p.wakeLinks)
+}
+
+// DiskWorks tests the disk, and reports whether this nsqd could serve its messages after a restart.
+func (p *Primary) DiskWorks() bool {
+	if p.failed.Load() {
+		return false
+	}
+	p.mu.Lock()
+	p.dirty = true
+	p.mu.Unlock()
+	p.save()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
+}
+
+// Unfinished reports whether the ledger lists an unfinished message, or a lost one that a holder may have.
+func (p *Primary) Unfinished() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	missing, _ := p.missing()
+	return missing > 0 || p.ledger.count() > 0
+}

@@ -1,0 +1,147 @@
+package replication
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"nsqraft/internal/api/replicaset"
+)
+
+// restartAll restarts the nsqds, which then use the world's current flags.
+func (s *scenario) restartAll() {
+	for _, h := range s.hosts {
+		s.shutDown(h)
+		s.boot(h)
+		s.until("the nsqds are in sync", s.settled)
+	}
+	s.b = s.host(s.record(s.a.id).Replica.ID)
+}
+
+// freeze stops the primary without closing its connections or ending its registration.
+func (s *scenario) freeze() { s.a.process.dead = true }
+
+func TestFailoverDoesNotWaitForTheRegistration(t *testing.T) {
+	for name, fault := range map[string]func(*scenario){
+		"a frozen primary": (*scenario).freeze,
+		"a primary that freezes while it is not in sync": func(s *scenario) {
+			s.a.isolated = true
+			s.advance(time.Minute)
+			s.freeze()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScenario(t, 2)
+			s.world.takeover = 5 * time.Second
+			s.restartAll()
+			s.fill(s.a, 10)
+			fault(s)
+			if s.advance(4 * time.Second); s.b.process.queues.Unfinished() != 0 {
+				t.Error("the failover began before its delay")
+			}
+			if s.advance(5 * time.Second); s.b.process.queues.Unfinished() != 20 {
+				t.Errorf("no failover within 9 s:%s", s.describe())
+			}
+		})
+	}
+}
+
+func TestReturningQuorumDoesNotFailOverAWorkingPrimary(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.a.isolated = true
+	for range 5 {
+		s.noQuorum = true
+		s.advance(20 * time.Second)
+		s.noQuorum = false
+		s.advance(10 * time.Second)
+	}
+	if s.b.process.queues.Unfinished() != 0 || s.held(s.b).PrimaryDown {
+		t.Errorf("the replica takes its primary for lost:%s", s.describe())
+	}
+}
+
+func TestFailoverAfterAGracefulStopHasItsOwnDelay(t *testing.T) {
+	s := newScenario(t, 2)
+	s.takeoverAfterStop = time.Minute
+	s.restartAll()
+	s.fill(s.a, 10)
+	s.shutDown(s.a)
+	if s.advance(55 * time.Second); s.queued() != 0 || !s.held(s.b).PrimaryDown {
+		t.Errorf("before the delay, %d messages are queued and the copy is %+v", s.queued(), s.held(s.b))
+	}
+	if s.advance(10 * time.Second); s.queued() != 10 || s.record(s.a.id).Failover.Completeness != replicaset.Complete {
+		t.Errorf("after the delay, %d messages are queued and the record is %+v", s.queued(), s.record(s.a.id))
+	}
+}
+
+func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	a := s.a.process
+	s.a.disk.broken = true
+	s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
+	s.advance(time.Minute)
+	if err := a.primary.Admit(simTopic); !errors.Is(err, ErrDiskFailed) || a.queues.resumed || a.primary.DiskWorks() || a.primary.Status().DiskFailure == "" {
+		t.Errorf("a publish returns %v, the primary delivers: %v, and its status is %+v", err, a.queues.resumed, a.primary.Status())
+	}
+	if r := s.record(s.a.id); r.Failover.Completeness != replicaset.Complete || !r.FailedOver() {
+		t.Errorf("the record is %+v, want a complete failover", r)
+	}
+	s.a.disk.broken = false
+	if s.until("the nsqds are in sync", s.settled); s.queued() != 10 || a.queues.Unfinished() != 0 {
+		t.Errorf("%d messages are queued, %d of them on the primary; want 10 on the replica", s.queued(), a.queues.Unfinished())
+	}
+}
+
+func TestPrimaryWithAFailedDiskDeliversIfNoReplicaDoes(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.a.disk.broken, s.noQuorum = true, true
+	s.until("it has given way", func() bool { return !s.a.process.queues.resumed })
+	s.until("it delivers again", func() bool { return s.a.process.queues.resumed })
+}
+
+func TestFullDiskIsNoReasonToGiveWay(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.a.disk.full = true
+	if s.advance(time.Minute); !s.a.process.primary.Status().Complete || !s.a.process.primary.DiskWorks() {
+		t.Errorf("the primary has left its replica:%s", s.describe())
+	}
+}
+
+func TestHandOverEndsWithTwoCopiesIfPossible(t *testing.T) {
+	for hosts, wantLeft := range map[int]int{2: 2000, 3: 0} {
+		s := newScenario(t, hosts)
+		s.fill(s.a, 1000)
+		a := s.a.process
+		a.leaving = true
+		a.replica.Drain(true)
+		s.soon(func() bool { return a.replica.Settled() && a.primary.HandOver() })
+		copied := 0
+		for _, p := range s.running() {
+			for _, k := range p.replica.List() {
+				if k.ID == s.b.id {
+					copied += k.Messages
+				}
+			}
+		}
+		if queued, left := s.b.process.queues.Unfinished(), a.queues.Unfinished(); queued != 2000 || left != wantLeft || copied+left != 2000 {
+			t.Errorf("with %d nsqds, the replica has queued %d messages and replicated %d, and %d are left; want 2000 and %d left", hosts, queued, copied, left, wantLeft)
+		}
+	}
+}
+
+func TestPrimaryLeavesAReplicaThatTheRegistryDoesNotList(t *testing.T) {
+	s := newScenario(t, 3)
+	s.fill(s.a, 10)
+	s.b.offline, s.noQuorum = true, true
+	if s.advance(time.Minute); s.a.process.primary.Status().KeeperID != s.b.id {
+		t.Fatalf("an outage of the registry has ended replication:%s", s.describe())
+	}
+	s.noQuorum = false
+	if s.advance(12 * time.Second); !s.a.process.primary.Status().Complete || s.record(s.a.id).Replica.ID == s.b.id {
+		t.Errorf("the primary has not moved:%s", s.describe())
+	}
+}
