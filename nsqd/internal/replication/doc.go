@@ -6,9 +6,10 @@
 //     either nsqd, in every channel.
 //  2. A holder deletes a message only after an explicit finish, empty or delete, after it has
 //     moved the message into its own queues, or after the registry has committed a successor that
-//     is synced and covers the copy.
+//     is synced and covers the copy. There are two exceptions: an operator removes the copy, or a
+//     primary that has just read all of its messages releases it for lack of disk space.
 //  3. An unhealthy or draining replica acknowledges nothing. A hand-over ends only when an nsqd that
-//     is not leaving has accepted it.
+//     was not leaving has imported the messages, and has replicated them if it can.
 //  4. Status derives from recorded state. It is "unknown" when that state does not tell.
 //
 // # Model
@@ -31,11 +32,15 @@
 // that is no longer the replica is merged without the stream, and may then delete its copy. After a
 // failover, a holder's ledger lists the messages as finished, so a returning primary drops them.
 //
+// Rarer states have a file each: a holder without disk space (space.go, link_trim.go), a primary
+// whose disk fails (primary_disk.go) or that falls silent (lease.go), a hand-over (handover.go), a
+// refused topic (authorize.go), and a slow link or disk (pulse.go).
+//
 // # Structure
 //
 // Primary, Link, Replica and Session are state machines without goroutines, timers or sockets. They
 // reach the outside through Queues, Registry, Network and Disk, and are advanced by their Step
-// methods. Node runs them in an nsqd, and the simulation in sim_test.go runs them from a seed.
+// methods. Node runs them in an nsqd, and sim_test.go runs them deterministically from a seed.
 //
 // # Files, format 2
 //

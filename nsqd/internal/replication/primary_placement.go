@@ -38,6 +38,9 @@ const (
 	// interval between the visits that trim copies.
 	fullRetry    = time.Second
 	trimInterval = time.Second
+	// outgrownRetry is the delay before a catch-up that ran out of space is repeated with the same
+	// estimate. It doubles with each attempt.
+	outgrownRetry = 15 * time.Second
 )
 
 // placement is a Primary's state for choosing the nsqds to link to.
@@ -51,9 +54,10 @@ type placement struct {
 	moves       int                // attempts to leave such a replica
 	linkProblem string
 
-	alone       bool      // there is no candidate, or each has refused
-	outgrew     bool      // a copy has not fitted although its estimated size did
-	listedAfter time.Time // earliest time of the next checkListed
+	alone         bool      // there is no candidate, or each has refused
+	outgrown      int       // catch-ups since the last sync that ran out of space
+	separateUntil time.Time // until when the size of a copy is estimated without shared bodies
+	listedAfter   time.Time // earliest time of the next checkListed
 }
 
 type failure struct {
@@ -153,7 +157,7 @@ func (p *Primary) copySize() int64 {
 	shared, separate := p.o.Queues.Size()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.outgrew {
+	if p.o.Now().Before(p.separateUntil) {
 		return separate
 	}
 	return shared
@@ -351,7 +355,7 @@ func (p *Primary) linkSynced(l *Link) {
 		return
 	}
 	clear(p.failures)
-	p.lastReplica, p.linkProblem, p.dirty, p.outgrew = l.node, "", true, false
+	p.lastReplica, p.linkProblem, p.dirty, p.outgrown, p.separateUntil = l.node, "", true, 0, time.Time{}
 	p.lastReplica.ID = l.holder.ID
 	signal(p.wakeConfig)
 }
@@ -381,7 +385,9 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		return
 	}
 	full, busy := isFull(err), isBusy(err)
-	p.outgrew = p.outgrew || full && was != greeting && was != synced
+	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
+		p.separateUntil, p.outgrown = p.o.Now().Add(outgrownRetry<<p.outgrown), min(p.outgrown+1, 8)
+	}
 	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || was == greeting && !busy}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 	if was == synced {

@@ -126,6 +126,11 @@ func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 			if n := len(s.a.storage["t:x"].current); n != 100 {
 				t.Errorf("the primary has %d messages, want 100", n)
 			}
+			if s.b.disk.foreign = 0; !c.wantKept {
+				if s.advance(4 * time.Second); !s.a.process.primary.Status().Complete {
+					t.Errorf("the primary has not returned to the holder:%s", s.describe())
+				}
+			}
 		})
 	}
 }

@@ -98,9 +98,9 @@ func (c *heldCopy) reserve(n int64) error {
 func (r *Replica) checkCrowding() {
 	published := r.o.Queues.Published()
 	r.mu.Lock()
-	holds := len(r.copies) > 0
+	idle := len(r.copies) == 0 && r.crowdedUntil.IsZero()
 	r.mu.Unlock()
-	if !holds {
+	if idle {
 		return
 	}
 	s := r.o.space()
