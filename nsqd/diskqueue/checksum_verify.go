@@ -82,7 +82,7 @@ func verify(f io.ReaderAt, message []byte, offset, end int64) (*mismatch, error)
 	}
 	m, err := r.compare(message, offset, end)
 	if m != nil && m.header == nil {
-		r.q.noteLoss(position{r.segment.number, offset}, m.next)
+		r.q.noteLoss(r.segment, offset, m.next)
 	}
 	return m, err
 }
@@ -171,8 +171,8 @@ func (w *window) endOfLoss(m *mismatch) (end, messages int64) {
 	return end, messages
 }
 
-// HasDamage reports whether any read, including that of a Snapshot, has found corruption in a segment that
-// has held or unread messages. It does no I/O.
+// HasDamage reports whether Next, Reread or a Snapshot has found corruption, or Peek a checksum mismatch, in
+// a segment that has held or unread messages. It does no I/O.
 func (q *Queue) HasDamage() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

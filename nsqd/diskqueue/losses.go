@@ -14,14 +14,16 @@ type loss struct {
 	messages int64
 }
 
-// noteLoss records that the frame between at and the offset end is corrupt, unless Next has passed it or
-// it is already recorded.
-func (q *Queue) noteLoss(at position, end int64) {
+// noteLoss records that the frame of s between two offsets is corrupt, unless Next has passed it or it is
+// already recorded.
+func (q *Queue) noteLoss(s *segment, start, end int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	at := position{s.number, start}
 	if at.before(q.head) {
 		return
 	}
+	s.damaged = true
 	i := sort.Search(len(q.losses), func(i int) bool { return at.before(q.losses[i].at) })
 	if i > 0 {
 		if previous := &q.losses[i-1]; previous.at.segment == at.segment && previous.end >= at.offset {

@@ -122,7 +122,7 @@ type segment struct {
 	kept    bool  // it was preserved as a .bad file
 	keep    bool  // to be renamed to .bad instead of removed
 	strikes int   // I/O errors of Reread since it last gave up a message
-	damaged bool  // a Snapshot has skipped a part of it
+	damaged bool  // see HasDamage
 
 	checksummed atomic.Bool // it has a checksum file, or should have one
 	distrusted  spans       // see Distrust

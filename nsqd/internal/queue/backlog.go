@@ -148,7 +148,16 @@ func (b *backlog) onDisk() int64 {
 }
 
 // backendDepthLocked returns the number of messages queued on disk, excluding copies.
-func (b *backlog) backendDepthLocked() int64 { return max(0, b.onDisk()-int64(b.copies.count)) }
+func (b *backlog) backendDepthLocked() int64 {
+	records := b.onDisk()
+	if n := records - int64(b.copies.count); n > 0 {
+		return n
+	}
+	if records > 0 && b.store.queue.HasDamage() { // some of the counted copies may be lost
+		return 1
+	}
+	return 0
+}
 
 // deferredOnDiskLocked returns how many messages queued on disk are deferred beyond now, in Unix
 // nanoseconds. The result may be too low; see deferredCopies.

@@ -182,6 +182,10 @@ func TestDamagedUnreadCopyLeavesTheDepthCorrect(t *testing.T) {
 	_, err = c.change(t.Context(), ids[1:], c.deletion())
 	r.must(err)
 	r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 10, 500, 1500)
+	r.publish(topic, 0, 1, 0)
+	_, err = c.browser().eachOnDisk(diskqueue.Position{}, func(diskqueue.Position, *WaitingMessage) bool { return true })
+	r.must(err)
+	r.wantUnfinished(r.primary, 2)
 	c.mu.Lock()
 	copies := c.backlog.copies.count
 	err = c.readAheadUnlocking()
@@ -189,7 +193,7 @@ func TestDamagedUnreadCopyLeavesTheDepthCorrect(t *testing.T) {
 	if err != nil || copies != 2 {
 		t.Fatalf("%d unread copies, error %v; want 2", copies, err)
 	}
-	r.publish(topic, 0, 3, 0)
+	r.publish(topic, 1, 3, 0)
 	r.wantUnfinished(r.primary, 4)
 	r.wantDelivered(r.primary, "t", "c", slices.Sorted(slices.Values(append(sortedNumbers(0, 3), bodies[0]))))
 	r.wantSettled(0)
