@@ -165,6 +165,32 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 	})
 }
 
+// After a power failure, the last messages lack their checksums, and one of them lacks a part of its body.
+func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
+	runTogether(t, map[string]bool{"with the replica": true, "only copy": false}, func(t *testing.T, replicaSurvives bool) {
+		r := newReplicatedPair(t)
+		topic, _ := r.queue(r.primary, "t", "c")
+		bodies := r.publishSized(topic, 20, 1000, 0)
+		dir := r.crash()
+		checksums := filepath.Join(dir, "t:c.diskqueue.000000.crc")
+		info, err := os.Stat(checksums)
+		r.must(err)
+		r.must(os.Truncate(checksums, info.Size()/2))
+		restored := 0
+		if replicaSurvives {
+			r.zero(filepath.Join(dir, "t:c.diskqueue.000000.dat"), 512, int64(15*(frameHeader+1000)+100))
+			restored = 10
+		} else {
+			r.must(r.replica.Close())
+			r.replica = r.start()
+		}
+		r.primary = r.start(withReplica, inDir(dir))
+		r.awaitSync()
+		r.wantDelivered(r.primary, "t", "c", bodies)
+		r.wantSettled(restored)
+	})
+}
+
 // A message in memory outlives its corrupt copy on disk, which must then no longer reduce the depth.
 func TestDamagedUnreadCopyLeavesTheDepthCorrect(t *testing.T) {
 	t.Parallel()

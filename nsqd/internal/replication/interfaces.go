@@ -71,6 +71,9 @@ type Queues interface {
 	// Discard drops the queued messages with these keys, because they were finished elsewhere. It
 	// takes ownership of keys.
 	Discard(queue string, keys *idset.Set)
+	// Distrust makes the queued messages with these keys count as damaged if their checksums are missing,
+	// because a holder has them or has finished them. A Snapshot must follow. It takes ownership of keys.
+	Distrust(queue string, keys *idset.Set)
 	// Resume starts delivery, which a Primary holds back at first. Hold stops it again.
 	Resume()
 	Hold()

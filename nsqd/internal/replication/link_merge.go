@@ -23,7 +23,8 @@ type merge struct {
 	repaired bool    // this nsqd has fetched everything that it lacked
 	verifies bool    // the scan also compares this nsqd's queues with its ledger
 
-	shared bool // the scan has sent messages on behalf of other channels
+	distrusted bool // see distrust
+	shared     bool // the scan has sent messages on behalf of other channels
 
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
 	toScan   []string
@@ -67,6 +68,8 @@ func (l *Link) nextStep() func() error {
 		return func() error { return l.accept(reply) }
 	case reply != nil:
 		return func() error { return l.restore(reply) }
+	case l.verifies && !l.distrusted:
+		return l.distrust
 	case !l.applied && !l.provisional:
 		return l.applyFinishes
 	case l.phase == scanning && l.out.bytes < scanAhead:
@@ -153,6 +156,22 @@ func (l *Link) finish(queue string, keys []idset.Range) {
 		l.out.finish(queue, keys)
 		signal(l.lazy)
 	}
+}
+
+// distrust precedes delivery and a scan that verifies the queues. A power failure can leave a message
+// incomplete and without a checksum. The scan must miss such a message if the holder can replace it.
+func (l *Link) distrust() error {
+	p := l.p
+	p.mu.Lock()
+	remote := l.remote.ledger.cloneSets()
+	l.distrusted = true
+	p.mu.Unlock()
+	for _, queue := range remote.names() {
+		keys := &remote[queue].unfinished
+		keys.AddAll(&remote[queue].finished)
+		p.o.Queues.Distrust(queue, keys)
+	}
+	return nil
 }
 
 // applyFinishes drops the messages here that the holder knows to be finished or has taken over.

@@ -204,6 +204,9 @@ func (q *simQueues) store(batches []Batch, foreign bool) error {
 	return nil
 }
 
+// Distrust does nothing, because these queues have no checksums.
+func (q *simQueues) Distrust(string, *idset.Set) {}
+
 func (q *simQueues) Discard(queue string, keys *idset.Set) {
 	if s := q.storage[queue]; s != nil && q.alive() {
 		s.current = slices.DeleteFunc(slices.Clone(s.current), func(m simMessage) bool { return keys.Has(m.key()) })
