@@ -197,8 +197,11 @@ func (r *replicator) placed() bool {
 		return false
 	}
 	p := r.node.Primary
-	if status := r.Status(); status == nil || status.Keeper == "" && r.empty() {
+	switch status := r.Status(); {
+	case status == nil, status.Keeper == "" && r.empty():
 		return r.empty()
+	case status.DiskFailure != "": // the hand-over fails, and a failover replaces it
+		return true
 	}
 	return p.HandOver()
 }

@@ -134,6 +134,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	defer t.endReceive()
 	s, receipt, err := d.write(channels, bodies)
+	defer receipt.Wait() // keeps a long series of moves, or of failed attempts, from outrunning the replica
 	if err != nil {
 		return 0, err
 	}
@@ -142,7 +143,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	copied := receipt.Wait() // also keeps a long series of moves from outrunning the replica
+	copied := receipt.Wait()
 	if d.channel == nil {
 		t.messages.Add(uint64(s.count))
 		t.bytes.Add(uint64(s.size))

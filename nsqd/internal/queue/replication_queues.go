@@ -76,14 +76,14 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	var stores []*store
 	for _, queue := range slices.Sorted(maps.Keys(messages)) {
 		s, receipt, err := q.put(queue, messages[queue], foreign)
+		if foreign { // a restore is paced by its own link
+			defer receipt.Wait()
+		}
 		if err != nil {
 			return err
 		}
 		if s != nil {
 			stores = append(stores, s)
-		}
-		if foreign { // a restore is paced by its own link
-			defer receipt.Wait()
 		}
 	}
 	return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })

@@ -118,6 +118,9 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 		err = durabilityOf(t.env.opts).syncMetadata(t.env.metadata.persist)
 	}
 	if err != nil {
+		if receipt != nil {
+			receipt.Wait() // the retries of a refused publish must not outrun the replica either
+		}
 		return err
 	}
 	t.messages.Add(uint64(s.count))

@@ -353,7 +353,8 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		return s
 	}
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
-	recorded := p.config.Replica.ID == l.holder.ID && (p.config.State == replicaset.InSync || l.handOver != nil)
+	current := p.config.State == replicaset.InSync && (p.started || p.registryFails()) // otherwise the record is about to change
+	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
 	if s.Complete = l.phase == synced && recorded; s.Complete {
 		s.State = cluster.ReplicationInSync
 	} else if len(l.refused) > 0 {

@@ -52,9 +52,12 @@ func (p *pulse) beat(h *hello, now, until time.Time) {
 	p.enabled, p.heard, p.receiving, p.handling = h.Revision > 0, now, false, until
 }
 
-// silence returns the time since the last activity.
+// silence returns the time since the last activity. A request that waits for the disk is one.
 func (p *pulse) silence(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if now.Before(p.handling) {
+		return 0
+	}
 	return now.Sub(p.heard)
 }

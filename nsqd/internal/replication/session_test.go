@@ -7,19 +7,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"nsqraft/internal/api/wire"
 )
 
 // A client speaks the protocol to a replica as primary P, with the right to publish to some topics.
 type client struct {
 	*Session
-	key    string
-	number uint64
+	key      string
+	number   uint64
+	revision int
 }
 
 func newClient(to *process, key string, topics ...string) *client {
 	return &client{key: key, Session: to.replica.NewSession(func(topic string) error {
 		if !slices.Contains(topics, topic) {
-			return errors.New("unauthorized")
+			return &wire.Error{Code: codeUnauthorized, Text: "unauthorized"}
 		}
 		return nil
 	})}
@@ -31,7 +35,7 @@ func (c *client) send(kind requestKind, payload []byte) ([]byte, error) {
 }
 
 func (c *client) greet(readOnly bool) ([]byte, error) {
-	text, _ := json.Marshal(hello{Primary: "P", Key: c.key, Instance: "process", ReadOnly: readOnly})
+	text, _ := json.Marshal(hello{Primary: "P", Key: c.key, Instance: "process", ReadOnly: readOnly, Revision: c.revision})
 	return c.send(requestHello, text)
 }
 
@@ -86,5 +90,81 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 				t.Errorf("error %v and status %+v, want an error with %q and an unchanged copy", err, kept, c.want)
 			}
 		})
+	}
+}
+
+// newGreetedClient returns a client of the current revision, and its holder.
+func newGreetedClient(t *testing.T, readOnly bool) (*client, *simulation) {
+	s := newSimulation(0, profile{}, 1)
+	s.boot(s.hosts[0])
+	c := newClient(s.hosts[0].process, "key", "orders")
+	if c.revision = revision; readOnly {
+		owner := newClient(s.hosts[0].process, "key", "orders")
+		owner.greet(false)
+		owner.Close(true)
+	}
+	if _, err := c.greet(readOnly); err != nil {
+		t.Fatal(err)
+	}
+	return c, s
+}
+
+func TestReadOnlySessionCannotAddMessages(t *testing.T) {
+	c, s := newGreetedClient(t, true)
+	_, err := c.send(requestRecords, putRecord(numbered(1).batch("orders:c")).appendTo(nil))
+	if kept := s.hosts[0].process.replica.List()[0]; err == nil || kept.Messages != 0 {
+		t.Errorf("error %v and %d messages, want a refusal", err, kept.Messages)
+	}
+}
+
+func TestRefusedTopicLeavesTheCopyIncompleteUntilItIsEmpty(t *testing.T) {
+	c, s := newGreetedClient(t, false)
+	dead := record{kind: recordUnfinished, queues: []string{"dead"}, keys: numbered(2).keys()}
+	for i, step := range []struct {
+		kind    requestKind
+		records []record
+		refused bool
+	}{
+		{requestRecords, []record{putRecord(numbered(2).batch("dead")), putRecord(numbered(1).batch("orders:c"))}, true},
+		{requestSync, nil, true},
+		{requestRecords, []record{dead}, true},
+		{requestSync, nil, true},
+		{requestSync, nil, false},
+	} {
+		response, err := c.send(step.kind, encodeRecords(step.records))
+		if err != nil {
+			t.Fatal(err)
+		}
+		kept := s.hosts[0].process.replica.List()[0]
+		if refused := response[8]&flagRefused != 0; refused != step.refused || kept.Complete == refused || kept.Messages != 1 {
+			t.Errorf("step %d: the response is %q and the copy is %+v; want a refusal: %v", i, response, kept, step.refused)
+		}
+	}
+}
+
+func TestSessionReportsProgressOnlyWhileARequestArrives(t *testing.T) {
+	c, s := newGreetedClient(t, false)
+	for range 20 {
+		c.Receiving()
+		if s.advance(ProgressInterval / 2); c.Progress() == nil || !s.hosts[0].process.replica.List()[0].Connected {
+			t.Fatal("a slow request does not count as progress")
+		}
+	}
+	if s.advance(sessionTimeout + time.Second); c.Progress() != nil || s.hosts[0].process.replica.List()[0].Connected {
+		t.Error("a stalled request counts as progress")
+	}
+}
+
+func TestFirstBytesCutsBetweenMessages(t *testing.T) {
+	two := numbered(1).batch("t")
+	two.Frames = append(two.Frames, numbered(2).batch("t").Frames...)
+	for limit, want := range map[int64]int{-1: 1, 0: 1, 2*simMessageSize - 1: 1, 2 * simMessageSize: 2, 2*simMessageSize + 1: 2, 3 * simMessageSize: 3, 1 << 20: 4} {
+		got := 0
+		for _, b := range firstBytes([]Batch{two, two}, limit) {
+			got += len(unpackBatch(b))
+		}
+		if got != want {
+			t.Errorf("%d bytes hold %d messages, want %d", limit, got, want)
+		}
 	}
 }
