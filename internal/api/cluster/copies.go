@@ -66,6 +66,8 @@ type OwnCopies struct {
 	Missing   int64    `json:"missing,omitempty"`    // messages, per channel, that are not in this nsqd's queues and that only an unreachable nsqd may have
 	MissingOn []string `json:"missing_on,omitempty"` // HTTP addresses of those nsqds
 
+	// NoSpace is set if there is no replica, and a candidate has refused for lack of disk space.
+	NoSpace bool `json:"no_space,omitempty"`
 	// DiskFailure is the reason why this nsqd cannot serve its messages and leaves them to its replica.
 	DiskFailure string `json:"disk_failure,omitempty"`
 }

@@ -344,6 +344,9 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	l := p.streaming()
 	if l == nil {
 		s.Problem = p.linkProblem
+		for _, f := range p.failures {
+			s.NoSpace = s.NoSpace || isFull(f.err)
+		}
 		if p.cloned {
 			s.Problem = replicaset.ErrCloned.Error()
 		}

@@ -60,7 +60,7 @@ func TestBacklogStaysWithinTheBudgetsOfItsHolders(t *testing.T) {
 			t.Errorf("%s has lost its own replica: %+v", h.id, own)
 		}
 	}
-	if own := s.a.process.primary.Status(); own.Complete || !strings.Contains(own.Problem, "--copies-disk-percent") {
+	if own := s.a.process.primary.Status(); own.Complete || !own.NoSpace || !strings.Contains(own.Problem, "--copies-disk-percent") {
 		t.Errorf("the primary reports %+v, want a lack of space", own)
 	}
 	s.sent = 0
