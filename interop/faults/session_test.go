@@ -1,8 +1,6 @@
 package faults
 
 import (
-	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -49,89 +47,14 @@ func TestNSQDUnregistersWhileAMemberIsDown(t *testing.T) {
 func TestNSQDUnregistersWhileOneOfItsLinksIsCut(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t)
-	link := startCuttableLink(t, c.Nodes[2].TCP)
-	d := harness.StartNSQDOf(t, "ours", c.Nodes[0].TCP, c.Nodes[1].TCP, link.addr)
+	link := harness.StartLink(t, c.Nodes[2].TCP)
+	d := harness.StartNSQDOf(t, "ours", c.Nodes[0].TCP, c.Nodes[1].TCP, link.Addr)
 	c.Register(d, "deleted", "kept")
-	link.cut()
+	link.Cut()
 	harness.MustSend(t, "POST", d.HTTP, "/topic/delete?topic=deleted", "")
 	all := harness.HTTPAddrs(c.Nodes)
 	harness.Eventually(t, unregisterTimeout, "the deleted topic has no producers", harness.Listed(all, "deleted"))
 	if err := harness.Listed(all, "kept", d.HTTP)(); err != nil {
 		t.Error(err)
 	}
-}
-
-// A cuttableLink is a TCP proxy that forwards data until it is cut. Neither side is notified of the
-// cut.
-type cuttableLink struct {
-	addr  string
-	isCut chan struct{}
-}
-
-func (c *cuttableLink) cut() { close(c.isCut) }
-
-// startCuttableLink starts a proxy to the given address. It runs until the test ends.
-func startCuttableLink(t testing.TB, to string) *cuttableLink {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cuttableLink{ln.Addr().String(), make(chan struct{})}
-	done := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for {
-			near, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			wg.Go(func() { c.carry(near, to, done) })
-		}
-	})
-	t.Cleanup(func() {
-		ln.Close()
-		close(done)
-		wg.Wait()
-	})
-	return c
-}
-
-// carry serves one connection until done.
-func (c *cuttableLink) carry(near net.Conn, to string, done <-chan struct{}) {
-	defer near.Close()
-	select {
-	case <-c.isCut:
-		<-done
-		return
-	default:
-	}
-	far, err := net.Dial("tcp", to)
-	if err != nil {
-		return
-	}
-	defer far.Close()
-	pass := func(to, from net.Conn) {
-		buf := make([]byte, 32<<10)
-		for {
-			n, err := from.Read(buf)
-			select {
-			case <-c.isCut:
-				return
-			default:
-			}
-			to.Write(buf[:n])
-			if err != nil {
-				to.Close()
-				return
-			}
-		}
-	}
-	var wg sync.WaitGroup
-	wg.Go(func() { pass(near, far) })
-	wg.Go(func() { pass(far, near) })
-	<-done
-	near.Close()
-	far.Close()
-	wg.Wait()
 }
