@@ -305,3 +305,38 @@ func TestPolicyIsRestoredFromABackup(t *testing.T) {
 	s.registry.MustNSQCtl("policy rm jobs --yes")
 	s.await("a later change is applied", harness.HasPolicies([]string{b.HTTP, fresh.HTTP}, want[1]))
 }
+
+// A crash brings back the finished messages between a few deferred ones. They exceed the limit, but
+// must not displace the deferred messages.
+func TestPolicyDropsNoUnfinishedMessageAfterAKill(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--copies=2", "--copies=1"} {
+		t.Run(flag, func(t *testing.T) {
+			const messages, deferred = 6000, 60
+			s := newSite(t, noFailover, "--mem-queue-size=0", "--sync-timeout=100ms")
+			s.add("--copies=1")
+			a := s.add(flag)
+			a.createQueues()
+			s.settle()
+			s.setPolicies("t --channel=x --max-depth=1000 --overflow=drop-oldest")
+			stop := s.consume(a.TCP, "x", func(_ context.Context, number, _ int) time.Duration {
+				if number%(messages/deferred) == 0 {
+					return 3 * time.Second
+				}
+				return finish
+			})
+			for range messages / 500 {
+				s.publish(a, 500)
+				a.AwaitQueue("t/x", "is consumed", func(q harness.Queue) bool { return q.Unfinished() <= deferred })
+			}
+			time.Sleep(300 * time.Millisecond) // the queue is synced
+			a.Kill()
+			stop()
+			a.start()
+			s.settle()
+			s.publish(a, 1)
+			time.Sleep(time.Second) // the limit is enforced before a consumer connects
+			s.wantNoLoss()
+		})
+	}
+}

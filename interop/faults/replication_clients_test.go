@@ -22,6 +22,8 @@ import (
 // A ledger records which messages were acknowledged, and how often each was finished. A message is
 // identified by the number that starts its body. A ledger is safe for concurrent use.
 type ledger struct {
+	size int // of a message in bytes; a test may change it before its first publish
+
 	mu       sync.Mutex
 	issued   int
 	acked    map[int]bool
@@ -29,14 +31,14 @@ type ledger struct {
 }
 
 func newLedger() *ledger {
-	l := &ledger{acked: make(map[int]bool), finished: make(map[string]map[int]int)}
+	l := &ledger{size: bodySize, acked: make(map[int]bool), finished: make(map[string]map[int]int)}
 	for _, channel := range channels {
 		l.finished[channel] = make(map[int]int)
 	}
 	return l
 }
 
-// bodySize is the size of a message in bytes.
+// bodySize is the default size of a message in bytes.
 const bodySize = 200
 
 // send publishes n new messages with one command, and records the acknowledgement.
@@ -47,7 +49,7 @@ func (l *ledger) send(c *harness.V2Client, n int, command func(bodies []string) 
 	l.mu.Unlock()
 	bodies := make([]string, n)
 	for i := range bodies {
-		bodies[i] = fmt.Sprintf("%-*d", bodySize, first+i)
+		bodies[i] = fmt.Sprintf("%-*d", l.size, first+i)
 	}
 	if err := c.Do(command(bodies)); err != nil {
 		return err
@@ -66,6 +68,16 @@ func (l *ledger) recordFinish(channel string, number int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.finished[channel][number]++
+}
+
+// recordDiscard records that a channel was emptied or deleted. A later delivery of one of its messages
+// counts as a duplicate.
+func (l *ledger) recordDiscard(channel string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for number := range l.acked {
+		l.finished[channel][number] = max(l.finished[channel][number], 1)
+	}
 }
 
 // outstanding returns approximately how many acknowledged messages a channel has not finished.
@@ -117,8 +129,8 @@ func (s *site) publish(b *broker, n int) {
 	c, err := harness.DialV2(b.TCP)
 	s.must(err)
 	defer c.Close()
-	for ; n > 0; n -= 200 {
-		s.must(s.send(c, min(n, 200), mpub))
+	for batch := max(1, 200*bodySize/s.size); n > 0; n -= batch {
+		s.must(s.send(c, min(n, batch), mpub))
 	}
 }
 
@@ -185,8 +197,8 @@ func (s *site) consume(address, channel string, handle handler) (stop func()) {
 
 func (s *site) numberOf(body string) int {
 	number, err := strconv.Atoi(strings.TrimSpace(body))
-	if err != nil || len(body) != bodySize {
-		s.t.Errorf("a message is delivered that was not accepted: %q", body)
+	if err != nil || len(body) != s.size {
+		s.t.Errorf("a message is delivered that was not accepted: %.200q (%d bytes, %d of them zero)", body, len(body), strings.Count(body, "\x00"))
 	}
 	return number
 }
@@ -240,17 +252,23 @@ func (s *site) wantExactlyOnce() {
 
 // A relay carries the connections from other nsqds to one nsqd.
 type relay struct {
-	slow      atomic.Bool  // limits each connection to about 500 KB/s
+	rate      atomic.Int64 // limits each connection, in bytes per second; 0: no limit
 	forwarded atomic.Int64 // bytes to the nsqd
 	resets    atomic.Int64 // raising it closes the connections
 }
 
-// addRelayed starts an nsqd that the others reach through a relay.
-func (s *site) addRelayed(slow bool, flags ...string) (*broker, *relay) {
+// Rates of a relay, in bytes per second.
+const (
+	unlimited = 0
+	slowRate  = 500_000
+)
+
+// addRelayed starts an nsqd that the others reach through a relay with the given rate.
+func (s *site) addRelayed(rate int64, flags ...string) (*broker, *relay) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	s.must(err)
 	r := new(relay)
-	r.slow.Store(slow)
+	r.rate.Store(rate)
 	b := s.prepare(append(flags, "--broadcast-tcp-port="+harness.PortOf(listener.Addr().String()))...)
 	target := b.TCP
 	var running sync.WaitGroup
@@ -285,8 +303,9 @@ func (r *relay) serve(ctx context.Context, from net.Conn, target string) {
 		if _, errWrite := to.Write(buffer[:n]); err != nil || errWrite != nil {
 			return
 		}
-		if r.forwarded.Add(int64(n)); r.slow.Load() {
-			time.Sleep(time.Duration(n) * 2 * time.Microsecond)
+		r.forwarded.Add(int64(n))
+		if rate := r.rate.Load(); rate != unlimited {
+			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
 		}
 	}
 }

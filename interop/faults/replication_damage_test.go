@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"testing"
@@ -134,5 +135,55 @@ func TestReplicationReclaimsSpaceBehindDeferredMessages(t *testing.T) {
 	s.awaitDeferred(a, "x", deferred)
 	if n := s.duplicates(); n > 0 {
 		t.Errorf("%d finished messages were delivered again", n)
+	}
+}
+
+// zeroBlocks overwrites three blocks of a file with zeros, as a failing disk does.
+func zeroBlocks(path string) error {
+	const block = 4096
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	for quarter := int64(1); quarter <= 3 && err == nil; quarter++ {
+		_, err = f.WriteAt(make([]byte, block), info.Size()*quarter/4/block*block)
+	}
+	return errors.Join(err, f.Close())
+}
+
+// A damaged block hits the headers of small messages, but only the body of a large one.
+func TestReplicationRestoresCorruptBodies(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		size, messages int
+		inTopic        bool
+		end            func(*broker)
+	}{
+		"small messages, after a stop":  {1000, 2000, false, (*broker).MustStop},
+		"large messages, after a crash": {50_000, 101, false, (*broker).Kill},
+		"large messages, while running": {50_000, 101, false, func(*broker) {}},
+		"the backlog of a paused topic": {50_000, 101, true, (*broker).MustStop},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, noFailover)
+			s.size = c.size
+			a, _ := s.pair("--copies=1")
+			files := queueFiles
+			if c.inTopic {
+				files = "t.diskqueue.0*.dat"
+				a.post("/topic/pause?topic=t")
+			}
+			s.publish(a, c.messages)
+			c.end(a)
+			a.damage(files, zeroBlocks)
+			a.start()
+			a.post("/topic/unpause?topic=t")
+			s.wantExactlyOnce()
+			s.settle()
+		})
 	}
 }

@@ -16,7 +16,7 @@ func (s *site) slowResync(flags ...string) (primary, replica *broker, link *rela
 	primary = s.add(flags...)
 	primary.createQueues()
 	s.publish(primary, resyncBacklog)
-	replica, link = s.addRelayed(true, "--copies=1")
+	replica, link = s.addRelayed(slowRate, "--copies=1")
 	s.awaitCatchingUp(primary, replica)
 	return primary, replica, link
 }
@@ -61,7 +61,7 @@ func TestReplicationResyncOvertakenByConsumers(t *testing.T) {
 		s.awaitDeferred(a, channel, requeued)
 	}
 	stop()
-	link.slow.Store(false)
+	link.rate.Store(unlimited)
 	s.awaitReplica(a, b)
 	s.awaitHeld(b, a, 2*requeued)
 	a.lose()
@@ -94,7 +94,7 @@ func TestReplicationResyncResumes(t *testing.T) {
 				s.awaitCopies(b, "the copy grows", func(c copiesStatus) bool { return c.copyOf(a).Messages >= 1500*(round+1) })
 				interrupt(a, b, link)
 			}
-			link.slow.Store(false)
+			link.rate.Store(unlimited)
 			s.settle()
 			queued := 2 * a.bytesIn(queueFiles)
 			if stored := b.bytesIn(replicaFiles); stored > queued*11/10 {
@@ -117,7 +117,7 @@ func (s *site) takeOver(primary, holder *broker) {
 // After a restart of either side, only the difference crosses the link.
 func TestReplicationRestartSendsTheDifference(t *testing.T) {
 	s := newSite(t, noFailover)
-	b, link := s.addRelayed(false, "--copies=1")
+	b, link := s.addRelayed(unlimited, "--copies=1")
 	a := s.add()
 	a.createQueues()
 	s.publish(a, resyncBacklog)
@@ -152,7 +152,7 @@ func TestReplicationRequiredAcceptsDuringResync(t *testing.T) {
 	if err != nil || refused.Status < 500 {
 		t.Fatalf("without a replica, a publish returns %d %s, %v", refused.Status, refused.Body, err)
 	}
-	b, link := s.addRelayed(true, "--copies=1")
+	b, link := s.addRelayed(slowRate, "--copies=1")
 	s.awaitCatchingUp(a, b)
 	s.await("the primary is ready", func() error {
 		ready, err := harness.Request("GET", a.HTTP, "/readyz", "")
@@ -166,7 +166,7 @@ func TestReplicationRequiredAcceptsDuringResync(t *testing.T) {
 	if a.own().Complete {
 		t.Error("the publishes waited for the resync")
 	}
-	link.slow.Store(false)
+	link.rate.Store(unlimited)
 	s.wantExactlyOnce()
 }
 
@@ -196,7 +196,7 @@ func TestReplicationPrimaryLostDuringResync(t *testing.T) {
 			a, b := s.pair("--copies=1")
 			s.publish(a, resyncBacklog)
 			b.MustStop()
-			c, _ := s.addRelayed(true, "--copies=1")
+			c, _ := s.addRelayed(slowRate, "--copies=1")
 			s.awaitCatchingUp(a, c)
 			b.start()
 			s.publish(a, 1000)

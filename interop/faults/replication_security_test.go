@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"nsqraft/interop/internal/harness"
 )
@@ -160,5 +162,86 @@ func TestReplicationDropsARevokedReplica(t *testing.T) {
 	s.awaitHeld(b, a, 200)
 	b.lose()
 	a.lose()
+	s.wantExactlyOnce()
+}
+
+// tokenUsers returns an --auth-file in which anonymous clients are viewers, and each of names is an
+// nsqd whose token is its name.
+func tokenUsers(names ...string) string {
+	file := "anonymous = \"viewer\"\n"
+	for _, name := range names {
+		file += fmt.Sprintf("[users.%s]\nrole = \"nsqd\"\ntoken_sha256 = \"%x\"\n", name, sha256.Sum256([]byte(name)))
+	}
+	return file
+}
+
+// A replica that may no longer register cannot fail over, so it does not count as a second copy.
+func TestReplicationLeavesAReplicaThatMayNotRegister(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
+	t.Parallel()
+	cert, key := harness.Certificate(t)
+	users := harness.WriteFile(t, "users.toml", tokenUsers("a", "b", "c"))
+	member := harness.NewSingleNode(t, t.TempDir())
+	member.Args = member.With("--auth-file="+users, "--raft-tls-cert="+cert, "--raft-tls-key="+key, "--raft-tls-ca="+cert)
+	s := newSiteWith(t, &harness.Cluster{T: t, Nodes: []*harness.Node{member}}, nil)
+	s.startRegistry()
+	b, a := s.add("--copies=1", "--lookupd-token=b"), s.add("--copies-required=2", "--lookupd-token=a")
+	a.createQueues()
+	s.awaitReplica(a, b)
+	s.publish(a, 100)
+
+	s.must(os.WriteFile(users+".new", []byte(tokenUsers("a", "c")), 0o600))
+	s.must(os.Rename(users+".new", users))
+	member.MustSignal(syscall.SIGHUP)
+	s.awaitCopies(a, "the primary leaves the replica", func(c copiesStatus) bool { return !c.Own.Complete && c.Own.KeeperID == "" })
+	if refused, err := harness.Request("POST", a.HTTP, "/pub?topic=t", "refused"); err != nil || refused.Status < 500 {
+		t.Errorf("a publish returns %d %s, %v", refused.Status, refused.Body, err)
+	}
+	s.awaitAtRisk(a.HTTP)
+
+	s.awaitReplica(a, s.add("--copies=1", "--lookupd-token=c"))
+	s.publish(a, 100)
+	s.awaitHeld(b, a, 200) // it has received no further message
+	b.lose()
+	a.lose()
+	s.wantExactlyOnce()
+}
+
+// The replica's auth server lets the primary replicate topic t, but not its dead-letter topic.
+func TestReplicationOfARefusedTopicFailsAlone(t *testing.T) {
+	s := newSite(t, noFailover, "--copies-auth-secret=writer", trustFlag)
+	auth := authFlag(t)
+	b := s.add("--copies=1", auth)
+	a := s.add("--copies-required=2")
+	a.createQueues()
+	s.awaitReplica(a, b)
+	s.wantNSQCtl("policy set t --channel=x --max-attempts=1 --dead-letter-topic=dead --yes", 0, "must allow --copies-auth-secret to publish to dead")
+	s.registry.AwaitPolicies(a.NSQD)
+	s.publish(a, 1)
+	stop := s.failAll(a, "t/x")
+	s.awaitCopies(a, "the primary names the refused topic", func(c copiesStatus) bool {
+		return !c.Own.Complete && strings.Contains(c.Own.Problem, `"dead"`)
+	})
+	stop()
+	for range 20 {
+		s.publish(a, 10)
+		time.Sleep(100 * time.Millisecond)
+	}
+	if refused, err := harness.Request("POST", a.HTTP, "/pub?topic=dead", "refused"); err != nil || refused.Status < 500 {
+		t.Errorf("a publish to the refused topic returns %d %s, %v", refused.Status, refused.Body, err)
+	}
+	s.awaitAtRisk(a.HTTP, `"dead"`)
+
+	// Once the replica accepts the topic, the dead letter has two copies.
+	b.MustStop()
+	b.Args = slices.DeleteFunc(b.Args, func(arg string) bool { return arg == auth })
+	b.start()
+	s.awaitReplica(a, b)
+	a.AwaitQueue("t/x", "has moved the dead letter", func(q harness.Queue) bool { return q.Policy.DeadLettered.Total == 1 })
+	s.publish(a, 1) // acknowledged after the move
+	s.takeOver(a, b)
+	for body := range harness.Consume(t, b.TCP, "dead", "c", 1, settleTimeout) {
+		s.recordFinish("x", s.numberOf(body))
+	}
 	s.wantExactlyOnce()
 }

@@ -1,8 +1,11 @@
 package faults
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"nsqraft/interop/internal/harness"
 )
@@ -20,13 +23,15 @@ type ownStatus struct {
 	KeeperID       string `json:"keeper_id"`
 	Complete       bool
 	Epoch          uint64
-	SameDomain     bool `json:"same_failure_domain"`
+	SameDomain     bool   `json:"same_failure_domain"`
+	DiskFailure    string `json:"disk_failure"`
 }
 
 type keptStatus struct {
 	ID, Problem         string
 	Connected, Complete bool
-	Messages            int
+	Importing           bool
+	Messages, Bytes     int
 }
 
 func (b *broker) copies() (c copiesStatus, err error) {
@@ -214,5 +219,67 @@ func (s *site) awaitBacklog(want int) {
 			return fmt.Errorf("the backlog is %d", got)
 		}
 		return nil
+	})
+}
+
+// A verdict is the result of nsqctl status.
+type verdict struct {
+	code     int // the exit code
+	Checks   []struct{ Name, State string }
+	Problems []struct{ Check, Severity, Text string }
+}
+
+// awaitVerdict waits until the result of nsqctl status satisfies ok.
+func (s *site) awaitVerdict(what string, ok func(verdict) bool) {
+	s.t.Helper()
+	s.await(what, func() error {
+		var v verdict
+		code, stdout, stderr := harness.NSQCtl(s.t, harness.HTTPAddrs(s.registry.Running()), "status", "-o", "json")
+		if err := json.Unmarshal([]byte(stdout), &v); err != nil {
+			return fmt.Errorf("nsqctl status exits with %d: %s%s", code, stdout, stderr)
+		}
+		if v.code = code; ok(v) {
+			return nil
+		}
+		time.Sleep(300 * time.Millisecond) // the command is expensive
+		return fmt.Errorf("nsqctl status reports %+v", v)
+	})
+}
+
+// reports tells whether a problem of data safety contains all of texts. Notes do not count.
+func (v verdict) reports(texts ...string) bool {
+	for _, p := range v.Problems {
+		lacks := func(text string) bool { return !strings.Contains(p.Text, text) }
+		if p.Check == "durability" && p.Severity != "note" && !slices.ContainsFunc(texts, lacks) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitAtRisk waits until nsqctl status exits with 1 and reports a problem of data safety that
+// contains all of texts.
+func (s *site) awaitAtRisk(texts ...string) {
+	s.t.Helper()
+	s.awaitVerdict(fmt.Sprintf("nsqctl status reports a problem of data safety with %q", texts), func(v verdict) bool {
+		return v.code == 1 && v.reports(texts...)
+	})
+}
+
+// awaitSafe waits until nsqctl status reports that data safety is healthy, and exits with 0. The only
+// accepted problem is a lack of resources, because a small file system always counts as nearly full.
+func (s *site) awaitSafe() {
+	s.t.Helper()
+	s.awaitVerdict("nsqctl status reports no problem", func(v verdict) bool {
+		code := 0
+		for _, c := range v.Checks {
+			switch problem := c.State == "degraded" || c.State == "down"; {
+			case problem && c.Name == "resources":
+				code = 1
+			case problem, c.Name == "durability" && c.State != "healthy":
+				return false
+			}
+		}
+		return len(v.Checks) > 0 && v.code == code
 	})
 }
