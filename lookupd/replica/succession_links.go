@@ -14,6 +14,8 @@ import (
 const (
 	// moveDelay is how long another voter must be better connected before leadership moves.
 	moveDelay = 500 * time.Millisecond
+	// overloadDelays is how many times an extension of the probe timeout is added to moveDelay.
+	overloadDelays = 3
 	// After each attempt to move leadership, a member pauses for minMovePause. The pause doubles up
 	// to maxMovePause, and is reset when no attempt follows it within moveMemory.
 	minMovePause = 500 * time.Millisecond
@@ -81,12 +83,15 @@ type movePacer struct {
 }
 
 // allow reports whether to attempt a wanted move now. reported is the time of the target's latest
-// report, which must confirm the decision.
-func (p *movePacer) allow(now, reported time.Time) bool {
+// report, which must confirm the decision. overload is the time by which the probe timeout is extended.
+//
+// The members extend their timeouts at different times. One whose timeout is still short can declare
+// a slow link broken, and needs several of the longer round trips to take that back.
+func (p *movePacer) allow(now, reported time.Time, overload time.Duration) bool {
 	if p.wanted.IsZero() {
 		p.wanted = now
 	}
-	if now.Sub(p.wanted) < moveDelay || !reported.After(p.wanted) || now.Before(p.next) {
+	if now.Sub(p.wanted) < moveDelay+overloadDelays*overload || !reported.After(p.wanted) || now.Before(p.next) {
 		return false
 	}
 	if now.Sub(p.next) > moveMemory {
@@ -135,7 +140,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 		own.possible += s.congestedLinks(rivals)
 		if m, ok := chooseMove(voters, own, rivals); !ok {
 			pacer.withdraw()
-		} else if pacer.allow(now, m.to.reported) {
+		} else if pacer.allow(now, m.to.reported, s.quorum.probeTimeout()-max(minProbeTimeout, s.quorum.heartbeat)) {
 			s.moveLeadership(ctx, m, own, unfit)
 		}
 	}

@@ -59,17 +59,17 @@ func TestChooseMovePrefersTheBestConnectedVoter(t *testing.T) {
 func TestMovePacerNeedsALastingReasonAndANewReport(t *testing.T) {
 	var p movePacer
 	now := time.Now()
-	if p.allow(now, now) {
+	if p.allow(now, now, 0) {
 		t.Error("a move was allowed immediately")
 	}
-	if p.allow(now.Add(moveDelay), now) {
+	if p.allow(now.Add(moveDelay), now, 0) {
 		t.Error("a move was allowed without a new report")
 	}
 	p.withdraw()
-	if now = now.Add(moveDelay); p.allow(now, now) {
+	if now = now.Add(moveDelay); p.allow(now, now, 0) {
 		t.Error("a move was allowed after its reason was interrupted")
 	}
-	if now = now.Add(moveDelay); !p.allow(now, now) {
+	if now = now.Add(moveDelay); !p.allow(now, now, 0) {
 		t.Error("a move with a lasting reason was not allowed")
 	}
 }
@@ -79,7 +79,7 @@ func TestMovePacerBacksOffAndForgets(t *testing.T) {
 	now := time.Now()
 	attempts := func(within time.Duration) (n int) {
 		for end := now.Add(within); now.Before(end); now = now.Add(linkTick) {
-			if p.allow(now, now) {
+			if p.allow(now, now, 0) {
 				n++
 			}
 		}
@@ -92,5 +92,18 @@ func TestMovePacerBacksOffAndForgets(t *testing.T) {
 	now = now.Add(maxMovePause + moveMemory + time.Second)
 	if got := attempts(minMovePause + linkTick); got != 2 {
 		t.Errorf("%d attempts in the first %v after a quiet period, want 2", got, minMovePause+linkTick)
+	}
+}
+
+func TestOverloadDelaysAMove(t *testing.T) {
+	var p movePacer
+	began := time.Now()
+	for _, step := range []struct {
+		after time.Duration
+		want  bool
+	}{{0, false}, {moveDelay + time.Second, false}, {moveDelay + overloadDelays*time.Second, true}} {
+		if now := began.Add(step.after); p.allow(now, now, time.Second) != step.want {
+			t.Errorf("after %v, a move is allowed: %v, want %v", step.after, !step.want, step.want)
+		}
 	}
 }
