@@ -129,7 +129,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	case report:
 		proposal.Kind = replicaset.Report
 	case failOver, announce:
-		proposal.Kind, proposal.Forced = replicaset.FailOver, act == announce || c.orphaned() || status.Running || status.Stopped && c.facts.TakeoverAfterStop > 0
+		proposal.Kind, proposal.Forced = replicaset.FailOver, act == announce || c.orphaned() || status.Running || status.Stopped
 	case progress:
 		proposal.Kind = replicaset.Progress
 	case release:
@@ -230,10 +230,12 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	if !inSync && c.watch.alive.After(since) { // the primary went on without this nsqd
 		since = c.watch.alive
 	}
-	// A record that is older than the copy was restored from a backup.
 	left, delay := s.Stopped, s.TakeoverAfter
-	if c.facts.Instance == s.Instance || c.facts.Epoch > s.Epoch {
-		left, delay = left || c.facts.Left, c.facts.TakeoverAfter
+	switch f := &c.facts; {
+	case f.Instance == s.Instance:
+		left, delay = left || f.Left, f.TakeoverAfter
+	case f.Epoch >= s.Epoch: // the record was restored from a backup, or has missed the primary's last start
+		left, delay = f.Left, f.TakeoverAfter
 	}
 	if left {
 		delay = c.facts.TakeoverAfterStop

@@ -356,7 +356,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		return s
 	}
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
-	current := p.config.State == replicaset.InSync && (p.started || p.registryFails()) // otherwise the record is about to change
+	current := p.config.State == replicaset.InSync && (p.started || p.registryFails() && !p.config.Stopped) // otherwise the record is about to change
 	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
 	if s.Complete = l.phase == synced && recorded; s.Complete {
 		s.State = cluster.ReplicationInSync

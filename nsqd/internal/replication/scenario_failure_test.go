@@ -75,6 +75,20 @@ func TestFailoverAfterAGracefulStopHasItsOwnDelay(t *testing.T) {
 	}
 }
 
+func TestRecordedStopOfAnEarlierProcessPreventsNoFailover(t *testing.T) {
+	s := newScenario(t, 2)
+	s.shutDown(s.a)
+	s.noQuorum = true
+	s.boot(s.a)
+	s.advance(3 * time.Second)
+	if s.fill(s.a, 10); s.a.process.primary.Status().Complete {
+		t.Error("the primary is in sync while its record says that it has stopped")
+	}
+	s.kill(s.a.process, false)
+	s.noQuorum = false
+	s.until("the failover is over", func() bool { return s.queued() == 10 })
+}
+
 func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
