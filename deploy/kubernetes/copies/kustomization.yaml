@@ -7,5 +7,12 @@ patches:
   - target: {kind: StatefulSet, name: nsqd}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies=2}
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=30s}
+      # This delay applies after SIGTERM. It must exceed the time to reschedule a pod and its volume.
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=10m}
       # On scale-down, hand the remaining messages over to another nsqd.
       - {op: add, path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command/-, value: --hand-over}
+      # A hand-over lasts until the replica has imported and replicated the messages. This
+      # --drain-timeout overrides the one in nsqd.yaml.
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --drain-timeout=4m}
+      - {op: replace, path: /spec/template/spec/terminationGracePeriodSeconds, value: 300}
