@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -45,6 +46,8 @@ const waitTimeout = 30 * time.Second
 //	lookupd NAME...      start nsqlookupds without a cluster; $NAME is their HTTP address
 //	nsqd NAME...         start nsqds that register with all of these, and wait until they have;
 //	                     $NAME is their HTTP address
+//	primary NAME         like nsqd, with --copies=2 and no automatic failover
+//	http METHOD URL      send a request, and print the response
 //	stub NAME DIR        start a fake nsqlookupd that responds to GET /x with the script's file
 //	                     DIR/x, or with 404; $NAME is its address
 //	solo NAME [LOOKUPD]  start an nsqd that registers only with LOOKUPD, or with none
@@ -81,6 +84,8 @@ func TestScripts(t *testing.T) {
 			"lookupd":   withWorld((*world).lookupd),
 			"stub":      withWorld((*world).stub),
 			"nsqd":      withWorld((*world).nsqd),
+			"primary":   withWorld((*world).primary),
+			"http":      withWorld(httpRequest),
 			"solo":      withWorld((*world).solo),
 			"down":      withWorld((*world).down),
 			"publish":   withWorld((*world).publish),
@@ -188,12 +193,33 @@ func (w *world) stub(ts *testscript.TestScript, args []string) {
 }
 
 func (w *world) nsqd(ts *testscript.TestScript, args []string) {
-	var tcp []string
+	w.nsqdsOf(ts, w.lookupdAddresses(), args)
+	w.registered()
+}
+
+func (w *world) lookupdAddresses() (tcp []string) {
 	for _, l := range w.lookupds {
 		tcp = append(tcp, l.TCP)
 	}
-	w.nsqdsOf(ts, tcp, args)
+	return tcp
+}
+
+func (w *world) primary(ts *testscript.TestScript, args []string) {
+	n := nsqdtest.StartWith(w.t, func(o *nsqd.Options) { o.LookupdTCPAddresses, o.Copies, o.TakeoverAfter = w.lookupdAddresses(), 2, 0 })
+	w.nsqds[args[0]] = n
+	w.add(ts, args[0], n.HTTP, n.TCP, n.Close)
 	w.registered()
+}
+
+func httpRequest(_ *world, ts *testscript.TestScript, args []string) {
+	req, err := http.NewRequest(args[0], args[1], nil)
+	ts.Check(err)
+	resp, err := http.DefaultClient.Do(req)
+	ts.Check(err)
+	defer resp.Body.Close()
+	if _, err := io.Copy(ts.Stdout(), resp.Body); err != nil || resp.StatusCode != http.StatusOK {
+		ts.Fatalf("%s returned %s, %v; want 200", args, resp.Status, err)
+	}
 }
 
 func (w *world) solo(ts *testscript.TestScript, args []string) {

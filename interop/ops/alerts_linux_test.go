@@ -36,6 +36,7 @@ func TestAlerts(t *testing.T) {
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
 		"policies":     alertsOnPolicies,
+		"copies":       alertsOnCopies,
 		"disks":        alertsOnDisks,
 	}
 	for name, run := range scenarios {

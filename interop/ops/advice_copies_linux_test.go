@@ -1,0 +1,107 @@
+package ops
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/nsqio/go-nsq"
+
+	"nsqraft/interop/internal/harness"
+)
+
+func awaitInSync(t *testing.T, primary *harness.NSQD) {
+	t.Helper()
+	harness.Eventually(t, harness.ReadyTimeout, "the replica is in sync", primary.ReportsReplication("Complete:true"))
+}
+
+func adviceOnSingleCopies(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	replica := harness.StartNSQDWith(o.T, "ours", []string{"--copies-disk-percent=0"}, harness.TCPAddrs(c.Nodes)...)
+	primary := harness.StartNSQDWith(o.T, "ours", []string{"--copies=2", "--takeover-after=0"}, harness.TCPAddrs(c.Nodes)...)
+	o.AwaitProblem("nsqd "+primary.HTTP+" has messages that are not replicated.",
+		"Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. A smaller backlog also needs less space.")
+	replica.Restart("--copies-disk-percent=50")
+	o.AwaitHealthy()
+
+	primary.Publish("orders", "x")
+	primary.CreateChannel("orders", "c")
+	awaitInSync(o.T, primary)
+	primary.MustSignal(syscall.SIGSTOP)
+	o.AwaitProblem("nsqd "+replica.HTTP+" stores messages of a primary that is not working.",
+		"Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it.")
+	o.NSQCtl("nsqd takeover " + primary.HTTP + " --yes")
+	primary.Kill()
+	primary.MustStart()
+	awaitInSync(o.T, primary)
+	single := "nsqd " + replica.HTTP + " may hold the only copy of messages that it has taken over."
+	o.AwaitProblem(single, "Let consumers finish them, or restart this nsqd with --copies=2.")
+	finish := func(*nsq.Message) error { return nil }
+	o.Connect(harness.Consumer(o.T, "orders", finish), replica)
+	o.AwaitHealthy()
+
+	o.AwaitProblem("The replica of nsqd "+primary.HTTP+" runs with --copies=1.", "To keep two copies after a failover, restart the replica with --copies=2.")
+	replica.Restart("--copies=2")
+	o.AwaitHealthy()
+
+	primary.Publish("later", "x")
+	primary.CreateChannel("later", "c")
+	awaitInSync(o.T, primary)
+	o.NSQCtl("nsqd drain --hand-over --wait --yes " + primary.HTTP)
+	o.AwaitProblem(single, "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd.")
+	harness.StartNSQDWith(o.T, "ours", []string{"--copies=2"}, harness.TCPAddrs(c.Nodes)...)
+	o.Await("the messages have two copies", func() (string, bool) {
+		_, output := o.Status()
+		return output, !strings.Contains(output, single)
+	})
+}
+
+// A crampedReplica holds a copy whose failover needs more disk space than it has, because the
+// channels share their bodies only in the copy.
+type crampedReplica struct {
+	primary, replica *harness.NSQD
+	disk             *harness.Volume
+}
+
+// startCrampedReplica returns with the primary running and in sync.
+func startCrampedReplica(t *testing.T, lookupds ...string) crampedReplica {
+	r := crampedReplica{disk: harness.NewTmpfs(t, "4g")}
+	r.replica = harness.StartNSQDWith(t, "ours", []string{"--mem-queue-size=0", "--data-path=" + r.disk.Dir}, lookupds...)
+	r.primary = harness.StartNSQDWith(t, "ours", []string{"--copies=2", "--takeover-after=0"}, lookupds...)
+	r.primary.CreateTopic("orders")
+	for _, channel := range []string{"a", "b", "c", "d"} {
+		r.primary.CreateChannel("orders", channel)
+	}
+	awaitInSync(t, r.primary)
+	for range 12 {
+		harness.MustSend(t, "POST", r.primary.HTTP, "/mpub?topic=orders", strings.Repeat(strings.Repeat("x", 10_000)+"\n", 100))
+	}
+	harness.Eventually(t, harness.ReadyTimeout, "the last channel has all messages",
+		r.primary.Channel("orders", "d", "1,200 messages", func(c harness.ChannelState) bool { return c.Depth == 1200 }))
+	return r
+}
+
+// blockFailover starts the failover of the disconnected primary on a disk that is too small for it.
+func (r crampedReplica) blockFailover(t *testing.T, lookupds ...string) {
+	t.Helper()
+	r.disk.Resize("48m")
+	if code, _, stderr := harness.NSQCtl(t, lookupds, "nsqd", "takeover", r.primary.HTTP, "--yes"); code != 4 || !strings.Contains(stderr, "lacks the disk space for") {
+		t.Fatalf("nsqctl nsqd takeover exited with %d, want 4 and the lack of disk space:\n%s", code, stderr)
+	}
+}
+
+func adviceOnBlockedFailover(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	r := startCrampedReplica(o.T, harness.TCPAddrs(c.Nodes)...)
+	r.primary.MustStop()
+	r.blockFailover(o.T, o.Lookupds...)
+	o.AwaitProblem("nsqd "+r.replica.HTTP+" has not finished a failover.",
+		"Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically.")
+	r.disk.Resize("4g")
+	o.AwaitProblem("has taken over its messages. The replica was in sync when the primary disconnected. The replica took over 4,800 messages.",
+		"No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
+}
