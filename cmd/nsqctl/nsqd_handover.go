@@ -18,18 +18,22 @@ type handOverResult struct {
 	text  string // a clause that describes a success; empty after a failure
 	err   error
 	final bool // the daemons have nothing more to report
+	left  int  // messages that remain in a copy
 }
 
 // confirmHandOver reports the result of the hand-over of n, which has exited with left messages at its
 // last response. nsqctl cannot see its exit status, and the daemons may need a moment to record it.
 func (p *program) confirmHandOver(ctx context.Context, n *clusterinfo.Node, left int64) error {
-	for begun := time.Now(); ; {
+	for changed, remaining := time.Now(), 0; ; {
 		v, err := p.view(ctx)
 		r := handOverResult{err: fmt.Errorf("the result of the hand-over is unknown: %w", err)}
 		if err == nil {
 			r = handOverResultOf(v, n, left)
 		}
-		if !r.final && time.Since(begun) < p.daemons.timeout && ctxtime.Sleep(ctx, 200*time.Millisecond) {
+		if r.left != remaining { // the replica is still importing
+			changed, remaining = time.Now(), r.left
+		}
+		if !r.final && time.Since(changed) < p.daemons.timeout && ctxtime.Sleep(ctx, 200*time.Millisecond) {
 			continue
 		}
 		if r.err != nil {
@@ -61,7 +65,7 @@ func handOverResultOf(v *clusterinfo.View, n *clusterinfo.Node, left int64) hand
 		}
 		for _, k := range holder.Copies.Kept {
 			if n.Is(k.ID, k.Owner) && k.Messages > 0 {
-				return handOverResult{err: fmt.Errorf("the hand-over did not finish: %s has not taken over %s", holder.Address, format.Count(k.Messages, "message"))}
+				return handOverResult{left: k.Messages, err: fmt.Errorf("the hand-over did not finish: %s has not taken over %s", holder.Address, format.Count(k.Messages, "message"))}
 			}
 		}
 	}
