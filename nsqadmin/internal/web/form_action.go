@@ -262,7 +262,7 @@ func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []st
 // addCopies adds the effect on the copies of absent primaries.
 func (c *confirmation) addCopies(p clusterinfo.CopiesPreview) {
 	if len(p.Primaries) > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s from the copies that replicas store for the absent nsqd %s.", format.Count(p.Messages, "message"), format.List(p.Primaries)))
+		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.", format.List(p.Primaries), format.Count(p.Messages, "message")))
 	}
 	c.Beware = append(c.Beware, p.Warnings...)
 }

@@ -245,6 +245,6 @@ func TestConfirmationsIncludeTheCopiesOfAbsentPrimaries(t *testing.T) {
 	s.fake.copies = clusterinfo.CopiesPreview{Messages: 7, Primaries: []string{"a:4151"}, Warnings: []string{"A copy cannot be reached."}}
 	topic := s.fake.v.Topics[0].Name
 	for _, path := range []string{"/topics/" + topic + "?confirm=delete", "/topics?confirm=empty&name=" + topic} {
-		s.get(path).want(t, 200, "Drops 7 messages from the copies that replicas store for the absent nsqd a:4151.", "A copy cannot be reached.")
+		s.get(path).want(t, 200, "also reaches the copies of the absent nsqd a:4151, where the queue has 7 messages.", "A copy cannot be reached.")
 	}
 }
