@@ -60,7 +60,7 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 		if own.Problem != "" {
 			p.Why += " " + capitalize(own.Problem) + "."
-			if own.Keeper == "" && strings.Contains(own.Problem, "--copies-disk-percent") {
+			if own.Keeper == "" && lacksSpace(own.Problem) {
 				p.Do = "Free disk space on another nsqd, raise its --copies-disk-percent, or add an nsqd. A smaller backlog also needs less space."
 			} else if slices.ContainsFunc(l.view.Nodes, func(o *clusterinfo.Node) bool { return o != n && o.State == clusterinfo.Up && o.Measures() }) {
 				p.Do = "Fix the cause that the primary reports. Its log has the details."
@@ -68,6 +68,12 @@ func (l *evaluation) unreplicated(n *clusterinfo.Node) {
 		}
 	}
 	l.add(p)
+}
+
+// lacksSpace reports whether a primary's problem is that other nsqds refuse its copy for lack of disk
+// space, or store no copies at all.
+func lacksSpace(problem string) bool {
+	return strings.Contains(problem, "--copies-disk-percent") || strings.Contains(problem, "disk space")
 }
 
 // missingMessages reports a primary whose queues lack messages that only unreachable nsqds may have.
