@@ -58,6 +58,30 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	})
 }
 
+func adviceOnFailedDisk(o *harness.Operator) {
+	o.T.Parallel()
+	c := harness.StartMemoryCluster(o.T)
+	o.Lookupds = harness.HTTPAddrs(c.Nodes)
+	disk := harness.NewExt4(o.T)
+	replica := harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
+	primary := harness.StartNSQDWith(o.T, "ours", []string{"--copies=2", "--takeover-after=0", "--data-path=" + disk.Dir}, harness.TCPAddrs(c.Nodes)...)
+	primary.CreateTopic("orders")
+	primary.CreateChannel("orders", "c")
+	awaitInSync(o.T, primary)
+	primary.Publish("orders", "x")
+	if err := disk.CutPower(); err != nil {
+		o.T.Fatal(err)
+	}
+	o.AwaitProblem("nsqd "+primary.HTTP+" cannot serve its messages, because its disk has failed.",
+		"Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd takeover` with its address.")
+	o.RunAdvised(primary.HTTP + " --yes")
+	o.Await("the failover is complete", func() (string, bool) {
+		_, output := o.Status()
+		return output, strings.Contains(output, "nsqd "+replica.HTTP+" has taken over 1 message. The failover is complete.")
+	})
+	primary.Kill()
+}
+
 // A crampedReplica holds a copy whose failover needs more disk space than it has, because the
 // channels share their bodies only in the copy.
 type crampedReplica struct {

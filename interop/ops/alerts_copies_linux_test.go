@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"slices"
 	"time"
 
 	"nsqraft/interop/internal/harness"
@@ -20,7 +21,8 @@ func alertsOnCopies(d *alertTest) {
 	d.awaitAlerts(3*time.Minute, "NSQDOrphanedCopy")
 
 	r.blockFailover(d.t, lookupds...)
-	d.awaitAlerts(6*time.Minute, "NSQChannelWithoutConsumer", "NSQDDiskFull", "NSQDFailoverUnfinished")
+	channels := slices.Repeat([]string{"NSQChannelWithoutConsumer"}, 4)
+	d.awaitAlerts(6*time.Minute, slices.Concat(channels, []string{"NSQDDiskFull", "NSQDFailoverUnfinished"})...)
 	r.disk.Resize("4g")
-	d.awaitAlerts(6*time.Minute, "NSQChannelWithoutConsumer")
+	d.awaitAlerts(6*time.Minute, channels...)
 }
