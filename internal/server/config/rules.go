@@ -38,6 +38,7 @@ var rulesOf = map[string]rules{
 
 	"drain-timeout":             {typical: time.Minute},
 	"max-defer-timeout":         {typical: time.Hour},
+	"takeover-after-stop":       {typical: 10 * time.Minute},
 	"raft-heartbeat-timeout":    {typical: time.Second},
 	"raft-election-timeout":     {typical: time.Second},
 	"raft-leader-lease-timeout": {typical: time.Second},
