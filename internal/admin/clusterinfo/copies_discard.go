@@ -67,19 +67,20 @@ func disconnected(k cluster.Kept) bool { return !k.Connected }
 // discardOn applies d to the copies on each of holders, or only counts if dry is set. The slices are
 // parallel to holders.
 func (c *Client) discardOn(ctx context.Context, holders []string, d Discard, dry bool) ([]Result, []cluster.Discarded) {
-	q := request{method: http.MethodPost, path: "/copies/delete", query: url.Values{"topic": {d.Topic}}, again: true}
+	path, query := "/copies/delete", url.Values{"topic": {d.Topic}}
 	if d.Empty {
-		q.path = "/copies/empty"
+		path = "/copies/empty"
 	}
 	if d.Channel != "" {
-		q.query.Set("channel", d.Channel)
+		query.Set("channel", d.Channel)
 	}
 	if dry {
-		q.query.Set("dry_run", "true")
+		query.Set("dry_run", "true")
 	}
 	answers := make([]cluster.Discarded, len(holders))
 	return onEach(KindReplica, holders, func(address string) error {
-		answer, q := &answers[slices.Index(holders, address)], q
+		answer := &answers[slices.Index(holders, address)]
+		q := request{method: http.MethodPost, path: path, query: query, again: true}
 		q.read = func(body io.Reader, _ http.Header) error { return json.NewDecoder(body).Decode(answer) }
 		switch err := c.do(ctx, address, &q); {
 		case hasStatus(err, http.StatusNotFound):

@@ -72,7 +72,7 @@ func (c *Link) carry(near net.Conn, to string, done <-chan struct{}) {
 				return
 			default:
 			}
-			to.Write(buf[:n])
+			to.Write(buf[:n]) // the opposite direction notices a closed connection
 			if err != nil {
 				to.Close()
 				return

@@ -57,7 +57,7 @@ func ReplaceFile(path string, content []byte) error {
 		err = Rename(f.Name(), path)
 	}
 	if err != nil {
-		Remove(f.Name())
+		Remove(f.Name()) // the first error is reported
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
