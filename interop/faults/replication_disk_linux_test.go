@@ -58,7 +58,7 @@ func TestPrimaryWithADeadDiskFailsOver(t *testing.T) {
 	s.wantExactlyOnce()
 }
 
-// Without automatic failover, the messages wait on the replica, and nsqctl status says so.
+// Without automatic failover, the messages stay in the copy, and nsqctl status reports them.
 func TestPrimaryWithADeadDiskIsReportedAndTakenOver(t *testing.T) {
 	s := newSite(t, "--takeover-after=0")
 	a, b, disk := s.pairOnExt4()

@@ -185,7 +185,7 @@ func TestHolderReclaimsACopyForItsOwnPublishes(t *testing.T) {
 		}
 		return nil
 	})
-	b.publishOwn(25_000_000 - published) // more than fits beside the copy
+	b.publishOwn(25_000_000 - published) // exceeds the space that the copy leaves free
 	s.awaitNoReplica(a)
 	b.post("/topic/delete?topic=own")
 	s.awaitReplica(a, b.broker)

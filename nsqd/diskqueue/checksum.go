@@ -90,7 +90,7 @@ type entryReader struct {
 	// to a Put that has failed since.
 	limit int64
 
-	expected int64 // offset of the frame after the last one that was looked up
+	expected int64 // offset of the frame that follows the previous lookup
 	cursor   int64 // index from which the entry of that frame is sought
 	missed   bool  // the last lookup found nothing, so the cursor may have passed an incomplete entry
 }

@@ -271,7 +271,7 @@ func TestStaleChecksumsLoseNoMessage(t *testing.T) {
 	}
 }
 
-// Entries that a crash has left after the end of the segment must not hide those of later messages.
+// Entries that a crash has left after the end of the segment must not hide the entries of later messages.
 func TestMessagesAfterATruncatedTailHaveChecksums(t *testing.T) {
 	dir, o := t.TempDir(), checksumOptions(new(reports))
 	q := mustOpen(t, dir, o)

@@ -118,8 +118,8 @@ func (r *checksumReader) compare(message []byte, offset, end int64) (*mismatch, 
 	return r.unverified(message, offset), nil // the entry belongs to a message that was overwritten
 }
 
-// staleNeighbour reports whether an entry beside the one that was found last names another message
-// than the segment has at its offset.
+// staleNeighbour reports whether an entry adjacent to the last result of find describes a different
+// message than the segment has at that entry's offset.
 func (r *checksumReader) staleNeighbour(end int64) (bool, error) {
 	found := r.entries.cursor - 1
 	for _, index := range []int64{found - 1, found + 1} {

@@ -37,7 +37,7 @@ func (x *executor) onlyInCopies(ctx context.Context, a *Action, v *clusterinfo.V
 	return len(x.PreviewCopies(ctx, v, *a).Primaries) > 0
 }
 
-// PreviewCopies returns what the actions do to the copies of absent primaries, summed over the actions.
+// PreviewCopies returns the combined effect of the actions on the copies of absent primaries.
 // It changes nothing, and returns the zero value for actions that do not reach copies.
 func (x *executor) PreviewCopies(ctx context.Context, v *clusterinfo.View, actions ...Action) (sum clusterinfo.CopiesPreview) {
 	ctx, cancel := context.WithTimeout(ctx, holdersWait+x.requestTimeout)

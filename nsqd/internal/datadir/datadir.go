@@ -1,7 +1,7 @@
 // Package datadir provides the file operations on nsqd's data directory. They go to the operating
 // system, unless a test has mounted another FS at the directory.
 //
-// The functions behave like those of packages os and fsutil with the same names. New files have
+// Each function behaves like the function of the same name in package os or fsutil. New files have
 // mode 0600, and new directories 0700.
 package datadir
 

@@ -227,7 +227,7 @@ func (c *heldCopy) failoverDue(s replicaset.Status, now time.Time) bool {
 	}
 	since := c.heard
 	inSync := s.State == replicaset.InSync && s.Replica.ID == c.r.o.ID
-	if !inSync && c.watch.alive.After(since) { // the primary went on without this nsqd
+	if !inSync && c.watch.alive.After(since) { // the primary continued without this holder
 		since = c.watch.alive
 	}
 	left, delay := s.Stopped, s.TakeoverAfter

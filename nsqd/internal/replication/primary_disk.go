@@ -148,7 +148,7 @@ func (p *Primary) DiskWorks() bool {
 	return p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
 }
 
-// Unfinished reports whether the ledger lists an unfinished message, or a lost one that a holder may have.
+// Unfinished reports whether the ledger lists an unfinished message, or a lost message that a holder may have.
 func (p *Primary) Unfinished() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

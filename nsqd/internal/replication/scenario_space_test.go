@@ -197,7 +197,7 @@ func TestOperatorChangesOnlyTheCopiesOfDisconnectedPrimaries(t *testing.T) {
 	}
 	s.boot(s.a)
 	if s.until("the nsqds are in sync", s.settled); s.a.process.queues.Unfinished() != 10 {
-		t.Errorf("the primary has %d messages, want those of one channel", s.a.process.queues.Unfinished())
+		t.Errorf("the primary has %d messages, want the 10 of the remaining channel", s.a.process.queues.Unfinished())
 	}
 	s.shutDown(s.a)
 	if n, err := replica.Remove(s.a.id); n != 10 || err != nil || s.copies(s.a) != 0 {

@@ -25,7 +25,7 @@ var (
 // space describes the file system of the data directory, in bytes.
 type space struct{ free, total int64 }
 
-// space measures the file system. One that does not report its size counts as empty and unlimited.
+// space measures the file system. If its size is unknown, the space counts as unlimited.
 func (o *Options) space() space {
 	const unlimited = math.MaxInt64 >> 8
 	free, total, err := o.Disk.Space()
