@@ -170,7 +170,7 @@ func copyOfAbsent(v *View, holder, primary string) bool {
 // silentHolders returns the nsqds that do not respond and are known to store a copy of an absent primary.
 func (v *View) silentHolders() (holders []string) {
 	if c, _ := v.Cluster(); c != nil {
-		for _, k := range c.Kept {
+		for _, k := range slices.Concat(c.Kept, c.Disconnected) {
 			if v.Responding(k.KeeperID, k.Keeper) == nil {
 				holders = append(holders, k.Keeper)
 			}

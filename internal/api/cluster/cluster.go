@@ -40,6 +40,7 @@ type Status struct {
 	Returned     []Copy      `json:"returned,omitempty"`          // like Taken, for nsqds that have since returned; their messages are not lost
 	Earlier      []Copy      `json:"earlier_failovers,omitempty"` // failovers before the last day that moved messages to an nsqd that is registered
 	Kept         []Copy      `json:"kept,omitempty"`              // Absent nsqds that have a replica but have not failed over yet; the replica may also be down
+	Disconnected []Copy      `json:"disconnected,omitempty"`      // like Kept, for primaries that disconnected unexpectedly and are not Absent yet
 	Strays       []string    `json:"strays,omitempty"`            // sorted addresses of Orphans that expired in the last 30 days and have not returned; they may be running but undiscoverable
 
 	// Paused lists the registry's paused topics ("topic") and channels ("topic/channel").

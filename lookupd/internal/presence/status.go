@@ -18,11 +18,12 @@ type failover struct {
 	interrupted bool // the replica disappeared before its messages were safe
 }
 
-// Fill sets the fields Absent, Lost, Taken, Returned, Earlier and Kept of st. missing is the
-// result of Missing, plus any absences that are not committed yet.
+// Fill sets the fields Absent, Lost, Taken, Returned, Earlier, Kept and Disconnected of st. missing is
+// the result of Missing, plus any absences that are not committed yet.
 func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.Time) {
 	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
 	roster := RosterOf(v)
+	st.Disconnected = disconnected(v, roster, missing)
 	all := failovers(v, roster, missing, now)
 	for _, f := range all {
 		switch {
@@ -55,6 +56,21 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		}
 		st.Absent = append(st.Absent, a)
 	}
+}
+
+// disconnected returns the best copy of each primary that is unregistered without a graceful stop, and
+// is not among missing. An absence is reported only after a delay.
+func disconnected(v *fsm.View, roster Roster, missing []cluster.Absence) (all []cluster.Copy) {
+	for s := range v.ReplicaSets() {
+		id, address := s.Primary.Id, s.Primary.Address
+		if s.Stopped || roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, id, address) }) {
+			continue
+		}
+		if c, ok := replicaOf(v, roster, cluster.Absence{ID: id, NSQD: address}); ok {
+			all = append(all, c)
+		}
+	}
+	return all
 }
 
 // Interrupted returns the failovers that are incomplete because the replica is absent too.
