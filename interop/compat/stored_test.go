@@ -34,6 +34,7 @@ type stored struct {
 	Made    string // the version that wrote the data, and how its program exited
 	Cluster *storedCluster
 	Queues  *storedQueues
+	Replica *storedReplica
 	Lines   []string // of nsq_to_file
 	Drill   *storedDrill
 	Backup  []string // of the registry: its channels, as TOPIC/CHANNEL
@@ -110,7 +111,9 @@ func TestStoredDataOpensWithoutLoss(t *testing.T) {
 			case want.Cluster != nil:
 				want.Cluster.open(t, name, want.Replication, want.Policies)
 			case want.Queues != nil:
-				want.Queues.open(t, name, want.Policies)
+				want.Queues.open(t, func(t *testing.T) string { return harness.Unpack(t, name) }, want.Policies)
+			case want.Replica != nil:
+				want.Replica.open(t, name)
 			case want.Lines != nil:
 				openArchive(t, name, want.Lines)
 			case want.Backup != nil:
@@ -350,27 +353,27 @@ type storedDeadLetter struct {
 type storedMessages struct {
 	Paused     bool
 	Messages   []string // for a topic, the messages that it has not passed to a channel
-	SentBefore []string `json:"sent_before"` // the elements of Messages that were already delivered once
+	SentBefore []string `json:"sent_before"` // the elements of Messages and Deferred that were already delivered once
 	Deferred   []string
 	Again      []string // finished, but possibly not recorded on disk when nsqd was killed
 	Channels   map[string]storedMessages
 }
 
 // open consumes the messages that are not deferred. It then consumes all messages from a second
-// copy of the archive, in which the deferred messages are due.
-func (want *storedQueues) open(t *testing.T, name string, policies storedPolicies) {
+// copy of the data, in which the deferred messages are due. unpack returns a new copy of the data.
+func (want *storedQueues) open(t *testing.T, unpack func(*testing.T) string, policies storedPolicies) {
 	if policies != nil {
-		t.Run("policies", func(t *testing.T) { want.enforce(t, harness.Unpack(t, name), policies) })
+		t.Run("policies", func(t *testing.T) { want.enforce(t, unpack(t), policies) })
 	}
 	if want.Crashes > 0 {
-		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, harness.Unpack(t, name)) })
+		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, unpack(t)) })
 	}
-	t.Run("now", func(t *testing.T) { want.takeAll(t, harness.Unpack(t, name), time.Now().After(want.Due)) })
+	t.Run("now", func(t *testing.T) { want.takeAll(t, unpack(t), time.Now().After(want.Due)) })
 	if want.Due.IsZero() {
 		return
 	}
 	t.Run("when all messages are due", func(t *testing.T) {
-		data := harness.Unpack(t, name)
+		data := unpack(t)
 		files, err := filepath.Glob(filepath.Join(data, "*.deferred.dat"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("found no file with the due times of deferred messages: %v", err)
@@ -544,9 +547,9 @@ func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel strin
 	want, got := make(map[string][]int), make(map[string][]int)
 	for _, body := range m.Messages {
 		want[body] = []int{1}
-	}
-	for _, body := range m.SentBefore {
-		want[body] = []int{2}
+		if slices.Contains(m.SentBefore, body) {
+			want[body] = []int{2}
+		}
 	}
 	for body, attempts := range harness.ConsumeAttempts(t, d.TCP, topic, channel, n, 5*time.Second) {
 		characters := make([]rune, len(body))
