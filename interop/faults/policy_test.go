@@ -310,12 +310,12 @@ func TestPolicyIsRestoredFromABackup(t *testing.T) {
 // must not displace the deferred messages.
 func TestPolicyDropsNoUnfinishedMessageAfterAKill(t *testing.T) {
 	t.Parallel()
-	for _, flag := range []string{"--copies=2", "--copies=1"} {
-		t.Run(flag, func(t *testing.T) {
+	for _, flags := range []string{"--copies=2", "--copies=1", "--copies=1 --sync-every=1"} {
+		t.Run(flags, func(t *testing.T) {
 			const messages, deferred = 6000, 60
 			s := newSite(t, noFailover, "--mem-queue-size=0", "--sync-timeout=100ms")
 			s.add("--copies=1")
-			a := s.add(flag)
+			a := s.add(strings.Fields(flags)...)
 			a.createQueues()
 			s.settle()
 			s.setPolicies("t --channel=x --max-depth=1000 --overflow=drop-oldest")
