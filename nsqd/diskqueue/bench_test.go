@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -91,7 +92,17 @@ func BenchmarkNext200x200(b *testing.B) {
 	})
 }
 
-// BenchmarkChecksums compares writing and reading with and without checksums. It does not sync.
+// cpuTime returns the user and system time that this process has used.
+func cpuTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// BenchmarkChecksums compares writing and reading with and without checksums. It does not sync. It
+// also reports the CPU time, which depends less on other programs.
 func BenchmarkChecksums(b *testing.B) {
 	for _, size := range []struct{ messages, body int }{{1, bodySize}, {batchSize, bodySize}, {1, 50_000}} {
 		batch := slices.Repeat([][]byte{[]byte(nsqMessage(1, 0, 1, strings.Repeat("X", size.body)))}, size.messages)
@@ -102,6 +113,7 @@ func BenchmarkChecksums(b *testing.B) {
 					b.SetBytes(int64(size.messages * size.body))
 					b.ReportAllocs()
 					b.ResetTimer()
+					began := cpuTime(b)
 					for range b.N {
 						if err := q.Put(batch...); err != nil {
 							b.Fatal(err)
@@ -109,6 +121,7 @@ func BenchmarkChecksums(b *testing.B) {
 					}
 					if op == "Next" {
 						b.ResetTimer()
+						began = cpuTime(b)
 						for q.Depth() > 0 {
 							if _, err := q.Next(size.messages, 1<<20); err != nil {
 								b.Fatal(err)
@@ -116,6 +129,7 @@ func BenchmarkChecksums(b *testing.B) {
 						}
 					}
 					b.StopTimer()
+					b.ReportMetric(float64(cpuTime(b)-began)/float64(b.N), "cpu-ns/op")
 					q.Delete()
 				})
 			}
