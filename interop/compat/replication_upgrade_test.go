@@ -22,7 +22,7 @@ import (
 // lastWithKEEP is the released commit whose nsqds replicate with the KEEP command.
 const lastWithKEEP = "99b70b3"
 
-// A mixedCluster has nsqlookupds and nsqds that start with version lastWithKEEP. The topic "orders"
+// A mixedCluster has nsqlookupds and nsqds that start with a released version. The topic "orders"
 // has the channels "live" and "backlog".
 type mixedCluster struct {
 	t        *testing.T
@@ -40,17 +40,22 @@ type mixedNSQD struct {
 	data string
 }
 
-// startMixed starts one nsqd for each list of flags.
+// startMixed starts a cluster of version lastWithKEEP, with one nsqd for each list of flags.
 func startMixed(t *testing.T, flags ...[]string) *mixedCluster {
+	return startMixedAt(t, lastWithKEEP, flags...)
+}
+
+// startMixedAt is startMixed for the version of the given commit.
+func startMixedAt(t *testing.T, commit string, flags ...[]string) *mixedCluster {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := &mixedCluster{
-		t: t, oldNSQD: harness.ReleasedBin(t, lastWithKEEP, "nsqd"),
+		t: t, oldNSQD: harness.ReleasedBin(t, commit, "nsqd"),
 		lookupds: harness.NewCluster(t, func(id string) string { return filepath.Join(t.TempDir(), id) }),
 		received: map[string]map[string]int{"live": {}, "backlog": {}},
 	}
 	for _, n := range c.lookupds.Nodes {
-		n.Bin = harness.ReleasedBin(t, lastWithKEEP, "nsqlookupd")
+		n.Bin = harness.ReleasedBin(t, commit, "nsqlookupd")
 		n.MustStart()
 	}
 	c.lookupds.WaitReady(c.lookupds.Nodes...)
