@@ -6,7 +6,8 @@
 //   - Every message is returned at least once, in the order in which it was put. After
 //     Sync, or after Put with SyncEvery 1, this also holds across a power failure.
 //   - A Put that fails with a write error leaves none of its messages in the queue.
-//   - A failed read does not move the read position.
+//   - A failed read does not move the read position. Repeated I/O errors count as corruption only
+//     while the device accepts writes.
 //   - Corruption loses only the corrupt part of a file. It is reported, and the file is
 //     preserved with the suffix .bad. Corruption inside a message is detected only with checksums.
 //   - After a crash, messages read during the last SyncTimeout may be returned again.

@@ -55,6 +55,9 @@ func (d *faultyDisk) Open(name string, flag int) (file, error) {
 }
 
 func (d *faultyDisk) Remove(name string) error {
+	if err := d.fails("remove"); err != nil {
+		return err
+	}
 	d.changes()
 	return d.disk.Remove(name)
 }
@@ -220,6 +223,46 @@ func TestBadSectorLosesOnlyItsSegment(t *testing.T) {
 	want(t, drain(t, q), numbered(2, 4))
 	if _, err := os.Stat(filepath.Join(dir, segmentName(0)+".bad")); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestUnreachableDeviceLosesNothing(t *testing.T) {
+	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 40})
+	mustPut(t, q, numbered(0, 4)...)
+	d.set("read", syscall.EIO)
+	d.set("sync", syscall.EIO)
+	snapshot := q.Snapshot()
+	defer snapshot.Close()
+	if _, err := snapshot.Read(func([]byte, int) error { return nil }); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("the snapshot returned %v, want an I/O error", err)
+	}
+	for range 3 * maxStrikes {
+		if _, err := q.Next(1, 1); !errors.Is(err, syscall.EIO) {
+			t.Fatalf("got %v, want an I/O error", err)
+		}
+	}
+	d.set("read", nil)
+	d.set("sync", nil)
+	want(t, drain(t, q), numbered(0, 4))
+	noBad(t, dir)
+}
+
+func TestFailedRemovalIsRepeated(t *testing.T) {
+	q, d, dir := openFaulty(t, Options{MaxBytesPerFile: 40})
+	mustPut(t, q, numbered(0, 4)...)
+	d.set("remove", syscall.EIO)
+	drain(t, q)
+	q.flush(false)
+	first := filepath.Join(dir, segmentName(0))
+	if _, err := os.Stat(first); err != nil {
+		t.Fatal(err)
+	}
+	d.set("remove", nil)
+	if err := q.flush(false); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(first); !os.IsNotExist(err) {
+		t.Fatalf("the consumed segment was not removed: %v", err)
 	}
 }
 

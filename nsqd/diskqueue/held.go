@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"slices"
 	"sort"
-	"syscall"
 )
 
 // A held is a run of adjacent messages that Next has returned and that are not released.
@@ -105,7 +104,7 @@ func (q *Queue) Reread(records []Record) ([][]byte, error) {
 	messages, reported := make([][]byte, len(records)), make(map[int64]bool)
 	for i, record := range records {
 		message, reason, err := r.read(record)
-		if errors.Is(err, syscall.EIO) && q.strikeHeld(record.Segment) {
+		if q.badSector(err) && q.strikeHeld(record.Segment) {
 			reason, err = err.Error(), nil
 		}
 		if err != nil {

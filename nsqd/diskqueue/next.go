@@ -6,13 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"syscall"
 )
-
-// maxStrikes is the number of I/O errors at one position after which the rest of the segment is
-// skipped. A bad sector must not block the queue forever, but a transient error must not lose a
-// segment.
-const maxStrikes = 3
 
 // Next returns messages from the head of the queue: at most maxMessages and maxBytes, but at least
 // one unless the queue is empty. It may return fewer than are available. For an empty queue, it
@@ -219,10 +213,10 @@ func (q *Queue) closeReader() {
 	q.window = window{format: q.format, end: q.window.end, keep: q.window.keep}
 }
 
-// strike counts consecutive I/O errors at one position. It returns err until there have been
+// strike counts consecutive errors of a bad sector at one position. It returns err until there have been
 // maxStrikes of them, and then the reason for skipping the rest of the segment.
 func (q *Queue) strike(at position, err error) (string, error) {
-	if !errors.Is(err, syscall.EIO) {
+	if !q.badSector(err) {
 		return "", err
 	}
 	if at != q.struck {

@@ -152,6 +152,11 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		q.mu.Unlock()
 		return nil, 0, ErrClosed
 	}
+	if len(q.orphans) > 0 {
+		q.mu.Unlock()
+		q.removeOrphans()
+		q.mu.Lock()
+	}
 	var last piece // stays zero if a new segment is needed
 	if i := len(q.segments); i > 0 && !q.sealed {
 		s := q.segments[i-1]
@@ -356,7 +361,11 @@ func (q *Queue) undo(pieces []piece) {
 				p.file.Truncate(0) // in case it cannot be removed
 				p.file.Close()
 			}
-			if err := errors.Join(q.dir.Remove(q.file(p.segment.number)), q.removeChecksums(p.segment)); err != nil {
+			if err := q.removeFiles(p.segment); err != nil {
+				q.mu.Lock()
+				q.orphans = append(q.orphans, p.segment)
+				q.changedLocked()
+				q.mu.Unlock()
 				q.report(fmt.Errorf("undo a failed write: %w", err))
 			}
 			continue
@@ -368,4 +377,16 @@ func (q *Queue) undo(pieces []piece) {
 			q.report(fmt.Errorf("undo a failed write: %w", err))
 		}
 	}
+}
+
+// removeOrphans repeats the removals that undo could not do. It leaves a segment that a later one follows,
+// because a gap can hide that one from Open. q.writing is held.
+func (q *Queue) removeOrphans() {
+	q.mu.Lock()
+	orphans, next := slices.Clone(q.orphans), q.next
+	q.mu.Unlock()
+	orphans = slices.DeleteFunc(orphans, func(s *segment) bool { return s.number < next || q.removeFiles(s) == nil })
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.orphans = orphans
 }

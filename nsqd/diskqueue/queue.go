@@ -188,6 +188,10 @@ type Queue struct {
 	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
 	keeping bool // Options.MayLetGo has refused; owned by the round in progress
 
+	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
+	orphans   []*segment // the same for the segments of failed puts; changed only under writing
+	removing  bool       // one of these lists was not empty after the last round
+
 	timer    *time.Timer // nil until first armed
 	armed    bool        // the timer is pending or tick is running; counted in background
 	again    bool        // tick must run again immediately
@@ -302,7 +306,7 @@ func (q *Queue) drop(meta bool) error {
 	}
 	for _, s := range segments {
 		if err := errors.Join(q.dir.Remove(q.file(s.number)), q.removeChecksums(s)); err != nil {
-			errs = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err))
+			errs, q.unremoved = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err)), append(q.unremoved, s)
 		}
 	}
 	if meta {
@@ -310,13 +314,20 @@ func (q *Queue) drop(meta bool) error {
 	} else if !written {
 		errs = append(errs, q.writeMeta(state))
 	}
+	if meta && len(segments) > 0 { // nothing would remove files that a power failure brings back
+		errs = append(errs, q.dir.Sync())
+	}
 
 	q.reading.Unlock()
 	q.writing.Unlock()
 	q.mu.Lock()
 	q.endLocked(round, nil)
+	err := errors.Join(errs...)
+	if err != nil {
+		q.changedLocked() // a later round repeats the failed steps
+	}
 	q.mu.Unlock()
-	return errors.Join(errs...)
+	return err
 }
 
 // clear drops all segments from the queue's state and closes their files. It returns the segments

@@ -3,6 +3,7 @@ package diskqueue
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"syscall"
 	"time"
@@ -95,7 +96,7 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	q.rolled, q.created = nil, false
 	q.advanceLocked()
 	state, moved := q.stateLocked(), q.moved
-	full := q.full
+	full, orphans := q.full, len(q.orphans) > 0
 	if positions {
 		q.full = false
 	}
@@ -129,8 +130,14 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 		err = fmt.Errorf("sync disk queue %s: %w", q.name, err)
 		q.report(err)
 	}
+	if orphans {
+		q.writing.Lock()
+		q.removeOrphans()
+		q.writing.Unlock()
+	}
 	var errMeta error
 	if positions {
+		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil }) // the first failure was reported
 		if moved {
 			errMeta = q.letGo()
 		}
@@ -144,6 +151,7 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	}
 
 	q.mu.Lock()
+	q.removing = len(q.unremoved)+len(q.orphans) > 0
 	if earlier := q.unsafeLocked(); err != nil {
 		q.unsafe = &failedSync{err: err, end: q.tailLocked(), damaged: earlier != nil && q.unsafe.damaged}
 	}
@@ -256,33 +264,34 @@ func (q *Queue) removeReleased(from position) error {
 	gone := slices.Clone(q.segments[:n])
 	q.mu.Unlock()
 	err := q.removeSegments(gone)
-	// Also drop a segment that could not be removed. The next Open finds it before the read
-	// position and removes it.
 	q.mu.Lock()
 	q.segments = slices.Delete(q.segments, 0, n)
 	q.mu.Unlock()
 	return err
 }
 
+// removeSegments removes the files of consumed segments. It is called in a round.
 func (q *Queue) removeSegments(gone []*segment) error {
 	var errs []error
 	for _, s := range gone {
 		q.retain(s)
-		name := q.file(s.number)
-		var err error
-		if s.keep {
-			err = q.dir.Rename(name, name+".bad")
-		} else {
-			err = q.dir.Remove(name)
-		}
-		if err == nil {
-			err = q.removeChecksums(s)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("remove a consumed segment: %w", err))
+		if err := q.removeFiles(s); err != nil {
+			errs, q.unremoved = append(errs, fmt.Errorf("remove a consumed segment: %w", err)), append(q.unremoved, s)
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (q *Queue) removeFiles(s *segment) (err error) {
+	if name := q.file(s.number); s.keep {
+		err = q.dir.Rename(name, name+".bad")
+	} else {
+		err = q.dir.Remove(name)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return q.removeChecksums(s)
 }
 
 // shut closes the files of an idle queue. The next Put or Next reopens them.
@@ -358,7 +367,7 @@ func (q *Queue) tick() {
 	switch {
 	case q.again:
 		q.armLocked(0)
-	case !rests || err != nil:
+	case !rests || err != nil || q.removing:
 		q.armLocked(next)
 	}
 	q.mu.Unlock()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-	"syscall"
 )
 
 // unreadChunk is the approximate number of bytes that Snapshot.Read passes to show at a time.
@@ -108,7 +107,7 @@ func (q *Queue) retain(s *segment) {
 
 // Read calls show with the messages in the format of PutFrames; frames is valid during the
 // call. damaged reports that messages were skipped because a file is missing, truncated or
-// corrupt. As in Next, a persistent I/O error counts as corruption of the rest of its segment. Read may
+// corrupt. As in Next, a bad sector counts as corruption of the rest of its segment. Read may
 // be called once.
 func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, err error) {
 	var shown int64
@@ -117,7 +116,7 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 		switch {
 		case errors.Is(err, errDropped):
 			return damaged, nil
-		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.EIO):
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, errBadSector):
 			damaged = true
 			s.noteDamage(e)
 			continue
@@ -125,7 +124,7 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 			return damaged, err
 		}
 		w := window{format: s.q.format, file: f, end: e.to}
-		skipped, err := w.show(e.from, func(frames []byte, n int) error {
+		skipped, err := w.show(s.q, e.from, func(frames []byte, n int) error {
 			shown += int64(n)
 			return show(frames, n)
 		})
@@ -152,11 +151,11 @@ func (s *Snapshot) noteDamage(e *extent) {
 var errDropped = errors.New("diskqueue: segment dropped")
 
 // open returns the file of e, which the caller closes.
-func (s *Snapshot) open(e *extent) (file, error) {
-	f, err := s.q.openSegment(e.segment)
-	for strikes := 1; errors.Is(err, syscall.EIO) && strikes < maxStrikes; strikes++ {
+func (s *Snapshot) open(e *extent) (f file, err error) {
+	err = s.q.retryRead(func() (err error) {
 		f, err = s.q.openSegment(e.segment)
-	}
+		return err
+	})
 	retained, errRetained := s.release(e)
 	switch {
 	case err != nil && (retained != nil || errRetained != nil):
@@ -193,15 +192,18 @@ func (s *Snapshot) Close() {
 }
 
 // show calls show with the frames from offset on, and reports whether it skipped damage.
-func (w *window) show(offset int64, show func([]byte, int) error) (damaged bool, err error) {
+func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (damaged bool, err error) {
 	var frames []byte
 	n := 0
 	for offset < w.end {
-		message, next, ok, err := w.message(offset)
-		for strikes := 1; errors.Is(err, syscall.EIO) && strikes < maxStrikes; strikes++ {
+		var message []byte
+		var next int64
+		var ok bool
+		err := q.retryRead(func() (err error) {
 			message, next, ok, err = w.message(offset)
-		}
-		if errors.Is(err, syscall.EIO) {
+			return err
+		})
+		if errors.Is(err, errBadSector) {
 			next = w.end
 		} else if err != nil {
 			return damaged, err
