@@ -220,7 +220,7 @@ func (s *Server) close() error {
 func (s *Server) Reload() error { return s.security.reload() }
 
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
-// queue or a lost data directory. The error persists until a write to the same queue succeeds or
+// queue or a lost data directory. The error persists until the disk accepts writes again or
 // the directory returns.
 func (s *Server) Health() error { return s.queues.Health() }
 

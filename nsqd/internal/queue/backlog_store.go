@@ -84,7 +84,7 @@ var frames = sync.Pool{New: func() any { return new([]byte) }}
 const maxPooled = 2 * writeSizeLimit
 
 // put appends all of the messages or none. A failure makes the server unhealthy until a put to the
-// same store succeeds.
+// same store or a test write succeeds.
 func (s *store) put(batch []chunk) (err error) {
 	defer func() {
 		if err != nil {

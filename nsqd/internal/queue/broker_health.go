@@ -14,7 +14,8 @@ import (
 
 // health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
 // directory. A queue's failure is cleared by a successful write to the same queue. A lack of disk
-// space or file descriptors is also cleared by watchHealth, and a lost data directory by watchDisk.
+// space or file descriptors and an I/O error are also cleared by watchHealth, and a lost data directory by
+// watchDisk.
 type health struct {
 	log  hclog.Logger  // may be nil
 	wake chan struct{} // signals a failure; has capacity 1; may be nil
@@ -109,12 +110,14 @@ func isShortage(err error) bool {
 	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// shortages returns the names of the failures that were caused by such a shortage.
-func (h *health) shortages() (names []string) {
+// testable returns the names of the failures that a test write can disprove: those that were caused by a
+// shortage, or by a device that failed or became read-only.
+func (h *health) testable() (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, err := range h.failures {
-		if isShortage(err) && name != metadataName { // metadataFile.run retries nsqd.dat itself
+		device := errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
+		if (isShortage(err) || device) && name != metadataName { // metadataFile.run retries nsqd.dat itself
 			names = append(names, name)
 		}
 	}

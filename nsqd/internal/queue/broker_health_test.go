@@ -2,7 +2,9 @@ package queue
 
 import (
 	"io"
+	"syscall"
 	"testing"
+	"time"
 
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -24,4 +26,15 @@ func TestWriteFailureShowsInProbesAndStats(t *testing.T) {
 	if got := c.Stats("").Health; got != "NOK - short write" {
 		t.Errorf("health is %q, want %q", got, "NOK - short write")
 	}
+}
+
+// An unhealthy nsqd receives no publishes and no copies, so no write to the failed queue would follow.
+func TestHealthRecoversFromAnIOErrorWithoutAPublish(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.health.failed("t", syscall.EIO)
+		time.Sleep(2 * probeInterval)
+		if err := l.Health(); err != nil {
+			t.Errorf("the server is still unhealthy: %v", err)
+		}
+	})
 }

@@ -33,7 +33,7 @@ type diskMonitor struct {
 }
 
 const (
-	// probeInterval is the interval between test writes to a full disk.
+	// probeInterval is the interval between test writes to a full or failing disk.
 	probeInterval = 2 * time.Second
 
 	// probeSize is the number of bytes that must fit for the disk not to count as full.
@@ -43,9 +43,8 @@ const (
 	lowSpace = 1 << 20
 )
 
-// watchHealth clears the failures caused by a shortage of disk space or file descriptors once a
-// test write succeeds. Without it, a failed topic that receives no further publish would keep the
-// server unhealthy forever.
+// watchHealth clears the failures caused by a shortage or by the device once a test write succeeds.
+// Without it, a failed topic that receives no further publish would keep the server unhealthy forever.
 func (d *diskMonitor) watchHealth(ctx context.Context) {
 	for {
 		select {
@@ -53,13 +52,16 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for names := d.health.shortages(); len(names) > 0; names = d.health.shortages() {
+		for names := d.health.testable(); len(names) > 0; names = d.health.testable() {
 			select {
 			case <-time.After(probeInterval):
 			case <-ctx.Done():
 				return
 			}
-			if !d.writable() {
+			if err := d.testWrite(); err != nil {
+				if !isShortage(err) {
+					continue
+				}
 				d.reclaimSpace()
 				if d.reserve != nil && d.reserve.acceptsAgain() {
 					d.health.succeeded(reserveName)
@@ -74,13 +76,13 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 	}
 }
 
-// writable reports whether a probe file can be written without using the disk reserve.
-func (d *diskMonitor) writable() bool {
+// testWrite writes a probe file without using the disk reserve.
+func (d *diskMonitor) testWrite() error {
 	if !d.reserve.claim(probeSize, rewriteMargin) {
-		return false
+		return ErrReserved
 	}
 	defer d.reserve.release(probeSize)
-	return probe(d.opts.DataPath) == nil
+	return probe(d.opts.DataPath)
 }
 
 // exhausted reports whether the last measurement found less than probeSize bytes free.
