@@ -35,6 +35,7 @@ type reserveFile struct {
 	headroom atomic.Int64 // bytes to allocate beyond those that are needed; set by reserve.open
 	growing  atomic.Bool  // the last adjustment reached its target, so the next may too
 	spending atomic.Int32 // flushes in progress; see reserve.spend
+	blocking atomic.Bool  // see reserve.yield
 
 	filled atomic.Bool // the file system cannot allocate space without writing it
 
@@ -85,12 +86,13 @@ func (r *reserve) adjust() error {
 	defer r.measure()
 	need, headroom := max(wanted, r.needed()), f.headroom.Load()
 	var err error
-	size, target := f.stat(), roundUp(need+headroom)
+	size, target, blocking := f.stat(), roundUp(need+headroom), f.blocking.Swap(false)
 	switch {
 	case f.spending.Load() > 0:
 	case size < target-headroom/8:
 		err = r.grow(target)
-	case size > target+headroom && r.freeBytes() > headroom: // on a full disk, the space would not return
+	case size > target+headroom && r.freeBytes() > headroom, // on a full disk, the space would not return
+		size > target && blocking:
 		if f.size.Store(target); r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
 			f.size.Store(size)
 		} else {
@@ -160,6 +162,14 @@ func (f *reserveFile) requestGrowth() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
+	}
+}
+
+// yield makes the next adjustment free the surplus of the file, also on a full disk. It follows the
+// refusal of a move or an import, which cannot use that space and may wait for nothing else.
+func (r *reserve) yield() {
+	if r != nil {
+		r.file.blocking.Store(true)
 	}
 }
 

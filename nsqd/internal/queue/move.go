@@ -119,7 +119,7 @@ func (b *backlog) recallPendingLocked() {
 }
 
 // receive queues the first n bodies as new messages and syncs them to disk. n is 0 after an error, and
-// otherwise as many as the size limits allow, or at least half of that.
+// otherwise as many as the size limits and the disk allow, or at least half of that.
 func (d destination) receive(bodies [][]byte) (n int, err error) {
 	t := d.topic
 	if err := t.env.health.dataPathError(); err != nil {
@@ -134,7 +134,17 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	defer t.endReceive()
 	s, receipt, err := d.write(channels, bodies)
+	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
+	// written the messages.
+	for isDiskFull(err) && !d.likePublish && len(bodies) > 1 && (len(channels) < 2 || errors.Is(err, ErrReserved)) {
+		receipt.Wait()
+		bodies = bodies[:len(bodies)/2]
+		s, receipt, err = d.write(channels, bodies)
+	}
 	defer receipt.Wait() // keeps a long series of moves, or of failed attempts, from outrunning the replica
+	if isDiskFull(err) {
+		t.env.reserve.yield()
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -9,6 +10,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -44,5 +46,38 @@ func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The space for a move comes from the source's files or from the reserve, so the first moves must be small.
+func TestDeadLettersWithAConsumerLeaveAFullDisk(t *testing.T) {
+	for name, memory := range map[string]int64{"on disk": 0, "in memory": 10_000} {
+		t.Run(name, func(t *testing.T) {
+			volume := onTmpfs(t, smallVolumeSize, memory)
+			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 32<<10, 256<<10 }, func(l *lab) {
+				dead := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
+				dead.c = queueOf(t, l.Broker, "dead", "c").channel
+				dead.check(dead.c.subscribe(dead.co, 0))
+				dead.c.setReady(dead.co, 100)
+				source := newDeliveryRig(l, 100)
+				time.Sleep(time.Second)
+				spare := filepath.Join(l.opts.DataPath, "spare") // room for a part of a batch
+				source.check(os.WriteFile(spare, make([]byte, 100<<10), 0o600))
+				n := l.fillDisk(0)
+				source.check(os.Remove(spare))
+				if memory > 0 { // leaves the reserve with a surplus, and no free space
+					takeFreeSpace(t, l.opts.DataPath)
+					source.consume(n/2, func(d Delivery) { source.fin(d); n-- })
+				}
+				l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(time.Second), DeadLetterTopic: "dead"})
+				for range 600 {
+					dead.sleep(time.Second)
+					dead.consume(math.MaxInt, func(d Delivery) { dead.fin(d); n-- })
+				}
+				if n != 0 {
+					t.Errorf("%d messages were not moved: %+v", n, l.status("t", "c"))
+				}
+			})
+		})
 	}
 }

@@ -121,6 +121,7 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 	batch := singles(messages)
 	size := diskSize(batch)
 	if !q.env.reserve.claim(size, rewriteMargin) {
+		q.env.reserve.yield()
 		return nil, receipt, ErrReserved
 	}
 	defer q.env.reserve.release(size)
