@@ -272,10 +272,8 @@ func (s *store) live(seg *segment) map[string]*idset.Set {
 // readSegment returns messages of seg with their current delivery state, up to about readLimit, and
 // removes them from wanted. wanted must be a non-empty part of the result of live.
 func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches []Batch, err error) {
-	content, err := s.disk.ReadFile(path.Join(s.dir, seg.name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errDamaged
-	} else if err != nil {
+	content, err := s.content(seg)
+	if err != nil {
 		return nil, err
 	}
 	size := 0
@@ -301,7 +299,20 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches
 			}
 		}
 	}
-	return nil, fmt.Errorf("%w: %s lacks messages of %s", errDamaged, seg.name, slices.Min(slices.Collect(maps.Keys(wanted))))
+	return nil, seg.lacks(wanted)
+}
+
+func (s *store) content(seg *segment) ([]byte, error) {
+	content, err := s.disk.ReadFile(path.Join(s.dir, seg.name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errDamaged
+	}
+	return content, err
+}
+
+// lacks returns the error for messages that the segment's file should have.
+func (seg *segment) lacks(missing map[string]*idset.Set) error {
+	return fmt.Errorf("%w: %s lacks messages of %s", errDamaged, seg.name, slices.Min(slices.Collect(maps.Keys(missing))))
 }
 
 // appendBatches appends the messages in frames, with the delivery states that a records.

@@ -1,9 +1,11 @@
 package replication
 
 import (
-	"bytes"
+	"maps"
 	"path"
 	"slices"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A store frees disk space in three steps: prepareReclaim appends the records that are still needed
@@ -76,26 +78,83 @@ func (s *store) size() (bytes int64) {
 	return bytes
 }
 
-// rewrite appends the unfinished messages of seg again.
+// rewrite appends the unfinished messages of seg again, unless a later segment has them, as it does after
+// an attempt that ran out of space. Their delivery states need a checkpoint.
 func (s *store) rewrite(seg *segment) error {
-	for wanted := s.live(seg); len(wanted) > 0; {
-		batches, err := s.readSegment(seg, wanted)
-		if err != nil {
-			return err
-		}
-		var records []record
-		for _, b := range batches {
-			if n := len(records) - 1; n >= 0 && records[n].until == b.Until && bytes.Equal(records[n].frames, b.Frames) {
-				records[n].queues = append(slices.Clip(records[n].queues), b.Queues...)
-			} else {
-				records = append(records, putRecord(b))
+	wanted := s.live(seg)
+	for _, later := range s.segments[slices.Index(s.segments, seg)+1:] {
+		for queue, keys := range later.keys {
+			if wanted[queue] != nil {
+				wanted[queue].RemoveAll(keys)
 			}
 		}
-		if err := s.write(records...); err != nil {
-			return err
+	}
+	missing := func() bool {
+		maps.DeleteFunc(wanted, func(_ string, keys *idset.Set) bool { return keys.Empty() })
+		return len(wanted) > 0
+	}
+	if !missing() {
+		return nil
+	}
+	content, err := s.content(seg)
+	if err != nil {
+		return err
+	}
+	var kept []record
+	for records := range entries(content) { // a damaged entry ends the loop, and is reported below
+		for _, r := range records {
+			if r.kind == recordPut {
+				kept = append(kept, extract(r, wanted)...)
+			}
+		}
+	}
+	if missing() {
+		return seg.lacks(wanted)
+	}
+	for size, n := 0, 0; n < len(kept); {
+		size, n = size+len(kept[n].frames), n+1
+		if size >= requestSize || n == len(kept) {
+			if err := s.write(kept[:n]...); err != nil {
+				return err
+			}
+			kept, size, n = kept[n:], 0, 0
 		}
 	}
 	return nil
+}
+
+// extract returns the wanted messages of a recordPut, and removes them from wanted. The queues still share
+// each body, so that a compaction does not enlarge the copy.
+func extract(r record, wanted map[string]*idset.Set) (records []record) {
+	type group struct {
+		keys   *idset.Set
+		queues []string // that want exactly these keys
+	}
+	all := idset.Of(r.keys...)
+	groups := []group{{keys: all}}
+	for _, queue := range r.queues {
+		keys := wanted[queue]
+		if keys == nil {
+			continue
+		}
+		for i, g := range groups { // does not visit the appended groups
+			common := g.keys.Intersect(keys)
+			if common.Empty() {
+				continue
+			}
+			if rest := g.keys.Without(common); !rest.Empty() {
+				groups = append(groups, group{rest, slices.Clone(g.queues)})
+			}
+			groups[i] = group{common, append(g.queues, queue)}
+		}
+		keys.RemoveAll(all)
+	}
+	for _, g := range groups {
+		if len(g.queues) > 0 {
+			records = append(records, putRecord(Batch{Queues: g.queues, Frames: selectFrames(r.frames, all, g.keys), Until: r.until}))
+		}
+	}
+	return records
 }
 
 // checkpoint appends the ledger, so that the records in the dead segments are no longer needed.

@@ -138,3 +138,31 @@ func FuzzSession(f *testing.F) {
 		}
 	})
 }
+
+// A compaction needs no space for a body that channels share, nor for one that an earlier attempt has copied.
+func TestRewriteStoresEachBodyOnce(t *testing.T) {
+	s, _, err := openStore(diskHandle{newSimDisk(), func() bool { return true }}, "copy", 1<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := Batch{Queues: simChannels}
+	for n := range 100 {
+		all.Frames = append(all.Frames, numbered(n).batch().Frames...)
+	}
+	if err := s.write(putRecord(all), finishRecord("t:x", numbered(1)), finishRecord("t:y", numbered(2))); err != nil {
+		t.Fatal(err)
+	}
+	s.seal()
+	want, first := fmt.Sprint(contents(t, s)), s.segments[0]
+	for range 2 {
+		if err := s.rewrite(first); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.drop([]*segment{first}); err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(contents(t, s)); got != want || s.size() > first.size*11/10 {
+		t.Errorf("the copy has grown from %d to %d bytes, or its messages have changed from %s to %s", first.size, s.size(), want, got)
+	}
+}

@@ -202,15 +202,18 @@ func (c *heldCopy) forgetFinishes() error {
 	for _, a := range s.ledger {
 		a.finished = idset.Set{}
 	}
-	for _, seg := range old {
-		if err := s.rewrite(seg); err != nil {
+	if err := s.checkpoint(old); err != nil {
+		return err
+	}
+	for _, seg := range old { // one at a time, because the disk may lack space for a second copy
+		if err := errors.Join(s.rewrite(seg), c.sync()); err != nil {
+			return err
+		}
+		if err := s.drop([]*segment{seg}); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(s.checkpoint(old), c.sync()); err != nil {
-		return err
-	}
-	return errors.Join(s.drop(old), s.disk.SyncDir(s.dir))
+	return s.disk.SyncDir(s.dir)
 }
 
 // queuesInUse returns the existing queues of the topics that have messages in any of their queues.
