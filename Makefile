@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race stress simulate vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -20,13 +20,13 @@ build: ## build static binaries into bin/
 
 # CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice. The tag makes
 # nsqd's queues check their invariants.
-test stress vet lint vulncheck: export CGO_ENABLED := 0
-test race: export GOFLAGS := -trimpath -tags=invariants $(GOFLAGS)
+test stress simulate vet lint vulncheck: export CGO_ENABLED := 0
+test race simulate: export GOFLAGS := -trimpath -tags=invariants $(GOFLAGS)
 stress vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
-SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
+SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
 # Vet has its own target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
@@ -44,6 +44,10 @@ test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
 
 race: ## run the same tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
+
+simulate: SEEDS ?= 5000
+simulate: ## run whole nsqds under simulated faults, and check that seeded defects are found (SEEDS=5000)
+	GOGC=400 go test $(TESTFLAGS) -count=1 -vet=off -timeout 0 -v ./nsqd/internal/simulation -defects -seeds=$(SEEDS)
 
 # The first command compiles without load, and keeps the binary for the repetitions.
 COUNT ?= 20
@@ -126,7 +130,7 @@ interop-long: ## run the health situations, slow replication faults, the upgrade
 	$(INTEROP) -tags long -parallel 4 -run '^Test(Replication|Policy)Upgrade' ./compat
 	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m
 
-SEEDS ?= 300
+interop-compare: SEEDS ?= 300
 interop-compare: ## run random sequences of operations against upstream NSQ and nsqraft, and compare the results (SEEDS=300)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -parallel 10 -run '^TestSeeds$$' ./compare -seeds=$(SEEDS)
 

@@ -33,6 +33,7 @@ var rules = []rule{
 	{dir: "lookupd/internal/testkit", may: []string{"lookupd", "fsm", "internal"}},
 	{dir: "lookupd", may: append(shared("server", "cli", "api"), "fsm"), tests: []string{"internal/admin", "internal/testing/nsqtest", "cmd/nsqdrill/drill/history"}},
 	{dir: "nsqd/internal/replication", may: append(shared("server", "cli", "api"), "nsqd"), tests: []string{"internal/testing/nsqtest", "fsm"}}, // the simulation
+	{dir: "nsqd/internal/simulation", tests: []string{"nsqd", "lookupd", "internal"}},
 	{dir: "nsqd/internal/testkit", may: []string{"nsqd", "internal"}},
 	{dir: "nsqd", may: shared("server", "cli", "api"), tests: []string{"internal/admin", "internal/testing/nsqtest"}},
 	{dir: "nsqadmin", may: []string{"internal"}, tests: []string{"internal/testing/nsqtest"}},

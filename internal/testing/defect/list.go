@@ -34,13 +34,30 @@ const (
 	CorruptMessages Defect = "corrupt-messages"
 	ForgetCopies    Defect = "forget-copies"
 	NewCopiesOnly   Defect = "new-copies-only"
+
+	// nsqd: where the queues meet replication and policies.
+	UnsyncedImport Defect = "unsynced-import"
+	RacySnapshot   Defect = "racy-snapshot"
+	EarlyFinish    Defect = "early-finish"
+	CountRecovered Defect = "count-recovered"
 )
 
-// All lists every defect with a one-sentence description.
-var All = []struct {
+// A Description explains a defect in one sentence.
+type Description struct {
 	Name    Defect
 	Explain string
-}{
+}
+
+// Simulated lists the defects that need a rare coincidence of faults. The simulation of nsqd must find them.
+var Simulated = []Description{
+	{UnsyncedImport, "a failover finishes messages in the copy before their new queues are synced"},
+	{RacySnapshot, "a catch-up misses the messages that are being written"},
+	{EarlyFinish, "a replica that is catching up learns that a message was moved before it has the destination's copy"},
+	{CountRecovered, "drop-oldest counts the finished messages that a crash has brought back"},
+}
+
+// All lists the defects that nsqdrill must find.
+var All = []Description{
 	{LoseRegistrations, "all members ignore the REGISTER commands of one in 20 committed entries"},
 	{SkipEntries, "each member skips one in 200 committed entries; different members skip different entries"},
 	{KeepClosed, "one in 10 sessions is never removed after it closes"},

@@ -19,7 +19,7 @@ func choose() Defect {
 	if name == "" {
 		return ""
 	}
-	for _, d := range All {
+	for _, d := range append(All, Simulated...) {
 		if d.Name == name {
 			fmt.Fprintf(os.Stderr, "this process runs with the seeded defect %s: %s\n", d.Name, d.Explain)
 			return name

@@ -79,16 +79,6 @@ func TestPrimaryKeepsMessagesUntilFailoverIsReplicated(t *testing.T) {
 	r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, 10))
 }
 
-func TestPrimaryRestartsAfterCrash(t *testing.T) {
-	t.Parallel()
-	r := newReplicatedPair(t)
-	topic, _ := r.queue(r.primary, "t", "c")
-	r.publish(topic, 0, 1000, 0)
-	r.primary = r.start(withReplica, inDir(r.crash()))
-	r.wantDelivered(r.primary, "t", "c", sortedNumbers(0, 1000))
-	r.wantUnfinished(r.replica, 0)
-}
-
 func TestFailoverOfAPausedTopicReachesEveryChannel(t *testing.T) {
 	runTogether(t, map[string]bool{"streamed": false, "resent": true}, func(t *testing.T, resent bool) {
 		r := newReplicatedPair(t)

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -90,22 +89,6 @@ func (s *simulation) partition() {
 		h.isolated, h.offline = kind != 0, kind != 1
 		s.logf("%s is partitioned from nsqds: %v, from the registry: %v", h.id, h.isolated, h.offline)
 		s.later(20*time.Second, func() { h.isolated, h.offline = false, false })
-	}
-}
-
-func (s *simulation) fillDisk() {
-	if p := s.pick(); p != nil {
-		s.logf("the disk of %s is full", p.host.id)
-		p.host.disk.full = true
-		s.later(10*time.Second, func() { p.host.disk.full = false })
-	}
-}
-
-func (s *simulation) makeUnhealthy() {
-	if p := s.pick(); p != nil {
-		s.logf("%s is unhealthy", p.host.id)
-		p.unhealthy = errors.New("a disk queue has failed")
-		s.later(10*time.Second, func() { p.unhealthy = nil })
 	}
 }
 

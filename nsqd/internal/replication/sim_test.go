@@ -45,7 +45,7 @@ var profiles = []profile{
 var everything = profile{name: "everything", takeover: 3 * time.Second, window: -1, faults: []func(*simulation){
 	(*simulation).restart, (*simulation).swapAddresses, (*simulation).loseQuorum, (*simulation).restoreRegistry,
 	(*simulation).resetConnection, (*simulation).crash, (*simulation).crashForLong, (*simulation).partition,
-	(*simulation).fillDisk, (*simulation).makeUnhealthy, (*simulation).cutPower, (*simulation).cutAllPower,
+	(*simulation).cutPower, (*simulation).cutAllPower,
 	(*simulation).loseHost, (*simulation).damage, (*simulation).restoreDisk, (*simulation).handOver,
 }}
 

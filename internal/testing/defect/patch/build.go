@@ -31,11 +31,23 @@ func ModuleRoot() (string, error) {
 // Build builds nsqlookupd and nsqd with all seeded defects into dir, which it creates if needed.
 // root is the result of ModuleRoot. Build fails if a patch is stale.
 func Build(root, dir string) error {
-	files, err := apply(os.DirFS(root), patches, addedFiles())
+	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	return compile(root, "build", "-o", dir+string(filepath.Separator), "./cmd/nsqlookupd", "./cmd/nsqd")
+}
+
+// BuildTest is like Build for the tests of one package, with the build tag "invariants". program is the
+// absolute path of the result.
+func BuildTest(root, pkg, program string) error {
+	return compile(root, "test", "-c", "-vet=off", "-tags=invariants", "-o", program, pkg)
+}
+
+// compile runs a go command on the patched module.
+func compile(root, command string, args ...string) error {
+	files, err := apply(os.DirFS(root), patches, addedFiles())
+	if err != nil {
 		return err
 	}
 	temp, err := os.MkdirTemp("", "nsqraft-defects-")
@@ -47,11 +59,11 @@ func Build(root, dir string) error {
 	if err != nil {
 		return fmt.Errorf("write the overlay: %w", err)
 	}
-	cmd := exec.Command("go", "build", "-overlay="+overlay, "-o", dir+string(filepath.Separator), "./cmd/nsqlookupd", "./cmd/nsqd")
+	cmd := exec.Command("go", append([]string{command, "-overlay=" + overlay}, args...)...)
 	cmd.Dir = root
 	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build the daemons with the patches of internal/testing/defect/patch: %w\n%s", err, text)
+		return fmt.Errorf("build with the patches of internal/testing/defect/patch: %w\n%s", err, text)
 	}
 	return nil
 }

@@ -83,4 +83,13 @@ var patches = []patch{
 	before("nsqd/internal/replication", `l.out.add(putRecord(b))
 			signal(l.urgent)`,
 		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
+
+	before("nsqd/internal/queue", `return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })`,
+		`if defect.On(defect.UnsyncedImport) { return nil }`),
+	{"nsqd/internal/queue", "t.excludePuts()()\n\tb, inMemory :=",
+		"if !defect.On(defect.RacySnapshot) { t.excludePuts()() }\n\tb, inMemory :="},
+	{"nsqd/internal/queue", `q.replication.forwarding()`,
+		`if !defect.On(defect.EarlyFinish) { q.replication.forwarding() }`},
+	after("nsqd/internal/queue", `func (q Ref) countedLocked() queueSize {`,
+		`if defect.On(defect.CountRecovered) { return q.sizeLocked() }`),
 }

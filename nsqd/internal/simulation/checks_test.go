@@ -1,0 +1,193 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/stats"
+	"nsqraft/internal/ctxtime"
+)
+
+// detectionTime is how long an nsqd may take to notice that its disk has failed.
+const detectionTime = 20 * time.Second
+
+// checkBudgets checks that copies take at most half of each disk, which is the default of
+// --copies-disk-percent. A compaction may briefly need a little more.
+func (w *world) checkBudgets() error {
+	for _, h := range w.hosts {
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16 {
+			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
+		}
+	}
+	return nil
+}
+
+// sizeOf returns the size of the files with a prefix, except those that preserve damage.
+func sizeOf(d *disk, prefix string) (total int64) {
+	for path, size := range d.files() {
+		if strings.HasPrefix(path, prefix) && !strings.HasSuffix(path, ".bad") {
+			total += size
+		}
+	}
+	return total
+}
+
+// dataSafety returns the result of that check of nsqctl status.
+func (w *world) dataSafety() health.Check {
+	checks := new(health.Judge).Look(w.view()).Checks
+	return checks[slices.IndexFunc(checks, func(c health.Check) bool { return c.Name == "durability" })]
+}
+
+// checkVerdict checks that data safety is not healthy while the working nsqds lack messages. The ledger
+// then trusts a healthy verdict, so that the next fault tests whether all messages had two copies.
+func (w *world) checkVerdict() (err error) {
+	for range 3 { // a count can miss the messages that are being moved
+		start, quiet := time.Now(), w.watchFaults()
+		w.mu.Lock()
+		detected := start.Sub(w.dataLoss) > detectionTime
+		w.mu.Unlock()
+		verdict := w.dataSafety()
+		if w.record("data safety is %s: %s", verdict.Answer, verdict.Evidence); verdict.Answer != health.Healthy || !detected {
+			return nil
+		}
+		queued, _ := w.queued()
+		err = nil
+		for c, owed := range w.ledger.owed(start) {
+			if len(owed) > queued[c] {
+				err = fmt.Errorf("status: data safety is healthy, but the working nsqds have %d of the %d unfinished messages of %v", queued[c], len(owed), c)
+			}
+		}
+		if err == nil {
+			if w.Replicated && quiet() && !slices.ContainsFunc(w.hosts, func(h *host) bool { return h.is(&h.damaged) }) {
+				w.ledger.noteProtected(start)
+			}
+			return nil
+		}
+		ctxtime.Sleep(w.running, 2*time.Second)
+	}
+	return err
+}
+
+// queued returns the unfinished messages on the serving nsqds by channel, and where they are.
+func (w *world) queued() (counts map[channel]int, places []string) {
+	counts = make(map[channel]int)
+	for _, h := range w.hosts {
+		p := h.serving()
+		if p == nil {
+			continue
+		}
+		for _, t := range p.server.Stats(stats.Filter{}).Topics {
+			if t.Depth > 0 {
+				places = append(places, fmt.Sprintf("%d in %s on %v", t.Depth, t.Name, h))
+			}
+			for _, c := range w.channels() {
+				if c.topic == t.Name {
+					counts[c.account()] += int(t.Depth)
+				}
+			}
+			for _, c := range t.Channels {
+				n := int(c.Depth) + c.InFlightCount + c.DeferredCount
+				if c.Policy != nil {
+					n += int(c.Policy.Pending)
+				}
+				if counts[channel{t.Name, c.Name}.account()] += n; n > 0 {
+					places = append(places, fmt.Sprintf("%d in %s/%s on %v", n, t.Name, c.Name, h))
+				}
+			}
+		}
+	}
+	return counts, places
+}
+
+// checkDelivered checks that consumers have finished every message that they are owed.
+func (w *world) checkDelivered() error {
+	w.cleanUp()
+	for c, owed := range w.ledger.owed(time.Now()) {
+		_, places := w.queued()
+		return fmt.Errorf("loss: %v never received %d messages, such as %s; still queued: %q; replication: %v",
+			c, len(owed), w.ledger.describe(owed), places, w.unprotected())
+	}
+	return nil
+}
+
+// checkRecovered checks that the whole cluster is empty and in sync, and has freed its disks.
+func (w *world) checkRecovered() error {
+	w.cleanUp()
+	for _, h := range w.hosts {
+		p := h.serving()
+		if p == nil {
+			return fmt.Errorf("progress: %v is not running", h)
+		} else if err := p.server.Health(); err != nil {
+			return fmt.Errorf("progress: %v is unhealthy: %w", h, err)
+		}
+		for _, t := range p.server.Stats(stats.Filter{Topic: ordersOld.topic}).Topics {
+			if w.oldState.Load() == oldDeleted && slices.ContainsFunc(t.Channels, func(c stats.Channel) bool { return c.Name == ordersOld.name }) {
+				return fmt.Errorf("deletion: %v has returned on %v", ordersOld, h)
+			}
+		}
+	}
+	if _, places := w.queued(); places != nil {
+		return fmt.Errorf("progress: messages remain: %q", places)
+	}
+	if err := w.unprotected(); err != nil && w.Replicated {
+		return fmt.Errorf("progress: %w", err)
+	}
+	for _, h := range w.hosts {
+		if err := w.checkFreed(h); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFreed checks the disk of an empty nsqd. Space is freed in whole files, so each queue may keep its
+// last one, and each copy two.
+func (w *world) checkFreed(h *host) error {
+	d := h.currentDisk()
+	segments := make(map[string]int)
+	for path, size := range d.files() {
+		// A deletion on a failing disk reports an error, and leaves the files.
+		if size == 0 || w.oldState.Load() == oldMayReturn && strings.HasPrefix(path, "orders:old.") {
+			continue
+		}
+		if queue, rest, _ := strings.Cut(path, ".diskqueue."); len(rest) == len("000000.dat") && strings.HasSuffix(rest, ".dat") {
+			segments[queue]++
+		} else if strings.HasSuffix(path, ".log") {
+			segments[path[:strings.LastIndex(path, "/")]]++
+		}
+	}
+	for name, n := range segments {
+		if isCopy := strings.HasPrefix(name, "replicas/"); isCopy && n > 2 || !isCopy && n > 1 && !h.is(&h.littered) {
+			return fmt.Errorf("space: %v keeps %d files of the empty %s", h, n, name)
+		}
+	}
+	return nil
+}
+
+// checkPublishes checks that each nsqd accepts a message.
+func (w *world) checkPublishes() error {
+	for _, h := range w.hosts {
+		m := w.ledger.publish(h, []channel{eventsA}, 10, 0)
+		if err := w.admin.Publish(w.running, h.httpAddress(), eventsA.topic, m.body(), 0); err != nil {
+			return fmt.Errorf("progress: %w", err)
+		}
+		w.ledger.acknowledge(m, false, false)
+	}
+	return nil
+}
+
+// checkNoAlarm checks that status reports no unreachable messages if no data was destroyed.
+func (w *world) checkNoAlarm() error {
+	w.mu.Lock()
+	intact := w.dataLoss.IsZero()
+	w.mu.Unlock()
+	if verdict := w.dataSafety(); intact && verdict.Answer == health.Failing {
+		return fmt.Errorf("status: data safety is down after the recovery: %s", verdict.Evidence)
+	}
+	return nil
+}

@@ -1,0 +1,217 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/ctxtime"
+)
+
+// maxPerProcess bounds the messages that are published to one process.
+const maxPerProcess = 250
+
+// startClients creates the channels on a new process, and then runs its publisher and its consumers.
+func (w *world) startClients(p *process, rng *rand.Rand) {
+	to := clusterinfo.Targets{NSQDs: []string{p.host.httpAddress()}}
+	for _, c := range w.channels() {
+		for slices.Contains(w.channels(), c) && w.admin.CreateChannel(p.alive, to, c.topic, c.name)[0].Err != nil {
+			if !ctxtime.Sleep(p.alive, time.Second) {
+				return
+			}
+		}
+	}
+	for _, c := range w.channels() {
+		rng := fork(rng)
+		w.tasks.Go(func() {
+			if c == ordersOld || c == ordersB && w.Backlog || c == deadLetters && (w.Backlog || w.Abandoned) {
+				<-w.backlog.Done()
+			}
+			if slices.Contains(w.channels(), c) {
+				w.reconnect(p, func(conn *clientConn) error { return w.consume(conn, c, rng) })
+			}
+		})
+	}
+	published := 0
+	pace := between(rng, 30*time.Millisecond, time.Second)
+	w.reconnect(p, func(conn *clientConn) error {
+		for published < maxPerProcess && ctxtime.Sleep(w.faulty, upTo(rng, pace)) {
+			n, err := w.publish(conn, p, rng)
+			if published += n; err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// reconnect runs a client until it succeeds or the process ends.
+func (w *world) reconnect(p *process, run func(*clientConn) error) {
+	for p.alive.Err() == nil {
+		conn, err := w.connect(p)
+		if err == nil {
+			err = run(conn)
+			conn.Close()
+		}
+		if err == nil {
+			return
+		}
+		ctxtime.Sleep(p.alive, 500*time.Millisecond)
+	}
+}
+
+// publish sends one command, and returns the number of messages if they were acknowledged.
+func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, error) {
+	topic, count, delay := pick(rng, ordersA.topic, eventsA.topic), pick(rng, 1, 1, 3, 12), time.Duration(0)
+	if w.Deferrals && count == 1 && rng.IntN(2) == 0 {
+		delay = between(rng, 100*time.Millisecond, 20*time.Second).Truncate(time.Millisecond)
+	}
+	// A finish may not have arrived yet, so only half of the limit is certainly within it.
+	overflows := w.DropOldest && topic == eventsA.topic && w.ledger.unfinished(eventsA)+count > maxDepth/2
+	if overflows && !w.Overflows {
+		return 0, nil
+	}
+	channels := []channel{eventsA}
+	if topic == ordersA.topic {
+		channels = []channel{ordersA, ordersB}
+		if w.Abandoned {
+			channels = append(channels, ordersOld)
+		}
+	}
+	var messages []*message
+	for range count {
+		messages = append(messages, w.ledger.publish(p.host, channels, rng.IntN(w.LargestBody), delay))
+	}
+	if overflows {
+		w.ledger.excuse(dropped, func(_ *message, c channel) bool { return c == eventsA })
+	}
+	w.excuseRemovals()
+	if err := conn.publish(topic, messages, delay); err != nil {
+		return 0, err
+	}
+	h := p.host
+	protected := h.replicates && (w.Required || p.alive.Err() == nil && p.server.Replication.Status().Complete)
+	for _, m := range messages {
+		w.ledger.acknowledge(m, protected, w.SyncEvery == 1)
+	}
+	if !protected && h.is(&h.retired) {
+		w.ledger.excuse("dead disk", func(m *message, _ channel) bool { return slices.Contains(messages, m) })
+	}
+	return count, nil
+}
+
+// consume returns when the connection ends.
+func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
+	ready, pace := pick(rng, 5, 50), time.Duration(0)
+	if w.Lagging && c == ordersA {
+		ready, pace = 5, 200*time.Millisecond
+	}
+	fmt.Fprintf(conn, "SUB %s %s\nRDY %d\n", c.topic, c.name, ready)
+	for {
+		kind, frame, err := conn.next()
+		if err != nil {
+			return err
+		} else if kind != frameMessage {
+			continue // a response, or an error for a message that has timed out
+		}
+		attempts, id := binary.BigEndian.Uint16(frame[8:]), frame[10:26]
+		m, err := w.ledger.deliver(c, frame[26:])
+		if err != nil {
+			w.fail(err)
+			return nil
+		}
+		if pace > 0 {
+			ctxtime.Sleep(w.backlog, pace)
+		}
+		failing := m != nil && w.backlog.Err() == nil && c != deadLetters
+		switch luck := rng.IntN(100); {
+		case failing && c == ordersA && w.MaxAttempts && m.serial%7 == 0: // becomes a dead letter
+			fmt.Fprintf(conn, "REQ %s %d\n", id, between(rng, 10*time.Millisecond, 2*time.Second).Milliseconds())
+		case failing && w.Requeues && attempts < maxAttempts && luck < 5:
+			fmt.Fprintf(conn, "REQ %s %d\n", id, pick(rng, 0, 500, 20_000))
+		case failing && w.Requeues && luck == 5: // times out
+		default:
+			if m != nil {
+				err = w.ledger.finish(c, m)
+			}
+			if err != nil {
+				w.fail(err)
+			}
+			fmt.Fprintf(conn, "FIN %s\n", id)
+		}
+	}
+}
+
+// The frame types of protocol V2.
+const (
+	frameResponse = iota
+	frameError
+	frameMessage
+)
+
+// A clientConn speaks protocol V2. The next read reports a failed write.
+type clientConn struct {
+	net.Conn
+	reader *bufio.Reader
+}
+
+func (w *world) connect(p *process) (*clientConn, error) {
+	ctx, cancel := context.WithTimeout(p.alive, 2*time.Second)
+	defer cancel()
+	conn, err := w.clients.Dial(ctx, p.host.tcpAddress())
+	if err == nil {
+		err = p.alive.Err() // the connection may have reached the next process
+	}
+	if err != nil {
+		return nil, err
+	}
+	io.WriteString(conn, "  V2")
+	return &clientConn{conn, bufio.NewReader(conn)}, nil
+}
+
+// next returns the next frame other than a heartbeat.
+func (c *clientConn) next() (kind uint32, frame []byte, err error) {
+	for {
+		var header [8]byte
+		if _, err := io.ReadFull(c.reader, header[:]); err != nil {
+			return 0, nil, err
+		}
+		frame = make([]byte, binary.BigEndian.Uint32(header[:])-4)
+		if _, err := io.ReadFull(c.reader, frame); err != nil || string(frame) != "_heartbeat_" {
+			return binary.BigEndian.Uint32(header[4:]), frame, err
+		}
+		io.WriteString(c, "NOP\n")
+	}
+}
+
+// publish sends PUB, DPUB or MPUB, and returns nil if it was acknowledged.
+func (c *clientConn) publish(topic string, messages []*message, delay time.Duration) error {
+	sized := func(b, data []byte) []byte {
+		return append(binary.BigEndian.AppendUint32(b, uint32(len(data))), data...)
+	}
+	command, body := "PUB "+topic, messages[0].body()
+	if delay > 0 {
+		command = fmt.Sprintf("DPUB %s %d", topic, delay.Milliseconds())
+	} else if len(messages) > 1 {
+		command, body = "MPUB "+topic, binary.BigEndian.AppendUint32(nil, uint32(len(messages)))
+		for _, m := range messages {
+			body = sized(body, m.body())
+		}
+	}
+	c.Write(sized([]byte(command+"\n"), body))
+	kind, frame, err := c.next()
+	if err == nil && kind != frameResponse {
+		err = errors.New(string(frame))
+	}
+	return err
+}

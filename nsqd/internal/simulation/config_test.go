@@ -1,0 +1,140 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"nsqraft/internal/api/policy"
+)
+
+// A config is the set of features that a seed enables.
+type config struct {
+	Hosts         int
+	Replicated    bool
+	Required      bool // --copies-required=2
+	Mixed         bool // the last host runs with --copies=1
+	SyncEvery     int64
+	MemQueueSize  int64
+	SegmentSize   int64
+	TakeoverAfter time.Duration
+	AfterStop     time.Duration // --takeover-after-stop
+	SmallDisks    bool
+	Latency       latency
+	LargestBody   int
+
+	Backlog   bool // orders/b has no consumer until the end
+	Abandoned bool // orders/old exists, and has no consumer until the end
+	Lagging   bool // the consumers of orders/a are slower than the publishers
+	Deferrals bool
+	Requeues  bool
+
+	MaxAttempts     bool // on orders/a
+	MaxAge          bool // on orders/a
+	Reject          bool // on orders/b
+	DeadLetterLimit bool
+	DropOldest      bool // on events/a
+	Overflows       bool // publishers exceed that limit
+
+	Actions     []string
+	Aftershocks bool // a host that is recovering is lost or loses power
+}
+
+// The limits of the policies.
+const (
+	maxAttempts = 3
+	maxDepth    = 60
+)
+
+func newConfig(rng *rand.Rand) config {
+	often, half, seldom := func() bool { return rng.IntN(5) > 0 }, func() bool { return rng.IntN(2) == 0 }, func() bool { return rng.IntN(4) == 0 }
+	c := config{
+		Hosts: 2 + rng.IntN(3), Replicated: often(), SyncEvery: pick[int64](rng, 1, 2500, 2500), MemQueueSize: pick[int64](rng, 0, 0, 20, 1000),
+		SegmentSize: pick[int64](rng, 16<<10, 64<<10, 256<<10), TakeoverAfter: pick(rng, 2*time.Second, 5*time.Second),
+		SmallDisks: seldom(), Latency: pick(rng, solidState, rotating), LargestBody: pick(rng, 50, 500, 5000),
+		Backlog: half(), Abandoned: half(), Lagging: seldom(), Deferrals: half(), Requeues: half(),
+		MaxAttempts: half(), MaxAge: seldom(), Reject: seldom(), DeadLetterLimit: seldom(), DropOldest: half(), Overflows: seldom(),
+	}
+	if c.Replicated {
+		c.Required, c.Mixed, c.AfterStop = seldom(), c.Hosts > 2 && seldom(), pick(rng, 0, 15*time.Second)
+		c.Aftershocks = half()
+	}
+	if c.SmallDisks {
+		c.LargestBody = 20_000
+	}
+	for _, a := range actions {
+		if rng.IntN(3) == 0 && (c.Replicated || !a.needsReplica) {
+			c.Actions = append(c.Actions, a.name)
+		}
+	}
+	return c
+}
+
+func (c config) diskSize(rng *rand.Rand) int64 {
+	if c.SmallDisks {
+		return pick[int64](rng, 2<<20, 3<<20, 8<<20)
+	}
+	return 1 << 30
+}
+
+func (c config) policies() (all []policy.Policy) {
+	source := policy.Policy{Selector: ordersA.selector(), DeadLetterTopic: deadLetters.topic}
+	if c.MaxAttempts {
+		source.MaxAttempts = maxAttempts
+	}
+	if c.MaxAge {
+		source.MaxAge = policy.Duration(3 * time.Second)
+	}
+	if c.MaxAttempts || c.MaxAge {
+		all = append(all, source)
+	}
+	if c.Reject {
+		all = append(all, policy.Policy{Selector: ordersB.selector(), MaxBytes: int64(maxDepth * c.LargestBody), Overflow: policy.Reject})
+	}
+	if c.DeadLetterLimit {
+		all = append(all, policy.Policy{Selector: deadLetters.selector(), MaxDepth: 10, Overflow: policy.Reject})
+	}
+	if c.DropOldest {
+		all = append(all, policy.Policy{Selector: eventsA.selector(), MaxDepth: maxDepth, Overflow: policy.DropOldest})
+	}
+	return all
+}
+
+// A channel is one of the channels of a run.
+type channel struct{ topic, name string }
+
+var (
+	ordersA     = channel{"orders", "a"}
+	ordersB     = channel{"orders", "b"}
+	ordersOld   = channel{"orders", "old"}
+	eventsA     = channel{"events", "a"}
+	deadLetters = channel{"unprocessed", "a"} // of orders/a; a catch-up sends it last
+)
+
+func (c channel) String() string            { return c.topic + "/" + c.name }
+func (c channel) selector() policy.Selector { return policy.Selector{Topic: c.topic, Channel: c.name} }
+
+// account returns the channel on whose behalf c holds messages.
+func (c channel) account() channel {
+	if c == deadLetters {
+		return ordersA
+	}
+	return c
+}
+
+func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// upTo returns a uniformly distributed duration.
+func upTo(rng *rand.Rand, longest time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(longest) + 1))
+}
+
+// between returns a duration whose logarithm is uniformly distributed, so that short ones are common.
+func between(rng *rand.Rand, shortest, longest time.Duration) time.Duration {
+	return time.Duration(float64(shortest) * math.Pow(float64(longest)/float64(shortest), rng.Float64()))
+}
+
+// fork returns a generator for another goroutine.
+func fork(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }

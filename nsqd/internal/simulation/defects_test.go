@@ -1,0 +1,47 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"flag"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"nsqraft/internal/testing/defect"
+	"nsqraft/internal/testing/defect/patch"
+)
+
+var defects = flag.Bool("defects", false, "compile the simulation with seeded defects, and check that it finds each")
+
+var (
+	failedSeed  = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
+	missingData = regexp.MustCompile(`(?m)(loss|status): .*$`)
+)
+
+func TestSimulationFindsDefects(t *testing.T) {
+	if !*defects {
+		t.Skip("compiles nsqd again: make simulate")
+	}
+	root, err := patch.ModuleRoot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	program := filepath.Join(root, "bin", "test", "defects", "simulation.test")
+	if err := patch.BuildTest(root, "./nsqd/internal/simulation", program); err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range defect.Simulated {
+		t.Run(string(d.Name), func(t *testing.T) {
+			cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSimulation$", "-test.failfast", "-seeds=5000")
+			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name))
+			out, _ := cmd.CombinedOutput()
+			seed, violation := failedSeed.FindSubmatch(out), missingData.Find(out)
+			if seed == nil || violation == nil {
+				t.Fatalf("no seed lost a message, although %s:\n%s", d.Explain, out)
+			}
+			t.Logf("%s: %s", seed[1], violation)
+		})
+	}
+}

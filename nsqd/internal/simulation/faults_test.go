@@ -1,0 +1,318 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/testhook"
+)
+
+// An action is a fault, or a command of the operator. It runs in its own goroutine, and overlaps with others.
+type action struct {
+	name         string
+	needsReplica bool
+	// run reports whether the action was possible.
+	run func(w *world, h *host, rng *rand.Rand) bool
+}
+
+var actions = []action{
+	{"restart", false, (*world).restart},
+	{"kill", false, (*world).kill},
+	{"power failure", false, (*world).cutPower},
+	{"power failure of all hosts", false, (*world).cutAllPower},
+	{"slow disk", false, diskFault(slow)},
+	{"hanging disk", false, diskFault(hanging)},
+	{"read-only disk", false, diskFault(readOnly)},
+	{"unreadable disk", false, diskFault(unreadable)},
+	{"full disk", false, (*world).fillDisk},
+	{"partition", true, (*world).partition},
+	{"isolation", false, (*world).isolate},
+	{"registry outage", false, (*world).cutRegistry},
+	{"slow link", true, (*world).slowLinks},
+	{"connection reset", true, (*world).resetConnections},
+	{"lost host", true, (*world).loseHost},
+	{"dead disk", true, (*world).killDisk},
+	{"corruption", true, (*world).corrupt},
+
+	{"drain", false, (*world).drain},
+	{"hand-over", true, (*world).handOver},
+	{"pause", false, (*world).pause},
+	{"empty", false, (*world).emptyChannel},
+	{"delete", false, (*world).deleteChannel},
+	{"move", false, (*world).changeMessages},
+	{"redrive", false, (*world).redrive},
+	{"status", false, (*world).status},
+}
+
+// runActions starts the enabled actions at random times.
+func (w *world) runActions(rng *rand.Rand) {
+	ctxtime.Sleep(w.running, 2*time.Second+upTo(rng, 5*time.Second))
+	for n := 3 + rng.IntN(10); n > 0 && len(w.Actions) > 0 && w.running.Err() == nil; n-- {
+		name, h := pick(rng, w.Actions...), pick(rng, w.hosts...)
+		pause, reaction := between(rng, 100*time.Millisecond, 12*time.Second), between(rng, time.Millisecond, 500*time.Millisecond)
+		aftershock := pick(rng, "lost host", "lost host", "power failure", "power failure of all hosts", "connection reset")
+		if rng.IntN(2) == 0 {
+			ctxtime.Sleep(w.running, pause)
+		} else if recovering := w.awaitRecovery(); recovering != nil {
+			if h = recovering; w.Aftershocks {
+				name = aftershock
+			}
+			time.Sleep(reaction)
+		}
+		own := fork(rng)
+		w.tasks.Go(func() { w.do(name, h, own) })
+	}
+	ctxtime.Sleep(w.running, between(rng, time.Second, 10*time.Second))
+}
+
+func (w *world) do(name string, h *host, rng *rand.Rand) {
+	if actions[slices.IndexFunc(actions, func(a action) bool { return a.name == name })].run(w, h, rng) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.occurrences[name]++
+	}
+}
+
+// awaitRecovery returns the next host that catches up or imports a copy, or nil after some seconds. These
+// states are brief, so faults at random times would rarely meet them.
+func (w *world) awaitRecovery() *host {
+	return w.awaitHost(func(r testhook.Replication) bool {
+		return importing(r) || r.Status().State == cluster.ReplicationCatchingUp
+	})
+}
+
+func importing(r testhook.Replication) bool {
+	return slices.ContainsFunc(r.Stored(), func(k cluster.Kept) bool { return k.Importing })
+}
+
+func (w *world) awaitHost(selected func(testhook.Replication) bool) *host {
+	for end := time.Now().Add(7 * time.Second); w.Replicated && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		for _, h := range w.hosts {
+			if p := h.serving(); p != nil && h.replicates && selected(p.server.Replication) {
+				return h
+			}
+		}
+	}
+	return nil
+}
+
+// begin records the start of a temporary fault, and returns the function that ends it.
+func (w *world) begin(format string, args ...any) (end func()) {
+	w.record(format, args...)
+	w.temporary.Add(1)
+	endFault := w.ledger.fault()
+	return func() {
+		w.record("end: "+format, args...)
+		w.temporary.Add(-1)
+		// The recovery from a fault can repeat messages too.
+		w.tasks.Go(func() {
+			ctxtime.Sleep(w.running, 10*time.Second)
+			endFault()
+		})
+	}
+}
+
+// last waits for the duration of a temporary fault.
+func (w *world) last(rng *rand.Rand) {
+	ctxtime.Sleep(w.faulty, between(rng, 300*time.Millisecond, 25*time.Second))
+}
+
+// routes returns both directions between ip and the other nsqds, and also the given addresses.
+func (w *world) routes(ip netip.Addr, others ...netip.Addr) (all []route) {
+	for _, h := range w.hosts {
+		others = append(others, h.ip)
+	}
+	for _, other := range others {
+		all = append(all, route{ip, other}, route{other, ip})
+	}
+	return all
+}
+
+func (w *world) restart(h *host, rng *rand.Rand) bool {
+	defer w.begin("%v stops", h)()
+	p, release := h.hold()
+	defer release()
+	p.stop()
+	w.last(rng)
+	return true
+}
+
+func (w *world) kill(h *host, rng *rand.Rand) bool {
+	defer w.begin("%v is killed", h)()
+	p, release := h.hold()
+	defer release()
+	p.kill(false)
+	w.last(rng)
+	return true
+}
+
+func (w *world) cutPower(h *host, rng *rand.Rand) bool    { return w.cutPowerOf(rng, h) }
+func (w *world) cutAllPower(_ *host, rng *rand.Rand) bool { return w.cutPowerOf(rng, w.hosts...) }
+
+func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
+	for _, h := range hosts {
+		end := w.begin("%v loses power", h)
+		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates)
+		powerOn := w.powerOff(h)
+		h.currentDisk().losePower()
+		rng := fork(rng)
+		w.tasks.Go(func() {
+			w.last(rng)
+			powerOn()
+			end()
+		})
+	}
+	return true
+}
+
+// powerOff ends the host's process without a sign to other hosts.
+func (w *world) powerOff(h *host) (powerOn func()) {
+	p, release := h.hold()
+	reconnect := w.network.cut(w.routes(h.ip, lookupdIP, clientIP)...)
+	p.kill(true)
+	return func() {
+		reconnect()
+		release()
+	}
+}
+
+func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
+	return func(w *world, h *host, rng *rand.Rand) bool {
+		if !h.set(&h.diskFault, true) {
+			return false
+		}
+		defer h.set(&h.diskFault, false)
+		defer w.begin("the disk of %v is %v", h, c)()
+		d := h.currentDisk()
+		w.disturb()
+		if d.setCondition(c); c == readOnly || c == unreadable {
+			h.set(&h.failedDisk, true)
+		}
+		w.last(rng)
+		d.setCondition(working)
+		return true
+	}
+}
+
+func (w *world) fillDisk(h *host, rng *rand.Rand) bool {
+	defer w.begin("another program fills the disk of %v", h)()
+	d := h.currentDisk()
+	w.disturb()
+	w.ledger.noteExposed()
+	d.fill(pick[int64](rng, 0, 100<<10, 1<<20))
+	w.last(rng)
+	d.unfill()
+	return true
+}
+
+func (w *world) partition(h *host, rng *rand.Rand) bool {
+	routes, to := w.routes(h.ip), "all nsqds"
+	if other := pick(rng, w.hosts...); other != h {
+		routes, to = []route{{h.ip, other.ip}}, other.name
+	}
+	defer w.begin("%v cannot reach %s", h, to)()
+	defer w.network.cut(routes...)()
+	w.last(rng)
+	return true
+}
+
+func (w *world) isolate(h *host, rng *rand.Rand) bool {
+	defer w.begin("%v reaches only its clients", h)()
+	defer w.network.cut(w.routes(h.ip, lookupdIP)...)()
+	w.last(rng)
+	return true
+}
+
+func (w *world) cutRegistry(_ *host, rng *rand.Rand) bool {
+	defer w.begin("no nsqd reaches the registry")()
+	defer w.network.cut(w.routes(lookupdIP)...)()
+	w.last(rng)
+	return true
+}
+
+func (w *world) slowLinks(h *host, rng *rand.Rand) bool {
+	defer w.begin("the links of %v are slow", h)()
+	defer w.network.slow(w.routes(h.ip)...)()
+	w.last(rng)
+	return true
+}
+
+func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
+	defer w.begin("the connections of %v are reset", h)()
+	for _, r := range w.routes(h.ip, lookupdIP) {
+		w.network.reset(r)
+	}
+	return true
+}
+
+// beginDataLoss reports whether a fault may destroy data on the host's disk now, and records that it does.
+func (w *world) beginDataLoss(h *host, what string) bool {
+	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(what) {
+		return false
+	}
+	w.ledger.fault()
+	w.record("%s on %v", what, h)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.dataLoss = time.Now()
+	return true
+}
+
+// awaitReplacement returns when a retired host gets a new disk: soon, or only at the end of the run.
+func (w *world) awaitReplacement(h *host, rng *rand.Rand) {
+	if rng.IntN(2) == 0 {
+		ctxtime.Sleep(w.partial, between(rng, time.Second, 30*time.Second))
+	} else {
+		<-w.partial.Done()
+	}
+	h.replaceDisk(rng)
+}
+
+func (w *world) loseHost(h *host, rng *rand.Rand) bool {
+	if !w.beginDataLoss(h, "loss of the host") {
+		return false
+	}
+	h.retire()
+	if rng.IntN(2) == 0 {
+		defer w.powerOff(h)()
+	} else {
+		p, release := h.hold()
+		defer release()
+		p.kill(false)
+	}
+	w.awaitReplacement(h, rng)
+	return true
+}
+
+// killDisk makes a disk fail for good. nsqd runs on, unless another action stops it.
+func (w *world) killDisk(h *host, rng *rand.Rand) bool {
+	if !h.set(&h.diskFault, true) {
+		return false
+	}
+	defer h.set(&h.diskFault, false)
+	c := pick(rng, readOnly, unreadable, hanging)
+	if !w.beginDataLoss(h, "permanently "+c.String()+" disk") {
+		return false
+	}
+	h.retire()
+	h.currentDisk().setCondition(c)
+	w.awaitReplacement(h, rng)
+	return true
+}
+
+func (w *world) corrupt(h *host, rng *rand.Rand) bool {
+	if !w.beginDataLoss(h, "corruption") {
+		return false
+	}
+	h.set(&h.damaged, true)
+	path, offset := h.currentDisk().corrupt()
+	w.record("%s is corrupt at offset %d", path, offset)
+	w.last(rng)
+	return w.restart(h, rng) // nsqd verifies its files at a start
+}

@@ -1,0 +1,257 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testhook"
+)
+
+// A host is a machine that keeps one nsqd running, as a service manager does.
+type host struct {
+	// Read-only.
+	w          *world
+	name       string
+	number     int
+	ip         netip.Addr
+	replicates bool
+
+	mu        sync.Mutex
+	disk      *disk
+	process   *process // the last one that was started
+	holds     int      // faults that keep nsqd from starting
+	diskFault bool     // a fault controls the disk's condition
+	// retired is set while the cluster must work without the host, until it gets a new disk.
+	retired bool
+	// damaged is set from a corruption until the next start, because nsqd may not notice it earlier.
+	damaged bool
+	// failedDisk is set once the disk has returned errors, and littered by the next start. Only the process
+	// that has failed to remove a file is sure to try again.
+	failedDisk, littered bool
+	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
+	stoppedID string
+}
+
+func (h *host) String() string      { return h.name }
+func (h *host) tcpAddress() string  { return h.ip.String() + ":4150" }
+func (h *host) httpAddress() string { return h.ip.String() + ":4151" }
+
+// A process is one run of nsqd.
+type process struct {
+	host     *host
+	server   *testhook.Server
+	mount    *mount
+	endpoint *endpoint
+	alive    context.Context
+	end      func()
+	serving  atomic.Bool // from the end of Open to the start of Close
+
+	terminate chan struct{} // SIGTERM; has capacity 1
+	exited    atomic.Bool   // with status 0
+}
+
+// supervise restarts nsqd until the run ends.
+func (h *host) supervise(rng *rand.Rand) {
+	for ; h.w.running.Err() == nil; time.Sleep(250 * time.Millisecond) {
+		h.mu.Lock()
+		var p *process
+		if h.holds == 0 {
+			p = h.newProcess()
+			h.process, h.damaged, h.littered = p, false, h.failedDisk
+		}
+		h.mu.Unlock()
+		if p != nil {
+			clients := fork(rng)
+			h.w.tasks.Go(func() { p.run(clients) })
+			<-p.alive.Done()
+		}
+	}
+}
+
+// processes makes the data directories of concurrent runs unique.
+var processes atomic.Int64
+
+// newProcess prepares a process. mu is held.
+func (h *host) newProcess() *process {
+	w := h.w
+	p := &process{host: h, endpoint: &endpoint{network: w.network, ip: h.ip}, terminate: make(chan struct{}, 1)}
+	p.alive, p.end = context.WithCancel(w.running)
+	p.mount = &mount{disk: h.disk, dir: fmt.Sprint("/simulated/", processes.Add(1)), alive: p.alive, open: make(map[*file]bool)}
+
+	o := nsqd.DefaultOptions()
+	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = p.mount.dir, h.ip.String(), h.name, int64(h.number)
+	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
+	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
+	o.DiskReserve, o.MsgTimeout, o.DrainTimeout = 256<<10, 5*time.Second, 20*time.Second
+	if h.replicates || !w.Replicated { // an nsqd without replication keeps messages from a failover on disk
+		o.MemQueueSize = w.MemQueueSize
+	}
+	if h.replicates {
+		o.Copies, o.TakeoverAfter, o.TakeoverAfterStop = 2, w.TakeoverAfter, w.AfterStop
+	}
+	if h.replicates && w.Required {
+		o.CopiesRequired = 2
+	}
+	p.server = testhook.New(o, w.logger(h.name, p.alive))
+	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
+	return p
+}
+
+// syncTimeout is --sync-timeout.
+const syncTimeout = 2 * time.Second
+
+// volatile reports whether the host has messages in memory only.
+func (h *host) volatile() bool { return !h.w.Replicated && h.w.MemQueueSize > 0 && h.w.SyncEvery > 1 }
+
+// run returns when the process has exited. After a kill, it runs on without any effect until then.
+func (p *process) run(clients *rand.Rand) {
+	h, w := p.host, p.host.w
+	defer datadir.Mount(p.mount.dir, p.mount)()
+	defer p.release(false)
+	if err := p.server.Open(); err != nil {
+		if p.alive.Err() == nil {
+			w.record("%v fails to start: %v", h, err)
+		}
+		return
+	}
+	p.serving.Store(true)
+	w.tasks.Go(func() { w.startClients(p, clients) })
+	select {
+	case <-p.alive.Done():
+	case <-p.terminate:
+	case <-p.server.Drained():
+	}
+	p.serving.Store(false)
+	if p.alive.Err() == nil {
+		h.noteStopped(p.server.Replication.ID())
+	}
+	err := p.server.Close()
+	if p.alive.Err() != nil {
+		return
+	}
+	w.record("%v exits with error %v", h, err)
+	if p.exited.Store(err == nil); err != nil {
+		h.loseMemory()
+	}
+}
+
+// release frees what the kernel frees when a process ends.
+func (p *process) release(powerOff bool) {
+	p.end()
+	p.endpoint.close(powerOff)
+	p.mount.closeFiles()
+}
+
+func (h *host) loseMemory() {
+	if h.volatile() {
+		h.w.ledger.excuse("in memory", func(m *message, _ channel) bool { return m.origin == h })
+	}
+}
+
+// hold keeps nsqd from starting until release is called. It returns the last process.
+func (h *host) hold() (p *process, release func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.holds++
+	return h.process, func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.holds--
+	}
+}
+
+// kill ends the process at once.
+func (p *process) kill(powerOff bool) {
+	p.host.w.disturb()
+	if p.alive.Err() == nil {
+		p.host.loseMemory()
+	}
+	p.release(powerOff)
+}
+
+// stop sends SIGTERM, and waits for the exit.
+func (p *process) stop() {
+	select {
+	case p.terminate <- struct{}{}:
+	default:
+	}
+	p.awaitExit()
+}
+
+// awaitExit waits for the end of the process. It kills one that waits for a hanging disk for long.
+func (p *process) awaitExit() {
+	for ctxtime.Sleep(p.alive, 30*time.Second) {
+		if c, _ := p.mount.disk.state(); c == hanging {
+			p.kill(false)
+		}
+	}
+}
+
+// serving returns the process if it serves clients and the host is not retired, and otherwise nil.
+func (h *host) serving() *process {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := h.process; !h.retired && p != nil && p.alive.Err() == nil && p.serving.Load() {
+		return p
+	}
+	return nil
+}
+
+func (h *host) currentDisk() *disk {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.disk
+}
+
+// set changes one of the host's flags, and reports whether it had the other value.
+func (h *host) set(flag *bool, value bool) (changed bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	changed, *flag = *flag != value, value
+	return changed
+}
+
+func (h *host) is(flag *bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return *flag
+}
+
+func (h *host) noteStopped(id string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stoppedID = id
+}
+
+// retire reports whether the host was not retired before. A later stop is not noted, because nsqd must then
+// notice that it cannot return.
+func (h *host) retire() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	was := h.retired
+	if h.retired = true; !was && h.stoppedID != "" {
+		h.w.lostStopped.Store(h.stoppedID, nil)
+	}
+	return !was
+}
+
+// replaceDisk gives a retired host an empty disk, and ends its retirement.
+func (h *host) replaceDisk(rng *rand.Rand) {
+	p, release := h.hold()
+	defer release()
+	p.kill(true)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.disk, h.retired = newDisk(h.disk.size, h.w.Latency, fork(rng)), false
+	h.w.record("%v gets an empty disk", h)
+}

@@ -1,0 +1,132 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+)
+
+var (
+	seeds     = flag.Int("seeds", sample, "the number of seeds to run")
+	firstSeed = flag.Int("first-seed", 0, "the first of these seeds")
+	onlySeed  = flag.Int("seed", -1, "run only this seed")
+	printLogs = flag.Bool("logs", false, "print the daemons' logs among the operations of a failed run")
+)
+
+func TestSimulation(t *testing.T) {
+	first, count := *firstSeed, *seeds
+	if *onlySeed >= 0 {
+		first, count = *onlySeed, 1
+	}
+	var total tally
+	occurrences := make(map[string]int)
+	for seed := first; seed < first+count; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			var w *world
+			var err error
+			synctest.Test(t, func(*testing.T) { w, err = simulate(uint64(seed)) })
+			if history := strings.Join(w.operations, "\n"); err != nil {
+				if *printLogs {
+					history = w.log.String()
+				}
+				for _, h := range w.hosts {
+					history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.files())
+				}
+				t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
+			}
+			w.ledger.addTo(&total)
+			for name, n := range w.occurrences {
+				occurrences[name] += n
+			}
+		})
+	}
+	t.Logf("messages per channel: %+v; actions: %v", total, occurrences)
+}
+
+// simulate runs one seed, and returns the first violation.
+func simulate(seed uint64) (*world, error) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	w := &world{config: newConfig(rng)}
+	var endPartial, endBacklog, endFaults func()
+	w.running, w.abort = context.WithCancelCause(context.Background())
+	w.partial, endPartial = context.WithCancel(w.running)
+	w.backlog, endBacklog = context.WithCancel(w.partial)
+	w.faulty, endFaults = context.WithCancel(w.backlog)
+	stop, err := w.start(rng)
+	if err != nil {
+		return w, err
+	}
+	if w.SmallDisks {
+		w.ledger.fault() // a publish or a move that fits only some channels is repeated
+	}
+	for _, phase := range []func() error{
+		func() error {
+			w.runActions(fork(rng))
+			w.record("all temporary faults end")
+			endFaults()
+			return w.await(time.Minute, w.checkCalm)
+		},
+		func() error { return w.testBacklog(rng) },
+		func() error {
+			w.record("all channels get working consumers")
+			endBacklog()
+			return w.await(2*time.Minute, w.checkDelivered)
+		},
+		func() error {
+			endPartial()
+			return w.await(2*time.Minute, w.checkRecovered)
+		},
+		w.checkPublishes,
+		func() error { return w.await(10*time.Second, w.checkDelivered) },
+		w.checkNoAlarm,
+	} {
+		if err := phase(); err != nil {
+			w.fail(err)
+		}
+		if w.running.Err() != nil {
+			break
+		}
+	}
+	stop()
+	if err := context.Cause(w.running); !errors.Is(err, context.Canceled) {
+		return w, err
+	}
+	return w, nil
+}
+
+// checkCalm checks that the temporary faults have ended.
+func (w *world) checkCalm() error {
+	if w.temporary.Load() > 0 {
+		return errors.New("progress: an nsqd does not exit")
+	}
+	return nil
+}
+
+// testBacklog lets the cluster recover with its backlog, and then tests the verdict of nsqctl status.
+func (w *world) testBacklog(rng *rand.Rand) error {
+	w.mu.Lock()
+	wait := max(5*time.Second, time.Until(w.dataLoss.Add(detectionTime+time.Second)))
+	w.mu.Unlock()
+	ctxtime.Sleep(w.running, wait)
+	err := w.checkVerdict()
+	if h := pick(rng, w.hosts...); rng.IntN(2) == 0 {
+		own := fork(rng)
+		w.tasks.Go(func() { w.do("lost host", h, own) })
+		if w.awaitHost(importing) != nil && w.Aftershocks {
+			ctxtime.Sleep(w.running, between(rng, 10*time.Millisecond, time.Second))
+			w.do("power failure of all hosts", h, rng)
+		}
+		ctxtime.Sleep(w.running, upTo(rng, 10*time.Second))
+	}
+	return err
+}

@@ -1,0 +1,232 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/server/listenhook"
+	"nsqraft/lookupd"
+)
+
+var (
+	lookupdIP = netip.MustParseAddr("10.0.1.1")
+	clientIP  = netip.MustParseAddr("10.0.2.1")
+	lookupds  = []string{lookupdIP.String() + ":4161"}
+)
+
+// A world is the cluster, the clients and the records of one run.
+type world struct {
+	// Read-only.
+	config
+	network *network
+	hosts   []*host
+	clients *endpoint
+	admin   *clusterinfo.Client
+	ledger  ledger
+
+	// The phases of a run. Each context is cancelled when its phase ends, and ends the earlier ones too.
+	faulty  context.Context // temporary faults last, and publishers run
+	backlog context.Context // some channels have no consumer, and consumers fail
+	partial context.Context // retired hosts stay absent
+	running context.Context
+	abort   context.CancelCauseFunc // ends running with a failure
+
+	tasks     sync.WaitGroup // all goroutines that are not part of a process
+	temporary atomic.Int32   // the temporary faults that are in effect
+	oldState  atomic.Int32   // see deleteChannel
+	emptying  atomic.Int32   // see emptyChannel
+	// lostStopped has the IDs of the retired nsqds that may have announced a graceful stop.
+	lostStopped sync.Map
+
+	mu          sync.Mutex
+	disturbed   time.Time // when a sync was last at risk
+	dataLoss    time.Time // when a fault last destroyed data
+	operations  []string
+	log         strings.Builder
+	occurrences map[string]int // of each action that took effect
+}
+
+// clock formats a time as the seconds since the start of the bubble.
+func clock(t time.Time) string {
+	return fmt.Sprintf("%.3f", t.Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Seconds())
+}
+
+// record adds a line to the operations that a failed run prints.
+func (w *world) record(format string, args ...any) {
+	line := fmt.Sprintf("%8s ", clock(time.Now())) + fmt.Sprintf(format, args...)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.running.Err() == nil {
+		w.operations = append(w.operations, line)
+		w.log.WriteString(line + " <<<\n")
+	}
+}
+
+// fail ends the run with a violation, unless it has ended.
+func (w *world) fail(err error) {
+	w.record("%v", err)
+	w.abort(err)
+}
+
+// logger returns the log of a process, which is silent once that is killed.
+func (w *world) logger(name string, alive context.Context) hclog.Logger {
+	if !*printLogs {
+		return hclog.NewNullLogger()
+	}
+	return hclog.New(&hclog.LoggerOptions{Name: name, DisableTime: true, Output: processLog{w, alive}})
+}
+
+type processLog struct {
+	w     *world
+	alive context.Context
+}
+
+func (l processLog) Write(line []byte) (int, error) {
+	l.w.mu.Lock()
+	defer l.w.mu.Unlock()
+	if l.alive.Err() == nil {
+		fmt.Fprintf(&l.w.log, "%8s %s", clock(time.Now()), line)
+	}
+	return len(line), nil
+}
+
+// start starts the nsqlookupd and the hosts, and returns the function that stops everything.
+func (w *world) start(rng *rand.Rand) (stop func(), err error) {
+	w.network, w.occurrences = newNetwork(fork(rng)), make(map[string]int)
+	w.clients = &endpoint{network: w.network, ip: clientIP}
+	w.admin = clusterinfo.NewClient(clusterinfo.Options{Dial: w.clients.Dial})
+
+	o := lookupd.DefaultOptions()
+	o.BroadcastAddress, o.NodeID = lookupdIP.String(), "lookupd"
+	registry, port := lookupd.New(o, w.logger("lookupd", w.running)), &endpoint{network: w.network, ip: lookupdIP}
+	listenhook.Set(registry, port.Listen)
+	if err := registry.Open(); err != nil {
+		return nil, err
+	}
+	for i := range w.Hosts {
+		w.hosts = append(w.hosts, &host{
+			w: w, name: string(rune('A' + i)), number: i, ip: netip.AddrFrom4([4]byte{10, 0, 0, byte(1 + i)}),
+			replicates: w.Replicated && !(w.Mixed && i == w.Hosts-1), disk: newDisk(w.diskSize(rng), w.Latency, fork(rng)),
+		})
+	}
+	if err := w.setPolicies(); err != nil {
+		w.fail(err)
+	}
+	for _, h := range w.hosts {
+		rng := fork(rng)
+		w.tasks.Go(func() { h.supervise(rng) })
+	}
+	w.tasks.Go(w.observe)
+	return func() {
+		w.abort(nil)
+		w.clients.close(false)
+		for _, h := range w.hosts {
+			if p, _ := h.hold(); p != nil {
+				p.release(false)
+			}
+		}
+		w.tasks.Wait()
+		port.close(false)
+		registry.Close()
+	}, nil
+}
+
+// disturb records that recent messages may not be synced in time.
+func (w *world) disturb() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.disturbed = time.Now()
+}
+
+// observe tells the ledger which messages the guarantees cover.
+func (w *world) observe() {
+	for ctxtime.Sleep(w.running, 250*time.Millisecond) {
+		for _, h := range w.hosts {
+			d := h.currentDisk()
+			condition, free := d.state()
+			if tight := free < d.size/4; tight || condition != working {
+				w.disturb()
+			}
+			if p := h.serving(); free < d.size/8 || p != nil && h.replicates && p.server.Replication.Status().NoSpace {
+				w.ledger.noteExposed()
+			}
+		}
+		w.mu.Lock()
+		calmSince := w.disturbed.Add(250 * time.Millisecond)
+		w.mu.Unlock()
+		w.ledger.noteDurable(calmSince, time.Now().Add(-syncTimeout-time.Second))
+		if w.unprotected() == nil {
+			w.ledger.noteProtected(time.Now())
+			for _, h := range w.hosts {
+				h.noteStopped("")
+			}
+		}
+		if err := w.checkBudgets(); err != nil {
+			w.fail(err)
+		}
+	}
+}
+
+// unprotected returns an error unless each nsqd that is not retired reports a replica in sync, and no
+// other copy exists.
+func (w *world) unprotected() error {
+	if !w.Replicated {
+		return errors.New("replication is off")
+	}
+	replicas, holders := make(map[string]string), make(map[string]string) // by primary
+	for _, h := range w.hosts {
+		if h.is(&h.retired) {
+			continue
+		}
+		p := h.serving()
+		if p == nil || h.is(&h.damaged) {
+			return fmt.Errorf("%v is not running, or its disk is damaged", h)
+		}
+		r := p.server.Replication
+		if own := r.Status(); own != nil && !own.Complete {
+			return fmt.Errorf("%v is not in sync: %+v", h, *own)
+		} else if own != nil {
+			replicas[own.ID] = own.KeeperID
+		}
+		for _, k := range r.Stored() {
+			if holders[k.ID] = r.ID(); !k.Connected || !k.Complete {
+				return fmt.Errorf("%v stores a copy that is not in use: %+v", h, k)
+			}
+		}
+	}
+	if fmt.Sprint(replicas) != fmt.Sprint(holders) {
+		return fmt.Errorf("the primaries report the replicas %v, but the copies are on %v", replicas, holders)
+	}
+	return nil
+}
+
+// channels returns the channels that exist or are created on each nsqd.
+func (w *world) channels() []channel {
+	all := []channel{ordersA, ordersB, eventsA, deadLetters}
+	if w.Abandoned && w.oldState.Load() == oldExists {
+		all = append(all, ordersOld)
+	}
+	return all
+}
+
+// await polls check until it succeeds, and returns its last error once the timeout has passed.
+func (w *world) await(timeout time.Duration, check func() error) error {
+	for end := time.Now().Add(timeout); ; {
+		if err := check(); err == nil || time.Now().After(end) || !ctxtime.Sleep(w.running, time.Second) {
+			return err
+		}
+	}
+}
