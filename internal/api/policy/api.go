@@ -69,7 +69,9 @@ func (c Counter) Recent(now int64) bool { return c.Total > 0 && now-c.Last < Bur
 // Redriven is the response to nsqd's POST /messages/redrive.
 type Redriven struct {
 	Moved     int64 `json:"moved"`
-	Remaining int64 `json:"remaining"` // ready messages that are still in the source
+	Remaining int64 `json:"remaining"` // ready messages that are still in the source, without Left
+	// Left is the number of dead letters that stay because they belong to other channels.
+	Left int64 `json:"left,omitempty"`
 	// Blocked is the reason why the destination accepted no more messages; it is empty otherwise.
 	Blocked string `json:"blocked,omitempty"`
 }

@@ -41,6 +41,8 @@ type Message struct {
 	Size      int    `json:"size"`                // of the whole body, in bytes
 	Body      []byte `json:"body"`                // base64
 	Truncated bool   `json:"truncated,omitempty"` // Body is shorter than Size
+
+	Origin *Origin `json:"origin,omitempty"` // nil unless it is a dead letter of known origin
 }
 
 // Changed is nsqd's response to POST /messages/.... Requested messages that it does not count were
