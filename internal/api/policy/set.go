@@ -15,6 +15,8 @@ import (
 type Set struct {
 	byTopic map[string]map[string]*Policy // by Selector.Topic, then by Selector.Channel
 	count   int
+
+	deadLetterTopics map[string]bool
 }
 
 var (
@@ -53,6 +55,14 @@ func NewSet(policies []Policy) (*Set, error) {
 			s.count++
 		}
 		s.byTopic[p.Topic][p.Channel] = new(p.Normalized())
+	}
+	s.deadLetterTopics = make(map[string]bool)
+	for _, byChannel := range s.byTopic {
+		for _, p := range byChannel {
+			if p.DeadLetterTopic != "" {
+				s.deadLetterTopics[p.DeadLetterTopic] = true
+			}
+		}
 	}
 	if s.count > MaxPolicies {
 		return nil, ErrTooMany
@@ -96,6 +106,9 @@ func (s *Set) All() []Policy {
 	slices.SortFunc(all, func(a, b Policy) int { return a.Compare(b.Selector) })
 	return all
 }
+
+// IsDeadLetterTopic reports whether any policy names the topic as its dead-letter topic.
+func (s *Set) IsDeadLetterTopic(topic string) bool { return s != nil && s.deadLetterTopics[topic] }
 
 // Get returns the policy with exactly this selector, or nil.
 func (s *Set) Get(selector Selector) *Policy {

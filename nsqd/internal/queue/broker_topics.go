@@ -190,6 +190,9 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 		t.subscribe(nil)
 	}
 	t.Ref().followPolicy()
+	if !loading { // otherwise start does this
+		t.followDeadLetterPolicies()
+	}
 	tt.topics[name] = t
 	return t, true, nil
 }
@@ -347,6 +350,9 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 		return err
 	}
 	if made { // the file may name a topic twice
+		t.mu.Lock()
+		t.deadLetters = saved.DeadLetters
+		t.mu.Unlock()
 		t.subscribe(&saved)
 		defer t.start()
 	}

@@ -32,6 +32,9 @@ type Channel struct {
 	// topic_subscription.go. It is guarded by the topic's mutex.
 	copied bool
 
+	// viewer is set once the channel has been a viewer of a dead-letter topic. It is guarded by the topic's mutex.
+	viewer *viewer
+
 	mu        queueMutex
 	backlog   backlog
 	flights   flights

@@ -58,7 +58,8 @@ type savedTopic struct {
 	Paused   bool           `json:"paused"`
 	Channels []savedChannel `json:"channels"`
 
-	// Subscription is optional. Upstream nsqd and older versions ignore and drop it.
+	// These are optional. Upstream nsqd and older versions ignore and drop them.
+	DeadLetters  bool          `json:"dead_letters,omitempty"` // see Topic.deadLetters
 	Subscription *lookup.State `json:"subscription,omitempty"`
 }
 
@@ -194,7 +195,7 @@ func (f *metadataFile) persistSetting() error {
 func (t *Topic) saved() savedTopic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	saved := savedTopic{Name: t.name, Paused: t.paused, Subscription: t.subscription.State()}
+	saved := savedTopic{Name: t.name, Paused: t.paused, DeadLetters: t.deadLetters, Subscription: t.subscription.State()}
 	for _, c := range byName(t.channels) {
 		if c.ephemeral {
 			continue

@@ -24,7 +24,8 @@
 //
 // A topic queues messages itself while it has no channels other than copies from the registry,
 // is paused, or is still waiting for the nsqlookupds to report its channels. A pump goroutine
-// later moves these messages to the channels, and exits when the topic is empty.
+// later moves these messages to the channels, and exits when the topic is empty. A dead-letter topic
+// without a durable channel also keeps its messages, and gives copies to its ephemeral channels.
 //
 // A backlog holds the queued messages of a topic or channel: up to --mem-queue-size in memory, and
 // the rest in a store. A store is a disk queue in upstream's format plus the deadlines of its

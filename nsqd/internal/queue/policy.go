@@ -11,6 +11,9 @@ import (
 // applyPolicies makes the set apply to all present and future queues. Calls must not overlap.
 func (tt *topicTable) applyPolicies(set *policy.Set) {
 	tt.env.policies.Store(set)
+	for _, t := range tt.sorted() { // first, so that no dead letter reaches an unprotected topic
+		t.followDeadLetterPolicies()
+	}
 	for _, t := range tt.sorted() {
 		t.Ref().followPolicy()
 		for _, c := range t.sorted() {

@@ -74,7 +74,7 @@ func runPolicyModel(t *testing.T, rt *rapid.T, crashing bool) {
 	}
 	m.start()
 	defer func() { m.stop() }()
-	steps := []func(){m.publish, m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.wait, m.changePolicy, m.redrive, m.consumeDeadLetters, m.restart}
+	steps := []func(){m.publish, m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.wait, m.changePolicy, m.redrive, m.consumeDeadLetters, m.inspectDeadLetters, m.restart}
 	m.changePolicy()
 	if m.crashing {
 		steps = []func(){m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.restart}
@@ -241,6 +241,24 @@ func (m *policyModel) consumeDeadLetters() {
 	for _, message := range m.dead.takeOldestUnlocking(3, time.Now().UnixNano()) {
 		m.settled[numberOf(message.Body)]++
 		m.dead.discardLocked(message)
+	}
+}
+
+// inspectDeadLetters finishes some dead letters in an ephemeral channel, which must remove none.
+func (m *policyModel) inspectDeadLetters() {
+	co, err := m.server.Subscribe("dead", "tail#ephemeral", ConsumerConfig{Timeout: time.Hour, Evict: func() {}})
+	m.must(err)
+	defer co.Unsubscribe(true)
+	synctest.Wait()
+	dead, _ := unfinished(m.dead)
+	co.SetReady(2)
+	synctest.Wait()
+	shown := co.Take(nil)
+	for _, d := range shown {
+		co.Finish([]MessageID{d.ID}, func(_ MessageID, err error) { m.t.Error(err) })
+	}
+	if len(shown) != min(2, len(dead)) {
+		m.rt.Fatalf("an ephemeral channel that is ready for 2 messages received %d of %d dead letters", len(shown), len(dead))
 	}
 }
 

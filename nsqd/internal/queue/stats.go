@@ -56,7 +56,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
 	depth := t.backlog.depthLocked() + t.passing + t.backlog.writing + t.backlog.moves.queued.messages
-	keeps := !t.paused && !t.hasOrdinaryChannelLocked()
+	keeps := !t.paused && !t.hasReceiverLocked()
 	for i := range channels {
 		stats := &channels[i]
 		if c := t.channels[stats.Name]; c != nil && c.copied {

@@ -41,9 +41,11 @@ type Topic struct {
 	channels     map[string]*Channel
 	destinations []*Channel          // destinations of publishes; nil while the topic queues messages itself; replaced, never modified
 	ordinary     []*Channel          // destinations without the copies; nil if there are none of those
+	viewers      []*Channel          // see topic_viewers.go; nil unless destinations is nil and messages may flow
 	busy         map[string]struct{} // channels that are being created or deleted
 	busyChanged  *sync.Cond          // broadcast when busy changes
 	paused       bool
+	deadLetters  bool // it is a dead-letter topic; see topic_viewers.go
 	starting     int  // holds that keep messages in the topic until its channels are created
 	flushing     bool // see flush
 	closing      bool
@@ -227,6 +229,9 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backlog.commitPutLocked(inMemory)
+	if t.deadLetters {
+		t.showNewLocked(batch)
+	}
 	t.startPumpLocked() // the first channel may have been created in the meantime
 	t.backlog.enforceUnlocking(batch)
 	return len(inMemory) > 0, nil
@@ -235,14 +240,19 @@ func (t *Topic) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 // updateDestinationsLocked recomputes t.destinations after a change of the topic's channels or state,
 // and starts the pump if possible.
 func (t *Topic) updateDestinationsLocked() {
-	t.destinations, t.ordinary = nil, nil
-	if !t.paused && t.starting == 0 && !t.flushing && !t.closing && t.hasOrdinaryChannelLocked() {
+	t.destinations, t.ordinary, t.viewers = nil, nil, nil
+	t.updateDeadLettersLocked()
+	switch {
+	case t.paused || t.starting > 0 || t.flushing || t.closing:
+	case !t.hasReceiverLocked():
+		t.updateViewersLocked()
+	default:
 		t.destinations = slices.Collect(maps.Values(t.channels))
 		if slices.ContainsFunc(t.destinations, isCopyLocked) {
 			t.ordinary = slices.DeleteFunc(slices.Clone(t.destinations), isCopyLocked)
 		}
-		t.startPumpLocked()
 	}
+	t.startPumpLocked()
 	t.wakePump()
 }
 

@@ -35,9 +35,14 @@ func capacityOfLocked(channels []*Channel) (most int) {
 	return most
 }
 
-// startPumpLocked starts runPump if the topic has queued messages and channels to receive them.
+// mayPumpLocked reports whether the topic has queued messages and channels to receive them.
+func (t *Topic) mayPumpLocked() bool {
+	return !t.env.held.Load() && (t.destinations != nil && t.backlog.depthLocked() > 0 || t.showsBacklogLocked())
+}
+
+// startPumpLocked starts runPump if it has work.
 func (t *Topic) startPumpLocked() {
-	if t.pumping || t.destinations == nil || t.env.held.Load() || t.backlog.depthLocked() == 0 {
+	if t.pumping || !t.mayPumpLocked() {
 		return
 	}
 	t.pumping = true
@@ -56,9 +61,11 @@ func (t *Topic) runPump() {
 	}()
 	b := &t.backlog
 	var previous, receipt replication.Receipt
-	for t.destinations != nil && !t.closing && !t.env.held.Load() && b.depthLocked() > 0 {
+	for !t.closing && t.mayPumpLocked() {
 		var err error
 		switch room := capacityOfLocked(t.destinations); {
+		case t.destinations == nil:
+			err = t.showBacklogUnlocking()
 		case room == 0 || !t.mayLendLocked():
 			t.mu.Unlock()
 			<-t.pumpWake

@@ -1,0 +1,96 @@
+package queue
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+var expiresToDead = policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(time.Second), DeadLetterTopic: "dead"}
+
+// expire turns the numbers from up to to into dead letters.
+func (l *lab) expire(from, to int) []string {
+	bodies := l.publishEach("t", from, to)
+	time.Sleep(2 * time.Second)
+	return bodies
+}
+
+// tail finishes n messages of the consumer, and returns their sorted bodies.
+func tail(c *testkit.Peer, n int) (bodies []string) {
+	for range n {
+		m := c.Message()
+		c.Fin(m)
+		bodies = append(bodies, string(m.Body))
+	}
+	slices.Sort(bodies)
+	return bodies
+}
+
+func disconnect(c *testkit.Peer) {
+	c.Conn.Close()
+	synctest.Wait()
+}
+
+func TestEphemeralChannelsReceiveCopiesOfDeadLetters(t *testing.T) {
+	inEachStorage(t, func(l *lab) {
+		l.setPolicies(expiresToDead)
+		all := l.expire(0, readMessages+10)
+		first := l.Consumer("dead", "first#ephemeral", 1)
+		first.WantMessage(all[0], 1)
+		second := l.Consumer("dead", "second#ephemeral", 20)
+		if got := tail(second, len(all)); !slices.Equal(got, all) {
+			l.T.Errorf("the ephemeral channel received %q, want the whole backlog", got)
+		}
+		disconnect(first)
+		later := l.expire(1000, 1005)
+		if got := tail(second, len(later)); !slices.Equal(got, later) {
+			l.T.Errorf("the ephemeral channel received %q, want the new dead letters %q", got, later)
+		}
+		second.WantNone(time.Second)
+		disconnect(second)
+		l.wantBodies("dead", "c", append(all, later...)...)
+	})
+}
+
+func TestPausedDeadLetterTopicShowsEachMessageOnce(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.setPolicies(expiresToDead)
+		c, dead := l.Consumer("dead", "tail#ephemeral", 5), queueOf(t, l.Broker, "dead", "").topic
+		c.Fin(c.WantMessage(l.expire(0, 1)[0], 1))
+		dead.SetPaused(true)
+		later := l.expire(1, 2)
+		c.WantNone(time.Second)
+		dead.SetPaused(false)
+		c.Fin(c.WantMessage(later[0], 1))
+		c.WantNone(time.Second)
+	})
+}
+
+func TestDeadLettersStayProtectedAfterTheirPolicyIsRemoved(t *testing.T) {
+	for _, how := range []string{"stop", "kill"} {
+		inLab(t, nil, func(l *lab) {
+			l.setPolicies(expiresToDead)
+			all := l.expire(0, 5)
+			l.setPolicies()
+			l = l.restarted(how)
+			c := l.Consumer("dead", "tail#ephemeral", 5)
+			tail(c, len(all))
+			disconnect(c)
+			dead := queueOf(t, l.Broker, "dead", "")
+			if depth, _ := dead.browser().counts(); depth != 5 {
+				t.Fatalf("after a %s and an inspection, %d dead letters are left, want 5", how, depth)
+			}
+			dead.topic.Empty()
+			c = l.Consumer("dead", "tail#ephemeral", 1)
+			l.Publish("dead", "ordinary")
+			c.WantMessage("ordinary", 1)
+			if depth, _ := dead.browser().counts(); depth != 0 {
+				t.Errorf("the emptied topic keeps %d messages, want it to be an ordinary topic again", depth)
+			}
+		})
+	}
+}
