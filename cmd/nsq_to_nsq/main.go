@@ -1,10 +1,10 @@
 // Command nsq_to_nsq republishes the messages of topics to other nsqds or to another topic. It
 // can filter JSON messages and their fields.
 //
-// A message is finished when a destination acknowledges it, and is requeued otherwise. As with
-// every go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
-// limit). A message may be published twice if the acknowledgement is lost. Flags and behaviour
-// match upstream NSQ.
+// A message is finished when a destination acknowledges it, and is requeued otherwise. It is
+// dropped if it fails again after max_attempts (--consumer-opt; default 5, 0 for no limit). A
+// message that a full queue rejects stays in flight and is published again; that never drops it.
+// A message may be published twice if the acknowledgement is lost. Flags match upstream NSQ.
 package main
 
 import (
@@ -28,7 +28,8 @@ const app = "nsq_to_nsq"
 var help = command.Help{
 	Description: `nsq_to_nsq republishes the messages of one or more topics to other nsqds or to another
 topic, and can filter JSON messages. It requeues a message when publishing fails, and
-drops it after five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.`,
+drops it after five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.
+It waits while the destination is full.`,
 	Example: `# Copy topic orders to the nsqd on host backup.
 nsq_to_nsq --topic=orders --destination-nsqd-tcp-address=backup:4150 \
   --lookupd-http-address=127.0.0.1:4161`,

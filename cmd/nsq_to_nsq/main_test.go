@@ -3,10 +3,12 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"go.uber.org/goleak"
 
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
@@ -156,4 +158,28 @@ func TestUnreachableDestinationKeepsMessages(t *testing.T) {
 	}
 	// go-nsq may exit before it requeues the message, which then stays in flight.
 	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth+c.Deferred+c.InFlight == 1 })
+}
+
+func TestWaitsForAFullDestination(t *testing.T) {
+	from, to := nsqdtest.Start(t), nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
+	createSink(to, "t")
+	to.Publish("t", "first")
+	from.Publish("t", "second")
+	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+to.TCP, "--consumer-opt=max_attempts,1")
+	c.Stderr.Await(t, "WARNING: waiting for space: .*queue is full")
+	if got, _ := from.Channel("t", "c"); got.InFlight != 1 || got.Requeued != 0 {
+		t.Errorf("source channel %+v, want one message in flight and no requeue", got)
+	}
+	if got := to.Take("t", "sink", 2); !slices.Equal(got, []string{"first", "second"}) {
+		t.Errorf("received %q, want first and second", got)
+	}
+	from.AwaitChannel("t", "c", finished(1))
+}
+
+func TestDropsAfterMaxAttempts(t *testing.T) {
+	from := nsqdtest.Start(t)
+	c := start(t, from, "--topic=t", "--destination-nsqd-tcp-address="+nsqtest.FreeAddress(t), "--consumer-opt=max_attempts,2")
+	from.Publish("t", "m")
+	c.Stderr.Await(t, `dropping message \w{16} after 3 attempts`)
+	from.AwaitChannel("t", "c", finished(1))
 }

@@ -6,11 +6,22 @@ import (
 	"fmt"
 	"log"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/internal/consume"
 	"nsqraft/cmd/internal/forward"
+	"nsqraft/internal/ctxtime"
+)
+
+const (
+	// maxHold is how long a message stays in flight while the destination is full. It is below nsqd's
+	// default --max-msg-timeout, after which TOUCH has no effect.
+	maxHold = 10 * time.Minute
+	// fullLogSeconds is the least time between two warnings about a full destination.
+	fullLogSeconds = 10
 )
 
 // republish forwards messages until ctx is canceled, and then waits for the publishes in
@@ -22,6 +33,8 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 	if err != nil {
 		return err
 	}
+	// go-nsq would drop a message without trying it, even if only a full destination had used its attempts.
+	p.stopping, p.maxAttempts, o.source.Config.MaxAttempts = ctx.Done(), o.source.Config.MaxAttempts, 0
 	var consumers []*consume.Consumer
 	// Stop the producers after the consumers. Stopping completes their outstanding
 	// transactions.
@@ -49,15 +62,18 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 // A publisher publishes the messages of all topics asynchronously, without waiting for each
 // acknowledgement.
 type publisher struct {
-	// Read-only after newPublisher.
-	filter    *filter
-	pool      *forward.Pool
-	producers map[string]*nsq.Producer // by address
-	log       *log.Logger
+	// Read-only once the consumers run.
+	stopping    <-chan struct{}
+	maxAttempts uint16 // 0: no limit
+	filter      *filter
+	pool        *forward.Pool
+	producers   map[string]*nsq.Producer // by address
+	log         *log.Logger
 
-	confirmed chan *nsq.ProducerTransaction
-	open      sync.WaitGroup // unacknowledged messages
-	answering sync.WaitGroup // the goroutine that runs answer
+	fullLogged atomic.Int64 // Unix time of the last warning about a full destination
+	confirmed  chan *nsq.ProducerTransaction
+	open       sync.WaitGroup // unacknowledged messages
+	answering  sync.WaitGroup // the goroutine that runs answer
 }
 
 func newPublisher(o *options, pool *forward.Pool, log *log.Logger) (*publisher, error) {
@@ -102,36 +118,78 @@ func (h *handler) HandleMessage(m *nsq.Message) error {
 	switch {
 	case errors.Is(err, errNotWanted):
 		return nil
-	case errors.Is(err, errNoObject):
+	case errors.Is(err, errNoObject), err != nil && h.exhausted(m):
 		h.log.Printf("ERROR: dropping message %s: %v", m.ID, err)
 		return nil
 	case err != nil:
 		return err
 	}
-	attempt := h.pool.Next()
 	m.DisableAutoResponse()
 	h.open.Add(1)
-	if err := h.producers[attempt.Address].PublishAsync(h.topic, body, h.confirmed, m, attempt); err != nil {
-		h.settle(m, attempt, err)
-	}
+	h.publish(&delivery{message: m, topic: h.topic, body: body})
 	return nil
+}
+
+// A delivery is a message in flight that no destination has acknowledged yet.
+type delivery struct {
+	message   *nsq.Message
+	topic     string
+	body      []byte
+	fullSince time.Time // of the first rejection by a full queue; zero if there was none
+}
+
+// exhausted reports whether m is dropped if its current attempt fails.
+func (p *publisher) exhausted(m *nsq.Message) bool {
+	return p.maxAttempts > 0 && m.Attempts > p.maxAttempts
+}
+
+// publish sends d to the next destination. settle receives the result.
+func (p *publisher) publish(d *delivery) {
+	attempt := p.pool.Next()
+	if err := p.producers[attempt.Address].PublishAsync(d.topic, d.body, p.confirmed, d, attempt); err != nil {
+		p.settle(d, attempt, err)
+	}
 }
 
 // answer calls settle for each completed publish, until confirmed is closed.
 func (p *publisher) answer() {
 	for t := range p.confirmed {
-		p.settle(t.Args[0].(*nsq.Message), t.Args[1].(*forward.Attempt), t.Error)
+		p.settle(t.Args[0].(*delivery), t.Args[1].(*forward.Attempt), t.Error)
 	}
 }
 
-// settle finishes m, or requeues it if err is not nil.
-func (p *publisher) settle(m *nsq.Message, attempt *forward.Attempt, err error) {
+// settle finishes, requeues or repeats d, depending on the result err of its publish.
+func (p *publisher) settle(d *delivery, attempt *forward.Attempt, err error) {
 	attempt.Done(err)
-	if err == nil {
+	switch m := d.message; {
+	case err == nil:
 		m.Finish()
-	} else {
+	case forward.QueueFull(err):
+		if now, last := time.Now().Unix(), p.fullLogged.Load(); now-last >= fullLogSeconds && p.fullLogged.CompareAndSwap(last, now) {
+			p.log.Printf("WARNING: waiting for space: publish to %s: %v", attempt.Address, err)
+		}
+		p.open.Go(func() { p.repeat(d) })
+	case p.exhausted(m) && d.fullSince.IsZero() && !errors.Is(err, nsq.ErrStopped):
+		p.log.Printf("ERROR: dropping message %s after %d attempts: publish to %s: %v", m.ID, m.Attempts, attempt.Address, err)
+		m.Finish()
+	default:
 		p.log.Printf("ERROR: message %s: publish to %s: %v", m.ID, attempt.Address, err)
 		m.Requeue(-1)
 	}
 	p.open.Done()
+}
+
+// repeat publishes d again after a pause. The message stays in flight meanwhile, so it uses no attempt,
+// and --max-in-flight bounds the number of waiting messages.
+func (p *publisher) repeat(d *delivery) {
+	if d.fullSince.IsZero() {
+		d.fullSince = time.Now()
+	}
+	d.message.Touch()
+	if waited := time.Since(d.fullSince); waited > maxHold || !ctxtime.SleepOrStop(p.stopping, forward.FullPause(waited)) {
+		d.message.RequeueWithoutBackoff(0)
+		return
+	}
+	p.open.Add(1)
+	p.publish(d)
 }

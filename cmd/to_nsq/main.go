@@ -6,6 +6,8 @@
 // nsqd, preferably one that already has the topic. If that nsqd fails, the command switches to
 // another, so a record whose acknowledgement was lost is published twice.
 //
+// While a policy's size limit rejects a record, the command waits and repeats the publish.
+//
 // Empty records are skipped. The last record does not need a delimiter.
 package main
 
@@ -28,7 +30,7 @@ const app = "to_nsq"
 
 var help = command.Help{
 	Description: `to_nsq reads records from standard input and publishes each one as a message.
-By default a record is a line. Empty records are skipped.`,
+By default a record is a line. Empty records are skipped. It waits while the topic is full.`,
 	Example: `# Publish each line of a file to topic orders.
 to_nsq --topic=orders --nsqd-tcp-address=127.0.0.1:4150 < orders.txt`,
 }

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
@@ -266,4 +267,22 @@ func TestSplitAtReturnsEveryRecord(t *testing.T) {
 	if want := []string{"ab", "", "c"}; !slices.Equal(got, want) || s.Err() != nil {
 		t.Errorf("records %q, %v; want %q", got, s.Err(), want)
 	}
+}
+
+func TestWaitsForAFullQueue(t *testing.T) {
+	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
+	sink(n)
+	c := commandtest.StartWith(t, run, strings.NewReader("a\nb\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
+	c.Stderr.Await(t, "WARNING: waiting for space: .*queue is full")
+	if got := n.Take("t", "sink", 2); !slices.Equal(got, []string{"a", "b"}) || c.Wait() != 0 {
+		t.Errorf("received %q, want a and b, and exit code 0", got)
+	}
+
+	n.AwaitChannel("t", "sink", func(c nsqdtest.Channel) bool { return c.Clients == 0 })
+	c = commandtest.StartWith(t, run, strings.NewReader("c\nd\n"), nil, "--topic=t", "--nsqd-tcp-address="+n.TCP)
+	c.Stderr.Await(t, "WARNING: waiting for space")
+	if code := c.Stop(); code != 1 {
+		t.Errorf("exit code %d after a signal, want 1", code)
+	}
+	c.Stderr.Await(t, "record 2: interrupted while waiting for space")
 }

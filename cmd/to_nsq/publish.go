@@ -14,7 +14,9 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/internal/consume"
+	"nsqraft/cmd/internal/forward"
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/ctxtime"
 )
 
 // pingPatience is the timeout for pinging a discovered nsqd.
@@ -65,15 +67,31 @@ func (d *dialer) send(p *nsq.Producer, body []byte) error {
 	return nil
 }
 
+// repeatWhileFull calls publish until its result is not a full queue, or ctx is canceled.
+func (d *dialer) repeatWhileFull(ctx context.Context, publish func() error) error {
+	for begun, logged := time.Now(), false; ; logged = true {
+		err := publish()
+		if !forward.QueueFull(err) {
+			return err
+		}
+		if !logged {
+			d.log.Printf("WARNING: waiting for space: %v", err)
+		}
+		if !ctxtime.Sleep(ctx, forward.FullPause(time.Since(begun))) {
+			return fmt.Errorf("interrupted while waiting for space: %w", err)
+		}
+	}
+}
+
 // toAll publishes every message to all nsqds.
 type toAll struct {
 	dialer
 	producers []*nsq.Producer
 }
 
-func (t *toAll) publish(_ context.Context, body []byte) error {
+func (t *toAll) publish(ctx context.Context, body []byte) error {
 	for _, p := range t.producers {
-		if err := t.send(p, body); err != nil {
+		if err := t.repeatWhileFull(ctx, func() error { return t.send(p, body) }); err != nil {
 			return err
 		}
 	}
@@ -99,13 +117,20 @@ type toAny struct {
 	stopped bool
 }
 
-// publish sends body to the current nsqd. On failure it tries each of the other nsqds once.
 func (t *toAny) publish(ctx context.Context, body []byte) error {
+	return t.repeatWhileFull(ctx, func() error { return t.tryEach(ctx, body) })
+}
+
+// tryEach sends body to the current nsqd. On failure it tries each of the other nsqds once. If all
+// fail and one of them is full, it returns that nsqd's error.
+func (t *toAny) tryEach(ctx context.Context, body []byte) error {
 	var tried []string
-	var failure error
+	var failure, full error
 	for {
 		p, err := t.choose(ctx, tried)
 		switch {
+		case err != nil && full != nil:
+			return full
 		case err != nil && failure != nil:
 			return fmt.Errorf("%w; %w", failure, err)
 		case err != nil:
@@ -114,7 +139,11 @@ func (t *toAny) publish(ctx context.Context, body []byte) error {
 		if failure = t.send(p, body); failure == nil || refused(failure) {
 			return failure
 		}
-		t.log.Printf("ERROR: %v", failure)
+		if forward.QueueFull(failure) {
+			full = failure
+		} else {
+			t.log.Printf("ERROR: %v", failure)
+		}
 		tried = append(tried, p.String())
 		t.replace(p, nil)
 	}
