@@ -3,6 +3,7 @@ package wire
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -90,7 +91,9 @@ func ReadJSONLines[T any](r io.Reader, max int, handle func(T) error) error {
 			return err
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return fmt.Errorf("read line: it exceeds the limit of %d bytes: %w", max, err)
+	} else if err != nil {
 		return fmt.Errorf("read line: %w", err)
 	}
 	return io.EOF

@@ -136,10 +136,12 @@ func parsePolicyChange(r *http.Request, more ...string) (c policyChange, params 
 // readPolicy decodes and validates a request body.
 func readPolicy(body io.Reader) (p policy.Policy, err error) {
 	text, err := io.ReadAll(io.LimitReader(body, maxPolicyBody+1))
+	tooBig := len(text) > maxPolicyBody
+	text = bytes.TrimPrefix(text, []byte("\ufeff")) // Windows editors write a byte-order mark
 	switch {
 	case err != nil:
 		return p, httpapi.NewError(http.StatusBadRequest, "INVALID_REQUEST")
-	case len(text) > maxPolicyBody:
+	case tooBig:
 		return p, errPolicyTooBig
 	case !json.Valid(text) || bytes.TrimSpace(text)[0] != '{':
 		return p, fmt.Errorf("%w: the body must be one JSON object", policy.ErrInvalid)

@@ -43,6 +43,7 @@ func TestPolicyRoutesValidateCommitAndAuditChanges(t *testing.T) {
 		{"delete?topic=a*&dry_run=yes", "", 400, "INVALID_ARG_DRY_RUN", 4},
 		{"delete?topic=a*&if_revision=-1", "", 400, "INVALID_ARG_IF_REVISION", 4},
 		{"delete?topic=a*&user=a%0Ab", "", 400, "INVALID_ARG_USER", 4},
+		{"set?dry_run=true", "\ufeff" + `{"topic":"t","exempt":true}`, 200, `{"topic":"t","exempt":true}`, 4},
 		{"set", "", 400, "INVALID_POLICY: the body must be one JSON object", 4},
 		{"set", "null", 400, "INVALID_POLICY: the body must be one JSON object", 4},
 		{"set", `{"topic":"t","exempt":true}{}`, 400, "INVALID_POLICY: the body must be one JSON object", 4},
