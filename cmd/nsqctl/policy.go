@@ -22,11 +22,18 @@ const enforcementWait = 3 * time.Second
 
 func newPolicyCommand(p *program) *cobra.Command {
 	return group("policy", "Manage queue policies: dead letters, size limits and expiry",
-		newPolicySetCommand(p), newPolicyListCommand(p), newPolicyShowCommand(p), newPolicyRemoveCommand(p))
+		newPolicySetCommand(p), newPolicyUpdateCommand(p), newPolicyListCommand(p), newPolicyShowCommand(p), newPolicyRemoveCommand(p))
 }
 
 // oneSelector is the argument validator of the commands that take a topic or pattern.
 func oneSelector(cmd *cobra.Command, args []string) error {
+	if size := cmd.Flag("max-bytes"); size != nil && size.Changed && len(args) == 2 {
+		for _, unit := range args {
+			if _, err := format.ParseSize(size.Value.String() + " " + unit); err == nil {
+				return usageError("write --max-bytes="+size.Value.String()+unit, "the unit %s is separated from the number of --max-bytes", unit)
+			}
+		}
+	}
 	if len(args) > 1 {
 		return usageError("quote a pattern, as in 'logs.*', so that the shell does not replace it with file names; name a channel with --channel",
 			"expected one topic or pattern, but got %s", format.List(args))

@@ -20,10 +20,11 @@ import (
 // conflictBackoff is the longest pause before a change is planned again after a concurrent change.
 const conflictBackoff = 100 * time.Millisecond
 
-// A policyEdit is one run of policy set or policy rm.
+// A policyEdit is one run of policy set, update or rm.
 type policyEdit struct {
 	plan     func(*clusterPolicies) (*clusterinfo.PolicyChange, error)
 	yes, dry bool
+	replaces bool // the user may not know that omitted settings are removed
 }
 
 // A policyResult is the output of policy set and policy rm.
@@ -46,7 +47,8 @@ type policyPlan struct {
 	*clusterPolicies
 	change   *clusterinfo.PolicyChange
 	result   policyResult
-	expanded bool // see looksExpanded
+	expanded bool     // see looksExpanded
+	removed  []string // settings that policy set removes because they were omitted
 	// orphaned lists the nsqds that still have the policies of a lost registry. The first change in a new
 	// registry replaces those.
 	orphaned []string
@@ -85,6 +87,9 @@ func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan,
 		result.Action = "delete"
 	}
 	plan := &policyPlan{clusterPolicies: cp, change: change, result: result, expanded: looksExpanded(cp.view, change)}
+	if edit.replaces {
+		plan.removed = change.RemovedSettings()
+	}
 	plan.authWarning = p.daemons.client.DeadLetterAuthWarning(ctx, cp.view, change.New)
 	if cp.doc.Revision == 0 {
 		for _, e := range p.daemons.client.PolicyEnforcement(ctx, cp.doc, cp.view.Nodes, 0) {
@@ -104,7 +109,8 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 		if err != nil {
 			return err
 		}
-		ask := !edit.yes && !edit.dry && plan.needsConfirmation()
+		// Scripts rely on policy set to replace the whole policy, so only a terminal is asked about that.
+		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || plan.removed != nil && p.console.interactive())
 		if ask {
 			if err := p.confirmPolicy(ctx, plan); err != nil {
 				return err
@@ -179,6 +185,12 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 	}
 	if plan.orphaned != nil {
 		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", format.List(plan.orphaned))
+	}
+	if plan.removed != nil {
+		con.note("warning: This change removes %s. To keep the other settings, use nsqctl policy update.", format.List(plan.removed))
+	}
+	for _, warning := range c.DeadLetterWarnings() {
+		con.note("warning: %s", warning)
 	}
 	if warning := clusterinfo.AttemptsWarning(c.New); warning != "" {
 		con.note("warning: %s", warning)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +16,7 @@ import (
 	"nsqraft/internal/cli/suggest"
 )
 
-// policyFlags holds the settings of policy set.
+// policyFlags holds the settings of policy set and policy update.
 type policyFlags struct {
 	policy.Policy
 	maxBytes, maxAge string // not parsed yet
@@ -33,7 +34,8 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			"nsqctl policy set logs.audit --exempt"),
 		Long: "Sets the policy of TOPIC, which is a name or a quoted prefix pattern such as\n" +
 			"'logs.*'. It replaces all settings of an earlier policy with the same TOPIC and\n" +
-			"--channel. Size limits apply to each channel on each nsqd separately.\n\n" +
+			"--channel; nsqctl policy update changes single settings. Size limits apply to\n" +
+			"each channel on each nsqd separately.\n\n" +
 			"Only the most specific policy applies to a queue: a topic name precedes patterns,\n" +
 			"a longer pattern precedes a shorter one, and then a policy with --channel\n" +
 			"precedes one without. Settings of different policies are not combined.\n\n" +
@@ -47,6 +49,10 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			if err := f.parse(cmd); err != nil {
 				return err
 			}
+			if err := f.Validate(); err != nil {
+				return usageError("see nsqctl policy set --help", "%w", err)
+			}
+			edit.replaces = true
 			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
 				return clusterinfo.PlanPolicySet(cp.doc, f.Policy)
 			}
@@ -54,24 +60,49 @@ func newPolicySetCommand(p *program) *cobra.Command {
 		},
 	}
 	p.addSelectorFlag(cmd, "apply the policy only to the channel with this `name`")
-	flags := cmd.Flags()
-	flags.IntVar(&f.MaxAttempts, "max-attempts", 0, "move a message to the dead-letter topic after this `number` of failed deliveries")
-	flags.StringVar(&f.DeadLetterTopic, "dead-letter-topic", "", "`topic` that receives the messages that reach --max-attempts or --max-age")
-	flags.Int64Var(&f.MaxDepth, "max-depth", 0, "maximum `number` of ready and deferred messages")
-	flags.StringVar(&f.maxBytes, "max-bytes", "", "maximum `size` of the ready and deferred messages, such as 10GiB or 500MB")
-	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
-	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
-	flags.BoolVar(&f.Exempt, "exempt", false, "set no limits, and exclude the queues from less specific policies")
+	f.register(p, cmd)
+	cmd.Flags().BoolVar(&f.Exempt, "exempt", false, "set no limits, and exclude the queues from less specific policies")
 	addConfirmFlags(cmd, &edit.yes, &edit.dry)
-	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
 	return cmd
 }
 
-// parse completes and validates f.Policy. A flag that is given as zero or empty is an error, because
+// register adds one flag for each setting to cmd.
+func (f *policyFlags) register(p *program, cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.Var(decimal[int]{&f.MaxAttempts}, "max-attempts", "move a message to the dead-letter topic after this `number` of failed deliveries")
+	flags.StringVar(&f.DeadLetterTopic, "dead-letter-topic", "", "`topic` that receives the messages that reach --max-attempts or --max-age")
+	flags.Var(decimal[int64]{&f.MaxDepth}, "max-depth", "maximum `number` of ready and deferred messages")
+	flags.StringVar(&f.maxBytes, "max-bytes", "", "maximum `size` of the ready and deferred messages, such as 10GiB or 500MB")
+	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
+	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
+	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
+}
+
+// A decimal is an integer flag. Unlike pflag's own, it does not read 010 as octal.
+type decimal[T int | int64] struct{ value *T }
+
+func (d decimal[T]) String() string { return strconv.FormatInt(int64(*d.value), 10) }
+func (decimal[T]) Type() string     { return "int" }
+
+func (d decimal[T]) Set(text string) error {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil && !errors.Is(err, strconv.ErrRange) {
+		n, err = strconv.ParseInt(text, 0, 64) // 1_000 and 0x10
+	}
+	if *d.value = T(n); err == nil && int64(*d.value) != n {
+		return strconv.ErrRange
+	}
+	return err
+}
+
+// parse completes f.Policy. A flag that is given as zero or empty is an error, because
 // the policy would silently lack that setting.
 func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
-	const omit = "omit the flag for no limit; nsqctl policy rm removes a policy"
+	omit := "omit the flag for no limit; nsqctl policy rm removes a policy"
+	if cmd.Flag("unset") != nil {
+		omit = "remove a setting with --unset"
+	}
 	given := cmd.Flags().Changed
 	for _, name := range []string{"dead-letter-topic", "max-bytes", "overflow", "max-age"} {
 		if given(name) && cmd.Flag(name).Value.String() == "" {
@@ -91,9 +122,6 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 	}
 	if given("max-age") && (f.MaxAge.UnmarshalText([]byte(f.maxAge)) != nil || f.MaxAge == 0) {
 		return usageError(omit, "--max-age must be a positive duration such as 90s, 24h or 7d, not %q", f.maxAge)
-	}
-	if err := f.Validate(); err != nil {
-		return usageError("see nsqctl policy set --help", "%w", err)
 	}
 	return nil
 }

@@ -383,7 +383,7 @@ groups:
         annotations:
           summary: '{{ with index $labels "channel" }}Channel {{ $labels.topic }} / {{ . }}{{ else }}Topic {{ $labels.topic }}{{ end }} is rejecting publishes.'
           description: >-
-            While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`.
+            While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`.
 
       - alert: NSQDeadLettersBlocked
         expr: max by (job, topic, channel) (nsqd_policy_dead_letter_blocked) == 1

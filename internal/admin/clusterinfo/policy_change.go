@@ -22,8 +22,11 @@ type PolicyChange struct {
 }
 
 // PlanPolicySet returns the change that adds p to doc, replacing any policy with the same selector.
-// For errors, see policy.NewSet.
+// For errors, see policy.NewSet. It also refuses a size limit that no message fits.
 func PlanPolicySet(doc *policy.Document, p policy.Policy) (*PolicyChange, error) {
+	if p.MaxBytes > 0 && p.MaxBytes <= messageOverhead {
+		return nil, fmt.Errorf("%w: no message fits max-bytes %d, because each counts as its body plus %d bytes; add a unit, as in %[2]dMiB", policy.ErrInvalid, p.MaxBytes, messageOverhead)
+	}
 	return planPolicyChange(doc, p.Selector, func(s *policy.Set) (*policy.Set, error) { return s.With(p) })
 }
 

@@ -117,7 +117,7 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		if e.rejections > 0 {
 			why += "; " + format.Count(e.rejections, "message") + " rejected"
 		}
-		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy set`."
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
 		if e.copyRejects {
 			do += " " + stopCopying
 		}

@@ -92,7 +92,8 @@ func positiveField(name, text string, bits int) (int64, error) {
 	return n, nil
 }
 
-// editPolicy shows the form. Its fields come from the query, and otherwise from the selector's policy.
+// editPolicy shows the form. Its fields come from the query, and otherwise from the policy that
+// applies to the selector now, so that changing one setting keeps the others.
 func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) {
 	if _, role := auth.UserOf(r); role < auth.Admin {
 		return nil, backend.ErrForbidden
@@ -101,7 +102,7 @@ func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) 
 		return policyRefusal(http.StatusOK, "Policies are not available.", why), nil
 	}
 	f := policyFormOf(r.URL.Query())
-	if old := v.Policies().Set.Get(f.Selector); old != nil && *f == (policyForm{Selector: f.Selector}) {
+	if old := v.Policies().Set.Resolve(f.Topic, f.Channel); old != nil && f.Topic != "" && *f == (policyForm{Selector: f.Selector}) {
 		f.fill(old)
 	}
 	return f.page(v, ""), nil
@@ -221,6 +222,10 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	} else {
 		c.Effects = append(c.Effects, "No queued message is discarded now.")
 	}
+	if removed := change.RemovedSettings(); removed != nil {
+		c.Beware = append(c.Beware, "This change removes "+format.List(removed)+".")
+	}
+	c.Beware = append(c.Beware, change.DeadLetterWarnings()...)
 	if warning := clusterinfo.AttemptsWarning(change.New); warning != "" {
 		c.Beware = append(c.Beware, warning)
 	}

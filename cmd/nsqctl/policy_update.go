@@ -1,0 +1,100 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+)
+
+func newPolicyUpdateCommand(p *program) *cobra.Command {
+	var f policyFlags
+	var unset []string
+	var edit policyEdit
+	cmd := &cobra.Command{
+		Use: "update TOPIC", Short: "Change some settings of a policy and keep the others",
+		Example: examples("nsqctl policy update orders --channel=billing --max-depth=200000", "nsqctl policy update 'logs.*' --unset=max-age"),
+		Long: "Changes the given settings of the policy with this TOPIC and --channel, and keeps\n" +
+			"its other settings. If there is no such policy, the command creates it from the\n" +
+			"less specific policy that applies now.\n\n" +
+			"Confirmation and exit codes are those of nsqctl policy set.",
+		Args: oneSelector, ValidArgsFunction: p.completePolicies,
+	}
+	f.register(p, cmd)
+	var settings []string
+	cmd.Flags().VisitAll(func(flag *pflag.Flag) { settings = append(settings, flag.Name) })
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if f.Selector, err = selectorOf(cmd, args[0]); err != nil {
+			return err
+		}
+		if err := f.parse(cmd); err != nil {
+			return err
+		}
+		for _, name := range unset {
+			if !slices.Contains(settings, name) {
+				return usageError("the settings are "+strings.Join(settings, ", "), "--unset: %q is not a setting", name)
+			} else if cmd.Flags().Changed(name) {
+				return usageError("", "--%s and --unset=%s contradict each other", name, name)
+			}
+		}
+		if len(unset) == 0 && !slices.ContainsFunc(settings, cmd.Flags().Changed) {
+			return usageError("see nsqctl policy update --help", "give at least one setting or --unset")
+		}
+		edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
+			base := cp.set.Resolve(f.Topic, f.Channel)
+			if base == nil {
+				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", f.Selector), "create one with nsqctl policy set"}
+			}
+			updated, err := updatedPolicy(*base, f.Policy, unset)
+			if err != nil {
+				return nil, err
+			}
+			return clusterinfo.PlanPolicySet(cp.doc, updated)
+		}
+		return p.editPolicy(cmd.Context(), edit)
+	}
+	p.addSelectorFlag(cmd, "change the policy of the channel with this `name`")
+	cmd.Flags().StringSliceVar(&unset, "unset", nil, "remove this `setting`, such as max-age; may be repeated or comma-separated")
+	cmd.RegisterFlagCompletionFunc("unset", cobra.FixedCompletions(settings, cobra.ShellCompDirectiveNoFileComp))
+	addConfirmFlags(cmd, &edit.yes, &edit.dry)
+	return cmd
+}
+
+// updatedPolicy returns base with the selector and the non-zero settings of given, and without the
+// settings whose flags unset names.
+func updatedPolicy(base, given policy.Policy, unset []string) (updated policy.Policy, err error) {
+	base.Selector, base.Exempt = given.Selector, false
+	fields := make(map[string]json.RawMessage) // the JSON keys are the flags' names, and omit zero values
+	for _, p := range []policy.Policy{base, given} {
+		text, err := json.Marshal(p)
+		if err := errors.Join(err, json.Unmarshal(text, &fields)); err != nil {
+			return updated, fmt.Errorf("merge the settings: %w", err)
+		}
+	}
+	maps.DeleteFunc(fields, func(key string, _ json.RawMessage) bool {
+		return slices.Contains(unset, strings.ReplaceAll(key, "_", "-"))
+	})
+	text, err := json.Marshal(fields)
+	if err := errors.Join(err, json.Unmarshal(text, &updated)); err != nil {
+		return updated, fmt.Errorf("merge the settings: %w", err)
+	}
+	if !updated.Limited() && given.Overflow == "" {
+		updated.Overflow = ""
+	}
+	if updated == (policy.Policy{Selector: given.Selector}) {
+		return updated, usageError("remove the policy with nsqctl policy rm "+selectorArguments(given.Selector), "no setting remains after removing %s", format.List(unset))
+	}
+	if err := updated.Validate(); err != nil {
+		return updated, usageError("the current settings are "+clusterinfo.PolicySettings(&base), "%w", err)
+	}
+	return updated, nil
+}
