@@ -54,7 +54,7 @@ func TestDeadLettersWithAConsumerLeaveAFullDisk(t *testing.T) {
 	for name, memory := range map[string]int64{"on disk": 0, "in memory": 10_000} {
 		t.Run(name, func(t *testing.T) {
 			volume := onTmpfs(t, smallVolumeSize, memory)
-			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 32<<10, 256<<10 }, func(l *lab) {
+			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 256<<10, 256<<10 }, func(l *lab) {
 				dead := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
 				dead.c = queueOf(t, l.Broker, "dead", "c").channel
 				dead.check(dead.c.subscribe(dead.co, 0))

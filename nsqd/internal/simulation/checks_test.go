@@ -17,10 +17,12 @@ import (
 const detectionTime = 20 * time.Second
 
 // checkBudgets checks that copies take at most half of each disk, which is the default of
-// --copies-disk-percent. A compaction may briefly need a little more.
+// --copies-disk-percent. A compaction may briefly need a little more, and the last requests of several
+// primaries may be granted the same space.
 func (w *world) checkBudgets() error {
+	concurrent := int64((w.Hosts - 2) * largestBatch * w.LargestBody)
 	for _, h := range w.hosts {
-		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16 {
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16+concurrent {
 			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
 		}
 	}
@@ -162,7 +164,16 @@ func (w *world) checkFreed(h *host) error {
 		}
 	}
 	for name, n := range segments {
-		if isCopy := strings.HasPrefix(name, "replicas/"); isCopy && n > 2 || !isCopy && n > 1 && !h.is(&h.littered) {
+		allowed := 1
+		switch {
+		case strings.HasPrefix(name, "replicas/"):
+			allowed = 2
+		case h.is(&h.littered):
+			continue
+		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps what a channel has failed to sync
+			continue
+		}
+		if n > allowed {
 			return fmt.Errorf("space: %v keeps %d files of the empty %s", h, n, name)
 		}
 	}

@@ -18,8 +18,10 @@ import (
 	"nsqraft/internal/ctxtime"
 )
 
-// maxPerProcess bounds the messages that are published to one process.
-const maxPerProcess = 250
+const (
+	maxPerProcess = 250 // bounds the messages that are published to one process
+	largestBatch  = 12
+)
 
 // startClients creates the channels on a new process, and then runs its publisher and its consumers.
 func (w *world) startClients(p *process, rng *rand.Rand) {
@@ -72,7 +74,7 @@ func (w *world) reconnect(p *process, run func(*clientConn) error) {
 
 // publish sends one command, and returns the number of messages if they were acknowledged.
 func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, error) {
-	topic, count, delay := pick(rng, ordersA.topic, eventsA.topic), pick(rng, 1, 1, 3, 12), time.Duration(0)
+	topic, count, delay := pick(rng, ordersA.topic, eventsA.topic), pick(rng, 1, 1, 3, largestBatch), time.Duration(0)
 	if w.Deferrals && count == 1 && rng.IntN(2) == 0 {
 		delay = between(rng, 100*time.Millisecond, 20*time.Second).Truncate(time.Millisecond)
 	}

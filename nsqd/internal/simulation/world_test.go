@@ -141,6 +141,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 		w.tasks.Wait()
 		port.close(false)
 		registry.Close()
+		time.Sleep(time.Minute) // net/http lets a dial outlive its request, and the clock stops with the run
 	}, nil
 }
 
