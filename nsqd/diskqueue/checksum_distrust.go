@@ -1,6 +1,7 @@
 package diskqueue
 
 import (
+	"bytes"
 	"slices"
 	"sort"
 )
@@ -17,13 +18,28 @@ func (q *Queue) Distrust(replaceable func(message []byte) bool) { q.replaceable.
 // distrusts reports whether the unverified message whose frame starts at offset in s counts as corrupt.
 func (q *Queue) distrusts(s *segment, offset int64, message []byte) bool {
 	replaceable := q.replaceable.Load()
-	selected := replaceable != nil && (*replaceable)(message)
+	selected := replaceable != nil && (*replaceable)(message) || q.o.SkipTorn && hasZeroedSector(message, offset+prefix)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if selected {
 		s.distrusted.add(offset, offset+prefix+int64(len(message)))
 	}
 	return s.distrusted.contains(offset)
+}
+
+// sectorSize is the smallest unit that a disk writes, in bytes.
+const sectorSize = 512
+
+// hasZeroedSector reports whether a message at the given offset is zero from the start of a sector to the
+// end of that sector or of the message. An appended sector that a power failure has lost reads as zeros.
+func hasZeroedSector(message []byte, offset int64) bool {
+	var zeros [sectorSize]byte
+	for sector := range slices.Chunk(message[min(int(-offset&(sectorSize-1)), len(message)):], sectorSize) {
+		if bytes.Equal(sector, zeros[:len(sector)]) {
+			return true
+		}
+	}
+	return false
 }
 
 // A span is the part of a segment from an offset up to, but excluding, another.

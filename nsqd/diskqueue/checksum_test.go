@@ -317,6 +317,25 @@ func TestDistrustSkipsOnlyReplaceableUnverifiedMessages(t *testing.T) {
 	}
 }
 
+func TestSkipTornSkipsOnlyUnverifiedMessagesWithAZeroedSector(t *testing.T) {
+	var all []string
+	for i, filler := range []string{"\x00", "a", "b", "c"} {
+		all = append(all, nsqMessage(1e18+i, 0, i, strings.Repeat(filler, 2*sectorSize)))
+	}
+	for skip, left := range map[bool]int{true: 3, false: 4} {
+		dir, o := t.TempDir(), checksumOptions(new(reports))
+		o.SkipTorn = skip
+		mustPut(t, mustOpen(t, dir, o), all...)
+		dir = crash(t, dir)
+		must(t, os.Truncate(filepath.Join(dir, checksumName(0)), entrySize))
+		edit(t, dir, segmentName(0), func(b []byte) []byte { clear(b[5*sectorSize:][:sectorSize]); return b })
+		got, _ := readSnapshot(t, mustOpen(t, dir, o).Snapshot())
+		if len(got) != left || skip && !slices.Equal(got, without(all, 2)) {
+			t.Errorf("with SkipTorn %t, %d messages were read, want %d without the torn one", skip, len(got), left)
+		}
+	}
+}
+
 func TestDistrustEndsWithItsSnapshot(t *testing.T) {
 	dir, all := t.TempDir(), nsqMessages(0, 10)
 	q := mustOpen(t, dir, checksumOptions(new(reports)))

@@ -146,7 +146,7 @@ func (r *checksumReader) unverified(message []byte, offset int64) *mismatch {
 	if !r.q.distrusts(r.segment, offset, message) {
 		return nil
 	}
-	return &mismatch{reason: "messages have no valid checksum, as after a power failure, and another copy of them exists", next: offset + prefix + int64(len(message))}
+	return &mismatch{reason: "messages have no valid checksum, as after a power failure, and are incomplete or have another copy", next: offset + prefix + int64(len(message))}
 }
 
 // verify verifies the message of n bytes whose frame starts at offset and is in the window.

@@ -51,13 +51,12 @@
 //
 // An unverified message may be intact: a program without checksums may have written it, or the
 // checksum file may be damaged. It may also be an incomplete write from before a power failure.
-// It is therefore skipped only if Distrust reports another copy. The messages of a
+// It is therefore skipped only if Distrust reports another copy, or by Options.SkipTorn. The messages of a
 // segment without a checksum file are returned unchecked, unless the segment is newer than the
 // meta file.
 //
 // Entries are written before their frames, so every frame has one after the process is killed.
-// They are synced only with the positions and with a full segment, because their loss loses no
-// message.
+// They are synced with the positions and with a full segment, and with SkipTorn also by Sync.
 //
 // # Concurrency
 //

@@ -67,6 +67,10 @@ type Options struct {
 	// are verified and removed even without this option.
 	Checksums bool
 
+	// SkipTorn makes reads treat an unverified message as corrupt if it has a zeroed sector. An intact body can
+	// have one too, so Sync then also covers the checksums.
+	SkipTorn bool
+
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
 

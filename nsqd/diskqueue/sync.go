@@ -13,6 +13,8 @@ import (
 type batch struct {
 	done chan struct{} // closed when err is final
 	err  error
+
+	checksums bool // the round must also sync the checksums; guarded by Queue.mu
 }
 
 func newBatch() *batch { return &batch{done: make(chan struct{})} }
@@ -26,7 +28,7 @@ func newBatch() *batch { return &batch{done: make(chan struct{})} }
 func (q *Queue) Sync() error {
 	q.mu.Lock()
 	b := q.batch
-	if q.unsynced == 0 {
+	if b.checksums = q.o.SkipTorn; q.unsynced == 0 {
 		if b = q.running; b == nil {
 			err := q.failed
 			q.mu.Unlock()
@@ -96,7 +98,7 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 	q.rolled, q.created = nil, false
 	q.advanceLocked()
 	state, moved := q.stateLocked(), q.moved
-	full, orphans := q.full, len(q.orphans) > 0
+	full, orphans, checksums := q.full, len(q.orphans) > 0, positions || b.checksums
 	if positions {
 		q.full = false
 	}
@@ -113,7 +115,7 @@ func (q *Queue) round(b *batch, positions, shut bool) error {
 		if err := out.Sync(); err != nil {
 			errs = append(errs, err)
 			q.abandon(out)
-		} else if positions {
+		} else if checksums {
 			q.syncChecksums(out)
 		}
 	}

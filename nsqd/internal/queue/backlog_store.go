@@ -58,6 +58,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		RetryWrite:      s.reserve.spend,
 		Plausible:       plausible,
 		Checksums:       o.Copies > 1,
+		SkipTorn:        e.skipTorn,
 		Log:             e.log,
 		Failed: func(err error) {
 			// Corrupt data was logged and is skipped, so the queue remains healthy.

@@ -28,6 +28,7 @@ type queueEnv struct {
 	metadata    *metadataFile
 	lookupd     *lookup.Client
 	replication replication.Log // nil without message replication
+	skipTorn    bool            // see Broker.Replicate
 	background  *sync.WaitGroup // Broker.Release waits for it
 	stopping    context.Context // cancelled when the server begins to close
 

@@ -87,6 +87,13 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	return p, nil
 }
 
+// HasHolders reports whether the last known record lists a copy of this nsqd's messages.
+func (p *Primary) HasHolders() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.config.Holders()) > 0
+}
+
 // HighestNumber returns the highest idset.Number in the ledger. New message IDs must exceed it.
 func (p *Primary) HighestNumber() (highest uint64) {
 	p.mu.Lock()

@@ -158,7 +158,7 @@ func (w *world) cutAllPower(_ *host, rng *rand.Rand) bool { return w.cutPowerOf(
 func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 	for _, h := range hosts {
 		end := w.begin("%v loses power", h)
-		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates)
+		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates, !h.is(&h.detectsTears))
 		powerOn := w.powerOff(h)
 		h.currentDisk().losePower()
 		rng := fork(rng)

@@ -38,6 +38,8 @@ type host struct {
 	// failedDisk is set once the disk has returned errors, and littered by the next start. Only the process
 	// that has failed to remove a file is sure to try again.
 	failedDisk, littered bool
+	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
+	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 }
@@ -252,6 +254,6 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	p.kill(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disk, h.retired = newDisk(h.disk.size, h.w.Latency, fork(rng)), false
+	h.disk, h.retired, h.detectsTears = newDisk(h.disk.size, h.w.Latency, fork(rng)), false, false
 	h.w.record("%v gets an empty disk", h)
 }

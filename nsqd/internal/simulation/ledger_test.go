@@ -18,9 +18,8 @@ type ledger struct {
 	// The faults that have begun and ended. Each may repeat a message twice, because a compaction leaves two
 	// records of it.
 	begun, ended int
-	// A power failure can leave an incomplete record without a checksum, which nsqd delivers unless its
-	// replica has that record. torn is set by every power failure, and tornAlone unless it was the only fault.
-	torn, tornAlone bool
+	// torn is set once a power failure may have left an incomplete record that nsqd cannot detect.
+	torn bool
 	// degraded is set from a fault that destroys data until all messages have two copies again. exposed
 	// is set while a holder may have released a copy for lack of disk space.
 	degraded, exposed bool
@@ -97,7 +96,7 @@ func (l *ledger) deliver(c channel, body []byte) (*message, error) {
 	defer l.mu.Unlock()
 	m := l.findLocked(body)
 	switch intact := m != nil && bytes.Equal(body, m.body()); {
-	case !intact && l.mayBeTornLocked(m, c):
+	case !intact && l.torn:
 		return nil, nil
 	case !intact:
 		return nil, fmt.Errorf("corruption: %v delivered a body of %d bytes that was never published: %v", c, len(body), m)
@@ -107,13 +106,6 @@ func (l *ledger) deliver(c channel, body []byte) (*message, error) {
 		return nil, fmt.Errorf("deferral: %v delivered %v before its deadline", c, m)
 	}
 	return m, nil
-}
-
-// mayBeTornLocked reports whether a channel may have an incomplete record of m, which is nil if it is
-// unknown. A replica that is in sync lacks only the publishes and moves that were in transit.
-func (l *ledger) mayBeTornLocked(m *message, c channel) bool {
-	inTransit := m == nil || m.fates[c] == nil || m.fates[c].excuse != "" || c == ordersA
-	return l.tornAlone || l.torn && inTransit
 }
 
 // finish records that a consumer has processed a message.
@@ -132,7 +124,6 @@ func (l *ledger) fault() (end func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.begun++
-	l.tornAlone = l.tornAlone || l.torn && l.degraded // the replica may be unreachable when nsqd starts
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -175,14 +166,14 @@ func (l *ledger) beginDataLoss(why string) (permitted bool) {
 	return true
 }
 
-// beginPowerLoss follows the call of fault for a power failure, which is always permitted. It may destroy messages that were
+// beginPowerLoss records a power failure, which is always permitted. It may destroy messages that were
 // not synced, unless another host has them.
-func (l *ledger) beginPowerLoss(replicaSurvives bool) {
+func (l *ledger) beginPowerLoss(replicaSurvives, tears bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := replicaSurvives && !l.degraded && !l.exposed
 	l.excuseLocked("power failure", func(m *message, _ channel) bool { return !m.durable && !(m.protected && covered) })
-	l.degraded, l.torn, l.tornAlone = true, true, l.tornAlone || !covered || l.begun-l.ended > 1
+	l.degraded, l.torn = true, l.torn || tears
 }
 
 // noteProtected records that the messages acknowledged before the given time have two copies.

@@ -154,6 +154,7 @@ func (w *world) disturb() {
 
 // observe tells the ledger which messages the guarantees cover.
 func (w *world) observe() {
+	var exposed time.Time // when the cluster was last not in sync
 	for ctxtime.Sleep(w.running, 250*time.Millisecond) {
 		for _, h := range w.hosts {
 			d := h.currentDisk()
@@ -163,16 +164,24 @@ func (w *world) observe() {
 			}
 			if p := h.serving(); free < d.size/8 || p != nil && h.replicates && p.server.Replication.Status().NoSpace {
 				w.ledger.noteExposed()
+				for _, h := range w.hosts {
+					h.set(&h.detectsTears, false) // its copy may be released
+				}
 			}
 		}
 		w.mu.Lock()
 		calmSince := w.disturbed.Add(250 * time.Millisecond)
 		w.mu.Unlock()
 		w.ledger.noteDurable(calmSince, time.Now().Add(-syncTimeout-time.Second))
-		if w.unprotected() == nil {
+		if w.unprotected() != nil {
+			exposed = time.Now()
+		} else {
 			w.ledger.noteProtected(time.Now())
 			for _, h := range w.hosts {
 				h.noteStopped("")
+				if since := time.Now().Add(-syncTimeout); exposed.Before(since) && calmSince.Before(since) && !h.is(&h.retired) {
+					h.set(&h.detectsTears, h.replicates && w.SyncEvery > 1)
+				}
 			}
 		}
 		if err := w.checkBudgets(); err != nil {
