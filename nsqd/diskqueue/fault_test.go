@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -264,6 +265,51 @@ func TestFailedRemovalIsRepeated(t *testing.T) {
 	if _, err := os.Stat(first); !os.IsNotExist(err) {
 		t.Fatalf("the consumed segment was not removed: %v", err)
 	}
+}
+
+// A hookedDisk calls closing before it closes a file.
+type hookedDisk struct {
+	disk
+	closing func()
+}
+
+func (d *hookedDisk) Open(name string, flag int) (file, error) {
+	f, err := d.disk.Open(name, flag)
+	if err != nil {
+		return nil, err
+	}
+	return hookedFile{f, d}, nil
+}
+
+type hookedFile struct {
+	file
+	d *hookedDisk
+}
+
+func (f hookedFile) Close() error {
+	f.d.closing()
+	return f.file.Close()
+}
+
+func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		d := &hookedDisk{osDisk(dir), func() {}}
+		q, err := open(d, "t", Options{Hold: true, SyncTimeout: time.Second})
+		must(t, err)
+		defer q.Close()
+		mustPut(t, q, "a")
+		_, err = q.Next(1, 1)
+		must(t, err)
+		time.Sleep(1500 * time.Millisecond) // the next tick finds no activity
+		synctest.Wait()
+		d.closing = sync.OnceFunc(func() { q.Release(1) })
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if meta, err := os.ReadFile(filepath.Join(dir, q.meta())); err != nil || !strings.HasPrefix(string(meta), "0\n") {
+			t.Errorf("the meta file is %q with error %v, want depth 0", meta, err)
+		}
+	})
 }
 
 func TestFailedFsyncStartsTheNextSegment(t *testing.T) {

@@ -473,11 +473,14 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 // removeStale removes the consumed segments numbered below first. A crash leaves them behind if it
 // occurs between writing the positions and removing the segments.
 func (q *Queue) removeStale(first int64) {
-	for n := first - 1; n >= 0 && n >= first-maxProbe; n-- {
-		name := q.file(n)
-		if _, err := q.dir.Size(name); err != nil {
-			return
+	oldest := first
+	for ; oldest > max(0, first-maxProbe); oldest-- {
+		if _, err := q.dir.Size(q.file(oldest - 1)); err != nil {
+			break
 		}
+	}
+	for n := oldest; n < first; n++ { // in this order, an interruption leaves no gap
+		name := q.file(n)
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", name)
 		if err := errors.Join(q.dir.Remove(name), q.dir.Remove(q.checksumFile(n))); err != nil {
 			q.report(fmt.Errorf("remove a consumed segment: %w", err))

@@ -369,7 +369,7 @@ func (q *Queue) tick() {
 	switch {
 	case q.again:
 		q.armLocked(0)
-	case !rests || err != nil || q.removing:
+	case !rests || err != nil || q.removing, q.activity != q.seen: // a change during the round found the timer armed
 		q.armLocked(next)
 	}
 	q.mu.Unlock()
