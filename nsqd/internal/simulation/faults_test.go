@@ -37,6 +37,7 @@ var actions = []action{
 	{"slow link", true, (*world).slowLinks},
 	{"connection reset", true, (*world).resetConnections},
 	{"lost host", true, (*world).loseHost},
+	{"loss in a catch-up", true, (*world).loseInCatchUp},
 	{"dead disk", true, (*world).killDisk},
 	{"corruption", true, (*world).corrupt},
 
@@ -82,18 +83,20 @@ func (w *world) do(name string, h *host, rng *rand.Rand) {
 // awaitRecovery returns the next host that catches up or imports a copy, or nil after some seconds. These
 // states are brief, so faults at random times would rarely meet them.
 func (w *world) awaitRecovery() *host {
-	return w.awaitHost(func(r testhook.Replication) bool {
-		return importing(r) || r.Status().State == cluster.ReplicationCatchingUp
-	})
+	return w.awaitHost(w.hosts, func(r testhook.Replication) bool { return importing(r) || catchingUp(r) })
+}
+
+func catchingUp(r testhook.Replication) bool {
+	return r.Status().State == cluster.ReplicationCatchingUp
 }
 
 func importing(r testhook.Replication) bool {
 	return slices.ContainsFunc(r.Stored(), func(k cluster.Kept) bool { return k.Importing })
 }
 
-func (w *world) awaitHost(selected func(testhook.Replication) bool) *host {
+func (w *world) awaitHost(hosts []*host, selected func(testhook.Replication) bool) *host {
 	for end := time.Now().Add(7 * time.Second); w.Replicated && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		for _, h := range w.hosts {
+		for _, h := range hosts {
 			if p := h.serving(); p != nil && h.replicates && selected(p.server.Replication) {
 				return h
 			}
@@ -288,6 +291,19 @@ func (w *world) loseHost(h *host, rng *rand.Rand) bool {
 	}
 	w.awaitReplacement(h, rng)
 	return true
+}
+
+// loseInCatchUp loses a host while it sends its replica the changes that a partition has held back.
+func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
+	end, heal := w.begin("%v cannot reach any nsqd", h), w.network.cut(w.routes(h.ip)...)
+	ctxtime.Sleep(w.faulty, 4*time.Second+upTo(rng, 2*time.Second))
+	heal()
+	end()
+	if w.awaitHost([]*host{h}, catchingUp) == nil {
+		return false
+	}
+	time.Sleep(between(rng, time.Millisecond, 50*time.Millisecond))
+	return w.faulty.Err() == nil && w.loseHost(h, rng)
 }
 
 // killDisk makes a disk fail for good. nsqd runs on, unless another action stops it.

@@ -122,7 +122,7 @@ func (w *world) testBacklog(rng *rand.Rand) error {
 	if h := pick(rng, w.hosts...); rng.IntN(2) == 0 {
 		own := fork(rng)
 		w.tasks.Go(func() { w.do("lost host", h, own) })
-		if w.awaitHost(importing) != nil && w.Aftershocks {
+		if w.awaitHost(w.hosts, importing) != nil && w.Aftershocks {
 			ctxtime.Sleep(w.running, between(rng, 10*time.Millisecond, time.Second))
 			w.do("power failure of all hosts", h, rng)
 		}
