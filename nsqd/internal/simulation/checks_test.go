@@ -182,6 +182,7 @@ func (w *world) checkFreed(h *host) error {
 
 // checkPublishes checks that each nsqd accepts a message.
 func (w *world) checkPublishes() error {
+	ctxtime.Sleep(w.running, 2*syncTimeout) // a queue frees its space when it saves its positions
 	for _, h := range w.hosts {
 		m := w.ledger.publish(h, []channel{eventsA}, 10, 0)
 		if err := w.admin.Publish(w.running, h.httpAddress(), eventsA.topic, m.body(), 0); err != nil {
