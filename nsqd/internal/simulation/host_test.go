@@ -35,9 +35,12 @@ type host struct {
 	retired bool
 	// damaged is set from a corruption until the next start, because nsqd may not notice it earlier.
 	damaged bool
-	// failedDisk is set once the disk has returned errors, and littered by the next start. Only the process
-	// that has failed to remove a file is sure to try again.
-	failedDisk, littered bool
+	// failedDisk is set once the disk has returned errors, and lostPower by a power failure. Both can leave a
+	// gap between the files of a queue, beyond which a start does not look for consumed ones. littered is set
+	// once such files may exist: by a start after errors, or by a second power failure.
+	failedDisk, lostPower, littered bool
+	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
+	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 }
@@ -67,7 +70,7 @@ func (h *host) supervise(rng *rand.Rand) {
 		var p *process
 		if h.holds == 0 {
 			p = h.newProcess()
-			h.process, h.damaged, h.littered = p, false, h.failedDisk
+			h.process, h.damaged, h.littered = p, false, h.littered || h.failedDisk
 		}
 		h.mu.Unlock()
 		if p != nil {
@@ -252,6 +255,6 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	p.kill(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disk, h.retired = newDisk(h.disk.size, h.w.Latency, fork(rng)), false
+	h.disk, h.retired, h.detectsTears = newDisk(h.disk.size, h.w.Latency, fork(rng)), false, false
 	h.w.record("%v gets an empty disk", h)
 }
