@@ -55,6 +55,7 @@ type backlog struct {
 
 	// Policies and moves to other queues; see policy.go and move.go.
 	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
+	suspects    map[MessageID]uint16     // the attempts that doubtful timeouts have used; see policy_attempts.go
 	moves       outgoingMoves
 	emptied     int   // how often empty was called
 	readRetryAt int64 // earliest retry of a failed readOldest, in Unix nanoseconds
@@ -241,10 +242,10 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 // cloneForDiskLocked returns copies of messages that stay in memory. The caller appends the copies to
 // the disk queue and then calls markRewritten, which releases the earlier records, if there are any.
 // hold recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
-func cloneForDiskLocked(messages []*Message, until func(*Message) int64) []*Message {
+func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) int64) []*Message {
 	copies := make([]*Message, len(messages))
 	for i, m := range messages {
-		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: until(m), ticket: m.ticket}
+		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: b.storedAttemptsLocked(m), notBefore: until(m), ticket: m.ticket}
 	}
 	return copies
 }
@@ -327,6 +328,11 @@ func (b *backlog) doneLocked(m *Message) {
 		b.recovered.remove(m)
 	}
 	m.finished = true
+	if b.suspects != nil {
+		if delete(b.suspects, m.ID); len(b.suspects) == 0 {
+			b.suspects = nil
+		}
+	}
 	b.replication.finished(m.ID)
 	if m.hasUnreadCopy {
 		b.copies.finish()
@@ -478,6 +484,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.held.forget() // emptying the disk queue drops its held records too
 	b.parked.clear()
 	clear(b.known)
+	b.suspects = nil
 	b.borrowed.repayAll()
 	b.share.clear()
 	b.releaseFinishedLocked()

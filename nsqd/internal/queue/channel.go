@@ -236,6 +236,7 @@ func (c *Channel) onTimer() {
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
 			c.noteTimeoutLocked(m, now)
+			c.countTimeoutLocked(m)
 			c.endFlightLocked(m)
 			m.detachBody()
 			c.backlog.replication.returned(m, 0)

@@ -66,7 +66,7 @@ func (c *Channel) flush() error {
 		}
 	}
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
-	copies := cloneForDiskLocked(flying, c.deferralDeadlineLocked)
+	copies := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.writing = int64(countOf(waiting))
 	c.mu.Unlock()
@@ -121,7 +121,7 @@ func (c *Channel) close() error {
 	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred.heap))
 	for _, p := range left {
 		if p.single != nil {
-			p.single.notBefore = c.deferralDeadlineLocked(p.single)
+			p.single.notBefore, p.single.Attempts = c.deferralDeadlineLocked(p.single), b.storedAttemptsLocked(p.single)
 		}
 	}
 	c.mu.Unlock()

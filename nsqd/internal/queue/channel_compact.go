@@ -20,7 +20,7 @@ func (c *Channel) compactUnlocking() {
 		m.detachBody()
 		b.compacting = m.ticket
 	}
-	copies := cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
+	copies := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
 	b.markRewrittenLocked(stuck, copies[:c.rewriteUnlocking(singles(copies))])
 	b.compacting = 0
 	if c.mayRewriteLocked() {

@@ -42,7 +42,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			c.waitForMessagesLocked(co)
 			return batch
 		}
-		if co.inFlight >= co.ready {
+		if co.freeSlots() == 0 {
 			co.waits = waitReady
 			if len(c.consumers) > 1 {
 				c.wakeForBacklogLocked() // another consumer may have capacity
@@ -67,7 +67,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 		if batch = c.deliverLocked(co, batch); len(batch) > 0 {
 			return batch
 		}
-		// Sampling or a policy took all of them, and may take millions more.
+		// The first needs a trial, or sampling or a policy took all of them and may take millions more.
 		c.mu.Unlock()
 		c.mu.Lock()
 	}
@@ -90,8 +90,9 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	n := min(int(min(share, MaxTake)), memory.len(), int(min(co.ready-co.inFlight, MaxTake)))
 	if c.round > 0 {
 		n = min(n, c.round)
-		c.round -= n
 	}
+	co.isolation = notIsolated // it has a free slot, so this changes no total
+	queued, awaits := memory.len(), false
 	now := c.env.clock()
 	due := now + co.timeout
 	e, wall := c.backlog.enforcer.Load(), int64(0)
@@ -102,6 +103,11 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 		m := memory.pop()
 		if e != nil && e.divertLocked(m, wall) {
 			continue
+		}
+		trial := e != nil && e.needsTrialLocked(m)
+		if awaits = trial && co.inFlight+int64(len(batch)) > 0; awaits {
+			memory.insert(0, []*Message{m})
+			break
 		}
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
 			c.backlog.doneLocked(m)
@@ -117,12 +123,20 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 		c.flights.add(m)
 		c.backlog.recovered.leave(m)
 		batch = append(batch, Delivery{m.ID, m.Timestamp, m.Attempts, m.Body})
+		if trial {
+			c.beginTrialLocked(co)
+			break
+		}
 	}
+	c.round = max(0, c.round-(queued-memory.len()))
 	c.backlog.releaseFinishedLocked()
 	c.armForParkedLocked() // memory may have room for them now
 	c.setCountsLocked(co, co.ready, co.inFlight+int64(len(batch)))
+	if awaits {
+		c.isolateLocked(co, awaitsTrial)
+	}
 	if len(batch) > 0 {
-		co.sending = now
+		co.sending, co.alone, co.behind = now, co.inFlight == 1, false
 		if memory.len() == 0 {
 			co.caughtUp = now
 		}
@@ -229,12 +243,16 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		wall = time.Now().UnixNano()
 	}
 	now, before := c.env.clock(), c.finished
-	meter := c.meterAtLocked(now, 0)
+	meter, limited := c.meterAtLocked(now, 0), c.backlog.limitsAttemptsLocked()
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)
 		if err != nil {
+			co.noteLateAnswer()
 			failed(id, err)
 			continue
+		}
+		if limited {
+			c.noteAnswerLocked(m, now)
 		}
 		c.endFlightLocked(m)
 		c.backlog.doneLocked(m)
@@ -257,10 +275,12 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	defer c.mu.Unlock()
 	m, err := c.inFlightLocked(co, id)
 	if err != nil {
+		co.noteLateAnswer()
 		return err
 	}
 	now := c.env.clock()
 	c.meterAtLocked(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
+	c.countRequeueLocked(m, now)
 	c.endFlightLocked(m)
 	m.detachBody()
 	co.requeued++

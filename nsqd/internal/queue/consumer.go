@@ -67,6 +67,8 @@ type Consumer struct {
 	sending      int64 // when it began writing its last batch, by queueEnv.clock; 0 if it is not writing
 	caughtUp     int64 // when it last emptied the memory queue, by queueEnv.clock
 	unsubscribed bool  // unsubscribed; only its in-flight messages still refer to it
+	isolation    isolation
+	evidence
 
 	delivered, finished, requeued uint64
 	lastFinish, hungAt            int64 // by queueEnv.clock; 0 for never; see hung
@@ -120,7 +122,12 @@ const (
 )
 
 // freeSlots returns how many more messages the consumer may be sent.
-func (co *Consumer) freeSlots() int64 { return max(0, co.ready-co.inFlight) }
+func (co *Consumer) freeSlots() int64 {
+	if co.isolation != notIsolated && co.inFlight > 0 {
+		return 0
+	}
+	return max(0, co.ready-co.inFlight)
+}
 
 // wakeUp wakes the consumer, so that it calls Channel.take again.
 func (co *Consumer) wakeUp() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -360,5 +361,41 @@ func (m *policyModel) check() {
 	}
 	if m.policy.Overflow == policy.DropOldest && m.policy.Exceeds(size.messages, size.bytes) {
 		m.rt.Fatalf("the channel has %+v under %+v", size, m.policy)
+	}
+}
+
+// Consumers crash at some messages, and nsqd restarts. Only those messages become dead letters, whatever the
+// consumers have prefetched, and no delivery exceeds max-attempts.
+func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(9) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{0, 7, 1000}[seed%3] }, func(l *lab) {
+			p := attemptsPolicy(1 + rng.IntN(5))
+			l.setPolicies(p)
+			source := queueOf(t, l.Broker, "t", "c")
+			l.Publish("t", numbers(0, 60)...)
+			poison, restartAt := []string{strconv.Itoa(rng.IntN(30)), strconv.Itoa(30 + rng.IntN(30))}, rng.IntN(8)
+			for round := 0; source.channel.unfinished() > 0; round++ {
+				if round == 200 {
+					t.Fatalf("seed %d: the channel is not empty after %d consumers", seed, round)
+				}
+				co := l.subscribe(1 + rng.Int64N(50))
+				buffered := takeAll(co)
+				if round == restartAt {
+					l = l.restarted("stop", p)
+					source = queueOf(t, l.Broker, "t", "c")
+					continue
+				}
+				for ; len(buffered) > 0 && !slices.Contains(poison, string(buffered[0].Body)); buffered = append(buffered[1:], takeAll(co)...) {
+					if d := buffered[0]; !finishOne(co, d) || int(d.Attempts) > p.MaxAttempts {
+						t.Fatalf("seed %d: cannot finish attempt %d of message %s under %+v", seed, d.Attempts, d.Body, p)
+					}
+				}
+				co.Unsubscribe(false)
+				time.Sleep(2 * time.Second)
+			}
+			l.wantBodies("dead", "c", poison...)
+		})
 	}
 }

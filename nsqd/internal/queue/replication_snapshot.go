@@ -66,7 +66,7 @@ func (c *Channel) inMemoryLocked() []*Message {
 			messages = append(messages, p.single)
 		}
 	}
-	return cloneForDiskLocked(messages, c.deferralDeadlineLocked)
+	return b.cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 }
 
 // inMemoryLocked is like Channel.inMemory. It includes the messages that the pump is moving.
@@ -82,7 +82,7 @@ func (t *Topic) inMemoryLocked() []*Message {
 			messages = append(messages, p.single)
 		}
 	}
-	return cloneForDiskLocked(messages, func(m *Message) int64 { return m.notBefore })
+	return t.backlog.cloneForDiskLocked(messages, func(m *Message) int64 { return m.notBefore })
 }
 
 // Next implements replication.Cursor.

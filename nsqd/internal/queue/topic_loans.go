@@ -194,7 +194,7 @@ func (c *Channel) storeBorrowedUnlocking() {
 	messages := slices.SortedFunc(maps.Keys(b.borrowed.loans), func(x, y *Message) int {
 		return slices.Compare(x.ID[:], y.ID[:])
 	})
-	copies := cloneForDiskLocked(messages, c.deferralDeadlineLocked)
+	copies := b.cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 	c.mu.Unlock()
 	b.store.mark.cover(max(highestNumber(copies), b.recovered.upTo.Load()))
 	c.mu.Lock()
