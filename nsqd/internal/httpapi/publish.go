@@ -159,7 +159,8 @@ func (a *API) createReason() string {
 // publishError maps a publish error to an HTTP error. A failed disk write is a 503, as in upstream
 // nsqd, which reports it as EXITING. The publisher can retry on this or another nsqd.
 func (a *API) publishError(err error) error {
-	if errors.Is(err, queue.ErrClosing) || errors.Is(err, queue.ErrEmptyBody) || errors.Is(err, queue.ErrQueueFull) {
+	if errors.Is(err, queue.ErrClosing) || errors.Is(err, queue.ErrEmptyBody) || errors.Is(err, queue.ErrQueueFull) ||
+		errors.Is(err, queue.ErrExceedsLimit) || errors.Is(err, queue.ErrExceedsMaxAge) {
 		return httpError(err)
 	}
 	if errors.Is(err, queue.ErrNotCopied) {

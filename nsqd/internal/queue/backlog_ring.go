@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
 )
@@ -62,6 +63,26 @@ func (r *ring) insert(n int, messages []*Message) {
 	}
 	for _, p := range slices.Backward(ahead) {
 		prepend(p)
+	}
+}
+
+// sortByPublishTime orders the chunks by the publish times of their first messages.
+func (r *ring) sortByPublishTime() {
+	for i := 1; i < r.chunks; i++ {
+		if r.at(i).published() < r.at(i-1).published() {
+			batch := r.take()
+			slices.SortStableFunc(batch, func(a, b chunk) int { return cmp.Compare(a.published(), b.published()) })
+			r.pushAll(batch)
+			return
+		}
+	}
+}
+
+// settleHead moves the first chunk behind the older ones that follow it. The chunks of a sorted ring can
+// overlap in time, so this must precede each pop of the oldest message.
+func (r *ring) settleHead() {
+	for i := 1; i < r.chunks && r.at(i).published() < r.at(i-1).published(); i++ {
+		*r.at(i), *r.at(i - 1) = *r.at(i - 1), *r.at(i)
 	}
 }
 

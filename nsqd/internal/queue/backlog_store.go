@@ -34,6 +34,8 @@ type store struct {
 	// headSince is when the first unread message became ready, in Unix nanoseconds. After a read, it is
 	// the time of the last message read, which is slightly earlier.
 	headSince atomic.Int64
+	// headPublished is like headSince, but is the publish time even if the message was deferred.
+	headPublished atomic.Int64
 }
 
 // openStore opens the store of the named topic or channel. If letGo is not nil, it is
@@ -103,7 +105,7 @@ func (s *store) put(batch []chunk) (err error) {
 		return err
 	}
 	if len(batch) > 0 && s.queue.Depth() == 0 {
-		s.headSince.Store(batch[0].readySince())
+		s.noteHead(&batch[0])
 	}
 	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
 		return s.queue.PutFrames(batch[0].frames, batch[0].count)
@@ -170,9 +172,15 @@ func (s *store) next() ([]*Message, error) {
 	}
 	s.mark.cover(highestNumber(batch))
 	if len(batch) > 0 && s.queue.Depth() > 0 {
-		s.headSince.Store((&chunk{count: 1, single: batch[len(batch)-1]}).readySince())
+		s.noteHead(&chunk{count: 1, single: batch[len(batch)-1]})
 	}
 	return batch, nil
+}
+
+// noteHead records the times of the chunk's first message as those of the first unread one.
+func (s *store) noteHead(p *chunk) {
+	s.headSince.Store(p.readySince())
+	s.headPublished.Store(p.published())
 }
 
 // reread returns the messages at records that next has returned, with nil for each damaged one.

@@ -87,7 +87,7 @@ func (c *Channel) scheduleLocked(messages []*Message, ahead int) {
 	memory := &c.backlog.memory
 	ahead = min(ahead, memory.len())
 	memory.insert(ahead, messages)
-	c.round = ahead + len(messages)
+	c.round, c.backlog.disordered = ahead+len(messages), true
 	c.wakeConsumersLocked(memory.len())
 }
 

@@ -39,6 +39,7 @@ func (q Ref) followPolicy() {
 		return
 	}
 	e.policy, e.refused, e.retryAt = p, queueSize{}, 0
+	e.shared.Store(&p)
 	e.rejects.Store(p.Overflow == policy.Reject)
 	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
 		q.store.mark.enabled.Store(true)
@@ -57,8 +58,9 @@ func (q Ref) followPolicy() {
 // Publishers enforce the size limits, and consumers divert the messages that they must not receive.
 // All other work runs in the callback of a timer, which is armed only while the queue has messages.
 type enforcer struct {
-	Ref                 // read-only
-	rejects atomic.Bool // the policy has a size limit that refuses publishes
+	Ref                                   // read-only
+	rejects atomic.Bool                   // the policy has a size limit that refuses publishes
+	shared  atomic.Pointer[policy.Policy] // a copy of policy; see currentPolicy
 
 	// Guarded by the queue's mutex. Times are in Unix nanoseconds.
 	policy   policy.Policy // zero while none applies
@@ -135,7 +137,8 @@ func (e *enforcer) scheduleLocked() {
 	if e.suspendedLocked() {
 		earliest = now + int64(readRetry)
 	}
-	if e.overflowsLocked() || e.checkHead && !e.saturatedLocked() {
+	e.armForOverflowLocked(earliest)
+	if e.checkHead && !e.saturatedLocked() {
 		e.armLocked(earliest)
 	}
 	if e.pending.len() > 0 {
@@ -173,7 +176,7 @@ func (b *backlog) enforceUnlocking(batch []chunk) {
 			e.checkHead = true
 			e.armLocked(0)
 		}
-		if e.overflowsLocked() { // last, because it may recycle the batch's messages
+		if e.overLimitLocked() { // last, because it may recycle the batch's messages
 			e.dropOldestUnlocking(countOf(batch) + moveMessages)
 		}
 	}

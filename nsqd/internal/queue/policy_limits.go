@@ -101,9 +101,26 @@ func (t *Topic) awaitedChannels() (channels []*Channel) {
 	return channels
 }
 
-// admitSize reserves space for messages in all of the queues, or in none. The error wraps ErrQueueFull.
-// With counted, each full queue counts the messages as rejected. No mutex is held.
+// admitSize is admitArrival for moved messages. The error wraps ErrQueueFull.
 func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, error) {
+	return admitArrival(queues, arrival{size: size, counted: counted})
+}
+
+// An arrival describes the messages that ask for space in a queue.
+type arrival struct {
+	size      queueSize
+	deferred  bool // no consumer can receive them now
+	counted   bool // each full queue counts them as rejected
+	published bool // the error wraps ErrExceedsLimit if they alone exceed the limit
+}
+
+// admitArrival reserves space for messages in all of the queues, or in none. The error wraps ErrQueueFull or
+// ErrExceedsLimit. No mutex is held.
+func admitArrival(queues []*enforcer, a arrival) (admission, error) {
+	size, ready := a.size, a.size
+	if a.deferred {
+		ready = queueSize{}
+	}
 	for {
 		var contended *enforcer
 		var err error
@@ -111,12 +128,11 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 		for i, e := range queues {
 			e.mu.Lock()
 			switch after := e.exactSizeUnlocking(size.plus(e.admitted.size)).plus(size); {
-			case e.rejects.Load() && e.exceeds(after):
-				if err = e.fullErrorLocked(after); counted {
-					e.refused = size
-					e.countLocked(&e.counts.Rejected, int(size.messages), "rejects publishes, because the queue is full")
+			case e.refusesLocked(after, ready):
+				if refusal := e.refuseLocked(a, after); !errors.Is(err, ErrExceedsLimit) {
+					err = refusal
 				}
-			case e.rejects.Load() && e.exceeds(after.plus(e.admitted.size)):
+			case e.admitted.size.messages > 0 && e.refusesLocked(after.plus(e.admitted.size), ready):
 				contended = e
 			case i == reserved:
 				e.admitted.begin(size)
@@ -138,6 +154,18 @@ func admitSize(queues []*enforcer, size queueSize, counted bool) (admission, err
 	}
 }
 
+// refuseLocked counts an arrival that would bring the queue to the given size, and returns its error.
+func (e *enforcer) refuseLocked(a arrival, after queueSize) error {
+	if a.published && e.exceeds(a.size) {
+		return e.refuseBatchLocked(a.size)
+	}
+	if a.counted {
+		e.refused = a.size
+		e.countLocked(&e.counts.Rejected, int(a.size.messages), "rejects publishes, because the queue is full")
+	}
+	return e.fullErrorLocked(after)
+}
+
 // fullErrorLocked names the limit that the given size exceeds.
 func (e *enforcer) fullErrorLocked(size queueSize) error {
 	limit := fmt.Sprintf("max-bytes %d", e.policy.MaxBytes)
@@ -147,7 +175,7 @@ func (e *enforcer) fullErrorLocked(size queueSize) error {
 	return fmt.Errorf("%w: %s would exceed %s of policy %s", ErrQueueFull, e.describe(), limit, e.policy.Selector)
 }
 
-// fullLocked reports whether the last publish was rejected and would be again. A publish that no queue
+// fullLocked reports whether the last publish was rejected and would be again. A move that no queue
 // of this limit could hold counts only while it recurs.
 func (e *enforcer) fullLocked(size queueSize) bool {
 	if e.refused.messages == 0 || !e.exceeds(size.plus(e.refused)) {
@@ -159,9 +187,25 @@ func (e *enforcer) fullLocked(size queueSize) bool {
 // dropsOldestLocked reports whether the queue has a drop-oldest limit.
 func (e *enforcer) dropsOldestLocked() bool { return e.policy.Overflow == policy.DropOldest }
 
-// overflowsLocked reports whether the queue exceeds a drop-oldest limit.
-func (e *enforcer) overflowsLocked() bool {
+// overLimitLocked reports whether the queue exceeds a drop-oldest limit.
+func (e *enforcer) overLimitLocked() bool {
 	return e.dropsOldestLocked() && e.exceeds(e.countedLocked().minus(e.moves.queued))
+}
+
+// overflowsLocked reports whether the queue exceeds a drop-oldest limit by more than its consumers are ready
+// to receive.
+func (e *enforcer) overflowsLocked() bool {
+	return e.overLimitLocked() && e.exceeds(e.countedLocked().minus(e.moves.queued).minus(e.sparedLocked()))
+}
+
+// armForOverflowLocked arms the timer if the queue exceeds a drop-oldest limit. Ready consumers may leave or
+// stall, so the queue is checked again even if they have room for the excess.
+func (e *enforcer) armForOverflowLocked(earliest int64) {
+	if e.overflowsLocked() {
+		e.armLocked(earliest)
+	} else if e.overLimitLocked() {
+		e.armLocked(max(earliest, time.Now().Add(capacityRecheck).UnixNano()))
+	}
 }
 
 // dropOldestUnlocking discards about n messages at most while the queue exceeds a drop-oldest limit, and
@@ -171,6 +215,10 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		size := e.exactSizeUnlocking(queueSize{}).minus(e.moves.queued)
 		if e.suspendedLocked() || !e.overflowsLocked() {
 			break
+		}
+		if e.disordered {
+			e.disordered = false
+			e.memory.sortByPublishTime()
 		}
 		if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
 			if n -= readMessages / 2; !c.unparkFirstUnlocking() {
@@ -186,8 +234,8 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 			continue
 		}
 		var buffer [16]*Message
-		dropped := buffer[:0]
-		for len(dropped) < n && e.exceeds(size) {
+		dropped, spared := buffer[:0], e.sparedLocked()
+		for len(dropped) < n && e.exceeds(size.minus(spared)) {
 			m := e.popOldestOrDeferredLocked()
 			if m == nil {
 				break
@@ -203,9 +251,7 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		e.countLocked(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
 		e.discardLocked(dropped...)
 	}
-	if e.overflowsLocked() {
-		e.armLocked(0)
-	}
+	e.armForOverflowLocked(0)
 }
 
 // deferredPublishedLocked returns the publish time of the deferred message that is due first, or
@@ -223,6 +269,7 @@ func (e *enforcer) popOldestOrDeferredLocked() *Message {
 	if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
 		return nil
 	}
+	e.memory.settleHead()
 	limit := e.deferredPublishedLocked()
 	if m := e.popOldestLocked(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDiskLocked(limit) {
 		return m

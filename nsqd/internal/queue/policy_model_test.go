@@ -109,7 +109,6 @@ func (m *policyModel) start() {
 	m.source.mu.Unlock()
 	m.consumer, m.flying = &Consumer{timeout: int64(modelTimeout), wake: make(chan struct{}, 1), evict: func() {}}, make(map[int]MessageID)
 	m.must(m.source.channel.subscribe(m.consumer, 0))
-	m.source.channel.setReady(m.consumer, 6)
 	time.Sleep(readRetry)
 }
 
@@ -169,7 +168,11 @@ func (m *policyModel) publish() {
 	if fresh := m.boundedSize(); err == nil && m.crashing && m.policy.Overflow == policy.Reject && m.policy.Exceeds(fresh.messages, fresh.bytes) {
 		m.rt.Fatalf("a publish was accepted, and the channel has %+v of new messages under %+v", fresh, m.policy)
 	}
-	if !errors.Is(err, ErrQueueFull) {
+	refusal := ErrQueueFull
+	if size := sizeOfBodies(bodies); m.policy.Exceeds(size.messages, size.bytes) {
+		refusal = ErrExceedsLimit
+	}
+	if !errors.Is(err, refusal) {
 		m.must(err)
 	}
 	if m.exact() && full != (err != nil) {
@@ -201,7 +204,10 @@ func (m *policyModel) exact() bool {
 	return !m.killed && m.source.copies.obsolete == 0
 }
 
+// take is the only step in which the consumer is ready, so the limits apply without its capacity.
 func (m *policyModel) take() {
+	m.consumer.SetReady(6)
+	defer m.consumer.SetReady(0)
 	for _, d := range m.source.channel.take(m.consumer, nil) {
 		if m.policy.Exhausted(d.Attempts-1) || m.policy.Expired(d.Timestamp, time.Now().UnixNano()) {
 			m.rt.Fatalf("message %d was delivered at attempt %d under %+v", numberOf(d.Body), d.Attempts, m.policy)
@@ -396,6 +402,64 @@ func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			}
 			l.wantBodies("dead", "c", poison...)
+		})
+	}
+}
+
+// A limit holds max-depth messages besides those that the consumer is ready for. drop-oldest discards the
+// messages that were published first, wherever requeues have put them.
+func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(10) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		inLab(t, nil, func(l *lab) {
+			depth, overflow := 1+rng.IntN(12), []policy.Overflow{policy.Reject, policy.DropOldest}[seed%2]
+			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: int64(depth), Overflow: overflow})
+			co, next := l.subscribe(0), 0
+			var want []int
+			var flying []Delivery
+			for range 60 {
+				switch free := rng.IntN(3); rng.IntN(3) {
+				case 0:
+					co.SetReady(int64(len(flying) + free))
+					for range 1 + rng.IntN(5) {
+						fits := overflow == policy.DropOldest || len(want) < depth+free
+						if err := co.channel.topic.Publish([][]byte{fmt.Append(nil, next)}, 0); (err == nil) != fits {
+							t.Fatalf("seed %d: a publish at depth %d of %d with %d free slots returned %v", seed, len(want), depth, free, err)
+						}
+						if next++; fits {
+							want = append(want, next-1)
+						}
+						time.Sleep(time.Millisecond)
+					}
+					if overflow == policy.DropOldest {
+						want = want[max(0, len(want)-depth-free):]
+					}
+					for _, d := range takeAll(co) {
+						flying, want = append(flying, d), slices.DeleteFunc(want, func(n int) bool { return n == numberOf(d.Body) })
+					}
+					co.SetReady(0)
+				default:
+					if len(flying) > 0 {
+						want = append(want, numberOf(flying[0].Body))
+						co.Requeue(flying[0].ID, 0)
+						flying = flying[1:]
+					}
+					if slices.Sort(want); overflow == policy.DropOldest {
+						want = want[max(0, len(want)-depth):]
+					}
+				}
+				synctest.Wait()
+				got := []int{}
+				visitUnfinished(co.channel.Ref(), func(w *WaitingMessage, _ bool) {
+					if w.State == stateWaiting {
+						got = append(got, numberOf(w.Body))
+					}
+				})
+				if slices.Sort(got); !slices.Equal(got, want) {
+					t.Fatalf("seed %d: the channel has %v under %s at depth %d, want %v", seed, got, overflow, depth, want)
+				}
+			}
 		})
 	}
 }

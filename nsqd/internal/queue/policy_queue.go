@@ -99,7 +99,7 @@ func (q Ref) headsLocked() (inMemory, onDisk int64) {
 		inMemory = q.memory.buf[q.memory.head].published()
 	}
 	if q.onDisk() > 0 {
-		onDisk = q.store.headSince.Load()
+		onDisk = q.store.headPublished.Load()
 	}
 	return inMemory, onDisk
 }

@@ -217,6 +217,7 @@ func TestLimitIsExactAgainAfterTheRecoveredMessages(t *testing.T) {
 		l = l.restarted("kill", p)
 		r := newDeliveryRig(l, crashLimit)
 		r.consume(math.MaxInt, r.fin)
+		r.co.SetReady(0) // otherwise it would count as capacity
 		l.publishEach("t", 0, crashLimit)
 		err := r.c.topic.Publish([][]byte{[]byte("12345")}, 0)
 		if s := l.status("t", "c"); s.Depth != crashLimit || s.Dropped.Total+s.Rejected.Total != 1 {

@@ -351,10 +351,10 @@ func TestMessagesExpireWithoutConsumers(t *testing.T) {
 
 func TestDeferredAndInFlightMessagesExpireWhenTheyReturn(t *testing.T) {
 	inEachStorage(t, func(l *lab) {
-		l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(10 * time.Second)})
 		c := l.Consumer("t", "c", 10)
 		l.Publish("t", "finished", "requeued", "timed out")
 		l.Dial(testkit.DPub("t", "20000", "deferred")).Want("OK")
+		l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(10 * time.Second)})
 		finished, requeued := c.WantMessage("finished", 1), c.WantMessage("requeued", 1)
 		c.WantMessage("timed out", 1)
 		time.Sleep(15 * time.Second)
@@ -390,7 +390,7 @@ func TestHTTPReportsFullQueuesAndRedrives(t *testing.T) {
 	queueOf(t, s.Broker, "t", "other")
 	const redrive = "POST /messages/redrive?topic=dead&to=t&to_channel=c"
 	for _, step := range []struct{ request, body, want string }{
-		{"POST /mpub?topic=t", "1\n2\n3\n4", `429 {"message":"QUEUE_FULL"}`},
+		{"POST /mpub?topic=t", "1\n2\n3\n4", `413 {"message":"EXCEEDS_QUEUE_LIMIT"}`},
 		{redrive, "", `404 {"message":"TOPIC_NOT_FOUND"}`},
 		{"POST /mpub?topic=dead", "1\n2\n3\n4\n5", "200 OK"},
 		{redrive + "&channel=none", "", `404 {"message":"CHANNEL_NOT_FOUND"}`},

@@ -100,8 +100,10 @@ func RefusalReason(err error) string {
 	switch {
 	case errors.Is(err, ErrClosing):
 		return progress.Closing
-	case errors.Is(err, ErrQueueFull):
+	case errors.Is(err, ErrQueueFull), errors.Is(err, ErrExceedsLimit):
 		return progress.QueueFull
+	case errors.Is(err, ErrExceedsMaxAge):
+		return progress.Invalid
 	case errors.Is(err, ErrNotCopied), errors.Is(err, replication.ErrNoReplica):
 		return progress.NotReplicated
 	}

@@ -167,7 +167,7 @@ func (s *store) loadHeadSince() {
 	}
 	// A read error leaves the age unknown. The first consumer's read reports it.
 	s.queue.Unread()(func(frames []byte, n int) error { // the result is errHeadFound or a read error
-		s.headSince.Store((&chunk{count: n, frames: frames}).readySince())
+		s.noteHead(&chunk{count: n, frames: frames})
 		return errHeadFound
 	})
 }

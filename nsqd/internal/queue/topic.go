@@ -97,7 +97,7 @@ func (t *Topic) Name() string { return t.name }
 // Publish creates a message from each body and queues it in every channel, to be delivered after
 // delay.
 //
-// After ErrClosing or a refusal by a policy's size limit, nothing was published. The same holds after a disk error, unless the topic has
+// After ErrClosing or a refusal by a policy, nothing was published. The same holds after a disk error, unless the topic has
 // several channels: some of them may then have the messages.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 	var s Batch
@@ -150,9 +150,14 @@ func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Recei
 			return nil, err
 		}
 	}
+	if t.env.policies.Load().Len() > 0 {
+		if err := t.checkPossible(channels, s, delay); err != nil {
+			return nil, err
+		}
+	}
 	var buffer [4]*enforcer
 	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
-		granted, err := admitSize(limited, queueSize{int64(s.count), s.size + int64(s.count*frameHeader)}, true)
+		granted, err := admitArrival(limited, arrival{size: s.queueSize(), deferred: delay > 0, counted: true, published: true})
 		if err != nil {
 			return nil, err
 		}
