@@ -30,6 +30,7 @@ type backlog struct {
 	startingSlots int       // raises the limit of an ephemeral topic; see startingCapacity
 	ready         readiness // raises the limit of an ephemeral channel; zero in a topic
 	memory        ring
+	browsers      int        // calls of eachInMemory in progress, which refer to messages without the mutex
 	disordered    bool       // memory may have an older message behind a newer one
 	reserved      int        // memory slots reserved by calls of put in progress
 	writing       int64      // messages that flush or evictParked is writing; statistics count them, so that the queue does not look empty
@@ -354,9 +355,9 @@ func (b *backlog) doneLocked(m *Message) {
 }
 
 // recycleLocked makes a finished message available for reuse, unless a copy of it is unread or may be
-// being written.
+// being written, or a listing may refer to it.
 func (b *backlog) recycleLocked(m *Message) {
-	if !m.hasUnreadCopy && !b.diskInUse {
+	if !m.hasUnreadCopy && !b.diskInUse && b.browsers == 0 {
 		m.recycle()
 	}
 }

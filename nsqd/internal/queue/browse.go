@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,9 +18,6 @@ const (
 	// pageBytes bounds the bodies of one page, except that a page has room for at least one
 	// message. It admits maxListed previews.
 	pageBytes = 8 << 20
-	// memoryBatch is the number of in-memory messages that a listing selects each time it holds the
-	// mutex. It exceeds maxListed, so that most pages see the memory at a single moment.
-	memoryBatch = 1024
 )
 
 // Head returns up to limit messages in delivery order, with up to maxBody bytes of each body. See
@@ -79,43 +75,6 @@ func (br browser) counts() (depth, unfinished int64) {
 		return depth, depth + c.deferredSizeLocked().messages + int64(c.flights.count)
 	}
 	return depth, depth
-}
-
-// eachInMemory calls visit with every message in memory. It holds the mutex during the calls.
-func (br browser) eachInMemory(visit func(*WaitingMessage)) {
-	br.backlog.mu.Lock()
-	defer br.backlog.mu.Unlock()
-	var view WaitingMessage
-	var packed Message
-	for _, p := range br.backlog.memory.all() {
-		if p.single != nil {
-			view = viewOf(p.single, stateWaiting)
-			visit(&view)
-		}
-		for rest := p.frames; len(rest) > 0; {
-			rest = packed.unpack(rest)
-			view = viewOf(&packed, stateWaiting)
-			visit(&view)
-		}
-	}
-	c := br.channel
-	if c == nil {
-		return
-	}
-	now, wall := c.env.clock(), time.Now()
-	visitTimed := func(m *Message, state string) {
-		view = viewOf(m, state)
-		view.Due = wall.Add(time.Duration(m.due - now))
-		visit(&view)
-	}
-	for _, m := range c.deferred.heap {
-		visitTimed(m, stateDeferred)
-	}
-	for _, l := range c.flights.lists {
-		for m := l.first; m != nil; m = m.next {
-			visitTimed(m, stateInFlight)
-		}
-	}
 }
 
 // eachOnDisk calls visit with the unread records of the disk queue, until it returns false. The
@@ -242,44 +201,6 @@ func (br browser) diskMayHold(state string) bool {
 		return br.channel != nil && s != nil && s.deadlines.len() > 0
 	}
 	return state != stateInFlight
-}
-
-func (br browser) fillFromMemory(p *page) {
-	for from := p.From.id; ; {
-		batch := br.lowestInMemory(from, p.Filter)
-		for i := range batch[:min(len(batch), memoryBatch-1)] {
-			if m := &batch[i]; !p.offer(Cursor{id: m.ID}, m, p.matches(m)) {
-				return
-			}
-		}
-		if len(batch) < memoryBatch {
-			return
-		}
-		from = batch[memoryBatch-1].ID
-	}
-}
-
-// lowestInMemory returns, in order, the memoryBatch messages with the lowest IDs from from on that
-// have the filter's state and attempts. Searching their bodies would hold the mutex for too long.
-func (br browser) lowestInMemory(from MessageID, filter wire.MessageFilter) []WaitingMessage {
-	var lowest []WaitingMessage
-	full := false
-	trim := func() {
-		slices.SortFunc(lowest, func(a, b WaitingMessage) int { return compareIDs(a.ID, b.ID) })
-		if full = len(lowest) >= memoryBatch; full {
-			lowest = lowest[:memoryBatch]
-		}
-	}
-	br.eachInMemory(func(m *WaitingMessage) {
-		if compareIDs(m.ID, from) < 0 || !filter.Admits(m.State, m.Attempts) || full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0 {
-			return
-		}
-		if lowest = append(lowest, *m); len(lowest) == 2*memoryBatch {
-			trim()
-		}
-	})
-	trim()
-	return lowest
 }
 
 func (p *page) matches(m *WaitingMessage) bool {

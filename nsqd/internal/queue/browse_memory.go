@@ -1,0 +1,112 @@
+package queue
+
+import (
+	"slices"
+	"time"
+)
+
+// memoryBatch is the number of messages that a listing reads each time it holds the mutex. It exceeds
+// maxListed, so that one selection fills a page.
+const memoryBatch = 1024
+
+// eachInMemory calls visit, without the mutex, with the messages that were in memory at the start. It may
+// omit those that are finished meanwhile. The view is valid during the call.
+func (br browser) eachInMemory(visit func(*WaitingMessage)) {
+	b := br.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.browsers++
+	defer func() { b.browsers-- }()
+	queued, emptied := b.memory.all(), b.emptied
+	var deferred, flying []*Message
+	if c := br.channel; c != nil {
+		deferred, flying = slices.Clone(c.deferred.heap), c.flights.all()
+	}
+	var views []WaitingMessage
+	var view WaitingMessage
+	var packed Message
+	// flush visits the views, and then the frames, which are immutable.
+	flush := func(frames []byte) {
+		b.mu.Unlock()
+		defer b.mu.Lock()
+		for i := range views {
+			visit(&views[i])
+		}
+		for views = views[:0]; len(frames) > 0; {
+			frames = packed.unpack(frames)
+			view = viewOf(&packed, stateWaiting)
+			visit(&view)
+		}
+	}
+	var now int64
+	var wall time.Time
+	add := func(m *Message, state string) {
+		if len(views) == 0 && br.channel != nil {
+			now, wall = br.channel.env.clock(), time.Now()
+		}
+		if m.finished || b.emptied != emptied {
+			return
+		}
+		switch {
+		case m.consumer != nil:
+			state = stateInFlight
+		case m.due == 0:
+			state = stateWaiting
+		case state == stateInFlight:
+			state = stateDeferred
+		}
+		if views = append(views, viewOf(m, state)); state != stateWaiting {
+			views[len(views)-1].Due = wall.Add(time.Duration(m.due - now))
+		}
+		if len(views) == memoryBatch {
+			flush(nil)
+		}
+	}
+	for _, p := range queued {
+		if p.single != nil {
+			add(p.single, stateWaiting)
+		} else {
+			flush(p.frames)
+		}
+	}
+	for _, m := range deferred {
+		add(m, stateDeferred)
+	}
+	for _, m := range flying {
+		add(m, stateInFlight)
+	}
+	flush(nil)
+}
+
+// fillFromMemory offers the page the messages in memory that it wants, in the order of their IDs.
+func (br browser) fillFromMemory(p *page) {
+	lowest := br.lowestInMemory(p.From.id, p.matches)
+	for i := range lowest {
+		if m := &lowest[i]; !p.offer(Cursor{id: m.ID}, m, true) {
+			return
+		}
+	}
+}
+
+// lowestInMemory returns, in order, the memoryBatch wanted messages with the lowest IDs from from on. It
+// reads the memory once.
+func (br browser) lowestInMemory(from MessageID, wanted func(*WaitingMessage) bool) []WaitingMessage {
+	var lowest []WaitingMessage
+	full := false
+	trim := func() {
+		slices.SortFunc(lowest, func(a, b WaitingMessage) int { return compareIDs(a.ID, b.ID) })
+		if full = len(lowest) >= memoryBatch; full {
+			lowest = lowest[:memoryBatch]
+		}
+	}
+	br.eachInMemory(func(m *WaitingMessage) {
+		if compareIDs(m.ID, from) < 0 || full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0 || !wanted(m) {
+			return
+		}
+		if lowest = append(lowest, *m); len(lowest) == 2*memoryBatch {
+			trim()
+		}
+	})
+	trim()
+	return lowest
+}
