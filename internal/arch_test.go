@@ -84,7 +84,7 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
-		{"diskqueue", "internal/lookup"},
+		{"internal/origin", "diskqueue", "internal/lookup"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},

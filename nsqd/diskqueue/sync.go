@@ -39,6 +39,17 @@ func (q *Queue) Sync() error {
 	return q.wait(b)
 }
 
+// SyncPositions is like Sync, but also writes the positions, so that the next Open does not return the
+// messages that were released before the call. It returns ErrClosed after Close.
+func (q *Queue) SyncPositions() error {
+	q.mu.Lock()
+	b := q.beginLocked()
+	if q.closed { // the file names may belong to another queue
+		return errors.Join(ErrClosed, q.round(b, false, false))
+	}
+	return q.round(b, true, false)
+}
+
 // wait returns the result of syncing b. The first caller runs the round for all of them.
 func (q *Queue) wait(b *batch) error {
 	q.mu.Lock()

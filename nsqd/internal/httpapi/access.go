@@ -12,7 +12,7 @@ import (
 )
 
 // routeRoles declares the role that each HTTP route requires with --auth-file. Public routes are
-// also served without TLS. PUT /config and /messages require an address in
+// also served without TLS. PUT /config, /messages and /dead-letters require an address in
 // --allow-config-from-cidr as well.
 var routeRoles = access.Table{
 	"GET /ping":   access.Public,
@@ -46,6 +46,11 @@ var routeRoles = access.Table{
 	"POST /topic/unpause":   access.Operator,
 	"GET /messages":         access.Operator,
 	"POST /messages/hurry":  access.Operator,
+
+	"GET /dead-letters":          access.Operator,
+	"GET /dead-letters/counts":   access.Operator,
+	"POST /dead-letters/delete":  access.Admin,
+	"POST /dead-letters/redrive": access.Admin,
 
 	"POST /messages/delete":         access.Admin,
 	"POST /messages/move":           access.Admin,

@@ -126,6 +126,11 @@ func (a *API) Routes() *httpapi.Router {
 	v1("POST", "/messages/move", a.moveMessages)
 	v1("POST", "/messages/redrive", a.redrive)
 
+	v1("GET", "/dead-letters", a.deadLetters(listDeadLetters))
+	v1("GET", "/dead-letters/counts", a.deadLetters(countDeadLetters))
+	v1("POST", "/dead-letters/redrive", a.deadLetters(a.redriveDeadLetters))
+	v1("POST", "/dead-letters/delete", a.deadLetters(deleteDeadLetters))
+
 	v1("GET", "/copies", a.copies)
 	v1("POST", "/copies/take", a.takeCopies)
 	v1("POST", "/copies/remove", a.removeCopy)

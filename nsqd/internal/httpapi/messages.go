@@ -57,6 +57,7 @@ func (a *API) messages(r *http.Request) (any, error) {
 		return nil, err
 	}
 	source, err := a.browsedQueue(r, params)
+	var listed wire.Messages
 	switch {
 	case err != nil:
 		return nil, err
@@ -65,9 +66,12 @@ func (a *API) messages(r *http.Request) (any, error) {
 	case params.Get("body") == "raw":
 		return nil, errInvalidBodyMode
 	case params.Has("cursor") || params.Has("body") || q.Filter != wire.MessageFilter{}:
-		return source.Page(q)
+		listed, err = source.Page(q)
+	default:
+		listed, err = source.Head(q.Limit, bodyShown)
 	}
-	return source.Head(q.Limit, bodyShown)
+	source.AddOrigins(listed.Messages)
+	return listed, err
 }
 
 // browsedQueue returns the channel that r names, or else its topic.
@@ -134,6 +138,7 @@ func messagesByID(r *http.Request, params url.Values, source queue.Ref) (any, er
 	case err != nil:
 		return nil, err
 	case params.Get("body") != "raw":
+		source.AddOrigins(found.Messages)
 		return found, nil
 	case len(found.Messages) == 0:
 		return nil, errMessageNotFound

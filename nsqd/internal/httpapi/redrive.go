@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqd/internal/queue"
 )
 
 // The default and the maximum of the parameter limit of POST /messages/redrive.
@@ -33,16 +35,36 @@ func (a *API) redrive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	limit := redriveDefault
-	if params.Has("limit") {
-		if limit, err = strconv.Atoi(params.Get("limit")); err != nil || limit < 1 || limit > redriveMax {
-			return nil, errRedriveLimit
-		}
+	limit, err := redriveLimit(params)
+	if err != nil {
+		return nil, err
 	}
 	source, err := a.browsedQueue(r, params)
 	if err != nil {
 		return nil, err
 	}
+	to, err := a.redriveTarget(source, params)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), pageTime)
+	defer cancel()
+	return source.Redrive(ctx, to, limit), nil
+}
+
+func redriveLimit(params url.Values) (int, error) {
+	if !params.Has("limit") {
+		return redriveDefault, nil
+	}
+	limit, err := strconv.Atoi(params.Get("limit"))
+	if err != nil || limit < 1 || limit > redriveMax {
+		return 0, errRedriveLimit
+	}
+	return limit, nil
+}
+
+// redriveTarget returns the channel that the parameters to and to_channel name, and creates it if necessary.
+func (a *API) redriveTarget(source queue.Ref, params url.Values) (*queue.Channel, error) {
 	topic, channel := params.Get("to"), params.Get("to_channel")
 	switch {
 	case !source.Durable():
@@ -60,7 +82,5 @@ func (a *API) redrive(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, httpError(err)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), pageTime)
-	defer cancel()
-	return source.Redrive(ctx, to, limit), nil
+	return to, nil
 }

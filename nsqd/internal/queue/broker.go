@@ -120,6 +120,7 @@ func (b *Broker) Start(checkDataPath func() error) {
 	ctx := b.env.stopping
 	b.background.Go(func() { b.metadata.run(ctx) })
 	b.background.Go(func() { b.policies.run(ctx) })
+	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { b.disk.watchHealth(ctx) })
 	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })
 }

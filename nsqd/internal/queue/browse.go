@@ -155,6 +155,8 @@ type PageQuery struct {
 	Limit    int       // messages, 1 to wire.MaxMessages
 	MaxBody  int       // bytes of each body
 	Deadline time.Time // the page ends then, after at least one message was examined
+
+	selects func(*WaitingMessage) bool // a further condition, which may do I/O; nil for none
 }
 
 // A page collects the result of a PageQuery.
@@ -204,7 +206,7 @@ func (br browser) diskMayHold(state string) bool {
 }
 
 func (p *page) matches(m *WaitingMessage) bool {
-	return p.Filter.Admits(m.State, m.Attempts) && bytes.Contains(m.Body, p.contains)
+	return p.Filter.Admits(m.State, m.Attempts) && bytes.Contains(m.Body, p.contains) && (p.selects == nil || p.selects(m))
 }
 
 // offer adds the message at the cursor if it is wanted. If the page must end before that message,

@@ -213,7 +213,14 @@ func freeSlotsOf(queues []*backlog) (least, most int) {
 // wrote records that the batch was appended to a disk queue.
 func (r *reserve) wrote(batch []chunk) {
 	if r != nil {
-		r.written.Add(diskSize(batch) + queueOverhead)
+		r.wroteBytes(diskSize(batch))
+	}
+}
+
+// wroteBytes is wrote for a write of size bytes to any file.
+func (r *reserve) wroteBytes(size int64) {
+	if r != nil {
+		r.written.Add(size + queueOverhead)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -24,6 +25,8 @@ type destination struct {
 	likePublish bool
 
 	recovered bool // some of the messages may be duplicates from a crash; see policy_recovered.go
+
+	origins [][]byte // the encoded origin of each message if they become dead letters; otherwise nil
 }
 
 // outgoingMoves tracks the moves from one queue that are in progress.
@@ -232,7 +235,8 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	for i, b := range bodies {
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
-	claim, err := t.claimSpace(channels, diskSize(s.chunks), 0, rewriteMargin, straightToDisk)
+	origins := d.origins[:min(len(d.origins), len(bodies))]
+	claim, err := t.claimSpace(channels, diskSize(s.chunks)+origin.Size(origins), 0, rewriteMargin, straightToDisk)
 	if err != nil {
 		return s, receipt, err
 	}
@@ -248,17 +252,25 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 			c.Ref().recoverUpTo(last)
 		}
 	}
-	receipt = t.replicate(t.replicatedQueues(channels), s.chunks)
+	err = t.withOrigins(s.chunks, origins, len(channels), func() error {
+		receipt = t.replicate(t.replicatedQueues(channels), s.chunks, origins)
+		return t.putMoved(channels, s.chunks)
+	})
+	return s, receipt, err
+}
+
+// putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil.
+func (t *Topic) putMoved(channels []*Channel, batch []chunk) (err error) {
 	if channels == nil {
-		if _, err = t.enqueue(s.chunks, true); err != nil {
-			t.backlog.replication.withdraw(s.chunks)
+		if _, err = t.enqueue(batch, true); err != nil {
+			t.backlog.replication.withdraw(batch)
 		}
 	}
 	for _, c := range channels {
-		if failed := c.put(s.chunks, true); failed != nil {
-			c.backlog.replication.withdraw(s.chunks)
+		if failed := c.put(batch, true); failed != nil {
+			c.backlog.replication.withdraw(batch)
 			err = failed
 		}
 	}
-	return s, receipt, err
+	return err
 }

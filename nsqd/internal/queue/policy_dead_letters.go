@@ -138,7 +138,7 @@ func (e *enforcer) expireUnlocking() {
 	case to == nil:
 		e.discardExpiredLocked(batch...)
 	default:
-		_, left, err := e.moveQueuedUnlocking(batch, destination{topic: to}, e.countMovedLocked(p))
+		_, left, err := e.moveQueuedUnlocking(batch, e.deadLettersLocked(to, p, batch), e.countMovedLocked(p))
 		e.putBackLocked(left)
 		e.setBlockedLocked(err)
 	}
@@ -153,13 +153,14 @@ func (e *enforcer) movePendingUnlocking() {
 	if to == nil {
 		return
 	}
-	target := destination{topic: to, overLimit: e.saturatedLocked()}
+	overLimit := e.saturatedLocked()
 	var batch []*Message
 	for size := int64(0); e.pending.len() > 0 && len(batch) < moveMessages && size < moveBytes; {
 		m := e.pending.pop()
 		batch, size = append(batch, m), size+m.frameSize()
 	}
-	e.sending = len(batch)
+	target := e.deadLettersLocked(to, p, batch)
+	target.overLimit, e.sending = overLimit, len(batch)
 	_, left, err := e.moveUnlocking(batch, queueSize{}, target, e.countMovedLocked(p))
 	e.sending = 0
 	if e.policy != p {

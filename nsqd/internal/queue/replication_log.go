@@ -134,12 +134,12 @@ func (t *Topic) replicatedQueues(channels []*Channel) (queues []string) {
 }
 
 // replicate appends messages to the log. The caller holds t.putting for reading until it has queued
-// them.
-func (t *Topic) replicate(queues []string, batch []chunk) replication.Receipt {
+// them. For origins, see withOrigins.
+func (t *Topic) replicate(queues []string, batch []chunk, origins [][]byte) replication.Receipt {
 	if len(queues) == 0 {
 		return replication.Receipt{}
 	}
-	return t.backlog.replication.log.Append(toBatches(queues, batch))
+	return t.backlog.replication.log.Append(toBatchesWithOrigins(queues, batch, origins))
 }
 
 // toBatches converts chunks for replication. Unpacked messages are packed, as long as they have the

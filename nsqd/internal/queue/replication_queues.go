@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -65,17 +66,19 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	if err := q.env.health.dataPathError(); err != nil {
 		return err
 	}
-	messages := make(map[string][]*Message)
+	messages, origins := make(map[string][]*Message), make(map[*Message][]byte)
 	for _, b := range batches {
 		for rest := b.Frames; len(rest) > 0; {
 			m := &Message{notBefore: b.Until}
-			rest = m.unpack(rest)
+			if rest = m.unpack(rest); b.Origins {
+				m.Body, origins[m] = replication.CutOrigin(m.Body)
+			}
 			messages[b.Queues[0]] = append(messages[b.Queues[0]], m)
 		}
 	}
 	var stores []*store
 	for _, queue := range slices.Sorted(maps.Keys(messages)) {
-		s, receipt, err := q.put(queue, messages[queue], foreign)
+		s, receipt, err := q.put(queue, messages[queue], origins, foreign)
 		if foreign { // a restore is paced by its own link
 			defer receipt.Wait()
 		}
@@ -91,7 +94,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 
 // put writes messages to the disk queue of a topic or channel, which it creates if necessary, and
 // returns that queue's store. After an error, none of them is queued.
-func (q *replicationQueues) put(queue string, messages []*Message, foreign bool) (_ *store, receipt replication.Receipt, err error) {
+func (q *replicationQueues) put(queue string, messages []*Message, originOf map[*Message][]byte, foreign bool) (_ *store, receipt replication.Receipt, err error) {
 	topic, channel, isChannel := strings.Cut(queue, ":")
 	t, err := q.topics.create(topic, false)
 	if err != nil {
@@ -119,7 +122,13 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 		b.recoverUpTo(highestNumber(messages))
 	}
 	batch := singles(messages)
-	size := diskSize(batch)
+	var origins [][]byte
+	if slices.ContainsFunc(messages, func(m *Message) bool { return len(originOf[m]) > 0 }) {
+		for _, m := range messages {
+			origins = append(origins, originOf[m])
+		}
+	}
+	size := diskSize(batch) + origin.Size(origins)
 	if !q.env.reserve.claim(size, rewriteMargin) {
 		q.env.reserve.yield()
 		return nil, receipt, ErrReserved
@@ -130,10 +139,14 @@ func (q *replicationQueues) put(queue string, messages []*Message, foreign bool)
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
 		return nil, receipt, ErrClosing
 	}
-	receipt = t.replicate(t.replicatedQueues(channels), batch)
-	if _, err = put(batch, true); err != nil && foreign {
-		b.replication.withdraw(batch)
-	}
+	err = t.withOrigins(batch, origins, 1, func() error {
+		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
+		_, err := put(batch, true)
+		if err != nil && foreign {
+			b.replication.withdraw(batch)
+		}
+		return err
+	})
 	return b.store, receipt, err
 }
 

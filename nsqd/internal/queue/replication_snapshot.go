@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -24,6 +25,7 @@ type queueSnapshot struct {
 	parked    *parkedSnapshot // nil if no message is parked
 	disk      *diskqueue.Snapshot
 	deadlines *deadlines
+	origins   *origin.Reader                // nil if the topic had none
 	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
 	stop      func()
 }
@@ -51,6 +53,9 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	b.mu.Unlock()
 	slices.SortFunc(messages, func(a, b *Message) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	s.memory = append(singles(messages), packed...)
+	if t.dead.origins.Len() > 0 {
+		s.origins = t.dead.origins.Reader()
+	}
 	if newestFirst {
 		s.disk.Reverse()
 	}
@@ -94,7 +99,7 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 		}
 		part := s.memory[:n]
 		s.memory = s.memory[n:]
-		return toBatches(s.queues, part), nil
+		return s.batchesOf(part), nil
 	}
 	if s.disk == nil {
 		return nil, io.EOF
@@ -109,7 +114,14 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 	case err != nil:
 		return nil, err
 	}
-	return toBatches(s.queues, batch), nil
+	return s.batchesOf(batch), nil
+}
+
+func (s *queueSnapshot) batchesOf(batch []chunk) []replication.Batch {
+	if s.origins == nil {
+		return toBatches(s.queues, batch)
+	}
+	return toBatchesWithOrigins(s.queues, batch, findOrigins(s.origins, batch))
 }
 
 // withDeadlines returns unread messages with their deadlines.

@@ -2,7 +2,9 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -34,6 +37,8 @@ type Topic struct {
 	// queued in the topic or its channels. See excludePuts.
 	putting iolock.RWMutex
 	ids     idBlock
+
+	dead deadLetterState
 
 	mu           queueMutex
 	backlog      backlog
@@ -72,6 +77,9 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	var st *store
 	if !t.ephemeral {
 		var err error
+		if t.dead.origins, err = origin.Open(filepath.Join(env.opts.DataPath, name+origin.Suffix)); err != nil {
+			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)
+		}
 		if st, err = env.openStore(name, t.syncChannels); err != nil {
 			return nil, err
 		}
@@ -181,7 +189,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 		batch = s.deferred(now.Add(delay).UnixNano())
 	}
 	if len(queues) > 0 {
-		receipt = new(t.replicate(queues, batch))
+		receipt = new(t.replicate(queues, batch, nil))
 	}
 	kept, err := t.fanOut(channels, batch)
 	if err == nil && !kept && receipt == nil { // the replication log keeps a reference too
@@ -356,7 +364,7 @@ func (t *Topic) remove() error {
 	t.mu.Unlock()
 	t.backlog.replication.save()
 	if t.backlog.store != nil {
-		errs = append(errs, t.backlog.store.remove())
+		errs = append(errs, t.backlog.store.remove(), t.dead.origins.Remove())
 	}
 	return errors.Join(errs...)
 }

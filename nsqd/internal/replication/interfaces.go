@@ -14,6 +14,8 @@ type Batch struct {
 	Queues []string
 	Frames []byte // one or more messages in the format of the disk queue
 	Until  int64  // deferral deadline, in Unix nanoseconds; 0 if not deferred
+
+	Origins bool // the frames include the origins of dead letters; see AppendWithOrigin
 }
 
 // A Queue describes a durable topic or channel.

@@ -270,7 +270,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		wanted := keys[i].Intersect(need).Intersect(&own.unfinished)
 		if b.Frames = selectFrames(b.Frames, keys[i], wanted); len(b.Frames) > 0 {
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
-			l.out.add(putRecord(b))
+			l.out.add(putRecord(b.forRevision(l.remote.Revision)))
 			signal(l.urgent)
 		}
 		need.RemoveAll(keys[i])
@@ -391,7 +391,7 @@ func (l *Link) restore(reply []byte) error {
 		}
 		for _, to := range slices.Sorted(maps.Keys(missing)) {
 			if frames := selectFrames(r.frames, keys, missing[to]); len(frames) > 0 {
-				batches = append(batches, Batch{Queues: []string{to}, Frames: frames, Until: r.until})
+				batches = append(batches, r.batch([]string{to}, frames))
 			}
 		}
 	}

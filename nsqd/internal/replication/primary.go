@@ -115,7 +115,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	if l == nil {
 		return Receipt{}
 	}
-	req := l.out.add(putRecord(b))
+	req := l.out.add(putRecord(b.forRevision(l.remote.Revision)))
 	req.position = p.position
 	signal(l.urgent)
 	return Receipt{req, topicOf(b.Queues[0])}

@@ -23,8 +23,9 @@ const (
 
 	// revision is the revision of the protocol that both sides announce in the greeting. Version 0.5.0 has
 	// revision 0. Revision 1 adds progress reports, the flags flagPending and flagRefused, finishes and
-	// requestRelease in read-only sessions, and the renewal of the record.
-	revision = 1
+	// requestRelease in read-only sessions, and the renewal of the record. Revision 2 adds recordPutOrigins.
+	revision        = 2
+	originsRevision = 2
 )
 
 type requestKind byte
@@ -76,6 +77,8 @@ type summary struct {
 
 	Full    bool `json:"full,omitempty"`    // the holder has no disk space for the stream
 	Surplus bool `json:"surplus,omitempty"` // it also asks for requestRelease
+
+	Revision int `json:"revision,omitempty"` // absent before revision 2
 
 	ledger ledger
 }

@@ -22,6 +22,9 @@ const (
 	recordQueue      recordKind = 4 // a queue exists, is paused or was deleted
 	recordUnfinished recordKind = 5 // lists unfinished messages of a queue without their bodies
 	recordLost       recordKind = 6 // lists lost messages of a queue; only in a primary's ledger
+
+	// recordPutOrigins is the encoded kind of a recordPut with origins.
+	recordPutOrigins recordKind = 7
 )
 
 const (
@@ -33,11 +36,12 @@ const (
 // A record is one change of the queues. It is encoded as its kind, a 4-byte length, the names of its
 // queues and the fields of its kind.
 type record struct {
-	kind   recordKind
-	queues []string      // one, except in a recordPut
-	keys   []idset.Range // derived from frames in a recordPut
-	frames []byte
-	flags  byte
+	kind    recordKind
+	queues  []string      // one, except in a recordPut
+	keys    []idset.Range // derived from frames in a recordPut
+	frames  []byte
+	flags   byte
+	origins bool // see Batch.Origins
 	delivery
 }
 
@@ -59,7 +63,11 @@ const (
 var errRecord = errors.New("a replication record is truncated or corrupt")
 
 func (r record) appendTo(b []byte) []byte {
-	b = append(b, byte(r.kind), 0, 0, 0, 0)
+	kind := r.kind
+	if r.origins {
+		kind = recordPutOrigins
+	}
+	b = append(b, byte(kind), 0, 0, 0, 0)
 	start := len(b)
 	b = binary.AppendUvarint(b, uint64(len(r.queues)))
 	for _, q := range r.queues {
@@ -80,7 +88,12 @@ func (r record) appendTo(b []byte) []byte {
 }
 
 func putRecord(b Batch) record {
-	return record{kind: recordPut, queues: b.Queues, frames: b.Frames, delivery: delivery{until: b.Until}}
+	return record{kind: recordPut, queues: b.Queues, frames: b.Frames, origins: b.Origins, delivery: delivery{until: b.Until}}
+}
+
+// batch returns a batch with some of the frames of a recordPut.
+func (r record) batch(queues []string, frames []byte) Batch {
+	return Batch{Queues: queues, Frames: frames, Until: r.until, Origins: r.origins}
 }
 
 func requeueRecord(queue string, key uint64, d delivery) record {
@@ -123,6 +136,9 @@ func decodeRecords(b []byte) ([]record, error) {
 }
 
 func decodeRecord(kind recordKind, b []byte) (r record, err error) {
+	if kind == recordPutOrigins {
+		kind, r.origins = recordPut, true
+	}
 	r.kind = kind
 	count, n := binary.Uvarint(b)
 	if n <= 0 || count == 0 || count > 1 && kind != recordPut {
@@ -150,6 +166,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 	case recordPut:
 		r.frames = b
 		r.keys, ok = keysOf(nil, b)
+		ok = ok && (!r.origins || validOrigins(b))
 	case recordRequeue:
 		if attempts, n := binary.Uvarint(b); n > 0 {
 			r.attempts = uint16(attempts)

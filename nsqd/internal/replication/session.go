@@ -117,7 +117,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	s.copy, c.session, c.heard, c.problem, c.primaryDown = c, s, o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
-	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken}
+	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision}
 	if c.store == nil { // a read-only session without a copy
 		c.released = full != nil
 		return appendWithHeader(response, own), nil
@@ -355,7 +355,7 @@ func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 		return nil, err
 	}
 	for _, b := range firstBytes(batches, fetchLimit) {
-		response = putRecord(b).appendTo(response)
+		response = putRecord(b.forRevision(s.hello.Revision)).appendTo(response)
 	}
 	return response, nil
 }

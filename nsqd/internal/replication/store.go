@@ -292,7 +292,7 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches
 				if keys.RemoveAll(all); keys.Empty() {
 					delete(wanted, queue)
 				}
-				batches = s.ledger[queue].appendBatches(batches, queue, frames, r.until)
+				batches = s.ledger[queue].appendBatches(batches, r.batch([]string{queue}, frames))
 				if size += len(frames); size >= readLimit || len(wanted) == 0 {
 					return batches, nil
 				}
@@ -315,10 +315,9 @@ func (seg *segment) lacks(missing map[string]*idset.Set) error {
 	return fmt.Errorf("%w: %s lacks messages of %s", errDamaged, seg.name, slices.Min(slices.Collect(maps.Keys(missing))))
 }
 
-// appendBatches appends the messages in frames, with the delivery states that a records.
-func (a *account) appendBatches(batches []Batch, queue string, frames []byte, until int64) []Batch {
-	plain := Batch{Queues: []string{queue}, Frames: frames, Until: until}
-	if len(a.deliveries) > 0 {
+// appendBatches appends the messages of plain, with the delivery states that a records.
+func (a *account) appendBatches(batches []Batch, plain Batch) []Batch {
+	if frames := plain.Frames; len(a.deliveries) > 0 {
 		plain.Frames = nil
 		for key, frame := range eachFrame(frames) {
 			d, requeued := a.deliveries[key]
@@ -328,7 +327,7 @@ func (a *account) appendBatches(batches []Batch, queue string, frames []byte, un
 			}
 			frame = slices.Clone(frame)
 			binary.BigEndian.PutUint16(frame[attemptsOffset:], max(d.attempts, binary.BigEndian.Uint16(frame[attemptsOffset:])))
-			batches = append(batches, Batch{Queues: plain.Queues, Frames: frame, Until: d.until})
+			batches = append(batches, Batch{Queues: plain.Queues, Frames: frame, Until: d.until, Origins: plain.Origins})
 		}
 	}
 	if len(plain.Frames) > 0 {

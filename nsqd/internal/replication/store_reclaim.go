@@ -151,7 +151,7 @@ func extract(r record, wanted map[string]*idset.Set) (records []record) {
 	}
 	for _, g := range groups {
 		if len(g.queues) > 0 {
-			records = append(records, putRecord(Batch{Queues: g.queues, Frames: selectFrames(r.frames, all, g.keys), Until: r.until}))
+			records = append(records, putRecord(r.batch(g.queues, selectFrames(r.frames, all, g.keys))))
 		}
 	}
 	return records

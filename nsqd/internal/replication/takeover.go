@@ -128,7 +128,11 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 // importPart moves messages of one queue from the copy into this nsqd's queues. mu is held.
 func (c *heldCopy) importPart(queue string, batches []Batch) error {
 	o := c.r.o
-	if err := o.Queues.Import(batches); err != nil {
+	err := c.createSources(batches)
+	if err == nil {
+		err = o.Queues.Import(batches)
+	}
+	if err != nil {
 		f := importFailure{err: fmt.Errorf("queue the messages of %s: %w", queue, err), delay: pollInterval}
 		if isDiskFull(err) {
 			f.err = ErrNoSpace
@@ -217,13 +221,18 @@ func (c *heldCopy) forgetFinishes() error {
 }
 
 // queuesInUse returns the existing queues of the topics that have messages in any of their queues.
-func (l ledger) queuesInUse() (queues []Queue) {
+func (l ledger) queuesInUse() []Queue {
 	used := make(map[string]bool)
 	for name, a := range l {
 		used[topicOf(name)] = used[topicOf(name)] || !a.unfinished.Empty()
 	}
+	return l.queuesOf(used)
+}
+
+// queuesOf returns the existing queues of the topics.
+func (l ledger) queuesOf(topics map[string]bool) (queues []Queue) {
 	for _, name := range l.names() {
-		if a := l[name]; used[topicOf(name)] && (!a.deleted() || !a.unfinished.Empty()) {
+		if a := l[name]; topics[topicOf(name)] && (!a.deleted() || !a.unfinished.Empty()) {
 			queues = append(queues, Queue{name, a.flags&flagPaused != 0})
 		}
 	}

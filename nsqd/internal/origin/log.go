@@ -1,0 +1,343 @@
+package origin
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
+)
+
+const (
+	// Suffix follows the name of the topic in the name of a Log's file.
+	Suffix = ".origins.dat"
+	// rewriteSuffix follows the name of that file while Retain writes its successor.
+	rewriteSuffix = ".tmp"
+
+	// maxExtent bounds the bytes that one entry of the index covers, and that one lookup reads.
+	maxExtent = 4 * maxBlock
+	// cachedExtents is the number of extents that a Reader keeps.
+	cachedExtents = 4
+)
+
+// ErrRemoved is returned by Append after Remove.
+var ErrRemoved = errors.New("the topic was deleted")
+
+// A Log is the append-only file with the origins of one topic's dead letters. Its index takes about 32 bytes
+// of memory per thousand entries. It has no file while it is empty, and keeps none open. It is safe for
+// concurrent use.
+type Log struct {
+	path    string       // read-only
+	entries atomic.Int64 // index.count, plus the entries of an Append in progress
+
+	mu iolock.Mutex
+	index
+	generation int  // changes whenever an offset may get another content
+	listed     bool // the file's directory entry is durable
+	removed    bool
+}
+
+// An index locates the entries in a file.
+type index struct {
+	extents []extent
+	count   int64 // of entries
+	end     int64 // the offset of the next block
+}
+
+// An extent is a part of the file whose entries have IDs from lowest to highest. IDs are mostly appended
+// in ascending order, so few extents overlap.
+type extent struct {
+	start, end      int64
+	lowest, highest uint64
+}
+
+// add indexes the blocks in b, which is at the given offset of the file. It returns where in b the last
+// block ends, and the highest format.
+func (x *index) add(offset int64, b []byte) (used, highestFormat int) {
+	for at, blk := range blocksIn(b) {
+		used, highestFormat = at+len(blk), max(highestFormat, blk.format())
+		if n := len(x.extents); n == 0 || offset+int64(used)-x.extents[n-1].start > maxExtent {
+			x.extents = append(x.extents, extent{start: offset + int64(at), lowest: math.MaxUint64})
+		}
+		last := &x.extents[len(x.extents)-1]
+		last.end = offset + int64(used)
+		for e := range blk.entries {
+			last.lowest, last.highest = min(last.lowest, e.ID), max(last.highest, e.ID)
+			x.count++
+		}
+	}
+	x.end = offset + int64(len(b))
+	return used, highestFormat
+}
+
+// Open indexes the file at path, which need not exist. It skips the parts that are damaged or unreadable.
+func Open(path string) (*Log, error) {
+	l := &Log{path: path}
+	f, err := datadir.OpenFile(path, os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
+		return l, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	datadir.Remove(path + rewriteSuffix) // only a crash leaves one, and the next Retain overwrites it
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	window := make([]byte, 2*maxExtent)
+	for offset := int64(0); offset < info.Size(); {
+		n, _ := f.ReadAt(window, offset) // an unreadable part counts as damaged
+		used, found := l.add(offset, window[:n])
+		if found > format {
+			return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, found, format)
+		}
+		offset += int64(max(used, len(window)-maxBlock)) // the window may end within a block
+	}
+	l.end = info.Size()
+	l.entries.Store(l.count)
+	return l, nil
+}
+
+// Len returns the number of entries, including obsolete ones. It does not wait for I/O. A nil Log is empty.
+func (l *Log) Len() int64 {
+	if l == nil {
+		return 0
+	}
+	return l.entries.Load()
+}
+
+// Append stores the entries durably, and then calls queue, which queues their messages. If queue returns
+// false, the entries are removed again. queue must not use the Log. After an error, it is not called.
+func (l *Log) Append(entries []Entry, queue func() bool) error {
+	b := appendBlocks(nil, entries)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.removed {
+		return ErrRemoved
+	}
+	err := l.writeLocked(b)
+	if err == nil {
+		l.entries.Add(int64(len(entries))) // first, so that whoever sees a message looks for its origin
+		if queue() {
+			l.add(l.end, b)
+			return nil
+		}
+		l.entries.Store(l.count)
+	}
+	// After a failure to remove them, the next Append overwrites the entries.
+	if l.end > 0 {
+		datadir.Truncate(l.path, l.end)
+	} else {
+		l.listed = false
+		datadir.Remove(l.path)
+	}
+	return err
+}
+
+func (l *Log) writeLocked(b []byte) error {
+	f, err := datadir.OpenFile(l.path, os.O_WRONLY|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt(b, l.end); err == nil {
+		err = f.SyncData()
+	}
+	if err = errors.Join(err, f.Close()); err == nil && !l.listed {
+		err = datadir.SyncDir(filepath.Dir(l.path))
+		l.listed = err == nil
+	}
+	return err
+}
+
+// readLocked returns the entries of an extent. A file that is missing or too short counts as damaged.
+func (l *Log) readLocked(x extent) (entries []Entry, err error) {
+	f, err := datadir.OpenFile(l.path, os.O_RDONLY)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b := make([]byte, x.end-x.start)
+	n, err := f.ReadAt(b, x.start)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	for _, blk := range blocksIn(b[:n]) {
+		entries = slices.AppendSeq(entries, blk.entries)
+	}
+	return entries, nil
+}
+
+// Queued returns the number of entries whose messages have been queued. It waits for an Append in progress.
+func (l *Log) Queued() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.count
+}
+
+// Size returns the size of the file in bytes.
+func (l *Log) Size() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end
+}
+
+// Retain removes those of the first n entries whose ID needed rejects. n must be a result of Queued from
+// after the previous Retain. An error leaves the needed entries readable.
+func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.removed {
+		return nil
+	}
+	var kept index
+	var f datadir.File // is created for the first entry, so that a full disk can be freed
+	err := l.eachNeededLocked(n, needed, func(b []byte) (err error) {
+		if f == nil {
+			if f, err = datadir.OpenFile(l.path+rewriteSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC); err != nil {
+				return err
+			}
+		}
+		kept.add(kept.end, b)
+		_, err = f.Write(b)
+		return err
+	})
+	if err == nil && kept.count == 0 {
+		return l.clearLocked()
+	} else if kept.count == 0 {
+		return err
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = datadir.Rename(l.path+rewriteSuffix, l.path)
+	}
+	if err != nil {
+		datadir.Remove(l.path + rewriteSuffix) // the first error is reported
+		return err
+	}
+	l.replaceLocked(kept)
+	return nil
+}
+
+// eachNeededLocked calls write with the blocks of the entries that Retain keeps.
+func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func([]byte) error) error {
+	// Damage hides entries, so the later ones are counted from the end. That never selects too few of them.
+	later := l.count - n
+	firstLater := len(l.extents)
+	skip := 0 // the entries of that extent that are among the first n
+	for later > 0 && firstLater > 0 {
+		firstLater--
+		entries, err := l.readLocked(l.extents[firstLater])
+		if err != nil {
+			return err
+		}
+		later -= int64(len(entries))
+		skip = int(max(0, -later))
+	}
+	for i, x := range l.extents {
+		entries, err := l.readLocked(x)
+		if err != nil {
+			return err
+		}
+		kept := entries[:0]
+		for j, e := range entries {
+			if i > firstLater || i == firstLater && j >= skip || needed(e.ID) {
+				kept = append(kept, e)
+			}
+		}
+		if len(kept) > 0 {
+			if err := write(appendBlocks(nil, kept)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// replaceLocked adopts the index of a new file. A crash may still bring back the old one, so the next Append
+// syncs the directory.
+func (l *Log) replaceLocked(x index) {
+	l.index, l.listed = x, false
+	l.generation++
+	l.entries.Store(x.count)
+}
+
+func (l *Log) clearLocked() error {
+	if err := datadir.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	l.replaceLocked(index{})
+	return nil
+}
+
+// Remove deletes the file. The Log accepts no more entries.
+func (l *Log) Remove() error {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.removed = true
+	return l.clearLocked()
+}
+
+// A Reader looks up origins. It caches the parts of the file that it has read last, so it is fast for
+// messages in queue order. It is for one goroutine.
+type Reader struct {
+	log    *Log
+	cached []cachedExtent // the most recently read comes first
+}
+
+type cachedExtent struct {
+	extent
+	generation int
+	origins    map[Key][]byte
+}
+
+// Reader returns a new Reader. l may be nil.
+func (l *Log) Reader() *Reader { return &Reader{log: l} }
+
+// Find returns the encoded origin of a message, or nil if it has none. The caller must not modify it.
+func (r *Reader) Find(key Key) ([]byte, error) {
+	l := r.log
+	if l.Len() == 0 {
+		return nil, nil
+	}
+	for _, c := range r.cached {
+		if found := c.origins[key]; found != nil {
+			return found, nil
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range l.extents {
+		if key.ID < x.lowest || key.ID > x.highest ||
+			slices.ContainsFunc(r.cached, func(c cachedExtent) bool { return c.extent == x && c.generation == l.generation }) {
+			continue
+		}
+		entries, err := l.readLocked(x)
+		if err != nil {
+			return nil, fmt.Errorf("read the origins of dead letters: %w", err)
+		}
+		c := cachedExtent{x, l.generation, make(map[Key][]byte, len(entries))}
+		for _, e := range entries {
+			c.origins[e.Key] = e.Origin
+		}
+		r.cached = slices.Insert(r.cached[:min(len(r.cached), cachedExtents-1)], 0, c)
+		if found := c.origins[key]; found != nil {
+			return found, nil
+		}
+	}
+	return nil, nil
+}
