@@ -87,6 +87,7 @@ func (w *world) queued() (counts map[channel]int, places []string) {
 			if t.Depth > 0 {
 				places = append(places, fmt.Sprintf("%d in %s on %v", t.Depth, t.Name, h))
 			}
+			before := counts[ordersA]
 			for _, c := range w.channels() {
 				if c.topic == t.Name {
 					counts[c.account()] += int(t.Depth)
@@ -100,6 +101,9 @@ func (w *world) queued() (counts map[channel]int, places []string) {
 				if counts[channel{t.Name, c.Name}.account()] += n; n > 0 {
 					places = append(places, fmt.Sprintf("%d in %s/%s on %v", n, t.Name, c.Name, h))
 				}
+			}
+			if w.Shared && t.Name == deadLetters.topic { // an upper bound for either source
+				counts[ordersB] += counts[ordersA] - before
 			}
 		}
 	}

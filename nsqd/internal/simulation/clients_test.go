@@ -39,7 +39,7 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 			if c == ordersOld || c == ordersB && w.Backlog || c == deadLetters && (w.Backlog || w.Abandoned) {
 				<-w.backlog.Done()
 			}
-			if slices.Contains(w.channels(), c) {
+			if slices.Contains(w.channels(), c) && (c != deadLetters || !w.Shared) {
 				w.reconnect(p, func(conn *clientConn) error { return w.consume(conn, c, rng) })
 			}
 		})
@@ -137,7 +137,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 		}
 		failing := m != nil && w.backlog.Err() == nil && c != deadLetters
 		switch luck := rng.IntN(100); {
-		case failing && c == ordersA && w.MaxAttempts && m.serial%7 == 0: // becomes a dead letter
+		case failing && w.fails(c, m): // becomes a dead letter
 			fmt.Fprintf(conn, "REQ %s %d\n", id, between(rng, 10*time.Millisecond, 2*time.Second).Milliseconds())
 		case failing && w.Requeues && attempts < maxAttempts && luck < 5:
 			fmt.Fprintf(conn, "REQ %s %d\n", id, pick(rng, 0, 500, 20_000))

@@ -33,6 +33,7 @@ type config struct {
 
 	MaxAttempts     bool // on orders/a
 	MaxAge          bool // on orders/a
+	Shared          bool // MaxAttempts also applies to orders/b; see dead_letters_test.go
 	Reject          bool // on orders/b
 	DeadLetterLimit bool
 	DropOldest      bool // on events/a
@@ -69,6 +70,7 @@ func newConfig(rng *rand.Rand) config {
 			c.Actions = append(c.Actions, a.name)
 		}
 	}
+	c.Shared = c.MaxAttempts && often()
 	return c
 }
 
@@ -90,8 +92,15 @@ func (c config) policies() (all []policy.Policy) {
 	if c.MaxAttempts || c.MaxAge {
 		all = append(all, source)
 	}
+	second := policy.Policy{Selector: ordersB.selector()}
 	if c.Reject {
-		all = append(all, policy.Policy{Selector: ordersB.selector(), MaxBytes: int64(maxDepth * c.LargestBody), Overflow: policy.Reject})
+		second.MaxBytes, second.Overflow = int64(maxDepth*c.LargestBody), policy.Reject
+	}
+	if c.Shared {
+		second.MaxAttempts, second.DeadLetterTopic = maxAttempts, deadLetters.topic
+	}
+	if c.Reject || c.Shared {
+		all = append(all, second)
 	}
 	if c.DeadLetterLimit {
 		all = append(all, policy.Policy{Selector: deadLetters.selector(), MaxDepth: 10, Overflow: policy.Reject})
@@ -110,7 +119,7 @@ var (
 	ordersB     = channel{"orders", "b"}
 	ordersOld   = channel{"orders", "old"}
 	eventsA     = channel{"events", "a"}
-	deadLetters = channel{"unprocessed", "a"} // of orders/a; a catch-up sends it last
+	deadLetters = channel{"unprocessed", "a"} // of orders/a, and with Shared of orders/b; a catch-up sends it last
 )
 
 func (c channel) String() string            { return c.topic + "/" + c.name }

@@ -6,10 +6,12 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/testhook"
 )
 
@@ -331,6 +333,9 @@ func (w *world) corrupt(h *host, rng *rand.Rand) bool {
 	}
 	h.set(&h.damaged, true)
 	path, offset := h.currentDisk().corrupt()
+	if strings.HasSuffix(path, origin.Suffix) {
+		w.originsCorrupt.Store(true)
+	}
 	w.record("%s is corrupt at offset %d", path, offset)
 	w.last(rng)
 	return w.restart(h, rng) // nsqd verifies its files at a start

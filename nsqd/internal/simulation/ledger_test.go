@@ -34,6 +34,7 @@ type message struct {
 	acknowledged time.Time // zero if the publish failed or is pending
 	faultsBefore int       // ledger.ended at the publish
 
+	moved     bool // see noteMoved
 	protected bool // it has had two copies
 	durable   bool // each of its copies was synced
 	fates     map[channel]*fate

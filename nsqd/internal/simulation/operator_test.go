@@ -129,6 +129,9 @@ func (w *world) cleanUp() {
 		if p := h.serving(); p != nil && w.AfterStop == 0 {
 			w.takeOverStopped(p)
 		}
+		if w.Shared && h.serving() != nil {
+			w.returnDeadLetters(h)
+		}
 	}
 	if w.oldState.Load() == oldMayReturn {
 		w.admin.DeleteChannel(w.running, to, ordersOld.topic, ordersOld.name)
@@ -218,6 +221,8 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	for _, m := range messages {
 		if ids = append(ids, m.ID); verb == "delete" {
 			w.ledger.excuseBody(removed, ordersA, m.Body)
+		} else if verb == "move" {
+			w.ledger.noteMoved(m.Body)
 		}
 		w.ledger.expedite(m.Body)
 	}
@@ -226,7 +231,10 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	return n > 0
 }
 
-func (w *world) redrive(h *host, _ *rand.Rand) bool {
+func (w *world) redrive(h *host, rng *rand.Rand) bool {
+	if w.Shared || rng.IntN(2) == 0 {
+		return w.redriveToSources(h, rng)
+	}
 	var moved int64
 	r := clusterinfo.Redrive{Topic: deadLetters.topic, Queues: []string{"", deadLetters.name}, To: ordersA.topic, ToChannel: ordersA.name}
 	err := w.admin.Redrive(w.faulty, h.httpAddress(), r, 100, func(n int64) { moved += n })

@@ -48,6 +48,8 @@ type world struct {
 	temporary atomic.Int32   // the temporary faults that are in effect
 	oldState  atomic.Int32   // see deleteChannel
 	emptying  atomic.Int32   // see emptyChannel
+	// originsCorrupt is set once a fault has hit a file with the origins of dead letters.
+	originsCorrupt atomic.Bool
 	// lostStopped has the IDs of the retired nsqds that may have announced a graceful stop.
 	lostStopped sync.Map
 
