@@ -68,6 +68,7 @@ var routeRoles = map[string]auth.Role{
 	"GET /topics/{topic}/{channel}": auth.Viewer,
 	"POST /theme":                   auth.Viewer,
 
+	"GET /dead-letters":              auth.Operator,
 	"GET /waiting":                   auth.Operator,
 	"POST /known":                    auth.Operator,
 	"POST /lookup":                   auth.Operator,
@@ -77,6 +78,7 @@ var routeRoles = map[string]auth.Role{
 	"POST /waiting":                  auth.Operator,
 
 	"POST /cluster":      auth.Admin,
+	"POST /dead-letters": auth.Admin,
 	"POST /nodes/{node}": auth.Admin,
 	"POST /policies":     auth.Admin,
 }

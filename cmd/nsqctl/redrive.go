@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +17,6 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
-	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -24,67 +25,63 @@ const progressInterval = time.Second
 
 // redriveOptions holds the argument and flags of redrive.
 type redriveOptions struct {
-	source, from string
-	to, channel  string
-	limit        int64
-	yes, dry     bool
+	deadLetterFlags
+	to, channel string
+	limit       int64
+	yes, dry    bool
 }
 
 func newRedriveCommand(p *program) *cobra.Command {
 	var o redriveOptions
 	cmd := &cobra.Command{
-		Use: "redrive SOURCE --to=TOPIC --channel=CHANNEL", Short: "Move the messages of a dead-letter topic back into one channel",
-		Example: examples("nsqctl redrive orders.dead --to=orders --channel=billing", "nsqctl redrive orders.dead --to=orders --channel=billing --limit=100 --dry-run"),
-		Long: "Moves the ready messages of topic SOURCE into one existing channel, on every nsqd.\n" +
-			"Other channels of the destination topic receive nothing. If SOURCE has one durable\n" +
-			"channel, its messages are moved too; if it has several, use --from-channel.\n\n" +
-			"Each nsqd moves at most as many messages as it held at the start, so a message\n" +
-			"that fails again stays in SOURCE. It is safe to interrupt the command and to run\n" +
-			"it again. It asks for confirmation only if the destination's drop-oldest limit\n" +
-			"may discard messages.",
-		Args: exactly("SOURCE"), ValidArgsFunction: p.completeOneTopic,
+		Use: "redrive DEAD_LETTER_TOPIC", Short: "Return dead letters to the channels that they came from",
+		Example: examples("nsqctl redrive orders.dead", "nsqctl redrive orders.dead --source=orders/billing --since=2h --dry-run",
+			"nsqctl redrive orders.dead --to=orders --channel=billing --limit=100"),
+		Long: "Returns each ready message of a dead-letter topic to its source channel, on every\n" +
+			"nsqd. Other channels receive nothing. If the topic has one durable channel, its\n" +
+			"messages are moved too; if it has several, use --from-channel.\n\n" +
+			"--to and --channel name one existing channel as the destination, which messages of\n" +
+			"unknown origin need. If that channel is one of the sources, the other sources'\n" +
+			"messages stay, unless --source selects them.\n\n" +
+			"A message that fails again is not moved twice. It is safe to interrupt the command\n" +
+			"and to run it again. It asks for confirmation if it takes messages from consumers,\n" +
+			"gives them to another channel, or may exceed a drop-oldest limit.",
+		Args: exactly("DEAD_LETTER_TOPIC"), ValidArgsFunction: p.completeOneTopic,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.source = args[0]
+			if err := o.parse(cmd, args[0]); err != nil {
+				return err
+			}
 			if err := o.validate(cmd); err != nil {
 				return err
 			}
 			return p.redrive(cmd.Context(), &o)
 		},
 	}
+	o.register(p, cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&o.to, "to", "", "destination `topic` (required)")
-	flags.StringVar(&o.channel, "channel", "", "`name` of the destination channel (required)")
-	flags.StringVar(&o.from, "from-channel", "", "take the messages only from the channel of SOURCE with this `name`")
-	flags.Int64Var(&o.limit, "limit", 0, "move at most this `number` of messages in total")
+	flags.StringVar(&o.to, "to", "", "destination `topic`, instead of each message's source; requires --channel")
+	flags.StringVar(&o.channel, "channel", "", "`name` of the destination channel; requires --to")
+	flags.Var(decimal[int64]{&o.limit}, "limit", "move at most this `number` of messages in total")
 	addConfirmFlags(cmd, &o.yes, &o.dry)
 	cmd.RegisterFlagCompletionFunc("to", p.completeTopics)
 	cmd.RegisterFlagCompletionFunc("channel", func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		return p.completeChannels(cmd, []string{o.to}, word)
 	})
-	cmd.RegisterFlagCompletionFunc("from-channel", func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
-		return p.completeChannels(cmd, append(args, "")[:1], word)
-	})
 	return cmd
 }
 
-// validate checks the options, and replaces an omitted limit by the largest one.
+// validate checks the destination and the limit, and replaces an omitted limit by the largest one.
 func (o *redriveOptions) validate(cmd *cobra.Command) error {
-	if o.to == "" || o.channel == "" {
-		return usageError("usage: "+cmd.UseLine(), "--to and --channel are required")
-	}
-	names := [][2]string{{"topic", o.source}, {"topic", o.to}, {"channel", o.channel}}
-	if cmd.Flags().Changed("from-channel") {
-		names = append(names, [2]string{"channel", o.from})
-	}
-	for _, n := range names {
-		if kind, name := n[0], n[1]; !wire.ValidChannel(name) { // the rule for topics is the same
-			return invalidName(kind, name)
-		} else if wire.Ephemeral(name) {
-			return usageError("", "%s %s is ephemeral; the source and the destination must be durable", kind, name)
+	if cmd.Flags().Changed("to") || cmd.Flags().Changed("channel") {
+		if o.to == "" || o.channel == "" {
+			return usageError("omit both to return each message to its source, or select a source with --source=TOPIC/CHANNEL", "--to and --channel are required together")
+		}
+		if err := cmp.Or(durableName("topic", o.to), durableName("channel", o.channel)); err != nil {
+			return err
 		}
 	}
 	switch {
-	case o.source == o.to && (o.from == "" || o.from == o.channel):
+	case o.topic == o.to && (o.from == "" || o.from == o.channel):
 		return usageError("to move messages within one topic, name another channel with --from-channel", "the source and the destination must differ")
 	case !cmd.Flags().Changed("limit"):
 		o.limit = math.MaxInt64
@@ -98,12 +95,14 @@ func (o *redriveOptions) validate(cmd *cobra.Command) error {
 type redriveResult struct {
 	NSQD     string `json:"nsqd"`
 	Queued   int64  `json:"queued"`   // ready messages in the source at the start
-	Selected int64  `json:"selected"` // the part of Queued within --limit
+	Selected int64  `json:"selected"` // the part of Queued that matches, within --limit
 	Moved    int64  `json:"moved"`
 	Outcome  string `json:"outcome"` // planned (--dry-run), done, interrupted, failed, or unknown (more may have moved)
 	Error    string `json:"error,omitempty"`
 	err      error
 	took     time.Duration
+	plain    bool                         // all messages move and none has an origin, which older nsqds also support
+	groups   clusterinfo.DeadLetterGroups // the moved messages, unless plain
 }
 
 func (r *redriveResult) fail(err error) {
@@ -136,40 +135,59 @@ func (pl *redrivePlan) totals() (selected, moved int64) {
 	return selected, moved
 }
 
-// describe names n messages with their source and destination.
-func (pl *redrivePlan) describe(n int64) string {
-	return fmt.Sprintf("%s from %s to %s", format.Count(n, "message"), pl.Topic, pl.destination())
+// describe names n messages with their source and destination. groups lists their origins, or more.
+func (pl *redrivePlan) describe(n int64, groups clusterinfo.DeadLetterGroups) string {
+	to := "their sources"
+	if pl.To != "" {
+		to = pl.destination()
+	} else if n > 0 && n == groups.Total() {
+		to = groups.Sources()
+	}
+	return fmt.Sprintf("%s from %s to %s", format.Count(n, "message"), pl.Topic, to)
+}
+
+// describeMoved is describe for the messages that the redrive has moved.
+func (pl *redrivePlan) describeMoved() string {
+	var groups clusterinfo.DeadLetterGroups
+	for _, r := range pl.results {
+		groups = groups.Add(r.groups)
+	}
+	_, moved := pl.totals()
+	return pl.describe(moved, groups)
 }
 
 func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
-	v, err := p.channelView(ctx, o.source)
+	s, err := p.deadLetters(ctx, &o.deadLetterFlags)
 	if err != nil {
 		return err
 	}
-	if v, err = p.daemons.client.CompleteChannels(ctx, v, o.to); err != nil {
-		return interrupted(ctx, &failure{exitUnreachable, fmt.Errorf("read the registered channels: %w", err), "see nsqctl doctor"})
+	var destination *clusterinfo.Channel
+	if o.to != "" {
+		v, err := p.daemons.client.CompleteChannels(ctx, s.view, o.to)
+		if err != nil {
+			return interrupted(ctx, &failure{exitUnreachable, fmt.Errorf("read the registered channels: %w", err), "see nsqctl doctor"})
+		}
+		if destination, err = channelOf(v, o.to, o.channel); err != nil {
+			return err
+		}
 	}
-	plan, err := planRedrive(v, o)
-	if err != nil {
-		return err
-	}
+	plan := planRedrive(s, s.count(ctx, p.daemons.client), destination, o)
 	for _, note := range plan.notes {
 		p.console.note("%s", note)
 	}
 	selected, _ := plan.totals()
 	if o.dry {
-		p.console.note("would move %s; nothing was changed (--dry-run)", plan.describe(selected))
+		p.console.note("would move %s; nothing was changed (--dry-run)", plan.describe(selected, plan.planned))
 		return p.console.showRedrive(plan)
 	}
-	if plan.discards > 0 {
-		if err := p.console.confirm(ctx, o.yes, "Move "+plan.describe(selected)+"?"); err != nil {
+	if selected > 0 && (plan.risky || plan.doubtful && p.console.interactive()) {
+		if err := p.console.confirm(ctx, o.yes, "Move "+plan.describe(selected, plan.planned)+"?"); err != nil {
 			return err
 		}
 	}
 	p.runRedrive(ctx, plan)
-	_, moved := plan.totals()
-	p.console.note("moved %s", plan.describe(moved))
-	p.recordRedrive(ctx, v, plan)
+	p.console.note("moved %s", plan.describeMoved())
+	p.recordRedrive(ctx, s.view, plan)
 	return p.console.showRedrive(plan)
 }
 
@@ -189,10 +207,21 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 		if r.err != nil {
 			return
 		}
-		err := p.daemons.client.Redrive(ctx, r.NSQD, plan.Redrive, r.Selected, func(n int64) {
+		count := func(n int64) {
 			r.Moved += n
 			moved.Add(n)
-		})
+		}
+		var err error
+		if r.plain {
+			queues := slices.Clone(plan.Queues)
+			slices.Reverse(queues) // the channel has the older messages
+			err = p.daemons.client.Redrive(ctx, r.NSQD, clusterinfo.Redrive{Topic: plan.Topic, Queues: queues, To: plan.To, ToChannel: plan.ToChannel}, r.Selected, count)
+		} else {
+			err = p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, plan.DeadLetterChange, r.Selected, func(batch clusterinfo.DeadLetterGroups) {
+				r.groups = r.groups.Add(batch)
+				count(batch.Total())
+			})
+		}
 		if r.Outcome, r.took = "done", time.Since(start); err != nil {
 			r.fail(interrupted(ctx, err))
 		}
@@ -205,7 +234,7 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 func (p *program) recordRedrive(ctx context.Context, v *clusterinfo.View, plan *redrivePlan) {
 	selected, moved := plan.totals()
 	changed := moved > 0
-	e := cluster.Event{Action: "redrive_messages", Topic: plan.To, Channel: plan.ToChannel}
+	e := cluster.Event{Action: "redrive_messages", Topic: cmp.Or(plan.To, plan.Topic), Channel: plan.ToChannel}
 	for _, r := range plan.results {
 		changed = changed || errors.Is(r.err, clusterinfo.ErrUnknownOutcome)
 		if len(e.Results) < maxRecorded {
@@ -213,7 +242,7 @@ func (p *program) recordRedrive(ctx context.Context, v *clusterinfo.View, plan *
 			e.Results = append(e.Results, cluster.EventResult(result.Results[0]))
 		}
 	}
-	text := "redrove " + plan.describe(moved)
+	text := "redrove " + plan.describeMoved()
 	if moved < selected {
 		text += fmt.Sprintf(", of %d selected", selected)
 	}
@@ -239,12 +268,22 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 			continue
 		}
 		con.note("nsqd %s: %s", r.NSQD, r.Error)
+		if errors.Is(r.err, clusterinfo.ErrNoOrigins) {
+			f.hint = "for an older nsqd, give --to and --channel, and no selection"
+		}
+		f.hint = cmp.Or(accessHint(r.err), f.hint)
 	}
 	err := con.write(&render.Page{Value: plan.results, Text: func(out *render.Writer) { render.Table(out, redriveColumns, plan.results) }})
-	if err != nil || incomplete == 0 {
+	switch selected, _ := plan.totals(); {
+	case err != nil || incomplete == 0 && plan.unknown == 0:
 		return err
-	}
-	if f.err == nil {
+	case incomplete == 0:
+		f.err = fmt.Errorf("%s left in %s, because the origin is unknown", format.Count(plan.unknown, "message"), plan.Topic)
+		f.hint = "name the destination: nsqctl redrive " + plan.Topic + " --reason=unknown --to=TOPIC --channel=CHANNEL"
+		if selected == 0 {
+			f.code = exitFailed
+		}
+	case f.err == nil:
 		f.err = fmt.Errorf("incomplete on %d of %s", incomplete, format.Count(len(plan.results), "nsqd"))
 	}
 	return f

@@ -1,109 +1,134 @@
 package main
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
-	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 )
 
 // A redrivePlan fixes how many messages a redrive moves on each nsqd. Messages that arrive later
 // stay in the source, so a message that fails again is not moved twice.
 type redrivePlan struct {
-	clusterinfo.Redrive
-	results  []redriveResult // one for each nsqd that has, or may have, the source
-	notes    []string
-	discards int64 // estimate of the messages that the destination's drop-oldest limit discards
+	clusterinfo.DeadLetterChange
+	results []redriveResult              // one for each nsqd that has, or may have, the source
+	planned clusterinfo.DeadLetterGroups // the messages to move, before --limit
+	unknown int64                        // selected messages that stay because their origin is unknown
+	notes   []string
+
+	// risky requires a confirmation. doubtful asks for one only on a terminal, because scripts rely on
+	// --to moving such messages.
+	risky, doubtful bool
 }
 
 func (pl *redrivePlan) destination() string { return pl.To + "/" + pl.ToChannel }
 
-// planRedrive returns the plan for the valid options o, or an error if they do not fit the cluster.
-func planRedrive(v *clusterinfo.View, o *redriveOptions) (*redrivePlan, error) {
-	source, err := topicOf(v, o.source)
-	if err != nil {
-		return nil, err
+func (pl *redrivePlan) notef(format string, args ...any) {
+	pl.notes = append(pl.notes, fmt.Sprintf(format, args...))
+}
+
+func (pl *redrivePlan) isDestination(g wire.DeadLetterGroup) bool {
+	return g.Topic == pl.To && g.Channel == pl.ToChannel
+}
+
+// moves reports whether the redrive moves the messages of a group.
+func (pl *redrivePlan) moves(g wire.DeadLetterGroup) bool {
+	if pl.To == "" {
+		return clusterinfo.HasOrigin(g)
 	}
-	destination, err := channelOf(v, o.to, o.channel)
-	if err != nil {
-		return nil, err
+	return pl.AnySource || !clusterinfo.HasOrigin(g) || pl.isDestination(g)
+}
+
+// planRedrive returns the plan for the valid options o and the counted selection s, whose sum is
+// selected. destination is nil without --to.
+func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destination *clusterinfo.Channel, o *redriveOptions) *redrivePlan {
+	pl := &redrivePlan{
+		DeadLetterChange: clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, To: o.to, ToChannel: o.channel},
+		results:          []redriveResult{}, notes: s.notes,
 	}
-	pl := &redrivePlan{Redrive: clusterinfo.Redrive{Topic: o.source, To: o.to, ToChannel: o.channel}, results: []redriveResult{}}
-	if err := pl.selectQueues(v, source, o.from); err != nil {
-		return nil, err
-	}
-	pl.noteOtherOrigins(v)
-	held := make(map[*clusterinfo.Node]*clusterinfo.TopicStats)
-	for _, on := range source.Nodes {
-		held[on.Node] = on.Stats
+	if destination != nil {
+		// The policy counts too: a second run must not give the destination what the first has left.
+		status := destination.Policy
+		isSource := slices.ContainsFunc(selected, pl.isDestination) || status != nil && status.Applied != nil && status.Applied.DeadLetterTopic == pl.Topic
+		namesOther := pl.Filter.SourceChannel != "" || pl.Filter.SourceTopic != "" && pl.Filter.SourceTopic != pl.To
+		pl.AnySource = !isSource || namesOther
 	}
 	var unready int64
-	left := o.limit
-	for _, n := range v.Nodes {
-		r := redriveResult{NSQD: n.Address, Outcome: "planned"}
-		switch stats := held[n]; {
-		case v.FailedOver(n), stats == nil && n.GoneSince.IsZero(), stats == nil && !n.Stale():
-			continue
-		case n.Stale(): // the topics of an absent nsqd are unknown
-			r.fail(fmt.Errorf("cannot be reached: %w", cmp.Or(n.Err, errTimeout)))
-		default:
-			size := sizeOfQueues(stats, pl.Queues)
-			r.Queued, unready = size.ready, unready+size.unready
-			if r.Queued > 0 && !n.Measures() {
-				r.fail(clusterinfo.ErrNoRedrive)
-				break
+	var left clusterinfo.DeadLetterGroups
+	discards, limit := make(map[string]int64), o.limit
+	for _, h := range s.holders {
+		if errors.Is(h.err, clusterinfo.ErrNoOrigins) && destination != nil && o.IsZero() {
+			h.groups, h.err = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.size.ready}}, nil
+			if h.size.ready > 0 && !h.node.Measures() {
+				h.err = clusterinfo.ErrNoRedrive
 			}
-			r.Selected = min(r.Queued, left)
-			left -= r.Selected
-			pl.discards += discardsOn(n, destination, r.Selected, size.bytes/max(size.ready+size.unready, 1))
 		}
-		pl.results = append(pl.results, r)
+		r := redriveResult{NSQD: h.node.Address, Queued: h.size.ready, Outcome: "planned"}
+		if h.err != nil {
+			r.fail(h.err)
+			pl.results = append(pl.results, r)
+			continue
+		}
+		moved, others := h.groups.Split(pl.moves)
+		r.Selected = min(moved.Total(), r.Queued, limit)
+		r.plain = destination != nil && o.IsZero() && !slices.ContainsFunc(h.groups, clusterinfo.HasOrigin)
+		pl.results, pl.planned, left = append(pl.results, r), pl.planned.Add(moved), left.Add(others)
+		limit, unready = limit-r.Selected, unready+h.size.unready
+
+		arriving := make(map[*clusterinfo.Channel]int64)
+		for _, g := range moved {
+			channels := []*clusterinfo.Channel{destination}
+			if destination == nil {
+				channels = s.view.ReturnTargets(g)
+			}
+			for _, c := range channels {
+				arriving[c] += g.Count
+			}
+		}
+		for c, count := range arriving {
+			if n := c.DiscardsOn(h.node, min(count, r.Selected), h.size.bytes/max(h.size.ready+h.size.unready, 1)); n > 0 {
+				discards[c.Topic+"/"+c.Name] += n
+			}
+		}
+	}
+	if destination == nil {
+		pl.unknown = left.Total()
+	} else {
+		pl.noteOtherSources(s.view, left)
 	}
 	if unready > 0 {
-		pl.notes = append(pl.notes, fmt.Sprintf("note: The source also has %s in flight or deferred. Only ready messages are moved.", format.Count(unready, "message")))
+		pl.notef("note: The source also has %s in flight or deferred. Only ready messages are moved.", format.Count(unready, "message"))
 	}
-	if pl.discards > 0 {
-		pl.notes = append(pl.notes, fmt.Sprintf("warning: The drop-oldest limit of %s may discard about %s. Use --limit to move fewer.", pl.destination(), format.Count(pl.discards, "message")))
+	for _, name := range slices.Sorted(maps.Keys(discards)) {
+		pl.notef("warning: The drop-oldest limit of %s may discard about %s. Use --limit to move fewer.", name, format.Count(discards[name], "message"))
+		pl.risky = true
 	}
-	return pl, nil
+	if total, _ := pl.totals(); s.consumers > 0 && total > 0 {
+		pl.notef("warning: Channel %s/%s has %s, which will not receive the moved messages.", pl.Topic, pl.Queues[len(pl.Queues)-1], format.Count(s.consumers, "consumer"))
+		pl.risky = true
+	}
+	return pl
 }
 
-// selectQueues sets the queues of source that the messages are taken from. from is --from-channel.
-func (pl *redrivePlan) selectQueues(v *clusterinfo.View, source *clusterinfo.Topic, from string) error {
-	var durable []string
-	for _, c := range source.Receivers() {
-		if !wire.Ephemeral(c.Name) {
-			durable = append(durable, c.Name)
-		}
+// noteOtherSources reports the messages that do not come from the destination: those that stay, which
+// are in left, and those that are moved.
+func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.DeadLetterGroups) {
+	if left != nil {
+		pl.notef("note: The dead letters from %s stay in %s. To return them, run nsqctl redrive %[2]s.", left.Sources(), pl.Topic)
 	}
-	switch {
-	case from != "":
-		if _, err := channelOf(v, source.Name, from); err != nil {
-			return err
-		}
-		pl.Queues = []string{from}
-		if source.Depth > 0 {
-			pl.notes = append(pl.notes, fmt.Sprintf("note: Topic %s also has %s not yet passed to its channels. Only those in %s are moved.", source.Name, format.Count(source.Depth, "message"), from))
-		}
-	case len(durable) == 0:
-		pl.Queues = []string{""}
-	case len(durable) == 1:
-		pl.Queues = []string{durable[0], ""}
-		pl.notes = append(pl.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", durable[0], source.Name))
-	default:
-		return usageError("select one with --from-channel", "topic %s has %s (%s), and each has its own copy of the messages",
-			source.Name, format.Count(len(durable), "channel"), format.List(durable))
+	known, unknown := pl.planned.Split(clusterinfo.HasOrigin)
+	if _, foreign := known.Split(pl.isDestination); foreign != nil {
+		pl.notef("warning: The dead letters from %s are moved to %s instead of their source.", foreign.Sources(), pl.destination())
+		// Another channel of the same topic has probably processed them already.
+		pl.doubtful, pl.risky = true, slices.ContainsFunc(foreign, func(g wire.DeadLetterGroup) bool { return g.Topic == pl.To })
 	}
-	return nil
-}
-
-// noteOtherOrigins warns if queues other than the destination send their dead letters to the source.
-// A dead letter does not record its origin.
-func (pl *redrivePlan) noteOtherOrigins(v *clusterinfo.View) {
+	if unknown.Total() == 0 {
+		return
+	}
 	var others []string
 	for _, t := range v.Topics {
 		for _, q := range queuesOf(t) {
@@ -117,7 +142,9 @@ func (pl *redrivePlan) noteOtherOrigins(v *clusterinfo.View) {
 		}
 	}
 	if others != nil {
-		pl.notes = append(pl.notes, fmt.Sprintf("warning: %s also receives the dead letters of %s. They are moved to %s as well.", pl.Topic, format.List(others), pl.destination()))
+		pl.notef("warning: %s also receives the dead letters of %s. The redrive moves %s of unknown origin to %s.",
+			pl.Topic, format.List(others), format.Count(unknown.Total(), "message"), pl.destination())
+		pl.doubtful = true
 	}
 }
 
@@ -139,26 +166,4 @@ func sizeOfQueues(t *clusterinfo.TopicStats, queues []string) (size queueSize) {
 		}
 	}
 	return size
-}
-
-// discardsOn estimates how many messages the channel's drop-oldest limit discards on n if it receives
-// count messages of averageSize bytes and consumes none.
-func discardsOn(n *clusterinfo.Node, c *clusterinfo.Channel, count, averageSize int64) int64 {
-	if count == 0 || c.Policy == nil || c.Policy.Applied == nil || c.Policy.Applied.Overflow != policy.DropOldest {
-		return 0
-	}
-	messages, bytes := count, count*averageSize
-	for _, on := range c.Nodes {
-		if s := on.Stats.Policy; on.Node == n && s != nil {
-			messages, bytes = messages+s.Depth, bytes+s.Bytes
-		}
-	}
-	var excess int64
-	if limit := c.Policy.Applied.MaxDepth; limit > 0 {
-		excess = max(excess, messages-limit)
-	}
-	if limit := c.Policy.Applied.MaxBytes; limit > 0 && bytes > limit {
-		excess = max(excess, (bytes-limit-1)/max(bytes/messages, 1)+1)
-	}
-	return excess
 }

@@ -162,6 +162,7 @@ func commands(p *program) []*cobra.Command {
 		newPeekCommand(p),
 		newMessageCommand(p),
 		newPolicyCommand(p),
+		newDeadLetterCommand(p),
 		newRedriveCommand(p),
 		newDoctorCommand(p),
 		newDebugCommand(p),

@@ -415,7 +415,7 @@ groups:
         annotations:
           summary: Topic {{ $labels.topic }} holds dead letters.
           description: >-
-            Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic.
+            Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`.
 
       - alert: NSQPolicyRemovals # increase misses what a new policy removes before the first scrape
         expr: |

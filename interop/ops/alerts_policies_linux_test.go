@@ -96,7 +96,7 @@ func alertsOnPolicies(d *alertTest) {
 	}
 	q.Publish("t", "poison")
 	commands := d.wantAlertsAndStatus(lookupd, "NSQDeadLetters", "NSQDeadLettersBlocked", "NSQPolicyRemovals", "NSQQueueFull")
-	if want := "nsqctl redrive --to=t --channel="; !strings.HasPrefix(commands["dead-letters"], want) {
+	if want := "nsqctl redrive dead "; !strings.HasPrefix(commands["dead-letters"], want) {
 		d.t.Errorf("the command for dead letters is %q, want %q", commands["dead-letters"], want)
 	}
 	commands["dead-letters"] += " --yes"

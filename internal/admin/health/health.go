@@ -182,9 +182,9 @@ type evaluation struct {
 	view             *clusterinfo.View
 	cluster          *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
 	verdict          *Verdict
-	unknownNSQDs     []string                      // cached result of evaluation.unknown
-	histories        map[queueKey]*queueHistory    // of the queues in view
-	deadLetterTopics map[string][]deadLetterSource // see findDeadLetterTopics
+	unknownNSQDs     []string                   // cached result of evaluation.unknown
+	histories        map[queueKey]*queueHistory // of the queues in view
+	deadLetterTopics map[string]bool            // see findDeadLetterTopics
 }
 
 func (l *evaluation) add(p Problem) {

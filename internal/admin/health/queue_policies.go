@@ -186,60 +186,39 @@ func channelFlag(channel string) string {
 	return " " + format.Word("--channel="+channel)
 }
 
-// A deadLetterSource is a queue whose policy has a dead-letter topic.
-type deadLetterSource struct {
-	topic, channel string
-	moved          int64 // messages that it moved there since nsqd started
-}
-
-// findDeadLetterTopics returns the dead-letter topics of all policies, each with the channels that use it
-// and the topics' own queues that have used it.
-func (l *evaluation) findDeadLetterTopics() map[string][]deadLetterSource {
-	sources := make(map[string][]deadLetterSource)
+// findDeadLetterTopics returns the dead-letter topics of the registry's policies, and of those that nsqds apply.
+func (l *evaluation) findDeadLetterTopics() map[string]bool {
+	topics := make(map[string]bool)
 	if stored := l.view.Policies(); stored != nil {
 		for _, p := range stored.Policies {
-			sources[p.DeadLetterTopic] = nil
+			topics[p.DeadLetterTopic] = true
 		}
 	}
-	add := func(topic, channel string, s *policy.Status) {
-		if s == nil || s.Applied == nil || s.Applied.DeadLetterTopic == "" {
-			return
-		}
-		if moved := int64(s.DeadLettered.Total + s.ExpiredMoved); channel != "" || moved > 0 {
-			sources[s.Applied.DeadLetterTopic] = append(sources[s.Applied.DeadLetterTopic], deadLetterSource{topic, channel, moved})
+	add := func(s *policy.Status) {
+		if s != nil && s.Applied != nil {
+			topics[s.Applied.DeadLetterTopic] = true
 		}
 	}
 	for _, t := range l.view.Topics {
-		add(t.Name, "", t.Policy)
+		add(t.Policy)
 		for _, c := range t.Channels {
-			add(t.Name, c.Name, c.Policy)
+			add(c.Policy)
 		}
 	}
-	return sources
+	return topics
 }
 
 // holdsDeadLetters reports whether t is a dead-letter topic with messages that no channel will deliver.
 func (l *evaluation) holdsDeadLetters(t *clusterinfo.Topic) bool {
-	_, is := l.deadLetterTopics[t.Name]
-	return is && len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused
+	return l.deadLetterTopics[t.Name] && len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused
 }
 
-// deadLetters completes and reports p for a topic that holdsDeadLetters. A redrive moves all messages into
-// one channel, so it is the suggested command only if they all came from that channel.
+// deadLetters completes and reports p for a topic that holdsDeadLetters.
 func (l *evaluation) deadLetters(p Problem, t *clusterinfo.Topic) {
 	p.Kind, p.Severity, p.Since = "dead-letters", Note, l.ago(p.Age)
 	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(t.Depth, p.Age))+"."
-	p.Do = "Fix the cause, then return them to their channel with `nsqctl redrive DEAD_LETTER_TOPIC --to=TOPIC --channel=CHANNEL`. To discard them, empty the topic."
-	sources := l.deadLetterTopics[t.Name]
-	active := slices.DeleteFunc(slices.Clone(sources), func(s deadLetterSource) bool { return s.moved == 0 })
-	if len(active) == 1 && active[0].moved >= t.Depth {
-		sources = active
-	}
-	if len(sources) == 1 && sources[0].channel != "" {
-		p.Command = l.nsqctl("redrive "+format.Word("--to="+sources[0].topic)+channelFlag(sources[0].channel), t.Name)
-	} else if len(sources) > 1 {
-		p.Why += fmt.Sprintf(" They may come from %d queues, and a redrive moves all of them into one channel.", len(sources))
-	}
+	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`."
+	p.Command = l.nsqctl("redrive", t.Name)
 	l.add(p)
 }
 

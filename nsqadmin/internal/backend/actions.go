@@ -49,6 +49,7 @@ type Action struct {
 	Problems       []string // IDs of the problems to silence or unsilence
 	Silence        *health.Notice
 	Policy         *clusterinfo.PolicyChange
+	DeadLetters    *DeadLetterAction
 }
 
 // An actionKind describes one type of action: its required role, its object and its
@@ -93,6 +94,8 @@ var actions = map[string]actionKind{
 	"delete_messages":          {auth.Admin, aChannel, "deleted %s", (*executor).changeMessages},
 	"hurry_messages":           {auth.Operator, aChannel, "prioritized %s", (*executor).changeMessages},
 	"move_messages":            {auth.Admin, aChannel, "moved %s", (*executor).changeMessages},
+	"redrive_dead_letters":     {auth.Admin, aTopic, "redrove %s", (*executor).changeDeadLetters},
+	"delete_dead_letters":      {auth.Admin, aTopic, "deleted %s", (*executor).changeDeadLetters},
 	"acknowledge_problem":      {auth.Operator, aProblem, "silenced %s", (*executor).changeSilences},
 	"withdraw_notice":          {auth.Operator, aProblem, "removed the silence on %s", (*executor).changeSilences},
 	"set_policy":               {auth.Admin, aPolicy, "set policy %s", (*executor).changePolicy},
@@ -266,6 +269,11 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 		name = format.Count(len(a.Problems), "problem")
 		if a.Silence != nil && a.Silence.Why != "" {
 			name += " (" + a.Silence.Why + ")"
+		}
+	}
+	if d := a.DeadLetters; d != nil {
+		if name = format.Count(d.Done.Total(), "dead letter") + " of topic " + name; d.Done != nil {
+			name += ", from " + d.Done.Sources()
 		}
 	}
 	if a.Messages != nil {

@@ -139,6 +139,9 @@ func (mr *messageReader) QueuedBody(r *http.Request, q QueuedQuery, id string) (
 	}
 	defer release()
 	found, err := mr.client.FindMessages(r.Context(), q.Node, q.Topic, q.Channel, id)
+	if err == nil && len(found) == 0 && q.Channel != "" { // the topic may not have passed it to the channel yet
+		found, err = mr.client.FindMessages(r.Context(), q.Node, q.Topic, "", id)
+	}
 	switch {
 	case err == nil && len(found) == 0:
 		return nil, errMessageNotFound

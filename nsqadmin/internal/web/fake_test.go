@@ -40,6 +40,7 @@ type fake struct {
 	missing     []string
 	messages    []*backend.PeekedMessage
 	queued      []*backend.QueuedMessage
+	deadLetters backend.DeadLetterList
 	silences    map[string]health.Notice
 
 	mu       sync.Mutex // guards executed
@@ -421,4 +422,8 @@ func testConfig(base string) Config {
 		{Name: "lookupd-http-address", Value: "127.0.0.1:4161, 127.0.0.1:4261", Default: "", Usage: "lookupd HTTP address (may be given multiple times)"},
 		{Name: "graphite-url", Value: "", Default: "", Usage: "graphite HTTP address"},
 	}}
+}
+
+func (f *fake) DeadLetters(*http.Request, clusterinfo.DeadLetters, int) (*backend.DeadLetterList, error) {
+	return &f.deadLetters, nil
 }

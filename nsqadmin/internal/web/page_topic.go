@@ -49,6 +49,7 @@ type topicPage struct {
 	Gone         []string      // nsqds that left before their statistics were ever read
 	Where        []string      // addresses of nsqds to publish to
 	Policies     []queuePolicy // of its own queue and of Channels
+	DeadLetters  bool          // a policy names the topic as its dead-letter topic
 	SetPolicy    string        // see newPolicyQuery
 }
 
@@ -182,7 +183,7 @@ func (p *Pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
 func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.Topic, tab string, m *messages) *page {
 	verdict := p.src.Verdict(v)
 	q := r.URL.Query()
-	data := &topicPage{Tab: tab, TopicHealth: &backend.TopicHealth{Topic: t}, Spans: chartSpans, Messages: m}
+	data := &topicPage{Tab: tab, TopicHealth: &backend.TopicHealth{Topic: t}, Spans: chartSpans, Messages: m, DeadLetters: v.IsDeadLetterTopic(t.Name)}
 	if i, ok := slices.BinarySearchFunc(verdict.Topics, t.Name, func(j backend.TopicHealth, name string) int { return strings.Compare(j.Name, name) }); ok {
 		data.TopicHealth = &verdict.Topics[i]
 	}

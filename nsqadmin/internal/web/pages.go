@@ -40,6 +40,7 @@ type Source interface {
 	Peek(r *http.Request, topic string, count int, wait time.Duration) ([]*backend.PeekedMessage, error)
 	QueuedMessages(r *http.Request, q backend.QueuedQuery) (*backend.QueuedList, error)
 	QueuedBody(r *http.Request, q backend.QueuedQuery, id string) ([]byte, error)
+	DeadLetters(r *http.Request, d clusterinfo.DeadLetters, limit int) (*backend.DeadLetterList, error)
 }
 
 // Config holds the options that pages need.
@@ -94,6 +95,7 @@ func (p *Pages) Routes(mux chi.Router) {
 	both("/cluster", p.cluster, p.clusterAct)
 	both("/lookup", p.lookup, p.lookupAct)
 	both("/waiting", p.queued, p.queuedAct)
+	both("/dead-letters", p.deadLetters, p.deadLettersAct)
 	get("/find", p.search)
 	both("/known", p.silence, p.silenceAct)
 	get("/counter", p.counter)

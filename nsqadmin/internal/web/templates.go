@@ -96,6 +96,8 @@ func toInt64(v any) int64 {
 		return n
 	case uint64:
 		return int64(n)
+	case uint16:
+		return int64(n)
 	case uint32:
 		return int64(n)
 	}

@@ -1,0 +1,414 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/wire"
+)
+
+func newDeadLetterCommand(p *program) *cobra.Command {
+	return group("dead-letter", "Count, list and delete dead letters by source and reason",
+		newDeadLetterCountCommand(p), newDeadLetterListCommand(p), newDeadLetterDeleteCommand(p))
+}
+
+// deadLetterFlags holds the argument and the flags that select dead letters.
+type deadLetterFlags struct {
+	clusterinfo.DeadLetterForm
+	topic, from string
+	filter      wire.DeadLetterFilter // set by parse
+}
+
+func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.Source, "source", "", "select only the dead letters from this `queue`: TOPIC/CHANNEL, or TOPIC for all its channels")
+	flags.StringVar(&f.Reason, "reason", "", "select only the dead letters with this `reason`: attempts, expired or unknown")
+	flags.StringVar(&f.Since, "since", "", "select only messages that became dead letters since this `time`: a duration such as 2h, or RFC 3339")
+	flags.StringVar(&f.Until, "until", "", "select only messages that became dead letters before this `time`")
+	flags.StringVar(&f.Contains, "contains", "", "select only messages whose body contains this `text`")
+	flags.StringSliceVar(&f.IDs, "id", nil, "select only the message with this `ID` or original ID; may be repeated or comma-separated")
+	flags.StringVar(&f.from, "from-channel", "", "take the messages only from the dead-letter topic's channel with this `name`")
+	cmd.RegisterFlagCompletionFunc("reason", cobra.FixedCompletions([]string{wire.ReasonAttempts, wire.ReasonExpired, wire.ReasonUnknown}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.RegisterFlagCompletionFunc("from-channel", func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		return p.completeChannels(cmd, append(args, "")[:1], word)
+	})
+}
+
+// parse validates the flags and the dead-letter topic, and sets f.filter.
+func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
+	f.topic = topic
+	if err := durableName("topic", topic); err != nil {
+		return err
+	}
+	if cmd.Flags().Changed("from-channel") {
+		if err := durableName("channel", f.from); err != nil {
+			return err
+		}
+	}
+	for name, value := range map[string]string{"source": f.Source, "reason": f.Reason, "since": f.Since, "until": f.Until, "contains": f.Contains, "id": strings.Join(f.IDs, "")} {
+		if value == "" && cmd.Flags().Changed(name) { // probably an unset shell variable, which must not select everything
+			return usageError("", "--%s is empty", name)
+		}
+	}
+	if f.filter, err = f.Parse(time.Now()); err != nil {
+		return usageError("see "+cmd.CommandPath()+" --help", "%w", err)
+	}
+	return nil
+}
+
+func durableName(kind, name string) error {
+	if !wire.ValidChannel(name) { // the rule for topics is the same
+		return invalidName(kind, name)
+	} else if wire.Ephemeral(name) {
+		return usageError("", "%s %s is ephemeral; the source and the destination must be durable", kind, name)
+	}
+	return nil
+}
+
+// A deadLetterSet is a selection of dead letters, with the nsqds that may hold them.
+type deadLetterSet struct {
+	clusterinfo.DeadLetters
+	view    *clusterinfo.View
+	holders []deadLetterHolder
+	notes   []string
+	// consumers is the number of consumers of the selected channel, which is the last of Queues.
+	consumers int64
+}
+
+// A deadLetterHolder is an nsqd that has, or may have, the dead-letter topic.
+type deadLetterHolder struct {
+	node   *clusterinfo.Node
+	size   queueSize                    // without the filter
+	groups clusterinfo.DeadLetterGroups // set by count
+	err    error                        // why the nsqd's messages are unknown
+}
+
+// deadLetters returns the selection that the parsed flags describe.
+func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLetterSet, error) {
+	v, err := p.channelView(ctx, f.topic)
+	if err != nil {
+		return nil, err
+	}
+	t, err := topicOf(v, f.topic)
+	if err != nil {
+		return nil, err
+	}
+	s := &deadLetterSet{DeadLetters: clusterinfo.DeadLetters{Topic: f.topic, Filter: f.filter}, view: v}
+	if err := s.selectQueues(t, f.from); err != nil {
+		return nil, err
+	}
+	if c := t.Channel(s.Queues[len(s.Queues)-1]); c != nil {
+		s.consumers = int64(c.Clients)
+	}
+	held := make(map[*clusterinfo.Node]*clusterinfo.TopicStats)
+	for _, on := range t.Nodes {
+		held[on.Node] = on.Stats
+	}
+	for _, n := range v.Nodes {
+		switch stats := held[n]; {
+		case v.FailedOver(n), stats == nil && n.GoneSince.IsZero(), stats == nil && !n.Stale():
+		case n.Stale(): // the topics of an absent nsqd are unknown
+			s.holders = append(s.holders, deadLetterHolder{node: n, err: fmt.Errorf("cannot be reached: %w", cmp.Or(n.Err, errTimeout))})
+		default:
+			s.holders = append(s.holders, deadLetterHolder{node: n, size: sizeOfQueues(stats, s.Queues)})
+		}
+	}
+	return s, nil
+}
+
+// selectQueues sets the queues of t that the messages are taken from. from is --from-channel.
+func (s *deadLetterSet) selectQueues(t *clusterinfo.Topic, from string) error {
+	switch durable := t.DurableChannels(); {
+	case from != "":
+		if _, err := channelOf(s.view, t.Name, from); err != nil {
+			return err
+		}
+		s.Queues = []string{from}
+		if t.Depth > 0 {
+			s.notes = append(s.notes, fmt.Sprintf("note: Topic %s also has %s not yet passed to its channels. Only those in %s are selected.", t.Name, format.Count(t.Depth, "message"), from))
+		}
+	case len(durable) == 0:
+		s.Queues = []string{""}
+	case len(durable) == 1:
+		s.Queues = []string{"", durable[0]}
+		s.notes = append(s.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", durable[0], t.Name))
+	default:
+		return usageError("select one with --from-channel", "topic %s has %s (%s), and each has its own copy of the messages",
+			t.Name, format.Count(len(durable), "channel"), format.List(durable))
+	}
+	return nil
+}
+
+// eachHolder calls ask concurrently for the holders that have messages and no error, and stores its error.
+func (s *deadLetterSet) eachHolder(ask func(i int, h *deadLetterHolder) error) {
+	forEachConcurrently(len(s.holders), func(i int) {
+		if h := &s.holders[i]; h.err == nil && h.size.ready+h.size.unready > 0 {
+			h.err = ask(i, h)
+		}
+	})
+}
+
+// count sets the groups of each holder, and returns their sum.
+func (s *deadLetterSet) count(ctx context.Context, client *clusterinfo.Client) (all clusterinfo.DeadLetterGroups) {
+	s.eachHolder(func(_ int, h *deadLetterHolder) (err error) {
+		h.groups, err = client.CountDeadLetters(ctx, h.node.Address, s.DeadLetters)
+		return interrupted(ctx, err)
+	})
+	for _, h := range s.holders {
+		all = all.Add(h.groups)
+	}
+	return all
+}
+
+// incomplete returns the failure for the holders that have an error, or nil.
+func (s *deadLetterSet) incomplete() error {
+	f := &failure{code: exitFailed}
+	var reasons []string
+	for _, h := range s.holders {
+		if h.err == nil {
+			f.code = exitPartial
+			continue
+		}
+		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.node.Address, h.err)), cmp.Or(f.hint, accessHint(h.err))
+		if errors.Is(h.err, clusterinfo.ErrNoOrigins) {
+			f.hint = cmp.Or(f.hint, "nsqctl message ls lists the messages of an older nsqd")
+		}
+	}
+	if reasons == nil {
+		return nil
+	}
+	f.err = fmt.Errorf("the dead letters of some nsqds are missing: %s", strings.Join(reasons, "; "))
+	return f
+}
+
+// accessHint returns the fix for an error that repeating the command does not cure, or "".
+func accessHint(err error) string {
+	switch {
+	case clusterinfo.DeniedRole(err):
+		return "listing dead letters requires the role operator on nsqd, and changing them the role admin; use a different --tls-cert or --nsqd-token"
+	case errors.Is(err, clusterinfo.ErrNotAllowed):
+		return "run the command from an address in nsqd's --allow-config-from-cidr"
+	}
+	return ""
+}
+
+func ageCell(unixNanos int64) render.Cell {
+	return render.Cell{Text: format.CompactDuration(max(0, time.Since(time.Unix(0, unixNanos))))}
+}
+
+// A deadLetterCount is a row of dead-letter count. Times are in Unix nanoseconds.
+type deadLetterCount struct {
+	Source string `json:"source"` // empty if unknown
+	Reason string `json:"reason"`
+	Count  int64  `json:"count"`
+	Oldest int64  `json:"oldest"`
+	Newest int64  `json:"newest"`
+}
+
+var deadLetterCountColumns = []render.Column[deadLetterCount]{
+	{Name: "SOURCE", Cell: func(r deadLetterCount) render.Cell { return render.Cell{Text: format.OrDash(r.Source)} }},
+	{Name: "REASON", Cell: func(r deadLetterCount) render.Cell { return render.Cell{Text: r.Reason} }},
+	{Name: "COUNT", Right: true, Cell: number(func(r deadLetterCount) int64 { return r.Count })},
+	{Name: "OLDEST", Right: true, Cell: func(r deadLetterCount) render.Cell { return ageCell(r.Oldest) }},
+	{Name: "NEWEST", Right: true, Cell: func(r deadLetterCount) render.Cell { return ageCell(r.Newest) }},
+}
+
+func newDeadLetterCountCommand(p *program) *cobra.Command {
+	var f deadLetterFlags
+	cmd := &cobra.Command{
+		Use: "count TOPIC", Short: "Count the dead letters of a topic by source and reason",
+		Example: examples("nsqctl dead-letter count orders.dead", "nsqctl dead-letter count orders.dead --since=2h -o json"),
+		Long: "Counts the messages of a dead-letter topic on all nsqds, without consuming them.\n" +
+			"OLDEST and NEWEST are the times since the messages became dead letters.",
+		Args: exactly("TOPIC"), ValidArgsFunction: p.completeOneTopic,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.parse(cmd, args[0]); err != nil {
+				return err
+			}
+			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
+				s, err := p.deadLetters(ctx, &f)
+				if err != nil {
+					return nil, err
+				}
+				rows := []deadLetterCount{}
+				for _, g := range s.count(ctx, p.daemons.client) {
+					rows = append(rows, deadLetterCount{clusterinfo.SourceOf(g), g.Reason, g.Count, g.Oldest, g.Newest})
+				}
+				return &render.Page{Value: rows, Err: s.incomplete(), Text: func(out *render.Writer) { render.Table(out, deadLetterCountColumns, rows) }}, nil
+			})
+		},
+	}
+	f.register(p, cmd)
+	return cmd
+}
+
+// A deadLetterRow is a row of dead-letter ls. Times are in Unix nanoseconds.
+type deadLetterRow struct {
+	ID         string `json:"id"`
+	NSQD       string `json:"nsqd"`
+	Source     string `json:"source"` // empty if unknown
+	Reason     string `json:"reason"`
+	Attempts   int    `json:"attempts"`  // in the source
+	Timestamp  int64  `json:"timestamp"` // when it became a dead letter
+	OriginalID string `json:"original_id"`
+	Published  int64  `json:"original_timestamp"`
+	Size       int    `json:"size"` // of the body, in bytes
+	preview    string
+}
+
+func newDeadLetterRow(m locatedMessage) deadLetterRow {
+	r := deadLetterRow{ID: m.ID, NSQD: m.node.Address, Reason: wire.ReasonUnknown, Timestamp: m.Timestamp, Size: m.Size, preview: newMessageRow(m).preview}
+	if o := m.Origin; o != nil {
+		r.Source = clusterinfo.SourceOf(wire.DeadLetterGroup{Topic: o.Topic, Channel: o.Channel})
+		r.Reason, r.Attempts, r.OriginalID, r.Published = o.Reason, int(o.Attempts), o.ID, o.Timestamp
+	}
+	return r
+}
+
+var deadLetterColumns = []render.Column[deadLetterRow]{
+	{Name: "ID", Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: r.ID} }},
+	{Name: "NSQD", Wide: true, Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: r.NSQD} }},
+	{Name: "SOURCE", Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: format.OrDash(r.Source)} }},
+	{Name: "REASON", Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: r.Reason} }},
+	{Name: "ATTEMPTS", Right: true, Cell: number(func(r deadLetterRow) int64 { return int64(r.Attempts) })},
+	{Name: "AGE", Right: true, Cell: func(r deadLetterRow) render.Cell { return ageCell(r.Timestamp) }},
+	{Name: "ORIGINAL ID", Wide: true, Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: format.OrDash(r.OriginalID)} }},
+	{Name: "PUBLISHED", Wide: true, Cell: func(r deadLetterRow) render.Cell {
+		if r.Published == 0 {
+			return render.Cell{Text: "-"}
+		}
+		return render.Cell{Text: time.Unix(0, r.Published).UTC().Format(time.RFC3339)}
+	}},
+	{Name: "BODY", Cell: func(r deadLetterRow) render.Cell { return render.Cell{Text: r.preview} }},
+}
+
+func newDeadLetterListCommand(p *program) *cobra.Command {
+	var f deadLetterFlags
+	var most int
+	cmd := &cobra.Command{
+		Use: "ls TOPIC", Aliases: []string{"list"}, Short: "List dead letters with their origin, without consuming them",
+		Example: examples("nsqctl dead-letter ls orders.dead", "nsqctl dead-letter ls orders.dead --source=orders/billing --reason=expired -o wide"),
+		Long: "Lists the oldest messages of a dead-letter topic. AGE is the time since a message\n" +
+			"became a dead letter; -o wide adds its original ID and publish time. For a whole\n" +
+			"body, use nsqctl message get.",
+		Args: exactly("TOPIC"), ValidArgsFunction: p.completeOneTopic,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if most < 1 {
+				return usageError("", "-n must be at least 1, not %d", most)
+			}
+			if err := f.parse(cmd, args[0]); err != nil {
+				return err
+			}
+			return p.listDeadLetters(cmd.Context(), &f, most)
+		},
+	}
+	f.register(p, cmd)
+	cmd.Flags().IntVarP(&most, "number", "n", 20, "number of messages to list")
+	return cmd
+}
+
+func (p *program) listDeadLetters(ctx context.Context, f *deadLetterFlags, most int) error {
+	s, err := p.deadLetters(ctx, f)
+	if err != nil {
+		return err
+	}
+	lists := make([][]wire.Message, len(s.holders))
+	s.eachHolder(func(i int, h *deadLetterHolder) (err error) {
+		// One more shows whether the list is complete.
+		lists[i], err = p.daemons.client.ListDeadLetters(ctx, h.node.Address, s.DeadLetters, max(most, most+1), previewBytes)
+		return interrupted(ctx, err)
+	})
+	rows := []deadLetterRow{}
+	for i, list := range lists {
+		for _, m := range list {
+			rows = append(rows, newDeadLetterRow(locatedMessage{m, s.holders[i].node}))
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b deadLetterRow) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	if len(rows) > most {
+		rows = rows[:most]
+		defer p.console.note("stopped after %s; raise -n to see more", format.Count(most, "message"))
+	}
+	if err := p.console.write(&render.Page{Value: rows, Text: func(out *render.Writer) { render.Table(out, deadLetterColumns, rows) }}); err != nil {
+		return err
+	}
+	return s.incomplete()
+}
+
+func newDeadLetterDeleteCommand(p *program) *cobra.Command {
+	var f deadLetterFlags
+	var all, yes, dry bool
+	cmd := &cobra.Command{
+		Use: "delete TOPIC", Aliases: []string{"rm"}, Short: "Delete selected dead letters",
+		Example: examples("nsqctl dead-letter delete orders.dead --id=18f3a2b4c5d6e000", "nsqctl dead-letter delete orders.dead --reason=expired --until=7d --dry-run"),
+		Long: "Permanently deletes the selected messages of a dead-letter topic on all nsqds.\n" +
+			"It requires a selection or --all. In-flight and deferred messages stay.",
+		Args: exactly("TOPIC"), ValidArgsFunction: p.completeOneTopic,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.parse(cmd, args[0]); err != nil {
+				return err
+			}
+			if all != f.IsZero() {
+				return usageError("select with --source, --reason, --since, --until, --contains or --id", "specify either a selection or --all")
+			}
+			return p.deleteDeadLetters(cmd.Context(), &f, yes, dry)
+		},
+	}
+	f.register(p, cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "delete all messages")
+	addConfirmFlags(cmd, &yes, &dry)
+	return cmd
+}
+
+func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes, dry bool) error {
+	s, err := p.deadLetters(ctx, f)
+	if err != nil {
+		return err
+	}
+	selected := s.count(ctx, p.daemons.client)
+	for _, note := range s.notes {
+		p.console.note("%s", note)
+	}
+	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), "dead letter"), s.Topic, selected.Sources())
+	switch {
+	case len(selected) == 0:
+		p.console.note("no message in %s matches; nothing was changed", s.Topic)
+		return s.incomplete()
+	case dry:
+		p.console.note("would delete %s; nothing was changed (--dry-run)", what)
+		return s.incomplete()
+	}
+	if err := p.console.confirm(ctx, yes, "Delete "+what+"? They cannot be recovered."); err != nil {
+		return err
+	}
+	results := make([]messageResult, len(s.holders))
+	forEachConcurrently(len(results), func(i int) {
+		h, r, start := s.holders[i], &results[i], time.Now()
+		*r = messageResult{Action: "delete", NSQD: h.node.Address, Selected: int(h.groups.Total())}
+		if h.err == nil {
+			change := clusterinfo.DeadLetterChange{DeadLetters: s.Counted(h.groups), Delete: true}
+			h.err = interrupted(ctx, p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, h.groups.Total(), func(done clusterinfo.DeadLetterGroups) { r.Changed += int(done.Total()) }))
+		}
+		r.event = newActionResult(r.Action, "", "", []clusterinfo.Result{{Address: r.NSQD, Kind: "nsqd", Err: h.err, Took: time.Since(start)}}).Results[0]
+		r.Outcome, r.Error = r.event.Outcome, r.event.Error
+	})
+	e, deleted := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}, 0
+	for _, r := range results {
+		if deleted += r.Changed; len(e.Results) < maxRecorded {
+			e.Results = append(e.Results, cluster.EventResult(r.event))
+		}
+	}
+	p.audit.record(ctx, targets(s.view), e, fmt.Sprintf("deleted %s of topic %s", format.Count(deleted, "dead letter"), s.Topic))
+	return p.console.showMessageResults(results, false)
+}

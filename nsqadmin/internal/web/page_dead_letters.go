@@ -1,0 +1,236 @@
+package web
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/wire"
+	"nsqraft/nsqadmin/internal/backend"
+)
+
+// deadLettersPage is the data of /dead-letters?topic=, which counts and lists the messages of a
+// dead-letter topic and offers to return or delete them.
+type deadLettersPage struct {
+	clusterinfo.DeadLetterForm
+	Topic, ID string
+	Channel   string   // the durable channel that is read in addition to the topic's own queue; may be empty
+	Channels  []string // the durable channels of Topic
+	Limit     int
+	Sizes     []int
+
+	Total    int64
+	Groups   []deadLetterGroup
+	Messages []deadLetterRow
+	Warnings []string
+	Self     string
+	Problem  string // why the filter or the submitted form was rejected
+
+	selection clusterinfo.DeadLetters
+}
+
+type deadLetterGroup struct {
+	Source, Reason, Link string
+	Count                int64
+	Oldest, Newest       int64 // Unix time in seconds
+}
+
+type deadLetterRow struct {
+	shownMessage
+	Origin    *wire.Origin
+	Original  time.Time // the original publish time
+	Key, Link string
+	Busy      bool // in flight or deferred
+}
+
+// deadLettersOf reads the page's parameters. An invalid filter sets Problem.
+func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
+	q := r.URL.Query()
+	get := func(name string) string { return strings.TrimSpace(q.Get(name)) }
+	d := &deadLettersPage{
+		DeadLetterForm: clusterinfo.DeadLetterForm{Source: get("source"), Reason: get("reason"), Since: get("since"), Until: get("until"), Contains: q.Get("contains")},
+		Topic:          get("topic"), ID: get("id"), Channel: get("channel"), Limit: queuedPageSizes[0], Sizes: queuedPageSizes,
+		Self: p.deadLettersLink(q),
+	}
+	if d.ID != "" {
+		d.IDs = []string{d.ID}
+	}
+	var err error
+	if text := get("limit"); text != "" {
+		if d.Limit, err = strconv.Atoi(text); err != nil || d.Limit < 1 || d.Limit > wire.MaxMessages {
+			return nil, backend.ErrInvalidFilter
+		}
+	}
+	if t := p.view(r).Topic(d.Topic); t != nil {
+		d.Channels = t.DurableChannels()
+	}
+	switch {
+	case d.Channel != "" && !slices.Contains(d.Channels, d.Channel):
+		return nil, backend.ErrInvalidFilter
+	case d.Channel == "" && len(d.Channels) > 0:
+		d.Channel = d.Channels[0]
+		d.Self = p.deadLettersLink(q, "channel", d.Channel)
+	}
+	d.selection = clusterinfo.DeadLetters{Topic: d.Topic, Queues: slices.Compact([]string{"", d.Channel})}
+	if d.selection.Filter, err = d.Parse(p.now()); err != nil {
+		d.Problem = "Invalid filter: " + sentence(cutText(300, err.Error()))
+	}
+	return d, nil
+}
+
+func (p *Pages) deadLettersLink(q url.Values, pairs ...any) string {
+	return p.base + "/dead-letters?" + changeQuery(q, pairs...).Encode()
+}
+
+func (d *deadLettersPage) page() *page {
+	return &page{Template: "deadletters", Title: "Dead letters in " + d.Topic, Nav: "topics", Frozen: true, Status: refused(d.Problem), Data: d}
+}
+
+func (p *Pages) deadLetters(_ http.ResponseWriter, r *http.Request) (*page, error) {
+	d, err := p.deadLettersOf(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case d.Problem != "":
+		return d.page(), nil
+	}
+	return p.listDeadLetters(r, d)
+}
+
+func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, error) {
+	list, err := p.src.DeadLetters(r, d.selection, d.Limit)
+	if err != nil {
+		return nil, err
+	}
+	d.Total, d.Warnings = list.Groups.Total(), list.Warnings
+	for _, g := range list.Groups {
+		source := clusterinfo.SourceOf(g)
+		d.Groups = append(d.Groups, deadLetterGroup{
+			Source: source, Reason: g.Reason, Count: g.Count, Oldest: g.Oldest / 1e9, Newest: g.Newest / 1e9,
+			Link: p.deadLettersLink(r.URL.Query(), "source", source, "reason", g.Reason),
+		})
+	}
+	for _, m := range list.Messages {
+		row := deadLetterRow{shownMessage: show(&m.PeekedMessage, d.Topic), Origin: m.Origin, Key: m.Node + " " + m.ID, Busy: m.State != wire.StateWaiting}
+		row.Link = p.queuedLink(backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic, Channel: d.Channel}, Node: m.Node}, "download", m.ID)
+		if m.Origin != nil {
+			row.Original = time.Unix(0, m.Origin.Timestamp)
+		}
+		d.Messages = append(d.Messages, row)
+	}
+	return d.page(), nil
+}
+
+// deadLettersAct returns or deletes the checked messages, or with the suffix "-all" those that match the
+// filter. Both need a confirmation.
+func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, error) {
+	verb, all := strings.CutSuffix(r.PostForm.Get("action"), "-all")
+	if verb != "redrive" && verb != "delete" {
+		return nil, backend.ErrInvalidAction
+	}
+	d, err := p.deadLettersOf(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case d.Problem != "":
+		return d.page(), nil
+	}
+	change := &backend.DeadLetterAction{DeadLetters: d.selection}
+	if !all {
+		if change.Messages = r.PostForm["message"]; len(change.Messages) == 0 {
+			d.Problem = "No message is selected. Nothing was done."
+			return p.listDeadLetters(r, d)
+		}
+	}
+	if r.PostForm.Get("confirmed") == "" {
+		return p.confirmDeadLetters(r, d, verb, change)
+	}
+	if all { // the filter's relative times have moved since the confirmation
+		counted, err := url.ParseQuery(r.PostForm.Get("counted"))
+		if err == nil {
+			change.Filter, err = wire.ParseDeadLetterFilter(counted)
+		}
+		if err != nil || change.Filter.Until.IsZero() {
+			return nil, backend.ErrInvalidFilter
+		}
+	}
+	results, err := p.src.Execute(r, backend.Action{Name: verb + "_dead_letters", Topic: d.Topic, DeadLetters: change})
+	if err != nil {
+		return nil, err
+	}
+	text := "Deleted " + format.Count(change.Done.Total(), "dead letter")
+	if verb == "redrive" {
+		text = "Returned " + format.Count(change.Done.Total(), "dead letter")
+	}
+	pg := p.finish(text, results, nil, d.Self, d.Self)
+	if outcome, failed := pg.Data.(*report); failed && len(results) > 0 {
+		outcome.Retry, outcome.Text = nil, text+". The others may still be in "+d.Topic+"."
+	}
+	return pg, nil
+}
+
+// confirmDeadLetters counts the messages of change, and returns the confirmation for them.
+func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb string, change *backend.DeadLetterAction) (*page, error) {
+	c := &confirmation{To: d.Self, Back: d.Self, Fields: []field{{"action", r.PostForm.Get("action")}, {"confirmed", "1"}}}
+	selection := change.DeadLetters
+	if change.Messages != nil {
+		selection.Filter = wire.DeadLetterFilter{}
+		for _, key := range change.Messages {
+			_, id, _ := strings.Cut(key, " ")
+			selection.Filter.IDs, c.Fields = append(selection.Filter.IDs, id), append(c.Fields, field{"message", key})
+		}
+		if selection.Filter.Validate() != nil {
+			return nil, backend.ErrInvalidFilter
+		}
+	}
+	list, err := p.src.DeadLetters(r, selection, 0)
+	if err != nil {
+		return nil, err
+	}
+	groups, unknown := list.Groups, clusterinfo.DeadLetterGroups(nil)
+	if verb == "redrive" {
+		groups, unknown = groups.Split(clusterinfo.HasOrigin)
+	}
+	if unknown != nil {
+		c.Beware = append(c.Beware, "The origin of "+format.Count(unknown.Total(), "message")+" is unknown. To move such messages, run: nsqctl redrive "+d.Topic+" --reason=unknown --to=TOPIC --channel=CHANNEL")
+	}
+	if groups == nil {
+		d.Problem = strings.Join(append([]string{"Nothing was done, because no such dead letter was found."}, c.Beware...), " ")
+		return p.listDeadLetters(r, d)
+	}
+	counted := make(url.Values)
+	selection.Counted(list.Groups).Filter.AddTo(counted)
+	c.Fields, c.Beware = append(c.Fields, field{"counted", counted.Encode()}), append(c.Beware, list.Warnings...)
+	what, v := format.Count(groups.Total(), "dead letter")+" of "+d.Topic+"?", p.src.View()
+	if verb == "delete" {
+		c.Title, c.Button, c.Danger = "Delete "+what, "Delete", true
+		c.Effects = []string{"The dead letters from " + groups.Sources() + " are permanently removed."}
+	} else {
+		c.Title, c.Button = "Return "+what, "Return"
+		c.Effects = []string{"Each message returns to its source: " + groups.Sources() + ".", "It gets a new ID and publish time, and its attempts start again."}
+		c.Beware = append(c.Beware, dropOldestWarnings(v, groups)...)
+	}
+	if t := v.Topic(d.Topic); t != nil {
+		if channel := t.Channel(d.Channel); channel != nil && channel.Clients > 0 {
+			c.Beware = append(c.Beware, "Channel "+d.Channel+" has "+format.Count(channel.Clients, "consumer")+", which will not receive these messages.")
+		}
+	}
+	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
+}
+
+// dropOldestWarnings names the channels that may discard messages when the groups return to them.
+func dropOldestWarnings(v *clusterinfo.View, groups clusterinfo.DeadLetterGroups) (warnings []string) {
+	for _, g := range groups {
+		for _, c := range v.ReturnTargets(g) {
+			if warning := "The drop-oldest limit of " + c.Topic + "/" + c.Name + " may discard messages."; c.DropsOldest() && !slices.Contains(warnings, warning) {
+				warnings = append(warnings, warning)
+			}
+		}
+	}
+	return warnings
+}
