@@ -65,7 +65,7 @@ func (w *world) checkVerdict() (err error) {
 			}
 		}
 		if err == nil {
-			if w.Replicated && quiet() && !slices.ContainsFunc(w.hosts, func(h *host) bool { return h.is(&h.damaged) }) {
+			if w.Replicated && quiet() {
 				w.ledger.noteProtected(start)
 			}
 			return nil

@@ -330,6 +330,7 @@ func (w *world) corrupt(h *host, rng *rand.Rand) bool {
 		return false
 	}
 	h.set(&h.damaged, true)
+	w.oldState.CompareAndSwap(oldDeleted, oldMayReturn) // a copy may lose the record of the deletion
 	path, offset := h.currentDisk().corrupt()
 	w.record("%s is corrupt at offset %d", path, offset)
 	w.last(rng)

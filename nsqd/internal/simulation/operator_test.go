@@ -168,7 +168,7 @@ func (w *world) excuseRemovals() {
 // The states of the channel orders/old.
 const (
 	oldExists    = iota
-	oldMayReturn // its deletion has failed, has warned, or has met a temporary fault
+	oldMayReturn // its deletion has failed, has warned, or has met a temporary fault or a corruption
 	oldDeleted
 )
 
@@ -199,7 +199,7 @@ func (w *world) deleteChannel(*host, *rand.Rand) bool {
 func (w *world) watchFaults() (quiet func() bool) {
 	begun, calm := w.ledger.faults(), w.temporary.Load() == 0
 	for _, h := range w.hosts {
-		calm = calm && (h.serving() != nil || h.is(&h.retired))
+		calm = calm && (h.serving() != nil && !h.is(&h.damaged) || h.is(&h.retired))
 	}
 	return func() bool { return calm && w.ledger.faults() == begun }
 }
