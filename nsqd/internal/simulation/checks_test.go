@@ -48,8 +48,8 @@ func (w *world) dataSafety() health.Check {
 // checkVerdict checks that data safety is not healthy while the working nsqds lack messages. The ledger
 // then trusts a healthy verdict, so that the next fault tests whether all messages had two copies.
 func (w *world) checkVerdict() (err error) {
-	for range 3 { // a count can miss the messages that are being moved
-		start, quiet := time.Now(), w.watchFaults()
+	start, quiet := time.Now(), w.watchFaults()
+	for range 3 { // a count can miss the messages that are being read or moved
 		w.mu.Lock()
 		detected := start.Sub(w.dataLoss) > detectionTime
 		w.mu.Unlock()

@@ -213,6 +213,7 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	verb, to := pick(rng, "move", "move", "hurry", "delete"), ""
 	if verb == "move" {
 		to = deadLetters.topic
+		defer w.begin("%v moves messages", h)() // a consumer can receive one while it is copied
 	}
 	var ids []string
 	for _, m := range messages {
