@@ -29,10 +29,10 @@ func (w *world) checkBudgets() error {
 	return nil
 }
 
-// sizeOf returns the size of the files with a prefix, except those that preserve damage.
+// sizeOf returns the size of the files with a prefix.
 func sizeOf(d *disk, prefix string) (total int64) {
 	for path, size := range d.files() {
-		if strings.HasPrefix(path, prefix) && !strings.HasSuffix(path, ".bad") {
+		if strings.HasPrefix(path, prefix) {
 			total += size
 		}
 	}
@@ -121,6 +121,7 @@ func (w *world) checkDelivered() error {
 func (w *world) checkRecovered() error {
 	w.cleanUp()
 	for _, h := range w.hosts {
+		h.currentDisk().removeDamaged() // they can fill a small disk
 		p := h.serving()
 		if p == nil {
 			return fmt.Errorf("progress: %v is not running", h)
@@ -170,7 +171,7 @@ func (w *world) checkFreed(h *host) error {
 			allowed = 2
 		case h.is(&h.littered):
 			continue
-		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps what a channel has failed to sync
+		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps the messages that a channel has failed to sync
 			continue
 		}
 		if n > allowed {

@@ -271,6 +271,17 @@ func (d *disk) files() map[string]int64 {
 	return sizes
 }
 
+// removeDamaged removes the files in which nsqd has preserved damage.
+func (d *disk) removeDamaged() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for name := range d.root.entries {
+		if strings.HasSuffix(name, ".bad") {
+			d.changeLocked(d.root, map[string]*inode{name: nil})
+		}
+	}
+}
+
 // corrupt zeroes one block, or changes one byte, of a random file with messages or checksums. It returns
 // the file's path, or "" if there is no such file.
 func (d *disk) corrupt() (path string, offset int) {

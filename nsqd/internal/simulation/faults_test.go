@@ -309,7 +309,7 @@ func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
 	return w.faulty.Err() == nil && w.loseHost(h, rng)
 }
 
-// killDisk makes a disk fail for good. nsqd runs on, unless another action stops it.
+// killDisk makes a disk fail permanently. nsqd continues, unless another action stops it.
 func (w *world) killDisk(h *host, rng *rand.Rand) bool {
 	if !h.set(&h.diskFault, true) {
 		return false

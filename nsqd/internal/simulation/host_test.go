@@ -116,7 +116,7 @@ const syncTimeout = 2 * time.Second
 // volatile reports whether the host has messages in memory only.
 func (h *host) volatile() bool { return !h.w.Replicated && h.w.MemQueueSize > 0 && h.w.SyncEvery > 1 }
 
-// run returns when the process has exited. After a kill, it runs on without any effect until then.
+// run returns when the process has exited. After a kill, it continues without any effect until then.
 func (p *process) run(clients *rand.Rand) {
 	h, w := p.host, p.host.w
 	defer datadir.Mount(p.mount.dir, p.mount)()
@@ -148,7 +148,7 @@ func (p *process) run(clients *rand.Rand) {
 	}
 }
 
-// release frees what the kernel frees when a process ends.
+// release closes the sockets and files, as the kernel does when a process ends.
 func (p *process) release(powerOff bool) {
 	p.end()
 	p.endpoint.close(powerOff)
@@ -191,7 +191,7 @@ func (p *process) stop() {
 	p.awaitExit()
 }
 
-// awaitExit waits for the end of the process. It kills one that waits for a hanging disk for long.
+// awaitExit waits for the end of the process. It kills the process if its disk hangs.
 func (p *process) awaitExit() {
 	for ctxtime.Sleep(p.alive, 30*time.Second) {
 		if c, _ := p.mount.disk.state(); c == hanging {

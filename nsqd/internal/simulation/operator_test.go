@@ -116,7 +116,7 @@ func (w *world) pause(_ *host, rng *rand.Rand) bool {
 	return true
 }
 
-// cleanUp does what the manual asks of an operator, and repeats the commands that a fault may have kept from
+// cleanUp starts the manual failovers, and repeats the commands that a fault may have kept from
 // an nsqd.
 func (w *world) cleanUp() {
 	to := w.everywhere()

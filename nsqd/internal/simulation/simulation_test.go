@@ -62,6 +62,9 @@ func simulate(seed uint64) (*world, error) {
 	w.partial, endPartial = context.WithCancel(w.running)
 	w.backlog, endBacklog = context.WithCancel(w.partial)
 	w.faulty, endFaults = context.WithCancel(w.backlog)
+	defer endPartial()
+	defer endBacklog()
+	defer endFaults()
 	stop, err := w.start(rng)
 	if err != nil {
 		return w, err
