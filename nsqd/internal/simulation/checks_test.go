@@ -29,10 +29,10 @@ func (w *world) checkBudgets() error {
 	return nil
 }
 
-// sizeOf returns the size of the files with a prefix, except those that preserve damage.
+// sizeOf returns the size of the files with a prefix.
 func sizeOf(d *disk, prefix string) (total int64) {
 	for path, size := range d.files() {
-		if strings.HasPrefix(path, prefix) && !strings.HasSuffix(path, ".bad") {
+		if strings.HasPrefix(path, prefix) {
 			total += size
 		}
 	}
@@ -48,8 +48,8 @@ func (w *world) dataSafety() health.Check {
 // checkVerdict checks that data safety is not healthy while the working nsqds lack messages. The ledger
 // then trusts a healthy verdict, so that the next fault tests whether all messages had two copies.
 func (w *world) checkVerdict() (err error) {
-	for range 3 { // a count can miss the messages that are being moved
-		start, quiet := time.Now(), w.watchFaults()
+	start, quiet := time.Now(), w.watchFaults()
+	for range 3 { // a count can miss the messages that are being read or moved
 		w.mu.Lock()
 		detected := start.Sub(w.dataLoss) > detectionTime
 		w.mu.Unlock()
@@ -65,7 +65,7 @@ func (w *world) checkVerdict() (err error) {
 			}
 		}
 		if err == nil {
-			if w.Replicated && quiet() && !slices.ContainsFunc(w.hosts, func(h *host) bool { return h.is(&h.damaged) }) {
+			if w.Replicated && quiet() {
 				w.ledger.noteProtected(start)
 			}
 			return nil
@@ -125,6 +125,7 @@ func (w *world) checkDelivered() error {
 func (w *world) checkRecovered() error {
 	w.cleanUp()
 	for _, h := range w.hosts {
+		h.currentDisk().removeDamaged() // they can fill a small disk
 		p := h.serving()
 		if p == nil {
 			return fmt.Errorf("progress: %v is not running", h)
@@ -174,7 +175,7 @@ func (w *world) checkFreed(h *host) error {
 			allowed = 2
 		case h.is(&h.littered):
 			continue
-		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps what a channel has failed to sync
+		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps the messages that a channel has failed to sync
 			continue
 		}
 		if n > allowed {

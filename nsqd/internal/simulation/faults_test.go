@@ -311,7 +311,7 @@ func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
 	return w.faulty.Err() == nil && w.loseHost(h, rng)
 }
 
-// killDisk makes a disk fail for good. nsqd runs on, unless another action stops it.
+// killDisk makes a disk fail permanently. nsqd continues, unless another action stops it.
 func (w *world) killDisk(h *host, rng *rand.Rand) bool {
 	if !h.set(&h.diskFault, true) {
 		return false
@@ -332,6 +332,7 @@ func (w *world) corrupt(h *host, rng *rand.Rand) bool {
 		return false
 	}
 	h.set(&h.damaged, true)
+	w.oldState.CompareAndSwap(oldDeleted, oldMayReturn) // a copy may lose the record of the deletion
 	path, offset := h.currentDisk().corrupt()
 	if strings.HasSuffix(path, origin.Suffix) {
 		w.originsCorrupt.Store(true)

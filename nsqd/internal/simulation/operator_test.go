@@ -116,7 +116,7 @@ func (w *world) pause(_ *host, rng *rand.Rand) bool {
 	return true
 }
 
-// cleanUp does what the manual asks of an operator, and repeats the commands that a fault may have kept from
+// cleanUp starts the manual failovers, and repeats the commands that a fault may have kept from
 // an nsqd.
 func (w *world) cleanUp() {
 	to := w.everywhere()
@@ -171,7 +171,7 @@ func (w *world) excuseRemovals() {
 // The states of the channel orders/old.
 const (
 	oldExists    = iota
-	oldMayReturn // its deletion has failed, has warned, or has met a temporary fault
+	oldMayReturn // its deletion has failed, has warned, or has met a temporary fault or a corruption
 	oldDeleted
 )
 
@@ -202,7 +202,7 @@ func (w *world) deleteChannel(*host, *rand.Rand) bool {
 func (w *world) watchFaults() (quiet func() bool) {
 	begun, calm := w.ledger.faults(), w.temporary.Load() == 0
 	for _, h := range w.hosts {
-		calm = calm && (h.serving() != nil || h.is(&h.retired))
+		calm = calm && (h.serving() != nil && !h.is(&h.damaged) || h.is(&h.retired))
 	}
 	return func() bool { return calm && w.ledger.faults() == begun }
 }
@@ -216,6 +216,7 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	verb, to := pick(rng, "move", "move", "hurry", "delete"), ""
 	if verb == "move" {
 		to = deadLetters.topic
+		defer w.begin("%v moves messages", h)() // a consumer can receive one while it is copied
 	}
 	var ids []string
 	for _, m := range messages {
