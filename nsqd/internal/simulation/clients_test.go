@@ -27,6 +27,10 @@ const (
 func (w *world) startClients(p *process, rng *rand.Rand) {
 	to := clusterinfo.Targets{NSQDs: []string{p.host.httpAddress()}}
 	for _, c := range w.channels() {
+		if c == deadLetters && w.tailsDeadLetters() { // its consumer creates it at the end
+			w.tasks.Go(func() { w.tailDeadLetters(p) })
+			continue
+		}
 		for slices.Contains(w.channels(), c) && w.admin.CreateChannel(p.alive, to, c.topic, c.name)[0].Err != nil {
 			if !ctxtime.Sleep(p.alive, time.Second) {
 				return
