@@ -202,6 +202,9 @@ func (c *Config) byHolder(p Proposal, f Facts) error {
 	case Progress:
 		if o := &c.Failover; o.By.ID == p.Member.ID {
 			o.Messages, o.Imported, o.Replicated = p.Failover.Messages, p.Failover.Imported, p.Failover.Replicated
+			if p.Failover.Completeness == Incomplete { // the import has found damage
+				o.Completeness = Incomplete
+			}
 		}
 	case Release:
 		c.remove(p.Member.ID)

@@ -253,6 +253,9 @@ func (c *heldCopy) failover(s replicaset.Status) replicaset.Failover {
 	if o.Completeness == replicaset.Complete && !f.HandedOver && (f.Instance != s.Instance || f.Epoch > s.Epoch) {
 		o.Completeness = replicaset.Unknown
 	}
+	if c.unreadable {
+		o.Completeness = replicaset.Incomplete
+	}
 	return o
 }
 

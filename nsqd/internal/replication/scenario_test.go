@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,6 +80,14 @@ func TestFailoverReportsItsCompleteness(t *testing.T) {
 		"the primary is killed": {func(s *scenario) { s.kill(s.a.process, false) }, replicaset.Complete, 20, 0},
 		"the primary falls silent, and may have continued alone": {
 			func(s *scenario) { s.kill(s.a.process, true) }, replicaset.Unknown, 20, 0},
+		"the copy is corrupt": {func(s *scenario) {
+			for name, f := range s.b.disk.files {
+				if strings.HasSuffix(name, ".log") {
+					f.data[entryHeader] ^= 1
+				}
+			}
+			s.kill(s.a.process, false)
+		}, replicaset.Incomplete, 0, 0},
 		"the primary continued without its replica": {func(s *scenario) {
 			s.shutDown(s.b)
 			s.fill(s.a, 90)
@@ -100,7 +109,7 @@ func TestFailoverReportsItsCompleteness(t *testing.T) {
 			s.fill(s.a, 10)
 			c.fault(s)
 			s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
-			if r := s.record(s.a.id); r.Failover.Completeness != c.want || r.Failover.Messages != c.messages || r.Backlog != c.backlog || r.Failover.Replicated {
+			if r := s.record(s.a.id); r.Failover.Completeness != c.want || r.Failover.Messages != c.messages || r.Backlog != c.backlog || r.Failover.Replicated != (c.messages == 0) {
 				t.Errorf("recorded %+v with a backlog of %d, want %s, %d messages and %d", r.Failover, r.Backlog, c.want, c.messages, c.backlog)
 			}
 		})

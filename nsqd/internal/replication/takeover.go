@@ -32,6 +32,7 @@ type importState struct {
 	created       bool                     // the queues for the import exist
 	failing       map[string]importFailure // by queue
 	importProblem string                   // why some messages wait
+	unreadable    bool                     // damage was found among the messages to import
 }
 
 type importFailure struct {
@@ -81,6 +82,7 @@ func (c *heldCopy) importBatch() (more bool, err error) {
 	wanted, limit, blocked := c.importable()
 	batches, err := c.store.read(wanted)
 	if err != nil {
+		c.unreadable = c.unreadable || errors.Is(err, errDamaged)
 		c.invalidate(err)
 		return false, err
 	}
