@@ -132,9 +132,8 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 		}
 		l.entries.Store(l.count)
 	}
-	// After a failure to remove them, the next Append overwrites the entries.
 	if l.end > 0 {
-		datadir.Truncate(l.path, l.end)
+		datadir.Truncate(l.path, l.end) // after a failure, the next Append overwrites the entries
 	} else {
 		l.listed = false
 		datadir.Remove(l.path)

@@ -314,8 +314,9 @@ type removalGroup struct {
 func (r *remover) group(candidates []candidate) (groups []*removalGroup, examined int) {
 	byDestination, room := make(map[*destination]*removalGroup), int64(r.Limit)-r.result.Done
 	for i := range candidates {
-		c, ok := &candidates[i], false
-		if c.origin, ok = r.selector.selects(&c.view); !ok || r.isNew(&c.view) {
+		c := &candidates[i]
+		o, selected := r.selector.selects(&c.view)
+		if c.origin = o; !selected || r.isNew(&c.view) {
 			continue
 		}
 		to, ok := r.destinationOf(c.origin)
