@@ -22,18 +22,22 @@ import (
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
 //	8  UpdatePolicies
 //	9  EnableLifeCycle, KeepName, ExpireChannel
-const CommandSet = 9
+//	10 StartIdleCheck, AnswerIdleCheck, FinishIdleCheck, and policies with max-idle
+const CommandSet = 10
 
 // newestKinds holds the highest field number of each command set.
-var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28, 31}
+var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28, 31, 34}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")
 
-// CommandSetOf returns the oldest command set that contains m's kind.
+// CommandSetOf returns the oldest command set that contains m's kind and settings.
 func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	if m.GetRegister() != nil { // the most frequent kind avoids reflection
 		return 1
+	}
+	if hasMaxIdle(m.GetUpdatePolicies().GetSet()) {
+		return 10
 	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {
@@ -144,6 +148,10 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		}
 	case *fsmpb.Mutation_UpdatePolicies:
 		if err := checkPolicyUpdate(k.UpdatePolicies); err != nil {
+			return fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+	case *fsmpb.Mutation_StartIdleCheck, *fsmpb.Mutation_AnswerIdleCheck, *fsmpb.Mutation_FinishIdleCheck:
+		if err := checkIdleMutation(m); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	case *fsmpb.Mutation_Acknowledge:

@@ -99,7 +99,7 @@ func dumpOf(v *View) dump {
 		all.Sets = append(all.Sets, setLine(v.ReplicaSet(s.Primary.Id)))
 	}
 	all.Incidents, all.Imported = incidentLines(v.Incidents()), v.ImportedThrough()
-	all.Policies = policyLines(v.PolicyRevision(), v.PoliciesChanged(), v.Policies())
+	all.Policies = append(policyLines(v.PolicyRevision(), v.PoliciesChanged(), v.Policies()), idleLines(v.IdleCheck())...)
 	for _, n := range v.Journal() {
 		all.Journal = append(all.Journal, noteLine("entry", n))
 	}

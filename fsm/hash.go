@@ -132,6 +132,14 @@ func policyFact(p *fsmpb.Policy) uint64 {
 	return xxhash.Sum64(appendMessage(append(make([]byte, 0, factSize), 'q'), p))
 }
 
+// idleCheckFact is 0 before the first check, as in older versions.
+func idleCheckFact(c *fsmpb.IdleCheck) uint64 {
+	if c == nil {
+		return 0
+	}
+	return xxhash.Sum64(appendMessage([]byte{'Q'}, c))
+}
+
 // policyRevisionFact hashes the revision and its time. It is 0 before the first change, as in older
 // versions.
 func policyRevisionFact(all *fsmpb.SnapshotPolicies) uint64 {

@@ -36,6 +36,7 @@ type model struct {
 	policies        []*fsmpb.Policy
 	policyRevision  uint64
 	policiesChanged int64
+	idleCheck       *fsmpb.IdleCheck
 
 	// The index of the last mutation that changed each response.
 	topicsChanged, nodesChanged, journalChanged, noticesChanged uint64
@@ -339,6 +340,12 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		w.pin(n)
 	case *fsmpb.Mutation_EnableLifeCycle:
 		w.cycle.since = cmp.Or(w.cycle.since, w.index)
+	case *fsmpb.Mutation_StartIdleCheck:
+		return w.startIdleCheck(k.StartIdleCheck)
+	case *fsmpb.Mutation_AnswerIdleCheck:
+		return w.answerIdleCheck(k.AnswerIdleCheck)
+	case *fsmpb.Mutation_FinishIdleCheck:
+		return w.finishIdleCheck(b, k.FinishIdleCheck)
 	case *fsmpb.Mutation_KeepName:
 		return w.keepName(k.KeepName)
 	case *fsmpb.Mutation_ExpireChannel:
@@ -848,7 +855,7 @@ func (w *model) dump() dump {
 	slices.Sort(all.Sets)
 	all.Incidents, all.Imported = incidentLines(w.incidents), w.imported
 	slices.SortFunc(w.policies, func(a, b *fsmpb.Policy) int { return strings.Compare(a.Topic+" "+a.Channel, b.Topic+" "+b.Channel) })
-	all.Policies = policyLines(w.policyRevision, w.policiesChanged, w.policies)
+	all.Policies = append(policyLines(w.policyRevision, w.policiesChanged, w.policies), idleLines(w.idleCheck)...)
 	for _, n := range w.journal {
 		all.Journal = append(all.Journal, noteLine("entry", n))
 	}

@@ -187,3 +187,21 @@ func Record(id string, entry []byte) *fsmpb.Mutation {
 func Acknowledge(problem string, notice []byte) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_Acknowledge{Acknowledge: &fsmpb.Acknowledge{Problem: problem, Notice: notice}}}
 }
+
+// StartIdleCheck returns a mutation that replaces the check with the index before, or 0 if there is
+// none. It has no effect unless the policies have the given revision.
+func StartIdleCheck(before, revision uint64, channels []*fsmpb.IdleCheck_Channel) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_StartIdleCheck{StartIdleCheck: &fsmpb.StartIdleCheck{Before: before, Revision: revision, Channels: channels}}}
+}
+
+// AnswerIdleCheck returns a mutation that records the answer of an nsqd process to the check with that
+// index. waits, in nanoseconds, and messages have one element for each channel of the check.
+func AnswerIdleCheck(check uint64, instance string, waits, messages []int64) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_AnswerIdleCheck{AnswerIdleCheck: &fsmpb.AnswerIdleCheck{Check: check, Instance: instance, Waits: waits, Messages: messages}}}
+}
+
+// FinishIdleCheck returns a mutation that ends the check with that index, and removes those of the
+// given channels that may still expire.
+func FinishIdleCheck(check uint64, expiries []*fsmpb.FinishIdleCheck_Expiry) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_FinishIdleCheck{FinishIdleCheck: &fsmpb.FinishIdleCheck{Check: check, Expiries: expiries}}}
+}

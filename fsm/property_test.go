@@ -50,6 +50,7 @@ func compareWithModel(t *rapid.T) {
 		got := r.Apply(index, term, b)
 		g.note(b, got)
 		g.revision, g.index, g.released = w.policyRevision, index, w.cycle.released
+		g.idleCheck = w.idleCheck.GetIndex()
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("entry %d: %v\noutcome %+v\nthe model has %+v", index, b, got, want)
 		}
@@ -155,6 +156,7 @@ type logGenerator struct {
 	revision  uint64 // of the policies
 	index     uint64 // of the last entry
 	released  map[queue]int64
+	idleCheck uint64 // its index
 }
 
 // note records the writer's epoch and sequence from an outcome.
@@ -197,7 +199,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 }
 
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
-	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31}
+	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31, 32, 33, 33, 34}
 	if b.Writer != "" {
 		// Mutations that add state are more frequent than those that remove it.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
@@ -299,6 +301,13 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 	case 31:
 		released := rapid.SampledFrom([]int64{g.released[queue{topic, channel}], b.Time}).Draw(g.t, "released")
 		return ExpireChannel(topic, channel, time.Unix(0, released))
+	case 32:
+		return StartIdleCheck(g.idleCheck, g.revision, []*fsmpb.IdleCheck_Channel{{Topic: topic, Channel: channel}, {Topic: "t", Channel: "c"}})
+	case 33:
+		waits := rapid.SampledFrom([][]int64{{0, 0}, {0, 0}, {0, 1}, {2, 0}, {0}}).Draw(g.t, "waits")
+		return AnswerIdleCheck(g.idleCheck, rapid.SampledFrom([]string{"i1", "i2"}).Draw(g.t, "instance"), waits, []int64{3, 4}[:len(waits)])
+	case 34:
+		return finishAll(g.idleCheck, int(epoch))
 	default:
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 			Topic:    topic,

@@ -58,6 +58,8 @@ type state struct {
 
 	policies *fsmpb.SnapshotPolicies // replaced as a whole on every change; nil before the first
 
+	idleCheck *fsmpb.IdleCheck // replaced as a whole on every change; nil before the first
+
 	journal        []Note // oldest first, like notices
 	journalBytes   int
 	notices        []Note
@@ -288,6 +290,12 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
 		return r.declare(queue{k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()}, k.CreateChannel.GetFence())
+	case *fsmpb.Mutation_StartIdleCheck:
+		return r.startIdleCheck(k.StartIdleCheck)
+	case *fsmpb.Mutation_AnswerIdleCheck:
+		return r.answerIdleCheck(k.AnswerIdleCheck)
+	case *fsmpb.Mutation_FinishIdleCheck:
+		return r.finishIdleCheck(k.FinishIdleCheck)
 	case *fsmpb.Mutation_EnableLifeCycle:
 		return r.enableLifeCycle()
 	case *fsmpb.Mutation_KeepName:

@@ -395,6 +395,9 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if err := b.addPolicies(rec.GetPolicies()); err != nil {
 		return err
 	}
+	if err := b.addIdleCheck(rec.GetIdleCheck()); err != nil {
+		return err
+	}
 	if err := b.addLifeCycle(rec.GetLifeCycle()); err != nil {
 		return err
 	}

@@ -150,7 +150,7 @@ func withLifeCycle(t testing.TB) *Registry {
 
 // The format must not change, so that snapshots of earlier versions stay readable.
 func TestSnapshotsMatchTheGoldenFiles(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t)} {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t), "testdata/snapshot-9.golden": withIdleCheck(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {

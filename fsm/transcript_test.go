@@ -161,6 +161,20 @@ func (s *transcript) mutation(fields []string) *fsmpb.Mutation {
 		return KeepName(arg(1), arg(2), HolderID(s.producer(arg(3), "")), s.number(arg(4)))
 	case "expire":
 		return ExpireChannel(arg(1), arg(2), time.Unix(0, s.duration(arg(3))))
+	case "start-check": // BEFORE REVISION TOPIC CHANNEL...
+		var channels []*fsmpb.IdleCheck_Channel
+		for _, name := range fields[4:] {
+			channels = append(channels, &fsmpb.IdleCheck_Channel{Topic: arg(3), Channel: name})
+		}
+		return StartIdleCheck(s.number(arg(1)), s.number(arg(2)), channels)
+	case "answer-check": // CHECK INSTANCE WAIT...; each channel has one message
+		var waits, messages []int64
+		for _, wait := range fields[3:] {
+			waits, messages = append(waits, s.duration(wait)), append(messages, 1)
+		}
+		return AnswerIdleCheck(s.number(arg(1)), arg(2), waits, messages)
+	case "finish-check": // CHECK CHANNELS
+		return finishAll(s.number(arg(1)), int(s.number(arg(2))))
 	case "open":
 		return OpenSession(s.number(arg(1)), s.producer(arg(2), arg(3)))
 	case "register":

@@ -24,6 +24,7 @@
 //	security     roles, and TLS for clients
 //	metrics      Prometheus metrics
 //	presence     running and absent nsqds, losses and failovers, as the registry shows them
+//	policies     the conversion of queue policies from and to their stored form
 //	liveness     the rules that decide whether an nsqd is gone
 //	commandset   the features that depend on the versions of the other members
 //

@@ -19,7 +19,7 @@ import (
 // policyFlags holds the settings of policy set and policy update.
 type policyFlags struct {
 	policy.Policy
-	maxBytes, maxAge string // not parsed yet
+	maxBytes, maxAge, maxIdle string // not parsed yet
 }
 
 func newPolicySetCommand(p *program) *cobra.Command {
@@ -75,6 +75,7 @@ func (f *policyFlags) register(p *program, cmd *cobra.Command) {
 	flags.StringVar(&f.maxBytes, "max-bytes", "", "maximum `size` of the ready and deferred messages, such as 10GiB or 500MB")
 	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
 	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
+	flags.StringVar(&f.maxIdle, "max-idle", "", "delete a channel with its messages after this `duration` without a consumer on any nsqd, such as 7d")
 	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
 }
@@ -119,6 +120,9 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 		if f.MaxBytes, err = format.ParseSize(f.maxBytes); err != nil {
 			return usageError(omit, "--max-bytes: %w", err)
 		}
+	}
+	if given("max-idle") && (f.MaxIdle.UnmarshalText([]byte(f.maxIdle)) != nil || f.MaxIdle == 0) {
+		return usageError(omit, "--max-idle must be a positive duration such as 24h or 7d, not %q", f.maxIdle)
 	}
 	if given("max-age") && (f.MaxAge.UnmarshalText([]byte(f.maxAge)) != nil || f.MaxAge == 0) {
 		return usageError(omit, "--max-age must be a positive duration such as 90s, 24h or 7d, not %q", f.maxAge)

@@ -299,6 +299,9 @@ type Mutation struct {
 	//	*Mutation_EnableLifeCycle
 	//	*Mutation_KeepName
 	//	*Mutation_ExpireChannel
+	//	*Mutation_StartIdleCheck
+	//	*Mutation_AnswerIdleCheck
+	//	*Mutation_FinishIdleCheck
 	Kind          isMutation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -620,6 +623,33 @@ func (x *Mutation) GetExpireChannel() *ExpireChannel {
 	return nil
 }
 
+func (x *Mutation) GetStartIdleCheck() *StartIdleCheck {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_StartIdleCheck); ok {
+			return x.StartIdleCheck
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetAnswerIdleCheck() *AnswerIdleCheck {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_AnswerIdleCheck); ok {
+			return x.AnswerIdleCheck
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetFinishIdleCheck() *FinishIdleCheck {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_FinishIdleCheck); ok {
+			return x.FinishIdleCheck
+		}
+	}
+	return nil
+}
+
 type isMutation_Kind interface {
 	isMutation_Kind()
 }
@@ -755,6 +785,19 @@ type Mutation_ExpireChannel struct {
 	ExpireChannel *ExpireChannel `protobuf:"bytes,31,opt,name=expire_channel,json=expireChannel,proto3,oneof"`
 }
 
+type Mutation_StartIdleCheck struct {
+	// Command set 10:
+	StartIdleCheck *StartIdleCheck `protobuf:"bytes,32,opt,name=start_idle_check,json=startIdleCheck,proto3,oneof"`
+}
+
+type Mutation_AnswerIdleCheck struct {
+	AnswerIdleCheck *AnswerIdleCheck `protobuf:"bytes,33,opt,name=answer_idle_check,json=answerIdleCheck,proto3,oneof"`
+}
+
+type Mutation_FinishIdleCheck struct {
+	FinishIdleCheck *FinishIdleCheck `protobuf:"bytes,34,opt,name=finish_idle_check,json=finishIdleCheck,proto3,oneof"`
+}
+
 func (*Mutation_OpenSession) isMutation_Kind() {}
 
 func (*Mutation_Register) isMutation_Kind() {}
@@ -816,6 +859,12 @@ func (*Mutation_EnableLifeCycle) isMutation_Kind() {}
 func (*Mutation_KeepName) isMutation_Kind() {}
 
 func (*Mutation_ExpireChannel) isMutation_Kind() {}
+
+func (*Mutation_StartIdleCheck) isMutation_Kind() {}
+
+func (*Mutation_AnswerIdleCheck) isMutation_Kind() {}
+
+func (*Mutation_FinishIdleCheck) isMutation_Kind() {}
 
 // A Producer is an nsqd as it described itself in IDENTIFY. Lookups identify it by
 // (broadcast_address, tcp_port, http_port).
@@ -2799,6 +2848,7 @@ type Policy struct {
 	Overflow        string                 `protobuf:"bytes,7,opt,name=overflow,proto3" json:"overflow,omitempty"`
 	MaxAge          int64                  `protobuf:"varint,8,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"` // nanoseconds
 	Exempt          bool                   `protobuf:"varint,9,opt,name=exempt,proto3" json:"exempt,omitempty"`
+	MaxIdle         int64                  `protobuf:"varint,10,opt,name=max_idle,json=maxIdle,proto3" json:"max_idle,omitempty"` // nanoseconds; requires command set 10
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2894,6 +2944,13 @@ func (x *Policy) GetExempt() bool {
 		return x.Exempt
 	}
 	return false
+}
+
+func (x *Policy) GetMaxIdle() int64 {
+	if x != nil {
+		return x.MaxIdle
+	}
+	return 0
 }
 
 // UpdatePolicies removes queue policies and then sets others, by compare-and-set on the revision of
@@ -3135,6 +3192,275 @@ func (x *ExpireChannel) GetReleased() int64 {
 	return 0
 }
 
+// An IdleCheck asks the nsqds whether channels have reached their max-idle; see fsm/idle.go.
+type IdleCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`       // of the entry that started the check
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`         // of that entry
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // of the policies
+	Channels      []*IdleCheck_Channel   `protobuf:"bytes,4,rep,name=channels,proto3" json:"channels,omitempty"`
+	Answered      []string               `protobuf:"bytes,5,rep,name=answered,proto3" json:"answered,omitempty"` // sorted; see Producer.instance
+	Finished      bool                   `protobuf:"varint,6,opt,name=finished,proto3" json:"finished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdleCheck) Reset() {
+	*x = IdleCheck{}
+	mi := &file_command_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdleCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdleCheck) ProtoMessage() {}
+
+func (x *IdleCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdleCheck.ProtoReflect.Descriptor instead.
+func (*IdleCheck) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *IdleCheck) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *IdleCheck) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *IdleCheck) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *IdleCheck) GetChannels() []*IdleCheck_Channel {
+	if x != nil {
+		return x.Channels
+	}
+	return nil
+}
+
+func (x *IdleCheck) GetAnswered() []string {
+	if x != nil {
+		return x.Answered
+	}
+	return nil
+}
+
+func (x *IdleCheck) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+// StartIdleCheck replaces the registry's IdleCheck, by compare-and-set on its index and on the
+// revision of the policies.
+type StartIdleCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"` // 0: there was no check yet
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Channels      []*IdleCheck_Channel   `protobuf:"bytes,3,rep,name=channels,proto3" json:"channels,omitempty"` // only the names are used
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartIdleCheck) Reset() {
+	*x = StartIdleCheck{}
+	mi := &file_command_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartIdleCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartIdleCheck) ProtoMessage() {}
+
+func (x *StartIdleCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartIdleCheck.ProtoReflect.Descriptor instead.
+func (*StartIdleCheck) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *StartIdleCheck) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *StartIdleCheck) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *StartIdleCheck) GetChannels() []*IdleCheck_Channel {
+	if x != nil {
+		return x.Channels
+	}
+	return nil
+}
+
+// AnswerIdleCheck records the answer of one nsqd process. A later answer can only extend a wait.
+type AnswerIdleCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Check         uint64                 `protobuf:"varint,1,opt,name=check,proto3" json:"check,omitempty"` // its index
+	Instance      string                 `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
+	Waits         []int64                `protobuf:"varint,3,rep,packed,name=waits,proto3" json:"waits,omitempty"`       // one for each channel of the check
+	Messages      []int64                `protobuf:"varint,4,rep,packed,name=messages,proto3" json:"messages,omitempty"` // likewise
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnswerIdleCheck) Reset() {
+	*x = AnswerIdleCheck{}
+	mi := &file_command_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnswerIdleCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnswerIdleCheck) ProtoMessage() {}
+
+func (x *AnswerIdleCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnswerIdleCheck.ProtoReflect.Descriptor instead.
+func (*AnswerIdleCheck) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *AnswerIdleCheck) GetCheck() uint64 {
+	if x != nil {
+		return x.Check
+	}
+	return 0
+}
+
+func (x *AnswerIdleCheck) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *AnswerIdleCheck) GetWaits() []int64 {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *AnswerIdleCheck) GetMessages() []int64 {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+// FinishIdleCheck ends a check, and removes those of the given channels that may still expire.
+type FinishIdleCheck struct {
+	state         protoimpl.MessageState    `protogen:"open.v1"`
+	Check         uint64                    `protobuf:"varint,1,opt,name=check,proto3" json:"check,omitempty"` // its index
+	Expiries      []*FinishIdleCheck_Expiry `protobuf:"bytes,2,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishIdleCheck) Reset() {
+	*x = FinishIdleCheck{}
+	mi := &file_command_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishIdleCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishIdleCheck) ProtoMessage() {}
+
+func (x *FinishIdleCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishIdleCheck.ProtoReflect.Descriptor instead.
+func (*FinishIdleCheck) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *FinishIdleCheck) GetCheck() uint64 {
+	if x != nil {
+		return x.Check
+	}
+	return 0
+}
+
+func (x *FinishIdleCheck) GetExpiries() []*FinishIdleCheck_Expiry {
+	if x != nil {
+		return x.Expiries
+	}
+	return nil
+}
+
 type ReplicaSet_Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3145,7 +3471,7 @@ type ReplicaSet_Member struct {
 
 func (x *ReplicaSet_Member) Reset() {
 	*x = ReplicaSet_Member{}
-	mi := &file_command_proto_msgTypes[38]
+	mi := &file_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3483,7 @@ func (x *ReplicaSet_Member) String() string {
 func (*ReplicaSet_Member) ProtoMessage() {}
 
 func (x *ReplicaSet_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[38]
+	mi := &file_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3523,7 @@ type ReplicaSet_Former struct {
 
 func (x *ReplicaSet_Former) Reset() {
 	*x = ReplicaSet_Former{}
-	mi := &file_command_proto_msgTypes[39]
+	mi := &file_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3535,7 @@ func (x *ReplicaSet_Former) String() string {
 func (*ReplicaSet_Former) ProtoMessage() {}
 
 func (x *ReplicaSet_Former) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[39]
+	mi := &file_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3575,7 @@ type ReplicaSet_Obsolete struct {
 
 func (x *ReplicaSet_Obsolete) Reset() {
 	*x = ReplicaSet_Obsolete{}
-	mi := &file_command_proto_msgTypes[40]
+	mi := &file_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3261,7 +3587,7 @@ func (x *ReplicaSet_Obsolete) String() string {
 func (*ReplicaSet_Obsolete) ProtoMessage() {}
 
 func (x *ReplicaSet_Obsolete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[40]
+	mi := &file_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3306,7 +3632,7 @@ type ReplicaSet_Failover struct {
 
 func (x *ReplicaSet_Failover) Reset() {
 	*x = ReplicaSet_Failover{}
-	mi := &file_command_proto_msgTypes[41]
+	mi := &file_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3644,7 @@ func (x *ReplicaSet_Failover) String() string {
 func (*ReplicaSet_Failover) ProtoMessage() {}
 
 func (x *ReplicaSet_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[41]
+	mi := &file_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,6 +3709,134 @@ func (x *ReplicaSet_Failover) GetReplicated() bool {
 	return false
 }
 
+type IdleCheck_Channel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Wait          int64                  `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`         // the longest time, in nanoseconds, that an nsqd has asked to keep the channel
+	Messages      int64                  `protobuf:"varint,4,opt,name=messages,proto3" json:"messages,omitempty"` // the sum of the nsqds' first answers
+	Expired       bool                   `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`   // FinishIdleCheck has removed the channel
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdleCheck_Channel) Reset() {
+	*x = IdleCheck_Channel{}
+	mi := &file_command_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdleCheck_Channel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdleCheck_Channel) ProtoMessage() {}
+
+func (x *IdleCheck_Channel) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdleCheck_Channel.ProtoReflect.Descriptor instead.
+func (*IdleCheck_Channel) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{38, 0}
+}
+
+func (x *IdleCheck_Channel) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *IdleCheck_Channel) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *IdleCheck_Channel) GetWait() int64 {
+	if x != nil {
+		return x.Wait
+	}
+	return 0
+}
+
+func (x *IdleCheck_Channel) GetMessages() int64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *IdleCheck_Channel) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
+type FinishIdleCheck_Expiry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Channel       uint32                 `protobuf:"varint,1,opt,name=channel,proto3" json:"channel,omitempty"` // position in the check
+	Audit         *Record                `protobuf:"bytes,2,opt,name=audit,proto3" json:"audit,omitempty"`      // recorded if the channel is removed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishIdleCheck_Expiry) Reset() {
+	*x = FinishIdleCheck_Expiry{}
+	mi := &file_command_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishIdleCheck_Expiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishIdleCheck_Expiry) ProtoMessage() {}
+
+func (x *FinishIdleCheck_Expiry) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishIdleCheck_Expiry.ProtoReflect.Descriptor instead.
+func (*FinishIdleCheck_Expiry) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{41, 0}
+}
+
+func (x *FinishIdleCheck_Expiry) GetChannel() uint32 {
+	if x != nil {
+		return x.Channel
+	}
+	return 0
+}
+
+func (x *FinishIdleCheck_Expiry) GetAudit() *Record {
+	if x != nil {
+		return x.Audit
+	}
+	return nil
+}
+
 var File_command_proto protoreflect.FileDescriptor
 
 const file_command_proto_rawDesc = "" +
@@ -3393,7 +3847,7 @@ const file_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x123\n" +
-	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xff\x0e\n" +
+	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xe0\x10\n" +
 	"\bMutation\x12=\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x18.nsqraft.fsm.OpenSessionH\x00R\vopenSession\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.nsqraft.fsm.RegisterH\x00R\bregister\x129\n" +
@@ -3434,7 +3888,10 @@ const file_command_proto_rawDesc = "" +
 	"\x0fupdate_policies\x18\x1c \x01(\v2\x1b.nsqraft.fsm.UpdatePoliciesH\x00R\x0eupdatePolicies\x12J\n" +
 	"\x11enable_life_cycle\x18\x1d \x01(\v2\x1c.nsqraft.fsm.EnableLifeCycleH\x00R\x0fenableLifeCycle\x124\n" +
 	"\tkeep_name\x18\x1e \x01(\v2\x15.nsqraft.fsm.KeepNameH\x00R\bkeepName\x12C\n" +
-	"\x0eexpire_channel\x18\x1f \x01(\v2\x1a.nsqraft.fsm.ExpireChannelH\x00R\rexpireChannelB\x06\n" +
+	"\x0eexpire_channel\x18\x1f \x01(\v2\x1a.nsqraft.fsm.ExpireChannelH\x00R\rexpireChannel\x12G\n" +
+	"\x10start_idle_check\x18  \x01(\v2\x1b.nsqraft.fsm.StartIdleCheckH\x00R\x0estartIdleCheck\x12J\n" +
+	"\x11answer_idle_check\x18! \x01(\v2\x1c.nsqraft.fsm.AnswerIdleCheckH\x00R\x0fanswerIdleCheck\x12J\n" +
+	"\x11finish_idle_check\x18\" \x01(\v2\x1c.nsqraft.fsm.FinishIdleCheckH\x00R\x0ffinishIdleCheckB\x06\n" +
 	"\x04kind\"\xf6\x02\n" +
 	"\bProducer\x12+\n" +
 	"\x11broadcast_address\x18\x01 \x01(\tR\x10broadcastAddress\x12\x19\n" +
@@ -3622,7 +4079,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06remove\x18\x01 \x03(\v2\x15.nsqraft.fsm.IncidentR\x06remove\x12'\n" +
 	"\x03set\x18\x02 \x03(\v2\x15.nsqraft.fsm.IncidentR\x03set\x12%\n" +
 	"\x0eimported_after\x18\x03 \x01(\x04R\rimportedAfter\x12)\n" +
-	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThrough\"\x8e\x02\n" +
+	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThrough\"\xa9\x02\n" +
 	"\x06Policy\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12!\n" +
@@ -3632,7 +4089,9 @@ const file_command_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x06 \x01(\x03R\bmaxBytes\x12\x1a\n" +
 	"\boverflow\x18\a \x01(\tR\boverflow\x12\x17\n" +
 	"\amax_age\x18\b \x01(\x03R\x06maxAge\x12\x16\n" +
-	"\x06exempt\x18\t \x01(\bR\x06exempt\"\xa7\x01\n" +
+	"\x06exempt\x18\t \x01(\bR\x06exempt\x12\x19\n" +
+	"\bmax_idle\x18\n" +
+	" \x01(\x03R\amaxIdle\"\xa7\x01\n" +
 	"\x0eUpdatePolicies\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12+\n" +
 	"\x06remove\x18\x02 \x03(\v2\x13.nsqraft.fsm.PolicyR\x06remove\x12%\n" +
@@ -3647,7 +4106,35 @@ const file_command_proto_rawDesc = "" +
 	"\rExpireChannel\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x1a\n" +
-	"\breleased\x18\x03 \x01(\x03R\breleasedB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
+	"\breleased\x18\x03 \x01(\x03R\breleased\"\xcb\x02\n" +
+	"\tIdleCheck\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12:\n" +
+	"\bchannels\x18\x04 \x03(\v2\x1e.nsqraft.fsm.IdleCheck.ChannelR\bchannels\x12\x1a\n" +
+	"\banswered\x18\x05 \x03(\tR\banswered\x12\x1a\n" +
+	"\bfinished\x18\x06 \x01(\bR\bfinished\x1a\x83\x01\n" +
+	"\aChannel\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
+	"\x04wait\x18\x03 \x01(\x03R\x04wait\x12\x1a\n" +
+	"\bmessages\x18\x04 \x01(\x03R\bmessages\x12\x18\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"\x80\x01\n" +
+	"\x0eStartIdleCheck\x12\x16\n" +
+	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12:\n" +
+	"\bchannels\x18\x03 \x03(\v2\x1e.nsqraft.fsm.IdleCheck.ChannelR\bchannels\"u\n" +
+	"\x0fAnswerIdleCheck\x12\x14\n" +
+	"\x05check\x18\x01 \x01(\x04R\x05check\x12\x1a\n" +
+	"\binstance\x18\x02 \x01(\tR\binstance\x12\x14\n" +
+	"\x05waits\x18\x03 \x03(\x03R\x05waits\x12\x1a\n" +
+	"\bmessages\x18\x04 \x03(\x03R\bmessages\"\xb7\x01\n" +
+	"\x0fFinishIdleCheck\x12\x14\n" +
+	"\x05check\x18\x01 \x01(\x04R\x05check\x12?\n" +
+	"\bexpiries\x18\x02 \x03(\v2#.nsqraft.fsm.FinishIdleCheck.ExpiryR\bexpiries\x1aM\n" +
+	"\x06Expiry\x12\x18\n" +
+	"\achannel\x18\x01 \x01(\rR\achannel\x12)\n" +
+	"\x05audit\x18\x02 \x01(\v2\x13.nsqraft.fsm.RecordR\x05auditB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_command_proto_rawDescOnce sync.Once
@@ -3662,53 +4149,59 @@ func file_command_proto_rawDescGZIP() []byte {
 }
 
 var file_command_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_command_proto_goTypes = []any{
-	(ReplicaSet_State)(0),        // 0: nsqraft.fsm.ReplicaSet.State
-	(ReplicaSet_Completeness)(0), // 1: nsqraft.fsm.ReplicaSet.Completeness
-	(Incident_Kind)(0),           // 2: nsqraft.fsm.Incident.Kind
-	(*Batch)(nil),                // 3: nsqraft.fsm.Batch
-	(*Mutation)(nil),             // 4: nsqraft.fsm.Mutation
-	(*Producer)(nil),             // 5: nsqraft.fsm.Producer
-	(*OpenSession)(nil),          // 6: nsqraft.fsm.OpenSession
-	(*Register)(nil),             // 7: nsqraft.fsm.Register
-	(*Unregister)(nil),           // 8: nsqraft.fsm.Unregister
-	(*EndSession)(nil),           // 9: nsqraft.fsm.EndSession
-	(*FinishReplay)(nil),         // 10: nsqraft.fsm.FinishReplay
-	(*SetActive)(nil),            // 11: nsqraft.fsm.SetActive
-	(*SetState)(nil),             // 12: nsqraft.fsm.SetState
-	(*SetPaused)(nil),            // 13: nsqraft.fsm.SetPaused
-	(*CreateTopic)(nil),          // 14: nsqraft.fsm.CreateTopic
-	(*DeleteTopic)(nil),          // 15: nsqraft.fsm.DeleteTopic
-	(*CreateChannel)(nil),        // 16: nsqraft.fsm.CreateChannel
-	(*DeleteChannel)(nil),        // 17: nsqraft.fsm.DeleteChannel
-	(*Tombstone)(nil),            // 18: nsqraft.fsm.Tombstone
-	(*OrphanNode)(nil),           // 19: nsqraft.fsm.OrphanNode
-	(*ReclaimNode)(nil),          // 20: nsqraft.fsm.ReclaimNode
-	(*EndNode)(nil),              // 21: nsqraft.fsm.EndNode
-	(*ClearTombstone)(nil),       // 22: nsqraft.fsm.ClearTombstone
-	(*OpenBeside)(nil),           // 23: nsqraft.fsm.OpenBeside
-	(*SetAside)(nil),             // 24: nsqraft.fsm.SetAside
-	(*Withdraw)(nil),             // 25: nsqraft.fsm.Withdraw
-	(*EndProducer)(nil),          // 26: nsqraft.fsm.EndProducer
-	(*Record)(nil),               // 27: nsqraft.fsm.Record
-	(*Acknowledge)(nil),          // 28: nsqraft.fsm.Acknowledge
-	(*SetCopy)(nil),              // 29: nsqraft.fsm.SetCopy
-	(*RemoveCopy)(nil),           // 30: nsqraft.fsm.RemoveCopy
-	(*Copy)(nil),                 // 31: nsqraft.fsm.Copy
-	(*SetReplicaSet)(nil),        // 32: nsqraft.fsm.SetReplicaSet
-	(*ReplicaSet)(nil),           // 33: nsqraft.fsm.ReplicaSet
-	(*Incident)(nil),             // 34: nsqraft.fsm.Incident
-	(*UpdateIncidents)(nil),      // 35: nsqraft.fsm.UpdateIncidents
-	(*Policy)(nil),               // 36: nsqraft.fsm.Policy
-	(*UpdatePolicies)(nil),       // 37: nsqraft.fsm.UpdatePolicies
-	(*EnableLifeCycle)(nil),      // 38: nsqraft.fsm.EnableLifeCycle
-	(*KeepName)(nil),             // 39: nsqraft.fsm.KeepName
-	(*ExpireChannel)(nil),        // 40: nsqraft.fsm.ExpireChannel
-	(*ReplicaSet_Member)(nil),    // 41: nsqraft.fsm.ReplicaSet.Member
-	(*ReplicaSet_Former)(nil),    // 42: nsqraft.fsm.ReplicaSet.Former
-	(*ReplicaSet_Obsolete)(nil),  // 43: nsqraft.fsm.ReplicaSet.Obsolete
-	(*ReplicaSet_Failover)(nil),  // 44: nsqraft.fsm.ReplicaSet.Failover
+	(ReplicaSet_State)(0),          // 0: nsqraft.fsm.ReplicaSet.State
+	(ReplicaSet_Completeness)(0),   // 1: nsqraft.fsm.ReplicaSet.Completeness
+	(Incident_Kind)(0),             // 2: nsqraft.fsm.Incident.Kind
+	(*Batch)(nil),                  // 3: nsqraft.fsm.Batch
+	(*Mutation)(nil),               // 4: nsqraft.fsm.Mutation
+	(*Producer)(nil),               // 5: nsqraft.fsm.Producer
+	(*OpenSession)(nil),            // 6: nsqraft.fsm.OpenSession
+	(*Register)(nil),               // 7: nsqraft.fsm.Register
+	(*Unregister)(nil),             // 8: nsqraft.fsm.Unregister
+	(*EndSession)(nil),             // 9: nsqraft.fsm.EndSession
+	(*FinishReplay)(nil),           // 10: nsqraft.fsm.FinishReplay
+	(*SetActive)(nil),              // 11: nsqraft.fsm.SetActive
+	(*SetState)(nil),               // 12: nsqraft.fsm.SetState
+	(*SetPaused)(nil),              // 13: nsqraft.fsm.SetPaused
+	(*CreateTopic)(nil),            // 14: nsqraft.fsm.CreateTopic
+	(*DeleteTopic)(nil),            // 15: nsqraft.fsm.DeleteTopic
+	(*CreateChannel)(nil),          // 16: nsqraft.fsm.CreateChannel
+	(*DeleteChannel)(nil),          // 17: nsqraft.fsm.DeleteChannel
+	(*Tombstone)(nil),              // 18: nsqraft.fsm.Tombstone
+	(*OrphanNode)(nil),             // 19: nsqraft.fsm.OrphanNode
+	(*ReclaimNode)(nil),            // 20: nsqraft.fsm.ReclaimNode
+	(*EndNode)(nil),                // 21: nsqraft.fsm.EndNode
+	(*ClearTombstone)(nil),         // 22: nsqraft.fsm.ClearTombstone
+	(*OpenBeside)(nil),             // 23: nsqraft.fsm.OpenBeside
+	(*SetAside)(nil),               // 24: nsqraft.fsm.SetAside
+	(*Withdraw)(nil),               // 25: nsqraft.fsm.Withdraw
+	(*EndProducer)(nil),            // 26: nsqraft.fsm.EndProducer
+	(*Record)(nil),                 // 27: nsqraft.fsm.Record
+	(*Acknowledge)(nil),            // 28: nsqraft.fsm.Acknowledge
+	(*SetCopy)(nil),                // 29: nsqraft.fsm.SetCopy
+	(*RemoveCopy)(nil),             // 30: nsqraft.fsm.RemoveCopy
+	(*Copy)(nil),                   // 31: nsqraft.fsm.Copy
+	(*SetReplicaSet)(nil),          // 32: nsqraft.fsm.SetReplicaSet
+	(*ReplicaSet)(nil),             // 33: nsqraft.fsm.ReplicaSet
+	(*Incident)(nil),               // 34: nsqraft.fsm.Incident
+	(*UpdateIncidents)(nil),        // 35: nsqraft.fsm.UpdateIncidents
+	(*Policy)(nil),                 // 36: nsqraft.fsm.Policy
+	(*UpdatePolicies)(nil),         // 37: nsqraft.fsm.UpdatePolicies
+	(*EnableLifeCycle)(nil),        // 38: nsqraft.fsm.EnableLifeCycle
+	(*KeepName)(nil),               // 39: nsqraft.fsm.KeepName
+	(*ExpireChannel)(nil),          // 40: nsqraft.fsm.ExpireChannel
+	(*IdleCheck)(nil),              // 41: nsqraft.fsm.IdleCheck
+	(*StartIdleCheck)(nil),         // 42: nsqraft.fsm.StartIdleCheck
+	(*AnswerIdleCheck)(nil),        // 43: nsqraft.fsm.AnswerIdleCheck
+	(*FinishIdleCheck)(nil),        // 44: nsqraft.fsm.FinishIdleCheck
+	(*ReplicaSet_Member)(nil),      // 45: nsqraft.fsm.ReplicaSet.Member
+	(*ReplicaSet_Former)(nil),      // 46: nsqraft.fsm.ReplicaSet.Former
+	(*ReplicaSet_Obsolete)(nil),    // 47: nsqraft.fsm.ReplicaSet.Obsolete
+	(*ReplicaSet_Failover)(nil),    // 48: nsqraft.fsm.ReplicaSet.Failover
+	(*IdleCheck_Channel)(nil),      // 49: nsqraft.fsm.IdleCheck.Channel
+	(*FinishIdleCheck_Expiry)(nil), // 50: nsqraft.fsm.FinishIdleCheck.Expiry
 }
 var file_command_proto_depIdxs = []int32{
 	4,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
@@ -3743,31 +4236,38 @@ var file_command_proto_depIdxs = []int32{
 	38, // 29: nsqraft.fsm.Mutation.enable_life_cycle:type_name -> nsqraft.fsm.EnableLifeCycle
 	39, // 30: nsqraft.fsm.Mutation.keep_name:type_name -> nsqraft.fsm.KeepName
 	40, // 31: nsqraft.fsm.Mutation.expire_channel:type_name -> nsqraft.fsm.ExpireChannel
-	5,  // 32: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
-	5,  // 33: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
-	31, // 34: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
-	33, // 35: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
-	41, // 36: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
-	0,  // 37: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
-	41, // 38: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
-	41, // 39: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
-	42, // 40: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
-	43, // 41: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
-	44, // 42: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
-	2,  // 43: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
-	34, // 44: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
-	34, // 45: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
-	36, // 46: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
-	36, // 47: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
-	27, // 48: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
-	41, // 49: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
-	41, // 50: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
-	1,  // 51: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	42, // 32: nsqraft.fsm.Mutation.start_idle_check:type_name -> nsqraft.fsm.StartIdleCheck
+	43, // 33: nsqraft.fsm.Mutation.answer_idle_check:type_name -> nsqraft.fsm.AnswerIdleCheck
+	44, // 34: nsqraft.fsm.Mutation.finish_idle_check:type_name -> nsqraft.fsm.FinishIdleCheck
+	5,  // 35: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
+	5,  // 36: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
+	31, // 37: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
+	33, // 38: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
+	45, // 39: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
+	0,  // 40: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
+	45, // 41: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
+	45, // 42: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
+	46, // 43: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
+	47, // 44: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
+	48, // 45: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
+	2,  // 46: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
+	34, // 47: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
+	34, // 48: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
+	36, // 49: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
+	36, // 50: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
+	27, // 51: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
+	49, // 52: nsqraft.fsm.IdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
+	49, // 53: nsqraft.fsm.StartIdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
+	50, // 54: nsqraft.fsm.FinishIdleCheck.expiries:type_name -> nsqraft.fsm.FinishIdleCheck.Expiry
+	45, // 55: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
+	45, // 56: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
+	1,  // 57: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
+	27, // 58: nsqraft.fsm.FinishIdleCheck.Expiry.audit:type_name -> nsqraft.fsm.Record
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -3807,17 +4307,20 @@ func file_command_proto_init() {
 		(*Mutation_EnableLifeCycle)(nil),
 		(*Mutation_KeepName)(nil),
 		(*Mutation_ExpireChannel)(nil),
+		(*Mutation_StartIdleCheck)(nil),
+		(*Mutation_AnswerIdleCheck)(nil),
+		(*Mutation_FinishIdleCheck)(nil),
 	}
 	file_command_proto_msgTypes[30].OneofWrappers = []any{}
-	file_command_proto_msgTypes[39].OneofWrappers = []any{}
-	file_command_proto_msgTypes[41].OneofWrappers = []any{}
+	file_command_proto_msgTypes[43].OneofWrappers = []any{}
+	file_command_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   42,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -844,6 +844,7 @@ type SnapshotTrailer struct {
 	ImportedThrough uint64                 `protobuf:"varint,10,opt,name=imported_through,json=importedThrough,proto3" json:"imported_through,omitempty"` // see UpdateIncidents
 	Policies        *SnapshotPolicies      `protobuf:"bytes,11,opt,name=policies,proto3" json:"policies,omitempty"`                                       // since version 7; absent before the first UpdatePolicies
 	LifeCycle       *SnapshotLifeCycle     `protobuf:"bytes,12,opt,name=life_cycle,json=lifeCycle,proto3" json:"life_cycle,omitempty"`                    // since version 8; absent before EnableLifeCycle
+	IdleCheck       *IdleCheck             `protobuf:"bytes,13,opt,name=idle_check,json=idleCheck,proto3" json:"idle_check,omitempty"`                    // since version 9; absent before the first StartIdleCheck
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -958,6 +959,13 @@ func (x *SnapshotTrailer) GetPolicies() *SnapshotPolicies {
 func (x *SnapshotTrailer) GetLifeCycle() *SnapshotLifeCycle {
 	if x != nil {
 		return x.LifeCycle
+	}
+	return nil
+}
+
+func (x *SnapshotTrailer) GetIdleCheck() *IdleCheck {
+	if x != nil {
+		return x.IdleCheck
 	}
 	return nil
 }
@@ -1483,7 +1491,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xd3\x04\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\x8a\x05\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x04R\x04hash\x122\n" +
@@ -1498,7 +1506,9 @@ const file_snapshot_proto_rawDesc = "" +
 	" \x01(\x04R\x0fimportedThrough\x129\n" +
 	"\bpolicies\x18\v \x01(\v2\x1d.nsqraft.fsm.SnapshotPoliciesR\bpolicies\x12=\n" +
 	"\n" +
-	"life_cycle\x18\f \x01(\v2\x1e.nsqraft.fsm.SnapshotLifeCycleR\tlifeCycle\"\x7f\n" +
+	"life_cycle\x18\f \x01(\v2\x1e.nsqraft.fsm.SnapshotLifeCycleR\tlifeCycle\x125\n" +
+	"\n" +
+	"idle_check\x18\r \x01(\v2\x16.nsqraft.fsm.IdleCheckR\tidleCheck\"\x7f\n" +
 	"\x11SnapshotLifeCycle\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x18\n" +
 	"\aevicted\x18\x02 \x01(\x04R\aevicted\x12:\n" +
@@ -1564,8 +1574,9 @@ var file_snapshot_proto_goTypes = []any{
 	(*ReplicaSet)(nil),          // 19: nsqraft.fsm.ReplicaSet
 	(*Producer)(nil),            // 20: nsqraft.fsm.Producer
 	(*Incident)(nil),            // 21: nsqraft.fsm.Incident
-	(*Policy)(nil),              // 22: nsqraft.fsm.Policy
-	(*Copy)(nil),                // 23: nsqraft.fsm.Copy
+	(*IdleCheck)(nil),           // 22: nsqraft.fsm.IdleCheck
+	(*Policy)(nil),              // 23: nsqraft.fsm.Policy
+	(*Copy)(nil),                // 24: nsqraft.fsm.Copy
 }
 var file_snapshot_proto_depIdxs = []int32{
 	1,  // 0: nsqraft.fsm.SnapshotRecord.header:type_name -> nsqraft.fsm.SnapshotHeader
@@ -1589,15 +1600,16 @@ var file_snapshot_proto_depIdxs = []int32{
 	21, // 18: nsqraft.fsm.SnapshotTrailer.incidents:type_name -> nsqraft.fsm.Incident
 	13, // 19: nsqraft.fsm.SnapshotTrailer.policies:type_name -> nsqraft.fsm.SnapshotPolicies
 	11, // 20: nsqraft.fsm.SnapshotTrailer.life_cycle:type_name -> nsqraft.fsm.SnapshotLifeCycle
-	12, // 21: nsqraft.fsm.SnapshotLifeCycle.deleted:type_name -> nsqraft.fsm.SnapshotDeletedName
-	22, // 22: nsqraft.fsm.SnapshotPolicies.policies:type_name -> nsqraft.fsm.Policy
-	23, // 23: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
-	20, // 24: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	22, // 21: nsqraft.fsm.SnapshotTrailer.idle_check:type_name -> nsqraft.fsm.IdleCheck
+	12, // 22: nsqraft.fsm.SnapshotLifeCycle.deleted:type_name -> nsqraft.fsm.SnapshotDeletedName
+	23, // 23: nsqraft.fsm.SnapshotPolicies.policies:type_name -> nsqraft.fsm.Policy
+	24, // 24: nsqraft.fsm.SnapshotCopy.copy:type_name -> nsqraft.fsm.Copy
+	20, // 25: nsqraft.fsm.SnapshotStray.producer:type_name -> nsqraft.fsm.Producer
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }

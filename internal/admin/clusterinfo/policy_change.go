@@ -107,6 +107,7 @@ func PolicySettings(p *policy.Policy) string {
 	add(p.MaxBytes > 0, "max-bytes", format.ExactSize(p.MaxBytes))
 	add(p.Overflow != "", "overflow", string(p.Overflow))
 	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
+	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())
 	return strings.Join(flags, " ")
 }
 

@@ -46,6 +46,8 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 		return Enforcement{nsqd, Unsupported, "it runs upstream NSQ or a version without policies; upgrade it"}
 	case err != nil:
 		return Enforcement{nsqd, Unreachable, err.Error()}
+	case ignoresMaxIdle(registry, enforced):
+		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
 	case len(registry.Policies) == 0 && len(enforced.Policies) == 0:
 	case enforced.Revision == registry.Revision && enforced.Changed == registry.Changed: // a recovery changes only the cluster ID
 	case enforced.Cluster != "" && enforced.Cluster != registry.Cluster:

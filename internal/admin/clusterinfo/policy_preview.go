@@ -20,6 +20,9 @@ type PolicyPreview struct {
 	// Untrusted lists the nsqds that ignore the change until they trust the registry. Effects includes them.
 	Untrusted []string `json:"untrusted_nsqds,omitempty"`
 
+	// Idle lists the channels without consumers whose max-idle changes.
+	Idle []IdleEffect `json:"idle_channels,omitempty"`
+
 	distrust string // the reason for Untrusted
 }
 
@@ -38,7 +41,7 @@ type QueueEffect struct {
 
 // Discards reports whether the change may discard existing messages, and so needs a confirmation.
 func (p *PolicyPreview) Discards() bool {
-	return len(p.Unknown) > 0 || slices.ContainsFunc(p.Effects, func(e QueueEffect) bool { return e.Dropped+e.Expired+e.ExpiredLater > 0 })
+	return len(p.Unknown)+len(p.Idle) > 0 || slices.ContainsFunc(p.Effects, func(e QueueEffect) bool { return e.Dropped+e.Expired+e.ExpiredLater > 0 })
 }
 
 // Sentences describes the preview with one sentence for each kind of effect, and one each for the
@@ -69,6 +72,7 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 	if _, queues := sum(func(e QueueEffect) int64 { return int64(e.FullOn) }); queues != "" {
 		sentences = append(sentences, fmt.Sprintf("The size limit is already reached in %s, so publishes are rejected until the backlog shrinks.", queues))
 	}
+	sentences = append(sentences, idleSentences(p.Idle)...)
 	if len(p.AfterUpgrade) > 0 {
 		sentences = append(sentences, fmt.Sprintf("This includes the messages on %s, where the policy applies after an upgrade.", format.List(p.AfterUpgrade)))
 	}
@@ -85,7 +89,7 @@ func (p *PolicyPreview) Sentences() (sentences []string) {
 // the channels and dead-letter topics that they will reach. It includes upstream nsqds, because they
 // apply the policies to their backlog when they are upgraded.
 func (c *PolicyChange) Preview(v *View) *PolicyPreview {
-	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}, AfterUpgrade: []string{}}
+	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}, AfterUpgrade: []string{}, Idle: c.idleEffects(v)}
 	changed, effects := make(map[policy.Selector]bool), make(map[policy.Selector]QueueEffect)
 	count := func(topic, channel string) {
 		if q := c.at(topic, channel); q.old != q.now {

@@ -52,7 +52,7 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 				continue
 			}
 			seen[q.now.Selector] = true
-			if when := discardsWhen(q.now); when != "" {
+			if when := discardsWhen(q.now, topic); when != "" {
 				warning := fmt.Sprintf("Policy %s discards the dead letters in %s %s.", q.now.Selector, topic, when)
 				if q.now.Topic != topic {
 					warning += fmt.Sprintf(" To keep them, run nsqctl policy set %s --exempt.", topic)
@@ -69,14 +69,17 @@ func (c *PolicyChange) DeadLetterWarnings() (warnings []string) {
 	return warnings
 }
 
-// discardsWhen describes when p discards messages. It returns "" if p never does.
-func discardsWhen(p policy.Policy) string {
+// discardsWhen describes when p discards the messages of a dead-letter topic. It returns "" if p never does.
+func discardsWhen(p policy.Policy, topic string) string {
 	var when []string
 	if p.MaxAge > 0 && p.DeadLetterTopic == "" {
 		when = append(when, "after "+p.MaxAge.String())
 	}
 	if p.Overflow == policy.DropOldest {
 		when = append(when, "at its size limit")
+	}
+	if p.MaxIdle > 0 && p.Topic == topic { // see policy.Set.MaxIdle
+		when = append(when, "with a channel that has had no consumer for "+p.MaxIdle.String())
 	}
 	return strings.Join(when, " or ")
 }

@@ -105,6 +105,7 @@ func addStatus(sum, s *policy.Status) *policy.Status {
 	sum.Rejected = addCounter(sum.Rejected, s.Rejected)
 	sum.ExpiredMoved += s.ExpiredMoved
 	sum.Pending += s.Pending
+	sum.IdleSeconds = min(sum.IdleSeconds, s.IdleSeconds)
 	if sum.Blocked == "" {
 		sum.Blocked, sum.BlockedSince = s.Blocked, s.BlockedSince
 	}

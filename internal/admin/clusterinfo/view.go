@@ -229,7 +229,7 @@ type Channel struct {
 	Unregistered *cluster.UnregisteredChannel
 
 	// Policy is the sum over the nsqds that report one, or nil. Applied and Blocked are those of the first
-	// nsqd that has any, and Full is true if it is true on any.
+	// nsqd that has any, Full is true if it is true on any, and IdleSeconds is the minimum.
 	Policy *policy.Status
 }
 

@@ -18,6 +18,7 @@ var groupSummaries = map[string]string{
 	"queue-full":             "queues are rejecting publishes",
 	"dead-letters":           "topics hold dead letters",
 	"dead-letters-blocked":   "queues cannot move their dead letters",
+	"channel-expiring":       "channels without consumers will be deleted by a policy",
 	"policy-removals":        "queues had messages removed or rejected by a policy",
 	"policies-not-enforced":  "nsqds do not enforce the current policies",
 	"replication-untrusted":  "nsqds do not use the registry for message replication",

@@ -136,6 +136,7 @@ func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 		l.add(p)
 	}
 	out.State = l.channelPolicy(c, out.State)
+	l.idleChannel(c)
 	return out
 }
 

@@ -190,7 +190,9 @@ func (w *deployment) run(words []string) error {
 		return w.member(words[1], words[2:])
 	case "policies": // the registry's policies as JSON, changed at the current time
 		w.policies = &clusterinfo.RegistryPolicies{Document: policy.Document{Revision: 9, Changed: w.now.UnixNano()}}
-		return json.Unmarshal([]byte(words[1]), &w.policies.Policies)
+		err := json.Unmarshal([]byte(words[1]), &w.policies.Policies)
+		w.policies.Set, _ = policy.NewSet(w.policies.Policies) // nil if a scenario omits settings
+		return err
 	case "cluster":
 		return w.setCluster(words[1:])
 	case "lookupd":

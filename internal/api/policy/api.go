@@ -36,6 +36,10 @@ type Status struct {
 	// seconds. It is empty otherwise.
 	Blocked      string `json:"blocked,omitempty"`
 	BlockedSince int64  `json:"blocked_since_ts,omitempty"`
+
+	// IdleSeconds is the part of a channel's max-idle that has passed on this nsqd. It is 0 while the
+	// channel is in use, or if it cannot expire.
+	IdleSeconds int64 `json:"idle_seconds,omitempty"`
 }
 
 // A Counter counts messages since nsqd started or the queue was created. Times are in Unix seconds.

@@ -89,6 +89,7 @@ type Policy struct {
 	MaxBytes        int64    `json:"max_bytes,omitempty"`         // stored size of those messages
 	Overflow        Overflow `json:"overflow,omitempty"`          // see Normalized
 	MaxAge          Duration `json:"max_age,omitempty"`           // since the publish
+	MaxIdle         Duration `json:"max_idle,omitempty"`          // a channel is deleted after this long without a consumer; see Set.MaxIdle
 
 	// Exempt marks a policy without settings. It excludes queues from less specific policies.
 	Exempt bool `json:"exempt,omitempty"`
@@ -138,7 +139,7 @@ func (p *Policy) Validate() error {
 	case p.Exempt && hasSettings:
 		return invalid("exempt cannot be combined with other settings")
 	case !p.Exempt && !hasSettings:
-		return invalid("set at least one of max-attempts, max-depth, max-bytes, max-age and exempt")
+		return invalid("set at least one of max-attempts, max-depth, max-bytes, max-age, max-idle and exempt")
 	case p.MaxAttempts < 0 || p.MaxAttempts > MaxAttempts:
 		return invalid("max-attempts must be between 1 and %d, not %d", MaxAttempts, p.MaxAttempts)
 	case p.MaxDepth < 0:
@@ -147,6 +148,8 @@ func (p *Policy) Validate() error {
 		return invalid("max-bytes must be positive, not %d", p.MaxBytes)
 	case age != 0 && (age < MinAge || age > MaxAge):
 		return invalid("max-age must be between 1s and 100 years, not %s", p.MaxAge)
+	case p.MaxIdle != 0 && (p.MaxIdle < Duration(MinAge) || p.MaxIdle > Duration(MaxAge)):
+		return invalid("max-idle must be between 1s and 100 years, not %s", p.MaxIdle)
 	case p.Overflow != "" && p.Overflow != Reject && p.Overflow != DropOldest:
 		return invalid("overflow must be %s or %s, not %q", Reject, DropOldest, p.Overflow)
 	case p.Overflow != "" && !p.Limited():

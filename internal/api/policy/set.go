@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"nsqraft/internal/api/wire"
 )
@@ -17,6 +18,7 @@ type Set struct {
 	count   int
 
 	deadLetterTopics map[string]bool
+	shortestMaxIdle  time.Duration
 }
 
 var (
@@ -70,6 +72,7 @@ func NewSet(policies []Policy) (*Set, error) {
 	if cycle := s.findCycle(); cycle != nil {
 		return nil, cycle
 	}
+	s.shortestMaxIdle = shortestMaxIdleOf(s)
 	return s, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/policy"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/policies"
 )
 
 // restorePolicies adds the policies of then whose selectors now lacks. It restores all or none, in one
@@ -15,8 +16,8 @@ import (
 // None is restored if the result would be invalid. A cluster that still has policies and has changed
 // them since its own backup gets none either, because the missing ones were deleted.
 func (l *restorePlan) restorePolicies(now, then *fsm.View, elsewhere bool, commandSet uint32) {
-	current := policiesOf(now)
-	missing := slices.DeleteFunc(policiesOf(then), func(p policy.Policy) bool {
+	current := policies.Of(now)
+	missing := slices.DeleteFunc(policies.Of(then), func(p policy.Policy) bool {
 		_, found := slices.BinarySearchFunc(current, p, func(a, b policy.Policy) int { return a.Compare(b.Selector) })
 		return found
 	})
@@ -24,14 +25,15 @@ func (l *restorePlan) restorePolicies(now, then *fsm.View, elsewhere bool, comma
 		return
 	}
 	deleted := !elsewhere && len(current) > 0 && now.PoliciesChanged() >= then.PoliciesChanged()
-	if _, err := policy.NewSet(slices.Concat(current, missing)); err != nil || deleted || commandSet < commandset.Policies {
+	unsupported := commandSet < commandset.Policies || commandSet < commandset.MaxIdle && slices.ContainsFunc(missing, func(p policy.Policy) bool { return p.MaxIdle > 0 })
+	if _, err := policy.NewSet(slices.Concat(current, missing)); err != nil || deleted || unsupported {
 		l.Skipped.Policies = len(missing)
 		return
 	}
 	update := &fsmpb.UpdatePolicies{Before: now.PolicyRevision()}
 	for _, p := range missing {
 		l.Policies = append(l.Policies, p.Selector.String())
-		update.Set = append(update.Set, storedPolicy(p))
+		update.Set = append(update.Set, policies.Stored(p))
 	}
 	l.mutations = append(l.mutations, fsm.UpdatePolicies(update))
 }

@@ -1,11 +1,13 @@
 package api
 
+import "nsqraft/lookupd/internal/policies"
+
 const MaxUncommittedWait = maxUncommittedWait
 
 var (
 	ErrBecameReady = errBecameReady
-	PoliciesOf     = policiesOf
-	StoredPolicy   = storedPolicy
+	PoliciesOf     = policies.Of
+	StoredPolicy   = policies.Stored
 
 	// Fixtures of the internal tests.
 	PrimaryA, ReplicaB = primaryA, replicaB

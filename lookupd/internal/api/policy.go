@@ -23,6 +23,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/policies"
 	"nsqraft/lookupd/internal/presence"
 )
 
@@ -47,6 +48,7 @@ func (a *Server) policyRoutes(rt *httpapi.Router) {
 	rt.V1("GET", "/policies", a.metrics.Timed("/policies", "GET", a.listPolicies))
 	rt.V1Body("POST", "/policy/set", a.metrics.Timed("/policy/set", "POST", a.setPolicy))
 	rt.V1("POST", "/policy/delete", a.metrics.Timed("/policy/delete", "POST", a.deletePolicy))
+	rt.V1Body("POST", policy.IdlePath, a.metrics.Timed(policy.IdlePath, "POST", a.answerIdleCheck))
 }
 
 // listPolicies serves GET /policies: a policy.Document.
@@ -219,9 +221,9 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		entry := newPolicyEvent(c, previous, a.rules.UserOf(r), presence.Host(r.RemoteAddr), time.Now())
 		update := &fsmpb.UpdatePolicies{Before: view.PolicyRevision(), Audit: entry.record()}
 		if c.next != nil {
-			update.Set = []*fsmpb.Policy{storedPolicy(*c.next)}
+			update.Set = []*fsmpb.Policy{policies.Stored(*c.next)}
 		} else {
-			update.Remove = []*fsmpb.Policy{storedPolicy(policy.Policy{Selector: c.selector})}
+			update.Remove = []*fsmpb.Policy{policies.Stored(policy.Policy{Selector: c.selector})}
 		}
 		if result, err := a.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
 			return nil, err
@@ -239,14 +241,14 @@ func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fs
 	if err := a.awaitConsistent(ctx); err != nil {
 		return nil, nil, nil, err
 	}
-	if !a.supportsPolicies(ctx) {
+	if !a.supportsPolicies(ctx, c.commandSet()) {
 		return nil, nil, nil, errOlderMember
 	}
 	view = a.reg.View()
 	if c.ifRevision != nil && *c.ifRevision != view.PolicyRevision() {
 		return nil, nil, nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("POLICY_CONFLICT: the policies are at revision %d, not %d; read them again", view.PolicyRevision(), *c.ifRevision))
 	}
-	all := policiesOf(view)
+	all := policies.Of(view)
 	if i := slices.IndexFunc(all, func(p policy.Policy) bool { return p.Selector == c.selector }); i >= 0 {
 		previous = new(all[i])
 		all = slices.Delete(all, i, i+1)
@@ -260,12 +262,20 @@ func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fs
 	return view, previous, after, policyError(err)
 }
 
-// supportsPolicies reports whether all members support policies. It waits briefly, because a member
-// that has just started does not know the command sets of the others.
-func (a *Server) supportsPolicies(ctx context.Context) bool {
+// commandSet returns the command set that c requires.
+func (c policyChange) commandSet() uint32 {
+	if c.next != nil && c.next.MaxIdle > 0 {
+		return commandset.MaxIdle
+	}
+	return commandset.Policies
+}
+
+// supportsPolicies reports whether all members support the command set. It waits briefly, because a
+// member that has just started does not know the command sets of the others.
+func (a *Server) supportsPolicies(ctx context.Context, commandSet uint32) bool {
 	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
-	for a.reg.CommandSet() < commandset.Policies {
+	for a.reg.CommandSet() < commandSet {
 		select {
 		case <-time.After(readyPoll):
 		case <-ctx.Done():

@@ -64,6 +64,7 @@ func describeSettings(p *policy.Policy) string {
 		{p.MaxBytes > 0, fmt.Sprint("max-bytes=", p.MaxBytes)},
 		{p.Overflow != "", "overflow=" + string(p.Overflow)},
 		{p.MaxAge > 0, "max-age=" + p.MaxAge.String()},
+		{p.MaxIdle > 0, "max-idle=" + p.MaxIdle.String()},
 		{p.Exempt, "exempt"},
 	} {
 		if s.set {

@@ -6,7 +6,7 @@
 //
 //	SharedAddresses, AuditLog  0.1.0
 //	Replication, Policies      0.4.0 and earlier
-//	LifeCycle                  0.5.0 and earlier
+//	LifeCycle, MaxIdle         0.5.0 and earlier
 package commandset
 
 import (
@@ -30,6 +30,8 @@ var (
 	Policies = fsm.CommandSetOf(fsm.UpdatePolicies(nil))
 	// LifeCycle introduced the life cycle of names.
 	LifeCycle = fsm.CommandSetOf(fsm.EnableLifeCycle())
+	// MaxIdle introduced the expiry of idle channels.
+	MaxIdle = fsm.CommandSetOf(fsm.StartIdleCheck(0, 0, nil))
 )
 
 // Submit is reg.Submit for the mutation of a command or request. It first enables the life cycle of

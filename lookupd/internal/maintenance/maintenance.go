@@ -1,6 +1,7 @@
 // Package maintenance does the periodic work on the registry's records. It imports absences and losses
 // from the audit log, renews the audit log entries that still hold state, and removes expired records
-// and channels. Every member does this work, and repeated mutations have no effect.
+// and channels, and runs the checks of idle channels. Every member does this work, and repeated
+// mutations have no effect.
 package maintenance
 
 import (
@@ -33,6 +34,7 @@ type Worker struct {
 	typed     bool   // whether all members supported incidents at that index
 	sweeper   presence.Sweeper
 	channels  channelSweeper
+	idle      idleTracker
 	lastSweep time.Time
 }
 
@@ -62,6 +64,7 @@ func (w *Worker) Step(ctx context.Context) {
 		w.commit(ctx, w.sweeper.Sweep(view, now))
 		w.expireChannels(ctx, view, now)
 	}
+	w.checkIdleChannels(ctx)
 }
 
 // commit commits the mutations. It returns false if they should be tried again.

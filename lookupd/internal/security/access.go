@@ -38,6 +38,7 @@ var routeRoles = access.Table{
 	"GET " + wire.SubscriptionPath: access.Viewer,
 
 	"POST /replication": access.NSQD,
+	"POST /policy/idle": access.NSQD,
 	"POST /copies/keep": access.NSQD,
 	"POST /copies/take": access.NSQD,
 

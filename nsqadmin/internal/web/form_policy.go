@@ -18,7 +18,7 @@ import (
 // A policyForm holds the fields of the policy form as the user typed them.
 type policyForm struct {
 	policy.Selector
-	MaxAttempts, DeadLetterTopic, MaxDepth, MaxBytes, Overflow, MaxAge, Exempt string
+	MaxAttempts, DeadLetterTopic, MaxDepth, MaxBytes, Overflow, MaxAge, MaxIdle, Exempt string
 
 	Exists bool // the selector has a policy, which the form replaces
 	Err    string
@@ -27,7 +27,7 @@ type policyForm struct {
 // inputs returns the form's inputs by name, in the order of the page.
 func (f *policyForm) inputs() []policyInput {
 	return []policyInput{{"topic", &f.Topic}, {"channel", &f.Channel}, {"max_attempts", &f.MaxAttempts}, {"dead_letter_topic", &f.DeadLetterTopic},
-		{"max_depth", &f.MaxDepth}, {"max_bytes", &f.MaxBytes}, {"overflow", &f.Overflow}, {"max_age", &f.MaxAge}, {"exempt", &f.Exempt}}
+		{"max_depth", &f.MaxDepth}, {"max_bytes", &f.MaxBytes}, {"overflow", &f.Overflow}, {"max_age", &f.MaxAge}, {"max_idle", &f.MaxIdle}, {"exempt", &f.Exempt}}
 }
 
 type policyInput struct {
@@ -54,6 +54,7 @@ func (f *policyForm) fill(p *policy.Policy) {
 	f.MaxAttempts, f.DeadLetterTopic = text(p.MaxAttempts > 0, strconv.Itoa(p.MaxAttempts)), p.DeadLetterTopic
 	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, format.ExactSize(p.MaxBytes))
 	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
+	f.MaxIdle = text(p.MaxIdle > 0, p.MaxIdle.String())
 }
 
 // parse returns the policy that the form describes, without validating it as a whole. An empty field
@@ -72,6 +73,9 @@ func (f *policyForm) parse() (p policy.Policy, err error) {
 		if p.MaxBytes, err = format.ParseSize(f.MaxBytes); err != nil {
 			return p, fmt.Errorf("%w: max-bytes: %w", policy.ErrInvalid, err)
 		}
+	}
+	if f.MaxIdle != "" && (p.MaxIdle.UnmarshalText([]byte(f.MaxIdle)) != nil || p.MaxIdle == 0) {
+		return p, fmt.Errorf("%w: max-idle must be a positive duration such as 7d or empty, not %q", policy.ErrInvalid, f.MaxIdle)
 	}
 	if f.MaxAge != "" {
 		if err = p.MaxAge.UnmarshalText([]byte(f.MaxAge)); err == nil && p.MaxAge == 0 {

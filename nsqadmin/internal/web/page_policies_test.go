@@ -107,7 +107,7 @@ func TestPoliciesPageExplainsWhyPoliciesAreUnavailable(t *testing.T) {
 
 // Opening a policy for editing and saving it must not change it.
 func TestPolicyFormRoundTrip(t *testing.T) {
-	for _, want := range []policy.Policy{billingPolicy, {Selector: billingPolicy.Selector, Exempt: true}, {Selector: billingPolicy.Selector, MaxBytes: 10 << 30, Overflow: policy.Reject}} {
+	for _, want := range []policy.Policy{billingPolicy, {Selector: billingPolicy.Selector, Exempt: true}, {Selector: billingPolicy.Selector, MaxBytes: 10 << 30, Overflow: policy.Reject, MaxIdle: 60e9}} {
 		f := &policyForm{Selector: want.Selector}
 		f.fill(&want)
 		if got, err := f.parse(); err != nil || got.Normalized() != want {
@@ -145,6 +145,8 @@ func TestPolicyChanges(t *testing.T) {
 		{"bad size", []string{"action", "set", "topic", "t", "max_bytes", `<10">`}, nil, 422, `value="&lt;10&#34;&gt;"`, ""},
 		{"zero depth", []string{"action", "set", "topic", "t", "max_depth", "0", "max_age", "1h", "confirmed", "1"}, nil, 422, "max-depth must be a positive", ""},
 		{"zero age", []string{"action", "set", "topic", "t", "max_depth", "1", "max_age", "0s", "confirmed", "1"}, nil, 422, "max-age must be at least 1s", ""},
+		{"zero idle time", []string{"action", "set", "topic", "t", "max_idle", "0s", "confirmed", "1"}, nil, 422, "max-idle must be a positive duration", ""},
+		{"idle time", []string{"action", "set", "topic", "t", "max_idle", "7d", "confirmed", "1"}, nil, 303, "", "ann set policy t to --max-idle=168h"},
 		{"incomplete", []string{"action", "set", "topic", "t", "max_attempts", "3"}, nil, 422, "requires dead-letter-topic", ""},
 		{"cycle", []string{"action", "set", "topic", "orders.dead", "max_age", "1h", "dead_letter_topic", "orders", "confirmed", "1"}, nil, 422, "would form a cycle", ""},
 		{"a deletion that discards", []string{"action", "delete", "topic", "clicks"}, nil, 200, "Delete policy and discard messages", ""},

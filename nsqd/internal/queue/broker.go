@@ -121,6 +121,7 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.metadata.run(ctx) })
 	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
+	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
 	b.background.Go(func() { b.disk.watchHealth(ctx) })
 	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })
 }

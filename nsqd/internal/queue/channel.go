@@ -51,6 +51,8 @@ type Channel struct {
 	meter     *progress.Meter // nil until the first event; see meterAt
 	metered   int64           // see notePublished
 
+	lastUse int64 // by queueEnv.clock; see policy_idle.go
+
 	round        int   // deliveries left in the current round; see channel_rounds.go
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
 	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
@@ -67,6 +69,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		env:       t.env,
 		ephemeral: wire.Ephemeral(name),
 		paused:    paused,
+		lastUse:   t.env.clock(),
 		latency:   newLatency(t.env.opts),
 	}
 	var s *store

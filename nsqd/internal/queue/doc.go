@@ -59,7 +59,7 @@
 //
 //	Topic.runPump        exits when the topic is empty or closing; beginClose waits
 //	Topic.settleLoans    started by repay; Broker.Release waits
-//	metadataFile.run, policyFile.run, diskMonitor, topicTable.sweepOrigins
+//	metadataFile.run, policyFile.run, idleReporter.run, diskMonitor, topicTable.sweepOrigins
 //	                     exit with Config.Stopping; Broker.Release waits
 //	Channel.onTimer      run by a timer that is armed while a message is in flight or deferred,
 //	                     or compaction is due; closing the channel waits for its disk lock
@@ -79,7 +79,7 @@
 //	browse       listing and changing queued messages
 //	move         durable moves between queues
 //	origin       the origins of dead letters, and their selection, redrive and deletion
-//	policy       size limits, expiry and dead letters
+//	policy       size limits, expiry, dead letters and idle channels
 //	disk         nsqd.dat, the disk reserve and the checks of the data directory
 //	replication  the changes and snapshots that message replication reads
 //	stats        counters, progress and latency

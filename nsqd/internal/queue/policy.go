@@ -38,6 +38,9 @@ func (q Ref) followPolicy() {
 	if e == nil || e.policy == p {
 		return
 	}
+	if q.channel != nil && e.policy.MaxIdle != p.MaxIdle {
+		q.channel.lastUse = q.topic.env.clock()
+	}
 	e.policy, e.refused, e.retryAt = p, queueSize{}, 0
 	e.shared.Store(&p)
 	e.rejects.Store(p.Overflow == policy.Reject)

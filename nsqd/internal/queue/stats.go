@@ -106,6 +106,9 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		GlobalCount:      c.global,
 		Policy:           c.backlog.policyStatusLocked(),
 	}
+	if idle, _ := c.idleLocked(); result.Policy != nil {
+		result.Policy.IdleSeconds = int64(idle / time.Second)
+	}
 	result.Progress = c.measureLocked(wall, result.BackendDepth > 0)
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {

@@ -45,6 +45,7 @@ func (c *Channel) notePublishedLocked(batch []chunk, n int) {
 // noteServiceLocked records a change of the consumers or of the pause.
 func (c *Channel) noteServiceLocked() {
 	now := c.env.clock()
+	c.lastUse = now
 	c.meterAtLocked(now, 0).SetServed(time.Duration(now), len(c.consumers) > 0 && !c.paused)
 }
 

@@ -283,6 +283,7 @@ func (t *Topic) closeUnused() bool {
 // SetPaused pauses or resumes the flow of messages to the channels, and saves the setting in
 // nsqd.dat.
 func (t *Topic) SetPaused(paused bool) error {
+	t.markChannelsUsed()
 	t.mu.Lock()
 	t.subscription.PauseChanging("")
 	t.paused = paused

@@ -1,0 +1,175 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"nsqraft/fsm/fsmpb"
+)
+
+// The registry holds one check of idle channels at a time. A member starts it for the channels that may
+// have reached their max-idle, each nsqd answers it, and the member finishes it. The registry reads no
+// clock for this: members and nsqds measure the period.
+
+const (
+	// MaxIdleChannels is the maximum number of channels in one check.
+	MaxIdleChannels = 256
+	// maxIdleAnswers bounds the nsqd processes that can answer one check.
+	maxIdleAnswers = 1 << 14
+	// maxInstance is the maximum length of the instance in an answer, in bytes.
+	maxInstance = 255
+)
+
+// IdleCheck returns the latest check of idle channels, or nil if there was none.
+func (v *View) IdleCheck() *fsmpb.IdleCheck { return v.idleCheck }
+
+// IdleCheckAnswered reports whether every nsqd that may have a channel of the topic has answered the
+// latest check. These are the nsqds that have registered the topic, and those that are still sending
+// their registrations.
+func (v *View) IdleCheckAnswered(topic string) bool {
+	return v.replayingAnswered() && v.holdersAnswered(topic)
+}
+
+// KeepsIdleChannel reports whether the channel must not expire now: it or its topic is paused, or a
+// disconnected nsqd is recorded to have it.
+func (v *View) KeepsIdleChannel(topic, channel string) bool { return v.keepsIdle(topic, channel) }
+
+func (s *state) keepsIdle(topic, channel string) bool {
+	u := s.usageOf(topic, channel)
+	return u != nil && len(u.absent) > 0 || s.paused.Contains(pairKey(topic, "")) || s.paused.Contains(pairKey(topic, channel))
+}
+
+func (s *state) answered(id *SessionID) bool {
+	return containsSorted(s.idleCheck.GetAnswered(), s.session(*id).info.GetInstance())
+}
+
+// replayingAnswered reports whether each nsqd has answered or has sent all its registrations.
+func (s *state) replayingAnswered() bool {
+	all := true
+	s.producers.Scan(func(_ string, p *producer) bool {
+		all = slices.ContainsFunc(p.sessions, func(id *SessionID) bool { return s.session(*id).replayed || s.answered(id) })
+		return all
+	})
+	return all
+}
+
+func (s *state) holdersAnswered(topic string) bool {
+	all := true
+	if t, known := s.topics.Get(topic); known {
+		t.listings.Scan(func(_ string, l *listing) bool {
+			all = !slices.ContainsFunc(l.holdings, func(h holding) bool { return !s.answered(h.session) })
+			return all
+		})
+	}
+	return all
+}
+
+func hasMaxIdle(policies []*fsmpb.Policy) bool {
+	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool { return p.GetMaxIdle() != 0 })
+}
+
+func (r *Registry) setIdleCheck(c *fsmpb.IdleCheck) {
+	r.facts += idleCheckFact(c) - idleCheckFact(r.idleCheck)
+	r.idleCheck = c
+}
+
+// openIdleCheck returns a copy of the check with that index, or nil if it was finished or replaced.
+func (r *Registry) openIdleCheck(index uint64) *fsmpb.IdleCheck {
+	if r.idleCheck == nil || r.idleCheck.Index != index || r.idleCheck.Finished {
+		return nil
+	}
+	return proto.CloneOf(r.idleCheck)
+}
+
+func (r *Registry) startIdleCheck(m *fsmpb.StartIdleCheck) Result {
+	if r.idleCheck.GetIndex() != m.GetBefore() || r.policies.GetRevision() != m.GetRevision() {
+		return ResultStale
+	}
+	c := &fsmpb.IdleCheck{Index: r.index, Term: r.term, Revision: m.GetRevision()}
+	for _, ch := range m.GetChannels() {
+		c.Channels = append(c.Channels, &fsmpb.IdleCheck_Channel{Topic: ch.GetTopic(), Channel: ch.GetChannel()})
+	}
+	r.setIdleCheck(c)
+	return ResultOK
+}
+
+func (r *Registry) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
+	c := r.openIdleCheck(m.GetCheck())
+	if c == nil || len(m.GetWaits()) != len(c.Channels) {
+		return ResultStale
+	}
+	first := !containsSorted(c.Answered, m.GetInstance())
+	if first && len(c.Answered) == maxIdleAnswers {
+		return ResultStale
+	}
+	for i, ch := range c.Channels {
+		if ch.Wait = max(ch.Wait, m.Waits[i]); first {
+			ch.Messages += min(max(0, m.Messages[i]), math.MaxInt64-ch.Messages)
+		}
+	}
+	if first {
+		c.Answered = insertSorted(c.Answered, m.GetInstance())
+	}
+	r.setIdleCheck(c)
+	return ResultOK
+}
+
+// finishIdleCheck removes nothing in a later term, because the answers may then be as old as an outage
+// of the quorum. Like expireChannel, it records no deletion: a pending registration revives the channel.
+func (r *Registry) finishIdleCheck(m *fsmpb.FinishIdleCheck) Result {
+	c := r.openIdleCheck(m.GetCheck())
+	if c == nil {
+		return ResultStale
+	}
+	current := c.Term == r.term && c.Revision == r.policies.GetRevision() && r.replayingAnswered()
+	for _, e := range m.GetExpiries() {
+		if !current || int64(e.GetChannel()) >= int64(len(c.Channels)) {
+			continue
+		}
+		ch := c.Channels[e.GetChannel()]
+		if ch.Wait == 0 && r.holdersAnswered(ch.Topic) && !r.keepsIdle(ch.Topic, ch.Channel) && r.removeChannel(ch.Topic, ch.Channel) {
+			ch.Expired = true
+			r.record(e.Audit)
+		}
+	}
+	c.Finished = true
+	r.setIdleCheck(c)
+	return ResultOK
+}
+
+func checkIdleMutation(m *fsmpb.Mutation) error {
+	if n := len(m.GetStartIdleCheck().GetChannels()); n > MaxIdleChannels {
+		return fmt.Errorf("a check has %d channels, more than %d", n, MaxIdleChannels)
+	}
+	if a := m.GetAnswerIdleCheck(); a != nil && (a.Instance == "" || len(a.Instance) > maxInstance || len(a.Waits) != len(a.Messages)) {
+		return errors.New("an answer has an invalid instance, or lists of different lengths")
+	}
+	for _, e := range m.GetFinishIdleCheck().GetExpiries() {
+		if len(e.GetAudit().GetEntry()) == 0 {
+			return errors.New("audit log entry has no text")
+		}
+		if err := checkNote(e.Audit.Id, e.Audit.Entry, MaxEntry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *restorer) addIdleCheck(c *fsmpb.IdleCheck) error {
+	if c == nil {
+		return nil
+	}
+	if b.version < 9 || c.Index == 0 || c.Index > b.index {
+		return fmt.Errorf("idle check %d is invalid in a snapshot of version %d at index %d", c.Index, b.version, b.index)
+	}
+	if len(c.Channels) > MaxIdleChannels || len(c.Answered) > maxIdleAnswers || !ascending(c.Answered) {
+		return errors.New("the idle check is too large, or its answers are out of order")
+	}
+	b.idleCheck = c
+	b.facts += idleCheckFact(c)
+	return nil
+}

@@ -1,0 +1,52 @@
+package clusterinfo
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+)
+
+// An IdleEffect is a channel without consumers that a PolicyChange deletes, unless it gets one.
+type IdleEffect struct {
+	Topic    string          `json:"topic"`
+	Channel  string          `json:"channel"`
+	Messages int64           `json:"messages"` // unfinished now, on all nsqds
+	MaxIdle  policy.Duration `json:"max_idle"` // the period begins with the change
+}
+
+// idleEffects returns the channels of v that have no consumer, and get a new max-idle from the change.
+func (c *PolicyChange) idleEffects(v *View) (effects []IdleEffect) {
+	for _, t := range v.Topics {
+		for _, ch := range t.Channels {
+			if maxIdle := c.after.MaxIdle(t.Name, ch.Name); maxIdle > 0 && maxIdle != c.before.MaxIdle(t.Name, ch.Name) && ch.Clients == 0 {
+				effects = append(effects, IdleEffect{t.Name, ch.Name, ch.Depth + ch.Deferred + ch.InFlight, policy.Duration(maxIdle)})
+			}
+		}
+	}
+	return effects
+}
+
+// idleSentences describes the effects with one sentence for each max-idle.
+func idleSentences(effects []IdleEffect) (sentences []string) {
+	names, messages := make(map[policy.Duration][]string), make(map[policy.Duration]int64)
+	for _, e := range effects {
+		names[e.MaxIdle] = append(names[e.MaxIdle], e.Topic+"/"+e.Channel)
+		messages[e.MaxIdle] += e.Messages
+	}
+	for _, d := range slices.Sorted(maps.Keys(names)) {
+		sentences = append(sentences, fmt.Sprintf("Unless a consumer subscribes within %s, max-idle deletes %s with all messages (%s now): %s.",
+			d, format.Count(len(names[d]), "channel"), format.Count(messages[d], "message"), format.List(names[d])))
+	}
+	return sentences
+}
+
+// ignoresMaxIdle reports whether an nsqd has the registry's revision without its max-idle settings.
+// Version 0.5.0 exempts the queues of a policy with a setting that it does not know.
+func ignoresMaxIdle(registry, enforced *policy.Document) bool {
+	hasMaxIdle := func(p policy.Policy) bool { return p.MaxIdle > 0 }
+	return enforced.Revision == registry.Revision && enforced.Changed == registry.Changed &&
+		slices.ContainsFunc(registry.Policies, hasMaxIdle) && !slices.ContainsFunc(enforced.Policies, hasMaxIdle)
+}

@@ -1,0 +1,265 @@
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/policy"
+	"nsqraft/lookupd/internal/commandset"
+	"nsqraft/lookupd/internal/policies"
+	"nsqraft/lookupd/internal/presence"
+)
+
+// A channel expires when two measurements have reached its max-idle. Each nsqd measures how long the
+// channel has had no consumer there. A member measures how long it has seen no reason to doubt that
+// these nsqds know of all consumers. Both use monotonic clocks and store nothing, so that every restart
+// makes the period longer.
+
+const (
+	// idleCheckTimeout is how long a check waits for the nsqds, which ask for it every 5 s.
+	idleCheckTimeout = 30 * time.Second
+	// idleResultTime is how long the decision of a check stays available before the next check starts.
+	idleResultTime = 2 * time.Second
+	// idleRetry is the longest time until a channel is checked again after an nsqd has not answered.
+	idleRetry = 10 * time.Minute
+	// maxStale is how far the member may lag for its view to count as an observation.
+	maxStale = 5 * time.Second
+	// maxUnobserved is the longest pause between two observations that does not restart all periods.
+	maxUnobserved = 30 * time.Second
+)
+
+// An idlePeriod is one member's measurement for one channel.
+type idlePeriod struct {
+	maxIdle time.Duration
+	since   time.Time
+	due     time.Time // of the next check; at least maxIdle after since
+	holders []holder
+	topic   *fsm.Topic // the version that has these holders
+}
+
+// A holder is an nsqd process that has registered a channel, or its topic and may have a copy.
+type holder struct {
+	instance string // empty for upstream nsqd
+	channel  string // empty for the topic
+}
+
+// An idleTracker measures the periods of the channels that have a max-idle, and decides when to start
+// and finish a check. The zero value is ready to use.
+type idleTracker struct {
+	view     *fsm.View // of the last observation
+	observed time.Time
+	absences bool // view had an absent nsqd, which can end without a new view
+	set      *policy.Set
+	periods  map[policy.Selector]*idlePeriod // without the channels that cannot expire now
+
+	checkChanged time.Time // when the latest check was first seen open, or finished
+	proposed     time.Time // when this member last proposed a check
+	own          uint64    // index of the latest check that this member has started
+}
+
+// checkIdleChannels observes the registry, and starts or finishes a check if that is due.
+func (w *Worker) checkIdleChannels(ctx context.Context) {
+	view, now := w.reg.View(), time.Now()
+	t := &w.idle
+	if stale := w.reg.Freshness().Stale; stale < 0 || stale > maxStale || w.reg.CommandSet() < commandset.MaxIdle {
+		return
+	}
+	t.observe(view, now)
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	if m := t.finish(now); m != nil {
+		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK { // or the next step repeats it
+			w.logExpired(ctx)
+		}
+	} else if m := t.start(now); m != nil {
+		t.proposed = now
+		if result, err := w.reg.Submit(ctx, m).Wait(); err == nil && result == fsm.ResultOK {
+			if view, err := w.reg.Consistent(ctx); err == nil {
+				t.own = view.IdleCheck().GetIndex()
+			}
+		}
+	}
+}
+
+// logExpired logs the channels that this member's check has removed.
+func (w *Worker) logExpired(ctx context.Context) {
+	view, err := w.reg.Consistent(ctx)
+	if err != nil || view.IdleCheck().GetIndex() != w.idle.own {
+		return // the audit log has them
+	}
+	for _, c := range view.IdleCheck().Channels {
+		if c.Expired {
+			w.logger.Warn("deleting a channel that has had no consumer for its max-idle", "topic", c.Topic, "channel", c.Channel, "messages", c.Messages)
+		}
+	}
+}
+
+// observe updates the periods from v.
+func (t *idleTracker) observe(v *fsm.View, now time.Time) {
+	last := t.view
+	if last == nil || now.Sub(t.observed) > maxUnobserved {
+		last, t.periods = nil, nil
+	}
+	t.view, t.observed = v, now
+	if last == nil || last.PolicyRevision() != v.PolicyRevision() || last.PoliciesChanged() != v.PoliciesChanged() {
+		t.set, _ = policy.NewSet(policies.Of(v)) // nil if this version cannot interpret them
+	}
+	if last == nil || last.Index() != v.Index() || t.absences {
+		t.updatePeriods(now)
+	}
+	c := v.IdleCheck()
+	if last != nil && last.IdleCheck().GetIndex() == c.GetIndex() && last.IdleCheck().GetFinished() == c.GetFinished() {
+		return
+	}
+	t.checkChanged = now
+	if !c.GetFinished() {
+		return
+	}
+	for _, ch := range c.Channels {
+		name := policy.Selector{Topic: ch.Topic, Channel: ch.Channel}
+		switch p := t.periods[name]; {
+		case p == nil:
+		case ch.Expired: // and revived
+			p.since, p.due = now, now.Add(p.maxIdle)
+		default:
+			if due := now.Add(min(cmp.Or(time.Duration(ch.Wait), idleRetry), p.maxIdle)); due.After(p.due) {
+				p.due = due
+			}
+		}
+	}
+}
+
+// updatePeriods restarts the period of each channel that may have had a consumer of which no
+// connected nsqd knows.
+func (t *idleTracker) updatePeriods(now time.Time) {
+	v, previous := t.view, t.periods
+	t.periods, t.absences = nil, false
+	if t.set.ShortestMaxIdle() == 0 {
+		return
+	}
+	// The registry does not know the channels of an absent or draining nsqd.
+	if t.absences = len(presence.Missing(v, now)) > 0; t.absences {
+		return
+	}
+	sessions := make(map[string][]*fsm.Session) // by producer
+	for p := range v.Producers() {
+		if p.State == cluster.Draining {
+			return
+		}
+		for _, id := range p.Sessions() {
+			sessions[p.ID] = append(sessions[p.ID], v.Session(id))
+		}
+	}
+	t.periods = make(map[policy.Selector]*idlePeriod)
+	for _, topic := range v.TopicNames() {
+		for _, channel := range v.Topic(topic).Channels() {
+			maxIdle := t.set.MaxIdle(topic, channel)
+			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
+				continue
+			}
+			name := policy.Selector{Topic: topic, Channel: channel}
+			p := previous[name]
+			if p != nil && p.maxIdle == maxIdle && p.topic == v.Topic(topic) {
+				t.periods[name] = p
+				continue
+			}
+			holders := holdersOf(v, sessions, name)
+			if slices.Contains(holders, holder{}) { // upstream nsqd cannot answer
+				continue
+			}
+			if p == nil || p.maxIdle != maxIdle || !containsAll(holders, p.holders) {
+				p = &idlePeriod{maxIdle: maxIdle, since: now, due: now.Add(maxIdle)}
+			}
+			p.holders, p.topic, t.periods[name] = holders, v.Topic(topic), p
+		}
+	}
+}
+
+// holdersOf returns the sorted holders of the channel. An nsqd that has registered it appears twice.
+func holdersOf(v *fsm.View, sessions map[string][]*fsm.Session, name policy.Selector) (holders []holder) {
+	for _, p := range v.Topic(name.Topic).Producers() {
+		for _, s := range sessions[p.ID] {
+			for _, channel := range []string{"", name.Channel} {
+				if v.Holds(s.ID, name.Topic, channel) {
+					holders = append(holders, holder{s.Info.GetInstance(), channel})
+				}
+			}
+		}
+	}
+	slices.SortFunc(holders, holder.compare)
+	return slices.Compact(holders)
+}
+
+func (h holder) compare(other holder) int {
+	return cmp.Or(cmp.Compare(h.instance, other.instance), cmp.Compare(h.channel, other.channel))
+}
+
+func containsAll(sorted, wanted []holder) bool {
+	return !slices.ContainsFunc(wanted, func(h holder) bool {
+		_, found := slices.BinarySearchFunc(sorted, h, holder.compare)
+		return !found
+	})
+}
+
+// start returns the mutation that starts a check of the channels that are due, or nil. It replaces an
+// open check only if the member that started it has failed to finish it.
+func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
+	last, age := t.view.IdleCheck(), now.Sub(t.checkChanged)
+	if last != nil && (age < idleResultTime || !last.Finished && age < 2*idleCheckTimeout) {
+		return nil
+	}
+	var due []policy.Selector
+	for name, p := range t.periods {
+		if !now.Before(p.due) {
+			due = append(due, name)
+		}
+	}
+	if due == nil {
+		return nil
+	}
+	slices.SortFunc(due, func(a, b policy.Selector) int {
+		return cmp.Or(t.periods[a].due.Compare(t.periods[b].due), a.Compare(b))
+	})
+	var channels []*fsmpb.IdleCheck_Channel
+	for _, name := range due[:min(len(due), fsm.MaxIdleChannels)] {
+		channels = append(channels, &fsmpb.IdleCheck_Channel{Topic: name.Topic, Channel: name.Channel})
+	}
+	return fsm.StartIdleCheck(last.GetIndex(), t.view.PolicyRevision(), channels)
+}
+
+// finish returns the mutation that finishes this member's check, or nil while that waits for answers.
+func (t *idleTracker) finish(now time.Time) *fsmpb.Mutation {
+	c := t.view.IdleCheck()
+	if c == nil || c.Finished || c.Index != t.own {
+		return nil
+	}
+	age := now.Sub(t.proposed)
+	var expiries []*fsmpb.FinishIdleCheck_Expiry
+	for i, ch := range c.Channels {
+		switch p := t.periods[policy.Selector{Topic: ch.Topic, Channel: ch.Channel}]; {
+		case p == nil || t.proposed.Sub(p.since) < p.maxIdle || ch.Wait > 0 || age > 2*idleCheckTimeout:
+		case t.view.IdleCheckAnswered(ch.Topic):
+			expiries = append(expiries, &fsmpb.FinishIdleCheck_Expiry{Channel: uint32(i), Audit: expiryEntry(ch, t.set.Resolve(ch.Topic, ch.Channel), now)})
+		case age < idleCheckTimeout:
+			return nil
+		}
+	}
+	return fsm.FinishIdleCheck(c.Index, expiries)
+}
+
+// expiryEntry returns the audit log entry for the deletion of c by p.
+func expiryEntry(c *fsmpb.IdleCheck_Channel, p *policy.Policy, now time.Time) *fsmpb.Record {
+	entry, _ := json.Marshal(cluster.Event{ // plain data
+		ID: uint64(now.UnixMilli()), At: now.UTC(), Kind: "registry", Action: "expire_channel", Topic: c.Topic, Channel: c.Channel,
+		Text: fmt.Sprintf("policy %s deleted channel %s/%s after %s without a consumer; messages deleted: %d", p.Selector, c.Topic, c.Channel, p.MaxIdle, c.Messages),
+	})
+	return &fsmpb.Record{Id: "idle/" + rand.Text(), Entry: entry}
+}

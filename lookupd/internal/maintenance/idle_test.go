@@ -1,0 +1,160 @@
+package maintenance_test
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/maintenance"
+	"nsqraft/lookupd/internal/testkit"
+)
+
+var idleSeeds = flag.Uint64("idle-seeds", 40, "number of histories in TestChannelExpiresOnlyAfterAFullPeriod")
+
+const maxIdle = 20 * time.Second
+
+// An idleNSQD is the model of an nsqd that has channel t/c.
+type idleNSQD struct {
+	id       int
+	session  uint64 // 0 while it is disconnected
+	instance string
+	silent   bool // it stays registered, and does not answer
+	consumer bool
+	lastUse  time.Time // as this process knows it
+}
+
+// An idleWorld is a registry with three members and three nsqds.
+type idleWorld struct {
+	t       *testing.T
+	reg     *testkit.Registry
+	members [3]*maintenance.Worker
+	nsqds   [3]*idleNSQD
+	serial  uint64
+	paused  bool
+	lastUse time.Time // the last consumer or pause anywhere
+	history []string
+}
+
+func (w *idleWorld) connect(n *idleNSQD, restarted bool) {
+	w.serial++
+	if n.session = w.serial; restarted {
+		n.instance, n.consumer, n.lastUse = fmt.Sprint("I", w.serial), false, time.Now()
+	}
+	w.reg.Apply(w.t, fsm.OpenSession(n.session, testkit.DataProducer(fmt.Sprint("D", n.id), fmt.Sprint("host", n.id), n.instance)))
+	w.reg.Apply(w.t, fsm.Register(n.session, "t", "c"))
+	w.reg.Apply(w.t, fsm.Fenced(fsm.FinishReplay(n.session), w.reg.View().Fence()))
+}
+
+func (w *idleWorld) disconnect(n *idleNSQD) {
+	if n.session != 0 {
+		w.reg.Apply(w.t, fsm.EndSession(n.session))
+		n.session = 0
+	}
+}
+
+// disturb makes one random change.
+func (w *idleWorld) disturb(r *rand.Rand) {
+	i := r.IntN(3)
+	n, event := w.nsqds[i], r.IntN(9)
+	w.history = append(w.history, fmt.Sprintf("%s event %d on %d", time.Now().Format("04:05"), event, i))
+	switch event {
+	case 0, 1:
+		n.consumer = true
+	case 2:
+		w.members[i] = maintenance.NewWorker(w.reg, hclog.NewNullLogger())
+	case 3:
+		n.silent = true
+	case 4: // a partition, during which consumers can stay
+		w.disconnect(n)
+	case 5:
+		w.disconnect(n)
+		w.connect(n, true)
+	case 6: // it is replaced by an nsqd that has been idle for long, so no nsqd remembers its consumers
+		if n.session != 0 {
+			w.reg.Apply(w.t, fsm.Unregister(n.session, "t", ""))
+			w.disconnect(n)
+			w.connect(n, true)
+			n.lastUse = time.Time{}
+		}
+	case 7:
+		w.paused = true
+		w.reg.Apply(w.t, fsm.SetPaused("t", "c", true))
+	case 8:
+		w.repair(n)
+	}
+}
+
+func (w *idleWorld) repair(n *idleNSQD) {
+	if n.silent, n.consumer, w.paused = false, false, false; n.session == 0 {
+		w.connect(n, false)
+	}
+	w.reg.Apply(w.t, fsm.SetPaused("t", "c", false))
+}
+
+// step runs one second, and reports whether the channel has expired.
+func (w *idleWorld) step() (expired bool) {
+	now, blocked := time.Now(), false
+	for _, n := range w.nsqds {
+		if n.consumer {
+			n.lastUse = now
+		}
+		if n.consumer || w.paused {
+			w.lastUse = now
+		}
+		blocked = blocked || n.session == 0
+		if c := w.reg.View().IdleCheck(); c != nil && !c.Finished && n.session != 0 && !n.silent {
+			wait := max(0, maxIdle-now.Sub(n.lastUse))
+			w.reg.Apply(w.t, fsm.AnswerIdleCheck(c.Index, n.instance, []int64{int64(wait)}, []int64{1}))
+		}
+	}
+	for _, m := range w.members {
+		m.Step(w.t.Context())
+	}
+	time.Sleep(time.Second)
+	if expired = len(w.reg.View().Topic("t").Channels()) == 0; expired && (blocked || now.Sub(w.lastUse) < maxIdle) {
+		w.t.Fatalf("at %s, the channel has expired %v after its last use; an nsqd is disconnected: %t\n%s", now.Format("04:05"), now.Sub(w.lastUse), blocked, strings.Join(w.history, "\n"))
+	}
+	return expired
+}
+
+// Changes happen only while no check is open. A consumer that comes during a check is later than the period.
+func TestChannelExpiresOnlyAfterAFullPeriod(t *testing.T) {
+	for seed := range *idleSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, w := rand.New(rand.NewPCG(seed, 0)), &idleWorld{t: t, reg: testkit.NewRegistry(), lastUse: time.Now()}
+				w.reg.Apply(t, fsm.EnableLifeCycle())
+				w.reg.Apply(t, fsm.UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{Topic: "*", MaxIdle: int64(maxIdle)}}}))
+				for i := range 3 {
+					w.members[i], w.nsqds[i] = maintenance.NewWorker(w.reg, hclog.NewNullLogger()), &idleNSQD{id: i}
+					w.connect(w.nsqds[i], true)
+				}
+				for second := 0; !w.step(); second++ {
+					switch c := w.reg.View().IdleCheck(); {
+					case second > 400:
+						t.Fatalf("the channel has not expired after the faults:\n%s", strings.Join(w.history, "\n"))
+					case second == 300 || second < 300 && r.IntN(25) == 0:
+						for _, n := range w.nsqds {
+							w.repair(n)
+						}
+					case second < 300 && (c == nil || c.Finished) && r.IntN(6) == 0:
+						w.disturb(r)
+					}
+				}
+				const want = "policy * deleted channel t/c after 20s without a consumer"
+				if log := w.reg.View().Journal(); !slices.ContainsFunc(log, func(n fsm.Note) bool { return strings.Contains(string(n.Text), want) }) {
+					t.Errorf("the audit log lacks %q: %v", want, log)
+				}
+			})
+		})
+	}
+}
