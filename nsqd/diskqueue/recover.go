@@ -114,7 +114,8 @@ func (q *Queue) forgetMeta() {
 		return
 	}
 	if err == nil {
-		err = f.Truncate(0)
+		// If a power failure brought back the old positions, the gap after them would hide later segments.
+		err = errors.Join(f.Truncate(0), f.Sync())
 		f.Close()
 	}
 	if err != nil {
