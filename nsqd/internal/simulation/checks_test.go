@@ -22,7 +22,7 @@ const detectionTime = 20 * time.Second
 func (w *world) checkBudgets() error {
 	concurrent := int64((w.Hosts - 2) * largestBatch * w.LargestBody)
 	for _, h := range w.hosts {
-		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16+concurrent {
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.capacity()/2+d.size/16+concurrent {
 			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
 		}
 	}
