@@ -40,6 +40,34 @@ func TestDropOldestResumesWhenAReadyConsumerLeaves(t *testing.T) {
 	})
 }
 
+func TestDropOldestDropsRequeuedMessagesBeforeNewerOnes(t *testing.T) {
+	for _, tt := range []struct{ limit, requeued int }{{1, 1}, {100, 50}} {
+		for _, delay := range []time.Duration{0, time.Minute} {
+			inEachStorage(t, func(l *lab) {
+				l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: int64(tt.limit), Overflow: policy.DropOldest})
+				c := queueOf(l.T, l.Broker, "t", "c").channel
+				l.publishEach("t", 0, tt.requeued)
+				co := l.subscribe(int64(tt.requeued))
+				var old []MessageID
+				for _, d := range takeAll(co) {
+					old = append(old, d.ID)
+				}
+				c.setReady(co, 0)
+				newer := l.publishEach("t", tt.requeued, tt.requeued+tt.limit)
+				for _, id := range old {
+					if err := c.requeue(co, id, delay); err != nil {
+						l.T.Fatal(err)
+					}
+				}
+				if s := l.status("t", "c"); s.Dropped.Total != uint64(tt.requeued) {
+					l.T.Errorf("%+v with a delay of %s: the status is %+v, want the requeued messages dropped", tt, delay, s)
+				}
+				l.wantBodies("t", "c", newer...)
+			})
+		}
+	}
+}
+
 func TestOversizedMessageIsRefusedAndEvictsNothing(t *testing.T) {
 	for _, overflow := range []policy.Overflow{policy.Reject, policy.DropOldest} {
 		inLab(t, nil, func(l *lab) {
