@@ -111,6 +111,18 @@ func (q *replicationQueues) put(queue string, messages []*Message, originOf map[
 		}
 		b, put, channels = c.Ref(), c.enqueue, []*Channel{c}
 	}
+	var origins [][]byte
+	if slices.ContainsFunc(messages, func(m *Message) bool { return len(originOf[m]) > 0 }) {
+		for _, m := range messages {
+			origins = append(origins, originOf[m])
+		}
+	}
+	if origins != nil && !isChannel {
+		if err := t.beginDeadLetterImport(); err != nil {
+			return nil, receipt, err
+		}
+		defer t.endReceive()
+	}
 	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
 		return nil, receipt, err
 	}
@@ -122,12 +134,6 @@ func (q *replicationQueues) put(queue string, messages []*Message, originOf map[
 		b.recoverUpTo(highestNumber(messages))
 	}
 	batch := singles(messages)
-	var origins [][]byte
-	if slices.ContainsFunc(messages, func(m *Message) bool { return len(originOf[m]) > 0 }) {
-		for _, m := range messages {
-			origins = append(origins, originOf[m])
-		}
-	}
 	size := diskSize(batch) + origin.Size(origins)
 	if !q.env.reserve.claim(size, rewriteMargin) {
 		q.env.reserve.yield()

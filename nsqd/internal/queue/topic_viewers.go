@@ -52,6 +52,23 @@ func (t *Topic) updateDeadLettersLocked() {
 	}
 }
 
+// beginDeadLetterImport makes t a dead-letter topic before replication queues messages with origins in it.
+// The policy that moved them may no longer exist. After success, the caller must call endReceive.
+func (t *Topic) beginDeadLetterImport() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closing {
+		return ErrClosing
+	}
+	t.receiving++ // keeps the mark while the queue is still empty
+	if !t.deadLetters {
+		t.deadLetters = true
+		t.env.metadata.version.Add(1)
+		t.updateDestinationsLocked()
+	}
+	return nil
+}
+
 // hasReceiverLocked reports whether the topic has a channel to which it may pass its messages.
 func (t *Topic) hasReceiverLocked() bool {
 	for _, c := range t.channels {
