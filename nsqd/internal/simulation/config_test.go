@@ -81,13 +81,13 @@ func (c config) diskSize(rng *rand.Rand) int64 {
 	return 1 << 30
 }
 
-func (c config) policies() (all []policy.Policy) {
+func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
 	source := policy.Policy{Selector: ordersA.selector(), DeadLetterTopic: deadLetters.topic}
 	if c.MaxAttempts {
 		source.MaxAttempts = maxAttempts
 	}
 	if c.MaxAge {
-		source.MaxAge = policy.Duration(3 * time.Second)
+		source.MaxAge = policy.Duration(maxAge)
 	}
 	if c.MaxAttempts || c.MaxAge {
 		all = append(all, source)

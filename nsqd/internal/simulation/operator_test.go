@@ -59,8 +59,8 @@ func failures(results []clusterinfo.Result) (err error) {
 	return err
 }
 
-func (w *world) setPolicies() error {
-	for _, p := range w.policies() {
+func (w *world) setPolicies(maxAge time.Duration) error {
+	for _, p := range w.policies(maxAge) {
 		doc, err := w.admin.Policies(w.running, lookupds)
 		if err != nil {
 			return err

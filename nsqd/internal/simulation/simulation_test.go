@@ -83,6 +83,11 @@ func simulate(seed uint64) (*world, error) {
 		func() error {
 			w.record("all channels get working consumers")
 			endBacklog()
+			if w.Shared && w.MaxAge { // a large redrive on a slow disk would expire while it is written
+				if err := w.setPolicies(time.Hour); err != nil {
+					return err
+				}
+			}
 			return w.await(2*time.Minute, w.checkDelivered)
 		},
 		func() error {
