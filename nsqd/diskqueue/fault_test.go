@@ -294,16 +294,19 @@ func (f hookedFile) Close() error {
 func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		d := &hookedDisk{osDisk(dir), func() {}}
-		q, err := open(d, "t", Options{Hold: true, SyncTimeout: time.Second})
+		var q *Queue
+		idle := time.Now().Add(1500 * time.Millisecond) // the next tick finds no activity
+		release := sync.OnceFunc(func() { q.Release(1) })
+		q, err := open(&hookedDisk{osDisk(dir), func() {
+			if time.Now().After(idle) {
+				release()
+			}
+		}}, "t", Options{Hold: true, SyncTimeout: time.Second})
 		must(t, err)
 		defer q.Close()
 		mustPut(t, q, "a")
 		_, err = q.Next(1, 1)
 		must(t, err)
-		time.Sleep(1500 * time.Millisecond) // the next tick finds no activity
-		synctest.Wait()
-		d.closing = sync.OnceFunc(func() { q.Release(1) })
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if meta, err := os.ReadFile(filepath.Join(dir, q.meta())); err != nil || !strings.HasPrefix(string(meta), "0\n") {
