@@ -57,6 +57,17 @@ func (c *Channel) Backlog() (b Backlog) {
 	return b
 }
 
+// Delay returns how long the channel's oldest unfinished message has been due, on any nsqd. It is 0 if no
+// message is due, or unless Backlog().Known. For nsqds of version 0.5.0 it is a lower bound.
+func (c *Channel) Delay() (delay time.Duration) {
+	for _, on := range c.Nodes {
+		if p := on.Stats.Progress; p != nil && !on.Node.failedOver {
+			delay = max(delay, progress.Duration(max(p.Delay, p.OldestAge, p.OldestInFlight)))
+		}
+	}
+	return delay
+}
+
 // withoutObsolete returns nodes without the last known values that are certainly wrong by now. An nsqd
 // that has exited has no consumers, and after a failover its messages are counted on the replica. It
 // does not modify its arguments.

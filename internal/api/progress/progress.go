@@ -27,6 +27,10 @@ type Channel struct {
 	Queue
 	OldestInFlight float64 `json:"oldest_in_flight_seconds,omitempty"` // since the earliest outstanding delivery
 
+	// Delay is how long the oldest unfinished message has been due, wherever it is now. A message is due
+	// from its publish, or from the end of a deferred publish's delay. Retries do not reset it.
+	Delay float64 `json:"delay_seconds,omitempty"`
+
 	Finished uint64 `json:"finish_count,omitempty"`
 	// Dropped counts the messages that were emptied, deleted, moved or skipped by sampling, that did
 	// not fit in an ephemeral channel, or that a policy removed.
