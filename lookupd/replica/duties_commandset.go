@@ -26,7 +26,7 @@ type commandSets struct {
 	mu       sync.Mutex
 	own      uint32            // 0 means fsm.CommandSet; tests set it to simulate an older version
 	byServer map[string]uint32 // by server id
-	common   uint32            // the set that all members support, as last reported by the leader
+	common   uint32            // the set that all members support, according to the last leader
 	stored   map[string]uint32 // byServer as it was before the restart
 	leading  time.Time         // the first renewal that this member handled since it last followed
 }
@@ -100,6 +100,16 @@ func (c *commandSets) lastKnown(self raft.ServerID, members []raft.Server) (of m
 		}
 	}
 	return of
+}
+
+// lead is supportedByAll for the leader. It keeps the result for reported, which applies once this member
+// no longer leads.
+func (c *commandSets) lead(self raft.ServerID, members []raft.Server) uint32 {
+	common := c.supportedByAll(self, members)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.common = common
+	return common
 }
 
 // supportedByAll returns the newest command set that all members support, including this one.

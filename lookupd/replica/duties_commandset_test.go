@@ -48,6 +48,21 @@ func TestCommandSetIsTheLowestOfAllMembers(t *testing.T) {
 	})
 }
 
+func TestDeposedLeaderKeepsTheCommandSet(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader := c.leader()
+		c.eventually(2*time.Second, "the leader knows all command sets", func() bool { return leader.CommandSet() == fsm.CommandSet })
+		for _, n := range c.followers() {
+			c.kill(n.id)
+		}
+		c.eventually(10*time.Second, "the leader steps down", func() bool { return leader.duties.term.Load() == nil })
+		if got := leader.CommandSet(); got != fsm.CommandSet {
+			t.Errorf("the deposed leader uses command set %d, want %d", got, fsm.CommandSet)
+		}
+	})
+}
+
 func TestCommandSetOfAMemberThatStaysDownAfterAFullRestart(t *testing.T) {
 	t.Parallel()
 	for _, set := range []uint32{fsm.CommandSet, 3} {

@@ -109,7 +109,7 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 // commandSet returns the newest command set that every member supports. See Registry.CommandSet.
 func (d *duties) commandSet() uint32 {
 	if d.term.Load() != nil {
-		return d.commandSets.supportedByAll(d.quorum.self, d.quorum.servers())
+		return d.commandSets.lead(d.quorum.self, d.quorum.servers())
 	}
 	return d.commandSets.reported()
 }
