@@ -90,7 +90,7 @@ func (p *Primary) StepHealth() time.Duration {
 	p.mu.Lock()
 	now := p.o.Now()
 	cause, failed := p.diagnose(now), p.failure != nil
-	expired := failed && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
+	expired := failed && cause != nil && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
 	p.holding = p.holding && !expired
 	idle := p.left || p.o.Copies < 2 || len(p.config.Holders()) == 0
 	p.mu.Unlock()

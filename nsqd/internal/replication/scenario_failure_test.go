@@ -116,6 +116,19 @@ func TestPrimaryWithAFailedDiskDeliversIfNoReplicaDoes(t *testing.T) {
 	s.until("it delivers again", func() bool { return s.a.process.queues.resumed })
 }
 
+func TestPrimaryDeliversWheneverItsDiskRecovers(t *testing.T) {
+	for outage := holdTimeout; outage < holdTimeout+15*time.Second; outage += time.Second / 2 {
+		s := newScenario(t, 2)
+		s.fill(s.a, 10)
+		s.a.disk.broken, s.noQuorum = true, true
+		s.advance(outage)
+		s.a.disk.broken = false
+		if s.advance(2 * holdTimeout); !s.a.process.queues.resumed {
+			t.Errorf("the primary delivers nothing after a disk failure of %v", outage)
+		}
+	}
+}
+
 func TestFullDiskIsNoReasonToGiveWay(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
