@@ -55,7 +55,9 @@ type heldCopy struct {
 	primary string
 	dir     string
 
-	size atomic.Int64 // of the files, in bytes; changed with mu held
+	// Changed with mu held.
+	size    atomic.Int64 // of the files, in bytes
+	granted atomic.Int64 // bytes that the copy may grow before the next measurement; see reserve
 
 	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
 	// It is acquired after mu.
@@ -74,8 +76,7 @@ type heldCopy struct {
 	deleted      bool                    // it has no files
 	dropped      bool                    // it is no longer in Replica.copies
 	diskProblem  string
-	granted      int64 // bytes that the copy may grow before the next measurement; see reserve
-	tight        bool  // the copy is close to its limit
+	tight        bool // the copy is close to its limit
 	supervision
 	importState
 
@@ -224,6 +225,7 @@ func (c *heldCopy) endSession(clean bool) {
 		c.completeness = replicaset.Unknown // the primary may have continued alone
 	}
 	c.session, c.pollAt = nil, time.Time{}
+	c.granted.Store(0)
 	c.publish()
 	signal(c.r.wakeFailover)
 }

@@ -46,6 +46,8 @@ type Replica struct {
 	wakeDisk     chan struct{}
 	wakeFailover chan struct{}
 
+	granting sync.Mutex // held while space is granted to a copy; acquired before mu
+
 	mu       sync.Mutex // acquired after the mutexes of a heldCopy
 	copies   map[string]*heldCopy
 	draining bool      // no more records are accepted

@@ -143,8 +143,26 @@ func TestPartialCopyIsReleasedWhenItCannotBeCompleted(t *testing.T) {
 	s.boot(c)
 	s.soon(func() bool { return s.held(c).Messages > 0 })
 	c.disk.size = smallDisk
-	c.process.replica.sorted()[0].granted = 0
+	c.process.replica.sorted()[0].granted.Store(0)
 	s.until("the copy is released", func() bool { return s.held(c).ID == "" && !s.record(s.a.id).Holds(c.id) })
+}
+
+func TestCopiesAreNotGrantedTheSameSpace(t *testing.T) {
+	s := newCrampedScenario(t, 2)
+	s.trickle(1)
+	r := s.b.process.replica
+	first, second := r.sorted()[0], r.acquire("other", true)
+	defer second.mu.Unlock()
+	if err := second.create(func(*copyFacts) {}); err != nil {
+		t.Fatal(err)
+	}
+	const request = smallDisk / 3 // the budget has room for one
+	if err := first.reserve(request); err != nil {
+		t.Fatal(err)
+	}
+	if err := second.reserve(request); !errors.Is(err, errNoRoom) {
+		t.Errorf("the second request returned %v, want %v", err, errNoRoom)
+	}
 }
 
 func TestHolderCanOptOut(t *testing.T) {

@@ -286,6 +286,7 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		if err := c.reserve(int64(len(payload))); err != nil {
 			return err
 		}
+		defer c.consume(int64(len(payload)))
 	}
 	if err := c.store.append(payload, records); err != nil {
 		return err

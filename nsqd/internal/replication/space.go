@@ -57,6 +57,7 @@ func (r *Replica) limit(s space, size int64) int64 {
 	var used int64
 	r.mu.Lock()
 	for _, c := range r.copies {
+		used += c.granted.Load() // first, because a write adds to size before it subtracts from granted
 		used += c.size.Load()
 	}
 	r.mu.Unlock()
@@ -75,23 +76,29 @@ func (r *Replica) checkRoom(size, bytes int64) error {
 	return nil
 }
 
-// reserve returns an error unless the copy may grow by n bytes. It measures the disk only when the last
-// grant is used up. mu is held.
+// reserve returns an error unless the copy has a grant of n bytes, for a write that consume follows.
+// It measures the disk only when the last grant is used up. mu is held.
 func (c *heldCopy) reserve(n int64) error {
-	if n > c.granted {
-		s, size := c.r.o.space(), c.size.Load()
-		room := c.r.limit(s, size) - size
-		if c.tight = room < size/3; c.tight && c.store.reclaimable() {
-			signal(c.r.wakeDisk)
-		}
-		if n > room {
-			return errNoRoom
-		}
-		c.granted = max(n, min(room, s.headroom()/16))
+	if n <= c.granted.Load() {
+		return nil
 	}
-	c.granted -= n
+	s, size := c.r.o.space(), c.size.Load()
+	c.r.granting.Lock()
+	defer c.r.granting.Unlock()
+	c.granted.Store(0)
+	room := c.r.limit(s, size) - size
+	if c.tight = room < size/3; c.tight && c.store.reclaimable() {
+		signal(c.r.wakeDisk)
+	}
+	if n > room {
+		return errNoRoom
+	}
+	c.granted.Store(max(n, min(room, s.headroom()/16)))
 	return nil
 }
+
+// consume subtracts n written bytes from the grant. mu is held.
+func (c *heldCopy) consume(n int64) { c.granted.Store(max(0, c.granted.Load()-n)) }
 
 // checkCrowding notes whether this nsqd's own publishes are running out of disk space. An idle nsqd on
 // a full disk gains nothing from the release of a copy.
