@@ -267,6 +267,46 @@ func TestFailedRemovalIsRepeated(t *testing.T) {
 	}
 }
 
+func TestOpenRemovesConsumedSegments(t *testing.T) {
+	for name, c := range map[string]struct {
+		removed []int64 // before the crash
+		listed  []int64
+		failure error
+	}{
+		"before the read position": {},
+		"beyond a gap":             {removed: []int64{1}, listed: []int64{0, 2, 3}},
+		"after a failure":          {failure: syscall.EIO},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := Options{MaxBytesPerFile: 1}
+				q, d, dir := openFaulty(t, o)
+				mustPut(t, q, numbered(0, 4)...)
+				d.set("remove", syscall.EIO)
+				drain(t, q)
+				q.Close()
+				for _, n := range c.removed {
+					if err := os.Remove(filepath.Join(dir, q.file(n))); err != nil {
+						t.Fatal(err)
+					}
+				}
+				d.set("remove", c.failure)
+				o.Listed = c.listed
+				q, err := open(d, "t", o)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer q.Close()
+				d.set("remove", nil)
+				time.Sleep(time.Minute)
+				if left, err := q.list(); err != nil || len(left) > 0 && left[0] < 3 {
+					t.Errorf("the segments are %v, %v; want at most the last one", left, err)
+				}
+			})
+		})
+	}
+}
+
 // A hookedDisk calls closing before it closes a file.
 type hookedDisk struct {
 	disk

@@ -71,6 +71,10 @@ type Options struct {
 	// have one too, so Sync then also covers the checksums.
 	SkipTorn bool
 
+	// Listed has the numbers of the queue's segments, if the caller has listed the directory. Open then removes
+	// all consumed segments, and otherwise only those that directly precede the read position.
+	Listed []int64
+
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
 

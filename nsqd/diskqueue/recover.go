@@ -472,20 +472,26 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 }
 
 // removeStale removes the consumed segments numbered below first. A crash leaves them behind if it
-// occurs between writing the positions and removing the segments.
+// occurs between writing the positions and removing the segments, or before a failed removal is repeated.
 func (q *Queue) removeStale(first int64) {
-	oldest := first
-	for ; oldest > max(0, first-maxProbe); oldest-- {
-		if _, err := q.dir.Size(q.file(oldest - 1)); err != nil {
+	numbers := slices.DeleteFunc(slices.Clone(q.o.Listed), func(n int64) bool { return n >= first })
+	for n := first - 1; q.o.Listed == nil && n >= max(0, first-maxProbe); n-- {
+		if _, err := q.dir.Size(q.file(n)); err != nil {
 			break
 		}
+		numbers = append(numbers, n)
 	}
-	for n := oldest; n < first; n++ { // in this order, an interruption leaves no gap
-		name := q.file(n)
-		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", name)
-		if err := errors.Join(q.dir.Remove(name), q.dir.Remove(q.checksumFile(n))); err != nil {
-			q.report(fmt.Errorf("remove a consumed segment: %w", err))
-			return
-		}
+	slices.Sort(numbers) // in this order, an interruption leaves no gap
+	stale := make([]*segment, len(numbers))
+	for i, n := range numbers {
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", q.file(n))
+		stale[i] = &segment{number: n}
+		stale[i].checksummed.Store(true) // it may have a checksum file
+	}
+	if err := q.removeSegments(stale); err != nil {
+		q.report(err)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.changedLocked() // the next round repeats the removal
 	}
 }

@@ -61,6 +61,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		Plausible:       plausible,
 		Checksums:       o.Copies > 1,
 		SkipTorn:        e.skipTorn,
+		Listed:          e.segments[name],
 		Log:             e.log,
 		Failed: func(err error) {
 			// Corrupt data was logged and is skipped, so the queue remains healthy.

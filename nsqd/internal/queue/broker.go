@@ -100,7 +100,7 @@ func (b *Broker) Prepare() error {
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {
-	b.env.removeOrphanedChecksums()
+	b.env.segments = b.env.listSegments()
 	if err := b.topics.load(); err != nil {
 		return err
 	}

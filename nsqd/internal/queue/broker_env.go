@@ -27,10 +27,11 @@ type queueEnv struct {
 	reserve     *reserve // may be nil; see newReserve
 	metadata    *metadataFile
 	lookupd     *lookup.Client
-	replication replication.Log // nil without message replication
-	skipTorn    bool            // see Broker.Replicate
-	background  *sync.WaitGroup // Broker.Release waits for it
-	stopping    context.Context // cancelled when the server begins to close
+	replication replication.Log    // nil without message replication
+	skipTorn    bool               // see Broker.Replicate
+	segments    map[string][]int64 // at the start; see listSegments
+	background  *sync.WaitGroup    // Broker.Release waits for it
+	stopping    context.Context    // cancelled when the server begins to close
 
 	ids       idGenerator
 	refusals  refusals

@@ -17,12 +17,10 @@ import (
 const detectionTime = 20 * time.Second
 
 // checkBudgets checks that copies take at most half of each disk, which is the default of
-// --copies-disk-percent. A compaction may briefly need a little more, and the last requests of several
-// primaries may be granted the same space.
+// --copies-disk-percent. A compaction may briefly need a little more.
 func (w *world) checkBudgets() error {
-	concurrent := int64((w.Hosts - 2) * largestBatch * w.LargestBody)
 	for _, h := range w.hosts {
-		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.capacity()/2+d.size/16+concurrent {
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.capacity()/2+d.size/16 {
 			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
 		}
 	}
@@ -173,8 +171,6 @@ func (w *world) checkFreed(h *host) error {
 		switch {
 		case strings.HasPrefix(name, "replicas/"):
 			allowed = 2
-		case h.is(&h.littered):
-			continue
 		case h.is(&h.failedDisk) && !strings.Contains(name, ":"): // a topic keeps the messages that a channel has failed to sync
 			continue
 		}

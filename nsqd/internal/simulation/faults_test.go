@@ -166,9 +166,6 @@ func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates, !h.is(&h.detectsTears))
 		powerOn := w.powerOff(h)
 		h.currentDisk().losePower()
-		if !h.set(&h.lostPower, true) {
-			h.set(&h.littered, true)
-		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
 			w.last(rng)

@@ -35,10 +35,8 @@ type host struct {
 	retired bool
 	// damaged is set from a corruption until the next start, because nsqd may not notice it earlier.
 	damaged bool
-	// failedDisk is set once the disk has returned errors, and lostPower by a power failure. Both can leave a
-	// gap between the files of a queue, beyond which a start does not look for consumed ones. littered is set
-	// once such files may exist: by a start after errors, or by a second power failure.
-	failedDisk, lostPower, littered bool
+	// failedDisk is set once the disk has returned errors.
+	failedDisk bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
@@ -72,7 +70,7 @@ func (h *host) supervise(rng *rand.Rand) {
 		var p *process
 		if h.holds == 0 {
 			p = h.newProcess()
-			h.process, h.damaged, h.littered = p, false, h.littered || h.failedDisk
+			h.process, h.damaged = p, false
 		}
 		h.mu.Unlock()
 		if p != nil {
