@@ -115,7 +115,11 @@ func (c *Client) change(ctx context.Context, address string, o object, verb stri
 
 // delete deletes o on the daemon at address. It succeeds if o does not exist.
 func (c *Client) delete(ctx context.Context, address string, o object) error {
-	err := c.change(ctx, address, o, "delete")
+	return ignoreMissing(c.change(ctx, address, o, "delete"))
+}
+
+// ignoreMissing returns err, unless it reports that the topic or channel does not exist.
+func ignoreMissing(err error) error {
 	if e, ok := errors.AsType[*StatusError](err); ok && (e.is(http.StatusNotFound, "TOPIC_NOT_FOUND") || e.is(http.StatusNotFound, "CHANNEL_NOT_FOUND")) {
 		return nil
 	}
@@ -161,7 +165,7 @@ func (c *Client) DeleteTopic(ctx context.Context, t Targets, topic string) []Res
 func (c *Client) deleteEverywhere(ctx context.Context, t Targets, o object) []Result {
 	var copies []Result
 	if len(t.Holders) > 0 && o.check() == nil && len(c.denials(ctx, t.Lookupds)) == 0 {
-		copies = c.discardCopies(ctx, t.Holders, Discard{Topic: o.topic, Channel: o.channel})
+		copies = c.discardCopies(ctx, t, Discard{Topic: o.topic, Channel: o.channel})
 	}
 	remove := func(address string) error { return c.delete(ctx, address, o) }
 	return append(t.each(remove, remove), copies...)
@@ -222,7 +226,7 @@ func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []
 	var asked, copies []Result
 	if o.check() == nil {
 		if asked = c.denials(ctx, t.Lookupds); len(asked) == 0 {
-			copies = c.discardCopies(ctx, t.Holders, Discard{Topic: topic, Channel: channel, Empty: true})
+			copies = c.discardCopies(ctx, t, Discard{Topic: topic, Channel: channel, Empty: true})
 		}
 	}
 	return slices.Concat(asked, t.onNSQDs(asked, func(address string) error { return c.change(ctx, address, o, "empty") }), copies)

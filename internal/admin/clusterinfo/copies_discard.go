@@ -1,6 +1,7 @@
 package clusterinfo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -36,8 +37,8 @@ func (e *UnreachedCopiesError) Error() string {
 	return "it cannot change its copy of nsqd " + format.List(e.Primaries) + " now, so a failover may restore the messages"
 }
 
-// CopyHolders returns the responding nsqds that store a copy of a disconnected primary. It asks those
-// that have any copy in v again, because a primary may have disconnected since.
+// CopyHolders returns the responding nsqds that store a copy of a disconnected primary, or may have imported
+// one since v. It asks those that have any copy in v again, because a primary may have disconnected since.
 func (c *Client) CopyHolders(ctx context.Context, v *View) (holders []string) {
 	var asked []string
 	for _, n := range v.Nodes {
@@ -51,7 +52,10 @@ func (c *Client) CopyHolders(ctx context.Context, v *View) (holders []string) {
 		if err != nil {
 			copies = v.Node(address).Copies
 		}
-		if slices.ContainsFunc(copies.Kept, disconnected) {
+		gone := func(before cluster.Kept) bool {
+			return !slices.ContainsFunc(copies.Kept, func(k cluster.Kept) bool { return k.ID == before.ID })
+		}
+		if slices.ContainsFunc(copies.Kept, disconnected) || slices.ContainsFunc(v.Node(address).Copies.Kept, gone) {
 			mu.Lock()
 			defer mu.Unlock()
 			holders = append(holders, address)
@@ -94,12 +98,21 @@ func (c *Client) discardOn(ctx context.Context, holders []string, d Discard, dry
 	}), answers
 }
 
-// discardCopies applies d to the copies on holders. A holder has a Result if a copy had the queue or
-// if it fails. An older nsqd has none; PreviewCopies warns of it.
-func (c *Client) discardCopies(ctx context.Context, holders []string, d Discard) (results []Result) {
-	all, answers := c.discardOn(ctx, holders, d, false)
+// discardCopies applies d to the copies on t.Holders. It then applies d to the holders' own queues, unless
+// they are in t.NSQDs, because a failover may have created these since t was determined. A holder has a Result
+// if a copy had the queue or if it fails. An older nsqd has none; PreviewCopies warns of it.
+func (c *Client) discardCopies(ctx context.Context, t Targets, d Discard) (results []Result) {
+	all, answers := c.discardOn(ctx, t.Holders, d, false)
+	imported := onEach(KindReplica, t.Holders, func(address string) error {
+		if slices.Contains(t.NSQDs, address) || all[slices.Index(t.Holders, address)].Err != nil {
+			return nil
+		} else if d.Empty {
+			return ignoreMissing(c.change(ctx, address, object{d.Topic, d.Channel}, "empty"))
+		}
+		return c.delete(ctx, address, object{d.Topic, d.Channel})
+	})
 	for i, r := range all {
-		if len(answers[i].Primaries) > 0 || r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly) {
+		if r.Err = cmp.Or(r.Err, imported[i].Err); len(answers[i].Primaries) > 0 || r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly) {
 			results = append(results, r)
 		}
 	}

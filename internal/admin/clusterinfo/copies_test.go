@@ -14,7 +14,10 @@ import (
 	"nsqraft/internal/api/progress"
 )
 
-const discardedFromA = `{"messages":7,"primaries":["a:4151"]}`
+const (
+	discardedFromA = `{"messages":7,"primaries":["a:4151"]}`
+	notFound       = `404 {"message":"TOPIC_NOT_FOUND"}`
+)
 
 func TestDiscardsReachCopiesFirst(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -23,11 +26,11 @@ func TestDiscardsReachCopiesFirst(t *testing.T) {
 		want    string
 	}{
 		"delete topic": {func(c *Client, on Targets) []Result { return c.DeleteTopic(t.Context(), on, "t") }, "",
-			"lookupd /topic/create, holder /copies/delete?topic=t, lookupd /topic/delete?topic=t, nsqd /topic/delete?topic=t"},
+			"lookupd /topic/create, holder /copies/delete?topic=t, holder /topic/delete?topic=t, lookupd /topic/delete?topic=t, nsqd /topic/delete?topic=t"},
 		"delete channel": {func(c *Client, on Targets) []Result { return c.DeleteChannel(t.Context(), on, "t", "c") }, "",
-			"lookupd /topic/create, holder /copies/delete?channel=c&topic=t, lookupd /channel/delete?channel=c&topic=t, nsqd /channel/delete?channel=c&topic=t"},
+			"lookupd /topic/create, holder /copies/delete?channel=c&topic=t, holder /channel/delete?channel=c&topic=t, lookupd /channel/delete?channel=c&topic=t, nsqd /channel/delete?channel=c&topic=t"},
 		"empty": {func(c *Client, on Targets) []Result { return c.Empty(t.Context(), on, "t", "c") }, "",
-			"lookupd /topic/create, holder /copies/empty?channel=c&topic=t, nsqd /channel/empty?channel=c&topic=t"},
+			"lookupd /topic/create, holder /copies/empty?channel=c&topic=t, holder /channel/empty?channel=c&topic=t, nsqd /channel/empty?channel=c&topic=t"},
 		"denied deletion": {func(c *Client, on Targets) []Result { return c.DeleteTopic(t.Context(), on, "t") }, "403 {}",
 			"lookupd /topic/create, lookupd /topic/delete?topic=t"},
 		"denied emptying":        {func(c *Client, on Targets) []Result { return c.Empty(t.Context(), on, "t", "") }, "403 {}", "lookupd /topic/create"},
@@ -66,7 +69,7 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 		"the holder fails":         {"500 {}", 0, "cannot be reached now", 1, true},
 		"the holder is older":      {`404 {"message":"NOT_FOUND"}`, 0, "its version cannot change them", 0, false},
 	} {
-		holder := serve(t, daemon{"/copies": kept, "/copies/delete": tt.answer})
+		holder := serve(t, daemon{"/copies": kept, "/copies/delete": tt.answer, "/topic/delete": notFound})
 		upstream := new(recorder)
 		v := &View{Nodes: []*Node{
 			{Address: holder, State: Up, Copies: &cluster.Copies{Kept: []cluster.Kept{{ID: "A", Owner: "a:4151", Connected: true}}}},
@@ -83,6 +86,15 @@ func TestDiscardsReportTheCopiesThatTheyMiss(t *testing.T) {
 		}
 		if got := upstream.requests(); got != "" {
 			t.Errorf("%s: an upstream nsqd received %q", name, got)
+		}
+	}
+}
+
+func TestHoldersIncludeAFailoverThatHasEndedSinceTheView(t *testing.T) {
+	for kept, want := range map[string]int{`{"kept":[{"id":"A","connected":true}]}`: 0, `{"kept":[]}`: 1} {
+		holder := &Node{Address: serve(t, daemon{"/copies": kept}), State: Up, Copies: &cluster.Copies{Kept: []cluster.Kept{{ID: "A", Connected: true}}}}
+		if got := newClient().CopyHolders(t.Context(), &View{Nodes: []*Node{holder}}); len(got) != want {
+			t.Errorf("with %s, the holders are %v, want %d", kept, got, want)
 		}
 	}
 }
