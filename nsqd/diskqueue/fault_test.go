@@ -63,6 +63,13 @@ func (d *faultyDisk) Remove(name string) error {
 	return d.disk.Remove(name)
 }
 
+func (d *faultyDisk) Sync() error {
+	if err := d.fails("sync directory"); err != nil {
+		return err
+	}
+	return d.disk.Sync()
+}
+
 func (d *faultyDisk) Rename(from, to string) error {
 	d.changes()
 	return d.disk.Rename(from, to)
@@ -264,6 +271,50 @@ func TestFailedRemovalIsRepeated(t *testing.T) {
 	}
 	if _, err := os.Stat(first); !os.IsNotExist(err) {
 		t.Fatalf("the consumed segment was not removed: %v", err)
+	}
+}
+
+func TestSegmentOfAFailedPutIsRemovedAfterLaterOnes(t *testing.T) {
+	q, d, _ := openFaulty(t, Options{MaxBytesPerFile: 1})
+	d.set("write", syscall.EIO)
+	d.set("remove", syscall.EIO)
+	if err := q.Put([]byte("fails")); err == nil {
+		t.Fatal("Put succeeded")
+	}
+	d.set("write", nil)
+	mustPut(t, q, numbered(0, 2)...)
+	d.set("remove", nil)
+	want(t, drain(t, q), numbered(0, 2))
+	if err := q.flush(false); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := q.list(); err != nil || slices.Contains(left, 0) {
+		t.Errorf("the segments are %v, %v; want no segment 0", left, err)
+	}
+}
+
+func TestInterruptedUndoLeavesNoGap(t *testing.T) {
+	q, d, _ := openFaulty(t, Options{MaxBytesPerFile: 1})
+	d.space = 60
+	d.step = func() {
+		if left, _ := q.list(); len(left) > 0 && left[len(left)-1] != int64(len(left)-1) {
+			t.Errorf("a crash would leave the segments %v", left)
+		}
+	}
+	if err := q.Put(numbered(0, 20)...); !isFull(err) {
+		t.Fatalf("Put returned %v, want a full disk", err)
+	}
+}
+
+func TestDeleteAfterEmptyIsDurable(t *testing.T) {
+	q, d, _ := openFaulty(t, Options{})
+	mustPut(t, q, numbered(0, 2)...)
+	if err := q.Empty(); err != nil {
+		t.Fatal(err)
+	}
+	d.set("sync directory", syscall.EIO)
+	if err := q.Delete(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Delete returned %v, want the error of the directory's fsync", err)
 	}
 }
 

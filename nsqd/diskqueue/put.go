@@ -1,6 +1,7 @@
 package diskqueue
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -355,7 +356,7 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 // undo restores the files to their state before the pieces were written. A segment that cannot be
 // truncated is sealed, and its excess bytes are never read.
 func (q *Queue) undo(pieces []piece) {
-	for _, p := range pieces {
+	for _, p := range slices.Backward(pieces) { // in this order, an interruption leaves no gap
 		if p.created {
 			if p.file != nil {
 				p.file.Truncate(0) // in case it cannot be removed
@@ -379,14 +380,34 @@ func (q *Queue) undo(pieces []piece) {
 	}
 }
 
-// removeOrphans repeats the removals that undo could not do. It leaves a segment that a later one follows,
-// because a gap can hide that one from Open. q.writing is held.
+// removeOrphans repeats the removals that undo could not do. A segment that a later one follows waits
+// until the earlier ones are consumed, because a gap can hide that one from Open. q.writing is held.
 func (q *Queue) removeOrphans() {
 	q.mu.Lock()
-	orphans, next := slices.Clone(q.orphans), q.next
+	var orphans []*segment
+	for _, s := range q.orphans {
+		if s.number < q.next {
+			q.bypassed = append(q.bypassed, s)
+		} else {
+			orphans = append(orphans, s)
+		}
+	}
 	q.mu.Unlock()
-	orphans = slices.DeleteFunc(orphans, func(s *segment) bool { return s.number < next || q.removeFiles(s) == nil })
+	orphans = slices.DeleteFunc(orphans, func(s *segment) bool { return q.removeFiles(s) == nil })
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.orphans = orphans
+}
+
+// withBypassedLocked returns segments and the bypassed ones numbered below end, in order. The caller removes them.
+func (q *Queue) withBypassedLocked(segments []*segment, end int64) []*segment {
+	all := slices.Clone(segments)
+	q.bypassed = slices.DeleteFunc(q.bypassed, func(s *segment) bool {
+		if s.number < end {
+			all = append(all, s)
+		}
+		return s.number < end
+	})
+	slices.SortFunc(all, func(a, b *segment) int { return cmp.Compare(a.number, b.number) })
+	return all
 }

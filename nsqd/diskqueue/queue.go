@@ -199,6 +199,7 @@ type Queue struct {
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
 	orphans   []*segment // the same for the segments of failed puts; changed only under writing
 	removing  bool       // one of these lists was not empty after the last round
+	bypassed  []*segment // orphans that a later segment follows
 
 	timer    *time.Timer // nil until first armed
 	armed    bool        // the timer is pending or tick is running; counted in background
@@ -299,6 +300,7 @@ func (q *Queue) drop(meta bool) error {
 	q.reading.Lock()
 
 	q.mu.Lock()
+	used := q.next > 0 // an earlier Empty may have removed its segments
 	segments, state := q.clear()
 	q.window = window{format: q.format}
 
@@ -322,7 +324,7 @@ func (q *Queue) drop(meta bool) error {
 	} else if !written {
 		errs = append(errs, q.writeMeta(state))
 	}
-	if meta && len(segments) > 0 { // nothing would remove files that a power failure brings back
+	if meta && used { // nothing would remove files that a power failure brings back
 		errs = append(errs, q.dir.Sync())
 	}
 
@@ -341,7 +343,7 @@ func (q *Queue) drop(meta bool) error {
 // clear drops all segments from the queue's state and closes their files. It returns the segments
 // and the positions after them. It is called in a round with all locks held, and releases mu.
 func (q *Queue) clear() ([]*segment, state) {
-	files, segments := q.openLocked(), q.segments
+	files, segments := q.openLocked(), q.withBypassedLocked(q.segments, q.next)
 	q.segments, q.held, q.holding, q.depth = nil, nil, 0, 0
 	q.sealed, q.skipped, q.missed = false, false, nil
 	q.head = position{segment: q.next}

@@ -274,7 +274,7 @@ func (q *Queue) abandon(f file) {
 func (q *Queue) removeReleased(from position) error {
 	q.mu.Lock()
 	n := q.indexLocked(from.segment)
-	gone := slices.Clone(q.segments[:n])
+	gone := q.withBypassedLocked(q.segments[:n], from.segment)
 	q.mu.Unlock()
 	err := q.removeSegments(gone)
 	q.mu.Lock()
