@@ -113,7 +113,9 @@ func (c *Channel) spillUnlocking() {
 		}
 		batch = append(batch, p)
 	}
+	b.writing = int64(countOf(batch))
 	written := c.rewriteUnlocking(batch)
+	b.writing = 0
 	b.evictedLocked(batch[:written])
 	b.memory.pushAll(batch[written:])
 	c.wakeConsumersLocked(countOf(batch[written:]))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// On a full disk, a topic cannot move its backlog to the disk queues of its channels, although
+// On a full or failing disk, a topic cannot move its backlog to the disk queues of its channels, although
 // only consuming that backlog frees space. The topic then lends the messages: each channel gets
 // a copy in memory, and the topic keeps its disk record or its share of the disk reserve until
 // every channel has finished the copy or written it to its own disk queue.

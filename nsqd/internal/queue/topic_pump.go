@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -106,7 +107,7 @@ func (t *Topic) readAheadUnlocking() error {
 }
 
 // moveToChannels queues a copy of a batch from the topic's backlog in each of the channels, and
-// finishes the batch in the topic. If a channel lacks disk space, the topic lends it the batch instead.
+// finishes the batch in the topic. If a channel cannot write them, the topic lends it the batch.
 // After an error, the caller still owns the batch. mu is not held.
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
 	claim, refused := t.admitQueued(channels, batch)
@@ -136,10 +137,10 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	})
 	var borrowers []*Channel
 	for i, err := range errs {
-		if isShortage(err) {
+		if errors.Is(err, diskqueue.ErrClosed) {
+			return receipt, err
+		} else if err != nil { // another attempt would repeat the batch in the other channels
 			borrowers = append(borrowers, channels[i])
-		} else if err != nil {
-			return receipt, errors.Join(errs...)
 		}
 	}
 	t.mu.Lock()

@@ -83,3 +83,27 @@ func TestTopicKeepsMessagesOfAChannelThatMetadataDoesNotList(t *testing.T) {
 		}
 	})
 }
+
+func TestFailingChannelDoesNotRepeatMessagesInTheOthers(t *testing.T) {
+	inLab(t, func(o *options.Options) { o.MemQueueSize = 0 }, func(l *lab) {
+		r := newDeliveryRig(l, 0)
+		_, err := r.c.topic.Channel("failing")
+		r.check(err)
+		r.check(r.c.topic.SetPaused(true))
+		l.Publish("t", "a", "b")
+		obstacle := filepath.Join(l.opts.DataPath, "t:failing.diskqueue.meta.dat")
+		r.check(os.Mkdir(obstacle, 0o700))
+		r.check(r.c.topic.SetPaused(false))
+		if r.sleep(10 * time.Second); r.c.backlog.onDisk() != 2 {
+			t.Errorf("the working channel has %d messages, want 2", r.c.backlog.onDisk())
+		}
+		r.check(os.RemoveAll(obstacle))
+		r.sleep(time.Minute)
+		after := l.killed()
+		for _, name := range []string{"c", "failing"} {
+			if got := after.bodies("t", name); !slices.Equal(got, []string{"a", "b"}) {
+				t.Errorf("channel %s delivered %q, want a and b", name, got)
+			}
+		}
+	})
+}
