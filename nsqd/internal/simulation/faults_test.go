@@ -166,6 +166,7 @@ func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates, !h.is(&h.detectsTears))
 		powerOn := w.powerOff(h)
 		h.currentDisk().losePower()
+		h.set(&h.lostPower, true)
 		rng := fork(rng)
 		w.tasks.Go(func() {
 			w.last(rng)

@@ -35,8 +35,8 @@ type host struct {
 	retired bool
 	// damaged is set from a corruption until the next start, because nsqd may not notice it earlier.
 	damaged bool
-	// failedDisk is set once the disk has returned errors.
-	failedDisk bool
+	// failedDisk is set once the disk has returned errors, and lostPower by a power failure.
+	failedDisk, lostPower bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
@@ -71,6 +71,9 @@ func (h *host) supervise(rng *rand.Rand) {
 		if h.holds == 0 {
 			p = h.newProcess()
 			h.process, h.damaged = p, false
+			if h.lostPower && !h.detectsTears { // it may read a torn record again, which no replica can replace
+				h.w.ledger.noteTorn()
+			}
 		}
 		h.mu.Unlock()
 		if p != nil {
@@ -255,6 +258,7 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	p.kill(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disk, h.retired, h.detectsTears = newDisk(h.disk.size, h.w.Latency, fork(rng)), false, false
+	h.disk = newDisk(h.disk.size, h.w.Latency, fork(rng))
+	h.retired, h.detectsTears, h.failedDisk, h.lostPower = false, false, false, false
 	h.w.record("%v gets an empty disk", h)
 }

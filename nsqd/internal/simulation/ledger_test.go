@@ -187,6 +187,12 @@ func (l *ledger) noteProtected(before time.Time) {
 	}
 }
 
+func (l *ledger) noteTorn() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.torn = true
+}
+
 func (l *ledger) noteExposed() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
