@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"syscall"
 )
 
 // This file has the format of the checksum files, which the package comment describes, and the
@@ -82,6 +81,7 @@ const entriesPerRead = 256
 // An entryReader finds entries in a checksum file. Consecutive frames need no search. Invalid,
 // unreadable and misplaced entries count as absent. An entry that it returns is valid until its next call.
 type entryReader struct {
+	q     *Queue
 	file  io.ReaderAt // nil if it is missing or has a bad sector
 	first int64       // index of the first entry in buf
 	buf   []byte      // whole entries
@@ -105,8 +105,8 @@ func (r *entryReader) at(index int64) (entry, error) {
 	return r.buf[(index-r.first)*entrySize:][:entrySize], nil
 }
 
-// load reads the entries from index on. After a persistent I/O error, the file reads as empty, because a
-// bad sector must neither block the messages nor delay each of them.
+// load reads the entries from index on. With a bad sector, the file reads as empty, because that
+// must neither block the messages nor delay each of them.
 func (r *entryReader) load(index int64) error {
 	if r.file == nil {
 		r.buf = nil
@@ -117,18 +117,17 @@ func (r *entryReader) load(index int64) error {
 	}
 	buf := r.buf[:cap(r.buf)]
 	r.first, r.buf = index, buf[:0]
-	for range maxStrikes {
+	err := r.q.retryRead(func() error {
 		n, err := r.file.ReadAt(buf, index*entrySize)
 		if err == nil || errors.Is(err, io.EOF) {
-			r.buf = buf[:n-n%entrySize]
-			return nil
+			r.buf, err = buf[:n-n%entrySize], nil
 		}
-		if !errors.Is(err, syscall.EIO) {
-			return err
-		}
+		return err
+	})
+	if errors.Is(err, errBadSector) {
+		r.file, err = nil, nil
 	}
-	r.file = nil
-	return nil
+	return err
 }
 
 // firstValid returns the first valid entry with an index in [from, to), and that index. The entry is

@@ -527,6 +527,34 @@ func TestSnapshotSkipsOnlyAPersistentBadSector(t *testing.T) {
 	}
 }
 
+// An outageDisk is a device that fails while a checksum file is read or a probe is written.
+type outageDisk struct {
+	*badSectorDisk
+}
+
+func (d outageDisk) Open(name string, flag int) (file, error) {
+	if strings.HasSuffix(name, ".probe.tmp") && d.failures > 0 {
+		return nil, syscall.EIO
+	}
+	return d.badSectorDisk.Open(name, flag)
+}
+
+func TestOutageDoesNotHideChecksums(t *testing.T) {
+	d, all := outageDisk{&badSectorDisk{osDisk(t.TempDir()), checksumName(0), 100}}, nsqMessages(0, 10)
+	q, err := open(d, "t", checksumOptions(new(reports)))
+	must(t, err)
+	defer q.Close()
+	mustPut(t, q, all...)
+	q.Distrust(func([]byte) bool { return true })
+	if _, err := q.Snapshot().Read(func([]byte, int) error { return nil }); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Read returned %v during the outage, want an I/O error", err)
+	}
+	if d.failures = 0; q.Depth() != 10 {
+		t.Errorf("the depth is %d, want 10", q.Depth())
+	}
+	wantUnread(t, q, all, false)
+}
+
 func TestEntryReaderFindsEveryValidEntry(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var frames []byte
@@ -543,7 +571,7 @@ func TestEntryReaderFindsEveryValidEntry(t *testing.T) {
 			content[i*entrySize+r.IntN(entrySize)]++
 		}
 	}
-	reader := entryReader{file: bytes.NewReader(content)}
+	reader := entryReader{q: new(Queue), file: bytes.NewReader(content)}
 	for i, step := 0, 0; step < 10_000; i, step = (i+1)%3000, step+1 {
 		if r.IntN(4) == 0 {
 			i = r.IntN(3000)

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"syscall"
 )
 
 // A checksumReader is a segment that is open for reading, together with its checksum file.
@@ -32,20 +31,17 @@ func (q *Queue) openSegment(s *segment) (file, error) {
 	if !s.checksummed.Load() {
 		return q.dir.Open(q.file(s.number), os.O_RDONLY)
 	}
-	r := &checksumReader{q: q, segment: s}
-	for range maxStrikes {
+	r := &checksumReader{q: q, segment: s, entries: entryReader{q: q}}
+	err := q.retryRead(func() error {
 		checksums, err := q.dir.Open(q.checksumFile(s.number), os.O_RDONLY)
 		if err == nil {
 			r.checksums, r.entries.file = checksums, checksums
 		}
-		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-		if !errors.Is(err, syscall.EIO) {
-			return nil, err
-		}
+		return err
+	})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errBadSector) {
+		return nil, err
 	}
-	var err error
 	if r.file, err = q.dir.Open(q.file(s.number), os.O_RDONLY); err != nil {
 		if r.checksums != nil {
 			r.checksums.Close()

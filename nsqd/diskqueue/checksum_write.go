@@ -32,7 +32,7 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 	var keep int64
 	size, err := checksums.Size()
 	if err == nil && size > 0 && s.size > 0 {
-		r := entryReader{file: checksums}
+		r := entryReader{q: q, file: checksums}
 		keep, err = r.search(s.size, max(1, s.size/(size/entrySize+1)))
 		if keep *= entrySize; r.file == nil {
 			err = syscall.EIO
