@@ -31,7 +31,6 @@ type backlog struct {
 	ready         readiness // raises the limit of an ephemeral channel; zero in a topic
 	memory        ring
 	browsers      int        // calls of eachInMemory in progress, which refer to messages without the mutex
-	disordered    bool       // memory may have an older message behind a newer one
 	reserved      int        // memory slots reserved by calls of put in progress
 	writing       int64      // messages that flush, spill or evictParked is writing; statistics count them, so that the queue does not look empty
 	diskInUse     bool       // see acquireDisk
@@ -141,7 +140,6 @@ func (b *backlog) commitPutLocked(inMemory []chunk) {
 // pushBackLocked appends a message that was already read or delivered to the memory queue.
 func (b *backlog) pushBackLocked(m *Message) {
 	b.memory.push(chunk{count: 1, single: m})
-	b.disordered = true
 }
 
 // onDisk returns the number of unread records in the disk queue, including copies. mu need not be

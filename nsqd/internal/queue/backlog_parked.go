@@ -280,22 +280,41 @@ func (c *Channel) queueParkedUnlocking(list []parkedMessage) {
 	}
 }
 
-// firstDeferredIsParkedLocked reports whether unparkFirst must precede the removal of the deferred
-// message that is due first.
-func (c *Channel) firstDeferredIsParkedLocked() bool {
-	return c.backlog.parked.firstDue() < c.deferred.heap.firstDue()
+// oldestLoadedLocked returns the lowest idNumber among the deferred messages in memory and the first message of
+// the memory queue, or math.MaxUint64 if there are none.
+func (c *Channel) oldestLoadedLocked() uint64 {
+	number := uint64(math.MaxUint64)
+	if m := c.deferred.oldest(); m != nil {
+		number = idNumber(m.ID)
+	}
+	if memory := &c.backlog.memory; memory.len() > 0 {
+		number = min(number, idNumber(memory.at(0).firstID()))
+	}
+	return number
 }
 
-// unparkFirstUnlocking moves a few parked messages that are due before all others to the deferred heap,
+// oldestIsParkedLocked reports whether unparkOldest must precede the removal of the oldest message. A parked
+// message has no publish time in memory, so the IDs are compared.
+func (c *Channel) oldestIsParkedLocked() bool {
+	parked := &c.backlog.parked
+	return parked.count > 0 && idset.Number(parked.oldest().key) < c.oldestLoadedLocked()
+}
+
+// unparkOldestUnlocking moves a few parked messages that are older than all loaded ones to the deferred heap,
 // and reports whether it could read them.
-func (c *Channel) unparkFirstUnlocking() bool {
+func (c *Channel) unparkOldestUnlocking() bool {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
 	if c.closing || c.env.clock() < c.readAfter {
 		return false
 	}
-	messages, err := c.unparkUnlocking(b.earliestParkedLocked(readMessages, c.deferred.heap.firstDue(), readMessages))
+	weight, loaded := 0, c.oldestLoadedLocked()
+	messages, err := c.unparkUnlocking(b.parked.inOrder(b.parked.oldest, func(p parkedMessage) bool {
+		accepted := weight < readMessages && idset.Number(p.key) < loaded
+		weight += b.held.at(p.ticket).weight
+		return accepted
+	}))
 	for _, m := range messages {
 		c.pushDeferredLocked(m)
 	}

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"nsqraft/internal/server/pacing"
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.
@@ -16,12 +17,13 @@ type parkedMessage struct {
 	attempts uint16
 }
 
-// A parkedIndex finds parked messages by ticket and by due time. It stores them in pages of
+// A parkedIndex finds parked messages by ticket, by due time and by age. It stores them in pages of
 // consecutive tickets, and orders only the pages, so a message takes 19 bytes without pointers. The
 // zero value is empty.
 type parkedIndex struct {
 	pages map[int64]*parkedPage // by number
 	byDue parkedPages
+	ages  ageIndex // of byDue
 	count int
 }
 
@@ -36,32 +38,44 @@ const pageFootprint = pageTickets * 48
 type parkedPage struct {
 	number   int64  // a ticket is number*pageTickets plus its slot
 	used     uint64 // one bit per slot
-	first    int    // the slot that is due first; the lowest among equals
+	first    int32  // the slot that is due first; the lowest among equals
+	oldest   int32  // the slot with the lowest idNumber
 	index    int    // in parkedIndex.byDue
 	keys     [pageTickets]uint64
 	due      [pageTickets]int64
 	attempts [pageTickets]uint16
 }
 
-func (p *parkedPage) at(slot int) parkedMessage {
+func (p *parkedPage) at(slot int32) parkedMessage {
 	return parkedMessage{p.number*pageTickets + int64(slot), p.keys[slot], p.due[slot], p.attempts[slot]}
 }
 
+// findFirst sets first and oldest.
 func (p *parkedPage) findFirst() {
-	p.first = bits.TrailingZeros64(p.used)
+	p.first = int32(bits.TrailingZeros64(p.used))
+	p.oldest = p.first
 	for rest := p.used; rest != 0; rest &= rest - 1 {
-		if slot := bits.TrailingZeros64(rest); p.due[slot] < p.due[p.first] {
+		slot := int32(bits.TrailingZeros64(rest))
+		if p.due[slot] < p.due[p.first] {
 			p.first = slot
+		}
+		if p.older(slot) {
+			p.oldest = slot
 		}
 	}
 }
 
+// older reports whether the message in the slot is older than the one in p.oldest.
+func (p *parkedPage) older(slot int32) bool {
+	return idset.Number(p.keys[slot]) < idset.Number(p.keys[p.oldest])
+}
+
 // add adds a message whose ticket is not in the index.
 func (x *parkedIndex) add(m parkedMessage) {
-	number, slot := m.ticket/pageTickets, int(m.ticket%pageTickets)
+	number, slot := m.ticket/pageTickets, int32(m.ticket%pageTickets)
 	p, exists := x.pages[number]
 	if !exists {
-		p = &parkedPage{number: number, first: slot}
+		p = &parkedPage{number: number, first: slot, oldest: slot}
 	}
 	x.count++
 	p.used |= 1 << slot
@@ -72,17 +86,31 @@ func (x *parkedIndex) add(m parkedMessage) {
 		}
 		x.pages[number] = p
 		x.byDue = append(x.byDue, p)
-		x.byDue.place(p, len(x.byDue)-1)
+		x.place(p, len(x.byDue)-1)
 		pacing.AddIndex(pageFootprint)
-	} else if m.due < p.due[p.first] || m.due == p.due[p.first] && slot < p.first {
-		p.first = slot
-		x.byDue.place(p, p.index)
+		return
 	}
+	first, oldest := m.due < p.due[p.first] || m.due == p.due[p.first] && slot < p.first, p.older(slot)
+	if first {
+		p.first = slot
+	}
+	if oldest {
+		p.oldest = slot
+	}
+	if first || oldest {
+		x.place(p, p.index)
+	}
+}
+
+// place is parkedPages.place, and updates the ages.
+func (x *parkedIndex) place(p *parkedPage, i int) {
+	x.byDue.place(p, i)
+	updateAges(&x.ages, x.byDue, max(i, p.index))
 }
 
 // get returns the message with the ticket, if it is parked.
 func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
-	p, slot := x.pages[ticket/pageTickets], int(ticket%pageTickets)
+	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
 	if p == nil || p.used&(1<<slot) == 0 {
 		return m, false
 	}
@@ -91,16 +119,16 @@ func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
 
 // remove removes the message with the ticket, which must be in the index.
 func (x *parkedIndex) remove(ticket int64) {
-	p, slot := x.pages[ticket/pageTickets], int(ticket%pageTickets)
+	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
 	p.used &^= 1 << slot
 	switch x.count--; {
 	case x.count == 0:
 		x.clear() // a map never frees its buckets
 	case p.used == 0:
 		x.removePage(p)
-	case slot == p.first:
+	case slot == p.first || slot == p.oldest:
 		p.findFirst()
-		x.byDue.place(p, p.index)
+		x.place(p, p.index)
 	}
 }
 
@@ -110,7 +138,9 @@ func (x *parkedIndex) removePage(p *parkedPage) {
 	n := len(x.byDue) - 1
 	last := x.byDue[n]
 	if x.byDue[n], x.byDue = nil, x.byDue[:n]; last != p {
-		x.byDue.place(last, p.index)
+		x.place(last, p.index)
+	} else {
+		updateAges(&x.ages, x.byDue, n)
 	}
 }
 
@@ -130,9 +160,20 @@ func (x *parkedIndex) firstDue() int64 {
 
 // earliest returns the messages in the order of their due times, up to the first that accept rejects.
 // They stay in the index, which accept must not use.
-func (x *parkedIndex) earliest(accept func(parkedMessage) bool) (list []parkedMessage) {
+func (x *parkedIndex) earliest(accept func(parkedMessage) bool) []parkedMessage {
+	return x.inOrder(func() parkedMessage { return x.byDue[0].at(x.byDue[0].first) }, accept)
+}
+
+// oldest returns the message with the lowest idNumber. The index is not empty.
+func (x *parkedIndex) oldest() parkedMessage {
+	p := x.byDue[oldestNode(&x.ages, x.byDue)]
+	return p.at(p.oldest)
+}
+
+// inOrder is earliest for any order. first returns the first message of the index in that order.
+func (x *parkedIndex) inOrder(first func() parkedMessage, accept func(parkedMessage) bool) (list []parkedMessage) {
 	for x.count > 0 {
-		m := x.byDue[0].at(x.byDue[0].first)
+		m := first()
 		if !accept(m) {
 			break
 		}
@@ -150,7 +191,7 @@ func (x *parkedIndex) all() iter.Seq[parkedMessage] {
 	return func(yield func(parkedMessage) bool) {
 		for _, p := range x.byDue {
 			for rest := p.used; rest != 0; rest &= rest - 1 {
-				if !yield(p.at(bits.TrailingZeros64(rest))) {
+				if !yield(p.at(int32(bits.TrailingZeros64(rest)))) {
 					return
 				}
 			}
@@ -160,6 +201,10 @@ func (x *parkedIndex) all() iter.Seq[parkedMessage] {
 
 // parkedPages is a binary min-heap of pages, ordered by their first messages.
 type parkedPages []*parkedPage
+
+func (h parkedPages) len() int { return len(h) }
+
+func (h parkedPages) number(node int) uint64 { return idset.Number(h[node].keys[h[node].oldest]) }
 
 func (p *parkedPage) before(other *parkedPage) bool {
 	a, b := p.due[p.first], other.due[other.first]

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -151,6 +152,11 @@ func TestParkedIndexMatchesAMap(t *testing.T) {
 		}
 		if step%10 != 0 {
 			continue
+		}
+		if byAge := slices.SortedFunc(maps.Values(reference), func(a, b parkedMessage) int {
+			return cmp.Compare(idset.Number(a.key), idset.Number(b.key))
+		}); len(byAge) > 0 && x.oldest() != byAge[0] {
+			t.Fatalf("step %d: the oldest is %v, want %v", step, x.oldest(), byAge[0])
 		}
 		want := slices.SortedFunc(maps.Values(reference), func(a, b parkedMessage) int {
 			return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.ticket, b.ticket))

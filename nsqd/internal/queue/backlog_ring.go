@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"math/bits"
 	"slices"
 )
@@ -16,6 +15,9 @@ type ring struct {
 	chunks int
 	count  int   // of messages
 	bytes  int64 // of the messages, in the disk queue format
+
+	// Apart from the first chunk, at most this many chunks at each end are out of order; see sortByAge.
+	unsortedHead, unsortedTail int
 }
 
 const minRing = 16
@@ -37,6 +39,7 @@ func (r *ring) push(p chunk) {
 	}
 	r.buf[(r.head+r.chunks)&(len(r.buf)-1)] = p
 	r.chunks++
+	r.unsortedTail++
 }
 
 func (r *ring) pushAll(batch []chunk) {
@@ -51,6 +54,9 @@ func (r *ring) insert(n int, messages []*Message) {
 	if need := r.chunks + len(ahead) + len(messages); need > len(r.buf) {
 		r.resize(max(minRing, 1<<bits.Len(uint(need-1))))
 	}
+	if len(messages) > 0 || n > 0 {
+		r.unsortedHead += len(ahead) + len(messages) + 1 // the former first chunk may be partly consumed
+	}
 	prepend := func(p chunk) {
 		r.head = (r.head - 1) & (len(r.buf) - 1)
 		r.buf[r.head] = p
@@ -63,26 +69,6 @@ func (r *ring) insert(n int, messages []*Message) {
 	}
 	for _, p := range slices.Backward(ahead) {
 		prepend(p)
-	}
-}
-
-// sortByPublishTime orders the chunks by the publish times of their first messages.
-func (r *ring) sortByPublishTime() {
-	for i := 1; i < r.chunks; i++ {
-		if r.at(i).published() < r.at(i-1).published() {
-			batch := r.take()
-			slices.SortStableFunc(batch, func(a, b chunk) int { return cmp.Compare(a.published(), b.published()) })
-			r.pushAll(batch)
-			return
-		}
-	}
-}
-
-// settleHead moves the first chunk behind the older ones that follow it. The chunks of a sorted ring can
-// overlap in time, so this must precede each pop of the oldest message.
-func (r *ring) settleHead() {
-	for i := 1; i < r.chunks && r.at(i).published() < r.at(i-1).published(); i++ {
-		*r.at(i), *r.at(i - 1) = *r.at(i - 1), *r.at(i)
 	}
 }
 

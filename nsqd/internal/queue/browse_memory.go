@@ -10,7 +10,7 @@ import (
 const memoryBatch = 1024
 
 // eachInMemory calls visit, without the mutex, with the messages that were in memory at the start. It may
-// omit those that are finished meanwhile. The view is valid during the call.
+// omit messages that are finished meanwhile. The view is valid during the call.
 func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	b := br.backlog
 	b.mu.Lock()

@@ -93,14 +93,17 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	return c, nil
 }
 
-// put queues a batch. stored means that the messages come from a disk queue; a durable channel then
-// writes them all to disk. After an error, none of the batch is queued.
+// put is enqueue for messages from another queue, which the channel cannot refuse; see putFitting.
 func (c *Channel) put(batch []chunk, stored bool) error {
-	_, err := c.enqueue(batch, stored)
-	return err
+	return c.Ref().putFitting(batch, func(fitting []chunk) error {
+		_, err := c.enqueue(fitting, stored)
+		return err
+	})
 }
 
-// enqueue is put, and also reports whether the channel keeps a reference to any of the messages.
+// enqueue queues a batch, and reports whether the channel keeps a reference to any of the messages. stored means
+// that they come from a disk queue; a durable channel then writes them all to disk. After an error, none of the
+// batch is queued.
 func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	if !stored && c.putInMemory(batch) {
 		return true, nil

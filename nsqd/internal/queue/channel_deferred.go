@@ -1,30 +1,47 @@
 package queue
 
-import (
-	"math"
-	"slices"
-)
+import "slices"
 
 // A deferredSet holds a channel's deferred messages that are in memory. The zero value is empty.
 //
 // Invariant: bytes is the size of the messages in heap.
 type deferredSet struct {
 	heap  deferred
+	ages  ageIndex
 	bytes int64 // in the disk queue format
 }
 
 func (s *deferredSet) push(m *Message) {
 	s.heap.push(m)
+	updateAges(&s.ages, s.heap, len(s.heap)-1)
 	s.bytes += m.frameSize()
 }
 
 // popDue removes and returns the earliest message if it is due at now, by queueEnv.clock, and returns nil
 // otherwise.
 func (s *deferredSet) popDue(now int64) *Message {
-	m := s.heap.popDue(now)
-	if m != nil {
-		s.bytes -= m.frameSize()
+	if len(s.heap) == 0 || s.heap[0].due > now {
+		return nil
 	}
+	return s.remove(0)
+}
+
+// oldest returns the message with the lowest ID, which was published first, or nil if the set is empty.
+func (s *deferredSet) oldest() *Message {
+	if len(s.heap) == 0 {
+		return nil
+	}
+	return s.heap[oldestNode(&s.ages, s.heap)]
+}
+
+// popOldest removes and returns the result of oldest. The set is not empty.
+func (s *deferredSet) popOldest() *Message { return s.remove(oldestNode(&s.ages, s.heap)) }
+
+func (s *deferredSet) remove(node int) *Message {
+	m := s.heap[node]
+	deepest := s.heap.remove(node)
+	updateAges(&s.ages, s.heap, deepest)
+	s.bytes -= m.frameSize()
 	return m
 }
 
@@ -38,60 +55,54 @@ func (s *deferredSet) takeAll() []*Message {
 // deferred is a binary min-heap of messages, ordered by due time because delays are arbitrary.
 type deferred []*Message
 
-func (d *deferred) push(m *Message) {
-	h := append(*d, m)
-	i := len(h) - 1
-	for i > 0 {
-		parent := (i - 1) / 2
-		if h[parent].due <= m.due {
-			break
-		}
-		h[i] = h[parent]
-		i = parent
-	}
-	h[i] = m
-	*d = h
-}
+func (d deferred) len() int { return len(d) }
 
-// firstDue returns the earliest due time, or math.MaxInt64 if the heap is empty.
-func (d deferred) firstDue() int64 {
-	if len(d) == 0 {
-		return math.MaxInt64
-	}
-	return d[0].due
+func (d deferred) number(node int) uint64 { return idNumber(d[node].ID) }
+
+func (d *deferred) push(m *Message) {
+	*d = append(*d, m)
+	d.place(m, len(*d)-1)
 }
 
 // popDue removes and returns the earliest message if it is due at now, and returns nil otherwise.
 func (d *deferred) popDue(now int64) *Message {
-	h := *d
-	if len(h) == 0 || h[0].due > now {
+	if len(*d) == 0 || (*d)[0].due > now {
 		return nil
 	}
-	top := h[0]
+	top := (*d)[0]
+	d.remove(0)
+	return top
+}
+
+// remove removes the message at a node. It returns the deepest node that has changed, apart from the last one.
+func (d *deferred) remove(node int) (deepest int) {
+	h := *d
 	last := h[len(h)-1]
 	h[len(h)-1] = nil
-	h = h[:len(h)-1]
-	i := 0
-	for {
-		child := 2*i + 1
-		if child >= len(h) {
-			break
-		}
-		if child+1 < len(h) && h[child+1].due < h[child].due {
-			child++
-		}
-		if h[child].due >= last.due {
-			break
-		}
-		h[i] = h[child]
-		i = child
-	}
-	if len(h) > 0 {
-		h[i] = last
+	if h, deepest = h[:len(h)-1], node; node < len(h) {
+		deepest = max(node, h.place(last, node))
 	}
 	if cap(h) >= shrinkFrom && len(h) <= cap(h)/16 {
 		h = slices.Clone(h)
 	}
 	*d = h
-	return top
+	return deepest
+}
+
+// place stores m in the heap, of which only the element at i is unused, and returns its node.
+func (d deferred) place(m *Message, i int) int {
+	for parent := (i - 1) / 2; i > 0 && m.due < d[parent].due; i, parent = parent, (parent-1)/2 {
+		d[i] = d[parent]
+	}
+	for child := 2*i + 1; child < len(d); i, child = child, 2*child+1 {
+		if child+1 < len(d) && d[child+1].due < d[child].due {
+			child++
+		}
+		if d[child].due >= m.due {
+			break
+		}
+		d[i] = d[child]
+	}
+	d[i] = m
+	return i
 }

@@ -87,7 +87,7 @@ func (c *Channel) scheduleLocked(messages []*Message, ahead int) {
 	memory := &c.backlog.memory
 	ahead = min(ahead, memory.len())
 	memory.insert(ahead, messages)
-	c.round, c.backlog.disordered = ahead+len(messages), true
+	c.round = ahead + len(messages)
 	c.wakeConsumersLocked(memory.len())
 }
 
@@ -97,7 +97,7 @@ func (c *Channel) scheduleLocked(messages []*Message, ahead int) {
 func (c *Channel) spillUnlocking() {
 	b := &c.backlog
 	excess := int64(b.memory.len()) - max(0, c.env.opts.MemQueueSize)
-	if excess <= 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() {
+	if excess <= 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() || b.retainsExcessLocked(excess) {
 		return
 	}
 	var batch []chunk

@@ -50,6 +50,14 @@ func split(batch []chunk, n int) (first, rest []chunk) {
 	return batch, nil
 }
 
+// firstID returns the ID of the chunk's first message.
+func (p *chunk) firstID() MessageID {
+	if p.single != nil {
+		return p.single.ID
+	}
+	return MessageID(p.frames[frameHeader-len(MessageID{}):])
+}
+
 // cut divides the chunk after its first n messages. n must be less than p.count.
 func (p chunk) cut(n int) (head, tail chunk) {
 	at := 0

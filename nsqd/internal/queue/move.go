@@ -219,6 +219,9 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 			return s, receipt, err
 		}
 	}
+	if bodies, err = d.beforeOversized(channels, bodies); err != nil {
+		return s, receipt, err
+	}
 	var limited []*enforcer
 	if !d.overLimit {
 		limited = t.rejecting(nil, channels)
@@ -262,7 +265,11 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 // putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil.
 func (t *Topic) putMoved(channels []*Channel, batch []chunk) (err error) {
 	if channels == nil {
-		if _, err = t.enqueue(batch, true); err != nil {
+		err = t.Ref().putFitting(batch, func(fitting []chunk) error {
+			_, err := t.enqueue(fitting, true)
+			return err
+		})
+		if err != nil {
 			t.backlog.replication.withdraw(batch)
 		}
 	}

@@ -72,6 +72,8 @@ type enforcer struct {
 	refused  queueSize // the last publish, if it was rejected
 	unmarked bool      // the read mark may not cover the reads before the limit applied
 
+	oversizedDrops policy.Counter // limits the warnings of dropOnArrival
+
 	pending    ring           // messages that wait for the dead-letter topic
 	checkHead  bool           // see divertHead
 	sending    int            // messages from pending that are being moved

@@ -45,7 +45,7 @@ func (e *enforcer) deliverableLocked(arriving queueSize) (n int64, ready queueSi
 }
 
 // refusesLocked reports whether a size that includes the arriving messages exceeds the limit, once the
-// consumers have received what they are ready for. It assumes that those messages have the average size.
+// consumers have filled their free slots. It assumes that the delivered messages have the average size.
 func (e *enforcer) refusesLocked(size, arriving queueSize) bool {
 	if !e.rejects.Load() || !e.exceeds(size) {
 		return false
@@ -71,25 +71,18 @@ func (e *enforcer) sparedLocked() queueSize {
 // delay after which every destination would discard it. channels is nil for the topic itself. No mutex is held.
 func (t *Topic) checkPossible(channels []*Channel, s *Batch, delay time.Duration) error {
 	var buffer [4]*enforcer
-	queues := buffer[:0]
-	if channels == nil {
-		queues, channels = append(queues, t.backlog.enforcer.Load()), t.sorted()
-	}
-	for _, c := range channels {
-		queues = append(queues, c.backlog.enforcer.Load())
-	}
+	queues := t.appendEnforcers(buffer[:0], channels)
 	size := s.queueSize()
 	for _, e := range queues {
-		p := e.currentPolicy()
-		if p.MaxBytes == 0 || size.bytes <= p.MaxBytes {
+		if !e.oversized(size.bytes) {
 			continue
 		}
 		var largest int64
 		eachMessage(s.chunks, func(m *Message) { largest = max(largest, m.frameSize()) })
-		if largest > p.MaxBytes {
+		if e.oversized(largest) {
 			e.mu.Lock()
 			defer e.mu.Unlock()
-			return e.refuseOversizedLocked(size, fmt.Sprintf("a message of %d bytes with its header exceeds max-bytes %d", largest, p.MaxBytes), "messages")
+			return e.refuseOversizedLocked(size, e.oversizedCause(largest), "messages")
 		}
 	}
 	if delay == 0 || slices.ContainsFunc(queues, func(e *enforcer) bool { return !discardsAfter(e.currentPolicy(), delay) }) {
@@ -97,6 +90,18 @@ func (t *Topic) checkPossible(channels []*Channel, s *Batch, delay time.Duration
 	}
 	p := queues[0].currentPolicy()
 	return fmt.Errorf("%w: policy %s discards the message after %s, before its delay of %s ends", ErrExceedsMaxAge, p.Selector, p.MaxAge, delay)
+}
+
+// appendEnforcers appends the enforcer of each of the channels, or of the topic and all its channels if channels
+// is nil. It appends nil for a queue without one. No mutex is held.
+func (t *Topic) appendEnforcers(queues []*enforcer, channels []*Channel) []*enforcer {
+	if channels == nil {
+		queues, channels = append(queues, t.backlog.enforcer.Load()), t.sorted()
+	}
+	for _, c := range channels {
+		queues = append(queues, c.backlog.enforcer.Load())
+	}
+	return queues
 }
 
 // discardsAfter reports whether the policy discards a message of the given age.
@@ -131,7 +136,7 @@ func (e *enforcer) refuseBatchLocked(size queueSize) error {
 }
 
 // refuseOversizedLocked counts a publish that an empty queue could not hold, and returns its error. The queue
-// does not count as full, because consuming it would not help. unit names what the publisher must reduce.
+// does not count as full, because consuming it would not help. unit is "messages" or "batches".
 func (e *enforcer) refuseOversizedLocked(size queueSize, cause, unit string) error {
 	e.countLocked(&e.counts.Rejected, int(size.messages), "rejects a publish, because "+cause)
 	return fmt.Errorf("%w: %s of policy %s on %s; publish smaller %s or raise the limit", ErrExceedsLimit, cause, e.policy.Selector, e.describe(), unit)

@@ -68,6 +68,24 @@ func TestDropOldestDropsRequeuedMessagesBeforeNewerOnes(t *testing.T) {
 	}
 }
 
+// The requeued messages exceed --mem-queue-size while the channel reads a backlog from disk.
+func TestDropOldestFindsRequeuedMessagesDuringADiskBacklog(t *testing.T) {
+	const limit, requeued = 4 * readMessages, 2*readMessages + 10
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: limit, Overflow: policy.DropOldest})
+		co := l.subscribe(0)
+		l.Publish("t", numbers(0, limit)...)
+		time.Sleep(time.Millisecond)
+		for range requeued {
+			co.SetReady(1)
+			co.Requeue(takeAll(co)[0].ID, 0)
+		}
+		co.Unsubscribe(true)
+		l.Publish("t", numbers(limit, limit+requeued)...)
+		l.wantBodies("t", "c", numbers(requeued, limit+requeued)...)
+	})
+}
+
 func TestOversizedMessageIsRefusedAndEvictsNothing(t *testing.T) {
 	for _, overflow := range []policy.Overflow{policy.Reject, policy.DropOldest} {
 		inLab(t, nil, func(l *lab) {

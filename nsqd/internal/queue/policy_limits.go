@@ -216,12 +216,9 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		if e.suspendedLocked() || !e.overflowsLocked() {
 			break
 		}
-		if e.disordered {
-			e.disordered = false
-			e.memory.sortByPublishTime()
-		}
-		if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
-			if n -= readMessages / 2; !c.unparkFirstUnlocking() {
+		e.memory.sortByAge()
+		if c := e.channel; c != nil && c.oldestIsParkedLocked() {
+			if n -= readMessages / 2; !c.unparkOldestUnlocking() {
 				e.readRetryAt = time.Now().Add(readRetry).UnixNano()
 				break
 			}
@@ -254,25 +251,37 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 	e.armForOverflowLocked(0)
 }
 
-// deferredPublishedLocked returns the publish time of the deferred message that is due first, or
+// deferredPublishedLocked returns the publish time of the oldest deferred message in memory, or
 // math.MaxInt64 if there is none.
 func (e *enforcer) deferredPublishedLocked() int64 {
 	if c := e.channel; c != nil && len(c.deferred.heap) > 0 {
-		return c.deferred.heap[0].Timestamp
+		return c.deferred.oldest().Timestamp
 	}
 	return math.MaxInt64
 }
 
-// popOldestOrDeferredLocked removes the oldest ready message or the deferred message that is due first,
-// whichever is older. It returns nil if that requires reading the disk.
+// popOldestOrDeferredLocked removes the oldest message, whether it is ready or deferred. It returns nil if
+// that requires reading the disk. The memory queue is sorted.
 func (e *enforcer) popOldestOrDeferredLocked() *Message {
-	if c := e.channel; c != nil && c.firstDeferredIsParkedLocked() {
+	e.memory.settleHead()
+	if c := e.channel; c != nil && c.oldestIsParkedLocked() {
 		return nil
 	}
-	e.memory.settleHead()
 	limit := e.deferredPublishedLocked()
 	if m := e.popOldestLocked(limit); m != nil || limit == math.MaxInt64 || e.oldestIsOnDiskLocked(limit) {
 		return m
 	}
-	return e.channel.deferred.popDue(math.MaxInt64)
+	return e.channel.deferred.popOldest()
+}
+
+// retainedWeight is the weight of the messages that a drop-oldest channel keeps in memory beyond
+// --mem-queue-size before it spills any. A spilled message is not dropped until it reaches the head of the
+// disk queue.
+const retainedWeight = 4096
+
+// retainsExcessLocked reports whether n messages beyond --mem-queue-size stay in memory. It assumes that they
+// have the average size.
+func (b *backlog) retainsExcessLocked(n int64) bool {
+	e := b.enforcer.Load()
+	return e != nil && e.dropsOldestLocked() && weightOf(int(n), b.memory.bytes/int64(b.memory.len())*n) <= retainedWeight
 }

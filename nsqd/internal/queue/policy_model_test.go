@@ -75,7 +75,7 @@ func runPolicyModel(t *testing.T, rt *rapid.T, crashing bool) {
 	}
 	m.start()
 	defer func() { m.stop() }()
-	steps := []func(){m.publish, m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.wait, m.changePolicy, m.redrive, m.consumeDeadLetters, m.inspectDeadLetters, m.restart}
+	steps := []func(){m.publish, m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.wait, m.changePolicy, m.redrive, m.consumeDeadLetters, m.inspectDeadLetters, m.passOversized, m.restart}
 	m.changePolicy()
 	if m.crashing {
 		steps = []func(){m.publish, m.publish, m.take, m.take, m.answer, m.answer, m.wait, m.restart}
@@ -179,6 +179,27 @@ func (m *policyModel) publish() {
 		m.rt.Fatalf("a publish that leads to %+v under %+v returned %v", after, m.policy, err)
 	}
 	time.Sleep(time.Millisecond)
+}
+
+// passOversized gives the channel a message above its max-bytes through the topic's backlog. The message must
+// evict no other.
+func (m *policyModel) passOversized() {
+	if m.policy.MaxBytes == 0 || m.policy.Overflow != policy.DropOldest {
+		return
+	}
+	topic, limited := m.source.topic, m.policy
+	before := statusOf(m.source).Dropped.Total
+	m.must(topic.SetPaused(true))
+	m.policy.MaxBytes *= 2
+	m.apply()
+	m.must(topic.Publish([][]byte{fmt.Appendf(nil, "%*d", limited.MaxBytes, m.acknowledged)}, 0))
+	m.policy, m.acknowledged = limited, m.acknowledged+1
+	m.apply()
+	m.must(topic.SetPaused(false))
+	synctest.Wait()
+	if dropped := statusOf(m.source).Dropped.Total - before; dropped != 1 {
+		m.rt.Fatalf("an oversized message caused %d drops under %+v, want 1", dropped, m.policy)
+	}
 }
 
 // boundedSize returns the size of the ready and deferred messages that were published since the last kill.
@@ -406,25 +427,40 @@ func TestOnlyCrashingMessagesBecomeDeadLetters(t *testing.T) {
 	}
 }
 
-// A limit holds max-depth messages besides those that the consumer is ready for. drop-oldest discards the
-// messages that were published first, wherever requeues have put them.
+// A limit holds max-depth messages in addition to the consumer's free slots. drop-oldest discards the
+// messages that were published first, whether they are in memory, on disk, requeued, deferred or parked.
 func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(10) {
+	for seed := range uint64(48) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		inLab(t, nil, func(l *lab) {
-			depth, overflow := 1+rng.IntN(12), []policy.Overflow{policy.Reject, policy.DropOldest}[seed%2]
+		inLab(t, func(o *options.Options) { o.MemQueueSize = []int64{10_000, 3, 0}[seed%3] }, func(l *lab) {
+			depth, overflow := 1+rng.IntN(12), []policy.Overflow{policy.Reject, policy.DropOldest, policy.DropOldest, policy.DropOldest}[seed%4]
 			l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxDepth: int64(depth), Overflow: overflow})
 			co, next := l.subscribe(0), 0
+			parkFrom := []int{0, 2, parkThreshold}[rng.IntN(3)]
+			co.channel.mu.Lock()
+			co.channel.backlog.parkThreshold = parkFrom
+			co.channel.mu.Unlock()
+			deferring := seed/12%2 == 1
+			delay := func() time.Duration { // no delay ends during the test
+				if !deferring || rng.IntN(2) == 0 {
+					return 0
+				}
+				return time.Duration(1+rng.IntN(50)) * time.Minute
+			}
 			var want []int
 			var flying []Delivery
 			for range 60 {
 				switch free := rng.IntN(3); rng.IntN(3) {
 				case 0:
+					slots := free
+					if deferring { // a free slot is no capacity for a deferred message
+						free = 0
+					}
 					co.SetReady(int64(len(flying) + free))
 					for range 1 + rng.IntN(5) {
 						fits := overflow == policy.DropOldest || len(want) < depth+free
-						if err := co.channel.topic.Publish([][]byte{fmt.Append(nil, next)}, 0); (err == nil) != fits {
+						if err := co.channel.topic.Publish([][]byte{fmt.Append(nil, next)}, delay()); (err == nil) != fits {
 							t.Fatalf("seed %d: a publish at depth %d of %d with %d free slots returned %v", seed, len(want), depth, free, err)
 						}
 						if next++; fits {
@@ -435,6 +471,7 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 					if overflow == policy.DropOldest {
 						want = want[max(0, len(want)-depth-free):]
 					}
+					co.SetReady(int64(len(flying) + slots))
 					for _, d := range takeAll(co) {
 						flying, want = append(flying, d), slices.DeleteFunc(want, func(n int) bool { return n == numberOf(d.Body) })
 					}
@@ -442,7 +479,7 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 				default:
 					if len(flying) > 0 {
 						want = append(want, numberOf(flying[0].Body))
-						co.Requeue(flying[0].ID, 0)
+						co.Requeue(flying[0].ID, delay())
 						flying = flying[1:]
 					}
 					if slices.Sort(want); overflow == policy.DropOldest {
@@ -452,7 +489,7 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 				synctest.Wait()
 				got := []int{}
 				visitUnfinished(co.channel.Ref(), func(w *WaitingMessage, _ bool) {
-					if w.State == stateWaiting {
+					if w.State != stateInFlight {
 						got = append(got, numberOf(w.Body))
 					}
 				})

@@ -151,12 +151,15 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		}
 		return
 	}
-	b := &c.backlog
+	b, e := &c.backlog, c.backlog.enforcer.Load()
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.
 		switch m := b.known[l.message.ID]; {
 		case m == nil && b.isParkedLocked(l.message.ID):
+			c.topic.repay(l)
+		case m == nil && e.dropsOnArrival(l.message.frameSize()):
+			e.dropOnArrivalLocked(l.message)
 			c.topic.repay(l)
 		case m == nil:
 			m = l.message.forChannel()
@@ -178,7 +181,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		}
 	}
 	c.countQueuedLocked(nil, len(lent))
-	if e := b.enforcer.Load(); e != nil {
+	if e != nil {
 		e.armLocked(0)
 	}
 	c.armLocked(now + int64(readRetry))

@@ -1,0 +1,67 @@
+package queue
+
+// An ageIndex finds the oldest element of a binary heap that is ordered by due time. For each node, it stores
+// the lowest idNumber in the node's subtree. It is nil until the first search, so only a queue that drops
+// messages pays for it: 8 bytes per node, and one more walk to the root for each change.
+type ageIndex []uint64
+
+// An agedHeap is a binary heap whose nodes have an idNumber.
+type agedHeap interface {
+	len() int
+	number(node int) uint64
+}
+
+// lowestBelow computes the entry of a node from the entries of its children.
+func lowestBelow[H agedHeap](x ageIndex, h H, node int) uint64 {
+	lowest := h.number(node)
+	for child := 2*node + 1; child < min(2*node+3, len(x)); child++ {
+		lowest = min(lowest, x[child])
+	}
+	return lowest
+}
+
+// updateAges must follow each change of the heap. Apart from removing the last node, the change has
+// affected only the given node, which may be new, and its ancestors.
+func updateAges[H agedHeap](x *ageIndex, h H, node int) {
+	if *x == nil {
+		return
+	}
+	toRoot := func(node int) {
+		for ; node >= 0; node = (node+1)/2 - 1 {
+			(*x)[node] = lowestBelow(*x, h, node)
+		}
+	}
+	switch n := h.len(); {
+	case n <= cap(*x)/16:
+		*x = nil // frees the memory of a burst
+		return
+	case n > len(*x):
+		*x = append(*x, 0)
+	case n < len(*x):
+		*x = (*x)[:n]
+		toRoot((n+1)/2 - 1)
+	}
+	if node < len(*x) {
+		toRoot(node)
+	}
+}
+
+// oldestNode returns the node with the lowest idNumber. The heap is not empty.
+func oldestNode[H agedHeap](x *ageIndex, h H) (node int) {
+	if *x == nil {
+		*x = make(ageIndex, h.len())
+		for i := len(*x) - 1; i >= 0; i-- {
+			(*x)[i] = lowestBelow(*x, h, i)
+		}
+	}
+	for lowest := (*x)[0]; ; {
+		switch left := 2*node + 1; {
+		case left < len(*x) && (*x)[left] == lowest:
+			node = left
+		case left+1 < len(*x) && (*x)[left+1] == lowest:
+			node = left + 1
+		default:
+			return node
+		}
+	}
+}
