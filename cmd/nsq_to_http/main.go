@@ -3,7 +3,8 @@
 //
 // A message is finished when a server accepts it, and is requeued otherwise. As with every
 // go-nsq consumer, it is dropped after max_attempts (--consumer-opt; default 5, 0 for no
-// limit). Flags and behaviour match upstream NSQ.
+// limit). A message that a full nsqd refuses waits instead. Otherwise, flags and behaviour match
+// upstream NSQ.
 package main
 
 import (
@@ -36,7 +37,8 @@ const (
 var help = command.Help{
 	Description: `nsq_to_http sends each message of a topic to an HTTP server, in the body of a POST or
 in the URL of a GET. It requeues a message when the request fails, and drops it after
-five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.`,
+five attempts. To retry without a limit, set --consumer-opt=max_attempts,0.
+If the server is an nsqd with a full queue, nsq_to_http waits for space.`,
 	Example: `# POST each message of topic orders to a local service.
 nsq_to_http --topic=orders --post=http://127.0.0.1:8080/orders \
   --lookupd-http-address=127.0.0.1:4161`,
@@ -76,7 +78,16 @@ func run(ctx context.Context, args []string, _ io.Reader, stdout, stderr io.Writ
 	defer pool.Close()
 	client := o.client()
 	defer client.CloseIdleConnections()
-	c, err := o.source.Start(o.topic, o.channel, &sender{opts: &o, pool: pool, client: client}, o.publishers)
+	requests, abort := context.WithCancel(context.Background())
+	s := &sender{
+		opts: &o, pool: pool, client: client, log: log, full: &forward.Waiter{Stopping: ctx.Done(), Log: log},
+		requests: requests, slots: make(chan struct{}, o.publishers),
+	}
+	defer s.waiting.Wait()
+	defer abort()
+	// go-nsq would drop a message without trying it, even if only a full destination had used its attempts.
+	s.maxAttempts, o.source.Config.MaxAttempts = o.source.Config.MaxAttempts, 0
+	c, err := o.source.Start(o.topic, o.channel, s, o.publishers)
 	if err != nil {
 		log.Printf("ERROR: %v", err)
 		return 1

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/testing/nsqtest/commandtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/internal/version"
@@ -197,6 +198,60 @@ func TestRejectedMessageIsRequeued(t *testing.T) {
 			t.Errorf("%s: %d requests, want at least 3", tt.flag, received)
 		}
 		c.Stderr.Await(t, fmt.Sprintf(`(GET|POST) \S+: server returned %d `, tt.status))
+	}
+}
+
+// startFull starts an nsqd whose channel t/sink is at its limit, and returns the URL that publishes to it.
+func startFull(t *testing.T) (_ *nsqdtest.NSQD, url string) {
+	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
+	n.Post("/topic/create?topic=t", "")
+	n.Post("/channel/create?topic=t&channel=sink", "")
+	n.Publish("t", "0")
+	return n, "http://" + n.HTTP + "/pub?topic=t"
+}
+
+// More messages wait than there are handlers. They use no attempt, and another destination receives each once.
+func TestWaitsForAFullNSQD(t *testing.T) {
+	from, other := nsqdtest.Start(t), newFakeServer(t)
+	to, full := startFull(t)
+	from.Publish("t", "1", "2", "3")
+	c := start(t, from, "--post="+other.URL, "--post="+full, "--mode=all", "-n=1", "--status-every=10", "--consumer-opt=max_attempts,1")
+	c.Stderr.Await(t, `WARNING: waiting for space: POST \S+: queue is full`)
+	c.Stderr.Await(t, `finished 10 .* failed: 10`)
+	from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.InFlight == 3 })
+	if got := slices.Sorted(slices.Values(to.Take("t", "sink", 4))); !slices.Equal(got, []string{"0", "1", "2", "3"}) {
+		t.Errorf("received %q, want 0 to 3", got)
+	}
+	from.AwaitChannel("t", "c", finished(3))
+	if got, _ := from.Channel("t", "c"); got.Requeued != 0 || len(other.received()) != 3 {
+		t.Errorf("%d requeues and %d requests to the other destination, want 0 and 3", got.Requeued, len(other.received()))
+	}
+}
+
+// Each stop returns the waiting message to its channel and uses an attempt, but the next run still sends it.
+func TestWaitingMessageOutlastsMaxAttempts(t *testing.T) {
+	from := nsqdtest.Start(t)
+	_, full := startFull(t)
+	from.Publish("t", "m")
+	for range 3 {
+		c := start(t, from, "--post="+full, "--consumer-opt=max_attempts,1")
+		c.Stderr.Await(t, "waiting for space")
+		if code := c.Stop(); code != 0 {
+			t.Errorf("exit code %d after a signal, want 0", code)
+		}
+		from.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
+	}
+}
+
+func TestDropsAfterMaxAttempts(t *testing.T) {
+	n, s := nsqdtest.Start(t), newFakeServer(t)
+	s.status.Store(http.StatusTooManyRequests) // the body shows that this is not nsqd
+	c := start(t, n, "--post="+s.URL)
+	n.Publish("t", "m")
+	c.Stderr.Await(t, `dropping message \w{16} after 5 attempts: POST \S+: server returned 429`)
+	n.AwaitChannel("t", "c", finished(1))
+	if received := len(s.received()); received != 5 {
+		t.Errorf("%d requests, want 5", received)
 	}
 }
 

@@ -2,14 +2,19 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -32,23 +37,75 @@ func (o *options) client() *http.Client {
 	}
 }
 
+// errQueueFull is wrapped by the error for an nsqd's response 429 QUEUE_FULL.
+var errQueueFull = errors.New("queue is full")
+
 // A sender is the nsq.Handler that sends messages to the HTTP servers.
 type sender struct {
-	opts   *options
-	pool   *forward.Pool
-	client *http.Client
+	// Read-only.
+	opts        *options
+	pool        *forward.Pool
+	client      *http.Client
+	log         *log.Logger
+	full        *forward.Waiter
+	maxAttempts uint16          // 0: no limit
+	requests    context.Context // aborts all requests
+	slots       chan struct{}   // has one element for each message that is being sent
+
+	waiting sync.WaitGroup // calls of repeat
 }
 
-// HandleMessage sends m to one destination, or to all if the mode requires that.
+// A delivery is a message in flight.
+type delivery struct {
+	message  *nsq.Message
+	accepted int // destinations that have the message, if it goes to all of them
+}
+
+// HandleMessage sends m. If the destination is a full nsqd, repeat takes over, because go-nsq answers no
+// heartbeats while all handlers are blocked.
 func (s *sender) HandleMessage(m *nsq.Message) error {
 	if s.opts.sample < 1 && rand.Float64() >= s.opts.sample {
 		return nil
 	}
+	d := &delivery{message: m}
+	switch err := s.deliver(d); {
+	case errors.Is(err, errQueueFull):
+		m.DisableAutoResponse()
+		s.waiting.Go(func() { s.repeat(d, err) })
+		return nil
+	case err != nil && s.maxAttempts > 0 && m.Attempts >= s.maxAttempts && s.requests.Err() == nil:
+		s.log.Printf("ERROR: dropping message %s after %d attempts: %v", m.ID, m.Attempts, err)
+		return nil
+	default:
+		return err
+	}
+}
+
+// repeat sends d again while the destination is full, and then finishes or requeues it.
+func (s *sender) repeat(d *delivery, err error) {
+	for since := time.Now(); errors.Is(err, errQueueFull); err = s.deliver(d) {
+		if !s.full.Pause(d.message, since, err) {
+			return
+		}
+	}
+	if err != nil {
+		s.log.Printf("ERROR: message %s: %v", d.message.ID, err)
+		d.message.Requeue(-1)
+		return
+	}
+	d.message.Finish()
+}
+
+// deliver sends d to one destination, or to all that lack it if the mode requires that.
+func (s *sender) deliver(d *delivery) (err error) {
+	s.slots <- struct{}{}
+	defer func() { <-s.slots }()
 	if s.opts.toAll {
-		return s.pool.Each(func(address string) error { return s.send(address, m.Body) })
+		d.accepted, err = s.pool.Each(d.accepted, func(address string) error { return s.send(address, d.message.Body) })
+		return err
 	}
 	attempt := s.pool.Next()
-	err := s.send(attempt.Address, m.Body)
+	err = s.send(attempt.Address, d.message.Body)
 	attempt.Done(err)
 	return err
 }
@@ -60,7 +117,7 @@ func (s *sender) send(address string, message []byte) error {
 	if len(s.opts.get) > 0 {
 		method, target, body = http.MethodGet, fill(address, url.QueryEscape(string(message))), nil
 	}
-	req, err := http.NewRequest(method, target, body)
+	req, err := http.NewRequestWithContext(s.requests, method, target, body)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
 	}
@@ -77,11 +134,25 @@ func (s *sender) send(address string, message []byte) error {
 		return fmt.Errorf("%s %s: %w", method, mask.Text(address), cause(err))
 	}
 	defer resp.Body.Close()
+	if isQueueFull(resp) {
+		return fmt.Errorf("%s %s: %w", method, mask.Text(address), errQueueFull)
+	}
 	io.CopyN(io.Discard, resp.Body, maxAnswer) // only the status matters, so ignore a truncated body
 	if resp.StatusCode == http.StatusOK || method == http.MethodPost && resp.StatusCode/100 == 2 {
 		return nil
 	}
 	return fmt.Errorf("%s %s: server returned %s", method, mask.Text(address), resp.Status)
+}
+
+// isQueueFull reports whether the response is nsqd's refusal at a size limit. It consumes the body of a 429.
+// Any other server's 429 is a failed attempt, as in upstream NSQ.
+func isQueueFull(resp *http.Response) bool {
+	if resp.StatusCode != http.StatusTooManyRequests {
+		return false
+	}
+	var answer struct{ Message string }
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	return err == nil && json.Unmarshal(body, &answer) == nil && answer.Message == "QUEUE_FULL"
 }
 
 // maxRedirects matches the default of net/http.

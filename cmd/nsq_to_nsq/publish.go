@@ -6,22 +6,12 @@ import (
 	"fmt"
 	"log"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/nsqio/go-nsq"
 
 	"nsqraft/cmd/internal/consume"
 	"nsqraft/cmd/internal/forward"
-	"nsqraft/internal/ctxtime"
-)
-
-const (
-	// maxHold is how long a message stays in flight while the destination is full. It is below nsqd's
-	// default --max-msg-timeout, after which TOUCH has no effect.
-	maxHold = 10 * time.Minute
-	// fullLogSeconds is the least time between two warnings about a full destination.
-	fullLogSeconds = 10
 )
 
 // republish forwards messages until ctx is canceled, and then waits for the publishes in
@@ -34,7 +24,8 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 		return err
 	}
 	// go-nsq would drop a message without trying it, even if only a full destination had used its attempts.
-	p.stopping, p.maxAttempts, o.source.Config.MaxAttempts = ctx.Done(), o.source.Config.MaxAttempts, 0
+	p.maxAttempts, o.source.Config.MaxAttempts = o.source.Config.MaxAttempts, 0
+	p.full = &forward.Waiter{Stopping: ctx.Done(), Log: log}
 	var consumers []*consume.Consumer
 	// Stop the producers after the consumers. Stopping completes their outstanding
 	// transactions.
@@ -63,17 +54,16 @@ func (o *options) republish(ctx context.Context, log *log.Logger) error {
 // acknowledgement.
 type publisher struct {
 	// Read-only once the consumers run.
-	stopping    <-chan struct{}
+	full        *forward.Waiter
 	maxAttempts uint16 // 0: no limit
 	filter      *filter
 	pool        *forward.Pool
 	producers   map[string]*nsq.Producer // by address
 	log         *log.Logger
 
-	fullLogged atomic.Int64 // Unix time of the last warning about a full destination
-	confirmed  chan *nsq.ProducerTransaction
-	open       sync.WaitGroup // unacknowledged messages
-	answering  sync.WaitGroup // the goroutine that runs answer
+	confirmed chan *nsq.ProducerTransaction
+	open      sync.WaitGroup // unacknowledged messages
+	answering sync.WaitGroup // the goroutine that runs answer
 }
 
 func newPublisher(o *options, pool *forward.Pool, log *log.Logger) (*publisher, error) {
@@ -165,10 +155,7 @@ func (p *publisher) settle(d *delivery, attempt *forward.Attempt, err error) {
 	case err == nil:
 		m.Finish()
 	case forward.QueueFull(err):
-		if now, last := time.Now().Unix(), p.fullLogged.Load(); now-last >= fullLogSeconds && p.fullLogged.CompareAndSwap(last, now) {
-			p.log.Printf("WARNING: waiting for space: publish to %s: %v", attempt.Address, err)
-		}
-		p.open.Go(func() { p.repeat(d) })
+		p.open.Go(func() { p.repeat(d, fmt.Errorf("publish to %s: %w", attempt.Address, err)) })
 	case p.exhausted(m) && d.fullSince.IsZero() && !errors.Is(err, nsq.ErrStopped):
 		p.log.Printf("ERROR: dropping message %s after %d attempts: publish to %s: %v", m.ID, m.Attempts, attempt.Address, err)
 		m.Finish()
@@ -179,17 +166,13 @@ func (p *publisher) settle(d *delivery, attempt *forward.Attempt, err error) {
 	p.open.Done()
 }
 
-// repeat publishes d again after a pause. The message stays in flight meanwhile, so it uses no attempt,
-// and --max-in-flight bounds the number of waiting messages.
-func (p *publisher) repeat(d *delivery) {
+// repeat publishes d again after a pause.
+func (p *publisher) repeat(d *delivery, refusal error) {
 	if d.fullSince.IsZero() {
 		d.fullSince = time.Now()
 	}
-	d.message.Touch()
-	if waited := time.Since(d.fullSince); waited > maxHold || !ctxtime.SleepOrStop(p.stopping, forward.FullPause(waited)) {
-		d.message.RequeueWithoutBackoff(0)
-		return
+	if p.full.Pause(d.message, d.fullSince, refusal) {
+		p.open.Add(1)
+		p.publish(d)
 	}
-	p.open.Add(1)
-	p.publish(d)
 }

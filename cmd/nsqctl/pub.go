@@ -12,11 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nsqraft/cmd/internal/forward"
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/ctxtime"
 )
 
 // maxLine is the maximum size of an input message, in bytes. nsqd's own limit is usually
@@ -31,7 +33,8 @@ type pubOptions struct {
 	rate    float64 // messages per second; 0 is unlimited
 	count   int     // how many times to publish each message
 	delay   time.Duration
-	nsqds   []string // HTTP addresses; empty to discover them
+	nsqds   []string      // HTTP addresses; empty to discover them
+	maxWait time.Duration // for space for one message; 0 is unlimited
 }
 
 func newPubCommand(p *program) *cobra.Command {
@@ -41,7 +44,9 @@ func newPubCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl pub orders -m hello", "nsqctl pub orders orders.txt --rate=100", "seq 1 1000 | nsqctl pub orders"),
 		Long: "Publishes each line of FILE or stdin as a message, without the line ending.\n" +
 			"Messages are sent round-robin to the nsqds that have the topic, or to all nsqds\n" +
-			"if none has it yet. If an nsqd is unavailable or full, the next one is tried.",
+			"if none has it yet. If an nsqd is unavailable or full, the next one is tried.\n" +
+			"If the queue is full and no nsqd accepts a message, pub waits for space.\n" +
+			"An explicit --timeout limits that wait.",
 		Args: between(1, "TOPIC", "FILE"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.topic = args[0]
@@ -57,6 +62,9 @@ func newPubCommand(p *program) *cobra.Command {
 			}
 			if err := validAddresses("nsqd", o.nsqds); err != nil {
 				return err
+			}
+			if cmd.Flags().Changed("timeout") {
+				o.maxWait = p.daemons.timeout
 			}
 			given := cmd.Flags().Changed("message")
 			if given && (len(args) == 2 || o.whole) {
@@ -132,7 +140,8 @@ func (p *program) publish(ctx context.Context, o *pubOptions, messages func(send
 			return err
 		}
 	}
-	pub := &publisher{daemons: p.daemons, o: o, nsqds: nsqds, start: time.Now()}
+	start := time.Now()
+	pub := &publisher{daemons: p.daemons, note: p.console.note, o: o, nsqds: nsqds, paced: start}
 	err := messages(func(body []byte) error {
 		for range o.count {
 			if err := pub.send(ctx, body); err != nil {
@@ -141,7 +150,7 @@ func (p *program) publish(ctx context.Context, o *pubOptions, messages func(send
 		}
 		return nil
 	})
-	p.console.note("published %s to %s in %s", format.Count(pub.sent, "message"), o.topic, format.CompactDuration(time.Since(pub.start)))
+	p.console.note("published %s to %s in %s", format.Count(pub.sent, "message"), o.topic, format.CompactDuration(time.Since(start)))
 	return interrupted(ctx, err)
 }
 
@@ -188,30 +197,59 @@ func (p *program) publishTargets(ctx context.Context, topic string) ([]string, e
 	return nil, &failure{exitUnreachable, errors.New("cannot publish: no nsqd is available"), "see nsqctl status"}
 }
 
+// waitNoteInterval is the least time between two notes about a full queue.
+const waitNoteInterval = 10 * time.Second
+
 // A publisher sends messages to nsqds round-robin.
 type publisher struct {
 	daemons *daemonClient
+	note    func(format string, args ...any)
 	o       *pubOptions
 	nsqds   []string
-	next    int // round-robin position in nsqds
-	start   time.Time
+	next    int       // round-robin position in nsqds
+	paced   time.Time // the start, plus the waits for space, which --rate must not make up for
+	noted   time.Time // of the last note about a full queue
 	sent    int
 }
 
-// send publishes one message to the next nsqd that accepts it. It does not retry after an
-// unknown outcome, because that could duplicate the message.
+// send publishes one message when --rate allows it, and waits while the queue is full.
 func (b *publisher) send(ctx context.Context, body []byte) error {
 	if b.o.rate > 0 {
-		due := b.start.Add(time.Duration(float64(b.sent) / b.o.rate * float64(time.Second)))
+		due := b.paced.Add(time.Duration(float64(b.sent) / b.o.rate * float64(time.Second)))
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Until(due)):
 		}
 	}
-	if ctx.Err() != nil {
-		return ctx.Err() // nothing was sent, so the outcome is certain
-	}
 	body = bytes.Clone(body)
+	for begun := time.Now(); ctx.Err() == nil; {
+		err := b.tryEach(ctx, body)
+		refusal, waited := queueFull(err), time.Since(begun)
+		if refusal == nil || b.o.maxWait > 0 && waited >= b.o.maxWait {
+			return err
+		}
+		if time.Since(b.noted) >= waitNoteInterval {
+			b.noted = time.Now()
+			b.note("waiting for space for message %d: %v; see nsqctl policy show %s", b.sent+1, refusal, b.o.topic)
+		}
+		pause := forward.FullPause(waited)
+		ctxtime.Sleep(ctx, pause)
+		b.paced = b.paced.Add(pause)
+	}
+	return ctx.Err() // no nsqd has the message, so the outcome is certain
+}
+
+// queueFull returns the refusal in err if that is due to a size limit, and otherwise nil.
+func queueFull(err error) error {
+	if status, ok := errors.AsType[*clusterinfo.StatusError](err); ok && status.Status == http.StatusTooManyRequests && status.Text == "QUEUE_FULL" {
+		return status
+	}
+	return nil
+}
+
+// tryEach publishes one message to the next nsqd that accepts it. It does not retry after an
+// unknown outcome, because that could duplicate the message. If an nsqd is full, the error wraps its refusal.
+func (b *publisher) tryEach(ctx context.Context, body []byte) error {
 	var failed error
 	for range b.nsqds {
 		nsqd := b.nsqds[b.next%len(b.nsqds)]
@@ -229,7 +267,9 @@ func (b *publisher) send(ctx context.Context, body []byte) error {
 		case errors.Is(err, clusterinfo.ErrUnknownOutcome):
 			return fmt.Errorf("it is not known whether message %d was published: %w", b.sent+1, err)
 		case notReached(err), errors.As(err, &status) && (status.Status >= 500 || status.Status == http.StatusTooManyRequests): // size limits are per nsqd
-			failed = err
+			if queueFull(failed) == nil {
+				failed = err
+			}
 		case errors.As(err, &status):
 			return fmt.Errorf("message %d: %w", b.sent+1, err)
 		default:

@@ -1,9 +1,16 @@
 package main
 
 import (
+	"context"
+	"io"
 	"slices"
 	"strings"
 	"testing"
+
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/internal/testing/nsqtest/commandtest"
+	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
 
 func TestPubReadsLinesInCommonEncodings(t *testing.T) {
@@ -25,4 +32,27 @@ func TestPubReadsLinesInCommonEncodings(t *testing.T) {
 			t.Errorf("%q as one message: got %q, want it unchanged", input, got)
 		}
 	}
+}
+
+// One nsqd is full and the other is down. pub waits until there is space, or until it is interrupted.
+func TestPubWaitsForAFullQueue(t *testing.T) {
+	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
+	n.Publish("t", "first")
+	start := func(message string) *commandtest.Command {
+		c := commandtest.Start(t, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+			return run(ctx, args, stdin, stdout, stderr, noEnvironment)
+		}, "pub", "t", "-m", message, "--nsqd-http-address="+n.HTTP, "--nsqd-http-address="+nsqtest.FreeAddress(t))
+		c.Stderr.Await(t, "waiting for space for message 1: returned 429 QUEUE_FULL; see nsqctl policy show t")
+		return c
+	}
+	interrupted := start("interrupted")
+	if code := interrupted.Stop(); code != exitFailed {
+		t.Errorf("exit code %d after a signal, want %d", code, exitFailed)
+	}
+	interrupted.Stderr.Await(t, "published 0 messages")
+	waiting := start("second")
+	if got := n.Take("t", "c", 2); !slices.Equal(got, []string{"first", "second"}) {
+		t.Errorf("received %q, want first and second", got)
+	}
+	waiting.Stderr.Await(t, "published 1 message")
 }

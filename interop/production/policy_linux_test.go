@@ -52,7 +52,7 @@ func policies(s *site) {
 	const enforced = viewerCurl + "https://queue1.example.com:4152/policies"
 	admin.run(request("POST", "/policies", "action=set&topic=tasks&channel=log&max_depth=1&overflow=reject&confirmed=1"))
 	admin.await(enforced, `"max_depth":1\b`)
-	admin.expect(false, []expectation{{"nsqctl pub tasks -m refused" + onQueue1, "QUEUE_FULL"}})
+	admin.expect(false, []expectation{{"nsqctl pub tasks -m refused --timeout=5s" + onQueue1, "QUEUE_FULL"}})
 	admin.await(request("GET", "/api/policies", ""), `"max_depth":1\b`)
 	admin.run(request("POST", "/policies", "action=delete&topic=tasks&channel=log&confirmed=1"))
 	admin.await(enforced, `"policies":\[\]`)

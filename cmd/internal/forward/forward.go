@@ -106,17 +106,19 @@ func (p *Pool) Next() *Attempt {
 	return a
 }
 
-// Each calls send for every destination in order, and stops at the first error.
-func (p *Pool) Each(send func(address string) error) error {
-	for _, address := range p.addresses {
+// Each calls send for every destination in order, and stops at the first error. It skips the first accepted
+// destinations, and returns how many have now accepted the message, so that the caller can resume.
+func (p *Pool) Each(accepted int, send func(address string) error) (int, error) {
+	for _, address := range p.addresses[accepted:] {
 		a := &Attempt{Address: address, pool: p, begun: time.Now()}
 		err := send(address)
 		a.Done(err)
 		if err != nil {
-			return err
+			return accepted, err
 		}
+		accepted++
 	}
-	return nil
+	return accepted, nil
 }
 
 // Done records the result and the duration of the attempt. A nil err means that the
