@@ -91,7 +91,7 @@ func (q Ref) transferUnlocking(bodies [][]byte, queued queueSize, to destination
 	q.topic.env.moves.Add(1)
 	q.moves.end(queued)
 	if n > 0 {
-		q.replication.forwarding()
+		q.replication.forwarding(to.topic)
 	}
 	return n, err
 }

@@ -46,10 +46,11 @@ func (q *queueLog) returned(m *Message, until int64) {
 	}
 }
 
-// forwarding reports that the next finishes are for messages that were moved to another queue.
-func (q *queueLog) forwarding() {
+// forwarding reports that the next finishes are for messages that were moved to a topic or its channels.
+func (q *queueLog) forwarding(to *Topic) {
 	if q.log != nil {
-		q.log.Forward(q.queue)
+		q.flush()
+		q.log.Forward(q.queue, to.name)
 	}
 }
 

@@ -36,9 +36,9 @@ type Log interface {
 	Append(batches []Batch) Receipt
 	// Finish reports messages that left a queue, by their keys. It does not retain keys.
 	Finish(queue string, keys []idset.Range)
-	// Forward precedes the Finish of messages that were appended to another queue. No holder then
-	// receives that queue's finishes before it has all unfinished messages.
-	Forward(queue string)
+	// Forward directly precedes the Finish of messages that were appended to the topic to, or to its
+	// channels. No holder then receives their finishes before it has the appended messages.
+	Forward(queue, to string)
 	// Requeue reports the attempts and the deferral deadline of a message that was returned.
 	Requeue(queue string, key uint64, attempts uint16, until int64)
 	// Open reports that a queue exists, or that its pause has changed.

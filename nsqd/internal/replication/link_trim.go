@@ -3,6 +3,8 @@ package replication
 import (
 	"slices"
 	"time"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // A holder without disk space for the stream is still visited by read-only links. Each merges the
@@ -23,7 +25,7 @@ func (l *Link) trim() {
 	case l.mayRelease() && l.verifies: // this nsqd has just read all of its messages
 		l.last = l.send(requestRelease, nil)
 	default:
-		finishes = p.ledger.finishesFor(l.remote.ledger)
+		finishes = p.ledger.finishesFor(l.remote.ledger, p.forwards.needed(p.ledger, l.remote.ledger))
 	}
 	for _, r := range finishes {
 		l.out.add(r)
@@ -47,10 +49,15 @@ func (l *Link) trimmed() {
 
 // finishesFor returns the records that finish the messages of a copy which are no longer needed. A
 // topic's message is needed while one of its channels has not finished it, because the copy may have it
-// only in the topic.
-func (l ledger) finishesFor(remote ledger) (records []record) {
+// only in the topic. The originals of moved messages, by queue, count as unfinished.
+func (l ledger) finishesFor(remote ledger, originals map[string]*idset.Set) (records []record) {
 	for _, queue := range remote.names() {
 		keys := l.account(queue).finished.Intersect(&remote[queue].unfinished)
+		for source, moved := range originals {
+			if source == queue || topicOf(source) == queue {
+				keys = keys.Without(moved)
+			}
+		}
 		if isTopic(queue) && !keys.Empty() {
 			for name, a := range l {
 				if topicOf(name) == queue {

@@ -40,6 +40,8 @@ type Primary struct {
 	verified bool            // the ledger was compared with the queues, and no damage was found since
 	intact   uint64          // a random number that changes whenever messages or the ledger are lost
 	position int64           // the number of messages appended, counted per channel
+	highest  uint64          // their highest idset.Number
+	forwards forwards
 
 	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
@@ -107,7 +109,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 	for _, queue := range b.Queues {
 		p.ledger.account(queue).add(keys)
 		for _, r := range keys {
-			p.position += int64(r.Last-r.First) + 1
+			p.position, p.highest = p.position+int64(r.Last-r.First)+1, max(p.highest, idset.Number(r.Last))
 		}
 	}
 	p.dirty = true
@@ -125,6 +127,7 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 func (p *Primary) Finish(queue string, keys []idset.Range) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.forwards.finish(queue, keys)
 	p.finish(queue, keys)
 }
 
@@ -140,11 +143,12 @@ func (p *Primary) finish(queue string, keys []idset.Range) {
 }
 
 // Forward implements Log.
-func (p *Primary) Forward(queue string) {
+func (p *Primary) Forward(queue, to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.retired {
 		p.ledger.account(queue).flags |= flagForwards // saved with the finishes that follow
+		p.forwards.announce(queue, to, p.highest, p.position)
 	}
 }
 

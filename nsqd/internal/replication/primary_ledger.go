@@ -170,6 +170,9 @@ func (p *Primary) StepLedger() time.Duration {
 		for _, a := range p.ledger {
 			a.lost = idset.Set{}
 		}
+		if l.position >= p.forwards.position {
+			p.forwards = forwards{}
+		}
 	}
 	p.ledger.forget(limit)
 	p.mu.Unlock()

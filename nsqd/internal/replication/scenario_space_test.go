@@ -97,6 +97,31 @@ func TestFullHolderKeepsATopicsMessagesUntilItsChannelsFinishThem(t *testing.T) 
 	s.until("the nsqds are in sync", s.settled)
 }
 
+func TestFullHolderKeepsTheOriginalOfAMovedMessage(t *testing.T) {
+	s := newCrampedScenario(t, 2)
+	s.trickle(1000)
+	q := s.a.process.queues
+	x := q.storage["t:x"]
+	m := x.current[0]
+	original := m.keys()
+	m.id = q.newID()
+	q.add(m, "t:x") // to the same queue, where the oracle looks for it
+	x.current = x.current[1:]
+	q.primary.Forward("t:x", "t")
+	q.primary.Finish("t:x", original)
+	held := func() bool {
+		return s.b.process.replica.sorted()[0].store.ledger["t:x"].unfinished.Has(original[0].First)
+	}
+	before := s.held(s.b).Messages
+	s.consume(s.a.process, 1, true)
+	if s.advance(10 * time.Second); !held() || s.held(s.b).Messages != before-1 {
+		t.Errorf("the copy has the original: %v, and %d messages; want it among %d", held(), s.held(s.b).Messages, before-1)
+	}
+	s.consumeAll(s.a, 0)
+	s.consumeAll(s.a, 1)
+	s.until("the copy is empty and in sync", func() bool { return s.settled() && s.held(s.b).Messages == 0 })
+}
+
 func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 	for name, c := range map[string]struct {
 		required, publishes bool

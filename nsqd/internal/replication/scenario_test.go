@@ -195,7 +195,7 @@ func TestMessagesSurviveRareFaultWindows(t *testing.T) {
 				m.id = q.newID()
 				q.add(m, "t:x")
 				x.current = x.current[1:]
-				q.primary.Forward("t:x")
+				q.primary.Forward("t:x", "t")
 				q.primary.Finish("t:x", old)
 			}
 			q.primary.Open(Queue{Name: "t:x"})

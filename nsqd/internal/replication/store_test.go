@@ -139,7 +139,7 @@ func FuzzSession(f *testing.F) {
 	})
 }
 
-// A compaction needs no space for a body that channels share, nor for one that an earlier attempt has copied.
+// A compaction writes a shared body once, and skips the bodies that an earlier attempt has copied.
 func TestRewriteStoresEachBodyOnce(t *testing.T) {
 	s, _, err := openStore(diskHandle{newSimDisk(), func() bool { return true }}, "copy", 1<<20)
 	if err != nil {

@@ -28,7 +28,7 @@ type host struct {
 
 	mu        sync.Mutex
 	disk      *disk
-	process   *process // the last one that was started
+	process   *process // the most recent process
 	holds     int      // faults that keep nsqd from starting
 	diskFault bool     // a fault controls the disk's condition
 	// retired is set while the cluster must work without the host, until it gets a new disk.

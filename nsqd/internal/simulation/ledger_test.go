@@ -132,7 +132,7 @@ func (l *ledger) fault() (end func()) {
 	}
 }
 
-// excuse allows the loss of the selected messages, among those that were published so far.
+// excuse allows the loss of the selected messages that are already published.
 func (l *ledger) excuse(why string, selected func(*message, channel) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

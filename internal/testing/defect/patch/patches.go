@@ -88,8 +88,8 @@ var patches = []patch{
 		`if defect.On(defect.UnsyncedImport) { return nil }`),
 	{"nsqd/internal/queue", "t.excludePuts()()\n\tb, inMemory :=",
 		"if !defect.On(defect.RacySnapshot) { t.excludePuts()() }\n\tb, inMemory :="},
-	{"nsqd/internal/queue", `q.replication.forwarding()`,
-		`if !defect.On(defect.EarlyFinish) { q.replication.forwarding() }`},
+	{"nsqd/internal/queue", `q.replication.forwarding(to.topic)`,
+		`if !defect.On(defect.EarlyFinish) { q.replication.forwarding(to.topic) }`},
 	after("nsqd/internal/queue", `func (q Ref) countedLocked() queueSize {`,
 		`if defect.On(defect.CountRecovered) { return q.sizeLocked() }`),
 }
