@@ -323,10 +323,12 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 		removed []int64 // before the crash
 		listed  []int64
 		failure error
+		cut     bool // the last segment is truncated
 	}{
-		"before the read position": {},
-		"beyond a gap":             {removed: []int64{1}, listed: []int64{0, 2, 3}},
-		"after a failure":          {failure: syscall.EIO},
+		"before the read position":   {},
+		"beyond a gap":               {removed: []int64{1}, listed: []int64{0, 2, 3}},
+		"before a truncated segment": {cut: true},
+		"after a failure":            {failure: syscall.EIO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -340,6 +342,9 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 					if err := os.Remove(filepath.Join(dir, q.file(n))); err != nil {
 						t.Fatal(err)
 					}
+				}
+				if c.cut {
+					must(t, os.Truncate(filepath.Join(dir, q.file(3)), 1))
 				}
 				d.set("remove", c.failure)
 				o.Listed = c.listed

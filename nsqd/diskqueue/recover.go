@@ -225,8 +225,8 @@ func (q *Queue) recover() error {
 	q.advanceLocked()
 	q.moved = !sound || q.stateLocked() != meta
 	q.reportMissing(missing, lost)
-	if trusted {
-		q.removeStale(first.number)
+	if trusted || sound && first.number <= meta.tail.segment { // a segment confirms the read position
+		q.removeStale(meta.released.segment)
 	}
 	return nil
 }
