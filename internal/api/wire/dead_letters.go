@@ -36,14 +36,17 @@ type DeadLetterFilter struct {
 	Since, Until time.Time
 	Contains     string   // text in the body
 	IDs          []string // each is the ID of a dead letter or of its origin; at most MaxMessages
+	// OwnIDs makes IDs match only the IDs of the dead letters themselves. IDs are unique only within a topic,
+	// so one dead letter's ID can equal the original ID of another.
+	OwnIDs bool
 }
 
-// ParseDeadLetterFilter reads the parameters source_topic, source_channel, reason, since, until, contains
-// and id. Times are in RFC 3339 format.
+// ParseDeadLetterFilter reads the parameters source_topic, source_channel, reason, since, until, contains,
+// id and own_ids. Times are in RFC 3339 format.
 func ParseDeadLetterFilter(query url.Values) (DeadLetterFilter, error) {
 	f := DeadLetterFilter{
 		SourceTopic: query.Get("source_topic"), SourceChannel: query.Get("source_channel"),
-		Reason: query.Get("reason"), Contains: query.Get("contains"), IDs: query["id"],
+		Reason: query.Get("reason"), Contains: query.Get("contains"), IDs: query["id"], OwnIDs: query.Get("own_ids") == "true",
 	}
 	parseTime := func(name string) (t time.Time, err error) {
 		if text := query.Get(name); text != "" {
@@ -104,6 +107,9 @@ func (f DeadLetterFilter) AddTo(query url.Values) {
 	}
 	if len(f.IDs) > 0 {
 		query["id"] = f.IDs
+		if f.OwnIDs {
+			query.Set("own_ids", "true")
+		}
 	}
 }
 

@@ -45,7 +45,7 @@ func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 	g := groupOf(o)
 	return o, (f.Reason == "" || f.Reason == g.Reason) &&
 		(f.SourceTopic == "" || f.SourceTopic == g.Topic) && (f.SourceChannel == "" || f.SourceChannel == g.Channel) &&
-		(len(s.ids) == 0 || s.ids[m.ID.String()] || o != nil && s.ids[o.ID])
+		(len(s.ids) == 0 || s.ids[m.ID.String()] || o != nil && !f.OwnIDs && s.ids[o.ID])
 }
 
 // groupOf returns the empty group of the dead letters with this origin, which may be nil.

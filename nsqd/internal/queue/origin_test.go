@@ -240,7 +240,7 @@ func TestDeadLetterFilterSelects(t *testing.T) {
 			"[unknown:1]":                                     {{Reason: wire.ReasonUnknown}, {Contains: "lish"}},
 			"[billing attempts:2 email attempts:3]":           {{Until: between}},
 			"[billing attempts:1 email attempts:1 unknown:1]": {{Since: between}},
-			"[billing attempts:1]":                            {{IDs: []string{first.ID}}},
+			"[billing attempts:1]":                            {{IDs: []string{first.ID}}, {IDs: []string{first.ID, first.Origin.ID}, OwnIDs: true}},
 			"[billing attempts:1 email attempts:1]":           {{IDs: []string{first.Origin.ID}}},
 			"[]":                                              {{SourceTopic: "other"}, {Reason: wire.ReasonExpired}, {Contains: "3", Since: between}},
 		} {
