@@ -52,6 +52,7 @@ var routeRoles = map[string]auth.Role{
 
 	"GET /":                         auth.Viewer,
 	"GET /activity":                 auth.Viewer,
+	"GET /channels":                 auth.Viewer,
 	"GET /cluster":                  auth.Viewer,
 	"GET /config":                   auth.Viewer,
 	"GET /counter":                  auth.Viewer,

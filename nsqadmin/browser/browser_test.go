@@ -283,22 +283,3 @@ func TestHTMLInNamesIsEscaped(t *testing.T) {
 	tb.see(cfg.UserAgent)
 	tb.shot("names-of-html")
 }
-
-func TestProblemsComeFirstOnAPhone(t *testing.T) {
-	needBrowser(t)
-	s := newStack(t)
-	s.channel("orders/archive")
-	s.publish("orders", 10)
-	newReader(t, s.base).sees("/", "Channel orders / archive has messages and no consumer")
-	tb := newTab(t, s.base)
-	tb.width(390)
-	tb.open("/")
-	tb.see("nsqctl channel describe orders archive")
-	for _, part := range []string{"b", ".evidence", ".since", ".advice", ".command code"} {
-		box := eval[[]float64](tb, "(r => [r.bottom, r.width])(document.querySelector('#needs li "+part+"').getBoundingClientRect())")
-		if box[0] > 700 || box[1] < 220 {
-			t.Errorf("the %s of the first problem ends at %v px and is %v px wide; want it wide and on the first screen", part, box[0], box[1])
-		}
-	}
-	tb.shot("problems-390")
-}

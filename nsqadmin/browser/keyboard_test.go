@@ -115,7 +115,7 @@ func TestProblemIsResolvedWithTheKeyboardOnly(t *testing.T) {
 func TestKeyboardShortcuts(t *testing.T) {
 	s, tb := openFilledStack(t)
 	tb.open("/")
-	for _, way := range [][2]string{{"t", "/topics"}, {"n", "/nodes"}, {"c", "/cluster"}, {"a", "/activity"}, {"o", "/"}} {
+	for _, way := range [][2]string{{"t", "/topics"}, {"h", "/channels"}, {"n", "/nodes"}, {"c", "/cluster"}, {"a", "/activity"}, {"o", "/"}} {
 		tb.press("g", way[0])
 		tb.until("g "+way[0]+" leads to "+way[1], "location.pathname === "+quote(way[1])+" && document.readyState === 'complete'")
 	}

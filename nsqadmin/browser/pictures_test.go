@@ -31,6 +31,8 @@ func TestPictures(t *testing.T) {
 	}
 	s := newStack(t)
 	s.channel("orders/billing", "orders/shipping", "payments/ledger", "payments/fraud", "clicks/stats", "clicks/archive", "mail/sender", "search.updates/indexer", "audit/archive", "metrics#ephemeral/live#ephemeral")
+	s.post(s.Lookupds()[0], "/policy/set", `{"topic":"orders","max_attempts":5,"dead_letter_topic":"orders.dead"}`)
+	s.post(s.Lookupds()[0], "/policy/set", `{"topic":"clicks","channel":"stats","max_age":"1h"}`)
 	s.publish("mail", 400) // its consumer is too slow
 	quick := func(*nsq.Message) error { return nil }
 	for _, c := range [][2]string{{"orders", "billing"}, {"orders", "shipping"}, {"payments", "ledger"}, {"payments", "fraud"}, {"clicks", "stats"}, {"clicks", "archive"},
@@ -54,7 +56,7 @@ func TestPictures(t *testing.T) {
 		t.Helper()
 		for _, scheme := range []string{"light", "dark"} {
 			tb.scheme(scheme)
-			tb.do(chromedp.EmulateViewport(1200, 780))
+			tb.do(chromedp.EmulateViewport(laptopWidth, laptopHeight))
 			tb.open(path)
 			tb.see(see)
 			tb.picture(filepath.Join(*pictures, name+"-"+scheme+".png"))
@@ -62,6 +64,7 @@ func TestPictures(t *testing.T) {
 	}
 	take("overview", "/", "Recent events")
 	take("topics", "/topics", "orders")
+	take("channels", "/channels?sort=-depth", "billing")
 	take("topic", "/topics/orders", "billing")
 	tb.open("/cluster")
 	old := tb.namesLeader(s, nil)

@@ -127,6 +127,14 @@ func (s *stack) channel(names ...string) {
 	}
 }
 
+// awaitPolicy waits until every nsqd has a policy that contains text.
+func (s *stack) awaitPolicy(text string) {
+	s.t.Helper()
+	for _, p := range s.NSQDs() {
+		newReader(s.t, "http://"+p.HTTP).until("/policies", "has the policy", func(got *response) bool { return strings.Contains(got.text, text) })
+	}
+}
+
 // publish publishes count messages on each nsqd.
 func (s *stack) publish(topic string, count int) {
 	s.t.Helper()
@@ -164,9 +172,10 @@ func (s *stack) consume(topic, channel string, handle func(*nsq.Message) error) 
 
 // channelStats holds an nsqd's statistics of a channel.
 type channelStats struct {
-	Name   string `json:"channel_name"`
-	Depth  int64  `json:"depth"`
-	Paused bool   `json:"paused"`
+	Name     string `json:"channel_name"`
+	Depth    int64  `json:"depth"`
+	InFlight int64  `json:"in_flight_count"`
+	Paused   bool   `json:"paused"`
 }
 
 // holds waits until ok accepts the statistics of a channel on every nsqd.

@@ -203,9 +203,11 @@ func queuedSentence(n int64) string {
 
 // HasBacklog reports whether the depth of the topic or of any of its channels exceeds backlogDepth.
 func HasBacklog(t *clusterinfo.Topic) bool {
-	deep := func(c *clusterinfo.Channel) bool { return c.Depth > backlogDepth }
-	return t.Depth > backlogDepth || slices.ContainsFunc(t.Channels, deep)
+	return t.Depth > backlogDepth || slices.ContainsFunc(t.Channels, ChannelHasBacklog)
 }
+
+// ChannelHasBacklog reports whether the depth of the channel exceeds backlogDepth.
+func ChannelHasBacklog(c *clusterinfo.Channel) bool { return c.Depth > backlogDepth }
 
 func topicState(t *clusterinfo.Topic) State {
 	switch {

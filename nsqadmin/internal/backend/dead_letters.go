@@ -35,15 +35,41 @@ type DeadLetterList struct {
 // A DeadLetter is a message of a dead-letter topic.
 type DeadLetter struct {
 	*QueuedMessage
-	Origin *wire.Origin // nil if unknown
+	Origin  *wire.Origin // nil if unknown
+	Channel string       // the channel that holds it; "" for the topic's own queue
+}
+
+// A DeadLetterSelection selects dead letters by a filter, or one by one.
+type DeadLetterSelection struct {
+	clusterinfo.DeadLetters
+	Messages []string // each as "nsqd id"; if there are any, they replace the filter
+}
+
+// byNSQD returns the selection on each nsqd that is named in Messages. IDs are unique only within a topic
+// of one nsqd, so they must match neither on other nsqds nor as original IDs.
+func (s DeadLetterSelection) byNSQD() map[string]clusterinfo.DeadLetters {
+	selections := make(map[string]clusterinfo.DeadLetters)
+	for _, m := range s.Messages {
+		nsqd, id, _ := strings.Cut(m, " ")
+		d := s.DeadLetters
+		d.Filter = wire.DeadLetterFilter{IDs: append(selections[nsqd].Filter.IDs, id), OwnIDs: true}
+		selections[nsqd] = d
+	}
+	return selections
 }
 
 // DeadLetters counts the selected dead letters on all nsqds, and lists up to limit of them. It requires
 // the same permissions as Peek.
-func (mr *messageReader) DeadLetters(r *http.Request, d clusterinfo.DeadLetters, limit int) (*DeadLetterList, error) {
-	nodes, err := mr.queuedNodes(r, QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic}})
+func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, limit int) (*DeadLetterList, error) {
+	nodes, err := mr.queuedNodes(r, QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: s.Topic}})
 	if err != nil {
 		return nil, err
+	}
+	named := s.byNSQD()
+	for _, d := range named {
+		if d.Filter.Validate() != nil {
+			return nil, ErrInvalidFilter
+		}
 	}
 	release, err := mr.admit()
 	if err != nil {
@@ -57,6 +83,12 @@ func (mr *messageReader) DeadLetters(r *http.Request, d clusterinfo.DeadLetters,
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxDeadLetterReads)
 	for _, n := range nodes {
+		d, ok := named[n.Address]
+		if len(named) == 0 {
+			d = s.DeadLetters
+		} else if !ok {
+			continue
+		}
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -67,9 +99,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, d clusterinfo.DeadLetters,
 				list.Warnings = append(list.Warnings, "nsqd "+n.Address+": "+clusterinfo.Cause(err))
 			}
 			list.Groups = list.Groups.Add(groups)
-			for _, m := range messages {
-				list.Messages = append(list.Messages, DeadLetter{newQueuedMessage(n.Address, m), m.Origin})
-			}
+			list.Messages = append(list.Messages, messages...)
 			slices.SortFunc(list.Messages, func(a, b DeadLetter) int { return cmp.Or(a.Published.Compare(b.Published), cmp.Compare(a.ID, b.ID)) })
 			list.Messages = list.Messages[:min(len(list.Messages), limit)]
 		})
@@ -79,7 +109,7 @@ func (mr *messageReader) DeadLetters(r *http.Request, d clusterinfo.DeadLetters,
 	return list, nil
 }
 
-func (mr *messageReader) readDeadLetters(ctx context.Context, n *clusterinfo.Node, d clusterinfo.DeadLetters, limit int) (clusterinfo.DeadLetterGroups, []wire.Message, error) {
+func (mr *messageReader) readDeadLetters(ctx context.Context, n *clusterinfo.Node, d clusterinfo.DeadLetters, limit int) (clusterinfo.DeadLetterGroups, []DeadLetter, error) {
 	if n.Stale() {
 		return nil, nil, errors.New("unreachable")
 	}
@@ -87,29 +117,33 @@ func (mr *messageReader) readDeadLetters(ctx context.Context, n *clusterinfo.Nod
 	if err != nil {
 		return nil, nil, err
 	}
-	messages, err := mr.client.ListDeadLetters(ctx, n.Address, d, int(min(int64(limit), groups.Total())), maxDeadLetterBody)
-	return groups, messages, err
+	limit = int(min(int64(limit), groups.Total()))
+	var letters []DeadLetter
+	for _, queue := range slices.Backward(d.Queues) { // a channel has older messages than its topic
+		one := clusterinfo.DeadLetters{Topic: d.Topic, Queues: []string{queue}, Filter: d.Filter}
+		messages, listErr := mr.client.ListDeadLetters(ctx, n.Address, one, limit-len(letters), maxDeadLetterBody)
+		for _, m := range messages {
+			letters = append(letters, DeadLetter{newQueuedMessage(n.Address, m), m.Origin, queue})
+		}
+		err = cmp.Or(err, listErr)
+	}
+	return groups, letters, err
 }
 
 // A DeadLetterAction is the part of an Action that returns or deletes dead letters.
 type DeadLetterAction struct {
-	clusterinfo.DeadLetters
-	Messages []string                     // each as "nsqd id"; nil: all that the filter selects
-	Done     clusterinfo.DeadLetterGroups // set by Execute
+	DeadLetterSelection
+	Done clusterinfo.DeadLetterGroups // set by Execute
 }
 
 var errUnfinished = errors.New("the time for one action is over; repeat it for the remaining messages, or use nsqctl")
 
 // changeDeadLetters returns or deletes the action's dead letters on each nsqd concurrently.
 func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	holders, ids := x.holders(ctx, &Action{Topic: a.Topic}, v), make(map[string][]string)
-	for _, m := range a.DeadLetters.Messages {
-		nsqd, id, _ := strings.Cut(m, " ")
-		ids[nsqd] = append(ids[nsqd], id)
-	}
+	holders, named := x.holders(ctx, &Action{Topic: a.Topic}, v), a.DeadLetters.byNSQD()
 	nsqds := holders
-	if len(ids) > 0 {
-		nsqds = slices.Sorted(maps.Keys(ids))
+	if len(named) > 0 {
+		nsqds = slices.Sorted(maps.Keys(named))
 	}
 	results := make([]clusterinfo.Result, len(nsqds))
 	var mu sync.Mutex // guards a.DeadLetters.Done
@@ -120,8 +154,8 @@ func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusteri
 			continue
 		}
 		change := clusterinfo.DeadLetterChange{DeadLetters: a.DeadLetters.DeadLetters, Delete: a.Name == "delete_dead_letters"}
-		if len(ids) > 0 {
-			change.Filter = wire.DeadLetterFilter{IDs: ids[nsqd]}
+		if len(named) > 0 {
+			change.DeadLetters = named[nsqd]
 		}
 		wg.Go(func() {
 			results[i] = timed(nsqd, "nsqd", func() error {

@@ -77,28 +77,13 @@ type Verdict struct {
 	Query     string
 	LinkText  string
 	Checks    []health.Check
-	Problems  []Problem           // not silenced; worst first, and grouped by kind
-	Known     []SilencedProblem   // silenced
+	Problems  []Problem           // not silenced, and without notes; worst first, and grouped by kind
+	Notes     []Problem           // not silenced; grouped by kind
+	Known     []SilencedProblem   // silenced problems and notes
 	NSQDs     []*clusterinfo.Node // as in health.Verdict
-	Ungrouped []Problem           // all problems, ungrouped
+	Ungrouped []Problem           // all problems and notes, ungrouped
 	Topics    []TopicHealth       // parallel to View.Topics
 }
-
-// A TopicHealth is a topic with its health status and rates.
-type TopicHealth struct {
-	*clusterinfo.Topic
-	Status
-	PublishRate, FinishRate, GrowthRate float64 // per second; NaN: unknown
-	NoConsumer                          bool    // some channel has messages and no consumer
-	HasBacklog                          bool    // some queue has more than a transient backlog
-	SomePaused                          bool    // the topic or one of its channels is paused
-	HasProblem                          bool    // a problem concerns the topic
-	pausedAt                            time.Time
-	ChannelHealth                       []health.Channel // parallel to Channels
-}
-
-// Total returns the number of queued messages in the topic and its channels.
-func (t *TopicHealth) Total() int64 { return series.Backlog(t.Topic) }
 
 // GrowthSpan is the period over which growth is measured.
 const GrowthSpan = 5 * time.Minute
@@ -156,22 +141,27 @@ func pauses(src HealthSource) (done []cluster.Event) {
 // NewVerdict combines found, the health check's result for v, with the rates in src and the silences.
 func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, silences map[string]health.Notice) *Verdict {
 	w := &Verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, Topics: make([]TopicHealth, len(found.Topics))}
-	for i, t := range found.Topics {
-		k := series.Key{Topic: v.Topics[i].Name}
-		w.Topics[i] = TopicHealth{Topic: v.Topics[i], Status: StatusOf(t.State), PublishRate: RateOf(src, k, series.Published), FinishRate: RateOf(src, k, series.Finished),
-			GrowthRate: GrowthOf(src, k), NoConsumer: t.NoConsumer, HasBacklog: t.Backlog, SomePaused: t.SomePaused, pausedAt: t.PausedAt, ChannelHealth: t.Channels}
+	for i := range found.Topics {
+		w.Topics[i] = newTopicHealth(src, v.Topics[i], &found.Topics[i])
 	}
 	open, aside := found.Aside(silences)
 	for _, g := range health.Grouped(open) {
-		w.Problems = append(w.Problems, newProblem(src, v, g))
+		if p := newProblem(src, v, g); p.Level == Notice {
+			w.Notes = append(w.Notes, p)
+		} else {
+			w.Problems = append(w.Problems, p)
+		}
 	}
 	for _, k := range aside {
 		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Notice})
 	}
 	for _, p := range found.Problems {
 		w.Ungrouped = append(w.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
-		if i, ok := w.index(p.Topic); ok {
-			w.Topics[i].HasProblem = true
+		if t := w.Topic(p.Topic); t != nil {
+			t.add(&p)
+		}
+		if c := w.Channel(p.Topic, p.Channel); c != nil {
+			c.add(&p)
 		}
 	}
 	w.setBanner(v, found, aside)
@@ -208,7 +198,7 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 		p.Path = []string{"lookup"}
 	}
 	if len(g.Members) > 0 {
-		p.Path, p.Query = p.Path[:1], map[string]string{"topics": "?f=attention", "nodes": "?sort=state"}[p.Path[0]]
+		p.Path, p.Query = p.List()
 	}
 	if one.Kind == "no-leader" { // the leader log has a more exact start time
 		if periods := src.LeaderPeriods(time.Hour); len(periods) > 0 && periods[len(periods)-1].Node == "" {
@@ -216,6 +206,24 @@ func newProblem(src HealthSource, v *clusterinfo.View, g health.Group) Problem {
 		}
 	}
 	return p
+}
+
+// List returns the path and query of the page that lists the subject of p among others of its kind.
+func (p Problem) List() (path []string, query string) {
+	switch page := p.Path[0]; page {
+	case "topics", "channels":
+		if len(p.Path) == 3 {
+			page = "channels"
+		}
+		if p.Level == Notice {
+			return []string{page}, "?f=notes"
+		}
+		return []string{page}, "?f=attention"
+	case "nodes":
+		return []string{page}, "?sort=state"
+	default:
+		return []string{page}, ""
+	}
 }
 
 // RateOf returns the newest value of a metric, or NaN if it is not known.
@@ -243,56 +251,20 @@ func (w *Verdict) findings() []health.Problem {
 	return found
 }
 
-// index returns the position of topic in w.Topics.
-func (w *Verdict) index(topic string) (i int, ok bool) {
-	return slices.BinarySearchFunc(w.Topics, topic, func(t TopicHealth, name string) int { return strings.Compare(t.Name, name) })
-}
-
-// PausedAt returns when a topic, or one of its channels, was paused according to health.Topic.
-func (w *Verdict) PausedAt(topic, channel string) time.Time {
-	i, ok := w.index(topic)
-	switch {
-	case !ok:
-		return time.Time{}
-	case channel == "":
-		return w.Topics[i].pausedAt
-	}
-	for at, c := range w.Topics[i].Topic.Channels {
-		if c.Name == channel {
-			return w.Topics[i].ChannelHealth[at].PausedAt
-		}
-	}
-	return time.Time{}
-}
-
-// ChannelStatus returns the status of a channel.
-func (w *Verdict) ChannelStatus(topic, channel string) Status {
-	i, ok := w.index(topic)
-	if !ok {
-		return Status{Level: Neutral, Word: "unknown", Why: "not polled yet"}
-	}
-	t := &w.Topics[i]
-	at := slices.IndexFunc(t.Channels, func(c *clusterinfo.Channel) bool { return c.Name == channel })
-	if at < 0 {
-		return Status{Level: Neutral, Word: "unknown", Why: "not polled yet"}
-	}
-	return StatusOf(t.ChannelHealth[at].State)
-}
-
 // setBanner sets the health banner of every page from the worst problem.
 func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Known) {
 	switch {
 	case v.At.IsZero():
 		w.Level, w.Text, w.Do = Neutral, "Starting.", "Waiting for the first response from a daemon."
 		return
-	case len(w.Problems) == 0 || w.Problems[0].Level == Notice:
+	case len(w.Problems) == 0:
 		calm, well := found.Headline(known)
 		w.Level, w.Text, w.Do = Good, calm+".", w.healthySummary(v)
 		if !well {
 			w.Level, w.LinkText = Notice, "Details"
 		}
-		if n := len(w.Problems); n > 0 {
-			w.LinkText = format.Count(n, "hint")
+		if n := len(w.Notes); n > 0 {
+			w.LinkText = format.Count(n, "note")
 		}
 		return
 	}

@@ -140,7 +140,7 @@ func (p *Pages) notPolledYet(what, name, nav, why string) *page {
 
 // unknownPath handles every path that matches no page.
 func (p *Pages) unknownPath(w http.ResponseWriter, r *http.Request) (*page, error) {
-	all := []string{"topics", "policies", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
+	all := []string{"topics", "channels", "policies", "nodes", "cluster", "lookup", "counter", "activity", "find", "config"}
 	first, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(r.URL.Path, p.base), "/"), "/")
 	pg := p.notFound("page", r.URL.Path, nil, nil)
 	f := pg.Data.(*errorPage)

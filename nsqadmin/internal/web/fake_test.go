@@ -424,6 +424,6 @@ func testConfig(base string) Config {
 	}}
 }
 
-func (f *fake) DeadLetters(*http.Request, clusterinfo.DeadLetters, int) (*backend.DeadLetterList, error) {
+func (f *fake) DeadLetters(*http.Request, backend.DeadLetterSelection, int) (*backend.DeadLetterList, error) {
 	return &f.deadLetters, nil
 }

@@ -139,7 +139,7 @@ func (p *Pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	if !ok || name == "tombstone" {
 		return nil, backend.ErrInvalidAction
 	}
-	rows, _, _ := filterTopics(p.src.Verdict(p.src.View()), r.PostForm)
+	_, rows := filterTopics(p.src.Verdict(p.src.View()), r.PostForm)
 	rows = selected(r, rows)
 	switch {
 	case r.PostForm.Get("confirmed") == "" || !hasSelection(r) || len(rows) == 0 || len(rows) > maxBulk:

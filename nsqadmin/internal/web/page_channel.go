@@ -22,6 +22,7 @@ import (
 type channelPage struct {
 	*clusterinfo.Channel
 	State       backend.Status
+	Delay       backend.Delay
 	Pause       *pause // nil: it is not paused
 	Span        string
 	Spans       []string
@@ -80,13 +81,13 @@ var channelNodeColumns = []column[channelNode]{
 var clientColumns = []column[clientRow]{
 	{Key: "channel", Title: "Channel", compare: func(a, b clientRow) int { return strings.Compare(a.Channel, b.Channel) }},
 	{Key: "client", Title: "Consumer", compare: func(a, b clientRow) int { return strings.Compare(a.Name, b.Name) }},
-	{Key: "agent", Title: "User agent", compare: func(a, b clientRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
+	{Key: "agent", Title: "User agent", Minor: true, compare: func(a, b clientRow) int { return strings.Compare(a.UserAgent, b.UserAgent) }},
 	{Key: "nsqd", Title: "nsqd", compare: func(a, b clientRow) int { return strings.Compare(a.NSQD, b.NSQD) }},
 	{Key: "rdy", Title: "RDY", Number: true, Help: "maximum number of in-flight messages that the consumer accepts", compare: func(a, b clientRow) int { return cmp.Compare(a.ReadyCount, b.ReadyCount) }},
 	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.InFlightCount, b.InFlightCount) }},
 	{Key: "finished", Title: "Finished", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.FinishCount, b.FinishCount) }},
 	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.RequeueCount, b.RequeueCount) }},
-	{Key: "messages", Title: "Messages", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(a.MessageCount, b.MessageCount) }},
+	{Key: "messages", Title: "Messages", Number: true, Minor: true, compare: func(a, b clientRow) int { return cmp.Compare(a.MessageCount, b.MessageCount) }},
 	{Key: "connected", Title: "Connected", Number: true, compare: func(a, b clientRow) int { return cmp.Compare(b.ConnectTime, a.ConnectTime) }},
 }
 
@@ -108,8 +109,9 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
 	data.Policies, data.SetPolicy = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy), newPolicyQuery(v, t.Name, c.Name)
-	data.State = verdict.ChannelStatus(t.Name, c.Name)
-	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, verdict.PausedAt(t.Name, c.Name))
+	found := cmp.Or(verdict.Channel(t.Name, c.Name), &backend.ChannelHealth{Status: backend.Status{Level: backend.Neutral, Word: "unknown", Why: "not polled yet"}})
+	data.State, data.Delay = found.Status, found.Delay
+	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, found.PausedAt)
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)
 	var length time.Duration
 	data.Span, length = chartSpan(r)

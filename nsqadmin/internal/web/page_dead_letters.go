@@ -31,7 +31,7 @@ type deadLettersPage struct {
 	Self     string
 	Problem  string // why the filter or the submitted form was rejected
 
-	selection clusterinfo.DeadLetters
+	selection backend.DeadLetterSelection
 }
 
 type deadLetterGroup struct {
@@ -76,7 +76,7 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 		d.Channel = d.Channels[0]
 		d.Self = p.deadLettersLink(q, "channel", d.Channel)
 	}
-	d.selection = clusterinfo.DeadLetters{Topic: d.Topic, Queues: slices.Compact([]string{"", d.Channel})}
+	d.selection.DeadLetters = clusterinfo.DeadLetters{Topic: d.Topic, Queues: slices.Compact([]string{"", d.Channel})}
 	if d.selection.Filter, err = d.Parse(p.now()); err != nil {
 		d.Problem = "Invalid filter: " + sentence(cutText(300, err.Error()))
 	}
@@ -117,7 +117,7 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 	}
 	for _, m := range list.Messages {
 		row := deadLetterRow{shownMessage: show(&m.PeekedMessage, d.Topic), Origin: m.Origin, Key: m.Node + " " + m.ID, Busy: m.State != wire.StateWaiting}
-		row.Link = p.queuedLink(backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic, Channel: d.Channel}, Node: m.Node}, "download", m.ID)
+		row.Link = p.queuedLink(backend.QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: d.Topic, Channel: m.Channel}, Node: m.Node}, "download", m.ID)
 		if m.Origin != nil {
 			row.Original = time.Unix(0, m.Origin.Timestamp)
 		}
@@ -127,9 +127,15 @@ func (p *Pages) listDeadLetters(r *http.Request, d *deadLettersPage) (*page, err
 }
 
 // deadLettersAct returns or deletes the checked messages, or with the suffix "-all" those that match the
-// filter. Both need a confirmation.
+// filter. The buttons of one message send its key as "redrive" or "delete" instead. All need a confirmation.
 func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, error) {
 	verb, all := strings.CutSuffix(r.PostForm.Get("action"), "-all")
+	messages := r.PostForm["message"]
+	for _, button := range []string{"redrive", "delete"} {
+		if key := r.PostForm.Get(button); key != "" {
+			verb, all, messages = button, false, []string{key}
+		}
+	}
 	if verb != "redrive" && verb != "delete" {
 		return nil, backend.ErrInvalidAction
 	}
@@ -140,9 +146,9 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	case d.Problem != "":
 		return d.page(), nil
 	}
-	change := &backend.DeadLetterAction{DeadLetters: d.selection}
+	change := &backend.DeadLetterAction{DeadLetterSelection: d.selection}
 	if !all {
-		if change.Messages = r.PostForm["message"]; len(change.Messages) == 0 {
+		if change.Messages = messages; len(change.Messages) == 0 {
 			d.Problem = "No message is selected. Nothing was done."
 			return p.listDeadLetters(r, d)
 		}
@@ -176,19 +182,15 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 
 // confirmDeadLetters counts the messages of change, and returns the confirmation for them.
 func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb string, change *backend.DeadLetterAction) (*page, error) {
-	c := &confirmation{To: d.Self, Back: d.Self, Fields: []field{{"action", r.PostForm.Get("action")}, {"confirmed", "1"}}}
-	selection := change.DeadLetters
-	if change.Messages != nil {
-		selection.Filter = wire.DeadLetterFilter{}
-		for _, key := range change.Messages {
-			_, id, _ := strings.Cut(key, " ")
-			selection.Filter.IDs, c.Fields = append(selection.Filter.IDs, id), append(c.Fields, field{"message", key})
-		}
-		if selection.Filter.Validate() != nil {
-			return nil, backend.ErrInvalidFilter
-		}
+	action := verb
+	if change.Messages == nil {
+		action += "-all"
 	}
-	list, err := p.src.DeadLetters(r, selection, 0)
+	c := &confirmation{To: d.Self, Back: d.Self, Fields: []field{{"action", action}, {"confirmed", "1"}}}
+	for _, key := range change.Messages {
+		c.Fields = append(c.Fields, field{"message", key})
+	}
+	list, err := p.src.DeadLetters(r, change.DeadLetterSelection, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +206,7 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		return p.listDeadLetters(r, d)
 	}
 	counted := make(url.Values)
-	selection.Counted(list.Groups).Filter.AddTo(counted)
+	change.Counted(list.Groups).Filter.AddTo(counted)
 	c.Fields, c.Beware = append(c.Fields, field{"counted", counted.Encode()}), append(c.Beware, list.Warnings...)
 	what, v := format.Count(groups.Total(), "dead letter")+" of "+d.Topic+"?", p.src.View()
 	if verb == "delete" {

@@ -28,6 +28,10 @@ func TestDeadLettersAreListedAndChangedAfterAConfirmation(t *testing.T) {
 	s.post(path, "action", "redrive").want(t, 422, "No message is selected.")
 	s.post(path, "action", "redrive-all").want(t, 200, "Return 2 dead letters of orders?", "The origin of 1 message is unknown.")
 	s.post(path, "action", "delete-all").want(t, 200, "Delete 3 dead letters of orders?")
+	one := s.post(path, "delete", "10.0.0.1:4151 0123456789abcdef", "message", "10.0.0.1:4151 ffffffffffffffff").body
+	if !strings.Contains(one, `name="action" value="delete"`) || !strings.Contains(one, "0123456789abcdef") || strings.Contains(one, "ffffffffffffffff") {
+		t.Errorf("the button of one message does not confirm the deletion of only that message:\n%s", one)
+	}
 	s.post(path, "action", "delete-all", "confirmed", "1").want(t, 400)
 	if f.executed != nil {
 		t.Fatalf("executed %+v without a confirmation", f.executed)

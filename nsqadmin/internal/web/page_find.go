@@ -92,7 +92,7 @@ func foundChannels(w *backend.Verdict, match func(string) bool) (rows []foundRow
 		t := &w.Topics[i]
 		for j, c := range t.Channels {
 			if match(c.Name) {
-				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name, Where: "topic " + t.Name, State: backend.StatusOf(t.ChannelHealth[j].State),
+				rows = append(rows, foundRow{Path: []string{"topics", t.Name, c.Name}, Name: c.Name, Where: "topic " + t.Name, State: t.ChannelHealth[j].Status,
 					Facts: fmt.Sprintf("%s, %s queued", format.Count(c.Clients, "consumer"), format.Count(c.Depth, "message"))})
 			}
 		}

@@ -18,18 +18,25 @@ import (
 )
 
 type overview struct {
-	Cards  []card
-	Needs  []backend.Problem
-	Hidden int               // number of problems that are not listed
-	All    []problemLocation // links to the pages that cover Needs and Hidden
-	Least  float64           // minimum growth per second of the topics in Top
-	Top    []ranked          // by growth
-	Busy   []ranked          // by messages published
-	Plots  []*chart.Plot
-	Events []*audit.Event
-	Empty  bool          // there is no topic yet
-	First  string        // the nsqd to publish a first message to
-	Over   time.Duration // period over which growth is measured
+	Cards    []card
+	Needs    problemList
+	Notes    problemList
+	Silenced string   // see countSilenced
+	Least    float64  // minimum growth per second of the topics in Top
+	Top      []ranked // by growth
+	Busy     []ranked // by messages published
+	Plots    []*chart.Plot
+	Events   []*audit.Event
+	Empty    bool          // there is no topic yet
+	First    string        // the nsqd to publish a first message to
+	Over     time.Duration // period over which growth is measured
+}
+
+// A problemList is the list of the problems, or of the notes, on the overview.
+type problemList struct {
+	Listed []backend.Problem
+	Total  int
+	All    []problemLocation // links to the pages that cover them all; nil if all are listed
 }
 
 // A problemLocation is a link to a page that lists objects with problems.
@@ -37,14 +44,37 @@ type problemLocation struct {
 	Text, Page, Query string
 }
 
-// problemLocations returns links to the pages that list the subjects of problems.
-func problemLocations(problems []backend.Problem) (out []problemLocation) {
-	for _, place := range []problemLocation{{"topics", "topics", "?f=attention"}, {"nsqds", "nodes", "?sort=state"}, {"the cluster", "cluster", ""}, {"nsqlookupds", "lookup", ""}} {
-		if slices.ContainsFunc(problems, func(p backend.Problem) bool { return len(p.Path) > 0 && p.Path[0] == place.Page }) {
-			out = append(out, place)
+// locationTexts names the pages of problemLocation.
+var locationTexts = map[string]string{"topics": "topics", "channels": "channels", "nodes": "nsqds", "cluster": "the cluster", "lookup": "nsqlookupds"}
+
+func newProblemList(problems []backend.Problem) problemList {
+	list := problemList{Listed: problems[:min(len(problems), maxProblemsListed)], Total: len(problems)}
+	if list.Unlisted() == 0 {
+		return list
+	}
+	for _, p := range problems {
+		path, query := p.List()
+		if place := (problemLocation{locationTexts[path[0]], path[0], query}); !slices.Contains(list.All, place) {
+			list.All = append(list.All, place)
 		}
 	}
-	return out
+	return list
+}
+
+// Unlisted returns the number of problems that are not in Listed.
+func (l problemList) Unlisted() int { return l.Total - len(l.Listed) }
+
+// countSilenced returns a text such as "2 silenced problems and 1 silenced note".
+func countSilenced(known []backend.SilencedProblem) string {
+	notes := len(filter(known, func(k backend.SilencedProblem) bool { return k.Level == backend.Notice }))
+	var counts []string
+	if problems := len(known) - notes; problems > 0 {
+		counts = append(counts, format.Count(problems, "silenced problem"))
+	}
+	if notes > 0 {
+		counts = append(counts, format.Count(notes, "silenced note"))
+	}
+	return format.List(counts)
 }
 
 // leastGrowth is the minimum growth, in messages/s, for the list of fastest-growing topics.
@@ -70,16 +100,12 @@ func (p *Pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 	verdict := p.src.Verdict(v)
 	o := &overview{
 		Cards: p.cards(v, verdict.NSQDs), Events: p.src.Events(10, nil), Empty: len(v.Topics) == 0,
-		Plots: p.plots(series.Key{}, 10*time.Minute), Needs: verdict.Problems, Over: p.recordedSpan(backend.GrowthSpan), Least: leastGrowth,
+		Plots: p.plots(series.Key{}, 10*time.Minute), Over: p.recordedSpan(backend.GrowthSpan), Least: leastGrowth,
+		Needs: newProblemList(verdict.Problems), Notes: newProblemList(verdict.Notes), Silenced: countSilenced(verdict.Known),
 	}
 	o.First = "127.0.0.1:4151"
 	if i := slices.IndexFunc(v.Nodes, func(n *clusterinfo.Node) bool { return n.State == clusterinfo.Up }); i >= 0 {
 		o.First = v.Nodes[i].Address
-	}
-	const most = 8
-	if len(o.Needs) > most {
-		o.All = problemLocations(o.Needs)
-		o.Needs, o.Hidden = o.Needs[:most], len(o.Needs)-most
 	}
 	o.Top = p.rank(verdict, 10, leastGrowth, series.Depth, "depth", func(t *backend.TopicHealth) float64 { return t.GrowthRate })
 	o.Busy = p.rank(verdict, 8, 0.005, series.Published, "pub", func(t *backend.TopicHealth) float64 { return t.PublishRate })

@@ -96,16 +96,25 @@ type queuePolicy struct {
 	policy.Status
 }
 
-// appendQueuePolicy appends the policy of a queue to list, unless it has neither a policy nor counts. The
-// registry decides which policy is effective. Without it, or if it never had a policy, the nsqds' report in
-// s does, which may be nil.
-func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel string, s *policy.Status) []queuePolicy {
-	q := queuePolicy{Channel: channel}
-	if s != nil {
-		q.Status, q.Effective = *s, s.Applied
+// effectivePolicy returns the policy of a queue, or nil. The registry's stored policies decide which one is
+// effective. Without them, or if the registry never had a policy, the nsqds' report in s does. stored and s
+// may be nil.
+func effectivePolicy(stored *clusterinfo.RegistryPolicies, topic, channel string, s *policy.Status) *policy.Policy {
+	switch {
+	case stored != nil && stored.Set != nil && stored.Revision > 0:
+		return stored.Set.Resolve(topic, channel)
+	case s != nil:
+		return s.Applied
 	}
-	if stored := v.Policies(); stored != nil && stored.Set != nil && stored.Revision > 0 {
-		q.Effective = stored.Set.Resolve(topic, channel)
+	return nil
+}
+
+// appendQueuePolicy appends the policy of a queue to list, unless it has neither a policy nor counts. s is
+// the nsqds' report, which may be nil.
+func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel string, s *policy.Status) []queuePolicy {
+	q := queuePolicy{Channel: channel, Effective: effectivePolicy(v.Policies(), topic, channel, s)}
+	if s != nil {
+		q.Status = *s
 	}
 	if q.Effective == nil && q.DeadLettered.Total+q.Expired.Total+q.Dropped.Total+q.Rejected.Total == 0 && q.Pending == 0 {
 		return list

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"html"
 	"os"
+	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -94,7 +96,7 @@ func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 		to := html.UnescapeString(link[1])
 		list := s.main(to)
 		for _, one := range many {
-			if one.Topic != "" && !strings.Contains(list, `href="/topics/`+one.Topic+`"`) || one.NSQD != "" && !strings.Contains(list, one.What) {
+			if one.Topic != "" && !strings.Contains(list, `href="`+path.Join("/topics", one.Topic, one.Channel)+`"`) || one.NSQD != "" && !strings.Contains(list, one.What) {
 				t.Errorf("%s: %s lacks the subject of %q", p.Kind, to, one.What)
 			}
 		}
@@ -102,6 +104,29 @@ func TestGroupedProblemsLinkToTheirSubjects(t *testing.T) {
 			t.Errorf("%s: the banner does not link to %s", p.Kind, to)
 		}
 	}
+}
+
+func TestNotesAreNotCountedAsProblems(t *testing.T) {
+	note := health.Problem{Kind: "paused", Severity: health.Note, Topic: "t0", Channel: "c", What: "This is a note."}
+	problem := health.Problem{Kind: "stuck", Severity: health.Degraded, Topic: "t1", Channel: "c", What: "This is a problem."}
+	other := health.Problem{Kind: "other", Severity: health.Down, What: "This is another problem."}
+
+	s := siteWithProblems(t, healthyFake(), note)
+	got := s.get("/")
+	got.want(t, 200, "1 note", "Needs attention No ", "Notes 1 This is a note.")
+	if !strings.Contains(got.body, "<title>Overview") {
+		t.Errorf("a note marks the title: %.400s", got.body)
+	}
+	siteWithProblems(t, healthyFake(), problem, note).get("/").want(t, 200, "This is a problem. Details", "Needs attention 1 This is a problem.")
+
+	s = siteWithProblems(t, healthyFake(), other, problem, note)
+	s.get("/").want(t, 200, "View all 2 problems", "Needs attention 2 This", "Notes 1 This is a note.")
+	for _, list := range []string{"/topics", "/channels"} {
+		s.get(list+"?q=/^t[01]/").want(t, 200, "Needs attention 1 Notes 1")
+	}
+
+	s.verdict.Known = []backend.SilencedProblem{{Problem: s.verdict.Problems[0]}, {Problem: s.verdict.Notes[0]}}
+	s.get("/").want(t, 200, "1 silenced problem and 1 silenced note")
 }
 
 // siteWithProblems returns a site whose health check reports these problems. It adds their topics and nsqds to
@@ -118,6 +143,7 @@ func siteWithProblems(t *testing.T, f *fake, problems ...health.Problem) *site {
 			f.v.Nodes = append(f.v.Nodes, n)
 		}
 	}
+	slices.SortFunc(f.v.Topics, func(a, b *clusterinfo.Topic) int { return strings.Compare(a.Name, b.Name) })
 	found := new(health.Judge).Look(f.v)
 	found.Problems = problems
 	f.verdict = backend.NewVerdict(f, f.v, found, nil)

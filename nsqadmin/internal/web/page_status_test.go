@@ -19,12 +19,18 @@ func TestOverviewLinksToProblemsThatItDoesNotList(t *testing.T) {
 		m.FsyncP99MS, m.ClockSkewMS = 900, 90_000
 	}
 	got := newSite(t, f, "").get("/")
-	got.want(t, 200, "11 channels have messages and no consumer. slow / b, z0 / c, z1 / c and 8 more. First seen 15:09:26",
-		"3 more. See all problems: topics , nsqds , the cluster .")
-	if !strings.Contains(got.body, `href="/topics?f=attention" aria-label="Open: 11 channels`) {
+	got.want(t, 200, "11 channels have messages and no consumer. slow / b, z0 / c, z1 / c and 8 more. First seen 15:09:26")
+	if !strings.Contains(got.body, `href="/channels?f=attention" aria-label="Open: 11 channels`) {
 		t.Error("the group of 11 channels has no link")
 	}
-	if strings.Contains(got.text(), "mores") || !strings.Contains(got.body, `href="/nodes?sort=state">nsqds</a>`) {
+	for i := range 3 {
+		n := newNode(6+i, clusterinfo.Up, 0)
+		n.Stats.Health = "NOK - disk failure"
+		f.v.Nodes = append(f.v.Nodes, n)
+	}
+	got = newSite(t, f, "").get("/")
+	got.want(t, 200, "Needs attention 8 of 9", "1 more. See all problems: nsqds , the cluster , channels .")
+	if strings.Contains(got.text(), "mores") || !strings.Contains(got.body, `href="/nodes?sort=state" aria-label="All problems of nsqds">nsqds</a>`) {
 		t.Errorf("the overview has no correct link to the unlisted problems:\n%s", got.text())
 	}
 	newSite(t, healthyFake(), "").get("/").want(t, 200, "No topic grows by 0.50/s or more.")

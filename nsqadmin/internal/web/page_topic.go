@@ -76,14 +76,6 @@ func newTopicNode(n *clusterinfo.TopicOnNode, now time.Time) topicNode {
 	return row
 }
 
-type channelRow struct {
-	*clusterinfo.Channel
-	State    backend.Status
-	Pub, Fin float64
-	Growth   float64
-	P99      float64
-}
-
 var chartSpans = []string{"10m", "1h", "24h"}
 
 // chartSpan returns the time span of the charts that r requests.
@@ -149,22 +141,6 @@ var topicNodeColumns = []column[topicNode]{
 	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b topicNode) int { return cmp.Compare(len(a.Stats.Channels), len(b.Stats.Channels)) }},
 }
 
-var channelColumns = []column[channelRow]{
-	{Key: "name", Title: "Channel", compare: func(a, b channelRow) int { return strings.Compare(a.Name, b.Name) }},
-	{Key: "state", Title: "State", compare: func(a, b channelRow) int { return cmp.Compare(b.State.Level.Rank(), a.State.Level.Rank()) }},
-	{Key: "depth", Title: "Depth", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Depth, b.Depth) }},
-	{Key: "oldest", Title: "Oldest", Number: true, Help: "how long the oldest ready message has waited", compare: func(a, b channelRow) int { return cmp.Compare(a.Backlog().OldestAge, b.Backlog().OldestAge) }},
-	{Key: "size", Title: "Size", Number: true, Help: "size of the unfinished messages", compare: func(a, b channelRow) int { return cmp.Compare(a.Backlog().Bytes, b.Backlog().Bytes) }},
-	{Key: "in", Title: "In/s", Number: true, compare: func(a, b channelRow) int { return byFloat(a.Pub, b.Pub) }},
-	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b channelRow) int { return byFloat(a.Fin, b.Fin) }},
-	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.InFlight, b.InFlight) }},
-	{Key: "deferred", Title: "Deferred", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Deferred, b.Deferred) }},
-	{Key: "requeued", Title: "Requeued", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Requeued, b.Requeued) }},
-	{Key: "timedout", Title: "Timed out", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.TimedOut, b.TimedOut) }},
-	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b channelRow) int { return byFloat(a.P99, b.P99) }},
-	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b channelRow) int { return cmp.Compare(a.Clients, b.Clients) }},
-}
-
 func (p *Pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.view(r)
 	t, _, pg := p.find(r, v)
@@ -184,10 +160,10 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 	verdict := p.src.Verdict(v)
 	q := r.URL.Query()
 	data := &topicPage{Tab: tab, TopicHealth: &backend.TopicHealth{Topic: t}, Spans: chartSpans, Messages: m, DeadLetters: v.IsDeadLetterTopic(t.Name)}
-	if i, ok := slices.BinarySearchFunc(verdict.Topics, t.Name, func(j backend.TopicHealth, name string) int { return strings.Compare(j.Name, name) }); ok {
-		data.TopicHealth = &verdict.Topics[i]
+	if found := verdict.Topic(t.Name); found != nil {
+		data.TopicHealth = found
 	}
-	data.Pause = p.pauseOf(t.Name, "", t.Paused || t.PausedInRegistry, verdict.PausedAt(t.Name, ""))
+	data.Pause = p.pauseOf(t.Name, "", t.Paused || t.PausedInRegistry, data.PausedAt)
 	data.Pub, data.Fin, data.Growth, data.P99 = data.PublishRate, data.FinishRate, data.GrowthRate, p99(t.E2ELatency)
 	for _, n := range t.Nodes {
 		if n.Node.Stale() {
@@ -226,14 +202,8 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.Plots = p.plots(series.Key{Topic: t.Name}, length)
 		data.NodeHeads = sortTable(q, "nsort", "node", topicNodeColumns, data.Nodes)
 		data.Latency = newLatencies(t.E2ELatency, topicLatencies(t))
-		for _, c := range t.Channels {
-			k := series.Key{Topic: t.Name, Channel: c.Name}
-			data.Channels = append(data.Channels, channelRow{
-				Channel: c, State: verdict.ChannelStatus(t.Name, c.Name), Growth: backend.GrowthOf(p.src, k),
-				Pub: backend.RateOf(p.src, k, series.Published), Fin: backend.RateOf(p.src, k, series.Finished), P99: p99(c.E2ELatency),
-			})
-		}
-		data.ChannelHeads = sortTable(q, "sort", "name", channelColumns, data.Channels)
+		data.Channels = appendChannelRows(nil, v, data.TopicHealth)
+		data.ChannelHeads = sortTable(q, "sort", "name", topicChannelColumns, data.Channels)
 		data.List, data.Channels = partOf(q, data.Channels, func(c channelRow) []string { return []string{c.Name} })
 		data.Policies = appendQueuePolicy(nil, v, t.Name, "", t.Policy)
 		for _, c := range data.Channels {

@@ -9,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -22,21 +21,8 @@ import (
 )
 
 type topics struct {
-	Filter  string
-	Invalid string // why Filter is not a valid expression
-	Kind    string
-	Kinds   []kindCount
-	Heads   []heading
-	Rows    []topicLine
-	Total   int // topics that match the filter
-	All     int
-	Pages   []pageLink
-	Confirm *confirmation
-}
-
-type kindCount struct {
-	Key, Title string
-	Count      int
+	filteredList
+	Rows []topicLine
 }
 
 type topicLine struct {
@@ -48,12 +34,10 @@ type topicLine struct {
 const topicsPerPage = 50
 
 // topicFilters lists the topic filters of /topics.
-var topicFilters = []struct {
-	Key, Title string
-	is         func(*backend.TopicHealth) bool
-}{
+var topicFilters = []listFilter[*backend.TopicHealth]{
 	{"", "All", func(*backend.TopicHealth) bool { return true }},
 	{"attention", "Needs attention", func(t *backend.TopicHealth) bool { return t.HasProblem || t.Level.Rank() >= backend.Caution.Rank() }},
+	{"notes", "Notes", func(t *backend.TopicHealth) bool { return t.HasNote }},
 	{"backlog", "Backlog", func(t *backend.TopicHealth) bool { return t.HasBacklog }},
 	{"noconsumer", "No consumer", func(t *backend.TopicHealth) bool { return t.NoConsumer }},
 	{"paused", "Paused", func(t *backend.TopicHealth) bool { return t.SomePaused }},
@@ -65,11 +49,12 @@ var topicColumns = []column[*backend.TopicHealth]{
 	{Key: "name", Title: "Topic", compare: func(a, b *backend.TopicHealth) int { return strings.Compare(a.Name, b.Name) }},
 	{Key: "state", Title: "State", compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(b.Level.Rank(), a.Level.Rank()) }},
 	{Key: "depth", Title: "Depth", Line: "10 min", Number: true, Help: "queued messages, in memory and on disk", compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Total(), b.Total()) }},
+	{Key: "delay", Title: "Delay", Number: true, Help: delayHelp, compare: func(a, b *backend.TopicHealth) int { return a.Delay.Compare(b.Delay) }},
 	{Key: "pub", Title: "Pub/s", Line: "10 min", Number: true, compare: func(a, b *backend.TopicHealth) int { return byFloat(a.PublishRate, b.PublishRate) }},
 	{Key: "fin", Title: "Fin/s", Number: true, compare: func(a, b *backend.TopicHealth) int { return byFloat(a.FinishRate, b.FinishRate) }},
-	{Key: "inflight", Title: "In flight", Number: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.InFlight, b.InFlight) }},
-	{Key: "p99", Title: "p99", Number: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *backend.TopicHealth) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
-	{Key: "channels", Title: "Channels", Number: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
+	{Key: "inflight", Title: "In flight", Number: true, Minor: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.InFlight, b.InFlight) }},
+	{Key: "p99", Title: "p99", Number: true, Minor: true, Help: "99th percentile of the time from publish to finish; maximum across nsqds", compare: func(a, b *backend.TopicHealth) int { return byFloat(p99(a.E2ELatency), p99(b.E2ELatency)) }},
+	{Key: "channels", Title: "Channels", Number: true, Minor: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(len(a.Channels), len(b.Channels)) }},
 	{Key: "consumers", Title: "Consumers", Number: true, compare: func(a, b *backend.TopicHealth) int { return cmp.Compare(a.Clients, b.Clients) }},
 }
 
@@ -97,58 +82,19 @@ func p99(l *clusterinfo.LatencyStats) float64 {
 	return math.NaN()
 }
 
-// matcher returns a predicate for the text of a filter box: a case-insensitive substring, or a
-// regular expression between slashes.
-func matcher(filter string) (func(name string) bool, error) {
-	if len(filter) > 1 && filter[0] == '/' && filter[len(filter)-1] == '/' {
-		re, err := regexp.Compile(filter[1 : len(filter)-1])
-		if err != nil {
-			return nil, err
-		}
-		return re.MatchString, nil
-	}
-	want := strings.ToLower(filter)
-	return func(name string) bool { return strings.Contains(strings.ToLower(name), want) }, nil
-}
-
-// filterTopics returns the topics that match the name filter and the kind in q, and the number of
-// name matches for each kind. invalid is the error of an invalid filter.
-func filterTopics(w *backend.Verdict, q url.Values) (rows []*backend.TopicHealth, counts []kindCount, invalid string) {
-	counts = make([]kindCount, len(topicFilters))
-	current := 0
-	for i, k := range topicFilters {
-		counts[i] = kindCount{Key: k.Key, Title: k.Title}
-		if k.Key == q.Get("f") {
-			current = i
-		}
-	}
-	match, err := matcher(cutText(200, q.Get("q")))
-	if err != nil {
-		return nil, counts, err.Error()
-	}
+// filterTopics returns the topics that match the filters in q.
+func filterTopics(w *backend.Verdict, q url.Values) (filteredList, []*backend.TopicHealth) {
+	all := make([]*backend.TopicHealth, len(w.Topics))
 	for i := range w.Topics {
-		t := &w.Topics[i]
-		if !match(t.Name) {
-			continue
-		}
-		for j, k := range topicFilters {
-			if k.is(t) {
-				counts[j].Count++
-				if j == current {
-					rows = append(rows, t)
-				}
-			}
-		}
+		all[i] = &w.Topics[i]
 	}
-	return rows, counts, ""
+	return filterList(q, all, func(t *backend.TopicHealth) string { return t.Name }, topicFilters)
 }
 
 func (p *Pages) topics(w http.ResponseWriter, r *http.Request) (*page, error) {
-	v := p.src.View()
-	verdict := p.src.Verdict(v)
 	q := r.URL.Query()
-	rows, counts, invalid := filterTopics(verdict, q)
-	data := &topics{Filter: q.Get("q"), Invalid: invalid, Kind: q.Get("f"), Kinds: counts, Total: len(rows), All: len(v.Topics)}
+	list, rows := filterTopics(p.src.Verdict(p.src.View()), q)
+	data := &topics{filteredList: list}
 	data.Heads = sortTable(q, "sort", "name", topicColumns, rows)
 	switch q.Get("format") {
 	case "csv":
@@ -190,6 +136,7 @@ type exported struct {
 	Paused    bool     `json:"paused"`
 	Nodes     int      `json:"nodes"`
 	Stale     int      `json:"stale_nodes"`
+	Delay     *float64 `json:"delay_seconds"`
 }
 
 func export(t *backend.TopicHealth) exported {
@@ -199,8 +146,12 @@ func export(t *backend.TopicHealth) exported {
 		}
 		return &v
 	}
+	delay := math.NaN()
+	if d, ok := t.Delay.Value(); ok {
+		delay = d.Seconds()
+	}
 	return exported{t.Name, t.Word, t.Why, t.Total(), known(t.PublishRate), known(t.FinishRate), t.InFlight, known(p99(t.E2ELatency)),
-		len(t.Channels), t.Clients, t.SomePaused, len(t.Nodes), t.StaleNodes}
+		len(t.Channels), t.Clients, t.SomePaused, len(t.Nodes), t.StaleNodes, known(delay)}
 }
 
 // errSent reports that a handler has written the response itself.
@@ -231,7 +182,7 @@ func sendCSV(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	w.Header().Set("Content-Disposition", `attachment; filename="topics.csv"`)
 	c := csv.NewWriter(w)
 	c.Write([]string{"topic", "state", "reason", "depth", "published_per_second", "finished_per_second", "in_flight",
-		"p99_ns", "channels", "consumers", "paused", "nodes", "stale_nodes"})
+		"p99_ns", "channels", "consumers", "paused", "nodes", "stale_nodes", "delay_seconds"})
 	float := func(v *float64) string {
 		if v == nil {
 			return ""
@@ -240,9 +191,9 @@ func sendCSV(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	}
 	for _, t := range rows {
 		e := export(t)
-		c.Write([]string{cell(e.Topic), e.State, e.Reason, strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
+		c.Write([]string{cell(e.Topic), e.State, cell(e.Reason), strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
 			strconv.FormatInt(e.InFlight, 10), float(e.P99), strconv.Itoa(e.Channels), strconv.FormatInt(e.Consumers, 10),
-			strconv.FormatBool(e.Paused), strconv.Itoa(e.Nodes), strconv.Itoa(e.Stale)})
+			strconv.FormatBool(e.Paused), strconv.Itoa(e.Nodes), strconv.Itoa(e.Stale), float(e.Delay)})
 	}
 	c.Flush()
 	return errSent

@@ -40,7 +40,7 @@ type Source interface {
 	Peek(r *http.Request, topic string, count int, wait time.Duration) ([]*backend.PeekedMessage, error)
 	QueuedMessages(r *http.Request, q backend.QueuedQuery) (*backend.QueuedList, error)
 	QueuedBody(r *http.Request, q backend.QueuedQuery, id string) ([]byte, error)
-	DeadLetters(r *http.Request, d clusterinfo.DeadLetters, limit int) (*backend.DeadLetterList, error)
+	DeadLetters(r *http.Request, s backend.DeadLetterSelection, limit int) (*backend.DeadLetterList, error)
 }
 
 // Config holds the options that pages need.
@@ -89,6 +89,7 @@ func (p *Pages) Routes(mux chi.Router) {
 	both("/topics", p.topics, p.topicsAct)
 	both("/topics/{topic}", p.topic, p.topicAct)
 	both("/topics/{topic}/{channel}", p.channel, p.channelAct)
+	get("/channels", p.channels)
 	both("/policies", p.policies, p.policiesAct)
 	get("/nodes", p.nodes)
 	both("/nodes/{node}", p.node, p.nodeAct)
@@ -277,7 +278,7 @@ func (s scope) Ago(unix int64) template.HTML {
 	return template.HTML(`<span title="` + t.Format("2006-01-02 15:04:05") + ` UTC">` + format.Span(max(0, s.Now.Sub(t))) + `</span>`)
 }
 
-// maxProblemsListed limits the problems that are listed on the page of their subject.
+// maxProblemsListed limits the problems that are listed on the overview, and on the page of their subject.
 const maxProblemsListed = 8
 
 // Here returns the most severe problems, and Unlisted the number of remaining ones.

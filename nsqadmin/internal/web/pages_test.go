@@ -174,7 +174,7 @@ func TestUnresponsiveNSQDsShowTheAgeOfTheirStatistics(t *testing.T) {
 	s.get("/topics/slow/a").want(t, 200, "2 of 3 nsqds", "41 s ago")
 	s.get("/topics/stuck").want(t, 200, "no answer", "5,040", "0 of 1 nsqds")
 	s.get("/nodes").want(t, 200, "15,246", "41 s ago", "has not responded since it was first polled")
-	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not respond.", "View all 5 problems")
+	s.get("/").want(t, 200, "3 of 5 nsqds reporting", "nsqd 10.0.0.5:4151 is registered, but does not respond.", "View all 3 problems")
 	s.get("/topics").want(t, 200, "1 of 3 nsqds do not respond")
 
 	dead := newSite(t, deadFake(), "")
@@ -222,7 +222,7 @@ func TestPauseIsShownBesideTheName(t *testing.T) {
 	later := *s.v
 	later.At = later.At.Add(time.Second)
 	s.v = &later
-	if got := s.get("/topics/orders/search").text(); !strings.Contains(got, "search paused 636 messages queued Unpause") {
+	if got := s.get("/topics/orders/search").text(); !strings.Contains(got, "search paused 636 messages queued Browse queued messages Unpause") {
 		t.Errorf("want a pause without a user in: %s", got)
 	}
 }
@@ -466,7 +466,7 @@ func TestDaemonProblemsAreListedBeforeTopicProblems(t *testing.T) {
 	*m = clusterinfo.Member{ID: "n3", Role: "unreachable", Voter: true}
 	f.v.Lookupds[0].Cluster.FailureTolerance = 0
 	var got []string
-	for _, p := range f.Verdict(f.v).Problems {
+	for _, p := range slices.Concat(f.Verdict(f.v).Problems, f.Verdict(f.v).Notes) {
 		got = append(got, string(p.Level)+" "+p.What)
 	}
 	want := []string{
@@ -508,7 +508,7 @@ func BenchmarkPages(b *testing.B) {
 	mux := chi.NewMux()
 	p.Routes(mux)
 	node := "/nodes/" + f.v.Nodes[0].Address
-	for _, path := range []string{"/", "/topics", "/topics?sort=-pub&q=topic", "/topics/topic.00001", "/topics/topic.00001/a", "/nodes", node, "/cluster", "/lookup", "/counter"} {
+	for _, path := range []string{"/", "/topics", "/topics?sort=-pub&q=topic", "/channels", "/channels?sort=-depth&q=topic", "/topics/topic.00001", "/topics/topic.00001/a", "/nodes", node, "/cluster", "/lookup", "/counter"} {
 		run := func(b *testing.B, fresh bool) {
 			for b.Loop() {
 				if fresh {

@@ -183,7 +183,7 @@ func TestHTMLFaultsAreDetected(t *testing.T) {
 
 // allPaths returns the path of each kind of page, including the pages of the objects in f.
 func allPaths(f *fake) []string {
-	paths := []string{"/", "/topics", "/topics?q=o&f=paused&sort=-depth&page=2", "/topics?q=/(/", "/nodes", "/nodes?sort=-depth", "/cluster", "/lookup", "/counter",
+	paths := []string{"/", "/topics", "/topics?q=o&f=paused&sort=-depth&page=2", "/topics?q=/(/", "/channels", "/channels?q=o&f=paused&sort=policy&page=2", "/channels?q=/(/", "/nodes", "/nodes?sort=-depth", "/cluster", "/lookup", "/counter",
 		"/policies", "/policies?q=/(/", "/policies?edit=1", "/policies?edit=1&topic=orders&channel=billing",
 		"/activity", "/activity?kind=leader&q=n2", "/config", "/nowhere", "/topics/absent", "/topics/orders/absent", "/nodes/absent:1"}
 	for _, t := range f.v.Topics[:min(len(f.v.Topics), 8)] {

@@ -15,13 +15,19 @@ type column[T any] struct {
 	Help       string
 	Line       string           // time span of the column's sparkline, such as "10 min"; "": none
 	Number     bool             // right-aligned, and sorted in descending order on the first click
+	Minor      bool             // omitted on narrow screens
 	compare    func(a, b T) int // nil: not sortable
+}
+
+// withoutColumns returns the columns that have none of the keys.
+func withoutColumns[T any](columns []column[T], keys ...string) []column[T] {
+	return filter(columns, func(c column[T]) bool { return !slices.Contains(keys, c.Key) })
 }
 
 // A heading is the header cell of a column.
 type heading struct {
 	Title, Help, Line string
-	Number            bool
+	Number, Minor     bool
 	Link              string // sorts by it; "": not sortable
 	Sorted            string // "ascending", "descending" or "": aria-sort
 }
@@ -38,7 +44,7 @@ func sortTable[T any](q url.Values, name, standard string, columns []column[T], 
 	key, down := strings.CutPrefix(want, "-")
 	heads := make([]heading, 0, len(columns))
 	for _, c := range columns {
-		h := heading{Title: c.Title, Help: c.Help, Line: c.Line, Number: c.Number}
+		h := heading{Title: c.Title, Help: c.Help, Line: c.Line, Number: c.Number, Minor: c.Minor}
 		if c.compare != nil {
 			next := c.Key
 			if c.Number {

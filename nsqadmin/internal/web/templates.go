@@ -59,7 +59,6 @@ var functions = template.FuncMap{
 	"cut":      cutText,
 	"code":     withCode,
 	"check":    checkStatus,
-	"oldest":   oldestAge,
 	"bytes":    backlogSize,
 	"settings": policySettings,
 }
@@ -175,17 +174,6 @@ func withCode(text string) template.HTML {
 		parts[i] = "<code>" + parts[i] + "</code>"
 	}
 	return template.HTML(strings.Join(parts, ""))
-}
-
-// oldestAge formats the age of the oldest ready message of a backlog.
-func oldestAge(b clusterinfo.Backlog) string {
-	switch {
-	case !b.Known:
-		return format.Unknown
-	case b.OldestAge < time.Second:
-		return "0 s"
-	}
-	return format.Span(b.OldestAge.Round(time.Second))
 }
 
 // backlogSize formats the size of a backlog.

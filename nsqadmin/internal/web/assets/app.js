@@ -330,7 +330,7 @@ function point() {
 
 // Keys look and move. None changes anything: somebody may type where no box has the focus.
 
-const places = { o: '/', t: '/topics', n: '/nodes', c: '/cluster', l: '/lookup', a: '/activity' }
+const places = { o: '/', t: '/topics', h: '/channels', n: '/nodes', c: '/cluster', l: '/lookup', a: '/activity' }
 let going = 0
 
 $('#help').onclick = () => $('#keys').showModal()
