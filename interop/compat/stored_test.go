@@ -337,9 +337,10 @@ type storedQueues struct {
 	Due    time.Time // when all deferred messages are due
 	Topics map[string]storedMessages
 
-	Crashes      int               // the count in nsqd.crashes.json; 0 skips the check
-	Full         []string          // topics whose policy rejects the next publish
-	DeadLettered *storedDeadLetter `json:"dead_lettered"`
+	Crashes      int                    // the count in nsqd.crashes.json; 0 skips the check
+	Full         []string               // topics whose policy rejects the next publish
+	DeadLettered *storedDeadLetter      `json:"dead_lettered"`
+	DeadLetters  *storedDeadLetterTopic `json:"dead_letters"`
 }
 
 // A storedDeadLetter is a channel whose policy moves a message after one failed attempt.
@@ -364,6 +365,9 @@ type storedMessages struct {
 func (want *storedQueues) open(t *testing.T, unpack func(*testing.T) string, policies storedPolicies) {
 	if policies != nil {
 		t.Run("policies", func(t *testing.T) { want.enforce(t, unpack(t), policies) })
+	}
+	if dead := want.DeadLetters; dead != nil {
+		dead.open(t, unpack, want.Topics[dead.Topic].Messages)
 	}
 	if want.Crashes > 0 {
 		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, unpack(t)) })

@@ -1,0 +1,124 @@
+//go:build long
+
+package compat
+
+import (
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// deadLetterRound is the number of messages that one call of makeDeadLetters publishes.
+const deadLetterRound = 200
+
+// startWithDeadLetters starts a primary and its replica of version 0.5.0, whose channel orders/live gives
+// up a message after one attempt. It upgrades the nsqlookupds once the primary has dead letters.
+func startWithDeadLetters(t *testing.T) (c *mixedCluster, primary, replica *mixedNSQD) {
+	c = startMixedAt(t, lastWithRevision0, []string{"--copies=2", "--copies-required=2"}, []string{"--copies=1"})
+	primary, replica = c.nsqds[0], c.nsqds[1]
+	c.lookupds.WaitHealthy()
+	c.lookupds.MustNSQCtl("policy set orders --channel=live --max-attempts=1 --dead-letter-topic=orders.dead --yes --timeout=30s")
+	c.lookupds.AwaitPolicies(primary.NSQD, replica.NSQD)
+	c.makeDeadLetters(primary, "before")
+	c.upgradeLookupds()
+	return c, primary, replica
+}
+
+// makeDeadLetters publishes messages to the only nsqd that has any, and requeues them in the channel "live".
+func (c *mixedCluster) makeDeadLetters(d *mixedNSQD, name string) {
+	c.t.Helper()
+	c.awaitReplicated()
+	c.mustPublish(d, name, deadLetterRound)
+	conn, err := harness.DialV2(d.TCP)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.Do("SUB orders live\n"); err != nil {
+		c.t.Fatal(err)
+	}
+	io.WriteString(conn, "RDY 50\n") // an error also fails the next read
+	for requeued := 0; requeued < deadLetterRound; {
+		f, err := conn.Next(harness.ReadyTimeout)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		if _, _, id, _, err := f.Message(); err == nil {
+			io.WriteString(conn, "REQ "+id+" 0\n")
+			requeued++
+		}
+	}
+	d.AwaitQueue("orders/live", "is empty", func(q harness.Queue) bool { return q.Unfinished() == 0 })
+	d.AwaitQueue("orders.dead", "has the dead letters", func(q harness.Queue) bool { return q.Depth == len(c.acked) })
+}
+
+// wantRedriven checks the origins of the dead letters on an upgraded nsqd, and returns them to the channel
+// "live". Both channels must then deliver each acknowledged message once.
+func (c *mixedCluster) wantRedriven(d *mixedNSQD, sources map[string]int) {
+	c.t.Helper()
+	if got := sourcesOf(c.t, d.NSQD, "orders.dead"); !maps.Equal(got, sources) {
+		c.t.Errorf("the sources of the dead letters are %v, want %v", got, sources)
+	}
+	for _, topic := range []string{"orders", "orders.dead"} {
+		harness.Eventually(c.t, harness.ReadyTimeout, "only the running nsqd has "+topic, harness.Listed(harness.HTTPAddrs(c.lookupds.Nodes), topic, d.HTTP))
+	}
+	c.lookupds.MustNSQCtl("redrive orders.dead --to=orders --channel=live --yes --timeout=30s")
+	c.consume("live")
+	c.wantAll("live", 0)
+	c.wantBacklogOnce()
+}
+
+// Dead letters fail over between versions. They keep their origins only if both nsqds are upgraded.
+func TestReplicationUpgradeFrom050KeepsDeadLetters(t *testing.T) {
+	for name, tt := range map[string]struct {
+		primary, replica bool // which are upgraded before the failover
+		sources          map[string]int
+	}{
+		"new primary, old replica": {true, false, map[string]int{"unknown": 2 * deadLetterRound}},
+		"old primary, new replica": {false, true, map[string]int{"unknown": 2 * deadLetterRound}},
+		"both upgraded":            {true, true, map[string]int{"unknown": deadLetterRound, "orders/live": deadLetterRound}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, primary, replica := startWithDeadLetters(t)
+			if tt.replica {
+				replica.upgrade()
+				replica.await("serves its primary", servesOne)
+			}
+			if tt.primary {
+				primary.upgrade()
+			}
+			c.makeDeadLetters(primary, "after")
+			c.destroy(primary)
+			replica.upgrade()
+			c.wantRedriven(replica, tt.sources)
+		})
+	}
+}
+
+// Version 0.5.0 cannot read a copy that has held origins. The primary still has every message, and replicates
+// them again after the step in the upgrade notes.
+func TestReplicationUpgradeRollbackOfAReplicaWithOrigins(t *testing.T) {
+	c, primary, replica := startWithDeadLetters(t)
+	replica.upgrade()
+	primary.upgrade()
+	c.makeDeadLetters(primary, "after")
+	replica.restart(c.oldNSQD)
+	primary.await("cannot use the copy", func(s copiesStatus) bool { return strings.Contains(s.Own.Problem, "written by a later version") })
+	primary.AwaitQueue("orders.dead", "has all dead letters", func(q harness.Queue) bool { return q.Depth == 2*deadLetterRound })
+	primary.AwaitOrders(2*deadLetterRound, "backlog")
+
+	replica.MustStop()
+	if err := os.RemoveAll(filepath.Join(replica.data, "replicas")); err != nil {
+		t.Fatal(err)
+	}
+	replica.restart(c.oldNSQD)
+	c.makeDeadLetters(primary, "rolled back")
+	c.destroy(primary)
+	replica.upgrade()
+	c.wantRedriven(replica, map[string]int{"unknown": 3 * deadLetterRound})
+}
