@@ -22,6 +22,7 @@ type enforcement struct {
 	rejecting    []string // addresses of the nsqds
 	rejections   int64    // messages in their latest bursts
 	rejectingFor time.Duration
+	full         bool // on one of those nsqds, not only oversized publishes were rejected
 	copyRejects  bool // the channel is a copy from the registry on one of those nsqds
 
 	blocked    []string // addresses of the nsqds
@@ -61,6 +62,7 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	e.dropped.add(s.Dropped, now)
 	if progress.Rejecting(s, now) {
 		e.rejecting, e.rejections = append(e.rejecting, n.Address), e.rejections+int64(s.Rejected.Burst)
+		e.full = e.full || s.Full || !s.Oversized.Recent(now) || s.Oversized.Burst < s.Rejected.Burst
 		if s.Rejected.Total > 0 {
 			e.rejectingFor = max(e.rejectingFor, elapsed(s.Rejected.Since, now))
 		}
@@ -113,15 +115,19 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		l.add(p)
 	}
 	if e.rejecting != nil {
-		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
+		word, why := "full", fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
+		if !e.full {
+			word, why = "rejecting", fmt.Sprintf("a message or batch alone exceeded %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
+			do = "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."
+		}
 		if e.rejections > 0 {
 			why += "; " + format.Count(e.rejections, "message") + " rejected"
 		}
-		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
 		if e.copyRejects {
 			do += " " + stopCopying
 		}
-		report("full", Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
+		report(word, Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
 			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do})
 	}
 	if e.blocked != nil {

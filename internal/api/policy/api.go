@@ -26,6 +26,9 @@ type Status struct {
 	Dropped      Counter `json:"dropped,omitzero"`       // discarded by DropOldest
 	Rejected     Counter `json:"rejected,omitzero"`      // messages in refused publishes
 
+	// Oversized is the part of Rejected that even an empty queue would have refused.
+	Oversized Counter `json:"oversized,omitzero"`
+
 	// ExpiredMoved is the part of Expired that was moved to the dead-letter topic.
 	ExpiredMoved uint64 `json:"expired_moved,omitempty"`
 

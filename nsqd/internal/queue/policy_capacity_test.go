@@ -94,7 +94,7 @@ func TestOversizedMessageIsRefusedAndEvictsNothing(t *testing.T) {
 			kept := l.publishEach("t", 0, 10)
 			l.Dial(testkit.NonfatalErrors, testkit.Pub("t", strings.Repeat("x", 471)), testkit.Pub("u", "m")).Want("OK",
 				"E_PUB_FAILED PUB failed publish exceeds the queue limit: a message of 501 bytes with its header exceeds max-bytes 500 of policy t on channel t/c; publish smaller messages or raise the limit", "OK")
-			if s := l.status("t", "c"); s.Full || s.Rejected.Total != 1 {
+			if s := l.status("t", "c"); s.Full || s.Rejected.Total != 1 || s.Oversized != s.Rejected {
 				t.Errorf("%s: the status is %+v, want one rejected message and a queue that is not full", overflow, s)
 			}
 			l.wantBodies("t", "c", kept...)

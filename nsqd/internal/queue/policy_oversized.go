@@ -21,7 +21,7 @@ func (e *enforcer) oversizedCause(size int64) string {
 	return fmt.Sprintf("a message of %d bytes with its header exceeds max-bytes %d", size, e.currentPolicy().MaxBytes)
 }
 
-// beforeOversized returns the bodies of a move up to the first one that is oversized for a destination. The
+// beforeOversized returns the bodies of a move that precede the first oversized message. The
 // error wraps ErrExceedsLimit if none of the bodies can move. channels is nil for the topic itself. No mutex
 // is held.
 func (d destination) beforeOversized(channels []*Channel, bodies [][]byte) ([][]byte, error) {
