@@ -63,6 +63,7 @@ spec:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor # a tainted node would count as empty, and limit the others to one member
           labelSelector:
             matchLabels: {app: nsqlookupd}
       terminationGracePeriodSeconds: 60
