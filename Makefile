@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short deploy-test install package help clean
+.PHONY: run build test race stress simulate vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -173,6 +173,10 @@ fuzz-short: ## run each fuzz target for FUZZTIME
 			[ $$status -eq 0 ] || exit 1; \
 		done; \
 	done
+
+# deploy-test runs TestPods, which needs Docker. -count=1: the test cache does not notice a changed chart.
+manifests: ## lint and render the Helm chart, compare it with the Kustomize files, and run its pods as processes (needs kubectl)
+	CGO_ENABLED=0 go test -C deploy/kubernetes/check $(TESTFLAGS) -trimpath -count=1 -vet=off -timeout 15m -skip '^TestPods' .
 
 deploy-test: ## test the units, images, manifests and packages (most checks need a Docker Engine)
 	deploy/test.sh || [ $$? -eq 77 ]

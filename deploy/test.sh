@@ -29,7 +29,7 @@ fi
 
 # --- the Kubernetes manifests --------------------------------------------------
 
-output=$(timeout 300 go test -C kubernetes/check -count=1 -v -run '^Test(Manifests|Rollout)' . 2>&1) || die "the manifests: $output"
+output=$(timeout 600 go test -C kubernetes/check -count=1 -v -run '^Test(Manifests|Rollout)' . 2>&1) || die "the manifests: $output"
 [[ $output != *"--- SKIP"* ]] || die "a test of the manifests was skipped; the rollout test needs kubectl: $output"
 say "ok: the manifests follow the schema, and a rollout keeps the quorum"
 
@@ -146,7 +146,7 @@ docker/test.sh "$NSQRAFT_IMAGE" "$compat_image"
 docker/test-alpine.sh "$compat_image"
 
 say "running the pods of the Kubernetes manifests"
-output=$(timeout 480 go test -C kubernetes/check -count=1 -timeout 7m -v -run '^TestPods' . 2>&1) || die "TestPods: $output"
+output=$(timeout 780 go test -C kubernetes/check -count=1 -timeout 12m -v -run '^TestPods' . 2>&1) || die "TestPods: $output"
 [[ $output == *"--- PASS: TestPods"* && $output != *"--- SKIP"* ]] || die "TestPods did not run: $output"
 say "ok: the pods form a cluster, restart at new addresses, scale, require TLS and lose no message"
 

@@ -28,6 +28,7 @@ jobs:
           - { name: test, stages: gofmt test, root: false }
           - { name: lint, stages: vet lint, root: false }
           - { name: govulncheck, stages: vulncheck, root: false }
+          - { name: manifests, stages: manifests, root: false } # the runner has kubectl
           - { name: drill, stages: drill selftest, root: false }
           - { name: privileged, stages: privileged, root: true }
           - { name: generate, stages: generate, root: true }

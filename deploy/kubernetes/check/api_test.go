@@ -31,7 +31,13 @@ func newAPI(t *testing.T, at netip.Addr) *api {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
-		json.NewEncoder(w).Encode(a.sets[r.PathValue("name")])
+		for _, set := range a.sets {
+			if set.Name == r.PathValue("name") {
+				json.NewEncoder(w).Encode(set)
+				return
+			}
+		}
+		w.WriteHeader(http.StatusNotFound)
 	})
 	server := httptest.NewUnstartedServer(mux)
 	server.Listener.Close()

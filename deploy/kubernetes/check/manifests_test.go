@@ -29,7 +29,30 @@ import (
 // oldest is the oldest Kubernetes version that the manifests support.
 const oldest = "1.30"
 
-// manifests holds the objects that kubectl apply would send, by kind and name.
+// A form is one of the two ways to deploy.
+type form struct {
+	name   string
+	prefix string // of the objects' names
+	build  func(t *testing.T, components ...string) []*resource.Resource
+}
+
+var (
+	kustomization = form{"kustomize", "", build}
+	chart         = form{"helm", release + "-", renderComponents}
+)
+
+func eachForm(t *testing.T, test func(*testing.T, form)) {
+	for _, f := range []form{kustomization, chart} {
+		t.Run(f.name, func(t *testing.T) { test(t, f) })
+	}
+}
+
+func (f form) manifests(t *testing.T, components ...string) *manifests {
+	t.Helper()
+	return decode(t, f.prefix, f.build(t, components...))
+}
+
+// manifests holds the objects that kubectl apply would send, by kind and by name without the prefix.
 type manifests struct {
 	services     map[string]*corev1.Service
 	statefulSets map[string]*appsv1.StatefulSet
@@ -37,6 +60,10 @@ type manifests struct {
 	budgets      map[string]*policyv1.PodDisruptionBudget
 	policies     map[string]*networkingv1.NetworkPolicy
 	roles        map[string]*rbacv1.Role
+	bindings     map[string]*rbacv1.RoleBinding
+	configMaps   map[string]*corev1.ConfigMap
+	monitors     map[string]*serviceMonitor
+	rules        map[string]*prometheusRule
 }
 
 // build returns the output of Kustomize after uncommenting components in kustomization.yaml.
@@ -69,16 +96,17 @@ func kustomize(t *testing.T, files filesys.FileSystem, dir string) []*resource.R
 }
 
 // decode parses the objects. It rejects unknown and duplicate fields.
-func decode(t *testing.T, all []*resource.Resource) *manifests {
+func decode(t *testing.T, prefix string, all []*resource.Resource) *manifests {
 	t.Helper()
 	m := &manifests{
 		map[string]*corev1.Service{}, map[string]*appsv1.StatefulSet{}, map[string]*appsv1.Deployment{},
 		map[string]*policyv1.PodDisruptionBudget{}, map[string]*networkingv1.NetworkPolicy{},
-		map[string]*rbacv1.Role{},
+		map[string]*rbacv1.Role{}, map[string]*rbacv1.RoleBinding{}, map[string]*corev1.ConfigMap{},
+		map[string]*serviceMonitor{}, map[string]*prometheusRule{},
 	}
 	for _, r := range all {
 		var err error
-		switch name := r.GetName(); r.GetKind() {
+		switch name := strings.TrimPrefix(r.GetName(), prefix); r.GetKind() {
 		case "Service":
 			m.services[name], err = decodeStrict[corev1.Service](r)
 		case "StatefulSet":
@@ -92,7 +120,13 @@ func decode(t *testing.T, all []*resource.Resource) *manifests {
 		case "Role":
 			m.roles[name], err = decodeStrict[rbacv1.Role](r)
 		case "RoleBinding":
-			_, err = decodeStrict[rbacv1.RoleBinding](r)
+			m.bindings[name], err = decodeStrict[rbacv1.RoleBinding](r)
+		case "ConfigMap":
+			m.configMaps[name], err = decodeStrict[corev1.ConfigMap](r)
+		case "ServiceMonitor":
+			m.monitors[name], err = decodeStrict[serviceMonitor](r)
+		case "PrometheusRule":
+			m.rules[name], err = decodeStrict[prometheusRule](r)
 		case "ServiceAccount":
 			_, err = decodeStrict[corev1.ServiceAccount](r)
 		default:
@@ -107,24 +141,37 @@ func decode(t *testing.T, all []*resource.Resource) *manifests {
 
 func decodeStrict[T any](r *resource.Resource) (*T, error) {
 	object := new(T)
-	return object, yaml.UnmarshalStrict([]byte(r.MustYaml()), object)
+	text, err := r.MarshalJSON() // package yaml would convert a number to the string that a field requires
+	if err == nil {
+		err = errors.Join(yaml.UnmarshalStrict([]byte(r.MustYaml()), new(T)), json.Unmarshal(text, object))
+	}
+	return object, err
 }
 
+var componentSets = [][]string{nil, {"copies"}, {"tls"}, {"copies", "tls"}}
+
 func TestManifestsFollowTheSchema(t *testing.T) {
-	schemas := schemaDirectory(t)
-	for _, components := range [][]string{nil, {"copies"}, {"tls"}, {"copies", "tls"}} {
-		all := build(t, components...)
-		decode(t, all)
-		for _, r := range all {
-			if err := validate(schemas, r); err != nil {
-				t.Errorf("%s %s with components %q: %v", r.GetKind(), r.GetName(), components, err)
+	eachForm(t, func(t *testing.T, f form) {
+		schemas := newSchemas(t)
+		for _, components := range componentSets {
+			all := f.build(t, components...)
+			decode(t, f.prefix, all)
+			for _, r := range all {
+				if err := schemas.validate(r); err != nil {
+					t.Errorf("%s %s with components %q: %v", r.GetKind(), r.GetName(), components, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestManifestsSelectTheirPods(t *testing.T) {
-	m := decode(t, build(t))
+	eachForm(t, func(t *testing.T, f form) { checkSelectors(t, f.manifests(t)) })
+}
+
+// checkSelectors checks the selectors of the workloads, their budgets and the network policy.
+func checkSelectors(t *testing.T, m *manifests) {
+	t.Helper()
 	pods := map[string]map[string]string{}
 	for name, s := range m.statefulSets {
 		pods[name] = s.Spec.Template.Labels
@@ -158,11 +205,27 @@ func TestManifestsSelectTheirPods(t *testing.T) {
 
 // A pod's host name differs from that of other pods on its node, so it is not a failure domain.
 func TestManifestsUseTheNodeAsFailureDomain(t *testing.T) {
-	set := decode(t, build(t, "copies")).statefulSets["nsqd"]
-	p := &pod{cluster: &cluster{t: t, api: new(api)}, name: "nsqd-0", template: set.Spec.Template}
-	if args := p.program(); !slices.Contains(args, "--failure-domain=node-of-nsqd-0") {
-		t.Errorf("nsqd does not get its node's name: %q", args)
-	}
+	eachForm(t, func(t *testing.T, f form) {
+		set := f.manifests(t, "copies").statefulSets["nsqd"]
+		p := &pod{cluster: &cluster{t: t, api: new(api)}, name: "nsqd-0", template: set.Spec.Template}
+		if args := p.program(); !slices.Contains(args, "--failure-domain=node-of-nsqd-0") {
+			t.Errorf("nsqd does not get its node's name: %q", args)
+		}
+	})
+}
+
+// By default, the scheduler counts a tainted node, such as the control plane, as a node without pods.
+// A mandatory spread then allows only one pod on each worker, and further pods stay pending.
+func TestManifestsSpreadOnlyOverUsableNodes(t *testing.T) {
+	eachForm(t, func(t *testing.T, f form) {
+		for name, set := range f.manifests(t).statefulSets {
+			for _, c := range set.Spec.Template.Spec.TopologySpreadConstraints {
+				if c.WhenUnsatisfiable == corev1.DoNotSchedule && (c.NodeTaintsPolicy == nil || *c.NodeTaintsPolicy != corev1.NodeInclusionPolicyHonor) {
+					t.Errorf("the spread of %s counts tainted nodes", name)
+				}
+			}
+		}
+	})
 }
 
 func selects(t *testing.T, selector *metav1.LabelSelector, of map[string]string) bool {
@@ -182,9 +245,15 @@ func allows(t *testing.T, policy *networkingv1.NetworkPolicy, from map[string]st
 	})
 }
 
-// schemaDirectory returns the directory of the API's OpenAPI schemas. They are part of the module
-// kubectl-validate, whose program would take minutes to compile.
-func schemaDirectory(t *testing.T) string {
+// schemas validates objects against the API's OpenAPI schemas.
+type schemas struct {
+	dir      string
+	compiler *jsonschema.Compiler // caches the compiled schemas
+}
+
+// newSchemas finds the schemas. They are part of the module kubectl-validate, whose program would
+// take minutes to compile.
+func newSchemas(t *testing.T) schemas {
 	t.Helper()
 	const module = "sigs.k8s.io/kubectl-validate"
 	out, err := exec.Command("go", "mod", "download", "-json", module).Output()
@@ -195,18 +264,18 @@ func schemaDirectory(t *testing.T) string {
 	if err != nil {
 		t.Fatalf("go mod download %s: %v: %s", module, err, out)
 	}
-	return filepath.Join(downloaded.Dir, "pkg", "openapiclient", "builtins", oldest)
+	return schemas{filepath.Join(downloaded.Dir, "pkg", "openapiclient", "builtins", oldest), jsonschema.NewCompiler()}
 }
 
 // validate checks r against the schema of its kind.
-func validate(schemas string, r *resource.Resource) error {
+func (s schemas) validate(r *resource.Resource) error {
 	gvk := r.GetGvk()
-	file, group := filepath.Join(schemas, "apis", gvk.Group, gvk.Version+".json"), gvk.Group
+	file, group := filepath.Join(s.dir, "apis", gvk.Group, gvk.Version+".json"), gvk.Group
 	if group == "" {
-		file, group = filepath.Join(schemas, "api", gvk.Version+".json"), "core"
+		file, group = filepath.Join(s.dir, "api", gvk.Version+".json"), "core"
 	}
 	group, _, _ = strings.Cut(group, ".") // networking.k8s.io
-	schema, err := jsonschema.NewCompiler().Compile(fmt.Sprintf("%s#/components/schemas/io.k8s.api.%s.%s.%s", file, group, gvk.Version, gvk.Kind))
+	schema, err := s.compiler.Compile(fmt.Sprintf("%s#/components/schemas/io.k8s.api.%s.%s.%s", file, group, gvk.Version, gvk.Kind))
 	if err != nil {
 		return err
 	}

@@ -127,6 +127,7 @@ func (c *cluster) add(name, subdomain string, template corev1.PodTemplateSpec) *
 
 func (p *pod) container() string          { return p.id + "-" + p.name }
 func (p *pod) volume(claim string) string { return p.container() + "-" + claim }
+func (p *pod) host() string               { return p.name + "." + p.subdomain + "." + namespace + ".svc" }
 func (p *pod) running() bool              { return p.address != "" }
 func (p *pod) spec() *corev1.Container    { return &p.template.Spec.Containers[0] }
 func (p *pod) selectedBy(s *corev1.Service) bool {
@@ -203,18 +204,26 @@ func (p *pod) privileges() []string {
 
 // program returns the arguments of docker run for the pod's environment and expanded command.
 func (p *pod) program() (args []string) {
+	env, command := p.expand()
+	for _, e := range append(env, "KUBERNETES_SERVICE_HOST="+p.api.host, "KUBERNETES_SERVICE_PORT="+p.api.port) {
+		args = append(args, "--env", e)
+	}
+	return slices.Concat(args, []string{"--entrypoint", command[0], p.image}, command[1:])
+}
+
+// expand returns the pod's environment, and its command with the variables replaced.
+func (p *pod) expand() (env, command []string) {
 	s := p.spec()
 	var variables []string // pairs of a reference and its value
 	for _, e := range s.Env {
 		value := p.value(e)
-		args = append(args, "--env", e.Name+"="+value)
+		env = append(env, e.Name+"="+value)
 		variables = append(variables, "$("+e.Name+")", value)
 	}
-	args = append(args, "--env", "KUBERNETES_SERVICE_HOST="+p.api.host, "--env", "KUBERNETES_SERVICE_PORT="+p.api.port, "--entrypoint", s.Command[0], p.image)
-	for _, a := range slices.Concat(s.Command[1:], s.Args) {
-		args = append(args, strings.NewReplacer(variables...).Replace(a))
+	for _, a := range slices.Concat(s.Command, s.Args) {
+		command = append(command, strings.NewReplacer(variables...).Replace(a))
 	}
-	return args
+	return env, command
 }
 
 func (p *pod) value(e corev1.EnvVar) string {

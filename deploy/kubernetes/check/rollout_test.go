@@ -133,7 +133,11 @@ func TestRolloutKeepsTheQuorum(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not installed")
 	}
-	m := decode(t, build(t))
+	eachForm(t, testRollout)
+}
+
+func testRollout(t *testing.T, f form) {
+	m := f.manifests(t)
 	set := m.statefulSets["nsqlookupd"]
 	if set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType {
 		t.Fatal("the StatefulSet controller would replace members without regard to the disruption budget")
@@ -159,7 +163,10 @@ func TestRolloutKeepsTheQuorum(t *testing.T) {
 			}
 			server := httptest.NewServer(api.handler())
 			script := exec.CommandContext(t.Context(), "../rollout.sh", "--server="+server.URL, "--kubeconfig="+os.DevNull, "--cache-dir="+t.TempDir())
-			script.Env = append(os.Environ(), "NAMESPACE=nsq", "TIMEOUT=120")
+			script.Env = append(os.Environ(), "NAMESPACE=nsq", "STATEFULSET=", "TIMEOUT=120")
+			if f.prefix != "" {
+				script.Env = append(script.Env, "STATEFULSET="+set.Name)
+			}
 			if tt.failure != "" {
 				script.Env = append(script.Env, "TIMEOUT=3")
 			}

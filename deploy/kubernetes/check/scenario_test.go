@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,8 +14,10 @@ import (
 
 // TestPods runs a cluster through restarts, quorum loss and scaling. A consumer runs throughout,
 // and must receive every message.
-func TestPods(t *testing.T) {
-	s := newScenario(t, "copies")
+func TestPods(t *testing.T) { eachForm(t, testPods) }
+
+func testPods(t *testing.T, f form) {
+	s := newScenario(t, f, "copies")
 	consumer := s.admin.template.DeepCopy() // it has the addresses of the nsqlookupds
 	consumer.Labels = nil
 	consumer.Spec.Containers[0].Command = []string{"/nsq_tail", "--topic=orders", "--channel=archive", "--consumer-opt=lookupd_poll_interval,1s"}
@@ -44,7 +45,7 @@ func TestPods(t *testing.T) {
 
 // TestPodsWithoutComponents checks the default manifests.
 func TestPodsWithoutComponents(t *testing.T) {
-	s := newScenario(t)
+	s := newScenario(t, kustomization)
 	s.startAll()
 	s.sidecarInAnotherNamespace()
 	s.browse(s.nsqds[0])
@@ -66,18 +67,22 @@ func TestPodsWithoutComponents(t *testing.T) {
 // A scenario is a cluster and the messages that were published to it.
 type scenario struct {
 	*cluster
+	form            form
 	lookupds, nsqds []*pod
 	admin, consumer *pod
 	published       []string
 }
 
 // newScenario creates the pods of the manifests with the given components, without starting them.
-func newScenario(t *testing.T, components ...string) *scenario {
-	m := decode(t, build(t, components...))
-	c := newCluster(t, m.services)
+func newScenario(t *testing.T, f form, components ...string) *scenario {
+	m := f.manifests(t, components...)
+	return scenarioIn(newCluster(t, m.services), f, m)
+}
+
+func scenarioIn(c *cluster, f form, m *manifests) *scenario {
 	c.api.sets = m.statefulSets
 	return &scenario{
-		cluster: c, lookupds: c.replicas(m.statefulSets["nsqlookupd"]), nsqds: c.replicas(m.statefulSets["nsqd"]),
+		cluster: c, form: f, lookupds: c.replicas(m.statefulSets["nsqlookupd"]), nsqds: c.replicas(m.statefulSets["nsqd"]),
 		admin: c.add("nsqadmin", "", m.deployments["nsqadmin"].Spec.Template),
 	}
 }
@@ -110,7 +115,7 @@ func (s *scenario) browse(p *pod) {
 // drainFromAdmin checks that nsqadmin can drain p, which then exits.
 func (s *scenario) drainFromAdmin(p *pod) {
 	s.t.Helper()
-	if _, err := s.admin.send("POST", "/api/nodes/"+p.name+".nsqd."+namespace+".svc:4151", `{"action":"drain"}`); err != nil {
+	if _, err := s.admin.send("POST", "/api/nodes/"+p.host()+":4151", `{"action":"drain"}`); err != nil {
 		s.t.Fatal(err)
 	}
 	if code := s.docker("wait", p.container()); code != "0" {
@@ -174,7 +179,7 @@ func (c *cluster) replicas(s *appsv1.StatefulSet) (pods []*pod) {
 func (s *scenario) grow() {
 	s.t.Helper()
 	set := s.api.sets["nsqlookupd"]
-	join := regexp.MustCompile("--join=[^ `]+").FindString(s.manualPage())
+	join := strings.Replace(regexp.MustCompile("--join=[^ `]+").FindString(manualPage(s.t)), "=", "="+s.form.prefix, 1)
 	args := set.Spec.Template.Spec.Containers[0].Args
 	args[slices.IndexFunc(args, func(a string) bool { return strings.HasPrefix(a, "--initial-cluster=") })] = join
 	var added []*pod
@@ -198,47 +203,42 @@ func (s *scenario) scaleIn() {
 	set := s.api.sets["nsqd"]
 	last, rest := s.nsqds[len(s.nsqds)-1], s.nsqds[:len(s.nsqds)-1]
 	s.enqueue(last, "kept", "x")
-	holds := func(p *pod) error {
-		answer, err := p.send("GET", "/stats?format=json&topic=kept&channel=archive", "")
-		if err == nil && !strings.Contains(answer, `"depth":1,`) {
-			err = fmt.Errorf("the channel is empty: %s", answer)
-		}
-		return err
-	}
-	inSync := func() error {
-		answer, err := last.send("GET", "/readyz", "")
-		if err == nil && answer != "OK" {
-			err = errors.New(answer)
-		}
-		return err
-	}
-	s.eventually("the replica is in sync", inSync)
+	s.eventually("the replica is in sync", last.inSync)
 	last.stop(func() {})
 	s.start(last)
-	s.eventually(last.name+" has its message after a restart", func() error { return holds(last) })
-	s.eventually("the replica is in sync again", inSync)
+	s.eventually(last.name+" has its message after a restart", last.holdsMessage)
+	s.eventually("the replica is in sync again", last.inSync)
 	*set.Spec.Replicas--
 	last.stop(func() {})
-	s.eventually("another nsqd has the message of "+last.name, func() error { return holds(rest[0]) })
+	s.eventually("another nsqd has the message of "+last.name, rest[0].holdsMessage)
 }
 
-func (s *scenario) manualPage() string {
-	s.t.Helper()
-	page, err := os.ReadFile("../../../docs/kubernetes.md")
-	if err != nil {
-		s.t.Fatal(err)
+// holdsMessage returns an error unless the channel kept/archive of p has one message.
+func (p *pod) holdsMessage() error {
+	return hasMessage(p.send("GET", "/stats?format=json&topic=kept&channel=archive", ""))
+}
+
+// hasMessage returns an error unless a channel's statistics have a depth of 1.
+func hasMessage(answer string, err error) error {
+	if err == nil && !strings.Contains(answer, `"depth":1,`) {
+		err = fmt.Errorf("the channel is empty: %s", answer)
 	}
-	return string(page)
+	return err
+}
+
+// inSync returns an error unless the replica of p has all its messages.
+func (p *pod) inSync() error {
+	answer, err := p.send("GET", "/readyz", "")
+	if err == nil && answer != "OK" {
+		err = errors.New(answer)
+	}
+	return err
 }
 
 // runDocumentedCommands runs the kubectl exec commands of docs/kubernetes.md.
 func (s *scenario) runDocumentedCommands() {
 	s.t.Helper()
-	commands := regexp.MustCompile(`(?m)^kubectl -n `+namespace+` exec (\S+) -- (.*)$`).FindAllStringSubmatch(s.manualPage(), -1)
-	if len(commands) == 0 {
-		s.t.Error("the page has no command for a pod")
-	}
-	for _, c := range commands {
+	for _, c := range documentedCommands(s.t, s.form) {
 		out := s.docker(append([]string{"exec", s.pods[c[1]].container()}, strings.Fields(c[2])...)...)
 		s.t.Logf("%s\n%s", c[0], out)
 	}
@@ -280,7 +280,7 @@ func (s *scenario) consumed() error {
 // lists returns an error unless a response lists exactly these nsqds.
 func lists(answer string, err error, nsqds ...*pod) error {
 	for _, p := range nsqds {
-		if err == nil && !strings.Contains(answer, `"`+p.name+".nsqd."+namespace+`.svc"`) {
+		if err == nil && !strings.Contains(answer, `"`+p.host()+`"`) {
 			err = fmt.Errorf("%s is not in %s", p.name, answer)
 		}
 	}

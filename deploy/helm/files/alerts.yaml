@@ -1,0 +1,1 @@
+../../watching/alerts.yaml

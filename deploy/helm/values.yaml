@@ -1,0 +1,183 @@
+# The values of the chart. docs/kubernetes.md is the guide. Unknown keys are errors.
+# A key that also exists in the upstream NSQ chart has the same meaning here.
+
+# The prefix of all object names. It defaults to the release name. A release name that has a dot,
+# starts with a digit or exceeds 41 characters is shortened and gets a hash. Do not change the prefix
+# of a running release: the renamed pods would start with new, empty volumes.
+fullnameOverride: ""
+
+# No registry has this image. Build it, and push it to your registry or import it on each node.
+image:
+  repository: nsqraft
+  tag: latest # or TAG@sha256:DIGEST; pods are replaced only if this text changes
+  pullPolicy: IfNotPresent
+imagePullSecrets: [] # such as [{name: registry}]
+
+# The members of the Raft cluster. Kubernetes does not replace their pods after a change.
+# Run deploy/kubernetes/rollout.sh, which keeps the quorum.
+nsqlookupd:
+  # 1, 3, 5 or 7. An even count tolerates no more failures than the odd count below it. With 1,
+  # lookups fail during each restart. The members are spread evenly over the nodes that accept them.
+  replicaCount: 3
+  # Set this when you raise replicaCount, and keep it. Empty members then join the running cluster,
+  # and never form a new one, so it must be false for the first installation.
+  join: false
+  # To lower replicaCount, first remove the highest-numbered members with "nsqctl cluster remove".
+  # Then confirm that by setting this to the previous count. "helm install" and "helm upgrade" refuse
+  # a lower count without it. "helm template" and "helm rollback" cannot check it.
+  shrinkFrom: 0
+  image:
+    tag: "" # overrides image.tag, to upgrade the members before the nsqds
+  persistence: # Kubernetes rejects changes to these settings after the installation
+    size: 1Gi
+    storageClass: "" # the cluster's default; "-" disables dynamic provisioning
+    accessModes: [ReadWriteOnce]
+  podDisruptionBudget: # always created, because rollout.sh depends on it
+    maxUnavailable: 1 # must leave a quorum
+  networkPolicy:
+    enabled: true # only members may reach the Raft port
+  # The remaining keys also exist for nsqd and nsqadmin.
+  extraArgs: [] # such as [--log-level=warn]; Kubernetes expands $(VARIABLE)
+  extraEnv: [] # Kubernetes EnvVar objects; use them for flags that hold secrets
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  podSecurityContext: # set a key to null to remove it
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    seccompProfile: {type: RuntimeDefault}
+  podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  serviceAccountName: "" # an existing service account
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
+nsqd:
+  enabled: true # disable it if all nsqds run elsewhere, for example as sidecars
+  replicaCount: 2
+  # How long a pod drains on scale-down. Its remaining messages then stay on its volume until you
+  # scale up. With replication, replication.handOverTimeoutSeconds applies instead.
+  drainTimeoutSeconds: 60
+  # The networks from which nsqadmin may drain nsqds and browse messages. Replace these private
+  # ranges with your cluster's pod CIDR. Loopback is always allowed, for the preStop hook.
+  allowConfigFromCIDRs: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10, "fc00::/7"]
+  persistence: # Kubernetes rejects changes to these settings after the installation
+    enabled: true # without a volume, each upgrade or eviction deletes the pod's queued messages
+    size: 10Gi
+    storageClass: ""
+    accessModes: [ReadWriteOnce]
+  podDisruptionBudget:
+    enabled: true
+    maxUnavailable: 1
+  service: # the Service PREFIX-publish
+    type: ClusterIP
+    annotations: {}
+  extraArgs: []
+  extraEnv: []
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+  podSecurityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    seccompProfile: {type: RuntimeDefault}
+  podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  # By default, the chart creates an account. Either account may read the nsqd StatefulSet, so that
+  # the preStop hook can distinguish a scale-down from a restart.
+  serviceAccountName: ""
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
+nsqadmin:
+  enabled: true
+  replicaCount: 1
+  # A Secret whose key users.toml is nsqadmin's --auth-file. Without it, every client that can reach
+  # nsqadmin has full access. nsqadmin serves plain HTTP, so expose it only through an HTTPS proxy.
+  usersSecret: ""
+  service:
+    type: ClusterIP
+    port: 4171
+    annotations: {}
+  extraArgs: []
+  extraEnv: []
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+  podSecurityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    seccompProfile: {type: RuntimeDefault}
+  podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  serviceAccountName: ""
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
+# Message replication stores each message on two nsqds. A pod's node is its --failure-domain, so run
+# the nsqds on at least two nodes.
+replication:
+  enabled: false
+  # Fail a publish that cannot be replicated (--copies-required=2). With only two nsqds, all
+  # publishes then fail while one restarts.
+  required: false
+  # How long after a crash or partition the replica delivers the messages (--takeover-after).
+  # "0" disables automatic failover.
+  failoverDelay: 30s
+  # The same for a pod that stopped gracefully and has not returned (--takeover-after-stop). It must
+  # exceed the time to reschedule a pod and its volume.
+  failoverDelayAfterStop: 10m
+  # How long a pod may take to hand its messages over on scale-down. Raise it for a backlog of
+  # several gigabytes.
+  handOverTimeoutSeconds: 240
+
+# The names of existing Secrets with the keys tls.crt, tls.key and ca.crt, as cert-manager creates
+# them. The daemons reload a changed Secret without a restart. The certificates of the members and
+# the nsqds need both server and client usage. The probes continue to use plain HTTP.
+tls:
+  # Requires TLS on all ports of the members. The certificate needs the names PREFIX-lookup, and for
+  # each member PREFIX-nsqlookupd-N.PREFIX-nsqlookupd, with and without the suffix .NAMESPACE.svc.
+  nsqlookupdSecret: ""
+  # Requires TLS and a client certificate from all clients of the nsqds. The certificate needs the
+  # names PREFIX-publish, 127.0.0.1, and for each nsqd PREFIX-nsqd-N.PREFIX-nsqd.NAMESPACE.svc.
+  nsqdSecret: ""
+  # nsqadmin's client certificate. With roles, it needs the role admin.
+  nsqadminSecret: ""
+  # The client certificate of nsqctl in the nsqd pods, for the preStop hook and kubectl exec. It
+  # defaults to nsqdSecret. With roles, it needs the role admin, so access to an nsqd pod grants that role.
+  nsqctlSecret: ""
+  # The client certificate of Prometheus. With roles, it needs the role viewer.
+  prometheusSecret: ""
+  # Members with and without TLS cannot communicate, so "helm upgrade" refuses to add or remove
+  # nsqlookupdSecret unless this is true. After that upgrade, delete all nsqlookupd pods at once.
+  # Lookups are incomplete until the members and the nsqds have restarted.
+  acceptDowntime: false
+
+roles:
+  # A Secret whose key users.toml is the --auth-file of the members and the nsqds. It must give the
+  # members' certificate the role member, and the nsqds' certificate the role nsqd.
+  secret: ""
+
+# The daemons always serve /metrics. The first two objects require the Prometheus Operator.
+metrics:
+  serviceMonitor: # scrapes the members and the nsqds, with the job names that the alerts expect
+    enabled: false
+    interval: 30s
+    scrapeTimeout: ""
+    labels: {} # the labels by which your Prometheus selects ServiceMonitors
+    relabelings: []
+    metricRelabelings: []
+  prometheusRule: # the alerts cover all releases that a Prometheus scrapes, so enable them in only one
+    enabled: false
+    labels: {}
+  dashboard: # a ConfigMap for Grafana's dashboard sidecar; enable it in only one release
+    enabled: false
+    labels: {grafana_dashboard: "1"}
