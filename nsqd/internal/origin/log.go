@@ -3,7 +3,6 @@ package origin
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -77,24 +76,22 @@ func (x *index) add(offset int64, b []byte) (used, highestFormat int) {
 	return used, highestFormat
 }
 
-// Open indexes the file at path, which need not exist. It skips the parts that are damaged or unreadable.
+// Open indexes the file at path, which need not exist. It skips the parts that are damaged or have a bad sector.
 func Open(path string) (*Log, error) {
 	l := &Log{path: path}
-	f, err := datadir.OpenFile(path, os.O_RDONLY)
+	info, err := datadir.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, nil
 	} else if err != nil {
 		return nil, err
 	}
-	defer f.Close()
 	datadir.Remove(path + rewriteSuffix) // only a crash leaves one, and the next Retain overwrites it
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
 	window := make([]byte, 2*maxExtent)
 	for offset := int64(0); offset < info.Size(); {
-		n, _ := f.ReadAt(window, offset) // an unreadable part counts as damaged
+		n, err := l.read(window, offset)
+		if err != nil {
+			return nil, err
+		}
 		used, found := l.add(offset, window[:n])
 		if found > format {
 			return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, found, format)
@@ -125,7 +122,7 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 	}
 	err := l.writeLocked(b)
 	if err == nil {
-		l.entries.Add(int64(len(entries))) // first, so that whoever sees a message looks for its origin
+		l.entries.Add(int64(len(entries))) // first, so that a reader of the message looks for its origin
 		if queue() {
 			l.add(l.end, b)
 			return nil
@@ -156,18 +153,11 @@ func (l *Log) writeLocked(b []byte) error {
 	return err
 }
 
-// readLocked returns the entries of an extent. A file that is missing or too short counts as damaged.
+// readLocked returns the entries of an extent, without the damaged ones.
 func (l *Log) readLocked(x extent) (entries []Entry, err error) {
-	f, err := datadir.OpenFile(l.path, os.O_RDONLY)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	defer f.Close()
 	b := make([]byte, x.end-x.start)
-	n, err := f.ReadAt(b, x.start)
-	if err != nil && !errors.Is(err, io.EOF) {
+	n, err := l.read(b, x.start)
+	if err != nil {
 		return nil, err
 	}
 	for _, blk := range blocksIn(b[:n]) {
@@ -190,8 +180,8 @@ func (l *Log) Size() int64 {
 	return l.end
 }
 
-// Retain removes those of the first n entries whose ID needed rejects. n must be a result of Queued from
-// after the previous Retain. An error leaves the needed entries readable.
+// Retain removes each of the first n entries unless needed returns true for its ID. n must be a result of Queued
+// from after the previous Retain. An error leaves the needed entries readable.
 func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -307,7 +297,8 @@ type cachedExtent struct {
 // Reader returns a new Reader. l may be nil.
 func (l *Log) Reader() *Reader { return &Reader{log: l} }
 
-// Find returns the encoded origin of a message, or nil if it has none. The caller must not modify it.
+// Find returns the encoded origin of a message, or nil if it has none or that is damaged. The caller must not
+// modify it. After an error, a later call may succeed.
 func (r *Reader) Find(key Key) ([]byte, error) {
 	l := r.log
 	if l.Len() == 0 {

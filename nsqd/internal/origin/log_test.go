@@ -56,7 +56,7 @@ func add(t *testing.T, l *Log, from, to uint64) {
 	must(t, l.Append(entriesOf(from, to), func() bool { return true }))
 }
 
-// found returns how many of the IDs have an origin, which must be the one that originOf returns.
+// found returns how many of the IDs have an origin, and compares each origin with originOf.
 func found(t *testing.T, l *Log, from, to uint64) (count uint64) {
 	t.Helper()
 	r := l.Reader()

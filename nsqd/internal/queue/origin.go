@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/origin"
@@ -34,6 +37,10 @@ const (
 // deadLetterState is the state of a topic that concerns the dead letters in it and its channels.
 type deadLetterState struct {
 	origins *origin.Log // read-only; nil in an ephemeral topic
+
+	// snapshots counts the open snapshots of the topic and its channels. They also have the messages that were
+	// finished since, so no origin is freed meanwhile.
+	snapshots atomic.Int32
 
 	// Owned by the goroutine that runs sweepOrigins.
 	surplus    int64 // by how many the origins outnumbered the messages after the last sweep
@@ -95,16 +102,16 @@ func (t *Topic) withOrigins(batch []chunk, origins [][]byte, queues int, queue f
 	return err
 }
 
-// findOrigins returns the origins of a batch for replication, or nil if it has none. A message is replicated
-// even if its origin cannot be read.
-func findOrigins(r *origin.Reader, batch []chunk) (origins [][]byte) {
-	i, failed := 0, false
+// findOrigins returns the origins of a batch for replication, or nil if it has none. After an error, the batch
+// must not be replicated, because a holder never receives a message twice.
+func findOrigins(r *origin.Reader, batch []chunk) (origins [][]byte, err error) {
+	i := 0
 	eachMessage(batch, func(m *Message) {
-		if i++; failed {
+		if i++; err != nil {
 			return
 		}
-		encoded, err := r.Find(originKey(m.ID, m.Timestamp))
-		if failed = err != nil; encoded == nil {
+		var encoded []byte
+		if encoded, err = r.Find(originKey(m.ID, m.Timestamp)); encoded == nil {
 			return
 		}
 		if origins == nil {
@@ -112,13 +119,13 @@ func findOrigins(r *origin.Reader, batch []chunk) (origins [][]byte) {
 		}
 		origins[i-1] = encoded
 	})
-	return origins
+	return origins, err
 }
 
 // originsOf is findOrigins for messages of the topic or its channels.
-func (t *Topic) originsOf(batch []chunk) [][]byte {
+func (t *Topic) originsOf(batch []chunk) ([][]byte, error) {
 	if t.dead.origins.Len() == 0 {
-		return nil
+		return nil, nil
 	}
 	return findOrigins(t.dead.origins.Reader(), batch)
 }
@@ -221,6 +228,13 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 	t.mu.Unlock()
 	if closing { // a closed queue shows no records
 		return ErrClosing
+	}
+	if t.dead.snapshots.Load() > 0 {
+		return nil
+	}
+	// A disk queue renames the file with its positions, and a power failure could undo that.
+	if err := datadir.SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
+		return err
 	}
 	if records > 0 {
 		done, err := t.env.reserve.admitWrite(log.Size() / max(1, log.Len()) * records)

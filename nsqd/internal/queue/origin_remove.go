@@ -58,7 +58,7 @@ type remover struct {
 	q        Ref
 	progress *removalCursor // in From
 	selector *selector
-	sources  map[queueName]*destination // nil for one that does not exist
+	sources  map[queueName]*destination // nil if the source does not exist
 	refusing map[*destination]bool
 	own      int64 // the scanned dead letters whose source is To
 	removed  tally
@@ -72,6 +72,9 @@ func (q Ref) RemoveDeadLetters(request Removal) wire.DeadLettersChanged {
 	defer q.topic.dead.selecting.Unlock()
 	r := q.newRemover(request)
 	complete, err := r.run()
+	if complete {
+		r.skipUnlisted()
+	}
 	if r.result.Groups = r.removed.sorted(); err != nil {
 		r.result.Blocked = err.Error()
 	} else if !complete {
@@ -121,6 +124,19 @@ func (r *remover) run() (complete bool, err error) {
 		r.From.Scan, *p = scanCursor{}, removalCursor{Began: p.Began, Number: p.Number, Rescans: p.Rescans + 1}
 	}
 	return false, nil
+}
+
+// skipUnlisted reads the disk queue up to its first ready message. A scan omits damaged and suppressed records.
+// Without a consumer, they would count towards the depth and keep their files and origins for ever.
+func (r *remover) skipUnlisted() {
+	q := r.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.memory.len() == 0 && q.onDisk() > 0 {
+		if !q.readOldestUnlocking() || time.Until(r.Deadline) <= 0 {
+			return
+		}
+	}
 }
 
 // scan continues the first phase. Only the first scan reports the messages that stay.
@@ -366,8 +382,8 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 }
 
 // appendToTailUnlocking moves messages that the caller has taken from the queue to the tail of the disk queue,
-// which releases their records. It returns those that the caller must put back: the ones that hold no record,
-// and the rest after an error. emptied is the value of q.emptied when they were taken.
+// which releases their records. The caller must put back the messages in left, which have no record or were
+// not written because of err. emptied is the value of q.emptied when the messages were taken.
 func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Message, err error) {
 	q.acquireDiskUnlocking()
 	defer q.releaseDiskLocked()

@@ -21,8 +21,8 @@ const (
 	holdsTrial
 )
 
-// evidence is what a consumer's behaviour shows about the causes of its timeouts. It is guarded by the
-// channel's mutex.
+// evidence records a consumer's deliveries and answers, from which countTimeout decides whether a timeout is
+// a failure. It is guarded by the channel's mutex.
 type evidence struct {
 	alone     bool  // the last delivery was a single message, and no other was in flight
 	behind    bool  // since then, the consumer has answered an overdue message

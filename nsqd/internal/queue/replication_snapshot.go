@@ -26,6 +26,7 @@ type queueSnapshot struct {
 	disk      *diskqueue.Snapshot
 	deadlines *deadlines
 	origins   *origin.Reader                // nil if the topic had none
+	dead      *deadLetterState              // counts the snapshot; nil once it is closed
 	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
 	stop      func()
 }
@@ -36,6 +37,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	if t == nil || t.backlog.store == nil || c != nil && c.backlog.store == nil {
 		return new(queueSnapshot)
 	}
+	t.dead.snapshots.Add(1)
 	t.excludePuts()()
 	b, inMemory := &t.backlog, t.inMemoryLocked
 	if c != nil {
@@ -45,7 +47,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	b.acquireDiskUnlocking()
 	messages := inMemory()
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
-	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines}
+	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, dead: &t.dead}
 	if b.parked.count > 0 {
 		s.parked = c.snapshotParkedLocked()
 	}
@@ -99,7 +101,7 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 		}
 		part := s.memory[:n]
 		s.memory = s.memory[n:]
-		return s.batchesOf(part), nil
+		return s.batchesOf(part)
 	}
 	if s.disk == nil {
 		return nil, io.EOF
@@ -114,14 +116,18 @@ func (s *queueSnapshot) Next() ([]replication.Batch, error) {
 	case err != nil:
 		return nil, err
 	}
-	return s.batchesOf(batch), nil
+	return s.batchesOf(batch)
 }
 
-func (s *queueSnapshot) batchesOf(batch []chunk) []replication.Batch {
+func (s *queueSnapshot) batchesOf(batch []chunk) ([]replication.Batch, error) {
 	if s.origins == nil {
-		return toBatches(s.queues, batch)
+		return toBatches(s.queues, batch), nil
 	}
-	return toBatchesWithOrigins(s.queues, batch, findOrigins(s.origins, batch))
+	origins, err := findOrigins(s.origins, batch)
+	if err != nil {
+		return nil, err
+	}
+	return toBatchesWithOrigins(s.queues, batch, origins), nil
 }
 
 // withDeadlines returns unread messages with their deadlines.
@@ -158,6 +164,10 @@ func (s *queueSnapshot) readDisk(yield func([]chunk, error) bool) {
 
 // Close implements replication.Cursor.
 func (s *queueSnapshot) Close() {
+	if s.dead != nil {
+		s.dead.snapshots.Add(-1)
+		s.dead = nil
+	}
 	if s.stop != nil {
 		s.stop()
 	}

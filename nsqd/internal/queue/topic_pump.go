@@ -122,7 +122,11 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if t.backlog.replication.log != nil { // a channel may have been deleted since the pump chose it
-		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given, t.originsOf(given))
+		origins, err := t.originsOf(given)
+		if err != nil {
+			return receipt, err
+		}
+		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given, origins)
 	}
 	errs := make([]error, len(channels))
 	durabilityOf(t.env.opts).forEachChannel(len(channels), func(i int) {

@@ -21,8 +21,8 @@ import (
 )
 
 // With config.Shared, orders/a and orders/b have the same dead-letter topic, which has no consumer. A dead
-// letter is thus finished only after a redrive, and one that reaches the wrong channel counts as lost in its
-// own.
+// letter is thus finished only after a redrive, and counts as lost in its source if it reaches another
+// channel.
 
 // fails reports whether the consumers of c requeue the message until it becomes a dead letter.
 func (w *world) fails(c channel, m *message) bool {
@@ -133,7 +133,8 @@ func (w *world) redriveToSources(h *host, rng *rand.Rand) bool {
 	return moved > 0
 }
 
-// returnDeadLetters redrives all dead letters of a host, and deletes those that have no origin for a good reason.
+// returnDeadLetters redrives all dead letters of a host. It deletes dead letters without an origin, and fails
+// the run unless excuseUnknownOrigin accepts them.
 func (w *world) returnDeadLetters(h *host) {
 	for _, queue := range deadLetterQueues {
 		var ids []string

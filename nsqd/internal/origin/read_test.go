@@ -1,0 +1,72 @@
+package origin
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// A failingDisk shows the files of a real directory, and fails the reads and fsyncs of some of them.
+type failingDisk struct {
+	datadir.FS // nil; only reads are tested
+	real       string
+	fails      func(name string) bool
+}
+
+func (d *failingDisk) path(name string) string { return filepath.Join(d.real, filepath.Base(name)) }
+
+func (d *failingDisk) Stat(name string) (fs.FileInfo, error) { return os.Stat(d.path(name)) }
+func (d *failingDisk) Remove(name string) error              { return os.Remove(d.path(name)) }
+
+func (d *failingDisk) OpenFile(name string, flag int) (datadir.File, error) {
+	f, err := datadir.OpenFile(d.path(name), flag)
+	if err == nil && d.fails(name) {
+		f = failingFile{f}
+	}
+	return f, err
+}
+
+type failingFile struct{ datadir.File }
+
+func (failingFile) ReadAt([]byte, int64) (int, error) { return 0, syscall.EIO }
+func (failingFile) Sync() error                       { return syscall.EIO }
+
+func TestOnlyABadSectorMakesOriginsUnknown(t *testing.T) {
+	strikes := 0
+	for name, tt := range map[string]struct {
+		fails   func(name string) bool
+		want    uint64
+		wantErr error
+	}{
+		"failing device": {func(string) bool { return true }, 0, syscall.EIO},
+		"bad sector":     {func(name string) bool { return strings.HasSuffix(name, Suffix) }, 0, nil},
+		"transient error": {func(name string) bool {
+			if strings.HasSuffix(name, Suffix) {
+				strikes++
+			}
+			return strings.HasSuffix(name, Suffix) && strikes%maxStrikes != 0
+		}, 10, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, disk := t.TempDir(), &failingDisk{real: filepath.Dir(newLog(t, 10).path), fails: func(string) bool { return false }}
+			defer datadir.Mount(dir, disk)()
+			path := filepath.Join(dir, "t"+Suffix)
+			before := open(t, path)
+			disk.fails = tt.fails
+			after, errOpen := Open(path)
+			_, errFind := before.Reader().Find(Key{1, 7})
+			if !errors.Is(errOpen, tt.wantErr) || !errors.Is(errFind, tt.wantErr) {
+				t.Fatalf("Open returns %v and Find %v, want %v", errOpen, errFind, tt.wantErr)
+			}
+			if tt.wantErr == nil && (found(t, before, 0, 10) != tt.want || uint64(after.Len()) != tt.want) {
+				t.Errorf("found %d origins, and %d after Open; want %d", found(t, before, 0, 10), after.Len(), tt.want)
+			}
+		})
+	}
+}
