@@ -113,6 +113,9 @@ func (s *Set) All() []Policy {
 // IsDeadLetterTopic reports whether any policy names the topic as its dead-letter topic.
 func (s *Set) IsDeadLetterTopic(topic string) bool { return s != nil && s.deadLetterTopics[topic] }
 
+// HasDeadLetterTopics reports whether any policy has a dead-letter topic.
+func (s *Set) HasDeadLetterTopics() bool { return s != nil && len(s.deadLetterTopics) > 0 }
+
 // Get returns the policy with exactly this selector, or nil.
 func (s *Set) Get(selector Selector) *Policy {
 	if s == nil {

@@ -71,12 +71,16 @@ func New(c Config) *Broker {
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)
+	b.env.moveReserve = newMoveReserve(b.env, b.topics.reclaimSpace)
 	b.policies = &policyFile{opts: opts, log: log, health: &b.health, apply: b.topics.applyPolicies, wake: make(chan struct{}, 1)}
 	b.metadata = &metadataFile{
 		opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: b.topics.saved, notify: b.register,
 		wake: make(chan struct{}, 1),
 	}
-	b.disk = &diskMonitor{opts: opts, log: log, health: &b.health, reserve: b.reserve, metadata: b.metadata, reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow}
+	b.disk = &diskMonitor{
+		opts: opts, log: log, health: &b.health, reserve: b.reserve, moveReserve: b.env.moveReserve, metadata: b.metadata,
+		reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow,
+	}
 	b.health.survivesFullDisk = b.disk.survivesFullDisk
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
 	b.replication = &replicationQueues{env: b.env, topics: b.topics}
@@ -95,6 +99,7 @@ func (b *Broker) Prepare() error {
 		b.disk.reserveFailed = true
 	}
 	b.policies.load()
+	b.disk.noteMoveReserve(b.env.moveReserve.open(b.opts.DataPath))
 	return nil
 }
 
@@ -136,7 +141,7 @@ func (b *Broker) CloseTopics() error { return b.topics.close() }
 func (b *Broker) Release() {
 	b.background.Wait()
 	b.policies.save() // a change that arrived during the shutdown
-	if err := b.reserve.close(); err != nil {
+	if err := errors.Join(b.reserve.close(), b.env.moveReserve.close()); err != nil {
 		b.log.Warn("cannot release the disk reserve", "err", err)
 	}
 }

@@ -24,7 +24,8 @@ type queueEnv struct {
 	crashes     crashRecord
 	zoneAware   bool
 	health      *health
-	reserve     *reserve // may be nil; see newReserve
+	reserve     *reserve     // may be nil; see newReserve
+	moveReserve *moveReserve // may be nil; see newMoveReserve
 	metadata    *metadataFile
 	lookupd     *lookup.Client
 	replication replication.Log    // nil without message replication

@@ -21,7 +21,8 @@ type diskMonitor struct {
 	opts         *options.Options
 	log          hclog.Logger
 	health       *health
-	reserve      *reserve // may be nil
+	reserve      *reserve     // may be nil
+	moveReserve  *moveReserve // may be nil
 	metadata     *metadataFile
 	reclaimSpace func() // removes the consumed segments of all disk queues
 
@@ -29,7 +30,8 @@ type diskMonitor struct {
 
 	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
 
-	reserveFailed bool // the last adjustment of the reserve failed; owned by watchDisk
+	reserveFailed     bool // the last adjustment of the reserve failed; owned by watchDisk
+	moveReserveFailed bool // likewise
 }
 
 const (
@@ -145,9 +147,10 @@ func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error,
 	}
 }
 
-// checkSpace adjusts the reserve and measures the free space.
+// checkSpace adjusts the reserves and measures the free space.
 func (d *diskMonitor) checkSpace() {
 	wasExhausted := d.exhausted()
+	d.noteMoveReserve(d.moveReserve.adjust()) // first, because only a move may be able to free more space
 	if r := d.reserve; r != nil {
 		if r.setSearched(wasExhausted); wasExhausted {
 			d.reclaimSpace()
@@ -168,6 +171,14 @@ func (d *diskMonitor) checkSpace() {
 	if d.exhausted() && !wasExhausted && d.reserve != nil {
 		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
 	}
+}
+
+// noteMoveReserve logs the first of a series of failed adjustments.
+func (d *diskMonitor) noteMoveReserve(err error) {
+	if err != nil && !d.moveReserveFailed && d.health.dataPathError() == nil {
+		d.log.Warn("cannot preallocate disk space for moving dead letters; a full disk can block them", "err", err)
+	}
+	d.moveReserveFailed = err != nil
 }
 
 const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"

@@ -126,10 +126,15 @@ func (r *reserve) confirm(enough func() bool) bool {
 	if enough() {
 		return true
 	}
-	r.file.resizing.Lock() // space that is being allocated counts as neither free nor allocated
-	r.measure()
-	r.file.resizing.Unlock()
+	r.remeasure()
 	return enough()
+}
+
+// remeasure is measure for a caller that does not hold r.file.resizing.
+func (r *reserve) remeasure() {
+	r.file.resizing.Lock() // space that is being allocated counts as neither free nor allocated
+	defer r.file.resizing.Unlock()
+	r.measure()
 }
 
 // claim reserves n bytes for a write if margin more bytes stay free. After success the caller calls
@@ -266,6 +271,12 @@ func volatileSize(batch []chunk) (n int64) {
 // admit claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
 func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
+	// With a reserve, publishMargin already keeps publishes from the space of a move.
+	if m := t.env.moveReserve; m.isLacking() && t.env.reserve == nil && len(t.durableBacklogs(channels)) > 0 {
+		if err := m.admitPublish(); err != nil {
+			return 0, err
+		}
+	}
 	size := diskSize(batch)
 	if claim, err = t.claimSpace(channels, size, 0, publishMargin, countOf(batch)); err != nil {
 		queues := t.durableBacklogs(channels)

@@ -136,6 +136,11 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		return 0, err
 	}
 	defer t.endReceive()
+	written := func() {}
+	if !d.likePublish {
+		n, written = t.env.moveReserve.makeRoom(bodies, d.origins, max(1, len(channels)))
+		bodies = bodies[:n]
+	}
 	s, receipt, err := d.write(channels, bodies)
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
@@ -145,6 +150,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		s, receipt, err = d.write(channels, bodies)
 	}
 	defer receipt.Wait() // keeps a long series of moves, or of failed attempts, from outrunning the replica
+	defer written()
 	if isDiskFull(err) {
 		t.env.reserve.yield()
 	}

@@ -63,16 +63,21 @@ func originKey(id MessageID, timestamp int64) origin.Key {
 func (q Ref) deadLettersLocked(to *Topic, p policy.Policy, messages []*Message) destination {
 	origins := make([][]byte, len(messages))
 	for i, m := range messages {
-		o := wire.Origin{
-			Topic: q.topic.name, Channel: q.channelName(), Reason: wire.ReasonExpired,
-			Attempts: m.Attempts, ID: m.ID.String(), Timestamp: m.Timestamp,
-		}
-		if p.Exhausted(m.Attempts) {
-			o.Reason = wire.ReasonAttempts
-		}
-		origins[i] = origin.Encode(o)
+		origins[i] = origin.Encode(q.originLocked(p, m))
 	}
 	return destination{topic: to, origins: origins}
+}
+
+// originLocked returns the origin of a message that p removes from the queue.
+func (q Ref) originLocked(p policy.Policy, m *Message) wire.Origin {
+	o := wire.Origin{
+		Topic: q.topic.name, Channel: q.channelName(), Reason: wire.ReasonExpired,
+		Attempts: m.Attempts, ID: m.ID.String(), Timestamp: m.Timestamp,
+	}
+	if p.Exhausted(m.Attempts) {
+		o.Reason = wire.ReasonAttempts
+	}
+	return o
 }
 
 // withOrigins stores the origins of a batch, and then calls queue, which must write the batch to the given

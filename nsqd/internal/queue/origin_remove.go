@@ -60,6 +60,7 @@ type remover struct {
 	selector *selector
 	sources  map[queueName]*destination // nil if the source does not exist
 	refusing map[*destination]bool
+	diskFull bool  // a source has refused messages for lack of disk space
 	own      int64 // the scanned dead letters whose source is To
 	removed  tally
 	result   wire.DeadLettersChanged
@@ -79,6 +80,9 @@ func (q Ref) RemoveDeadLetters(request Removal) wire.DeadLettersChanged {
 		r.result.Blocked = err.Error()
 	} else if !complete {
 		r.result.Next = r.From.String()
+	}
+	if r.diskFull {
+		r.returnPending()
 	}
 	return r.result
 }
@@ -374,7 +378,7 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 		}
 		rest, r.result.Done, r.progress.Pending = rest[n:], r.result.Done+int64(n), r.progress.Pending-int64(n)
 	}
-	if err == nil || r.To != nil {
+	if r.diskFull = r.diskFull || isDiskFull(err); err == nil || r.To != nil {
 		return err
 	}
 	r.refusing[g.to], r.progress.Refused, r.result.Blocked = true, true, cmp.Or(r.result.Blocked, err.Error())

@@ -42,10 +42,15 @@ func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 		return nil, false
 	}
 	o = origin.Decode(encoded)
-	g := groupOf(o)
-	return o, (f.Reason == "" || f.Reason == g.Reason) &&
+	return o, s.selectsOrigin(m.ID.String(), o)
+}
+
+// selectsOrigin applies the filter's reason, source and IDs to the dead letter with the given ID. o may be nil.
+func (s *selector) selectsOrigin(id string, o *wire.Origin) bool {
+	f, g := &s.filter, groupOf(o)
+	return (f.Reason == "" || f.Reason == g.Reason) &&
 		(f.SourceTopic == "" || f.SourceTopic == g.Topic) && (f.SourceChannel == "" || f.SourceChannel == g.Channel) &&
-		(len(s.ids) == 0 || s.ids[m.ID.String()] || o != nil && !f.OwnIDs && s.ids[o.ID])
+		(len(s.ids) == 0 || s.ids[id] || o != nil && !f.OwnIDs && s.ids[o.ID])
 }
 
 // groupOf returns the empty group of the dead letters with this origin, which may be nil.

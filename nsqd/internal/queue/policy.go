@@ -79,6 +79,7 @@ type enforcer struct {
 	sending    int            // messages from pending that are being moved
 	retryAt    int64          // earliest next move after a failed one
 	targetFull bool           // that move failed because of a size limit
+	diskFull   bool           // that move failed for lack of disk space
 	blocks     policy.Counter // how often moves began to fail; limits the warnings
 
 	warnings []string // to be logged by run

@@ -207,7 +207,7 @@ func (e *enforcer) countMovedLocked(p policy.Policy) func([]*Message) {
 
 // setBlockedLocked records the result of a move, and delays the next one after an error.
 func (e *enforcer) setBlockedLocked(err error) {
-	if e.targetFull = errors.Is(err, ErrQueueFull); err == nil {
+	if e.targetFull, e.diskFull = errors.Is(err, ErrQueueFull), isDiskFull(err); err == nil {
 		e.counts.Blocked, e.counts.BlockedSince, e.retryAt = "", 0, 0
 		return
 	}

@@ -20,7 +20,7 @@ const detectionTime = 20 * time.Second
 // --copies-disk-percent. A compaction may briefly need a little more.
 func (w *world) checkBudgets() error {
 	for _, h := range w.hosts {
-		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.capacity()/2+d.size/16 {
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16 {
 			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
 		}
 	}

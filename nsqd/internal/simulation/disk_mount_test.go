@@ -184,7 +184,7 @@ func (m *mount) SyncDir(name string) error {
 
 func (m *mount) Space(name string) (free, total int64, err error) {
 	err = m.do("statfs", name, reading, func() error {
-		free, total = m.disk.freeLocked(), m.disk.size+m.disk.added
+		free, total = m.disk.freeLocked(), m.disk.size
 		return nil
 	})
 	return free, total, err

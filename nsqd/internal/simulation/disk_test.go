@@ -41,7 +41,6 @@ type disk struct {
 	root      *inode
 	used      int64 // by the files, in whole blocks
 	foreign   int64 // by another program
-	added     int64 // to size, by the operator
 	condition condition
 	changed   chan struct{} // closed when condition changes
 }
@@ -93,7 +92,7 @@ func newDirectory() *inode {
 
 func inBlocks(size int64) int64 { return (size + blockSize - 1) / blockSize * blockSize }
 
-func (d *disk) freeLocked() int64 { return max(0, d.size+d.added-d.used-d.foreign) }
+func (d *disk) freeLocked() int64 { return max(0, d.size-d.used-d.foreign) }
 
 // An access is the kind of an operation.
 type access int
@@ -214,21 +213,6 @@ func (d *disk) unfill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.foreign = 0
-}
-
-func (d *disk) capacity() int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.size + d.added
-}
-
-// enlarge adds space once, and reports whether it has.
-func (d *disk) enlarge() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	first := d.added == 0
-	d.added = d.size
-	return first
 }
 
 // losePower keeps a random part of the changes that were not synced. No file may be open.

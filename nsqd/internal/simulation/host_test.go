@@ -59,8 +59,6 @@ type process struct {
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
-
-	blockedSince time.Time // see unblockDeadLetters
 }
 
 // supervise restarts nsqd until the run ends.

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -133,31 +132,9 @@ func (w *world) cleanUp() {
 		if w.Shared && h.serving() != nil {
 			w.returnDeadLetters(h)
 		}
-		if p := h.serving(); p != nil && w.SmallDisks {
-			w.unblockDeadLetters(p)
-		}
 	}
 	if w.oldState.Load() == oldMayReturn {
 		w.admin.DeleteChannel(w.running, to, ordersOld.topic, ordersOld.name)
-	}
-}
-
-// unblockDeadLetters enlarges a disk on which dead letters have not moved for half a minute. A move needs
-// space before its source frees any, so that can last for ever.
-func (w *world) unblockDeadLetters(p *process) {
-	waiting := false
-	for _, t := range p.server.Stats(stats.Filter{}).Topics {
-		for _, c := range t.Channels {
-			waiting = waiting || c.Policy != nil && c.Policy.Blocked != "" || w.Shared && t.Name == deadLetters.topic && c.Depth > 0
-		}
-		waiting = waiting || w.Shared && t.Name == deadLetters.topic && t.Depth > 0
-	}
-	if _, free := p.mount.disk.state(); !waiting || free > 256<<10 {
-		p.blockedSince = time.Time{}
-	} else if p.blockedSince.IsZero() {
-		p.blockedSince = time.Now()
-	} else if time.Since(p.blockedSince) > 30*time.Second && p.mount.disk.enlarge() {
-		w.record("the disk of %v is enlarged, because its dead letters cannot move", p.host)
 	}
 }
 

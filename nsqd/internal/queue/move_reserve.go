@@ -1,0 +1,202 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+
+	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/origin"
+)
+
+const (
+	// moveReserveFileName names the file that occupies the space of a moveReserve. Its content has no meaning.
+	moveReserveFileName = "nsqd.moves.reserve"
+
+	// moveReserveName is the key of a moveReserve in the server's health. No queue has this name.
+	moveReserveName = "move reserve"
+
+	// recordOverhead exceeds the bytes that a message needs beyond its frame: a checksum and a deadline record.
+	recordOverhead = 64
+)
+
+var errMoveReserved = fmt.Errorf("%w: the remaining space is reserved for moving dead letters", syscall.ENOSPC)
+
+// A moveReserve keeps disk space for dead letters and redrives in a preallocated file, while a policy has a
+// dead-letter topic. A pending dead letter retains all later records of its channel, so on a full disk only its
+// move can free space. A nil moveReserve keeps no space. It is safe for concurrent use.
+type moveReserve struct {
+	// Read-only.
+	env          *queueEnv
+	reclaimSpace func() // removes the consumed segments of all disk queues
+
+	file    reserveFile // its headroom is the full size, and spending counts the moves that use freed space
+	lacking atomic.Bool // the file is incomplete, because moves use its space or the disk is full
+}
+
+// newMoveReserve returns nil if the options turn the reserve off.
+func newMoveReserve(env *queueEnv, reclaimSpace func()) *moveReserve {
+	if env.opts.DiskReserve == 0 {
+		return nil
+	}
+	m := &moveReserve{env: env, reclaimSpace: reclaimSpace}
+	m.file.path = filepath.Join(env.opts.DataPath, moveReserveFileName)
+	return m
+}
+
+// open adopts the file that a crash or a shutdown on a full disk has left in dir, and adjusts it. A nil
+// moveReserve removes it. The policies must be loaded.
+func (m *moveReserve) open(dir string) error {
+	path := filepath.Join(dir, moveReserveFileName)
+	if info, err := datadir.Stat(path); err == nil && (m == nil || fsutil.IsSparse(info)) {
+		if err := datadir.Remove(path); err != nil {
+			return err
+		}
+	}
+	if m == nil {
+		return nil
+	}
+	size := m.env.opts.DiskReserve
+	if _, total, err := datadir.Space(dir); err == nil {
+		size = min(size, total/8)
+	}
+	m.file.headroom.Store(roundUp(size))
+	m.file.stat()
+	return m.adjust()
+}
+
+// spare returns the free bytes that the messages in memory do not need. Unknown free space counts as unlimited.
+func (m *moveReserve) spare() int64 {
+	if r := m.env.reserve; r != nil {
+		r.remeasure()
+		onDisk, _ := r.spare()
+		return onDisk
+	}
+	const unlimited = math.MaxInt64 / 2
+	free, err := datadir.FreeSpace(filepath.Clean(m.env.opts.DataPath))
+	if err != nil {
+		return unlimited
+	}
+	return min(free, unlimited)
+}
+
+// adjust completes the file as far as the free space allows, or removes it if no policy has a dead-letter
+// topic. A lack of space is not an error.
+func (m *moveReserve) adjust() error {
+	if m == nil {
+		return nil
+	}
+	if m.lacking.Load() {
+		m.reclaimSpace()
+	}
+	return m.resize()
+}
+
+// resize is adjust without the search for consumed segments.
+func (m *moveReserve) resize() (err error) {
+	f := &m.file
+	f.resizing.Lock()
+	defer f.resizing.Unlock()
+	lacking := false
+	switch {
+	case f.spending.Load() > 0:
+		return nil
+	case m.env.policies.Load().HasDeadLetterTopics():
+		lacking, err = m.grow()
+	case f.size.Load() > 0:
+		err = m.remove()
+	}
+	if m.lacking.Swap(lacking) && !lacking {
+		m.env.health.succeeded(moveReserveName)
+	}
+	return err
+}
+
+// grow extends the file, and reports whether it still lacks space. m.file.resizing is held.
+func (m *moveReserve) grow() (lacking bool, err error) {
+	f := &m.file
+	size := f.stat()
+	missing := f.headroom.Load() - size
+	if missing < blockSize {
+		return false, nil
+	}
+	n := min(missing, m.spare()-rewriteMargin) / blockSize * blockSize
+	if n <= 0 || !m.env.reserve.claim(n, rewriteMargin) {
+		return true, nil
+	}
+	defer m.env.reserve.release(n)
+	err = f.allocate(size, n)
+	m.env.reserve.wroteBytes(n)
+	if f.stat(); isDiskFull(err) {
+		return true, nil
+	}
+	return err == nil && missing-n >= blockSize, err
+}
+
+// remove deletes the file. m.file.resizing is held.
+func (m *moveReserve) remove() error {
+	if err := datadir.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	m.file.size.Store(0)
+	return nil
+}
+
+// isLacking reports whether the file is incomplete for lack of space.
+func (m *moveReserve) isLacking() bool { return m != nil && m.lacking.Load() }
+
+// admitPublish completes the file, and returns an error if that fails for lack of space. Otherwise publishes
+// would take the space that the moves have borrowed.
+func (m *moveReserve) admitPublish() error {
+	m.resize() // the disk monitor reports an error
+	if !m.lacking.Load() {
+		return nil
+	}
+	m.env.health.failed(moveReserveName, errMoveReserved)
+	return errMoveReserved
+}
+
+// makeRoom frees the part of the file that a move to the given number of queues needs beyond the free space.
+// It returns how many of the bodies the move should write, which is at least one. origins is nil, or has an
+// element for each body. The file does not grow until end is called.
+func (m *moveReserve) makeRoom(bodies, origins [][]byte, queues int) (n int, end func()) {
+	needed := func(n int) int64 {
+		each := sizeOfBodies(bodies[:n]).bytes + int64(n)*recordOverhead + queueOverhead
+		return int64(queues)*each + origin.Size(origins[:min(n, len(origins))]) + rewriteMargin
+	}
+	if n = len(bodies); m == nil || m.file.size.Load() == 0 || m.spare() >= needed(n) {
+		return n, func() {}
+	}
+	f := &m.file
+	f.resizing.Lock()
+	f.spending.Add(1)
+	m.lacking.Store(true)
+	f.resizing.Unlock()
+	m.reclaimSpace()
+	spare := m.spare()
+	for n > 1 && needed(n) > spare+f.size.Load() {
+		n /= 2
+	}
+	for spare < needed(n) && f.shrinkBy(roundUp(needed(n)-spare), 0) {
+		spare = m.spare()
+	}
+	return n, func() { f.spending.Add(-1) }
+}
+
+// close removes the file, unless the disk is so full that the next start might not get the space.
+func (m *moveReserve) close() error {
+	if m == nil || m.file.size.Load() == 0 {
+		return nil
+	}
+	m.file.resizing.Lock()
+	defer m.file.resizing.Unlock()
+	if m.spare() < m.file.headroom.Load()+publishMargin {
+		return nil
+	}
+	return m.remove()
+}

@@ -1,0 +1,79 @@
+package queue
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"nsqraft/internal/api/wire"
+)
+
+// Once dead letters have used the moveReserve, a redrive and the pending dead letters can block each other: the
+// redrive needs the space that the pending dead letters retain in their channels, and these need the space that
+// the redrive would free. A pending dead letter is still in its source, so returning it there needs no write.
+
+// returnPending queues the selected dead letters again that wait in their channels for disk space, and adds
+// their number to the result's reason. They have no time yet, so the filter's time range is ignored.
+func (r *remover) returnPending() {
+	returned := 0
+	for _, t := range r.q.topic.table.sorted() {
+		for _, c := range t.sorted() {
+			if e := c.backlog.enforcer.Load(); e != nil && (r.To == nil || r.To == c) {
+				e.mu.Lock()
+				returned += e.returnPendingUnlocking(r.q.topic.name, r.selector)
+				e.mu.Unlock()
+			}
+		}
+	}
+	if returned > 0 {
+		r.result.Blocked += fmt.Sprintf("; dead letters that were waiting for disk space and were returned to their channels: %d; repeat the redrive after their delivery", returned)
+	}
+}
+
+// returnPendingUnlocking queues the selected pending dead letters for another delivery if a full disk keeps them
+// from the given topic, and returns their number.
+func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
+	for e.running {
+		e.runEnded.Wait()
+	}
+	p, emptied := e.policy, e.emptied
+	if !e.diskFull || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
+		return 0
+	}
+	var pending []*Message
+	for e.pending.len() > 0 {
+		pending = append(pending, e.pending.pop())
+	}
+	bodies, origins := bodiesOf(pending), make([]wire.Origin, len(pending))
+	for i, m := range pending {
+		origins[i] = e.originLocked(p, m)
+	}
+	selected := make([]bool, len(pending))
+	e.armed, e.running, e.sending = 0, true, len(pending) // as in run
+	e.moves.begin(queueSize{})
+	e.mu.Unlock()
+	for i := range pending {
+		selected[i] = bytes.Contains(bodies[i], s.contains) && s.selectsOrigin("", &origins[i])
+	}
+	e.mu.Lock()
+	e.moves.end(queueSize{})
+	e.running, e.sending = false, 0
+	e.runEnded.Broadcast()
+	defer e.scheduleLocked()
+	if e.emptied != emptied {
+		return 0
+	}
+	returned := 0
+	for i, m := range pending {
+		if !selected[i] {
+			continue
+		}
+		if m.Attempts = 0; e.policy.MaxAge > 0 {
+			m.Timestamp = time.Now().UnixNano()
+		}
+		e.replication.returned(m, 0)
+		returned++
+	}
+	e.reconsiderLocked(pending)
+	return returned
+}
