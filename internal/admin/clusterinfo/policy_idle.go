@@ -17,16 +17,27 @@ type IdleEffect struct {
 	MaxIdle  policy.Duration `json:"max_idle"` // the period begins with the change
 }
 
-// idleEffects returns the channels of v that have no consumer, and get a new max-idle from the change.
+// idleEffects returns the channels of v that get a new max-idle from the change, and that neither a consumer
+// nor a pause keeps.
 func (c *PolicyChange) idleEffects(v *View) (effects []IdleEffect) {
 	for _, t := range v.Topics {
 		for _, ch := range t.Channels {
-			if maxIdle := c.after.MaxIdle(t.Name, ch.Name); maxIdle > 0 && maxIdle != c.before.MaxIdle(t.Name, ch.Name) && ch.Clients == 0 {
+			if ch.Clients > 0 || ch.Paused || ch.PausedInRegistry || t.PausedInRegistry || pausesChannel(t, ch) {
+				continue
+			}
+			if maxIdle := c.after.MaxIdle(t.Name, ch.Name); maxIdle > 0 && maxIdle != c.before.MaxIdle(t.Name, ch.Name) {
 				effects = append(effects, IdleEffect{t.Name, ch.Name, ch.Depth + ch.Deferred + ch.InFlight, policy.Duration(maxIdle)})
 			}
 		}
 	}
 	return effects
+}
+
+// pausesChannel reports whether t is paused on an nsqd that has its channel ch.
+func pausesChannel(t *Topic, ch *Channel) bool {
+	return slices.ContainsFunc(t.Nodes, func(topic *TopicOnNode) bool {
+		return topic.Stats.Paused && slices.ContainsFunc(ch.Nodes, func(on *ChannelOnNode) bool { return on.Node == topic.Node })
+	})
 }
 
 // idleSentences describes the effects with one sentence for each max-idle.

@@ -9,7 +9,11 @@ import (
 )
 
 func TestPolicyPreviewNamesTheIdleChannels(t *testing.T) {
+	node := new(Node)
 	view := &View{Topics: []*Topic{
+		{Name: "held", Channels: []*Channel{{Name: "locally", Paused: true}, {Name: "centrally", PausedInRegistry: true}}},
+		{Name: "held.centrally", PausedInRegistry: true, Channels: []*Channel{{Name: "c"}}},
+		{Name: "held.locally", Nodes: []*TopicOnNode{{Node: node, Stats: &TopicStats{Paused: true}}}, Channels: []*Channel{{Name: "c", Nodes: []*ChannelOnNode{{Node: node}}}}},
 		{Name: "dead", Channels: []*Channel{{Name: "review", Depth: 7}}},
 		{Name: "orders", Channels: []*Channel{{Name: "billing", Clients: 1}, {Name: "tail#ephemeral"}, {Name: "trial", Depth: 2, Deferred: 1}}},
 	}}
