@@ -40,6 +40,7 @@ const (
 	RacySnapshot   Defect = "racy-snapshot"
 	EarlyFinish    Defect = "early-finish"
 	CountRecovered Defect = "count-recovered"
+	LastIdleAnswer Defect = "last-idle-answer"
 )
 
 // A Description explains a defect in one sentence.
@@ -54,6 +55,7 @@ var Simulated = []Description{
 	{RacySnapshot, "a catch-up misses the messages that are being written"},
 	{EarlyFinish, "a replica that is catching up learns that a message was moved before it has the destination's copy"},
 	{CountRecovered, "drop-oldest counts the finished messages that a crash has brought back"},
+	{LastIdleAnswer, "the last nsqd to answer decides whether an idle channel is deleted"},
 }
 
 // All lists the defects that nsqdrill must find.

@@ -185,7 +185,7 @@ func (w *world) checkFreed(h *host) error {
 func (w *world) checkPublishes() error {
 	ctxtime.Sleep(w.running, 2*syncTimeout) // a queue frees its space when it saves its positions
 	for _, h := range w.hosts {
-		m := w.ledger.publish(h, []channel{eventsA}, 10, 0)
+		m := w.ledger.publish(h, w.eventChannels(), 10, 0)
 		if err := w.admin.Publish(w.running, h.httpAddress(), eventsA.topic, m.body(), 0); err != nil {
 			return fmt.Errorf("progress: %w", err)
 		}

@@ -38,6 +38,10 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		}
 	}
 	for _, c := range w.channels() {
+		if c == eventsIdle {
+			w.tasks.Go(func() { w.consumeIdle(p) })
+			continue
+		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
 			if c == ordersOld || c == ordersB && w.Backlog || c == deadLetters && (w.Backlog || w.Abandoned) {
@@ -87,7 +91,7 @@ func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, erro
 	if overflows && !w.Overflows {
 		return 0, nil
 	}
-	channels := []channel{eventsA}
+	channels := w.eventChannels()
 	if topic == ordersA.topic {
 		channels = []channel{ordersA, ordersB}
 		if w.Abandoned {

@@ -39,6 +39,8 @@ type config struct {
 	DropOldest      bool // on events/a
 	Overflows       bool // publishers exceed that limit
 
+	MaxIdle time.Duration // of events/idle; 0 if there is no such channel; see idle_test.go
+
 	Actions     []string
 	Aftershocks bool // a host that is recovering is lost or loses power
 }
@@ -108,6 +110,9 @@ func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
 	if c.DropOldest {
 		all = append(all, policy.Policy{Selector: eventsA.selector(), MaxDepth: maxDepth, Overflow: policy.DropOldest})
 	}
+	if c.MaxIdle > 0 {
+		all = append(all, policy.Policy{Selector: eventsIdle.selector(), MaxIdle: policy.Duration(c.MaxIdle)})
+	}
 	return all
 }
 
@@ -119,6 +124,7 @@ var (
 	ordersB     = channel{"orders", "b"}
 	ordersOld   = channel{"orders", "old"}
 	eventsA     = channel{"events", "a"}
+	eventsIdle  = channel{"events", "idle"}
 	deadLetters = channel{"unprocessed", "a"} // of orders/a, and with Shared of orders/b; a catch-up sends it last
 )
 

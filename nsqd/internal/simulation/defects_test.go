@@ -17,7 +17,7 @@ var defects = flag.Bool("defects", false, "compile the simulation with seeded de
 
 var (
 	failedSeed  = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
-	missingData = regexp.MustCompile(`(?m)(loss|status): .*$`)
+	missingData = regexp.MustCompile(`(?m)(loss|status|idle): .*$`)
 )
 
 func TestSimulationFindsDefects(t *testing.T) {

@@ -48,6 +48,12 @@ func newNetwork(rng *rand.Rand) *network {
 func (n *network) cut(routes ...route) (undo func())  { return n.impair(n.cuts, routes) }
 func (n *network) slow(routes ...route) (undo func()) { return n.impair(n.slowed, routes) }
 
+func (n *network) isCut(r route) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cuts[r] > 0
+}
+
 func (n *network) impair(counts map[route]int, routes []route) (undo func()) {
 	add := func(delta int) {
 		n.mu.Lock()

@@ -125,6 +125,9 @@ func (w *world) cleanUp() {
 			w.admin.Pause(w.running, to, c.topic, c.name, false)
 		}
 	}
+	if w.idle.unpausing.Load() {
+		w.admin.Pause(w.running, to, eventsIdle.topic, eventsIdle.name, false)
+	}
 	for _, h := range w.hosts {
 		if p := h.serving(); p != nil && w.AfterStop == 0 {
 			w.takeOverStopped(p)
@@ -161,8 +164,11 @@ func (w *world) emptyChannel(*host, *rand.Rand) bool {
 	return true
 }
 
-// excuseRemovals excuses the messages that a command in progress may remove.
+// excuseRemovals excuses the messages that a command in progress or max-idle may remove.
 func (w *world) excuseRemovals() {
+	if w.idle.expired.Load() {
+		w.ledger.excuse(dropped, func(_ *message, c channel) bool { return c == eventsIdle })
+	}
 	if emptying, deleted := w.emptying.Load() > 0, w.oldState.Load() != oldExists; emptying || deleted {
 		w.ledger.excuse(removed, func(_ *message, c channel) bool { return emptying && c == ordersB || deleted && c == ordersOld })
 	}

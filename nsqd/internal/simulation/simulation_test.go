@@ -57,6 +57,8 @@ func TestSimulation(t *testing.T) {
 func simulate(seed uint64) (*world, error) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	w := &world{config: newConfig(rng)}
+	idle := rand.New(rand.NewPCG(seed, 1)) // leaves the other choices of a seed as they are without max-idle
+	w.MaxIdle = pick(idle, 0, 0, 0, 0, 4*time.Second, 12*time.Second)
 	var endPartial, endBacklog, endFaults func()
 	w.running, w.abort = context.WithCancelCause(context.Background())
 	w.partial, endPartial = context.WithCancel(w.running)
@@ -69,6 +71,7 @@ func simulate(seed uint64) (*world, error) {
 	if err != nil {
 		return w, err
 	}
+	w.startIdle(idle)
 	if w.SmallDisks {
 		w.ledger.fault() // a publish or a move that fits only some channels is repeated
 	}
@@ -97,6 +100,7 @@ func simulate(seed uint64) (*world, error) {
 		w.checkPublishes,
 		func() error { return w.await(10*time.Second, w.checkDelivered) },
 		w.checkNoAlarm,
+		w.checkExpires,
 	} {
 		if err := phase(); err != nil {
 			w.fail(err)

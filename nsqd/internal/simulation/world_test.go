@@ -52,6 +52,7 @@ type world struct {
 	originsCorrupt atomic.Bool
 	// lostStopped has the IDs of the retired nsqds that may have announced a graceful stop.
 	lostStopped sync.Map
+	idle        idleState
 
 	mu          sync.Mutex
 	disturbed   time.Time // when a sync was last at risk
@@ -230,6 +231,9 @@ func (w *world) channels() []channel {
 	all := []channel{ordersA, ordersB, eventsA, deadLetters}
 	if w.Abandoned && w.oldState.Load() == oldExists {
 		all = append(all, ordersOld)
+	}
+	if w.MaxIdle > 0 {
+		all = append(all, eventsIdle)
 	}
 	return all
 }
