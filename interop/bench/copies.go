@@ -253,7 +253,8 @@ func copiedLatency(b *bench, start func(side) (*daemon, error)) error {
 		most := 2*one + sync.quantile(q.of)
 		b.report.add(row{
 			Group: "copies", What: "Single PUB latency, 200 B, 1 publisher, " + q.name, Ours: short(two), Peer: alone + " " + short(one),
-			Ratio: fmt.Sprintf("%.2f", float64(two)/float64(one)), Goal: "≤ " + short(most), Verdict: verdict(two <= most),
+			Ratio: fmt.Sprintf("%.2f", float64(two)/float64(one)), Worse: worse(float64(two)/float64(one), true),
+			Goal: "≤ " + short(most), Verdict: verdict(two <= most),
 			Note: "goal: twice the latency of an unreplicated PUB, plus one disk sync",
 		})
 	}

@@ -80,9 +80,7 @@ func (d duel) row(measured [2]rates) row {
 	ratio := measured[0].over(measured[1])
 	peer, _, _ := strings.Cut(d.sides[1].name, "-")
 	r := row{Group: d.group, What: d.what, Ours: show(measured[0]), Peer: peer + " " + show(measured[1]), Ratio: ratio.ratioText(), Note: d.note}
-	if d.sides[0].bin != d.sides[1].bin { // the cost of a feature is not a lost comparison
-		r.Worse = worse(ratio.median(), d.smaller)
-	}
+	r.Worse = worse(ratio.median(), d.smaller)
 	switch {
 	case d.limit > 0:
 		r.Goal, r.Verdict = "≤ "+show(rates{d.limit}), verdict(measured[0].median() <= d.limit)

@@ -54,10 +54,10 @@ func measureReads(b *bench) error {
 	overBare, overStock := measured[0].over(measured[1]), measured[0].over(measured[2])
 	b.report.add(row{
 		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
-		Ratio: overStock.ratioText(), Goal: "≥ 100", Verdict: verdict(overStock.median() >= 100),
+		Ratio: overStock.ratioText(), Worse: worse(overStock.median(), false), Goal: "≥ 100", Verdict: verdict(overStock.median() >= 100),
 	}, row{
 		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
-		Ratio: overBare.ratioText(), Note: "the upper bound for a Go server with a response of this size",
+		Ratio: overBare.ratioText(), Worse: worse(overBare.median(), false), Note: "the upper bound for a Go server with a response of this size",
 	})
 	return nil
 }
@@ -101,10 +101,10 @@ func (b *bench) lookups(ours, stock *node, registry, group, target string) error
 	overBare, overStock := measured[0].over(measured[1]), measured[0].over(measured[2])
 	b.report.add(row{
 		Group: group, What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
-		Ratio: overBare.ratioText(), Goal: "≥ 0.9", Verdict: verdict(overBare.median() >= 0.9),
+		Ratio: overBare.ratioText(), Worse: worse(overBare.median(), false), Goal: "≥ 0.9", Verdict: verdict(overBare.median() >= 0.9),
 	}, row{
 		Group: group, What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
-		Ratio: overStock.ratioText(),
+		Ratio: overStock.ratioText(), Worse: worse(overStock.median(), false),
 	})
 	return nil
 }

@@ -26,32 +26,42 @@ type tenfold struct {
 
 // tenfold measures nsqraft and then upstream, and adds the row.
 func (b *bench) tenfold(t tenfold) error {
-	show := t.show
-	if show == nil {
-		show = milliseconds
-	}
-	var took [2][]string
-	growth := rates{0}
+	var costs [2][3]float64
 	for i, s := range b.sides() {
-		var before float64
-		for _, n := range t.numbers {
+		for k, n := range t.numbers {
 			cost, err := t.measure(s, n)
 			if err != nil {
 				return fmt.Errorf("%s: %s, %d: %w", t.what, s.name, n, err)
 			}
-			took[i] = append(took[i], show(rates{cost}))
-			if i == 0 && before > 0 {
-				growth[0] = max(growth[0], cost/before)
-			}
-			before = cost
+			costs[i][k] = cost
 		}
 	}
-	b.report.add(row{
-		Group: "growth", What: fmt.Sprintf("%s; N = %s / %s / %s", t.what, count(t.numbers[0]), count(t.numbers[1]), count(t.numbers[2])),
-		Ours: strings.Join(took[0], " / "), Peer: "upstream " + strings.Join(took[1], " / "),
-		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth[0] <= maxGrowth),
-	})
+	b.report.add(t.row(costs[0], costs[1]))
 	return nil
+}
+
+// row formats the costs of both sides. The row is worse if nsqraft is behind at any size.
+func (t tenfold) row(ours, upstream [3]float64) row {
+	show := t.show
+	if show == nil {
+		show = milliseconds
+	}
+	var own, peer, ratios []string
+	growth, behind := 0.0, false
+	for k, cost := range ours {
+		ratio := cost / upstream[k]
+		own, peer = append(own, show(rates{cost})), append(peer, show(rates{upstream[k]}))
+		ratios = append(ratios, fmt.Sprintf("%.1f", ratio))
+		behind = behind || worse(ratio, true)
+		if k > 0 && ours[k-1] > 0 {
+			growth = max(growth, cost/ours[k-1])
+		}
+	}
+	return row{
+		Group: "growth", What: fmt.Sprintf("%s; N = %s / %s / %s", t.what, count(t.numbers[0]), count(t.numbers[1]), count(t.numbers[2])),
+		Ours: strings.Join(own, " / "), Peer: "upstream " + strings.Join(peer, " / "), Ratio: strings.Join(ratios, " / "), Worse: behind,
+		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth <= maxGrowth),
+	}
 }
 
 // measureGrowth measures how the log grows over time and how costs grow with workload size.

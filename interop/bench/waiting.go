@@ -127,7 +127,7 @@ func (b *bench) idling() error {
 	ratio := cpu[0].over(cpu[1])
 	b.report.add(row{
 		Group: "nsqd", What: fmt.Sprintf("%d idle topics × %d channels: CPU, as a share of one core", topics, channels),
-		Ours: percent(cpu[0]), Peer: "upstream " + percent(cpu[1]), Ratio: ratio.ratioText(), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
+		Ours: percent(cpu[0]), Peer: "upstream " + percent(cpu[1]), Ratio: ratio.ratioText(), Worse: worse(ratio.median(), true), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
 	})
 	return nil
 }

@@ -1,0 +1,28 @@
+package main
+
+import "testing"
+
+func TestGrowthRowIsWorseIfBehindAtAnySize(t *testing.T) {
+	upstream := [3]float64{1, 10, 100}
+	for _, tt := range []struct {
+		ours  [3]float64
+		ratio string
+		worse bool
+	}{
+		{[3]float64{0.5, 5, 50}, "0.5 / 0.5 / 0.5", false},
+		{[3]float64{1, 10, 104}, "1.0 / 1.0 / 1.0", false},
+		{[3]float64{2, 5, 50}, "2.0 / 0.5 / 0.5", true},
+		{[3]float64{0.5, 5, 120}, "0.5 / 0.5 / 1.2", true},
+	} {
+		if r := (tenfold{}).row(tt.ours, upstream); r.Ratio != tt.ratio || r.Worse != tt.worse {
+			t.Errorf("costs %v: ratio %q, worse %v; want %q, %v", tt.ours, r.Ratio, r.Worse, tt.ratio, tt.worse)
+		}
+	}
+}
+
+func TestCostOfAFeatureIsMarkedWorse(t *testing.T) {
+	d := duel{sides: [2]side{{name: "copies=2"}, {name: "copies=1"}}}
+	if r := d.row([2]rates{{50}, {100}}); !r.Worse {
+		t.Errorf("a throughput ratio of %s is not marked", r.Ratio)
+	}
+}
