@@ -178,6 +178,9 @@ page /nodes nsqd2 || die "nsqadmin's node page lacks nsqd2"
 page /cluster 'n3' || die "nsqadmin's cluster page lacks n3"
 say "ok: nsqadmin's pages list the daemons"
 
+inside() { timeout 30 docker exec "${container[$1]}" nsqctl status >/dev/null 2>&1; }
+for i in N1 N2 N3 D1 D2 A; do eventually 30 "nsqctl status works in container $i" inside $i; done
+
 say "running nsqctl on this host, where the service names do not resolve"
 CGO_ENABLED=0 timeout 300 go build -trimpath -o "$work/" ../cmd/nsqctl
 ctl() { timeout 30 "$work/nsqctl" --lookupd-http-address="127.0.0.1:$N1_HTTP_PORT" "$@" 2>&1; }

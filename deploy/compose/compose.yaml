@@ -26,6 +26,8 @@ x-any: &any
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  environment: # for nsqctl under docker exec
+    NSQ_LOOKUPD_HTTP_ADDRESSES: nsqlookupd1:${N1_HTTP_PORT},nsqlookupd2:${N2_HTTP_PORT},nsqlookupd3:${N3_HTTP_PORT}
 
 x-nsqlookupd: &nsqlookupd
   <<: *any
