@@ -1,6 +1,7 @@
 #!/bin/sh
-# Copies the screenshot and the results of a report into docs/nsqdrill.md. The argument is
-# the report directory of nsqdrill run --against=both. Requires Chromium.
+# Copies the screenshot and a summary of a report into docs/nsqdrill.md. The argument is
+# the report directory of nsqdrill run --against=both. Run it on the machine that wrote the report,
+# because the summary names the number of cores. Requires Chromium.
 #
 #	make drill-figures REPORT=artefacts/drill/standard
 set -eu
@@ -25,15 +26,11 @@ between() {
 	cat "$work/new" >"$1"
 }
 
-# report.md is read by position, so that its wording can change: the paragraphs below the
-# title are the verdicts, the first section is the comparison, and the last line is the command.
+# report.md is read by position, so that its wording can change: the paragraphs between the
+# title and the first section are the verdicts, and the last line is the command.
 command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
 {
-	printf 'Results of `%s`:\n\n' "$command"
-	awk '
-		/^## / { if (++section == 2) exit; next }
-		NF == 0 { blank = printed; next }
-		NR == 1 { next }
-		{ printf "%s%s%s\n", (blank ? "\n" : ""), (section ? "" : "> "), $0; blank = 0; printed = 1 }' "$report/report.md"
+	printf 'Results of `%s` on %s cores:\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
+	awk '/^## / { exit } NR > 1 && NF { print "- " $0 }' "$report/report.md" | sed "s/&#39;/'/g"
 } >"$work/with"
 between "$docs/nsqdrill.md"

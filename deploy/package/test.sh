@@ -224,31 +224,38 @@ restore="nsqctl cluster restore /root/registry.backup --yes"
 on lookup1 "$restore --other-cluster" >/dev/null 2>&1 || die "the backup from before the recovery is not restored"
 
 say "starting upstream's daemons and a consumer on one host"
-on queue1 'systemctl disable --now nsqd 2>/dev/null; rm -rf /var/lib/nsqd; mkdir -p /opt/stock /var/lib/stock-nsqd'
-docker cp -q "$work/stock/." "$run-queue1:/opt/stock"
+on queue1 'systemctl disable --now nsqd 2>/dev/null; rm -rf /var/lib/nsqd; mkdir /var/lib/stock-nsqd'
+docker cp -q "$work/stock/." "$run-queue1:/usr/local/bin"
 unit() { # NAME COMMAND: creates and starts a unit on queue1
     on queue1 "printf '[Service]\nExecStart=%s\n[Install]\nWantedBy=multi-user.target\n' '$2' >/etc/systemd/system/$1.service && systemctl daemon-reload && systemctl enable --now $1 2>/dev/null"
 }
-unit stock-nsqlookupd "/opt/stock/nsqlookupd"
-unit stock-nsqd "/opt/stock/nsqd --data-path=/var/lib/stock-nsqd --broadcast-address=queue1.example.com --lookupd-tcp-address=queue1.example.com:4160"
+unit stock-nsqlookupd "/usr/local/bin/nsqlookupd"
+unit nsqd "/usr/local/bin/nsqd --data-path=/var/lib/stock-nsqd --broadcast-address=queue1.example.com --lookupd-tcp-address=queue1.example.com:4160"
 publish moved one
 # The default poll interval of one minute would slow the test down.
-unit consumer "/opt/stock/nsq_tail --topic=moved --channel=c --lookupd-http-address=127.0.0.1:4161 --print-topic --consumer-opt=lookupd_poll_interval,2s"
+unit consumer "/usr/local/bin/nsq_tail --topic=moved --channel=c --lookupd-http-address=127.0.0.1:4161 --print-topic --consumer-opt=lookupd_poll_interval,2s"
 received() { [[ $(on queue1 'journalctl --no-pager -o cat -u consumer') == *"$1"* ]]; }
 eventually 30 "upstream's consumer receives a message" received one
+follow docs/migrate.md "Prepare for a rollback"
+on queue1 "cp /dist/*.tar.gz . && $(block docs/install.md 2 | sed -n 1p)"
 on queue1 "sed -i 's/--sync-every=1/--sync-every=1 --lookupd-tcp-address=queue1.example.com:4160/' /etc/default/nsqd"
 docker network disconnect "$run" "$run-queue1" && docker network connect --alias queue1.example.com --alias stock1.example.com "$run" "$run-queue1"
 on queue1 "curl -sf -X POST 'http://127.0.0.1:4161/channel/create?topic=future&channel=precreated'"
 follow docs/migrate.md nsqlookupd
 for i in 1 2 3; do eventually 60 "lookup$i finds upstream's nsqd" lists "lookup$i" moved; done
 [[ $(on lookup2 "curl -sf 'http://127.0.0.1:4161/channels?topic=future&consistent=true'") == *'"precreated"'* ]] || die "the migration drops a pre-created channel"
+# runs PATTERN succeeds if the version of queue1's nsqd matches the pattern.
+runs() { [[ $(on queue1 'curl -sf http://127.0.0.1:4151/info') == *'"version":"'$1'"'* ]]; }
 follow docs/migrate.md nsqd
+eventually 10 "nsqraft's nsqd runs" runs '1.3.0+raft*'
+[[ $(on queue1 'systemctl show -P User nsqd') == nsq ]] || die "upstream's unit overrides the packaged unit"
 publish moved two
 eventually 150 "the same consumer receives a message from nsqraft's nsqd" received two
 publish future first
 precreated() { [[ $(on queue1 "curl -sf 'http://127.0.0.1:4151/stats?format=json&topic=future'") == *'"channel_name":"precreated","depth":1,'* ]]; }
 eventually 10 "a channel that existed only in upstream's nsqlookupd receives the first message" precreated
 follow docs/migrate.md Rollback
+eventually 10 "upstream's nsqd runs again" runs 1.3.0
 publish moved three
 eventually 150 "the consumer receives a message after the rollback" received three
 

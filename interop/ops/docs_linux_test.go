@@ -31,6 +31,7 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	r := newSandbox(t)
 	tour := blocks(t, "docs/tour.md")
 	started, publish, status, killed, clusterStatus, cut := tour[0], tour[1], tour[2], tour[3], tour[4], tour[5]
+	replicated, wiped, consumed := tour[6], tour[7], tour[8]
 
 	top, err := filepath.Abs("..")
 	if err != nil {
@@ -64,6 +65,15 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	r.env += "; PATH=$PWD/bin:$PATH" // these pages are for installed programs
 	r.run("nsqctl channel create orders billing")
 	r.follow(blocks(t, "docs/nsqctl.md")[0])
+
+	// The message failover comes last, because the other pages assume the topics of nsqd1.
+	r.follow(replicated)
+	r.press("w")
+	r.wantLogged(dev, wiped)
+	r.wantListed("invoices", 4250)
+	r.follow(consumed)
+	r.press("r")
+	harness.Eventually(t, docsLimit, "nsqd1 restarts", dev.Logs("started nsqd1 -> listed by", 0))
 	r.press("q")
 	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
 		t.Errorf("make run exited with %d, %v; want 0", status, err)
@@ -91,6 +101,63 @@ func TestDocsOnPolicies(t *testing.T) {
 	r.press("q")
 	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
 		t.Errorf("nsqctl dev exited with %d, %v; want 0", status, err)
+	}
+}
+
+// TestDocsOnGoClients compiles the Go programs of docs/clients.md and runs them on the tutorial's
+// cluster.
+func TestDocsOnGoClients(t *testing.T) {
+	r := newSandbox(t)
+	r.env = "PATH=$PWD/bin:$PATH"
+	page := blocks(t, "docs/clients.md")
+	for i, name := range []string{"publisher", "consumer"} {
+		r.write(name+".go", strings.Join(page[i], "\n")+"\n")
+		// The working directory is in the interop module, which provides go-nsq.
+		build := exec.Command("go", "build", "-o", filepath.Join(r.dir, name), filepath.Join(r.dir, name+".go"))
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("compile the %s: %v\n%s", name, err, out)
+		}
+	}
+	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
+	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
+
+	if out, err := r.try("./publisher"); err != nil {
+		t.Fatalf("the publisher failed: %v\n%s", err, out)
+	}
+	r.wantListed("orders", 4150)
+	consumer := r.background("consumer", "exec ./consumer")
+	harness.Eventually(t, docsLimit, "the consumer prints the message", consumer.Logs("hello\n", 0))
+	if err := unix.Kill(consumer.PID(), unix.SIGINT); err != nil {
+		t.Fatal(err)
+	}
+	if status, err := consumer.Wait(docsLimit); err != nil || status != 0 {
+		t.Errorf("after Ctrl-C, the consumer exited with %d, %v; want 0", status, err)
+	}
+	harness.Eventually(t, docsLimit, "the message is finished", func() error {
+		out := r.run("curl 'http://127.0.0.1:4151/stats?format=json&topic=orders'")
+		if !regexp.MustCompile(`"channel_name":"billing","depth":0,[^}]*"in_flight_count":0,`).MatchString(out) {
+			return fmt.Errorf("the channel is not empty: %s", out)
+		}
+		return nil
+	})
+	r.press("q")
+	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
+		t.Errorf("nsqctl dev exited with %d, %v; want 0", status, err)
+	}
+}
+
+// wantListed waits until every member of the tutorial's cluster lists the nsqd with the given TCP
+// port for a topic. Registration is asynchronous.
+func (r *sandbox) wantListed(topic string, port int) {
+	r.t.Helper()
+	for _, member := range []int{4161, 4261, 4361} {
+		command := fmt.Sprintf("curl 'http://127.0.0.1:%d/lookup?topic=%s'", member, topic)
+		harness.Eventually(r.t, docsLimit, command, func() error {
+			if out := r.run(command); !strings.Contains(out, fmt.Sprintf(`"tcp_port":%d`, port)) {
+				return fmt.Errorf("the nsqd is not listed: %s", out)
+			}
+			return nil
+		})
 	}
 }
 

@@ -40,9 +40,9 @@ func TestCatalogueEntriesAreValid(t *testing.T) {
 	}
 }
 
-// docs/nsqdrill.md has a row for each drill.
+// docs/reference/drills.md has a row for each drill.
 func TestDocsHaveEveryDrill(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/nsqdrill.md")
+	text, err := os.ReadFile("../../../docs/reference/drills.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,11 +60,11 @@ func TestDocsHaveEveryDrill(t *testing.T) {
 		}
 		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.Name, d.Explain, formatBound(b.WriteGap, "")+formatBound(b.Recovery, " after the fault"), leaders)
 		if !strings.Contains(string(text), row) {
-			t.Errorf("docs/nsqdrill.md lacks this row:\n%s", row)
+			t.Errorf("docs/reference/drills.md lacks this row:\n%s", row)
 		}
 	}
 	if names := "`" + strings.Join(smoke, "`, `") + "`"; !strings.Contains(string(text), names) {
-		t.Errorf("docs/nsqdrill.md does not list the drills of the smoke profile: %s", names)
+		t.Errorf("docs/reference/drills.md does not list the drills of the smoke profile: %s", names)
 	}
 }
 
