@@ -90,7 +90,7 @@ func troubledStack(t *testing.T) *stack {
 	return s
 }
 
-func TestFirstScreenShowsTheImportantThings(t *testing.T) {
+func TestChecksProblemsAndTablesFitTheFirstScreen(t *testing.T) {
 	s := troubledStack(t)
 	tb := newTab(t, s.base)
 	tb.do(chromedp.EmulateViewport(laptopWidth, laptopHeight))
@@ -180,7 +180,7 @@ func TestProblemsComeFirstOnAPhoneAndExpandWithoutJavaScript(t *testing.T) {
 	tb.shot("problem-expanded-390")
 }
 
-func TestListsShowEveryColumnBesideLongNames(t *testing.T) {
+func TestLongNamesCutNoColumnOfTheTopicAndChannelLists(t *testing.T) {
 	needBrowser(t)
 	s := newStack(t)
 	topic, channel := strings.Repeat("wide_", 13)[:64], strings.Repeat("MW", 32)

@@ -34,7 +34,7 @@ type ChannelHealth struct {
 	PausedAt                time.Time // see health.Topic
 }
 
-// Findings records what the health check reports about a topic or channel, whether or not it is silenced.
+// Findings records whether a topic or channel has problems or notes, including silenced ones.
 type Findings struct {
 	HasProblem, HasNote bool
 }
