@@ -126,9 +126,9 @@ registers() { register "$@" || die "$1 cannot register $3 with member $2"; say "
 # complete checks that the image has every program at the paths of upstream's image.
 complete() {
     local program directory path
-    for program in ../cmd/*/; do
+    for program in ../cmd/*/main.go; do
         for directory in / /bin/ /usr/local/bin/; do
-            path=$directory$(basename "$program")
+            path=$directory$(basename "$(dirname "$program")")
             timeout 30 docker run --rm --network none "$NSQRAFT_IMAGE" "$path" --version >/dev/null || die "no $path in the image"
         done
     done

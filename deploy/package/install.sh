@@ -18,6 +18,9 @@ umask 022 # the daemons' user must be able to read the files, regardless of the 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
+# cmd/internal holds shared packages and no program.
+names=$(for source in cmd/*/main.go; do basename "$(dirname "$source")"; done)
+
 # The native programs generate the man pages, completion and examples.
 if command -v go >/dev/null; then
     # Omit paths and VCS state, so that the build is reproducible.
@@ -30,8 +33,8 @@ if command -v go >/dev/null; then
     fi
 else
     programs=bin native=bin
-    for source in cmd/*/; do
-        [ -x "bin/$(basename "$source")" ] || fail "go is not in PATH and bin/$(basename "$source") does not exist; run 'make build' first"
+    for name in $names; do
+        [ -x "bin/$name" ] || fail "go is not in PATH and bin/$name does not exist; run 'make build' first"
     done
     echo "go is not in PATH; installing the programs that 'make build' wrote to bin/" >&2
 fi
@@ -40,8 +43,8 @@ for directory in bin lib/systemd/system share/man/man1 share/bash-completion/com
     share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples; do
     mkdir -p "$root/$directory"
 done
-for source in cmd/*/; do
-    install -m 755 "$programs/$(basename "$source")" "$root/bin/"
+for name in $names; do
+    install -m 755 "$programs/$name" "$root/bin/"
 done
 
 nsqctl() { "$native/nsqctl" "$@"; }

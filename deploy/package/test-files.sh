@@ -14,8 +14,8 @@ version=$(dpkg-deb -f "$dist"/*.deb Version)
 # check_tree PREFIX checks the man pages, the licences and the manual's links in an installation.
 check_tree() {
     local program page link doc=$1/share/doc/nsqraft
-    for program in cmd/*/; do
-        program=$(basename "$program")
+    for program in cmd/*/main.go; do
+        program=$(basename "$(dirname "$program")")
         [[ -x $1/bin/$program ]] || die "$1 lacks $program"
         zgrep -qi '^\.SH NAME' "$1/share/man/man1/$program".1* || die "$1 has no man page for $program"
     done
