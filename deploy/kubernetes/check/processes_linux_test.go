@@ -142,8 +142,9 @@ func (h *host) exec(p *pod, args ...string) error {
 func (h *host) run(pods ...*pod) {
 	h.t.Helper()
 	for i, p := range pods {
-		if p.address = h.subnet + ".3.1"; p != h.admin {
-			p.address = h.resolve(p.host())
+		p.address = h.resolve(p.host())
+		if p == h.admin { // it has no DNS name
+			p.address = h.subnet + ".3.1"
 		}
 		_, args := p.expand()
 		for _, port := range p.spec().Ports {
