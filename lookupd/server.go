@@ -20,6 +20,7 @@ import (
 	"nsqraft/internal/server/dial"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/internal/api"
@@ -78,10 +79,11 @@ type Server struct {
 	operators    *http.Server   // nil without operatorHTTP
 	cleanups     []func() error // cleanup functions for a failed Open
 
-	failed chan error // buffered; receives the first fatal error
-	wg     sync.WaitGroup
-	close  sync.Once
-	err    error // of Close
+	reloads reload.Status
+	failed  chan error // buffered; receives the first fatal error
+	wg      sync.WaitGroup
+	close   sync.Once
+	err     error // of Close
 }
 
 // New returns a Server for opts, which must have passed Validate. It does no
@@ -190,7 +192,7 @@ func (s *Server) openReplica() (err error) {
 	if s.tls != nil {
 		s.env.TLS, s.env.AllowPlaintext = s.raftTLS, s.opts.RaftAllowPlaintext
 	}
-	s.env.Expiry = s.expiry
+	s.env.Expiry, s.env.UnappliedFiles = s.expiry, s.reloads.Unapplied
 	if s.member, err = replica.Open(s.opts.member(), s.env, s.sessions, s.log); err != nil {
 		return err
 	}
@@ -202,6 +204,7 @@ func (s *Server) openReplica() (err error) {
 	}
 	s.metrics.Watch(s.member, s.sessions.Len, s.member.Stats)
 	s.metrics.WatchStorage(s.member)
+	s.metrics.WatchReloads(&s.reloads)
 	if s.expiry() > 0 {
 		s.metrics.WatchCertificates(s.expiry)
 	}

@@ -36,14 +36,21 @@ func (s *secured) wantProtection(want wire.Protection) {
 }
 
 func TestProtectionFollowsTheAnonymousRole(t *testing.T) {
-	s := startSecured(t, nil)
+	s := startSecured(t, func(o *Options) {
+		if err := os.WriteFile(o.AuthFile, []byte(`anonymous = "admin"`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	})
 	c := s.subscribe("", http.StatusSwitchingProtocols)
 	c.Send(`{}`)
-	c.Want(`"ack":true,"protection":"authenticated"`)
+	c.Want(`"ack":true,"protection":"` + string(wire.AnonymousOperator) + `"`)
+	s.wantProtection(wire.AnonymousOperator)
+	s.reloadUsers("operator")
+	s.wantProtection(wire.AnonymousOperator)
 	for _, step := range []struct {
 		role string
 		want wire.Protection
-	}{{"operator", wire.AnonymousOperator}, {"nsqd", wire.AnonymousNSQD}, {"admin", wire.AnonymousOperator}, {"publisher", wire.Protected}} {
+	}{{"nsqd", wire.AnonymousNSQD}, {"publisher", wire.Protected}} {
 		s.reloadUsers(step.role)
 		c.Want(`"protection":"` + string(step.want) + `"`) // without a request
 		s.wantProtection(step.want)
@@ -51,6 +58,14 @@ func TestProtectionFollowsTheAnonymousRole(t *testing.T) {
 	s.reloadUsers("viewer") // changes nothing, so it sends no event
 	c.Send(`{}`)
 	c.Want(`"ack":true`)
+
+	if err := os.WriteFile(s.srv.opts.AuthFile, []byte(`anonymous = "operator"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.srv.Reload(); err == nil {
+		t.Error("Reload raised the anonymous role")
+	}
+	s.wantProtection(wire.Protected)
 }
 
 func TestProtectionRequiresAnAuthFile(t *testing.T) {

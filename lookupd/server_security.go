@@ -7,6 +7,7 @@ import (
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/lookupd/internal/security"
 )
@@ -15,7 +16,7 @@ import (
 // are configured.
 func (s *Server) loadSecurity() (err error) {
 	o := s.opts
-	s.files = filewatch.New(o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
+	s.files = filewatch.New(&s.reloads, o.AuthFile, o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA, o.TLSCert, o.TLSKey, o.TLSCA)
 	if o.ClientTLSCert != "" {
 		if s.certificates, err = security.LoadCertificates(o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA); err != nil {
 			return err
@@ -23,7 +24,9 @@ func (s *Server) loadSecurity() (err error) {
 	}
 	config := access.GuardConfig{File: o.AuthFile, Daemon: "nsqlookupd", Log: s.log}
 	if o.TLSCert != "" {
-		if s.tls, err = tlsconfig.NewReloader(tlsconfig.RaftOptions(o.TLSCert, o.TLSKey, o.TLSCA)); err != nil {
+		files := tlsconfig.RaftOptions(o.TLSCert, o.TLSKey, o.TLSCA)
+		files.CheckReload = s.checkRaftCA
+		if s.tls, err = tlsconfig.NewReloader(files); err != nil {
 			return err
 		}
 		config.RaftCertificate = func() *x509.Certificate { return s.tls.Current().Certificates[0].Leaf }
@@ -33,6 +36,17 @@ func (s *Server) loadSecurity() (err error) {
 	}
 	s.rules = security.NewRules(s.guard, s.raftOpen())
 	s.warnOfSecurity()
+	return nil
+}
+
+// checkRaftCA refuses to add the clients' CA to a Raft port that only its separate CA protects.
+func (s *Server) checkRaftCA(before, after *tlsconfig.Configs) error {
+	if s.certificates == nil || s.guard == nil || s.guard.ListsMembers() {
+		return nil
+	}
+	if clients := s.certificates.Current().Trust; after.Trust.Overlaps(clients) && !before.Trust.Overlaps(clients) {
+		return reload.Unsafe(s.opts.TLSCA, "open the Raft port to the clients' certificates while --auth-file lists no member")
+	}
 	return nil
 }
 
@@ -48,8 +62,15 @@ func (s *Server) watchSecurity() error {
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients and members
-// that are no longer allowed. If a file cannot be read, its previous content remains in effect.
-func (s *Server) Reload() (err error) {
+// that are no longer allowed. A file that cannot be read, or that would open a secured port, keeps
+// its previous content, and GET /cluster lists it until a reload succeeds.
+func (s *Server) Reload() error { return s.reloads.Reload(s.reloadFiles) }
+
+// ConfigReloaded records why the configuration file is not fully in effect, or nil if it is. The
+// server reports that like a failed Reload. Programs that reload the file call it; calls must not overlap.
+func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReloaded(file, err) }
+
+func (s *Server) reloadFiles() (err error) {
 	if s.certificates != nil {
 		err = s.certificates.Reload()
 		s.certificates.CloseRevoked(s.logTLSRejection)

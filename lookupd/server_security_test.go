@@ -125,6 +125,23 @@ func TestOnlyMembersUseTheRaftPort(t *testing.T) {
 	n1.await("/cluster", `"role":"unreachable"`)
 }
 
+func TestReloadDoesNotAddTheClientsCAToTheRaftPort(t *testing.T) {
+	t.Parallel()
+	c, members := newRaftCluster(t), nsqtest.NewAuthority(t)
+	members.Leaf("n1")
+	n1 := c.start("n1", func(o *Options) {
+		o.TLSCert, o.TLSKey, o.TLSCA = members.File("n1.pem"), members.File("n1.key"), members.File("ca.pem")
+	})
+	n1.await("/access", `"authentication":"separate-ca"`)
+	if err := os.Rename(copyOf(t, c.ca.File("ca.pem")), members.File("ca.pem")); err != nil {
+		t.Fatal(err)
+	}
+	n1.await("/cluster", `"reason":"unsafe"`)
+	n1.await("/access", `"authentication":"separate-ca"`)
+	c.list("n1") // the role now protects the port
+	securityPoll.NoError(t, n1.srv.Reload)
+}
+
 func TestRaftTLSCanBeEnabledOneMemberAtATime(t *testing.T) {
 	t.Parallel()
 	c := newRaftCluster(t)

@@ -138,7 +138,7 @@ func (rt *router) accessReport(r *http.Request) (any, error) {
 	default:
 		port.Anonymous = anonymous.Role.String()
 	}
-	return access.Report{Ports: []access.Port{port}}, nil
+	return access.Report{Ports: []access.Port{port}, UnappliedFiles: rt.reloads.Unapplied()}, nil
 }
 
 // requireTLS rejects plaintext requests other than health probes, whose senders have no

@@ -2,9 +2,7 @@ package nsqadmin
 
 import (
 	"crypto/tls"
-	"fmt"
-
-	"github.com/hashicorp/go-hclog"
+	"strings"
 
 	"nsqraft/internal/server/tlsconfig"
 )
@@ -49,22 +47,19 @@ func (c *certificate) clientCertificate(asked *tls.CertificateRequestInfo) (*tls
 	return new(tls.Certificate), nil
 }
 
-// clientTLS returns the TLS configuration for connections to daemons. It uses clientCert, which may
-// be nil, as the client certificate, and reads the CA file that o names.
-func clientTLS(o *Options, clientCert *certificate, log hclog.Logger) (*tls.Config, error) {
-	config := &tls.Config{InsecureSkipVerify: o.TLSInsecureSkipVerify}
-	if clientCert != nil {
-		config.GetClientCertificate = clientCert.clientCertificate
+// loadDaemonCAs reads the CA file that verifies the daemons. If file is empty, the system's CAs apply.
+func loadDaemonCAs(file string) (*tlsconfig.Reloader, error) {
+	// The error has upstream's text.
+	return tlsconfig.NewReloader(tlsconfig.Options{CA: file, CAError: "failed to read TLS root CA file " + strings.ReplaceAll(file, "%", "%%") + " - %w"})
+}
+
+// clientTLS returns the TLS configuration for connections to daemons, with the most recently loaded CAs.
+func (s *Server) clientTLS() *tls.Config {
+	s.daemonCAs.Warn(s.log.Warn, "--http-client-tls-root-ca-file", false)
+	config := s.daemonCAs.Current().Anonymous.Clone()
+	config.InsecureSkipVerify = s.opts.TLSInsecureSkipVerify
+	if s.clientCert != nil {
+		config.GetClientCertificate = s.clientCert.clientCertificate
 	}
-	if o.ClientTLSRootCAFile != "" {
-		trust, err := tlsconfig.Bundle(o.ClientTLSRootCAFile)
-		if err != nil {
-			return nil, fmt.Errorf("failed to read TLS root CA file %s - %w", o.ClientTLSRootCAFile, err) // upstream's text
-		}
-		for _, reason := range trust.Skipped {
-			log.Warn("ignoring part of --http-client-tls-root-ca-file", "reason", reason)
-		}
-		config.RootCAs, config.VerifyConnection = trust.Pool, trust.Verify
-	}
-	return config, nil
+	return config
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/nsqadmin/internal/api"
 	"nsqraft/nsqadmin/internal/backend"
@@ -76,6 +77,7 @@ func (m *metricSet) countNotification(result string) { m.notifications.WithLabel
 type viewCollector struct {
 	backend *backend.Backend
 	api     *api.API
+	reloads *reload.Status
 }
 
 func gauge(name, help string, labels ...string) *prometheus.Desc {
@@ -92,11 +94,12 @@ var (
 	lookupdsGauge  = gauge("nsqlookupds", "nsqlookupds by state.", "state")
 	viewAgeGauge   = gauge("view_age_seconds", "Age of the most recent statistics, in seconds.")
 	streamsGauge   = gauge("event_streams", "Open event stream connections.")
+	unappliedGauge = gauge("unapplied_file", reload.MetricHelp, "file", "reason")
 )
 
 func (v viewCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{topicsGauge, channelsGauge, depthGauge, inFlightGauge, consumersGauge,
-		nodesGauge, lookupdsGauge, viewAgeGauge, streamsGauge} {
+		nodesGauge, lookupdsGauge, viewAgeGauge, streamsGauge, unappliedGauge} {
 		ch <- desc
 	}
 }
@@ -133,4 +136,7 @@ func (v viewCollector) Collect(ch chan<- prometheus.Metric) {
 		put(viewAgeGauge, time.Since(view.At).Seconds())
 	}
 	put(streamsGauge, float64(v.api.OpenStreams()))
+	for _, f := range v.reloads.Unapplied() {
+		put(unappliedGauge, 1, f.File, string(f.Reason))
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/gzhttp"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/web"
@@ -36,6 +37,7 @@ var errPanic = httpapi.NewError(http.StatusInternalServerError, "INTERNAL_ERROR"
 
 // A router is the HTTP front end. It applies the middleware and dispatches each request.
 type router struct {
+	reloads        *reload.Status
 	base           string // the base path without a trailing slash
 	address        string // --http-address
 	trustedOrigins []string

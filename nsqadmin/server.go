@@ -17,6 +17,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/filewatch"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqadmin/internal/api"
@@ -52,6 +53,7 @@ type Server struct {
 	listener   net.Listener
 	serverCert *certificate // nil: plain HTTP
 	clientCert *certificate // client certificate for daemons; nil: none
+	daemonCAs  *tlsconfig.Reloader
 	auth       *auth.Authenticator
 	files      *filewatch.Watcher // of the certificates and the users file
 	client     *clusterinfo.Client
@@ -60,10 +62,11 @@ type Server struct {
 	api        *api.API
 	http       *http.Server
 
-	failed chan error // buffered; the first fatal error
-	wg     sync.WaitGroup
-	close  sync.Once
-	err    error // of Close
+	reloads reload.Status
+	failed  chan error // buffered; the first fatal error
+	wg      sync.WaitGroup
+	close   sync.Once
+	err     error // of Close
 }
 
 // New returns a Server for opts, which must have passed Validate. It does no I/O.
@@ -84,14 +87,13 @@ func New(opts *Options, log hclog.Logger) *Server {
 // Open reads the configured files, binds the port, and starts serving and polling. It does not
 // wait for any daemon. On error, nothing is left open.
 func (s *Server) Open() (err error) {
-	s.files = filewatch.New(s.opts.AuthFile, s.opts.TLSCert, s.opts.TLSKey, s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSRootCAFile)
+	s.files = filewatch.New(&s.reloads, s.opts.AuthFile, s.opts.TLSCert, s.opts.TLSKey, s.opts.ClientTLSCert, s.opts.ClientTLSKey, s.opts.ClientTLSRootCAFile)
 	if o := s.opts; o.ClientTLSCert != "" {
 		if s.clientCert, err = loadCertificate("http-client-", o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSRootCAFile); err != nil {
 			return fmt.Errorf("failed to LoadX509KeyPair %s, %s - %w", o.ClientTLSCert, o.ClientTLSKey, errors.Unwrap(err)) // upstream's text
 		}
 	}
-	clientConfig, err := clientTLS(s.opts, s.clientCert, s.log)
-	if err != nil {
+	if s.daemonCAs, err = loadDaemonCAs(s.opts.ClientTLSRootCAFile); err != nil {
 		return err
 	}
 	s.auth, err = auth.NewAuthenticator(auth.Config{
@@ -112,7 +114,7 @@ func (s *Server) Open() (err error) {
 	s.client = clusterinfo.NewClient(clusterinfo.Options{
 		ConnectTimeout: s.opts.ConnectTimeout,
 		RequestTimeout: s.opts.RequestTimeout,
-		TLS:            clientConfig,
+		TLS:            s.clientTLS(),
 		UserAgent:      "nsqadmin/" + Version,
 		LookupdToken:   s.opts.LookupdToken,
 		NSQDToken:      s.opts.NSQDToken,
@@ -143,6 +145,8 @@ func (s *Server) newComponents() {
 		NotificationEndpoint: o.NotificationHTTPEndpoint,
 		DisableMessageView:   o.DisableMessageView,
 		Log:                  s.log,
+		Address:              o.HTTPAddress,
+		Reloads:              &s.reloads,
 		CountAction:          s.metrics.countAction,
 		CountNotification:    s.metrics.countNotification,
 	})
@@ -156,7 +160,7 @@ func (s *Server) newComponents() {
 		Log:        s.log,
 	})
 	s.metrics.certificates(s.serverCert, s.clientCert)
-	s.metrics.registry.MustRegister(viewCollector{s.backend, s.api})
+	s.metrics.registry.MustRegister(viewCollector{s.backend, s.api, &s.reloads})
 }
 
 // newRouter creates the HTTP handlers on top of the components.
@@ -167,9 +171,9 @@ func (s *Server) newRouter() *router {
 	(&configAPI{base: s.base, opts: s.opts, backend: s.backend, log: s.log}).routes(routes)
 	return &router{
 		base: s.base, trustedOrigins: s.opts.TrustedOrigins, auth: s.auth, errors: errorWriter{s.base}, log: s.log,
-		address: s.opts.HTTPAddress,
-		api:     routes,
-		pages:   web.New(s.backend, newPageConfig(s.opts)),
+		address: s.opts.HTTPAddress, reloads: &s.reloads,
+		api:   routes,
+		pages: web.New(s.backend, newPageConfig(s.opts)),
 	}
 }
 
@@ -232,9 +236,15 @@ func (s *Server) warnInvalidCertificates() {
 	}
 }
 
-// Reload reloads the certificates, the CA file and the users file. Any that cannot be read
-// keeps its previous value.
-func (s *Server) Reload() error {
+// Reload reloads the certificates, the CA file and the users file. A file that cannot be read, or that
+// would open a secured port, keeps its previous content, and is a problem until a reload succeeds.
+func (s *Server) Reload() error { return s.reloads.Reload(s.reloadFiles) }
+
+// ConfigReloaded records why the configuration file is not fully in effect, or nil if it is. The
+// server reports that like a failed Reload. Programs that reload the file call it; calls must not overlap.
+func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReloaded(file, err) }
+
+func (s *Server) reloadFiles() error {
 	var err error
 	for _, c := range []*certificate{s.serverCert, s.clientCert} {
 		if c != nil {
@@ -244,9 +254,9 @@ func (s *Server) Reload() error {
 	if err == nil {
 		s.warnInvalidCertificates()
 	}
-	config, unread := clientTLS(s.opts, s.clientCert, s.log)
+	unread := s.daemonCAs.Reload()
 	if unread == nil {
-		s.client.SetTLS(config)
+		s.client.SetTLS(s.clientTLS())
 	}
 	return errors.Join(err, unread, s.auth.Reload())
 }

@@ -10,16 +10,18 @@ import (
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/filewatch"
+	"nsqraft/internal/server/reload"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/lookup"
 )
 
 // security loads and reloads the certificates and --auth-file. Its fields are read-only.
 type security struct {
-	certs *certificates
-	guard *access.Guard // nil without --auth-file
-	files *filewatch.Watcher
-	log   hclog.Logger
+	certs  *certificates
+	guard  *access.Guard // nil without --auth-file
+	files  *filewatch.Watcher
+	status *reload.Status
+	log    hclog.Logger
 
 	// holders have the connections that a revocation closes.
 	holders []tlsHolder
@@ -31,8 +33,8 @@ type security struct {
 type tlsHolder func(check func(tls.ConnectionState) error)
 
 // loadSecurity reads the files that o names; o must be valid.
-func loadSecurity(o *Options, log hclog.Logger, registrations *lookup.Client, holders ...tlsHolder) (_ *security, err error) {
-	s := &security{files: filewatch.New(o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), log: log, holders: holders, registrations: registrations}
+func loadSecurity(o *Options, log hclog.Logger, status *reload.Status, registrations *lookup.Client, holders ...tlsHolder) (_ *security, err error) {
+	s := &security{files: filewatch.New(status, o.TLSCert, o.TLSKey, o.TLSRootCAFile, o.AuthFile), status: status, log: log, holders: holders, registrations: registrations}
 	if s.certs, err = loadCertificates(o); err != nil {
 		return nil, err
 	}
@@ -43,7 +45,9 @@ func loadSecurity(o *Options, log hclog.Logger, registrations *lookup.Client, ho
 
 // reload reads the files again and disconnects the peers whose certificates are now revoked. A
 // file that cannot be read keeps its previous content.
-func (s *security) reload() error {
+func (s *security) reload() error { return s.status.Reload(s.reloadFiles) }
+
+func (s *security) reloadFiles() error {
 	err := s.certs.Reload()
 	if err == nil {
 		s.certs.warn(s.log)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	netdial "nsqraft/internal/server/dial"
+	"nsqraft/internal/server/reload"
 	"nsqraft/nsqd/internal/auth"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/httpapi"
@@ -53,6 +54,7 @@ type Server struct {
 	certs    *certificates
 	auth     *auth.Client
 
+	reloads    reload.Status
 	background sync.WaitGroup // of security.watch
 	closed     iolock.Once
 	closeErr   error
@@ -143,7 +145,7 @@ func (s *Server) openDataPath() (err error) {
 		return err
 	}
 	redialAuth := func(func(tls.ConnectionState) error) { s.auth.HTTP.CloseIdleConnections() } // the next handshake checks the server
-	if s.security, err = loadSecurity(s.opts, s.log, s.lookupd, s.tcp.CloseRejected, s.http.CloseRejected, redialAuth); err != nil {
+	if s.security, err = loadSecurity(s.opts, s.log, &s.reloads, s.lookupd, s.tcp.CloseRejected, s.http.CloseRejected, redialAuth); err != nil {
 		return err
 	}
 	s.certs = s.security.certs
@@ -216,8 +218,13 @@ func (s *Server) close() error {
 }
 
 // Reload reads the certificates and --auth-file again, and disconnects the clients whose
-// certificates are now revoked. A file that cannot be read keeps its previous content.
+// certificates are now revoked. A file that cannot be read, or that would open a secured port, keeps
+// its previous content, and Stats lists it until a reload succeeds.
 func (s *Server) Reload() error { return s.security.reload() }
+
+// ConfigReloaded records why the configuration file is not fully in effect, or nil if it is. The
+// server reports that like a failed Reload. Programs that reload the file call it; calls must not overlap.
+func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReloaded(file, err) }
 
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
 // queue or a lost data directory. The error persists until the disk accepts writes again or
@@ -255,7 +262,7 @@ func (s *Server) DeleteTopic(name string) error { return s.queues.DeleteTopic(na
 func (s *Server) Stats(f StatsFilter) Stats {
 	copies, kept := s.replication.Status(), s.replication.Stored() // first, because a failover moves messages to the queues
 	snapshot := s.queues.QueueStats(f)
-	snapshot.Copies, snapshot.Kept = copies, kept
+	snapshot.Copies, snapshot.Kept, snapshot.UnappliedFiles = copies, kept, s.reloads.Unapplied()
 	if f.Clients {
 		snapshot.Producers = s.tcp.Producers()
 	}

@@ -56,7 +56,7 @@ func TestSignalsReloadAndStopTheServer(t *testing.T) {
 	}
 	write(users, "anonymous = \"god\"\n")
 	send(t, syscall.SIGHUP)
-	out.Await(t, `ERROR: reload failed, nothing was changed.*god`)
+	out.Await(t, `ERROR: reload failed; the previous content of the file remains in use.*god`)
 	send(t, syscall.SIGTERM)
 	select {
 	case got := <-code:

@@ -34,9 +34,9 @@ func newDoctorCommand(p *program) *cobra.Command {
 		Use: "doctor", Short: "Check the daemons for problems and suggest fixes",
 		Example: examples("nsqctl doctor", "nsqctl doctor --data-path=/var/lib/nsqlookupd"),
 		Long: "Checks the daemons from this host: the reachability of their advertised\n" +
-			"addresses, their clocks, versions and disks, their unauthenticated ports, and\n" +
-			"the cluster's failure tolerance. Each result is ok, warn or fail; problems come\n" +
-			"with a suggested fix.\n\n" +
+			"addresses, their clocks, versions and disks, their unauthenticated ports, their\n" +
+			"failed reloads, and the cluster's failure tolerance. Each result is ok, warn or\n" +
+			"fail; problems come with a suggested fix.\n\n" +
 			"Exits with code 1 if a check fails, and with code 3 if no nsqlookupd answers.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,7 +47,7 @@ func newDoctorCommand(p *program) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&folder, "data-path", "", "also measure the fsync latency in this local `directory`")
-	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose access control is checked too; may be repeated")
+	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose access control and reloads are checked too; may be repeated")
 	addNSQDs(cmd, &nsqds)
 	return cmd
 }
@@ -94,6 +94,9 @@ func (p *program) runDoctor(ctx context.Context, folder string, nsqds []string, 
 	default:
 		p.health.loadSilences(ctx)
 		p.health.loadHistory(ctx, v)
+		for _, err := range p.health.loadAdminFiles(ctx, nsqadmins) {
+			d.warn("reload", "nsqadmin", adminCredentialsHint, "%v", err)
+		}
 		d.addProblems(v)
 		d.checkBroadcast(ctx, v)
 		d.checkClocks(ctx, v)
@@ -151,6 +154,7 @@ var checks = map[string]string{
 	"member-down": "member", "member-behind": "member", "link-broken": "member", "member-moving": "member", "removed": "member", "left-behind": "member", "registries-differ": "registry",
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
 	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
+	"reload-failed": "reload", "restart-required": "reload",
 	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
 }
 

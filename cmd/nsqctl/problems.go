@@ -2,11 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/cli/mask"
 )
 
 // A healthChecker runs the health checks of package health. It loads the silences and the
@@ -98,6 +102,24 @@ func (hc *healthChecker) loadSilences(ctx context.Context) {
 		hc.silences = health.Notices(kept)
 		hc.checker.Noticed(hc.silences)
 	}
+}
+
+const adminCredentialsHint = "see its overview page, or give a viewer's credentials as in https://USER:PASSWORD@HOST:PORT"
+
+// loadAdminFiles passes the unapplied files of the nsqadmins to the health check. It returns an error for each
+// nsqadmin that it cannot read.
+func (hc *healthChecker) loadAdminFiles(ctx context.Context, nsqadmins []string) (errs []error) {
+	files := make(map[string][]cluster.UnappliedFile)
+	for _, address := range nsqadmins {
+		ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+		unapplied, err := hc.daemons.client.AdminFiles(ctx, address)
+		cancel()
+		if files[mask.Text(address)] = unapplied; err != nil {
+			errs = append(errs, errors.New(mask.Text(fmt.Sprintf("cannot check the reloads of nsqadmin %s: %v", address, err))))
+		}
+	}
+	hc.checker.AdminFiles(files)
+	return errs
 }
 
 // reportedProblems converts unsilenced problems for output, merging many problems of one kind into one

@@ -13,10 +13,11 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/cli/command"
 )
 
 func newStatusCommand(p *program) *cobra.Command {
-	var nsqds []string
+	var nsqds, nsqadmins []string
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the health of the cluster and the nsqds, and any problems",
 		Example: examples("nsqctl status", "nsqctl status --watch=5s", "nsqctl status -o json"),
@@ -26,6 +27,9 @@ func newStatusCommand(p *program) *cobra.Command {
 			"--nsqd-http-address are configured without one, it checks only those nsqds.",
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := validAddresses("--nsqadmin-http-address", nsqadmins); err != nil {
+				return err
+			}
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
 				v, err := p.healthView(ctx, nsqds)
 				if err != nil {
@@ -33,11 +37,15 @@ func newStatusCommand(p *program) *cobra.Command {
 				}
 				p.health.loadSilences(cmd.Context())
 				p.health.loadHistory(cmd.Context(), v)
+				for _, err := range p.health.loadAdminFiles(cmd.Context(), nsqadmins) {
+					p.console.note("%v; %s", err, adminCredentialsHint)
+				}
 				p.console.noteUnread(v)
 				return p.health.statusPage(v), nil
 			})
 		},
 	}
+	cmd.Flags().Var((*command.List)(&nsqadmins), "nsqadmin-http-address", "`address` (<addr>:<port> or URL) of an nsqadmin whose failed reloads are reported too; may be repeated")
 	addNSQDs(cmd, &nsqds)
 	return cmd
 }

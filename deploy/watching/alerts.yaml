@@ -453,3 +453,23 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.job }} {{ $labels.instance }} has expired.
           description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
+
+  - name: nsq-reloads
+    rules:
+      - alert: NSQReloadFailed # a certificate and its key are replaced one after the other
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_unapplied_file", reason!="restart"} == 1
+        for: 1m
+        labels: {severity: degraded, problem: reload-failed}
+        annotations:
+          summary: "{{ $labels.job }} {{ $labels.instance }} could not reload {{ $labels.file }}. The previous content remains in use. Cause: {{ $labels.reason }}."
+          description: >-
+            Correct the file and send the daemon SIGHUP. Restart it only to apply a change that requires a restart, because an invalid file prevents the start.
+
+      - alert: NSQRestartRequired
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_unapplied_file", reason="restart"} == 1
+        labels: {severity: note, problem: restart-required}
+        annotations:
+          summary: "{{ $labels.job }} {{ $labels.instance }} needs a restart to apply {{ $labels.file }}."
+          description: A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP.

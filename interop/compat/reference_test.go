@@ -232,7 +232,7 @@ func declaredMetrics(t *testing.T) (names []string) {
 }
 
 // startOptionalFeatures starts daemons that export the metrics missing from startDaemonSet:
-// certificate expiry, follower lag, message replication and notifications.
+// certificate expiry, failed reloads, follower lag, message replication and notifications.
 func startOptionalFeatures(t *testing.T) []*daemonSet {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
@@ -264,6 +264,9 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 	admin := (&harness.AdminFixture{Lookupds: []string{members[0].HTTP}}).StartAdmin(t, "ours", "--notification-http-endpoint="+endpoint.URL,
 		"--http-client-"+cert, "--http-client-"+key, "--http-client-tls-root-ca-file="+filepath.Join(dir, "ca.pem"))
 	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"notified"}`)
+	if err := os.Remove(filepath.Join(dir, "host.key")); err != nil {
+		t.Fatal(err)
+	}
 
 	return []*daemonSet{
 		{http: map[string]string{"nsqlookupd": members[0].HTTP, "nsqd": d.HTTP, "nsqadmin": admin}},

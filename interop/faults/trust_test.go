@@ -81,7 +81,8 @@ func usersFile(anonymous string) string {
 }
 
 // newRolesSite starts members with Raft TLS, each with its own --auth-file in which anonymous clients
-// are operators. setAnonymous changes that role on one member, and reloads the file.
+// are operators. setAnonymous changes that role on one member, and applies the file: only a restart
+// can restore the role operator.
 func newRolesSite(t *testing.T, flags ...string) (s *site, setAnonymous func(member int, role string)) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
@@ -97,7 +98,12 @@ func newRolesSite(t *testing.T, flags ...string) (s *site, setAnonymous func(mem
 	return s, func(member int, role string) {
 		s.must(os.WriteFile(files[member]+".new", []byte(usersFile(role)), 0o600))
 		s.must(os.Rename(files[member]+".new", files[member]))
-		c.Nodes[member].MustSignal(syscall.SIGHUP)
+		if role != "operator" {
+			c.Nodes[member].MustSignal(syscall.SIGHUP)
+			return
+		}
+		c.Nodes[member].Restart()
+		c.WaitReady(c.Nodes...)
 	}
 }
 

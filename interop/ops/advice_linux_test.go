@@ -27,6 +27,7 @@ func TestAdvice(t *testing.T) {
 		"blocked failover":        adviceOnBlockedFailover,
 		"failed disk":             adviceOnFailedDisk,
 		"certificates":            adviceOnCertificates,
+		"reloads":                 adviceOnReloads,
 		"consumers":               adviceOnConsumers,
 		"registry pauses":         adviceOnRegistryPauses,
 		"changed member address":  adviceOnMoving,

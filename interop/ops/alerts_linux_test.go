@@ -35,6 +35,7 @@ func TestAlerts(t *testing.T) {
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
+		"reloads":      alertsOnReloads,
 		"policies":     alertsOnPolicies,
 		"copies":       alertsOnCopies,
 		"disks":        alertsOnDisks,

@@ -1366,26 +1366,27 @@ type StatusResponse struct {
 	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // the result of /readyz
 	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // Raft state: Leader, Follower or Candidate
 	// Older versions leave the following fields at zero.
-	Clock              int64         `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
-	Uptime             int64         `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
-	SnapshotIndex      uint64        `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64         `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
-	DiskFreeBytes      int64         `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64         `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
-	CommitP99          int64         `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
-	LeaderSince        int64         `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
-	Registrations      int64         `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
-	Topics             int64         `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
-	Producers          int64         `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool          `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
-	Out                string        `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
-	LastLogTerm        uint64        `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string        `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
-	TcpAddress         string        `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
-	CertificateExpires int64         `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
-	SlowWrite          int64         `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
-	Lineage            *Lineage      `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	BrokenLinks        []*BrokenLink `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
+	Clock              int64            `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
+	Uptime             int64            `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
+	SnapshotIndex      uint64           `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	DataBytes          int64            `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
+	DiskFreeBytes      int64            `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	FsyncP99           int64            `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
+	CommitP99          int64            `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
+	LeaderSince        int64            `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
+	Registrations      int64            `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	Topics             int64            `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
+	Producers          int64            `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
+	Waiting            bool             `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
+	Out                string           `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
+	LastLogTerm        uint64           `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
+	Former             string           `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
+	TcpAddress         string           `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
+	CertificateExpires int64            `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
+	SlowWrite          int64            `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
+	Lineage            *Lineage         `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	BrokenLinks        []*BrokenLink    `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
+	UnappliedFiles     []*UnappliedFile `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1679,6 +1680,82 @@ func (x *StatusResponse) GetBrokenLinks() []*BrokenLink {
 	return nil
 }
 
+func (x *StatusResponse) GetUnappliedFiles() []*UnappliedFile {
+	if x != nil {
+		return x.UnappliedFiles
+	}
+	return nil
+}
+
+// An UnappliedFile is a file that a node could not reload.
+type UnappliedFile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Cause         string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	Since         int64                  `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"` // Unix seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnappliedFile) Reset() {
+	*x = UnappliedFile{}
+	mi := &file_peer_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnappliedFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnappliedFile) ProtoMessage() {}
+
+func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnappliedFile.ProtoReflect.Descriptor instead.
+func (*UnappliedFile) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *UnappliedFile) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *UnappliedFile) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *UnappliedFile) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *UnappliedFile) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
 type FormRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -1689,7 +1766,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1778,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1791,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -1739,7 +1816,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1828,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1841,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 type JoinRequest struct {
@@ -1778,7 +1855,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1867,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1880,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -1836,7 +1913,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1925,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1938,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -1880,7 +1957,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +1969,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +1982,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -1923,7 +2000,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2012,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2025,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{28}
+	return file_peer_proto_rawDescGZIP(), []int{29}
 }
 
 type BelongsRequest struct {
@@ -1961,7 +2038,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2050,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2063,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{29}
+	return file_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -2012,7 +2089,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2101,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2114,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{30}
+	return file_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -2148,7 +2225,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\x84\t\n" +
+	"\x10RelocateResponse\"\xcd\t\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -2191,7 +2268,13 @@ const file_peer_proto_rawDesc = "" +
 	"\n" +
 	"slow_write\x18# \x01(\x03R\tslowWrite\x122\n" +
 	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12>\n" +
-	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\"A\n" +
+	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\x12G\n" +
+	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\"g\n" +
+	"\rUnappliedFile\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x14\n" +
+	"\x05since\x18\x04 \x01(\x03R\x05since\"A\n" +
 	"\vFormRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\ainitial\x18\x02 \x01(\tR\ainitial\"\x0e\n" +
@@ -2245,7 +2328,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
@@ -2271,61 +2354,63 @@ var file_peer_proto_goTypes = []any{
 	(*RelocateRequest)(nil),   // 21: nsqraft.lookupd.RelocateRequest
 	(*RelocateResponse)(nil),  // 22: nsqraft.lookupd.RelocateResponse
 	(*StatusResponse)(nil),    // 23: nsqraft.lookupd.StatusResponse
-	(*FormRequest)(nil),       // 24: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),      // 25: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),       // 26: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),      // 27: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),     // 28: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),    // 29: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),    // 30: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),   // 31: nsqraft.lookupd.BelongsResponse
-	nil,                       // 32: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                       // 33: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	(*UnappliedFile)(nil),     // 24: nsqraft.lookupd.UnappliedFile
+	(*FormRequest)(nil),       // 25: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),      // 26: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),       // 27: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),      // 28: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),     // 29: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),    // 30: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),    // 31: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),   // 32: nsqraft.lookupd.BelongsResponse
+	nil,                       // 33: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                       // 34: nsqraft.lookupd.RenewResponse.CommandSetsEntry
 }
 var file_peer_proto_depIdxs = []int32{
 	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	32, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	33, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	33, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	34, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
 	0,  // 4: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
 	10, // 5: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
 	0,  // 6: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
 	20, // 7: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
 	20, // 8: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
 	12, // 9: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	3,  // 10: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 11: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 12: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	13, // 13: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	15, // 14: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	17, // 15: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	19, // 16: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 17: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	19, // 18: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	24, // 19: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	26, // 20: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	28, // 21: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	30, // 22: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	21, // 23: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 24: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 25: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 26: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	14, // 27: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	16, // 28: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	18, // 29: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	23, // 30: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 31: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	23, // 32: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	25, // 33: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	27, // 34: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	29, // 35: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	31, // 36: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	22, // 37: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	24, // [24:38] is the sub-list for method output_type
-	10, // [10:24] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	24, // 10: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	3,  // 11: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 12: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 13: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	13, // 14: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	15, // 15: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	17, // 16: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	19, // 17: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 18: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	19, // 19: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	25, // 20: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	27, // 21: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	29, // 22: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	31, // 23: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	21, // 24: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 25: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 26: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 27: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	14, // 28: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	16, // 29: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	18, // 30: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	23, // 31: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 32: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	23, // 33: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	26, // 34: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	28, // 35: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	30, // 36: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	32, // 37: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	22, // 38: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	25, // [25:39] is the sub-list for method output_type
+	11, // [11:25] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2339,7 +2424,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -93,15 +93,16 @@ type dialer func(ctx context.Context, addr string) (net.Conn, error)
 
 // Environment holds the external dependencies of a member. Tests replace them.
 type Environment struct {
-	Listener net.Listener // the internal port; nil for a standalone member
-	Dial     dialer
-	TLS      func() (server, client *tls.Config) // nil disables TLS
-	Expiry   func() int64                        // earliest certificate expiry in Unix seconds, or 0; may be nil
-	Store    *Storage
-	Fatal    func(error)
-	HTTP     string // advertised HTTP address
-	TCP      string // advertised TCP address for nsqds
-	Metrics  *Metrics
+	Listener       net.Listener // the internal port; nil for a standalone member
+	Dial           dialer
+	TLS            func() (server, client *tls.Config) // nil disables TLS
+	Expiry         func() int64                        // earliest certificate expiry in Unix seconds, or 0; may be nil
+	UnappliedFiles func() []cluster.UnappliedFile      // the files that could not be reloaded; may be nil
+	Store          *Storage
+	Fatal          func(error)
+	HTTP           string // advertised HTTP address
+	TCP            string // advertised TCP address for nsqds
+	Metrics        *Metrics
 
 	AllowPlaintext bool // with TLS: also communicate with members that have none
 }
@@ -196,7 +197,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
 	m.report = &report{
 		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
-		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, started: started,
+		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, unapplied: env.UnappliedFiles, started: started,
 		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 

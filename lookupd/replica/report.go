@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/storage"
@@ -27,8 +28,9 @@ type report struct {
 	store       *storage.Store
 	opts        *Options
 	metrics     *Metrics
-	http, tcp   string       // addresses for HTTP clients and for nsqds
-	expiry      func() int64 // see Environment
+	http, tcp   string                         // addresses for HTTP clients and for nsqds
+	expiry      func() int64                   // see Environment
+	unapplied   func() []cluster.UnappliedFile // see Environment
 	started     time.Time
 
 	commits commitWatch
@@ -59,6 +61,11 @@ func (r *report) status() *peerpb.StatusResponse {
 	}
 	if r.expiry != nil {
 		st.CertificateExpires = r.expiry()
+	}
+	if r.unapplied != nil {
+		for _, f := range r.unapplied() {
+			st.UnappliedFiles = append(st.UnappliedFiles, &peerpb.UnappliedFile{File: f.File, Reason: string(f.Reason), Cause: f.Cause, Since: f.Since})
+		}
 	}
 	if d := r.duties.term.Load(); d != nil {
 		st.LeaderSince, st.CommitP99 = d.since.UnixMilli(), int64(r.metrics.Apply.recent.p99())

@@ -37,6 +37,7 @@ type NodeStats struct {
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
+	UnappliedFiles    []cluster.UnappliedFile    `json:"unapplied_files,omitempty"`
 
 	clock time.Time // the response's Date header; zero if it had none
 }
@@ -241,6 +242,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.Crashes)
 		case "untrusted_lookupds":
 			err = dec.Decode(&s.UntrustedLookupds)
+		case "unapplied_files":
+			err = dec.Decode(&s.UnappliedFiles)
 		case "topics":
 			err = decodeEach(dec, s.addTopic)
 		case "producers":

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/server/access"
 )
 
@@ -25,6 +26,13 @@ func (c *Client) Ports(ctx context.Context, address, path string) ([]access.Port
 		err = ErrNoAccessReport
 	}
 	return report.Ports, err
+}
+
+// AdminFiles returns the files that the nsqadmin at address has not applied. It sends no token.
+func (c *Client) AdminFiles(ctx context.Context, address string) ([]cluster.UnappliedFile, error) {
+	var report access.Report
+	_, err := c.WithoutTokens().getJSON(ctx, address, "/api/access", nil, 0, &report)
+	return report.UnappliedFiles, err
 }
 
 // NSQDPorts is Ports for an nsqd. For one without the report, it derives the result from the nsqd's

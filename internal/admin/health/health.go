@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/cluster"
 )
 
 // A Severity is the impact of a problem.
@@ -62,6 +63,8 @@ func (p *Problem) Subject() string {
 		return "nsqlookupd " + p.Lookupd
 	case slices.Contains([]string{"no-nsqd", "no-nsqd-yet", "all-draining", "versions"}, p.Kind):
 		return "nsqds"
+	case p.Kind == reloadFailed, p.Kind == restartRequired:
+		return "nsqadmin"
 	}
 	return "cluster"
 }
@@ -107,12 +110,13 @@ type Judge struct {
 	// By nsqd address: the last reported message counts, and losses detected after a restart.
 	counters      map[string]nsqdCounters
 	lost          map[string]loss
-	term          uint64                    // Raft term of the last leader seen
-	electionTimes []time.Time               // start times of recent terms, see elections
-	transfers     []time.Time               // see HandedOn
-	pauses        map[queueKey]time.Time    // see PausedBy
-	silences      map[string]Notice         // see Noticed
-	unlisted      map[topicOnNSQD]time.Time // when each was first seen; see Unsettled
+	term          uint64                             // Raft term of the last leader seen
+	electionTimes []time.Time                        // start times of recent terms, see elections
+	transfers     []time.Time                        // see HandedOn
+	pauses        map[queueKey]time.Time             // see PausedBy
+	adminFiles    map[string][]cluster.UnappliedFile // see AdminFiles
+	silences      map[string]Notice                  // see Noticed
+	unlisted      map[topicOnNSQD]time.Time          // when each was first seen; see Unsettled
 }
 
 // HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
@@ -149,6 +153,7 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	l.members()
 	l.runningDrill()
 	l.nsqds()
+	l.reloads()
 	l.topics()
 	l.unlistedTopics()
 	l.setStartTimes()

@@ -39,6 +39,8 @@ var groupSummaries = map[string]string{
 	"nsqd-not-reached-here":  "nsqds are registered, but have never been reachable from this host",
 	"nsqd-gone":              "nsqds are down and may hold undelivered messages",
 	"unregistered":           "nsqds are running, but are not registered with any nsqlookupd",
+	reloadFailed:             "daemons could not reload a file",
+	restartRequired:          "daemons need a restart to apply their configuration",
 	"little-disk":            "disks are nearly full",
 }
 

@@ -25,6 +25,8 @@ type Stats struct {
 
 	// UntrustedLookupds are the nsqlookupds whose policies, pauses or replication records this nsqd ignores.
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
+	// UnappliedFiles are the files that this nsqd could not reload.
+	UnappliedFiles []cluster.UnappliedFile `json:"unapplied_files,omitempty"`
 }
 
 // Topic holds the statistics of one topic and its channels, which are sorted by name.

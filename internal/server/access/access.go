@@ -22,6 +22,7 @@
 package access
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
@@ -38,6 +39,7 @@ import (
 
 	"nsqraft/internal/cli/mask"
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/reload"
 )
 
 const (
@@ -54,6 +56,7 @@ type Users[R any] struct {
 	Anonymous *R                  `toml:"anonymous"` // nil: anonymous clients are rejected
 	Users     map[string]*User[R] `toml:"users"`
 
+	blank        bool                         // the file has only white space
 	tokens       map[[sha256.Size]byte]string // user names by token hash
 	certificates map[string]string            // user names by certificate name
 	canonical    map[string]string            // the same by canonicalName; "" if several users share one
@@ -81,6 +84,7 @@ func Load[R any](file string) (*Users[R], error) {
 	if err != nil {
 		return nil, fmt.Errorf("read --auth-file: %w", err)
 	}
+	u.blank = len(bytes.TrimSpace(text)) == 0
 	meta, err := toml.Decode(string(text), u)
 	if err != nil {
 		if wrong, ok := errors.AsType[toml.ParseError](err); ok && mask.Secret(wrong.LastKey[strings.LastIndex(wrong.LastKey, ".")+1:]) {
@@ -91,7 +95,11 @@ func Load[R any](file string) (*Users[R], error) {
 		if strings.Contains(err.Error(), "table name") {
 			hint = `; a name with characters other than letters, digits, - and _ needs quotes: [users."a@b"]`
 		}
-		return nil, fmt.Errorf("read --auth-file %s: %w%s", file, err, hint)
+		err = fmt.Errorf("read --auth-file %s: %w%s", file, err, hint)
+		if syntax, ok := errors.AsType[toml.ParseError](toml.Unmarshal(text, new(struct{}))); ok {
+			err = reload.InvalidTOML(syntax.Position.Line, err)
+		}
+		return nil, err
 	}
 	if keys := meta.Undecoded(); len(keys) > 0 {
 		return nil, fmt.Errorf("read --auth-file %s: unknown key %s%s", file, keys[0], unquoted(meta, keys[0]))

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 )
 
@@ -48,7 +49,8 @@ func NewGuard(config GuardConfig) (*Guard, error) {
 	return g, nil
 }
 
-// Reload reads the file again. After an error, the previous users remain in effect.
+// Reload reads the file again. It refuses a file that would open a secured port; see CheckReload. The
+// error is a *reload.Error, after which the previous users remain in effect.
 func (g *Guard) Reload() error {
 	if g == nil {
 		return nil
@@ -57,10 +59,15 @@ func (g *Guard) Reload() error {
 	defer g.reloading.Unlock()
 	users, err := Load[Role](g.config.File)
 	if err != nil {
-		return err
+		return reload.Failed(g.config.File, err)
 	}
 	if err := g.validate(users); err != nil {
-		return fmt.Errorf("read --auth-file %s: %w", g.config.File, err)
+		return reload.Failed(g.config.File, fmt.Errorf("read --auth-file %s: %w", g.config.File, err))
+	}
+	if before := g.users.Load(); before != nil {
+		if err := g.checkReload(before, users); err != nil {
+			return err
+		}
 	}
 	g.users.Store(users)
 	return nil

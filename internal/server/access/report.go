@@ -1,8 +1,13 @@
 package access
 
+import "nsqraft/internal/api/cluster"
+
 // A Report is the response to GET /access: how a daemon protects each of its ports.
 type Report struct {
 	Ports []Port `json:"ports"`
+
+	// UnappliedFiles is set by nsqadmin. nsqd reports them in /stats, and nsqlookupd in /cluster.
+	UnappliedFiles []cluster.UnappliedFile `json:"unapplied_files,omitempty"`
 }
 
 // A Port describes the protection of one listener.

@@ -35,6 +35,7 @@ type common struct {
 
 // Remarks are the messages from Load that the program should log.
 type Remarks struct {
+	File     string   // the value of --config
 	Warnings []string // ignored keys, values and arguments, and durations without a unit
 	Notes    []string // values from the environment, which are not visible in the flags or the file
 }
@@ -76,7 +77,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	}
 	// An empty argument comes from an unset shell variable.
 	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return typed.Trim(arg) == "" })
-	if c.Config != "" {
+	if remarks.File = c.Config; c.Config != "" {
 		if remarks.Warnings, err = loadFile(c.Config, options); err != nil {
 			return remarks, err
 		}

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/cli/mask"
 	"nsqraft/internal/cli/suggest"
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/reload"
 )
 
 // loadFile sets options from the TOML file called name. It returns warnings for unknown keys
@@ -65,9 +66,11 @@ func readFile(name string) (keys map[string]any, err error) {
 	if err == nil {
 		_, err = toml.Decode(string(text), &keys)
 	}
-	if wrong, ok := errors.AsType[toml.ParseError](err); ok && mask.Secret(wrong.LastKey) {
-		wrong.Message = "a secret must be a quoted string, and its key must appear only once" // the message may repeat it
-		err = wrong
+	if wrong, ok := errors.AsType[toml.ParseError](err); ok {
+		if mask.Secret(wrong.LastKey) {
+			wrong.Message = "a secret must be a quoted string, and its key must appear only once" // the message may repeat it
+		}
+		err = reload.InvalidTOML(wrong.Position.Line, wrong)
 	}
 	if err != nil {
 		// Keep upstream NSQ's wording, which users and scripts search for.

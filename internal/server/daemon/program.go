@@ -27,7 +27,10 @@ type Server interface {
 	Open() error
 	Close() error         // shuts down gracefully
 	Failed() <-chan error // delivers a fatal error or ErrRestart
-	Reload() error        // reloads certificates and similar files; changes nothing on error
+	Reload() error        // reloads certificates and similar files; one that fails keeps its previous content
+
+	// ConfigReloaded reports why the configuration file is not fully in effect, or nil if it is.
+	ConfigReloaded(file string, err error)
 }
 
 // A Drainer is a Server that can keep running for a while before it shuts down.
@@ -121,6 +124,10 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	failed := func(err error) { log.Log(logline.Fatal, "failed to instantiate "+p.Name+" - "+mask.Text(explain(err))) } // upstream NSQ's wording
+	reloader := &configReloader{
+		load: func() (Options, config.Remarks, error) { return p.load(args, env, stderr) },
+		file: remarks.File, running: config.ValuesOf(opts), log: log,
+	}
 	warnings, err := opts.Check()
 	if err != nil {
 		failed(err)
@@ -133,7 +140,8 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 			failed(err)
 			return 1
 		}
-		code, again := p.serve(server, signals, log, func() error { return p.reload(args, env, stderr, server, log) })
+		reloader.report(server) // after ErrRestart, the new server still has the options of the first
+		code, again := p.serve(server, signals, log, func() error { return reloader.reload(server) })
 		if !again {
 			return code
 		}
@@ -168,7 +176,7 @@ func (p *Program) serve(s Server, signals <-chan os.Signal, log hclog.Logger, re
 		case sig := <-signals:
 			if sig == syscall.SIGHUP {
 				if err := reload(); err != nil {
-					log.Error("reload failed, nothing was changed", "err", fsutil.ExplainPermission(err, ""))
+					log.Error("reload failed; the previous content of the file remains in use", "err", mask.Text(explain(err)))
 				}
 				continue
 			}
@@ -198,21 +206,4 @@ func stop(s Server, log hclog.Logger) int {
 		return 1
 	}
 	return 0
-}
-
-// reload reads the configuration again, calls s.Reload and applies the log level. Other
-// options keep their values.
-func (p *Program) reload(args []string, env func(string) (string, bool), stderr io.Writer, s Server, log hclog.Logger) error {
-	opts, remarks, err := p.load(args, env, stderr)
-	if err != nil {
-		return err
-	}
-	remarks.Log(log)
-	if err := s.Reload(); err != nil {
-		return err
-	}
-	level := opts.Common().LogLevel
-	log.SetLevel(hclog.Level(level))
-	log.Info("reloaded", "log_level", level.String())
-	return nil
 }

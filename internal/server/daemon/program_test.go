@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/server/logline"
+	"nsqraft/internal/server/reload"
 )
 
 // fakeServer records which of its methods were called.
@@ -25,6 +26,8 @@ type fakeServer struct {
 	openErr   error
 	reloadErr error // returned by Reload
 	drains    bool
+	reloads   int
+	status    reload.Status
 }
 
 func newFakeServer() *fakeServer {
@@ -34,8 +37,10 @@ func newFakeServer() *fakeServer {
 func (s *fakeServer) Close() error             { s.closed = true; return s.closeErr }
 func (s *fakeServer) Failed() <-chan error     { return s.failed }
 func (s *fakeServer) Open() error              { return s.openErr }
-func (s *fakeServer) Reload() error            { return s.reloadErr }
+func (s *fakeServer) Reload() error            { s.reloads++; return s.reloadErr }
 func (s *fakeServer) Drained() <-chan struct{} { return s.drained }
+
+func (s *fakeServer) ConfigReloaded(file string, err error) { s.status.ConfigReloaded(file, err) }
 
 func (s *fakeServer) BeginDrain() bool {
 	if !s.drains || s.draining {
@@ -95,35 +100,20 @@ func TestSignals(t *testing.T) {
 
 type fakeOptions struct {
 	LogLevel logline.Level `flag:"log-level"`
+	Size     int           `flag:"size"`
+	Token    string        `flag:"token"`
 	checkErr error
 }
 
-func (o *fakeOptions) Check() ([]string, error) { return nil, o.checkErr }
-func (o *fakeOptions) Common() Common           { return Common{LogLevel: o.LogLevel} }
-
-func TestReload(t *testing.T) {
-	log, err := logline.New(logline.Options{Output: new(bytes.Buffer)})
-	if err != nil {
-		t.Fatal(err)
+func (o *fakeOptions) Check() ([]string, error) {
+	if o.Size < 0 {
+		return nil, errors.New("--size must not be negative")
 	}
-	p := &Program{Name: "x", Defaults: func() Options { return &fakeOptions{LogLevel: logline.Level(hclog.Info)} }}
-	for _, tt := range []struct {
-		args []string
-		bad  error // returned by the server's Reload
-		want hclog.Level
-	}{
-		{[]string{"--log-level=debug"}, nil, hclog.Debug},
-		{[]string{"--log-level=error"}, errors.New("bad certificate"), hclog.Debug},
-		{[]string{"--config=/does/not/exist"}, nil, hclog.Debug},
-		{nil, nil, hclog.Info},
-	} {
-		noEnv := func(string) (string, bool) { return "", false }
-		p.reload(tt.args, noEnv, new(bytes.Buffer), &fakeServer{reloadErr: tt.bad}, log)
-		if got := log.GetLevel(); got != tt.want {
-			t.Errorf("%v: level %v, want %v", tt.args, got, tt.want)
-		}
-	}
+	o.Size++ // an adjusted value is not a change
+	return nil, o.checkErr
 }
+
+func (o *fakeOptions) Common() Common { return Common{LogLevel: o.LogLevel} }
 
 // With NSQ_CONFIG_EXIT_CODE, a supervisor can distinguish an invalid configuration from other
 // failures.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -28,7 +29,7 @@ func TestReloadsOnceAChangedFileIsStable(t *testing.T) {
 		write := func(name, text string) error { return os.WriteFile(name, []byte(text), 0o600) }
 		must(write(first, "a"), write(second, "b"), os.Symlink(first, link))
 
-		w, log, loaded := New(link, ""), new(nsqtest.Output), make(chan string, 100)
+		w, log, loaded := New(new(reload.Status), link, ""), new(nsqtest.Output), make(chan string, 100)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go w.Run(ctx, hclog.New(&hclog.LoggerOptions{Output: log}), func() error {
@@ -63,6 +64,20 @@ func TestReloadsOnceAChangedFileIsStable(t *testing.T) {
 		want("restored", 5, "back")
 		if n := strings.Count(log.String(), "cannot reload"); n != 1 {
 			t.Errorf("the failure was logged %d times, want once:\n%s", n, log)
+		}
+	})
+}
+
+// A signal's reload can fail for a reason that the files' state does not show.
+func TestRepeatsAFailedReloadOfASignal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var status reload.Status
+		w := New(&status, filepath.Join(t.TempDir(), "file"))
+		go w.Run(t.Context(), hclog.NewNullLogger(), func() error { return status.Reload(func() error { return nil }) })
+		status.Reload(func() error { return errors.New("too many open files") })
+		time.Sleep(2 * Interval)
+		if status.Failing() {
+			t.Error("the failure is still reported")
 		}
 	})
 }

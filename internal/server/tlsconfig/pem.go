@@ -8,30 +8,43 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/server/reload"
 )
 
 // KeyPair reads a certificate, including any intermediates, and its private key. Errors name
 // the files involved.
 func KeyPair(certificate, key string) (tls.Certificate, error) {
+	pair, _, err := keyPair(certificate, key)
+	return pair, err
+}
+
+// keyPair is KeyPair, and also counts the malformed blocks of the certificate file. Its error is a
+// *reload.Error.
+func keyPair(certificate, key string) (pair tls.Certificate, malformed int, err error) {
 	certificates, err := ReadPEM(certificate)
 	if err != nil {
-		return tls.Certificate{}, err
+		return pair, 0, reload.Failed(certificate, err)
 	}
 	private, err := ReadPEM(key)
 	if err != nil {
-		return tls.Certificate{}, err
+		return pair, 0, reload.Failed(key, err)
 	}
-	pair, err := tls.X509KeyPair(certificates, private)
-	if err != nil && bytes.Contains(private, []byte("ENCRYPTED")) {
-		return pair, fmt.Errorf("the private key in %s has a passphrase, which is not supported; write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key)
+	pair, err = tls.X509KeyPair(certificates, private)
+	if err == nil {
+		return pair, countMalformed(certificates), nil
 	}
-	if err != nil {
-		return pair, fmt.Errorf("certificate %s with key %s: %w", certificate, key, err)
+	if bytes.Contains(private, []byte("ENCRYPTED")) {
+		return pair, 0, reload.Failed(key, fmt.Errorf("the private key in %s has a passphrase, which is not supported; write an unencrypted copy with: openssl pkey -in %s -out FILE", key, key))
 	}
-	return pair, nil
+	faulty := certificate
+	if block, _ := pem.Decode(private); block == nil {
+		faulty = key
+	}
+	return pair, 0, reload.Failed(faulty, fmt.Errorf("certificate %s with key %s: %w", certificate, key, err))
 }
 
 // Trust holds the trusted CAs and their revoked certificates.
@@ -40,7 +53,9 @@ type Trust struct {
 	Skipped typed.Warnings // PEM blocks that are not valid certificates
 
 	authorities []*x509.Certificate
-	revoked     map[string]bool
+	revoked     map[revocation]bool
+	listedAt    map[string]time.Time // the time of each issuer's newest revocation list
+	malformed   int                  // blocks that cannot be decoded
 }
 
 // Verify returns an error if a certificate in the peer's chain was revoked. Use it as
@@ -50,7 +65,7 @@ func (t *Trust) Verify(state tls.ConnectionState) error {
 		return nil
 	}
 	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
-		if t.revoked[revocation(c.RawIssuer, c.SerialNumber)] {
+		if t.revoked[revocation{string(c.RawIssuer), c.SerialNumber.String()}] {
 			return &RevokedError{NameOf(c)}
 		}
 	}
@@ -92,7 +107,7 @@ func Bundle(name string) (*Trust, error) {
 	if err != nil {
 		return nil, err
 	}
-	trust, found := &Trust{Pool: x509.NewCertPool(), revoked: make(map[string]bool)}, 0
+	trust, found := &Trust{Pool: x509.NewCertPool(), revoked: make(map[revocation]bool), listedAt: make(map[string]time.Time)}, 0
 	lists := 0
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		found++
@@ -118,10 +133,19 @@ func Bundle(name string) (*Trust, error) {
 	if lists < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
 		return nil, fmt.Errorf("%s contains a malformed certificate revocation list", name)
 	}
-	if begun := bytes.Count(text, []byte("-----BEGIN")); found < begun {
-		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, begun-found, begun)
+	if trust.malformed = countMalformed(text); trust.malformed > 0 {
+		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, trust.malformed, found+trust.malformed)
 	}
 	return trust, nil
+}
+
+// countMalformed returns the number of blocks in text that pem.Decode skips.
+func countMalformed(text []byte) int {
+	n := bytes.Count(text, []byte("-----BEGIN"))
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		n--
+	}
+	return n
 }
 
 // NoCertificateError returns the error for the file name, whose content text, as returned by

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+
+	"nsqraft/internal/server/reload"
 )
 
 // Options names the PEM files of one TLS endpoint and holds its settings.
@@ -20,6 +22,9 @@ type Options struct {
 	// PairError and CAError are the formats of the errors for Cert and Key, and for CA. Each
 	// contains one %w for the cause.
 	PairError, CAError string
+
+	// CheckReload, if not nil, returns an error if a reload must not replace before with after.
+	CheckReload func(before, after *Configs) error
 }
 
 // RaftOptions returns the Options for mutual TLS between members.
@@ -42,6 +47,8 @@ type Configs struct {
 	// includes the issuers from the CA file, so that Expiry and WarnOfUnfit cover them.
 	Certificates []tls.Certificate
 	Trust        *Trust // nil without a CA file
+
+	malformed int // blocks of the certificate file that cannot be decoded
 }
 
 // Load reads the files that o names. All returned configurations reject the certificates that
@@ -50,17 +57,17 @@ type Configs struct {
 func Load(o Options) (*Configs, error) {
 	c := &Configs{Anonymous: &tls.Config{MinVersion: o.MinVersion}}
 	if o.Cert != "" || o.RequireFiles {
-		pair, err := KeyPair(o.Cert, o.Key)
+		pair, malformed, err := keyPair(o.Cert, o.Key)
 		if err != nil {
 			return nil, fmt.Errorf(o.PairError, err)
 		}
-		c.Certificates = []tls.Certificate{pair}
+		c.Certificates, c.malformed = []tls.Certificate{pair}, malformed
 		c.Server = &tls.Config{MinVersion: o.MinVersion, Certificates: c.Certificates, ClientAuth: o.ClientAuth}
 	}
 	if o.CA != "" || o.RequireFiles {
 		trust, err := Bundle(o.CA)
 		if err != nil {
-			return nil, fmt.Errorf(o.CAError, err)
+			return nil, fmt.Errorf(o.CAError, reload.Failed(o.CA, err))
 		}
 		c.Trust = trust
 		c.Anonymous.RootCAs, c.Anonymous.VerifyConnection = trust.Pool, trust.Verify
@@ -90,11 +97,20 @@ func NewReloader(o Options) (*Reloader, error) {
 	return r, r.Reload()
 }
 
-// Reload reads the files again. After an error in any file, the previous Configs remain in use.
+// Reload reads the files again. It refuses files that have lost a revocation or look truncated. The
+// error wraps a *reload.Error, after which the previous Configs remain in use.
 func (r *Reloader) Reload() error {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
 	configs, err := Load(r.opts)
+	if err != nil {
+		return err
+	}
+	if before := r.Current(); before != nil {
+		if err = r.opts.checkReload(before, configs); err == nil && r.opts.CheckReload != nil {
+			err = r.opts.CheckReload(before, configs)
+		}
+	}
 	if err == nil {
 		r.current.Store(configs)
 	}

@@ -38,14 +38,18 @@ func (t *Trust) addRevocations(der []byte) error {
 	if _, err := asn1.Unmarshal(der, &list); err != nil {
 		return err
 	}
+	issuer := string(list.Content.Issuer.FullBytes)
+	if at := list.Content.ThisUpdate; at.After(t.listedAt[issuer]) {
+		t.listedAt[issuer] = at
+	}
 	for _, entry := range list.Content.Revoked {
-		t.revoked[revocation(list.Content.Issuer.FullBytes, entry.Serial)] = true
+		t.revoked[revocation{issuer, entry.Serial.String()}] = true
 	}
 	return nil
 }
 
-// revocation returns the key of a certificate in Trust.revoked.
-func revocation(issuer []byte, serial *big.Int) string { return string(issuer) + serial.String() }
+// A revocation identifies a certificate by its DER-encoded issuer and its decimal serial number.
+type revocation struct{ issuer, serial string }
 
 // A RevokedError reports that the certificate with the subject Name, as NameOf returns it, was
 // revoked.

@@ -15,6 +15,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/version"
 	"nsqraft/lookupd/replica"
 )
@@ -101,6 +102,25 @@ func (m *Metrics) WatchStorage(n *replica.Member) {
 // WatchCertificates registers the gauge for the earliest certificate expiry, in Unix seconds.
 func (m *Metrics) WatchCertificates(expiry func() int64) {
 	m.gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of the TLS certificates in use, as a Unix timestamp in seconds.", func() float64 { return float64(expiry()) })
+}
+
+// WatchReloads registers the gauge for the files that could not be reloaded.
+func (m *Metrics) WatchReloads(status *reload.Status) {
+	m.registry.MustRegister(unappliedFiles{status, describe("unapplied_file", reload.MetricHelp, "file", "reason")})
+}
+
+// unappliedFiles collects one series for each file that could not be reloaded.
+type unappliedFiles struct {
+	status *reload.Status
+	desc   *prometheus.Desc
+}
+
+func (u unappliedFiles) Describe(ch chan<- *prometheus.Desc) { ch <- u.desc }
+
+func (u unappliedFiles) Collect(ch chan<- prometheus.Metric) {
+	for _, f := range u.status.Unapplied() {
+		ch <- prometheus.MustNewConstMetric(u.desc, prometheus.GaugeValue, 1, f.File, string(f.Reason))
+	}
 }
 
 // WatchOverlay registers the gauge for the number of entries in the overlay.

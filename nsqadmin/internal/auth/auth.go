@@ -19,6 +19,7 @@ import (
 
 	"nsqraft/internal/server/access"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 )
 
 // A Role is a permission level. Each role includes the permissions of the preceding ones.
@@ -144,14 +145,18 @@ func NewAuthenticator(o Config, log hclog.Logger) (*Authenticator, error) {
 	return a, a.Reload()
 }
 
-// Reload reloads the users file. On error, the previous users remain in effect.
+// Reload reloads the users file, unless access.CheckReload refuses it. The error is a *reload.Error,
+// after which the previous users remain in effect. Calls must not overlap.
 func (a *Authenticator) Reload() error {
 	if a.file == "" {
 		return nil
 	}
 	u, err := loadUsers(a.file)
+	if before := a.users.Load(); err == nil && before != nil {
+		err = access.CheckReload(a.file, before, u, Viewer)
+	}
 	if err != nil {
-		return err
+		return reload.Failed(a.file, err)
 	}
 	a.users.Store(u)
 	a.mu.Lock()

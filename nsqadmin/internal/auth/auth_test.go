@@ -135,7 +135,15 @@ func TestUsersFileIsReloaded(t *testing.T) {
 	if err := login(); err != nil {
 		t.Errorf("after a failed reload: %v, want the previous users", err)
 	}
-	if err := os.WriteFile(o.AuthFile, nil, 0o600); err != nil {
+	for _, refused := range []string{"", `anonymous = "admin"`} {
+		if err := os.WriteFile(o.AuthFile, []byte(refused), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := a.Reload(); err == nil || login() != nil {
+			t.Errorf("Reload applied the file %q", refused)
+		}
+	}
+	if err := os.WriteFile(o.AuthFile, []byte("[users]"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Reload(); err != nil {

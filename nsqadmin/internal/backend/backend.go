@@ -8,11 +8,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/reload"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
 
-// Config configures a Backend. Client, Log and the Count functions are required.
+// Config configures a Backend. Client, Log, Reloads and the Count functions are required.
 type Config struct {
 	Client               *clusterinfo.Client
 	Lookupds, NSQDs      []string // HTTP addresses of the polled daemons; only one list may be set
@@ -22,6 +23,8 @@ type Config struct {
 	NotificationEndpoint string        // "": send no notifications
 	DisableMessageView   bool
 	Log                  hclog.Logger
+	Address              string         // names this nsqadmin in problems
+	Reloads              *reload.Status // of its own files
 
 	// CountAction is called for each action with its outcome: done, partial, failed or unknown.
 	CountAction func(action, outcome string)
@@ -49,7 +52,7 @@ func New(stopping context.Context, c Config) *Backend {
 	silences := &silences{client: c.Client, lookupds: m.Lookupds}
 	return &Backend{
 		monitor:  m,
-		recorder: &recorder{history: history, activity: activity, silences: silences},
+		recorder: &recorder{history: history, activity: activity, silences: silences, address: c.Address, reloads: c.Reloads},
 		executor: &executor{
 			client: c.Client, requestTimeout: c.RequestTimeout, monitor: m, history: history, silences: silences,
 			activity: activity, notifier: newNotifier(c), count: c.CountAction, log: c.Log,

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -24,7 +25,8 @@ func TestNotifyDoesNotWaitForTheEndpoint(t *testing.T) {
 	for _, address := range []string{nsqtest.FreeAddress(t), hung.Addr().String()} {
 		ctx, stop := context.WithCancel(t.Context())
 		b := New(ctx, Config{
-			Client: clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Minute,
+			Reloads: new(reload.Status),
+			Client:  clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Minute,
 			NotificationEndpoint: "http://" + address, CountNotification: func(string) {}, Log: hclog.NewNullLogger(),
 		})
 		b.Start()

@@ -6,6 +6,8 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/health"
+	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/server/reload"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -21,6 +23,8 @@ type recorder struct {
 	verdicts VerdictCache
 	activity *audit.Log
 	silences *silences
+	address  string // of this nsqadmin
+	reloads  *reload.Status
 }
 
 // run adds the Views of m to the history, the leader log and the audit log until ctx ends. It
@@ -37,7 +41,7 @@ func (rec *recorder) run(ctx context.Context, m *monitor, j *audit.JournalSync) 
 			if j.Loaded() {
 				observer.Observe(v, now)
 			}
-			verdict := rec.verdicts.Evaluate(rec, v)
+			verdict := rec.Verdict(v)
 			if j.Loaded() {
 				observer.RecordProblems(verdict.findings(), v, now)
 			}
@@ -98,7 +102,10 @@ func (rec *recorder) Events(limit int, keep func(*audit.Event) bool) []*audit.Ev
 func (rec *recorder) ActiveSilences() map[string]health.Notice { return rec.silences.all() }
 
 // Verdict returns the result of the health check for v.
-func (rec *recorder) Verdict(v *clusterinfo.View) *Verdict { return rec.verdicts.Evaluate(rec, v) }
+func (rec *recorder) Verdict(v *clusterinfo.View) *Verdict {
+	rec.verdicts.checker.AdminFiles(map[string][]cluster.UnappliedFile{rec.address: rec.reloads.Unapplied()})
+	return rec.verdicts.Evaluate(rec, v)
+}
 
 // Activity returns the audit log.
 func (rec *recorder) Activity() *audit.Log { return rec.activity }

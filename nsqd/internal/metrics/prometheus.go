@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/server/reload"
 	"nsqraft/internal/server/tlsconfig"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/queue"
@@ -94,6 +95,7 @@ var (
 	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
 	descImporting = describe("copies_importing_messages", "Stored messages that a failover has yet to move into this nsqd's queues, counted once per channel.")
 	descExpiry    = describe("certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate, in Unix seconds.")
+	descUnapplied = describe("unapplied_file", reload.MetricHelp, "file", "reason")
 	descTopics    = describe("topics", "Number of topics, including ephemeral topics.")
 	descChannels  = describe("channels", "Number of channels in all topics, including ephemeral channels.")
 	descConsumers = describe("consumers", "Number of consumers subscribed to all channels.")
@@ -124,7 +126,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelLatency,
@@ -153,6 +155,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g.copies(snapshot.Kept)
 	if expires := tlsconfig.Expiry(s.Certificates()...); expires > 0 {
 		g.gauge(descExpiry, float64(expires))
+	}
+	for _, f := range snapshot.UnappliedFiles {
+		g.gauge(descUnapplied, 1, f.File, string(f.Reason))
 	}
 	g.refusals(snapshot.Refusals)
 	g.policies(s.Queues.Policies(), s.Queues)

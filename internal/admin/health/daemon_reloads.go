@@ -1,0 +1,90 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/cluster"
+)
+
+// The kinds of problems with files whose content a daemon does not use.
+const (
+	reloadFailed    = "reload-failed"
+	restartRequired = "restart-required"
+)
+
+// AdminFiles sets the files that nsqadmins have not applied, by address. A View does not include
+// nsqadmins. Each call replaces the previous map.
+func (j *Judge) AdminFiles(files map[string][]cluster.UnappliedFile) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.adminFiles = files
+}
+
+// reloads reports the files that the responding daemons have not applied.
+func (l *evaluation) reloads() {
+	seen := make(map[string]bool) // members, by instance
+	member := func(m *clusterinfo.Member, subject string) {
+		if len(m.UnappliedFiles) > 0 && !seen[m.ID+" "+m.Instance] {
+			seen[m.ID+" "+m.Instance] = true
+			l.unapplied(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.UnappliedFiles)
+		}
+	}
+	// Every status is used, because a member whose files are outdated may be partitioned from the leader.
+	for _, u := range l.view.Lookupds {
+		if c := u.Status(); c != nil {
+			for _, m := range c.Members {
+				if c.Role == "alone" {
+					member(m, u.Address)
+				} else {
+					member(m, m.ID)
+				}
+			}
+		}
+	}
+	for _, n := range l.view.Nodes {
+		if !n.Stale() && n.Stats != nil {
+			l.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
+		}
+	}
+	for _, address := range slices.Sorted(maps.Keys(l.judge.adminFiles)) {
+		l.unapplied(Problem{}, "nsqadmin "+address, l.judge.adminFiles[address])
+	}
+}
+
+// unapplied reports the files of one daemon. subject has the fields that identify it.
+func (l *evaluation) unapplied(subject Problem, daemon string, files []cluster.UnappliedFile) {
+	failed := subject
+	var names, causes []string
+	for _, f := range files {
+		since := time.Unix(f.Since, 0)
+		if since.After(l.view.At) { // the daemon's clock is ahead
+			since = time.Time{}
+		}
+		if f.Reason == cluster.FileNeedsRestart {
+			p := subject
+			p.Kind, p.Severity, p.Since = restartRequired, Note, since
+			p.What, p.Why = fmt.Sprintf("%s needs a restart to apply %s.", daemon, f.File), "Cause: "+f.Cause+"."
+			p.Do = "A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP."
+			l.add(p)
+			continue
+		}
+		names, causes = append(names, f.File), append(causes, "Cause: "+strings.TrimSuffix(f.Cause, ".")+".")
+		if failed.Since.IsZero() || !since.IsZero() && since.Before(failed.Since) {
+			failed.Since = since
+		}
+	}
+	if names == nil {
+		return
+	}
+	failed.Kind, failed.Severity = reloadFailed, Degraded
+	failed.What = fmt.Sprintf("%s could not reload %s.", daemon, format.List(names))
+	failed.Why = "The previous content remains in use. " + strings.Join(causes, " ")
+	failed.Do = "Correct the file and send the daemon SIGHUP. Restart it only to apply a change that requires a restart, because an invalid file prevents the start."
+	l.add(failed)
+}
