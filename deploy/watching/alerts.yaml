@@ -358,16 +358,18 @@ groups:
             Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.
 
       - alert: NSQTopicPaused
-        expr: max by (job, topic) (nsqd_topic_paused) == 1
-        for: 1h
+        expr: | # the second condition is for versions that do not report the age of a pause
+          max by (job, topic) (nsqd_topic_paused_seconds > 3600
+            or (nsqd_topic_paused == 1 and min_over_time(nsqd_topic_paused[1h]) == 1 and nsqd_topic_paused offset 1h == 1))
         labels: {severity: degraded, problem: topic-paused}
         annotations:
           summary: Topic {{ $labels.topic }} is paused. It has been paused for over an hour.
           description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.
 
       - alert: NSQChannelPaused
-        expr: max by (job, topic, channel) (nsqd_channel_paused) == 1
-        for: 1h
+        expr: | # the second condition is for versions that do not report the age of a pause
+          max by (job, topic, channel) (nsqd_channel_paused_seconds > 3600
+            or (nsqd_channel_paused == 1 and min_over_time(nsqd_channel_paused[1h]) == 1 and nsqd_channel_paused offset 1h == 1))
         labels: {severity: degraded, problem: paused}
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have received no messages for over an hour.

@@ -232,7 +232,7 @@ func declaredMetrics(t *testing.T) (names []string) {
 }
 
 // startOptionalFeatures starts daemons that export the metrics missing from startDaemonSet:
-// certificate expiry, failed reloads, follower lag, message replication and notifications.
+// certificate expiry, failed reloads, pauses, follower lag, message replication and notifications.
 func startOptionalFeatures(t *testing.T) []*daemonSet {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
@@ -258,6 +258,10 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 	}
 	d := harness.StartNSQDIn(t, "ours", t.TempDir(), "--broadcast-address=127.0.0.1", "--lookupd-tcp-address="+members[0].TCP,
 		"--copies=2", "--https-address="+harness.FreeAddr(t), "--"+cert, "--"+key)
+
+	for _, target := range []string{"/topic/create?topic=p", "/channel/create?topic=p&channel=c", "/topic/pause?topic=p", "/channel/pause?topic=p&channel=c"} {
+		harness.MustSend(t, "POST", d.HTTP, target, "")
+	}
 
 	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(endpoint.Close)

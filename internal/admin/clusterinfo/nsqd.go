@@ -69,6 +69,7 @@ type TopicStats struct {
 	MessageCount int64           `json:"message_count"`
 	MessageBytes int64           `json:"message_bytes"`
 	Paused       bool            `json:"paused"`
+	PausedTime   int64           `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none, or if it is not reported
 	E2ELatency   *LatencyStats   `json:"e2e_processing_latency"`
 	Progress     *progress.Queue `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 	Policy       *policy.Status  `json:"policy,omitempty"`   // of the topic's own queue; nil if it never had a policy
@@ -96,6 +97,7 @@ type ChannelStats struct {
 	FinishCount   *int64            `json:"finish_count,omitempty"` // nsqraft only; nil unless requested
 	Clients       []*ClientStats    `json:"clients"`                // nil unless requested
 	Paused        bool              `json:"paused"`
+	PausedTime    int64             `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none, or if it is not reported
 	E2ELatency    *LatencyStats     `json:"e2e_processing_latency"`
 	Progress      *progress.Channel `json:"progress,omitempty"` // nsqraft only; nil if all values are 0
 	Policy        *policy.Status    `json:"policy,omitempty"`   // nil if it never had a policy

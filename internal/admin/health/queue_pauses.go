@@ -11,7 +11,7 @@ import (
 )
 
 // PausedBy sets the audit log events, in any order. The Judge uses them to date pauses that began
-// before its first View. Each call replaces the previous events.
+// before its first View, on nsqds that do not report the time. Each call replaces the previous events.
 func (j *Judge) PausedBy(events []cluster.Event) {
 	last := make(map[queueKey]cluster.Event)
 	for _, e := range events {
@@ -41,6 +41,7 @@ type queueHistory struct {
 	paused    time.Time  // when the pause was first observed; zero if not paused
 	seen      bool       // the transition to paused was observed, so paused is the actual time
 	told      time.Time  // time of the pause from the audit log, if the transition was not observed
+	reported  time.Time  // time of the pause according to the nsqds; zero unless it takes precedence
 	estimator *estimator // nil unless the channel is on an upstream nsqd
 }
 
@@ -51,7 +52,7 @@ func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
 		t = new(queueHistory)
 	}
 	l.histories[q] = t
-	t.told = time.Time{}
+	t.told, t.reported = time.Time{}, time.Time{}
 	switch {
 	case !paused:
 		t.paused, t.seen = time.Time{}, false
@@ -62,7 +63,46 @@ func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
 	if told := l.judge.pauses[q]; !t.seen && told.Before(l.view.At) {
 		t.told = told
 	}
+	if at, complete := l.reportedPause(q); complete || t.pausedAt().IsZero() || at.Before(t.pausedAt()) {
+		t.reported = at
+	}
 	return t
+}
+
+// reportedPause returns the earliest start of the pause of q that a responding nsqd reports, or the zero
+// time. complete is false if the pause may be older: an nsqd does not report the time, or it may have
+// received the pause from the registry later.
+func (l *evaluation) reportedPause(q queueKey) (earliest time.Time, complete bool) {
+	add := func(n *clusterinfo.Node, paused bool, start int64) {
+		if !paused {
+			return
+		}
+		if start == 0 || n.Stale() {
+			complete = false
+			return
+		}
+		at := time.Unix(start, 0)
+		if skew := time.Unix(n.Clock(), 0).Sub(n.StatsAt); skew.Abs() > DateSkew {
+			at = at.Add(-skew)
+		}
+		if earliest.IsZero() || at.Before(earliest) {
+			earliest = at
+		}
+	}
+	t := l.view.Topic(q.topic)
+	if q.channel == "" {
+		complete = !t.PausedInRegistry
+		for _, on := range t.Nodes {
+			add(on.Node, on.Stats.Paused, on.Stats.PausedTime)
+		}
+		return earliest, complete
+	}
+	c := t.Channel(q.channel)
+	complete = !c.PausedInRegistry
+	for _, on := range c.Nodes {
+		add(on.Node, on.Stats.Paused, on.Stats.PausedTime)
+	}
+	return earliest, complete
 }
 
 // pausedChannel completes p if the pause of c deserves a report, and returns the channel's state word.
@@ -82,8 +122,12 @@ func (l *evaluation) pausedChannel(p *Problem, c *clusterinfo.Channel, past *que
 }
 
 // pausedAt returns when the topic or channel was paused, accurate to one poll. It returns the zero
-// time if it is not paused, or if the pause predates the first View and is not in the audit log.
+// time if it is not paused, or if the pause predates the first View and neither an nsqd nor the audit log
+// has its time.
 func (t *queueHistory) pausedAt() time.Time {
+	if !t.reported.IsZero() {
+		return t.reported
+	}
 	if t.seen {
 		return t.paused
 	}

@@ -38,6 +38,7 @@ type Topic struct {
 	MessageCount uint64    `json:"message_count"`
 	MessageBytes uint64    `json:"message_bytes"`
 	Paused       bool      `json:"paused"`
+	PausedTime   int64     `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none
 	E2ELatency   Latency   `json:"e2e_processing_latency"`
 
 	Progress progress.Queue `json:"progress,omitzero"` // of the messages counted in Depth
@@ -59,6 +60,7 @@ type Channel struct {
 	UnreadyCount  int      `json:"unready_client_count,omitempty"` // clients at RDY 0; set only with Filter.Unready
 	Clients       []Client `json:"clients"`                        // nil without Filter.Clients
 	Paused        bool     `json:"paused"`
+	PausedTime    int64    `json:"paused_ts,omitempty"` // start of the pause in Unix seconds; 0 if there is none
 	E2ELatency    Latency  `json:"e2e_processing_latency"`
 
 	ZoneLocalCount   uint64 `json:"zone_local_msg_count,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"runtime"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -104,32 +105,34 @@ var (
 	descDeferred  = describe("deferred_messages", "Messages scheduled for later delivery, in all channels.")
 	descLeftOut   = describe("queues_left_out", "Topics and channels without their own series, because they are ephemeral or exceed the limit of 5,000 queues.")
 
-	descTopicDepth    = describe("topic_depth_messages", "Messages queued in the topic.", "topic")
-	descTopicDisk     = describe("topic_backend_depth_messages", "Messages queued in the topic on disk.", "topic")
-	descTopicMessages = describe("topic_messages_total", "Messages published to the topic since nsqd started.", "topic")
-	descTopicBytes    = describe("topic_message_bytes_total", "Bytes of message bodies published to the topic since nsqd started.", "topic")
-	descTopicPaused   = describe("topic_paused", "1 while the topic is paused.", "topic")
+	descTopicDepth     = describe("topic_depth_messages", "Messages queued in the topic.", "topic")
+	descTopicDisk      = describe("topic_backend_depth_messages", "Messages queued in the topic on disk.", "topic")
+	descTopicMessages  = describe("topic_messages_total", "Messages published to the topic since nsqd started.", "topic")
+	descTopicBytes     = describe("topic_message_bytes_total", "Bytes of message bodies published to the topic since nsqd started.", "topic")
+	descTopicPaused    = describe("topic_paused", "1 while the topic is paused.", "topic")
+	descTopicPausedFor = describe("topic_paused_seconds", "Time since the topic was paused, also across restarts. Exported only while it is paused.", "topic")
 
-	descChannelDepth    = describe("channel_depth_messages", "Messages queued in the channel.", "topic", "channel")
-	descChannelDisk     = describe("channel_backend_depth_messages", "Messages queued in the channel on disk.", "topic", "channel")
-	descChannelInFlight = describe("channel_in_flight_messages", "Messages sent to the channel's consumers and not yet finished.", "topic", "channel")
-	descChannelDeferred = describe("channel_deferred_messages", "Messages in the channel that are scheduled for later delivery.", "topic", "channel")
-	descChannelMessages = describe("channel_messages_total", "Messages received by the channel since nsqd started.", "topic", "channel")
-	descChannelFinished = describe("channel_finished_total", "Messages finished by consumers.", "topic", "channel")
-	descChannelRequeues = describe("channel_requeues_total", "Messages requeued by consumers.", "topic", "channel")
-	descChannelTimeouts = describe("channel_timeouts_total", "In-flight messages that timed out.", "topic", "channel")
-	descChannelClients  = describe("channel_consumers", "Number of consumers subscribed to the channel.", "topic", "channel")
-	descChannelPaused   = describe("channel_paused", "1 while the channel is paused.", "topic", "channel")
-	descChannelLatency  = describe("channel_e2e_latency_seconds", "Time from publish to finish.", "topic", "channel", "quantile")
+	descChannelDepth     = describe("channel_depth_messages", "Messages queued in the channel.", "topic", "channel")
+	descChannelDisk      = describe("channel_backend_depth_messages", "Messages queued in the channel on disk.", "topic", "channel")
+	descChannelInFlight  = describe("channel_in_flight_messages", "Messages sent to the channel's consumers and not yet finished.", "topic", "channel")
+	descChannelDeferred  = describe("channel_deferred_messages", "Messages in the channel that are scheduled for later delivery.", "topic", "channel")
+	descChannelMessages  = describe("channel_messages_total", "Messages received by the channel since nsqd started.", "topic", "channel")
+	descChannelFinished  = describe("channel_finished_total", "Messages finished by consumers.", "topic", "channel")
+	descChannelRequeues  = describe("channel_requeues_total", "Messages requeued by consumers.", "topic", "channel")
+	descChannelTimeouts  = describe("channel_timeouts_total", "In-flight messages that timed out.", "topic", "channel")
+	descChannelClients   = describe("channel_consumers", "Number of consumers subscribed to the channel.", "topic", "channel")
+	descChannelPaused    = describe("channel_paused", "1 while the channel is paused.", "topic", "channel")
+	descChannelPausedFor = describe("channel_paused_seconds", "Time since the channel was paused, also across restarts. Exported only while it is paused.", "topic", "channel")
+	descChannelLatency   = describe("channel_e2e_latency_seconds", "Time from publish to finish.", "topic", "channel", "quantile")
 )
 
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
-		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused,
+		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
-		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelLatency,
+		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
 	} {
 		ch <- d
 	}
@@ -234,12 +237,20 @@ func (g gatherer) queues(topics []stats.Topic, most int) {
 	g.gauge(descLeftOut, float64(leftOut))
 }
 
+// pause emits the age of a pause that began at the Unix time start, unless that is 0.
+func (g gatherer) pause(d *prometheus.Desc, start int64, labels ...string) {
+	if start != 0 {
+		g.gauge(d, float64(max(0, time.Now().Unix()-start)), labels...)
+	}
+}
+
 func (g gatherer) topic(t *stats.Topic) {
 	g.gauge(descTopicDepth, float64(t.Depth), t.Name)
 	g.gauge(descTopicDisk, float64(t.BackendDepth), t.Name)
 	g.counter(descTopicMessages, t.MessageCount, t.Name)
 	g.counter(descTopicBytes, t.MessageBytes, t.Name)
 	g.gauge(descTopicPaused, boolValue(t.Paused), t.Name)
+	g.pause(descTopicPausedFor, t.PausedTime, t.Name)
 	g.gauge(descTopicAge, t.Progress.OldestAge, t.Name)
 	g.gauge(descTopicQueued, float64(t.Progress.Bytes), t.Name)
 	g.policy(t.Policy, t.Name, "")
@@ -256,6 +267,7 @@ func (g gatherer) channel(topic string, c *stats.Channel) {
 	g.counter(descChannelTimeouts, c.TimeoutCount, topic, c.Name)
 	g.gauge(descChannelClients, float64(c.ClientCount), topic, c.Name)
 	g.gauge(descChannelPaused, boolValue(c.Paused), topic, c.Name)
+	g.pause(descChannelPausedFor, c.PausedTime, topic, c.Name)
 	g.channelProgress(topic, c)
 	g.policy(c.Policy, topic, c.Name)
 	for _, p := range c.E2ELatency.Percentiles {

@@ -352,6 +352,7 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 	if made { // the file may name a topic twice
 		t.mu.Lock()
 		t.deadLetters = saved.DeadLetters
+		t.pausedAt.restore(saved.PausedAt)
 		t.mu.Unlock()
 		t.subscribe(&saved)
 		defer t.start()
@@ -365,9 +366,13 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 		if sc.Copied {
 			origin = savedCopy
 		}
-		if _, _, err := t.channel(sc.Name, sc.Paused, origin); err != nil {
+		c, _, err := t.channel(sc.Name, sc.Paused, origin)
+		if err != nil {
 			return err
 		}
+		c.mu.Lock()
+		c.pausedAt.restore(sc.PausedAt)
+		c.mu.Unlock()
 	}
 	return nil
 }

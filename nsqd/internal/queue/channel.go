@@ -42,6 +42,7 @@ type Channel struct {
 	consumers []*Consumer                // subscribed
 	idle      [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
 	paused    bool
+	pausedAt  pauseStart
 	unparking bool // unparkOnTimer waits for the disk or uses it
 	closing   bool
 	deleted   bool
@@ -69,6 +70,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		env:       t.env,
 		ephemeral: wire.Ephemeral(name),
 		paused:    paused,
+		pausedAt:  pauseStart(0).after(paused),
 		lastUse:   t.env.clock(),
 		latency:   newLatency(t.env.opts),
 	}
@@ -336,7 +338,7 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.subscription.PauseChanging(c.name)
 	c.topic.mu.Unlock()
 	c.mu.Lock()
-	c.paused = paused
+	c.paused, c.pausedAt = paused, c.pausedAt.after(paused)
 	c.noteServiceLocked()
 	c.wakeForBacklogLocked()
 	c.mu.Unlock()

@@ -18,6 +18,7 @@ import (
 func FuzzMetadata(f *testing.F) {
 	f.Add([]byte(`{"topics":[{"name":"a","paused":true,"channels":[{"name":"x","paused":true},{"name":"y#ephemeral"}]},{"name":"b","channels":null}],"version":"1.3.0"}`))
 	f.Add([]byte(`{"topics":[{"name":"a"},{"name":"a","channels":[{"name":"x"},{"name":"x"}]},{"name":"../b"},{"name":"c","channels":[{"name":"../x"}]}]}`))
+	f.Add([]byte(`{"topics":[{"name":"a","paused":true,"paused_ts":5,"channels":[{"name":"x","paused":true,"paused_ts":-1},{"name":"y","paused_ts":5}]}]}`))
 	f.Add([]byte(``))
 	f.Add([]byte(`[]`))
 	f.Fuzz(func(t *testing.T, content []byte) {

@@ -59,6 +59,7 @@ type savedTopic struct {
 	Channels []savedChannel `json:"channels"`
 
 	// These are optional. Upstream nsqd and older versions ignore and drop them.
+	PausedAt     pauseStart    `json:"paused_ts,omitempty"`
 	DeadLetters  bool          `json:"dead_letters,omitempty"` // see Topic.deadLetters
 	Subscription *lookup.State `json:"subscription,omitempty"`
 }
@@ -66,7 +67,10 @@ type savedTopic struct {
 type savedChannel struct {
 	Name   string `json:"name"`
 	Paused bool   `json:"paused"`
-	Copied bool   `json:"copied,omitempty"` // upstream nsqd and older versions ignore and drop it
+
+	// These are optional, as in savedTopic.
+	PausedAt pauseStart `json:"paused_ts,omitempty"`
+	Copied   bool       `json:"copied,omitempty"`
 }
 
 type savedMetadata struct {
@@ -195,13 +199,13 @@ func (f *metadataFile) persistSetting() error {
 func (t *Topic) saved() savedTopic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	saved := savedTopic{Name: t.name, Paused: t.paused, DeadLetters: t.deadLetters, Subscription: t.subscription.State()}
+	saved := savedTopic{Name: t.name, Paused: t.paused, PausedAt: t.pausedAt, DeadLetters: t.deadLetters, Subscription: t.subscription.State()}
 	for _, c := range byName(t.channels) {
 		if c.ephemeral {
 			continue
 		}
 		c.mu.Lock()
-		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused, Copied: c.copied})
+		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused, PausedAt: c.pausedAt, Copied: c.copied})
 		c.mu.Unlock()
 	}
 	return saved

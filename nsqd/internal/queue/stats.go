@@ -75,6 +75,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 		MessageCount: t.messages.Load(),
 		MessageBytes: t.bytes.Load(),
 		Paused:       t.paused,
+		PausedTime:   int64(t.pausedAt),
 		E2ELatency:   latency,
 	}
 }
@@ -100,6 +101,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		FinishCount:      c.finished,
 		ClientCount:      len(c.consumers),
 		Paused:           c.paused,
+		PausedTime:       int64(c.pausedAt),
 		E2ELatency:       latencyStats(c.env.opts, own),
 		ZoneLocalCount:   c.zoneLocal,
 		RegionLocalCount: c.regionLocal,

@@ -50,6 +50,7 @@ type Topic struct {
 	busy         map[string]struct{} // channels that are being created or deleted
 	busyChanged  *sync.Cond          // broadcast when busy changes
 	paused       bool
+	pausedAt     pauseStart
 	deadLetters  bool // it is a dead-letter topic; see topic_viewers.go
 	starting     int  // holds that keep messages in the topic until its channels are created
 	flushing     bool // see flush
@@ -71,6 +72,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 		channels:  make(map[string]*Channel),
 		busy:      make(map[string]struct{}),
 		paused:    paused,
+		pausedAt:  pauseStart(0).after(paused),
 		pumpWake:  make(chan struct{}, 1),
 	}
 	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
@@ -286,7 +288,7 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.markChannelsUsed()
 	t.mu.Lock()
 	t.subscription.PauseChanging("")
-	t.paused = paused
+	t.paused, t.pausedAt = paused, t.pausedAt.after(paused)
 	t.reportQueueLocked(nil)
 	t.updateDestinationsLocked()
 	t.mu.Unlock()

@@ -162,12 +162,12 @@ func (t *Topic) removeCopy(c *Channel) {
 // whether it changed.
 func (t *Topic) followPauseLocked(channel string, paused bool) (changed bool) {
 	if channel == "" {
-		changed, t.paused = t.paused != paused, paused
+		changed, t.paused, t.pausedAt = t.paused != paused, paused, t.pausedAt.after(paused)
 		t.updateDestinationsLocked()
 	} else if c := t.channels[channel]; c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		changed, c.paused = c.paused != paused, paused
+		changed, c.paused, c.pausedAt = c.paused != paused, paused, c.pausedAt.after(paused)
 		c.noteServiceLocked()
 		c.wakeForBacklogLocked()
 	}
