@@ -21,12 +21,15 @@ import (
 func newKnownCommand(p *program) *cobra.Command {
 	var n health.Notice
 	var span time.Duration
-	var withdraw bool
+	var withdraw, planned bool
 	cmd := &cobra.Command{
 		Use: "known [SUBJECT]", Short: "Silence the problems of a subject, or list silenced problems",
 		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
 			"until the silence expires, a problem becomes more severe, or it exceeds\n" +
 			"--max-messages or --max-age. Without SUBJECT, lists all unexpired silences.\n\n" +
+			"If SUBJECT has no unsilenced problem, or with --planned, the silence is set in\n" +
+			"advance. It covers all problems of SUBJECT up to the severity degraded, or down\n" +
+			"for an nsqd, and requires an expiry or a limit.\n\n" +
 			"SUBJECT is the subject of a problem in nsqctl status, such as \"nsqd\n" +
 			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
 			"lookup1:4161\" or \"cluster\".",
@@ -34,6 +37,7 @@ func newKnownCommand(p *program) *cobra.Command {
 			"nsqctl known",
 			"nsqctl known channel orders/archive --for=2h --why='consumer upgrade'",
 			"nsqctl known channel orders/nightly --for=0 --max-age=26h",
+			"nsqctl known nsqd queue1:4151 --planned --for=30m --why='kernel update'",
 			"nsqctl known channel orders/archive --withdraw",
 		),
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -49,17 +53,25 @@ func newKnownCommand(p *program) *cobra.Command {
 			if n.MaxMessages < 0 || n.MaxAge < 0 {
 				return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
 			}
+			if planned && withdraw {
+				return usageError("--withdraw alone removes all silences of the subject", "--planned and --withdraw cannot be combined")
+			}
 			if span > 0 {
 				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
 			}
 			n.By, n.Why = operatorName(), strings.TrimSpace(n.Why)
-			return p.silence(cmd.Context(), subjectOf(args), n, withdraw)
+			subject := health.ParseSubject(strings.Join(args, " "))
+			if withdraw {
+				return p.withdrawSilences(cmd.Context(), subject)
+			}
+			return p.silence(cmd.Context(), subject, n, planned)
 		},
 	}
 	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
 	cmd.Flags().Int64Var(&n.MaxMessages, "max-messages", 0, "report the problem again while it affects more than this `number` of messages; 0 means no limit")
 	cmd.Flags().DurationVar(&n.MaxAge, "max-age", 0, "report the problem again while its oldest message is older than this; 0 means no limit")
 	cmd.Flags().StringVar(&n.Why, "why", "", "`text` that explains the silence to other users")
+	cmd.Flags().BoolVar(&planned, "planned", false, "also silence future problems, even if the subject has a problem now")
 	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "remove the silence")
 	return cmd
 }
@@ -71,16 +83,6 @@ func joinChannel(args []string) []string {
 		return slices.Concat(args[:i-1], []string{args[i-1] + "/" + args[i+1]}, args[i+2:])
 	}
 	return args
-}
-
-// subjectOf returns the subject that args name, in the spelling of health.Problem.Subject. The word
-// "channel" is optional.
-func subjectOf(args []string) string {
-	subject := strings.ReplaceAll(strings.Join(args, " "), " / ", "/")
-	if strings.Contains(subject, "/") && !strings.Contains(subject, " ") {
-		return "channel " + subject
-	}
-	return subject
 }
 
 // problems returns the current problems, split into unsilenced and silenced ones. known also has the
@@ -121,38 +123,56 @@ var silenceColumns = []render.Column[silencedProblem]{
 	{Name: "PROBLEM", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Text} }},
 }
 
-// silence applies the silence n to all current problems of subject, or removes their silences
-// if withdraw is set.
-func (p *program) silence(ctx context.Context, subject string, n health.Notice, withdraw bool) error {
-	open, known, v, err := p.problems(ctx)
+// silence applies n to the current problems of subject. If there are none, or if planned is set, it sets
+// the silence in advance.
+func (p *program) silence(ctx context.Context, subject string, n health.Notice, planned bool) error {
+	open, _, v, err := p.problems(ctx)
 	if err != nil {
 		return err
 	}
-	all := open
-	if withdraw {
-		all = nil
-		for _, k := range known {
-			all = append(all, k.Problem)
-		}
+	open = slices.DeleteFunc(open, func(x health.Problem) bool { return x.Subject() != subject })
+	if i := slices.IndexFunc(open, func(x health.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 {
+		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", open[i].What, open[i].Why), "raise --max-messages or --max-age"}
 	}
-	all = slices.DeleteFunc(all, func(x health.Problem) bool { return x.Subject() != subject })
-	if len(all) == 0 {
-		return &failure{exitFailed, fmt.Errorf("%s has no %s problem", subject, map[bool]string{false: "unsilenced", true: "silenced"}[withdraw]), "see nsqctl status"}
+	if planned || len(open) == 0 {
+		return p.silenceInAdvance(ctx, v, subject, n)
 	}
-	if i := slices.IndexFunc(all, func(x health.Problem) bool { return n.Exceeded(&x, v.At) }); i >= 0 && !withdraw {
-		return &failure{exitFailed, fmt.Errorf("the problem already exceeds the limit: %s %s", all[i].What, all[i].Why), "raise --max-messages or --max-age"}
+	n.Cover(open)
+	var keys []string
+	for _, x := range open {
+		keys = append(keys, x.ID())
 	}
-	n.Cover(all)
+	return p.storeSilence(ctx, v, keys, n, fmt.Sprintf("%s of %s", format.Count(len(open), "problem"), subject))
+}
+
+func (p *program) silenceInAdvance(ctx context.Context, v *clusterinfo.View, subject string, n health.Notice) error {
+	future, err := health.FindSubject(v, subject)
+	if err != nil {
+		return unknownSubject(err)
+	}
+	if err := n.Plan(&future); err != nil {
+		return &failure{exitFailed, fmt.Errorf("silence the future problems of %s: %w", subject, err), "set --for, --max-messages or --max-age"}
+	}
+	return p.storeSilence(ctx, v, []string{future.ID()}, n, fmt.Sprintf("future problems of %s, up to the severity %s", future.Subject(), n.Severity))
+}
+
+// unknownSubject adds a hint to the error of health.FindSubject.
+func unknownSubject(err error) error {
+	hint := "a subject is an existing topic NAME, channel TOPIC/NAME, nsqd ADDRESS or nsqlookupd ID, or cluster"
+	if e, ok := errors.AsType[*health.UnknownSubjectError](err); ok && e.Meant != "" {
+		hint = "did you mean " + e.Meant + "?"
+	}
+	return &failure{exitFailed, err, hint}
+}
+
+// storeSilence stores n under each of keys. what describes the silenced problems.
+func (p *program) storeSilence(ctx context.Context, v *clusterinfo.View, keys []string, n health.Notice, what string) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	for _, x := range all {
-		if withdraw {
-			err = errors.Join(err, p.daemons.client.WithdrawNotice(ctx, targets(v), x.ID()))
-		} else {
-			err = errors.Join(err, p.daemons.client.Acknowledge(ctx, targets(v), x.ID(), text))
-		}
+	for _, key := range keys {
+		err = errors.Join(err, p.daemons.client.Acknowledge(ctx, targets(v), key, text))
 	}
 	if errors.Is(err, clusterinfo.ErrNoJournal) {
 		return &failure{exitFailed, err, "upstream nsqlookupd cannot store silences; silence the problem in nsqadmin, where it applies to that nsqadmin only"}
@@ -160,12 +180,36 @@ func (p *program) silence(ctx context.Context, subject string, n health.Notice, 
 	if err != nil {
 		return err
 	}
-	e, did := cluster.Event{Action: "acknowledge_problem"}, "silenced "
-	if withdraw {
-		e.Action, did = "withdraw_notice", "removed the silence on "
+	p.audit.record(ctx, targets(v), cluster.Event{Action: "acknowledge_problem"}, "silenced "+what)
+	p.console.note("silenced: %s", what)
+	return nil
+}
+
+// withdrawSilences removes all silences of subject, including one that was set in advance.
+func (p *program) withdrawSilences(ctx context.Context, subject string) error {
+	_, known, v, err := p.problems(ctx)
+	if err != nil {
+		return err
 	}
-	what := fmt.Sprintf("%s of %s", format.Count(len(all), "problem"), subject)
-	p.audit.record(ctx, targets(v), e, did+what)
-	p.console.note("%s: %s", map[bool]string{false: "silenced", true: "no longer silenced"}[withdraw], what)
+	future, unknown := health.FindSubject(v, subject) // a deleted subject can still have silences
+	known = slices.DeleteFunc(known, func(k health.Known) bool { return k.Subject() != subject && (unknown != nil || k.Key != future.ID()) })
+	if len(known) == 0 {
+		if e, ok := errors.AsType[*health.UnknownSubjectError](unknown); ok && e.Meant != "" {
+			return unknownSubject(unknown)
+		}
+		return &failure{exitFailed, fmt.Errorf("%s has no silenced problem", subject), "see nsqctl known"}
+	}
+	for _, k := range known {
+		err = errors.Join(err, p.daemons.client.WithdrawNotice(ctx, targets(v), k.Key))
+	}
+	if err != nil {
+		return err
+	}
+	what := fmt.Sprintf("%s of %s", format.Count(len(known), "problem"), subject)
+	if slices.ContainsFunc(known, func(k health.Known) bool { return k.Planned() }) {
+		what = "current and future problems of " + subject
+	}
+	p.audit.record(ctx, targets(v), cluster.Event{Action: "withdraw_notice"}, "removed the silence on "+what)
+	p.console.note("no longer silenced: %s", what)
 	return nil
 }

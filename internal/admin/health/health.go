@@ -43,6 +43,8 @@ type Problem struct {
 	Size    int64         // number of affected messages; among equally ranked problems, larger ones sort first
 	Bytes   int64         // size of the affected backlog, which ranks before Size; 0 if unknown
 	Age     time.Duration // of the oldest affected message; 0 if unknown
+
+	member string // ID of the only member that a problem of the cluster concerns; see plannedKeys
 }
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.

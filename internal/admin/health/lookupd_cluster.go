@@ -135,7 +135,7 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 	case !led && answer >= need:
 		l.add(l.unavailable(c, answer, links))
 		if len(missing) > 0 {
-			l.add(Problem{Kind: "member-down", Severity: Degraded, What: notAnswering(missing),
+			l.add(Problem{Kind: "member-down", Severity: Degraded, member: soleMember(missing), What: notAnswering(missing),
 				Why: "With more members running, an election depends less on a slow one.",
 				Do:  restartOrReplace(missing)})
 		}
@@ -150,7 +150,7 @@ func (l *evaluation) leader(c *clusterinfo.Cluster, links []cluster.BrokenLink) 
 				unheard = max(unheard, time.Duration(m.LastContactMS)*time.Millisecond)
 			}
 		}
-		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard),
+		l.add(Problem{Kind: "member-down", Severity: Degraded, Since: l.ago(unheard), member: soleMember(missing),
 			What: notAnswering(missing),
 			Why:  "The cluster is available, and " + Tolerance(c.FailureTolerance) + ".",
 			Do:   restartOrReplace(missing)})

@@ -13,7 +13,8 @@ import (
 )
 
 // A Notice is a silence: an operator has acknowledged a problem as expected or as being handled. The
-// nsqlookupd cluster stores it as JSON under the problem's ID.
+// nsqlookupd cluster stores it as JSON under the problem's ID, or under the ID from FindSubject if it was
+// set in advance.
 type Notice struct {
 	Severity Severity  `json:"severity"`       // severity when silenced; a worse severity is not covered
 	Until    time.Time `json:"until,omitzero"` // zero: never expires
@@ -93,17 +94,19 @@ func Notices(kept []clusterinfo.Notice) map[string]Notice {
 type Known struct {
 	Problem
 	Notice Notice
+	Key    string // under which the silence is stored
 }
 
 // Aside splits the problems of v into open problems and silenced problems.
 func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Known) {
 	open = slices.DeleteFunc(slices.Clone(v.Problems), func(p Problem) bool {
-		n, ok := notices[p.ID()]
-		if !ok || !n.covers(&p, v.At) {
-			return false
+		for _, key := range append([]string{p.ID()}, p.plannedKeys()...) {
+			if n, ok := notices[key]; ok && n.covers(&p, v.At) {
+				known = append(known, Known{p, n, key})
+				return true
+			}
 		}
-		known = append(known, Known{p, n})
-		return true
+		return false
 	})
 	return open, known
 }
@@ -114,11 +117,15 @@ func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Know
 func Dormant(notices map[string]Notice, known []Known, at time.Time) (dormant []Known) {
 	for _, id := range slices.Sorted(maps.Keys(notices)) {
 		n, key := notices[id], strings.SplitN(id, "|", 5)
-		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Known) bool { return k.ID() == id }) {
+		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Known) bool { return k.Key == id }) {
 			continue
 		}
+		what := "The silence of " + key[0] + " does not currently apply."
+		if key[0] == plannedKind {
+			what = "Future problems are silenced, up to the severity " + string(n.Severity) + "."
+		}
 		dormant = append(dormant, Known{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
-			Severity: n.Severity, Since: n.Since, What: "The silence of " + key[0] + " does not currently apply."}, n})
+			Severity: n.Severity, Since: n.Since, What: what}, n, id})
 	}
 	return dormant
 }

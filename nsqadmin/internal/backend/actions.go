@@ -48,6 +48,7 @@ type Action struct {
 	To             string   // destination topic of move_messages
 	Problems       []string // IDs of the problems to silence or unsilence
 	Silence        *health.Notice
+	Planned        string // the subject of a silence in advance, for the audit log
 	Policy         *clusterinfo.PolicyChange
 	DeadLetters    *DeadLetterAction
 }
@@ -266,7 +267,9 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 			name += " (was " + clusterinfo.PolicySettings(a.Policy.Old) + ")"
 		}
 	case aProblem:
-		name = format.Count(len(a.Problems), "problem")
+		if name = format.Count(len(a.Problems), "problem"); a.Planned != "" {
+			name = "future problems of " + a.Planned
+		}
 		if a.Silence != nil && a.Silence.Why != "" {
 			name += " (" + a.Silence.Why + ")"
 		}

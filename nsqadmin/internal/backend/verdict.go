@@ -64,6 +64,7 @@ type Problem struct {
 type SilencedProblem struct {
 	Problem
 	Notice health.Notice
+	Key    string // under which the silence is stored
 }
 
 // A Verdict is the health check's result for a View, with the rates and silences at that time.
@@ -80,6 +81,7 @@ type Verdict struct {
 	Problems  []Problem           // not silenced, and without notes; worst first, and grouped by kind
 	Notes     []Problem           // not silenced; grouped by kind
 	Known     []SilencedProblem   // silenced problems and notes
+	Planned   []health.Known      // the unexpired silences that were set in advance
 	NSQDs     []*clusterinfo.Node // as in health.Verdict
 	Ungrouped []Problem           // all problems and notes, ungrouped
 	Topics    []TopicHealth       // parallel to View.Topics
@@ -153,8 +155,9 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 		}
 	}
 	for _, k := range aside {
-		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Notice})
+		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Notice, k.Key})
 	}
+	w.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Known) bool { return k.Planned() })
 	for _, p := range found.Problems {
 		w.Ungrouped = append(w.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
 		if t := w.Topic(p.Topic); t != nil {

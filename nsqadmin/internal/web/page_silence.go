@@ -1,7 +1,10 @@
 package web
 
 import (
+	"cmp"
+	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,11 +17,17 @@ import (
 	"nsqraft/nsqadmin/internal/backend"
 )
 
-// silencePage is the form that silences one problem (?id=) or all problems of a kind (?kind=).
+// silencePage is the form that silences one problem (?id=), all problems of a kind (?kind=), or, without
+// either, the future problems of a subject.
 type silencePage struct {
 	ID, Kind string
 	Problems []backend.Problem
 	Spans    []field // Name is the label of the option
+
+	InAdvance bool
+	Form      url.Values     // the values to show
+	Refusal   string         // why the form was not accepted
+	Planned   []health.Known // the silences that were set in advance
 }
 
 // silenceDurations lists the durations that a silence can have.
@@ -66,48 +75,100 @@ func (p *Pages) silence(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if _, role := auth.UserOf(r); role < auth.Operator {
 		return nil, backend.ErrForbidden
 	}
-	data := &silencePage{ID: r.FormValue("id"), Kind: r.FormValue("kind")}
-	data.Problems = p.problemsOf(data.ID, data.Kind)
+	return p.silenceForm(r, ""), nil
+}
+
+// silenceForm returns the form with the values of r. refusal may be empty.
+func (p *Pages) silenceForm(r *http.Request, refusal string) *page {
+	data := &silencePage{ID: r.FormValue("id"), Kind: r.FormValue("kind"), Refusal: refusal}
+	data.Problems, data.Form = p.problemsOf(data.ID, data.Kind), r.Form
 	for _, span := range silenceDurations {
 		data.Spans = append(data.Spans, field{span.label, span.name})
 	}
-	return &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}, nil
+	pg := &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}
+	if data.InAdvance = data.ID == "" && data.Kind == ""; data.InAdvance {
+		pg.Title, data.Planned = "Silence planned work", p.src.Verdict(p.src.View()).Planned
+	}
+	if refusal != "" {
+		pg.Status = http.StatusBadRequest
+	}
+	return pg
 }
 
 func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	f := r.PostForm
-	user, _ := auth.UserOf(r)
-	a := backend.Action{Name: "acknowledge_problem"}
-	self := p.base + "/"
 	if f.Get("action") == "withdraw" {
-		a.Name, a.Problems = "withdraw_notice", []string{f.Get("id")}
-		results, err := p.src.Execute(r, a)
-		return p.finish("Removed the silence", results, nil, self, self), err
+		return p.withdrawSilence(r, f.Get("id"))
 	}
-	i := slices.IndexFunc(silenceDurations, func(k struct {
-		name, label string
-		until       func(time.Time) time.Time
-	}) bool {
-		return k.name == f.Get("for")
-	})
-	problems := p.problemsOf(f.Get("id"), f.Get("kind"))
-	if i < 0 || len(problems) == 0 {
-		return nil, backend.ErrInvalidAction
-	}
-	a.Silence = &health.Notice{Until: silenceDurations[i].until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
-	if err := setLimits(a.Silence, f.Get("max_messages"), f.Get("max_age")); err != nil {
+	n, err := p.noticeOf(r)
+	if err != nil {
 		return nil, err
 	}
+	if f.Has("subject") {
+		return p.silenceInAdvance(r, n)
+	}
+	problems := p.problemsOf(f.Get("id"), f.Get("kind"))
+	if len(problems) == 0 {
+		return nil, backend.ErrInvalidAction
+	}
+	a := backend.Action{Name: "acknowledge_problem", Silence: n}
 	for _, x := range problems {
-		if a.Silence.Exceeded(&x.Problem, p.now()) {
+		if n.Exceeded(&x.Problem, p.now()) {
 			return nil, errLimitExceeded
 		}
 		a.Problems = append(a.Problems, x.ID())
-		a.Silence.Cover([]health.Problem{x.Problem})
+		n.Cover([]health.Problem{x.Problem})
 	}
 	results, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
-	return p.finish("Silenced "+format.Count(len(problems), "problem"), results, nil, self, self), nil
+	return p.finish("Silenced "+format.Count(len(problems), "problem"), results, nil, p.base+"/", p.base+"/"), nil
+}
+
+// noticeOf returns the silence that the form of r describes, without a severity.
+func (p *Pages) noticeOf(r *http.Request) (*health.Notice, error) {
+	f := r.PostForm
+	user, _ := auth.UserOf(r)
+	for _, span := range silenceDurations {
+		if span.name == f.Get("for") {
+			n := &health.Notice{Until: span.until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
+			return n, setLimits(n, f.Get("max_messages"), f.Get("max_age"))
+		}
+	}
+	return nil, backend.ErrInvalidAction
+}
+
+// silenceInAdvance applies n to the future problems of the form's subject, or shows the form again.
+func (p *Pages) silenceInAdvance(r *http.Request, n *health.Notice) (*page, error) {
+	future, err := health.FindSubject(p.src.View(), health.ParseSubject(cutText(300, r.PostForm.Get("subject"))))
+	if e, unknown := errors.AsType[*health.UnknownSubjectError](err); unknown {
+		refusal := "There is no " + cmp.Or(e.Subject, "subject") + "."
+		if e.Meant != "" {
+			refusal += " Did you mean " + e.Meant + "?"
+		}
+		return p.silenceForm(r, refusal), nil
+	}
+	if errors.Is(n.Plan(&future), health.ErrEndlessPlan) {
+		return p.silenceForm(r, "A silence in advance requires a duration or a limit."), nil
+	}
+	results, err := p.src.Execute(r, backend.Action{Name: "acknowledge_problem", Problems: []string{future.ID()}, Silence: n, Planned: future.Subject()})
+	if err != nil {
+		return nil, err
+	}
+	return p.finish("Silenced future problems of "+future.Subject(), results, nil, p.base+"/known", p.base+"/known"), nil
+}
+
+// withdrawSilence removes the silence that covers the problem id, or that has id as its key.
+func (p *Pages) withdrawSilence(r *http.Request, id string) (*page, error) {
+	verdict, next := p.src.Verdict(p.src.View()), p.base+"/"
+	a := backend.Action{Name: "withdraw_notice", Problems: []string{id}}
+	if i := slices.IndexFunc(verdict.Known, func(k backend.SilencedProblem) bool { return k.ID() == id }); i >= 0 {
+		a.Problems[0] = verdict.Known[i].Key
+	}
+	if i := slices.IndexFunc(verdict.Planned, func(k health.Known) bool { return k.Key == a.Problems[0] }); i >= 0 {
+		a.Planned = verdict.Planned[i].Subject()
+	}
+	results, err := p.src.Execute(r, a)
+	return p.finish("Removed the silence", results, nil, next, next), err
 }

@@ -44,3 +44,37 @@ func TestProblemsAreSilencedAndUnsilenced(t *testing.T) {
 		t.Errorf("executed %+v, want withdraw_notice", last)
 	}
 }
+
+func TestPlannedWorkIsSilencedInAdvance(t *testing.T) {
+	f := healthyFake()
+	addTopic(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {0, 1}})
+	s := newSite(t, f, "")
+	if got := s.get("/"); !strings.Contains(got.body, `href="/known"`) {
+		t.Error("the overview has no link to the form")
+	}
+	s.post("/known", "subject", "zz/colt", "for", "an hour").want(t, 400, "There is no channel zz/colt. Did you mean channel zz/cold?")
+	s.post("/known", "subject", "zz/cold", "for", "for good: it is meant to be so").want(t, 400, "requires a duration or a limit")
+	if got := s.post("/known", "subject", " zz / cold", "for", "an hour", "why", "upgrade"); got.status != 303 || len(f.executed) != 1 {
+		t.Fatalf("status %d after %d actions, want 303 after one:\n%s", got.status, len(f.executed), got.text())
+	}
+	const key = "planned|zz|cold||"
+	a := f.executed[0]
+	if len(a.Problems) != 1 || a.Problems[0] != key || a.Silence.Severity != health.Degraded {
+		t.Fatalf("executed %+v with the silence %+v", a, a.Silence)
+	}
+
+	f = healthyFake()
+	addTopic(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {10, 0}})
+	f.silences = map[string]health.Notice{key: *a.Silence}
+	s = newSite(t, f, "")
+	s.get("/").want(t, 200, "Nothing new is wrong, and 1 problem is silenced")
+	got := s.get("/known")
+	got.want(t, 200, "Silence planned work", "channel zz/cold", "Silenced by ann until")
+	if fs := htmlFaults(got.body, ""); fs != nil {
+		t.Error(fs)
+	}
+	s.post("/known", "action", "withdraw", "id", "no-consumer|zz|cold||")
+	if last := f.executed[0]; last.Name != "withdraw_notice" || strings.Join(last.Problems, "") != key {
+		t.Errorf("executed %+v, want the removal of %s", last, key)
+	}
+}
