@@ -18,6 +18,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"nsqraft/internal/admin/format"
 )
 
 // A Page is a command's output, in both machine-readable and human-readable form.
@@ -31,12 +33,12 @@ type Page struct {
 // ErrNoCSV is returned for CSV output of a Page that is not a list.
 var ErrNoCSV = errors.New("this command does not support CSV output")
 
-// Write prints pg to w in format: table, wide, json, yaml or csv. coloured applies to tables
+// Write prints pg to w in form: table, wide, json, yaml or csv. coloured applies to tables
 // only. Nothing is printed if encoding fails.
-func (pg *Page) Write(w io.Writer, format string, coloured bool) error {
+func (pg *Page) Write(w io.Writer, form string, coloured bool) error {
 	var out bytes.Buffer
 	var err error
-	switch format {
+	switch form {
 	case "json":
 		err = writeJSON(&out, pg.Value)
 	case "yaml":
@@ -48,7 +50,7 @@ func (pg *Page) Write(w io.Writer, format string, coloured bool) error {
 		}
 		err = writeCSV(&out, rows)
 	default:
-		pg.Text(&Writer{Out: &out, Wide: format == "wide", Coloured: coloured})
+		pg.Text(&Writer{Out: &out, Wide: form == "wide", Coloured: coloured})
 	}
 	if err == nil {
 		_, err = w.Write(out.Bytes())
@@ -151,10 +153,13 @@ func csvFields(t reflect.Type) []reflect.StructField {
 	return fields
 }
 
+// csvCell formats a field of csvFields. Text never becomes a spreadsheet formula.
 func csvCell(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Slice:
-		return strings.Join(v.Interface().([]string), " ")
+		return format.CSVText(strings.Join(v.Interface().([]string), " "))
+	case reflect.String:
+		return format.CSVText(fmt.Sprint(v.Interface()))
 	case reflect.Float64:
 		return strconv.FormatFloat(v.Float(), 'f', -1, 64)
 	}

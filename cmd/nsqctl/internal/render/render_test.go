@@ -129,3 +129,14 @@ func TestEscape(t *testing.T) {
 		}
 	}
 }
+
+func TestCSVHasNoFormulas(t *testing.T) {
+	var b bytes.Buffer
+	pg := &Page{Value: []fruit{{Name: "=1+1", Weight: -3, Share: -0.5, Tags: []string{"@a", "b"}}}}
+	if err := pg.Write(&b, "csv", false); err != nil {
+		t.Fatal(err)
+	}
+	if want := "\n'=1+1,-3,false,-0.5,'@a b\n"; !strings.HasSuffix(b.String(), want) {
+		t.Errorf("got %q, want the row %q", &b, want)
+	}
+}
