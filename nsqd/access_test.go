@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/api/progress"
 	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -31,6 +32,13 @@ func TestCertificatesGiveRolesOverHTTPS(t *testing.T) {
 	if s.Draining() {
 		t.Error("a viewer started a drain")
 	}
+}
+
+func TestStatsAttributeADenialToTheRole(t *testing.T) {
+	s, ca := testkit.OpenSecured(t, nil)
+	conn := testkit.DialTLS(t, s, testkit.Presenting(ca, "viewer"))
+	fmt.Fprint(conn, "LOAD\n")
+	testkit.Eventually(t, "the denial is counted", func() bool { return s.Stats(StatsFilter{}).Refusals.Auths[progress.Unauthorized].ByRole })
 }
 
 func TestUnverifiedCertificatesGiveNoRole(t *testing.T) {

@@ -543,6 +543,8 @@ func clusterFailure(what string, err error) error {
 			f.hint = "pass that address to --lookupd-http-address"
 		case strings.HasPrefix(status.Text, "NO_ROOM"):
 			f.hint = "nothing was changed; free disk space in that member's --data-path and try again"
+		case clusterinfo.DeniedRole(err):
+			f.hint = needsOtherCredentials
 		case status.Status < 500:
 			f.hint = "see nsqctl cluster members"
 		case strings.Contains(status.Text, "LEADER") || strings.Contains(status.Text, "QUORUM"):

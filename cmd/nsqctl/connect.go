@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -165,6 +166,7 @@ func unreachableError(answers []statusResponse) error {
 		case status.Status == http.StatusUnauthorized, status.Status == http.StatusForbidden:
 			problem = errDenied
 			hint = "use a different --tls-cert or --lookupd-token; the nsqlookupd's --auth-file defines the users and their roles"
+			hint = cmp.Or(deniedHint(a.err, hint), hint)
 		case status.Status == http.StatusNotFound:
 			hint = a.lookupd + " is not an nsqlookupd; it may be an nsqd (default HTTP port 4151). The default HTTP port of nsqlookupd is 4161"
 		}

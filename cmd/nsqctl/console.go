@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,8 +82,8 @@ func (con *console) reportError(err error) int {
 	if f.err != nil {
 		fmt.Fprintf(con.stderr, "%s: %s\n", con.command, render.Escape(mask.Text(err.Error())))
 	}
-	if f.hint != "" {
-		fmt.Fprintf(con.stderr, "hint: %s\n", render.Escape(f.hint))
+	if hint := cmp.Or(deniedHint(err, f.hint), f.hint); hint != "" {
+		fmt.Fprintf(con.stderr, "hint: %s\n", render.Escape(hint))
 	}
 	return f.code
 }

@@ -245,6 +245,8 @@ func newTakeoverCommand(p *program) *cobra.Command {
 					f.code = exitUnreachable
 				} else if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
 					f.hint = "run nsqctl nsqd copies to see whether the failover happened"
+				} else if clusterinfo.DeniedRole(err) {
+					f.hint = needsAdminRole
 				}
 				return f
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -20,6 +21,7 @@ type actionResult struct {
 	Unknown int       `json:"unknown"` // number of Results that may still take effect; not included in Failed
 	Results []outcome `json:"results"`
 	err     error     // first error
+	denial  string    // the fix for the first denied request; "" if there is none
 }
 
 // An outcome is the result of an action on one daemon.
@@ -44,6 +46,7 @@ func newActionResult(action, topic, channel string, results []clusterinfo.Result
 				o.Outcome = "failed"
 				d.Failed++
 			}
+			d.denial = cmp.Or(d.denial, deniedHint(r.Err, ""))
 			if d.err == nil {
 				d.err = r.Err
 			}
@@ -91,10 +94,12 @@ func (con *console) showResults(all []actionResult) error {
 func (con *console) showResultsTable(all []actionResult, table func(t *render.Writer)) error {
 	asked, failed, unknown := 0, 0, 0
 	var first error
+	var denial string
 	for _, d := range all {
 		asked += len(d.Results)
 		failed += d.Failed
 		unknown += d.Unknown
+		denial = cmp.Or(denial, d.denial)
 		if first == nil {
 			first = d.err
 		}
@@ -117,11 +122,11 @@ func (con *console) showResultsTable(all []actionResult, table func(t *render.Wr
 		}
 		return &failure{code, fmt.Errorf("the outcome of %d of %d requests is unknown: they may still take effect", unknown, asked), "check the current state before you try again"}
 	case failed < asked:
-		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked), "run the same command again to finish; the successful requests remain in effect"}
+		return &failure{exitPartial, fmt.Errorf("%d of %d requests failed", failed, asked), cmp.Or(denial, "run the same command again to finish; the successful requests remain in effect")}
 	case notReached(first):
 		return &failure{exitUnreachable, errors.New("no daemon could be reached"), "run nsqctl doctor to find the cause"}
 	}
-	return &failure{exitFailed, errors.New("all requests failed"), ""}
+	return &failure{exitFailed, errors.New("all requests failed"), denial}
 }
 
 // notReached reports whether err is a dial error, which means that the request had no effect.

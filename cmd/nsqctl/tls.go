@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"os"
 	"path/filepath"
@@ -109,6 +110,7 @@ func issueCertificate(con *console, dir string, hosts []string, lifetime time.Du
 		return caFailure(err)
 	}
 	con.note("issued %s for %s, valid until %s", a.Path(name+".pem"), strings.Join(hosts, ", "), cert.NotAfter.Format(time.DateOnly))
+	warnOfNamesakes(con, a, cert)
 	if roleName == "" {
 		return nil
 	}
@@ -117,6 +119,18 @@ func issueCertificate(con *console, dir string, hosts []string, lifetime time.Du
 	}
 	con.note("%s has role %s in %s", name, role, a.Path(ca.UsersFile))
 	return nil
+}
+
+// warnOfNamesakes warns if cert has the role of a user who has another name. Names match regardless of case.
+func warnOfNamesakes(con *console, a *ca.Authority, cert *x509.Certificate) {
+	namesakes, err := a.Namesakes(cert)
+	if err != nil {
+		con.note("warning: cannot check which role the certificate has: %v", err)
+	}
+	for _, n := range namesakes {
+		con.note("warning: the name %s matches user %s in %s, which can give this certificate the role %s; if that is not intended, delete its key and choose another name",
+			n.Name, n.User, a.Path(ca.UsersFile), n.Role)
+	}
 }
 
 // caFailure adds the exit code and the hint to an error of package ca.

@@ -94,7 +94,8 @@ type StatusError struct {
 	Status int
 	Text   string // the message in the body, such as TOPIC_NOT_FOUND; truncated if long
 
-	header http.Header
+	header            http.Header
+	certificateUnused bool // see CertificateUnused
 }
 
 func (e *StatusError) Error() string { return fmt.Sprintf("returned %d %s", e.Status, e.Text) }
@@ -378,7 +379,9 @@ func (c *Client) exchange(ctx context.Context, address string, q *request, t *de
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return refused(resp)
+		e := refused(resp)
+		e.certificateUnused = e.Status == http.StatusUnauthorized && resp.TLS == nil && c.hasCertificate()
+		return e
 	}
 	return q.readResponse(resp, t)
 }
@@ -516,7 +519,7 @@ func demandsTLS(base *url.URL, resp *http.Response) (*url.URL, error) {
 		Port int `json:"https_port"`
 	}
 	if json.Unmarshal(body, &answer) != nil || answer.Port < 1 || answer.Port > 65535 {
-		return nil, &StatusError{resp.StatusCode, message(body), resp.Header}
+		return nil, &StatusError{Status: resp.StatusCode, Text: message(body), header: resp.Header}
 	}
 	secure := *base
 	secure.Scheme = "https"
@@ -524,9 +527,9 @@ func demandsTLS(base *url.URL, resp *http.Response) (*url.URL, error) {
 	return &secure, nil
 }
 
-func refused(resp *http.Response) error {
+func refused(resp *http.Response) *StatusError {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, errorLimit))
-	return &StatusError{resp.StatusCode, message(body), resp.Header}
+	return &StatusError{Status: resp.StatusCode, Text: message(body), header: resp.Header}
 }
 
 // Cause returns the text of err without the address of a DaemonError, for messages that already

@@ -93,6 +93,13 @@ func DeniedRole(err error) bool {
 	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
 }
 
+// CertificateUnused reports whether err is the denial of a request that was anonymous because it used plain
+// HTTP, although the Client has a certificate.
+func CertificateUnused(err error) bool {
+	e, ok := errors.AsType[*StatusError](err)
+	return ok && e.certificateUnused
+}
+
 // withinHost reports whether conn leads to one of this host's addresses other than loopback. The
 // system then selects that address as the source too.
 func withinHost(conn net.Conn) bool {

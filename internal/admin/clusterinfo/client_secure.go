@@ -43,8 +43,13 @@ func (c *Client) setMemberTLS(address string, members []*Member) {
 
 // hasTLS reports whether a client certificate or a CA is configured.
 func (c *Client) hasTLS() bool {
+	return c.hasCertificate() || c.opts.TLS != nil && c.opts.TLS.RootCAs != nil
+}
+
+// hasCertificate reports whether a client certificate is configured.
+func (c *Client) hasCertificate() bool {
 	t := c.opts.TLS
-	return t != nil && (len(t.Certificates) > 0 || t.GetClientCertificate != nil || t.RootCAs != nil)
+	return t != nil && (len(t.Certificates) > 0 || t.GetClientCertificate != nil)
 }
 
 // requireTLS records that the nsqlookupd at address required TLS.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/tlsconfig"
 )
 
@@ -18,6 +19,7 @@ func TestCertificateFailuresHaveTheirOwnAdvice(t *testing.T) {
 	}{
 		{&tlsconfig.RevokedError{Name: "queue2"}, "queue2 was revoked", "install a new certificate"},
 		{&net.OpError{Op: "remote error", Err: tls.AlertError(certificateRequired)}, "requires a client certificate", "--tls-cert"},
+		{&clusterinfo.StatusError{Status: 403, Text: "FORBIDDEN: the token is unknown"}, "it is running", "--auth-file"},
 	} {
 		if why, do := explainFailure(fmt.Errorf("get: %w", tt.err), "Start it."); !strings.Contains(why, tt.why) || !strings.Contains(do, tt.do) {
 			t.Errorf("%v: reason %q and advice %q, want %q and %q", tt.err, why, do, tt.why, tt.do)

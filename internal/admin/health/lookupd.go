@@ -239,6 +239,10 @@ func explainFailure(err error, otherwise string) (why, do string) {
 	case tlsconfig.RejectedByPeer(err):
 		return "it is running, but requires a client certificate that it trusts (" + reason(err) + ")",
 			"Specify a valid client certificate: use --tls-cert and --tls-key for nsqctl, and --http-client-tls-cert and --http-client-tls-key for nsqadmin."
+	case clusterinfo.CertificateUnused(err):
+		return "it is running, but denied a request over plain HTTP, which cannot present the client certificate", "Enable TLS on the daemon, and write its address as https://HOST:PORT."
+	case clusterinfo.DeniedRole(err):
+		return "it is running, but " + reason(err), "Give nsqctl or nsqadmin a certificate or token that has a role in the daemon's --auth-file."
 	case errors.As(err, &certificate):
 		do = "The daemon may be running normally. Give it a certificate that is currently valid and includes this host name."
 		if errors.As(err, new(x509.UnknownAuthorityError)) {

@@ -443,6 +443,9 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	case st.Word == "wrong answer":
 		p.Kind, p.What = "nsqd-wrong-answer", fmt.Sprintf("nsqd %s returns an unexpected response.", n.Address)
 		p.Why, p.Do = sentence(st.Why), "Check its log, and check that the process at this address is an nsqd. If it is not, correct the nsqd's --broadcast-address or --broadcast-http-port."
+		if clusterinfo.DeniedRole(n.Err) {
+			p.Do = do
+		}
 		l.add(p)
 		return
 	case !known && len(n.Lookupds) > 0 && errors.As(n.Err, new(*net.DNSError)):

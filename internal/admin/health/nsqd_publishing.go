@@ -28,6 +28,10 @@ var authCauses = map[string]cause{
 	progress.Unauthorized: {"the client lacked the permission", "Check the client's permissions on the auth server."},
 }
 
+// roleCause replaces an entry of authCauses for progress.Refused.ByRole. Only message replication requires
+// a role over TCP.
+var roleCause = cause{"the client lacked the role nsqd, which message replication requires", "Give that client's certificate the role nsqd in this nsqd's --auth-file."}
+
 // refusals reports the publishes and authentications that n keeps refusing, each for its most frequent
 // reason.
 func (l *evaluation) refusals(n *clusterinfo.Node) {
@@ -70,7 +74,11 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 	}
 	if worst != "" {
 		p := Problem{Kind: "auth-fails", Severity: Degraded, What: fmt.Sprintf("Clients of nsqd %s fail to authenticate.", n.Address)}
-		report(p, all.Auths[worst], "attempt", "failed", authCauses[worst])
+		c := authCauses[worst]
+		if all.Auths[worst].ByRole {
+			c = roleCause
+		}
+		report(p, all.Auths[worst], "attempt", "failed", c)
 	}
 }
 

@@ -117,6 +117,8 @@ type Refused struct {
 	Since  float64 `json:"since_last_seconds"`
 	Topic  string  `json:"last_topic,omitempty"`
 	Client string  `json:"last_client,omitempty"` // address
+
+	ByRole bool `json:"last_by_role,omitempty"` // --auth-file denied the last one, and not an auth server
 }
 
 // Crashes describes the restarts of an nsqd after it was killed or crashed, since its last graceful exit.

@@ -18,6 +18,7 @@ type refusals struct {
 
 	mu               sync.Mutex
 	publishes, auths tallies
+	lastByRole       bool // of the authentications that failed as progress.Unauthorized
 }
 
 // tallies are keyed by the reasons in package progress.
@@ -63,12 +64,16 @@ func (b *Broker) CountRefusedPublish(reason, topic, client string) {
 	r.publishes.add(b.env.clock(), reason, topic, client)
 }
 
-// CountAuthFailure counts a failed authentication. For the parameters, see CountRefusedPublish.
-func (b *Broker) CountAuthFailure(reason, client string) {
+// CountAuthFailure counts a failed authentication. byRole states that --auth-file denied the client. For
+// the other parameters, see CountRefusedPublish.
+func (b *Broker) CountAuthFailure(reason, client string, byRole bool) {
 	r := &b.env.refusals
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.auths.add(b.env.clock(), reason, "", client)
+	if reason == progress.Unauthorized {
+		r.lastByRole = byRole
+	}
 }
 
 // refused returns the counts for /stats.
@@ -77,7 +82,12 @@ func (e *queueEnv) refused() *progress.Refusals {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := e.clock()
-	return &progress.Refusals{Publishes: r.publishes.read(now), Auths: r.auths.read(now), Consecutive: r.consecutive.Load()}
+	auths := r.auths.read(now)
+	if denied, ok := auths[progress.Unauthorized]; ok {
+		denied.ByRole = r.lastByRole
+		auths[progress.Unauthorized] = denied
+	}
+	return &progress.Refusals{Publishes: r.publishes.read(now), Auths: auths, Consecutive: r.consecutive.Load()}
 }
 
 // A Refusal is a publish error with its reason, one of those in package progress.

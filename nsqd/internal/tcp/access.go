@@ -44,7 +44,7 @@ func (c *client) checkRole(command []byte) error {
 		return invalid("invalid command %s", command)
 	}
 	if err := c.srv.security.Guard.Check(access.Credentials{Certificate: tlsconfig.Peer(c.info.tls)}, required); err != nil {
-		return protocol.Errorf("E_UNAUTHORIZED", "%s failed: %v", command, err)
+		return roleDenial{protocol.Errorf("E_UNAUTHORIZED", "%s failed: %v", command, err)}
 	}
 	return nil
 }

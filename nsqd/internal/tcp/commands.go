@@ -64,7 +64,7 @@ func (c *client) serve() error {
 			return c.interrupted // E_BAD_MESSAGE would tell the client not to retry a valid message
 		}
 		if refused, ok := errors.AsType[*wire.Error](err); ok {
-			c.countAuthFailure(refused.Code)
+			c.countAuthFailure(refused.Code, err)
 			c.respond(protocol.FrameError, []byte(refused.Error()))
 			if isNonFatal(refused.Code) || isQueueFull(err) && c.toleratesFullQueue() {
 				c.logProtocolError(refused)

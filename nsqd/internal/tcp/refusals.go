@@ -21,10 +21,15 @@ var authReasons = map[string]string{
 	"E_UNAUTHORIZED": progress.Unauthorized,
 }
 
-// countAuthFailure counts a protocol error with the given code if it is a failed authentication.
-func (c *client) countAuthFailure(code string) {
+// A roleDenial marks a protocol error as a denial by --auth-file.
+type roleDenial struct{ error }
+
+func (d roleDenial) Unwrap() error { return d.error }
+
+// countAuthFailure counts err, a protocol error with the given code, if it is a failed authentication.
+func (c *client) countAuthFailure(code string, err error) {
 	if reason, ok := authReasons[code]; ok {
-		c.srv.queues.CountAuthFailure(reason, c.conn.RemoteAddr().String())
+		c.srv.queues.CountAuthFailure(reason, c.conn.RemoteAddr().String(), errors.As(err, new(roleDenial)))
 	}
 }
 

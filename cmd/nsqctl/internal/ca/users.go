@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/BurntSushi/toml"
 
@@ -35,6 +36,31 @@ func (a *Authority) HasRole(name string, role access.Role) (bool, error) {
 		return false, fmt.Errorf("user %s already has other credentials in %s; edit that file to add the certificate", name, a.Path(UsersFile))
 	}
 	return known, nil
+}
+
+// A Namesake is a user in UsersFile whom a certificate matches through one of its names.
+type Namesake struct {
+	Name, User string
+	Role       access.Role
+}
+
+// Namesakes returns the users that cert matches, other than the one for exactly its common name. A daemon
+// may give cert the role of any of them.
+func (a *Authority) Namesakes(cert *x509.Certificate) (found []Namesake, err error) {
+	users, err := access.Load[access.Role](a.Path(UsersFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range append([]string{cert.Subject.CommonName}, Names(cert)...) {
+		user, role, known := users.ByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: name}})
+		if known && users.Users[user].Certificate != cert.Subject.CommonName && !slices.ContainsFunc(found, func(n Namesake) bool { return n.User == user }) {
+			found = append(found, Namesake{name, user, role})
+		}
+	}
+	return found, nil
 }
 
 // Grant appends a user with role for the certificate called name to UsersFile, unless it is there

@@ -18,7 +18,7 @@ func StartClosed(t testing.TB, ca *nsqtest.Authority, users string) *Lookupd {
 		t.Fatal(err)
 	}
 	ca.Leaf("lookupd")
-	return startWith(t, func(o *lookupd.Options) {
+	return StartWith(t, func(o *lookupd.Options) {
 		o.ClientTLSCert, o.ClientTLSKey, o.ClientTLSCA = ca.File("lookupd.pem"), ca.File("lookupd.key"), ca.File("ca.pem")
 		o.TLSRequired, o.AuthFile = true, file
 	})

@@ -50,7 +50,7 @@ func StartWaiting(t testing.TB, id string) *Member {
 
 func (m *Member) open(t testing.TB, change func(*lookupd.Options)) {
 	t.Helper()
-	m.Lookupd = startWith(t, func(o *lookupd.Options) {
+	m.Lookupd = StartWith(t, func(o *lookupd.Options) {
 		// Longer than the scheduling delays of a busy machine, so that leadership is stable.
 		o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = time.Second, time.Second, time.Second
 		o.NodeID, o.DataPath, o.RaftAddress = m.ID, t.TempDir(), m.Raft

@@ -25,18 +25,18 @@ type Lookupd struct {
 // Start starts an nsqlookupd that stops at the end of the test at the latest.
 func Start(t testing.TB) *Lookupd {
 	t.Helper()
-	return startWith(t, func(*lookupd.Options) {})
+	return StartWith(t, func(*lookupd.Options) {})
 }
 
 // StartAt is like Start, but uses the given addresses, such as those of a closed Lookupd.
 func StartAt(t testing.TB, tcp, http string) *Lookupd {
 	t.Helper()
-	return startWith(t, func(o *lookupd.Options) { o.TCPAddress, o.HTTPAddress = tcp, http })
+	return StartWith(t, func(o *lookupd.Options) { o.TCPAddress, o.HTTPAddress = tcp, http })
 }
 
-// startWith starts an nsqlookupd on addresses that stay reserved after Close. change may
+// StartWith starts an nsqlookupd on addresses that stay reserved after Close. change may
 // override them.
-func startWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
+func StartWith(t testing.TB, change func(*lookupd.Options)) *Lookupd {
 	t.Helper()
 	o := lookupd.DefaultOptions()
 	o.TCPAddress, o.HTTPAddress, o.BroadcastAddress = nsqtest.FreeAddress(t), nsqtest.FreeAddress(t), "127.0.0.1"
