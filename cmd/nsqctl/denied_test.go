@@ -48,7 +48,7 @@ func TestDenialsNameTheirCause(t *testing.T) {
 
 func TestPartlyDeniedActionAdvisesOtherCredentials(t *testing.T) {
 	var out bytes.Buffer
-	con := &console{stdout: &out, stderr: &out}
+	con := &console{stdout: &out, stderr: &out, env: noEnvironment}
 	results := []clusterinfo.Result{{Address: "a"}, {Address: "b", Err: &clusterinfo.StatusError{Status: 403, Text: "FORBIDDEN: role operator is required"}}}
 	err := con.showResults([]actionResult{newActionResult("pause", "t", "", results)})
 	if got := errorText(err); !strings.HasSuffix(got, needsOtherCredentials) {

@@ -14,13 +14,12 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/httpapi"
-	"nsqraft/internal/server/reload"
 	"nsqraft/nsqadmin/internal/backend"
 )
 
 // newIdleAPI returns an API whose backend is not started.
 func newIdleAPI(t *testing.T) *API {
-	b := backend.New(t.Context(), backend.Config{Client: clusterinfo.NewClient(clusterinfo.Options{}), Log: hclog.NewNullLogger(), Reloads: new(reload.Status)})
+	b := backend.New(t.Context(), backend.Config{Client: clusterinfo.NewClient(clusterinfo.Options{}), Log: hclog.NewNullLogger()})
 	return New(t.Context(), b, Config{WriteError: func(w http.ResponseWriter, _ *http.Request, err error) {
 		w.WriteHeader(err.(*httpapi.Error).Status)
 	}})

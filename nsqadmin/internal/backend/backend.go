@@ -13,7 +13,7 @@ import (
 	"nsqraft/nsqadmin/internal/series"
 )
 
-// Config configures a Backend. Client, Log, Reloads and the Count functions are required.
+// Config configures a Backend. Client, Log and the Count functions are required.
 type Config struct {
 	Client               *clusterinfo.Client
 	Lookupds, NSQDs      []string // HTTP addresses of the polled daemons; only one list may be set
@@ -24,7 +24,7 @@ type Config struct {
 	DisableMessageView   bool
 	Log                  hclog.Logger
 	Address              string         // names this nsqadmin in problems
-	Reloads              *reload.Status // of its own files
+	Reloads              *reload.Status // of its own files; may be nil
 
 	// CountAction is called for each action with its outcome: done, partial, failed or unknown.
 	CountAction func(action, outcome string)

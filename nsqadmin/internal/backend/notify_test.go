@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/server/reload"
 	"nsqraft/internal/testing/nsqtest"
 )
 
@@ -25,8 +24,7 @@ func TestNotifyDoesNotWaitForTheEndpoint(t *testing.T) {
 	for _, address := range []string{nsqtest.FreeAddress(t), hung.Addr().String()} {
 		ctx, stop := context.WithCancel(t.Context())
 		b := New(ctx, Config{
-			Reloads: new(reload.Status),
-			Client:  clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Minute,
+			Client: clusterinfo.NewClient(clusterinfo.Options{}), PollInterval: time.Minute, RequestTimeout: time.Minute,
 			NotificationEndpoint: "http://" + address, CountNotification: func(string) {}, Log: hclog.NewNullLogger(),
 		})
 		b.Start()

@@ -103,7 +103,9 @@ func (rec *recorder) ActiveSilences() map[string]health.Notice { return rec.sile
 
 // Verdict returns the result of the health check for v.
 func (rec *recorder) Verdict(v *clusterinfo.View) *Verdict {
-	rec.verdicts.checker.AdminFiles(map[string][]cluster.UnappliedFile{rec.address: rec.reloads.Unapplied()})
+	if rec.reloads != nil {
+		rec.verdicts.checker.AdminFiles(map[string][]cluster.UnappliedFile{rec.address: rec.reloads.Unapplied()})
+	}
 	return rec.verdicts.Evaluate(rec, v)
 }
 
