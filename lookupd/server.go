@@ -79,11 +79,13 @@ type Server struct {
 	operators    *http.Server   // nil without operatorHTTP
 	cleanups     []func() error // cleanup functions for a failed Open
 
-	reloads reload.Status
-	failed  chan error // buffered; receives the first fatal error
-	wg      sync.WaitGroup
-	close   sync.Once
-	err     error // of Close
+	reloads  reload.Status
+	sharedCA bool // the Raft port trusted a CA of the clients when both were last loaded; reloads orders its use
+
+	failed chan error // buffered; receives the first fatal error
+	wg     sync.WaitGroup
+	close  sync.Once
+	err    error // of Close
 }
 
 // New returns a Server for opts, which must have passed Validate. It does no

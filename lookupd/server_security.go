@@ -29,6 +29,7 @@ func (s *Server) loadSecurity() (err error) {
 		if s.tls, err = tlsconfig.NewReloader(files); err != nil {
 			return err
 		}
+		s.sharedCA = s.trustsClients(s.tls.Current())
 		config.RaftCertificate = func() *x509.Certificate { return s.tls.Current().Certificates[0].Leaf }
 	}
 	if s.guard, err = access.NewGuard(config); err != nil {
@@ -40,14 +41,16 @@ func (s *Server) loadSecurity() (err error) {
 }
 
 // checkRaftCA refuses to add the clients' CA to a Raft port that only its separate CA protects.
-func (s *Server) checkRaftCA(before, after *tlsconfig.Configs) error {
-	if s.certificates == nil || s.guard == nil || s.guard.ListsMembers() {
-		return nil
-	}
-	if clients := s.certificates.Current().Trust; after.Trust.Overlaps(clients) && !before.Trust.Overlaps(clients) {
+func (s *Server) checkRaftCA(after *tlsconfig.Configs) error {
+	if s.guard != nil && !s.guard.ListsMembers() && !s.sharedCA && s.trustsClients(after) {
 		return reload.Unsafe(s.opts.TLSCA, "open the Raft port to the clients' certificates while --auth-file lists no member")
 	}
 	return nil
+}
+
+// trustsClients reports whether raft has a CA that also verifies clients.
+func (s *Server) trustsClients(raft *tlsconfig.Configs) bool {
+	return s.certificates != nil && s.certificates.Current().Trust.Overlaps(raft.Trust)
 }
 
 // raftOpen reports whether any host that reaches the Raft port can change the registry.
@@ -76,7 +79,9 @@ func (s *Server) reloadFiles() (err error) {
 		s.certificates.CloseRevoked(s.logTLSRejection)
 	}
 	if s.tls != nil {
-		err = errors.Join(err, s.tls.Reload())
+		if err = errors.Join(err, s.tls.Reload()); err == nil {
+			s.sharedCA = s.trustsClients(s.tls.Current())
+		}
 	}
 	err = errors.Join(err, s.rules.Reload())
 	s.sessions.CloseRefused()
@@ -162,7 +167,7 @@ func (s *Server) raftPort() access.Port {
 		port.TLS, port.Authentication = access.TLSOptional, access.Unauthenticated
 	case s.guard.ListsMembers():
 		port.Authentication = access.ByRole
-	case s.certificates != nil && s.certificates.Current().Trust.Overlaps(s.tls.Current().Trust):
+	case s.trustsClients(s.tls.Current()):
 		port.Authentication = access.ByCA
 	default:
 		port.Authentication = access.BySeparateCA

@@ -8,7 +8,8 @@ import (
 )
 
 func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
-	const idle = "channel t c depth=5 consumers=0"
+	const idle = "channel t/c depth=5 consumers=0"
+	const stopped = "topic t on=a,b; channel t/c deferred=5; after 1s; nsqd b gone"
 	for _, tt := range []struct {
 		subject, commands string
 		notice            Notice
@@ -19,8 +20,8 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 		{subject: "channel t/c", commands: idle, notice: Notice{MaxMessages: 4}, open: true},
 		{subject: "channel t/other", commands: idle, open: true},
 		{subject: "topic t", commands: idle, open: true},
-		{subject: "nsqd b:4151", commands: "nsqd b gone"},
-		{subject: "nsqd a:4151", commands: "nsqd b gone", open: true},
+		{subject: "nsqd b:4151", commands: stopped},
+		{subject: "nsqd a:4151", commands: stopped, open: true},
 		{subject: "nsqlookupd n3", commands: "member n3 down"},
 		{subject: "nsqlookupd n3:4161", commands: "member n3 down"},
 		{subject: "nsqlookupd n2", commands: "member n3 down", open: true},

@@ -23,8 +23,8 @@ type Options struct {
 	// contains one %w for the cause.
 	PairError, CAError string
 
-	// CheckReload, if not nil, returns an error if a reload must not replace before with after.
-	CheckReload func(before, after *Configs) error
+	// CheckReload, if not nil, returns an error if a reload must not apply the Configs that it has read.
+	CheckReload func(*Configs) error
 }
 
 // RaftOptions returns the Options for mutual TLS between members.
@@ -108,7 +108,7 @@ func (r *Reloader) Reload() error {
 	}
 	if before := r.Current(); before != nil {
 		if err = r.opts.checkReload(before, configs); err == nil && r.opts.CheckReload != nil {
-			err = r.opts.CheckReload(before, configs)
+			err = r.opts.CheckReload(configs)
 		}
 	}
 	if err == nil {
