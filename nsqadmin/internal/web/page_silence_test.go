@@ -49,6 +49,9 @@ func TestPlannedWorkIsSilencedInAdvance(t *testing.T) {
 	f := healthyFake()
 	addTopic(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {0, 1}})
 	s := newSite(t, f, "")
+	if got := s.get("/"); !strings.Contains(got.body, `href="/known"`) {
+		t.Error("the overview has no link to the form")
+	}
 	s.post("/known", "subject", "zz/colt", "for", "an hour").want(t, 400, "There is no channel zz/colt. Did you mean channel zz/cold?")
 	s.post("/known", "subject", "zz/cold", "for", "for good: it is meant to be so").want(t, 400, "requires a duration or a limit")
 	if got := s.post("/known", "subject", " zz / cold", "for", "an hour", "why", "upgrade"); got.status != 303 || len(f.executed) != 1 {

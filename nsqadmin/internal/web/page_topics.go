@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/chart"
@@ -168,15 +169,6 @@ func sendJSON(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	return errSent
 }
 
-// cell escapes a name so that spreadsheets treat it as text: -2-3 would be a formula. Only
-// names that start like a formula get the apostrophe, so programs read all others unchanged.
-func cell(name string) string {
-	if strings.IndexAny(name, "=+-@") == 0 {
-		return "'" + name
-	}
-	return name
-}
-
 func sendCSV(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	w.Header().Set("Content-Disposition", `attachment; filename="topics.csv"`)
@@ -191,7 +183,7 @@ func sendCSV(w http.ResponseWriter, rows []*backend.TopicHealth) error {
 	}
 	for _, t := range rows {
 		e := export(t)
-		c.Write([]string{cell(e.Topic), e.State, cell(e.Reason), strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
+		c.Write([]string{format.CSVText(e.Topic), e.State, format.CSVText(e.Reason), strconv.FormatInt(e.Depth, 10), float(e.Published), float(e.Finished),
 			strconv.FormatInt(e.InFlight, 10), float(e.P99), strconv.Itoa(e.Channels), strconv.FormatInt(e.Consumers, 10),
 			strconv.FormatBool(e.Paused), strconv.Itoa(e.Nodes), strconv.Itoa(e.Stale), float(e.Delay)})
 	}
