@@ -53,7 +53,7 @@ func newChannelCommand(p *program) *cobra.Command {
 func newChannelListCommand(p *program) *cobra.Command {
 	var match pattern
 	cmd := &cobra.Command{
-		Use: "ls [TOPIC]", Aliases: []string{"list"}, Short: "List channels with their statistics summed over all nsqds",
+		Use: "ls [TOPIC]", Short: "List channels with their statistics summed over all nsqds",
 		Example: examples("nsqctl channel ls", "nsqctl channel ls orders -o wide"),
 		Args:    between(0, "TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {

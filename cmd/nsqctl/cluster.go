@@ -30,7 +30,7 @@ type clusterCommands struct {
 func newClusterCommand(cc *clusterCommands) *cobra.Command {
 	return group("cluster", "Manage the nsqlookupd cluster: members, leadership, backup and recovery",
 		&cobra.Command{
-			Use: "status", Short: "Show the cluster's health; exit with code 1 if it is not healthy",
+			Use: "status", Aliases: []string{"describe"}, Short: "Show the cluster's health; exit with code 1 if it is not healthy",
 			Example: examples("nsqctl cluster status", "nsqctl cluster status -o wide --watch"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
@@ -44,7 +44,7 @@ func newClusterCommand(cc *clusterCommands) *cobra.Command {
 			},
 		},
 		&cobra.Command{
-			Use: "members", Short: "List the members and their addresses",
+			Use: "members", Aliases: []string{"ls"}, Short: "List the members and their addresses",
 			Example: examples("nsqctl cluster members"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {

@@ -327,7 +327,7 @@ func (cc *clusterCommands) noteSkipped(s cluster.Skipped) {
 		{s.Notices, "silence", "withdrawn since the backup, or the cluster cannot store more"},
 		{s.Pauses, "pause", "unpaused since the backup, or a member is too old to store pauses"},
 		{s.Policies, "policy", "removed since the backup, in conflict with the current policies, or a member is too old to store policies"},
-		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd takeover"},
+		{s.Copies, "replica assignment", "running nsqds report their replicas again; for a lost nsqd, use nsqctl nsqd failover"},
 		{s.ReplicaSets, "replication record", "the primary has created a new one, or a member is too old to store it"},
 		{s.Incidents, "absence or loss record", "ended since the backup, or a member is too old to store it"},
 	} {

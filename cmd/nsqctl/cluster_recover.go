@@ -51,7 +51,7 @@ func newClusterRecoverCommand(cc *clusterCommands) *cobra.Command {
 				return clusterFailure("read the status of "+survivor.ID, err)
 			}
 			join := joinFlag(own, survivor)
-			cc.console.note("%s must not restart with the old --data-path: start each with an empty directory and %s instead of --initial-cluster; members already waiting with an empty directory join automatically", others, join)
+			cc.console.note("%s must not restart with the old --data-path: start each with an empty directory; members already waiting with one join automatically; if their --initial-cluster or --join does not list %s, replace it with %s", others, survivor.ID, join)
 			if dry {
 				cc.console.note("nothing was changed (--dry-run)")
 				return nil

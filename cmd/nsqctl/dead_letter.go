@@ -227,7 +227,7 @@ var deadLetterCountColumns = []render.Column[deadLetterCount]{
 func newDeadLetterCountCommand(p *program) *cobra.Command {
 	var f deadLetterFlags
 	cmd := &cobra.Command{
-		Use: "count TOPIC", Short: "Count the dead letters of a topic by source and reason",
+		Use: "count TOPIC [CHANNEL]", Short: "Count the dead letters of a topic by source and reason",
 		Example: examples("nsqctl dead-letter count orders.dead", "nsqctl dead-letter count orders.dead --since=2h -o json"),
 		Long: "Counts the messages of a dead-letter topic on all nsqds, without consuming them.\n" +
 			"OLDEST and NEWEST are the times since the messages became dead letters.",
@@ -297,7 +297,7 @@ func newDeadLetterListCommand(p *program) *cobra.Command {
 	var f deadLetterFlags
 	var most int
 	cmd := &cobra.Command{
-		Use: "ls TOPIC", Aliases: []string{"list"}, Short: "List dead letters with their origin, without consuming them",
+		Use: "ls TOPIC [CHANNEL]", Short: "List dead letters with their origin, without consuming them",
 		Example: examples("nsqctl dead-letter ls orders.dead", "nsqctl dead-letter ls orders.dead --source=orders/billing --reason=expired -o wide"),
 		Long: "Lists the oldest messages of a dead-letter topic. AGE is the time since a message\n" +
 			"became a dead letter; -o wide adds its original ID and publish time. For a whole\n" +
@@ -350,7 +350,7 @@ func newDeadLetterDeleteCommand(p *program) *cobra.Command {
 	var f deadLetterFlags
 	var all, yes, dry bool
 	cmd := &cobra.Command{
-		Use: "delete TOPIC", Aliases: []string{"rm"}, Short: "Delete selected dead letters",
+		Use: "delete TOPIC [CHANNEL]", Short: "Delete selected dead letters",
 		Example: examples("nsqctl dead-letter delete orders.dead --id=18f3a2b4c5d6e000", "nsqctl dead-letter delete orders.dead --reason=expired --until=7d --dry-run"),
 		Long: "Permanently deletes the selected messages of a dead-letter topic on all nsqds.\n" +
 			"It requires a selection or --all. In-flight and deferred messages stay.",

@@ -47,7 +47,12 @@ func newMessageRow(m locatedMessage) messageRow {
 var messageColumns = []render.Column[messageRow]{
 	{Name: "ID", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.ID} }},
 	{Name: "NSQD", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.NSQD} }},
-	{Name: "STATE", Cell: func(m messageRow) render.Cell { return render.Cell{Text: m.State} }},
+	{Name: "STATE", Cell: func(m messageRow) render.Cell {
+		if m.State == wire.StateWaiting {
+			return render.Cell{Text: stateQueued}
+		}
+		return render.Cell{Text: m.State}
+	}},
 	{Name: "ATTEMPTS", Right: true, Cell: number(func(m messageRow) int64 { return int64(m.Attempts) })},
 	{Name: "AGE", Right: true, Cell: func(m messageRow) render.Cell {
 		return render.Cell{Text: format.CompactDuration(max(0, time.Since(time.Unix(0, m.Timestamp))))}
@@ -68,7 +73,7 @@ func newMessageListCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl message ls orders billing --min-attempts=5", "nsqctl message ls orders billing --state=deferred -n 1000 -o json"),
 		Long: "Lists the queued, deferred and in-flight messages of a channel, or the messages\n" +
 			"queued in the topic itself. The filters search the whole backlog, including the\n" +
-			"part on disk. For whole bodies, use nsqctl message get or nsqctl peek --waiting.",
+			"part on disk. For whole bodies, use nsqctl message get or nsqctl peek --queued.",
 		Args: between(1, "TOPIC", "CHANNEL"), ValidArgsFunction: p.completeChannels,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if most < 1 {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,16 +20,17 @@ import (
 
 // A messageAction is an operation on selected messages of a channel.
 type messageAction struct {
-	verb, past string
+	name, past string // of the command
+	verb       string // in nsqd's API, JSON output and the audit log
 	short      string
 	example    string // flags that the examples need
 	question   string // first word of the confirmation; "": none is asked
 }
 
 var messageActions = []messageAction{
-	{"delete", "deleted", "Discard messages as if they were finished", "", "Delete"},
-	{"hurry", "prioritized", "Deliver messages next, even if they are deferred", "", ""},
-	{"move", "moved", "Publish messages to another topic and remove them from the channel", " --to=orders-failed", "Move"},
+	{"delete", "deleted", "delete", "Discard messages as if they were finished", "", "Delete"},
+	{"prioritize", "prioritized", "hurry", "Deliver messages next, even if they are deferred", "", ""},
+	{"move", "moved", "move", "Publish messages to another topic and remove them from the channel", " --to=orders-failed", "Move"},
 }
 
 // A messageChange holds the flags and arguments of a messageAction.
@@ -45,9 +47,9 @@ type messageChange struct {
 
 func newMessageActionCommand(p *program, a messageAction) *cobra.Command {
 	c := messageChange{messageAction: a}
-	start := "nsqctl message " + a.verb + " orders billing "
+	start := "nsqctl message " + a.name + " orders billing "
 	cmd := &cobra.Command{
-		Use: a.verb + " TOPIC CHANNEL [ID...]", Short: a.short,
+		Use: a.name + " TOPIC CHANNEL [ID...]", Short: a.short,
 		Example: examples(start+"18f3a2b4c5d6e000"+a.example, start+"--min-attempts=100"+a.example+" --dry-run"),
 		Long: a.short + ".\n\nSelect the messages by ID, with filters, or with --all. In-flight messages are\n" +
 			"not changed: pause the channel and wait until they are requeued or time out.",
@@ -184,10 +186,11 @@ type messageResult struct {
 	Outcome  string `json:"outcome"` // see outcome; failed unless all messages were changed
 	Error    string `json:"error,omitempty"`
 	event    outcome
+	command  string // shown in the table instead of Action, if set
 }
 
 var messageResultColumns = []render.Column[messageResult]{
-	{Name: "ACTION", Cell: func(r messageResult) render.Cell { return render.Cell{Text: r.Action} }},
+	{Name: "ACTION", Cell: func(r messageResult) render.Cell { return render.Cell{Text: cmp.Or(r.command, r.Action)} }},
 	{Name: "NSQD", Cell: func(r messageResult) render.Cell { return render.Cell{Text: r.NSQD} }},
 	{Name: "SELECTED", Right: true, Cell: number(func(r messageResult) int64 { return int64(r.Selected) })},
 	{Name: "CHANGED", Right: true, Cell: number(func(r messageResult) int64 { return int64(r.Changed) })},
@@ -202,7 +205,7 @@ func (c *messageChange) apply(ctx context.Context, q *messageQueue, rows []messa
 	results := []messageResult{}
 	for _, n := range q.nodes {
 		if selected := len(ids[n.Address]); selected > 0 {
-			results = append(results, messageResult{Action: c.verb, NSQD: n.Address, Selected: selected})
+			results = append(results, messageResult{Action: c.verb, NSQD: n.Address, Selected: selected, command: c.name})
 		}
 	}
 	forEachConcurrently(len(results), func(i int) {

@@ -14,6 +14,9 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
+// stateQueued is the name of wire.StateWaiting in tables and in --state, which accepts both.
+const stateQueued = "queued"
+
 // filterFlags holds the flags that select queued messages.
 type filterFlags struct {
 	wire.MessageFilter
@@ -21,7 +24,7 @@ type filterFlags struct {
 }
 
 func (f *filterFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.State, "state", "", "select only messages in this `state`: waiting, deferred or in_flight")
+	cmd.Flags().StringVar(&f.State, "state", "", "select only messages in this `state`: queued, deferred or in_flight")
 	cmd.Flags().Uint16Var(&f.MinAttempts, "min-attempts", 0, "select only messages that were delivered at least this many `times`")
 	cmd.Flags().StringVar(&f.Contains, "contains", "", "select only messages whose body contains this `text`")
 	f.registerNSQD(cmd)
@@ -45,13 +48,16 @@ type messageQueue struct {
 
 // messageQueue returns the channel, or the topic itself if channel is empty.
 func (p *program) messageQueue(ctx context.Context, topic, channel string, f *filterFlags) (*messageQueue, error) {
+	if f.State == stateQueued {
+		f.State = wire.StateWaiting
+	}
 	switch {
 	case !wire.ValidTopic(topic):
 		return nil, invalidName("topic", topic)
 	case channel != "" && !wire.ValidChannel(channel):
 		return nil, invalidName("channel", channel)
 	case !slices.Contains([]string{"", wire.StateWaiting, wire.StateDeferred, wire.StateInFlight}, f.State):
-		return nil, usageError("", "--state must be waiting, deferred or in_flight, not %q", f.State)
+		return nil, usageError("", "--state must be queued, deferred or in_flight, not %q", f.State)
 	}
 	v, err := p.channelView(ctx, topic)
 	if err != nil {

@@ -18,12 +18,10 @@ import (
 	"nsqraft/internal/cli/suggest"
 )
 
-// newNSQDCommand returns the nsqd command group under the given name: "nsqd", or its alias
-// "node".
-func newNSQDCommand(p *program, name, short string) *cobra.Command {
-	g := group(name, short,
+func newNSQDCommand(p *program) *cobra.Command {
+	return group("nsqd", "Inspect, drain and fail over nsqds",
 		&cobra.Command{
-			Use: "ls", Aliases: []string{"list"}, Short: "List the nsqds with their statistics",
+			Use: "ls", Short: "List the nsqds with their statistics",
 			Example: examples("nsqctl nsqd ls", "nsqctl nsqd ls -o wide"),
 			Args:    exactly(),
 			RunE: func(cmd *cobra.Command, _ []string) error {
@@ -48,12 +46,8 @@ func newNSQDCommand(p *program, name, short string) *cobra.Command {
 				return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) { return p.nsqdPage(ctx, args[0]) })
 			},
 		},
-		newDrainCommand(p), newCopiesCommand(p), newTakeoverCommand(p), newRemoveCopyCommand(p),
+		newDrainCommand(p), newReplicationCommand(p), newFailoverCommand(p), newRemoveCopyCommand(p),
 	)
-	for _, cmd := range append([]*cobra.Command{g}, g.Commands()...) {
-		cmd.Example = strings.ReplaceAll(cmd.Example, "nsqctl nsqd ", "nsqctl "+name+" ")
-	}
-	return g
 }
 
 // A nsqdRow is one nsqd.

@@ -21,7 +21,7 @@ func newRemoveCopyCommand(p *program) *cobra.Command {
 		Long: "Deletes the copy that a replica stores for NSQD, to free its disk space. NSQD is\n" +
 			"the HTTP address or the ID of the primary, which must not be connected to that\n" +
 			"replica. If the primary is lost, so are the messages; to deliver them instead,\n" +
-			"use nsqctl nsqd takeover.",
+			"use nsqctl nsqd failover.",
 		Args: exactly("NSQD"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx := cmd.Context()
@@ -68,7 +68,7 @@ func removableCopy(rows []replicaRow, primary, replica string) (replicaRow, erro
 		return r.Keeper == "" || r.Owner != primary && r.ID != primary || replica != "" && r.Keeper != replica
 	})
 	if len(copies) == 0 {
-		return replicaRow{}, &failure{exitFailed, fmt.Errorf("found no copy of %q", primary), "nsqctl nsqd copies lists the copies on the nsqds that respond"}
+		return replicaRow{}, &failure{exitFailed, fmt.Errorf("found no copy of %q", primary), "nsqctl nsqd replication lists the copies on the nsqds that respond"}
 	}
 	switch copies = slices.DeleteFunc(copies, func(r replicaRow) bool { return r.Connected }); len(copies) {
 	case 0:
@@ -98,11 +98,11 @@ func removalRisk(v *clusterinfo.View, r replicaRow) string {
 	case r.Messages == 0:
 		return "warning: This may be the last copy of an unknown number of messages. They cannot be recovered."
 	}
-	return fmt.Sprintf("warning: This may be the last copy of %s, which cannot be recovered. To deliver them instead, run: nsqctl nsqd takeover %s", messages, format.Word(r.Owner))
+	return fmt.Sprintf("warning: This may be the last copy of %s, which cannot be recovered. To deliver them instead, run: nsqctl nsqd failover %s", messages, format.Word(r.Owner))
 }
 
 func removalFailure(err error) error {
-	f := &failure{exitFailed, fmt.Errorf("remove the copy: %w", err), "run nsqctl nsqd copies to see its current state"}
+	f := &failure{exitFailed, fmt.Errorf("remove the copy: %w", err), "run nsqctl nsqd replication to see its current state"}
 	switch {
 	case notReached(err):
 		f.code = exitUnreachable

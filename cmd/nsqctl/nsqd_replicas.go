@@ -38,10 +38,10 @@ func (r replicaRow) heldBy(m replicaset.Member) bool {
 	return r.Keeper != "" && r.Keeper == m.Address
 }
 
-func newCopiesCommand(p *program) *cobra.Command {
+func newReplicationCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "copies", Short: "Show the state of message replication (nsqd --copies=2)",
-		Example: examples("nsqctl nsqd copies"),
+		Use: "replication", Short: "Show the state of message replication (nsqd --copies=2)",
+		Example: examples("nsqctl nsqd replication"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return p.console.show(cmd.Context(), func(ctx context.Context) (*render.Page, error) {
@@ -60,7 +60,7 @@ func newCopiesCommand(p *program) *cobra.Command {
 }
 
 var replicaColumns = []render.Column[replicaRow]{
-	{Name: "NSQD", Cell: func(r replicaRow) render.Cell { return render.Cell{Text: r.Owner} }},
+	{Name: "PRIMARY", Cell: func(r replicaRow) render.Cell { return render.Cell{Text: r.Owner} }},
 	{Name: "REPLICA", Cell: func(r replicaRow) render.Cell { return render.Cell{Text: cmp.Or(r.Keeper, "-")} }},
 	{Name: "MESSAGES", Right: true, Cell: func(r replicaRow) render.Cell {
 		if r.Messages == 0 && !r.Complete {
@@ -98,7 +98,7 @@ func replicaState(r replicaRow) (state render.Cell) {
 	case r.Connected && r.Complete && r.Problem != "": // complete, but a failover would not happen
 		return render.Cell{Text: r.Problem, Tone: render.Bad}
 	case r.Connected && r.Complete:
-		state = render.Cell{Text: "complete", Tone: render.Good}
+		state = render.Cell{Text: "in sync", Tone: render.Good}
 	case r.Connected:
 		state = render.Cell{Text: "syncing", Tone: render.Warning}
 	case r.Left:
@@ -184,11 +184,11 @@ func bestCopy(rows []replicaRow, primary string, registered replicaset.Member) r
 	})
 }
 
-func newTakeoverCommand(p *program) *cobra.Command {
+func newFailoverCommand(p *program) *cobra.Command {
 	var yes, dry bool
 	cmd := &cobra.Command{
-		Use: "takeover NSQD", Short: "Fail over the messages of a permanently lost nsqd to its replica",
-		Example: examples("nsqctl nsqd takeover queue1:4151 --dry-run", "nsqctl nsqd takeover queue1:4151 --yes"),
+		Use: "failover NSQD", Short: "Fail over the messages of a permanently lost nsqd to its replica",
+		Example: examples("nsqctl nsqd failover queue1:4151 --dry-run", "nsqctl nsqd failover queue1:4151 --yes"),
 		Long: "Makes the replica of NSQD deliver that nsqd's messages. NSQD must be\n" +
 			"down, or its disk must have failed. Use this command if NSQD ran with\n" +
 			"--takeover-after=0, or if it stopped gracefully and will not return. Also use it\n" +
@@ -211,7 +211,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				i = slices.IndexFunc(rows, kept)
 			}
 			if i < 0 {
-				hint := "nsqctl nsqd copies lists the nsqds that have a replica"
+				hint := "nsqctl nsqd replication lists the nsqds that have a replica"
 				if j := slices.IndexFunc(rows, func(r replicaRow) bool { return strings.HasPrefix(r.Owner, args[0]+":") }); j >= 0 {
 					hint = "did you mean " + rows[j].Owner + "?"
 				}
@@ -244,7 +244,7 @@ func newTakeoverCommand(p *program) *cobra.Command {
 				if notReached(err) {
 					f.code = exitUnreachable
 				} else if errors.Is(err, clusterinfo.ErrUnknownOutcome) {
-					f.hint = "run nsqctl nsqd copies to see whether the failover happened"
+					f.hint = "run nsqctl nsqd replication to see whether the failover happened"
 				} else if clusterinfo.DeniedRole(err) {
 					f.hint = needsAdminRole
 				}
@@ -268,5 +268,5 @@ func (p *program) waitingFailover(ctx context.Context, r replicaRow) error {
 		}
 	}
 	return &failure{exitPartial, fmt.Errorf("the failover has begun, but %s lacks the disk space for %s", r.Keeper, left),
-		"it continues in the background; start consumers or free disk space there, and watch nsqctl nsqd copies"}
+		"it continues in the background; start consumers or free disk space there, and watch nsqctl nsqd replication"}
 }

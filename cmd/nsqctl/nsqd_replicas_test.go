@@ -34,7 +34,7 @@ func TestBestCopyPrefersTheRegisteredReplica(t *testing.T) {
 func TestReplicaStateText(t *testing.T) {
 	before := time.Now().Add(-90 * time.Second)
 	for want, row := range map[string]replicaRow{
-		"complete":                                        {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
+		"in sync":                                         {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true}},
 		"nobody would deliver them":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Complete: true, Problem: "nobody would deliver them"}},
 		"syncing: its disk is full":                       {Keeper: "k", Kept: cluster.Kept{Connected: true, Problem: "its disk is full"}},
 		"primary stopped gracefully 1m30s ago":            {Keeper: "k", Kept: cluster.Kept{Left: true, Heard: before}},

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"nsqraft/cmd/nsqctl/internal/render"
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
 )
 
 // peekQueued prints queued messages with their whole bodies, without consuming them. It reads
@@ -31,6 +33,18 @@ func (p *program) peekQueued(ctx context.Context, l *tailOptions, channel string
 		return fmt.Errorf("write to stdout: %w", err)
 	}
 	return p.console.finishListing(q, shown, more && show.err == nil, errors.Join(incomplete, omitted))
+}
+
+// noteBacklog prints the commands that show the queued messages of t and of its channels.
+func (con *console) noteBacklog(t *clusterinfo.Topic) {
+	if t.Depth > 0 {
+		con.note("waiting for new messages; to show the %s queued in the topic, run: nsqctl peek %s --queued", format.Count(t.Depth, "message"), t.Name)
+	}
+	for _, c := range t.Channels {
+		if n := c.Unfinished(); n > 0 {
+			con.note("waiting for new messages; to show the %s in channel %s, run: nsqctl peek %s %s", format.Count(n, "message"), c.Name, t.Name, c.Name)
+		}
+	}
 }
 
 // completeBody fetches the whole body of m if it is truncated, as it is in an older nsqd's listing.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,23 +26,50 @@ func newPolicyCommand(p *program) *cobra.Command {
 
 // oneSelector is the argument validator of the commands that take a topic or pattern.
 func oneSelector(cmd *cobra.Command, args []string) error {
-	if size := cmd.Flag("max-bytes"); size != nil && size.Changed && len(args) == 2 {
+	if len(args) > 1 {
+		return usageError(quotePattern, "expected one topic or pattern, but got %s", format.List(args))
+	}
+	return exactly("TOPIC")(cmd, args)
+}
+
+const quotePattern = "quote a pattern, as in 'logs.*', so that the shell does not replace it with file names"
+
+// checkChannelArgument rejects a second argument unless it is an existing channel or has a policy. A
+// policy may name a future channel, so a stray word would otherwise become part of the selector.
+func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error {
+	if len(args) != 2 {
+		return nil
+	}
+	if size := cmd.Flag("max-bytes"); size != nil && size.Changed {
 		for _, unit := range args {
 			if _, err := format.ParseSize(size.Value.String() + " " + unit); err == nil {
 				return usageError("write --max-bytes="+size.Value.String()+unit, "the unit %s is separated from the number of --max-bytes", unit)
 			}
 		}
 	}
-	if len(args) > 1 {
-		return usageError("quote a pattern, as in 'logs.*', so that the shell does not replace it with file names; name a channel with --channel",
-			"expected one topic or pattern, but got %s", format.List(args))
+	s := policy.Selector{Topic: args[0], Channel: args[1]}
+	v, err := p.channelView(cmd.Context())
+	if err != nil {
+		return err
 	}
-	return exactly("TOPIC")(cmd, args)
+	if slices.ContainsFunc(v.Topics, func(t *clusterinfo.Topic) bool { return s.MatchesTopic(t.Name) && t.Channel(s.Channel) != nil }) {
+		return nil
+	}
+	doc, err := p.daemons.client.Policies(cmd.Context(), targets(v))
+	if err != nil {
+		return policyFailure("read the policies", interrupted(cmd.Context(), err))
+	}
+	if slices.ContainsFunc(doc.Policies, func(one policy.Policy) bool { return one.Selector == s }) {
+		return nil
+	}
+	return usageError(quotePattern+"; write a channel that does not exist yet as TOPIC/CHANNEL",
+		"expected one topic or pattern and at most one of its channels, but got %s", format.List(args))
 }
 
-// addSelectorFlag adds --channel to a command that takes a topic or pattern.
+// addSelectorFlag adds --channel, and the check of the CHANNEL argument, to a command that takes a topic or pattern.
 func (p *program) addSelectorFlag(cmd *cobra.Command, usage string) {
 	cmd.Flags().String("channel", "", usage)
+	cmd.PreRunE = p.checkChannelArgument
 	cmd.RegisterFlagCompletionFunc("channel", func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -68,9 +94,7 @@ func selectorOf(cmd *cobra.Command, topic string) (policy.Selector, error) {
 	}
 	if err := s.Validate(); err != nil {
 		hint := ""
-		if topic, channel, found := strings.Cut(topic, "/"); found && (policy.Selector{Topic: topic, Channel: channel}).Validate() == nil {
-			hint = "write " + selectorArguments(policy.Selector{Topic: topic, Channel: channel})
-		} else if s.Channel == "*" {
+		if s.Channel == "*" {
 			hint = "omit --channel to select all channels"
 		}
 		return s, usageError(hint, "%w", err)
@@ -220,7 +244,7 @@ var policyColumns = []render.Column[policyRow]{
 
 func newPolicyListCommand(p *program) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the policies",
+		Use: "ls", Short: "List the policies",
 		Example: examples("nsqctl policy ls", "nsqctl policy ls -o json"),
 		Long: "Lists the policies. QUEUES is the number of existing channels, and of topics that\n" +
 			"queue messages themselves, to which a policy applies. A warning names each nsqd\n" +

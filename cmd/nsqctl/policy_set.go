@@ -26,7 +26,7 @@ func newPolicySetCommand(p *program) *cobra.Command {
 	var f policyFlags
 	var edit policyEdit
 	cmd := &cobra.Command{
-		Use: "set TOPIC", Short: "Create or replace the policy of a topic, pattern or channel",
+		Use: "set TOPIC [CHANNEL]", Short: "Create or replace the policy of a topic, pattern or channel",
 		Example: examples(
 			"nsqctl policy set orders --channel=billing --max-attempts=5 --dead-letter-topic=orders.dead",
 			"nsqctl policy set 'logs.*' --max-bytes=10GiB --overflow=drop-oldest --max-age=24h",
@@ -143,7 +143,7 @@ func looksExpanded(v *clusterinfo.View, c *clusterinfo.PolicyChange) bool {
 func newPolicyRemoveCommand(p *program) *cobra.Command {
 	var edit policyEdit
 	cmd := &cobra.Command{
-		Use: "rm TOPIC", Aliases: []string{"delete"}, Short: "Remove the policy of a topic, pattern or channel",
+		Use: "rm TOPIC [CHANNEL]", Short: "Remove the policy of a topic, pattern or channel",
 		Example: examples("nsqctl policy rm orders --channel=billing", "nsqctl policy rm 'logs.*' --dry-run"),
 		Long: "Removes the policy with exactly this TOPIC and --channel. A less specific policy\n" +
 			"may then apply to its queues. The command asks for confirmation if that policy\n" +

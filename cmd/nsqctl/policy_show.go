@@ -15,7 +15,7 @@ import (
 
 func newPolicyShowCommand(p *program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show TOPIC", Short: "Show the effective policy and the counters of a topic's queues",
+		Use: "show TOPIC [CHANNEL]", Short: "Show the effective policy and the counters of a topic's queues",
 		Example: examples("nsqctl policy show orders", "nsqctl policy show orders --channel=billing -o json", "nsqctl policy show 'logs.*'"),
 		Long: "Shows the policy that applies to each queue of TOPIC, the policies that it\n" +
 			"overrides, and the nsqds that do not enforce it. TOPIC may be a pattern, or a\n" +

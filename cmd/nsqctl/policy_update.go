@@ -21,7 +21,7 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 	var unset []string
 	var edit policyEdit
 	cmd := &cobra.Command{
-		Use: "update TOPIC", Short: "Change some settings of a policy and keep the others",
+		Use: "update TOPIC [CHANNEL]", Short: "Change some settings of a policy and keep the others",
 		Example: examples("nsqctl policy update orders --channel=billing --max-depth=200000", "nsqctl policy update 'logs.*' --unset=max-age"),
 		Long: "Changes the given settings of the policy with this TOPIC and --channel, and keeps\n" +
 			"its other settings. If there is no such policy, the command creates it from the\n" +

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"time"
 
@@ -76,7 +77,9 @@ func newPubCommand(p *program) *cobra.Command {
 			in := p.console.stdin
 			if len(args) == 2 && args[1] != "-" {
 				f, err := command.Open(cmd.Context(), args[1])
-				if err != nil {
+				if errors.Is(err, fs.ErrNotExist) {
+					return &failure{exitFailed, err, "the second argument is a file; to publish it as text, run: nsqctl pub " + o.topic + " -m " + format.Word(args[1])}
+				} else if err != nil {
 					return interrupted(cmd.Context(), err)
 				}
 				defer f.Close()

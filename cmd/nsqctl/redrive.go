@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,19 +35,19 @@ type redriveOptions struct {
 func newRedriveCommand(p *program) *cobra.Command {
 	var o redriveOptions
 	cmd := &cobra.Command{
-		Use: "redrive DEAD_LETTER_TOPIC", Short: "Return dead letters to the channels that they came from",
+		Use: "redrive TOPIC [CHANNEL]", Short: "Return dead letters to the channels that they came from",
 		Example: examples("nsqctl redrive orders.dead", "nsqctl redrive orders.dead --source=orders/billing --since=2h --dry-run",
 			"nsqctl redrive orders.dead --to=orders --channel=billing --limit=100"),
 		Long: "Returns each ready message of a dead-letter topic to its source channel, on every\n" +
 			"nsqd. Other channels receive nothing. If the topic has one durable channel, its\n" +
-			"messages are moved too; if it has several, use --from-channel.\n\n" +
+			"messages are moved too; if it has several, name one as CHANNEL.\n\n" +
 			"--to and --channel name one existing channel as the destination, which messages of\n" +
 			"unknown origin need. If that channel is one of the sources, the other sources'\n" +
 			"messages stay, unless --source selects them.\n\n" +
 			"A message that fails again is not moved twice. It is safe to interrupt the command\n" +
 			"and to run it again. It asks for confirmation if it takes messages from consumers,\n" +
 			"gives them to another channel, or may exceed a drop-oldest limit.",
-		Args: exactly("DEAD_LETTER_TOPIC"), ValidArgsFunction: p.completeOneTopic,
+		Args: exactly("TOPIC"), ValidArgsFunction: p.completeOneTopic,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.parse(cmd, args[0]); err != nil {
 				return err
@@ -59,7 +60,7 @@ func newRedriveCommand(p *program) *cobra.Command {
 	}
 	o.register(p, cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&o.to, "to", "", "destination `topic`, instead of each message's source; requires --channel")
+	flags.StringVar(&o.to, "to", "", "destination `channel`, instead of each message's source: TOPIC/CHANNEL, or TOPIC with --channel")
 	flags.StringVar(&o.channel, "channel", "", "`name` of the destination channel; requires --to")
 	flags.Var(decimal[int64]{&o.limit}, "limit", "move at most this `number` of messages in total")
 	addConfirmFlags(cmd, &o.yes, &o.dry)
@@ -73,6 +74,9 @@ func newRedriveCommand(p *program) *cobra.Command {
 // validate checks the destination and the limit, and replaces an omitted limit by the largest one.
 func (o *redriveOptions) validate(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("to") || cmd.Flags().Changed("channel") {
+		if topic, channel, found := strings.Cut(o.to, "/"); found && !cmd.Flags().Changed("channel") {
+			o.to, o.channel = topic, channel
+		}
 		if o.to == "" || o.channel == "" {
 			return usageError("omit both to return each message to its source, or select a source with --source=TOPIC/CHANNEL", "--to and --channel are required together")
 		}

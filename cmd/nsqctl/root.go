@@ -79,7 +79,9 @@ func newRootCommand(p *program) *cobra.Command {
 		Short:   "Inspect and manage an NSQ cluster",
 		Example: examples("nsqctl status", "nsqctl topic ls --lookupd-http-address=lookup1:4161", "nsqctl channel describe orders billing -o json"),
 		Long: "nsqctl inspects and manages an NSQ cluster. It needs the address of one\n" +
-			"nsqlookupd, from which it discovers the other members and the nsqds.",
+			"nsqlookupd, from which it discovers the other members and the nsqds.\n\n" +
+			"A channel is written as \"orders billing\", \"orders/billing\" or\n" +
+			"\"orders --channel=billing\". A duration is written as 90s, 24h or 7d.",
 		Version:       version.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -110,7 +112,7 @@ func newRootCommand(p *program) *cobra.Command {
 	p.credentialFlags.Register(flags)
 	p.credentialFlags.RegisterNSQDToken(flags)
 	root.AddCommand(commands(p)...)
-	tidy(root)
+	applyVocabulary(root)
 	addBuiltinCommands(root)
 	return root
 }
@@ -136,27 +138,19 @@ func addBuiltinCommands(root *cobra.Command) {
 // examples formats command lines for the Example field of a command.
 func examples(lines ...string) string { return "  " + strings.Join(lines, "\n  ") }
 
-// tidy applies the flag formatting of the other programs to cmd and its subcommands.
-func tidy(cmd *cobra.Command) {
-	command.Tidy(cmd.PersistentFlags())
-	command.Tidy(cmd.Flags())
-	for _, c := range cmd.Commands() {
-		tidy(c)
-	}
-}
-
 // commands returns the top-level commands.
 func commands(p *program) []*cobra.Command {
 	return []*cobra.Command{
 		newDevCommand(p.console),
 		newStatusCommand(p),
+		newSilenceCommand(p),
 		newKnownCommand(p),
+		newAuditCommand(p),
 		newTopCommand(p),
 		newClusterCommand(&clusterCommands{console: p.console, daemons: p.daemons, audit: p.audit, completeMembers: p.completeMembers}),
 		newTopicCommand(p),
 		newChannelCommand(p),
-		newNSQDCommand(p, "nsqd", "Inspect, drain and fail over nsqds"),
-		newNSQDCommand(p, "node", "Alias of the nsqd command"),
+		newNSQDCommand(p),
 		newPubCommand(p),
 		newTailCommand(p),
 		newPeekCommand(p),

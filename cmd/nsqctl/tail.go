@@ -39,6 +39,8 @@ type tailOptions struct {
 	during time.Duration // time limit; 0 runs until interrupted
 	head   bool          // print a header line before each message
 	force  bool          // consume the backlog of a topic without channels
+
+	noteBacklog bool // report the queued messages, which a subscription does not show
 }
 
 func newTailCommand(p *program) *cobra.Command {
@@ -61,27 +63,27 @@ func newTailCommand(p *program) *cobra.Command {
 func newPeekCommand(p *program) *cobra.Command {
 	var l tailOptions
 	var filter filterFlags
-	waiting, channel := false, ""
+	queued, channel := false, ""
 	cmd := &cobra.Command{
-		Use: "peek TOPIC", Short: "Show a sample of a topic's new or queued messages",
-		Example: examples("nsqctl peek orders", "nsqctl peek orders --waiting --channel=billing -n 3"),
+		Use: "peek TOPIC [CHANNEL]", Short: "Show a sample of a topic's new or queued messages",
+		Example: examples("nsqctl peek orders", "nsqctl peek orders billing -n 3"),
 		Long: "Shows the next few messages of a topic, each with a header line.\n\n" + tailHelp +
-			"\n\nWith --waiting, the command shows queued messages, with their whole bodies, without\nconsuming them. It reads them from --channel, or else from the topic itself.\nThe filters imply --waiting. See also nsqctl message.",
+			"\n\nWith CHANNEL, --queued or a filter, the command shows queued messages instead,\nwith their whole bodies, and does not consume them. It reads them from CHANNEL,\nor else from the topic itself. See also nsqctl message.",
 		Args: exactly("TOPIC"), ValidArgsFunction: p.completeTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if l.most < 1 {
 				return usageError("", "-n must be at least 1, not %d", l.most)
 			}
-			l.topic, l.head = args[0], true
-			if waiting || channel != "" || filter.given() {
+			l.topic, l.head, l.noteBacklog = args[0], true, true
+			if queued || channel != "" || filter.given() {
 				return p.peekQueued(cmd.Context(), &l, channel, &filter)
 			}
 			return p.tail(cmd.Context(), &l)
 		},
 	}
 	cmd.Flags().IntVarP(&l.most, "number", "n", 10, "number of messages to show")
-	cmd.Flags().BoolVar(&waiting, "waiting", false, "show queued messages instead of new ones")
-	cmd.Flags().StringVar(&channel, "channel", "", "show the messages queued in this `channel`; implies --waiting (default: the topic itself)")
+	cmd.Flags().BoolVar(&queued, "queued", false, "show queued messages instead of new ones")
+	cmd.Flags().StringVar(&channel, "channel", "", "show the messages queued in this `channel`; implies --queued (default: the topic itself)")
 	filter.register(cmd)
 	cmd.Flags().DurationVar(&l.during, "for", 10*time.Second, "how long to wait for new messages; 0 means no time limit")
 	cmd.Flags().BoolVar(&l.force, "force", false, "consume the backlog of a topic that has no channel")
@@ -154,12 +156,15 @@ func (p *program) prepareTail(ctx context.Context, l *tailOptions) ([]string, er
 	case waiting > 0 && !l.force:
 		return nil, &failure{exitFailed,
 			fmt.Errorf("%s has no channel yet, so subscribing would consume its backlog of %s", l.topic, format.Count(int(waiting), "message")),
-			fmt.Sprintf("view the backlog with nsqctl peek %s --waiting, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
+			fmt.Sprintf("view the backlog with nsqctl peek %s --queued, keep it with nsqctl channel create %s NAME, or consume it with --force", l.topic, l.topic)}
 	case first:
 		p.console.note("%s has no channel: messages published while this command runs are not kept for other consumers", l.topic)
 	}
 	if t.Paused {
 		p.console.note("%s is paused on %s: no messages will arrive from there", l.topic, format.Count(t.PausedOn, "nsqd"))
+	}
+	if l.noteBacklog && waiting == 0 {
+		p.console.noteBacklog(t)
 	}
 	return lookupds, nil
 }

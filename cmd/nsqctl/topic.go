@@ -55,7 +55,7 @@ func atLeastOne(name string) cobra.PositionalArgs {
 func newTopicListCommand(p *program) *cobra.Command {
 	var match pattern
 	cmd := &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List topics with their statistics summed over all nsqds",
+		Use: "ls", Short: "List topics with their statistics summed over all nsqds",
 		Example: examples("nsqctl topic ls", "nsqctl topic ls --match 'orders.*' -o json"),
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -156,9 +156,6 @@ func commandSections(t *testing.T, command ...string) string {
 	help := strings.TrimSpace(repeated.ReplaceAllString(helpText(t, command...), ""))
 	name := strings.Join(command, " ")
 	sections := fmt.Sprintf("\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), name, help)
-	if name == "nsqctl node" { // an alias of "nsqctl nsqd"
-		return sections
-	}
 	_, list, _ := strings.Cut(help, "Available Commands:\n")
 	list, _, _ = strings.Cut(list, "\n\n")
 	for line := range strings.Lines(list) {

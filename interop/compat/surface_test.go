@@ -88,7 +88,7 @@ func TestSurface(t *testing.T) {
 
 // flags returns a line for each flag of each program and command, with its default and whether it
 // requires a value.
-func flags(t *testing.T, _ []string) (lines []string) {
+func flags(t *testing.T, released []string) (lines []string) {
 	flag := regexp.MustCompile(`(?m)^  --?(\S+)( .+)?\n((?: {4}.*\n?)+)`)
 	for _, app := range harness.Programs {
 		help, _ := harness.RunToExit(t, harness.NSQRaftBin(app), "--help")
@@ -105,7 +105,37 @@ func flags(t *testing.T, _ []string) (lines []string) {
 			lines = append(lines, line)
 		}
 	}
-	return slices.Concat(lines, commands(t, "nsqctl"), commands(t, "nsqdrill"))
+	lines = slices.Concat(lines, commands(t, "nsqctl"), commands(t, "nsqdrill"))
+	for _, line := range released {
+		if path, ok := strings.CutPrefix(line, "nsqctl "); ok && !slices.Contains(lines, line) {
+			lines = append(lines, hiddenName(t, path)...)
+		}
+	}
+	return lines
+}
+
+// hiddenName returns the lines for an nsqctl command or flag that works although no help lists it.
+// entry is a released line without the program's name.
+func hiddenName(t *testing.T, entry string) []string {
+	command, flag, isFlag := strings.Cut(entry, " --")
+	path := strings.Fields(command)
+	if !isFlag {
+		// For an unknown command, nsqctl prints the help of its parent.
+		_, help, _ := harness.NSQCtl(t, nil, append(path, "--help")...)
+		if !regexp.MustCompile(fmt.Sprintf(`Usage:\n  nsqctl( [a-z-]+){%d} `, len(path))).MatchString(help) {
+			return nil
+		}
+		return commands(t, "nsqctl", path...)
+	}
+	flag = "--" + strings.Fields(flag)[0]
+	line := "nsqctl " + command + " " + flag
+	switch code, _, stderr := harness.NSQCtl(t, nil, append(path, "--help", flag)...); {
+	case code == 0:
+		return []string{line}
+	case strings.Contains(stderr, "flag needs an argument"):
+		return []string{line + " VALUE"}
+	}
+	return nil
 }
 
 func defaultOf(usage string) string {

@@ -16,7 +16,6 @@ const commandLog = "nsqctl.log"
 // TestSecuredCluster does not run.
 var excused = map[string]string{
 	"nsqctl dev":           "it starts its own cluster on loopback",
-	"nsqctl node":          "it is an alias of nsqctl nsqd",
 	"operate.md#Downgrade": "it needs version 0.3.0, and the manual excludes it after message replication",
 }
 

@@ -38,7 +38,7 @@ func policies(s *site) {
 		{"nsqctl policy show tasks --channel=work", `tasks\.dead`},
 		{"nsqctl pub tasks -m task1" + onQueue1 + " && nsqctl pub tasks -m task2" + onQueue2, ""},
 	})
-	const queued = " --waiting | grep ^task | sort | xargs"
+	const queued = " --queued | grep ^task | sort | xargs"
 	admin.await("nsqctl peek tasks.dead"+queued, "^task1 task2\n$")
 	admin.await(request("GET", "/policies", ""), `tasks\.dead`)
 	policyRoles(s)

@@ -45,7 +45,7 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 		const drain = "nsqctl --lookupd-http-address=lookup1.example.com:4161 nsqd drain --dry-run "
 		first.run(drain + "queue1.example.com:4151")
 		first.run(drain + "127.0.0.1:4151")
-		first.await("nsqctl peek orders --channel=archive --waiting -n 1", `(?m)^\d+$`)
+		first.await("nsqctl peek orders --channel=archive --queued -n 1", `(?m)^\d+$`)
 		if out, err := admin.try(drain + "queue1.example.com:4151"); err == nil || !strings.Contains(out, "--allow-config-from-cidr") {
 			s.t.Errorf("a drain from another host returned %v, want an error that names --allow-config-from-cidr:\n%s", err, out)
 		}

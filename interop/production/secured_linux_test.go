@@ -17,7 +17,7 @@ import (
 // the manual. Each part leaves a complete cluster for the next, until revokedDaemons.
 func TestSecuredCluster(t *testing.T) {
 	isolated(t, func(s *site) {
-		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd takeover
+		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd failover
 			s.machines[fmt.Sprint("queue", n)].appendTo("/etc/default/nsqd", "NSQD_TAKEOVER_AFTER=0\n")
 		}
 		s.enableTLS()
@@ -64,14 +64,14 @@ func nsqctlCommands(s *site) {
 		{"seq 1 9 | nsqctl pub orders", "published 9 messages"},
 	})
 	admin.await("nsqctl channel ls orders", `billing.* 9 `)
-	admin.await("nsqctl nsqd copies", `(?s)queue1.*queue2.*queue3`)
+	admin.await("nsqctl nsqd replication", `(?s)queue1.*queue2.*queue3`)
 	admin.await("nsqctl status", "queue|3 nsqds")
 	admin.expect(true, []expectation{
 		{"nsqctl version", "raft"},
 		{"nsqctl topic ls", "orders"},
 		{"nsqctl topic describe orders", "billing"},
 		{"nsqctl channel describe orders billing", "billing"},
-		{"nsqctl peek orders --channel=billing --waiting", `(?m)^5$`},
+		{"nsqctl peek orders --channel=billing --queued", `(?m)^5$`},
 		{"nsqctl nsqd ls", "queue3.example.com:4151"},
 		{"nsqctl nsqd describe queue1.example.com:4151", "queue1"},
 		{"nsqctl nsqd drain queue1.example.com:4151 --dry-run", "nothing was changed"},
@@ -107,7 +107,7 @@ func failover(s *site) {
 	admin.run("nsqctl pub invoices -m unpaid --nsqd-http-address=queue3.example.com:4151")
 	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK$") // the text mentions incomplete replication
 	lost.services["nsqd"].Kill()
-	admin.await("nsqctl nsqd takeover queue3.example.com:4151 --yes && echo succeeded", "succeeded") // refused while queue3 is registered
+	admin.await("nsqctl nsqd failover queue3.example.com:4151 --yes && echo succeeded", "succeeded") // refused while queue3 is registered
 	admin.await("nsqctl peek invoices --channel=print", "unpaid")
 	lost.run("systemctl start nsqd")
 	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK")
@@ -136,11 +136,11 @@ func queuedMessages(s *site) {
 		{"nsqctl message delete jobs work --yes " + ids[1], changedOne},
 		{form("move", ids[2]), ""},
 		{form("delete", ids[3]), ""},
-		{"nsqctl message hurry jobs work " + ids[4], changedOne},
+		{"nsqctl message prioritize jobs work " + ids[4], changedOne},
 		{form("hurry", ids[5]), ""},
-		{"nsqctl peek jobs --channel=work --waiting | grep ^job | sort | xargs", "^job4 job5\n$"},
+		{"nsqctl peek jobs --channel=work --queued | grep ^job | sort | xargs", "^job4 job5\n$"},
 	})
-	admin.await("nsqctl peek failed --channel=retry --waiting | grep ^job | sort | xargs", "^job0 job2\n$")
+	admin.await("nsqctl peek failed --channel=retry --queued | grep ^job | sort | xargs", "^job0 job2\n$")
 	admin.run("nsqctl topic delete jobs failed --yes")
 }
 
@@ -150,13 +150,14 @@ func silences(s *site) {
 	const problem = "id=no-channel|stray|||"
 	admin.run("nsqctl pub stray -m unread")
 	admin.await("nsqctl status", "Topic stray has messages and no channel")
-	admin.run("nsqctl known topic stray --why=expected-by-nsqctl")
+	admin.run("nsqctl silence topic stray --reason=expected-by-nsqctl")
 	admin.await(request("GET", "/", ""), "expected-by-nsqctl")
 	admin.run(request("POST", "/known", "action=withdraw&"+problem))
-	admin.await("nsqctl known | grep -c stray", "(?m)^0$")
+	admin.await("nsqctl silence | grep -c stray", "(?m)^0$")
 	admin.run(request("POST", "/known", "for=a+day&why=expected-by-nsqadmin&"+problem))
-	admin.await("nsqctl known", "expected-by-nsqadmin")
-	admin.run("nsqctl known topic stray --withdraw && nsqctl topic delete stray --yes")
+	admin.await("nsqctl silence ls", "expected-by-nsqadmin")
+	admin.run("nsqctl silence delete topic stray && nsqctl topic delete stray --yes")
+	admin.await("nsqctl audit ls", "deleted topic stray")
 }
 
 // importRegistry copies a channel from an upstream nsqlookupd, which has no TLS.
@@ -214,7 +215,7 @@ func roles(s *site) {
 	admin.await("nsqctl topic ls", "orders")
 	admin.expect(false, []expectation{
 		{as + "nsqctl nsqd drain queue1.example.com:4151 --yes", "role admin is required, but app has role publisher"},
-		{as + "nsqctl peek orders --waiting", "role operator is required"},
+		{as + "nsqctl peek orders --queued", "role operator is required"},
 		{as + "nsqctl cluster remove n3 --yes", "role admin is required"},
 		{curl + "-X POST 'https://queue1.example.com:4152/topic/empty?topic=orders'", "role operator is required"},
 		{curl + "-X POST 'https://queue1.example.com:4152/copies/take?id=x'", "role admin is required"},
@@ -294,10 +295,10 @@ func addWaitingMember(s *site) {
 // its old CA file, so the others must close the connections.
 func revokedDaemons(s *site) {
 	admin, primary := s.machines["admin"], s.machines["queue1"]
-	const row = `(?m)^queue1\S+ +queue(%s)\S+ .* complete`
+	const row = `(?m)^queue1\S+ +queue(%s)\S+ .* in sync`
 	admin.run("nsqctl channel create secrets vault")
-	admin.await("nsqctl nsqd copies", fmt.Sprintf(row, "[23]"))
-	revoked := s.names("", fmt.Sprintf(row, "[23]"), admin.run("nsqctl nsqd copies"))[0]
+	admin.await("nsqctl nsqd replication", fmt.Sprintf(row, "[23]"))
+	revoked := s.names("", fmt.Sprintf(row, "[23]"), admin.run("nsqctl nsqd replication"))[0]
 	other := map[string]string{"2": "3", "3": "2"}[revoked]
 	const stored = "grep -rqs %s /var/lib/nsqd && echo stored || echo absent"
 	publish := func(body, replica string) {
@@ -311,7 +312,7 @@ func revokedDaemons(s *site) {
 		s.machines[name].run("install -o nsq -m 400 -t /etc/nsq $SITE/admin/root/tls/ca.pem")
 	}
 	primary.await("cat $SITE/queue1/nsqd.log", "closing a TLS connection to an nsqlookupd.*lookup"+revoked+" was revoked")
-	admin.await("nsqctl nsqd copies", fmt.Sprintf(row, other))
+	admin.await("nsqctl nsqd replication", fmt.Sprintf(row, other))
 	publish("after-revocation", other)
 	s.machines["queue"+revoked].expect(true, []expectation{{fmt.Sprintf(stored, "after-revocation"), "absent"}})
 	admin.await(request("GET", "/api/overview", ""), "lookup"+revoked+" was revoked")

@@ -250,7 +250,7 @@ func (v *View) MoveWarnings(to string) (warnings []string) {
 	return warnings
 }
 
-const noChannelWarning = "The destination has no channel. Its messages can be viewed, but they can be consumed or moved back only after you create one."
+const noChannelWarning = "The destination has no channel. Its messages stay in the topic until you create one or move them back with nsqctl redrive."
 
 func (o object) query() url.Values {
 	query := url.Values{"topic": {o.topic}}

@@ -93,7 +93,11 @@ func Meant(fs *pflag.FlagSet, err error) string {
 		return ""
 	}
 	var names []string
-	fs.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	fs.VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
 	return nearest(wrong, names)
 }
 

@@ -18,12 +18,46 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
+func newSilenceCommand(p *program) *cobra.Command {
+	list := &cobra.Command{
+		Use: "ls", Short: "List the unexpired silences",
+		Example: examples("nsqctl silence ls"),
+		Args:    exactly(),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return p.console.show(cmd.Context(), p.silencesPage) },
+	}
+	remove := &cobra.Command{
+		Use: "delete SUBJECT", Short: "Remove all silences of a subject",
+		Example: examples("nsqctl silence delete channel orders/archive"),
+		Args:    oneOrMore("SUBJECT", "NAME"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			subject, err := subjectArgument(cmd, args)
+			if err != nil {
+				return err
+			}
+			return p.withdrawSilences(cmd.Context(), subject)
+		},
+	}
+	addChannelFlag(remove)
+	cmd := newSilenceSubjectCommand(p)
+	cmd.AddCommand(list, remove)
+	return cmd
+}
+
+// newKnownCommand returns the silence command under its released name. It is no alias, because the
+// subcommands would capture a subject such as "list / billing".
 func newKnownCommand(p *program) *cobra.Command {
+	cmd := newSilenceSubjectCommand(p)
+	cmd.Use, cmd.Hidden = "known [SUBJECT]", true
+	return cmd
+}
+
+// newSilenceSubjectCommand returns the silence command without its subcommands.
+func newSilenceSubjectCommand(p *program) *cobra.Command {
 	var n health.Notice
 	var span time.Duration
 	var withdraw, planned bool
 	cmd := &cobra.Command{
-		Use: "known [SUBJECT]", Short: "Silence the problems of a subject, or list silenced problems",
+		Use: "silence [SUBJECT]", Short: "Silence the problems of a subject, and list or remove silences",
 		Long: "Silences the current problems of SUBJECT for all users of nsqctl and nsqadmin,\n" +
 			"until the silence expires, a problem becomes more severe, or it exceeds\n" +
 			"--max-messages or --max-age. Without SUBJECT, lists all unexpired silences.\n\n" +
@@ -34,14 +68,14 @@ func newKnownCommand(p *program) *cobra.Command {
 			"queue1:4151\", \"topic orders\", \"channel orders/archive\", \"nsqlookupd\n" +
 			"lookup1:4161\" or \"cluster\".",
 		Example: examples(
-			"nsqctl known",
-			"nsqctl known channel orders/archive --for=2h --why='consumer upgrade'",
-			"nsqctl known channel orders/nightly --for=0 --max-age=26h",
-			"nsqctl known nsqd queue1:4151 --planned --for=30m --why='kernel update'",
-			"nsqctl known channel orders/archive --withdraw",
+			"nsqctl silence channel orders/archive --for=2h --reason='consumer upgrade'",
+			"nsqctl silence channel orders/nightly --for=0 --max-age=26h",
+			"nsqctl silence nsqd queue1:4151 --planned --for=30m --reason='kernel update'",
+			"nsqctl silence delete channel orders/archive",
 		),
 		Args: func(cmd *cobra.Command, args []string) error {
-			return between(0, "KIND", "NAME")(cmd, joinChannel(args))
+			_, err := subjectArgument(cmd, args)
+			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -54,13 +88,16 @@ func newKnownCommand(p *program) *cobra.Command {
 				return usageError("use 0 for no limit", "--max-messages and --max-age must be 0 or greater")
 			}
 			if planned && withdraw {
-				return usageError("--withdraw alone removes all silences of the subject", "--planned and --withdraw cannot be combined")
+				return usageError("nsqctl silence delete removes all silences of the subject", "--planned and --withdraw cannot be combined")
 			}
 			if span > 0 {
 				n.Until = time.Now().Add(span).UTC().Truncate(time.Second)
 			}
 			n.By, n.Why = operatorName(), strings.TrimSpace(n.Why)
-			subject := health.ParseSubject(strings.Join(args, " "))
+			subject, err := subjectArgument(cmd, args)
+			if err != nil {
+				return err
+			}
 			if withdraw {
 				return p.withdrawSilences(cmd.Context(), subject)
 			}
@@ -70,10 +107,41 @@ func newKnownCommand(p *program) *cobra.Command {
 	cmd.Flags().DurationVar(&span, "for", 24*time.Hour, "how long the silence lasts; 0 means that it never expires")
 	cmd.Flags().Int64Var(&n.MaxMessages, "max-messages", 0, "report the problem again while it affects more than this `number` of messages; 0 means no limit")
 	cmd.Flags().DurationVar(&n.MaxAge, "max-age", 0, "report the problem again while its oldest message is older than this; 0 means no limit")
-	cmd.Flags().StringVar(&n.Why, "why", "", "`text` that explains the silence to other users")
+	cmd.Flags().StringVar(&n.Why, "reason", "", "`text` that explains the silence to other users")
 	cmd.Flags().BoolVar(&planned, "planned", false, "also silence future problems, even if the subject has a problem now")
 	cmd.Flags().BoolVar(&withdraw, "withdraw", false, "remove the silence")
+	cmd.Flags().Lookup("withdraw").Hidden = true // the released form of silence delete
+	addChannelFlag(cmd)
 	return cmd
+}
+
+// subjectKinds are the first words of health.Problem.Subject.
+var subjectKinds = []string{"channel", "topic", "nsqd", "nsqds", "nsqlookupd", "cluster"}
+
+// subjectArgument returns the subject that args and --channel name, in the spelling of
+// health.Problem.Subject. A channel has the spellings of acceptChannelSpellings, optionally after the word
+// "channel".
+func subjectArgument(cmd *cobra.Command, args []string) (string, error) {
+	args = joinChannel(args)
+	flagged := cmd.Flags().Changed("channel")
+	switch {
+	case len(args) > 2 && args[0] == "channel", flagged && len(args) == 2 && (args[0] == "channel" || args[0] == "topic"):
+		args = args[1:]
+	case flagged, len(args) == 2 && !slices.Contains(subjectKinds, args[0]):
+	default:
+		if err := between(0, "KIND", "NAME")(cmd, args); err != nil {
+			return "", err
+		}
+		return health.ParseSubject(strings.Join(args, " ")), nil
+	}
+	args, err := channelToArgument(cmd, args)
+	if err == nil {
+		err = between(1, "TOPIC", "CHANNEL")(cmd, args)
+	}
+	if err != nil {
+		return "", err
+	}
+	return "channel " + strings.Join(args, "/"), nil
 }
 
 // joinChannel joins the arguments around a lone slash, because problem titles spell a channel as
@@ -119,7 +187,7 @@ var silenceColumns = []render.Column[silencedProblem]{
 		return render.Cell{Text: strings.TrimSpace(until + " " + k.text)}
 	}},
 	{Name: "BY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: format.OrDash(k.By)} }},
-	{Name: "WHY", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: format.OrDash(k.Why)} }},
+	{Name: "REASON", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: format.OrDash(k.Why)} }},
 	{Name: "PROBLEM", Cell: func(k silencedProblem) render.Cell { return render.Cell{Text: k.Text} }},
 }
 
@@ -197,7 +265,7 @@ func (p *program) withdrawSilences(ctx context.Context, subject string) error {
 		if e, ok := errors.AsType[*health.UnknownSubjectError](unknown); ok && e.Meant != "" {
 			return unknownSubject(unknown)
 		}
-		return &failure{exitFailed, fmt.Errorf("%s has no silenced problem", subject), "see nsqctl known"}
+		return &failure{exitFailed, fmt.Errorf("%s has no silenced problem", subject), "see nsqctl silence ls"}
 	}
 	for _, k := range known {
 		err = errors.Join(err, p.daemons.client.WithdrawNotice(ctx, targets(v), k.Key))
