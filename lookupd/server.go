@@ -327,7 +327,7 @@ func (s *Server) HTTPAddr() net.Addr { return s.httpListener.Addr() }
 
 // logTLSRejection logs a TLS connection that was rejected or closed.
 func (s *Server) logTLSRejection(remote net.Addr, err error) {
-	s.log.Warn("TLS connection refused", "remote", remote, "why", err)
+	s.log.Warn("TLS connection refused", "remote", remote, "reason", err)
 }
 
 // Close shuts down gracefully within a few seconds. It transfers leadership and commits pending

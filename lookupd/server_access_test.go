@@ -359,7 +359,7 @@ func TestUnusableServerCertificateLogsAWarning(t *testing.T) {
 		if err := s.srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		if log := s.log.String(); !strings.Contains(log, fmt.Sprintf("%s: file=%s why=\"%s", warning, s.ca.File("lookup1.pem"), why)) {
+		if log := s.log.String(); !strings.Contains(log, fmt.Sprintf("%s: file=%s reason=\"%s", warning, s.ca.File("lookup1.pem"), why)) {
 			t.Errorf("the log lacks the warning %q: %s", why, log)
 		}
 	}

@@ -106,8 +106,8 @@ func TestOlderMemberIsNotPromotedAmongNewerVoters(t *testing.T) {
 			t.Fatal(refusal, err)
 		}
 		time.Sleep(time.Minute)
-		if _, votes := c.leader().quorum.voter("n4"); votes || c.logged.count("runs an older version than all voters", "node=n4") != 1 {
-			t.Errorf("n4 is a voter: %v, with %d warnings; want a nonvoter and one warning", votes, c.logged.count("runs an older version than all voters", "node=n4"))
+		if _, votes := c.leader().quorum.voter("n4"); votes || c.logged.count("runs an older version than all voters", "member=n4") != 1 {
+			t.Errorf("n4 is a voter: %v, with %d warnings; want a nonvoter and one warning", votes, c.logged.count("runs an older version than all voters", "member=n4"))
 		}
 		c.kill("n4")
 		c.awaitVoter(c.start("n4")) // as if it had been upgraded

@@ -44,12 +44,12 @@ func TestLeaseExpiryAndRenewalAreLoggedOnce(t *testing.T) {
 		for round := 1; round <= 2; round++ {
 			c.net.Isolate(cut.id)
 			time.Sleep(20 * time.Second)
-			if got := c.logged.count("member stopped renewing its lease", "node="+cut.id); got != round {
+			if got := c.logged.count("member stopped renewing its lease", "member="+cut.id); got != round {
 				t.Errorf("partition %d: the expiry was logged %d times in total, want %d", round, got, round)
 			}
 			c.net.Heal()
 			time.Sleep(20 * time.Second)
-			if got := c.logged.count("member renewed its lease again", "node="+cut.id); got != round {
+			if got := c.logged.count("member renewed its lease again", "member="+cut.id); got != round {
 				t.Errorf("partition %d: the renewal was logged %d times in total, want %d", round, got, round)
 			}
 		}
@@ -70,11 +70,11 @@ func TestLeaderWhoseDiskHangsLogsNoLeaseExpiry(t *testing.T) {
 		c.writable(c.followersOf(old)[0])
 		time.Sleep(20 * time.Second)
 		for _, n := range c.followersOf(old) {
-			if got := c.logged.count("member stopped renewing its lease", "node="+n.id); got != 0 {
+			if got := c.logged.count("member stopped renewing its lease", "member="+n.id); got != 0 {
 				t.Errorf("the lease of the healthy member %s was logged as expired %d times, want never", n.id, got)
 			}
 		}
-		if got := c.logged.count("member stopped renewing its lease", "node="+old.id); got != 1 {
+		if got := c.logged.count("member stopped renewing its lease", "member="+old.id); got != 1 {
 			t.Errorf("the old leader's lease was logged as expired %d times, want once", got)
 		}
 	})

@@ -125,7 +125,7 @@ func (d *duties) compareHash(other string, index, hash uint64) error {
 	differs, news := d.local.hashes.compare(other, index, hash)
 	if differs && news {
 		d.log.Error("this member and another member have different registries at the same log index; stop one of them, move its data directory away and restart it with an empty --data-path",
-			"node", other, "index", index)
+			"member", other, "index", index)
 	}
 	voters := len(d.quorum.voterIDs())
 	if !differs || d.local.hashes.mismatches() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 {

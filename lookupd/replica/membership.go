@@ -124,7 +124,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is the address of member %s", req.Address, nodeOf(s.ID)))
 		}
 	}
-	m.log.Info("adding a member as a non-voter", "node", req.Node, "instance", req.Instance, "address", req.Address)
+	m.log.Info("adding a member as a non-voter", "member", req.Node, "instance", req.Instance, "address", req.Address)
 	if err := await(ctx, m.configuration.AddNonvoter(id, raft.ServerAddress(req.Address), 0, joinTimeout)); err != nil {
 		return fmt.Errorf("add %s: %w", id, err)
 	}
@@ -134,7 +134,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 // vacate frees the address of a lost instance. A voter becomes a placeholder, and a non-voter is
 // removed.
 func (m *membership) vacate(ctx context.Context, s raft.Server) error {
-	m.log.Warn("member lost its data and is rejoining as a new instance", "node", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
+	m.log.Warn("member lost its data and is rejoining as a new instance", "member", nodeOf(s.ID), "old", instanceOf(s.ID), "voted", s.Suffrage == raft.Voter)
 	if s.Suffrage != raft.Voter {
 		if err := await(ctx, m.configuration.RemoveServer(s.ID, 0, joinTimeout)); err != nil {
 			return fmt.Errorf("remove %s: %w", s.ID, err)
@@ -200,17 +200,17 @@ func (m *membership) promote(ctx context.Context) {
 			continue
 		}
 		if err := m.removePlaceholders(ctx, s, servers); err != nil {
-			m.log.Warn("cannot remove the old instance of a replaced member", "node", nodeOf(s.ID), "err", err)
+			m.log.Warn("cannot remove the old instance of a replaced member", "member", nodeOf(s.ID), "err", err)
 			continue
 		}
 		if !joins {
 			continue
 		}
 		if err := await(ctx, m.configuration.AddVoter(s.ID, s.Address, 0, dutyTimeout)); err != nil {
-			m.log.Warn("cannot promote a member to voter", "node", nodeOf(s.ID), "err", err)
+			m.log.Warn("cannot promote a member to voter", "member", nodeOf(s.ID), "err", err)
 			continue
 		}
-		m.log.Info("member has caught up and is now a voter", "node", nodeOf(s.ID))
+		m.log.Info("member has caught up and is now a voter", "member", nodeOf(s.ID))
 	}
 }
 
@@ -227,7 +227,7 @@ func (m *membership) canApply(s raft.Server) bool {
 	its, needed := m.commandSets(s.ID)
 	if its > 0 && its < needed && m.tooOld != s.ID {
 		m.tooOld = s.ID
-		m.log.Warn("cannot promote a member to voter: it runs an older version than all voters; upgrade or remove it", "node", nodeOf(s.ID))
+		m.log.Warn("cannot promote a member to voter: it runs an older version than all voters; upgrade or remove it", "member", nodeOf(s.ID))
 	}
 	return its >= needed
 }
@@ -279,7 +279,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		return m.removeAt(ctx, next, id)
 	}
 	for _, s := range gone {
-		m.log.Warn("removing a member on request", "node", id, "instance", instanceOf(s.ID))
+		m.log.Warn("removing a member on request", "member", id, "instance", instanceOf(s.ID))
 		err := await(ctx, m.configuration.RemoveServer(s.ID, 0, changeTimeout))
 		if errors.Is(err, raft.ErrNotLeader) {
 			return ErrNotLeader

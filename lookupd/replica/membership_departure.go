@@ -37,7 +37,7 @@ func (m *membership) departed() string {
 // for a failed member.
 func (m *membership) depart(why string) {
 	m.log.Error("this nsqlookupd is no longer a member of its cluster and rejects nsqds and lookups; stop it, or restart it with an empty --data-path to rejoin",
-		"cluster", m.store.ClusterID(), "why", why)
+		"cluster", m.store.ClusterID(), "reason", why)
 	m.departure.Store(&why)
 	m.reads.close()
 	m.sessions.Leave()

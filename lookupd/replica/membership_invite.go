@@ -75,7 +75,7 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	case codes.InvalidArgument:
 		return "", fmt.Sprintf("%s: %s", RefusedByNode, status.Convert(err).Message()), nil
 	default:
-		m.log.Warn("cannot invite an nsqlookupd to join the cluster", "node", st.Node, "address", st.Address, "err", err)
+		m.log.Warn("cannot invite an nsqlookupd to join the cluster", "member", st.Node, "address", st.Address, "err", err)
 		return "", "", fmt.Errorf("%w: invite %s: %w", ErrUnknown, st.Node, err)
 	}
 }

@@ -147,7 +147,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			case m.leftBehind(st):
 			default:
 				strangers++
-				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster", "address", addr, "its", st.Cluster, "ours", own)
+				m.log.Error("a member listed in --initial-cluster or --join belongs to another cluster", "address", addr, "other_cluster", st.Cluster, "cluster", own)
 			}
 		}
 		if strangers < need {

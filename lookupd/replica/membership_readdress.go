@@ -138,7 +138,7 @@ func (m *membership) announce(ctx context.Context, found map[raft.ServerID]*peer
 	for id, st := range found {
 		wg.Go(func() {
 			if err := m.exchangeAddresses(ctx, id, st.Address); err != nil {
-				m.log.Debug("cannot exchange addresses with a member", "node", st.Node, "err", err)
+				m.log.Debug("cannot exchange addresses with a member", "member", st.Node, "err", err)
 				return
 			}
 			m.quorum.quarantine.Admit(id)
@@ -200,7 +200,7 @@ func (m *membership) acceptMove(ctx context.Context, id raft.ServerID, address s
 			return err // the check of the old address was cut short
 		}
 		m.store.Log.SealVote()
-		m.log.Info("accepted the new address of a member", "node", nodeOf(id), "before", string(old), "now", address)
+		m.log.Info("accepted the new address of a member", "member", nodeOf(id), "before", string(old), "now", address)
 	}
 	m.quorum.addresses.Record(s, raft.ServerAddress(address))
 	return nil

@@ -327,7 +327,7 @@ func (q *quorum) recordLeader() {
 			if isSoleMember(q.configured(), q.self) {
 				level = hclog.Debug
 			}
-			q.log.Log(level, "leader elected", "node", nodeOf(leader), "term", q.raft.CurrentTerm())
+			q.log.Log(level, "leader elected", "member", nodeOf(leader), "term", q.raft.CurrentTerm())
 		}
 	}
 	q.leading.notify()

@@ -182,7 +182,7 @@ func (s *succession) moveLeadership(ctx context.Context, m leaderMove, own conne
 	defer cancel()
 	to, term := m.to.server, s.quorum.raft.CurrentTerm()
 	s.log.Warn("this leader has broken links; moving leadership to a better-connected member",
-		"node", nodeOf(to.ID), "connected_voters", own.possible, "its_connected_voters", m.to.confirmed)
+		"member", nodeOf(to.ID), "connected_voters", own.possible, "successor_connected_voters", m.to.confirmed)
 	var err error
 	if !m.forced {
 		err = s.transferLocally(ctx, nodeOf(to.ID))

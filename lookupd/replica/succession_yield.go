@@ -36,7 +36,7 @@ func (s *succession) yieldIfSlow(ctx context.Context) {
 		return
 	}
 	s.log.Warn("this member's disk is slow; transferring leadership to a member with a faster disk", "write", took.Round(time.Millisecond),
-		"node", nodeOf(to.ID), "its_write", theirs.Round(time.Microsecond))
+		"member", nodeOf(to.ID), "successor_write", theirs.Round(time.Microsecond))
 	s.yielded = time.Now() // even if it fails, because writes are rejected during a transfer
 	transfer, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()

@@ -54,7 +54,7 @@ func (q *Queue) letGo() error {
 	}
 	err := q.o.MayLetGo()
 	if err != nil && !q.keeping {
-		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): keeping consumed messages, because their new holder may lose them; a restart repeats them", q.name), "err", err)
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): keeping consumed messages, because the queue that received them may lose them; a restart repeats them", q.name), "err", err)
 	}
 	if q.keeping = err != nil; q.keeping {
 		return fmt.Errorf("disk queue %s keeps its consumed messages: %w", q.name, err)

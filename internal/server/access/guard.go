@@ -163,7 +163,7 @@ func (g *Guard) CheckRequest(r *http.Request, c *x509.Certificate, required Role
 	if err == nil {
 		return nil
 	}
-	g.config.Log.Warn("access denied", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "why", err.Error())
+	g.config.Log.Warn("access denied", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "reason", err.Error())
 	if presented == (Credentials{}) {
 		challenge := http.Header{"Www-Authenticate": {fmt.Sprintf("Bearer realm=%q", g.config.Daemon)}}
 		return &httpapi.Error{Status: http.StatusUnauthorized, Text: "UNAUTHORIZED: " + err.Error(), Header: challenge}

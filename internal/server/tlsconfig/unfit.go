@@ -19,7 +19,7 @@ func WarnOfUnfit(warn func(message string, attributes ...any), file string, pair
 		if i > 0 {
 			why = "the issuer " + NameOf(c) + ": " + why
 		}
-		warn("peers that verify this certificate will reject the connection", "file", file, "why", why)
+		warn("peers that verify this certificate will reject the connection", "file", file, "reason", why)
 	}
 }
 

@@ -111,7 +111,7 @@ func (a *Server) acknowledge(r *http.Request) (any, error) {
 	if err := a.commitNote(r, fsm.Acknowledge(id, notice)); err != nil {
 		return nil, err
 	}
-	a.logger.Info("a warning was silenced", "problem", id, "notice", string(notice))
+	a.logger.Info("a warning was silenced", "problem", id, "silence", string(notice))
 	return nil, nil
 }
 

@@ -122,7 +122,7 @@ func (a *Server) proposeReplication(r *http.Request) (any, error) {
 		return nil, refusalResponse(replicaset.ErrConflict)
 	case next.State == replicaset.FailedOver && c.State != replicaset.FailedOver && !next.Failover.HandedOver:
 		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
-			"nsqd", c.Primary.Address, "keeper", p.Member.Address, "completeness", next.Failover.Completeness)
+			"primary", c.Primary.Address, "replica", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
 	if next.Epoch == 0 && c.State == replicaset.FailedOver {
 		a.endResolvedAbsence(r, view, id)

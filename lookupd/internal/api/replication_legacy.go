@@ -194,7 +194,7 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 	if err := a.setCopy(r, view, c, decision); err != nil {
 		return nil, err
 	}
-	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "nsqd", c.NSQD, "keeper", keeper)
+	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "primary", c.NSQD, "replica", keeper)
 	return decided, nil
 }
 

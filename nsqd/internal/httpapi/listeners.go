@@ -142,7 +142,7 @@ func (h *Listeners) CloseRejected(check func(tls.ConnectionState) error) {
 
 func (h *Listeners) closeIfRejected(conn *tls.Conn, rejection error) {
 	if rejection != nil {
-		h.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "why", rejection)
+		h.log.Warn("closing a TLS connection", "remote", conn.RemoteAddr(), "reason", rejection)
 		conn.NetConn().Close() // closing the TLS layer could block
 	}
 }

@@ -39,7 +39,7 @@ func (l *Client) connect(ctx context.Context, addr string) (net.Conn, error) {
 func (l *Client) CloseRejected(check func(tls.ConnectionState) error) {
 	for conn, h := range l.secured.snapshot() {
 		if err := check(h.state); err != nil {
-			l.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "why", err)
+			l.log.Warn("closing a TLS connection to an nsqlookupd", "remote", conn.RemoteAddr(), "reason", err)
 			conn.Close()
 		}
 	}

@@ -210,7 +210,7 @@ func (c *heldCopy) closeStore() {
 func (c *heldCopy) explainDisk(err error) {
 	if problem := err.Error(); problem != c.diskProblem {
 		c.diskProblem = problem
-		c.r.o.Log.Error("failed to store the copy of another nsqd's messages", "owner", c.facts.Address, "err", err)
+		c.r.o.Log.Error("failed to store the copy of another nsqd's messages", "primary", c.facts.Address, "err", err)
 	}
 }
 
@@ -244,7 +244,7 @@ func (c *heldCopy) load() {
 		return
 	}
 	if damaged {
-		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again", "owner", c.facts.Address)
+		c.r.o.Log.Warn("a part of the copy of another nsqd's messages is unreadable; its primary will send that part again", "primary", c.facts.Address)
 		c.completeness = replicaset.Unknown
 	}
 	if c.facts.Imported && !c.facts.Provisional { // damage may have removed the finishes

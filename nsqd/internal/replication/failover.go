@@ -266,7 +266,7 @@ func (c *heldCopy) explain(err error) {
 		problem = err.Error()
 	}
 	if problem != "" && c.problem == "" && !c.facts.Imported {
-		c.r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "owner", c.facts.Address, "why", problem)
+		c.r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "primary", c.facts.Address, "reason", problem)
 	}
 	c.problem = problem
 	c.publish()
@@ -274,7 +274,7 @@ func (c *heldCopy) explain(err error) {
 
 // delete removes the files of the copy, and logs the reason. mu is held.
 func (c *heldCopy) delete(reason string) error {
-	c.r.o.Log.Info(reason, "owner", c.facts.Address)
+	c.r.o.Log.Info(reason, "primary", c.facts.Address)
 	// Without its finish records, a partly removed copy would look unfinished. The facts go last,
 	// so that the next start repeats the removal.
 	if s := c.store; s != nil {

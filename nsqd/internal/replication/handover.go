@@ -55,7 +55,7 @@ func (l *Link) endHandOver() error {
 		}
 	}
 	if l.provisional {
-		p.o.Log.Warn("the messages were handed over, but their new nsqd has no replica; they also remain on this disk", "nsqd", l.holder.Address)
+		p.o.Log.Warn("the messages were handed over, but their new nsqd has no replica; they also remain on this disk", "replica", l.holder.Address)
 	}
 	p.mu.Unlock()
 	p.Save()

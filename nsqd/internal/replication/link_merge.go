@@ -332,7 +332,7 @@ func (l *Link) endScan() {
 		}
 	}
 	if n := l.want.count(); n > 0 {
-		p.o.Log.Warn("restoring messages that are missing on this nsqd from another nsqd", "nsqd", l.holder.Address, "messages", n)
+		p.o.Log.Warn("restoring messages that are missing on this nsqd from another nsqd", "replica", l.holder.Address, "messages", n)
 	}
 	signal(p.wakeLinks)
 }

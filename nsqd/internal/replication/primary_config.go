@@ -118,7 +118,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
 		return
 	}
 	if c.FailedOver() && p.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
-		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "nsqd", c.Failover.By.Address)
+		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
 	}
 	p.dirty = p.dirty || c.Epoch != p.config.Epoch

@@ -98,7 +98,7 @@ func (p *Primary) StepHealth() time.Duration {
 	case failed && cause == nil:
 		p.comeBack()
 	case expired:
-		p.o.Log.Warn("no replica has taken over; delivering the messages that this nsqd can still read")
+		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
 		p.o.Queues.Resume()
 	case !failed && cause != nil && !idle:
 		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))

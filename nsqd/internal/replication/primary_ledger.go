@@ -151,7 +151,7 @@ func (p *Primary) resumeIfReady() {
 		return
 	}
 	if !ready {
-		p.o.Log.Warn("failed to determine whether another nsqd took over this nsqd's messages; some may be delivered twice")
+		p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica; some may be delivered twice")
 	}
 	p.o.Queues.Resume()
 }

@@ -366,7 +366,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	signal(p.wakeConfig)
 	if l.readOnly {
 		if p.side = nil; !errors.Is(err, errMerged) {
-			p.o.Log.Debug("failed to merge the copy of a former replica", "nsqd", l.node.HTTP, "err", err)
+			p.o.Log.Debug("failed to merge the copy of a former replica", "replica", l.node.HTTP, "err", err)
 		}
 		return
 	}

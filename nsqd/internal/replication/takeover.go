@@ -66,7 +66,7 @@ func (c *heldCopy) importSome() (more bool, err error) {
 		problem = err.Error()
 	}
 	if problem != "" && c.importProblem == "" {
-		c.r.o.Log.Warn("the failover of another nsqd's messages is blocked", "owner", c.facts.Address, "why", problem)
+		c.r.o.Log.Warn("the failover of another nsqd's messages is blocked", "primary", c.facts.Address, "reason", problem)
 	}
 	c.importProblem = problem
 	return more, err
@@ -172,7 +172,7 @@ func (c *heldCopy) endImport() error {
 	c.reclaimAll, c.pollAt, c.problem = true, time.Time{}, ""
 	signal(c.r.wakeDisk)
 	signal(c.r.wakeFailover)
-	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "owner", c.facts.Address, "id", c.primary, "messages", c.facts.Messages)
+	c.r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "primary", c.facts.Address, "id", c.primary, "messages", c.facts.Messages)
 	return nil
 }
 

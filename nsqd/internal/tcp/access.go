@@ -59,7 +59,7 @@ func (s *Server) CloseRejected(check func(tls.ConnectionState) error) {
 			continue
 		}
 		if err := check(*state); err != nil {
-			s.log.Warn("closing a TLS connection", "remote", c.conn.RemoteAddr(), "why", err)
+			s.log.Warn("closing a TLS connection", "remote", c.conn.RemoteAddr(), "reason", err)
 			c.conn.Close()
 		}
 	}

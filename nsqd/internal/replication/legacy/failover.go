@@ -117,7 +117,7 @@ func (r *Replica) explain(k cluster.Kept, err error) {
 		problem = err.Error()
 	}
 	if r.keeper.Explain(k.ID, problem) && problem != "" {
-		r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "owner", k.Owner, "why", problem)
+		r.o.Log.Warn("automatic failover of another nsqd's messages is blocked", "primary", k.Owner, "reason", problem)
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *Replica) supervise(ctx context.Context, k cluster.Kept) error {
 	switch {
 	case v == discard:
 		if err = r.keeper.ForgetListed(k); err == nil {
-			r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "owner", k.Owner)
+			r.o.Log.Info("deleting an obsolete copy of another nsqd's messages", "primary", k.Owner)
 		}
 	case v == convert:
 		err = r.convert(ctx, k)
@@ -177,7 +177,7 @@ func (r *Replica) deliver(primary string) (int, error) {
 	k, _ := r.find(primary)
 	messages, err := r.keeper.Take(primary, r.give)
 	if err == nil {
-		r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "owner", k.Owner, "id", primary, "messages", messages)
+		r.o.Log.Warn("failover complete: this nsqd now delivers the messages of another nsqd", "primary", k.Owner, "id", primary, "messages", messages)
 	}
 	return messages, err
 }
@@ -236,7 +236,7 @@ func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 	if err != nil {
 		return fmt.Errorf("convert the copy from an earlier version: %w", err)
 	}
-	r.o.Log.Info("converted the copy of an upgraded nsqd's messages", "owner", k.Owner)
+	r.o.Log.Info("converted the copy of an upgraded nsqd's messages", "primary", k.Owner)
 	return nil
 }
 

@@ -127,7 +127,7 @@ func (p *Primary) Start() {
 		err = datadir.Remove(p.o.path(takenFile))
 	}
 	if err != nil {
-		p.o.Log.Warn("failed to convert the list of messages that a replica took over; some may be delivered twice", "err", err)
+		p.o.Log.Warn("failed to convert the list of messages that failed over to a replica; some may be delivered twice", "err", err)
 	}
 }
 
@@ -181,7 +181,7 @@ func (p *Primary) recall(running context.Context) {
 	case err != nil && p.powerLost:
 		p.o.Log.Error("failed to reach the replica after a power failure; messages that were not synced to this disk may be lost", "err", err)
 	case err != nil:
-		p.o.Log.Warn("failed to determine whether a replica of an earlier version took over this nsqd's messages; some may be delivered twice", "err", err)
+		p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica of an earlier version; some may be delivered twice", "err", err)
 	}
 	if err := p.mark(); err != nil {
 		p.o.Log.Warn("failed to record the recovery from a power failure; the next start may cause duplicates", "err", err)
@@ -227,7 +227,7 @@ func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last 
 	if err != nil {
 		return fmt.Errorf("ask the replica at %s which messages it took over: %w", replica.HTTP, err)
 	}
-	p.o.Log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that it took over", "nsqd", replica.HTTP)
+	p.o.Log.Warn("a failover occurred while this nsqd was down; the replica delivers the messages that failed over", "replica", replica.HTTP)
 	if !p.finishTaken(list) {
 		return nil
 	}
@@ -242,7 +242,7 @@ func (p *Primary) withdraw(ctx context.Context) {
 		return
 	}
 	if p.powerLost {
-		p.o.Log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd takeover with this nsqd's address")
+		p.o.Log.Warn("messages may be missing here after a power failure, and the former replica still has them; to deliver them, run nsqctl nsqd failover with this nsqd's address")
 		return
 	}
 	for !p.o.Lookupd.Committed() || !final(p.assignSelf(ctx)) {
@@ -262,7 +262,7 @@ func (p *Primary) assignSelf(ctx context.Context) error {
 		return err
 	}
 	if err = p.assign(ctx, self); err == nil {
-		p.o.Log.Info("replication is disabled; the former replica will delete its copy of this nsqd's messages", "nsqd", last.Keeper)
+		p.o.Log.Info("replication is disabled; the former replica will delete its copy of this nsqd's messages", "replica", last.Keeper)
 	}
 	return err
 }
