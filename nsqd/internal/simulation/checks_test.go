@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
@@ -38,8 +39,8 @@ func sizeOf(d *disk, prefix string) (total int64) {
 }
 
 // dataSafety returns the result of that check of nsqctl status.
-func (w *world) dataSafety() health.Check {
-	checks := new(health.Judge).Look(w.view()).Checks
+func dataSafety(v *clusterinfo.View) health.Check {
+	checks := new(health.Judge).Look(v).Checks
 	return checks[slices.IndexFunc(checks, func(c health.Check) bool { return c.Name == "durability" })]
 }
 
@@ -51,11 +52,12 @@ func (w *world) checkVerdict() (err error) {
 		w.mu.Lock()
 		detected := start.Sub(w.dataLoss) > detectionTime
 		w.mu.Unlock()
-		verdict := w.dataSafety()
+		v := w.view()
+		verdict := dataSafety(v)
 		if w.record("data safety is %s: %s", verdict.Answer, verdict.Evidence); verdict.Answer != health.Healthy || !detected {
 			return nil
 		}
-		queued, _ := w.queued()
+		queued, _ := w.queued(func(h *host) *process { return h.respondingIn(v) })
 		err = nil
 		for c, owed := range w.ledger.owed(start) {
 			if len(owed) > queued[c] {
@@ -73,11 +75,11 @@ func (w *world) checkVerdict() (err error) {
 	return err
 }
 
-// queued returns the unfinished messages on the serving nsqds by channel, and where they are.
-func (w *world) queued() (counts map[channel]int, places []string) {
+// queued returns the unfinished messages on the selected nsqds by channel, and where they are.
+func (w *world) queued(selected func(*host) *process) (counts map[channel]int, places []string) {
 	counts = make(map[channel]int)
 	for _, h := range w.hosts {
-		p := h.serving()
+		p := selected(h)
 		if p == nil {
 			continue
 		}
@@ -112,7 +114,7 @@ func (w *world) queued() (counts map[channel]int, places []string) {
 func (w *world) checkDelivered() error {
 	w.cleanUp()
 	for c, owed := range w.ledger.owed(time.Now()) {
-		_, places := w.queued()
+		_, places := w.queued((*host).serving)
 		return fmt.Errorf("loss: %v never received %d messages, such as %s; still queued: %q; replication: %v",
 			c, len(owed), w.ledger.describe(owed), places, w.unprotected())
 	}
@@ -136,7 +138,7 @@ func (w *world) checkRecovered() error {
 			}
 		}
 	}
-	if _, places := w.queued(); places != nil {
+	if _, places := w.queued((*host).serving); places != nil {
 		return fmt.Errorf("progress: messages remain: %q", places)
 	}
 	if err := w.unprotected(); err != nil && w.Replicated {
@@ -199,7 +201,7 @@ func (w *world) checkNoAlarm() error {
 	w.mu.Lock()
 	intact := w.dataLoss.IsZero()
 	w.mu.Unlock()
-	if verdict := w.dataSafety(); intact && verdict.Answer == health.Failing {
+	if verdict := dataSafety(w.view()); intact && verdict.Answer == health.Failing {
 		return fmt.Errorf("status: data safety is down after the recovery: %s", verdict.Evidence)
 	}
 	return nil

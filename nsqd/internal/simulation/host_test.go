@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd"
 	"nsqraft/nsqd/internal/datadir"
@@ -56,6 +57,7 @@ type process struct {
 	alive    context.Context
 	end      func()
 	serving  atomic.Bool // from the end of Open to the start of Close
+	stopping atomic.Bool // from then on
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
@@ -135,6 +137,7 @@ func (p *process) run(clients *rand.Rand) {
 	case <-p.terminate:
 	case <-p.server.Drained():
 	}
+	p.stopping.Store(true)
 	p.serving.Store(false)
 	if p.alive.Err() == nil {
 		h.noteStopped(p.server.Replication.ID())
@@ -209,6 +212,18 @@ func (h *host) serving() *process {
 		return p
 	}
 	return nil
+}
+
+// respondingIn is like serving, but also returns a process that is stopping if it has responded to the poll
+// of v. A hanging disk prolongs that state, which status reports under discovery.
+func (h *host) respondingIn(v *clusterinfo.View) *process {
+	h.mu.Lock()
+	p, retired := h.process, h.retired
+	h.mu.Unlock()
+	if !retired && p != nil && p.alive.Err() == nil && p.stopping.Load() && v.Responding("", h.httpAddress()) != nil {
+		return p
+	}
+	return h.serving()
 }
 
 func (h *host) currentDisk() *disk {
