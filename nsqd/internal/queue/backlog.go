@@ -172,6 +172,16 @@ func (b *backlog) deferredOnDiskLocked(now int64) int64 {
 	return min(b.backendDepthLocked(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopiesLocked(now)))
 }
 
+// inTransitLocked returns the number of queued messages that depthLocked omits, because they are being read,
+// written or moved.
+func (b *backlog) inTransitLocked() int64 {
+	n := b.writing + b.moves.queued.messages
+	if b.store != nil {
+		n += b.store.arriving.Load()
+	}
+	return n
+}
+
 // depthLocked returns the number of queued messages, in memory and on disk.
 func (b *backlog) depthLocked() int64 { return int64(b.memory.len()) + b.backendDepthLocked() }
 

@@ -31,6 +31,8 @@ type store struct {
 	health    *health
 	reserve   *reserve // may be nil
 
+	arriving atomic.Int64 // messages that next has read, while it waits for the read mark
+
 	// headSince is when the first unread message became ready, in Unix nanoseconds. After a read, it is
 	// the time of the last message read, which is slightly earlier.
 	headSince atomic.Int64
@@ -171,7 +173,9 @@ func (s *store) next() ([]*Message, error) {
 		}
 		batch[i] = m
 	}
+	s.arriving.Store(int64(len(batch)))
 	s.mark.cover(highestNumber(batch))
+	s.arriving.Store(0)
 	if len(batch) > 0 && s.queue.Depth() > 0 {
 		s.noteHead(&chunk{count: 1, single: batch[len(batch)-1]})
 	}

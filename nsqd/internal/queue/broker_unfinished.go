@@ -39,7 +39,7 @@ func (b *backlog) unfinishedLocked(withOwner int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	n := withOwner + b.depthLocked() + b.writing + b.moves.queued.messages
+	n := withOwner + b.depthLocked() + b.inTransitLocked()
 	if e := b.enforcer.Load(); e != nil {
 		n += int64(e.pending.len() + e.sending)
 	}

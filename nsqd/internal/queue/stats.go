@@ -55,7 +55,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
-	depth := t.backlog.depthLocked() + t.passing + t.backlog.writing + t.backlog.moves.queued.messages
+	depth := t.backlog.depthLocked() + t.passing + t.backlog.inTransitLocked()
 	keeps := !t.paused && !t.hasReceiverLocked()
 	for i := range channels {
 		stats := &channels[i]
@@ -91,7 +91,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 	later := c.backlog.deferredOnDiskLocked(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	result := stats.Channel{
 		Name:             c.name,
-		Depth:            c.backlog.depthLocked() + c.backlog.writing + c.backlog.moves.queued.messages - later,
+		Depth:            c.backlog.depthLocked() + c.backlog.inTransitLocked() - later,
 		BackendDepth:     c.backlog.backendDepthLocked() - later,
 		InFlightCount:    c.flights.count,
 		DeferredCount:    int(c.deferredSizeLocked().messages + later),
