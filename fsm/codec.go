@@ -22,7 +22,7 @@ import (
 //	7  SetReplicaSet, UpdateIncidents, RemoveCopy
 //	8  UpdatePolicies
 //	9  EnableLifeCycle, KeepName, ExpireChannel
-//	10 StartIdleCheck, AnswerIdleCheck, FinishIdleCheck, and policies with max-idle
+//	10 StartIdleCheck, AnswerIdleCheck, FinishIdleCheck, and policies with max-idle or health limits
 const CommandSet = 10
 
 // newestKinds holds the highest field number of each command set.
@@ -36,7 +36,7 @@ func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	if m.GetRegister() != nil { // the most frequent kind avoids reflection
 		return 1
 	}
-	if hasMaxIdle(m.GetUpdatePolicies().GetSet()) {
+	if hasSettingsOfSet10(m.GetUpdatePolicies().GetSet()) {
 		return 10
 	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)

@@ -68,10 +68,6 @@ func (s *state) holdersAnswered(topic string) bool {
 	return all
 }
 
-func hasMaxIdle(policies []*fsmpb.Policy) bool {
-	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool { return p.GetMaxIdle() != 0 })
-}
-
 func (r *Registry) setIdleCheck(c *fsmpb.IdleCheck) {
 	r.facts += idleCheckFact(c) - idleCheckFact(r.idleCheck)
 	r.idleCheck = c

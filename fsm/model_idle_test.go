@@ -119,3 +119,13 @@ func TestMaxIdleRequiresTheNewFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthLimitsRequireTheNewFormats(t *testing.T) {
+	for _, p := range []*fsmpb.Policy{{Topic: "t", DelayLimit: 60e9}, {Topic: "t", LossLimit: 50}} {
+		m, r := UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{p}}), New()
+		r.Apply(1, 1, &fsmpb.Batch{Mutations: []*fsmpb.Mutation{m}})
+		if set, version := CommandSetOf(m), r.View().snapshotVersion(); set != 10 || version != 9 {
+			t.Errorf("%v: command set %d and snapshot version %d, want 10 and 9", p, set, version)
+		}
+	}
+}

@@ -59,6 +59,13 @@ func (r *Registry) updatePolicies(b *fsmpb.Batch, u *fsmpb.UpdatePolicies) Resul
 	return ResultOK
 }
 
+// hasSettingsOfSet10 reports whether any policy has a setting that command set 10 and snapshot version 9 added.
+func hasSettingsOfSet10(policies []*fsmpb.Policy) bool {
+	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool {
+		return p.GetMaxIdle() != 0 || p.GetDelayLimit() != 0 || p.GetLossLimit() != 0
+	})
+}
+
 func comparePolicies(a, b *fsmpb.Policy) int {
 	return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetChannel(), b.GetChannel()))
 }

@@ -98,9 +98,9 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
 // assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
 // revision, which remains after the last policy is removed. Version 8 adds the life cycle of names.
-// Version 9 adds max-idle and its checks.
+// Version 9 adds max-idle, its checks and the health limits.
 func (v *View) snapshotVersion() uint32 {
-	if v.idleCheck != nil || hasMaxIdle(v.Policies()) {
+	if v.idleCheck != nil || hasSettingsOfSet10(v.Policies()) {
 		return 9
 	}
 	if v.lifeCycleSince > 0 {

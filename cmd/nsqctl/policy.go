@@ -263,7 +263,7 @@ func (p *program) policiesPage(ctx context.Context) (*render.Page, error) {
 	queues := make(map[policy.Selector]int64)
 	for _, t := range cp.view.Topics {
 		for _, q := range queuesOf(t) {
-			if applied := cp.set.Resolve(q.Topic, q.Channel); applied != nil {
+			for _, applied := range cp.set.Applying(q.Topic, q.Channel) {
 				queues[applied.Selector]++
 			}
 		}

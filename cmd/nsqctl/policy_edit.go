@@ -170,12 +170,12 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 			return err
 		}
 	}
-	if len(r.Overrides) > 0 && c.New == nil {
+	if len(r.Overrides) > 0 && !c.New.Enforces() {
 		con.note("note: Its queues may now be subject to %s.", format.List(r.Overrides))
 	} else if len(r.Overrides) > 0 {
 		con.note("note: This policy overrides %s where both match. Settings are not combined.", format.List(r.Overrides))
 	}
-	if len(r.OverriddenBy) > 0 && c.New != nil {
+	if len(r.OverriddenBy) > 0 && c.New.Enforces() {
 		con.note("note: This policy is overridden by %s where both match. Settings are not combined.", format.List(r.OverriddenBy))
 	}
 	if plan.expanded {

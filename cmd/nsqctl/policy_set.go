@@ -19,7 +19,7 @@ import (
 // policyFlags holds the settings of policy set and policy update.
 type policyFlags struct {
 	policy.Policy
-	maxBytes, maxAge, maxIdle string // not parsed yet
+	maxBytes, maxAge, maxIdle, delayLimit, lossLimit string // not parsed yet
 }
 
 func newPolicySetCommand(p *program) *cobra.Command {
@@ -31,6 +31,7 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			"nsqctl policy set orders --channel=billing --max-attempts=5 --dead-letter-topic=orders.dead",
 			"nsqctl policy set 'logs.*' --max-bytes=10GiB --overflow=drop-oldest --max-age=24h",
 			"nsqctl policy set jobs --max-depth=100000 --overflow=reject",
+			"nsqctl policy set reports --channel=nightly --delay-limit=6h",
 			"nsqctl policy set logs.audit --exempt"),
 		Long: "Sets the policy of TOPIC, which is a name or a quoted prefix pattern such as\n" +
 			"'logs.*'. It replaces all settings of an earlier policy with the same TOPIC and\n" +
@@ -38,7 +39,9 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			"each channel on each nsqd separately.\n\n" +
 			"Only the most specific policy applies to a queue: a topic name precedes patterns,\n" +
 			"a longer pattern precedes a shorter one, and then a policy with --channel\n" +
-			"precedes one without. Settings of different policies are not combined.\n\n" +
+			"precedes one without. Settings of different policies are not combined.\n" +
+			"The exceptions are --delay-limit and --loss-limit, which only affect the health\n" +
+			"checks: each is inherited, and a policy with no other setting overrides nothing else.\n\n" +
 			"The command asks for confirmation if the policy may discard existing messages.\n" +
 			"It exits with 4 if the policy is stored but a registered nsqd does not enforce it.",
 		Args: oneSelector, ValidArgsFunction: p.completeOneTopic,
@@ -76,6 +79,8 @@ func (f *policyFlags) register(p *program, cmd *cobra.Command) {
 	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
 	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
 	flags.StringVar(&f.maxIdle, "max-idle", "", "delete a channel with its messages after this `duration` without a consumer on any nsqd, such as 7d")
+	flags.StringVar(&f.delayLimit, "delay-limit", "", "report a channel whose oldest unfinished message has been due for this `duration` (default 1h)")
+	flags.StringVar(&f.lossLimit, "loss-limit", "", "report a channel if more than this `percentage` of its messages is dead-lettered, expired or dropped (default 10); 100 accepts any loss")
 	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
 }
@@ -126,6 +131,14 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 	}
 	if given("max-age") && (f.MaxAge.UnmarshalText([]byte(f.maxAge)) != nil || f.MaxAge == 0) {
 		return usageError(omit, "--max-age must be a positive duration such as 90s, 24h or 7d, not %q", f.maxAge)
+	}
+	if given("delay-limit") && (f.DelayLimit.UnmarshalText([]byte(f.delayLimit)) != nil || f.DelayLimit == 0) {
+		return usageError("", "--delay-limit must be a positive duration such as 5m, 6h or 2d, not %q", f.delayLimit)
+	}
+	if given("loss-limit") {
+		if f.LossLimit, err = policy.ParseLossLimit(f.lossLimit); err != nil {
+			return usageError("", "%w", err)
+		}
 	}
 	return nil
 }

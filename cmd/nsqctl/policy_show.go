@@ -55,11 +55,18 @@ type queuePolicyRow struct {
 	Pending      int64  `json:"pending"`
 	Blocked      string `json:"blocked"`
 
-	applied *policy.Policy // as an nsqd reports it
+	// The health limits that policies give the channel. Zero is the default.
+	DelayLimit policy.Duration `json:"delay_limit,omitempty"`
+	LossLimit  int             `json:"loss_limit,omitempty"`
+
+	applying []*policy.Policy // see policy.Set.Applying
+	applied  *policy.Policy   // as an nsqd reports it
 }
 
 func newQueuePolicyRow(set *policy.Set, q queue, exists bool) queuePolicyRow {
 	r := queuePolicyRow{Topic: q.Topic, Channel: q.Channel, Exists: exists, Overridden: []policy.Policy{}, Depth: q.depth}
+	r.DelayLimit, r.LossLimit = set.HealthLimits(q.Topic, q.Channel)
+	r.applying = set.Applying(q.Topic, q.Channel)
 	for matching := range set.Matching(q.Topic, q.Channel) {
 		if r.Policy == nil {
 			r.Policy, r.Selector = matching, matching.String()
@@ -178,8 +185,10 @@ func writeEffectivePolicies(out *render.Writer, rows []queuePolicyRow) bool {
 	var effective []*policy.Policy
 	overridden := make(map[*policy.Policy][]policy.Policy)
 	for _, r := range rows {
-		if r.Policy != nil && !slices.Contains(effective, r.Policy) {
-			effective = append(effective, r.Policy)
+		for _, one := range r.applying {
+			if !slices.Contains(effective, one) {
+				effective = append(effective, one)
+			}
 		}
 		for _, other := range r.Overridden {
 			if !slices.Contains(overridden[r.Policy], other) {

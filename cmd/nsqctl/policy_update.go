@@ -25,7 +25,8 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 		Example: examples("nsqctl policy update orders --channel=billing --max-depth=200000", "nsqctl policy update 'logs.*' --unset=max-age"),
 		Long: "Changes the given settings of the policy with this TOPIC and --channel, and keeps\n" +
 			"its other settings. If there is no such policy, the command creates it from the\n" +
-			"less specific policy that applies now.\n\n" +
+			"less specific policy that applies now. --delay-limit and --loss-limit alone\n" +
+			"need no such policy, and copy none of its settings.\n\n" +
 			"Confirmation and exit codes are those of nsqctl policy set.",
 		Args: oneSelector, ValidArgsFunction: p.completePolicies,
 	}
@@ -50,7 +51,7 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 			return usageError("see nsqctl policy update --help", "give at least one setting or --unset")
 		}
 		edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-			base := cp.set.Resolve(f.Topic, f.Channel)
+			base := updateBase(cp.set, &f.Policy, unset)
 			if base == nil {
 				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", f.Selector), "create one with nsqctl policy set"}
 			}
@@ -69,10 +70,24 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 	return cmd
 }
 
+// updateBase returns the policy that an update with the given settings starts from, or nil if there is none.
+// Inherited settings are copied only if the update would override them.
+func updateBase(set *policy.Set, given *policy.Policy, unset []string) *policy.Policy {
+	own := set.Get(given.Selector)
+	overrides := given.Enforces() || slices.ContainsFunc(unset, func(name string) bool { return name != "delay-limit" && name != "loss-limit" })
+	if inherited := set.Resolve(given.Topic, given.Channel); overrides && inherited != nil {
+		return new(inherited.WithLimitsOf(own))
+	}
+	if own == nil && !overrides && given.HasHealthLimits() {
+		return new(policy.Policy)
+	}
+	return own
+}
+
 // updatedPolicy returns base with the selector and the non-zero settings of given, and without the
 // settings whose flags unset names.
 func updatedPolicy(base, given policy.Policy, unset []string) (updated policy.Policy, err error) {
-	base.Selector, base.Exempt = given.Selector, false
+	base.Selector, base.Exempt = given.Selector, base.Exempt && !given.Enforces()
 	fields := make(map[string]json.RawMessage) // the JSON keys are the flags' names, and omit zero values
 	for _, p := range []policy.Policy{base, given} {
 		text, err := json.Marshal(p)

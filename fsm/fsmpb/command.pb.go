@@ -2848,7 +2848,9 @@ type Policy struct {
 	Overflow        string                 `protobuf:"bytes,7,opt,name=overflow,proto3" json:"overflow,omitempty"`
 	MaxAge          int64                  `protobuf:"varint,8,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"` // nanoseconds
 	Exempt          bool                   `protobuf:"varint,9,opt,name=exempt,proto3" json:"exempt,omitempty"`
-	MaxIdle         int64                  `protobuf:"varint,10,opt,name=max_idle,json=maxIdle,proto3" json:"max_idle,omitempty"` // nanoseconds; requires command set 10
+	MaxIdle         int64                  `protobuf:"varint,10,opt,name=max_idle,json=maxIdle,proto3" json:"max_idle,omitempty"`          // nanoseconds; requires command set 10
+	DelayLimit      int64                  `protobuf:"varint,11,opt,name=delay_limit,json=delayLimit,proto3" json:"delay_limit,omitempty"` // nanoseconds; requires command set 10
+	LossLimit       uint32                 `protobuf:"varint,12,opt,name=loss_limit,json=lossLimit,proto3" json:"loss_limit,omitempty"`    // percent; requires command set 10
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2949,6 +2951,20 @@ func (x *Policy) GetExempt() bool {
 func (x *Policy) GetMaxIdle() int64 {
 	if x != nil {
 		return x.MaxIdle
+	}
+	return 0
+}
+
+func (x *Policy) GetDelayLimit() int64 {
+	if x != nil {
+		return x.DelayLimit
+	}
+	return 0
+}
+
+func (x *Policy) GetLossLimit() uint32 {
+	if x != nil {
+		return x.LossLimit
 	}
 	return 0
 }
@@ -4079,7 +4095,7 @@ const file_command_proto_rawDesc = "" +
 	"\x06remove\x18\x01 \x03(\v2\x15.nsqraft.fsm.IncidentR\x06remove\x12'\n" +
 	"\x03set\x18\x02 \x03(\v2\x15.nsqraft.fsm.IncidentR\x03set\x12%\n" +
 	"\x0eimported_after\x18\x03 \x01(\x04R\rimportedAfter\x12)\n" +
-	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThrough\"\xa9\x02\n" +
+	"\x10imported_through\x18\x04 \x01(\x04R\x0fimportedThrough\"\xe9\x02\n" +
 	"\x06Policy\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12!\n" +
@@ -4091,7 +4107,11 @@ const file_command_proto_rawDesc = "" +
 	"\amax_age\x18\b \x01(\x03R\x06maxAge\x12\x16\n" +
 	"\x06exempt\x18\t \x01(\bR\x06exempt\x12\x19\n" +
 	"\bmax_idle\x18\n" +
-	" \x01(\x03R\amaxIdle\"\xa7\x01\n" +
+	" \x01(\x03R\amaxIdle\x12\x1f\n" +
+	"\vdelay_limit\x18\v \x01(\x03R\n" +
+	"delayLimit\x12\x1d\n" +
+	"\n" +
+	"loss_limit\x18\f \x01(\rR\tlossLimit\"\xa7\x01\n" +
 	"\x0eUpdatePolicies\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12+\n" +
 	"\x06remove\x18\x02 \x03(\v2\x13.nsqraft.fsm.PolicyR\x06remove\x12%\n" +

@@ -54,11 +54,15 @@ func (c *PolicyChange) Unchanged() bool { return samePolicy(c.Old, c.New) }
 func samePolicy(a, b *policy.Policy) bool { return a == b || a != nil && b != nil && *a == *b }
 
 // Overlaps returns the other policies that match some of the selector's queues. The selector's policy
-// overrides the broader ones in those queues, and the narrower ones override it.
+// overrides the broader ones in those queues, and the narrower ones override it. Policies that have only
+// health limits override no other, so they are left out.
 func (c *PolicyChange) Overlaps() (broader, narrower []policy.Policy) {
+	if !c.Old.Enforces() && !c.New.Enforces() {
+		return nil, nil
+	}
 	for _, other := range c.after.All() {
 		switch {
-		case other.Selector == c.Selector || !overlap(c.Selector, other.Selector):
+		case other.Selector == c.Selector || !other.Enforces() || !overlap(c.Selector, other.Selector):
 		case compareSpecificity(other.Selector, c.Selector) < 0:
 			broader = append(broader, other)
 		default:
@@ -92,10 +96,10 @@ func PolicySettings(p *policy.Policy) string {
 	if p == nil {
 		return "none"
 	}
-	if p.Exempt {
-		return "--exempt"
-	}
 	var flags []string
+	if p.Exempt {
+		flags = append(flags, "--exempt")
+	}
 	add := func(isSet bool, name, value string) {
 		if isSet {
 			flags = append(flags, "--"+name+"="+value)
@@ -108,6 +112,8 @@ func PolicySettings(p *policy.Policy) string {
 	add(p.Overflow != "", "overflow", string(p.Overflow))
 	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
 	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())
+	add(p.DelayLimit > 0, "delay-limit", p.DelayLimit.String())
+	add(p.LossLimit > 0, "loss-limit", strconv.Itoa(p.LossLimit))
 	return strings.Join(flags, " ")
 }
 

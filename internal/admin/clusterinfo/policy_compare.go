@@ -64,9 +64,12 @@ func (c queueChange) mayReturnPending() bool {
 
 // mayDiscard reports whether the change can discard messages on an nsqd whose queues are unknown.
 func (c *PolicyChange) mayDiscard() bool {
+	if !c.Old.Enforces() && !c.New.Enforces() {
+		return false
+	}
 	broader, _ := c.Overlaps()
 	candidates := func(p *policy.Policy) []policy.Policy {
-		if p != nil {
+		if p.Enforces() {
 			return []policy.Policy{*p}
 		}
 		return append(slices.Clip(broader), policy.Policy{})
@@ -106,7 +109,7 @@ func (s lossSearch) topicLoses(topic string) bool {
 	loses, ok := s.known[topic]
 	if !ok {
 		loses = slices.ContainsFunc(s.all, func(p policy.Policy) bool {
-			return p.MatchesTopic(topic) && s.set.Resolve(topic, p.Channel).Selector == p.Selector && s.loses(p)
+			return p.Enforces() && p.MatchesTopic(topic) && s.set.Resolve(topic, p.Channel).Selector == p.Selector && s.loses(p)
 		})
 		s.known[topic] = loses
 	}

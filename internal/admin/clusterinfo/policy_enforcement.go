@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,7 +47,9 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 		return Enforcement{nsqd, Unsupported, "it runs upstream NSQ or a version without policies; upgrade it"}
 	case err != nil:
 		return Enforcement{nsqd, Unreachable, err.Error()}
-	case ignoresMaxIdle(registry, enforced):
+	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.HasHealthLimits() }):
+		return Enforcement{nsqd, Unsupported, "its version lacks delay-limit and loss-limit, so it enforces no policy in the queues of the policies that have them; upgrade it"}
+	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.MaxIdle > 0 }):
 		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
 	case len(registry.Policies) == 0 && len(enforced.Policies) == 0:
 	case enforced.Revision == registry.Revision && enforced.Changed == registry.Changed: // a recovery changes only the cluster ID
@@ -56,6 +59,13 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 		return Enforcement{nsqd, Outdated, fmt.Sprintf("it has revision %d of the policies instead of %d; check its connection to nsqlookupd", enforced.Revision, registry.Revision)}
 	}
 	return Enforcement{NSQD: nsqd, State: Enforcing}
+}
+
+// ignoresSetting reports whether an nsqd has the registry's revision without the setting that has detects.
+// Version 0.5.0 exempts the queues of a policy with a setting that it does not know.
+func ignoresSetting(registry, enforced *policy.Document, has func(policy.Policy) bool) bool {
+	return enforced.Revision == registry.Revision && enforced.Changed == registry.Changed &&
+		slices.ContainsFunc(registry.Policies, has) && !slices.ContainsFunc(enforced.Policies, has)
 }
 
 // enforcementRetry is the interval at which an nsqd that lags behind the registry is asked again.

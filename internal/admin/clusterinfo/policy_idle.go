@@ -53,11 +53,3 @@ func idleSentences(effects []IdleEffect) (sentences []string) {
 	}
 	return sentences
 }
-
-// ignoresMaxIdle reports whether an nsqd has the registry's revision without its max-idle settings.
-// Version 0.5.0 exempts the queues of a policy with a setting that it does not know.
-func ignoresMaxIdle(registry, enforced *policy.Document) bool {
-	hasMaxIdle := func(p policy.Policy) bool { return p.MaxIdle > 0 }
-	return enforced.Revision == registry.Revision && enforced.Changed == registry.Changed &&
-		slices.ContainsFunc(registry.Policies, hasMaxIdle) && !slices.ContainsFunc(enforced.Policies, hasMaxIdle)
-}

@@ -92,7 +92,7 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 	preview := &PolicyPreview{Effects: []QueueEffect{}, Unknown: []string{}, AfterUpgrade: []string{}, Idle: c.idleEffects(v)}
 	changed, effects := make(map[policy.Selector]bool), make(map[policy.Selector]QueueEffect)
 	count := func(topic, channel string) {
-		if q := c.at(topic, channel); q.old != q.now {
+		if !slices.EqualFunc(c.before.Applying(topic, channel), c.after.Applying(topic, channel), samePolicy) {
 			changed[policy.Selector{Topic: topic, Channel: channel}] = true
 		}
 	}

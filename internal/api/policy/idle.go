@@ -3,7 +3,7 @@ package policy
 import "time"
 
 func shortestMaxIdleOf(s *Set) (shortest time.Duration) {
-	for _, byChannel := range s.byTopic {
+	for _, byChannel := range s.enforced {
 		for _, p := range byChannel {
 			if d := time.Duration(p.MaxIdle); d > 0 && (shortest == 0 || d < shortest) {
 				shortest = d

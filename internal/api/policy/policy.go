@@ -5,6 +5,8 @@
 // policies are never combined. The topic decides first: a name precedes all patterns, and a longer
 // pattern precedes a shorter one. For the same topic or pattern, a policy that names the channel
 // precedes one that does not. No policy applies to an ephemeral topic or channel.
+//
+// The health limits are the exception: see Set.HealthLimits.
 package policy
 
 import (
@@ -91,8 +93,12 @@ type Policy struct {
 	MaxAge          Duration `json:"max_age,omitempty"`           // since the publish
 	MaxIdle         Duration `json:"max_idle,omitempty"`          // a channel is deleted after this long without a consumer; see Set.MaxIdle
 
-	// Exempt marks a policy without settings. It excludes queues from less specific policies.
+	// Exempt marks a policy without the settings above. It excludes queues from less specific policies.
 	Exempt bool `json:"exempt,omitempty"`
+
+	// The health limits of a channel. Zero inherits the limit; see Set.HealthLimits.
+	DelayLimit Duration `json:"delay_limit,omitempty"` // how long a message may be due and unfinished
+	LossLimit  int      `json:"loss_limit,omitempty"`  // percentage of the messages that a policy may remove
 }
 
 // Limited reports whether the policy has a size limit.
@@ -134,12 +140,12 @@ func (p *Policy) Validate() error {
 	if err := p.Selector.Validate(); err != nil {
 		return err
 	}
-	hasSettings := *p != Policy{Selector: p.Selector, Exempt: p.Exempt}
+	hasSettings := p.WithLimitsOf(nil) != Policy{Selector: p.Selector, Exempt: p.Exempt}
 	switch age := time.Duration(p.MaxAge); {
 	case p.Exempt && hasSettings:
-		return invalid("exempt cannot be combined with other settings")
-	case !p.Exempt && !hasSettings:
-		return invalid("set at least one of max-attempts, max-depth, max-bytes, max-age, max-idle and exempt")
+		return invalid("exempt cannot be combined with other settings than delay-limit and loss-limit")
+	case !p.Exempt && !hasSettings && !p.HasHealthLimits():
+		return invalid("set at least one of max-attempts, max-depth, max-bytes, max-age, max-idle, delay-limit, loss-limit and exempt")
 	case p.MaxAttempts < 0 || p.MaxAttempts > MaxAttempts:
 		return invalid("max-attempts must be between 1 and %d, not %d", MaxAttempts, p.MaxAttempts)
 	case p.MaxDepth < 0:
@@ -150,6 +156,10 @@ func (p *Policy) Validate() error {
 		return invalid("max-age must be between 1s and 100 years, not %s", p.MaxAge)
 	case p.MaxIdle != 0 && (p.MaxIdle < Duration(MinAge) || p.MaxIdle > Duration(MaxAge)):
 		return invalid("max-idle must be between 1s and 100 years, not %s", p.MaxIdle)
+	case p.DelayLimit != 0 && (p.DelayLimit < Duration(MinAge) || p.DelayLimit > Duration(MaxAge)):
+		return invalid("delay-limit must be between 1s and 100 years, not %s", p.DelayLimit)
+	case p.LossLimit < 0 || p.LossLimit > 100:
+		return invalid("loss-limit must be between 1 and 100 percent, not %d", p.LossLimit)
 	case p.Overflow != "" && p.Overflow != Reject && p.Overflow != DropOldest:
 		return invalid("overflow must be %s or %s, not %q", Reject, DropOldest, p.Overflow)
 	case p.Overflow != "" && !p.Limited():

@@ -14,11 +14,22 @@ import (
 // A Set is an immutable collection of valid policies without dead-letter cycles. A nil Set is empty.
 // The policies that its methods return must not be modified.
 type Set struct {
-	byTopic map[string]map[string]*Policy // by Selector.Topic, then by Selector.Channel
-	count   int
+	all      map[Selector]*Policy
+	enforced index // the policies for which Enforces is true
+	health   index // those with health limits, and the exemptions
 
 	deadLetterTopics map[string]bool
 	shortestMaxIdle  time.Duration
+}
+
+// An index holds policies by Selector.Topic, then by Selector.Channel.
+type index map[string]map[string]*Policy
+
+func (x index) add(p *Policy) {
+	if x[p.Topic] == nil {
+		x[p.Topic] = make(map[string]*Policy, 1)
+	}
+	x[p.Topic][p.Channel] = p
 }
 
 var (
@@ -45,28 +56,25 @@ func (e *CycleError) Error() string {
 // NewSet returns the set of the normalized policies. Of two with the same selector, the later one is
 // used. The error wraps ErrInvalid, or is ErrTooMany or a *CycleError.
 func NewSet(policies []Policy) (*Set, error) {
-	s := &Set{byTopic: make(map[string]map[string]*Policy)}
+	s := &Set{all: make(map[Selector]*Policy), enforced: make(index), health: make(index), deadLetterTopics: make(map[string]bool)}
 	for _, p := range policies {
 		if err := p.Validate(); err != nil {
 			return nil, err
 		}
-		if s.byTopic[p.Topic] == nil {
-			s.byTopic[p.Topic] = make(map[string]*Policy, 1)
-		}
-		if s.byTopic[p.Topic][p.Channel] == nil {
-			s.count++
-		}
-		s.byTopic[p.Topic][p.Channel] = new(p.Normalized())
+		s.all[p.Selector] = new(p.Normalized())
 	}
-	s.deadLetterTopics = make(map[string]bool)
-	for _, byChannel := range s.byTopic {
-		for _, p := range byChannel {
-			if p.DeadLetterTopic != "" {
-				s.deadLetterTopics[p.DeadLetterTopic] = true
-			}
+	for _, p := range s.all {
+		if p.Enforces() {
+			s.enforced.add(p)
+		}
+		if p.HasHealthLimits() || p.Exempt {
+			s.health.add(p)
+		}
+		if p.DeadLetterTopic != "" {
+			s.deadLetterTopics[p.DeadLetterTopic] = true
 		}
 	}
-	if s.count > MaxPolicies {
+	if len(s.all) > MaxPolicies {
 		return nil, ErrTooMany
 	}
 	if cycle := s.findCycle(); cycle != nil {
@@ -93,17 +101,15 @@ func (s *Set) Len() int {
 	if s == nil {
 		return 0
 	}
-	return s.count
+	return len(s.all)
 }
 
 // All returns a copy of the policies, sorted by selector. It is never nil.
 func (s *Set) All() []Policy {
 	all := make([]Policy, 0, s.Len())
 	if s != nil {
-		for _, byChannel := range s.byTopic {
-			for _, p := range byChannel {
-				all = append(all, *p)
-			}
+		for _, p := range s.all {
+			all = append(all, *p)
 		}
 	}
 	slices.SortFunc(all, func(a, b Policy) int { return a.Compare(b.Selector) })
@@ -121,11 +127,12 @@ func (s *Set) Get(selector Selector) *Policy {
 	if s == nil {
 		return nil
 	}
-	return s.byTopic[selector.Topic][selector.Channel]
+	return s.all[selector]
 }
 
 // Resolve returns the policy that applies to a channel, or to the topic's own queue if channel is
-// empty. It returns nil if none matches. Its cost depends only on the length of the topic's name.
+// empty. It skips policies that have only health limits, and returns nil if no other matches. Its cost
+// depends only on the length of the topic's name.
 func (s *Set) Resolve(topic, channel string) *Policy {
 	for p := range s.Matching(topic, channel) {
 		return p
@@ -135,11 +142,19 @@ func (s *Set) Resolve(topic, channel string) *Policy {
 
 // Matching yields the policies that match a queue, the most specific first. See Resolve.
 func (s *Set) Matching(topic, channel string) iter.Seq[*Policy] {
+	var x index
+	if s != nil {
+		x = s.enforced
+	}
+	return x.matching(topic, channel)
+}
+
+func (x index) matching(topic, channel string) iter.Seq[*Policy] {
 	return func(yield func(*Policy) bool) {
 		if wire.Ephemeral(channel) {
 			return
 		}
-		for _, byChannel := range s.matchingTopic(topic) {
+		for _, byChannel := range x.matchingTopic(topic) {
 			if p := byChannel[channel]; p != nil && channel != "" && !yield(p) {
 				return
 			}
@@ -152,18 +167,18 @@ func (s *Set) Matching(topic, channel string) iter.Seq[*Policy] {
 
 // matchingTopic yields each name or pattern that matches the topic, with its policies by channel, the
 // most specific first.
-func (s *Set) matchingTopic(topic string) iter.Seq2[string, map[string]*Policy] {
+func (x index) matchingTopic(topic string) iter.Seq2[string, map[string]*Policy] {
 	return func(yield func(string, map[string]*Policy) bool) {
-		if s.Len() == 0 || wire.Ephemeral(topic) {
+		if len(x) == 0 || wire.Ephemeral(topic) {
 			return
 		}
-		if byChannel := s.byTopic[topic]; byChannel != nil && !yield(topic, byChannel) {
+		if byChannel := x[topic]; byChannel != nil && !yield(topic, byChannel) {
 			return
 		}
 		pattern := append(append(make([]byte, 0, 72), topic...), 0)
 		for n := len(topic); n >= 0; n-- {
 			pattern[n] = '*'
-			if byChannel := s.byTopic[string(pattern[:n+1])]; byChannel != nil && !yield(string(pattern[:n+1]), byChannel) {
+			if byChannel := x[string(pattern[:n+1])]; byChannel != nil && !yield(string(pattern[:n+1]), byChannel) {
 				return
 			}
 		}
@@ -174,7 +189,7 @@ func (s *Set) matchingTopic(topic string) iter.Seq2[string, map[string]*Policy] 
 // that it could have. candidates holds all policies with a dead-letter topic, by Selector.Topic.
 func (s *Set) deadLettering(topic string, candidates map[string][]*Policy) (policies []*Policy) {
 	var moreSpecific []map[string]*Policy
-	for name, byChannel := range s.matchingTopic(topic) {
+	for name, byChannel := range s.enforced.matchingTopic(topic) {
 		for _, p := range candidates[name] {
 			if !slices.ContainsFunc(moreSpecific, func(other map[string]*Policy) bool { return other[p.Channel] != nil }) {
 				policies = append(policies, p)

@@ -6,7 +6,6 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/policy"
-	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/policies"
 )
 
@@ -25,7 +24,7 @@ func (l *restorePlan) restorePolicies(now, then *fsm.View, elsewhere bool, comma
 		return
 	}
 	deleted := !elsewhere && len(current) > 0 && now.PoliciesChanged() >= then.PoliciesChanged()
-	unsupported := commandSet < commandset.Policies || commandSet < commandset.MaxIdle && slices.ContainsFunc(missing, func(p policy.Policy) bool { return p.MaxIdle > 0 })
+	unsupported := commandSet < policies.CommandSet(missing...)
 	if _, err := policy.NewSet(slices.Concat(current, missing)); err != nil || deleted || unsupported {
 		l.Skipped.Policies = len(missing)
 		return

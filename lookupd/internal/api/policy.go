@@ -264,8 +264,8 @@ func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fs
 
 // commandSet returns the command set that c requires.
 func (c policyChange) commandSet() uint32 {
-	if c.next != nil && c.next.MaxIdle > 0 {
-		return commandset.MaxIdle
+	if c.next != nil {
+		return policies.CommandSet(*c.next)
 	}
 	return commandset.Policies
 }

@@ -66,6 +66,8 @@ func describeSettings(p *policy.Policy) string {
 		{p.MaxAge > 0, "max-age=" + p.MaxAge.String()},
 		{p.MaxIdle > 0, "max-idle=" + p.MaxIdle.String()},
 		{p.Exempt, "exempt"},
+		{p.DelayLimit > 0, "delay-limit=" + p.DelayLimit.String()},
+		{p.LossLimit > 0, fmt.Sprint("loss-limit=", p.LossLimit)},
 	} {
 		if s.set {
 			settings = append(settings, s.text)

@@ -24,6 +24,19 @@ func TestMaxIdleRequiresCurrentMembers(t *testing.T) {
 	})
 }
 
+func TestHealthLimitsRequireCurrentMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		for _, body := range []string{`{"topic":"t","delay_limit":"6h"}`, `{"topic":"t","loss_limit":50}`} {
+			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle - 1 })
+			testkit.WantResponse(t, testkit.Post(h, "/policy/set", body), 503, "OLDER_MEMBER")
+			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle })
+			testkit.WantResponse(t, testkit.Post(h, "/policy/set", body), 200, "["+body+"]")
+		}
+	})
+}
+
 func TestIdleRouteRecordsAnswersAndReportsTheDecision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()

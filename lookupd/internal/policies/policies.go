@@ -12,8 +12,17 @@ func Stored(p policy.Policy) *fsmpb.Policy {
 	return &fsmpb.Policy{
 		Topic: p.Topic, Channel: p.Channel, MaxAttempts: uint32(p.MaxAttempts), DeadLetterTopic: p.DeadLetterTopic,
 		MaxDepth: p.MaxDepth, MaxBytes: p.MaxBytes, Overflow: string(p.Overflow), MaxAge: int64(p.MaxAge), Exempt: p.Exempt,
-		MaxIdle: int64(p.MaxIdle),
+		MaxIdle: int64(p.MaxIdle), DelayLimit: int64(p.DelayLimit), LossLimit: uint32(p.LossLimit),
 	}
+}
+
+// CommandSet returns the oldest command set that can store all of the policies.
+func CommandSet(all ...policy.Policy) uint32 {
+	update := new(fsmpb.UpdatePolicies)
+	for _, p := range all {
+		update.Set = append(update.Set, Stored(p))
+	}
+	return fsm.CommandSetOf(fsm.UpdatePolicies(update))
 }
 
 // Of returns the policies of v, sorted by selector. The result is never nil.
@@ -23,7 +32,7 @@ func Of(v *fsm.View) []policy.Policy {
 		all[i] = policy.Policy{
 			Selector: policy.Selector{Topic: p.Topic, Channel: p.Channel}, MaxAttempts: int(p.MaxAttempts), DeadLetterTopic: p.DeadLetterTopic,
 			MaxDepth: p.MaxDepth, MaxBytes: p.MaxBytes, Overflow: policy.Overflow(p.Overflow), MaxAge: policy.Duration(p.MaxAge), Exempt: p.Exempt,
-			MaxIdle: policy.Duration(p.MaxIdle),
+			MaxIdle: policy.Duration(p.MaxIdle), DelayLimit: policy.Duration(p.DelayLimit), LossLimit: int(p.LossLimit),
 		}
 	}
 	return all

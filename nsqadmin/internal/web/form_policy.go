@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,6 +20,7 @@ import (
 type policyForm struct {
 	policy.Selector
 	MaxAttempts, DeadLetterTopic, MaxDepth, MaxBytes, Overflow, MaxAge, MaxIdle, Exempt string
+	DelayLimit, LossLimit                                                               string
 
 	Exists bool // the selector has a policy, which the form replaces
 	Err    string
@@ -27,7 +29,8 @@ type policyForm struct {
 // inputs returns the form's inputs by name, in the order of the page.
 func (f *policyForm) inputs() []policyInput {
 	return []policyInput{{"topic", &f.Topic}, {"channel", &f.Channel}, {"max_attempts", &f.MaxAttempts}, {"dead_letter_topic", &f.DeadLetterTopic},
-		{"max_depth", &f.MaxDepth}, {"max_bytes", &f.MaxBytes}, {"overflow", &f.Overflow}, {"max_age", &f.MaxAge}, {"max_idle", &f.MaxIdle}, {"exempt", &f.Exempt}}
+		{"max_depth", &f.MaxDepth}, {"max_bytes", &f.MaxBytes}, {"overflow", &f.Overflow}, {"max_age", &f.MaxAge}, {"max_idle", &f.MaxIdle}, {"exempt", &f.Exempt},
+		{"delay_limit", &f.DelayLimit}, {"loss_limit", &f.LossLimit}}
 }
 
 type policyInput struct {
@@ -55,6 +58,7 @@ func (f *policyForm) fill(p *policy.Policy) {
 	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, format.ExactSize(p.MaxBytes))
 	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
 	f.MaxIdle = text(p.MaxIdle > 0, p.MaxIdle.String())
+	f.DelayLimit, f.LossLimit = text(p.DelayLimit > 0, p.DelayLimit.String()), text(p.LossLimit > 0, strconv.Itoa(p.LossLimit))
 }
 
 // parse returns the policy that the form describes, without validating it as a whole. An empty field
@@ -76,6 +80,14 @@ func (f *policyForm) parse() (p policy.Policy, err error) {
 	}
 	if f.MaxIdle != "" && (p.MaxIdle.UnmarshalText([]byte(f.MaxIdle)) != nil || p.MaxIdle == 0) {
 		return p, fmt.Errorf("%w: max-idle must be a positive duration such as 7d or empty, not %q", policy.ErrInvalid, f.MaxIdle)
+	}
+	if f.DelayLimit != "" && (p.DelayLimit.UnmarshalText([]byte(f.DelayLimit)) != nil || p.DelayLimit == 0) {
+		return p, fmt.Errorf("%w: delay-limit must be a positive duration such as 6h or empty, not %q", policy.ErrInvalid, f.DelayLimit)
+	}
+	if f.LossLimit != "" {
+		if p.LossLimit, err = policy.ParseLossLimit(f.LossLimit); err != nil {
+			return p, err
+		}
 	}
 	if f.MaxAge != "" {
 		if err = p.MaxAge.UnmarshalText([]byte(f.MaxAge)); err == nil && p.MaxAge == 0 {
@@ -106,7 +118,8 @@ func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) 
 		return policyRefusal(http.StatusOK, "Policies are not available.", why), nil
 	}
 	f := policyFormOf(r.URL.Query())
-	if old := v.Policies().Set.Resolve(f.Topic, f.Channel); old != nil && f.Topic != "" && *f == (policyForm{Selector: f.Selector}) {
+	set := v.Policies().Set
+	if old := cmp.Or(set.Get(f.Selector), set.Resolve(f.Topic, f.Channel)); old != nil && f.Topic != "" && *f == (policyForm{Selector: f.Selector}) {
 		f.fill(old)
 	}
 	return f.page(v, ""), nil
@@ -248,12 +261,12 @@ func overlapSentences(change *clusterinfo.PolicyChange) (sentences []string) {
 	broader, narrower := change.Overlaps()
 	switch {
 	case broader == nil:
-	case change.New == nil:
+	case !change.New.Enforces():
 		sentences = append(sentences, "Less specific policies apply instead: "+names(broader)+".")
 	default:
 		sentences = append(sentences, "It overrides "+names(broader)+" in its queues. Their settings are not inherited.")
 	}
-	if narrower != nil && change.New != nil {
+	if narrower != nil && change.New.Enforces() {
 		sentences = append(sentences, "More specific policies take precedence: "+names(narrower)+".")
 	}
 	return sentences

@@ -74,7 +74,7 @@ func (p *Pages) policies(w http.ResponseWriter, r *http.Request) (*page, error) 
 func countQueues(v *clusterinfo.View, set *policy.Set) map[policy.Selector]int {
 	counts := make(map[policy.Selector]int)
 	count := func(topic, channel string) {
-		if p := set.Resolve(topic, channel); p != nil {
+		for _, p := range set.Applying(topic, channel) {
 			counts[p.Selector]++
 		}
 	}

@@ -146,6 +146,8 @@ func TestPolicyChanges(t *testing.T) {
 		{"zero depth", []string{"action", "set", "topic", "t", "max_depth", "0", "max_age", "1h", "confirmed", "1"}, nil, 422, "max-depth must be a positive", ""},
 		{"zero age", []string{"action", "set", "topic", "t", "max_depth", "1", "max_age", "0s", "confirmed", "1"}, nil, 422, "max-age must be at least 1s", ""},
 		{"zero idle time", []string{"action", "set", "topic", "t", "max_idle", "0s", "confirmed", "1"}, nil, 422, "max-idle must be a positive duration", ""},
+		{"loss limit over 100", []string{"action", "set", "topic", "t", "loss_limit", "101", "confirmed", "1"}, nil, 422, "loss-limit must be a whole percentage", ""},
+		{"health limits", []string{"action", "set", "topic", "t", "delay_limit", "6h", "loss_limit", "50%", "confirmed", "1"}, nil, 303, "", "ann set policy t to --delay-limit=6h --loss-limit=50"},
 		{"idle time", []string{"action", "set", "topic", "t", "max_idle", "7d", "confirmed", "1"}, nil, 303, "", "ann set policy t to --max-idle=168h"},
 		{"incomplete", []string{"action", "set", "topic", "t", "max_attempts", "3"}, nil, 422, "requires dead-letter-topic", ""},
 		{"cycle", []string{"action", "set", "topic", "orders.dead", "max_age", "1h", "dead_letter_topic", "orders", "confirmed", "1"}, nil, 422, "would form a cycle", ""},
