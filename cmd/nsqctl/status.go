@@ -191,7 +191,10 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	}
 	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterSummary(r.Cluster)
-		t.Line(render.Plain, "%s", strings.TrimSpace(verdict))
+		if verdict = strings.TrimSpace(verdict); r.State != "ok" { // the headline is about more than this cluster
+			verdict = "nsqlookupd cluster: " + strings.TrimPrefix(verdict, "Healthy: ")
+		}
+		t.Line(render.Plain, "%s", verdict)
 	} else if len(r.Lookupds) > 0 {
 		t.Line(render.Plain, "The nsqlookupds are not replicated: each has only its own registrations")
 	}

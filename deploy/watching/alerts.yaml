@@ -143,6 +143,17 @@ groups:
           summary: No nsqd accepts publishes. All responding nsqds are draining.
           description: Start another nsqd, unless the whole deployment is being shut down.
 
+      - alert: NSQTopicRefusesPublishes # a full dead-letter topic is no outage, because its sources keep their messages
+        expr: |
+          count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
+            == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)
+            unless on (job, topic) nsqd_policy_dead_letter_topic
+        labels: {severity: down, problem: queue-full}
+        annotations:
+          summary: No nsqd accepts publishes for topic {{ $labels.topic }}.
+          description: >-
+            A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
+
       - alert: NSQDGone # also if service discovery has removed the target, unless the nsqd was draining
         expr: |
           (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
@@ -279,6 +290,7 @@ groups:
           sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
             and sum by (job, topic, channel) (nsqd_channel_consumers) == 0
             unless on (job, topic, channel) nsqd_channel_problem{kind="consumers-crash"}
+            unless on (job, topic) nsqd_policy_dead_letter_topic
             unless max by (job, topic, channel) (nsqd_channel_paused) == 1
         for: 2m
         labels: {severity: degraded, problem: no-consumer}
@@ -349,7 +361,25 @@ groups:
           description: >-
             Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.
 
-      - alert: NSQChannelGrows
+      - alert: NSQChannelHighLoss
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="high-loss"})
+        labels: {severity: degraded, problem: high-loss}
+        annotations:
+          summary: A policy removes too many messages of channel {{ $labels.topic }} / {{ $labels.channel }}.
+          description: >-
+            The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`.
+
+      - alert: NSQChannelDelayed
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="delayed"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind="grows"}
+        labels: {severity: degraded, problem: delayed}
+        annotations:
+          summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are delayed.
+          description: >-
+            If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`.
+
+      - alert: NSQChannelGrows # the delay exceeds its limit, and sustained growth is the cause
         expr: max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
         labels: {severity: degraded, problem: grows}
         annotations:
@@ -377,15 +407,28 @@ groups:
 
   - name: nsq-policies # the label channel is absent for a topic's own queue
     rules:
-      - alert: NSQQueueFull
+      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires, or NSQPublishExceedsLimit explains all rejections
         expr: |
           max by (job, topic, channel) (nsqd_policy_full == 1
-            or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)
+            or (nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m
+              unless nsqd_policy_rejected_total - nsqd_policy_rejected_total offset 1m == nsqd_policy_oversized_total - nsqd_policy_oversized_total offset 1m))
+          unless on (job, topic) (
+            count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
+              == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)
+              unless on (job, topic) nsqd_policy_dead_letter_topic)
         labels: {severity: degraded, problem: queue-full}
         annotations:
           summary: '{{ with index $labels "channel" }}Channel {{ $labels.topic }} / {{ . }}{{ else }}Topic {{ $labels.topic }}{{ end }} is rejecting publishes.'
           description: >-
             While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`.
+
+      - alert: NSQPublishExceedsLimit
+        expr: max by (job, topic, channel) (nsqd_policy_oversized_total > nsqd_policy_oversized_total offset 1m)
+        labels: {severity: degraded, problem: exceeds-limit}
+        annotations:
+          summary: 'Publishes are larger than the size limit of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
+          description: >-
+            Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`.
 
       - alert: NSQDeadLettersBlocked
         expr: max by (job, topic, channel) (nsqd_policy_dead_letter_blocked) == 1
@@ -408,11 +451,13 @@ groups:
           description: >-
             Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated.
 
-      - alert: NSQDeadLetters
+      - alert: NSQDeadLetters # in the topic, or in a channel without consumers
         expr: |
-          sum by (job, topic) (nsqd_topic_depth_messages) > 0
+          ((sum by (job, topic) (nsqd_topic_depth_messages) > 0 unless sum by (job, topic) (nsqd_channel_consumers) > 0)
+            or max by (job, topic) (sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
+              and sum by (job, topic, channel) (nsqd_channel_consumers) == 0))
             and on (job, topic) nsqd_policy_dead_letter_topic
-            unless on (job, topic) (nsqd_channel_depth_messages or nsqd_topic_paused == 1)
+            unless on (job, topic) nsqd_topic_paused == 1
         labels: {severity: note, problem: dead-letters}
         annotations:
           summary: Topic {{ $labels.topic }} holds dead letters.
@@ -427,6 +472,7 @@ groups:
             or ({__name__=~"nsqd_policy_(dead_lettered|expired|dropped)_total"} > 0 unless nsqd_policy_full offset 1h)
             or (increase(nsqd_policy_rejected_total[1h]) > 0
               unless (nsqd_policy_full == 1 or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)))
+            unless on (job, topic, channel) nsqd_channel_problem{kind="high-loss"}
         labels: {severity: note, problem: policy-removals}
         annotations:
           summary: 'A policy has removed or rejected messages of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'

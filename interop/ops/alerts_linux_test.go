@@ -37,6 +37,8 @@ func TestAlerts(t *testing.T) {
 		"certificates": alertsOnCertificates,
 		"reloads":      alertsOnReloads,
 		"policies":     alertsOnPolicies,
+		"outcomes":     alertsOnOutcomes,
+		"size limits":  alertsOnSizeLimits,
 		"copies":       alertsOnCopies,
 		"disks":        alertsOnDisks,
 	}
@@ -300,8 +302,10 @@ func alertsOnDrains(d *alertTest) {
 }
 
 func alertsOnGrowth(d *alertTest) {
-	q := harness.StartNSQDOf(d.t, "ours")
+	c := harness.StartMemoryCluster(d.t)
+	q := harness.StartNSQDWith(d.t, "ours", nil, harness.TCPAddrs(c.Nodes)...)
 	d.addTargets("nsqd", q.HTTP)
+	setPolicy(d.t, c.Nodes[0].HTTP, `{"topic":"growing","delay_limit":"10s"}`)
 	slow := harness.Consumer(d.t, "growing", func(*nsq.Message) error { time.Sleep(time.Second); return nil })
 	if err := slow.ConnectToNSQD(q.TCP); err != nil {
 		d.t.Fatal(err)

@@ -126,3 +126,88 @@ func alertsOnPolicies(d *alertTest) {
 	d.addTargets("nsqd-eu", harness.StartNSQDWith(d.t, "ours", nil).HTTP)
 	d.awaitAlerts(3*time.Minute, "NSQPoliciesNotEnforced")
 }
+
+// startWithPolicies starts a cluster and n nsqds that Prometheus scrapes, and waits until they have the policies.
+func (d *alertTest) startWithPolicies(n int, policies ...string) (lookupd string, nsqds []*harness.NSQD) {
+	c := harness.StartMemoryCluster(d.t)
+	for _, policy := range policies {
+		setPolicy(d.t, c.Nodes[0].HTTP, policy)
+	}
+	for range n {
+		q := harness.StartNSQDWith(d.t, "ours", nil, harness.TCPAddrs(c.Nodes)...)
+		d.addTargets("nsqd", q.HTTP)
+		harness.Eventually(d.t, alertLimit, "nsqd has the policies", func() error {
+			var doc struct{ Policies []json.RawMessage }
+			if err := harness.Get(q.HTTP, "/policies", &doc); err != nil || len(doc.Policies) == len(policies) {
+				return err
+			}
+			return fmt.Errorf("it has %s", doc.Policies)
+		})
+		nsqds = append(nsqds, q)
+	}
+	return c.Nodes[0].HTTP, nsqds
+}
+
+// mustNSQCtl runs an nsqctl command that must succeed.
+func (d *alertTest) mustNSQCtl(lookupd string, args ...string) {
+	d.t.Helper()
+	if code, out, errs := harness.NSQCtl(d.t, []string{lookupd}, args...); code != 0 {
+		d.t.Fatalf("nsqctl %q exits with %d: %s%s", args, code, out, errs)
+	}
+}
+
+func alertsOnOutcomes(d *alertTest) {
+	lookupd, nsqds := d.startWithPolicies(1, `{"topic":"orders","max_attempts":1,"dead_letter_topic":"dead"}`, `{"topic":"*","delay_limit":"1s"}`)
+	q := nsqds[0]
+	requeue := func(topic string, delay time.Duration) {
+		consumer := harness.Consumer(d.t, topic, func(m *nsq.Message) error {
+			m.RequeueWithoutBackoff(delay)
+			return nil
+		})
+		if err := consumer.ConnectToNSQD(q.TCP); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+
+	// Dead letters in a channel without a consumer are a note, whatever their delay.
+	q.CreateTopic("dead")
+	q.CreateChannel("dead", "kept")
+	requeue("orders", 0)
+	harness.MustSend(d.t, "POST", q.HTTP, "/mpub?topic=orders", strings.Repeat("x\n", 8))
+	d.wantAlertsAndStatus(lookupd, "NSQChannelHighLoss", "NSQDeadLetters")
+	d.mustNSQCtl(lookupd, "policy", "update", "orders", "--channel=c", "--loss-limit=100", "--timeout=1m")
+	d.wantAlertsAndStatus(lookupd, "NSQDeadLetters", "NSQPolicyRemovals")
+
+	requeue("retried", 30*time.Minute)
+	q.Publish("retried", "x")
+	d.wantAlertsAndStatus(lookupd, "NSQChannelDelayed", "NSQDeadLetters", "NSQPolicyRemovals")
+	d.mustNSQCtl(lookupd, "policy", "update", "retried", "--delay-limit=2h", "--timeout=1m")
+	d.awaitAlerts(2*time.Hour, "NSQDeadLetters")
+}
+
+func alertsOnSizeLimits(d *alertTest) {
+	lookupd, nsqds := d.startWithPolicies(2, `{"topic":"t","max_depth":2}`)
+	for _, q := range nsqds {
+		q.CreateTopic("t")
+		q.CreateChannel("t", "c")
+	}
+	refuse := func(q *harness.NSQD, body string, status int) {
+		if a, err := harness.Request("POST", q.HTTP, "/mpub?topic=t", body); err != nil || a.Status != status {
+			d.t.Fatalf("publish: got %+v and %v, want status %d", a, err, status)
+		}
+	}
+	fill := func(q *harness.NSQD) {
+		harness.MustSend(d.t, "POST", q.HTTP, "/mpub?topic=t", "1\n2")
+		refuse(q, "3", http.StatusTooManyRequests)
+	}
+
+	d.betweenScrapes = func() { refuse(nsqds[0], "1\n2\n3", http.StatusRequestEntityTooLarge) }
+	d.wantAlertsAndStatus(lookupd, "NSQPublishExceedsLimit")
+	fill(nsqds[0])
+	d.wantAlertsAndStatus(lookupd, "NSQChannelWithoutConsumer", "NSQPublishExceedsLimit", "NSQQueueFull")
+	fill(nsqds[1])
+	d.wantAlertsAndStatus(lookupd, "NSQChannelWithoutConsumer", "NSQPublishExceedsLimit", "NSQTopicRefusesPublishes")
+	if _, out, _ := harness.NSQCtl(d.t, []string{lookupd}, "status"); !strings.HasPrefix(out, "DOWN: No nsqd accepts publishes for topic t\nnsqlookupd cluster: ") {
+		d.t.Errorf("nsqctl status prints\n%s", out)
+	}
+}

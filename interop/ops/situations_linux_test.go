@@ -493,6 +493,7 @@ func poison(s *situation) {
 
 func growth(s *situation, depth int, publishEvery, finishEvery time.Duration) {
 	d := s.nsqd()
+	setPolicy(s.t, s.lookupd.HTTP, `{"topic":"orders","delay_limit":"20s"}`)
 	s.preload(d, depth)
 	s.consume(d, func(*nsq.Message) error { time.Sleep(finishEvery); return nil })
 	s.traffic(d, publishEvery, "x")

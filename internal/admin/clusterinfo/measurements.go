@@ -30,7 +30,7 @@ func (n *Node) Replication() *cluster.OwnCopies {
 	return n.Stats.Copies
 }
 
-// State returns the input of the progress rule, apart from Capped. It is complete only if the nsqd Measures.
+// State returns the input of the progress rule, apart from its topic and policy. It is complete only if the nsqd Measures.
 func (c *ChannelStats) State() progress.State {
 	s := progress.State{Depth: c.Depth, InFlight: c.InFlightCount, Deferred: c.DeferredCount, Consumers: c.ClientCount, Paused: c.Paused}
 	if c.Progress != nil {
@@ -62,7 +62,7 @@ func (c *Channel) Backlog() (b Backlog) {
 func (c *Channel) Delay() (delay time.Duration) {
 	for _, on := range c.Nodes {
 		if p := on.Stats.Progress; p != nil && !on.Node.failedOver {
-			delay = max(delay, progress.Duration(max(p.Delay, p.OldestAge, p.OldestInFlight)))
+			delay = max(delay, p.KnownDelay())
 		}
 	}
 	return delay

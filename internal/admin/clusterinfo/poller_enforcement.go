@@ -103,7 +103,7 @@ func addStatus(sum, s *policy.Status) *policy.Status {
 	sum.Expired = addCounter(sum.Expired, s.Expired)
 	sum.Dropped = addCounter(sum.Dropped, s.Dropped)
 	sum.Rejected = addCounter(sum.Rejected, s.Rejected)
-	sum.Oversized = addCounter(sum.Oversized, s.Oversized)
+	sum.Oversized, sum.LastFull = addCounter(sum.Oversized, s.Oversized), max(sum.LastFull, s.LastFull)
 	sum.ExpiredMoved += s.ExpiredMoved
 	sum.Pending += s.Pending
 	sum.IdleSeconds = min(sum.IdleSeconds, s.IdleSeconds)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
@@ -35,9 +36,9 @@ var checks = []struct {
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
 }{
-	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused queue-full auth-fails draining versions"), (*evaluation).publishBasis},
+	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
-	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready poison grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
+	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
 	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished disk-failed clones messages-lost messages-missing nsqd-crashed policy-removals channel-expiring"), (*evaluation).durabilityBasis},
 	{"resources", "Resources", strings.Fields("little-disk disk-fills no-room nsqd-full certificate reload-failed restart-required policies-not-enforced"), (*evaluation).resourceBasis},
 }
@@ -129,18 +130,20 @@ func (l *evaluation) progressBasis() (Answer, string) {
 		return Unknown, why
 	}
 	var active int
-	var oldest clusterinfo.Backlog
+	var delay time.Duration
 	for _, t := range l.view.Topics {
 		for _, c := range t.Channels {
 			if len(c.Nodes) > 0 && !c.Paused {
 				active++
-				oldest.OldestAge = max(oldest.OldestAge, c.Backlog().OldestAge)
+				if !t.Paused && !l.deadLetterTopics[t.Name] {
+					delay = max(delay, c.Delay())
+				}
 			}
 		}
 	}
 	evidence := format.Count(active, "active channel") + " checked"
-	if oldest.OldestAge >= notableAge {
-		evidence += "; the oldest message has waited " + format.Span(oldest.OldestAge.Round(notableAge))
+	if delay >= notableAge {
+		evidence += "; the oldest message has waited " + format.Span(delay.Round(notableAge))
 	}
 	return Healthy, evidence + "."
 }

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/internal/api/progress"
 )
 
 // A Severity is the impact of a problem.
@@ -160,27 +161,34 @@ func (j *Judge) Look(v *clusterinfo.View) *Verdict {
 	l.unlistedTopics()
 	l.setStartTimes()
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.subjectRank(), b.subjectRank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
+		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
 	})
 	l.verdict.Checks = l.checks()
 	j.view, j.verdict = v, l.verdict
 	return l.verdict
 }
 
-// subjectRank orders problems of equal severity: cluster and nsqlookupds first, then nsqds, then topics. A
-// failed daemon often explains the problems of topics.
-func (p *Problem) subjectRank() int {
+// rank orders problems of equal severity, the lowest first. An outage of publishing leads. Daemons precede
+// the other problems of topics, which they often explain. Among those, refused and removed messages precede
+// messages that only wait, and a backlog whose consumers fail precedes one that nobody consumes.
+func (p *Problem) rank() int {
 	switch {
-	case p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
-		return 1
-	case p.Topic != "":
-		return 2
 	case p.Kind == "no-nsqd", p.Kind == "all-draining":
+		return -2
+	case p.Kind == "queue-full" && p.Severity == Down:
 		return -1
-	case p.NSQD != "":
+	case p.Topic == "" && p.NSQD == "":
+		return 0
+	case p.Topic == "", p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer
 		return 1
+	case p.Kind == "queue-full", p.Kind == "exceeds-limit":
+		return 2
+	case p.Kind == string(progress.HighLoss):
+		return 3
+	case p.Kind != string(progress.NoConsumer) && slices.Contains(progress.Troubles, progress.Trouble(p.Kind)):
+		return 4
 	}
-	return 0
+	return 5
 }
 
 // An evaluation holds the state of one evaluation of a View.

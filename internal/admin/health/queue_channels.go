@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -54,15 +55,16 @@ func (s *survey) add(d diagnosis) {
 	if left := progress.Duration(d.UnservedFor); left > 0 && (s.leftFor == 0 || left < s.leftFor) {
 		s.leftFor = left
 	}
-	switch {
-	case d.trouble == progress.None:
-	case d.trouble == progress.NoConsumer:
+	if d.Consumers == 0 && d.Depth > 0 {
 		s.timedOut += d.TimeoutsSinceFinish
 		if d.nsqd != "" {
-			s.unattendedFor = max(s.unattendedFor, d.lasted)
+			s.unattendedFor = max(s.unattendedFor, progress.Duration(d.UnattendedFor()))
 		}
+	}
+	switch {
+	case d.trouble == progress.None, d.trouble == progress.NoConsumer:
 	case d.trouble == s.worst.trouble:
-		if s.affected++; d.lasted > s.worst.lasted {
+		if s.affected++; cmp.Or(cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
 			s.worst = d
 		}
 	case s.affected == 0 || precedes(d.trouble, s.worst.trouble):
@@ -74,16 +76,27 @@ func precedes(a, b progress.Trouble) bool {
 	return slices.Index(progress.Troubles, a) < slices.Index(progress.Troubles, b)
 }
 
-// survey applies the progress rule to c on each responding nsqd.
-func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s survey) {
+// limits returns the limits of c for the nsqds that report none, such as upstream NSQ and version 0.5.0.
+func (l *evaluation) limits(c *clusterinfo.Channel) (limits progress.Limits) {
+	if stored := l.view.Policies(); stored != nil {
+		limits = progress.LimitsOf(stored.Set, c.Topic, c.Name)
+	}
+	limits.DeadLetters = l.deadLetterTopics[c.Topic]
+	return limits
+}
+
+// survey applies the progress rule to c, a channel of t, on each responding nsqd.
+func (l *evaluation) survey(t *clusterinfo.Topic, c *clusterinfo.Channel, past *queueHistory) (s survey) {
 	var upstream reading
+	limits := l.limits(c)
 	for _, on := range c.Nodes {
 		switch {
 		case on.Node.Stale() || on.Stats.Paused:
 			continue
 		case on.Node.Measures():
 			state := on.Stats.State()
-			state.Capped = progress.Capped(on.Stats.Policy, on.Node.Clock())
+			state.Limits, state.TopicPaused = cmp.Or(state.Limits, limits), t.Paused
+			state.SetPolicy(on.Stats.Policy, on.Node.Clock())
 			s.add(diagnosis{State: state, nsqd: on.Node.Address})
 		default:
 			upstream.add(on.Node, on.Stats)
@@ -104,21 +117,35 @@ func (l *evaluation) survey(c *clusterinfo.Channel, past *queueHistory) (s surve
 	if past.estimator == nil {
 		past.estimator = newEstimator(l.view.At, upstream)
 	}
-	s.add(diagnosis{State: past.estimator.observe(l.view.At, upstream)})
+	s.add(diagnosis{State: past.estimator.observe(l.view.At, upstream, limits)})
 	return s
 }
 
-// channel evaluates a channel and reports at most one problem.
-func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
+// explained reports whether the absence of consumers on some nsqds is the better description of the channel's
+// worst trouble. A restart of the consumers does not interrupt a problem of the outcomes.
+func (s *survey) explained() bool {
+	switch trouble := s.worst.trouble; {
+	case s.unattended == nil || precedes(trouble, progress.NoConsumer):
+		return false
+	case s.consumers > 0:
+		return trouble == progress.Stuck
+	}
+	return s.worst.UnservedFor == 0 || s.worst.Depth == 0
+}
+
+// channel evaluates c, a channel of t, and reports at most one problem of its progress.
+func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Channel {
 	past := l.history(queueKey{c.Topic, c.Name}, c.Paused)
-	s, backlog := l.survey(c, past), c.Backlog()
+	s, backlog := l.survey(t, c, past), c.Backlog()
 	p := Problem{Severity: Degraded, Topic: c.Topic, Channel: c.Name, Size: c.Depth + s.copied.inTopic, Age: max(backlog.OldestAge, s.copied.oldest), Bytes: backlog.Bytes}
+	keepsDeadLetters := l.deadLetterTopics[c.Topic] && s.unattended != nil && s.consumers == 0
 	var word string
 	switch {
 	case c.Paused:
 		word = l.pausedChannel(&p, c, past)
-	case s.affected > 0 && (s.unattended == nil || s.consumers > 0 && s.worst.trouble != progress.Stuck || precedes(s.worst.trouble, progress.NoConsumer)):
+	case s.affected > 0 && (keepsDeadLetters || !s.explained()):
 		word = l.troubled(&p, c, &s)
+	case keepsDeadLetters: // the topic reports them
 	case s.unattended != nil && s.consumers == 0:
 		word = l.noConsumer(&p, &s)
 		s.copied.explain(&p, len(s.unattended))
@@ -134,8 +161,10 @@ func (l *evaluation) channel(c *clusterinfo.Channel) Channel {
 		out.State = State{p.Severity, false, word, p.Why}
 		p.Why = capitalize(p.Why) + "."
 		l.add(p)
+	} else if keepsDeadLetters && !c.Paused && c.StaleNodes == 0 {
+		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
-	out.State = l.channelPolicy(c, out.State)
+	out.State = l.channelPolicy(c, out.State, p.Kind == string(progress.HighLoss))
 	l.idleChannel(c)
 	return out
 }
@@ -215,7 +244,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		word, p.What = "not ready", "The consumers of channel "+name+" are not ready to receive messages."
 		p.Why = fmt.Sprintf("%s, and %s at RDY 0", queued(p.Size, p.Age), format.Count(d.Consumers, "consumer"))
 		p.Do = "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs."
-		if s.finishing && len(c.Nodes) > 1 && d.nsqd != "" && d.lasted < discoveryGrace {
+		if s.finishing && len(c.Nodes) > 1 && d.nsqd != "" && d.lasted < discoveryGrace && !d.Overdue {
 			p.Severity = Note // a consumer with a low max-in-flight serves its nsqds in turn
 		}
 	case progress.Poison:
@@ -225,8 +254,19 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Command = l.nsqctl("peek --waiting --channel="+format.Word(c.Name), c.Topic)
 	case progress.Growing:
 		word, p.What = "growing", "Channel "+name+" has a growing backlog."
-		p.Why = fmt.Sprintf("%s, growing by %.*f per second", queued(p.Size, p.Age), decimals(d.Growth), d.Growth)
+		p.Why = fmt.Sprintf("%s, growing by %.*f per second; %s", queued(p.Size, 0), decimals(d.Growth), d.Growth, d.delay())
+		p.Age = max(p.Age, d.KnownDelay())
 		p.Do = "Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting."
+	case progress.Delayed:
+		word, p.What = "delayed", "Messages of channel "+name+" are delayed."
+		p.Why = fmt.Sprintf("%s; %s, %s in flight and %s deferred", d.delay(), queued(p.Size, 0), format.Integer(c.InFlight), format.Integer(c.Deferred))
+		p.Age, p.Size = max(p.Age, d.KnownDelay()), p.Size+c.InFlight+c.Deferred
+		p.Do = "If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`."
+	case progress.HighLoss:
+		word, p.What = "high loss", "A policy removes too many messages of channel "+name+"."
+		p.Why, p.Size = d.loss(), int64(d.Result.Removed)
+		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
+		p.Command = l.nsqctl("policy show"+channelFlag(c.Name), c.Topic)
 	case progress.Stuck:
 		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
 		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s", format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
@@ -236,6 +276,25 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Why += fmt.Sprintf(" (measured on nsqd %s; %d of %d nsqds affected)", d.nsqd, s.affected, len(c.Nodes))
 	}
 	return word
+}
+
+// delay describes the channel's delay.
+func (d *diagnosis) delay() string {
+	due := "the oldest unfinished message has been due for "
+	if d.nsqd == "" {
+		due += "at least "
+	}
+	return due + format.Span(d.KnownDelay().Round(time.Second)) + " (limit " + format.Span(d.AcceptedDelay()) + ")"
+}
+
+// loss describes the channel's result.
+func (d *diagnosis) loss() string {
+	period := "since nsqd started"
+	if d.Result.Span > 0 {
+		period = "in the last " + format.Span(max(time.Second, progress.Duration(d.Result.Span).Round(time.Second)))
+	}
+	return fmt.Sprintf("%s dead-lettered, expired or dropped and %s finished %s, a loss of %.0f%% (limit %d%%)",
+		format.Count(int64(d.Result.Removed), "message"), format.Integer(int64(d.Result.Finished)), period, 100*d.Result.Loss(), d.AcceptedLoss())
 }
 
 // failures describes the failed deliveries of one kind: those since the last finish if there has been

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -38,6 +39,15 @@ type estimator struct {
 	last     reading
 	at       time.Duration // of last, since began
 	nonEmpty time.Duration // since when messages have been ready
+	finished int64         // since began
+	marks    []mark        // oldest first
+}
+
+// A mark records the backlog at one reading. Some of it is unfinished until the estimator has counted
+// target finishes.
+type mark struct {
+	at     time.Duration
+	target int64
 }
 
 const (
@@ -46,6 +56,9 @@ const (
 	maxEstimateSteps = 120
 	// firstReading is how long the failures and idleness in the first reading are assumed to have lasted.
 	firstReading = 15 * time.Second
+	// markSpacing is the ratio of the delay to the time between two marks, and so sets the precision of the
+	// estimate. The number of marks grows only with the logarithm of the delay.
+	markSpacing = 16
 )
 
 // newEstimator returns an estimator whose first reading is r. The counters since the nsqds started
@@ -64,11 +77,13 @@ func newEstimator(now time.Time, r reading) *estimator {
 }
 
 // observe adds the reading r, taken at the given time, and returns the channel's state.
-func (e *estimator) observe(at time.Time, r reading) progress.State {
+func (e *estimator) observe(at time.Time, r reading, limits progress.Limits) progress.State {
 	now, from := at.Sub(e.began), e.last
 	if r.nsqds != from.nsqds || r.starts != from.starts { // the counters are not comparable
 		from.finished, from.requeued, from.timedOut = r.finished, r.requeued, r.timedOut
+		e.marks = nil
 	}
+	e.finished += clusterinfo.Increase(from.finished, r.finished)
 	parts := int64(min(max(1, (now-e.at)/estimateStep), maxEstimateSteps))
 	for i := int64(1); i <= parts; i++ {
 		share := func(before, after int64) int {
@@ -80,7 +95,7 @@ func (e *estimator) observe(at time.Time, r reading) progress.State {
 			e.meter.Advance(t, before+(after-before)*i/parts)
 		}
 		e.meter.Failed(t, share(from.requeued, r.requeued), share(from.timedOut, r.timedOut), 0)
-		e.meter.Finished(t, share(from.finished, r.finished))
+		e.meter.Finished(t, share(from.finished, r.finished), 0)
 	}
 	e.meter.SetServed(now, r.consumers > 0)
 	if from.depth == 0 {
@@ -88,6 +103,7 @@ func (e *estimator) observe(at time.Time, r reading) progress.State {
 	}
 	if r.depth+r.inFlight+r.deferred == 0 {
 		e.meter.Cleared()
+		e.marks = nil
 	}
 	e.last, e.at = r, now
 
@@ -99,6 +115,24 @@ func (e *estimator) observe(at time.Time, r reading) progress.State {
 			s.OldestAge = min(s.OldestAge, float64(r.depth)/s.FinishRate)
 		}
 	}
-	e.meter.ReadLagging(&s.Channel)
+	s.Limits, s.Delay = limits, progress.Seconds(max(time.Millisecond, e.delay(now, r.depth+r.inFlight)))
+	e.meter.ReadOverdue(now, &s.Channel)
 	return s
+}
+
+// delay adds the backlog at now, and returns a lower bound of the channel's delay: the age of the earliest
+// backlog that is larger than the number of messages finished since.
+func (e *estimator) delay(now time.Duration, backlog int64) time.Duration {
+	e.marks = slices.DeleteFunc(e.marks, func(m mark) bool { return m.target <= e.finished })
+	if len(e.marks) == 0 && backlog > 0 {
+		e.marks = append(e.marks, mark{now, e.finished + backlog})
+	}
+	if len(e.marks) == 0 {
+		return 0
+	}
+	delay := now - e.marks[0].at
+	if backlog > 0 && now-e.marks[len(e.marks)-1].at > delay/markSpacing {
+		e.marks = append(e.marks, mark{now, e.finished + backlog})
+	}
+	return delay
 }

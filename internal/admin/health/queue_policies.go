@@ -22,8 +22,13 @@ type enforcement struct {
 	rejecting    []string // addresses of the nsqds
 	rejections   int64    // messages in their latest bursts
 	rejectingFor time.Duration
-	full         bool // on one of those nsqds, not only oversized publishes were rejected
 	copyRejects  bool // the channel is a copy from the registry on one of those nsqds
+
+	oversized      []string // addresses of the nsqds that reject publishes that an empty queue could not hold
+	oversizedCount int64    // messages in their latest bursts
+	oversizedFor   time.Duration
+
+	losing bool // the channel's problem already reports the removals
 
 	blocked    []string // addresses of the nsqds
 	blockedBy  string
@@ -60,19 +65,41 @@ func (e *enforcement) add(n *clusterinfo.Node, s *policy.Status) {
 	e.deadLettered.add(s.DeadLettered, now)
 	e.expired.add(s.Expired, now)
 	e.dropped.add(s.Dropped, now)
+	if s.Oversized.Recent(now) {
+		e.oversized, e.oversizedCount = append(e.oversized, n.Address), e.oversizedCount+int64(s.Oversized.Burst)
+		e.oversizedFor = max(e.oversizedFor, elapsed(s.Oversized.Since, now))
+	}
 	if progress.Rejecting(s, now) {
 		e.rejecting, e.rejections = append(e.rejecting, n.Address), e.rejections+int64(s.Rejected.Burst)
-		e.full = e.full || s.Full || !s.Oversized.Recent(now) || s.Oversized.Burst < s.Rejected.Burst
 		if s.Rejected.Total > 0 {
 			e.rejectingFor = max(e.rejectingFor, elapsed(s.Rejected.Since, now))
 		}
-	} else {
+	} else if !s.Oversized.Recent(now) {
 		e.rejected.add(s.Rejected, now)
 	}
 	if s.Blocked != "" {
 		e.blocked, e.blockedBy, e.pending = append(e.blocked, n.Address), s.Blocked, e.pending+s.Pending
 		e.blockedFor = max(e.blockedFor, elapsed(s.BlockedSince, now))
 	}
+}
+
+// refusesPublishes reports whether full queues refuse every publish to t on all nsqds that have it, apart
+// from those that accept none anyway. A full dead-letter topic is no outage: its sources keep their messages.
+func (l *evaluation) refusesPublishes(t *clusterinfo.Topic) bool {
+	refusing := false
+	for _, on := range t.Nodes {
+		if on.Node.State != clusterinfo.Up {
+			continue
+		}
+		now := on.Node.Clock()
+		blocks := func(c *clusterinfo.ChannelStats) bool {
+			return c.Policy != nil && new(c.State()).BlocksTopic(c.Policy, now)
+		}
+		if refusing = progress.BlocksTopic(on.Stats.Policy, now) || slices.ContainsFunc(on.Stats.Channels, blocks); !refusing {
+			break
+		}
+	}
+	return refusing && !l.deadLetterTopics[t.Name]
 }
 
 // topicPolicy reports what a policy does to the topic's own queue. It returns st, or a worse state.
@@ -87,12 +114,12 @@ func (l *evaluation) topicPolicy(t *clusterinfo.Topic, st State) State {
 	return l.enforced(Problem{Topic: t.Name}, &e, st)
 }
 
-// channelPolicy is topicPolicy for a channel.
-func (l *evaluation) channelPolicy(c *clusterinfo.Channel, st State) State {
+// channelPolicy is topicPolicy for a channel. losing tells whether it has the problem high-loss.
+func (l *evaluation) channelPolicy(c *clusterinfo.Channel, st State, losing bool) State {
 	if c.Policy == nil {
 		return st
 	}
-	var e enforcement
+	e := enforcement{losing: losing}
 	for _, on := range c.Nodes {
 		e.add(on.Node, on.Stats.Policy)
 		e.copyRejects = e.copyRejects || on.Stats.Copied && slices.Contains(e.rejecting, on.Node.Address)
@@ -115,20 +142,28 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		l.add(p)
 	}
 	if e.rejecting != nil {
-		word, why := "full", fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
-		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
-		if !e.full {
-			word, why = "rejecting", fmt.Sprintf("a message or batch alone exceeded %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
-			do = "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."
-		}
+		why := fmt.Sprintf("it reached %s on nsqd %s", sizeLimit(e.applied), format.List(e.rejecting))
 		if e.rejections > 0 {
 			why += "; " + format.Count(e.rejections, "message") + " rejected"
 		}
-		if e.copyRejects {
-			do += " " + stopCopying
+		do := "While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`."
+		p := Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
+			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do}
+		if l.refusesPublishes(l.view.Topic(queue.Topic)) {
+			p.Severity, p.What = Down, "No nsqd accepts publishes for topic "+queue.Topic+"."
+			p.Why = name + strings.TrimPrefix(why, "it")
+			p.Do = "A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`."
 		}
-		report(word, Problem{Kind: "queue-full", Severity: Degraded, Since: l.ago(e.rejectingFor), Size: e.rejections,
-			What: capitalize(name) + " is rejecting publishes.", Why: why, Do: do})
+		if e.copyRejects {
+			p.Do += " " + stopCopying
+		}
+		report("full", p)
+	}
+	if e.oversized != nil {
+		report("publishes too large", Problem{Kind: "exceeds-limit", Severity: Degraded, Since: l.ago(e.oversizedFor), Size: e.oversizedCount,
+			What: "Publishes are larger than the size limit of " + name + ".",
+			Why:  fmt.Sprintf("%s rejected on nsqd %s, because a single publish exceeded %s", format.Count(e.oversizedCount, "message"), format.List(e.oversized), sizeLimit(e.applied)),
+			Do:   "Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`."})
 	}
 	if e.blocked != nil {
 		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
@@ -143,7 +178,7 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		}
 		report("dead letters blocked", p)
 	}
-	if word, why, all := e.removals(); all.total > 0 {
+	if word, why, all := e.removals(); all.total > 0 && !e.losing {
 		report(word, Problem{Kind: "policy-removals", Severity: Note, Since: l.ago(all.span), Size: all.total,
 			What: "A policy has removed or rejected messages of " + name + ".", Why: why,
 			Do: "No action is needed if this is intended. Otherwise, check the consumers or change the policy."})
@@ -190,42 +225,6 @@ func channelFlag(channel string) string {
 		return ""
 	}
 	return " " + format.Word("--channel="+channel)
-}
-
-// findDeadLetterTopics returns the dead-letter topics of the registry's policies, and of those that nsqds apply.
-func (l *evaluation) findDeadLetterTopics() map[string]bool {
-	topics := make(map[string]bool)
-	if stored := l.view.Policies(); stored != nil {
-		for _, p := range stored.Policies {
-			topics[p.DeadLetterTopic] = true
-		}
-	}
-	add := func(s *policy.Status) {
-		if s != nil && s.Applied != nil {
-			topics[s.Applied.DeadLetterTopic] = true
-		}
-	}
-	for _, t := range l.view.Topics {
-		add(t.Policy)
-		for _, c := range t.Channels {
-			add(c.Policy)
-		}
-	}
-	return topics
-}
-
-// holdsDeadLetters reports whether t is a dead-letter topic with messages that no channel will deliver.
-func (l *evaluation) holdsDeadLetters(t *clusterinfo.Topic) bool {
-	return l.deadLetterTopics[t.Name] && len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused
-}
-
-// deadLetters completes and reports p for a topic that holdsDeadLetters.
-func (l *evaluation) deadLetters(p Problem, t *clusterinfo.Topic) {
-	p.Kind, p.Severity, p.Since = "dead-letters", Note, l.ago(p.Age)
-	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(t.Depth, p.Age))+"."
-	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`."
-	p.Command = l.nsqctl("redrive", t.Name)
-	l.add(p)
 }
 
 // unenforced reports a responding nsqd that does not enforce the registry's policies.

@@ -36,14 +36,14 @@ func (l *evaluation) topics() {
 func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 	past := l.history(queueKey{t.Name, ""}, t.Paused)
 	out := Topic{PausedAt: past.pausedAt(), SomePaused: t.Paused || t.PausedInRegistry, Backlog: HasBacklog(t), Channels: make([]Channel, len(t.Channels))}
-	deadLetters := l.holdsDeadLetters(t)
+	deadLetters, holdsDeadLetters := l.deadLettersOf(t)
 	out.State = topicState(t)
-	if deadLetters && t.StaleNodes < len(t.Nodes) {
-		out.State = State{Note, false, "dead letters", "its messages stay until they are redriven or consumed"}
+	if holdsDeadLetters && t.StaleNodes < len(t.Nodes) {
+		out.State = State{Note, false, deadLettersWord, deadLettersWhy}
 	}
 	out.State = l.topicPolicy(t, l.adjustForUnknown(out.State, t))
 	for i, c := range t.Channels {
-		ch := l.channel(c)
+		ch := l.channel(t, c)
 		ch.State = l.adjustForUnknown(ch.State, t)
 		out.Channels[i] = ch
 		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
@@ -72,8 +72,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		p.Kind, p.What = "topic-partly-paused", fmt.Sprintf("Topic %s is paused on %d of %d nsqds.", t.Name, t.PausedOn, len(t.Nodes))
 		p.Why, p.Do = "Messages published to those nsqds stay in the topic.", "Pause or unpause it on all nsqds."
 		l.add(p)
-	case deadLetters:
-		l.deadLetters(p, t)
+	case holdsDeadLetters && (full == nil || len(t.Receivers()) == 0):
+		l.add(deadLetters)
 	case len(t.Receivers()) == 0 && t.Depth > 0 && !t.Paused:
 		p.Since = l.ago(oldest)
 		p.Kind, p.What = "no-channel", fmt.Sprintf("Topic %s has messages and no channel.", t.Name)

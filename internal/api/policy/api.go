@@ -26,8 +26,10 @@ type Status struct {
 	Dropped      Counter `json:"dropped,omitzero"`       // discarded by DropOldest
 	Rejected     Counter `json:"rejected,omitzero"`      // messages in refused publishes
 
-	// Oversized is the part of Rejected that even an empty queue would have refused.
+	// Oversized is the part of Rejected that an empty queue could not hold either. LastFull is the time of
+	// the last other rejection, in Unix seconds.
 	Oversized Counter `json:"oversized,omitzero"`
+	LastFull  int64   `json:"last_full_ts,omitempty"`
 
 	// ExpiredMoved is the part of Expired that was moved to the dead-letter topic.
 	ExpiredMoved uint64 `json:"expired_moved,omitempty"`

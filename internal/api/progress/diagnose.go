@@ -6,7 +6,7 @@ import (
 	"nsqraft/internal/api/policy"
 )
 
-// A Trouble is the reason why a channel makes no progress. Its value is the problem kind that nsqctl,
+// A Trouble is a bad outcome of a channel, or the reason why it has stopped. Its value is the problem kind that nsqctl,
 // nsqadmin and the label of nsqd_channel_problem use.
 type Trouble string
 
@@ -20,10 +20,12 @@ const (
 	Poison     Trouble = "poison"
 	Growing    Trouble = "grows"
 	Stuck      Trouble = "stuck"
+	HighLoss   Trouble = "high-loss"
+	Delayed    Trouble = "delayed"
 )
 
 // Troubles lists the troubles in the order in which Diagnose checks them: causes before their effects.
-var Troubles = []Trouble{Crashing, Requeuing, TimingOut, NoConsumer, NotReady, Poison, Growing, Stuck}
+var Troubles = []Trouble{Crashing, Requeuing, TimingOut, NoConsumer, NotReady, HighLoss, Poison, Stuck, Growing, Delayed}
 
 // Thresholds of Diagnose, in events or in seconds.
 const (
@@ -36,13 +38,14 @@ const (
 	failingFor = 10
 	// noneFinished is the same limit for few deliveries. It is twice the usual message timeout.
 	noneFinished = 120
+	// noneFinishedGrowing replaces it while the backlog grows.
+	noneFinishedGrowing = 30
 	// idleFor exceeds the time that a consumer needs to subscribe and send RDY.
 	idleFor = 15
 	// poisonAttempts is twice the attempt limit that client libraries commonly use at most.
 	poisonAttempts = 20
-	// A growing backlog is reported once messages wait for lateAge, or after longGrowth once they wait
-	// for noticeableAge. Below that, the variation is ordinary jitter.
-	lateAge, longGrowth, noticeableAge = 30, 120, 2
+	// longGrowth exceeds the growth that one import or burst causes.
+	longGrowth = 15 * time.Minute
 	// stuckFor exceeds the usual message timeout, so only consumers that send TOUCH reach it.
 	stuckFor = 300
 )
@@ -52,7 +55,17 @@ type State struct {
 	Channel
 	Depth, InFlight, Deferred, Consumers int64
 	Paused                               bool
+	TopicPaused                          bool // the pause explains any delay
 	Capped                               bool // see Capped
+}
+
+// SetPolicy completes the state from the channel's policy status, which may be nil. now is in Unix seconds
+// of nsqd's clock.
+func (s *State) SetPolicy(status *policy.Status, now int64) {
+	s.Capped = Capped(status, now)
+	if status != nil && s.Result == (Result{}) {
+		s.Result = legacyResult(&s.Channel, status, now)
+	}
 }
 
 // Capped reports whether a policy currently keeps a queue from growing, by rejecting, dropping or
@@ -62,11 +75,31 @@ func Capped(s *policy.Status, now int64) bool {
 }
 
 // Rejecting reports whether a queue's size limit is a current problem for producers. It stays true while
-// consumers make room for some publishes and others are rejected.
-func Rejecting(s *policy.Status, now int64) bool { return s.Full || s.Rejected.Recent(now) }
+// consumers make room for some publishes and others are rejected. Publishes that even an empty queue
+// would reject do not count.
+func Rejecting(s *policy.Status, now int64) bool {
+	return s.Full || s.Rejected.Recent(now) && (s.Oversized.Total == 0 || now-s.LastFull < policy.BurstGap)
+}
 
-// Diagnose returns why the channel makes no progress, and for how long that has been so. The duration
-// is 0 if it is unknown. Diagnose needs no history, because the measurements contain the hysteresis.
+// BlocksTopic reports whether a topic's own queue refuses all publishes: it is full, and nothing has
+// expired in the last minute. s may be nil. now is in Unix seconds of nsqd's clock.
+func BlocksTopic(s *policy.Status, now int64) bool {
+	return s != nil && s.Full && !s.Expired.Recent(now)
+}
+
+// BlocksTopic reports whether the channel refuses all publishes to its topic: it is full, no message has
+// left it in the last minute, and its consumers have had that long. For the parameters, see SetPolicy.
+func (s *State) BlocksTopic(status *policy.Status, now int64) bool {
+	if status == nil || !status.Full || s.FinishRate+s.DropRate > 0 {
+		return false
+	}
+	return s.Consumers == 0 || s.Paused || max(s.KnownDelay(), time.Duration(now-status.Rejected.Since)*time.Second) >= Window
+}
+
+// Diagnose returns the channel's trouble, and for how long it has lasted. The duration is 0 if it is
+// unknown. Diagnose needs no history, because the measurements contain the hysteresis.
+//
+// A channel that has stopped is reported within seconds. Any other is judged by its outcomes.
 func (s *State) Diagnose() (Trouble, time.Duration) {
 	trouble, seconds := s.diagnose()
 	return trouble, Duration(seconds)
@@ -74,39 +107,40 @@ func (s *State) Diagnose() (Trouble, time.Duration) {
 
 func (s *State) diagnose() (Trouble, float64) {
 	served := s.Consumers > 0 || s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption
-	failing := served && s.finishesNothing()
+	failing, losing := served && s.finishesNothing(), s.Result.exceeds(s.AcceptedLoss())
 	switch {
 	case s.Paused:
 		return None, 0
 	case s.Abandons >= manyAbandons && served:
 		return Crashing, s.AbandonsFor
-	case failing && s.mostlyRequeues():
+	case failing && s.mostlyRequeues() && !s.Retrying && !losing: // each dead letter would end and restart it
 		return Requeuing, s.FailingFor
-	case failing:
+	case failing && !s.mostlyRequeues():
 		return TimingOut, s.FailingFor
-	case served && s.RequeuingFor > 0 && s.MaxAttempts < poisonAttempts: // otherwise few messages may cause all requeues
-		return Requeuing, s.RequeuingFor
 	case served && s.TimingOutFor > 0, s.HungConsumers > 0:
 		return TimingOut, s.TimingOutFor
-	case s.Consumers == 0 && s.Depth > 0:
+	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && (!served || !losing && !s.delayed()): // a restart interrupts no outcome
 		return NoConsumer, s.UnattendedFor()
-	case s.Consumers == 0:
-		return None, 0
-	case s.Depth > 0 && s.InFlight == 0 && s.stalledFor() >= idleFor:
+	case s.Consumers > 0 && s.Depth > 0 && s.InFlight == 0 && s.stalledFor() >= idleFor:
 		return NotReady, s.stalledFor()
-	case s.MaxAttempts >= poisonAttempts:
+	case losing:
+		return HighLoss, 0
+	case s.Consumers > 0 && s.MaxAttempts >= poisonAttempts:
 		return Poison, s.RequeuingFor
-	case s.Growth > 0 && !s.Capped && (s.Lagging && s.Depth > 0 || s.growthDelays()): // older nsqds do not report Lagging
-		return Growing, s.GrowingFor
-	case s.Depth > 0 && s.stalledFor() >= stuckFor:
+	case s.Consumers > 0 && s.Depth > 0 && s.stalledFor() >= stuckFor && (!s.Retrying || s.RequeueRate == 0):
 		return Stuck, s.stalledFor()
+	case !s.delayed():
+		return None, 0
+	case served && s.Growth > 0 && !s.Capped && Duration(s.GrowingFor) >= min(longGrowth, s.AcceptedDelay()):
+		return Growing, s.GrowingFor
 	}
-	return None, 0
+	return Delayed, 0
 }
 
-// growthDelays reports whether the oldest message has waited long enough to make a growing backlog a problem.
-func (c *Channel) growthDelays() bool {
-	return c.OldestAge >= lateAge || c.GrowingFor >= longGrowth && c.OldestAge >= noticeableAge
+// delayed reports whether the channel's delay is a problem.
+func (s *State) delayed() bool {
+	limit := s.AcceptedDelay()
+	return limit > 0 && !s.TopicPaused && (s.Overdue || s.KnownDelay() > limit)
 }
 
 // UnattendedFor returns for how many seconds messages have been ready without a consumer.
@@ -122,7 +156,8 @@ func (s *State) UnattendedFor() float64 {
 func (s *State) finishesNothing() bool {
 	failures, out := int64(s.RequeuesSinceFinish+s.TimeoutsSinceFinish), s.InFlight+s.Deferred
 	return failures >= manyFailures && s.FailingFor >= failingFor && s.steady() ||
-		failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out)
+		failures > 0 && s.FailingFor >= noneFinished && s.steady() && (s.Depth > 0 || failures > out) ||
+		failures > 0 && s.Growth > 0 && s.steady() && s.stalledFor() >= noneFinishedGrowing
 }
 
 // steady reports whether the current consumers have had time to finish a message.
@@ -141,6 +176,8 @@ func (s *State) stalledFor() float64 {
 	stalled := s.ServedFor
 	if !s.Capped { // a policy that removes the oldest messages keeps their age low during a stall
 		stalled = min(stalled, s.OldestAge)
+	} else if s.InFlight > 0 { // the channel may have been idle before a burst
+		stalled = min(stalled, max(s.OldestAge, s.OldestInFlight))
 	}
 	if s.LastFinish != 0 {
 		return min(stalled, s.SinceFinish)

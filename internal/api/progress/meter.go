@@ -28,6 +28,7 @@ const (
 // counts holds the events of one step.
 type counts struct {
 	published, finished, requeued, timedOut, dropped uint32
+	removed                                          uint32 // the part of dropped that a policy removed
 	attempts                                         uint16
 }
 
@@ -47,9 +48,13 @@ type Meter struct {
 	growingSince time.Duration
 	lagging      bool // the current growth has delayed messages
 
-	finished, failing        bool
-	lastFinish, failingSince time.Duration
-	requeues, timeouts       uint64 // since lastFinish
+	finished, failing                bool
+	lastFinish, failingSince         time.Duration
+	requeues, timeouts               uint64 // since lastFinish
+	finishedAttempts, failedAttempts uint16 // of the last finished message, and the highest since; 0 if unknown
+
+	results                   results
+	exceededLimit, exceededAt time.Duration // the delay limit while the channel is overdue, and its last violation
 
 	requeuing, timingOut latch
 	abandons             run
@@ -72,6 +77,7 @@ func (m *Meter) Due(now time.Duration) bool { return now >= m.next }
 // messages after the previous event.
 func (m *Meter) Advance(now time.Duration, backlog int64) {
 	m.updateLatches(m.next)
+	m.results.add(m.next-step, m.now)
 	index := int64((now - m.began) / step)
 	for i := max(m.index+1, index-maxTrend); i <= index; i++ {
 		m.recent[i%steps] = counts{}
@@ -118,17 +124,21 @@ func (m *Meter) Published(n int) { m.now.published += uint32(n) }
 // Dropped records n messages that left the channel without being finished.
 func (m *Meter) Dropped(n int) { m.now.dropped += uint32(n) }
 
-// Finished records n finished messages. n may be 0.
-func (m *Meter) Finished(now time.Duration, n int) {
+// Removed records that a policy has removed n of the messages that are passed to Dropped.
+func (m *Meter) Removed(n int) { m.now.removed += uint32(n) }
+
+// Finished records n finished messages. n may be 0. attempts is the attempt count of the last one, or 0 if
+// it is unknown.
+func (m *Meter) Finished(now time.Duration, n int, attempts uint16) {
 	if n > 0 {
 		m.now.finished += uint32(n)
-		m.finished, m.lastFinish = true, now
+		m.finished, m.lastFinish, m.finishedAttempts = true, now, attempts
 		m.Cleared()
 	}
 }
 
 // Cleared forgets the failures since the last finish, because their messages are gone.
-func (m *Meter) Cleared() { m.failing, m.requeues, m.timeouts = false, 0, 0 }
+func (m *Meter) Cleared() { m.failing, m.requeues, m.timeouts, m.failedAttempts = false, 0, 0, 0 }
 
 // Failed records requeued and timed-out deliveries. attempts is their highest attempt count, or 0 if
 // it is unknown.
@@ -143,7 +153,7 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	m.timeouts += uint64(timedOut)
 	m.now.requeued += uint32(requeued)
 	m.now.timedOut += uint32(timedOut)
-	m.now.attempts = max(m.now.attempts, attempts)
+	m.now.attempts, m.failedAttempts = max(m.now.attempts, attempts), max(m.failedAttempts, attempts)
 }
 
 // Abandoned records a consumer that disconnected with messages in flight less than Window after it
@@ -207,7 +217,7 @@ func (m *Meter) SetServed(now time.Duration, served bool) {
 }
 
 // Read sets the fields of c that depend on history, and raises c.MaxAttempts. wall is the time that
-// corresponds to now.
+// corresponds to now. c must hold the channel's limits.
 func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	var published, finished, requeued, timedOut, dropped float64
 	for n := range steps {
@@ -236,7 +246,9 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	}
 	if m.failing {
 		c.RequeuesSinceFinish, c.TimeoutsSinceFinish, c.FailingFor = m.requeues, m.timeouts, Seconds(now-m.failingSince)
+		c.Retrying = m.failedAttempts < m.finishedAttempts
 	}
+	c.Result = m.results.read(now, m.next-step, m.now, c.AcceptedDelay())
 	if m.growth > 0 {
 		c.Growth, c.GrowingFor = rounded(m.growth), Seconds(now-m.growingSince)
 	}
@@ -254,6 +266,12 @@ func (m *Meter) ReadLagging(c *Channel) {
 		m.lagging = m.lagging || c.growthDelays()
 		c.Lagging = m.lagging
 	}
+}
+
+// growthDelays reports whether the oldest ready message has waited noticeably during the current growth.
+func (c *Channel) growthDelays() bool {
+	const lateAge, longGrowth, noticeableAge = 30, 120, 2 // seconds
+	return c.OldestAge >= lateAge || c.GrowingFor >= longGrowth && c.OldestAge >= noticeableAge
 }
 
 // rounded keeps a rate short in JSON, and precise enough to recover the count.

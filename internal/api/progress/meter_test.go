@@ -52,7 +52,7 @@ func TestGrowth(t *testing.T) {
 }
 
 // The age of the oldest message is a sawtooth, which crosses each threshold repeatedly.
-func TestGrowthIsReportedWithoutFlapping(t *testing.T) {
+func TestLaggingDoesNotFlap(t *testing.T) {
 	const tick = 100 * time.Millisecond
 	for _, c := range []struct {
 		name                      string
@@ -85,7 +85,7 @@ func TestGrowthIsReportedWithoutFlapping(t *testing.T) {
 					finished = min(c.batch, len(queue))
 				}
 				queue = queue[finished:]
-				m.Finished(now, finished)
+				m.Finished(now, finished, 1)
 
 				s := State{Depth: int64(len(queue)), InFlight: 1, Consumers: 1}
 				if len(queue) > 0 {
@@ -93,7 +93,7 @@ func TestGrowthIsReportedWithoutFlapping(t *testing.T) {
 				}
 				m.Read(now, time.Unix(1, 0).Add(now), &s.Channel)
 				m.ReadLagging(&s.Channel)
-				if trouble, _ := s.Diagnose(); trouble == Growing != growing {
+				if lagging := s.Lagging && s.Depth > 0; lagging != growing {
 					changes, growing = append(changes, now), !growing
 					if growing && !s.growthDelays() {
 						t.Errorf("at %v: reported with an age of %v s after %v s of growth", now, s.OldestAge, s.GrowingFor)
@@ -119,13 +119,13 @@ func TestRatesCoverTheWindow(t *testing.T) {
 	for now := time.Duration(0); now < 100*time.Second; now += time.Second {
 		read(now)
 		m.Published(3)
-		m.Finished(now, 2)
+		m.Finished(now, 2, 1)
 		m.Failed(now, 1, 0, 7)
 	}
 	if c := read(100 * time.Second); c.PublishRate != 3 || c.FinishRate != 2 || c.RequeueRate != 1 || c.MaxAttempts != 7 || c.LastFinish != 99 {
 		t.Errorf("during traffic: %+v, want rates of 3, 2 and 1, 7 attempts, and the last finish at 99", c)
 	}
-	want := Channel{LastFinish: 99, SinceFinish: 3501, RequeuesSinceFinish: 1, FailingFor: 3501}
+	want := Channel{LastFinish: 99, SinceFinish: 3501, RequeuesSinceFinish: 1, FailingFor: 3501, Result: Result{Finished: 200, Span: 3600}}
 	if c := read(time.Hour); c != want {
 		t.Errorf("an hour later: %+v, want %+v", c, want)
 	}

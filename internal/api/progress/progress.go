@@ -30,6 +30,11 @@ type Channel struct {
 	// Delay is how long the oldest unfinished message has been due, wherever it is now. A message is due
 	// from its publish, or from the end of a deferred publish's delay. Retries do not reset it.
 	Delay float64 `json:"delay_seconds,omitempty"`
+	// Overdue is true from a reading at which Delay exceeds its limit, until Delay has been within the
+	// limit for five minutes or has fallen to half of it.
+	Overdue bool   `json:"overdue,omitempty"`
+	Result  Result `json:"result,omitzero"`
+	Limits
 
 	Finished uint64 `json:"finish_count,omitempty"`
 	// Dropped counts the messages that were emptied, deleted, moved or skipped by sampling, that did
@@ -55,6 +60,8 @@ type Channel struct {
 	RequeuesSinceFinish uint64  `json:"requeues_since_finish,omitempty"`
 	TimeoutsSinceFinish uint64  `json:"timeouts_since_finish,omitempty"`
 	FailingFor          float64 `json:"failing_seconds,omitempty"`
+	// Retrying is true while those deliveries had lower attempt counts than the last finished message.
+	Retrying bool `json:"retrying,omitempty"`
 
 	// RequeuingFor is how long requeues have outnumbered finishes, and TimingOutFor how long timeouts have
 	// exceeded a tenth of them. Each returns to 0 when its share has halved or its failures have stopped.

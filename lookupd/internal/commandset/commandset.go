@@ -30,7 +30,7 @@ var (
 	Policies = fsm.CommandSetOf(fsm.UpdatePolicies(nil))
 	// LifeCycle introduced the life cycle of names.
 	LifeCycle = fsm.CommandSetOf(fsm.EnableLifeCycle())
-	// MaxIdle introduced the expiry of idle channels.
+	// MaxIdle introduced the expiry of idle channels, and the health limits of policies.
 	MaxIdle = fsm.CommandSetOf(fsm.StartIdleCheck(0, 0, nil))
 )
 

@@ -224,7 +224,7 @@ func (g gatherer) queues(topics []stats.Topic, most int) {
 			sum.inFlight += int64(c.InFlightCount)
 			sum.deferred += int64(c.DeferredCount)
 			if show(transient || wire.Ephemeral(c.Name)) {
-				g.channel(t.Name, c)
+				g.channel(t, c)
 			}
 		}
 	}
@@ -253,10 +253,12 @@ func (g gatherer) topic(t *stats.Topic) {
 	g.pause(descTopicPausedFor, t.PausedTime, t.Name)
 	g.gauge(descTopicAge, t.Progress.OldestAge, t.Name)
 	g.gauge(descTopicQueued, float64(t.Progress.Bytes), t.Name)
+	g.gauge(descTopicRefusing, boolValue(refusesPublishes(t)), t.Name)
 	g.policy(t.Policy, t.Name, "")
 }
 
-func (g gatherer) channel(topic string, c *stats.Channel) {
+func (g gatherer) channel(t *stats.Topic, c *stats.Channel) {
+	topic := t.Name
 	g.gauge(descChannelDepth, float64(c.Depth), topic, c.Name)
 	g.gauge(descChannelDisk, float64(c.BackendDepth), topic, c.Name)
 	g.gauge(descChannelInFlight, float64(c.InFlightCount), topic, c.Name)
@@ -268,7 +270,7 @@ func (g gatherer) channel(topic string, c *stats.Channel) {
 	g.gauge(descChannelClients, float64(c.ClientCount), topic, c.Name)
 	g.gauge(descChannelPaused, boolValue(c.Paused), topic, c.Name)
 	g.pause(descChannelPausedFor, c.PausedTime, topic, c.Name)
-	g.channelProgress(topic, c)
+	g.channelProgress(t, c)
 	g.policy(c.Policy, topic, c.Name)
 	for _, p := range c.E2ELatency.Percentiles {
 		quantile := strconv.FormatFloat(p["quantile"], 'g', -1, 64)

@@ -17,8 +17,9 @@ var (
 	descAuthFailing = describe("auth_failing", "1 while authentications keep failing for this reason.", "reason")
 	descCrashLoop   = describe("crash_loop", "1 after three crashes in a row, until nsqd has run for five minutes.")
 
-	descTopicAge    = describe("topic_oldest_message_age_seconds", "Age of the oldest message queued in the topic.", "topic")
-	descTopicQueued = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
+	descTopicAge      = describe("topic_oldest_message_age_seconds", "Age of the oldest message queued in the topic.", "topic")
+	descTopicQueued   = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
+	descTopicRefusing = describe("topic_refusing_publishes", "1 while a full queue that does not shrink refuses every publish to the topic.", "topic")
 
 	descChannelProblem = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
 	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
@@ -30,6 +31,8 @@ var progressGauges = []struct {
 	value func(*progress.Channel) float64
 }{
 	{channelGauge("oldest_message_age_seconds", "Time that the oldest ready message has waited."), func(p *progress.Channel) float64 { return p.OldestAge }},
+	{channelGauge("delay_seconds", "Time that the oldest unfinished message has been due, wherever it is. Retries do not reset it."), func(p *progress.Channel) float64 { return p.Delay }},
+	{channelGauge("loss_ratio", "Share of the messages that recently left the channel that a policy dead-lettered, expired or dropped."), func(p *progress.Channel) float64 { return p.Result.Loss() }},
 	{channelGauge("queued_bytes", "Size of the unfinished messages, in bytes."), func(p *progress.Channel) float64 { return float64(p.Bytes) }},
 	{channelGauge("last_finish_timestamp_seconds", "Time of the last finish, in Unix seconds; 0 if there was none since nsqd started."), func(p *progress.Channel) float64 { return float64(p.LastFinish) }},
 	{channelGauge("max_attempts", "Highest attempt count of the unfinished messages in memory and of the deliveries that failed in the last 15 seconds."), func(p *progress.Channel) float64 { return float64(p.MaxAttempts) }},
@@ -45,7 +48,7 @@ func channelGauge(name, help string) *prometheus.Desc {
 }
 
 func describeProgress(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descTopicAge, descTopicQueued, descChannelDropped} {
+	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descTopicAge, descTopicQueued, descTopicRefusing, descChannelDropped} {
 		ch <- d
 	}
 	for _, gauge := range progressGauges {
@@ -66,9 +69,27 @@ func (g gatherer) refusals(r *progress.Refusals) {
 	}
 }
 
-func (g gatherer) channelProgress(topic string, c *stats.Channel) {
-	state := progress.State{Channel: c.Progress, Depth: c.Depth, InFlight: int64(c.InFlightCount), Deferred: int64(c.DeferredCount), Consumers: int64(c.ClientCount), Paused: c.Paused}
-	state.Capped = progress.Capped(c.Policy, time.Now().Unix())
+// stateOf returns the input of the progress rules for a channel of t. now is in Unix seconds.
+func stateOf(t *stats.Topic, c *stats.Channel, now int64) *progress.State {
+	state := &progress.State{Channel: c.Progress, Depth: c.Depth, InFlight: int64(c.InFlightCount), Deferred: int64(c.DeferredCount),
+		Consumers: int64(c.ClientCount), Paused: c.Paused, TopicPaused: t.Paused}
+	state.SetPolicy(c.Policy, now)
+	return state
+}
+
+// refusesPublishes reports whether one of the topic's queues refuses every publish.
+func refusesPublishes(t *stats.Topic) bool {
+	now := time.Now().Unix()
+	for i := range t.Channels {
+		if c := &t.Channels[i]; c.Policy != nil && stateOf(t, c, now).BlocksTopic(c.Policy, now) {
+			return true
+		}
+	}
+	return progress.BlocksTopic(t.Policy, now)
+}
+
+func (g gatherer) channelProgress(t *stats.Topic, c *stats.Channel) {
+	topic, state := t.Name, stateOf(t, c, time.Now().Unix())
 	trouble, _ := state.Diagnose()
 	g.gauge(descChannelProblem, boolValue(trouble != progress.None), topic, c.Name, cmp.Or(string(trouble), "none"))
 	g.counter(descChannelDropped, c.Progress.Dropped, topic, c.Name)

@@ -50,6 +50,7 @@ type backlog struct {
 	replication queueLog
 
 	borrowed borrowed // empty in a topic
+	retries  retries  // empty in a topic
 
 	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
 	recovered recovered
@@ -346,6 +347,7 @@ func (b *backlog) doneLocked(m *Message) {
 			b.suspects = nil
 		}
 	}
+	b.retries.remove(&m.ID)
 	b.replication.finished(m.ID)
 	if m.hasUnreadCopy {
 		b.copies.finish()
@@ -497,7 +499,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.held.forget() // emptying the disk queue drops its held records too
 	b.parked.clear()
 	clear(b.known)
-	b.suspects = nil
+	b.suspects, b.retries = nil, retries{}
 	b.borrowed.repayAll()
 	b.share.clear()
 	b.releaseFinishedLocked()

@@ -44,6 +44,7 @@ func (c *Channel) dropDamagedParkedUnlocking(p parkedMessage) bool {
 	_, parked := b.parked.get(p.ticket)
 	if parked && !c.closing {
 		b.dropParkedLocked(p)
+		b.retries.remove(new(MessageID(idset.ID(p.key))))
 		b.releaseFinishedLocked()
 	}
 	return parked

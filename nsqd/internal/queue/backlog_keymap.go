@@ -39,6 +39,12 @@ func (m *keyMap) get(key uint64) int64 {
 	return 0
 }
 
+// lastKey returns the highest key. The map must not be empty.
+func (m *keyMap) lastKey() uint64 {
+	block := m.blocks[len(m.blocks)-1]
+	return block[len(block)-1].key
+}
+
 // set sets the value of the key. The value 0 removes it.
 func (m *keyMap) set(key uint64, value int64) {
 	if m.count == 0 {

@@ -134,6 +134,7 @@ func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 			b.held.attach(p.ticket, m)
 			return true
 		}
+		b.retries.remove(&id)
 		b.store.deadlines.take(id) // it stays unfinished for replication, which can restore it
 	}
 	b.held.finish(p.ticket)

@@ -38,6 +38,9 @@ type store struct {
 	headSince atomic.Int64
 	// headPublished is like headSince, but is the publish time even if the message was deferred.
 	headPublished atomic.Int64
+	// headDue is like headSince, but is the deadline of a deferred publish even if that has not passed. It is
+	// the negated publish time if the message has been delivered before.
+	headDue atomic.Int64
 }
 
 // openStore opens the store of the named topic or channel. If letGo is not nil, it is
@@ -185,7 +188,14 @@ func (s *store) next() ([]*Message, error) {
 // noteHead records the times of the chunk's first message as those of the first unread one.
 func (s *store) noteHead(p *chunk) {
 	s.headSince.Store(p.readySince())
-	s.headPublished.Store(p.published())
+	due := p.published()
+	s.headPublished.Store(due)
+	if m := p.single; m != nil && m.Attempts > 0 {
+		due = -due
+	} else if m != nil {
+		due = max(due, m.notBefore)
+	}
+	s.headDue.Store(due)
 }
 
 // reread returns the messages at records that next has returned, with nil for each damaged one.

@@ -97,10 +97,13 @@ func (c *Channel) flush() error {
 }
 
 // deferralDeadlineLocked returns the message's deferral deadline in Unix nanoseconds, or 0 if it is not
-// deferred.
+// deferred. A deferred publish keeps its past deadline until it is delivered, because its delay counts from then.
 func (c *Channel) deferralDeadlineLocked(m *Message) int64 {
 	if now := c.env.clock(); m.consumer == nil && m.due > now {
 		return time.Now().UnixNano() + m.due - now
+	}
+	if m.wasScheduled() {
+		return m.notBefore
 	}
 	return 0
 }

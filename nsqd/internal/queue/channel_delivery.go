@@ -244,6 +244,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 	}
 	now, before := c.env.clock(), c.finished
 	meter, limited := c.meterAtLocked(now, 0), c.backlog.limitsAttemptsLocked()
+	var attempts uint16
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)
 		if err != nil {
@@ -257,14 +258,14 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		c.endFlightLocked(m)
 		c.backlog.doneLocked(m)
 		co.finished++
-		co.lastFinish = now
+		co.lastFinish, attempts = now, m.Attempts
 		c.finished++
 		if c.latency != nil {
 			c.latency.add(wall - m.Timestamp)
 		}
 		c.backlog.recycleLocked(m)
 	}
-	meter.Finished(time.Duration(now), int(c.finished-before))
+	meter.Finished(time.Duration(now), int(c.finished-before), attempts)
 	c.backlog.releaseFinishedLocked()
 	c.compactLaterLocked()
 }
@@ -280,6 +281,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	}
 	now := c.env.clock()
 	c.meterAtLocked(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
+	c.backlog.retries.failed(m)
 	c.countRequeueLocked(m, now)
 	c.endFlightLocked(m)
 	m.detachBody()

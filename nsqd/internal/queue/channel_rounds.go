@@ -72,6 +72,9 @@ func (c *Channel) readBatchUnlocking() (ready []*Message, read int, err error) {
 	wall := time.Now().UnixNano()
 	ready = messages[:0]
 	for _, m := range c.backlog.holdLocked(messages) {
+		if m.Attempts > 0 {
+			c.backlog.retries.add(m, 0)
+		}
 		if m.notBefore > wall {
 			c.deferUntilLocked(m, c.env.clock()+m.notBefore-wall)
 		} else {
@@ -107,7 +110,7 @@ func (c *Channel) spillUnlocking() {
 			b.memory.push(p)
 			continue
 		}
-		if m != nil && m.notBefore != 0 { // expired, or cancelled by HurryMessages
+		if m != nil && m.notBefore != 0 && !m.wasScheduled() { // expired, or cancelled by HurryMessages
 			b.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}

@@ -67,6 +67,11 @@ func (m *Message) detachBody() {
 // an unread copy on disk, or it is borrowed.
 func (m *Message) stored() bool { return m.ticket != 0 || m.hasUnreadCopy || m.borrowed }
 
+// wasScheduled reports whether the message is a deferred publish that is due, and has not been delivered.
+func (m *Message) wasScheduled() bool {
+	return m.Attempts == 0 && m.notBefore != 0 && m.notBefore <= time.Now().UnixNano()
+}
+
 // forChannel returns a copy of a topic's message without the state of the topic's backlog.
 func (m *Message) forChannel() *Message {
 	return &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: m.Attempts, notBefore: m.notBefore}

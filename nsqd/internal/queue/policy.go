@@ -197,6 +197,14 @@ func (e *enforcer) countLocked(counter *policy.Counter, n int, action string) {
 	counter.Add(n, now)
 }
 
+// countRemovedLocked is countLocked for messages that leave the queue, and so belong to a channel's result.
+func (e *enforcer) countRemovedLocked(counter *policy.Counter, n int, action string) {
+	e.countLocked(counter, n, action)
+	if c := e.channel; c != nil {
+		c.meterAtLocked(c.env.clock(), 0).Removed(n)
+	}
+}
+
 // maxWarnings bounds the warnings that wait to be logged.
 const maxWarnings = 8
 

@@ -139,6 +139,6 @@ func (e *enforcer) refuseBatchLocked(size queueSize) error {
 // does not count as full, because consuming it would not help. unit is "messages" or "batches".
 func (e *enforcer) refuseOversizedLocked(size queueSize, cause, unit string) error {
 	e.countLocked(&e.counts.Rejected, int(size.messages), "rejects a publish, because "+cause)
-	e.counts.Oversized.Add(int(size.messages), time.Now().Unix())
+	e.counts.Oversized.Add(int(size.messages), e.counts.Rejected.Last)
 	return fmt.Errorf("%w: %s of policy %s on %s; publish smaller %s or raise the limit", ErrExceedsLimit, cause, e.policy.Selector, e.describe(), unit)
 }

@@ -112,7 +112,7 @@ func (e *enforcer) reconsiderLocked(messages []*Message) {
 }
 
 func (e *enforcer) discardExpiredLocked(messages ...*Message) {
-	e.countLocked(&e.counts.Expired, len(messages), "discards expired messages")
+	e.countRemovedLocked(&e.counts.Expired, len(messages), "discards expired messages")
 	e.discardLocked(messages...)
 }
 
@@ -199,8 +199,8 @@ func (e *enforcer) countMovedLocked(p policy.Policy) func([]*Message) {
 				exhausted++
 			}
 		}
-		e.countLocked(&e.counts.DeadLettered, exhausted, "moves messages to "+p.DeadLetterTopic+" after their last attempt")
-		e.countLocked(&e.counts.Expired, len(moved)-exhausted, "moves expired messages to "+p.DeadLetterTopic)
+		e.countRemovedLocked(&e.counts.DeadLettered, exhausted, "moves messages to "+p.DeadLetterTopic+" after their last attempt")
+		e.countRemovedLocked(&e.counts.Expired, len(moved)-exhausted, "moves expired messages to "+p.DeadLetterTopic)
 		e.counts.ExpiredMoved += uint64(len(moved) - exhausted)
 	}
 }

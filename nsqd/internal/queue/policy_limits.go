@@ -162,6 +162,7 @@ func (e *enforcer) refuseLocked(a arrival, after queueSize) error {
 	if a.counted {
 		e.refused = a.size
 		e.countLocked(&e.counts.Rejected, int(a.size.messages), "rejects publishes, because the queue is full")
+		e.counts.LastFull = e.counts.Rejected.Last
 	}
 	return e.fullErrorLocked(after)
 }
@@ -245,7 +246,7 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 			break
 		}
 		n -= len(dropped)
-		e.countLocked(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
+		e.countRemovedLocked(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
 		e.discardLocked(dropped...)
 	}
 	e.armForOverflowLocked(0)

@@ -90,5 +90,6 @@ func (e *enforcer) dropOnArrivalLocked(m *Message) {
 	e.replication.flush()
 	if e.channel != nil {
 		e.channel.noteDroppedLocked(1)
+		e.channel.meter.Removed(1)
 	}
 }

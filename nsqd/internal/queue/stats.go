@@ -82,7 +82,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 
 // stats returns the channel's statistics, and merges its latency samples into topic.
 func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
-	own := newStream(c.env.opts)
+	own, inTopic := newStream(c.env.opts), c.topic.dueSince()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
@@ -111,7 +111,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 	if idle, _ := c.idleLocked(); result.Policy != nil {
 		result.Policy.IdleSeconds = int64(idle / time.Second)
 	}
-	result.Progress = c.measureLocked(wall, result.BackendDepth > 0)
+	result.Progress = c.measureLocked(wall, result.BackendDepth > 0, inTopic)
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {
 			result.UnreadyCount++

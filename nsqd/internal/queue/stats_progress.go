@@ -62,6 +62,7 @@ func (c *Channel) noteDepartureLocked(co *Consumer) {
 // noteTimeoutLocked records that the in-flight message m timed out at now.
 func (c *Channel) noteTimeoutLocked(m *Message, now int64) {
 	c.meterAtLocked(now, 0).Failed(time.Duration(now), 0, 1, m.Attempts)
+	c.backlog.retries.failed(m)
 	if m.consumer.lastFinish <= m.sent {
 		m.consumer.hungAt = now
 	}
@@ -81,11 +82,16 @@ func (co *Consumer) hung(now int64) bool {
 	return co.ready+co.inFlight > 0 && co.hungAt > co.lastFinish && now-co.hungAt < co.timeout+int64(progress.Window)
 }
 
-// measureLocked returns the channel's measurements.
-func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool) progress.Channel {
+// measureLocked returns the channel's measurements. inTopic is the result of dueSince for its topic.
+func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64) progress.Channel {
 	now := c.env.clock()
-	p := progress.Channel{Finished: c.finished, Dropped: c.dropped}
+	p := progress.Channel{Finished: c.finished, Dropped: c.dropped, Limits: progress.LimitsOf(c.env.policies.Load(), c.topic.name, c.name)}
 	p.Queue, p.MaxAttempts = c.backlog.measureLocked(wall, now, readyOnDisk)
+	empty := c.backlog.depthLocked() == 0 && c.flights.count == 0 && c.deferredSizeLocked().messages == 0
+	if e := c.backlog.enforcer.Load(); empty && !c.backlog.diskInUse && (e == nil || e.pending.len()+e.sending == 0) {
+		c.backlog.retries = retries{} // a damaged record leaves its entry behind
+	}
+	due := min(inTopic, c.backlog.dueSinceLocked(readyOnDisk))
 	for _, m := range c.deferred.heap[:min(len(c.deferred.heap), maxScanned)] {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 	}
@@ -100,8 +106,10 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool) progress.Chann
 		for m, n := l.first, 0; m != nil && n < maxScanned; m, n = m.next, n+1 {
 			p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 			p.OldestInFlight = max(p.OldestInFlight, progress.Seconds(time.Duration(now-m.sent)))
+			due = min(due, c.backlog.retries.dueSince(m, m.Attempts-1))
 		}
 	}
+	p.Delay = progress.Seconds(time.Duration(wall.UnixNano() - due))
 	for _, co := range c.consumers {
 		if co.hung(now) {
 			if p.HungConsumers++; p.HungConsumers == 1 && co.describe != nil {
@@ -111,11 +119,12 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool) progress.Chann
 	}
 	if c.meter != nil {
 		m := c.meterAtLocked(now, 0)
-		if c.backlog.depthLocked() == 0 && c.flights.count == 0 && c.deferredSizeLocked().messages == 0 {
+		if empty {
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)
 		m.ReadLagging(&p)
+		m.ReadOverdue(time.Duration(now), &p)
 	}
 	return p
 }
@@ -147,6 +156,36 @@ func (b *backlog) measureLocked(wall time.Time, now int64, readyOnDisk bool) (q 
 	return q, attempts
 }
 
+// dueSince is backlog.dueSince for the messages that the topic has not passed to its channels.
+func (t *Topic) dueSince() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.backlog.dueSinceLocked(t.backlog.backendDepthLocked() > 0)
+}
+
+// dueSinceLocked returns when the oldest queued or retried message became due, in Unix nanoseconds. The
+// result is in the future if no message is due. For readyOnDisk, see measure.
+func (b *backlog) dueSinceLocked(readyOnDisk bool) int64 {
+	due := b.retries.oldest()
+	for i := range min(b.memory.chunks, maxScanned) {
+		if p := b.memory.at(i); p.single != nil {
+			due = min(due, b.retries.dueSince(p.single, p.single.Attempts))
+		} else {
+			due = min(due, p.published())
+		}
+	}
+	if !readyOnDisk {
+		return due
+	}
+	switch head := b.store.headDue.Load(); {
+	case head > 0:
+		return min(due, head)
+	case head < 0 && b.retries.scheduled.count == 0: // otherwise it may be a deferred publish, which retries covers
+		return min(due, -head)
+	}
+	return due
+}
+
 // readySince returns when the chunk's first message was published or its initial delay ended, in Unix
 // nanoseconds. It is the publish time while the delay lasts.
 func (p *chunk) readySince() int64 {
@@ -167,8 +206,11 @@ func (s *store) loadHeadSince() {
 		return
 	}
 	// A read error leaves the age unknown. The first consumer's read reports it.
-	s.queue.Unread()(func(frames []byte, n int) error { // the result is errHeadFound or a read error
-		s.noteHead(&chunk{count: n, frames: frames})
+	s.queue.Unread()(func(frames []byte, _ int) error { // the result is errHeadFound or a read error
+		head := new(Message)
+		head.unpack(frames)
+		head.notBefore = s.deadlines.of(head.ID)
+		s.noteHead(&chunk{count: 1, single: head})
 		return errHeadFound
 	})
 }

@@ -50,6 +50,60 @@ func TestChannelProgressFollowsItsMessages(t *testing.T) {
 	}
 }
 
+func TestDelayCountsFromTheFirstDueTime(t *testing.T) {
+	inLabs(t, func(t *testing.T, start func() *lab) {
+		l := start()
+		want := func(when string, seconds float64) {
+			t.Helper()
+			synctest.Wait()
+			if got := l.Channel("t", "c").Progress.Delay; got != seconds {
+				t.Errorf("%s: the delay is %v s, want %v s", when, got, seconds)
+			}
+		}
+		l.Consumer("t", "c", 0)
+		l.Dial(testkit.DPub("t", "20000", "m")).Want("OK")
+		time.Sleep(10 * time.Second)
+		want("before the due time", 0)
+		time.Sleep(15 * time.Second)
+		want("queued", 5)
+		l.Shutdown()
+		l = start()
+		want("after a restart", 5)
+
+		co := l.Consumer("t", "c", 1)
+		m := co.Message()
+		time.Sleep(time.Second)
+		want("in flight", 6)
+		co.Send(fmt.Sprintf("REQ %s 10000\n", m.ID))
+		time.Sleep(4 * time.Second)
+		want("deferred by a requeue", 10)
+		m = co.Message()
+		want("in flight again", 16)
+		co.Fin(m)
+		want("finished", 0)
+
+		if err := l.FindTopic("t").SetPaused(true); err != nil {
+			t.Fatal(err)
+		}
+		l.Publish("t", "m")
+		time.Sleep(3 * time.Second)
+		want("in the topic", 3)
+	})
+}
+
+func TestRetriesKeepTheOldestMessages(t *testing.T) {
+	var r retries
+	var ids idGenerator
+	message := func(n int) *Message { return &Message{ID: ids.id(uint64(n)), Timestamp: int64(n), Attempts: 1} }
+	for n := 3 * maxScanned; n > 0; n-- {
+		r.failed(message(n))
+	}
+	r.remove(&message(1).ID)
+	if oldest := r.oldest(); oldest != 2 || r.published.count != maxScanned-1 {
+		t.Errorf("got %d entries, the oldest from %d, want %d and 2", r.published.count, oldest, maxScanned-1)
+	}
+}
+
 func TestEphemeralOverflowCountsAsDropped(t *testing.T) {
 	inLab(t, func(o *options.Options) { o.MemQueueSize = 2 }, func(l *lab) {
 		l.Consumer("t", "c#ephemeral", 0)

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	checks "nsqraft/internal/admin/health"
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
@@ -151,7 +152,12 @@ func (w *workload) alarms(j *checks.Judge, upstream bool) (kinds []string) {
 		stats.Refusals, stats.Topics[0].Channels[0].Progress = nil, nil
 	}
 	node := &clusterinfo.Node{Address: "nsqd:4151", State: clusterinfo.Up, Stats: stats, StatsAt: time.Now(), DiskFreeBytes: -1}
-	for _, p := range j.Look(clusterinfo.NewView(time.Now(), nil, []*clusterinfo.Node{node})).Problems {
+	registry := &clusterinfo.Lookupd{Address: "nsqlookupd:4161", State: clusterinfo.Up, AnsweredAt: time.Now(),
+		Cluster: &clusterinfo.Cluster{NodeID: "n1", Role: "leader", Leader: "n1", Ready: true, Voters: 1,
+			Members: []*clusterinfo.Member{{ID: "n1", Role: "leader", Voter: true, Healthy: true, Ready: true}}},
+		Policies: &clusterinfo.RegistryPolicies{Set: w.env.policies.Load()}}
+	node.Lookupds, node.Topics = []string{registry.Address}, []clusterinfo.ProducerTopic{{Topic: "t"}}
+	for _, p := range j.Look(clusterinfo.NewView(time.Now(), []*clusterinfo.Lookupd{registry}, []*clusterinfo.Node{node})).Problems {
 		if p.Severity != checks.Note {
 			kinds = append(kinds, p.Kind)
 		}
@@ -185,6 +191,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 				if w.target, err = topic.Channel("c"); err != nil {
 					l.T.Fatal(err)
 				}
+				l.setPolicies(policy.Policy{Selector: policy.Selector{Topic: "t"}, DelayLimit: policy.Duration(time.Minute)})
 				w.setConsumers(2)
 				w.progressed = time.Now()
 				w.verify([]behaviour{working, faults[int(seed)%len(faults)], working, faults[r.IntN(len(faults))], working})

@@ -1,0 +1,78 @@
+package health
+
+import (
+	"slices"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/wire"
+)
+
+// findDeadLetterTopics returns the dead-letter topics of the registry's policies, and of those that nsqds have.
+func (l *evaluation) findDeadLetterTopics() map[string]bool {
+	topics := make(map[string]bool)
+	if stored := l.view.Policies(); stored != nil {
+		for _, p := range stored.Policies {
+			topics[p.DeadLetterTopic] = true
+		}
+	}
+	add := func(s *policy.Status) {
+		if s != nil && s.Applied != nil {
+			topics[s.Applied.DeadLetterTopic] = true
+		}
+	}
+	for _, t := range l.view.Topics {
+		add(t.Policy)
+		for _, c := range t.Channels {
+			add(c.Policy)
+			if slices.ContainsFunc(c.Nodes, func(on *clusterinfo.ChannelOnNode) bool {
+				return on.Stats.Progress != nil && on.Stats.Progress.DeadLetters
+			}) {
+				topics[t.Name] = true
+			}
+		}
+	}
+	return topics
+}
+
+// deadLettersWord and deadLettersWhy describe a topic or channel that holds dead letters.
+const deadLettersWord, deadLettersWhy = "dead letters", "its messages stay until they are redriven or consumed"
+
+// deadLettersOf returns the problem of a dead-letter topic with messages that no consumer is about to
+// receive. ok is false for any other topic.
+func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
+	if !l.deadLetterTopics[t.Name] || t.Paused {
+		return p, false
+	}
+	var fullest *clusterinfo.Channel // of those without a consumer
+	durable, consumed := 0, false
+	for _, c := range t.Receivers() {
+		if wire.Ephemeral(c.Name) {
+			continue
+		}
+		durable, consumed = durable+1, consumed || c.Clients > 0
+		if c.Clients == 0 && c.Depth > 0 && (fullest == nil || c.Depth > fullest.Depth) {
+			fullest = c
+		}
+	}
+	command := "redrive"
+	if !consumed {
+		p.Size = t.Depth
+		p.Age, _ = topicAges(t)
+	}
+	if fullest != nil {
+		p.Size, p.Age = p.Size+fullest.Depth, max(p.Age, fullest.Backlog().OldestAge)
+		if durable > 1 {
+			command += " " + format.Word("--from-channel="+fullest.Name)
+		}
+	}
+	if p.Size == 0 {
+		return p, false
+	}
+	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, l.ago(p.Age)
+	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(p.Size, p.Age))+"."
+	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`."
+	p.Command = l.nsqctl(command, t.Name)
+	return p, true
+}
