@@ -21,7 +21,7 @@ func TestDenialsNameTheirCause(t *testing.T) {
 	}
 	for users, commands := range map[string][]string{
 		"":                         {"status", "doctor", "topic ls"},
-		"anonymous = \"viewer\"\n": {"topic create t", "policy set t --max-depth=1 --yes", "cluster snapshot", "known cluster"},
+		"anonymous = \"viewer\"\n": {"topic create t", "policy set t --max-depth=1 --yes", "cluster snapshot", "silence cluster"},
 	} {
 		file := filepath.Join(t.TempDir(), "users.toml")
 		if err := os.WriteFile(file, []byte(users+"[users.boss]\nrole = \"admin\"\ncertificate = \"boss\"\n"), 0o600); err != nil {

@@ -244,7 +244,7 @@ groups:
         labels: {severity: down, problem: copies-left}
         annotations:
           summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
-          description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it.
+          description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.
 
       - alert: NSQDFailoverUnfinished
         expr: nsqd_copies_importing_messages > 0

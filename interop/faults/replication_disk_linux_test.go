@@ -66,7 +66,7 @@ func TestPrimaryWithADeadDiskIsReportedAndTakenOver(t *testing.T) {
 	s.consumeChannels(finishAll, a)
 	s.awaitGivenWay(a, b)
 	s.awaitAtRisk(a.HTTP)
-	s.wantNSQCtl("nsqd takeover "+a.HTTP+" --yes", 0, "2,000 messages")
+	s.wantNSQCtl("nsqd failover "+a.HTTP+" --yes", 0, "2,000 messages")
 	a.Kill()
 	s.wantExactlyOnce()
 }
@@ -81,7 +81,7 @@ func TestPrimaryStoppedWithUnrepairedQueuesIsReported(t *testing.T) {
 	s.consumeChannels(finishAll, a)
 	s.stopWithADeadDisk(a)
 	s.awaitAtRisk(a.HTTP)
-	s.wantNSQCtl("nsqd takeover "+a.HTTP+" --yes", 0, "2,000 messages")
+	s.wantNSQCtl("nsqd failover "+a.HTTP+" --yes", 0, "2,000 messages")
 	s.wantExactlyOnce()
 }
 

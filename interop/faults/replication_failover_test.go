@@ -155,8 +155,8 @@ func TestReplicationManualFailoverUsesTheNewestCopy(t *testing.T) {
 	b.start()
 	s.awaitHeld(b, a, 1000)
 	s.startRegistry()
-	if code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "nsqd", "takeover", a.HTTP, "--yes"); code != 0 {
-		t.Fatalf("nsqctl nsqd takeover exits with %d:\n%s%s", code, stdout, stderr)
+	if code, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "nsqd", "failover", a.HTTP, "--yes"); code != 0 {
+		t.Fatalf("nsqctl nsqd failover exits with %d:\n%s%s", code, stdout, stderr)
 	}
 	s.wantExactlyOnce()
 }

@@ -234,7 +234,7 @@ func TestOperatorRemovesACopy(t *testing.T) {
 		return !k.Connected && k.Messages == 2*12*perMB && k.Bytes >= 12_000_000
 	})
 	s.awaitAtRisk(a.HTTP)
-	s.wantNSQCtl("nsqd copies", 0, a.HTTP, "2,400")
+	s.wantNSQCtl("nsqd replication", 0, a.HTTP, "2,400")
 	s.wantNSQCtl("nsqd remove-copy "+a.HTTP+" --dry-run", 0, "2,400")
 	s.awaitHeld(b.broker, a, 2*12*perMB)
 	s.wantNSQCtl("nsqd remove-copy "+a.HTTP+" --yes", 0, "2,400")

@@ -31,8 +31,8 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	awaitInSync(o.T, primary)
 	primary.MustSignal(syscall.SIGSTOP)
 	o.AwaitProblem("nsqd "+replica.HTTP+" stores messages of a primary that is not working.",
-		"Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it.")
-	o.NSQCtl("nsqd takeover " + primary.HTTP + " --yes")
+		"Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.")
+	o.NSQCtl("nsqd failover " + primary.HTTP + " --yes")
 	primary.Kill()
 	primary.MustStart()
 	awaitInSync(o.T, primary)
@@ -73,7 +73,7 @@ func adviceOnFailedDisk(o *harness.Operator) {
 		o.T.Fatal(err)
 	}
 	o.AwaitProblem("nsqd "+primary.HTTP+" cannot serve its messages, because its disk has failed.",
-		"Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd takeover` with its address.")
+		"Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd failover` with its address.")
 	o.RunAdvised(primary.HTTP + " --yes")
 	o.Await("the failover is complete", func() (string, bool) {
 		_, output := o.Status()
@@ -111,8 +111,8 @@ func startCrampedReplica(t *testing.T, lookupds ...string) crampedReplica {
 func (r crampedReplica) blockFailover(t *testing.T, lookupds ...string) {
 	t.Helper()
 	r.disk.Resize("48m")
-	if code, _, stderr := harness.NSQCtl(t, lookupds, "nsqd", "takeover", r.primary.HTTP, "--yes"); code != 4 || !strings.Contains(stderr, "lacks the disk space for") {
-		t.Fatalf("nsqctl nsqd takeover exited with %d, want 4 and the lack of disk space:\n%s", code, stderr)
+	if code, _, stderr := harness.NSQCtl(t, lookupds, "nsqd", "failover", r.primary.HTTP, "--yes"); code != 4 || !strings.Contains(stderr, "lacks the disk space for") {
+		t.Fatalf("nsqctl nsqd failover exited with %d, want 4 and the lack of disk space:\n%s", code, stderr)
 	}
 }
 

@@ -154,8 +154,8 @@ func adviceOnReplication(o *harness.Operator) {
 	primary.Publish("later", "x")
 	primary.CreateChannel("later", "c")
 	primary.MustStop()
-	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages.")
-	o.NSQCtl("nsqd takeover " + primary.HTTP + " --yes")
+	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and its messages have not failed over yet.", "Start it again. If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages.")
+	o.NSQCtl("nsqd failover " + primary.HTTP + " --yes")
 	o.Connect(harness.Consumer(o.T, "later", finish), replica)
 	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and nsqd "+replica.HTTP+" has taken over its messages.", "No action is needed. If the primary returns, it delivers only the messages that the replica never received.")
 	primary.MustStart()
@@ -168,7 +168,7 @@ func adviceOnReplication(o *harness.Operator) {
 	primary.Kill()
 	replica.Kill()
 	o.AwaitProblem("nsqd "+primary.HTTP+" is down, and so is its replica, nsqd "+replica.HTTP+".",
-		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
+		"Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.")
 	replica.MustStart()
 	harness.AwaitPing(o.T, replica.Process, replica.HTTP)
 	// The replica was down, so it cannot know whether the primary continued alone.
@@ -185,7 +185,7 @@ func adviceOnReplication(o *harness.Operator) {
 	primary.MustStop() // after a crash, the replica would fail over automatically
 	primary.Restart("--copies=1", "--data-path="+o.T.TempDir())
 	o.AwaitProblem("The messages of the previous nsqd at "+primary.HTTP+" are not being delivered. Copies of "+replicatedMessages(o.T, replica, primary)+" are stored on nsqd "+replica.HTTP+".",
-		"To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`.")
+		"To deliver them, run `nsqctl nsqd failover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl silence`.")
 	o.RunAdvised(primary.HTTP + " --yes")
 	o.Connect(harness.Consumer(o.T, "left", finish), replica)
 	o.AwaitHealthy()
@@ -235,7 +235,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	time.Sleep(5 * time.Second) // nsqadmin must observe that no message is finished
 	inMemory.Kill()
 	inMemory.MustStart()
-	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`.")
+	o.AwaitProblem("nsqd "+inMemory.HTTP+" restarted and lost messages.", "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`.")
 	o.Await("nsqctl reports the loss without having observed it", func() (string, bool) {
 		code, output := o.Status()
 		return output, code == 1 && strings.HasPrefix(output, "Degraded: nsqd "+inMemory.HTTP+" restarted and lost messages\n")
@@ -272,7 +272,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	d.MustSignal(syscall.SIGCONT)
 	o.AwaitHealthy()
 
-	const gone = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+	const gone = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	d.Kill()
 	o.AwaitProblem("nsqd "+d.HTTP+" is down and holds undelivered messages.", gone)
 	d.MustStart()
@@ -297,7 +297,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	unreached := "nsqd 127.0.0.77:" + harness.PortOf(d.HTTP)
 	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
 	d.Kill()
-	o.AwaitProblem(unreached+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`.")
+	o.AwaitProblem(unreached+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.")
 	d.MustStart()
 	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
 	o.Restart(d.Process, "--broadcast-address=127.0.0.1")

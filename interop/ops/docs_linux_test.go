@@ -91,7 +91,7 @@ func TestDocsOnPolicies(t *testing.T) {
 	r.follow(quickStart)
 
 	r.run("seq 1 20 | nsqctl pub orders.dead")
-	if out := r.run("nsqctl peek orders.dead --waiting -n 20 -o json"); strings.Count(out, `"body"`) != 20 {
+	if out := r.run("nsqctl peek orders.dead --queued -n 20 -o json"); strings.Count(out, `"body"`) != 20 {
 		t.Errorf("peek printed the following, want 20 messages:\n%s", out)
 	}
 	r.follow(redrive)

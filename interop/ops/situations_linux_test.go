@@ -270,7 +270,7 @@ func oneKilled(s *situation) {
 	d := s.served(3)[0]
 	d.Kill()
 	s.expect(d.HTTP+" disconnected unexpectedly", "degraded nsqd-gone")
-	s.nsqctl("known nsqd " + d.HTTP + " --for=0")
+	s.nsqctl("silence nsqd " + d.HTTP + " --for=0")
 	s.expect("")
 }
 
@@ -303,16 +303,16 @@ func drainLeavesDeferred(s *situation) {
 	harness.MustSend(s.t, "PUT", d.HTTP, "/config/drain", "true")
 	d.WantExit(0)
 	s.expect("1 message (as last reported)", "down nsqd-gone")
-	s.nsqctl("known nsqd " + d.HTTP)
+	s.nsqctl("silence nsqd " + d.HTTP)
 	s.expect("")
 
 	d.MustStart()
 	harness.AwaitPing(s.t, d.Process, d.HTTP)
-	list := "nsqctl known --lookupd-http-address=" + s.lookupd.HTTP
+	list := "nsqctl silence --lookupd-http-address=" + s.lookupd.HTTP
 	if out := s.run(list); !strings.Contains(out, "nsqd "+d.HTTP) {
 		s.t.Errorf("the silence of a resolved problem is not listed:\n%s", out)
 	}
-	s.nsqctl("known nsqd " + d.HTTP + " --withdraw")
+	s.nsqctl("silence delete nsqd " + d.HTTP)
 	if out := s.run(list); strings.Contains(out, d.HTTP) {
 		s.t.Errorf("the withdrawn silence is still listed:\n%s", out)
 	}
@@ -543,7 +543,7 @@ func batchConsumer(s *situation) {
 	<-batch.StopChan
 	s.preload(d, 2000)
 	s.expect("If they run on a schedule", "degraded no-consumer")
-	s.nsqctl("known orders / c --for=0 --max-messages=5000")
+	s.nsqctl("silence orders / c --for=0 --max-messages=5000")
 	s.expect("")
 	s.preload(d, 4000) // a run was missed
 	s.expect("6,000 messages queued", "degraded no-consumer")

@@ -24,11 +24,11 @@ func TestAlertsMatchProblemTexts(t *testing.T) {
 	situations := string(text)
 	const (
 		silenceAlert   = "silence this alert in Alertmanager."
-		silenceProblem = "silence this problem in nsqadmin or with `nsqctl known`."
+		silenceProblem = "silence this problem in nsqadmin or with `nsqctl silence`."
 	)
 	for name, a := range alerts(t) {
-		if strings.Contains(a.Annotations["description"], "nsqctl known") {
-			t.Errorf("%s advises nsqctl known, which cannot resolve an alert", name)
+		if strings.Contains(a.Annotations["description"], "nsqctl silence") {
+			t.Errorf("%s advises nsqctl silence, which cannot resolve an alert", name)
 		}
 		advice := strings.Replace(a.Annotations["description"], silenceAlert, silenceProblem, 1)
 		if strings.HasPrefix(advice, "The label reason") { // the advice depends on the reason

@@ -241,7 +241,7 @@ func (l *evaluation) undeliveredReplicas() {
 				l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: k.Owner, Size: int64(k.Messages), Since: k.Heard,
 					What: fmt.Sprintf("The replicated messages of nsqd %s are not being delivered.", k.Owner),
 					Why:  fmt.Sprintf("nsqd %s stores %s and does not fail over automatically: %s.", n.Address, format.Count(k.Messages, "message"), k.Problem),
-					Do:   startOrTakeOver, Command: l.nsqctl("nsqd takeover", k.Owner)})
+					Do:   startOrTakeOver, Command: l.nsqctl("nsqd failover", k.Owner)})
 			} else if l.unclaimed(&k, n) {
 				keepers[k.Owner] = append(keepers[k.Owner], n.Address)
 				messages[k.Owner] += int64(k.Messages)
@@ -253,10 +253,10 @@ func (l *evaluation) undeliveredReplicas() {
 		if messages[owner] > 0 {
 			copies += " of " + format.Count(messages[owner], "message")
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner], Command: l.nsqctl("nsqd takeover", owner),
+		l.add(Problem{Kind: "copies-left", Severity: Degraded, NSQD: owner, Size: messages[owner], Command: l.nsqctl("nsqd failover", owner),
 			What: fmt.Sprintf("The messages of the previous nsqd at %s are not being delivered.", owner),
 			Why:  fmt.Sprintf("%s are stored on nsqd %s. It is unknown whether the new nsqd at that address also has these messages.", copies, format.List(slices.Compact(keepers[owner]))),
-			Do:   "To deliver them, run `nsqctl nsqd takeover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl known`."})
+			Do:   "To deliver them, run `nsqctl nsqd failover` with that address. If the new nsqd uses the --data-path of the previous one, that delivers them twice; in that case, silence this problem instead, in nsqadmin or with `nsqctl silence`."})
 	}
 }
 
@@ -402,14 +402,14 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down, and so is its replica, nsqd %s.", n.Address, keeper)
 		p.Why = "No other nsqd has all of its messages."
-		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+		p.Do = "Start the primary again. If its disk is lost, start the replica, which then delivers the messages. If both are permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	case keeper != "":
 		l.awaitingFailover(&p, n, keeper)
 	case known && left > 0:
 		p.Severity = Down
 		p.What = fmt.Sprintf("nsqd %s is down and holds undelivered messages.", n.Address)
 		p.Why = format.Count(left, "message") + " (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost."
-		p.Do = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+		p.Do = "Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	default:
 		p.Severity = Degraded
 		p.What = fmt.Sprintf("nsqd %s disconnected unexpectedly.", n.Address)
@@ -417,7 +417,7 @@ func (l *evaluation) gone(n *clusterinfo.Node) {
 		if known {
 			p.Why = "It held no messages at its last response, but may have accepted some since."
 		}
-		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl known`."
+		p.Do = "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`."
 	}
 	l.add(p)
 }

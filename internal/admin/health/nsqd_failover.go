@@ -15,7 +15,7 @@ import (
 // The checks in this file rely on what the holders of copies report. The registry's records only add to
 // that, because they may be missing, late, or show an intent instead of a result.
 
-const startOrTakeOver = "Start it again. If it is permanently lost, run `nsqctl nsqd takeover` with its address to make the replica deliver its messages."
+const startOrTakeOver = "Start it again. If it is permanently lost, run `nsqctl nsqd failover` with its address to make the replica deliver its messages."
 
 // A heldCopy is a copy as its responding holder reports it.
 type heldCopy struct {
@@ -66,7 +66,7 @@ func (l *evaluation) takingOver(f cluster.Copy) bool {
 func (l *evaluation) unfinishedFailovers() {
 	const kind = "failover-unfinished"
 	problem := func(primary, holder string) Problem {
-		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: l.nsqctl("nsqd copies"),
+		return Problem{Kind: kind, Severity: Degraded, NSQD: primary, Command: l.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("nsqd %s has not finished a failover.", holder),
 			Do:   "Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically."}
 	}
@@ -109,10 +109,10 @@ func (l *evaluation) orphanedCopies() {
 		if n != nil && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
 			continue
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Down, NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd takeover", c.Owner),
+		l.add(Problem{Kind: "copies-left", Severity: Down, NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
 			Why:  fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s", c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
-			Do:   "Start or repair the primary. If it is permanently lost, run `nsqctl nsqd takeover` with its address; `nsqctl nsqd copies` lists it."})
+			Do:   "Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
 	}
 }
 
@@ -160,10 +160,10 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 	if n.DiskFailure() == "" {
 		return
 	}
-	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: l.nsqctl("nsqd copies"),
+	p := Problem{Kind: "disk-failed", Severity: Down, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("nsqd %s cannot serve its messages, because its disk has failed.", n.Address),
 		Why:  sentence(strings.TrimSuffix(n.DiskFailure(), ".")),
-		Do:   "Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd takeover` with its address."}
+		Do:   "Repair its disk, or replace the nsqd. Keep the disk until a failover is complete. If no failover begins, run `nsqctl nsqd failover` with its address."}
 	copies := l.disconnectedCopies()
 	i := slices.IndexFunc(copies, func(c heldCopy) bool { return n.Is(c.ID, c.Owner) })
 	switch f, failedOver := l.failoverWhileRegistered(n); {
@@ -180,7 +180,7 @@ func (l *evaluation) diskFailure(n *clusterinfo.Node) {
 		}
 	case i >= 0:
 		c := copies[i]
-		p.Size, p.Command = int64(c.Messages), l.nsqctl("nsqd takeover", n.Address)
+		p.Size, p.Command = int64(c.Messages), l.nsqctl("nsqd failover", n.Address)
 		p.Why += fmt.Sprintf("nsqd %s has a copy of %s. %s", c.holder.Address, format.Count(c.Messages, "message"), l.outlook(&c.Kept))
 	default:
 		p.Why += "No responding nsqd has a copy that awaits a failover."

@@ -68,7 +68,7 @@ func (l *evaluation) losses() {
 			l.add(Problem{Kind: "messages-lost", Severity: Degraded, NSQD: n.Address, Since: gone.at, Size: gone.messages,
 				What: fmt.Sprintf("nsqd %s restarted and lost messages.", n.Address),
 				Why:  format.Count(gone.messages, "message") + " " + format.Verb(gone.messages, "is", "are") + " missing. Messages that are only in memory are lost when nsqd is killed.",
-				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl known`."})
+				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 		}
 	}
 	l.judge.counters, l.judge.lost = accounts, lost

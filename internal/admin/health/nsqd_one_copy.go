@@ -41,7 +41,7 @@ func (l *evaluation) singleCopies() {
 			p.Why += "It runs with --copies=1, and still has messages from before the failover."
 		} else {
 			p.Why += "It has not replicated them yet."
-			p.Do, p.Command = "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd.", l.nsqctl("nsqd copies")
+			p.Do, p.Command = "Keep the primary's disk until this nsqd has a replica in sync. If it has no replica, start another nsqd.", l.nsqctl("nsqd replication")
 		}
 		l.add(p)
 	}
@@ -93,7 +93,7 @@ func (l *evaluation) unreplicatingReplica(n *clusterinfo.Node) {
 		return
 	}
 	if r := l.view.Responding(own.KeeperID, own.Keeper); r != nil && r.Measures() && r.Replication() == nil {
-		l.add(Problem{Kind: "replica-not-replicated", Severity: Note, NSQD: n.Address, Command: l.nsqctl("nsqd copies"),
+		l.add(Problem{Kind: "replica-not-replicated", Severity: Note, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
 			What: fmt.Sprintf("The replica of nsqd %s runs with --copies=1.", n.Address),
 			Why:  fmt.Sprintf("After a failover or hand-over to nsqd %s, the messages have one copy.", r.Address),
 			Do:   "To keep two copies after a failover, restart the replica with --copies=2."})

@@ -86,7 +86,7 @@ func (l *evaluation) missingMessages(n *clusterinfo.Node) {
 	if len(own.MissingOn) > 0 {
 		holders = "nsqd " + format.List(own.MissingOn)
 	}
-	l.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: l.nsqctl("nsqd copies"),
+	l.add(Problem{Kind: "messages-missing", Severity: Degraded, NSQD: n.Address, Size: own.Missing, Command: l.nsqctl("nsqd replication"),
 		What: fmt.Sprintf("Messages of nsqd %s are missing from its queues.", n.Address),
 		Why:  fmt.Sprintf("Only %s may still have %s, counted per channel.", holders, format.Count(own.Missing, "message")),
 		Do:   "Start the unreachable nsqds, and keep their disks. The primary then restores the messages from them."})
@@ -113,7 +113,7 @@ func (l *evaluation) clones() {
 func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bool {
 	f := latestCopy(n.Address, l.cluster.Taken)
 	p.What = fmt.Sprintf("nsqd %s is down, and nsqd %s has taken over its messages.", n.Address, heir)
-	p.Command = l.nsqctl("nsqd copies")
+	p.Command = l.nsqctl("nsqd replication")
 	counts := ""
 	if f.Imported {
 		counts = " The replica took over " + format.Count(f.Messages, "message") + "."
@@ -143,7 +143,7 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 	f := latestCopy(n.Address, l.cluster.Kept)
 	p.Severity = Down
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
-	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd takeover", n.Address)
+	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd failover", n.Address)
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
 	k := keptBy(l.view.Node(keeper), n.Address)
 	if !known && k != nil {

@@ -37,7 +37,7 @@ func (l *evaluation) untrustedReplication(n *clusterinfo.Node) {
 		return
 	}
 	if untrusted := n.Stats.UntrustedLookupds; len(untrusted) >= max(1, len(n.Lookupds)) {
-		l.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("nsqd copies"),
+		l.add(Problem{Kind: "replication-untrusted", Severity: Degraded, NSQD: n.Address, Command: l.nsqctl("nsqd replication"),
 			What: "nsqd " + n.Address + " does not use the registry for message replication.",
 			Why:  "It has access control, but " + untrusted[0].Reason + ". It chooses no new replica, and does not fail over automatically.",
 			Do:   capitalize(cluster.TrustAdvice) + "."})

@@ -45,7 +45,7 @@ func (l *evaluation) defaultCommand(p *Problem) string {
 	case p.Kind == reloadFailed, p.Kind == restartRequired:
 		return l.nsqctl("doctor")
 	case p.Kind == "no-copies":
-		return l.nsqctl("nsqd copies")
+		return l.nsqctl("nsqd replication")
 	case p.Kind == "nsqd-gone", p.Subject() == "nsqds":
 		return l.nsqctl("nsqd ls")
 	case p.NSQD != "" && l.view.Node(p.NSQD) != nil && !l.view.Node(p.NSQD).Stale():

@@ -215,7 +215,7 @@ func (l *evaluation) noConsumer(p *Problem, s *survey) string {
 	case s.leftFor < restartGrace:
 		p.Severity, p.Do = Note, "Its last consumer has just disconnected. No action is needed if it is restarting."
 	default:
-		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, silence this problem with a limit, such as `nsqctl known --max-age`."
+		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, silence this problem with a limit, such as `nsqctl silence --max-age`."
 	}
 	return "no consumer"
 }
@@ -251,7 +251,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
 		p.Why = fmt.Sprintf("a message has been delivered %d times; %s", d.MaxAttempts, d.failures("requeued", 0, d.RequeueRate))
 		p.Do = "Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic."
-		p.Command = l.nsqctl("peek --waiting --channel="+format.Word(c.Name), c.Topic)
+		p.Command = l.nsqctl("peek --queued --channel="+format.Word(c.Name), c.Topic)
 	case progress.Growing:
 		word, p.What = "growing", "Channel "+name+" has a growing backlog."
 		p.Why = fmt.Sprintf("%s, growing by %.*f per second; %s", queued(p.Size, 0), decimals(d.Growth), d.Growth, d.delay())

@@ -161,8 +161,8 @@ func (r *Replica) leavingSince() time.Time {
 }
 
 var (
-	errNoRecord = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or the registry was rebuilt. If the primary is permanently lost, run nsqctl nsqd takeover with its address")
-	errRetired  = errors.New("the primary runs with --copies=1 and has not merged this copy. To deliver its messages, run nsqctl nsqd takeover with the primary's address")
+	errNoRecord = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or the registry was rebuilt. If the primary is permanently lost, run nsqctl nsqd failover with its address")
+	errRetired  = errors.New("the primary runs with --copies=1 and has not merged this copy. To deliver its messages, run nsqctl nsqd failover with the primary's address")
 )
 
 // decide returns the action for the copy of a disconnected primary. With wait, the error explains

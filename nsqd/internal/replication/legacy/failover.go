@@ -31,8 +31,8 @@ const (
 )
 
 var (
-	errNoAssignment = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or may have only just sent it. If the primary is permanently lost, run nsqctl nsqd takeover with its address")
-	errRegistered   = errors.New("an nsqd is still registered at the primary's address. If the primary is down, the registration expires within a minute; if a different nsqd uses that address, run nsqctl nsqd takeover with it")
+	errNoAssignment = errors.New("this replica's nsqlookupds have no record of the copy: its primary may belong to another cluster, or may have only just sent it. If the primary is permanently lost, run nsqctl nsqd failover with its address")
+	errRegistered   = errors.New("an nsqd is still registered at the primary's address. If the primary is down, the registration expires within a minute; if a different nsqd uses that address, run nsqctl nsqd failover with it")
 )
 
 // A verdict is what a Replica does with the copy of a disconnected primary.
