@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs the results of "make package" and "make install" on hosts with systemd and without a
 # checkout, and starts three members and an nsqd as docs/install.md describes. It then runs the
-# procedures of docs/operate.md and docs/migrate.md. The hosts are Debian containers, created with
-# debootstrap. test-files.sh has the checks that need no host.
+# procedures of docs/upgrades.md, docs/operate.md and docs/migrate.md. The hosts are Debian containers,
+# created with debootstrap. test-files.sh has the checks that need no host.
 # Exit status: 0 if all checks pass, 1 if one fails, 77 without a Docker Engine or debootstrap.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -203,9 +203,11 @@ elsewhere() { on lookup4 'curl -sf http://127.0.0.1:4151/ping && test -e /srv/qu
 eventually 10 "nsqd uses another data directory" elsewhere
 on lookup4 'systemctl disable --now nsqd' 2>/dev/null
 
-for section in "Rolling restart" Upgrade "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore"; do
+for section in "Rolling restart" Upgrade Downgrade; do follow docs/upgrades.md "$section"; done
+for section in "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore" "Back up or move an nsqd"; do
     follow docs/operate.md "$section"
 done
+eventually 10 "nsqd has its message after the restore of its data directory" holds
 for host in lookup2 lookup3; do on "$host" 'systemctl kill --signal=KILL nsqlookupd; systemctl stop nsqlookupd; rm -rf /var/lib/nsqlookupd/*'; done
 leaderless() { [[ $(on lookup1 'nsqctl cluster status || true') == "No leader"* ]]; }
 eventually 20 "the quorum is lost" leaderless
@@ -218,7 +220,7 @@ done
 on lookup1 'nsqctl topic empty greetings --yes' >/dev/null 2>&1
 while read -r command; do
     on lookup1 "$command" >"$work/log" 2>&1 || die "$command: $(cat "$work/log")"
-done < <(grep -oh '`nsqctl [^`]*`' docs/install.md docs/operate.md docs/migrate.md | tr -d '`' | sort -u)
+done < <(grep -oh '`nsqctl [^`]*`' docs/install.md docs/upgrades.md docs/operate.md docs/migrate.md | tr -d '`' | sort -u)
 restore="nsqctl cluster restore /root/registry.backup --yes"
 [[ $(on lookup1 "$restore 2>&1 || true") == *--other-cluster* ]] || die "restoring a backup from before the recovery does not ask for --other-cluster"
 on lookup1 "$restore --other-cluster" >/dev/null 2>&1 || die "the backup from before the recovery is not restored"
@@ -264,9 +266,9 @@ on lookup3 'dpkg -r nsqraft' >/dev/null 2>&1
 on lookup3 'grep -q node-id=n3 /etc/default/nsqlookupd && test -e /var/lib/nsqlookupd/identity.json' || die "removing the package deletes configuration or data"
 on lookup3 "$(block docs/install.md 1) && $(block docs/install.md 4)" >/dev/null 2>&1
 on lookup1 'nsqctl cluster wait --members=3' >/dev/null || die "the member does not rejoin after a reinstallation"
-for page in docs/operate.md docs/migrate.md; do
+for page in docs/upgrades.md docs/operate.md docs/migrate.md; do
     while IFS= read -r section; do
-        [[ $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
+        [[ $section == "Version notes" || $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
     done < <(sed -n 's/^## //p' "$page")
 done
 say "all checks passed"

@@ -89,7 +89,7 @@ var tools = map[string]string{
 	"nsqctl": `/usr/local/bin/nsqctl "$@" && echo "$*" >> "$SITE/` + commandLog + `"`,
 }
 
-// newSite starts an unsecured cluster of three members, three nsqds with replication, and nsqadmin.
+// newSite installs three members, three nsqds with replication, and nsqadmin, but starts none.
 func newSite(t *testing.T) *site {
 	s := &site{t: t, dir: t.TempDir(), machines: make(map[string]*machine)}
 	hosts := "127.0.0.1 localhost\n"
@@ -114,15 +114,25 @@ func newSite(t *testing.T) *site {
 		m.appendTo("/etc/default/nsqlookupd", own.Replace(s.read("../deploy/systemd/nsqlookupd.default")))
 		m.appendTo("/etc/default/nsqd", own.Replace(s.read("../deploy/systemd/nsqd.default"))+"NSQD_COPIES=2\n")
 		m.appendTo("/etc/default/nsqd", fmt.Sprintf("NSQD_FAILURE_DOMAIN=host%d\n", n)) // the hosts share a kernel
+	}
+	s.machines["admin"].appendTo("/etc/default/nsqadmin", s.read("../deploy/systemd/nsqadmin.default"))
+	return s
+}
+
+// startUnauthenticated starts all daemons with the packaged settings.
+func (s *site) startUnauthenticated() {
+	for n := 1; n <= 3; n++ {
+		m := s.machines[fmt.Sprint("lookup", n)]
 		m.run("systemctl start nsqlookupd")
 		m.run("systemctl start nsqd")
 	}
-	admin := s.machines["admin"]
-	admin.appendTo("/etc/default/nsqadmin", s.read("../deploy/systemd/nsqadmin.default"))
-	admin.run("systemctl start nsqadmin")
+	s.machines["admin"].run("systemctl start nsqadmin")
 	s.machines["lookup1"].run("nsqctl cluster wait --members=3")
+	s.awaitNSQDs()
+}
+
+func (s *site) awaitNSQDs() {
 	s.machines["lookup1"].await("nsqctl nsqd ls", `(?s)queue1\S+ +\S+ +up.*queue2\S+ +\S+ +up.*queue3\S+ +\S+ +up`)
-	return s
 }
 
 func (s *site) addMachine(number int, names []string) {
@@ -206,7 +216,7 @@ func (m *machine) enter(script string) []string {
 func (m *machine) try(command string) (string, error) {
 	switch words := strings.Fields(command); words[0] {
 	case "systemctl":
-		return "", m.systemctl(words[1], words[2])
+		return "", m.systemctl(strings.Join(words[1:len(words)-1], " "), words[len(words)-1])
 	case "export":
 		m.exports = append(m.exports, command)
 		return "", nil
@@ -245,7 +255,7 @@ func (m *machine) await(command, pattern string) {
 func (m *machine) systemctl(verb, name string) error {
 	service := cmp.Or(m.services[name], &host.Process{Name: name + " on " + m.holder.Name, Bin: "nsenter", Log: m.root + "/" + name + ".log"})
 	m.services[name] = service
-	if verb != "start" && service.Started() {
+	if verb != "start" && verb != "enable --now" && service.Started() {
 		service.Signal(syscall.SIGTERM) // fails if it has exited by itself, as after a drain
 		if code, err := service.Wait(limit); err != nil || code != 0 {
 			return fmt.Errorf("stop %s: exit code %d, %v", service.Name, code, err)

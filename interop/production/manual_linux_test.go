@@ -21,18 +21,20 @@ var numbered = regexp.MustCompile(`\b(lookup|queue)N\b`)
 func (s *site) blocks(page, heading string) (found []block) {
 	s.t.Helper()
 	var inSection, inBlock bool
+	var indent string // of the current block
 	for line := range strings.Lines(s.read("../docs/" + page)) {
-		line = strings.TrimSpace(line)
-		target, fence := strings.CutPrefix(line, "```")
+		line = strings.TrimSuffix(line, "\n")
+		target, fence := strings.CutPrefix(strings.TrimSpace(line), "```")
 		switch {
 		case fence:
+			indent, _, _ = strings.Cut(line, "`")
 			if inBlock = !inBlock; inBlock && inSection {
 				found = append(found, block{target: target})
 			}
 		case !inBlock && strings.HasPrefix(line, "#"):
 			inSection = strings.TrimLeft(line, "# ") == heading
 		case inBlock && inSection:
-			found[len(found)-1].lines = append(found[len(found)-1].lines, line)
+			found[len(found)-1].lines = append(found[len(found)-1].lines, strings.TrimPrefix(line, indent))
 		}
 	}
 	if len(found) == 0 {
@@ -89,16 +91,10 @@ func (s *site) runBlock(b block) {
 	}
 }
 
-// enableTLS follows docs/tls.md up to the step that changes the clients.
-func (s *site) enableTLS() {
-	for _, heading := range []string{"1. Issue certificates", "2. Install the files", "3. Enable TLS on the members", "4. Enable TLS on the nsqds", "5. Switch the clients to TLS"} {
-		s.follow("tls.md", heading)
-	}
-}
-
-// requireTLS follows the steps that reject plaintext clients.
-func (s *site) requireTLS() {
-	for _, heading := range []string{"6. Require TLS and roles on the members", "7. Require TLS and roles on the nsqds"} {
-		s.follow("tls.md", heading)
+// followAll follows several sections of a page.
+func (s *site) followAll(page string, headings ...string) {
+	s.t.Helper()
+	for _, heading := range headings {
+		s.follow(page, heading)
 	}
 }

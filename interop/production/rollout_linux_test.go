@@ -14,6 +14,7 @@ import (
 // all by following the manual. No publish or lookup may fail, and no message may be lost.
 func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 	isolated(t, func(s *site) {
+		s.startUnauthenticated()
 		admin, first := s.machines["admin"], s.machines["lookup1"]
 		// The channel archive has no consumer until the end, so every nsqd has a backlog.
 		l := &ledger{received: map[string]map[string]int{"billing": {}, "archive": {}}}
@@ -50,13 +51,10 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 			s.t.Errorf("a drain from another host returned %v, want an error that names --allow-config-from-cidr:\n%s", err, out)
 		}
 
-		s.enableTLS()
+		s.followAll("tls.md", "Issue certificates", "Install the files", "1. Enable TLS on the members", "2. Enable TLS on the nsqds", "nsqadmin")
 		redeploy(s.clientTLS("tls/ca.pem", "tls/app"), 3)
-		s.requireTLS()
-		report, _ = admin.try("nsqctl doctor") // fails because of the channel without a consumer
-		if regexp.MustCompile(`(warn|fail) +access`).MatchString(report) || strings.Count(report, "all ports authenticate") != 6 {
-			s.t.Errorf("on the secured cluster, doctor does not report that all six daemons authenticate:\n%s", report)
-		}
+		s.followAll("tls.md", "4. Require TLS and roles on the members", "5. Require TLS and roles on the nsqds")
+		allPortsAuthenticate(s)
 
 		term := func() string {
 			return admin.run(`curl -sf --cacert /etc/nsq/ca.pem https://lookup1.example.com:4161/cluster | grep -oE '"term":[0-9]+' | head -1`)
@@ -74,6 +72,7 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 				s.t.Errorf("%s accepts a certificate from the old CA: %s", url, out)
 			}
 		}
+		prometheusTargets(s)
 		if after := term(); after != before || !strings.Contains(after, "term") {
 			s.t.Errorf("the rotation caused an election: %s, then %s", before, after)
 		}
@@ -95,11 +94,11 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 	})
 }
 
-// followWithReload follows a step of docs/tls.md that changes files, and waits until every daemon
+// followWithReload follows a step of docs/certificates.md that changes files, and waits until every daemon
 // has reloaded them without a signal.
 func (s *site) followWithReload(heading string) {
 	const reloaded = "reloaded the certificates"
-	s.follow("tls.md", heading)
+	s.follow("certificates.md", heading)
 	// A daemon may have reloaded between two files. A further change orders the log after all of them.
 	before := make(map[string]int)
 	for _, names := range machineNames {

@@ -1,6 +1,7 @@
 package production
 
 import (
+	"crypto/tls"
 	"fmt"
 	"regexp"
 	"slices"
@@ -13,19 +14,20 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// TestSecuredCluster runs the tools, probes and runbooks on a cluster that was secured by following
-// the manual. Each part leaves a complete cluster for the next, until revokedDaemons.
+// TestSecuredCluster runs the tools, probes and runbooks on a cluster that the manual secured from
+// its first start. Each part leaves a complete cluster for the next, until revokedDaemons.
 func TestSecuredCluster(t *testing.T) {
 	isolated(t, func(s *site) {
 		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd failover
 			s.machines[fmt.Sprint("queue", n)].appendTo("/etc/default/nsqd", "NSQD_TAKEOVER_AFTER=0\n")
 		}
-		s.enableTLS()
-		s.requireTLS()
-		s.follow("tls.md", "8. Check the result")
+		s.followAll("tls.md", "Issue certificates", "Install the files", "Secure a new cluster", "nsqadmin")
+		s.awaitNSQDs()
+		s.machines["admin"].await("curl -s http://127.0.0.1:4171/livez", "(?i)^ok")
+		s.follow("tls.md", "Check the result")
 		for _, part := range []func(*site){
-			probes, nsqctlCommands, queuedMessages, policies, silences, importRegistry, nsqadminActions, failover, roles, revocation,
-			runbooks, addWaitingMember, checkCoverage, revokedDaemons,
+			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, silences, importRegistry, nsqadminActions, failover,
+			roles, renewal, revocation, runbooks, addWaitingMember, checkCoverage, revokedDaemons,
 		} {
 			part(s)
 		}
@@ -42,6 +44,13 @@ func (m *machine) expect(succeed bool, all []expectation) {
 		if out, err := m.try(e.command); (err == nil) != succeed || !regexp.MustCompile(e.output).MatchString(out) {
 			m.t.Errorf("%s# %s: %v; want success %t and output %q, got:\n%s", m.holder.Name, e.command, err, succeed, e.output, out)
 		}
+	}
+}
+
+func allPortsAuthenticate(s *site) {
+	report, _ := s.machines["admin"].try("nsqctl doctor") // also fails for a channel without a consumer
+	if regexp.MustCompile(`(warn|fail) +access`).MatchString(report) || strings.Count(report, "all ports authenticate") != 6 {
+		s.t.Errorf("on the secured cluster, doctor does not report that all six daemons authenticate:\n%s", report)
 	}
 }
 
@@ -236,6 +245,18 @@ func roles(s *site) {
 	}
 }
 
+// renewal checks that an nsqd presents its renewed certificate without a restart.
+func renewal(s *site) {
+	s.followWithReload("Renew a certificate")
+	renewed := s.clientTLS("tls/ca.pem", "tls/queue1").Certificates[0].Leaf
+	conn, err := tls.Dial("tcp", "queue1.example.com:4152", s.clientTLS("tls/ca.pem", "tls/app"))
+	must(s.t, err)
+	defer conn.Close()
+	if presented := conn.ConnectionState().PeerCertificates[0]; !presented.Equal(renewed) {
+		s.t.Errorf("queue1 presents the certificate %x, want %x", presented.SerialNumber, renewed.SerialNumber)
+	}
+}
+
 // revocation checks that a connected consumer is disconnected, and cannot return.
 func revocation(s *site) {
 	config := (&client{tls: s.clientTLS("tls/ca.pem", "tls/app")}).config()
@@ -245,7 +266,7 @@ func revocation(s *site) {
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { return nil }))
 	defer consumer.Stop()
 	must(s.t, consumer.ConnectToNSQD("queue1.example.com:4150"))
-	s.followWithReload("Revocation")
+	s.followWithReload("Revoke a certificate")
 	s.machines["admin"].await("cat $SITE/queue1/nsqd.log", `closing a TLS connection.*the certificate of app was revoked`)
 	for deadline := time.Now().Add(limit); consumer.Stats().Connections > 0; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -262,13 +283,15 @@ func revocation(s *site) {
 }
 
 func runbooks(s *site) {
-	for n := 1; n <= 3; n++ { // a member's certificate also has the permissions of an admin
-		s.machines[fmt.Sprint("lookup", n)].run(fmt.Sprintf("export NSQ_TLS_ROOT_CA_FILE=/etc/nsq/ca.pem NSQ_TLS_CERT=/etc/nsq/lookup%d.pem NSQ_TLS_KEY=/etc/nsq/lookup%[1]d.key", n))
-	}
 	s.prepareMember(4)
-	for _, heading := range []string{"Rolling restart", "Upgrade", "Replace a member", "Add or remove a member", "Backup and restore"} {
-		s.follow("operate.md", heading)
-	}
+	s.followAll("upgrades.md", "Rolling restart", "Upgrade")
+	s.followAll("operate.md", "Replace a member", "Add or remove a member", "Backup and restore")
+	admin := s.machines["admin"]
+	admin.run("nsqctl channel create parcels send")
+	admin.run("nsqctl pub parcels -m archived --nsqd-http-address=queue1.example.com:4151")
+	s.follow("operate.md", "Back up or move an nsqd")
+	admin.await("nsqctl peek parcels --channel=send --queued", "archived")
+	admin.await("nsqctl nsqd replication", `(?m)^queue1\S+ .* in sync`)
 	s.machines["lookup2"].services["nsqlookupd"].Kill()
 	s.machines["lookup3"].services["nsqlookupd"].Kill()
 	s.machines["lookup1"].await("nsqctl cluster status", "lost its quorum|[Nn]o leader")
@@ -321,15 +344,14 @@ func revokedDaemons(s *site) {
 // prepareMember gives the host lookupN the certificate and settings of a secured member, and
 // installs the new roles on the other members.
 func (s *site) prepareMember(n int) {
-	steps := slices.Concat(s.blocks("tls.md", "1. Issue certificates"), s.blocks("tls.md", "2. Install the files"))
+	steps := slices.Concat(s.blocks("tls.md", "Issue certificates"), s.blocks("tls.md", "Install the files"))
 	for _, b := range steps {
 		b.lines = slices.DeleteFunc(slices.Clone(b.lines), func(line string) bool { return !strings.Contains(line, "lookupN") })
 		if len(b.lines) > 0 {
 			s.runBlock(b.on(n))
 		}
 	}
-	s.runBlock(s.blocks("tls.md", "3. Enable TLS on the members")[0].on(n))
-	s.runBlock(s.blocks("tls.md", "6. Require TLS and roles on the members")[0].on(n))
+	s.runBlock(s.blocks("tls.md", "Secure a new cluster")[0].on(n))
 	for other := 1; other < n; other++ {
 		s.runBlock(block{lines: []string{"admin# scp tls/users.toml lookupN:", "lookupN# install -o nsq -m 400 -t /etc/nsq users.toml"}}.on(other))
 	}
