@@ -110,14 +110,22 @@ func isShortage(err error) bool {
 	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// testable returns the names of the failures that a test write can disprove: those that were caused by a
-// shortage, or by a device that failed or became read-only.
-func (h *health) testable() (names []string) {
+// isDeviceFailure reports whether err means that the device has failed or become read-only.
+func isDeviceFailure(err error) bool {
+	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
+}
+
+// testable returns the names of the failures that a test write can disprove.
+func (h *health) testable() []string {
+	return h.matching(func(err error) bool { return isShortage(err) || isDeviceFailure(err) })
+}
+
+// matching returns the names of the selected failures. It omits nsqd.dat, which metadataFile.run retries itself.
+func (h *health) matching(selected func(error) bool) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, err := range h.failures {
-		device := errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
-		if (isShortage(err) || device) && name != metadataName { // metadataFile.run retries nsqd.dat itself
+		if selected(err) && name != metadataName {
 			names = append(names, name)
 		}
 	}

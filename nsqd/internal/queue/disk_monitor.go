@@ -65,6 +65,7 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 					continue
 				}
 				d.reclaimSpace()
+				d.testDevice()
 				if d.reserve != nil && d.reserve.acceptsAgain() {
 					d.health.succeeded(reserveName)
 				}
@@ -78,13 +79,24 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 	}
 }
 
+// testDevice clears the failures of the device if one block can be written, as it may on a nearly full disk.
+func (d *diskMonitor) testDevice() {
+	names := d.health.matching(isDeviceFailure)
+	if len(names) == 0 || probe(d.opts.DataPath, blockSize) != nil {
+		return
+	}
+	for _, name := range names {
+		d.health.succeeded(name)
+	}
+}
+
 // testWrite writes a probe file without using the disk reserve.
 func (d *diskMonitor) testWrite() error {
 	if !d.reserve.claim(probeSize, rewriteMargin) {
 		return ErrReserved
 	}
 	defer d.reserve.release(probeSize)
-	return probe(d.opts.DataPath)
+	return probe(d.opts.DataPath, probeSize)
 }
 
 // exhausted reports whether the last measurement found less than probeSize bytes free.
@@ -184,12 +196,12 @@ func (d *diskMonitor) noteMoveReserve(err error) {
 const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"
 
 // probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
-func probe(dir string) error {
+func probe(dir string, size int) error {
 	f, err := datadir.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
 	if err != nil {
 		return err
 	}
 	defer datadir.Remove(f.Name())
-	_, err = f.Write(make([]byte, probeSize))
+	_, err = f.Write(make([]byte, size))
 	return errors.Join(err, f.Sync(), f.Close())
 }

@@ -12,7 +12,7 @@ import (
 // redrive needs the space that the pending dead letters retain in their channels, and these need the space that
 // the redrive would free. A pending dead letter is still in its source, so returning it there needs no write.
 
-// returnPending queues the selected dead letters again that wait in their channels for disk space, and adds
+// returnPending queues the selected dead letters again that wait in their channels, and adds
 // their number to the result's reason. They have no time yet, so the filter's time range is ignored.
 func (r *remover) returnPending() {
 	returned := 0
@@ -26,18 +26,18 @@ func (r *remover) returnPending() {
 		}
 	}
 	if returned > 0 {
-		r.result.Blocked += fmt.Sprintf("; dead letters that were waiting for disk space and were returned to their channels: %d; repeat the redrive after their delivery", returned)
+		r.result.Blocked += fmt.Sprintf("; dead letters that could not be moved and were returned to their channels: %d; repeat the redrive after their delivery", returned)
 	}
 }
 
-// returnPendingUnlocking queues the selected pending dead letters for another delivery if a full disk keeps them
-// from the given topic, and returns their number.
+// returnPendingUnlocking queues the selected pending dead letters for another delivery if a full disk or a size
+// limit keeps them from the given topic, and returns their number.
 func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	for e.running {
 		e.runEnded.Wait()
 	}
 	p, emptied := e.policy, e.emptied
-	if !e.diskFull || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
+	if !e.diskFull && !e.targetFull || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
 		return 0
 	}
 	var pending []*Message

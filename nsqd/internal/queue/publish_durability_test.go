@@ -104,7 +104,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 func TestProbeIsInTheWorkingDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	if err := probe(""); err != nil {
+	if err := probe("", probeSize); err != nil {
 		t.Error(err)
 	}
 }

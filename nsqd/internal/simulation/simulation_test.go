@@ -23,14 +23,29 @@ var (
 	printLogs = flag.Bool("logs", false, "print the daemons' logs among the operations of a failed run")
 )
 
-func TestSimulation(t *testing.T) {
-	first, count := *firstSeed, *seeds
+// regressions are the seeds that have found a fault which no scripted test covers. The sample includes them.
+var regressions = []int{
+	2654, // a redrive on a full disk and the size limit of the dead-letter topic block each other
+	2855, // an I/O error keeps an nsqd with a nearly full disk unhealthy
+}
+
+func selectedSeeds() (all []int) {
 	if *onlySeed >= 0 {
-		first, count = *onlySeed, 1
+		return []int{*onlySeed}
 	}
+	for i := range *seeds {
+		all = append(all, *firstSeed+i)
+	}
+	if *firstSeed == 0 && *seeds == sample {
+		all = append(all, regressions...)
+	}
+	return all
+}
+
+func TestSimulation(t *testing.T) {
 	var total tally
 	occurrences := make(map[string]int)
-	for seed := first; seed < first+count; seed++ {
+	for _, seed := range selectedSeeds() {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			var w *world
 			var err error
