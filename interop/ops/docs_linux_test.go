@@ -104,6 +104,42 @@ func TestDocsOnPolicies(t *testing.T) {
 	}
 }
 
+// TestDocsOnMonitoring runs the nsqctl commands of docs/watch.md on the tutorial's cluster.
+func TestDocsOnMonitoring(t *testing.T) {
+	r := newSandbox(t)
+	r.env = "PATH=$PWD/bin:$PATH"
+	page := blocks(t, "docs/watch.md")
+	status, limits, silences := page[0], page[1], slices.Concat(page[4:]...)
+	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
+	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
+	wantOutput := func(command string, want ...string) string {
+		out := r.run(command)
+		for _, text := range want {
+			if !strings.Contains(out, text) {
+				t.Errorf("%s printed the following, want %q:\n%s", command, text, out)
+			}
+		}
+		return out
+	}
+
+	r.run("nsqctl channel create orders archive && nsqctl channel create orders nightly")
+	wantOutput(status[0], "1 topic, 2 channels")
+	for _, command := range slices.Concat(limits, silences) {
+		command = strings.ReplaceAll(command, "queue1.example.com", "127.0.0.1")
+		if out, err := r.try(command); err != nil {
+			t.Errorf("%s: %v\n%s", command, err, out)
+		}
+	}
+	wantOutput("nsqctl policy ls", "--delay-limit=6h", "--loss-limit=50")
+	if out := wantOutput("nsqctl silence ls", "kernel update", "nightly"); strings.Contains(out, "consumer upgrade") {
+		t.Errorf("the deleted silence is still listed:\n%s", out)
+	}
+	r.press("q")
+	if status, err := dev.Wait(docsLimit); err != nil || status != 0 {
+		t.Errorf("nsqctl dev exited with %d, %v; want 0", status, err)
+	}
+}
+
 // TestDocsOnGoClients compiles the Go programs of docs/clients.md and runs them on the tutorial's
 // cluster.
 func TestDocsOnGoClients(t *testing.T) {
@@ -212,7 +248,7 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	}
 	wantResponse("http://10.0.0.5:4171/api/topics", `"greetings"`)
 
-	watched := regexp.MustCompile(`[\w.]+:\d+`).FindAllString(strings.Join(blocks(t, "docs/watch.md")[0], "\n"), -1)
+	watched := regexp.MustCompile(`[\w.]+:\d+`).FindAllString(strings.Join(blocks(t, "docs/watch.md")[2], "\n"), -1)
 	for _, target := range watched {
 		if out := r.run("./ssh admin curl -s http://" + target + "/metrics"); !strings.Contains(out, "_build_info{") {
 			t.Errorf("%s returned no build_info metric: %s", target, out)

@@ -21,12 +21,13 @@ type scrapeJob struct {
 	} `yaml:"static_configs"`
 }
 
-// prometheusTargets requests the metrics of each target in docs/tls.md with the settings of its job.
+// prometheusTargets requests the metrics of each target in docs/watch.md with the settings of its job.
 func prometheusTargets(s *site) {
 	var config struct {
-		Jobs []scrapeJob `yaml:"scrape_configs"`
+		Rules []string    `yaml:"rule_files"`
+		Jobs  []scrapeJob `yaml:"scrape_configs"`
 	}
-	decoder := yaml.NewDecoder(strings.NewReader(strings.Join(s.blocks("tls.md", "Prometheus")[0].lines, "\n")))
+	decoder := yaml.NewDecoder(strings.NewReader(strings.Join(s.blocks("watch.md", "Secured cluster")[0].lines, "\n")))
 	decoder.KnownFields(true)
 	must(s.t, decoder.Decode(&config))
 	var scrapes []expectation
@@ -39,7 +40,7 @@ func prometheusTargets(s *site) {
 		}
 	}
 	if len(scrapes) != 6 {
-		s.t.Errorf("docs/tls.md has %d Prometheus targets, want the six daemons", len(scrapes))
+		s.t.Errorf("docs/watch.md has %d Prometheus targets, want the six daemons", len(scrapes))
 	}
 	s.machines["admin"].expect(true, scrapes)
 }
