@@ -86,7 +86,7 @@ func (p *daemonPorts) inferLookupd() {
 func (d *doctor) addAccess(p *daemonPorts) {
 	subject := p.program + " " + p.address
 	if p.err != nil {
-		d.warn("access", subject, "check its flags against docs/tls.md", "cannot tell which ports are unauthenticated: %v", p.err)
+		d.warn("access", subject, "check its flags against docs/operations/tls-and-access-control.md", "cannot tell which ports are unauthenticated: %v", p.err)
 		return
 	}
 	var gaps []accessGap
@@ -126,7 +126,7 @@ type accessGap struct{ problem, fix string }
 
 // gapOf returns the gap in the protection of a port of program, or the zero value.
 func gapOf(program string, p access.Port) accessGap {
-	const manual = " (see docs/tls.md)"
+	const manual = " (see docs/operations/tls-and-access-control.md)"
 	open := p.Authentication == access.Unauthenticated
 	switch {
 	case p.Name == "raft" && open && p.TLS == access.TLSOptional:

@@ -1,4 +1,4 @@
-# The values of the chart. docs/kubernetes.md is the guide. Unknown keys are errors.
+# The values of the chart. docs/getting-started/kubernetes.md is the guide. Unknown keys are errors.
 # A key that also exists in the upstream NSQ chart has the same meaning here.
 
 # The prefix of all object names. It defaults to the release name. A release name that has a dot,

@@ -1,4 +1,4 @@
-# A cluster of three nsqlookupds, with nsqds and nsqadmin. See docs/kubernetes.md.
+# A cluster of three nsqlookupds, with nsqds and nsqadmin. See docs/getting-started/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: nsq

@@ -1,4 +1,4 @@
-# Every client that can reach nsqadmin has full access. See docs/nsqadmin.md for users and roles.
+# Every client that can reach nsqadmin has full access. See docs/reference/nsqadmin.md for users and roles.
 apiVersion: v1
 kind: Service
 metadata:

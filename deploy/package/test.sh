@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the results of "make package" and "make install" on hosts with systemd and without a
-# checkout, and starts three members and an nsqd as docs/install.md describes. It then runs the
-# procedures of docs/upgrades.md, docs/operate.md and docs/migrate.md. The hosts are Debian containers,
+# checkout, and starts three members and an nsqd as docs/getting-started/installation.md describes. It then runs the
+# procedures of docs/operations/upgrades.md, docs/operations/cluster-operations.md and docs/getting-started/migration.md. The hosts are Debian containers,
 # created with debootstrap. test-files.sh has the checks that need no host.
 # Exit status: 0 if all checks pass, 1 if one fails, 77 without a Docker Engine or debootstrap.
 set -euo pipefail
@@ -109,17 +109,17 @@ follow() {
 
 lists() { [[ $(on "$1" "curl -sf 'http://127.0.0.1:4161/lookup?topic=$2'") == *'"broadcast_address":"queue1.example.com"'* ]]; }
 publish() { [[ $(on queue1 "curl -sf -d '$2' 'http://127.0.0.1:4151/pub?topic=$1'") == OK ]] || die "nsqd rejects the message $2"; }
-# cluster METHOD configures and starts the installed daemons as docs/install.md describes.
+# cluster METHOD configures and starts the installed daemons as docs/getting-started/installation.md describes.
 cluster() {
     local i host daemon
     for i in 1 2 3; do
-        block docs/install.md 3 | sed "s/--node-id=n1 --broadcast-address=lookup1/--node-id=n$i --broadcast-address=lookup$i/" |
+        block docs/getting-started/installation.md 3 | sed "s/--node-id=n1 --broadcast-address=lookup1/--node-id=n$i --broadcast-address=lookup$i/" |
             docker exec -i "$run-lookup$i" tee /etc/default/nsqlookupd >/dev/null
     done
     for host in lookup1 lookup2 lookup3 queue1; do
         daemon=nsqlookupd
         [[ $host != queue1 ]] || daemon=nsqd
-        on "$host" "$(block docs/install.md 4 | sed "s/nsqlookupd/$daemon/")" 2>/dev/null
+        on "$host" "$(block docs/getting-started/installation.md 4 | sed "s/nsqlookupd/$daemon/")" 2>/dev/null
     done
     on lookup1 'nsqctl cluster wait --members=3' >/dev/null || die "$1: the cluster is not healthy"
     publish greetings hello
@@ -132,19 +132,19 @@ git clone --quiet . "$work/clone"
 begin "${four[@]}"
 for host in "${four[@]}"; do
     tar -C "$work/installed" -c . | docker exec -i "$run-$host" tar -C / --no-same-owner -x
-    on "$host" "$(block docs/install.md 2 | tail -n +2)"
+    on "$host" "$(block docs/getting-started/installation.md 2 | tail -n +2)"
 done
 cluster "clone"
 
 begin "${four[@]}"
 on lookup1 'rmdir /usr/local/share/man && mkdir /opt/man && ln -s /opt/man /usr/local/share/man'
-for host in "${four[@]}"; do on "$host" "cp /dist/*.tar.gz . && $(block docs/install.md 2)"; done
+for host in "${four[@]}"; do on "$host" "cp /dist/*.tar.gz . && $(block docs/getting-started/installation.md 2)"; done
 on lookup1 'test -e /opt/man/man1/nsqd.1' || die "extracting the archive replaces a symbolic link to a directory"
 cluster "archive"
 
 begin "${hosts[@]}"
 on lookup2 'groupadd --system nsq' # the package must accept an existing group
-for host in "${hosts[@]}"; do on "$host" "cp /dist/*.deb . && $(block docs/install.md 1)" >/dev/null; done
+for host in "${hosts[@]}"; do on "$host" "cp /dist/*.deb . && $(block docs/getting-started/installation.md 1)" >/dev/null; done
 [[ $(on lookup1 'systemctl is-enabled nsqlookupd || true') == disabled ]] || die "the package enables nsqlookupd before it is configured"
 cluster "package"
 
@@ -197,21 +197,21 @@ eventually 10 "an invalid configuration is logged and causes no restart" refused
 on lookup4 'sed -i "s/ --node-id=5000//" /etc/default/nsqd && systemctl restart nsqd'
 eventually 10 "nsqd runs after the configuration is fixed" on_disk
 on lookup4 'install -d -o nsq /srv/queue && mkdir /etc/systemd/system/nsqd.service.d && sed -i "s|--sync-every=1|& --data-path=/srv/queue|" /etc/default/nsqd'
-block docs/install.md 5 | docker exec -i "$run-lookup4" tee /etc/systemd/system/nsqd.service.d/override.conf >/dev/null
+block docs/getting-started/installation.md 5 | docker exec -i "$run-lookup4" tee /etc/systemd/system/nsqd.service.d/override.conf >/dev/null
 on lookup4 'systemctl daemon-reload && systemctl restart nsqd'
 elsewhere() { on lookup4 'curl -sf http://127.0.0.1:4151/ping && test -e /srv/queue/nsqd.dat' >/dev/null; }
 eventually 10 "nsqd uses another data directory" elsewhere
 on lookup4 'systemctl disable --now nsqd' 2>/dev/null
 
-for section in "Rolling restart" Upgrade Downgrade; do follow docs/upgrades.md "$section"; done
+for section in "Rolling restart" Upgrade Downgrade; do follow docs/operations/upgrades.md "$section"; done
 for section in "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore" "Back up or move an nsqd"; do
-    follow docs/operate.md "$section"
+    follow docs/operations/cluster-operations.md "$section"
 done
 eventually 10 "nsqd has its message after the restore of its data directory" holds
 for host in lookup2 lookup3; do on "$host" 'systemctl kill --signal=KILL nsqlookupd; systemctl stop nsqlookupd; rm -rf /var/lib/nsqlookupd/*'; done
 leaderless() { [[ $(on lookup1 'nsqctl cluster status || true') == "No leader"* ]]; }
 eventually 20 "the quorum is lost" leaderless
-follow docs/operate.md "Disaster recovery"
+follow docs/operations/cluster-operations.md "Disaster recovery"
 for i in 1 2 3; do
     eventually 60 "lookup$i finds the nsqd" lists "lookup$i" greetings
     [[ $(on "lookup$i" "curl -sf http://127.0.0.1:4161/topics") == *'"by-hand"'* ]] || die "lookup$i has lost the manually created topic"
@@ -220,7 +220,7 @@ done
 on lookup1 'nsqctl topic empty greetings --yes' >/dev/null 2>&1
 while read -r command; do
     on lookup1 "$command" >"$work/log" 2>&1 || die "$command: $(cat "$work/log")"
-done < <(grep -oh '`nsqctl [^`]*`' docs/install.md docs/upgrades.md docs/operate.md docs/migrate.md | tr -d '`' | sort -u)
+done < <(grep -oh '`nsqctl [^`]*`' docs/getting-started/installation.md docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md | tr -d '`' | sort -u)
 restore="nsqctl cluster restore /root/registry.backup --yes"
 [[ $(on lookup1 "$restore 2>&1 || true") == *--other-cluster* ]] || die "restoring a backup from before the recovery does not ask for --other-cluster"
 on lookup1 "$restore --other-cluster" >/dev/null 2>&1 || die "the backup from before the recovery is not restored"
@@ -238,17 +238,17 @@ publish moved one
 unit consumer "/usr/local/bin/nsq_tail --topic=moved --channel=c --lookupd-http-address=127.0.0.1:4161 --print-topic --consumer-opt=lookupd_poll_interval,2s"
 received() { [[ $(on queue1 'journalctl --no-pager -o cat -u consumer') == *"$1"* ]]; }
 eventually 30 "upstream's consumer receives a message" received one
-follow docs/migrate.md "Prepare for a rollback"
-on queue1 "cp /dist/*.tar.gz . && $(block docs/install.md 2 | sed -n 1p)"
+follow docs/getting-started/migration.md "Prepare for a rollback"
+on queue1 "cp /dist/*.tar.gz . && $(block docs/getting-started/installation.md 2 | sed -n 1p)"
 on queue1 "sed -i 's/--sync-every=1/--sync-every=1 --lookupd-tcp-address=queue1.example.com:4160/' /etc/default/nsqd"
 docker network disconnect "$run" "$run-queue1" && docker network connect --alias queue1.example.com --alias stock1.example.com "$run" "$run-queue1"
 on queue1 "curl -sf -X POST 'http://127.0.0.1:4161/channel/create?topic=future&channel=precreated'"
-follow docs/migrate.md nsqlookupd
+follow docs/getting-started/migration.md nsqlookupd
 for i in 1 2 3; do eventually 60 "lookup$i finds upstream's nsqd" lists "lookup$i" moved; done
 [[ $(on lookup2 "curl -sf 'http://127.0.0.1:4161/channels?topic=future&consistent=true'") == *'"precreated"'* ]] || die "the migration drops a pre-created channel"
 # runs PATTERN succeeds if the version of queue1's nsqd matches the pattern.
 runs() { [[ $(on queue1 'curl -sf http://127.0.0.1:4151/info') == *'"version":"'$1'"'* ]]; }
-follow docs/migrate.md nsqd
+follow docs/getting-started/migration.md nsqd
 eventually 10 "nsqraft's nsqd runs" runs '1.3.0+raft*'
 [[ $(on queue1 'systemctl show -P User nsqd') == nsq ]] || die "upstream's unit overrides the packaged unit"
 publish moved two
@@ -256,7 +256,7 @@ eventually 150 "the same consumer receives a message from nsqraft's nsqd" receiv
 publish future first
 precreated() { [[ $(on queue1 "curl -sf 'http://127.0.0.1:4151/stats?format=json&topic=future'") == *'"channel_name":"precreated","depth":1,'* ]]; }
 eventually 10 "a channel that existed only in upstream's nsqlookupd receives the first message" precreated
-follow docs/migrate.md Rollback
+follow docs/getting-started/migration.md Rollback
 eventually 10 "upstream's nsqd runs again" runs 1.3.0
 publish moved three
 eventually 150 "the consumer receives a message after the rollback" received three
@@ -264,9 +264,9 @@ eventually 150 "the consumer receives a message after the rollback" received thr
 on lookup3 'dpkg -r nsqraft' >/dev/null 2>&1
 [[ $(on lookup3 'systemctl is-active nsqlookupd || true') == inactive ]] || die "nsqlookupd still runs after the package is removed"
 on lookup3 'grep -q node-id=n3 /etc/default/nsqlookupd && test -e /var/lib/nsqlookupd/identity.json' || die "removing the package deletes configuration or data"
-on lookup3 "$(block docs/install.md 1) && $(block docs/install.md 4)" >/dev/null 2>&1
+on lookup3 "$(block docs/getting-started/installation.md 1) && $(block docs/getting-started/installation.md 4)" >/dev/null 2>&1
 on lookup1 'nsqctl cluster wait --members=3' >/dev/null || die "the member does not rejoin after a reinstallation"
-for page in docs/upgrades.md docs/operate.md docs/migrate.md; do
+for page in docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md; do
     while IFS= read -r section; do
         [[ $section == "Version notes" || $followed == *"$page: $section"$'\n'* ]] || die "no test runs $page: $section"
     done < <(sed -n 's/^## //p' "$page")

@@ -1,4 +1,4 @@
-# Prometheus alerts for nsqlookupd and nsqd. See docs/watch.md for the setup.
+# Prometheus alerts for nsqlookupd and nsqd. See docs/operations/monitoring.md for the setup.
 #
 # The alerts report the same problems as `nsqctl status` and nsqadmin, with the same thresholds.
 # The label "severity" is down (a function is unavailable, or messages are unreachable),

@@ -5,7 +5,7 @@
 //	make bench                                  all groups: 15 to 20 minutes on two cores
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
-//	go run -C interop ./bench -publish          copy the last results into docs/figures.md
+//	go run -C interop ./bench -publish          copy the last results into docs/reference/benchmarks.md
 //
 // Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
 // with status 1 only if a measurement could not be taken.

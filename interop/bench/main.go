@@ -55,7 +55,7 @@ func parseFlags() *options {
 	o := new(options)
 	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run (default: all)")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
-	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/figures.md and exit")
+	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and exit")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
 	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")

@@ -13,7 +13,7 @@ import (
 )
 
 // pagePath is the manual's benchmark page, relative to the interop module.
-const pagePath = "../docs/figures.md"
+const pagePath = "../docs/reference/benchmarks.md"
 
 // generated matches a generated block of the page. Its opening comment lists the groups whose rows
 // form the table, or holds the word "machine".

@@ -48,13 +48,13 @@ func TestReference(t *testing.T) {
 			}
 		})
 	}
-	t.Run("http.md", func(t *testing.T) {
+	t.Run("http-api.md", func(t *testing.T) {
 		documented := documentedRoutes(t)
 		released := strings.Split(strings.TrimSpace(fileText(t, "testdata/surface/routes.txt")), "\n")
 		served := s.routes(t, slices.Concat(documented, released, sharedPaths(t)))
 		slices.Sort(served)
 		if diff := cmp.Diff(documented, slices.Compact(served)); diff != "" {
-			t.Errorf("update the tables of %s/http.md\n-documented +served:\n%s", referenceDir, diff)
+			t.Errorf("update the tables of %s/http-api.md\n-documented +served:\n%s", referenceDir, diff)
 		}
 	})
 }
@@ -68,12 +68,12 @@ func fileText(t *testing.T, path string) string {
 	return string(text)
 }
 
-// documentedRoutes returns the routes in the first column of the tables of http.md,
+// documentedRoutes returns the routes in the first column of the tables of http-api.md,
 // sorted, each as "program METHOD path".
 func documentedRoutes(t *testing.T) (routes []string) {
 	route := regexp.MustCompile("`([A-Z]+ /[^`]*)`")
 	app := ""
-	for line := range strings.Lines(fileText(t, filepath.Join(referenceDir, "http.md"))) {
+	for line := range strings.Lines(fileText(t, filepath.Join(referenceDir, "http-api.md"))) {
 		if heading, ok := strings.CutPrefix(line, "## "); ok {
 			app = strings.TrimSpace(heading)
 		}
@@ -127,7 +127,7 @@ func flagReference(t *testing.T) string {
 	var page strings.Builder
 	page.WriteString("# Flag reference\n\n" +
 		"For the daemons, each flag is followed by its configuration file key and its environment variable.\n" +
-		"See [Configuration](../configuration.md) for precedence, and the [command reference](commands.md) for nsqctl and nsqdrill.\n")
+		"See [Configuration](configuration.md) for precedence, and the [command reference](commands.md) for nsqctl and nsqdrill.\n")
 	for _, app := range harness.Programs {
 		help := helpText(t, app)
 		entries := entry.FindAllStringSubmatch(help, -1)
@@ -145,7 +145,7 @@ func flagReference(t *testing.T) string {
 
 func commandReference(t *testing.T) string {
 	return "# Command reference\n\n" +
-		"The help of every [nsqctl](../nsqctl.md) and [nsqdrill](../nsqdrill.md) command.\n" +
+		"The help of every [nsqctl](nsqctl.md) and [nsqdrill](../operations/fault-injection.md) command.\n" +
 		"Flags that a subcommand inherits are listed once, under the parent command.\n" +
 		commandSections(t, "nsqctl") + commandSections(t, "nsqdrill")
 }
@@ -200,7 +200,7 @@ func (s *daemonSet) metricReference(t *testing.T) string {
 	page.WriteString("# Metrics reference\n\n" +
 		"Each daemon serves these Prometheus metrics at `/metrics`, with the standard `go_*` and `process_*` metrics.\n" +
 		"A metric of an optional feature, such as TLS, is absent while that feature is disabled.\n" +
-		"The labels `le` and `quantile` are not listed. See [Monitoring](../watch.md) for alerts and the dashboard.\n")
+		"The labels `le` and `quantile` are not listed. See [Monitoring](../operations/monitoring.md) for alerts and the dashboard.\n")
 	for _, app := range harness.Daemons {
 		fmt.Fprintf(&page, "\n## %s\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n", app)
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
@@ -286,7 +286,7 @@ func TestManualLinks(t *testing.T) {
 	prose := func(path string) string { return fenced.ReplaceAllString(fileText(t, path), "") }
 	readme := prose("../README.md")
 
-	for _, pattern := range []string{"../*.md", "../*/DESIGN.md", "../docs/*.md", referenceDir + "/*.md"} {
+	for _, pattern := range []string{"../*.md", "../*/DESIGN.md", "../docs/*/*.md"} {
 		pages, err := filepath.Glob(pattern)
 		if err != nil || len(pages) == 0 {
 			t.Fatalf("no pages match %s: %v", pattern, err)

@@ -9,9 +9,9 @@ import (
 )
 
 // exported returns the released entries of the Go API that still exist, and the new entries of the
-// packages that docs/embedding.md names. Package goapi describes the format.
+// packages that docs/getting-started/embedding.md names. Package goapi describes the format.
 func exported(t *testing.T, released []string) []string {
-	const page = "../docs/embedding.md"
+	const page = "../docs/getting-started/embedding.md"
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

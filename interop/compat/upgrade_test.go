@@ -101,7 +101,7 @@ func TestRollingUpgrade(t *testing.T) {
 }
 
 // TestOlderVersionsRefuseNewerData starts older versions on data that only the current version can
-// read. Each exits as docs/upgrades.md describes, and the current version then opens the data
+// read. Each exits as docs/operations/upgrades.md describes, and the current version then opens the data
 // without loss.
 func TestOlderVersionsRefuseNewerData(t *testing.T) {
 	harness.SkipAgainstUpstream(t)

@@ -56,7 +56,7 @@ func adviceOnUntrustedRegistry(o *harness.Operator) {
 	defer auth.Close()
 	flags := []string{"--auth-http-address=" + auth.Listener.Addr().String(), "--copies=2", "--copies-auth-secret=secret"}
 	first, second := harness.StartNSQDWith(o.T, "ours", flags, harness.TCPAddrs(c.Nodes)...), harness.StartNSQDWith(o.T, "ours", flags, harness.TCPAddrs(c.Nodes)...)
-	const trust = "ecure all nsqlookupds (see docs/tls.md), or start nsqd with --lookupd-trust-unauthenticated."
+	const trust = "ecure all nsqlookupds (see docs/operations/tls-and-access-control.md), or start nsqd with --lookupd-trust-unauthenticated."
 	o.AwaitProblem("does not use the registry for message replication.", "S"+trust)
 
 	first.CreateQueues("t/c")

@@ -25,11 +25,11 @@ import (
 // busy.
 const docsLimit = 3 * time.Minute
 
-// TestDocsOnGettingStarted runs the commands of README.md, docs/tour.md, docs/nsqctl.md and the end
-// of docs/nsqd.md on the documented ports, and compares their output with the pages.
+// TestDocsOnGettingStarted runs the commands of README.md, docs/getting-started/tutorial.md, docs/reference/nsqctl.md and the end
+// of docs/reference/nsqd.md on the documented ports, and compares their output with the pages.
 func TestDocsOnGettingStarted(t *testing.T) {
 	r := newSandbox(t)
-	tour := blocks(t, "docs/tour.md")
+	tour := blocks(t, "docs/getting-started/tutorial.md")
 	started, publish, status, killed, clusterStatus, cut := tour[0], tour[1], tour[2], tour[3], tour[4], tour[5]
 	replicated, wiped, consumed := tour[6], tour[7], tour[8]
 
@@ -59,12 +59,12 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	r.press("p")
 	r.wantLogged(dev, cut[3:])
 
-	waiting := blocks(t, "docs/nsqd.md")
+	waiting := blocks(t, "docs/reference/nsqd.md")
 	r.follow(waiting[len(waiting)-1])
 
 	r.env += "; PATH=$PWD/bin:$PATH" // these pages are for installed programs
 	r.run("nsqctl channel create orders billing")
-	r.follow(blocks(t, "docs/nsqctl.md")[0])
+	r.follow(blocks(t, "docs/reference/nsqctl.md")[0])
 
 	// The message failover comes last, because the other pages assume the topics of nsqd1.
 	r.follow(replicated)
@@ -80,11 +80,11 @@ func TestDocsOnGettingStarted(t *testing.T) {
 	}
 }
 
-// TestDocsOnPolicies runs the examples of docs/policies.md on the tutorial's cluster.
+// TestDocsOnPolicies runs the examples of docs/concepts/queue-policies.md on the tutorial's cluster.
 func TestDocsOnPolicies(t *testing.T) {
 	r := newSandbox(t)
 	r.env = "PATH=$PWD/bin:$PATH"
-	page := blocks(t, "docs/policies.md")
+	page := blocks(t, "docs/concepts/queue-policies.md")
 	quickStart, redrive := page[0], page[1]
 	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
 	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
@@ -104,11 +104,11 @@ func TestDocsOnPolicies(t *testing.T) {
 	}
 }
 
-// TestDocsOnMonitoring runs the nsqctl commands of docs/watch.md on the tutorial's cluster.
+// TestDocsOnMonitoring runs the nsqctl commands of docs/operations/monitoring.md on the tutorial's cluster.
 func TestDocsOnMonitoring(t *testing.T) {
 	r := newSandbox(t)
 	r.env = "PATH=$PWD/bin:$PATH"
-	page := blocks(t, "docs/watch.md")
+	page := blocks(t, "docs/operations/monitoring.md")
 	status, limits, silences := page[0], page[1], slices.Concat(page[4:]...)
 	dev := r.background("dev", "exec unshare --pid --fork --kill-child --mount-proc nsqctl dev --no-admin --data-dir=data <keys")
 	harness.Eventually(t, docsLimit, "the cluster is ready", dev.Logs("Ready in", 0))
@@ -140,12 +140,12 @@ func TestDocsOnMonitoring(t *testing.T) {
 	}
 }
 
-// TestDocsOnGoClients compiles the Go programs of docs/clients.md and runs them on the tutorial's
+// TestDocsOnGoClients compiles the Go programs of docs/getting-started/clients.md and runs them on the tutorial's
 // cluster.
 func TestDocsOnGoClients(t *testing.T) {
 	r := newSandbox(t)
 	r.env = "PATH=$PWD/bin:$PATH"
-	page := blocks(t, "docs/clients.md")
+	page := blocks(t, "docs/getting-started/clients.md")
 	for i, name := range []string{"publisher", "consumer"} {
 		r.write(name+".go", strings.Join(page[i], "\n")+"\n")
 		// The working directory is in the interop module, which provides go-nsq.
@@ -228,10 +228,10 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	command := func(page string) string { return strings.Join(blocks(t, page)[0], "\n") }
 	for i := 1; i <= 3; i++ {
 		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", i), "-address=lookup1", fmt.Sprint("-address=lookup", i))
-		r.machine(fmt.Sprint("n", i), i, own.Replace(command("docs/cluster.md")))
+		r.machine(fmt.Sprint("n", i), i, own.Replace(command("docs/getting-started/cluster-setup.md")))
 	}
-	r.machine("queue1", 4, command("docs/nsqd.md"))
-	r.machine("admin", 5, command("docs/nsqadmin.md"))
+	r.machine("queue1", 4, command("docs/reference/nsqd.md"))
+	r.machine("admin", 5, command("docs/reference/nsqadmin.md"))
 
 	wantResponse := func(url, want string) {
 		harness.Eventually(t, docsLimit, url, func() error {
@@ -248,18 +248,18 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	}
 	wantResponse("http://10.0.0.5:4171/api/topics", `"greetings"`)
 
-	watched := regexp.MustCompile(`[\w.]+:\d+`).FindAllString(strings.Join(blocks(t, "docs/watch.md")[2], "\n"), -1)
+	watched := regexp.MustCompile(`[\w.]+:\d+`).FindAllString(strings.Join(blocks(t, "docs/operations/monitoring.md")[2], "\n"), -1)
 	for _, target := range watched {
 		if out := r.run("./ssh admin curl -s http://" + target + "/metrics"); !strings.Contains(out, "_build_info{") {
 			t.Errorf("%s returned no build_info metric: %s", target, out)
 		}
 	}
 	if len(watched) != 4 {
-		t.Errorf("docs/watch.md lists the Prometheus targets %q, want four", watched)
+		t.Errorf("docs/operations/monitoring.md lists the Prometheus targets %q, want four", watched)
 	}
 
-	// The flags of docs/drill-your-cluster.md for ssh and systemd.
-	flags := blocks(t, "docs/drill-your-cluster.md")[2]
+	// The flags of docs/operations/live-cluster-drills.md for ssh and systemd.
+	flags := blocks(t, "docs/operations/live-cluster-drills.md")[2]
 	out := r.drill("PATH=$PWD:$PWD/bin:$PATH; nsqdrill run leader-kill leader-stop leader-isolated --yes-break-it --nsqd-http-address=10.0.0.4:4151 " +
 		"--lookupd-http-address=10.0.0.1:4161 --lookupd-http-address=10.0.0.2:4161 --lookupd-http-address=10.0.0.3:4161 \\\n" +
 		strings.Join(flags, "\n"))
@@ -268,8 +268,8 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	}
 }
 
-// TestDocsOnTLS uses tokens and the drills of docs/drill-your-cluster.md on a secured cluster.
-// Package production runs the procedures of docs/tls.md.
+// TestDocsOnTLS uses tokens and the drills of docs/operations/live-cluster-drills.md on a secured cluster.
+// Package production runs the procedures of docs/operations/tls-and-access-control.md.
 func TestDocsOnTLS(t *testing.T) {
 	r := newSandbox(t)
 	r.openNetwork()
@@ -286,10 +286,10 @@ func TestDocsOnTLS(t *testing.T) {
 		pair := func(of string) string {
 			return fmt.Sprintf(" --%[1]stls-cert=tls/lookup%[2]d.pem --%[1]stls-key=tls/lookup%[2]d.key", of, i)
 		}
-		r.machine(fmt.Sprint("n", i), i, own.Replace(strings.Join(blocks(t, "docs/cluster.md")[0], "\n"))+
+		r.machine(fmt.Sprint("n", i), i, own.Replace(strings.Join(blocks(t, "docs/getting-started/cluster-setup.md")[0], "\n"))+
 			pair("raft-")+" --raft-tls-ca=tls/ca.pem"+pair("")+" --tls-root-ca-file=tls/ca.pem --tls-required --auth-file=tls/users.toml")
 	}
-	r.machine("queue1", 4, strings.Join(blocks(t, "docs/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
+	r.machine("queue1", 4, strings.Join(blocks(t, "docs/reference/nsqd.md")[0], "\n")+" --lookupd-tls --tls-cert=tls/queue1.pem --tls-key=tls/queue1.key --tls-root-ca-file=tls/ca.pem")
 	r.machine("admin", 5, "nsqadmin --lookupd-http-address=https://lookup1.example.com:4161 --http-client-tls-cert=tls/operator.pem --http-client-tls-key=tls/operator.key --http-client-tls-root-ca-file=tls/ca.pem")
 	harness.Eventually(t, docsLimit, "nsqd accepts a message", func() error {
 		_, err := r.try("curl -sf -d hello 'http://10.0.0.4:4151/pub?topic=greetings'")
@@ -318,20 +318,20 @@ func TestDocsOnTLS(t *testing.T) {
 			return nil
 		})
 	}
-	drillPage := blocks(t, "docs/drill-your-cluster.md")
+	drillPage := blocks(t, "docs/operations/live-cluster-drills.md")
 	r.write("drill.sh", "mount --bind hosts /etc/hosts; PATH=$PWD:$PATH\n"+strings.Join(drillPage[len(drillPage)-1], "\n")+"\n")
 	if out := r.drill("unshare --mount bash drill.sh"); !strings.Contains(out, "2 drills injected faults 2 times") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 }
 
-// TestDocsOnDrills runs the first drill of docs/nsqdrill.md. It then drills a second cluster as
-// docs/drill-your-cluster.md describes, using that page's start script.
+// TestDocsOnDrills runs the first drill of docs/operations/fault-injection.md. It then drills a second cluster as
+// docs/operations/live-cluster-drills.md describes, using that page's start script.
 func TestDocsOnDrills(t *testing.T) {
 	r := newSandbox(t)
-	page := blocks(t, "docs/drill-your-cluster.md")
+	page := blocks(t, "docs/operations/live-cluster-drills.md")
 	r.env = "PATH=$PWD/bin:$PATH"
-	if out := r.drill(blocks(t, "docs/nsqdrill.md")[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
+	if out := r.drill(blocks(t, "docs/operations/fault-injection.md")[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
 	}
 	r.write("run/start", strings.Join(page[1], "\n")+"\n")

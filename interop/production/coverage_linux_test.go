@@ -16,8 +16,8 @@ const commandLog = "nsqctl.log"
 // TestSecuredCluster does not run.
 var excused = map[string]string{
 	"nsqctl dev":                "it starts its own cluster on loopback",
-	"upgrades.md#Downgrade":     "its commands need version 0.3.0, which the manual excludes after message replication",
-	"upgrades.md#Version notes": "it has no commands",
+	"operations/upgrades.md#Downgrade":     "its commands need version 0.3.0, which the manual excludes after message replication",
+	"operations/upgrades.md#Version notes": "it has no commands",
 }
 
 // checkCoverage fails for each nsqctl command, nsqadmin action and runbook that has neither succeeded
@@ -25,8 +25,8 @@ var excused = map[string]string{
 func checkCoverage(s *site) {
 	existing := slices.Concat(s.nsqctlCommandNames(),
 		s.names("nsqadmin ", `(?m)^\t"(\w+)": +\{auth\.`, harness.Source(s.t, "nsqadmin")),
-		s.names("operate.md#", `(?m)^##+ (.+)$`, s.read("../docs/operate.md")),
-		s.names("upgrades.md#", `(?m)^## (.+)$`, s.read("../docs/upgrades.md")))
+		s.names("operations/cluster-operations.md#", `(?m)^##+ (.+)$`, s.read("../docs/operations/cluster-operations.md")),
+		s.names("operations/upgrades.md#", `(?m)^## (.+)$`, s.read("../docs/operations/upgrades.md")))
 	metrics := s.machines["admin"].run("curl -sf http://127.0.0.1:4171/metrics")
 	done := slices.Concat(s.followed,
 		s.names("nsqctl ", `(?m)^(.+)$`, s.read(filepath.Join(s.dir, commandLog))),

@@ -21,13 +21,13 @@ type scrapeJob struct {
 	} `yaml:"static_configs"`
 }
 
-// prometheusTargets requests the metrics of each target in docs/watch.md with the settings of its job.
+// prometheusTargets requests the metrics of each target in docs/operations/monitoring.md with the settings of its job.
 func prometheusTargets(s *site) {
 	var config struct {
 		Rules []string    `yaml:"rule_files"`
 		Jobs  []scrapeJob `yaml:"scrape_configs"`
 	}
-	decoder := yaml.NewDecoder(strings.NewReader(strings.Join(s.blocks("watch.md", "Secured cluster")[0].lines, "\n")))
+	decoder := yaml.NewDecoder(strings.NewReader(strings.Join(s.blocks("operations/monitoring.md", "Secured cluster")[0].lines, "\n")))
 	decoder.KnownFields(true)
 	must(s.t, decoder.Decode(&config))
 	var scrapes []expectation
@@ -40,7 +40,7 @@ func prometheusTargets(s *site) {
 		}
 	}
 	if len(scrapes) != 6 {
-		s.t.Errorf("docs/watch.md has %d Prometheus targets, want the six daemons", len(scrapes))
+		s.t.Errorf("docs/operations/monitoring.md has %d Prometheus targets, want the six daemons", len(scrapes))
 	}
 	s.machines["admin"].expect(true, scrapes)
 }

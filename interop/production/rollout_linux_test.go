@@ -51,9 +51,9 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 			s.t.Errorf("a drain from another host returned %v, want an error that names --allow-config-from-cidr:\n%s", err, out)
 		}
 
-		s.followAll("tls.md", "Issue certificates", "Install the files", "1. Enable TLS on the members", "2. Enable TLS on the nsqds", "nsqadmin")
+		s.followAll("operations/tls-and-access-control.md", "Issue certificates", "Install the files", "1. Enable TLS on the members", "2. Enable TLS on the nsqds", "nsqadmin")
 		redeploy(s.clientTLS("tls/ca.pem", "tls/app"), 3)
-		s.followAll("tls.md", "4. Require TLS and roles on the members", "5. Require TLS and roles on the nsqds")
+		s.followAll("operations/tls-and-access-control.md", "4. Require TLS and roles on the members", "5. Require TLS and roles on the nsqds")
 		allPortsAuthenticate(s)
 
 		term := func() string {
@@ -94,11 +94,11 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 	})
 }
 
-// followWithReload follows a step of docs/certificates.md that changes files, and waits until every daemon
+// followWithReload follows a step of docs/operations/certificate-rotation.md that changes files, and waits until every daemon
 // has reloaded them without a signal.
 func (s *site) followWithReload(heading string) {
 	const reloaded = "reloaded the certificates"
-	s.follow("certificates.md", heading)
+	s.follow("operations/certificate-rotation.md", heading)
 	// A daemon may have reloaded between two files. A further change orders the log after all of them.
 	before := make(map[string]int)
 	for _, names := range machineNames {

@@ -21,10 +21,10 @@ func TestSecuredCluster(t *testing.T) {
 		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd failover
 			s.machines[fmt.Sprint("queue", n)].appendTo("/etc/default/nsqd", "NSQD_TAKEOVER_AFTER=0\n")
 		}
-		s.followAll("tls.md", "Issue certificates", "Install the files", "Secure a new cluster", "nsqadmin")
+		s.followAll("operations/tls-and-access-control.md", "Issue certificates", "Install the files", "Secure a new cluster", "nsqadmin")
 		s.awaitNSQDs()
 		s.machines["admin"].await("curl -s http://127.0.0.1:4171/livez", "(?i)^ok")
-		s.follow("tls.md", "Check the result")
+		s.follow("operations/tls-and-access-control.md", "Check the result")
 		for _, part := range []func(*site){
 			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, silences, importRegistry, nsqadminActions, failover,
 			roles, renewal, revocation, runbooks, addWaitingMember, checkCoverage, revokedDaemons,
@@ -284,19 +284,19 @@ func revocation(s *site) {
 
 func runbooks(s *site) {
 	s.prepareMember(4)
-	s.followAll("upgrades.md", "Rolling restart", "Upgrade")
-	s.followAll("operate.md", "Replace a member", "Add or remove a member", "Backup and restore")
+	s.followAll("operations/upgrades.md", "Rolling restart", "Upgrade")
+	s.followAll("operations/cluster-operations.md", "Replace a member", "Add or remove a member", "Backup and restore")
 	admin := s.machines["admin"]
 	admin.run("nsqctl channel create parcels send")
 	admin.run("nsqctl pub parcels -m archived --nsqd-http-address=queue1.example.com:4151")
-	s.follow("operate.md", "Back up or move an nsqd")
+	s.follow("operations/cluster-operations.md", "Back up or move an nsqd")
 	admin.await("nsqctl peek parcels --channel=send --queued", "archived")
 	admin.await("nsqctl nsqd replication", `(?m)^queue1\S+ .* in sync`)
 	s.machines["lookup2"].services["nsqlookupd"].Kill()
 	s.machines["lookup3"].services["nsqlookupd"].Kill()
 	s.machines["lookup1"].await("nsqctl cluster status", "lost its quorum|[Nn]o leader")
-	s.follow("operate.md", "Disaster recovery")
-	s.follow("operate.md", "Change a member's address")
+	s.follow("operations/cluster-operations.md", "Disaster recovery")
+	s.follow("operations/cluster-operations.md", "Change a member's address")
 	s.machines["admin"].await("nsqctl nsqd ls", `(?s)queue1.*queue2.*queue3`)
 }
 
@@ -344,14 +344,14 @@ func revokedDaemons(s *site) {
 // prepareMember gives the host lookupN the certificate and settings of a secured member, and
 // installs the new roles on the other members.
 func (s *site) prepareMember(n int) {
-	steps := slices.Concat(s.blocks("tls.md", "Issue certificates"), s.blocks("tls.md", "Install the files"))
+	steps := slices.Concat(s.blocks("operations/tls-and-access-control.md", "Issue certificates"), s.blocks("operations/tls-and-access-control.md", "Install the files"))
 	for _, b := range steps {
 		b.lines = slices.DeleteFunc(slices.Clone(b.lines), func(line string) bool { return !strings.Contains(line, "lookupN") })
 		if len(b.lines) > 0 {
 			s.runBlock(b.on(n))
 		}
 	}
-	s.runBlock(s.blocks("tls.md", "Secure a new cluster")[0].on(n))
+	s.runBlock(s.blocks("operations/tls-and-access-control.md", "Secure a new cluster")[0].on(n))
 	for other := 1; other < n; other++ {
 		s.runBlock(block{lines: []string{"admin# scp tls/users.toml lookupN:", "lookupN# install -o nsq -m 400 -t /etc/nsq users.toml"}}.on(other))
 	}

@@ -125,22 +125,22 @@ func TestBehindNginxWithDefaultSettings(t *testing.T) {
 	s.holds("orders", "archive", func(c channelStats) bool { return c.Paused })
 }
 
-// documented returns the nginx configuration in docs/nsqadmin.md.
+// documented returns the nginx configuration in docs/reference/nsqadmin.md.
 func documented(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "nsqadmin.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "nsqadmin.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, after, _ := strings.Cut(string(page), "\n```nginx\n")
 	location, _, ok := strings.Cut(after, "\n```\n")
 	if !ok {
-		t.Fatal("docs/nsqadmin.md has no nginx configuration")
+		t.Fatal("docs/reference/nsqadmin.md has no nginx configuration")
 	}
 	return location
 }
 
-// The configuration of docs/nsqadmin.md uses a base path and a users file.
+// The configuration of docs/reference/nsqadmin.md uses a base path and a users file.
 func TestBehindNginxAsDocumented(t *testing.T) {
 	needBrowser(t)
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	release  = "nsq" // the release name in docs/kubernetes.md
+	release  = "nsq" // the release name in docs/getting-started/kubernetes.md
 	chartDir = "../../helm"
 )
 

@@ -18,7 +18,7 @@ func fileText(t *testing.T, path string) string {
 
 func manualPage(t *testing.T) string {
 	t.Helper()
-	return fileText(t, "../../../docs/kubernetes.md")
+	return fileText(t, "../../../docs/getting-started/kubernetes.md")
 }
 
 // codeBlock returns the page's code block that starts with start.

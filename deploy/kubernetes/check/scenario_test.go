@@ -235,7 +235,7 @@ func (p *pod) inSync() error {
 	return err
 }
 
-// runDocumentedCommands runs the kubectl exec commands of docs/kubernetes.md.
+// runDocumentedCommands runs the kubectl exec commands of docs/getting-started/kubernetes.md.
 func (s *scenario) runDocumentedCommands() {
 	s.t.Helper()
 	for _, c := range documentedCommands(s.t, s.form) {

@@ -1,6 +1,6 @@
 # Enables message replication, which stores each message on two nsqds. Use it if volumes are lost
 # with their node, or to scale down without leaving messages on unused volumes.
-# docs/copies.md describes the costs.
+# docs/concepts/message-replication.md describes the costs.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

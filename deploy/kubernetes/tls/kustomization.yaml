@@ -1,5 +1,5 @@
 # Requires TLS and a client certificate for all connections to the nsqds. Only the health checks
-# remain available over plain HTTP. docs/kubernetes.md explains how to create the two Secrets.
+# remain available over plain HTTP. docs/getting-started/kubernetes.md explains how to create the two Secrets.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// The daemons' log messages and keys use the terms of docs/glossary.md.
+// The daemons' log messages and keys use the terms of docs/concepts/glossary.md.
 func TestLogLinesUseTheGlossary(t *testing.T) {
 	// A word next to a hyphen or after a slash is part of a flag or route, which keeps its spelling.
 	former := regexp.MustCompile(`(?i)[^\w/-](owner|keeper|holder|takeover|journal|majority|hurry|hurried)s?[^\w-]|^"(node|notice|known|why|ours)"$`)
@@ -33,7 +33,7 @@ func TestLogLinesUseTheGlossary(t *testing.T) {
 			calls++
 			for part := range ast.Preorder(node) {
 				if text, ok := part.(*ast.BasicLit); ok && former.MatchString(text.Value) {
-					t.Errorf("%s: log text %s uses a word that docs/glossary.md replaces", files.Position(text.Pos()), text.Value)
+					t.Errorf("%s: log text %s uses a word that docs/concepts/glossary.md replaces", files.Position(text.Pos()), text.Value)
 				}
 			}
 		}
