@@ -159,7 +159,7 @@ func TestProbesNeedNoTLSAndFilesAreReloaded(t *testing.T) {
 	t.Parallel()
 	ca := nsqtest.NewAuthority(t)
 	ca.Leaf("admin")
-	file := testkit.UsersFile(t, "")
+	file := testkit.UsersFile(t, `anonymous = "viewer"`)
 	in := testkit.Start(t, func(o *nsqadmin.Options) {
 		o.NSQDHTTPAddresses, o.AuthFile, o.TLSCert, o.TLSKey = []string{nsqtest.FreeAddress(t)}, file, ca.File("admin.pem"), ca.File("admin.key")
 	})
@@ -169,11 +169,11 @@ func TestProbesNeedNoTLSAndFilesAreReloaded(t *testing.T) {
 		}
 	}
 	ca.Leaf("admin")
-	if err := os.WriteFile(file, []byte(`anonymous = "viewer"`), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("[users]"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	nsqtest.Poll{Timeout: 30 * time.Second, Interval: 20 * time.Millisecond}.Until(t, "the reload", func() bool {
 		_, err := in.Authenticator().Identify(&http.Request{})
-		return err == nil && in.Certificate().Equal(ca.Pair("admin").Leaf)
+		return err != nil && in.Certificate().Equal(ca.Pair("admin").Leaf)
 	})
 }

@@ -24,7 +24,7 @@ func TestSignalsReloadAndStopTheServer(t *testing.T) {
 		}
 	}
 	write(config, "nsqlookupd_http_addresses = [\""+lookupdtest.Start(t).HTTP+"\"]\nauth_file = \""+users+"\"\n")
-	write(users, "")
+	write(users, "anonymous = \"viewer\"\n")
 	out := new(nsqtest.Output)
 	code := make(chan int, 1)
 	go func() {
@@ -44,15 +44,21 @@ func TestSignalsReloadAndStopTheServer(t *testing.T) {
 	if got := program.Run([]string{"--check-health=" + url + "/livez"}, noEnv, out, out); got != 0 {
 		t.Errorf("the health check exits with %d, want 0", got)
 	}
-	if got := status(); got != http.StatusUnauthorized {
-		t.Errorf("an anonymous client gets %d, want 401", got)
+	if got := status(); got != http.StatusOK {
+		t.Errorf("an anonymous client gets %d, want 200", got)
 	}
-	write(users, "anonymous = \"viewer\"\n")
+	write(users, "[users]\n")
 	write(config, "nsqlookupd_http_addresses = [\"127.0.0.1:1\"]\nlog_level = \"debug\"\n")
 	send(t, syscall.SIGHUP)
 	out.Await(t, `reloaded log_level=debug`)
-	if got := status(); got != http.StatusOK {
-		t.Errorf("an anonymous client gets %d after the reload, want 200", got)
+	if got := status(); got != http.StatusUnauthorized {
+		t.Errorf("an anonymous client gets %d after the reload, want 401", got)
+	}
+	write(users, "anonymous = \"viewer\"\n")
+	send(t, syscall.SIGHUP)
+	out.Await(t, `raise the role of anonymous clients to viewer`)
+	if got := status(); got != http.StatusUnauthorized {
+		t.Errorf("an anonymous client gets %d after the refused reload, want 401", got)
 	}
 	write(users, "anonymous = \"god\"\n")
 	send(t, syscall.SIGHUP)

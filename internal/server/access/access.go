@@ -22,7 +22,6 @@
 package access
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
@@ -56,7 +55,7 @@ type Users[R any] struct {
 	Anonymous *R                  `toml:"anonymous"` // nil: anonymous clients are rejected
 	Users     map[string]*User[R] `toml:"users"`
 
-	blank        bool                         // the file has only white space
+	blank        bool                         // the file has no keys: only white space or comments
 	tokens       map[[sha256.Size]byte]string // user names by token hash
 	certificates map[string]string            // user names by certificate name
 	canonical    map[string]string            // the same by canonicalName; "" if several users share one
@@ -84,7 +83,6 @@ func Load[R any](file string) (*Users[R], error) {
 	if err != nil {
 		return nil, fmt.Errorf("read --auth-file: %w", err)
 	}
-	u.blank = len(bytes.TrimSpace(text)) == 0
 	meta, err := toml.Decode(string(text), u)
 	if err != nil {
 		if wrong, ok := errors.AsType[toml.ParseError](err); ok && mask.Secret(wrong.LastKey[strings.LastIndex(wrong.LastKey, ".")+1:]) {
@@ -101,6 +99,7 @@ func Load[R any](file string) (*Users[R], error) {
 		}
 		return nil, err
 	}
+	u.blank = len(meta.Keys()) == 0
 	if keys := meta.Undecoded(); len(keys) > 0 {
 		return nil, fmt.Errorf("read --auth-file %s: unknown key %s%s", file, keys[0], unquoted(meta, keys[0]))
 	}

@@ -7,16 +7,16 @@ import (
 )
 
 // CheckReload returns an error unless a running daemon may replace the users before with after, which
-// it has read from file. A reload may give anonymous clients the role viewer, and lower their role.
-// Only a restart may give them more.
+// it has read from file. A reload may lower or remove the role of anonymous clients. Only a restart may
+// give them a role or raise it.
 func CheckReload[R interface {
 	~int
 	fmt.Stringer
-}](file string, before, after *Users[R], viewer R) error {
+}](file string, before, after *Users[R]) error {
 	if after.blank && !before.blank { // the usual result of a failed copy or template
-		return reload.Failed(file, fmt.Errorf("--auth-file %s is empty; to reject all clients, write the line [users]", file))
+		return reload.Failed(file, fmt.Errorf("--auth-file %s is empty or has only comments; to reject all clients, write the line [users]", file))
 	}
-	if role := after.Anonymous; role != nil && *role > viewer && (before.Anonymous == nil || *role > *before.Anonymous) {
+	if role := after.Anonymous; role != nil && (before.Anonymous == nil || *role > *before.Anonymous) {
 		return reload.Unsafe(file, "raise the role of anonymous clients to "+(*role).String())
 	}
 	return nil
@@ -24,7 +24,7 @@ func CheckReload[R interface {
 
 // checkReload is CheckReload with the rule for the Raft port.
 func (g *Guard) checkReload(before, after *Users[Role]) error {
-	if err := CheckReload(g.config.File, before, after, Viewer); err != nil {
+	if err := CheckReload(g.config.File, before, after); err != nil {
 		return err
 	}
 	if g.config.RaftCertificate != nil && listsMembers(before) && !listsMembers(after) {

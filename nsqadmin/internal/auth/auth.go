@@ -153,7 +153,7 @@ func (a *Authenticator) Reload() error {
 	}
 	u, err := loadUsers(a.file)
 	if before := a.users.Load(); err == nil && before != nil {
-		err = access.CheckReload(a.file, before, u, Viewer)
+		err = access.CheckReload(a.file, before, u)
 	}
 	if err != nil {
 		return reload.Failed(a.file, err)

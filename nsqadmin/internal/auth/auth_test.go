@@ -135,7 +135,7 @@ func TestUsersFileIsReloaded(t *testing.T) {
 	if err := login(); err != nil {
 		t.Errorf("after a failed reload: %v, want the previous users", err)
 	}
-	for _, refused := range []string{"", `anonymous = "admin"`} {
+	for _, refused := range []string{"", "# users\n", `anonymous = "viewer"`, `anonymous = "admin"`} {
 		if err := os.WriteFile(o.AuthFile, []byte(refused), 0o600); err != nil {
 			t.Fatal(err)
 		}
