@@ -46,6 +46,7 @@ type channelPage struct {
 	Last        bool          // it is the only channel of its topic
 	Policies    []queuePolicy // at most one
 	SetPolicy   string        // see newPolicyQuery
+	OwnPolicy   bool          // SetPolicy edits an existing policy
 }
 
 type channelNode struct {
@@ -109,6 +110,7 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
 	data.Policies, data.SetPolicy = appendQueuePolicy(nil, v, t.Name, c.Name, c.Policy), newPolicyQuery(v, t.Name, c.Name)
+	data.OwnPolicy = hasOwnPolicy(v, t.Name, c.Name)
 	found := cmp.Or(verdict.Channel(t.Name, c.Name), &backend.ChannelHealth{Status: backend.Status{Level: backend.Neutral, Word: "unknown", Why: "not polled yet"}})
 	data.State, data.Delay = found.Status, found.Delay
 	data.Pause = p.pauseOf(t.Name, c.Name, c.Paused || c.PausedInRegistry, found.PausedAt)

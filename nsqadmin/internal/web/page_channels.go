@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"strings"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -21,7 +22,7 @@ type channelsPage struct {
 // A channelRow is a channel in the list of all channels, or in that of its topic.
 type channelRow struct {
 	*backend.ChannelHealth
-	Effective *policy.Policy // nil if no policy applies
+	Applying []*policy.Policy // see applyingPolicies
 }
 
 // appendChannelRows appends a row for each channel of t.
@@ -29,7 +30,7 @@ func appendChannelRows(rows []channelRow, v *clusterinfo.View, t *backend.TopicH
 	stored := v.Policies()
 	for i := range t.ChannelHealth {
 		c := &t.ChannelHealth[i]
-		rows = append(rows, channelRow{c, effectivePolicy(stored, t.Name, c.Name, c.Policy)})
+		rows = append(rows, channelRow{c, applyingPolicies(stored, t.Name, c.Name, c.Policy)})
 	}
 	return rows
 }
@@ -42,15 +43,12 @@ func (c channelRow) P99() float64 { return p99(c.E2ELatency) }
 
 // comparePolicies orders channels by the selectors of their policies. Channels without a policy come last.
 func comparePolicies(a, b channelRow) int {
-	switch {
-	case a.Effective == b.Effective:
-		return 0
-	case a.Effective == nil:
-		return 1
-	case b.Effective == nil:
-		return -1
+	if len(a.Applying) == 0 || len(b.Applying) == 0 {
+		return cmp.Compare(len(b.Applying), len(a.Applying))
 	}
-	return cmp.Or(strings.Compare(a.Effective.Topic, b.Effective.Topic), strings.Compare(a.Effective.Channel, b.Effective.Channel))
+	return slices.CompareFunc(a.Applying, b.Applying, func(p, q *policy.Policy) int {
+		return cmp.Or(strings.Compare(p.Topic, q.Topic), strings.Compare(p.Channel, q.Channel))
+	})
 }
 
 const delayHelp = "how long the oldest unfinished message has been due; upstream nsqd does not report it"

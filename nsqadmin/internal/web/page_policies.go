@@ -89,37 +89,51 @@ func countQueues(v *clusterinfo.View, set *policy.Set) map[policy.Selector]int {
 	return counts
 }
 
-// A queuePolicy is the effective policy of a topic's own queue or of a channel, with its counters.
+// A queuePolicy holds the policies of a topic's own queue or of a channel, and its counters.
 type queuePolicy struct {
-	Channel   string         // "" for the topic's own queue
-	Effective *policy.Policy // nil if it only had one earlier
+	Channel  string           // "" for the topic's own queue
+	Applying []*policy.Policy // see applyingPolicies; empty if it only had a policy earlier
 	policy.Status
 }
 
-// effectivePolicy returns the policy of a queue, or nil. The registry's stored policies decide which one is
-// effective. Without them, or if the registry never had a policy, the nsqds' report in s does. stored and s
-// may be nil.
-func effectivePolicy(stored *clusterinfo.RegistryPolicies, topic, channel string, s *policy.Status) *policy.Policy {
+// DeadLetterTopic returns the queue's dead-letter topic, or "".
+func (q queuePolicy) DeadLetterTopic() string {
+	if len(q.Applying) == 0 {
+		return ""
+	}
+	return q.Applying[0].DeadLetterTopic
+}
+
+// applyingPolicies returns the policy that nsqd enforces in a queue, if any, followed by those that only
+// supply a health limit. The registry's stored policies decide which ones apply. Without them, or if the
+// registry never had a policy, the nsqds' report in s does. stored and s may be nil.
+func applyingPolicies(stored *clusterinfo.RegistryPolicies, topic, channel string, s *policy.Status) []*policy.Policy {
 	switch {
 	case stored != nil && stored.Set != nil && stored.Revision > 0:
-		return stored.Set.Resolve(topic, channel)
-	case s != nil:
-		return s.Applied
+		return stored.Set.Applying(topic, channel)
+	case s != nil && s.Applied != nil:
+		return []*policy.Policy{s.Applied}
 	}
 	return nil
 }
 
-// appendQueuePolicy appends the policy of a queue to list, unless it has neither a policy nor counts. s is
+// appendQueuePolicy appends the policies of a queue to list, unless it has neither a policy nor counts. s is
 // the nsqds' report, which may be nil.
 func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel string, s *policy.Status) []queuePolicy {
-	q := queuePolicy{Channel: channel, Effective: effectivePolicy(v.Policies(), topic, channel, s)}
+	q := queuePolicy{Channel: channel, Applying: applyingPolicies(v.Policies(), topic, channel, s)}
 	if s != nil {
 		q.Status = *s
 	}
-	if q.Effective == nil && q.DeadLettered.Total+q.Expired.Total+q.Dropped.Total+q.Rejected.Total == 0 && q.Pending == 0 {
+	if len(q.Applying) == 0 && q.DeadLettered.Total+q.Expired.Total+q.Dropped.Total+q.Rejected.Total == 0 && q.Pending == 0 {
 		return list
 	}
 	return append(list, q)
+}
+
+// hasOwnPolicy reports whether the registry stores a policy for exactly this topic or channel.
+func hasOwnPolicy(v *clusterinfo.View, topic, channel string) bool {
+	stored := v.Policies()
+	return stored != nil && stored.Set != nil && stored.Set.Get(policy.Selector{Topic: topic, Channel: channel}) != nil
 }
 
 // newPolicyQuery returns the query of the form for a queue's own policy, or "" if it cannot have one.

@@ -46,7 +46,8 @@ func TestPoliciesAreShown(t *testing.T) {
 	const settings = "max-attempts=5 dead-letter-topic=orders.dead max-depth=1000 max-bytes=1073741825B overflow=drop-oldest max-age=36h"
 	s.get("/policies").want(t, 200, "Policies 3", "orders billing "+settings+" 1", "clicks all channels exempt 1", "it runs upstream NSQ", "New policy")
 	s.get("/topics/orders").want(t, 200, "billing orders/billing "+settings+" 11 12 13 14")
-	s.get("/topics/orders/billing").want(t, 200, settings+" 11 12 13 14", "Set a policy")
+	s.get("/topics/orders/billing").want(t, 200, settings+" 11 12 13 14", "Edit policy")
+	s.get("/topics/orders/search").want(t, 200, "Set a policy")
 
 	var many []policy.Policy
 	for i := range 1000 {
@@ -64,6 +65,25 @@ func TestPoliciesAreShown(t *testing.T) {
 	}
 	s.get("/policies?edit=1").want(t, 403)
 	s.get("/policies?confirm=delete&topic=t000").want(t, 403)
+}
+
+func TestPoliciesWithOnlyHealthLimitsAreShown(t *testing.T) {
+	limit := policy.Policy{Selector: policy.Selector{Topic: "orders", Channel: "search"}, DelayLimit: policy.Duration(40 * time.Second)}
+	enforced := policy.Policy{Selector: policy.Selector{Topic: "orders"}, MaxDepth: 7}
+	for _, policies := range [][]policy.Policy{{limit}, {limit, enforced}} {
+		f := healthyFake()
+		f.storePolicies(policies...)
+		s := newSite(t, f, "")
+		s.get("/topics/orders/search").want(t, 200, "delay-limit=40s", "Edit policy")
+		s.get("/topics/orders").want(t, 200, "delay-limit=40s")
+		for _, path := range []string{"/topics/orders/search", "/channels?q=orders/search"} {
+			for _, p := range policies {
+				if !strings.Contains(s.main(path), `aria-label="Policy `+p.String()+`"`) {
+					t.Errorf("%s does not show policy %s", path, p.String())
+				}
+			}
+		}
+	}
 }
 
 func TestPoliciesOfALostRegistry(t *testing.T) {

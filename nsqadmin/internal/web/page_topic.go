@@ -51,6 +51,7 @@ type topicPage struct {
 	Policies     []queuePolicy // of its own queue and of Channels
 	DeadLetters  bool          // a policy names the topic as its dead-letter topic
 	SetPolicy    string        // see newPolicyQuery
+	OwnPolicy    bool          // SetPolicy edits an existing policy
 }
 
 type topicNode struct {
@@ -194,7 +195,7 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.ClientHeads = sortTable(q, "sort", "channel", clientColumns, data.Consumers)
 		data.List, data.Consumers = partOf(q, data.Consumers, clientRow.texts)
 	case "settings":
-		data.SetPolicy = newPolicyQuery(v, t.Name, "")
+		data.SetPolicy, data.OwnPolicy = newPolicyQuery(v, t.Name, ""), hasOwnPolicy(v, t.Name, "")
 	default:
 		var length time.Duration
 		data.Tab = ""
