@@ -107,6 +107,9 @@ type channelRow struct {
 	StaleNodes   int    `json:"stale_nodes"`
 	Condition    string `json:"condition"` // see topicRow.Condition
 
+	DelaySeconds int64 `json:"delay_seconds"` // how long the oldest unfinished message has been due
+	DelayKnown   bool  `json:"delay_known"`   // if false, DelaySeconds is only a lower bound
+
 	pausedInRegistry bool // unexported to keep the CSV columns stable
 }
 
@@ -116,9 +119,33 @@ func newChannelRow(c *clusterinfo.Channel, checked health.Channel) channelRow {
 		Depth: c.Depth, MemoryDepth: c.MemoryDepth, BackendDepth: c.BackendDepth, InFlight: c.InFlight, Deferred: c.Deferred,
 		Requeued: c.Requeued, TimedOut: c.TimedOut, Messages: c.MessageCount, Finished: c.Finished, Clients: c.Clients,
 		Nodes: len(c.Nodes), StaleNodes: c.StaleNodes, pausedInRegistry: c.PausedInRegistry,
+		DelaySeconds: int64(c.Delay() / time.Second), DelayKnown: delayKnown(c),
 	}
 	r.Condition = condition(r.State, checked.State)
 	return r
+}
+
+// delayKnown reports whether the delay of c is measured on every nsqd that may hold its messages.
+// Upstream nsqd does not measure it.
+func delayKnown(c *clusterinfo.Channel) bool {
+	return c.Backlog().Known && !slices.ContainsFunc(c.Nodes, func(on *clusterinfo.ChannelOnNode) bool {
+		return !on.Node.Measures() && (on.Node.Stats == nil || on.Stats.Depth+on.Stats.InFlightCount+on.Stats.DeferredCount > 0)
+	})
+}
+
+// delayText formats the delay, such as "4m10s" or "at least 4m10s". It returns "" if nothing is known.
+func (r channelRow) delayText() string {
+	text := "0s"
+	if r.DelaySeconds > 0 {
+		text = format.CompactDuration(time.Duration(r.DelaySeconds) * time.Second)
+	}
+	switch {
+	case r.DelayKnown:
+		return text
+	case r.DelaySeconds > 0:
+		return "at least " + text
+	}
+	return ""
 }
 
 var channelColumns = []render.Column[channelRow]{
@@ -140,6 +167,7 @@ var channelColumns = []render.Column[channelRow]{
 		}
 		return render.Cell{Text: format.Integer(r.Clients)}
 	}},
+	{Name: "DELAY", Right: true, Wide: true, Cell: func(r channelRow) render.Cell { return render.Cell{Text: format.OrDash(r.delayText())} }},
 	{Name: "NSQDS", Cell: func(r channelRow) render.Cell { return nsqdsCell(r.Nodes, r.StaleNodes) }},
 }
 
@@ -271,6 +299,9 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 	value.Clients = append(value.Clients, p.daemons.clients(ctx, nsqds, clusterinfo.StatsFilter{Topic: topic, Channel: name, Clients: true})...)
 	return &render.Page{Value: value, Rows: value.Nodes, Err: incompleteError(v), Text: func(out *render.Writer) {
 		out.Line(render.Heading, "Channel %s of %s: %s, depth %s, %s in flight, %s", c.Name, c.Topic, value.Condition, format.Integer(c.Depth), format.Integer(c.InFlight), format.Count(int(c.Clients), "consumer"))
+		if delay := value.delayText(); delay != "" {
+			out.Line(render.Plain, "Delay: %s (how long the oldest unfinished message has been due)", delay)
+		}
 		if c.Inactive() && t.StaleNodes == 0 {
 			out.Line(render.Plain, "Only the registry has it. %s", health.RegistryOnly(c, v.At))
 		}
