@@ -37,7 +37,7 @@ func TestIdleChannelExpiresOnEveryNSQD(t *testing.T) {
 
 	s.setPolicies("jobs --max-attempts=1 --dead-letter-topic=dead")
 	code, _, preview := harness.NSQCtl(t, harness.HTTPAddrs(s.registry.Nodes), "policy", "set", "*", "--max-idle=2s", "--yes")
-	if want := "max-idle deletes 2 channels with all messages (40 messages now): orders/paused and orders/trial"; code != 0 || !strings.Contains(preview, want) {
+	if want := "max-idle deletes 1 channel with all messages (20 messages now): orders/trial."; code != 0 || !strings.Contains(preview, want) {
 		t.Fatalf("nsqctl exits with %d, and does not say %q:\n%s", code, want, preview)
 	}
 	for _, b := range s.brokers {

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -33,6 +34,10 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 
 	setPolicy(t, c.Nodes[0].HTTP, `{"topic":"late","channel":"c","max_attempts":1000,"dead_letter_topic":"dead"}`)
 	d.Publish("dead", "x")
+	d.CreateQueues("paused/c")
+	harness.MustSend(t, "POST", d.HTTP, "/topic/pause?topic=paused", "")
+	harness.MustSend(t, "POST", d.HTTP, "/channel/pause?topic=paused&channel=c", "")
+	p.addTargets("nsqd", startWithUnappliedFiles(t).HTTP)
 
 	trouble := map[string]nsq.HandlerFunc{
 		"failing": func(*nsq.Message) error { return errors.New("the handler fails") },
@@ -79,6 +84,17 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// startWithUnappliedFiles starts an nsqd with one file that it cannot reload, and one that requires a restart.
+func startWithUnappliedFiles(t *testing.T) *harness.NSQD {
+	users, config := harness.WriteFile(t, "users.toml", `anonymous = "viewer"`), harness.WriteFile(t, "nsqd.cfg", "")
+	d := harness.StartNSQDWith(t, "ours", []string{"--auth-file=" + users, "--config=" + config})
+	if err := errors.Join(os.WriteFile(users, nil, 0o600), os.WriteFile(config, []byte(`log_prefix = "x"`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	d.MustSignal(syscall.SIGHUP)
+	return d
 }
 
 // checkExpr calls miss for each metric that expr selects and no daemon exports. It also calls miss
