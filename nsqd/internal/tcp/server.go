@@ -146,9 +146,9 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	c.setHeartbeat(s.opts.ClientTimeout / 2)
 	c.in = bufio.NewReaderSize(c.layer, protocol.ReadBuffer)
 	s.clients.add(c)
-	defer s.clients.remove(c)
 	var err error
 	defer func() {
+		s.clients.remove(c) // first, so that the statistics omit a client that has seen the end
 		lingers = c.closeWrite(err)
 		c.end(err)
 	}()
