@@ -129,6 +129,8 @@ func (s *survey) explained() bool {
 		return false
 	case s.consumers > 0:
 		return trouble == progress.Stuck
+	case trouble == progress.HighLoss && s.leftFor > 0 && s.leftFor < restartGrace: // their absence is only a note
+		return false
 	}
 	return s.worst.UnservedFor == 0 || s.worst.Depth == 0
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"nsqraft/internal/api/progress"
 )
 
 // Consumers requeue every message with a delay. Once the problem is reported, every evaluation
@@ -45,5 +47,14 @@ func TestFailingConsumersAreReportedWithoutFlapping(t *testing.T) {
 				t.Errorf("30 seconds after all messages were finished: got %q, want ok", w.problems())
 			}
 		})
+	}
+}
+
+func TestRestartOfTheConsumersDoesNotHideALossOnAnotherNSQD(t *testing.T) {
+	for leftFor, want := range map[time.Duration]bool{0: true, restartGrace / 2: false, restartGrace: true} {
+		s := survey{worst: diagnosis{trouble: progress.HighLoss}, affected: 1, unattended: []string{"other:4151"}, leftFor: leftFor}
+		if got := s.explained(); got != want {
+			t.Errorf("%v after the last consumer left, its absence replaces the loss: %v, want %v", leftFor, got, want)
+		}
 	}
 }
