@@ -89,7 +89,7 @@ func (r *result) record(err error) {
 
 // split returns the errors that errors.Join has combined in err.
 func split(err error) (all []error) {
-	joined, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // only the outermost error separates files
+	joined, ok := err.(interface{ Unwrap() []error }) // only the outermost error separates files
 	if !ok && err != nil {
 		return []error{err}
 	}
