@@ -15,7 +15,7 @@ const commandLog = "nsqctl.log"
 // excused gives the reason for each nsqctl command, nsqadmin action and runbook that
 // TestSecuredCluster does not run.
 var excused = map[string]string{
-	"nsqctl dev":                "it starts its own cluster on loopback",
+	"nsqctl dev":                           "it starts its own cluster on loopback",
 	"operations/upgrades.md#Downgrade":     "its commands need version 0.3.0, which the manual excludes after message replication",
 	"operations/upgrades.md#Version notes": "it has no commands",
 }
@@ -51,7 +51,10 @@ func checkCoverage(s *site) {
 	s.t.Logf("checked %d commands, actions and runbooks", len(existing))
 }
 
-func startsWithWords(text, words string) bool { return strings.HasPrefix(text+" ", words+" ") }
+// startsWithWords treats a hyphen as a space, as the names of man pages do.
+func startsWithWords(text, words string) bool {
+	return strings.HasPrefix(strings.ReplaceAll(text, "-", " ")+" ", strings.ReplaceAll(words, "-", " ")+" ")
+}
 
 // names returns prefix plus the first group of each match of pattern. There must be a match.
 func (s *site) names(prefix, pattern, text string) (names []string) {

@@ -60,6 +60,30 @@ func policies(s *site) {
 	admin.run("nsqctl topic delete tasks tasks.dead --yes")
 }
 
+// deadLetters lists, returns and deletes dead letters with nsqctl and with nsqadmin.
+func deadLetters(s *site) {
+	admin := s.machines["admin"]
+	admin.run("nsqctl channel create mails send && nsqctl policy set mails --max-age=1s --dead-letter-topic=mails.dead --yes")
+	admin.run("seq -f mail%g 1 3 | nsqctl pub mails --nsqd-http-address=queue1.example.com:4151")
+	admin.await("nsqctl dead-letter ls mails.dead", `(?s)(mail\d.*){3}`)
+	form := func(action, body string) string {
+		const filter = "&confirmed=1&counted=until%3D2100-01-01T00:00:00Z%26contains%3D"
+		return request("POST", "/dead-letters?topic=mails.dead", "action="+action+"-all"+filter+body)
+	}
+	admin.run("nsqctl policy update mails --max-age=1h --yes")
+	admin.await(viewerCurl+"https://queue1.example.com:4152/policies", `"max_age":"1h`)
+	admin.await(request("GET", "/dead-letters?topic=mails.dead", ""), "mail3")
+	admin.expect(true, []expectation{
+		{"nsqctl dead-letter count mails.dead", `mails/send +expired +3`},
+		{"nsqctl dead-letter delete mails.dead --contains=mail1 --yes", "1 "},
+		{form("delete", "mail2"), ""},
+		{form("redrive", "mail3"), ""},
+		{"nsqctl peek mails --channel=send --queued | grep ^mail | xargs", "^mail3\n$"},
+		{"nsqctl dead-letter ls mails.dead | grep -c 'mail[0-9]' || true", "(?m)^0$"},
+	})
+	admin.run("nsqctl policy rm mails --yes && nsqctl topic delete mails mails.dead --yes")
+}
+
 // policyRoles checks that a viewer can read the policy of tasks/work, but can neither change it nor
 // redrive its dead letters.
 func policyRoles(s *site) {

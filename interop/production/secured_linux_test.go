@@ -26,7 +26,7 @@ func TestSecuredCluster(t *testing.T) {
 		s.machines["admin"].await("curl -s http://127.0.0.1:4171/livez", "(?i)^ok")
 		s.follow("operations/tls-and-access-control.md", "Check the result")
 		for _, part := range []func(*site){
-			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, silences, importRegistry, nsqadminActions, failover,
+			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, deadLetters, silences, importRegistry, nsqadminActions, failover, removeCopy,
 			roles, renewal, revocation, runbooks, addWaitingMember, checkCoverage, revokedDaemons,
 		} {
 			part(s)
@@ -120,6 +120,18 @@ func failover(s *site) {
 	admin.await("nsqctl peek invoices --channel=print", "unpaid")
 	lost.run("systemctl start nsqd")
 	lost.await("curl -s http://127.0.0.1:4151/readyz", "^OK")
+}
+
+// removeCopy deletes the copy of a stopped nsqd, which then returns with its own message.
+func removeCopy(s *site) {
+	admin, stopped := s.machines["admin"], s.machines["queue2"]
+	admin.run("nsqctl channel create notes read && nsqctl pub notes -m kept --nsqd-http-address=queue2.example.com:4151")
+	stopped.await("curl -s http://127.0.0.1:4151/readyz", "^OK$")
+	stopped.run("systemctl stop nsqd")
+	admin.await("nsqctl nsqd remove-copy queue2.example.com:4151 --yes && echo succeeded", "succeeded")
+	stopped.run("systemctl start nsqd")
+	admin.await("nsqctl peek notes --channel=read", "kept")
+	admin.run("nsqctl topic delete notes --yes")
 }
 
 // request returns a command that sends a request to nsqadmin. A body that is not JSON is a form.
