@@ -86,7 +86,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	})
 }
 
-// startWithUnappliedFiles starts an nsqd with one file that it cannot reload, and one that requires a restart.
+// startWithUnappliedFiles starts an nsqd whose auth file is invalid, and whose configuration requires a restart.
 func startWithUnappliedFiles(t *testing.T) *harness.NSQD {
 	users, config := harness.WriteFile(t, "users.toml", `anonymous = "viewer"`), harness.WriteFile(t, "nsqd.cfg", "")
 	d := harness.StartNSQDWith(t, "ours", []string{"--auth-file=" + users, "--config=" + config})

@@ -72,7 +72,7 @@ type Options struct {
 	SkipTorn bool
 
 	// Listed has the numbers of the queue's segments, if the caller has listed the directory. Open then removes
-	// all consumed segments, and otherwise only those that directly precede the read position.
+	// all consumed segments, and otherwise only the segments directly before the read position.
 	Listed []int64
 
 	// Log, if not nil, logs the errors that are passed to Failed.

@@ -25,8 +25,8 @@ func (o *Options) checkReload(before, after *Configs) error {
 	return nil
 }
 
-// reinstates reports whether t has lost a revocation of before, although it still trusts the issuer and
-// has no newer list from it. A newer list may omit an entry, as CAs do after a certificate has expired.
+// reinstates reports whether t omits a revocation that the previous Trust has, although t trusts the issuer
+// and has no newer list from it. A newer list may omit an entry, as CAs do after a certificate has expired.
 func (t *Trust) reinstates(before *Trust) bool {
 	lost := make(map[string]bool) // by issuer
 	for r := range before.revoked {
@@ -42,7 +42,7 @@ func (t *Trust) reinstates(before *Trust) bool {
 	return false
 }
 
-// dropsIssuer reports whether t lacks a CA of before that has the subject issuer. If before has no such
+// dropsIssuer reports whether t lacks the previous Trust's CA whose subject is issuer. Without such a
 // CA, the issuer is an intermediate that any of its CAs may have signed.
 func (t *Trust) dropsIssuer(before *Trust, issuer string) bool {
 	candidates := slices.DeleteFunc(slices.Clone(before.authorities), func(ca *x509.Certificate) bool { return string(ca.RawSubject) != issuer })

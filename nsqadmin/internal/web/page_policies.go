@@ -104,7 +104,7 @@ func (q queuePolicy) DeadLetterTopic() string {
 	return q.Applying[0].DeadLetterTopic
 }
 
-// applyingPolicies returns the policy that nsqd enforces in a queue, if any, followed by those that only
+// applyingPolicies returns the policy that nsqd enforces in a queue, if any, followed by the policies that only
 // supply a health limit. The registry's stored policies decide which ones apply. Without them, or if the
 // registry never had a policy, the nsqds' report in s does. stored and s may be nil.
 func applyingPolicies(stored *clusterinfo.RegistryPolicies, topic, channel string, s *policy.Status) []*policy.Policy {

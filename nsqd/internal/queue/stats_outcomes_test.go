@@ -48,7 +48,7 @@ var policyKinds = map[string]policy.Policy{
 	"intended loss": {MaxDepth: 20, Overflow: policy.DropOldest, LossLimit: 100},
 }
 
-// An outage is what goes wrong with the consumers for some hours.
+// An outage is a fault of the consumers that lasts for some hours.
 type outage string
 
 const (
@@ -71,8 +71,8 @@ type departure struct {
 	removed, harmful bool // harmful: the loss is neither rare nor intended
 }
 
-// A service is one topic with its producer, its consumer and a ledger of their outcomes. The ledger knows
-// what the service's owner expects, and none of nsqd's measurements or of the rules.
+// A service is one topic with its producer, its consumer and a ledger of their outcomes. The ledger holds
+// the expectations of the service's owner, and uses neither nsqd's measurements nor the health rules.
 type service struct {
 	l        *lab
 	producer producerKind
@@ -180,7 +180,7 @@ func (s *service) depart(j *job, removed, acceptable bool) {
 	}
 }
 
-// settle records the messages that expiry or a size limit has removed, and what gives cause for an alarm.
+// settle records the messages that expiry or a size limit has removed, and the conditions that justify an alert.
 func (s *service) settle() {
 	s.target.mu.Lock()
 	remaining := int(s.target.Ref().sizeLocked().messages) + s.target.flights.count
@@ -211,7 +211,7 @@ func (s *service) delay() time.Duration {
 	return max(0, time.Since(s.jobs[0].due))
 }
 
-// harm describes what the service's owner must be alerted to, or returns "".
+// harm describes the problem that requires an alert, or returns "".
 func (s *service) harm() string {
 	if s.delay() > s.promise {
 		return fmt.Sprintf("a message has been due for %v", s.delay())
