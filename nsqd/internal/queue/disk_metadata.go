@@ -147,7 +147,6 @@ func (f *metadataFile) persist() error {
 		if f.health.dataPathError() == nil { // a lost directory was already logged, and this repeats every second
 			f.log.Error("failed to persist metadata - " + err.Error())
 		}
-		f.health.failed(metadataName, err)
 		f.schedule()
 	}
 	return err
@@ -165,6 +164,17 @@ func (f *metadataFile) save() error {
 	if f.written.Load() && f.saved.Load() >= wanted {
 		return nil
 	}
+	// The health changes under the lock. Nothing would clear a failure that is recorded after a later success.
+	if err := f.write(); err != nil {
+		f.health.failed(metadataName, err)
+		return err
+	}
+	f.health.succeeded(metadataName)
+	return nil
+}
+
+// write replaces nsqd.dat. f.writing is held.
+func (f *metadataFile) write() error {
 	current := f.version.Load()
 	path := f.path()
 	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
@@ -177,7 +187,6 @@ func (f *metadataFile) save() error {
 	}
 	f.saved.Store(current)
 	f.written.Store(true)
-	f.health.succeeded(metadataName)
 	return nil
 }
 

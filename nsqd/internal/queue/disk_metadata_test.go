@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -60,5 +62,38 @@ func TestMetadataMayStartWithAByteOrderMark(t *testing.T) {
 	b := []byte("\ufeff" + `{"format":9,"topics":[{"name":"t"}]}`)
 	if saved, err := decodeMetadata(b); err != nil || len(saved.Topics) != 1 || formatOf(b) != 9 {
 		t.Errorf("got %+v in format %d, %v; want one topic in format 9", saved, formatOf(b), err)
+	}
+}
+
+// errorHook is a logger that calls a function for each error.
+type errorHook struct {
+	hclog.Logger
+	onError func()
+}
+
+func (l errorHook) Error(string, ...any) { l.onError() }
+
+func TestConcurrentSaveClearsAMetadataFailure(t *testing.T) {
+	opts := options.Default()
+	opts.DataPath, opts.MemQueueSize = t.TempDir(), 0
+	s := newServer(opts, testkit.Log(t)) // not opened, so nothing is saved in the background
+	defer s.Close()
+	f := s.metadata
+	f.log = errorHook{f.log, func() {
+		if err := os.Remove(f.path()); err != nil {
+			t.Error(err)
+		}
+		if err := f.save(); err != nil {
+			t.Error(err)
+		}
+	}}
+	if err := os.Mkdir(f.path(), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if f.persist() == nil {
+		t.Fatal("nsqd.dat has replaced a directory")
+	}
+	if err := s.Health(); err != nil {
+		t.Errorf("nsqd.dat is up to date, but the server is unhealthy: %v", err)
 	}
 }
