@@ -40,6 +40,7 @@ type options struct {
 	profiles   string
 	keep       bool
 	bare       string
+	bareNSQD   string
 }
 
 const helpIntro = `bench compares the performance of nsqraft with upstream NSQ on this machine.
@@ -76,6 +77,7 @@ func parseFlags() *options {
 	flag.IntVar(&o.day, "day", 40_000, "number of mutations in the log growth benchmark")
 	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the members in the groups lookup, topics, register and million (default: no profiling)")
 	flag.StringVar(&o.bare, "bare", "", "internal: serve the HTTP response read from standard input at this address")
+	flag.StringVar(&o.bareNSQD, "bare-nsqd", "", "internal: run the bare server of the group floor at this address")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), helpIntro)
 		flag.PrintDefaults()
@@ -103,6 +105,7 @@ var groups = []group{
 	{"million", "a million registrations: lookup, memory, restart, unit costs", measureMillion},
 	{"connections", "cost of an idle cluster, an idle connection and a PING", measureConnections},
 	{"workloads", "nsqd: go-nsq end to end, a large memory queue, deferred messages and shutdown, compared with upstream", measureWorkloads},
+	{"floor", "nsqd: go-nsq end to end, compared with a bare server that stores nothing", measureFloor},
 	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
 	{"policies", "nsqd: throughput with queue policies that are not triggered, compared with no policies", measurePolicies},
@@ -129,6 +132,10 @@ func main() {
 			os.Exit(1)
 		}
 		return
+	}
+	if o.bareNSQD != "" {
+		fmt.Fprintln(os.Stderr, serveBareNSQD(o.bareNSQD))
+		os.Exit(1)
 	}
 	if o.list {
 		for _, g := range groups {

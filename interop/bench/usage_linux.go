@@ -7,11 +7,21 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"nsqraft/interop/host"
 )
 
-// clockTick is the unit of CPU times in /proc on all common Linux architectures.
-const clockTick = 10 * time.Millisecond
+// cpuTime reads the CPU clock of a process. It has nanosecond resolution, whereas the times in
+// /proc/PID/stat advance in steps of 10 ms.
+func cpuTime(pid int) (time.Duration, error) {
+	const schedulerClock = 2 // CPUCLOCK_SCHED, as in clock_getcpuclockid(3)
+	var t unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|schedulerClock), &t); err != nil {
+		return 0, fmt.Errorf("read the CPU clock of process %d: %w", pid, err)
+	}
+	return time.Duration(t.Nano()), nil
+}
 
 // usageOf returns the resource usage of p so far.
 func usageOf(p *host.Process) (usage, error) {
@@ -24,12 +34,8 @@ func usageOf(p *host.Process) (usage, error) {
 	// The name in parentheses may hold anything; field 3 follows it.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	u.stopped = fields[0] == "T"
-	for _, field := range fields[11:13] { // utime, stime
-		ticks, err := strconv.Atoi(field)
-		if err != nil {
-			return u, fmt.Errorf("read %sstat: %w", proc, err)
-		}
-		u.cpu += time.Duration(ticks) * clockTick
+	if u.cpu, err = cpuTime(p.PID()); err != nil {
+		return u, err
 	}
 	if u.resident, err = procValue(proc+"status", "VmRSS"); err != nil {
 		return u, err
