@@ -24,6 +24,12 @@ const (
 	maxBareBody = 1 << 20
 )
 
+// As in nsqd, the writes to a consumer with busyInFlight unfinished messages are busyWriteGap apart.
+const (
+	busyInFlight = 4
+	busyWriteGap = time.Millisecond
+)
+
 type messageID [bodyAt - idAt]byte
 
 // A bareNSQD does the least work with which an ordinary Go server can pass single PUBs to a go-nsq
@@ -91,6 +97,10 @@ func (s *bareNSQD) serveClient(conn net.Conn) error {
 		case "IDENTIFY":
 			frame, err = readFrame(r, frame)
 			response = ok
+			// go-nsq buffers its reads and writes only after a negotiation.
+			if bytes.Contains(frame, []byte(`"feature_negotiation":true`)) {
+				response = responseFrame(`{"max_rdy_count":2500}`)
+			}
 		case "PUB":
 			if frame, err = readFrame(r, frame); err == nil {
 				frame = s.publish(frame)
@@ -204,16 +214,19 @@ func (s *bareNSQD) update(change func()) {
 	}
 }
 
-// write sends all frames that have gathered since its previous write, until c.wake is closed. Like
-// nsqd, it does not delay a message to fill a buffer.
+// write sends all frames that have gathered since its previous write, until c.wake is closed.
 func (s *bareNSQD) write(conn net.Conn, c *bareConsumer) {
 	var out []byte
 	for range c.wake {
 		s.mu.Lock()
 		out, c.out = c.out, out[:0]
+		busy := len(c.inFlight) >= busyInFlight
 		s.mu.Unlock()
 		if _, err := conn.Write(out); err != nil {
 			return
+		}
+		if busy {
+			time.Sleep(busyWriteGap)
 		}
 	}
 }
