@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// A Topic is the nsqd's side of a Subscription. One goroutine calls all Topics.
+// A Topic is the nsqd's side of a Subscription. One goroutine calls Apply and Release of all Topics.
 type Topic interface {
 	// Apply calls next once and carries out the Update. It must call next, set the pauses and
 	// detach the removed copies under the lock that it holds for Subscription.State and
@@ -16,10 +16,13 @@ type Topic interface {
 	Apply(next func() Update) error
 	// Release ends the hold on the topic's messages. It is called at most once.
 	Release()
+	// StateChanged reports that the result of Subscription.State may have changed. It is called from any
+	// goroutine, under the lock that State takes. It must not block or call the Subscription.
+	StateChanged()
 }
 
 // A Subscription keeps one topic up to date with the registry. Its methods, except for
-// AwaitFirstQuery, do not block. None calls the Topic. The caller must serialize them with the changes that they report.
+// AwaitFirstQuery, do not block. They call only StateChanged of the Topic. The caller must serialize them with the changes that they report.
 type Subscription struct {
 	topics *topics
 	name   string
@@ -109,6 +112,7 @@ func (s *Subscription) ChannelCreated(channel string, copied bool) (paused bool)
 	}
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
+	s.topic.StateChanged()
 	return s.rules.created(channel, copied)
 }
 
@@ -120,6 +124,7 @@ func (s *Subscription) ChannelDeleted(channel string) {
 	}
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
+	s.topic.StateChanged()
 	s.rules.remove(channel)
 	s.topics.confirm(s)
 }
@@ -170,6 +175,7 @@ func (s *Subscription) stopTimer() {
 func (s *Subscription) next() Update {
 	s.topics.mu.Lock()
 	defer s.topics.mu.Unlock()
+	s.topic.StateChanged()
 	before := s.rules.deletions
 	u := s.rules.reconcile(slices.Collect(maps.Values(s.answers)), s.topics.addresses)
 	s.answers = nil

@@ -62,6 +62,8 @@ func (f *fakeTopic) Apply(next func() Update) error {
 
 func (f *fakeTopic) Release() { f.released <- f.String() }
 
+func (f *fakeTopic) StateChanged() {}
+
 func (f *fakeTopic) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

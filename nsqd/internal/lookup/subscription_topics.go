@@ -149,6 +149,11 @@ func (t *topics) setSources(sources []*source) {
 			}
 		}
 	}
+	if t.configured != (len(sources) > 0) {
+		for _, s := range t.all {
+			s.topic.StateChanged()
+		}
+	}
 	t.sources, t.configured = sources, len(sources) > 0
 	t.scheduleWaiting()
 }
@@ -300,6 +305,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 	}
 	if e.Consistent {
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
+		s.topic.StateChanged()
 	}
 	a.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
 	if s.answers == nil {

@@ -74,7 +74,7 @@ func New(c Config) *Broker {
 	b.env.moveReserve = newMoveReserve(b.env, b.topics.reclaimSpace)
 	b.policies = &policyFile{opts: opts, log: log, health: &b.health, apply: b.topics.applyPolicies, wake: make(chan struct{}, 1)}
 	b.metadata = &metadataFile{
-		opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: b.topics.saved, notify: b.register,
+		opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: metadataCache{table: b.topics}, notify: b.register,
 		wake: make(chan struct{}, 1),
 	}
 	b.disk = &diskMonitor{

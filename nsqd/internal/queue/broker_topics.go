@@ -185,7 +185,7 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	if err != nil {
 		return nil, false, err
 	}
-	tt.env.metadata.version.Add(1)
+	t.noteUnsaved()
 	if !loading {
 		t.subscribe(nil)
 	}
@@ -237,7 +237,7 @@ func (tt *topicTable) deleteIfUnused(t *Topic) error {
 
 // detachLocked removes the topic from the table. Its name stays reserved until discard finishes.
 func (tt *topicTable) detachLocked(t *Topic) {
-	tt.env.metadata.version.Add(1)
+	t.noteUnsaved()
 	delete(tt.topics, t.name)
 	tt.busy[t.name] = struct{}{}
 }
@@ -375,15 +375,4 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 		c.mu.Unlock()
 	}
 	return nil
-}
-
-// saved returns the durable topics and channels in the format of nsqd.dat.
-func (tt *topicTable) saved() []savedTopic {
-	topics := []savedTopic{}
-	for _, t := range tt.sorted() {
-		if !t.ephemeral {
-			topics = append(topics, t.saved())
-		}
-	}
-	return topics
 }

@@ -339,13 +339,13 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Unlock()
 	c.mu.Lock()
 	c.paused, c.pausedAt = paused, c.pausedAt.after(paused)
+	c.topic.noteUnsaved()
 	c.noteServiceLocked()
 	c.wakeForBacklogLocked()
 	c.mu.Unlock()
 	c.topic.mu.Lock()
 	c.topic.reportQueueLocked(c)
 	c.topic.mu.Unlock()
-	c.env.metadata.version.Add(1)
 	return c.env.metadata.persistSetting()
 }
 

@@ -29,9 +29,10 @@ type metadataFile struct {
 	opts    *options.Options
 	log     hclog.Logger
 	health  *health
-	reserve *reserve            // may be nil
-	topics  func() []savedTopic // returns the content to write
-	notify  func(event)         // called for each event after an attempt to write it
+	reserve *reserve    // may be nil
+	notify  func(event) // called for each event after an attempt to write it
+
+	topics metadataCache
 
 	found   bool         // the file existed when the server was opened; read-only afterwards
 	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
@@ -178,16 +179,35 @@ func (f *metadataFile) write() error {
 	current := f.version.Load()
 	path := f.path()
 	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
-	b, err := json.Marshal(savedMetadata{Topics: f.topics(), Version: version.Version})
+	buffer := metadataBuffers.Get().(*[]byte)
+	defer metadataBuffers.Put(buffer)
+	b, err := f.encode((*buffer)[:0])
 	if err != nil {
 		return err
 	}
+	*buffer = b
 	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
 		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
 	f.saved.Store(current)
 	f.written.Store(true)
 	return nil
+}
+
+// metadataBuffers lets consecutive writes share a buffer, which an idle server does not keep.
+var metadataBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// encode appends the JSON encoding of the current savedMetadata to b. f.writing is held.
+func (f *metadataFile) encode(b []byte) ([]byte, error) {
+	if err := f.topics.refresh(); err != nil {
+		return nil, err
+	}
+	rest, err := json.Marshal(savedMetadata{Version: version.Version})
+	if err != nil {
+		return nil, err
+	}
+	before, after, _ := bytes.Cut(rest, []byte("null")) // the value of Topics, which is the first field
+	return append(f.topics.appendArray(append(b, before...)), after...), nil
 }
 
 // hasContent reports whether the file at path holds exactly b.
@@ -205,6 +225,21 @@ func (f *metadataFile) persistSetting() error {
 	return nil
 }
 
+// noteUnsaved records a change of t.saved, or the creation or deletion of t, which the next persist must
+// write. It returns the version of that change. The caller holds the mutex that guards the changed data.
+func (t *Topic) noteUnsaved() (version int64) {
+	t.invalidateSaved() // first, so that a write of the new version encodes t again
+	return t.env.metadata.version.Add(1)
+}
+
+// invalidateSaved is noteUnsaved for a change that does not require a write by itself.
+func (t *Topic) invalidateSaved() {
+	if !t.ephemeral {
+		t.env.metadata.topics.invalidate(t.name)
+	}
+}
+
+// saved returns the topic's entry in nsqd.dat. Each change of it must call noteUnsaved or invalidateSaved.
 func (t *Topic) saved() savedTopic {
 	t.mu.Lock()
 	defer t.mu.Unlock()

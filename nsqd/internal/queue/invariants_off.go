@@ -8,3 +8,5 @@ import "sync"
 type queueMutex = sync.Mutex
 
 func checkOnUnlock(*queueMutex, func() (visited int, err error)) {}
+
+func checkMetadataCache(*metadataCache) {}

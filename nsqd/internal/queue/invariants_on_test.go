@@ -53,3 +53,15 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		})
 	}
 }
+
+func TestUnreportedChangePanicsAtTheNextMetadataWrite(t *testing.T) {
+	s := newUnopenedServer(t, "orders")
+	defer func() {
+		if got := fmt.Sprint(recover()); !strings.Contains(got, "would list topic orders") {
+			t.Errorf("the write panicked with %q, want the outdated topic", got)
+		}
+	}()
+	s.FindTopic("orders").paused = true
+	s.metadata.version.Add(1)
+	t.Errorf("the write returned %v", s.metadata.persist())
+}

@@ -291,8 +291,8 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.paused, t.pausedAt = paused, t.pausedAt.after(paused)
 	t.reportQueueLocked(nil)
 	t.updateDestinationsLocked()
+	t.noteUnsaved()
 	t.mu.Unlock()
-	t.env.metadata.version.Add(1)
 	return t.env.metadata.persistSetting()
 }
 

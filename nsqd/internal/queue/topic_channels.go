@@ -59,7 +59,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
-	if version := t.env.metadata.version.Add(1); t.env.metadata.loaded.Load() {
+	if version := t.noteUnsaved(); t.env.metadata.loaded.Load() {
 		c.listedFrom = version
 	}
 	t.channels[name], c.copied = c, copied
@@ -129,7 +129,7 @@ func (t *Topic) deleteIfUnused(c *Channel) {
 
 // detachLocked removes the channel from the topic's map. Its name stays reserved until discard finishes.
 func (t *Topic) detachLocked(c *Channel) {
-	t.env.metadata.version.Add(1)
+	t.noteUnsaved()
 	delete(t.channels, c.name)
 	t.busy[c.name] = struct{}{}
 	t.updateDestinationsLocked()

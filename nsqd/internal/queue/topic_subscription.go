@@ -46,7 +46,7 @@ func (t *Topic) receiversLocked(n int) []*Channel {
 // adoptLocked makes a copy an ordinary channel.
 func (t *Topic) adoptLocked(c *Channel) {
 	c.copied = false
-	t.env.metadata.version.Add(1)
+	t.noteUnsaved()
 	t.subscription.ChannelCreated(c.name, false)
 	t.updateDestinationsLocked()
 }
@@ -73,6 +73,9 @@ type follower struct{ topic *Topic }
 
 // Release implements lookup.Topic.
 func (f follower) Release() { f.topic.start() }
+
+// StateChanged implements lookup.Topic.
+func (f follower) StateChanged() { f.topic.invalidateSaved() }
 
 // Apply implements lookup.Topic.
 func (f follower) Apply(next func() lookup.Update) error {
@@ -161,6 +164,7 @@ func (t *Topic) removeCopy(c *Channel) {
 // followPauseLocked sets the pause of a channel, or of the topic if channel is empty, and reports
 // whether it changed.
 func (t *Topic) followPauseLocked(channel string, paused bool) (changed bool) {
+	t.invalidateSaved()
 	if channel == "" {
 		changed, t.paused, t.pausedAt = t.paused != paused, paused, t.pausedAt.after(paused)
 		t.updateDestinationsLocked()

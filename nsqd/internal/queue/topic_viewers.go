@@ -48,7 +48,7 @@ func (t *Topic) updateDeadLettersLocked() {
 		t.deadLetters && (b.depthLocked() > 0 || b.held.count > 0 || b.diskInUse || b.moves.active > 0 || t.receiving > 0)
 	if marked != t.deadLetters {
 		t.deadLetters = marked
-		t.env.metadata.version.Add(1) // a move writes nsqd.dat before it releases its source
+		t.noteUnsaved() // a move writes nsqd.dat before it releases its source
 	}
 }
 
@@ -63,7 +63,7 @@ func (t *Topic) beginDeadLetterImport() error {
 	t.receiving++ // keeps the mark while the queue is still empty
 	if !t.deadLetters {
 		t.deadLetters = true
-		t.env.metadata.version.Add(1)
+		t.noteUnsaved()
 		t.updateDestinationsLocked()
 	}
 	return nil
