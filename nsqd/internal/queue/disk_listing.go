@@ -16,9 +16,13 @@ import (
 // segmentFileName matches a segment of a disk queue, or its checksum file.
 var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc)$`)
 
-// listSegments returns the numbers of the segments in the data directory, by queue. It removes the checksum
-// files that have no segment. A crash leaves them behind, and so does a version of nsqd that does not know
-// them. No queue is open yet.
+// temporaryFileName matches the broker's temporary files that have a random number, and are therefore never
+// reused. It is narrow, because the data directory may be the working directory of other programs.
+var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|.+\.(deferred|obsolete|read)\.dat)\.\d+\.tmp$`)
+
+// listSegments returns the numbers of the segments in the data directory, by queue. It removes the temporary
+// files, and the checksum files that have no segment. A crash leaves them behind, and so does a version of
+// nsqd that does not know checksums. No queue is open yet.
 func (e *queueEnv) listSegments() map[string][]int64 {
 	dir := filepath.Clean(e.opts.DataPath)
 	names, err := datadir.Names(dir)
@@ -29,6 +33,9 @@ func (e *queueEnv) listSegments() map[string][]int64 {
 	slices.Sort(names)
 	segments := make(map[string][]int64)
 	for _, name := range names {
+		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
+			e.removeUnused(filepath.Join(dir, name))
+		}
 		parts := segmentFileName.FindStringSubmatch(name)
 		if parts == nil {
 			continue
@@ -37,10 +44,14 @@ func (e *queueEnv) listSegments() map[string][]int64 {
 			number, _ := strconv.ParseInt(parts[2], 10, 64) // cannot fail for 18 digits
 			segments[parts[1]] = append(segments[parts[1]], number)
 		} else if _, used := slices.BinarySearch(names, stem+".dat"); !used {
-			if err := datadir.Remove(filepath.Join(dir, name)); err != nil {
-				e.log.Warn("cannot remove an unused checksum file", "err", err)
-			}
+			e.removeUnused(filepath.Join(dir, name))
 		}
 	}
 	return segments
+}
+
+func (e *queueEnv) removeUnused(path string) {
+	if err := datadir.Remove(path); err != nil {
+		e.log.Warn("cannot remove an unused file", "err", err)
+	}
 }
