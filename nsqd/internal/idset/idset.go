@@ -21,28 +21,27 @@ const (
 	numberBits  = 64 - nodeBits
 )
 
-var hexValue = func() (table [256]byte) {
-	for i := range table {
-		table[i] = 0xff
-	}
-	for i, digit := range []byte("0123456789abcdef") {
-		table[digit] = byte(i)
-	}
-	return table
-}()
+// parseHex returns the value of eight lowercase hexadecimal digits, one per byte, and reports whether
+// all are valid. It converts them in parallel.
+func parseHex(digits uint64) (n uint64, ok bool) {
+	const ones = 0x0101010101010101
+	v := (digits&(0x0f*ones) + digits>>6&ones*9) & (0x0f * ones)
+	letters := (v + 6*ones) >> 4 & ones
+	ok = digits == v+'0'*ones+letters*('a'-'0'-10)
+	v = (v | v>>4) & 0x00ff00ff00ff00ff
+	v = (v | v>>8) & 0x0000ffff0000ffff
+	return (v | v>>16) & 0xffffffff, ok
+}
 
 // Key returns the key of a message ID. An ID holds a timestamp, a node ID and a counter; its key
 // has the node ID first. An ID that is not hexadecimal, which no nsqd assigns, is hashed.
 func Key(id [16]byte) uint64 {
-	var n uint64
-	var all byte
-	for _, digit := range id {
-		v := hexValue[digit]
-		n, all = n<<4|uint64(v), all|v
-	}
-	if all > 0xf {
+	high, highOK := parseHex(binary.BigEndian.Uint64(id[:8]))
+	low, lowOK := parseHex(binary.BigEndian.Uint64(id[8:]))
+	if !highOK || !lowOK {
 		return xxhash.Sum64String(string(id[:]))
 	}
+	n := high<<32 | low
 	node := n >> counterBits & (1<<nodeBits - 1)
 	return node<<numberBits | n>>(counterBits+nodeBits)<<counterBits | n&(1<<counterBits-1)
 }

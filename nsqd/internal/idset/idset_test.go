@@ -5,7 +5,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // A bitmap is the reference model of a set of 64 keys.
@@ -81,5 +84,21 @@ func TestKeepNewestIgnoresTheNodeID(t *testing.T) {
 	s := Of(Range{old, old}, Range{recent, recent})
 	if s.KeepNewest(1); s.Has(old) || !s.Has(recent) {
 		t.Errorf("kept %v, want only the recent ID", slices.Collect(s.All()))
+	}
+}
+
+func TestKeyHashesExactlyTheIDsThatAreNotHexadecimal(t *testing.T) {
+	for at := range 16 {
+		for b := range 256 {
+			id := [16]byte([]byte("0123456789abcdef"))
+			id[at] = byte(b)
+			want := xxhash.Sum64(id[:])
+			if n, err := strconv.ParseUint(string(id[:]), 16, 64); err == nil && fmt.Sprintf("%016x", n) == string(id[:]) {
+				want = n>>12&1023<<54 | n>>22<<12 | n&4095
+			}
+			if got := Key(id); got != want {
+				t.Fatalf("Key(%q) = %x, want %x", id, got, want)
+			}
+		}
 	}
 }

@@ -146,13 +146,21 @@ func (g *idGenerator) take(now time.Time, n int) uint64 {
 
 // id returns the message ID for a sequence number reserved by take.
 func (g *idGenerator) id(number uint64) (id MessageID) {
-	const digits = "0123456789abcdef"
 	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
-	for i := len(id) - 1; i >= 0; i-- {
-		id[i] = digits[n&15]
-		n >>= 4
-	}
+	binary.BigEndian.PutUint64(id[:8], hexDigits(uint32(n>>32)))
+	binary.BigEndian.PutUint64(id[8:], hexDigits(uint32(n)))
 	return id
+}
+
+// hexDigits returns the eight lowercase hexadecimal digits of n, one per byte. It converts them in parallel.
+func hexDigits(n uint32) uint64 {
+	const ones = 0x0101010101010101
+	v := uint64(n)
+	v = (v | v<<16) & 0x0000ffff0000ffff
+	v = (v | v<<8) & 0x00ff00ff00ff00ff
+	v = (v | v<<4) & (0x0f * ones)
+	letters := (v + 6*ones) >> 4 & ones
+	return v + '0'*ones + letters*('a'-'0'-10)
 }
 
 // ErrEmptyBody is returned by Publish for a message without a body, which a disk queue could not

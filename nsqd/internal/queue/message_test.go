@@ -1,0 +1,19 @@
+package queue
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+)
+
+func TestIDsAreLowercaseHexadecimal(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		g := idGenerator{node: rng.Uint64N(maxNodeID)}
+		time, counter := rng.Uint64N(1<<42), rng.Uint64N(1<<idCountBits)
+		want := fmt.Sprintf("%016x", time<<22|g.node<<12|counter)
+		if got := g.id(time<<idCountBits | counter); string(got[:]) != want {
+			t.Fatalf("the ID is %q, want %q", got, want)
+		}
+	}
+}
