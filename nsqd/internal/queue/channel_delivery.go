@@ -32,7 +32,7 @@ type Delivery struct {
 func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	co.sending, co.retryAfter = 0, 0
+	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
 	if co.waits == waitCoalesce {
 		co.waits = waitNone
 	}
@@ -166,7 +166,7 @@ func (c *Channel) wakeConsumersLocked(n int) {
 		}
 		n -= woken
 		if c.idle[d] = idle[woken:]; len(c.idle[d]) == 0 {
-			c.idle[d] = nil
+			c.idle[d] = idle[:0] // the next wait then allocates nothing
 		}
 	}
 }

@@ -56,6 +56,9 @@ type Consumer struct {
 	// goroutine that calls take uses it.
 	retryAfter time.Duration
 
+	// rivals is set by Channel.take if the channel has other consumers. Only its caller uses it.
+	rivals bool
+
 	// wake signals that the channel may have messages for this consumer. Its capacity is 1.
 	wake chan struct{}
 
@@ -86,6 +89,10 @@ func (co *Consumer) Take(batch []Delivery) []Delivery { return co.channel.take(c
 func (co *Consumer) Wait() (wake <-chan struct{}, retryAfter time.Duration) {
 	return co.wake, co.retryAfter
 }
+
+// HasRivals reports whether the channel had other consumers at the last Take. Only the goroutine that
+// calls Take may call it.
+func (co *Consumer) HasRivals() bool { return co.rivals }
 
 // Finish removes the messages with the given IDs. It calls failed for each ID that is not in flight
 // to the consumer; failed must not call the Consumer or its channel.

@@ -58,6 +58,7 @@ type client struct {
 	// Read-only.
 	srv       *Server
 	conn      net.Conn
+	socket    *socket // conn, for reads and for writes that need no wait
 	connected time.Time
 
 	// Owned by the goroutine in serve.
@@ -189,8 +190,11 @@ func hostOf(address string) string {
 func (c *client) setHeartbeat(interval time.Duration) {
 	c.heartbeat.Store(int64(interval))
 	c.nextBeat = time.Now().Add(interval)
-	c.deadline = time.Time{}.Add(1) // differs from every real deadline, so armRead sets a new one
+	c.deadline = staleDeadline
 }
+
+// staleDeadline precedes every real deadline and is not the zero time, so armRead replaces it.
+var staleDeadline = time.Time{}.Add(1)
 
 // read reads from the connection on behalf of the layers above it: TLS, a decompressor and the
 // command buffer. Before it blocks, it writes the buffered responses. While it blocks, it sends
@@ -201,7 +205,7 @@ func (c *client) read(p []byte) (int, error) {
 		if err := c.armRead(); err != nil {
 			return 0, err
 		}
-		n, err := c.conn.Read(p)
+		n, err := c.socket.read(p)
 		if n > 0 && c.replica != nil { // a large request may take long on a slow link
 			c.lastCommand = time.Now()
 			c.replica.session.Receiving()
@@ -220,6 +224,7 @@ func (c *client) read(p []byte) (int, error) {
 		}
 		interval := time.Duration(c.heartbeat.Load())
 		now := time.Now()
+		c.deadline = staleDeadline
 		if !now.Before(c.nextBeat) {
 			c.writeFrame(protocol.FrameResponse, protocol.Heartbeat)
 			c.nextBeat = now.Add(interval)
@@ -247,8 +252,8 @@ func (c *client) armRead() error {
 		}
 	}
 	// Keep a deadline that is too early. It costs one more iteration of the loop in read, which is
-	// cheaper than moving the deadline for every command.
-	if c.deadline.Equal(want) || interval > 0 && c.deadline.After(time.Now()) && c.deadline.Before(want) {
+	// cheaper than moving the deadline for every command. read replaces a deadline that has passed.
+	if c.deadline.Equal(want) || interval > 0 && c.deadline.After(c.lastCommand) && c.deadline.Before(want) {
 		return nil
 	}
 	c.deadline = want
@@ -347,8 +352,10 @@ func (c *client) deliver() {
 			continue
 		}
 		c.send(batch)
-		clear(batch)      // do not retain the bodies while idle
-		runtime.Gosched() // let the other woken consumers take their share first
+		clear(batch) // do not retain the bodies while idle
+		if c.consumer.HasRivals() {
+			runtime.Gosched() // let the other woken consumers take their share first
+		}
 	}
 }
 

@@ -52,14 +52,15 @@ func (c *client) serve() error {
 		c.respond(protocol.FrameError, []byte("E_BAD_PROTOCOL"))
 		return fmt.Errorf("bad protocol magic %q", magic)
 	}
+	params := make([][]byte, 0, usualParams)
 	for {
 		c.flushOverdue()
 		line, err := wire.ReadLine(c.in, maxLine)
 		if err != nil {
 			return err
 		}
-		response, err := c.run(bytes.Split(line, []byte{' '}))
-		c.lastCommand = time.Now()
+		response, err := c.run(splitLine(params[:0], line))
+		c.lastCommand = c.now()
 		if err != nil && c.interrupted != nil {
 			return c.interrupted // E_BAD_MESSAGE would tell the client not to retry a valid message
 		}
@@ -79,6 +80,23 @@ func (c *client) serve() error {
 		}
 	}
 }
+
+// usualParams is the number of words in the longest commands, including the command name.
+const usualParams = 3
+
+// splitLine appends the words of line to params. Each space separates two words, which may be empty.
+func splitLine(params [][]byte, line []byte) [][]byte {
+	for {
+		i := bytes.IndexByte(line, ' ')
+		if i < 0 {
+			return append(params, line)
+		}
+		params, line = append(params, line[:i]), line[i+1:]
+	}
+}
+
+// now is time.Now for deadlines and intervals. It reads only the monotonic clock, at half the cost.
+func (c *client) now() time.Time { return c.connected.Add(time.Since(c.connected)) }
 
 // errorLogInterval is the minimum interval between log lines about one client's non-fatal errors. A
 // slow consumer can cause thousands of failed FINs in a row.

@@ -220,3 +220,11 @@ func TestStatsDescribeProducersAndConsumers(t *testing.T) {
 		}
 	})
 }
+
+func TestEachSpaceSeparatesTwoParameters(t *testing.T) {
+	for _, line := range []string{"", " ", "NOP", "PUB t", "PUB  t", "REQ id 0 ", " SUB t c and more"} {
+		if got, want := testkit.Texts(splitLine(nil, []byte(line))), strings.Split(line, " "); !slices.Equal(got, want) {
+			t.Errorf("%q has the parameters %q, want %q", line, got, want)
+		}
+	}
+}

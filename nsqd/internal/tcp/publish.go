@@ -48,10 +48,10 @@ func (c *client) runDPUB(params [][]byte) ([]byte, error) {
 }
 
 func (c *client) publishOne(command string, topic []byte, delay time.Duration) ([]byte, error) {
-	if !wire.ValidTopic(string(topic)) {
-		return nil, protocol.Errorf("E_BAD_TOPIC", "%s topic name %q is not valid", command, topic)
+	name, valid := c.topicName(topic)
+	if !valid {
+		return nil, protocol.Errorf("E_BAD_TOPIC", "%s topic name %q is not valid", command, name)
 	}
-	name := string(topic)
 	c.target = name
 	size, err := protocol.ReadSize(c.in)
 	if err != nil {
@@ -74,6 +74,16 @@ func (c *client) publishOne(command string, topic []byte, delay time.Duration) (
 		return nil, queue.Refuse(protocol.Errorf("E_"+command+"_FAILED", "%s failed %v", command, err), queue.RefusalReason(err))
 	}
 	return okText, nil
+}
+
+// topicName returns param as a string, and reports whether it is a valid topic name. The name of the
+// previous publish needs neither a copy nor a check.
+func (c *client) topicName(param []byte) (name string, valid bool) {
+	if c.topic != nil && c.topic.Name() == string(param) {
+		return c.topic.Name(), true
+	}
+	name = string(param)
+	return name, wire.ValidTopic(name)
 }
 
 // put publishes to the named topic, and creates it if necessary.
@@ -102,9 +112,9 @@ func (c *client) runMPUB(params [][]byte) ([]byte, error) {
 	if len(params) < 2 {
 		return nil, invalid("MPUB insufficient number of parameters")
 	}
-	name := string(params[1])
+	name, valid := c.topicName(params[1])
 	c.target = name
-	if !wire.ValidTopic(name) {
+	if !valid {
 		// The code is repeated, as in upstream's text, which clients may match.
 		return nil, protocol.Errorf("E_BAD_TOPIC", "E_BAD_TOPIC MPUB topic name %q is not valid", name)
 	}

@@ -132,6 +132,7 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	c := &client{
 		srv:         s,
 		conn:        conn,
+		socket:      newSocket(conn),
 		connected:   time.Now(),
 		lastCommand: time.Now(),
 		timeout:     s.opts.MsgTimeout,
