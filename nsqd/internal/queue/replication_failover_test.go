@@ -3,6 +3,7 @@ package queue
 import (
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -211,4 +212,24 @@ func TestPrimaryWithAnEarlierClockReusesNoID(t *testing.T) {
 	topic, _ = r.queue(r.primary, "t", "c")
 	r.publish(topic, 100, 110, 0)
 	r.failOver(10)
+}
+
+// A publish reuses its buffers before the replica has responded.
+func TestReusedBuffersDoNotCorruptTheCopy(t *testing.T) {
+	t.Parallel()
+	const publishers, batches, perBatch = 4, 5, minPooledChunk / frameHeader * 2
+	const total = publishers * batches * perBatch
+	r := newReplicatedPair(t)
+	topic, _ := r.queue(r.primary, "t", "c")
+	var all sync.WaitGroup
+	for p := range publishers {
+		all.Go(func() {
+			for i := p * batches; i < (p+1)*batches; i++ {
+				r.publish(topic, i*perBatch, (i+1)*perBatch, 0)
+			}
+		})
+	}
+	all.Wait()
+	r.failOver(total)
+	r.wantDelivered(r.replica, "t", "c", sortedNumbers(0, total))
 }

@@ -194,7 +194,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 		receipt = new(t.replicate(queues, batch, nil))
 	}
 	kept, err := t.fanOut(channels, batch)
-	if err == nil && !kept && receipt == nil { // the replication log keeps a reference too
+	if err == nil && !kept {
 		s.recycle()
 	}
 	return receipt, err
