@@ -225,7 +225,13 @@ func TestReusedBuffersDoNotCorruptTheCopy(t *testing.T) {
 	for p := range publishers {
 		all.Go(func() {
 			for i := p * batches; i < (p+1)*batches; i++ {
-				r.publish(topic, i*perBatch, (i+1)*perBatch, 0)
+				var bodies [][]byte
+				for _, number := range sortedNumbers(i*perBatch, (i+1)*perBatch) {
+					bodies = append(bodies, []byte(number))
+				}
+				if err := topic.Publish(bodies, 0); err != nil {
+					t.Error(err)
+				}
 			}
 		})
 	}
