@@ -336,6 +336,20 @@ func TestSkipTornSkipsOnlyUnverifiedMessagesWithAZeroedSector(t *testing.T) {
 	}
 }
 
+func TestUncheckedSegmentsStayUncheckedOnceRecorded(t *testing.T) {
+	dir, o := t.TempDir(), checksumOptions(new(reports))
+	all := []string{nsqMessage(1e18, 0, 0, strings.Repeat("\x00", 2*sectorSize))}
+	o.Checksums = false
+	mustPut(t, mustOpen(t, dir, o), all...)
+	dir = crash(t, dir)
+	o.Checksums, o.SkipTorn, o.Unchecked = true, true, true
+	q := mustOpen(t, dir, o)
+	must(t, q.RecordUnchecked())
+	o.Unchecked = false
+	wantUnread(t, mustOpen(t, crash(t, dir), o), all, false)
+	wantUnread(t, q, all, false)
+}
+
 func TestDistrustEndsWithItsSnapshot(t *testing.T) {
 	dir, all := t.TempDir(), nsqMessages(0, 10)
 	q := mustOpen(t, dir, checksumOptions(new(reports)))

@@ -100,7 +100,7 @@ func (q *Queue) removeChecksums(s *segment) error {
 // meta file, or zero.
 //
 // A power failure can lose the checksum file of a new segment. Such a segment gets an empty one, so
-// that its messages count as unverified, also after another restart.
+// that its messages count as unverified, also after another restart. Options.Unchecked prevents that.
 func (q *Queue) findChecksums(recorded position) error {
 	if q.o.MinMessage < headerSize {
 		return nil
@@ -117,6 +117,10 @@ func (q *Queue) findChecksums(recorded position) error {
 		}
 		// Of the new segments, only the last ones can be unsynced.
 		if q.o.Checksums && !(position{segment: s.number}).before(recorded) && len(q.segments)-i <= maxRolled+1 {
+			if q.o.Unchecked {
+				q.unchecked = true
+				continue
+			}
 			s.checksummed.Store(true)
 			if f, err := q.dir.Open(name, os.O_RDWR|os.O_CREATE); err == nil { // otherwise only this process knows
 				f.Close()
@@ -128,4 +132,17 @@ func (q *Queue) findChecksums(recorded position) error {
 		q.sealed = true
 	}
 	return nil
+}
+
+// RecordUnchecked makes Options.Unchecked unnecessary for the next Open, also after a power failure. It
+// writes the positions if they precede a segment that Open has found without checksums, and otherwise does
+// no I/O.
+func (q *Queue) RecordUnchecked() error {
+	if !q.unchecked {
+		return nil
+	}
+	if err := q.SyncPositions(); err != nil {
+		return err
+	}
+	return q.dir.Sync()
 }

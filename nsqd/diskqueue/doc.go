@@ -53,7 +53,7 @@
 // checksum file may be damaged. It may also be an incomplete write from before a power failure.
 // It is therefore skipped only if Distrust reports another copy, or by Options.SkipTorn. The messages of a
 // segment without a checksum file are returned unchecked, unless the segment is newer than the
-// meta file.
+// meta file and Options.Unchecked is false.
 //
 // Entries are written before their frames, so every frame has one after the process is killed.
 // They are synced with the positions and with a full segment, and with SkipTorn also by Sync.

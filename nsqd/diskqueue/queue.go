@@ -67,6 +67,10 @@ type Options struct {
 	// are verified and removed even without this option.
 	Checksums bool
 
+	// Unchecked states that the newest segments may have been written without checksums. Open then does not
+	// assume that a power failure has lost their checksum files. See RecordUnchecked.
+	Unchecked bool
+
 	// SkipTorn makes reads treat an unverified message as corrupt if it has a zeroed sector. An intact body can
 	// have one too, so Sync then also covers the checksums.
 	SkipTorn bool
@@ -150,6 +154,8 @@ type Queue struct {
 	name   string
 	o      Options
 	format format
+
+	unchecked bool // Options.Unchecked has applied to a segment
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in append.

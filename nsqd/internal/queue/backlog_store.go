@@ -65,6 +65,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		RetryWrite:      s.reserve.spend,
 		Plausible:       plausible,
 		Checksums:       o.Copies > 1,
+		Unchecked:       e.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        e.skipTorn,
 		Listed:          e.segments[name],
 		Log:             e.log,

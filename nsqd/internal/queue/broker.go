@@ -105,13 +105,16 @@ func (b *Broker) Prepare() error {
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {
-	b.env.segments = b.env.listSegments()
+	files := b.env.listFiles()
+	b.env.segments = files.segments
+	b.env.reviewChecksums(files)
 	if err := b.topics.load(); err != nil {
 		return err
 	}
 	if err := b.topics.loadRescued(); err != nil {
 		return err
 	}
+	b.topics.beginChecksums()
 	if err := b.metadata.persist(); err != nil && !b.metadata.found {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}

@@ -30,7 +30,7 @@ type queueEnv struct {
 	lookupd     *lookup.Client
 	replication replication.Log    // nil without message replication
 	skipTorn    bool               // see Broker.Replicate
-	segments    map[string][]int64 // at the start; see listSegments
+	segments    map[string][]int64 // at the start; see listFiles
 	background  *sync.WaitGroup    // Broker.Release waits for it
 	stopping    context.Context    // cancelled when the server begins to close
 

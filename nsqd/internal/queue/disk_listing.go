@@ -20,18 +20,25 @@ var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc
 // reused. It is narrow, because the data directory may be the working directory of other programs.
 var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|.+\.(deferred|obsolete|read)\.dat)\.\d+\.tmp$`)
 
-// listSegments returns the numbers of the segments in the data directory, by queue. It removes the temporary
-// files, and the checksum files that have no segment. A crash leaves them behind, and so does a version of
-// nsqd that does not know checksums. No queue is open yet.
-func (e *queueEnv) listSegments() map[string][]int64 {
+// dataFiles are the files of the disk queues at the start.
+type dataFiles struct {
+	segments  map[string][]int64 // numbers, by queue
+	checksums []string           // paths
+	err       error              // not nil if the directory could not be listed
+}
+
+// listFiles lists the data directory. It removes the temporary files, and the checksum files that have no
+// segment. A crash leaves them behind, and so does a version of nsqd that does not know checksums. No queue
+// is open yet.
+func (e *queueEnv) listFiles() dataFiles {
 	dir := filepath.Clean(e.opts.DataPath)
 	names, err := datadir.Names(dir)
 	if err != nil {
 		e.log.Warn("cannot list the data directory to remove unused files", "err", err)
-		return nil
+		return dataFiles{err: err}
 	}
 	slices.Sort(names)
-	segments := make(map[string][]int64)
+	files := dataFiles{segments: make(map[string][]int64)}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
 			e.removeUnused(filepath.Join(dir, name))
@@ -42,12 +49,14 @@ func (e *queueEnv) listSegments() map[string][]int64 {
 		}
 		if stem, isChecksums := strings.CutSuffix(name, ".crc"); !isChecksums {
 			number, _ := strconv.ParseInt(parts[2], 10, 64) // cannot fail for 18 digits
-			segments[parts[1]] = append(segments[parts[1]], number)
-		} else if _, used := slices.BinarySearch(names, stem+".dat"); !used {
+			files.segments[parts[1]] = append(files.segments[parts[1]], number)
+		} else if _, used := slices.BinarySearch(names, stem+".dat"); used {
+			files.checksums = append(files.checksums, filepath.Join(dir, name))
+		} else {
 			e.removeUnused(filepath.Join(dir, name))
 		}
 	}
-	return segments
+	return files
 }
 
 func (e *queueEnv) removeUnused(path string) {

@@ -32,7 +32,8 @@ type metadataFile struct {
 	reserve *reserve    // may be nil
 	notify  func(event) // called for each event after an attempt to write it
 
-	topics metadataCache
+	topics    metadataCache
+	checksums checksumRecord
 
 	found   bool         // the file existed when the server was opened; read-only afterwards
 	loaded  atomic.Bool  // the file was loaded or is absent, so it may be overwritten
@@ -77,6 +78,8 @@ type savedChannel struct {
 type savedMetadata struct {
 	Topics  []savedTopic `json:"topics"`
 	Version string       `json:"version"`
+
+	Checksums *bool `json:"checksums,omitempty"` // optional, as in savedTopic; see checksumState
 }
 
 // dataFormat is the format version of all files in the data directory. A change to the format of
@@ -108,6 +111,7 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	}
 	b, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		f.checksums.found = checksumsKept // every version writes the file, so there is no sign of another one
 		return nil, nil
 	}
 	if err != nil {
@@ -120,7 +124,7 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
-	f.found = true
+	f.found, f.checksums.found = true, checksumStateOf(saved.Checksums)
 	return saved.Topics, nil
 }
 
@@ -202,7 +206,7 @@ func (f *metadataFile) encode(b []byte) ([]byte, error) {
 	if err := f.topics.refresh(); err != nil {
 		return nil, err
 	}
-	rest, err := json.Marshal(savedMetadata{Version: version.Version})
+	rest, err := json.Marshal(savedMetadata{Version: version.Version, Checksums: f.checksums.key()})
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,115 @@
+package queue
+
+import (
+	"path/filepath"
+	"sync/atomic"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// A message without a checksum may be an incomplete write, or the intact message of a process that wrote
+// no checksums. The queue files do not show which, so nsqd.dat records it in the optional key "checksums".
+// Upstream nsqd and older versions drop that key when they start.
+//
+// A start changes the key only after the files are durably in the state that the new value describes, so a
+// crash repeats the same steps.
+
+// A checksumState describes the checksum files in the data directory.
+type checksumState int32
+
+const (
+	// checksumsUnknown: another version may have changed a segment without its checksum file. The key is absent.
+	checksumsUnknown checksumState = iota
+	// checksumsKept: each checksum file covers its segment, but new segments may have none. The key is false.
+	checksumsKept
+	// checksumsWritten: in addition, each segment that is newer than its queue's positions was written with
+	// a checksum file. The key is true.
+	checksumsWritten
+)
+
+func checksumStateOf(key *bool) checksumState {
+	switch {
+	case key == nil:
+		return checksumsUnknown
+	case *key:
+		return checksumsWritten
+	}
+	return checksumsKept
+}
+
+// A checksumRecord is the checksumState in nsqd.dat.
+type checksumRecord struct {
+	found checksumState // at the start; read-only once a topic exists
+	state atomic.Int32  // the checksumState to write
+}
+
+// key returns the value of savedMetadata.Checksums.
+func (r *checksumRecord) key() *bool {
+	if state := checksumState(r.state.Load()); state != checksumsUnknown {
+		return new(state == checksumsWritten)
+	}
+	return nil
+}
+
+// reviewChecksums removes the checksum files if another version may have outdated them. No queue is open yet.
+func (e *queueEnv) reviewChecksums(files dataFiles) {
+	r, writes := &e.metadata.checksums, e.opts.Copies > 1
+	remain := len(files.checksums) > 0 || files.err != nil
+	if r.found == checksumsUnknown && remain {
+		if err := e.removeChecksums(files); err != nil {
+			e.log.Warn("cannot remove outdated checksum files; incomplete writes are not detected until the next start", "err", err)
+			e.skipTorn = false
+			return
+		}
+		remain = false
+	}
+	switch {
+	case writes:
+		r.state.Store(int32(max(r.found, checksumsKept)))
+	case remain:
+		r.state.Store(int32(checksumsKept))
+	}
+}
+
+// removeChecksums durably removes all checksum files.
+func (e *queueEnv) removeChecksums(files dataFiles) error {
+	if files.err != nil {
+		return files.err
+	}
+	e.log.Info("removing the checksum files, because a version without checksums has used the data directory", "files", len(files.checksums))
+	for _, path := range files.checksums {
+		if err := datadir.Remove(path); err != nil {
+			return err
+		}
+	}
+	return syncDir(filepath.Clean(e.opts.DataPath))
+}
+
+// beginChecksums changes the state to checksumsWritten if this server writes checksums. All queues are
+// loaded. After a failure, the next start tries again.
+func (tt *topicTable) beginChecksums() {
+	e := tt.env
+	r := &e.metadata.checksums
+	if e.opts.Copies <= 1 || checksumState(r.state.Load()) != checksumsKept {
+		return
+	}
+	var stores []*store
+	for _, t := range tt.sorted() {
+		stores = append(stores, t.backlog.store)
+		for _, c := range t.sorted() {
+			stores = append(stores, c.backlog.store)
+		}
+	}
+	err := forEachConcurrently(stores, func(s *store) error {
+		if s == nil {
+			return nil
+		}
+		return s.queue.RecordUnchecked()
+	})
+	if err != nil {
+		e.log.Warn("cannot record which queue files were written without checksums", "err", err)
+		return
+	}
+	r.state.Store(int32(checksumsWritten))
+	e.metadata.version.Add(1)
+}
