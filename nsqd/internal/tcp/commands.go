@@ -118,7 +118,7 @@ func (c *client) run(params [][]byte) (response []byte, err error) {
 		return c.identify()
 	}
 	if c.srv.opts.TLSRequired != options.TLSOptional && c.info.tls == nil {
-		err := invalid("cannot %s in current state (TLS required)", command)
+		err := invalid("cannot %s in current state (TLS required)", params[0])
 		if command == "PUB" || command == "MPUB" || command == "DPUB" {
 			return c.countRefusal(nil, err)
 		}
