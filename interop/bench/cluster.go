@@ -32,14 +32,34 @@ func (c cluster) tcpAddrs() []string {
 	return addrs
 }
 
-// startCluster starts three members with the additional flags, and waits until all are ready
+// lookupdFlags returns the flags with which an nsqd registers with all nodes.
+func (c cluster) lookupdFlags() []string {
+	var flags []string
+	for _, n := range c {
+		flags = append(flags, "--lookupd-tcp-address="+n.tcp)
+	}
+	return flags
+}
+
+// isUpstream reports whether s runs upstream's programs.
+func (b *bench) isUpstream(s side) bool { return s == stockRegistry || s == b.sides()[1] }
+
+// startRegistry starts a cluster, or the given number of nsqlookupds if s is upstream.
+func (b *bench) startRegistry(s side, upstream int, flags ...string) (cluster, error) {
+	if b.isUpstream(s) {
+		return b.startStock(upstream, flags...)
+	}
+	return b.startCluster(s, flags...)
+}
+
+// startCluster starts three members of s with the additional flags, and waits until all are ready
 // and agree on a leader.
-func (b *bench) startCluster(flags ...string) (cluster, error) {
-	return b.startClusterIn([]string{b.temp, b.temp, b.temp}, flags...)
+func (b *bench) startCluster(s side, flags ...string) (cluster, error) {
+	return b.startClusterIn(s, []string{b.temp, b.temp, b.temp}, flags...)
 }
 
 // startClusterIn is startCluster with the data of each node in one of dirs.
-func (b *bench) startClusterIn(dirs []string, flags ...string) (cluster, error) {
+func (b *bench) startClusterIn(s side, dirs []string, flags ...string) (cluster, error) {
 	var c cluster
 	var members []string
 	for i := range 3 {
@@ -51,7 +71,7 @@ func (b *bench) startClusterIn(dirs []string, flags ...string) (cluster, error) 
 		members = append(members, n.id+"="+n.raft)
 	}
 	for _, n := range c {
-		if err := b.startNode(n, append(flags, "--initial-cluster="+strings.Join(members, ","))...); err != nil {
+		if err := b.startNode(s, n, append(flags, "--initial-cluster="+strings.Join(members, ","))...); err != nil {
 			return nil, err
 		}
 	}
@@ -68,9 +88,13 @@ func (b *bench) newNode(id, dir string) (*node, error) {
 	return &node{id: id, tcp: addrs[0], http: addrs[1], raft: addrs[2], data: filepath.Join(dir, filepath.Base(b.path(id)))}, nil
 }
 
-// startNode starts n with the additional flags.
-func (b *bench) startNode(n *node, flags ...string) error {
-	n.Process = b.newProcess(n.id, b.binary, append([]string{
+// startNode starts n as a member of s, with the additional flags.
+func (b *bench) startNode(s side, n *node, flags ...string) error {
+	bin := b.binary
+	if s.baseline {
+		bin = filepath.Join(b.baseline, "nsqlookupd")
+	}
+	n.Process = b.newProcess(n.id, bin, append([]string{
 		"--tcp-address=" + n.tcp, "--http-address=" + n.http, "--broadcast-address=127.0.0.1",
 		"--data-path=" + n.data, "--node-id=" + n.id, "--raft-address=" + n.raft,
 	}, flags...)...)

@@ -12,22 +12,23 @@ import (
 const copied, alone = "copies=2", "copies=1"
 
 // measureCopies compares --copies=2 with --copies=1 and with replicated JetStream. The primary
-// and the replica run on the same machine.
+// and the replica run on the same machine. All sides share one registry, because a second one would
+// take CPU time from them.
 func measureCopies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	registry, err := b.startCluster()
+	registry, err := b.startCluster(ourRegistry)
 	if err != nil {
 		return err
 	}
-	start := func(s side) (*daemon, error) { return b.startCopied(registry, s.name == copied, inMemory) }
-	for _, rows := range []func(*bench, func(side) (*daemon, error)) error{copiedFlow, copiedLatency} {
-		if err := rows(b, start); err != nil {
-			return err
-		}
+	sides := [2]side{{name: copied, bin: b.nsqdBinary}, {name: alone, bin: b.nsqdBinary}}
+	start := func(s side) (*daemon, error) { return b.startCopied(s, registry, s.name == copied, inMemory) }
+	b.copiedFlow(sides, start)
+	if err := b.copiedLatency(sides, start); err != nil {
+		return err
 	}
-	return b.besideJetStream("copies", storages[1:], 3, replicasNote, func(flag string) (*daemon, error) { return b.startCopied(registry, true, flag) })
+	return b.besideJetStream(storages[1:], 3, replicasNote, func(s side, flag string) (*daemon, error) { return b.startCopied(s, registry, true, flag) })
 }
 
 // replicasNote describes how the guarantees of the two systems differ.
@@ -35,15 +36,12 @@ const replicasNote = "nsqd: 2 copies, an MPUB is acknowledged as a whole; JetStr
 
 // startCopied starts an nsqd with topic t and one channel. If copies is set, it also starts a
 // replica and waits until that is in sync.
-func (b *bench) startCopied(registry cluster, copies bool, flags ...string) (*daemon, error) {
-	for _, addr := range registry.tcpAddrs() {
-		flags = append(flags, "--lookupd-tcp-address="+addr)
-	}
-	s := side{"nsqd", b.nsqdBinary}
+func (b *bench) startCopied(s side, registry cluster, copies bool, flags ...string) (*daemon, error) {
+	flags = append(flags, registry.lookupdFlags()...)
 	if !copies {
 		return b.startWithTopic(s, 1, flags...)
 	}
-	keeper, err := b.startNSQD(side{"keeper", b.nsqdBinary}, "", flags...)
+	keeper, err := b.startNSQD(side{name: "keeper", bin: s.bin}, "", flags...)
 	if err != nil {
 		return nil, err
 	}
@@ -86,45 +84,56 @@ func measureResync(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	registry, err := b.startCluster()
-	if err != nil {
-		return err
-	}
-	d, err := b.startCopied(registry, true)
-	if err != nil {
-		return err
-	}
-	defer d.end()
+	var started []*daemon
+	defer func() {
+		for _, d := range started {
+			d.end()
+		}
+	}()
 	queued := 2 * b.million
-	if err := fillTopic(d.tcp, "t", queued); err != nil {
-		return err
-	}
+	primary := perSide(func(s side) (*daemon, error) {
+		registry, err := b.startCluster(s)
+		if err != nil {
+			return nil, err
+		}
+		d, err := b.startCopied(s, registry, true)
+		if err != nil {
+			return nil, err
+		}
+		started = append(started, d)
+		return d, fillTopic(d.tcp, "t", queued)
+	})
 	const goal = 2 * time.Second
 	for _, r := range []struct {
-		what  string
-		down  *daemon
-		crash bool
+		what           string
+		replica, crash bool
 	}{
-		{"a restart of the primary", d, false}, {"kill -9 of the primary", d, true},
-		{"a restart of the replica", d.keeper, false}, {"kill -9 of the replica", d.keeper, true},
+		{"a restart of the primary", false, false}, {"kill -9 of the primary", false, true},
+		{"a restart of the replica", true, false}, {"kill -9 of the replica", true, true},
 	} {
-		var took samples
-		var most int64
-		for range b.turns {
-			elapsed, written, err := d.resync(r.down, r.crash)
+		figures := []figure{duration(fmt.Sprintf("Time until in sync after %s, %s queued", r.what, count(queued))), cost("Bytes sent after "+r.what, kibibytes)}
+		o, ok := b.try(trial{figures: figures, ours: b.sides()[0], measure: func(s side) ([]float64, error) {
+			d, err := primary(s)
 			if err != nil {
-				return fmt.Errorf("after %s: %w", r.what, err)
+				return nil, err
 			}
-			took, most = append(took, elapsed), max(most, written)
+			down := d
+			if r.replica {
+				down = d.keeper
+			}
+			took, written, err := d.resync(down, r.crash)
+			return []float64{took.Seconds(), float64(written)}, err
+		}})
+		if !ok {
+			continue
 		}
-		median, backlog := took.quantile(.5), int64(queued)*messageSize
+		took, most, backlog := o.ours[0], slices.Max(o.ours[1]), int64(queued)*messageSize
 		b.report.add(row{
-			Group: "resync", What: fmt.Sprintf("Time until in sync after %s, %s queued", r.what, count(queued)),
-			Ours: short(median), Goal: "≤ " + short(goal), Verdict: verdict(median <= goal), Note: "median, from the start of the process",
-		})
-		b.report.add(row{
-			Group: "resync", What: "Bytes sent after " + r.what, Ours: fmt.Sprintf("%.1f KiB", float64(most)/(1<<10)),
-			Goal: "≤ 1% of " + mebibytes(backlog), Verdict: verdict(most <= backlog/100),
+			Group: "resync", What: figures[0].what,
+			Ours: milliseconds(took), Goal: "≤ " + short(goal), Verdict: verdict(took.median() <= goal.Seconds()), Note: "median, from the start of the process",
+		}, row{
+			Group: "resync", What: figures[1].what, Ours: kibibytes(rates{most}),
+			Goal: "≤ 1% of " + mebibytes(backlog), Verdict: verdict(int64(most) <= backlog/100),
 			Note: "highest of all runs; an upper bound that includes everything the primary writes to sockets and files",
 		})
 	}
@@ -158,7 +167,7 @@ func (d *daemon) resync(down *daemon, crash bool) (took time.Duration, written i
 }
 
 // copiedFlow measures the throughput of publishing, of consuming, and of both at once.
-func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
+func (b *bench) copiedFlow(sides [2]side, start func(side) (*daemon, error)) {
 	const waiting = 400_000
 	full := func(s side) (*daemon, error) {
 		d, err := start(s)
@@ -180,19 +189,15 @@ func copiedFlow(b *bench, start func(side) (*daemon, error)) error {
 		load  func(*daemon) (int, time.Duration, error)
 	}{
 		{"MPUB 200 × 200 B, 1 publisher", .5, start, mpub(1)},
-		{"MPUB 200 × 200 B, 8 publishers", .5, start, mpub(8)},
+		{"MPUB 200 × 200 B, 8 publishers", .7, start, mpub(8)},
 		{"SUB, RDY 2500, 4 consumers", 0, full, func(d *daemon) (int, time.Duration, error) { return finish(d.tcp, 4, waiting) }},
-		{"MPUB to FIN, 1 publisher and consumer", .4, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
+		{"MPUB to FIN, 1 publisher and consumer", .45, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
 	} {
-		err := b.costly(duel{
-			group: "copies", sides: [2]side{{name: copied}, {name: alone}}, what: r.what, goal: r.goal,
+		b.costly(duel{
+			sides: sides, what: r.what, goal: r.goal,
 			note: "--copies=1 stores messages in memory, --copies=2 on two disks; both nsqds and the clients share this machine",
 		}, r.start, r.load)
-		if err != nil {
-			return err
-		}
 	}
-	return nil
 }
 
 // finish consumes the given number of queued messages, and returns that number and the elapsed
@@ -225,38 +230,32 @@ func finish(addr string, consumers, messages int) (int, time.Duration, error) {
 
 // copiedLatency measures the latency of a single PUB. The goal allows replication one extra
 // round trip and one disk sync.
-func copiedLatency(b *bench, start func(side) (*daemon, error)) error {
+func (b *bench) copiedLatency(sides [2]side, start func(side) (*daemon, error)) error {
 	sync, err := timeSyncs(b.temp, 200)
 	if err != nil {
 		return err
 	}
-	var took [2]samples
-	for range min(b.turns, 3) {
-		for i, name := range []string{copied, alone} {
-			d, err := start(side{name: name})
-			if err != nil {
-				return err
-			}
-			some, err := roundTrips(d.tcp, withBody("PUB t", make([]byte, messageSize)), b.window)
-			d.end()
-			if err != nil {
-				return err
-			}
-			took[i] = append(took[i], some...)
+	const what = "Single PUB latency, 200 B, 1 publisher, "
+	figures := []figure{duration(what + "p50"), duration(what + "p99")}
+	o, ok := b.try(trial{figures: figures, ours: sides[0], peers: sides[1:], rounds: usualRounds, measure: func(s side) ([]float64, error) {
+		d, err := start(s)
+		if err != nil {
+			return nil, err
 		}
+		defer d.end()
+		took, err := roundTrips(d.tcp, withBody("PUB t", make([]byte, messageSize)), b.window)
+		return took.medianAndTail(), err
+	}})
+	if !ok {
+		return nil
 	}
-	for _, q := range []struct {
-		name string
-		of   float64
-	}{{"p50", .5}, {"p99", .99}} {
-		two, one := took[0].quantile(q.of), took[1].quantile(q.of)
-		most := 2*one + sync.quantile(q.of)
-		b.report.add(row{
-			Group: "copies", What: "Single PUB latency, 200 B, 1 publisher, " + q.name, Ours: short(two), Peer: alone + " " + short(one),
-			Ratio: fmt.Sprintf("%.2f", float64(two)/float64(one)), Worse: worse(float64(two)/float64(one), true),
-			Goal: "≤ " + short(most), Verdict: verdict(two <= most),
-			Note: "goal: twice the latency of an unreplicated PUB, plus one disk sync",
-		})
+	for n, syncTime := range sync.medianAndTail() {
+		r := duel{
+			what: figures[n].what, sides: sides, smaller: true, show: milliseconds, limit: 2*o.peers[0][n].median() + syncTime,
+			note: "goal: twice the latency of an unreplicated PUB, plus one disk sync",
+		}.row([2]rates{o.ours[n], o.peers[0][n]})
+		r.Group = "copies"
+		b.report.add(r)
 	}
 	return nil
 }

@@ -17,14 +17,9 @@ type daemon struct {
 	keeper    *daemon // its replica, or nil
 }
 
-// A side is one of the two programs or configurations in a comparison.
-type side struct {
-	name, bin string
-}
-
 // sides returns nsqraft's nsqd and upstream's.
 func (b *bench) sides() [2]side {
-	return [2]side{{"nsqraft-nsqd", b.nsqdBinary}, {"upstream-nsqd", b.stockNSQD}}
+	return [2]side{{name: "nsqraft-nsqd", bin: b.nsqdBinary}, {name: "upstream-nsqd", bin: b.stockNSQD}}
 }
 
 // buildNSQDs builds both nsqds, unless flags provide them, and upstream's bench_writer and
@@ -74,6 +69,15 @@ func (b *bench) startNSQD(s side, data string, flags ...string) (*daemon, error)
 		}
 		return wantOK(get(d.http, "/ping"))
 	})
+}
+
+// dataWithTopics returns a new data directory with empty topics, each with that many channels.
+func (b *bench) dataWithTopics(topics, channels int) (string, error) {
+	data := b.path("topics-data")
+	if err := os.Mkdir(data, 0o755); err != nil {
+		return "", err
+	}
+	return data, os.WriteFile(filepath.Join(data, "nsqd.dat"), idleMetadata(topics, channels), 0o600)
 }
 
 // end kills the nsqd and its replica, and deletes their data.

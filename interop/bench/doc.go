@@ -2,9 +2,11 @@
 // prints a table with each case, both results, their ratio, the goal and whether the goal was
 // met.
 //
-//	make bench                                  all groups: 15 to 20 minutes on two cores
+//	make bench                                  all groups: about 20 minutes on two cores
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
+//	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release
+//	go run -C interop ./bench -recheck          measure the losses against that release again
 //	go run -C interop ./bench -publish          copy the last results into docs/reference/benchmarks.md
 //
 // Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
@@ -15,6 +17,9 @@
 // noisy the machine was. All daemons use their default flags, except for addresses, and write
 // their default logs to files. Unless a row states otherwise, nsqraft runs as three members
 // that sync their Raft logs to disk.
+//
+// Every measurement is a trial. With -baseline, a trial runs the earlier release as a further
+// side, and compares each of its figures. A trial that fails does not affect the others.
 //
 // A registration is one REGISTER command. The registry benchmarks simulate nsqds. Each is a
 // connection that sends the same commands as upstream nsqd v1.3.0, one at a time unless stated

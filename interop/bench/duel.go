@@ -14,61 +14,51 @@ type duel struct {
 	limit   float64 // goal for the first side's own result, which must not exceed it; 0: none
 	smaller bool    // the smaller number is the better one
 	show    func(rates) string
-	turns   int // 0: the -turns flag, capped at 3
 	measure func(side) (float64, error)
 	note    string
+	cpu     float64 // goal for the CPU ratio in costly; 0: none
 
-	group string  // empty: nsqd
-	sides [2]side // zero: nsqraft and upstream
-	cpu   float64 // goal for the CPU ratio in costly; 0: none
+	// Among duels with the same runs, the first one determines these fields.
+	sides    [2]side // zero: nsqraft and upstream
+	name     string  // of the trial; empty: what
+	rounds   int     // 0: usualRounds
+	peerOnce bool    // the second side runs only once
 }
 
 // duel measures both sides alternately, each time with a new nsqd, and adds the row.
-func (b *bench) duel(d duel) error {
-	return b.duels(func(s side) ([]float64, error) {
+func (b *bench) duel(d duel) {
+	b.duels(func(s side) ([]float64, error) {
 		result, err := d.measure(s)
 		return []float64{result}, err
 	}, d)
 }
 
 // duels is duel for several rows whose results come from the same runs.
-func (b *bench) duels(measure func(side) ([]float64, error), duels ...duel) error {
-	rows, err := b.alternate(measure, duels...)
-	b.report.add(rows...)
-	return err
+func (b *bench) duels(measure func(side) ([]float64, error), duels ...duel) {
+	b.report.add(b.alternate(measure, duels...)...)
 }
 
-// alternate measures both sides alternately and returns one row per duel. measure returns one result
-// per duel. The first duel determines the sides and the number of runs.
-func (b *bench) alternate(measure func(side) ([]float64, error), duels ...duel) ([]row, error) {
-	first := b.complete(duels[0])
-	measured := make([][2]rates, len(duels))
-	for turn := range cmp.Or(first.turns, min(b.turns, 3)) {
-		for k := range first.sides {
-			i := (turn + k) % 2 // alternate which side runs first
-			results, err := measure(first.sides[i])
-			if err != nil {
-				return nil, fmt.Errorf("%s: %s: %w", first.what, first.sides[i].name, err)
-			}
-			for n, result := range results {
-				measured[n][i] = append(measured[n][i], result)
-			}
-		}
+// alternate measures both sides alternately and returns one row per duel, or nil if try yields no
+// rows. measure returns one result per duel.
+func (b *bench) alternate(measure func(side) ([]float64, error), duels ...duel) []row {
+	first := duels[0]
+	sides := cmp.Or(first.sides, b.sides())
+	t := trial{name: first.name, ours: sides[0], peers: sides[1:], measure: measure, rounds: cmp.Or(first.rounds, usualRounds), peerOnce: first.peerOnce}
+	for _, d := range duels {
+		t.figures = append(t.figures, figure{what: d.what, smaller: d.smaller, show: d.show})
+	}
+	o, ok := b.try(t)
+	if !ok {
+		return nil
 	}
 	var rows []row
 	for n, d := range duels {
-		rows = append(rows, b.complete(d).row(measured[n]))
+		d.sides = sides
+		r := d.row([2]rates{o.ours[n], o.peers[0][n]})
+		r.Group = b.group
+		rows = append(rows, r)
 	}
-	return rows, nil
-}
-
-// complete fills in the defaults of d.
-func (b *bench) complete(d duel) duel {
-	if d.sides == [2]side{} {
-		d.sides = b.sides()
-	}
-	d.group = cmp.Or(d.group, "nsqd")
-	return d
+	return rows
 }
 
 // row formats the measurements of both sides.
@@ -79,7 +69,7 @@ func (d duel) row(measured [2]rates) row {
 	}
 	ratio := measured[0].over(measured[1])
 	peer, _, _ := strings.Cut(d.sides[1].name, "-")
-	r := row{Group: d.group, What: d.what, Ours: show(measured[0]), Peer: peer + " " + show(measured[1]), Ratio: ratio.ratioText(), Note: d.note}
+	r := row{What: d.what, Ours: show(measured[0]), Peer: peer + " " + show(measured[1]), Ratio: ratio.ratioText(), Note: d.note}
 	r.Worse = worse(ratio.median(), d.smaller)
 	switch {
 	case d.limit > 0:
@@ -95,10 +85,10 @@ func (d duel) row(measured [2]rates) row {
 
 // costly runs a duel of load's throughput. It adds a second row with the CPU time per million
 // messages, including the replica's.
-func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*daemon) (n int, took time.Duration, err error)) error {
+func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*daemon) (n int, took time.Duration, err error)) {
 	cpu := d
 	cpu.what, cpu.goal, cpu.smaller, cpu.show, cpu.note = "CPU per million messages: "+d.what, d.cpu, true, seconds, ""
-	rows, err := b.alternate(func(s side) ([]float64, error) {
+	rows := b.alternate(func(s side) ([]float64, error) {
 		p, err := start(s)
 		if err != nil {
 			return nil, err
@@ -115,13 +105,13 @@ func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*dae
 		after, err := p.cpu()
 		return []float64{perSecond(n, took), (after - before).Seconds() / float64(n) * 1e6}, err
 	}, d, cpu)
-	if err != nil {
-		return err
+	if rows == nil {
+		return
 	}
+	rows[0].CPUWorse = rows[1].Worse
 	rows[0].CPURatio, _, _ = strings.Cut(rows[1].Ratio, " ")
 	rows[1].Detail = true
 	b.report.add(rows...)
-	return nil
 }
 
 func byteCount(r rates) string { return fmt.Sprintf("%.0f B", r.median()) }
@@ -129,3 +119,24 @@ func byteCount(r rates) string { return fmt.Sprintf("%.0f B", r.median()) }
 func seconds(r rates) string { return fmt.Sprintf("%.2f s", r.median()) }
 
 func milliseconds(r rates) string { return short(time.Duration(r.median() * float64(time.Second))) }
+
+func microseconds(r rates) string { return fmt.Sprintf("%.1f µs", r.median()*1e6) }
+
+func percent(r rates) string { return fmt.Sprintf("%.2f %%", 100*r.median()) }
+
+func kibibytes(r rates) string { return fmt.Sprintf("%.1f KiB", r.median()/(1<<10)) }
+
+func whole(r rates) string { return fmt.Sprintf("%.0f", r.median()) }
+
+// duration returns the figure of a time in seconds.
+func duration(what string) figure { return figure{what: what, smaller: true, show: milliseconds} }
+
+// cost returns a figure whose smaller number is the better one.
+func cost(what string, show func(rates) string) figure {
+	return figure{what: what, smaller: true, show: show}
+}
+
+// incidents returns the figure of a count of failures.
+func incidents(what string) figure {
+	return figure{what: what, smaller: true, show: whole, summed: true}
+}

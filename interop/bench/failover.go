@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"sync"
@@ -20,7 +21,8 @@ type outages struct {
 
 // measureKills kills the leader with -9.
 func measureKills(b *bench) error {
-	o, err := b.fail(b.kills, func(c cluster, leader *node, p *prober, o *outages) error {
+	const what = "Leader process killed (`kill -9`): time until the next committed registration"
+	o, ok := b.failovers(what, b.kills, b.startIdle, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
 		leader.Kill() // returns after the process has exited, so it can commit nothing more
 		if err := o.next(p, begun); err != nil {
@@ -28,12 +30,12 @@ func measureKills(b *bench) error {
 		}
 		return leader.Start()
 	})
-	if err != nil {
-		return err
+	if !ok {
+		return nil
 	}
 	p50, p99 := o.took.quantile(.5), o.took.quantile(.99)
 	b.report.add(row{
-		Group: "kill", What: fmt.Sprintf("Leader process killed (`kill -9`): time until the next committed registration, %d runs", len(o.took)),
+		Group: "kill", What: fmt.Sprintf("%s, %d runs", what, len(o.took)),
 		Ours: o.took.String(), Goal: "p50 ≤ 30 ms, p99 ≤ 250 ms, no command or lookup fails on a surviving member",
 		Verdict: verdict(p50 <= 30*time.Millisecond && p99 <= 250*time.Millisecond && o.clean()), Note: o.note(), Failures: o.failures(),
 	})
@@ -43,7 +45,8 @@ func measureKills(b *bench) error {
 // measureStops stops the leader with SIGTERM while a client of another node registers
 // without a pause.
 func measureStops(b *bench) error {
-	o, err := b.fail(b.stops, func(c cluster, leader *node, p *prober, o *outages) error {
+	const what = "Leader stopped (SIGTERM): longest registration stall on a surviving member"
+	o, ok := b.failovers(what, b.stops, b.startIdle, func(c cluster, leader *node, p *prober, o *outages) error {
 		stopped := make(chan error, 1)
 		go func() { stopped <- leader.Stop() }()
 		var stall time.Duration
@@ -68,12 +71,12 @@ func measureStops(b *bench) error {
 		o.took = append(o.took, stall)
 		return leader.Start()
 	})
-	if err != nil {
-		return err
+	if !ok {
+		return nil
 	}
 	worst := o.took.quantile(1)
 	b.report.add(row{
-		Group: "stop", What: fmt.Sprintf("Leader stopped (SIGTERM): longest registration stall on a surviving member, %d runs", len(o.took)),
+		Group: "stop", What: fmt.Sprintf("%s, %d runs", what, len(o.took)),
 		Ours: o.took.String(), Goal: "≤ 100 ms, no command or lookup fails",
 		Verdict: verdict(worst <= 100*time.Millisecond && o.clean()), Note: o.note(), Failures: o.failures(),
 	})
@@ -83,7 +86,8 @@ func measureStops(b *bench) error {
 // measurePauses freezes the leader with SIGSTOP, which the followers cannot distinguish from a
 // dead host.
 func measurePauses(b *bench) error {
-	o, err := b.fail(b.stops, func(c cluster, leader *node, p *prober, o *outages) error {
+	const what = "Leader's host dead (simulated with SIGSTOP): time until the next committed registration"
+	o, ok := b.failovers(what, b.stops, b.startIdle, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
 		if err := leader.Signal(syscall.SIGSTOP); err != nil {
 			return err
@@ -99,12 +103,12 @@ func measurePauses(b *bench) error {
 			}
 		}
 	})
-	if err != nil {
-		return err
+	if !ok {
+		return nil
 	}
 	p99 := o.took.quantile(.99)
 	b.report.add(row{
-		Group: "pause", What: fmt.Sprintf("Leader's host dead (simulated with SIGSTOP): time until the next committed registration, %d runs", len(o.took)),
+		Group: "pause", What: fmt.Sprintf("%s, %d runs", what, len(o.took)),
 		Ours: o.took.String(), Goal: "p99 ≤ 700 ms", Verdict: verdict(p99 <= 700*time.Millisecond), Note: o.note(), Failures: o.failures(),
 	})
 	return nil
@@ -131,39 +135,56 @@ func (o *outages) failures() string {
 // observes, and restores the leader.
 type failure func(c cluster, leader *node, p *prober, o *outages) error
 
-// fail starts a cluster and calls failIn.
-func (b *bench) fail(times int, failure failure) (*outages, error) {
-	c, err := b.startCluster(idle)
-	if err != nil {
-		return nil, err
-	}
-	return b.failIn(c, times, failure)
+func (b *bench) startIdle(s side) (cluster, error) { return b.startCluster(s, idle) }
+
+// failovers injects the failure the given number of times into one cluster per side, spread over
+// the rounds of a trial. It returns nsqraft's outages, and try's ok.
+func (b *bench) failovers(what string, times int, start func(side) (cluster, error), failure failure) (*outages, bool) {
+	clusters := perSide(start)
+	observed := map[side]*outages{ourRegistry: {}}
+	_, ok := b.try(trial{
+		name: what, ours: ourRegistry,
+		figures: []figure{duration(what + ", median of a round"), duration(what + ", longest of a round"), incidents(what + ", failed requests")},
+		measure: func(s side) ([]float64, error) {
+			c, err := clusters(s)
+			if err != nil {
+				return nil, err
+			}
+			o := cmp.Or(observed[s], new(outages))
+			observed[s] = o
+			runs, failed := len(o.took), o.failed+o.lookups.failed
+			for range b.perRound(times) {
+				if err := o.inject(c, failure); err != nil {
+					return nil, err
+				}
+			}
+			took := o.took[runs:]
+			return []float64{took.quantile(.5).Seconds(), took.quantile(1).Seconds(), float64(o.failed + o.lookups.failed - failed)}, nil
+		},
+	})
+	return observed[ourRegistry], ok
 }
 
-// failIn injects the failure the given number of times. Meanwhile it polls both surviving
-// members, and registers through one of them, alternating between runs.
-func (b *bench) failIn(c cluster, times int, failure failure) (*outages, error) {
-	o := new(outages)
-	for turn := range times {
-		leader, err := c.leader()
-		if err != nil {
-			return nil, err
-		}
-		time.Sleep(settle)
-		survivors := c.without(leader)
-		p := &prober{nsqd: &nsqd{addr: survivors[turn%2].tcp, number: turn}}
-		if _, _, err := p.register(); err != nil {
-			return nil, err
-		}
-		stop := o.watch(survivors, "/topics")
-		err = failure(c, leader, p, o)
-		stop()
-		p.close()
-		if err != nil {
-			return nil, fmt.Errorf("run %d, leader %s: %w", turn+1, leader.id, err)
-		}
+// inject injects the failure once. Meanwhile it polls both surviving members, and registers through
+// one of them, alternating between runs.
+func (o *outages) inject(c cluster, failure failure) error {
+	turn := len(o.took)
+	leader, err := c.leader()
+	if err != nil {
+		return err
 	}
-	return o, nil
+	time.Sleep(settle)
+	survivors := c.without(leader)
+	p := &prober{nsqd: &nsqd{addr: survivors[turn%2].tcp, number: turn}}
+	defer p.close()
+	if _, _, err := p.register(); err != nil {
+		return err
+	}
+	defer o.watch(survivors, "/topics")()
+	if err := failure(c, leader, p, o); err != nil {
+		return fmt.Errorf("run %d, leader %s: %w", turn+1, leader.id, err)
+	}
+	return nil
 }
 
 // A prober is a simulated nsqd that registers through one member and retries failed commands.

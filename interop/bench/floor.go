@@ -17,8 +17,7 @@ func measureFloor(b *bench) error {
 		return err
 	}
 	const what = "go-nsq end to end, without TLS: "
-	sides := [2]side{b.sides()[0], bareSide}
-	return b.duels(func(s side) ([]float64, error) {
+	b.duels(func(s side) ([]float64, error) {
 		start := func() (*daemon, error) { return b.startWithTopic(s, 1) }
 		if s == bareSide {
 			start = b.startBareNSQD
@@ -31,10 +30,11 @@ func measureFloor(b *bench) error {
 		r, err := runApplication(d, nil, 0, 2*b.window)
 		return []float64{r.rate, r.cpuPerMillion}, err
 	}, duel{
-		group: "floor", sides: sides, turns: b.turns, what: what + "throughput",
+		sides: [2]side{b.sides()[0], bareSide}, rounds: b.turns, what: what + "throughput",
 	}, duel{
-		group: "floor", sides: sides, what: what + "CPU per million messages", goal: 1.1, smaller: true, show: seconds,
+		what: what + "CPU per million messages", goal: 1.1, smaller: true, show: seconds,
 	})
+	return nil
 }
 
 // startBareNSQD starts a bareNSQD as a separate process. It has no HTTP address.

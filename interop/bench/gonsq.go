@@ -36,7 +36,7 @@ func (b *bench) endToEnd() error {
 		flags  []string
 		client *tls.Config
 	}{{"without TLS", nil, nil}, {"with TLS", secure.flags, secure.client}} {
-		err := b.duels(func(s side) ([]float64, error) {
+		b.duels(func(s side) ([]float64, error) {
 			d, err := b.startWithTopic(s, 1, transport.flags...)
 			if err != nil {
 				return nil, err
@@ -49,16 +49,13 @@ func (b *bench) endToEnd() error {
 			saturated, err := runApplication(d, transport.client, 0, 2*b.window)
 			return []float64{saturated.rate, saturated.cpuPerMillion, steady.latencies.quantile(.99).Seconds()}, err
 		}, duel{
-			group: "workloads", what: "go-nsq end to end, " + transport.name + ": throughput", goal: 1,
+			what: "go-nsq end to end, " + transport.name + ": throughput", goal: 1,
 			note: fmt.Sprintf("default flags, 1 KB, single PUBs from %d producers, 1 consumer with %d in flight, 1 %% requeued", appProducers, appInFlight),
 		}, duel{
-			group: "workloads", what: "go-nsq end to end, " + transport.name + ": nsqd's CPU per million messages", goal: 1, smaller: true, show: seconds,
+			what: "go-nsq end to end, " + transport.name + ": nsqd's CPU per million messages", goal: 1, smaller: true, show: seconds,
 		}, duel{
-			group: "workloads", what: fmt.Sprintf("go-nsq end to end, %s: p99 latency at %s messages/s", transport.name, count(appSteadyRate)), goal: 1, smaller: true, show: milliseconds,
+			what: fmt.Sprintf("go-nsq end to end, %s: p99 latency at %s messages/s", transport.name, count(appSteadyRate)), goal: 1, smaller: true, show: milliseconds,
 		})
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }

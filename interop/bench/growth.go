@@ -8,112 +8,141 @@ import (
 	"time"
 )
 
-const (
-	// idleConnections is the number of connections used to measure the cost of one.
-	idleConnections = 5000
-	// The cost of a PING is averaged over pings commands, sent one at a time on each of
-	// talking connections.
-	pings   = 100_000
-	talking = 100
-)
+// A churn is a cluster in which consumers with ephemeral channels come and go.
+type churn struct {
+	members cluster
+	conns   []*nsqd // one to each member
 
-// measureConnections measures the cost of an idle cluster, of an idle connection and of a
-// PING.
-func measureConnections(b *bench) error {
-	c, err := b.startCluster(idle)
-	if err != nil {
-		return err
-	}
-	leader, err := c.leader()
-	if err != nil {
-		return err
-	}
-	holder := c.without(leader)[0]
-	nodes := cluster{holder, leader}
+	// The totals of all runs.
+	mutations      int
+	entries        float64
+	took           time.Duration
+	log, snapshots int64 // the largest seen
+}
 
-	begun := time.Now()
-	before, err := usages(nodes)
-	if err != nil {
-		return err
-	}
-	time.Sleep(3 * time.Second)
-	after, err := usages(nodes)
-	if err != nil {
-		return err
-	}
-	elapsed := time.Since(begun)
-	share := func(k int) float64 { return 100 * after[k].since(before[k]).cpu.Seconds() / elapsed.Seconds() }
-	b.report.add(row{Group: "connections", What: "Idle cluster: follower, leader",
-		Ours: fmt.Sprintf("%.1f %%, %.1f %% of a core; %s, %s of memory", share(0), share(1), mebibytes(after[0].resident), mebibytes(after[1].resident))})
-
-	conns, err := dialAll([]string{holder.tcp}, idleConnections)
-	if err != nil {
-		return err
-	}
-	defer closeAll(conns)
-	if before, err = usages(nodes); err != nil {
-		return err
-	}
-	b.report.add(row{Group: "connections", What: "Memory per idle connection: connected member, leader",
-		Ours: fmt.Sprintf("%.1f KiB, %.1f KiB", perConnection(before[0].since(after[0])), perConnection(before[1].since(after[1])))})
-
-	// The first PING of a connection ends its replay and writes a log entry, so it is not
-	// measured.
-	for _, times := range []int{1, pings / talking} {
-		if before, err = usages(nodes); err != nil {
-			return err
-		}
-		err = each(talking, talking, func(i int) error {
-			for range times {
-				if _, err := conns[i].insist("PING"); err != nil {
-					return err
-				}
+// measureDay measures the growth of the log and the snapshots while consumers with ephemeral
+// channels come and go.
+func measureDay(b *bench) error {
+	defer b.scope()()
+	const what = "Cost per unbatched mutation: "
+	churns := perSide(b.startChurn)
+	o, ok := b.try(trial{
+		figures: []figure{
+			{what: "Unbatched mutations"},
+			cost(what+"follower, CPU", microseconds), cost(what+"follower, written", byteCount),
+			cost(what+"leader, CPU", microseconds), cost(what+"leader, written", byteCount),
+			cost("Unbatched mutations: peak log size", size), cost("Unbatched mutations: peak snapshot size", size),
+		},
+		ours: ourRegistry,
+		measure: func(s side) ([]float64, error) {
+			c, err := churns(s)
+			if err != nil {
+				return nil, err
 			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
+			return c.run(b.perRound(b.day))
+		},
+	})
+	if !ok {
+		return nil
 	}
-	if after, err = usages(nodes); err != nil {
+	c, err := churns(ourRegistry)
+	if err != nil {
 		return err
 	}
-	b.report.add(row{Group: "connections", What: "CPU per PING: connected member, leader",
-		Ours: fmt.Sprintf("%s, %s", short(after[0].since(before[0]).cpu/pings), short(after[1].since(before[1]).cpu/pings))})
+	snapshots, err := c.members[0].metric("nsqlookupd_raft_snapshot_duration_seconds_count")
+	if err != nil {
+		return err
+	}
+	sum, err := c.members[0].metric("nsqlookupd_raft_snapshot_duration_seconds_sum")
+	if err != nil {
+		return err
+	}
+	m := o.ours
+	b.report.add(row{
+		Group: "growth", Detail: true, What: what + "follower, leader",
+		Ours: fmt.Sprintf("%s CPU, %s bytes written; %s CPU, %s bytes written", milliseconds(m[1]), whole(m[2]), milliseconds(m[3]), whole(m[4])),
+	}, row{
+		Group: "growth", Detail: true, What: fmt.Sprintf("%d mutations in %s, about one per log entry, with 20,000 existing registrations", c.mutations, short(c.took)),
+		Ours: fmt.Sprintf("%.0f entries; %.0f snapshots taking %s each; peak log size %s, peak snapshot size %s",
+			c.entries, snapshots, milliseconds(rates{sum / max(snapshots, 1)}), mebibytes(c.log), mebibytes(c.snapshots)),
+	})
 	return nil
 }
 
-func perConnection(u usage) float64 { return float64(u.resident) / 1024 / idleConnections }
-
-// measureDay measures the growth of the log and the snapshots while consumers with ephemeral
-// channels come and go. It sends one command at a time to each member, so nearly every
-// mutation has its own log entry, which is the worst case.
-func measureDay(b *bench) error {
-	c, err := b.startCluster(idle)
+func (b *bench) startChurn(s side) (*churn, error) {
+	members, err := b.startCluster(s, idle)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	line := func(_, i int) string {
+	existing, _, err := fill(members[0].tcp, 200, 100, func(_, i int) string {
 		return fmt.Sprintf("REGISTER topic-%d channel-%d", i/channelsPerTopic, i%channelsPerTopic)
-	}
-	conns, _, err := fill(c[0].tcp, 200, 100, line)
+	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer closeAll(conns)
-	churning, err := dialAll(c.tcpAddrs(), len(c))
-	if err != nil {
-		return err
-	}
-	defer closeAll(churning)
-	firstEntry, err := c[0].metric(appliedIndex)
-	if err != nil {
-		return err
-	}
+	b.hold(existing)
+	conns, err := dialAll(members.tcpAddrs(), len(members))
+	b.hold(conns)
+	return &churn{members: members, conns: conns}, err
+}
 
+// run makes about n mutations and returns the figures of measureDay. It sends one command at a time
+// to each member, so nearly every mutation has its own log entry, which is the worst case.
+func (c *churn) run(n int) ([]float64, error) {
+	leader, err := c.members.leader()
+	if err != nil {
+		return nil, err
+	}
+	nodes := cluster{c.members.without(leader)[0], leader}
+	firstEntry, err := c.members[0].metric(appliedIndex)
+	if err != nil {
+		return nil, err
+	}
+	before, err := usages(nodes)
+	if err != nil {
+		return nil, err
+	}
+	pairs := n / len(c.conns) / 2
+	stop := c.watchDisk()
+	begun := time.Now()
+	err = each(len(c.conns), len(c.conns), func(i int) error {
+		for k := range pairs {
+			name := fmt.Sprintf("topic-%d consumer-%d-%d#ephemeral", k%10, i, c.mutations+k)
+			for _, command := range []string{"REGISTER ", "UNREGISTER "} {
+				if _, err := c.conns[i].insist(command + name); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	took := time.Since(begun)
+	stop()
+	if err != nil {
+		return nil, err
+	}
+	after, err := usages(nodes)
+	if err != nil {
+		return nil, err
+	}
+	lastEntry, err := c.members[0].metric(appliedIndex)
+	if err != nil {
+		return nil, err
+	}
+	mutations, entries := 2*pairs*len(c.conns), lastEntry-firstEntry
+	c.mutations, c.entries, c.took = c.mutations+mutations, c.entries+entries, c.took+took
+	results := []float64{perSecond(mutations, took)}
+	for k := range nodes {
+		used := after[k].since(before[k])
+		results = append(results, used.cpu.Seconds()/entries, float64(used.written)/entries)
+	}
+	return append(results, float64(c.log), float64(c.snapshots)), nil
+}
+
+// watchDisk records the largest log and snapshots of one member until stop is called.
+func (c *churn) watchDisk() (stop func()) {
 	quit := make(chan struct{})
 	var watching sync.WaitGroup
-	var log, snapshots int64 // the largest seen
 	watching.Go(func() {
 		tick := time.NewTicker(100 * time.Millisecond)
 		defer tick.Stop()
@@ -123,70 +152,14 @@ func measureDay(b *bench) error {
 				return
 			case <-tick.C:
 			}
-			l, s, _ := c[0].diskUse()
-			log, snapshots = max(log, l), max(snapshots, s)
+			log, snapshots, _ := c.members[0].diskUse()
+			c.log, c.snapshots = max(c.log, log), max(c.snapshots, snapshots)
 		}
 	})
-	leader, err := c.leader()
-	if err != nil {
-		return err
+	return func() {
+		close(quit)
+		watching.Wait()
 	}
-	nodes := cluster{c.without(leader)[0], leader}
-	before, err := usages(nodes)
-	if err != nil {
-		return err
-	}
-	begun := time.Now()
-	err = each(len(c), len(c), func(i int) error {
-		for k := 0; k < b.day/len(c)/2; k++ {
-			name := fmt.Sprintf("topic-%d consumer-%d-%d#ephemeral", k%10, i, k)
-			for _, command := range []string{"REGISTER ", "UNREGISTER "} {
-				if _, err := churning[i].insist(command + name); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
-	took := time.Since(begun)
-	close(quit)
-	watching.Wait()
-	if err != nil {
-		return err
-	}
-	after, err := usages(nodes)
-	if err != nil {
-		return err
-	}
-	entries, err := c[0].metric(appliedIndex)
-	if err != nil {
-		return err
-	}
-	count, err := c[0].metric("nsqlookupd_raft_snapshot_duration_seconds_count")
-	if err != nil {
-		return err
-	}
-	sum, err := c[0].metric("nsqlookupd_raft_snapshot_duration_seconds_sum")
-	if err != nil {
-		return err
-	}
-	duration := "0 s"
-	if count > 0 {
-		duration = short(time.Duration(sum / count * float64(time.Second)))
-	}
-	ofEntry := func(k int) string {
-		used := after[k].since(before[k])
-		return fmt.Sprintf("%s CPU, %.0f bytes written", short(used.cpu/time.Duration(entries-firstEntry)), float64(used.written)/(entries-firstEntry))
-	}
-	b.report.add(row{
-		Group: "growth", Detail: true, What: "Cost per unbatched mutation: follower, leader",
-		Ours: ofEntry(0) + "; " + ofEntry(1),
-	}, row{
-		Group: "growth", Detail: true, What: fmt.Sprintf("%d mutations in %s, about one per log entry, with 20,000 existing registrations", b.day, short(took)),
-		Ours: fmt.Sprintf("%.0f entries; %.0f snapshots taking %s each; peak log size %s, peak snapshot size %s",
-			entries-firstEntry, count, duration, mebibytes(log), mebibytes(snapshots)),
-	})
-	return nil
 }
 
 const appliedIndex = "nsqlookupd_raft_applied_index"

@@ -21,20 +21,19 @@ func measureHangs(b *bench) error {
 	}()
 	about := "Leader's disk hangs: time until the next committed registration"
 	const goal = "p99 ≤ 1.6 s"
-	var volumes []string
-	for range 3 {
-		dir, err := b.mountVolume()
-		if err != nil {
-			b.report.add(row{Group: "hang", What: about, Goal: goal, Verdict: notMeasured, Note: err.Error()})
-			return nil
+	volumes := make(map[side][]string)
+	for _, s := range b.withBaseline(ourRegistry) {
+		for range 3 {
+			dir, err := b.mountVolume()
+			if err != nil {
+				b.report.add(row{Group: "hang", What: about, Goal: goal, Verdict: notMeasured, Note: err.Error()})
+				return nil
+			}
+			volumes[s] = append(volumes[s], dir)
 		}
-		volumes = append(volumes, dir)
 	}
-	c, err := b.startClusterIn(volumes, idle)
-	if err != nil {
-		return err
-	}
-	o, err := b.failIn(c, b.stops, func(c cluster, leader *node, p *prober, o *outages) error {
+	start := func(s side) (cluster, error) { return b.startClusterIn(s, volumes[s], idle) }
+	o, ok := b.failovers(about, b.stops, start, func(c cluster, leader *node, p *prober, o *outages) error {
 		begun := time.Now()
 		thaw, err := host.Freeze(leader.data)
 		if err != nil {
@@ -48,8 +47,8 @@ func measureHangs(b *bench) error {
 		leader.Kill()
 		return leader.Start()
 	})
-	if err != nil {
-		return err
+	if !ok {
+		return nil
 	}
 	p99 := o.took.quantile(.99)
 	b.report.add(row{

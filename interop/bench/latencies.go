@@ -10,54 +10,47 @@ import (
 
 // latencies measures publish-to-delivery latency at half of upstream's maximum rate and at a
 // low rate.
-func (b *bench) latencies() error {
-	stock := b.sides()[1]
-	d, err := b.startWithTopic(stock, 1, inMemory)
+func (b *bench) latencies() {
+	half, err := b.upstreamPublishRate()
 	if err != nil {
-		return err
+		b.fail("Publish-to-delivery latency", err)
+		return
+	}
+	half /= 2
+	for _, load := range []struct {
+		name, what, identity string
+		rate                 float64
+	}{
+		{"half of upstream's maximum", fmt.Sprintf("%.0f PUB/s (half of upstream's maximum)", half), `{}`, half},
+		{"output buffering disabled", fmt.Sprintf("%.0f PUB/s, output buffering disabled", half), `{"output_buffer_size":-1}`, half},
+		{"100 PUB/s", "100 PUB/s", `{}`, 100},
+	} {
+		const what = "Publish-to-delivery latency, "
+		b.duels(func(s side) ([]float64, error) {
+			d, err := b.startWithTopic(s, 1, inMemory)
+			if err != nil {
+				return nil, err
+			}
+			defer d.end()
+			took, err := latency(d.tcp, load.identity, load.rate, b.window)
+			return took.medianAndTail(), err
+		}, duel{
+			name: what + load.name, what: what + "p50, " + load.what, goal: notWorse, smaller: true, show: milliseconds,
+		}, duel{
+			what: what + "p99, " + load.what, goal: notWorse, smaller: true, show: milliseconds,
+		})
+	}
+}
+
+// upstreamPublishRate returns the single PUBs per second that upstream accepts from four publishers.
+func (b *bench) upstreamPublishRate() (float64, error) {
+	defer b.scope()()
+	d, err := b.startWithTopic(b.sides()[1], 1, inMemory)
+	if err != nil {
+		return 0, err
 	}
 	n, took, err := publish(d.tcp, 4, withBody("PUB t", make([]byte, messageSize)), b.window)
-	d.end()
-	if err != nil {
-		return err
-	}
-	half := perSecond(n, took) / 2
-	for _, load := range []struct {
-		name, identity string
-		rate           float64
-	}{
-		{fmt.Sprintf("%.0f PUB/s (half of upstream's maximum)", half), `{}`, half},
-		{fmt.Sprintf("%.0f PUB/s, output buffering disabled", half), `{"output_buffer_size":-1}`, half},
-		{"100 PUB/s", `{}`, 100},
-	} {
-		var p99 [2]rates
-		err := b.duel(duel{
-			what: "Publish-to-delivery latency, p50, " + load.name, goal: notWorse, smaller: true, show: milliseconds,
-			measure: func(s side) (float64, error) {
-				d, err := b.startWithTopic(s, 1, inMemory)
-				if err != nil {
-					return 0, err
-				}
-				defer d.end()
-				took, err := latency(d.tcp, load.identity, load.rate, b.window)
-				i := 0
-				if s == stock {
-					i = 1
-				}
-				p99[i] = append(p99[i], took.quantile(.99).Seconds())
-				return took.quantile(.5).Seconds(), err
-			},
-		})
-		if err != nil {
-			return err
-		}
-		ratio := p99[0].over(p99[1])
-		b.report.add(row{
-			Group: "nsqd", What: "Publish-to-delivery latency, p99, " + load.name, Ours: milliseconds(p99[0]), Peer: "upstream " + milliseconds(p99[1]),
-			Ratio: ratio.ratioText(), Worse: worse(ratio.median(), true), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
-		})
-	}
-	return nil
+	return perSecond(n, took), err
 }
 
 // latency publishes single messages from four publishers at a total of rate per second, and

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,6 +23,10 @@ import (
 // options are the flags.
 type options struct {
 	rows       string
+	match      *regexp.Regexp // nil: all
+	baseline   string
+	recheck    bool
+	merge      bool
 	list       bool
 	publish    bool
 	out        string
@@ -43,11 +52,16 @@ type options struct {
 	bareNSQD   string
 }
 
+// defaultTurns is the default of -turns.
+const defaultTurns = 5
+
 const helpIntro = `bench compares the performance of nsqraft with upstream NSQ on this machine.
 It prints a table of results and also writes it to bench.md and bench.json.
 
-Example:
+Examples:
   make bench BENCH=-rows=lookup,register
+  make bench BENCH=-baseline=/opt/nsqraft-0.5.0/bin
+  make bench BENCH='-recheck -turns=9'
 
 Usage of bench:
 `
@@ -55,6 +69,13 @@ Usage of bench:
 func parseFlags() *options {
 	o := new(options)
 	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run (default: all)")
+	flag.Func("match", "measure only the rows whose name matches this regular `expression`, and write partial.md and partial.json", func(text string) (err error) {
+		o.match, err = regexp.Compile(text)
+		return err
+	})
+	flag.StringVar(&o.baseline, "baseline", "", "also compare every row with the nsqd and nsqlookupd of an earlier release in this directory")
+	flag.BoolVar(&o.recheck, "recheck", false, "compare only the losses in bench.json with the baseline again, for -turns rounds, and write recheck.md and recheck.json")
+	flag.BoolVar(&o.merge, "merge", false, "keep the results of the other groups in bench.json")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
 	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and exit")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
@@ -65,7 +86,7 @@ func parseFlags() *options {
 	flag.StringVar(&o.stockNSQD, "stock-nsqd", "", "path to upstream nsqd (default: built from the version in go.mod)")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
 	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
-	flag.IntVar(&o.turns, "turns", 5, "number of alternating runs of nsqraft and the baseline for each ratio")
+	flag.IntVar(&o.turns, "turns", defaultTurns, "number of alternating rounds for each ratio; except with -recheck, most rows stop after 3")
 	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load")
 	flag.IntVar(&o.clients, "clients", 16, "number of keep-alive connections for the read load")
 	flag.IntVar(&o.nsqds, "nsqds", 200, "number of simulated nsqds that register")
@@ -98,6 +119,7 @@ var groups = []group{
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
 	{"latency", "one REGISTER at a time on an idle cluster", measureLatency},
 	{"storm", "all nsqds reconnect at once", measureStorm},
+	{"startup", "an nsqd with 1,000 topics starts and registers with three nsqlookupds", measureStartup},
 	{"kill", "leader killed (kill -9)", measureKills},
 	{"stop", "leader stopped (SIGTERM)", measureStops},
 	{"pause", "leader unresponsive, as on a dead host (SIGSTOP)", measurePauses},
@@ -118,10 +140,14 @@ var groups = []group{
 // bench is one run.
 type bench struct {
 	*options
-	report *report
-	procs  []*host.Process
-	temp   string // this run's directory
-	paths  int    // number of paths allocated in temp
+	report   *report
+	suspects map[string][]string // with -recheck: the trials to run, by group
+	group    string              // name of the running group
+	failed   bool                // something could not be measured
+	procs    []*host.Process
+	held     []*nsqd // simulated nsqds that stay connected
+	temp     string  // this run's directory
+	paths    int     // number of paths allocated in temp
 }
 
 func main() {
@@ -160,13 +186,16 @@ func main() {
 }
 
 // run measures the chosen groups and writes the table after each one, so that an interrupted
-// run leaves partial results. failed is true if a group could not be measured.
+// run leaves partial results. failed is true if a row could not be measured.
 func run(o *options) (failed bool, err error) {
 	chosen, err := choose(o.rows)
 	if err != nil {
 		return false, err
 	}
-	b := &bench{options: o, report: newReport()}
+	b, err := newBench(o)
+	if err != nil {
+		return false, err
+	}
 	if b.temp, err = os.MkdirTemp(o.dir, "nsqbench"); err != nil {
 		return false, err
 	}
@@ -194,25 +223,85 @@ func run(o *options) (failed bool, err error) {
 		return false, err
 	}
 	for _, g := range chosen {
-		begun := time.Now()
-		fmt.Fprintf(os.Stderr, "%s: %s\n", g.name, g.about)
-		err := g.measure(b)
-		b.killAll()
-		if err != nil {
-			failed = true
-			fmt.Fprintf(os.Stderr, "%s: %v\n", g.name, err)
-			b.report.add(row{Group: g.name, What: g.about, Verdict: notMeasured, Note: err.Error()})
-		} else {
-			b.report.Complete = append(b.report.Complete, g.name)
+		if b.recheck && b.suspects[g.name] == nil {
+			continue
 		}
-		fmt.Fprintf(os.Stderr, "%s: done in %v\n", g.name, time.Since(begun).Round(time.Second))
-		if err := b.report.write(o.out); err != nil {
-			return failed, err
+		b.measure(g)
+		if err := b.report.write(o.out, o.outputName()); err != nil {
+			return b.failed, err
 		}
 		runtime.GC() // the next group does not pay for this one's garbage
 	}
 	fmt.Print(b.report.markdown())
-	return failed, nil
+	return b.failed, nil
+}
+
+// outputName returns the name of the result files. A run of single rows does not replace the
+// results that -publish and -recheck read.
+func (o *options) outputName() string {
+	switch {
+	case o.recheck:
+		return "recheck"
+	case o.match != nil:
+		return "partial"
+	}
+	return "bench"
+}
+
+// newBench checks the options, and reads the earlier results that they refer to.
+func newBench(o *options) (*bench, error) {
+	if o.turns < 1 {
+		return nil, fmt.Errorf("-turns=%d: at least 1 round is required", o.turns)
+	}
+	if o.merge && o.outputName() != "bench" {
+		return nil, errors.New("-merge replaces whole groups, so it cannot be combined with -match or -recheck")
+	}
+	b := &bench{options: o, report: newReport()}
+	if o.merge || o.recheck {
+		last, err := readReport(o.out)
+		switch {
+		case o.merge && errors.Is(err, os.ErrNotExist):
+		case err != nil:
+			return nil, err
+		case o.merge:
+			b.report = last
+		case last.Baseline == "":
+			return nil, errors.New("-recheck: the last run had no baseline; run make bench BENCH=-baseline=DIRECTORY first")
+		default:
+			b.suspects, o.baseline = last.suspects(), cmp.Or(o.baseline, last.Baseline)
+		}
+	}
+	if o.baseline == "" {
+		return b, nil
+	}
+	for _, name := range []string{"nsqd", "nsqlookupd"} {
+		if _, err := exec.LookPath(filepath.Join(o.baseline, name)); err != nil {
+			return nil, fmt.Errorf("-baseline: %w", err)
+		}
+	}
+	b.report.Baseline = o.baseline
+	return b, nil
+}
+
+// measure runs one group, and replaces its results in the report. An error or a panic ends only
+// that group.
+func (b *bench) measure(g group) {
+	begun := time.Now()
+	fmt.Fprintf(os.Stderr, "%s: %s\n", g.name, g.about)
+	b.group = g.name
+	b.report.forget(g.name)
+	defer func() {
+		if cause := recover(); cause != nil {
+			b.fail(g.about, fmt.Errorf("panic: %v\n%s", cause, debug.Stack()))
+		}
+		b.killAll()
+		fmt.Fprintf(os.Stderr, "%s: done in %v\n", g.name, time.Since(begun).Round(time.Second))
+	}()
+	if err := g.measure(b); err != nil {
+		b.fail(g.about, err)
+		return
+	}
+	b.report.Complete = append(b.report.Complete, g.name)
 }
 
 func choose(names string) ([]group, error) {

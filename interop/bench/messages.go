@@ -43,19 +43,18 @@ func measureNSQD(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	var errs []error
-	for _, rows := range []func() error{b.publishing, b.consuming, b.passing, b.latencies, b.syncing, b.queued, b.collecting, b.idling} {
-		errs = append(errs, rows())
+	for _, rows := range []func(){b.publishing, b.consuming, b.passing, b.latencies, b.syncing, b.queued, b.collecting, b.idling} {
+		rows()
 		b.killAll()
 	}
-	return errors.Join(errs...)
+	return nil
 }
 
 // publishing measures MPUB throughput with upstream's bench_writer.
-func (b *bench) publishing() error {
+func (b *bench) publishing() {
 	for _, q := range queues {
 		for _, producers := range []int{1, 8} {
-			err := b.duel(duel{
+			b.duel(duel{
 				what: fmt.Sprintf("MPUB (bench_writer) 200 × 200 B, %s, %s, 1 channel", q.name, counted(producers, "publisher")), goal: q.goal,
 				measure: func(s side) (float64, error) {
 					d, err := b.startWithTopic(s, 1, q.flag)
@@ -66,12 +65,8 @@ func (b *bench) publishing() error {
 					return b.stockBench("bench_writer", producers, "-topic=t", "-nsqd-tcp-address="+d.tcp, "-runfor="+(b.window/2).String())
 				},
 			})
-			if err != nil {
-				return err
-			}
 		}
 	}
-	return nil
 }
 
 // measureSingles measures single publishes, where each publisher waits for the previous
@@ -95,20 +90,17 @@ func measureSingles(b *bench) error {
 		{"Single PUB 200 B, memory", inMemory, "PUB t", 16, 100},
 		{"Single DPUB 200 B, deferred by one hour, memory", inMemory, "DPUB t 3600000", 16, 1},
 	} {
-		err := b.costly(duel{
-			group: "singles", what: fmt.Sprintf("%s, %s, %s", load.what, counted(load.producers, "publisher"), counted(load.channels, "channel")), goal: 1.5, cpu: halfCPU,
+		b.costly(duel{
+			what: fmt.Sprintf("%s, %s, %s", load.what, counted(load.producers, "publisher"), counted(load.channels, "channel")), goal: 1.5, cpu: halfCPU,
 		}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, load.flag) }, func(d *daemon) (int, time.Duration, error) {
 			return publish(d.tcp, load.producers, withBody(load.command, body), b.window/2)
 		})
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }
 
 // consuming measures how fast upstream's bench_reader consumes prefilled channels.
-func (b *bench) consuming() error {
+func (b *bench) consuming() {
 	during := b.window * 3 / 10
 	for _, q := range queues {
 		// More messages than can be consumed in that time. Upstream gets fewer, because it
@@ -121,7 +113,7 @@ func (b *bench) consuming() error {
 			if q.flag == onDisk && load.consumers == 1 {
 				continue // bench_reader is the limit
 			}
-			err := b.duel(duel{
+			b.duel(duel{
 				what: fmt.Sprintf("SUB with RDY 2500 (bench_reader), %s, %s", q.name, consumersOn(load.consumers, load.channels)), goal: q.goal,
 				note: "the client, upstream's bench_reader, can be the bottleneck",
 				measure: func(s side) (float64, error) {
@@ -149,30 +141,22 @@ func (b *bench) consuming() error {
 					return total, err
 				},
 			})
-			if err != nil {
-				return err
-			}
 		}
 	}
-	return nil
 }
 
 // passing measures throughput and CPU time with concurrent publishers and consumers, using
 // this program's clients.
-func (b *bench) passing() error {
+func (b *bench) passing() {
 	for _, q := range queues {
 		for _, load := range []struct{ clients, channels int }{{1, 1}, {8, 1}, {8, 3}} {
-			err := b.costly(duel{
+			b.costly(duel{
 				what: fmt.Sprintf("MPUB to FIN, %s, %s, %s", q.name, counted(load.clients, "publisher"), consumersOn(load.clients, load.channels)), goal: q.goal, cpu: halfCPU,
 			}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, q.flag) }, func(d *daemon) (int, time.Duration, error) {
 				return pass(d.tcp, load.clients, load.channels, b.window)
 			})
-			if err != nil {
-				return err
-			}
 		}
 	}
-	return nil
 }
 
 // pass publishes and consumes concurrently, and returns the number of finished messages and
@@ -228,7 +212,7 @@ func pass(addr string, clients, channels int, during time.Duration) (finished in
 }
 
 // syncing measures publish throughput with --sync-every=1.
-func (b *bench) syncing() error {
+func (b *bench) syncing() {
 	for _, load := range []struct {
 		what      string
 		producers int
@@ -239,7 +223,7 @@ func (b *bench) syncing() error {
 		{"Single PUB 200 B", 8, withBody("PUB t", make([]byte, messageSize)), 1},
 		{"MPUB 200 × 200 B", 8, mpubOf("t", batchSize, messageSize), batchSize},
 	} {
-		err := b.duel(duel{
+		b.duel(duel{
 			what: fmt.Sprintf("%s, --sync-every=1, disk, %s, no channel", load.what, counted(load.producers, "publisher")), goal: 4,
 			note: "nsqraft acknowledges after the sync; upstream may acknowledge before it",
 			measure: func(s side) (float64, error) {
@@ -252,11 +236,7 @@ func (b *bench) syncing() error {
 				return perSecond(n*load.messages, took), err
 			},
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
 }
 
 var opsPerSecond = regexp.MustCompile(`([\d.]+)ops/s`)

@@ -38,8 +38,8 @@ func measureNATS(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	return b.besideJetStream("nats", storages, 1, natsNote, func(flag string) (*daemon, error) {
-		return b.startWithTopic(b.sides()[0], 1, flag)
+	return b.besideJetStream(storages, 1, natsNote, func(s side, flag string) (*daemon, error) {
+		return b.startWithTopic(s, 1, flag)
 	})
 }
 
@@ -53,12 +53,12 @@ var storages = []storage{{"memory", inMemory, jetstream.MemoryStorage}, {"disk",
 
 // besideJetStream compares the nsqd that start returns with a JetStream cluster of one server
 // per replica.
-func (b *bench) besideJetStream(group string, storages []storage, replicas int, note string, start func(flag string) (*daemon, error)) error {
+func (b *bench) besideJetStream(storages []storage, replicas int, note string, start func(s side, flag string) (*daemon, error)) error {
 	server := filepath.Join(b.temp, "nats-server")
 	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
 		return fmt.Errorf("build nats-server: %w", err)
 	}
-	sides := [2]side{{"nsqraft-nsqd", b.nsqdBinary}, {"JetStream-server", server}}
+	sides := [2]side{b.sides()[0], {name: "JetStream-server", bin: server}}
 	for _, where := range storages {
 		for _, load := range []struct {
 			what             string
@@ -71,12 +71,12 @@ func (b *bench) besideJetStream(group string, storages []storage, replicas int, 
 			{"Single publishes of 200 B", 1, 16, 0},
 			{"Batches of 200 × 200 B, finished by one consumer", batchSize, 1, 1},
 		} {
-			err := b.duel(duel{
-				group: group, sides: sides, turns: 2, note: note,
+			b.duel(duel{
+				sides: sides, rounds: 2, note: note,
 				what: fmt.Sprintf("%s, %s, %s", load.what, where.name, counted(load.producers, "publisher")), goal: 1,
 				measure: func(s side) (float64, error) {
-					if s == sides[0] {
-						d, err := start(where.flag)
+					if s != sides[1] {
+						d, err := start(s, where.flag)
 						if err != nil {
 							return 0, err
 						}
@@ -91,9 +91,6 @@ func (b *bench) besideJetStream(group string, storages []storage, replicas int, 
 					return flow(func() (connection, error) { return connectNATS(addr) }, load.producers, load.consumers, load.batch, b.window/2)
 				},
 			})
-			if err != nil {
-				return err
-			}
 		}
 	}
 	return nil

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,14 +19,9 @@ var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,]+) -->\n.*?<!-- end -
 
 // publishResults copies the results in dir's bench.json into the benchmark page.
 func publishResults(dir string) error {
-	path := filepath.Join(dir, "bench.json")
-	data, err := os.ReadFile(path)
+	r, err := readReport(dir)
 	if err != nil {
-		return fmt.Errorf("read the results; run make bench first: %w", err)
-	}
-	var r report
-	if err := json.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
+		return err
 	}
 	page, err := os.ReadFile(pagePath)
 	if err != nil {
@@ -84,13 +77,8 @@ func (r *report) table(rows []row) string {
 		{"Case", func(r row) string { return r.What }},
 		{"nsqraft", func(r row) string { return r.Ours }},
 		{"Comparison", func(r row) string { return r.Peer }},
-		{"Ratio", func(r row) string {
-			if r.Worse {
-				return "**Worse**: " + r.Ratio
-			}
-			return r.Ratio
-		}},
-		{"CPU ratio", func(r row) string { return r.CPURatio }},
+		{"Ratio", func(r row) string { return marked(r.Ratio, r.Worse) }},
+		{"CPU ratio", func(r row) string { return marked(r.CPURatio, r.CPUWorse) }},
 		{"Failed requests", func(r row) string { return r.Failures }},
 	} {
 		if !slices.ContainsFunc(rows, func(r row) bool { return column.cell(r) != "" }) {

@@ -3,8 +3,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,22 +17,24 @@ const (
 	policyGoal = 0.9
 )
 
-// policySides are nsqraft's nsqd with and without policies.
-var policySides = [2]side{{name: "with policies"}, {name: "no policies"}}
+// enforcing and unrestricted name the sides with and without policies.
+const enforcing, unrestricted = "with policies", "no policies"
 
 // measurePolicies measures the cost of queue policies whose limits are never reached. Each side
-// registers with its own cluster, and only one of the clusters has policies.
+// registers with its own cluster, and only one of the clusters has policies. The baseline's nsqd
+// shares that cluster, because a third one would take CPU time from all sides.
 func measurePolicies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	registries := make(map[side]*node)
-	for _, s := range policySides {
-		c, err := b.startCluster()
+	sides := [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary}}
+	registries := make(map[string]*node)
+	for _, s := range sides {
+		c, err := b.startCluster(s)
 		if err != nil {
 			return err
 		}
-		registries[s] = c[0]
+		registries[s.name] = c[0]
 	}
 	body := make([]byte, messageSize)
 	passing := func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 8, 1, b.window) }
@@ -67,21 +67,18 @@ func measurePolicies(b *bench) error {
 		}},
 	} {
 		for ; policies < setup.policies; policies++ {
-			if err := registries[policySides[0]].setPolicy(selector(policies)); err != nil {
+			if err := registries[enforcing].setPolicy(selector(policies)); err != nil {
 				return err
 			}
 		}
 		for _, l := range setup.loads {
-			err := b.costly(duel{group: "policies", sides: policySides, what: setup.what + ": " + l.what, goal: policyGoal},
+			b.costly(duel{sides: sides, what: setup.what + ": " + l.what, goal: policyGoal},
 				func(s side) (*daemon, error) {
-					if s != policySides[0] {
-						return b.startEnforcing(registries[s], 0, setup.topics, l.flag)
+					if s.name == unrestricted {
+						return b.startEnforcing(s, registries[s.name], 0, setup.topics, l.flag)
 					}
-					return b.startEnforcing(registries[s], policies, setup.topics, l.flag)
+					return b.startEnforcing(s, registries[s.name], policies, setup.topics, l.flag)
 				}, l.run)
-			if err != nil {
-				return err
-			}
 		}
 	}
 	return nil
@@ -108,15 +105,12 @@ func (n *node) setPolicy(topic string) error {
 // startEnforcing starts an nsqd with topic t and the given number of other topics, each with one
 // channel. It waits until the nsqd has registered them, enforces the given number of policies
 // and is idle.
-func (b *bench) startEnforcing(registry *node, policies, topics int, flag string) (*daemon, error) {
-	data := b.path("policies-data")
-	if err := os.Mkdir(data, 0o755); err != nil {
+func (b *bench) startEnforcing(s side, registry *node, policies, topics int, flag string) (*daemon, error) {
+	data, err := b.dataWithTopics(topics, 1)
+	if err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(data, "nsqd.dat"), idleMetadata(topics, 1), 0o600); err != nil {
-		return nil, err
-	}
-	d, err := b.startNSQD(side{"nsqd", b.nsqdBinary}, data, flag, "--lookupd-tcp-address="+registry.tcp)
+	d, err := b.startNSQD(s, data, flag, "--lookupd-tcp-address="+registry.tcp)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +149,7 @@ func (b *bench) startEnforcing(registry *node, policies, topics int, flag string
 // awaitIdle waits until the nsqd uses almost no CPU time. With many topics, it applies the
 // registry's settings and saves its metadata for some time after it has registered.
 func (d *daemon) awaitIdle() error {
-	const interval, allowed = 400 * time.Millisecond, 10 * time.Millisecond
+	const interval, allowed = 400 * time.Millisecond, 15 * time.Millisecond
 	return eventually("the nsqd is idle", func() error {
 		before, err := d.cpu()
 		if err != nil {

@@ -28,13 +28,25 @@ func (b *bench) path(name string) string {
 // anyPath returns the pattern of all paths that path has returned for name.
 func (b *bench) anyPath(name string) string { return filepath.Join(b.temp, "*-"+name) }
 
-// killAll kills all processes that the bench has started.
-func (b *bench) killAll() {
-	for _, p := range b.procs {
+// killAll kills all processes that the bench has started, and closes the held connections.
+func (b *bench) killAll() { b.endSince(0, 0) }
+
+// scope returns a function that does the same as killAll for everything started after this call.
+func (b *bench) scope() (end func()) {
+	procs, held := len(b.procs), len(b.held)
+	return func() { b.endSince(procs, held) }
+}
+
+func (b *bench) endSince(procs, held int) {
+	for _, p := range b.procs[procs:] {
 		p.Kill()
 	}
-	b.procs = nil
+	closeAll(b.held[held:])
+	b.procs, b.held = b.procs[:procs], b.held[:held]
 }
+
+// hold keeps simulated nsqds connected until the end of the current scope or group.
+func (b *bench) hold(conns []*nsqd) { b.held = append(b.held, conns...) }
 
 // eventually calls check until it returns nil or readyTimeout is over.
 func eventually(what string, check func() error) error {

@@ -197,30 +197,3 @@ func (b *bench) profile(name string, nodes cluster, leader *node, measure func()
 	}
 	return err
 }
-
-// takeTurns measures each side -turns times in rotating order, after one warm-up round.
-func (b *bench) takeTurns(sides ...func() (float64, error)) ([]rates, error) {
-	all := make([]rates, len(sides))
-	for turn := range b.turns + 1 {
-		for k := range sides {
-			side := (turn + k) % len(sides)
-			rate, err := sides[side]()
-			if err != nil {
-				return nil, err
-			}
-			if turn > 0 {
-				all[side] = append(all[side], rate)
-			}
-		}
-	}
-	return all, nil
-}
-
-// reads measures the request rate for target at each of addrs, in alternating runs.
-func (b *bench) reads(target string, clients int, addrs ...string) ([]rates, error) {
-	var sides []func() (float64, error)
-	for _, addr := range addrs {
-		sides = append(sides, func() (float64, error) { return load(addr, target, clients, b.window) })
-	}
-	return b.takeTurns(sides...)
-}

@@ -16,95 +16,107 @@ const (
 
 // measureReads loads small registries and reads them.
 func measureReads(b *bench) error {
-	ours, err := b.startCluster(idle)
-	if err != nil {
-		return err
-	}
-	stock, err := b.startStock(1, idle)
-	if err != nil {
-		return err
-	}
-	line := func(_, i int) string {
+	small := b.filled(nsqdsPerTopic, 10*channelsPerTopic, func(_, i int) string {
 		return fmt.Sprintf("REGISTER topic-%d channel-%d", i/channelsPerTopic, i%channelsPerTopic)
-	}
-	all, err := fillBoth(ours[0], stock[0], nsqdsPerTopic, 10*channelsPerTopic, line)
-	if err != nil {
+	})
+	if err := b.lookups("small registry", small); err != nil {
 		return err
 	}
-	defer closeAll(all)
-	if err := b.lookups(ours[0], stock[0], "small registry", "lookup", "/lookup?topic=topic-7"); err != nil {
-		return err
-	}
+	b.killAll()
 
-	closeAll(all) // upstream would count a second connection as another nsqd
-	line = func(_, i int) string { return fmt.Sprintf("REGISTER topic-%d", i) }
-	if all, err = fillBoth(ours[0], stock[0], 200, 100, line); err != nil {
-		return err
-	}
-	defer closeAll(all)
-	bare, err := b.startBare(ours[0].http, "/nodes")
-	if err != nil {
-		return err
-	}
-	measured, err := b.reads("/nodes", 4, ours[0].http, bare, stock[0].http)
-	if err != nil {
-		return err
-	}
+	wide := b.filled(200, 100, func(_, i int) string { return fmt.Sprintf("REGISTER topic-%d", i) })
 	const what = "`/nodes`, 200 nsqds × 100 topics, 4 clients"
-	overBare, overStock := measured[0].over(measured[1]), measured[0].over(measured[2])
-	b.report.add(row{
-		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
-		Ratio: overStock.ratioText(), Worse: worse(overStock.median(), false), Goal: "≥ 100", Verdict: verdict(overStock.median() >= 100),
-	}, row{
-		Group: "lookup", What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
-		Ratio: overBare.ratioText(), Worse: worse(overBare.median(), false), Note: "the upper bound for a Go server with a response of this size",
-	})
+	if o, ok := b.try(b.reading(what, "/nodes", 4, wide)); ok {
+		b.addRate(what, o.ours[0], stockRegistry.name, o.peers[1][0], 100, "")
+		b.addRate(what, o.ours[0], bareHandler.name, o.peers[0][0], 0, "the upper bound for a Go server with a response of this size")
+	}
 	return nil
 }
 
-// fillBoth loads the same registrations into nsqraft and upstream. The caller closes the
-// connections.
-func fillBoth(ours, stock *node, nsqds, per int, line func(nsqd, i int) string) ([]*nsqd, error) {
-	a, _, err := fill(ours.tcp, nsqds, per, line)
-	if err != nil {
-		return nil, err
-	}
-	b, _, err := fill(stock.tcp, nsqds, per, line)
-	if err != nil {
-		closeAll(a)
-		return nil, err
-	}
-	return append(a, b...), nil
+// addRate adds a row that compares two rates. goal is the lowest acceptable ratio, or 0.
+func (b *bench) addRate(what string, ours rates, peerName string, peer rates, goal float64, note string) {
+	r := duel{what: what, sides: [2]side{1: {name: peerName}}, goal: goal, note: note}.row([2]rates{ours, peer})
+	r.Group = b.group
+	b.report.add(r)
 }
 
-// lookups measures one /lookup on nsqraft, on upstream, and on a bare handler that replays
-// nsqraft's response.
-func (b *bench) lookups(ours, stock *node, registry, group, target string) error {
-	for _, n := range []*node{ours, stock} {
-		if got, err := producers(n.http, target); err != nil || got != nsqdsPerTopic {
-			return fmt.Errorf("%s of %s lists %d nsqds, not %d: %v", target, n.id, got, nsqdsPerTopic, err)
+// filled returns a function that returns a node of each side's registry. The first call for a side
+// starts the registry and fills it.
+func (b *bench) filled(nsqds, per int, line func(nsqd, i int) string) func(side) (*node, error) {
+	return perSide(func(s side) (*node, error) {
+		c, err := b.startRegistry(s, 1, idle)
+		if err != nil {
+			return nil, err
 		}
-	}
-	bare, err := b.startBare(ours.http, target)
-	if err != nil {
-		return err
-	}
-	var measured []rates
-	err = b.profile(group+"-read", cluster{ours}, nil, func() (err error) {
-		measured, err = b.reads(target, b.clients, ours.http, bare, stock.http)
-		return err
+		conns, _, err := fill(c[0].tcp, nsqds, per, line)
+		b.hold(conns)
+		return c[0], err
 	})
-	if err != nil {
-		return err
+}
+
+// bareHandler is the side that replays nsqraft's response.
+var bareHandler = side{name: "bare handler"}
+
+// reading returns the trial of the request rate for target. Its peers are the bare handler and
+// upstream.
+func (b *bench) reading(what, target string, clients int, nodeOf func(side) (*node, error)) trial {
+	address := perSide(func(s side) (string, error) {
+		if s == bareHandler {
+			n, err := nodeOf(ourRegistry)
+			if err != nil {
+				return "", err
+			}
+			return b.startBare(n.http, target)
+		}
+		n, err := nodeOf(s)
+		if err != nil {
+			return "", err
+		}
+		return n.http, nil
+	})
+	return trial{
+		figures: []figure{{what: what}}, ours: ourRegistry, peers: []side{bareHandler, stockRegistry}, warmUp: true,
+		measure: func(s side) ([]float64, error) {
+			addr, err := address(s)
+			if err != nil {
+				return nil, err
+			}
+			rate, err := load(addr, target, clients, b.window)
+			return []float64{rate}, err
+		},
 	}
+}
+
+// lookupTarget is the lookup that the benchmarks request.
+const lookupTarget = "/lookup?topic=topic-7"
+
+// lookups measures one /lookup on nsqraft, on upstream, and on a bare handler.
+func (b *bench) lookups(registry string, nodeOf func(side) (*node, error)) error {
 	what := fmt.Sprintf("`/lookup`, %s, %d clients", registry, b.clients)
-	overBare, overStock := measured[0].over(measured[1]), measured[0].over(measured[2])
-	b.report.add(row{
-		Group: group, What: what, Ours: measured[0].String(), Peer: "bare handler " + measured[1].String(),
-		Ratio: overBare.ratioText(), Worse: worse(overBare.median(), false), Goal: "≥ 0.9", Verdict: verdict(overBare.median() >= 0.9),
-	}, row{
-		Group: group, What: what, Ours: measured[0].String(), Peer: "upstream " + measured[2].String(),
-		Ratio: overStock.ratioText(), Worse: worse(overStock.median(), false),
+	t := b.reading(what, lookupTarget, b.clients, func(s side) (*node, error) {
+		n, err := nodeOf(s)
+		if err != nil {
+			return nil, err
+		}
+		return n, eventually(n.id+" lists the nsqds of the topic", func() error {
+			if got, err := producers(n.http, lookupTarget); err != nil || got != nsqdsPerTopic {
+				return fmt.Errorf("it lists %d, not %d: %v", got, nsqdsPerTopic, err)
+			}
+			return nil
+		})
 	})
-	return nil
+	if !b.selects(t) {
+		return nil
+	}
+	ours, err := nodeOf(ourRegistry)
+	if err != nil {
+		return err
+	}
+	return b.profile(b.group+"-read", cluster{ours}, nil, func() error {
+		if o, ok := b.try(t); ok {
+			b.addRate(what, o.ours[0], bareHandler.name, o.peers[0][0], 0.9, "")
+			b.addRate(what, o.ours[0], stockRegistry.name, o.peers[1][0], 0, "")
+		}
+		return nil
+	})
 }

@@ -28,6 +28,7 @@ type row struct {
 	CPURatio string `json:"cpu_ratio,omitempty"` // of the CPU time per message
 	Failures string `json:"failures,omitempty"`  // requests that failed during a failover
 	Worse    bool   `json:"worse,omitempty"`     // than the peer
+	CPUWorse bool   `json:"cpu_worse,omitempty"` // in CPU time per message
 	Detail   bool   `json:"detail,omitempty"`    // omitted from the page
 }
 
@@ -38,6 +39,14 @@ func worse(ratio float64, smaller bool) bool {
 		return ratio > notWorse
 	}
 	return ratio < 1/notWorse
+}
+
+// marked returns the text of a ratio, with a mark if it is worse.
+func marked(ratio string, worse bool) string {
+	if worse {
+		return "**Worse**: " + ratio
+	}
+	return ratio
 }
 
 // notMeasured is the verdict of a row without a result.
@@ -57,11 +66,35 @@ type report struct {
 	Machine  string    `json:"machine"`
 	Sync     string    `json:"sync"`     // sync latency of the disk
 	Load     []string  `json:"load"`     // load averages, sampled as rows are added
-	Complete []string  `json:"complete"` // groups that were measured without an error
+	Complete []string  `json:"complete"` // groups that ran to their end; single rows may have failed
 	Rows     []row     `json:"rows"`
+
+	Baseline string   `json:"baseline,omitempty"` // directory of the earlier release
+	Changes  []change `json:"changes,omitempty"`
 }
 
 func newReport() *report { return &report{Begun: time.Now().UTC().Truncate(time.Second)} }
+
+// readReport reads bench.json in dir.
+func readReport(dir string) (*report, error) {
+	path := filepath.Join(dir, "bench.json")
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the results; run make bench first: %w", err)
+	}
+	r := new(report)
+	if err := json.Unmarshal(data, r); err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	return r, nil
+}
+
+// forget removes the results of a group.
+func (r *report) forget(group string) {
+	r.Complete = slices.DeleteFunc(r.Complete, func(name string) bool { return name == group })
+	r.Rows = slices.DeleteFunc(r.Rows, func(r row) bool { return r.Group == group })
+	r.Changes = slices.DeleteFunc(r.Changes, func(c change) bool { return c.Group == group })
+}
 
 // describe records the machine and the sync latency of the disk that holds dir.
 func (r *report) describe(dir string) error {
@@ -101,7 +134,7 @@ func (r *report) add(rows ...row) {
 	for _, row := range rows {
 		row.Load = loadAverage()
 		r.Rows = append(r.Rows, row)
-		fmt.Fprintf(os.Stderr, "  %s: %s\n", row.What, strings.Join(nonEmpty(row.Ours, row.Peer, row.Ratio, row.Goal, row.Verdict, row.Note), " | "))
+		fmt.Fprintf(os.Stderr, "  %s: %s\n", row.What, strings.Join(nonEmpty(row.Ours, row.Peer, marked(row.Ratio, row.Worse), row.Goal, row.Verdict, row.Note), " | "))
 	}
 	r.Load = append(r.Load, loadAverage())
 }
@@ -114,17 +147,22 @@ func (r *report) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark results, %s\n\n", r.Begun.Format("2006-01-02 15:04 UTC"))
 	fmt.Fprintf(&b, "%s. %s. Load average during the run: %s.\n\n", r.Machine, r.Sync, strings.Join(r.Load, " "))
-	b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range.\n\n")
-	b.WriteString("| Case | nsqraft | Comparison | Ratio | Goal | Result | Note |\n|---|---|---|---|---|---|---|\n")
+	if len(r.Rows) > 0 {
+		b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range. **Worse** marks a result that is more than 10 % behind.\n\n")
+		b.WriteString("| Case | nsqraft | Comparison | Ratio | Goal | Result | Note |\n|---|---|---|---|---|---|---|\n")
+	}
 	for _, row := range r.Rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n",
-			row.What, row.Ours, row.Peer, row.Ratio, row.Goal, row.Verdict, strings.ReplaceAll(row.Note, "\n", " "))
+			row.What, row.Ours, row.Peer, marked(row.Ratio, row.Worse), row.Goal, row.Verdict, strings.ReplaceAll(row.Note, "\n", " "))
+	}
+	if len(r.Changes) > 0 {
+		b.WriteString(r.baselineMarkdown())
 	}
 	return b.String()
 }
 
-// write replaces bench.md and bench.json in dir.
-func (r *report) write(dir string) error {
+// write replaces name.md and name.json in dir.
+func (r *report) write(dir, name string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -132,10 +170,10 @@ func (r *report) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "bench.json"), append(data, '\n'), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, name+".json"), append(data, '\n'), 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, "bench.md"), []byte(r.markdown()), 0o644)
+	return os.WriteFile(filepath.Join(dir, name+".md"), []byte(r.markdown()), 0o644)
 }
 
 // samples are durations that were measured.
@@ -148,6 +186,11 @@ func (s samples) quantile(q float64) time.Duration {
 	}
 	sorted := slices.Sorted(slices.Values(s))
 	return sorted[min(len(sorted)-1, max(0, int(q*float64(len(sorted))+0.999999)-1))]
+}
+
+// medianAndTail returns the p50 and the p99 in seconds.
+func (s samples) medianAndTail() []float64 {
+	return []float64{s.quantile(.5).Seconds(), s.quantile(.99).Seconds()}
 }
 
 func (s samples) String() string {
@@ -184,6 +227,13 @@ func (r rates) median() float64 {
 	return sorted[len(sorted)/2]
 }
 
+func (r rates) sum() (total float64) {
+	for _, n := range r {
+		total += n
+	}
+	return total
+}
+
 func (r rates) String() string {
 	m := r.median()
 	switch {
@@ -198,11 +248,11 @@ func (r rates) String() string {
 	}
 }
 
-// over returns the ratio of r to peer for each run.
+// over returns the ratio of r to peer for each run. A peer with a single run counts for all.
 func (r rates) over(peer rates) rates {
 	var ratios rates
 	for i := range r {
-		ratios = append(ratios, r[i]/peer[i])
+		ratios = append(ratios, r[i]/peer[min(i, len(peer)-1)])
 	}
 	return ratios
 }

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,20 +21,56 @@ type tenfold struct {
 	show    func(rates) string
 }
 
-// tenfold measures nsqraft and then upstream, and adds the row.
-func (b *bench) tenfold(t tenfold) error {
-	var costs [2][3]float64
-	for i, s := range b.sides() {
-		for k, n := range t.numbers {
-			cost, err := t.measure(s, n)
-			if err != nil {
-				return fmt.Errorf("%s: %s, %d: %w", t.what, s.name, n, err)
-			}
-			costs[i][k] = cost
-		}
+// tenfold measures both sides at each size and adds the row. It returns nsqraft's costs, and
+// whether it added the row.
+func (b *bench) tenfold(t tenfold) (ours [3]float64, ok bool) {
+	show := t.show
+	if show == nil {
+		show = milliseconds
 	}
-	b.report.add(t.row(costs[0], costs[1]))
-	return nil
+	sizes, ok := b.trySizes(t.numbers, trial{figures: []figure{cost(t.what, show)}, rounds: usualRounds}, func(s side, n int) ([]float64, error) {
+		result, err := t.measure(s, n)
+		return []float64{result}, err
+	})
+	if !ok {
+		return ours, false
+	}
+	b.report.add(t.row(sizes.ours(0), sizes.upstream()))
+	return sizes.ours(0), true
+}
+
+// sizeOutcomes holds the outcome of a trial at each of three sizes.
+type sizeOutcomes [3]outcome
+
+// ours returns nsqraft's median of figure n at each size.
+func (s sizeOutcomes) ours(n int) [3]float64 {
+	return [3]float64{s[0].ours[n].median(), s[1].ours[n].median(), s[2].ours[n].median()}
+}
+
+// upstream returns upstream's first figure at each size.
+func (s sizeOutcomes) upstream() [3]float64 {
+	return [3]float64{s[0].peers[0][0].median(), s[1].peers[0][0].median(), s[2].peers[0][0].median()}
+}
+
+// trySizes runs a trial against upstream for each size. model provides its figures and rounds. ok
+// is true if all three trials yield rows.
+func (b *bench) trySizes(numbers [3]int, model trial, measure func(s side, n int) ([]float64, error)) (sizes sizeOutcomes, ok bool) {
+	ok = true
+	for k, n := range numbers {
+		t := model
+		t.ours, t.peers, t.peerOnce, t.figures = b.sides()[0], []side{b.sides()[1]}, true, nil
+		for _, f := range model.figures {
+			t.figures = append(t.figures, cost(f.what+"; N = "+count(n), f.show))
+		}
+		t.measure = func(s side) ([]float64, error) {
+			defer b.scope()()
+			return measure(s, n)
+		}
+		var measured bool
+		sizes[k], measured = b.try(t)
+		ok = ok && measured
+	}
+	return sizes, ok
 }
 
 // row formats the costs of both sides. The row is worse if nsqraft is behind at any size.
@@ -58,7 +91,7 @@ func (t tenfold) row(ours, upstream [3]float64) row {
 		}
 	}
 	return row{
-		Group: "growth", What: fmt.Sprintf("%s; N = %s / %s / %s", t.what, count(t.numbers[0]), count(t.numbers[1]), count(t.numbers[2])),
+		Group: "growth", What: t.what + atSizes(t.numbers),
 		Ours: strings.Join(own, " / "), Peer: "upstream " + strings.Join(peer, " / "), Ratio: strings.Join(ratios, " / "), Worse: behind,
 		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth <= maxGrowth),
 	}
@@ -69,105 +102,106 @@ func measureGrowth(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	errs := []error{measureDay(b)}
-	b.killAll()
-	for _, t := range []tenfold{
-		{what: "Memory for N queued messages of 200 B", numbers: [3]int{10_000, 100_000, 1_000_000}, show: size, measure: func(s side, n int) (float64, error) { return b.waiting(s, n, 1) }},
-		{what: "Member (or upstream nsqlookupd) CPU for N registrations", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.registering},
-		{what: "CPU for 4,000 deferred messages with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.fallingDue},
-		{what: "200 consumers connect and disconnect with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.comingAndGoing},
-		{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: [3]int{10_000, 100_000, 1_000_000}, measure: b.behindDeferred},
-		{what: "Creating 100 topics of one message each with N existing topics, --sync-every=1", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics},
-		{what: "Shutdown time with N non-empty topics", numbers: [3]int{50, 500, 5000}, measure: b.stopping},
-	} {
-		errs = append(errs, b.tenfold(t))
-		b.killAll()
+	if err := measureDay(b); err != nil {
+		b.fail("Unbatched mutations", err)
 	}
-	return errors.Join(append(errs, b.joining())...)
+	large := [3]int{b.million / 100, b.million / 10, b.million}
+	b.tenfold(tenfold{what: "Memory for N queued messages of 200 B", numbers: large, show: size, measure: func(s side, n int) (float64, error) { return b.waiting(s, n, 1) }})
+	b.registryGrowth(large)
+	b.tenfold(tenfold{what: "CPU for 4,000 deferred messages with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.fallingDue})
+	b.tenfold(tenfold{what: "200 consumers connect and disconnect with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.comingAndGoing})
+	if took, ok := b.tenfold(tenfold{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: large, measure: b.behindDeferred}); ok {
+		b.report.add(row{
+			Group: "growth", Detail: true, What: fmt.Sprintf("Time to the first message after a restart with %s deferred messages", count(large[2])),
+			Ours: milliseconds(took[2:]), Goal: "≤ 100 ms", Verdict: verdict(took[2] <= 0.1),
+		})
+	}
+	if took, ok := b.tenfold(tenfold{what: "Creating 100 topics of one message each with N existing topics, --sync-every=1", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics}); ok {
+		r := duel{
+			what: "Creating 100 topics with 10,000 existing topics, --sync-every=1", sides: [2]side{1: {name: "with 100 topics"}}, smaller: true, show: milliseconds, goal: 2,
+		}.row([2]rates{took[2:], took[:1]})
+		r.Group = "growth"
+		b.report.add(r)
+	}
+	b.tenfold(tenfold{what: "Shutdown time with N non-empty topics", numbers: [3]int{50, 500, 5000}, measure: b.stopping})
+	return nil
 }
 
 func size(r rates) string { return mebibytes(int64(r.median())) }
 
-// registering returns one nsqlookupd's CPU seconds for the given number of pipelined
-// registrations.
-func (b *bench) registering(s side, registrations int) (float64, error) {
-	start := func() (cluster, error) { return b.startStock(1, idle) }
-	if s.bin == b.nsqdBinary {
-		start = func() (cluster, error) { return b.startCluster(idle, grace) }
+// atSizes returns the end of a row's name that lists its sizes.
+func atSizes(n [3]int) string {
+	return fmt.Sprintf("; N = %s / %s / %s", count(n[0]), count(n[1]), count(n[2]))
+}
+
+// registryGrowth measures the CPU time of registrations, and how long a new member then takes to
+// join, for three registry sizes.
+func (b *bench) registryGrowth(numbers [3]int) {
+	const joins = "A member joins with N registrations: "
+	cpu := tenfold{what: "Member (or upstream nsqlookupd) CPU for N registrations", numbers: numbers}
+	sizes, ok := b.trySizes(numbers, trial{
+		figures: []figure{duration(cpu.what), duration(joins + "time until ready"), cost(joins+"bytes read", size)}, slow: true,
+	}, b.registerAndJoin)
+	if !ok {
+		return
 	}
-	c, err := start()
-	if err != nil {
-		return 0, err
+	took, read := sizes.ours(1), sizes.ours(2)
+	var times, bytes []string
+	for k := range numbers {
+		times, bytes = append(times, milliseconds(rates{took[k]})), append(bytes, size(rates{read[k]}))
 	}
-	defer b.killAll()
-	before, err := usages(c[:1])
+	b.report.add(cpu.row(sizes.ours(0), sizes.upstream()), row{
+		Group: "growth", What: joins + "time until ready, and bytes read" + atSizes(numbers),
+		Ours: strings.Join(times, " / ") + "; " + strings.Join(bytes, " / "),
+		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(max(took[1]/took[0], took[2]/took[1]) <= maxGrowth),
+	})
+}
+
+// registerAndJoin returns one nsqlookupd's CPU seconds for the given number of pipelined
+// registrations. Except for upstream, it adds the seconds and the bytes that a new member then needs
+// to become ready.
+func (b *bench) registerAndJoin(s side, registrations int) ([]float64, error) {
+	flags := []string{idle, grace}
+	if b.isUpstream(s) {
+		flags = flags[:1]
+	}
+	c, err := b.startRegistry(s, 1, flags...)
 	if err != nil {
-		return 0, err
+		return nil, err
+	}
+	before, err := usageOf(c[0].Process)
+	if err != nil {
+		return nil, err
 	}
 	conns, _, err := fill(c[0].tcp, registrations/perNSQD, perNSQD, registration)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	defer closeAll(conns)
-	after, err := usages(c[:1])
-	return after[0].since(before[0]).cpu.Seconds(), err
+	b.hold(conns)
+	after, err := usageOf(c[0].Process)
+	cpu := after.since(before).cpu.Seconds()
+	if err != nil || b.isUpstream(s) {
+		return []float64{cpu}, err
+	}
+	n, err := b.newNode("n4", b.temp)
+	if err != nil {
+		return nil, err
+	}
+	begun := time.Now()
+	if err := b.startNode(s, n, "--join="+c[0].raft); err != nil {
+		return nil, err
+	}
+	if err := eventually("the new member is ready", func() error { return wantOK(get(n.http, "/readyz")) }); err != nil {
+		return nil, err
+	}
+	took := time.Since(begun)
+	used, err := usageOf(n.Process)
+	return []float64{cpu, took.Seconds(), float64(used.read)}, err
 }
 
 // registration returns the i-th of the perNSQD commands of a simulated nsqd.
 func registration(nsqd, i int) string {
 	return fmt.Sprintf("REGISTER topic-%d channel-%d", nsqd*topicsPerNSQD+i/channelsPerTopic, i%channelsPerTopic)
-}
-
-// joining measures how long a new member takes to join, for three registry sizes.
-func (b *bench) joining() error {
-	var times, bytes []string
-	var before time.Duration
-	growth := 0.0
-	for _, registrations := range []int{10_000, 100_000, 1_000_000} {
-		took, read, err := b.join(registrations)
-		b.killAll()
-		if err != nil {
-			return err
-		}
-		if before > 0 {
-			growth = max(growth, took.Seconds()/before.Seconds())
-		}
-		before = took
-		times, bytes = append(times, short(took)), append(bytes, mebibytes(read))
-	}
-	b.report.add(row{
-		Group: "growth", What: "A member joins with N registrations: time until ready, and bytes read; N = 10,000 / 100,000 / 1,000,000",
-		Ours: strings.Join(times, " / ") + "; " + strings.Join(bytes, " / "),
-		Goal: fmt.Sprintf("at most %d × the cost for 10 × the size", maxGrowth), Verdict: verdict(growth <= maxGrowth),
-	})
-	return nil
-}
-
-func (b *bench) join(registrations int) (took time.Duration, read int64, err error) {
-	c, err := b.startCluster(idle, grace)
-	if err != nil {
-		return 0, 0, err
-	}
-	conns, _, err := fill(c[0].tcp, registrations/perNSQD, perNSQD, registration)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer closeAll(conns)
-	n, err := b.newNode("n4", b.temp)
-	if err != nil {
-		return 0, 0, err
-	}
-	begun := time.Now()
-	if err := b.startNode(n, "--join="+c[0].raft); err != nil {
-		return 0, 0, err
-	}
-	err = eventually("the new member is ready", func() error { return wantOK(get(n.http, "/readyz")) })
-	took = time.Since(begun)
-	if err != nil {
-		return 0, 0, err
-	}
-	used, err := usageOf(n.Process)
-	return took, used.read, err
 }
 
 // crowd connects n consumers with RDY 1 to topic t. They finish each message and count it in
@@ -274,7 +308,10 @@ func (b *bench) behindDeferred(s side, deferred int) (float64, error) {
 		return 0, err
 	}
 	defer d.end()
-	if err := deferAll(d.tcp, deferred, func(int) int { return 1_800_000 }); err != nil {
+	if err := fillDeferred(d.tcp, deferred, messageSize); err != nil {
+		return 0, err
+	}
+	if err := d.awaitChannels("t", channelStats{Deferred: deferred}); err != nil {
 		return 0, err
 	}
 	if err := d.Stop(); err != nil {
@@ -302,11 +339,8 @@ func (b *bench) behindDeferred(s side, deferred int) (float64, error) {
 }
 
 func (b *bench) newTopics(s side, topics int) (float64, error) {
-	data := b.path(s.name + "-topics")
-	if err := os.Mkdir(data, 0o755); err != nil {
-		return 0, err
-	}
-	if err := os.WriteFile(filepath.Join(data, "nsqd.dat"), idleMetadata(topics, 1), 0o600); err != nil {
+	data, err := b.dataWithTopics(topics, 1)
+	if err != nil {
 		return 0, err
 	}
 	d, err := b.startNSQD(s, data, "--sync-every=1")

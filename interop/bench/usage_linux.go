@@ -26,6 +26,9 @@ func cpuTime(pid int) (time.Duration, error) {
 // usageOf returns the resource usage of p so far.
 func usageOf(p *host.Process) (usage, error) {
 	var u usage
+	if err := p.Alive(); err != nil {
+		return u, err
+	}
 	proc := fmt.Sprintf("/proc/%d/", p.PID())
 	stat, err := os.ReadFile(proc + "stat")
 	if err != nil {

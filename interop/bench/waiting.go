@@ -4,29 +4,23 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 )
 
 // queued compares the memory (RSS) per message of nsqraft and upstream nsqd with a million messages
 // queued, for one channel and for five.
-func (b *bench) queued() error {
+func (b *bench) queued() {
 	const messages = 1_000_000
 	for _, channels := range []int{1, 5} {
-		err := b.duel(duel{
-			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %s", counted(channels, "channel")), goal: notWorse, smaller: true, turns: 1,
+		b.duel(duel{
+			what: fmt.Sprintf("Memory (RSS) per message of 200 B with a million queued, %s", counted(channels, "channel")), goal: notWorse, smaller: true, peerOnce: true,
 			show: byteCount,
 			measure: func(s side) (float64, error) {
 				bytes, err := b.waiting(s, messages, channels)
 				return bytes / messages, err
 			},
 		})
-		if err != nil {
-			return err
-		}
 	}
-	return nil
 }
 
 // waiting returns the growth of resident memory, in bytes, from queuing the given number of
@@ -53,10 +47,10 @@ func (b *bench) waiting(s side, messages, channels int) (float64, error) {
 
 // collecting measures the longest garbage collection pause while publishing with a million
 // messages queued.
-func (b *bench) collecting() error {
+func (b *bench) collecting() {
 	const messages = 1_000_000
-	return b.duel(duel{
-		what: "Longest garbage collection pause with a million queued, while publishing", goal: notWorse, smaller: true, turns: 1, show: milliseconds,
+	b.duel(duel{
+		what: "Longest garbage collection pause with a million queued, while publishing", goal: notWorse, smaller: true, peerOnce: true, show: milliseconds,
 		measure: func(s side) (float64, error) {
 			d, err := b.startWithTopic(s, 1, inMemory)
 			if err != nil {
@@ -85,51 +79,33 @@ func (b *bench) collecting() error {
 }
 
 // idling measures the memory and CPU of 1,000 idle topics with 3 channels each.
-func (b *bench) idling() error {
+func (b *bench) idling() {
 	const topics, channels = 1000, 3
-	var cpu [2]rates
-	err := b.duel(duel{
-		what: fmt.Sprintf("%d idle topics × %d channels: memory (RSS)", topics, channels), goal: notWorse, smaller: true, turns: 1,
-		show: func(r rates) string { return mebibytes(int64(r.median())) },
-		measure: func(s side) (float64, error) {
-			data := b.path(s.name + "-idle")
-			if err := os.Mkdir(data, 0o755); err != nil {
-				return 0, err
-			}
-			if err := os.WriteFile(filepath.Join(data, "nsqd.dat"), idleMetadata(topics, channels), 0o600); err != nil {
-				return 0, err
-			}
-			d, err := b.startNSQD(s, data)
-			if err != nil {
-				return 0, err
-			}
-			defer d.end()
-			time.Sleep(time.Second)
-			before, err := usageOf(d.Process)
-			if err != nil {
-				return 0, err
-			}
-			const during = 4 * time.Second
-			time.Sleep(during)
-			after, err := usageOf(d.Process)
-			i := 0
-			if s == b.sides()[1] {
-				i = 1
-			}
-			cpu[i] = append(cpu[i], max(.01, after.since(before).cpu.Seconds())/during.Seconds()*100)
-			return float64(after.resident), err
-		},
+	what := fmt.Sprintf("%d idle topics × %d channels: ", topics, channels)
+	b.duels(func(s side) ([]float64, error) {
+		data, err := b.dataWithTopics(topics, channels)
+		if err != nil {
+			return nil, err
+		}
+		d, err := b.startNSQD(s, data)
+		if err != nil {
+			return nil, err
+		}
+		defer d.end()
+		time.Sleep(time.Second)
+		before, err := usageOf(d.Process)
+		if err != nil {
+			return nil, err
+		}
+		during := 4 * b.window
+		time.Sleep(during)
+		after, err := usageOf(d.Process)
+		return []float64{float64(after.resident), after.since(before).cpu.Seconds() / during.Seconds()}, err
+	}, duel{
+		what: what + "memory (RSS)", goal: notWorse, smaller: true, peerOnce: true, show: size,
+	}, duel{
+		what: what + "CPU, as a share of one core", goal: notWorse, smaller: true, show: percent,
 	})
-	if err != nil {
-		return err
-	}
-	percent := func(r rates) string { return fmt.Sprintf("%.1f %%", r.median()) }
-	ratio := cpu[0].over(cpu[1])
-	b.report.add(row{
-		Group: "nsqd", What: fmt.Sprintf("%d idle topics × %d channels: CPU, as a share of one core", topics, channels),
-		Ours: percent(cpu[0]), Peer: "upstream " + percent(cpu[1]), Ratio: ratio.ratioText(), Worse: worse(ratio.median(), true), Goal: fmt.Sprintf("≤ %g", notWorse), Verdict: verdict(ratio.median() <= notWorse),
-	})
-	return nil
 }
 
 // idleMetadata returns an nsqd.dat.

@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestGrowthRowIsWorseIfBehindAtAnySize(t *testing.T) {
 	upstream := [3]float64{1, 10, 100}
@@ -24,5 +27,15 @@ func TestCostOfAFeatureIsMarkedWorse(t *testing.T) {
 	d := duel{sides: [2]side{{name: "copies=2"}, {name: "copies=1"}}}
 	if r := d.row([2]rates{{50}, {100}}); !r.Worse {
 		t.Errorf("a throughput ratio of %s is not marked", r.Ratio)
+	}
+}
+
+func TestEveryTableMarksWorseRatios(t *testing.T) {
+	r := &report{Rows: []row{{Ratio: "0.80", Worse: true}, {Ratio: "1.00", CPURatio: "1.20", CPUWorse: true}}}
+	if text := r.markdown(); !strings.Contains(text, "**Worse**: 0.80") {
+		t.Errorf("the results lack the mark:\n%s", text)
+	}
+	if text := r.table(r.Rows); !strings.Contains(text, "**Worse**: 0.80") || !strings.Contains(text, "| 1.00 | **Worse**: 1.20") {
+		t.Errorf("the page lacks a mark:\n%s", text)
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,90 +32,113 @@ var (
 	}
 )
 
-func measureOwnTopics(b *bench) error    { return b.registrations("topics", ownTopics) }
-func measureSharedTopics(b *bench) error { return b.registrations("register", sharedTopics) }
+func measureOwnTopics(b *bench) error    { return b.registrations(ownTopics) }
+func measureSharedTopics(b *bench) error { return b.registrations(sharedTopics) }
 
 // registrations measures registration throughput with one command in flight per nsqd,
 // as upstream nsqd has. Each nsqd registers with one member, with all three members, or with
 // three upstream nsqlookupds, which is how upstream keeps them consistent. If the layout asks for
 // it and etcd is available, the same number of clients put the same number of keys.
-func (b *bench) registrations(group string, l layout) error {
-	ours, err := b.startCluster()
+func (b *bench) registrations(l layout) error {
+	turns := 0
+	lines := func() func(nsqd, channel int) string {
+		turns++
+		turn := turns
+		return func(nsqd, channel int) string { return l.line(turn, nsqd, channel) }
+	}
+	loads := make(map[side][]meter)
+	ours, err := b.startCluster(ourRegistry)
 	if err != nil {
 		return err
 	}
+	one, all := b.throughOneAndAll(ours, lines)
+	loads[ourRegistry] = []meter{one, all}
 	stock, err := b.startStock(3)
 	if err != nil {
 		return err
 	}
+	_, peer := b.throughOneAndAll(stock, lines)
+	loads[stockRegistry] = []meter{peer}
+	peers := []side{stockRegistry}
 	var etcd cluster
-	if l.withEtcd {
+	if l.withEtcd && !b.recheck {
 		if etcd, err = b.startEtcd(); err != nil {
 			return err
 		}
+	}
+	puts := []*putting{{bench: b, nodes: etcd, conns: b.nsqds}, {bench: b, nodes: etcd, conns: len(etcd)}}
+	if etcd != nil {
+		s := side{name: "etcd"}
+		loads[s], peers = []meter{puts[0], puts[1]}, append(peers, s)
+	}
+	what := fmt.Sprintf("%d nsqds register %d channels each, %s, through ", b.nsqds, b.channels, l.about)
+	t := trial{
+		figures: []figure{{what: what + "one member each"}, {what: what + "all three members"}}, ours: ourRegistry, peers: peers, warmUp: true,
+		measure: func(s side) ([]float64, error) {
+			if loads[s] == nil { // the baseline
+				c, err := b.startCluster(s)
+				if err != nil {
+					return nil, err
+				}
+				one, all := b.throughOneAndAll(c, lines)
+				loads[s] = []meter{one, all}
+			}
+			return measureAll(loads[s])
+		},
 	}
 	leader, err := ours.leader()
 	if err != nil {
 		return err
 	}
+	var o outcome
+	var ok bool
+	err = b.profile(b.group, ours, leader, func() error {
+		o, ok = b.try(t)
+		return nil
+	})
+	if !ok {
+		return err
+	}
+	for k, r := range []*registering{one, all} {
+		b.addRate(t.figures[k].what, o.ours[k], "three upstream nsqlookupds", o.peers[0][0], []float64{l.one, l.all}[k],
+			fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
+				float64(r.turn*b.nsqds*b.channels*len(r.sets[0]))/r.entries, short(r.each()), short(peer.each()), r.failed.Load(), peer.failed.Load()))
+	}
+	switch {
+	case etcd != nil:
+		for k, with := range []string{"a connection per client", "a connection per member"} {
+			b.addRate("The same through one member each, compared with etcd puts over "+with, o.ours[0], "three etcd members", o.peers[1][k], 4,
+				fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())))
+		}
+	case l.withEtcd:
+		b.report.add(row{Group: b.group, What: "The same, compared with etcd", Goal: "≥ 4", Verdict: notMeasured, Note: "etcd is not installed"})
+	}
+	return err
+}
+
+// A meter measures the rate of one run of a load.
+type meter interface{ measure() (float64, error) }
+
+func measureAll(meters []meter) ([]float64, error) {
+	var results []float64
+	for _, m := range meters {
+		rate, err := m.measure()
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, rate)
+	}
+	return results, nil
+}
+
+// throughOneAndAll returns the loads in which each nsqd registers with one node of c, and with all.
+func (b *bench) throughOneAndAll(c cluster, lines func() func(nsqd, channel int) string) (one, all *registering) {
 	var spread [][]string
-	for _, addr := range ours.tcpAddrs() {
+	for _, addr := range c.tcpAddrs() {
 		spread = append(spread, []string{addr})
 	}
-	turns := 0
-	line := func() func(nsqd, channel int) string {
-		turns++
-		turn := turns
-		return func(nsqd, channel int) string { return l.line(turn, nsqd, channel) }
-	}
-	one := &registering{bench: b, nodes: ours, sets: spread, newLines: line}
-	all := &registering{bench: b, nodes: ours, sets: [][]string{ours.tcpAddrs()}, newLines: line}
-	peer := &registering{bench: b, nodes: stock, sets: [][]string{stock.tcpAddrs()}, newLines: line}
-	sides := []func() (float64, error){one.measure, all.measure, peer.measure}
-	puts := []*putting{{bench: b, nodes: etcd, conns: b.nsqds}, {bench: b, nodes: etcd, conns: len(etcd)}}
-	if etcd != nil {
-		sides = append(sides, puts[0].measure, puts[1].measure)
-	}
-	var measured []rates
-	err = b.profile(group, ours, leader, func() (err error) {
-		measured, err = b.takeTurns(sides...)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	what := fmt.Sprintf("%d nsqds register %d channels each, %s", b.nsqds, b.channels, l.about)
-	for k, side := range []struct {
-		*registering
-		with string
-		goal float64
-	}{{one, "one member each", l.one}, {all, "all three members", l.all}} {
-		ratios := measured[k].over(measured[2])
-		b.report.add(row{
-			Group: group, What: what + ", through " + side.with,
-			Ours: measured[k].String(), Peer: "three upstream nsqlookupds " + measured[2].String(),
-			Ratio: ratios.ratioText(), Goal: fmt.Sprintf("≥ %v", side.goal), Verdict: verdict(ratios.median() >= side.goal), Worse: worse(ratios.median(), false),
-			Note: fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
-				float64(side.turn*b.nsqds*b.channels*len(side.sets[0]))/side.entries, short(side.each()), short(peer.each()), side.failed.Load(), peer.failed.Load()),
-		})
-	}
-	if !l.withEtcd {
-		return nil
-	}
-	if etcd == nil {
-		b.report.add(row{Group: group, What: "The same, compared with etcd", Goal: "≥ 4", Verdict: notMeasured, Note: "etcd is not installed"})
-		return nil
-	}
-	for k, with := range []string{"a connection per client", "a connection per member"} {
-		ratios := measured[0].over(measured[3+k])
-		b.report.add(row{
-			Group: group, What: "The same through one member each, compared with etcd puts over " + with,
-			Ours: measured[0].String(), Peer: "three etcd members " + measured[3+k].String(),
-			Ratio: ratios.ratioText(), Goal: "≥ 4", Verdict: verdict(ratios.median() >= 4), Worse: worse(ratios.median(), false),
-			Note: fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())),
-		})
-	}
-	return nil
+	return &registering{bench: b, nodes: c, sets: spread, newLines: lines},
+		&registering{bench: b, nodes: c, sets: [][]string{c.tcpAddrs()}, newLines: lines}
 }
 
 // A registering measures the channels registered per second by many nsqds. The nsqds are
@@ -221,40 +245,63 @@ const latencyCommands = 1000
 // measureLatency sends one command at a time, alternating between the leader, a follower and
 // upstream.
 func measureLatency(b *bench) error {
-	ours, err := b.startCluster()
-	if err != nil {
-		return err
+	type run struct {
+		conns []*nsqd // to the leader, a follower and upstream
+		took  [3]samples
 	}
-	stock, err := b.startStock(1)
-	if err != nil {
-		return err
-	}
-	leader, err := ours.leader()
-	if err != nil {
-		return err
-	}
-	nodes := cluster{leader, ours.without(leader)[0], stock[0]}
-	conns, err := dialAll(nodes.tcpAddrs(), len(nodes))
-	if err != nil {
-		return err
-	}
-	defer closeAll(conns)
-	took := make([]samples, len(nodes))
-	for i := range latencyCommands {
-		for k, d := range conns {
-			begun := time.Now()
-			if _, err := d.insist(fmt.Sprintf("REGISTER topic-%d channel-%d", k, i)); err != nil {
-				return err
-			}
-			took[k] = append(took[k], time.Since(begun))
+	runs := perSide(func(s side) (*run, error) {
+		c, err := b.startCluster(s)
+		if err != nil {
+			return nil, err
 		}
+		stock, err := b.startStock(1)
+		if err != nil {
+			return nil, err
+		}
+		leader, err := c.leader()
+		if err != nil {
+			return nil, err
+		}
+		conns, err := dialAll(cluster{leader, c.without(leader)[0], stock[0]}.tcpAddrs(), 3)
+		b.hold(conns)
+		return &run{conns: conns}, err
+	})
+	const what = "One REGISTER on an idle cluster, through "
+	members := []string{"the leader", "a follower"}
+	t := trial{ours: ourRegistry, measure: func(s side) ([]float64, error) {
+		r, err := runs(s)
+		if err != nil {
+			return nil, err
+		}
+		first := len(r.took[0])
+		for i := range b.perRound(latencyCommands) {
+			for k, d := range r.conns {
+				begun := time.Now()
+				if _, err := d.insist(fmt.Sprintf("REGISTER topic-%d channel-%d", k, first+i)); err != nil {
+					return nil, err
+				}
+				r.took[k] = append(r.took[k], time.Since(begun))
+			}
+		}
+		return append(r.took[0][first:].medianAndTail(), r.took[1][first:].medianAndTail()...), nil
+	}}
+	for _, through := range members {
+		t.figures = append(t.figures, duration(what+through+", p50"), duration(what+through+", p99"))
 	}
-	for k, through := range []string{"the leader", "a follower"} {
-		p50, p99 := took[k].quantile(.5), took[k].quantile(.99)
+	if _, ok := b.try(t); !ok {
+		return nil
+	}
+	r, err := runs(ourRegistry)
+	if err != nil {
+		return err
+	}
+	for k, through := range members {
+		took, stock := r.took[k], r.took[2]
+		p50, p99 := took.quantile(.5), took.quantile(.99)
+		ratio := float64(p50) / float64(stock.quantile(.5))
 		b.report.add(row{
-			Group: "latency", What: fmt.Sprintf("One REGISTER on an idle cluster, through %s, %d commands", through, latencyCommands),
-			Ours: took[k].String(), Peer: "upstream " + took[2].String(),
-			Ratio: fmt.Sprintf("%.1f at p50", float64(p50)/float64(took[2].quantile(.5))), Worse: worse(float64(p50)/float64(took[2].quantile(.5)), true),
+			Group: "latency", What: fmt.Sprintf("%s%s, %d commands", what, through, len(took)),
+			Ours: took.String(), Peer: "upstream " + stock.String(), Ratio: fmt.Sprintf("%.1f at p50", ratio), Worse: worse(ratio, true),
 			Goal: "p50 ≤ 3 ms, p99 ≤ 10 ms", Verdict: verdict(p50 <= 3*time.Millisecond && p99 <= 10*time.Millisecond),
 		})
 	}
@@ -267,36 +314,32 @@ const stormTopics = 20
 // measureStorm disconnects many nsqds and reconnects them all at once, each to one of three
 // nodes.
 func measureStorm(b *bench) error {
-	ours, err := b.startCluster(idle)
-	if err != nil {
-		return err
-	}
-	stock, err := b.startStock(3, idle)
-	if err != nil {
-		return err
-	}
-	var late [2]int
-	var slowest, until [2]samples
-	for range 3 {
-		for side, c := range []cluster{ours, stock} {
-			s, err := b.reconnect(c, side == 1)
+	registry := perSide(func(s side) (cluster, error) { return b.startRegistry(s, 3, idle) })
+	what := fmt.Sprintf("%d nsqds × %d topics reconnect at once", b.storm, stormTopics)
+	o, ok := b.try(trial{
+		figures: []figure{duration(what + ": time until all are listed"), duration(what + ": slowest command"), incidents(what + ": late commands")},
+		ours:    ourRegistry, peers: []side{stockRegistry}, rounds: usualRounds,
+		measure: func(s side) ([]float64, error) {
+			c, err := registry(s)
 			if err != nil {
-				return err
+				return nil, err
 			}
-			late[side] += s.late
-			slowest[side] = append(slowest[side], s.slowest)
-			until[side] = append(until[side], s.until)
-		}
+			r, err := b.reconnect(c, s == stockRegistry)
+			return []float64{r.until.Seconds(), r.slowest.Seconds(), float64(r.late)}, err
+		},
+	})
+	if !ok {
+		return nil
 	}
-	text := func(side int) string {
-		return fmt.Sprintf("%d late, slowest %s; all listed after %s", late[side], short(slowest[side].quantile(1)), short(until[side].quantile(.5)))
+	text := func(m []rates) string {
+		return fmt.Sprintf("%.0f late, slowest %s; all listed after %s", m[2].sum(), milliseconds(rates{slices.Max(m[1])}), milliseconds(m[0]))
 	}
+	ratio := o.ours[0].median() / o.peers[0][0].median()
 	b.report.add(row{
-		Group: "storm", What: fmt.Sprintf("%d nsqds × %d topics reconnect at once, 3 runs; a command is late after 1 s", b.storm, stormTopics),
-		Ours: text(0), Peer: "three upstream nsqlookupds, each with a third of the nsqds: " + text(1),
-		Ratio: fmt.Sprintf("%.1f (time until all are listed)", float64(until[0].quantile(.5))/float64(until[1].quantile(.5))),
-		Worse: worse(float64(until[0].quantile(.5))/float64(until[1].quantile(.5)), true),
-		Goal:  "no late command", Verdict: verdict(late[0] == 0),
+		Group: "storm", What: fmt.Sprintf("%s, %s; a command is late after 1 s", what, counted(len(o.ours[0]), "run")),
+		Ours: text(o.ours), Peer: "three upstream nsqlookupds, each with a third of the nsqds: " + text(o.peers[0]),
+		Ratio: fmt.Sprintf("%.2f (time until all are listed)", ratio), Worse: worse(ratio, true),
+		Goal: "no late command", Verdict: verdict(o.ours[2].sum() == 0),
 		Note: "after a late command, an upstream nsqd disconnects and reconnects up to 30 s later; the simulated nsqds retry immediately",
 	})
 	return nil
