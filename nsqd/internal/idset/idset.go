@@ -36,14 +36,19 @@ func parseHex(digits uint64) (n uint64, ok bool) {
 // Key returns the key of a message ID. An ID holds a timestamp, a node ID and a counter; its key
 // has the node ID first. An ID that is not hexadecimal, which no nsqd assigns, is hashed.
 func Key(id [16]byte) uint64 {
+	if key, ok := Parse(&id); ok {
+		return key
+	}
+	return xxhash.Sum64String(string(id[:]))
+}
+
+// Parse returns the key of a hexadecimal ID, from which ID restores it. ok is false for any other ID.
+func Parse(id *[16]byte) (key uint64, ok bool) {
 	high, highOK := parseHex(binary.BigEndian.Uint64(id[:8]))
 	low, lowOK := parseHex(binary.BigEndian.Uint64(id[8:]))
-	if !highOK || !lowOK {
-		return xxhash.Sum64String(string(id[:]))
-	}
 	n := high<<32 | low
 	node := n >> counterBits & (1<<nodeBits - 1)
-	return node<<numberBits | n>>(counterBits+nodeBits)<<counterBits | n&(1<<counterBits-1)
+	return node<<numberBits | n>>(counterBits+nodeBits)<<counterBits | n&(1<<counterBits-1), highOK && lowOK
 }
 
 // Number returns the timestamp and the counter in a key, which increase over time.

@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/binary"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -41,25 +42,54 @@ const deadlineSize = len(MessageID{}) + 8
 // maxObsoleteDeadlines is the number of obsolete records that the file may hold before it is rewritten.
 const maxObsoleteDeadlines = 4096
 
+// loadDeadlines is the number of records that openDeadlines reads at a time.
+const loadDeadlines = 2048
+
 func openDeadlines(path string, durability durability) (*deadlines, error) {
 	d := &deadlines{path: path, durability: durability, unread: make(map[int64]int64)}
-	b, err := datadir.ReadFile(path)
+	f, err := datadir.OpenFile(path, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	// A partial record at the end was left by a crash. Its message was not acknowledged.
-	for ; len(b) >= deadlineSize; b = b[deadlineSize:] {
-		if key := idset.Key(MessageID(b)); idset.ID(key) == MessageID(b) { // otherwise no message has this ID
-			d.byID.set(key, max(0, int64(binary.BigEndian.Uint64(b[len(MessageID{}):]))))
+	defer f.Close()
+	for buffer := make([]byte, loadDeadlines*deadlineSize); err == nil; {
+		var n int
+		n, err = io.ReadFull(f, buffer)
+		d.load(buffer[:n])
+	}
+	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, err
+	}
+	d.countUnread()
+	return d, nil
+}
+
+// load adds records of the file. A partial record at the end was left by a crash, and its message was not
+// acknowledged. d is not in use yet.
+func (d *deadlines) load(records []byte) {
+	for ; len(records) >= deadlineSize; records = records[deadlineSize:] {
+		if key, ok := idset.Parse((*[16]byte)(records)); ok { // otherwise no message has this ID
+			d.byID.set(key, max(0, int64(binary.BigEndian.Uint64(records[len(MessageID{}):]))))
 		}
 	}
+}
+
+// countUnread counts all messages as unread. d is not in use yet.
+func (d *deadlines) countUnread() {
+	var second, run int64 // neighbours are mostly due in the same second, and then share one update of the map
 	for _, until := range d.byID.all() {
-		d.unread[until/1e9]++
+		if until/1e9 != second && run > 0 {
+			d.unread[second] += run
+			run = 0
+		}
+		second, run = until/1e9, run+1
 	}
-	return d, nil
+	if run > 0 {
+		d.unread[second] += run
+	}
 }
 
 // add records the deadlines of the batch's deferred messages, in memory and in the file.

@@ -53,6 +53,10 @@ func (m *keyMap) set(key uint64, value int64) {
 		}
 		return
 	}
+	if value != 0 && key > m.lastKey() {
+		m.push(keyEntry{key, value})
+		return
+	}
 	switch block, at, found := m.find(key); {
 	case found && value != 0:
 		m.blocks[block][at].value = value
@@ -61,6 +65,16 @@ func (m *keyMap) set(key uint64, value int64) {
 	case value != 0:
 		m.insert(block, at, keyEntry{key, value})
 	}
+}
+
+// push adds an entry whose key is the highest. It needs no search and moves no entries.
+func (m *keyMap) push(e keyEntry) {
+	m.count++
+	if last := &m.blocks[len(m.blocks)-1]; len(*last) < keyBlock-1 {
+		*last = append(*last, e)
+		return
+	}
+	m.blocks = append(m.blocks, append(make([]keyEntry, 0, keyBlock), e))
 }
 
 func (m *keyMap) insert(block, at int, e keyEntry) {
