@@ -38,7 +38,7 @@ func (q *Queue) holdLocked(at position, end int64, lengths []int32) {
 	q.held = append(q.held, held{at: at, end: end, number: number, lengths: slices.Clone(lengths)})
 }
 
-// A Record is the location of a held message.
+// A Record is the location of a message.
 type Record struct {
 	Position
 	Length int // of the message, in bytes

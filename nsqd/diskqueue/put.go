@@ -45,7 +45,7 @@ func (q *Queue) Put(messages ...[]byte) error {
 		frames = binary.BigEndian.AppendUint32(frames, uint32(len(m)))
 		frames = append(frames, m...)
 	}
-	err := q.put(frames, int64(len(messages)))
+	err := q.put(frames, int64(len(messages)), nil)
 	if cap(frames) <= maxPooled {
 		*pooled = frames
 		buffers.Put(pooled)
@@ -55,7 +55,19 @@ func (q *Queue) Put(messages ...[]byte) error {
 
 // PutFrames is like Put for n messages that are already encoded, each preceded by its length as a
 // big-endian int32.
-func (q *Queue) PutFrames(frames []byte, n int) error {
+func (q *Queue) PutFrames(frames []byte, n int) error { return q.putFrames(frames, n, nil) }
+
+// PutAndLocate is like PutFrames, and also returns the location of each message.
+func (q *Queue) PutAndLocate(frames []byte, n int) ([]Record, error) {
+	records := make([]Record, max(n, 0))
+	if err := q.putFrames(frames, n, records); err != nil {
+		return nil, err
+	}
+	return records, nil
+}
+
+// putFrames checks and puts the frames. For records, see append.
+func (q *Queue) putFrames(frames []byte, n int, records []Record) error {
 	found := 0
 	for rest := frames; len(rest) > 0; found++ {
 		if len(rest) < prefix {
@@ -76,7 +88,7 @@ func (q *Queue) PutFrames(frames []byte, n int) error {
 	if n == 0 {
 		return nil
 	}
-	return q.put(frames, int64(n))
+	return q.put(frames, int64(n), records)
 }
 
 func (q *Queue) checkLength(n int) error {
@@ -86,7 +98,7 @@ func (q *Queue) checkLength(n int) error {
 	return nil
 }
 
-func (q *Queue) put(frames []byte, n int64) error {
+func (q *Queue) put(frames []byte, n int64, records []Record) error {
 	q.mu.Lock()
 	var behind *batch
 	if len(q.rolled) >= maxRolled {
@@ -97,9 +109,9 @@ func (q *Queue) put(frames []byte, n int64) error {
 		q.wait(behind) // an error belongs to the puts in that batch, not to this one
 	}
 
-	batch, unsynced, err := q.append(frames, n)
+	batch, unsynced, err := q.append(frames, n, records)
 	if isFull(err) && q.GiveBack() {
-		batch, unsynced, err = q.append(frames, n)
+		batch, unsynced, err = q.append(frames, n, records)
 	}
 	if err != nil {
 		return fmt.Errorf("put to disk queue %s: %w", q.name, err)
@@ -132,8 +144,9 @@ type piece struct {
 }
 
 // append writes frames and then makes them visible to readers, all or none. It returns the sync
-// batch that they belong to, and the number of messages in that batch.
-func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err error) {
+// batch that they belong to, and the number of messages in that batch. Unless records is nil, it has n
+// elements and receives the locations of the messages.
+func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsynced int64, err error) {
 	if q.o.Admit != nil {
 		size := int64(len(frames))
 		if q.o.Checksums {
@@ -209,6 +222,10 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 		if err = q.writeFrames(last.file, frames[:fits], last.start); err != nil {
 			break
 		}
+		if records != nil {
+			locateFrames(records[:messages], frames, Position{last.segment.number, last.start})
+			records = records[messages:]
+		}
 		frames = frames[fits:]
 	}
 	if err != nil {
@@ -239,6 +256,15 @@ func (q *Queue) append(frames []byte, n int64) (b *batch, unsynced int64, err er
 	b, unsynced = q.batch, q.unsynced
 	q.mu.Unlock()
 	return b, unsynced, nil
+}
+
+// locateFrames fills records with the locations of the first frames, which were written at the position.
+func locateFrames(records []Record, frames []byte, at Position) {
+	for i := range records {
+		length := int(binary.BigEndian.Uint32(frames))
+		records[i] = Record{at, length}
+		at.Offset, frames = at.Offset+int64(prefix+length), frames[prefix+length:]
+	}
 }
 
 // retry calls write through Options.RetryWrite, if that is set.

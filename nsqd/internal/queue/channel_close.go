@@ -128,6 +128,7 @@ func (c *Channel) close() error {
 		}
 	}
 	c.mu.Unlock()
+	defer c.saveBookmarks()
 	defer c.saveObsolete()
 	return b.close(left)
 }

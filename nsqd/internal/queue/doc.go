@@ -30,7 +30,8 @@
 // A backlog holds the queued messages of a topic or channel: up to --mem-queue-size in memory, and
 // the rest in a store. A store is a disk queue in upstream's format plus the deadlines of its
 // deferred messages. A message on disk stays there until it is finished, even after it has been
-// read, and it moves from a topic's disk queue directly to the channels' disk queues.
+// read, and it moves from a topic's disk queue directly to the channels' disk queues. A channel reads its
+// disk queue in order, except for the bookmarked messages that lie behind many deferred ones.
 //
 // # Locks
 //
