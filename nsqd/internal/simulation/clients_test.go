@@ -47,6 +47,9 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 			if c == ordersOld || c == ordersB && w.Backlog || c == deadLetters && (w.Backlog || w.Abandoned) {
 				<-w.backlog.Done()
 			}
+			if w.Flood && c.topic == ordersA.topic {
+				ctxtime.Sleep(p.alive, upTo(rng, lateConsumers))
+			}
 			if slices.Contains(w.channels(), c) && (c != deadLetters || !w.Shared) {
 				w.reconnect(p, func(conn *clientConn) error { return w.consume(conn, c, rng) })
 			}
@@ -86,6 +89,11 @@ func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, erro
 	if w.Deferrals && count == 1 && rng.IntN(2) == 0 {
 		delay = between(rng, 100*time.Millisecond, 20*time.Second).Truncate(time.Millisecond)
 	}
+	return w.publishTo(conn, p, topic, count, delay, func() int { return rng.IntN(w.LargestBody) })
+}
+
+// publishTo is publish for the given topic, number of messages and delay. size returns the size of each body.
+func (w *world) publishTo(conn *clientConn, p *process, topic string, count int, delay time.Duration, size func() int) (int, error) {
 	// A finish may not have arrived yet, so only half of the limit is certainly within it.
 	overflows := w.DropOldest && topic == eventsA.topic && w.ledger.unfinished(eventsA)+count > maxDepth/2
 	if overflows && !w.Overflows {
@@ -100,7 +108,7 @@ func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, erro
 	}
 	var messages []*message
 	for range count {
-		messages = append(messages, w.ledger.publish(p.host, channels, rng.IntN(w.LargestBody), delay))
+		messages = append(messages, w.ledger.publish(p.host, channels, size(), delay))
 	}
 	if overflows {
 		w.ledger.excuse(dropped, func(_ *message, c channel) bool { return c == eventsA })

@@ -30,6 +30,7 @@ type config struct {
 	Lagging   bool // the consumers of orders/a are slower than the publishers
 	Deferrals bool
 	Requeues  bool
+	Flood     bool // see flood_test.go
 
 	MaxAttempts     bool // on orders/a
 	MaxAge          bool // on orders/a

@@ -74,6 +74,8 @@ func simulate(seed uint64) (*world, error) {
 	w := &world{config: newConfig(rng)}
 	idle := rand.New(rand.NewPCG(seed, 1)) // leaves the other choices of a seed as they are without max-idle
 	w.MaxIdle = pick(idle, 0, 0, 0, 0, 4*time.Second, 12*time.Second)
+	flood := rand.New(rand.NewPCG(seed, 2)) // likewise
+	w.Flood = flood.IntN(6) == 0
 	var endPartial, endBacklog, endFaults func()
 	w.running, w.abort = context.WithCancelCause(context.Background())
 	w.partial, endPartial = context.WithCancel(w.running)
@@ -92,6 +94,9 @@ func simulate(seed uint64) (*world, error) {
 	}
 	for _, phase := range []func() error{
 		func() error {
+			if w.Flood {
+				w.flood(flood)
+			}
 			w.runActions(fork(rng))
 			w.record("all temporary faults end")
 			endFaults()
