@@ -243,7 +243,7 @@ func (c *Channel) unparkAtLocked() int64 {
 // armForParkedLocked arms the timer for the parked messages.
 func (c *Channel) armForParkedLocked() {
 	if c.backlog.parked.count > 0 && !c.unparking {
-		c.armLocked(c.unparkAtLocked())
+		c.armForDeferredLocked(c.unparkAtLocked())
 	}
 }
 

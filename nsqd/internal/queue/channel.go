@@ -48,6 +48,7 @@ type Channel struct {
 	deleted   bool
 	timer     *time.Timer
 	armed     int64 // when the timer fires, by queueEnv.clock; 0 if it is not armed
+	fired     int64 // when the timer last fired, by queueEnv.clock
 	latency   *latency
 	meter     *progress.Meter // nil until the first event; see meterAt
 	metered   int64           // see notePublished
@@ -215,7 +216,7 @@ func (c *Channel) deferUntilLocked(m *Message, due int64) {
 func (c *Channel) pushDeferredLocked(m *Message) {
 	m.detachBody()
 	c.deferred.push(m)
-	c.armLocked(m.due)
+	c.armForDeferredLocked(m.due)
 }
 
 // armLocked makes the timer fire at due, by queueEnv.clock, unless it already fires earlier.
@@ -240,8 +241,8 @@ func (c *Channel) onTimer() {
 	if c.closing {
 		return
 	}
-	c.armed = 0
 	now := c.env.clock()
+	c.armed, c.fired = 0, now
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
 			c.noteTimeoutLocked(m, now)
@@ -264,7 +265,7 @@ func (c *Channel) onTimer() {
 		}
 	}
 	if len(c.deferred.heap) > 0 {
-		c.armLocked(c.deferred.heap[0].due)
+		c.armForDeferredLocked(c.deferred.heap[0].due)
 	}
 	c.wakeForBacklogLocked()
 	c.compactOnTimerUnlocking()

@@ -1,6 +1,25 @@
 package queue
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// A channel with at least coalesceDeferred deferred messages fires its timer for them once per
+// deferredInterval. A wake-up for each deadline would cost more CPU time than the deliveries.
+const (
+	coalesceDeferred = 128
+	deferredInterval = 25 * time.Millisecond
+)
+
+// armForDeferredLocked arms the timer for a deferred message: at due, by queueEnv.clock, or at most
+// deferredInterval later. A message that was already due when the timer last fired does not wait.
+func (c *Channel) armForDeferredLocked(due int64) {
+	if due > c.fired && c.deferredSizeLocked().messages >= coalesceDeferred {
+		due = max(due, c.fired+int64(deferredInterval))
+	}
+	c.armLocked(due)
+}
 
 // A deferredSet holds a channel's deferred messages that are in memory. The zero value is empty.
 //
