@@ -26,6 +26,7 @@
 //	presence     running and absent nsqds, losses and failovers, as the registry shows them
 //	policies     the conversion of queue policies from and to their stored form
 //	liveness     the rules that decide whether an nsqd is gone
+//	cadence      the alignment of periodic timers, so that they share wake-ups
 //	commandset   the features that depend on the versions of the other members
 //
 // The front ends, session and api, do not import each other. They use the Raft member through

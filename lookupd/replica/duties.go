@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/cadence"
 )
 
 const (
@@ -72,15 +73,17 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 	defer d.reads.endTerm(number)
 	d.quorum.leading.notify()
 
-	tick := time.NewTicker(dutyTick)
+	tick := time.NewTimer(cadence.Until(dutyTick))
 	defer tick.Stop()
-	slow := time.NewTicker(yieldTick)
+	slow := time.NewTimer(d.succession.nextYieldCheck())
 	defer slow.Stop()
 	last := time.Now()
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(dutyTick))
 		case <-slow.C:
+			slow.Reset(d.succession.nextYieldCheck())
 			d.succession.yieldIfSlow(ctx)
 			continue
 		case <-ctx.Done():

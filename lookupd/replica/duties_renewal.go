@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/peerpb"
 )
 
@@ -21,12 +22,13 @@ const (
 // renew renews this member's lease with the current leader until ctx is done. The responses also
 // determine the staleness of the local registry.
 func (d *duties) renew(ctx context.Context) {
-	tick := time.NewTicker(renewEvery)
+	tick := time.NewTimer(cadence.Until(renewEvery))
 	defer tick.Stop()
 	var soon <-chan time.Time
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(renewEvery))
 		case <-soon:
 		case <-d.quorum.leading.wait():
 		case <-ctx.Done():

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/replica/internal/peernet"
 )
@@ -72,7 +73,7 @@ func (p *linkProber) run(ctx context.Context) {
 			t.disconnect()
 		}
 	}()
-	tick := time.NewTicker(linkTick)
+	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var changed time.Time
 	for {
@@ -105,6 +106,7 @@ func (p *linkProber) run(ctx context.Context) {
 		}
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(linkTick))
 		case <-ctx.Done():
 			return
 		}

@@ -16,6 +16,7 @@ import (
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/peernet"
 	"nsqraft/lookupd/replica/internal/storage"
@@ -251,11 +252,12 @@ func (m *Member) start() {
 
 // runMaintenance runs periodic maintenance every maintenanceInterval until ctx is done.
 func (m *Member) runMaintenance(ctx context.Context) {
-	tick := time.NewTicker(maintenanceInterval)
+	tick := time.NewTimer(cadence.Until(maintenanceInterval))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(maintenanceInterval))
 		case <-ctx.Done():
 			return
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/peerpb"
 )
 
@@ -54,7 +55,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 		return
 	}
 	heard, checked := time.Now(), time.Now()
-	for ; ctx.Err() == nil; sleep(ctx, renewEvery) {
+	for ; ctx.Err() == nil; sleep(ctx, cadence.Until(renewEvery)) {
 		if time.Since(checked) >= clusterCheckInterval {
 			m.checkSuccessor(ctx)
 			m.spreadLineage(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/peerpb"
 	"nsqraft/lookupd/raftguard"
 	"nsqraft/lookupd/replica/internal/peernet"
@@ -22,6 +23,8 @@ const (
 	// changeTimeout limits an operator's request to the leader. A leader that is unreachable or
 	// has a stalled disk would never respond.
 	changeTimeout = 5 * time.Second
+	// leaderPoll is the interval at which watch checks for a leader change that it has not observed.
+	leaderPoll = 100 * time.Millisecond
 )
 
 // A Conflict is the error for a membership or leadership change that is unsafe in the cluster's
@@ -273,7 +276,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 	stop := func() {}
 	defer func() { stop() }()
 	var term uint64
-	poll := time.NewTicker(100 * time.Millisecond) // an observation may be dropped, or come before the observer
+	poll := time.NewTimer(cadence.Until(leaderPoll)) // an observation may be dropped, or come before the observer
 	defer poll.Stop()
 	for {
 		if now := q.raft.CurrentTerm(); !q.leads() {
@@ -290,6 +293,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 		case <-events:
 			q.recordLeader()
 		case <-poll.C:
+			poll.Reset(cadence.Until(leaderPoll))
 			// Notify only on a real change, because a notification cancels commit attempts in
 			// flight.
 			_, leader := q.raft.LeaderWithID()

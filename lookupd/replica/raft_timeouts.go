@@ -6,10 +6,17 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"nsqraft/lookupd/internal/cadence"
 )
 
-// tuneInterval is short enough to extend an election that is already running.
-const tuneInterval = 50 * time.Millisecond
+const (
+	// tuneInterval is short enough to extend an election that is already running.
+	tuneInterval = 50 * time.Millisecond
+	// calmTuneInterval applies while a leader is known and no timeout needs an extension. Losing the
+	// leader wakes the tuner immediately.
+	calmTuneInterval = 2 * tuneInterval
+)
 
 // A tuner keeps Raft's timeouts at the configured values, or above them while the measured
 // latencies require it. The transport extends the leader lease; see raftguard.Transport.ExtendLease.
@@ -23,13 +30,18 @@ type tuner struct {
 }
 
 func (t *tuner) run(ctx context.Context) {
-	tick := time.NewTicker(tuneInterval)
+	tick := time.NewTimer(tuneInterval)
 	defer tick.Stop()
 	for {
-		changed := t.quorum.leading.wait()
+		known, changed := t.quorum.knownLeader()
 		if err := t.tune(); err != nil {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
+		interval := tuneInterval
+		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
+			interval = calmTuneInterval
+		}
+		tick.Reset(cadence.Until(interval))
 		select {
 		case <-tick.C:
 		case <-changed:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/replica/internal/storage"
 )
 
@@ -35,7 +36,7 @@ func (d *diskMonitor) slowWrite() time.Duration {
 
 func (d *diskMonitor) run(ctx context.Context) {
 	var lastSlow time.Time // zero while the disk is logged as healthy
-	for ; ctx.Err() == nil; sleep(ctx, maintenanceInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, cadence.Until(maintenanceInterval)) {
 		d.probe()
 		switch write := d.slowWrite(); {
 		case write > 0:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/peerpb"
 )
 
@@ -108,7 +109,7 @@ func (p *movePacer) withdraw() { p.wanted = time.Time{} }
 // watchLinks keeps leadership with the best-connected voter until ctx is done. It is independent of
 // duties.lead, which never starts on a leader that cannot commit.
 func (s *succession) watchLinks(ctx context.Context) {
-	tick := time.NewTicker(linkTick)
+	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var pacer movePacer
 	var committed uint64 // at the previous tick
@@ -116,6 +117,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(linkTick))
 		case <-ctx.Done():
 			return
 		}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"nsqraft/lookupd/internal/cadence"
 )
 
 const (
@@ -12,8 +14,10 @@ const (
 	// the batch in flight and then for its own, and each batch waits for the write in progress
 	// and then for its own. These four writes must fit within RegisterTimeout.
 	slowWriteLimit = 150 * time.Millisecond
-	// yieldTick is the interval at which the leader checks its write latency.
-	yieldTick = 50 * time.Millisecond
+	// yieldTick is the interval at which the leader checks its write latency after a slow write.
+	// Otherwise calmYieldTick is enough: a transfer requires a second slow write, which takes longer.
+	yieldTick     = 50 * time.Millisecond
+	calmYieldTick = 2 * yieldTick
 	// fasterWriteFactor is the factor by which another member's log must be faster. If all disks are
 	// slow, leadership does not move.
 	fasterWriteFactor = 3
@@ -43,6 +47,14 @@ func (s *succession) yieldIfSlow(ctx context.Context) {
 	if err := s.transferLocally(transfer, nodeOf(to.ID)); err != nil && ctx.Err() == nil { // ctx ends with leadership
 		s.log.Warn("leadership transfer failed", "err", err)
 	}
+}
+
+// nextYieldCheck returns the time until yieldIfSlow is due.
+func (s *succession) nextYieldCheck() time.Duration {
+	if _, slowest := s.writeLatency(); slowest >= slowWriteLimit {
+		return cadence.Until(yieldTick)
+	}
+	return cadence.Until(calmYieldTick)
 }
 
 // fastest returns the reachable voter with the lowest reported write latency, other than this

@@ -29,6 +29,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/replica"
 )
 
@@ -124,11 +125,12 @@ func (o *Overlay) Run(ctx context.Context) {
 	defer committer.Wait()
 	defer close(due)
 
-	ticker := time.NewTicker(tick)
+	ticker := time.NewTimer(cadence.Until(tick))
 	defer ticker.Stop()
 	for held := false; ; {
 		select {
 		case <-ticker.C:
+			ticker.Reset(cadence.Until(tick))
 		case <-ctx.Done():
 			return
 		}

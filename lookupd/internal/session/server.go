@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/version"
+	"nsqraft/lookupd/internal/cadence"
 	"nsqraft/lookupd/internal/liveness"
 	"nsqraft/lookupd/internal/metrics"
 	"nsqraft/lookupd/internal/overlay"
@@ -126,11 +127,12 @@ func (v *Server) Handle(conn net.Conn) {
 // Run reviews the nsqds that have disconnected once per second, until ctx is done. If the member has a
 // leader, it then calls maintain.
 func (v *Server) Run(ctx context.Context, maintain func(context.Context)) {
-	tick := time.NewTicker(liveness.CheckInterval)
+	tick := time.NewTimer(cadence.Until(liveness.CheckInterval))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(cadence.Until(liveness.CheckInterval))
 			if v.reviewDepartures(ctx) {
 				maintain(ctx)
 			}

@@ -26,6 +26,10 @@ const (
 	// follow every request and response with a ping to estimate the bandwidth.
 	flowWindow = maxMessage
 
+	// streamWorkers is the number of goroutines that gRPC reuses for requests. A new goroutine must first
+	// grow its stack. gRPC still starts one whenever all workers are busy.
+	streamWorkers = 2
+
 	// connectTimeout limits one connection attempt; see Port.connectWithin. It is short so that
 	// the next attempt soon finds a link that has recovered.
 	connectTimeout = 1500 * time.Millisecond
@@ -35,6 +39,7 @@ func newServer() *grpc.Server {
 	return grpc.NewServer(
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.MaxConcurrentStreams(1024),
+		grpc.NumStreamWorkers(streamWorkers),
 		grpc.StaticStreamWindowSize(flowWindow),
 		grpc.StaticConnWindowSize(flowWindow),
 		grpc.ConnectionTimeout(helloTimeout),
