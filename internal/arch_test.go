@@ -76,6 +76,7 @@ var layers = map[string][][]string{
 		{"replica"},
 		{"replica/internal/storage"},
 		{"replica/internal/peernet", "internal/presence", "wal"},
+		{"raftguard"},
 	},
 	"nsqd": {
 		{"."},

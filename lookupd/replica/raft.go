@@ -75,7 +75,7 @@ func (m *Member) raftConfig() *raft.Config {
 		t := timings[standaloneTiming]
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t[0], t[1], t[2]
 	}
-	c.CommitTimeout = 5 * time.Millisecond // the lag of a follower in an idle cluster
+	c.CommitTimeout = 5 * time.Millisecond // the lag of a follower after the last write
 	c.MaxAppendEntries = maxEntries[m.opts.RaftTiming]
 	// Frequent snapshots shorten restarts, which read the later entries twice more and apply
 	// them.
