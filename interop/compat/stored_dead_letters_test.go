@@ -8,8 +8,7 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-// A storedDeadLetterTopic is a topic without channels that has the key dead_letters in nsqd.dat. No policy
-// names it any more.
+// A storedDeadLetterTopic is a topic without channels that has the key dead_letters in nsqd.dat.
 type storedDeadLetterTopic struct {
 	Topic  string
 	Source string // of all its messages, as TOPIC/CHANNEL

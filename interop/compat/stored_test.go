@@ -51,6 +51,9 @@ type storedPolicies []struct {
 	MaxDepth                 int64  `json:"max_depth"`
 	MaxBytes                 int64  `json:"max_bytes"`
 	MaxAge                   string `json:"max_age"`
+	MaxIdle                  string `json:"max_idle"`
+	DelayLimit               string `json:"delay_limit"`
+	LossLimit                int    `json:"loss_limit"`
 	Exempt                   bool
 }
 
@@ -337,10 +340,12 @@ type storedQueues struct {
 	Due    time.Time // when all deferred messages are due
 	Topics map[string]storedMessages
 
+	Primary      bool                   // it has a replica, which the test does not start
 	Crashes      int                    // the count in nsqd.crashes.json; 0 skips the check
 	Full         []string               // topics whose policy rejects the next publish
 	DeadLettered *storedDeadLetter      `json:"dead_lettered"`
 	DeadLetters  *storedDeadLetterTopic `json:"dead_letters"`
+	Checksums    *storedChecksums
 }
 
 // A storedDeadLetter is a channel whose policy moves a message after one failed attempt.
@@ -368,6 +373,9 @@ func (want *storedQueues) open(t *testing.T, unpack func(*testing.T) string, pol
 	}
 	if dead := want.DeadLetters; dead != nil {
 		dead.open(t, unpack, want.Topics[dead.Topic].Messages)
+	}
+	if want.Checksums != nil {
+		t.Run("checksums", func(t *testing.T) { want.Checksums.detectCorruption(t, unpack(t), want) })
 	}
 	if want.Crashes > 0 {
 		t.Run("crashes", func(t *testing.T) { want.countCrashes(t, unpack(t)) })
@@ -484,7 +492,7 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 		}
 		harness.MustSend(t, "POST", d.HTTP, "/channel/create?topic="+topic+"&channel="+channel, "")
 		harness.MustSend(t, "POST", d.HTTP, "/channel/unpause?topic="+topic+"&channel="+channel, "")
-		m.take(t, d, topic, channel, want.Killed)
+		m.take(t, d, topic, channel, want.Killed, want.deliveryTimeout())
 		left[topic+"/"+channel] = len(m.Deferred)
 	}
 	for topic, m := range want.Topics {
@@ -509,6 +517,15 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 	}
 	d.MustStop()
 	harness.NoBadFiles(t, data)
+}
+
+// deliveryTimeout returns how long a consumer waits for a due message.
+func (want *storedQueues) deliveryTimeout() time.Duration {
+	const timeout, replicaWait = 5 * time.Second, 15 * time.Second
+	if want.Primary { // after a start, it delivers nothing while it waits to learn of a failover
+		return replicaWait + timeout
+	}
+	return timeout
 }
 
 // pausedAt returns the pause flag of each topic and channel of d, keyed by TOPIC or TOPIC/CHANNEL.
@@ -538,7 +555,7 @@ func pausedAt(t *testing.T, d *harness.NSQD) map[string]bool {
 }
 
 // take consumes the due messages of a channel and compares them with m.
-func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel string, killed bool) {
+func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel string, killed bool, timeout time.Duration) {
 	t.Helper()
 	n := len(m.Messages)
 	harness.Eventually(t, harness.ReadyTimeout, "the channel has all messages", d.Channel(topic, channel, fmt.Sprintf("holding %d queued and %d deferred messages", n, len(m.Deferred)), func(c harness.ChannelState) bool {
@@ -555,7 +572,7 @@ func (m storedMessages) take(t *testing.T, d *harness.NSQD, topic, channel strin
 			want[body] = []int{2}
 		}
 	}
-	for body, attempts := range harness.ConsumeAttempts(t, d.TCP, topic, channel, n, 5*time.Second) {
+	for body, attempts := range harness.ConsumeAttempts(t, d.TCP, topic, channel, n, timeout) {
 		characters := make([]rune, len(body))
 		for i := range len(body) {
 			characters[i] = rune(body[i])
