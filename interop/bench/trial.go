@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -136,6 +137,10 @@ func (b *bench) try(t trial) (o outcome, ok bool) {
 func (b *bench) runOnce(t trial, s side) ([]float64, error) {
 	end := b.scope()
 	results, err := t.measure(s)
+	// JSON has no such numbers, so one of them would prevent writing any results.
+	if total := rates(results).sum(); err == nil && (math.IsNaN(total) || math.IsInf(total, 0)) {
+		err = fmt.Errorf("a result is not finite: %v", results)
+	}
 	if err != nil {
 		end()
 		return nil, fmt.Errorf("%v: %w", s, err)

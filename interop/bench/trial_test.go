@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -77,6 +78,7 @@ func TestFailuresKeepTheOtherResults(t *testing.T) {
 	b.measure(group{name: "a", about: "panics", measure: func(*bench) error { panic("broken") }})
 	b.measure(group{name: "b", measure: func(b *bench) error {
 		b.duel(failing("all fail", func(side) bool { return true }))
+		b.duel(duel{what: "infinite", measure: func(side) (float64, error) { return math.Inf(1), nil }})
 		b.duel(failing("baseline fails", func(s side) bool { return s.baseline }))
 		return nil
 	}})
@@ -84,7 +86,7 @@ func TestFailuresKeepTheOtherResults(t *testing.T) {
 	for _, r := range b.report.Rows {
 		got = append(got, r.What+": "+r.Verdict+r.Ratio)
 	}
-	if want := []string{"panics: not measured", "all fail: not measured", "baseline fails: 1.00"}; !slices.Equal(got, want) {
+	if want := []string{"panics: not measured", "all fail: not measured", "infinite: not measured", "baseline fails: 1.00"}; !slices.Equal(got, want) {
 		t.Errorf("rows %q; want %q", got, want)
 	}
 	if !b.failed || !slices.Equal(b.report.Complete, []string{"b"}) || !slices.Equal(b.report.suspects()["b"], []string{"baseline fails"}) {

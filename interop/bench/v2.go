@@ -213,7 +213,7 @@ func fillTopic(addr, topic string, messages int) error {
 	defer closeAllV2(clients)
 	command := mpubOf(topic, batchSize, messageSize)
 	return each(len(clients), len(clients), func(i int) error {
-		for range messages / batchSize / len(clients) {
+		for batch := i; batch < messages/batchSize; batch += len(clients) {
 			if err := clients[i].do(command); err != nil {
 				return err
 			}
