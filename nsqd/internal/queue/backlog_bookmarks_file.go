@@ -125,6 +125,9 @@ func (c *Channel) loadBookmarks() {
 
 // takeBookmarksFile reads and removes the file, which is outdated once the queue is used.
 func (c *Channel) takeBookmarksFile() ([]bookmark, error) {
+	if !c.env.mayHaveFile(c.backlog.store.name + bookmarksSuffix) {
+		return nil, nil
+	}
 	path := c.storeFile(bookmarksSuffix)
 	content, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -109,6 +109,9 @@ func (c *Channel) loadObsolete() {
 
 // takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
 func (c *Channel) takeObsoleteFile() (idSet, error) {
+	if !c.env.mayHaveFile(c.backlog.store.name + obsoleteSuffix) {
+		return nil, nil
+	}
 	path := c.storeFile(obsoleteSuffix)
 	text, err := datadir.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -50,6 +50,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	o, h := e.opts, e.health
 	s := &store{name: name, health: h, reserve: e.reserve}
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
+	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
 	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), durabilityOf(o)); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)

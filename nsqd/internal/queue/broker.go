@@ -107,6 +107,8 @@ func (b *Broker) Prepare() error {
 func (b *Broker) Load() error {
 	files := b.env.listFiles()
 	b.env.segments = files.segments
+	b.env.loading.Store(&files)
+	defer b.env.loading.Store(nil)
 	b.env.reviewChecksums(files)
 	if err := b.topics.load(); err != nil {
 		return err

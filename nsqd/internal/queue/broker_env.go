@@ -37,6 +37,7 @@ type queueEnv struct {
 	ids       idGenerator
 	refusals  refusals
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
+	loading   atomic.Pointer[dataFiles]  // the listing during Broker.Load, and otherwise nil
 	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages
 	diskLow   atomic.Bool                // the last measurement found less than lowSpace bytes free
 	published atomic.Bool                // a publish has begun since replicationQueues.Published

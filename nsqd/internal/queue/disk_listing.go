@@ -24,6 +24,7 @@ var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|.
 type dataFiles struct {
 	segments  map[string][]int64 // numbers, by queue
 	checksums []string           // paths
+	names     []string           // of all files, sorted
 	err       error              // not nil if the directory could not be listed
 }
 
@@ -38,7 +39,7 @@ func (e *queueEnv) listFiles() dataFiles {
 		return dataFiles{err: err}
 	}
 	slices.Sort(names)
-	files := dataFiles{segments: make(map[string][]int64)}
+	files := dataFiles{segments: make(map[string][]int64), names: names}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
 			e.removeUnused(filepath.Join(dir, name))
@@ -57,6 +58,17 @@ func (e *queueEnv) listFiles() dataFiles {
 		}
 	}
 	return files
+}
+
+// mayHaveFile reports whether the data directory may have a file with this name. While the stored queues
+// are loaded, the listing answers that, which saves each queue a failed system call per optional file.
+func (e *queueEnv) mayHaveFile(name string) bool {
+	files := e.loading.Load()
+	if files == nil || files.err != nil {
+		return true
+	}
+	_, found := slices.BinarySearch(files.names, name)
+	return found
 }
 
 func (e *queueEnv) removeUnused(path string) {

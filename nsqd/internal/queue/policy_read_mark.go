@@ -28,8 +28,9 @@ const (
 // message. It is synced before such a message is used, so it is correct after any crash. See policy_recovered.go.
 type readMark struct {
 	// Read-only.
-	path string
-	ids  *idGenerator
+	path   string
+	ids    *idGenerator
+	absent bool // the file did not exist when the queue was opened, so load need not look
 
 	enabled atomic.Bool // the file is kept up to date
 
@@ -67,6 +68,9 @@ func highestNumber(messages []*Message) uint64 {
 // load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
 // messages. New messages get higher numbers.
 func (r *readMark) load() uint64 {
+	if r.absent {
+		return 0
+	}
 	text, err := datadir.ReadFile(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
