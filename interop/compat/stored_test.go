@@ -475,6 +475,9 @@ func (want *storedQueues) takeAll(t *testing.T, data string, due bool) {
 		return &harness.NSQD{Process: s.Process, TCP: s.TCP, HTTP: s.HTTP}
 	}
 	d := start()
+	if d.Logs("ignoring the ", 0)() == nil { // nsqd opens its queues even if it cannot read an optional file
+		t.Error("nsqd logged that it ignores a stored file")
+	}
 	paused := make(map[string]bool) // by topic, and by topic/channel
 	for topic, m := range want.Topics {
 		paused[topic] = m.Paused
