@@ -27,6 +27,10 @@ func measureFloor(b *bench) error {
 			return nil, err
 		}
 		defer d.end()
+		// The first run faults in the heap, which a long-running server does only once.
+		if _, err := runApplication(d, nil, 0, b.window); err != nil {
+			return nil, err
+		}
 		r, err := runApplication(d, nil, 0, 2*b.window)
 		return []float64{r.rate, r.cpuPerMillion}, err
 	}, duel{
