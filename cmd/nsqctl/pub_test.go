@@ -37,6 +37,9 @@ func TestPubReadsLinesInCommonEncodings(t *testing.T) {
 // One nsqd is full and the other is down. pub waits until there is space, or until it is interrupted.
 func TestPubWaitsForAFullQueue(t *testing.T) {
 	n := nsqdtest.StartWithPolicies(t, policy.Policy{Selector: policy.Selector{Topic: "t"}, MaxDepth: 1})
+	// The channel must hold the first message. A publish can overtake a backlog that the topic is moving to a new channel.
+	n.Post("/topic/create?topic=t", "")
+	n.Post("/channel/create?topic=t&channel=c", "")
 	n.Publish("t", "first")
 	start := func(message string) *commandtest.Command {
 		c := commandtest.Start(t, func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
