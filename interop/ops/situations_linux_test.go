@@ -388,7 +388,7 @@ func completeFailover(s *situation) {
 	primary, replica := s.replicated("--takeover-after=1s")
 	primary.Kill()
 	harness.Eventually(s.t, harness.ReadyTimeout, "the failover", replica.Channel("orders", "c", "taken over", func(c harness.ChannelState) bool { return c.Depth == 100 }))
-	s.expect("100 messages queued", "degraded no-consumer")
+	s.expect("100 messages queued", "degraded one-copy", "degraded no-consumer") // the replica runs with --copies=1
 	s.consume(replica, succeed)
 	s.expect("")
 	s.awaitEmptyTotals()
