@@ -57,6 +57,15 @@ func (c *mixedCluster) makeDeadLetters(d *mixedNSQD, name string) {
 	d.AwaitQueue("orders.dead", "has the dead letters", func(q harness.Queue) bool { return q.Depth == len(c.acked) })
 }
 
+// awaitOriginalsFinished waits until the copy holds each message only in "backlog" and as a dead letter.
+// Finishes are replicated asynchronously, so an earlier failover may deliver the originals again.
+func (c *mixedCluster) awaitOriginalsFinished(replica *mixedNSQD) {
+	c.t.Helper()
+	replica.await("has finished the originals of the dead letters", func(s copiesStatus) bool {
+		return len(s.Kept) == 1 && s.Kept[0].Messages == 2*len(c.acked)
+	})
+}
+
 // wantRedriven checks the origins of the dead letters on an upgraded nsqd, and returns them to the channel
 // "live". Both channels must then deliver each acknowledged message once.
 func (c *mixedCluster) wantRedriven(d *mixedNSQD, sources map[string]int) {
@@ -93,6 +102,7 @@ func TestReplicationUpgradeFrom050KeepsDeadLetters(t *testing.T) {
 				primary.upgrade()
 			}
 			c.makeDeadLetters(primary, "after")
+			c.awaitOriginalsFinished(replica)
 			c.destroy(primary)
 			replica.upgrade()
 			c.wantRedriven(replica, tt.sources)
@@ -118,6 +128,7 @@ func TestReplicationUpgradeRollbackOfAReplicaWithOrigins(t *testing.T) {
 	}
 	replica.restart(c.oldNSQD)
 	c.makeDeadLetters(primary, "rolled back")
+	c.awaitOriginalsFinished(replica)
 	c.destroy(primary)
 	replica.upgrade()
 	c.wantRedriven(replica, map[string]int{"unknown": 3 * deadLetterRound})

@@ -116,6 +116,7 @@ type copiesStatus struct {
 	Kept []struct {
 		Owner, Problem string
 		Connected      bool
+		Messages       int
 	}
 }
 
