@@ -235,12 +235,11 @@ func (s *policyWorkload) wantWithinLimit() {
 }
 
 // awaitRecovery waits until the nsqds are in sync, and have dropped the excess of a restart or failover.
+// The depth alone does not show that: a limit counts no recovered message, so the depth grows until the first drop.
 func (s *policyWorkload) awaitRecovery() {
 	s.t.Helper()
 	s.settle()
-	for _, b := range s.running() {
-		b.AwaitQueue("orders/abandoned", "is within its limit", func(q harness.Queue) bool { return q.Depth <= abandonedLimit })
-	}
+	s.awaitDrops()
 }
 
 // awaitDrops waits until orders/abandoned is full and drops messages on every nsqd.
