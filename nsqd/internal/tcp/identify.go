@@ -277,20 +277,36 @@ func (c *client) upgradeTLS() error {
 // snappyBlock is the maximum decompressed size of one snappy block, in bytes.
 const snappyBlock = 64 << 10
 
+// compressedBuffer is the size of the buffer below a compressor, in bytes. The compressors write their
+// headers and sync markers separately, and pynsq closes its connection if a read contains nothing else.
+const compressedBuffer = 16 << 10
+
+// flushBoth returns a function that flushes a compressor, and then the buffer below it.
+func flushBoth(flushCompressor func() error, out *bufio.Writer) func() error {
+	return func() error {
+		if err := flushCompressor(); err != nil {
+			return err
+		}
+		return out.Flush()
+	}
+}
+
 func (c *client) upgradeSnappy() {
-	w := s2.NewWriter(c.layer, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(snappyBlock))
-	c.stack(s2.NewReader(c.layer, s2.ReaderMaxBlockSize(snappyBlock), s2.ReaderAllocBlock(1<<10)), w, w.Flush)
+	out := bufio.NewWriterSize(c.layer, compressedBuffer)
+	w := s2.NewWriter(out, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(snappyBlock))
+	c.stack(s2.NewReader(c.layer, s2.ReaderMaxBlockSize(snappyBlock), s2.ReaderAllocBlock(1<<10)), w, flushBoth(w.Flush, out))
 	c.mu.Lock()
 	c.info.snappy = true
 	c.mu.Unlock()
 }
 
 func (c *client) upgradeDeflate(level int) error {
-	w, err := flate.NewWriter(c.layer, level)
+	out := bufio.NewWriterSize(c.layer, compressedBuffer)
+	w, err := flate.NewWriter(out, level)
 	if err != nil {
 		return err
 	}
-	c.stack(flate.NewReader(c.layer), w, w.Flush)
+	c.stack(flate.NewReader(c.layer), w, flushBoth(w.Flush, out))
 	c.mu.Lock()
 	c.info.deflate = true
 	c.mu.Unlock()

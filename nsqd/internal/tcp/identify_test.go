@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -386,5 +387,50 @@ func TestDecompressionUsesBoundedMemory(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// writeRecorder is a connection that keeps each write.
+type writeRecorder struct {
+	net.Conn
+	writes [][]byte
+}
+
+func (r *writeRecorder) Write(p []byte) (int, error) {
+	r.writes = append(r.writes, bytes.Clone(p))
+	return len(p), nil
+}
+
+// pynsq closes its connection if a read yields no decompressed data, as a lone sync marker or stream header does.
+func TestCompressedFrameIsOneWrite(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		upgrade    func(*client) error
+		decompress func(io.Reader) io.Reader
+	}{
+		{"snappy", func(c *client) error { c.upgradeSnappy(); return nil }, func(r io.Reader) io.Reader { return s2.NewReader(r) }},
+		{"deflate", func(c *client) error { return c.upgradeDeflate(6) }, func(r io.Reader) io.Reader { return flate.NewReader(r) }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			conn := new(writeRecorder)
+			c := &client{layer: conn}
+			if err := tt.upgrade(c); err != nil {
+				t.Fatal(err)
+			}
+			incompressible := make([]byte, 4000)
+			rand.NewChaCha8([32]byte{}).Read(incompressible)
+			var want []byte
+			for i, payload := range [][]byte{okText, incompressible, bytes.Repeat([]byte("text "), 2000), protocol.Heartbeat} {
+				c.writeFrame(protocol.FrameResponse, payload)
+				if len(conn.writes) != i+1 {
+					t.Fatalf("%d writes for %d frames", len(conn.writes), i+1)
+				}
+				want = appendFrame(want, protocol.FrameResponse, payload)
+				got := make([]byte, len(want))
+				if _, err := io.ReadFull(tt.decompress(bytes.NewReader(bytes.Join(conn.writes, nil))), got); err != nil || !bytes.Equal(got, want) {
+					t.Fatalf("frame %d is incomplete or differs; read error: %v", i, err)
+				}
+			}
+		})
 	}
 }
