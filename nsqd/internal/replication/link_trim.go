@@ -10,10 +10,10 @@ import (
 // A holder without disk space for the stream is still visited by read-only links. Each merges the
 // copy, and then sends the finishes that shrink it, or releases it.
 
-// mayRelease reports whether the holder of a read-only link asks to delete its copy, and no other nsqd
-// can replace it. p.mu is held.
+// mayRelease reports whether the holder of a read-only link asks to delete its copy, no other nsqd can
+// replace it, and this nsqd's disk is fit to have the only one. p.mu is held.
 func (l *Link) mayRelease() bool {
-	return l.readOnly && l.remote.Surplus && l.p.alone && l.p.streaming() == nil
+	return l.readOnly && l.remote.Surplus && l.p.alone && l.p.streaming() == nil && l.p.diskReliable()
 }
 
 // trim ends a read-only link that has merged the copy. p.mu is held.

@@ -145,7 +145,20 @@ func (p *Primary) DiskWorks() bool {
 	p.save()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.lastUseSucceeded()
+}
+
+// lastUseSucceeded reports whether the last repair succeeded, and the last save failed at most for a
+// shortage. mu is held.
+func (p *Primary) lastUseSucceeded() bool {
 	return p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
+}
+
+// diskReliable reports whether nothing suggests a failing disk. Unlike diagnose, it does not wait for an
+// error to persist. mu is held.
+func (p *Primary) diskReliable() bool {
+	hangs := p.unsaved && p.o.Now().Sub(p.saved) > failureTime
+	return p.failure == nil && !hangs && p.lastUseSucceeded()
 }
 
 // Unfinished reports whether the ledger lists an unfinished message, or a lost message that a holder may have.

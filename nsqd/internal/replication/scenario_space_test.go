@@ -260,3 +260,18 @@ func TestFailoverDoesNotRestoreAChannelThatWasDeletedMeanwhile(t *testing.T) {
 		t.Error("the replica has created the deleted channel")
 	}
 }
+
+// The disk can still be read, so the primary's scan finds all of its messages.
+func TestPrimaryWithAFailingDiskKeepsItsCopyOnAFullHolder(t *testing.T) {
+	s := newCrampedScenario(t, 2)
+	s.trickle(100)
+	s.a.disk.broken = true
+	if s.a.process.primary.DiskWorks() {
+		t.Fatal("the primary has not noticed the failure")
+	}
+	s.b.disk.foreign, s.b.process.queues.published = smallDisk, true
+	s.advance(20 * time.Second)
+	if k := s.held(s.b); k.Messages != 200 {
+		t.Errorf("the holder has %+v, want 200 messages", k)
+	}
+}
