@@ -96,6 +96,29 @@ func (r record) batch(queues []string, frames []byte) Batch {
 	return Batch{Queues: queues, Frames: frames, Until: r.until, Origins: r.origins}
 }
 
+// split yields records that together have the effect of r. Each has at most size bytes of messages, unless
+// it has only one message, or the repeated queue names would exceed a sixteenth of that size.
+func (r record) split(size int) iter.Seq[record] {
+	names := 0
+	for _, q := range r.queues {
+		names += 1 + len(q)
+	}
+	size = max(size, 16*names)
+	return func(yield func(record) bool) {
+		if len(r.frames) <= size {
+			yield(r)
+			return
+		}
+		for rest := r.frames; len(rest) > 0; {
+			part := putRecord(firstBytes([]Batch{r.batch(r.queues, rest)}, int64(size))[0])
+			part.keys, _ = keysOf(nil, part.frames)
+			if rest = rest[len(part.frames):]; !yield(part) {
+				return
+			}
+		}
+	}
+}
+
 func requeueRecord(queue string, key uint64, d delivery) record {
 	return record{kind: recordRequeue, queues: []string{queue}, keys: []idset.Range{{First: key, Last: key}}, delivery: d}
 }

@@ -137,8 +137,34 @@ func (s *store) index(seg *segment, records []record) {
 	}
 }
 
-// append stores and applies records, whose encoding is encoded. After an error, none is applied.
+// append stores and applies records, whose encoding is encoded. After an error, only the first of them,
+// or of their messages, may be applied.
+//
+// Records that exceed a segment are spread over several, because a compaction needs the space of a whole
+// segment, which no budget covers.
 func (s *store) append(encoded []byte, records []record) error {
+	if int64(len(encoded)) <= s.segmentSize {
+		return s.appendEntry(encoded, records)
+	}
+	var entry []byte
+	var parts []record
+	for _, r := range records {
+		for part := range r.split(int(s.segmentSize)) {
+			before := len(entry)
+			if entry = part.appendTo(entry); int64(len(entry)) > s.segmentSize {
+				if err := s.appendEntry(entry[:before], parts); err != nil {
+					return err
+				}
+				entry, parts = slices.Delete(entry, 0, before), nil
+			}
+			parts = append(parts, part)
+		}
+	}
+	return s.appendEntry(entry, parts)
+}
+
+// appendEntry is append with a single entry. After an error, no record is applied.
+func (s *store) appendEntry(encoded []byte, records []record) error {
 	if len(encoded) == 0 {
 		return nil
 	}

@@ -170,7 +170,7 @@ func (s *store) checkpoint(dead []*segment) error {
 	}
 	encoded := s.ledger.appendTo(nil, recordQueue, recordFinish, recordRequeue)
 	s.checkpointSize = int64(len(encoded))
-	return s.append(encoded, nil)
+	return s.appendEntry(encoded, nil)
 }
 
 // drop removes the segments that prepareReclaim returned.

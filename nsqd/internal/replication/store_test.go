@@ -166,3 +166,73 @@ func TestRewriteStoresEachBodyOnce(t *testing.T) {
 		t.Errorf("the copy has grown from %d to %d bytes, or its messages have changed from %s to %s", first.size, s.size(), want, got)
 	}
 }
+
+// A compaction holds a segment's messages twice, so no request may produce a large segment.
+func TestCompactionAfterALargeRequestNeedsLittleSpace(t *testing.T) {
+	const segmentSize, messages = 1000, 1000
+	for _, perRecord := range []int{1, 40, messages} {
+		t.Run(fmt.Sprint(perRecord, " messages per record"), func(t *testing.T) {
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			disk := diskHandle{newSimDisk(), func() bool { return true }}
+			s, _, err := openStore(disk, "copy", segmentSize)
+			check(err)
+			var puts, finishes []record
+			var want []simMessage
+			for n := range messages {
+				m := numbered(n)
+				if m.until = 7; n%perRecord == 0 {
+					puts = append(puts, putRecord(Batch{Queues: []string{"t:x"}, Until: m.until}))
+				}
+				last := &puts[len(puts)-1]
+				if last.frames = append(last.frames, m.batch().Frames...); n%20 < 10 {
+					finishes = append(finishes, finishRecord("t:x", m))
+				} else {
+					want = append(want, m)
+				}
+			}
+			check(s.write(append(puts, finishes...)...))
+			initial := s.size()
+			for more := true; more; more = s.compacting {
+				before := s.size()
+				dead, err := s.prepareReclaim(false, true)
+				check(err)
+				if grown := s.size() - before; grown > 2*segmentSize {
+					t.Fatalf("a compaction took %d more bytes, want at most two segments of %d", grown, segmentSize)
+				}
+				check(s.beginSync()())
+				check(s.drop(dead))
+			}
+			check(s.close())
+			s, _, err = openStore(disk, "copy", segmentSize)
+			check(err)
+			if got := contents(t, s)["t:x"]; !slices.Equal(got, want) || s.size() > initial*3/4 {
+				t.Errorf("the copy has %d of its %d bytes and holds %v, want %v", s.size(), initial, got, want)
+			}
+		})
+	}
+}
+
+func TestSplitRequestRepeatsFewChannelNames(t *testing.T) {
+	s, _, err := openStore(diskHandle{newSimDisk(), func() bool { return true }}, "copy", 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b Batch
+	for n := range 200 {
+		b.Queues = append(b.Queues, fmt.Sprint("t:channel", n))
+	}
+	for n := range 5000 {
+		b.Frames = append(b.Frames, numbered(n).batch().Frames...)
+	}
+	if err := s.write(putRecord(b)); err != nil {
+		t.Fatal(err)
+	}
+	if request := int64(len(putRecord(b).appendTo(nil))); s.size() > request*17/16 || s.ledger.count() != 200*5000 {
+		t.Errorf("a request of %d bytes takes %d bytes, and %d messages are unfinished", request, s.size(), s.ledger.count())
+	}
+}
