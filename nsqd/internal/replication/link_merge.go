@@ -24,6 +24,7 @@ type merge struct {
 	verifies bool    // the scan also compares this nsqd's queues with its ledger
 
 	distrusted bool // see distrust
+	diskTested bool // see testDisk
 	shared     bool // the scan has sent messages on behalf of other channels
 
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
@@ -75,6 +76,9 @@ func (l *Link) nextStep() func() error {
 	case l.phase == scanning && l.out.bytes < scanAhead:
 		return l.scanSome
 	case l.phase == repairing && l.fetching == nil:
+		if l.mayRelease() && !l.diskTested && l.want.count() == 0 {
+			return l.testDisk
+		}
 		l.fetch()
 	case l.handOver != nil:
 		if h := l.handOver; h.accepted && !h.pending && !l.p.left {

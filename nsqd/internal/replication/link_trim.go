@@ -16,13 +16,23 @@ func (l *Link) mayRelease() bool {
 	return l.readOnly && l.remote.Surplus && l.p.alone && l.p.streaming() == nil && l.p.diskReliable()
 }
 
+// testDisk is the last step before a release. A read-only disk passes the scan, so this step writes to
+// the disk. It does not return while the disk hangs.
+func (l *Link) testDisk() error {
+	l.p.DiskWorks() // mayRelease sees the result
+	l.p.mu.Lock()
+	defer l.p.mu.Unlock()
+	l.diskTested = true
+	return nil
+}
+
 // trim ends a read-only link that has merged the copy. p.mu is held.
 func (l *Link) trim() {
 	p := l.p
 	var finishes []record
 	switch {
 	case !l.applied || !l.remote.Full || p.streaming() != nil:
-	case l.mayRelease() && l.verifies: // this nsqd has just read all of its messages
+	case l.mayRelease() && l.verifies && l.diskTested: // this nsqd has just read all of its messages
 		l.last = l.send(requestRelease, nil)
 	default:
 		finishes = p.ledger.finishesFor(l.remote.ledger, p.forwards.needed(p.ledger, l.remote.ledger))

@@ -145,20 +145,13 @@ func (p *Primary) DiskWorks() bool {
 	p.save()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.lastUseSucceeded()
+	return p.diskReliable()
 }
 
-// lastUseSucceeded reports whether the last repair succeeded, and the last save failed at most for a
-// shortage. mu is held.
-func (p *Primary) lastUseSucceeded() bool {
-	return p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
-}
-
-// diskReliable reports whether nothing suggests a failing disk. Unlike diagnose, it does not wait for an
-// error to persist. mu is held.
+// diskReliable reports whether the primary has not given way, the last repair succeeded, and the last save
+// failed at most for a shortage. Unlike diagnose, it does not wait for an error to persist. mu is held.
 func (p *Primary) diskReliable() bool {
-	hangs := p.unsaved && p.o.Now().Sub(p.saved) > failureTime
-	return p.failure == nil && !hangs && p.lastUseSucceeded()
+	return p.failure == nil && p.repairs.err == nil && (p.saves.err == nil || isShortage(p.saves.err))
 }
 
 // Unfinished reports whether the ledger lists an unfinished message, or a lost message that a holder may have.

@@ -275,3 +275,19 @@ func TestPrimaryWithAFailingDiskKeepsItsCopyOnAFullHolder(t *testing.T) {
 		t.Errorf("the holder has %+v, want 200 messages", k)
 	}
 }
+
+func TestPrimaryTestsItsDiskBeforeItReleasesACopy(t *testing.T) {
+	for delay := time.Duration(0); delay < 2*probeInterval; delay += 500 * time.Millisecond {
+		s := newCrampedScenario(t, 2)
+		s.trickle(100)
+		s.b.disk.foreign, s.b.process.queues.published = smallDisk, true
+		if s.advance(delay); delay > 0 && s.held(s.b).Messages == 0 {
+			return // released while the disk worked
+		}
+		s.a.disk.broken = true
+		if s.advance(20 * time.Second); s.held(s.b).Messages != 200 {
+			t.Errorf("the disk failed after %v: the holder has %+v, want 200 messages", delay, s.held(s.b))
+		}
+	}
+	t.Error("a primary with a working disk has not released the copy")
+}
