@@ -56,30 +56,17 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	s.deadlines.reserve = s.reserve
-	s.queue, err = diskqueue.Open(o.DataPath, name, diskqueue.Options{
-		MaxBytesPerFile: o.MaxBytesPerFile,
-		MinMessage:      headerSize,
-		MaxMessage:      headerSize + int(max(o.MaxMsgSize, maxStoredBody)),
-		SyncEvery:       o.SyncEvery,
-		SyncTimeout:     o.SyncTimeout,
-		Hold:            true,
-		MayLetGo:        letGo,
-		RetryWrite:      s.reserve.spend,
-		Plausible:       plausible,
-		Checksums:       o.Copies > 1,
-		Unchecked:       e.metadata.checksums.found != checksumsWritten,
-		SkipTorn:        e.skipTorn,
-		Listed:          e.segments[name],
-		Log:             e.log,
-		Failed: func(err error) {
-			// Corrupt data was logged and is skipped, so the queue remains healthy.
-			if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
-				h.failed(name, err)
-			} else if h.damaged != nil {
-				h.damaged()
-			}
-		},
-	})
+	settings := e.diskQueueOptions(name)
+	settings.MayLetGo = letGo
+	settings.Failed = func(err error) {
+		// Corrupt data was logged and is skipped, so the queue remains healthy.
+		if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
+			h.failed(name, err)
+		} else if h.damaged != nil {
+			h.damaged()
+		}
+	}
+	s.queue, err = diskqueue.Open(o.DataPath, name, settings)
 	if err != nil {
 		s.deadlines.close() // the first error is reported
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
@@ -87,6 +74,26 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.loadHeadSince()
 	s.reserve.list(name, 1)
 	return s, nil
+}
+
+// diskQueueOptions returns the options for the files of the named topic or channel.
+func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
+	o := e.opts
+	return diskqueue.Options{
+		MaxBytesPerFile: o.MaxBytesPerFile,
+		MinMessage:      headerSize,
+		MaxMessage:      headerSize + int(max(o.MaxMsgSize, maxStoredBody)),
+		SyncEvery:       o.SyncEvery,
+		SyncTimeout:     o.SyncTimeout,
+		Hold:            true,
+		RetryWrite:      e.reserve.spend,
+		Plausible:       plausible,
+		Checksums:       o.Copies > 1,
+		Unchecked:       e.metadata.checksums.found != checksumsWritten,
+		SkipTorn:        e.skipTorn,
+		Listed:          e.segments[name],
+		Log:             e.log,
+	}
 }
 
 var frames = sync.Pool{New: func() any { return new([]byte) }}

@@ -91,8 +91,14 @@ func New(c Config) *Broker {
 // Prepare checks the format of the data directory, preallocates the disk reserve and loads the
 // policies. The caller must have locked the directory.
 func (b *Broker) Prepare() error {
-	if _, err := b.metadata.read(); err != nil { // first, so that a directory of a later version stays unchanged
+	topics, err := b.metadata.read() // first, so that a directory of a later version stays unchanged
+	if err != nil {
 		return err
+	}
+	if b.opts.Copies <= 1 { // before the reserve takes the free space
+		if err := b.metadata.endChecksums(topics); err != nil {
+			return err
+		}
 	}
 	if err := b.reserve.open(b.opts); err != nil {
 		b.log.Warn(reserveWarning, "err", err)
@@ -110,13 +116,14 @@ func (b *Broker) Load() error {
 	b.env.loading.Store(&files)
 	defer b.env.loading.Store(nil)
 	b.env.reviewChecksums(files)
+	unlistedErr := b.env.recordUnlisted(files)
 	if err := b.topics.load(); err != nil {
 		return err
 	}
 	if err := b.topics.loadRescued(); err != nil {
 		return err
 	}
-	b.topics.beginChecksums()
+	b.topics.beginChecksums(unlistedErr)
 	if err := b.metadata.persist(); err != nil && !b.metadata.found {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}

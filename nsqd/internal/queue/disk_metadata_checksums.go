@@ -1,9 +1,17 @@
 package queue
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
+	"nsqraft/internal/fsutil"
+	"nsqraft/internal/version"
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 )
 
@@ -51,6 +59,23 @@ func (r *checksumRecord) key() *bool {
 	return nil
 }
 
+// endChecksums changes the stored state from checksumsWritten to checksumsKept. A server without checksums
+// must not open a queue until that has succeeded. topics is the result of read.
+func (f *metadataFile) endChecksums(topics []savedTopic) error {
+	if f.checksums.found != checksumsWritten {
+		return nil
+	}
+	b, err := json.Marshal(savedMetadata{Topics: topics, Version: version.Version, Checksums: new(false)})
+	if err == nil {
+		err = writeFile(f.path(), b)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to persist metadata - %w (disabling replication requires this write; fix the disk, or start with --copies=2)",
+			fsutil.ExplainPermission(err, f.opts.DataPath))
+	}
+	return nil
+}
+
 // reviewChecksums removes the checksum files if another version may have outdated them. No queue is open yet.
 func (e *queueEnv) reviewChecksums(files dataFiles) {
 	r, writes := &e.metadata.checksums, e.opts.Copies > 1
@@ -85,12 +110,44 @@ func (e *queueEnv) removeChecksums(files dataFiles) error {
 	return syncDir(filepath.Clean(e.opts.DataPath))
 }
 
-// beginChecksums changes the state to checksumsWritten if this server writes checksums. All queues are
-// loaded. After a failure, the next start tries again.
-func (tt *topicTable) beginChecksums() {
+// beginsChecksums reports whether this start is to change the state to checksumsWritten.
+func (e *queueEnv) beginsChecksums() bool {
+	return e.opts.Copies > 1 && checksumState(e.metadata.checksums.state.Load()) == checksumsKept
+}
+
+// recordUnlisted does the work of beginChecksums for the queues that have files but are not in nsqd.dat, as
+// after a crash that followed their creation. Their messages return when a client creates them again. No
+// queue is open yet.
+func (e *queueEnv) recordUnlisted(files dataFiles) error {
+	if !e.beginsChecksums() {
+		return nil
+	}
+	topics, err := e.metadata.read()
+	if err = errors.Join(files.err, err); err != nil {
+		return err
+	}
+	unlisted := maps.Clone(files.segments)
+	for _, t := range topics {
+		delete(unlisted, t.Name)
+		for _, c := range t.Channels {
+			delete(unlisted, t.Name+":"+c.Name)
+		}
+	}
+	return forEachConcurrently(slices.Sorted(maps.Keys(unlisted)), func(name string) error {
+		q, err := diskqueue.Open(e.opts.DataPath, name, e.diskQueueOptions(name))
+		if err != nil {
+			return err
+		}
+		return errors.Join(q.RecordUnchecked(), q.Close())
+	})
+}
+
+// beginChecksums changes the state to checksumsWritten if this server writes checksums. The queues in
+// nsqd.dat are loaded, and unlistedErr is the result of recordUnlisted. After a failure, the next start
+// tries again.
+func (tt *topicTable) beginChecksums(unlistedErr error) {
 	e := tt.env
-	r := &e.metadata.checksums
-	if e.opts.Copies <= 1 || checksumState(r.state.Load()) != checksumsKept {
+	if !e.beginsChecksums() {
 		return
 	}
 	var stores []*store
@@ -106,10 +163,10 @@ func (tt *topicTable) beginChecksums() {
 		}
 		return s.queue.RecordUnchecked()
 	})
-	if err != nil {
+	if err = errors.Join(unlistedErr, err); err != nil {
 		e.log.Warn("cannot record which queue files were written without checksums", "err", err)
 		return
 	}
-	r.state.Store(int32(checksumsWritten))
+	e.metadata.checksums.state.Store(int32(checksumsWritten))
 	e.metadata.version.Add(1)
 }

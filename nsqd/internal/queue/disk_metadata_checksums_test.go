@@ -96,3 +96,19 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 		r.wantDelivered(r.primary, "t", "c", bodies)
 	})
 }
+
+func TestZeroFilledMessageSurvivesInAQueueThatWasNotListed(t *testing.T) {
+	r := newReplicatedPair(t)
+	dir, body := r.primary.opts.DataPath, strings.Repeat("\x00", 2000)
+	r.must(r.primary.Close())
+	r.runWithoutReplication(dir, body, false)
+	r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[]}`), 0o600)) // killed before the write
+
+	r.must(r.start(withReplica, inDir(dir)).Close())
+	r.wantChecksumsKey(dir, "true")
+	if r.primary = r.start(withReplica, inDir(dir)); !r.primary.env.skipTorn {
+		t.Fatal("the primary has forgotten its replica")
+	}
+	r.queue(r.primary, "t", "c")
+	r.wantDelivered(r.primary, "t", "c", []string{body})
+}
