@@ -79,7 +79,9 @@ type savedMetadata struct {
 	Topics  []savedTopic `json:"topics"`
 	Version string       `json:"version"`
 
-	Checksums *bool `json:"checksums,omitempty"` // optional, as in savedTopic; see checksumState
+	// These are optional, as in savedTopic.
+	Checksums *bool `json:"checksums,omitempty"`        // see checksumState
+	Marker    bool  `json:"checksums_marker,omitempty"` // Checksums is valid only while markerFile exists
 }
 
 // dataFormat is the format version of all files in the data directory. A change to the format of
@@ -124,7 +126,7 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
-	f.found, f.checksums.found = true, checksumStateOf(saved.Checksums)
+	f.found, f.checksums.found = true, f.checksumStateOf(saved)
 	return saved.Topics, nil
 }
 
@@ -193,6 +195,11 @@ func (f *metadataFile) write() error {
 	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
 		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
+	if f.checksums.key() != nil {
+		if err := f.mark(); err != nil {
+			return err
+		}
+	}
 	f.saved.Store(current)
 	f.written.Store(true)
 	return nil
@@ -206,7 +213,8 @@ func (f *metadataFile) encode(b []byte) ([]byte, error) {
 	if err := f.topics.refresh(); err != nil {
 		return nil, err
 	}
-	rest, err := json.Marshal(savedMetadata{Version: version.Version, Checksums: f.checksums.key()})
+	checksums := f.checksums.key()
+	rest, err := json.Marshal(savedMetadata{Version: version.Version, Checksums: checksums, Marker: checksums != nil})
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -22,11 +23,16 @@ import (
 // A start changes the key only after the files are durably in the state that the new value describes, so a
 // crash repeats the same steps.
 
+// markerFile reveals a run of version 0.5.0 that could not write nsqd.dat, as on a full disk. That version
+// removes a file with this name at every start, which needs no space. The content is not used.
+const markerFile = "copies.history"
+
 // A checksumState describes the checksum files in the data directory.
 type checksumState int32
 
 const (
-	// checksumsUnknown: another version may have changed a segment without its checksum file. The key is absent.
+	// checksumsUnknown: another version may have changed a segment without its checksum file. The key or
+	// markerFile is absent.
 	checksumsUnknown checksumState = iota
 	// checksumsKept: each checksum file covers its segment, but new segments may have none. The key is false.
 	checksumsKept
@@ -35,14 +41,28 @@ const (
 	checksumsWritten
 )
 
-func checksumStateOf(key *bool) checksumState {
+func (f *metadataFile) checksumStateOf(saved savedMetadata) checksumState {
 	switch {
-	case key == nil:
+	case saved.Checksums == nil, saved.Marker && f.lacksMarker():
 		return checksumsUnknown
-	case *key:
+	case *saved.Checksums:
 		return checksumsWritten
 	}
 	return checksumsKept
+}
+
+func (f *metadataFile) lacksMarker() bool {
+	_, err := datadir.Stat(filepath.Join(f.opts.DataPath, markerFile))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// mark creates markerFile if it is missing. It must follow a write of nsqd.dat, because it would otherwise
+// confirm an outdated key.
+func (f *metadataFile) mark() error {
+	if !f.lacksMarker() {
+		return nil
+	}
+	return writeFile(filepath.Join(f.opts.DataPath, markerFile), nil)
 }
 
 // A checksumRecord is the checksumState in nsqd.dat.
@@ -65,7 +85,7 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 	if f.checksums.found != checksumsWritten {
 		return nil
 	}
-	b, err := json.Marshal(savedMetadata{Topics: topics, Version: version.Version, Checksums: new(false)})
+	b, err := json.Marshal(savedMetadata{Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker()})
 	if err == nil {
 		err = writeFile(f.path(), b)
 	}

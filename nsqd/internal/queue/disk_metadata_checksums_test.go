@@ -42,6 +42,7 @@ func (r *replicationRig) runWithoutReplication(dir, body string, older bool) {
 	copyFiles(o.DataPath, dir, "t:c.*.dat")
 	if !older {
 		copyFiles(o.DataPath, dir, "*.crc")
+		copyFiles(o.DataPath, dir, markerFile)
 	}
 	s := openServer(r.t, o)
 	topic, _ := r.queue(s, "t", "c")
@@ -61,11 +62,14 @@ func (r *replicationRig) wantChecksumsKey(dir, want string) {
 }
 
 func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
-	type scenario struct{ older, newSegment bool }
+	type scenario struct{ older, newSegment, fullDisk bool }
 	runTogether(t, map[string]scenario{
 		"an older version extends a segment": {older: true},
 		"an older version starts a segment":  {older: true, newSegment: true},
 		"this version without replication":   {},
+
+		"0.5.0 extends a segment but cannot write nsqd.dat": {older: true, fullDisk: true},
+		"0.5.0 starts a segment but cannot write nsqd.dat":  {older: true, newSegment: true, fullDisk: true},
 	}, func(t *testing.T, s scenario) {
 		r := newReplicatedPair(t)
 		topic, _ := r.queue(r.primary, "t", "c")
@@ -76,8 +80,14 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 		dir := r.primary.opts.DataPath
 		r.must(r.primary.Close())
 		r.wantChecksumsKey(dir, "true")
+		metadata, err := os.ReadFile(filepath.Join(dir, "nsqd.dat"))
+		r.must(err)
 		r.runWithoutReplication(dir, bodies[0], s.older)
 		r.wantChecksumsKey(dir, map[bool]string{false: "false"}[s.older])
+		if s.fullDisk {
+			r.must(os.WriteFile(filepath.Join(dir, "nsqd.dat"), metadata, 0o600))
+			r.must(os.Remove(filepath.Join(dir, "copies.history")))
+		}
 
 		// The second start follows a crash before the periodic write of the positions.
 		noSync := func(o *options.Options) { o.SyncTimeout = 1 << 50 }

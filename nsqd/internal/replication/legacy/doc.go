@@ -21,5 +21,4 @@
 //	copies.taken    this nsqd's messages that a replica took over; converted to finishes
 //	copies.boot     exists while a copy of this nsqd's messages in format 1 may be current. It holds
 //	                the boot ID while the nsqd is running, and is empty after a graceful exit.
-//	copies.history  not used any more; removed
 package legacy

@@ -20,10 +20,9 @@ import (
 )
 
 const (
-	takenFile   = "copies.taken"
-	bootFile    = "copies.boot"
-	historyFile = "copies.history"
-	bootIDPath  = "/proc/sys/kernel/random/boot_id"
+	takenFile  = "copies.taken"
+	bootFile   = "copies.boot"
+	bootIDPath = "/proc/sys/kernel/random/boot_id"
 
 	// recallTimeout bounds the wait for news of a failover, because duplicates are better than no
 	// delivery.
@@ -60,7 +59,6 @@ func openPrimary(o *Options) (*Primary, error) {
 	p.powerLost = len(p.boot) > 0 && len(before) > 0 && string(before) != string(p.boot) && !o.SyncWrites
 	upgraded := o.Reused && !replication.WasPrimary(o.Disk)
 	p.recalled = o.Copies < 2 || err != nil && !upgraded
-	datadir.Remove(o.path(historyFile)) // nothing reads it, so a failure is harmless
 	if p.recalled || p.powerLost {
 		return p, nil
 	}
