@@ -111,7 +111,9 @@ func startCrampedReplica(t *testing.T, lookupds ...string) crampedReplica {
 func (r crampedReplica) blockFailover(t *testing.T, lookupds ...string) {
 	t.Helper()
 	r.disk.Resize("48m")
-	if code, _, stderr := harness.NSQCtl(t, lookupds, "nsqd", "failover", r.primary.HTTP, "--yes"); code != 4 || !strings.Contains(stderr, "lacks the disk space for") {
+	// The response follows the import of about 24 MB, which can exceed the default timeout with the race detector.
+	code, _, stderr := harness.NSQCtl(t, lookupds, "nsqd", "failover", r.primary.HTTP, "--yes", "--timeout=30s")
+	if code != 4 || !strings.Contains(stderr, "lacks the disk space for") {
 		t.Fatalf("nsqctl nsqd failover exited with %d, want 4 and the lack of disk space:\n%s", code, stderr)
 	}
 }
