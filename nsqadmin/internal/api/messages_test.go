@@ -17,6 +17,8 @@ func TestPeekTakesNoMessagesFromOtherChannels(t *testing.T) {
 	a, b := nsqdtest.Start(t), nsqdtest.Start(t)
 	a.Publish("t", "before")
 	a.Post("/channel/create?topic=t&channel=c", "")
+	// A message that is still in the topic would also reach the peek's channel.
+	a.AwaitChannel("t", "c", func(c nsqdtest.Channel) bool { return c.Depth == 1 })
 	b.Publish("t", "waits for the first channel")
 	in := testkit.Start(t, func(o *nsqadmin.Options) { o.NSQDHTTPAddresses = []string{a.HTTP, b.HTTP, nsqtest.FreeAddress(t)} })
 	in.Await("/api/topics/t", "both nsqds", func(r testkit.Response) bool {

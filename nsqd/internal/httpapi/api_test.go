@@ -342,8 +342,10 @@ func TestHTTPClosingIsNotReady(t *testing.T) {
 func TestHTTPMetricsCoverQueuesAndRequests(t *testing.T) {
 	s := testkit.OpenServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s)
-	c.Call("POST /pub?topic=t", strings.NewReader("x"))
+	// The channel is created first, because a topic's backlog reaches a new channel asynchronously.
+	c.Call("POST /topic/create?topic=t", nil)
 	c.Call("POST /channel/create?topic=t&channel=c", nil)
+	c.Call("POST /pub?topic=t", strings.NewReader("x"))
 	c.Call("POST /topic/create?topic=x%23ephemeral", nil)
 	c.Call("POST /pub?topic=", strings.NewReader("x"))
 	if _, err := fsutil.FreeSpace(s.Options.DataPath); err == nil {
