@@ -106,7 +106,7 @@ func TestEmptyAndLaggingMembersDoNotFormAQuorum(t *testing.T) {
 	c := harness.StartCluster(t)
 	leader := c.Leader()
 	lost, behind := c.Without(leader)[0], c.Without(leader)[1]
-	behind.MustSignal(syscall.SIGSTOP)
+	behind.Halt()
 	l := harness.StartLoad(t, "acknowledged", []*harness.Node{leader, lost})
 	l.AwaitMore(100, harness.ReadyTimeout)
 	leader.Kill()

@@ -48,7 +48,7 @@ var soakFaults = []soakFault{
 	{"nsqd restart", func(s *soak) { b := s.restartable(); s.end(b, b.MustStop); b.start() }},
 	{"nsqd freeze", func(s *soak) {
 		b := s.running()[s.rng.IntN(3)]
-		b.MustSignal(syscall.SIGSTOP)
+		b.Halt()
 		s.pause(6 * time.Second)
 		b.MustSignal(syscall.SIGCONT)
 	}},

@@ -327,7 +327,7 @@ func TestReplicationHandOverLosesNoMessage(t *testing.T) {
 			a.handOver()
 		},
 		"the replica leaves before it detects a lost primary": func(s *site, a, b *broker) {
-			a.MustSignal(syscall.SIGSTOP) // its connections stay open
+			a.Halt() // its connections stay open
 			b.handOver()
 			b.WantExit(0)
 			a.lose()

@@ -43,7 +43,7 @@ var replicationFaults = []fault{
 	{"damaged replica files", (*chaos).damageReplica},
 	{"restore", (*chaos).restore},
 	{"freeze", func(c *chaos, b *broker) {
-		b.MustSignal(syscall.SIGSTOP)
+		b.Halt()
 		c.pause(8 * time.Second)
 		b.MustSignal(syscall.SIGCONT)
 	}},

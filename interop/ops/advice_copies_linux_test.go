@@ -2,7 +2,6 @@ package ops
 
 import (
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/nsqio/go-nsq"
@@ -29,7 +28,7 @@ func adviceOnSingleCopies(o *harness.Operator) {
 	primary.Publish("orders", "x")
 	primary.CreateChannel("orders", "c")
 	awaitInSync(o.T, primary)
-	primary.MustSignal(syscall.SIGSTOP)
+	primary.Halt()
 	o.AwaitProblem("nsqd "+replica.HTTP+" stores messages of a primary that is not working.",
 		"Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.")
 	o.NSQCtl("nsqd failover " + primary.HTTP + " --yes")

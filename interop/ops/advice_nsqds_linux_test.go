@@ -31,7 +31,7 @@ func adviceOnNSQDs(o *harness.Operator) {
 	first := harness.StartNSQDOf(o.T, "ours", harness.TCPAddrs(c.Nodes)...)
 	o.AwaitHealthy()
 
-	first.MustSignal(syscall.SIGSTOP)
+	first.Halt()
 	o.AwaitProblem("nsqd "+first.HTTP+" is registered, but does not respond.", "Check whether the process is hung or its host is unreachable. If neither is the case, correct its --broadcast-address or --broadcast-http-port.")
 	first.MustSignal(syscall.SIGCONT)
 	o.AwaitHealthy()
@@ -267,7 +267,7 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 		return err
 	})
 
-	d.MustSignal(syscall.SIGSTOP)
+	d.Halt()
 	o.AwaitProblem("nsqd "+d.HTTP+" does not respond.", "Check its process and its log.")
 	d.MustSignal(syscall.SIGCONT)
 	o.AwaitHealthy()

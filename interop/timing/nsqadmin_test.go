@@ -37,7 +37,7 @@ func TestHungNSQDDoesNotDelayNSQAdminOrChangeItsTotals(t *testing.T) {
 			return nil
 		})
 		depth, messages := total()
-		s.B.MustSignal(syscall.SIGSTOP)
+		s.B.Halt()
 		defer s.B.MustSignal(syscall.SIGCONT)
 		begun, slowest := time.Now(), time.Duration(0)
 		for time.Since(begun) < 4*time.Second {

@@ -26,7 +26,7 @@ func TestHungLookupdDoesNotDelayNSQDPublishes(t *testing.T) {
 	for _, s := range []*harness.Subject{healthy, hung} {
 		harness.Eventually(t, harness.PropagationTimeout, "the topic is registered", harness.Listed([]string{s.HTTP}, "orders", d.HTTP))
 	}
-	hung.MustSignal(syscall.SIGSTOP)
+	hung.Halt()
 	defer hung.MustSignal(syscall.SIGCONT)
 	for i := range 3 {
 		topic := fmt.Sprintf("new-%d", i)
@@ -54,7 +54,7 @@ func TestHungLookupdDoesNotDelayNSQDPublishes(t *testing.T) {
 	}
 	hung.MustSignal(syscall.SIGCONT)
 	harness.Eventually(t, harness.PropagationTimeout, "the resumed nsqlookupd lists the topic", harness.Listed([]string{hung.HTTP}, "new-2", d.HTTP))
-	hung.MustSignal(syscall.SIGSTOP)
+	hung.Halt()
 	d.MustStop() // must not wait for the hung nsqlookupd
 	harness.Eventually(t, harness.PropagationTimeout, "the stopped nsqd is unregistered", harness.Listed([]string{healthy.HTTP}, "orders"))
 }

@@ -3,7 +3,6 @@ package timing
 import (
 	"fmt"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -58,7 +57,7 @@ func startReplicatedPair(t *testing.T) *replicatedPair {
 	return p
 }
 
-func (p *replicatedPair) freeze() { p.primary.MustSignal(syscall.SIGSTOP) }
+func (p *replicatedPair) freeze() { p.primary.Halt() }
 
 func (p *replicatedPair) partition() {
 	p.toReplica.Cut()

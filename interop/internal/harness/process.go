@@ -66,6 +66,27 @@ func (p *Process) MustSignal(sig syscall.Signal) {
 	}
 }
 
+// Halt sends SIGSTOP and waits until no thread of the process is running or in interruptible sleep.
+// The signal alone takes effect later, so the process could still answer a request. Halt waits only
+// on Linux.
+//
+// Call it before Volume.CutPower. Otherwise the process could act on a sync that was in progress
+// when the ext4 journal shut down, which ext4 wrongly reports as successful.
+func (p *Process) Halt() {
+	p.T.Helper()
+	p.MustSignal(syscall.SIGSTOP)
+	Eventually(p.T, 10*time.Second, p.Name+" is halted", func() error {
+		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.PID()))
+		for _, task := range tasks {
+			stat, _ := os.ReadFile(task) // a thread may be gone
+			if _, state, _ := bytes.Cut(stat, []byte(") ")); bytes.HasPrefix(state, []byte("R")) || bytes.HasPrefix(state, []byte("S")) {
+				err = fmt.Errorf("a thread is in state %c", state[0])
+			}
+		}
+		return err
+	})
+}
+
 // MustStop sends SIGTERM and fails the test unless the process exits with status 0.
 func (p *Process) MustStop() {
 	p.T.Helper()

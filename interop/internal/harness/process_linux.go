@@ -1,14 +1,11 @@
 package harness
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"syscall"
-	"time"
 	"unsafe"
 )
 
@@ -46,22 +43,4 @@ func runWithoutSync(args []string) error {
 		return fmt.Errorf("seccomp: %w", errno)
 	}
 	return fmt.Errorf("%s: %w", path, syscall.Exec(path, args, os.Environ()))
-}
-
-// Halt sends SIGSTOP and waits until no thread of the process is running or in interruptible sleep.
-// Call it before Volume.CutPower. Otherwise the process could act on a sync that was in progress
-// when the ext4 journal shut down, which ext4 wrongly reports as successful.
-func (p *Process) Halt() {
-	p.T.Helper()
-	p.MustSignal(syscall.SIGSTOP)
-	Eventually(p.T, 10*time.Second, p.Name+" is halted", func() error {
-		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.PID()))
-		for _, task := range tasks {
-			stat, _ := os.ReadFile(task) // a thread may be gone
-			if _, state, _ := bytes.Cut(stat, []byte(") ")); bytes.HasPrefix(state, []byte("R")) || bytes.HasPrefix(state, []byte("S")) {
-				err = fmt.Errorf("a thread is in state %c", state[0])
-			}
-		}
-		return err
-	})
 }
