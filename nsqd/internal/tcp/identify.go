@@ -281,6 +281,11 @@ const snappyBlock = 64 << 10
 // headers and sync markers separately, and pynsq closes its connection if a read contains nothing else.
 const compressedBuffer = 16 << 10
 
+// sentSnappyBlock is snappyBlock for the blocks that nsqd sends. An incompressible block fits into the
+// buffer with the stream header (10 bytes) and its own header (8 bytes). Every write therefore completes a
+// block, which pynsq requires of every read.
+const sentSnappyBlock = compressedBuffer - 10 - 8
+
 // flushBoth returns a function that flushes a compressor, and then the buffer below it.
 func flushBoth(flushCompressor func() error, out *bufio.Writer) func() error {
 	return func() error {
@@ -293,7 +298,7 @@ func flushBoth(flushCompressor func() error, out *bufio.Writer) func() error {
 
 func (c *client) upgradeSnappy() {
 	out := bufio.NewWriterSize(c.layer, compressedBuffer)
-	w := s2.NewWriter(out, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(snappyBlock))
+	w := s2.NewWriter(out, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(sentSnappyBlock))
 	c.stack(s2.NewReader(c.layer, s2.ReaderMaxBlockSize(snappyBlock), s2.ReaderAllocBlock(1<<10)), w, flushBoth(w.Flush, out))
 	c.mu.Lock()
 	c.info.snappy = true

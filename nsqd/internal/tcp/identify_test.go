@@ -434,3 +434,28 @@ func TestCompressedFrameIsOneWrite(t *testing.T) {
 		})
 	}
 }
+
+// pynsq closes its connection if a read completes no snappy block. It reads at most 64 KiB.
+func TestEveryWriteCompletesASnappyBlock(t *testing.T) {
+	source := rand.NewChaCha8([32]byte{})
+	random := rand.New(source)
+	for range 50 {
+		conn := new(writeRecorder)
+		c := &client{layer: conn}
+		c.upgradeSnappy()
+		payload := make([]byte, 1+random.IntN(200<<10))
+		source.Read(payload[:random.IntN(len(payload))]) // the rest is compressible
+		c.writeFrame(protocol.FrameResponse, payload)
+		var got []byte
+		for i, write := range conn.writes {
+			before := len(got)
+			got, _ = io.ReadAll(s2.NewReader(bytes.NewReader(bytes.Join(conn.writes[:i+1], nil)))) // fails at a partial block
+			if len(got) == before || len(write) > 64<<10 {
+				t.Fatalf("payload of %d bytes: write %d has %d bytes and yields %d", len(payload), i, len(write), len(got)-before)
+			}
+		}
+		if !bytes.Equal(got, appendFrame(nil, protocol.FrameResponse, payload)) {
+			t.Fatalf("payload of %d bytes: the frame is incomplete or differs", len(payload))
+		}
+	}
+}
