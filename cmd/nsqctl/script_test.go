@@ -53,6 +53,7 @@ const waitTimeout = 30 * time.Second
 //	solo NAME [LOOKUPD]  start an nsqd that registers only with LOOKUPD, or with none
 //	down NAME...         stop daemons
 //	publish NAME TOPIC N publish N messages at an nsqd
+//	listed TOPIC CHANNEL wait until every nsqlookupd lists CHANNEL and an nsqd for TOPIC
 //	requeue NAME TOPIC CHANNEL N
 //	                     receive N messages at an nsqd, and requeue them
 //	bigfile NAME BYTES   write a file of that many x
@@ -89,6 +90,7 @@ func TestScripts(t *testing.T) {
 			"solo":      withWorld((*world).solo),
 			"down":      withWorld((*world).down),
 			"publish":   withWorld((*world).publish),
+			"listed":    withWorld((*world).listed),
 			"requeue":   withWorld((*world).requeue),
 			"bigfile":   withWorld(bigFile),
 			"messageid": withWorld(messageID),
@@ -253,6 +255,22 @@ func (w *world) nsqdsOf(ts *testscript.TestScript, tcp, args []string) {
 func (w *world) registered() {
 	for _, l := range w.lookupds {
 		w.await("all nsqds are listed", func() bool { return producersOf(l.HTTP) >= len(w.nsqds) })
+	}
+}
+
+func (w *world) listed(ts *testscript.TestScript, args []string) {
+	for _, l := range w.lookupds {
+		w.await("the channel and an nsqd are listed", func() bool {
+			resp, err := http.Get("http://" + l.HTTP + "/lookup?topic=" + args[0])
+			ts.Check(err)
+			defer resp.Body.Close()
+			var answer struct {
+				Channels  []string
+				Producers []struct{}
+			}
+			ts.Check(json.NewDecoder(resp.Body).Decode(&answer))
+			return len(answer.Producers) > 0 && slices.Contains(answer.Channels, args[1])
+		})
 	}
 }
 
