@@ -72,7 +72,8 @@ func TestPictures(t *testing.T) {
 		t.Fatal(err)
 	}
 	tb.see(old.Name + " unreachable")
-	take("cluster-leader-killed", "/cluster", old.Name+" unreachable")
+	// A poll during the election also shows the member as unreachable, but no working leader yet.
+	take("cluster-leader-killed", "/cluster", "The cluster is available")
 	if err := old.Start(); err != nil {
 		t.Fatal(err)
 	}
