@@ -152,7 +152,7 @@ func (c *heldCopy) publish() {
 	}
 	if c.store != nil {
 		s.Messages = int(c.store.ledger.count())
-		c.size.Store(c.store.size())
+		c.size.Store(c.store.size() + c.store.dropped) // no other copy may take that space yet
 	}
 	s.Bytes = c.size.Load()
 	c.r.mu.Lock()
@@ -293,6 +293,14 @@ func (c *heldCopy) maintain() (more bool) {
 	}
 	if err == nil {
 		err = s.drop(dead)
+	}
+	if err == nil && s.dropped > 0 {
+		c.mu.Unlock()
+		err = s.disk.SyncDir(s.dir)
+		if c.mu.Lock(); c.store != s {
+			return false
+		}
+		s.dropped = 0
 	}
 	if err != nil {
 		c.invalidate(err)

@@ -3,6 +3,8 @@ package replication
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"path"
 	"slices"
 	"time"
 
@@ -284,6 +286,10 @@ func (c *heldCopy) delete(reason string) error {
 		}
 	}
 	if err := c.r.o.Disk.Remove(c.dir); err != nil {
+		return err
+	}
+	// A power failure must not restore the files after another copy has taken their space.
+	if err := c.r.o.Disk.SyncDir(path.Dir(c.dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	c.deleted, c.facts, c.diskProblem = true, copyFacts{}, ""

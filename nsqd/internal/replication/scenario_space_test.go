@@ -79,6 +79,37 @@ func TestFullHolderReceivesFinishes(t *testing.T) {
 	s.until("the copy is empty and in sync", func() bool { return s.settled() && s.held(s.b).Bytes < smallDisk/10 })
 }
 
+// Other copies may take the space that a copy has freed. Restored files would then exceed the budget.
+func TestPowerFailureRestoresNoSpaceThatACopyHasFreed(t *testing.T) {
+	for name, free := range map[string]func(*scenario){
+		"finished messages": func(s *scenario) {
+			s.consumeAll(s.a, 0)
+			s.consumeAll(s.a, 1)
+		},
+		"replication disabled": func(s *scenario) {
+			s.shutDown(s.a)
+			s.bootWith(s.a, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newCrampedScenario(t, 2)
+			s.trickle(200)
+			before := s.held(s.b).Bytes
+			free(s)
+			s.until("the copy has freed most of its space", func() bool { return s.held(s.b).Bytes < before/4 })
+			var restorable int64
+			for name, f := range s.b.disk.removed {
+				if strings.HasSuffix(name, ".log") {
+					restorable += int64(len(f.data))
+				}
+			}
+			if counted := s.held(s.b).Bytes; restorable > counted {
+				t.Errorf("a power failure can restore %d bytes, and the copy counts %d", restorable, counted)
+			}
+		})
+	}
+}
+
 func TestFullHolderKeepsATopicsMessagesUntilItsChannelsFinishThem(t *testing.T) {
 	s := newCrampedScenario(t, 2)
 	s.a.process.queues.ensureAll()

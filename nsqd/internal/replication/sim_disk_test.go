@@ -36,6 +36,11 @@ func newSimDisk() *simDisk {
 
 func (d *simDisk) names() []string { return slices.Sorted(maps.Keys(d.files)) }
 
+// exists reports whether the directory has a file.
+func (d *simDisk) exists(dir string) bool {
+	return slices.ContainsFunc(d.names(), func(name string) bool { return strings.HasPrefix(name, dir+"/") })
+}
+
 func (d *simDisk) clone() *simDisk {
 	c := newSimDisk()
 	for name, f := range d.files {
@@ -152,7 +157,10 @@ func (d diskHandle) SyncDir(dir string) error {
 	for name, f := range d.files {
 		f.durable = f.durable || path.Dir(name) == dir
 	}
-	maps.DeleteFunc(d.removed, func(name string, _ *simFile) bool { return path.Dir(name) == dir })
+	maps.DeleteFunc(d.removed, func(name string, _ *simFile) bool {
+		parent := path.Dir(name)
+		return parent == dir || path.Dir(parent) == dir && !d.exists(parent)
+	})
 	return nil
 }
 

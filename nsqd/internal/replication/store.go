@@ -43,6 +43,7 @@ type store struct {
 	sealed      []File     // earlier segments that may not be synced yet
 	created     bool       // a segment was created since the last sync
 	unsynced    int64      // bytes appended since the last sync
+	dropped     int64      // bytes of the removed segments that a power failure may restore
 	buffer      []byte
 
 	failed atomic.Bool // a sync has failed, so no later one can be trusted

@@ -173,13 +173,15 @@ func (s *store) checkpoint(dead []*segment) error {
 	return s.appendEntry(encoded, nil)
 }
 
-// drop removes the segments that prepareReclaim returned.
+// drop removes the segments that prepareReclaim returned. Their bytes count as dropped until the caller
+// has synced the directory.
 func (s *store) drop(dead []*segment) error {
 	for _, seg := range dead {
 		if err := s.disk.Remove(path.Join(s.dir, seg.name)); err != nil {
 			return err
 		}
 		s.segments = slices.DeleteFunc(s.segments, func(other *segment) bool { return other == seg })
+		s.dropped += seg.size
 	}
 	return nil
 }

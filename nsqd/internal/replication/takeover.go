@@ -219,7 +219,11 @@ func (c *heldCopy) forgetFinishes() error {
 			return err
 		}
 	}
-	return s.disk.SyncDir(s.dir)
+	if err := s.disk.SyncDir(s.dir); err != nil {
+		return err
+	}
+	s.dropped = 0
+	return nil
 }
 
 // queuesInUse returns the existing queues of the topics that have messages in any of their queues.
