@@ -99,9 +99,9 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	if err == nil {
 		p.awaitExit()
 	}
-	if !p.exited.Load() {
+	if !p.exited.Load() || w.network.isCut(route{h.ip, lookupdIP}) {
 		h.mu.Lock()
-		h.handOverFailed = true
+		h.missedBye = true
 		h.mu.Unlock()
 	}
 	end()
