@@ -242,7 +242,7 @@ func (w *world) missesLostHost() bool {
 	absent := func(c cluster.Copy) bool {
 		return c.HandedOver && slices.ContainsFunc(w.hosts, func(h *host) bool { return h.httpAddress() == c.NSQD && h.is(&h.missedBye) })
 	}
-	return lost && err == nil && (len(status.Absent) > 0 || slices.ContainsFunc(status.Taken, absent))
+	return err == nil && (lost && len(status.Absent) > 0 || slices.ContainsFunc(status.Taken, absent))
 }
 
 // checkExpires abandons events/idle, and checks that it disappears from the registry and from all nsqds.
