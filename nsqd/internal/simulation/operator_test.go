@@ -99,9 +99,9 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	if err == nil {
 		p.awaitExit()
 	}
-	if !p.exited.Load() || w.network.isCut(route{h.ip, lookupdIP}) {
+	if !p.exited.Load() {
 		h.mu.Lock()
-		h.missedBye = true
+		h.handOverFailed = true
 		h.mu.Unlock()
 	}
 	end()
