@@ -146,7 +146,7 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 		return
 	}
 	// The registry does not know the channels of an absent or draining nsqd.
-	if t.absences = len(presence.Missing(v, now)) > 0; t.absences {
+	if t.absences = len(presence.Awaited(v, now)) > 0; t.absences {
 		return
 	}
 	sessions := make(map[string][]*fsm.Session) // by producer

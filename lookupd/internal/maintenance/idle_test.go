@@ -14,6 +14,8 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
+	"nsqraft/internal/api/replicaset"
+	"nsqraft/internal/api/replicaset/stored"
 	"nsqraft/lookupd/internal/maintenance"
 	"nsqraft/lookupd/internal/testkit"
 )
@@ -64,7 +66,7 @@ func (w *idleWorld) disconnect(n *idleNSQD) {
 // disturb makes one random change.
 func (w *idleWorld) disturb(r *rand.Rand) {
 	i := r.IntN(3)
-	n, event := w.nsqds[i], r.IntN(9)
+	n, event := w.nsqds[i], r.IntN(10)
 	w.history = append(w.history, fmt.Sprintf("%s event %d on %d", time.Now().Format("04:05"), event, i))
 	switch event {
 	case 0, 1:
@@ -90,7 +92,23 @@ func (w *idleWorld) disturb(r *rand.Rand) {
 		w.reg.Apply(w.t, fsm.SetPaused("t", "c", true))
 	case 8:
 		w.repair(n)
+	case 9:
+		w.handOverWithoutBye(n)
 	}
+}
+
+// handOverWithoutBye records that a further nsqd has drained and handed over to replica, and that it
+// could not send BYE.
+func (w *idleWorld) handOverWithoutBye(replica *idleNSQD) {
+	w.serial++
+	now := time.Now()
+	from := replicaset.Member{ID: fmt.Sprint("H", w.serial), Address: fmt.Sprint("retired", w.serial, ":4151")}
+	to := replicaset.Member{ID: fmt.Sprint("D", replica.id), Address: fmt.Sprint("host", replica.id, ":4151")}
+	w.reg.Apply(w.t, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Kind: fsmpb.Incident_ABSENCE, DataId: from.ID, Address: from.Address, Since: now.UnixNano()}}}))
+	w.reg.Apply(w.t, stored.Mutation(from.ID, 0, replicaset.Config{
+		Primary: from, Replica: to, Epoch: 1, State: replicaset.FailedOver, Changed: now,
+		Failover: replicaset.Failover{By: to, At: now, Completeness: replicaset.Complete, HandedOver: true},
+	}))
 }
 
 func (w *idleWorld) repair(n *idleNSQD) {

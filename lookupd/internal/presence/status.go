@@ -38,13 +38,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		}
 	}
 	for _, a := range missing {
-		var f *failover // the one that resolves this absence
-		for i := range all {
-			if !all[i].returned && About(a, all[i].ID, all[i].NSQD) && (f == nil || all[i].Since.After(f.Since)) {
-				f = &all[i]
-			}
-		}
-		switch {
+		switch f := failoverOf(a, all); {
 		case f == nil:
 			if c, ok := replicaOf(v, roster, a); ok {
 				st.Kept = append(st.Kept, c)
@@ -56,6 +50,30 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		}
 		st.Absent = append(st.Absent, a)
 	}
+}
+
+// Awaited returns the Missing nsqds, except those that have handed over their messages. Those were
+// decommissioned, and are Missing only because their BYE did not reach a member.
+func Awaited(v *fsm.View, now time.Time) []cluster.Absence {
+	missing := Missing(v, now)
+	if len(missing) == 0 {
+		return nil
+	}
+	all := failovers(v, RosterOf(v), missing, now)
+	return slices.DeleteFunc(missing, func(a cluster.Absence) bool {
+		f := failoverOf(a, all)
+		return f != nil && f.HandedOver && !f.interrupted
+	})
+}
+
+// failoverOf returns the failover that resolves a, or nil.
+func failoverOf(a cluster.Absence, all []failover) (latest *failover) {
+	for i, f := range all {
+		if !f.returned && About(a, f.ID, f.NSQD) && (latest == nil || f.Since.After(latest.Since)) {
+			latest = &all[i]
+		}
+	}
+	return latest
 }
 
 // disconnected returns the best copy of each primary that is unregistered without a graceful stop, and

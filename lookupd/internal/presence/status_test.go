@@ -125,6 +125,35 @@ func TestStatusReportsAbsencesLossesAndFailovers(t *testing.T) {
 	}
 }
 
+func TestOnlyAHandOverEndsTheWaitForAMissingNSQD(t *testing.T) {
+	now := time.Now()
+	old := now.Add(-48 * time.Hour)
+	gone, handedOver := absence("A", "a", now), replicaset.Failover{HandedOver: true}
+	for _, tt := range []struct {
+		name string
+		log  log
+		want string // the IDs
+	}{
+		{"crash", log{gone}, "A"},
+		{"failover", log{gone, record(replicaset.FailedOver, now, replicaset.Failover{Replicated: true})}, "A"},
+		{"an old failover", log{absence("A", "a", old), record(replicaset.FailedOver, old, replicaset.Failover{Replicated: true})}, "A"},
+		{"hand-over", log{gone, record(replicaset.FailedOver, now, handedOver)}, ""},
+		{"a crash after the return from a hand-over", log{gone, record(replicaset.Resuming, now, handedOver)}, "A"},
+		{"another disk at that address", log{gone, absence("N", "a", now), record(replicaset.FailedOver, now, handedOver)}, "N"},
+		{"the replica is lost without replicating", log{gone, absence("B", "b", now), record(replicaset.FailedOver, now, handedOver)}, "A B"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var ids []string
+			for _, a := range Awaited(apply(fsm.New(), tt.log...).View(), now) {
+				ids = append(ids, a.ID)
+			}
+			if got := strings.Join(ids, " "); got != tt.want {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
 func TestSweepRemovesOnlyExpiredRecords(t *testing.T) {
 	now := time.Now()
 	old := now.Add(-replicaset.Retention - time.Hour)

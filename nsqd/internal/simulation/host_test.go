@@ -40,8 +40,6 @@ type host struct {
 	failedDisk, lostPower bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
-	// handOverFailed is set once a hand-over has not ended with exit status 0.
-	handOverFailed bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
 	stoppedID string
 }

@@ -15,7 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
@@ -233,16 +232,12 @@ func (w *world) idleCheck(transport *http.Transport, cluster string, index uint6
 }
 
 // missesLostHost reports whether the registry lists a lost nsqd as absent, which prevents all expiry for 30 days.
-// The status lists it only as taken over if it crashed after its replica had accepted a hand-over.
 func (w *world) missesLostHost() bool {
 	w.mu.Lock()
 	lost := !w.dataLoss.IsZero()
 	w.mu.Unlock()
 	status, err := w.admin.Cluster(w.running, lookupds[0])
-	crashed := func(c cluster.Copy) bool {
-		return c.HandedOver && slices.ContainsFunc(w.hosts, func(h *host) bool { return h.httpAddress() == c.NSQD && h.is(&h.handOverFailed) })
-	}
-	return lost && err == nil && (len(status.Absent) > 0 || slices.ContainsFunc(status.Taken, crashed))
+	return lost && err == nil && len(status.Absent) > 0
 }
 
 // checkExpires abandons events/idle, and checks that it disappears from the registry and from all nsqds.

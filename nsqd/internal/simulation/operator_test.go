@@ -99,11 +99,6 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	if err == nil {
 		p.awaitExit()
 	}
-	if !p.exited.Load() {
-		h.mu.Lock()
-		h.handOverFailed = true
-		h.mu.Unlock()
-	}
 	end()
 	if err == nil && p.exited.Load() && w.ledger.beginDecommissioning() && h.retire() {
 		w.ledger.fault()
