@@ -52,8 +52,8 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	}
 }
 
-// Awaited returns the Missing nsqds, except those that have handed over their messages. Those were
-// decommissioned, and are Missing only because their BYE did not reach a member.
+// Awaited returns the result of Missing without the nsqds that have handed over their messages. Such an
+// nsqd was decommissioned, and has an absence only because its BYE did not reach a member.
 func Awaited(v *fsm.View, now time.Time) []cluster.Absence {
 	missing := Missing(v, now)
 	if len(missing) == 0 {
