@@ -50,6 +50,7 @@ func (s *Server) identity() wire.Identity {
 		FailureDomain:    s.domain,
 		Farewell:         true,
 		AcceptsPending:   true,
+		FrequentPings:    true,
 		Token:            s.opts.LookupdToken,
 	}
 }

@@ -764,6 +764,7 @@ type ProbeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *LinkReport            `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
 	Padding       []byte                 `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"` // makes the request fill whole packets
+	Silent        *SilentSessions        `protobuf:"bytes,3,opt,name=silent,proto3" json:"silent,omitempty"`   // only with padding; absent: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -812,6 +813,66 @@ func (x *ProbeRequest) GetPadding() []byte {
 	return nil
 }
 
+func (x *ProbeRequest) GetSilent() *SilentSessions {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+// SilentSessions lists all sessions of the sender that have missed two PINGs.
+type SilentSessions struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Serials       []uint64               `protobuf:"varint,2,rep,packed,name=serials,proto3" json:"serials,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SilentSessions) Reset() {
+	*x = SilentSessions{}
+	mi := &file_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SilentSessions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SilentSessions) ProtoMessage() {}
+
+func (x *SilentSessions) ProtoReflect() protoreflect.Message {
+	mi := &file_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SilentSessions.ProtoReflect.Descriptor instead.
+func (*SilentSessions) Descriptor() ([]byte, []int) {
+	return file_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SilentSessions) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SilentSessions) GetSerials() []uint64 {
+	if x != nil {
+		return x.Serials
+	}
+	return nil
+}
+
 type BrokenLink struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // node ID
@@ -823,7 +884,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +896,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[11]
+	mi := &file_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +909,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{11}
+	return file_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BrokenLink) GetTo() string {
@@ -881,7 +942,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +954,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[12]
+	mi := &file_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +967,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{12}
+	return file_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -924,7 +985,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +997,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[13]
+	mi := &file_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1010,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{13}
+	return file_peer_proto_rawDescGZIP(), []int{14}
 }
 
 type RemoveRequest struct {
@@ -961,7 +1022,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1034,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[14]
+	mi := &file_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1047,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{14}
+	return file_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1004,7 +1065,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1077,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[15]
+	mi := &file_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1090,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{15}
+	return file_peer_proto_rawDescGZIP(), []int{16}
 }
 
 type AddRequest struct {
@@ -1041,7 +1102,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1114,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[16]
+	mi := &file_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1127,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{16}
+	return file_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddRequest) GetAddress() string {
@@ -1086,7 +1147,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1159,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[17]
+	mi := &file_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1172,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{17}
+	return file_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddResponse) GetNode() string {
@@ -1141,7 +1202,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1214,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[18]
+	mi := &file_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1227,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{18}
+	return file_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StatusRequest) GetGoesAlone() string {
@@ -1208,7 +1269,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1281,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[19]
+	mi := &file_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1294,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{19}
+	return file_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Lineage) GetClusters() []string {
@@ -1261,7 +1322,7 @@ type RelocateRequest struct {
 
 func (x *RelocateRequest) Reset() {
 	*x = RelocateRequest{}
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1334,7 @@ func (x *RelocateRequest) String() string {
 func (*RelocateRequest) ProtoMessage() {}
 
 func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[20]
+	mi := &file_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1347,7 @@ func (x *RelocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateRequest.ProtoReflect.Descriptor instead.
 func (*RelocateRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{20}
+	return file_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RelocateRequest) GetCluster() string {
@@ -1318,7 +1379,7 @@ type RelocateResponse struct {
 
 func (x *RelocateResponse) Reset() {
 	*x = RelocateResponse{}
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1391,7 @@ func (x *RelocateResponse) String() string {
 func (*RelocateResponse) ProtoMessage() {}
 
 func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[21]
+	mi := &file_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1404,7 @@ func (x *RelocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelocateResponse.ProtoReflect.Descriptor instead.
 func (*RelocateResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{21}
+	return file_peer_proto_rawDescGZIP(), []int{22}
 }
 
 type StatusResponse struct {
@@ -1393,7 +1454,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1466,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[22]
+	mi := &file_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1479,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{22}
+	return file_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -1700,7 +1761,7 @@ type UnappliedFile struct {
 
 func (x *UnappliedFile) Reset() {
 	*x = UnappliedFile{}
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1773,7 @@ func (x *UnappliedFile) String() string {
 func (*UnappliedFile) ProtoMessage() {}
 
 func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[23]
+	mi := &file_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1786,7 @@ func (x *UnappliedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnappliedFile.ProtoReflect.Descriptor instead.
 func (*UnappliedFile) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{23}
+	return file_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UnappliedFile) GetFile() string {
@@ -1766,7 +1827,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1839,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[24]
+	mi := &file_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1852,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{24}
+	return file_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FormRequest) GetCluster() string {
@@ -1816,7 +1877,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1889,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[25]
+	mi := &file_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +1902,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{25}
+	return file_peer_proto_rawDescGZIP(), []int{26}
 }
 
 type JoinRequest struct {
@@ -1855,7 +1916,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1928,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[26]
+	mi := &file_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1941,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{26}
+	return file_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JoinRequest) GetNode() string {
@@ -1913,7 +1974,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +1986,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[27]
+	mi := &file_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +1999,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{27}
+	return file_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinResponse) GetCluster() string {
@@ -1957,7 +2018,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2030,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[28]
+	mi := &file_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2043,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{28}
+	return file_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *InviteRequest) GetVia() string {
@@ -2000,7 +2061,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2073,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[29]
+	mi := &file_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2086,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{29}
+	return file_peer_proto_rawDescGZIP(), []int{30}
 }
 
 type BelongsRequest struct {
@@ -2038,7 +2099,7 @@ type BelongsRequest struct {
 
 func (x *BelongsRequest) Reset() {
 	*x = BelongsRequest{}
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2111,7 @@ func (x *BelongsRequest) String() string {
 func (*BelongsRequest) ProtoMessage() {}
 
 func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[30]
+	mi := &file_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2124,7 @@ func (x *BelongsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsRequest.ProtoReflect.Descriptor instead.
 func (*BelongsRequest) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{30}
+	return file_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BelongsRequest) GetCluster() string {
@@ -2089,7 +2150,7 @@ type BelongsResponse struct {
 
 func (x *BelongsResponse) Reset() {
 	*x = BelongsResponse{}
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2162,7 @@ func (x *BelongsResponse) String() string {
 func (*BelongsResponse) ProtoMessage() {}
 
 func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_peer_proto_msgTypes[31]
+	mi := &file_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2175,7 @@ func (x *BelongsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelongsResponse.ProtoReflect.Descriptor instead.
 func (*BelongsResponse) Descriptor() ([]byte, []int) {
-	return file_peer_proto_rawDescGZIP(), []int{31}
+	return file_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BelongsResponse) GetOut() string {
@@ -2191,10 +2252,14 @@ const file_peer_proto_rawDesc = "" +
 	"\x04link\x18\x03 \x01(\x0e2\x1a.nsqraft.lookupd.LinkStateR\x04link\x12\x16\n" +
 	"\x06voters\x18\x04 \x01(\rR\x06voters\x12\x1c\n" +
 	"\tconfirmed\x18\x05 \x01(\rR\tconfirmed\x12\x1a\n" +
-	"\bpossible\x18\x06 \x01(\rR\bpossible\"]\n" +
+	"\bpossible\x18\x06 \x01(\rR\bpossible\"\x96\x01\n" +
 	"\fProbeRequest\x123\n" +
 	"\x06report\x18\x01 \x01(\v2\x1b.nsqraft.lookupd.LinkReportR\x06report\x12\x18\n" +
-	"\apadding\x18\x02 \x01(\fR\apadding\"j\n" +
+	"\apadding\x18\x02 \x01(\fR\apadding\x127\n" +
+	"\x06silent\x18\x03 \x01(\v2\x1f.nsqraft.lookupd.SilentSessionsR\x06silent\"@\n" +
+	"\x0eSilentSessions\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
+	"\aserials\x18\x02 \x03(\x04R\aserials\"j\n" +
 	"\n" +
 	"BrokenLink\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x120\n" +
@@ -2328,7 +2393,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
@@ -2342,75 +2407,77 @@ var file_peer_proto_goTypes = []any{
 	(*RenewResponse)(nil),     // 9: nsqraft.lookupd.RenewResponse
 	(*LinkReport)(nil),        // 10: nsqraft.lookupd.LinkReport
 	(*ProbeRequest)(nil),      // 11: nsqraft.lookupd.ProbeRequest
-	(*BrokenLink)(nil),        // 12: nsqraft.lookupd.BrokenLink
-	(*TransferRequest)(nil),   // 13: nsqraft.lookupd.TransferRequest
-	(*TransferResponse)(nil),  // 14: nsqraft.lookupd.TransferResponse
-	(*RemoveRequest)(nil),     // 15: nsqraft.lookupd.RemoveRequest
-	(*RemoveResponse)(nil),    // 16: nsqraft.lookupd.RemoveResponse
-	(*AddRequest)(nil),        // 17: nsqraft.lookupd.AddRequest
-	(*AddResponse)(nil),       // 18: nsqraft.lookupd.AddResponse
-	(*StatusRequest)(nil),     // 19: nsqraft.lookupd.StatusRequest
-	(*Lineage)(nil),           // 20: nsqraft.lookupd.Lineage
-	(*RelocateRequest)(nil),   // 21: nsqraft.lookupd.RelocateRequest
-	(*RelocateResponse)(nil),  // 22: nsqraft.lookupd.RelocateResponse
-	(*StatusResponse)(nil),    // 23: nsqraft.lookupd.StatusResponse
-	(*UnappliedFile)(nil),     // 24: nsqraft.lookupd.UnappliedFile
-	(*FormRequest)(nil),       // 25: nsqraft.lookupd.FormRequest
-	(*FormResponse)(nil),      // 26: nsqraft.lookupd.FormResponse
-	(*JoinRequest)(nil),       // 27: nsqraft.lookupd.JoinRequest
-	(*JoinResponse)(nil),      // 28: nsqraft.lookupd.JoinResponse
-	(*InviteRequest)(nil),     // 29: nsqraft.lookupd.InviteRequest
-	(*InviteResponse)(nil),    // 30: nsqraft.lookupd.InviteResponse
-	(*BelongsRequest)(nil),    // 31: nsqraft.lookupd.BelongsRequest
-	(*BelongsResponse)(nil),   // 32: nsqraft.lookupd.BelongsResponse
-	nil,                       // 33: nsqraft.lookupd.RenewRequest.CommandSetsEntry
-	nil,                       // 34: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	(*SilentSessions)(nil),    // 12: nsqraft.lookupd.SilentSessions
+	(*BrokenLink)(nil),        // 13: nsqraft.lookupd.BrokenLink
+	(*TransferRequest)(nil),   // 14: nsqraft.lookupd.TransferRequest
+	(*TransferResponse)(nil),  // 15: nsqraft.lookupd.TransferResponse
+	(*RemoveRequest)(nil),     // 16: nsqraft.lookupd.RemoveRequest
+	(*RemoveResponse)(nil),    // 17: nsqraft.lookupd.RemoveResponse
+	(*AddRequest)(nil),        // 18: nsqraft.lookupd.AddRequest
+	(*AddResponse)(nil),       // 19: nsqraft.lookupd.AddResponse
+	(*StatusRequest)(nil),     // 20: nsqraft.lookupd.StatusRequest
+	(*Lineage)(nil),           // 21: nsqraft.lookupd.Lineage
+	(*RelocateRequest)(nil),   // 22: nsqraft.lookupd.RelocateRequest
+	(*RelocateResponse)(nil),  // 23: nsqraft.lookupd.RelocateResponse
+	(*StatusResponse)(nil),    // 24: nsqraft.lookupd.StatusResponse
+	(*UnappliedFile)(nil),     // 25: nsqraft.lookupd.UnappliedFile
+	(*FormRequest)(nil),       // 26: nsqraft.lookupd.FormRequest
+	(*FormResponse)(nil),      // 27: nsqraft.lookupd.FormResponse
+	(*JoinRequest)(nil),       // 28: nsqraft.lookupd.JoinRequest
+	(*JoinResponse)(nil),      // 29: nsqraft.lookupd.JoinResponse
+	(*InviteRequest)(nil),     // 30: nsqraft.lookupd.InviteRequest
+	(*InviteResponse)(nil),    // 31: nsqraft.lookupd.InviteResponse
+	(*BelongsRequest)(nil),    // 32: nsqraft.lookupd.BelongsRequest
+	(*BelongsResponse)(nil),   // 33: nsqraft.lookupd.BelongsResponse
+	nil,                       // 34: nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	nil,                       // 35: nsqraft.lookupd.RenewResponse.CommandSetsEntry
 }
 var file_peer_proto_depIdxs = []int32{
 	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
-	33, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
+	34, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
-	34, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	35, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
 	0,  // 4: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
 	10, // 5: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
-	0,  // 6: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
-	20, // 7: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	20, // 8: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	12, // 9: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	24, // 10: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	3,  // 11: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 12: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 13: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	13, // 14: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	15, // 15: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	17, // 16: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	19, // 17: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 18: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	19, // 19: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	25, // 20: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	27, // 21: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	29, // 22: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	31, // 23: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	21, // 24: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 25: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 26: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 27: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	14, // 28: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	16, // 29: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	18, // 30: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	23, // 31: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 32: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	23, // 33: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	26, // 34: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	28, // 35: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	30, // 36: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	32, // 37: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	22, // 38: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	25, // [25:39] is the sub-list for method output_type
-	11, // [11:25] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	12, // 6: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
+	0,  // 7: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
+	21, // 8: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	21, // 9: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	13, // 10: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	25, // 11: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	3,  // 12: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 13: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 14: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	14, // 15: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	16, // 16: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	18, // 17: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	20, // 18: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 19: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	20, // 20: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	26, // 21: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	28, // 22: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	30, // 23: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	32, // 24: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	22, // 25: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 26: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 27: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 28: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	15, // 29: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	17, // 30: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	19, // 31: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	24, // 32: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 33: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	24, // 34: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	27, // 35: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	29, // 36: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	31, // 37: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	33, // 38: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	23, // 39: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	26, // [26:40] is the sub-list for method output_type
+	12, // [12:26] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2424,7 +2491,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -44,6 +44,8 @@ type linkProber struct {
 	// Read-only.
 	quorum     *quorum
 	workFailed func(raft.ServerID) time.Time // when a request to that member last failed
+	sessions   Sessions
+	epoch      func() uint64 // of this member's sessions
 	started    time.Time
 	log        hclog.Logger
 }
@@ -181,8 +183,12 @@ func (t *probeTarget) disconnect() {
 func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) error {
 	ctx, cancel := context.WithTimeout(ctx, p.quorum.probeTimeout()+2*t.roundTrip)
 	defer cancel()
+	req := &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]}
+	if size > 0 {
+		req.Silent = p.silenceReport()
+	}
 	began := time.Now()
-	report, err := t.conn.Probe(ctx, &peerpb.ProbeRequest{Report: p.reportFor(t.server.ID), Padding: padding[:size]})
+	report, err := t.conn.Probe(ctx, req)
 	switch {
 	case err == nil:
 		p.quorum.links.recordReport(report, false)
@@ -196,7 +202,9 @@ func (p *linkProber) exchange(ctx context.Context, t *probeTarget, size int) err
 // handleProbe answers the probe of another member.
 func (p *linkProber) handleProbe(req *peerpb.ProbeRequest) *peerpb.LinkReport {
 	p.quorum.links.recordReport(req.Report, len(req.Padding) > 0)
-	return p.reportFor(raft.ServerID(req.Report.GetServer()))
+	from := raft.ServerID(req.Report.GetServer())
+	p.recordSilence(from, req.Silent)
+	return p.reportFor(from)
 }
 
 // reportFor returns this member's report for the peer id.

@@ -173,7 +173,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
-	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, started: started, log: m.log}
+	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, sessions: sessions, started: started, log: m.log}
 
 	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
 	m.proposer.append, m.proposer.inflight, m.proposer.transfers = m.raft.Apply, &m.inflight, newTransferWatch(m.opts.ElectionTimeout)
@@ -206,6 +206,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.membership.commandSets = func(s raft.ServerID) (its, needed uint32) {
 		return m.duties.commandSets.compareMember(s, q.self, q.servers())
 	}
+	m.prober.epoch = m.proposer.epoch
 	m.proposer.commandSet = m.duties.commandSet
 	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
 }

@@ -24,7 +24,13 @@ type Identity struct {
 	// AcceptsPending announces that the nsqd keeps its connection when a command is
 	// answered with Pending.
 	AcceptsPending bool `json:"accepts_pending,omitempty"`
+	// FrequentPings offers to send a PING every FrequentPingInterval instead of every 15 s. An
+	// nsqlookupd accepts by repeating the key in its response.
+	FrequentPings bool `json:"frequent_pings,omitempty"`
 }
+
+// FrequentPingInterval is the interval between PINGs if both sides have agreed on Identity.FrequentPings.
+const FrequentPingInterval = 3 * time.Second
 
 // Pending is the answer of an nsqlookupd that has accepted a command but has not committed
 // it yet. The nsqlookupd commits the command later; the nsqd does not resend it.

@@ -57,6 +57,8 @@ type Member interface {
 // Sessions is the state of this member's nsqd connections, which is not replicated.
 type Sessions interface {
 	presence.Pings
+	// Suspects returns the ProducerIDs of the nsqds in a view that may be down.
+	Suspects(*fsm.View) map[string]bool
 	// Len returns the number of identified connections.
 	Len() int
 	// Overlay returns their uncommitted changes, or nil with --committed-reads-only.
@@ -106,6 +108,7 @@ type Server struct {
 	waiting        atomic.Int64 // blocking queries
 	freshnessCache atomic.Pointer[cachedFreshness]
 	headerCache    atomic.Pointer[cachedHeaders]
+	suspectCache   suspectCache
 	nodes          responseCache
 	topics         responseCache
 	dumping        sync.Mutex // serializes /debug, whose response is as large as the registry

@@ -32,9 +32,10 @@ func (m fakeMember) Transfer(context.Context, string) error { return m.transferE
 // fakeSessions holds the time of each connected session's last PING. It has no overlay.
 type fakeSessions map[fsm.SessionID]int64
 
-func (s fakeSessions) LastPing(id fsm.SessionID) int64 { return s[id] }
-func (s fakeSessions) Len() int                        { return len(s) }
-func (fakeSessions) Overlay() *overlay.Overlay         { return nil }
+func (s fakeSessions) LastPing(id fsm.SessionID) int64  { return s[id] }
+func (s fakeSessions) Len() int                         { return len(s) }
+func (fakeSessions) Suspects(*fsm.View) map[string]bool { return nil }
+func (fakeSessions) Overlay() *overlay.Overlay          { return nil }
 
 // newTestAPI returns a Server for reg, and its handler.
 func newTestAPI(reg *testkit.Registry) (*Server, http.Handler) {

@@ -130,16 +130,23 @@ func (a *Server) lookup(r *http.Request) (any, error) {
 	return &httpapi.Response{Value: body, Header: header}, nil
 }
 
-// lookupBody returns the /lookup body of topic, and caches it in the topic until that changes.
+// A cachedLookup is the /lookup body of a topic.
+type cachedLookup struct {
+	encoding
+	suspects uint64 // version of the suspectSet that ordered it
+}
+
+// lookupBody returns the /lookup body of topic, and caches it until the topic or the suspects change.
 // Concurrent requests may both encode it, with the same result.
 func (a *Server) lookupBody(topic *fsm.Topic) (any, error) {
+	suspects := a.suspects()
 	if e := topic.Memo().Load(); e != nil {
-		if e := (*e).(*encoding); e.valid(a.reg.Now) {
+		if e := (*e).(*cachedLookup); e.suspects == suspects.version && e.valid(a.reg.Now) {
 			return e.body, nil
 		}
 	}
 	now := a.reg.Now()
-	answer := cluster.Lookup{Channels: nonNil(topic.Channels()), Producers: []cluster.NSQD{}}
+	var nsqds []*fsmpb.Producer
 	var until time.Time
 	for _, p := range topic.Producers() {
 		hidden, end := a.tombstoned(p.TombstonedAt, now)
@@ -147,14 +154,14 @@ func (a *Server) lookupBody(topic *fsm.Topic) (any, error) {
 			until = earlier(until, end)
 		}
 		if p.Active && !hidden {
-			answer.Producers = append(answer.Producers, listedNSQD(p.Info))
+			nsqds = append(nsqds, p.Info)
 		}
 	}
-	e, err := encode(answer, until)
+	e, err := encode(cluster.Lookup{Channels: nonNil(topic.Channels()), Producers: suspects.list(nsqds)}, until)
 	if err != nil {
 		return nil, err
 	}
-	var slot any = &e
+	var slot any = &cachedLookup{e, suspects.version}
 	topic.Memo().Store(&slot)
 	return e.body, nil
 }

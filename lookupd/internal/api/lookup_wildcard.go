@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"nsqraft/fsm"
+	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/lookupd/internal/presence"
 )
@@ -15,19 +16,19 @@ const wildcardTopic = "*"
 
 // allProducers returns the active real nsqds that have at least one topic without a tombstone.
 func (a *Server) allProducers(v *fsm.View, now time.Time) []cluster.NSQD {
-	all := []cluster.NSQD{}
+	var all []*fsmpb.Producer
 	for p := range v.Producers() {
 		if !p.Active || presence.Simulated(p.Info) {
 			continue
 		}
 		for _, at := range p.Topics() {
 			if hidden, _ := a.tombstoned(at, now); !hidden {
-				all = append(all, listedNSQD(p.Info))
+				all = append(all, p.Info)
 				break
 			}
 		}
 	}
-	return all
+	return a.suspects().list(all)
 }
 
 // allChannels returns the sorted channels of all topics. A name appears once for each topic that

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"time"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
@@ -25,25 +24,26 @@ func (a *Server) lookupForPublisher(r *http.Request, q *query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer := cluster.Lookup{Channels: []string{}, Producers: []cluster.NSQD{}}
+	answer := cluster.Lookup{Channels: []string{}}
 	if topic := view.Topic(q.topic); topic != nil {
 		answer.Channels = nonNil(topic.Channels())
 	}
+	var nsqds []*fsmpb.Producer
 	for _, c := range a.writable(view, r.RemoteAddr, q) {
-		answer.Producers = append(answer.Producers, listedNSQD(c.info))
+		nsqds = append(nsqds, c.info)
 	}
+	answer.Producers = a.suspects().list(nsqds)
 	return &httpapi.Response{Value: answer, Header: header}, nil
 }
 
 // A writable is an nsqd that accepts publishes, with the criteria that rank it.
 type writable struct {
 	info     *fsmpb.Producer
-	suspect  bool // it has missed PINGs or its sessions are orphaned, so it may be down
 	distance int  // from the client: 0 same host, 1 same zone, 2 same region, 3 elsewhere
 	new      bool // it does not have the topic yet, and so no consumers of it
 }
 
-// writable returns the nsqds in the order in which a publisher should try them. Ties are shuffled
+// writable returns the nsqds that accept publishes, the nearest first. Ties are shuffled
 // to spread the load.
 func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 	var found []writable
@@ -52,7 +52,7 @@ func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 		if !p.Active || p.State != "" || presence.Simulated(p.Info) {
 			continue
 		}
-		c := writable{info: p.Info, suspect: !presence.Running(p, a.sessions, time.Now()), distance: q.distance(p.Info, remote), new: true}
+		c := writable{info: p.Info, distance: q.distance(p.Info, remote), new: true}
 		hidden := false
 		for topic, at := range p.Topics() {
 			if topic == q.topic {
@@ -66,7 +66,7 @@ func (a *Server) writable(view *fsm.View, remote string, q *query) []writable {
 	}
 	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
 	slices.SortStableFunc(found, func(a, b writable) int {
-		return cmp.Or(compareBool(a.suspect, b.suspect), cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
+		return cmp.Or(cmp.Compare(a.distance, b.distance), compareBool(a.new, b.new))
 	})
 	return found
 }

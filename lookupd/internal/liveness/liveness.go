@@ -15,8 +15,12 @@ package liveness
 import "time"
 
 const (
-	// MissedPings is the idle time that means two missed PINGs; nsqd sends one every 15 s.
+	// MissedPings is the idle time that means two missed PINGs; nsqd sends one at least every 15 s.
 	MissedPings = 31 * time.Second
+
+	// MissedFrequentPings is the same for an nsqd that sends one every 3 s. It affects only the stage
+	// Listed, where a false suspicion is harmless.
+	MissedFrequentPings = 7 * time.Second
 
 	// NsqraftReconnectTime covers the longest reconnect backoff of an nsqraft nsqd, 5 s.
 	NsqraftReconnectTime = 7 * time.Second
@@ -52,6 +56,9 @@ const (
 	// Connected is a session that the registry has. Elapsed is the time since the last PING of its
 	// nsqd to this member, or 0 if the nsqd is not connected to this member.
 	Connected Stage = iota + 1
+	// Listed is an nsqd in a lookup response, with the sessions that it has on all members. A suspect is
+	// listed last.
+	Listed
 	// Silent is an open connection that has missed two PINGs.
 	Silent
 	// Superseded is an open connection whose address a newer connection, its rival, has just announced.
@@ -81,9 +88,13 @@ type Facts struct {
 	AcceptsPending bool // it has announced accepts_pending
 	SendsBye       bool // it sends BYE when it exits without messages
 
-	// Connected and Exited: the registry.
+	// Connected, Listed and Exited: the registry.
 	Inactive bool // the session is hidden from lookups
 	Orphaned bool // its member has failed
+
+	// Listed. A session on a member that reports nothing is neither silent nor heard.
+	HasSilentSession bool // one of its sessions has missed two PINGs
+	HasHeardSession  bool // one of its sessions is known not to have missed them
 
 	// Silent.
 	HasRival         bool // it is superseded, and has sent no command since
@@ -184,6 +195,11 @@ func Decide(f Facts) (d Decision) {
 	case Connected:
 		// Being registered is not enough: after a power failure, the connections of a process stay open.
 		if f.Inactive || f.Orphaned || f.Elapsed > MissedPings {
+			d.Action = Suspect
+		}
+
+	case Listed:
+		if f.Orphaned || (f.HasSilentSession && !f.HasHeardSession) {
 			d.Action = Suspect
 		}
 

@@ -33,6 +33,12 @@ func TestDecide(t *testing.T) {
 			{"inactive", Facts{Inactive: true}, suspect},
 			{"orphaned", Facts{Orphaned: true}, suspect},
 		}},
+		{"Listed", Listed, []rule{
+			{"no member reports", Facts{}, keep},
+			{"silent on every member that reports", Facts{HasSilentSession: true}, suspect},
+			{"one link has failed", Facts{HasSilentSession: true, HasHeardSession: true}, keep},
+			{"orphaned", Facts{Orphaned: true}, suspect},
+		}},
 		{"Silent", Silent, []rule{
 			{"no other evidence", Facts{}, keep},
 			{"rival takes precedence", Facts{HasRival: true, Unconfirmed: true, HadOtherSessions: true, OnlySession: true}, Decision{Action: CloseReplaced}},

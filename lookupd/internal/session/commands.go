@@ -84,6 +84,11 @@ func (s *session) identify() (response, error) {
 	// session without a connection.
 	a := s.open(s.sessions.add(s))
 	a.text, a.identify = s.identifyResponse, true
+	s.silentAfter = liveness.MissedPings
+	if peer.FrequentPings {
+		s.silentAfter = liveness.MissedFrequentPings
+		a.text = fmt.Appendf(nil, `%s,"frequent_pings":true}`, a.text[:len(a.text)-1])
+	}
 	return a, nil
 }
 

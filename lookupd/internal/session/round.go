@@ -102,7 +102,7 @@ func (s *session) awaitCommit(a response) (committed bool, err error) {
 // pendingResponse returns the text for an answer whose mutation is in the overlay.
 func (s *session) pendingResponse(a response) []byte {
 	if a.identify {
-		return fmt.Appendf(nil, `%s,"pending":true}`, s.identifyResponse[:len(s.identifyResponse)-1])
+		return fmt.Appendf(nil, `%s,"pending":true}`, a.text[:len(a.text)-1])
 	}
 	s.gotPending = true
 	return pendingText

@@ -96,6 +96,7 @@ type session struct {
 	registered     bool             // the nsqd has sent a REGISTER
 	state          string           // of the last SetState
 
+	silentAfter      time.Duration     // the idle time that means two missed PINGs
 	inactiveAt       time.Time         // when markInactive is due; zero: never
 	missedAt         time.Time         // when handleMissedPings is due; zero before IDENTIFY
 	hasOtherSessions bool              // at the last PING, the nsqd had other sessions too
@@ -161,8 +162,18 @@ func (s *session) awaitCommand() error {
 		return nil
 	}
 	hangUp := time.Now().Add(s.readTimeout())
+	var silentAt time.Time
+	if s.identified {
+		silentAt = time.Now().Add(s.silentAfter)
+	}
+	silent := false
+	defer func() {
+		if silent {
+			s.sessions.silences.set(s.id, false)
+		}
+	}()
 	for {
-		wake := earlier(hangUp, earlier(s.inactiveAt, s.missedAt))
+		wake := earlier(earlier(hangUp, silentAt), earlier(s.inactiveAt, s.missedAt))
 		s.conn.SetReadDeadline(wake)
 		_, err := s.r.Peek(1)
 		switch {
@@ -173,6 +184,9 @@ func (s *session) awaitCommand() error {
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
+		case wake.Equal(silentAt):
+			silent, silentAt = true, time.Time{}
+			s.sessions.silences.set(s.id, true)
 		case wake.Equal(s.inactiveAt):
 			s.markInactive()
 		default:

@@ -22,6 +22,7 @@ type Table struct {
 	leaving    bool
 
 	interrupted interruptions
+	silences    silences
 	// uncommitted is set after the member has started, which already uses the table.
 	uncommitted atomic.Pointer[overlay.Overlay]
 }

@@ -29,6 +29,7 @@ const (
 	// previous response, or at the command if none was outstanding.
 	answerTimeout = 5 * time.Second
 	// pingInterval is upstream's value. An nsqlookupd hides an nsqd that stops sending PING.
+	// A shorter interval needs the nsqlookupd's consent, because upstream nsqlookupd logs every PING.
 	pingInterval = 15 * time.Second
 	// pendingInterval is how often a PING asks whether pending registrations are committed.
 	pendingInterval = 500 * time.Millisecond
@@ -298,6 +299,8 @@ func (k *link) runConnection() error {
 		conn:  conn,
 		slots: make(chan struct{}, maxOutstanding),
 		known: make(map[string]map[string]bool),
+
+		frequentPings: make(chan struct{}, 1),
 	}
 	var others sync.WaitGroup
 	others.Go(func() {
@@ -317,6 +320,8 @@ type connection struct {
 	link  *link
 	conn  net.Conn
 	slots chan struct{} // one element for each outstanding response
+
+	frequentPings chan struct{} // receives one element if the nsqlookupd accepts wire.Identity.FrequentPings
 
 	// Owned by the goroutine in write.
 	out   []byte
@@ -367,6 +372,8 @@ func (c *connection) write(ctx context.Context) error {
 			if c.link.isPending() {
 				err = c.ping(ctx)
 			}
+		case <-c.frequentPings:
+			ping.Reset(wire.FrequentPingInterval)
 		case <-ping.C:
 			c.link.log.Debug("LOOKUPD(" + c.link.addr + "): sending heartbeat")
 			err = c.ping(ctx)
@@ -595,6 +602,8 @@ func (c *connection) check(cmd command, body []byte) error {
 		peerInfo
 		Pending bool `json:"pending"`
 		Closing bool `json:"closing"` // the nsqlookupd has not registered this nsqd
+
+		FrequentPings bool `json:"frequent_pings"`
 	}
 	if err := json.Unmarshal(body, &welcome); err != nil {
 		return &stepError{"parsing response", errors.New(shortened(body))}
@@ -603,6 +612,9 @@ func (c *connection) check(cmd command, body []byte) error {
 	if welcome.Closing {
 		k.setPeer(peer, false)
 		return &stepError{cmd.line, errors.New("nsqlookupd cannot commit the registration; its cluster may have no quorum")}
+	}
+	if welcome.FrequentPings {
+		signal(c.frequentPings)
 	}
 	k.setPending(welcome.Pending)
 	k.log.Info(fmt.Sprintf("LOOKUPD(%s): peer info %+v", k.addr, peer))
