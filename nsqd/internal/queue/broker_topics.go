@@ -251,7 +251,6 @@ func (tt *topicTable) discard(t *Topic) error {
 	delete(tt.busy, t.name)
 	tt.busyChanged.Broadcast()
 	tt.mu.Unlock()
-	tt.env.metadata.changed(t.name, "", false)
 	return err
 }
 

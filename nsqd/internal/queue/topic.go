@@ -351,14 +351,24 @@ func (t *Topic) beginClose() []*Channel {
 	return channels
 }
 
-// remove deletes the topic, its channels and all their messages.
-func (t *Topic) remove() error {
-	var errs []error
-	for _, c := range t.beginClose() {
-		errs = append(errs, c.remove())
+// unregister reports the deletion of the topic and of its channels. The topic goes first, because the
+// registry would otherwise take the channels as abandoned, and other nsqds would remove their copies.
+func (t *Topic) unregister(channels []*Channel) {
+	t.env.metadata.changed(t.name, "", false)
+	for _, c := range channels {
 		if !c.copied {
 			t.env.metadata.changed(t.name, c.name, false)
 		}
+	}
+}
+
+// remove deletes the topic, its channels and all their messages.
+func (t *Topic) remove() error {
+	var errs []error
+	channels := t.beginClose()
+	defer t.unregister(channels)
+	for _, c := range channels {
+		errs = append(errs, c.remove())
 	}
 	errs = append(errs, t.backlog.empty(t.cancelLoansLocked))
 	t.mu.Lock()
