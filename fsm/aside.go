@@ -126,6 +126,7 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 		}
 		r.release(topic, name, s.producer, h)
 	}
+	r.reviewAbandonment(s.producer, queue{topic, name}, holdings)
 	return ResultOK
 }
 

@@ -23,10 +23,11 @@ import (
 //	8  UpdatePolicies
 //	9  EnableLifeCycle, KeepName, ExpireChannel
 //	10 StartIdleCheck, AnswerIdleCheck, FinishIdleCheck, and policies with max-idle or health limits
-const CommandSet = 10
+//	11 EnableAbandonment, RecordExit
+const CommandSet = 11
 
 // newestKinds holds the highest field number of each command set.
-var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28, 31, 34}
+var newestKinds = [CommandSet]protoreflect.FieldNumber{15, 19, 21, 23, 23, 24, 27, 28, 31, 34, 36}
 
 // mutationKinds are the kinds of mutations in command.proto.
 var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByName("kind")
@@ -153,6 +154,10 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	case *fsmpb.Mutation_StartIdleCheck, *fsmpb.Mutation_AnswerIdleCheck, *fsmpb.Mutation_FinishIdleCheck:
 		if err := checkIdleMutation(m); err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+	case *fsmpb.Mutation_RecordExit:
+		if !validInstance(k.RecordExit.GetInstance()) {
+			return fmt.Errorf("%w: an exit has an empty or too long instance", ErrMalformed)
 		}
 	case *fsmpb.Mutation_Acknowledge:
 		if err := checkNote(k.Acknowledge.GetProblem(), k.Acknowledge.GetNotice(), MaxNotice); err != nil {

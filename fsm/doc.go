@@ -24,7 +24,7 @@
 //	orphaned     describes an incarnation, and its sessions, whose process is believed dead or unreachable
 //	holding      the registrations of one session for one topic
 //	listing      all holdings of one producer for one topic
-//	holder       an nsqd that has a channel; it is absent while it has no session with that channel; see expiry.go
+//	abandoned    a channel that the last connected nsqd that had it has deleted; see expiry.go
 //	fence        the log index from which deletions reject a delayed command; see fences.go
 //	fact         one element of the state, as it contributes to the hash
 //	owned        describes an object that the current batch has copied and may modify; see state

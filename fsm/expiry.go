@@ -4,51 +4,32 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"nsqraft/fsm/fsmpb"
 )
 
-// A channel that only registrations created may expire once no nsqd has it. Holdings show the
-// connected nsqds that have it. An nsqd that disconnects becomes an absent holder of its channels. It
-// remains one until it unregisters the channel, or completes a replay, after which its holdings are
-// complete again. The proposer of ExpireChannel decides how long a channel must be unused.
+// A channel that only registrations created is abandoned when the last connected nsqd that has it deletes
+// it. Nothing else abandons a channel, and any registration ends that state. Only an abandoned channel
+// expires, and time counts against it only while an nsqd has the topic, because its consumers cannot
+// subscribe otherwise. The proposer of ExpireChannel decides how long that time must be.
+//
+// expiry_legacy.go has the rule that applies before EnableAbandonment.
 
-// maxAbsentHolders bounds the absent holders of one channel. Beyond it, the channel never expires.
-const maxAbsentHolders = 256
+// topicDeletionTime is how long after the UNREGISTER of a channel the UNREGISTER of its topic counts as part
+// of the same deletion. When a topic is deleted, upstream nsqd sends these commands in any order, and nsqd
+// 0.6.0 and earlier sends that of the topic last.
+const topicDeletionTime = 10 * time.Second
 
 // A usage is the state of a channel that can expire. It is immutable.
 type usage struct {
-	released int64          // time of the batch that created the channel or last released it, in Unix nanoseconds
-	absent   []absentHolder // sorted by nsqd
+	released    int64          // start of the time until the channel expires: a batch's time, in Unix nanoseconds
+	abandonedBy string         // ProducerID of the nsqd that deleted the channel last; empty unless it is abandoned
+	absent      []absentHolder // sorted by nsqd; empty after EnableAbandonment
 }
 
-// An absentHolder is an nsqd that had a channel when it disconnected.
-type absentHolder struct {
-	nsqd  string // see HolderID
-	since uint64 // index of the entry that recorded it
-}
-
-func (u *usage) find(nsqd string) (i int, found bool) {
-	return slices.BinarySearchFunc(u.absent, nsqd, func(h absentHolder, nsqd string) int { return strings.Compare(h.nsqd, nsqd) })
-}
-
-// HolderID identifies an nsqd across restarts: by the ID of its data directory, or by its ProducerID
-// if it sends none.
-func HolderID(p *fsmpb.Producer) string {
-	if id := p.GetDataId(); id != "" {
-		return id
-	}
-	return ProducerID(p)
-}
-
-// holderIDs returns the IDs under which the session's nsqd may be an absent holder. It had no data
-// ID before an upgrade from upstream NSQ.
-func (s *session) holderIDs() []string { return []string{HolderID(s.info), s.producer} }
-
-// absentKey returns the key of state.absent. The keys of one nsqd have the prefix pairKey(nsqd, "").
-func absentKey(nsqd string, n queue) string { return pairKey(nsqd, pairKey(n.topic, n.channel)) }
+// abandoned is false for a nil usage.
+func (u *usage) abandoned() bool { return u != nil && u.abandonedBy != "" }
 
 // usageOf returns the usage of a channel, or nil if the channel does not exist or never expires.
 func (s *state) usageOf(topic, channel string) *usage {
@@ -90,133 +71,76 @@ func (r *Registry) pinChannel(n queue) {
 	t.channels.Set(r.index, c.name, c)
 }
 
-// addAbsentHolder records that a disconnected nsqd has the channel, if that can expire.
-func (r *Registry) addAbsentHolder(topic, channel, nsqd string) {
-	u := r.usageOf(topic, channel)
-	if u == nil {
-		return
+// AbandonmentEnabled reports whether EnableAbandonment has been applied.
+func (v *View) AbandonmentEnabled() bool { return v.abandonment }
+
+// enableAbandonment abandons no existing channel, because the earlier rule did not record why a channel
+// lost its registrations.
+func (r *Registry) enableAbandonment() Result {
+	if r.abandonment {
+		return ResultOK
 	}
-	n, h := queue{topic, channel}, absentHolder{nsqd, r.index}
-	next := &usage{released: u.released}
-	switch i, found := u.find(nsqd); {
-	case found:
-		r.facts -= u.absent[i].fact(n)
-		next.absent = slices.Clone(u.absent)
-		next.absent[i] = h
-	case len(u.absent) == maxAbsentHolders:
-		r.pinChannel(n)
-		return
-	default:
-		next.absent = inserted(u.absent, i, h)
-		r.absent.Set(absentKey(nsqd, n), n)
-	}
-	r.facts += h.fact(n)
-	r.setUsage(n, next)
+	r.enableLifeCycle()
+	r.dropAbsentHolders()
+	r.abandonment = true
+	r.facts += abandonmentFact()
+	return ResultOK
 }
 
-// markReleased restarts the time until the channel expires, and removes the given absent holders.
-func (r *Registry) markReleased(n queue, nsqds ...string) {
-	u := r.usageOf(n.topic, n.channel)
-	if u == nil {
+// reviewAbandonment updates the expiry after the producer has unregistered n. before has the producer's
+// holdings of the topic before that command.
+func (r *Registry) reviewAbandonment(producer string, n queue, before []holding) {
+	held := slices.ContainsFunc(before, func(h holding) bool { return h.has(n.channel) })
+	t, known := r.topics.Get(n.topic)
+	if !r.abandonment || !held || !known {
 		return
 	}
-	next := &usage{released: r.now, absent: u.absent}
-	for _, nsqd := range nsqds {
-		if i, found := next.find(nsqd); found {
-			r.facts -= next.absent[i].fact(n)
-			r.absent.Delete(absentKey(nsqd, n))
-			next.absent = removed(next.absent, i)
+	if n.channel != "" {
+		if r.usageOf(n.topic, n.channel) != nil && !t.registers(n.channel) {
+			r.setUsage(n, &usage{released: r.now, abandonedBy: producer})
+			r.settingsChanged(n.topic, n.channel)
 		}
-	}
-	r.setUsage(n, next)
-}
-
-// recordUnregister records that the nsqd of s has deleted a channel, or all channels of the topic if
-// channel is empty. It must be called before the holdings change.
-func (r *Registry) recordUnregister(s *session, topic, channel string) {
-	t, known := r.topics.Get(topic)
-	if !known || r.lifeCycleSince == 0 || ephemeral(channel) {
 		return
 	}
-	channels := []string{channel}
-	if channel == "" {
-		channels = t.channels.Keys()
+	if ephemeral(n.topic) { // its deletion is the result of the deletion of its last channel
+		return
 	}
-	holdings, ids := r.holdingsOf(s.producer, topic), s.holderIDs()
-	for _, c := range channels {
-		n := queue{topic, c}
-		held := slices.ContainsFunc(holdings, func(h holding) bool { return h.has(c) })
-		if held || slices.ContainsFunc(ids, func(id string) bool { return r.isAbsentHolder(id, n) }) {
-			r.markReleased(n, ids...)
+	for _, c := range t.abandonedChannels() {
+		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(topicDeletionTime) {
+			r.cancelExpiry(queue{n.topic, c.name})
 		}
 	}
 }
 
-func (s *state) isAbsentHolder(nsqd string, n queue) bool {
-	_, found := s.absent.Get(absentKey(nsqd, n))
-	return found
+// cancelExpiry ends the abandonment of a channel, if it is abandoned.
+func (r *Registry) cancelExpiry(n queue) {
+	if r.usageOf(n.topic, n.channel).abandoned() {
+		r.setUsage(n, &usage{released: r.now})
+		r.settingsChanged(n.topic, n.channel)
+	}
 }
 
-// recordDisconnect makes the nsqd of s an absent holder of the channels that none of its other
-// sessions has. It must be called before s loses its holdings.
-func (r *Registry) recordDisconnect(s *session) {
-	if r.lifeCycleSince == 0 {
-		return
+// restartExpiry restarts the time of the abandoned channels of t, which no nsqd had until now.
+func (r *Registry) restartExpiry(t *Topic) {
+	for _, c := range t.abandonedChannels() {
+		r.setUsage(queue{t.name, c.name}, &usage{released: r.now, abandonedBy: c.usage.abandonedBy})
 	}
-	nsqd, superseded := HolderID(s.info), r.superseded(s)
-	s.topics.Scan(func(topic string, _ struct{}) bool {
-		var own, others []string
-		for _, h := range r.holdingsOf(s.producer, topic) {
-			if h.session == s.id {
-				own = h.channels
-			} else if HolderID(r.session(*h.session).info) == nsqd {
-				others = mergeSorted(others, h.channels)
-			}
-		}
-		for _, channel := range own {
-			switch {
-			case containsSorted(others, channel):
-			case superseded:
-				r.markReleased(queue{topic, channel})
-			default:
-				r.addAbsentHolder(topic, channel, nsqd)
-			}
+}
+
+func (t *Topic) abandonedChannels() (all []channel) {
+	t.channels.Scan(func(_ string, c channel) bool {
+		if c.usage.abandoned() {
+			all = append(all, c)
 		}
 		return true
 	})
+	return all
 }
 
-// superseded reports whether a later session of the same nsqd has replayed all its registrations, and
-// is at least as current as s. A session on another live member may lag behind s.
-func (r *Registry) superseded(s *session) bool {
-	p, _ := r.producers.Get(s.producer)
-	return slices.ContainsFunc(p.sessions[slices.Index(p.sessions, s.id)+1:], func(id *SessionID) bool {
-		later := r.session(*id)
-		return later.replayed && slices.Contains(later.holderIDs(), HolderID(s.info)) &&
-			!r.orphaned(id) && (sameIncarnation(id, s.id) || r.orphaned(s.id))
-	})
-}
-
-// recordReplay removes the nsqd of s from the absent holders, except where it was recorded at or
-// after the fence: the replay may be older than that disconnect.
-func (r *Registry) recordReplay(s *session, fence uint64) {
-	for _, nsqd := range s.holderIDs() {
-		var names []queue
-		prefix := pairKey(nsqd, "")
-		r.absent.Ascend(prefix, func(key string, n queue) bool {
-			own := strings.HasPrefix(key, prefix)
-			if own {
-				names = append(names, n)
-			}
-			return own
-		})
-		for _, n := range names {
-			u := r.usageOf(n.topic, n.channel)
-			if i, _ := u.find(nsqd); u.absent[i].since < fence {
-				r.markReleased(n, nsqd)
-			}
-		}
-	}
+// Abandoned reports whether the last connected nsqd that had the channel has deleted it, and neither a
+// registration, a declaration nor a pause keeps it.
+func (v *View) Abandoned(topic, channel string) bool {
+	return v.usageOf(topic, channel).abandoned() && !v.paused.Contains(pairKey(topic, channel))
 }
 
 // expireChannel removes a channel that has been unused since m.Released. It records no deletion,
@@ -236,6 +160,10 @@ func (r *Registry) expireChannel(m *fsmpb.ExpireChannel) Result {
 
 // expires reports whether a channel with the usage u expires unless a session holds it.
 func (s *state) expires(n queue, u *usage) bool {
+	t, _ := s.topics.Get(n.topic)
+	if s.abandonment && (!u.abandoned() || !t.Registered()) {
+		return false
+	}
 	return u != nil && len(u.absent) == 0 && !s.paused.Contains(pairKey(n.topic, n.channel))
 }
 
@@ -255,9 +183,9 @@ type UnregisteredChannel struct {
 	Topic, Channel string
 	Declared       bool // see Topic.Declared
 	Paused         bool
-	Absent         int // number of recorded nsqds that had it when they disconnected
-	// Unused is the time at which the last nsqd released the channel, by the clock of that nsqd's
-	// member. It is zero if the channel cannot expire in its current state.
+	Absent         int // number of recorded nsqds that had it when they disconnected; 0 after EnableAbandonment
+	// Unused is the start of the time that counts against the channel, by the clock of a member.
+	// It is zero if the channel cannot expire in its current state.
 	Unused time.Time
 }
 
@@ -291,7 +219,7 @@ func usageRecords(t *Topic) (records []*fsmpb.SnapshotUsage) {
 	position := uint32(0)
 	t.channels.Scan(func(_ string, c channel) bool {
 		if c.usage != nil {
-			rec := &fsmpb.SnapshotUsage{Channel: position, Released: c.usage.released}
+			rec := &fsmpb.SnapshotUsage{Channel: position, Released: c.usage.released, AbandonedBy: c.usage.abandonedBy}
 			for _, h := range c.usage.absent {
 				rec.Absent, rec.AbsentSince = append(rec.Absent, h.nsqd), append(rec.AbsentSince, h.since)
 			}
@@ -314,7 +242,8 @@ func (b *restorer) addUsages(t *Topic, topic *fsmpb.SnapshotTopic) error {
 		}
 		c, _ := t.channels.Get(topic.Channels[rec.GetChannel()])
 		n := queue{t.name, c.name}
-		c.usage = &usage{released: rec.GetReleased()}
+		c.usage = &usage{released: rec.GetReleased(), abandonedBy: rec.GetAbandonedBy()}
+		b.needsAbandonment = b.needsAbandonment || c.usage.abandoned()
 		for j, nsqd := range rec.GetAbsent() {
 			h := absentHolder{nsqd, rec.AbsentSince[j]}
 			c.usage.absent = append(c.usage.absent, h)

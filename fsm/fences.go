@@ -124,6 +124,7 @@ func (r *Registry) keepName(m *fsmpb.KeepName) Result {
 		return ResultStale
 	}
 	r.createChannel(r.createTopic(topic), channel)
+	r.cancelExpiry(queue{topic, channel})
 	r.addAbsentHolder(topic, channel, m.GetNsqd())
 	return ResultOK
 }

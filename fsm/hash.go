@@ -106,8 +106,13 @@ func (u *usage) fact(n queue) uint64 {
 	if u == nil {
 		return 0
 	}
-	return xxhash.Sum64(appendUint(appendQueue(append(make([]byte, 0, factSize), 'U'), n), uint64(u.released)))
+	b := appendUint(appendQueue(append(make([]byte, 0, factSize), 'U'), n), uint64(u.released))
+	return xxhash.Sum64(append(b, u.abandonedBy...))
 }
+
+func abandonmentFact() uint64 { return xxhash.Sum64String("B") }
+
+func exitFact(instance string) uint64 { return xxhash.Sum64String("E" + instance) }
 
 func (h absentHolder) fact(n queue) uint64 {
 	b := appendQueue(append(make([]byte, 0, factSize), 'A'), n)

@@ -20,7 +20,7 @@ const (
 	MaxIdleChannels = 256
 	// maxIdleAnswers bounds the nsqd processes that can answer one check.
 	maxIdleAnswers = 1 << 14
-	// maxInstance is the maximum length of the instance in an answer, in bytes.
+	// maxInstance is the maximum length of the ID of an nsqd process, in bytes.
 	maxInstance = 255
 )
 
@@ -34,11 +34,15 @@ func (v *View) IdleCheckAnswered(topic string) bool {
 	return v.replayingAnswered() && v.holdersAnswered(topic)
 }
 
-// KeepsIdleChannel reports whether the channel must not expire now: it or its topic is paused, or a
-// disconnected nsqd is recorded to have it.
+// KeepsIdleChannel reports whether the channel must not expire now: it or its topic is paused, or no nsqd
+// has the topic. Before EnableAbandonment, an absent holder replaces the last condition.
 func (v *View) KeepsIdleChannel(topic, channel string) bool { return v.keepsIdle(topic, channel) }
 
 func (s *state) keepsIdle(topic, channel string) bool {
+	t, known := s.topics.Get(topic)
+	if s.abandonment && known && !t.Registered() {
+		return true
+	}
 	u := s.usageOf(topic, channel)
 	return u != nil && len(u.absent) > 0 || s.paused.Contains(pairKey(topic, "")) || s.paused.Contains(pairKey(topic, channel))
 }
@@ -141,7 +145,7 @@ func checkIdleMutation(m *fsmpb.Mutation) error {
 	if n := len(m.GetStartIdleCheck().GetChannels()); n > MaxIdleChannels {
 		return fmt.Errorf("a check has %d channels, more than %d", n, MaxIdleChannels)
 	}
-	if a := m.GetAnswerIdleCheck(); a != nil && (a.Instance == "" || len(a.Instance) > maxInstance || len(a.Waits) != len(a.Messages)) {
+	if a := m.GetAnswerIdleCheck(); a != nil && (!validInstance(a.Instance) || len(a.Waits) != len(a.Messages)) {
 		return errors.New("an answer has an invalid instance, or lists of different lengths")
 	}
 	for _, e := range m.GetFinishIdleCheck().GetExpiries() {

@@ -71,7 +71,7 @@ func (s *state) incidentsAfter(m *fsmpb.UpdateIncidents) []*fsmpb.Incident {
 		// Every member that was connected to the process reports its absence. The first one counts.
 		repeated := next.GetInstance() != "" && next.GetMessages() == 0 &&
 			slices.ContainsFunc(all, func(i *fsmpb.Incident) bool { return sameKey(i, next) && i.GetInstance() == next.Instance })
-		if repeated || next.GetKind() == fsmpb.Incident_ABSENCE && s.hasDataID(next.GetDataId()) {
+		if repeated || next.GetKind() == fsmpb.Incident_ABSENCE && (s.hasDataID(next.GetDataId()) || s.exited(next.GetInstance())) {
 			continue
 		}
 		all = slices.DeleteFunc(all, func(i *fsmpb.Incident) bool {
@@ -94,9 +94,9 @@ func (s *state) hasDataID(id string) (found bool) {
 	return found
 }
 
-// endAbsences removes the absences of an nsqd that has opened a session.
-func (r *Registry) endAbsences(p *fsmpb.Producer) {
-	ended := func(i *fsmpb.Incident) bool { return i.GetKind() == fsmpb.Incident_ABSENCE && Concerns(i, p) }
+// endAbsences removes the selected absences.
+func (r *Registry) endAbsences(selected func(*fsmpb.Incident) bool) {
+	ended := func(i *fsmpb.Incident) bool { return i.GetKind() == fsmpb.Incident_ABSENCE && selected(i) }
 	if slices.ContainsFunc(r.incidents, ended) {
 		r.replaceIncidents(slices.DeleteFunc(slices.Clone(r.incidents), ended))
 	}

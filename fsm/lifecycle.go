@@ -94,7 +94,7 @@ func lifeCycleRecord(v *View) *fsmpb.SnapshotLifeCycle {
 	if v.lifeCycleSince == 0 {
 		return nil
 	}
-	return &fsmpb.SnapshotLifeCycle{Since: v.lifeCycleSince, Evicted: v.deleted.evicted, Deleted: deletedRecords(v)}
+	return &fsmpb.SnapshotLifeCycle{Since: v.lifeCycleSince, Evicted: v.deleted.evicted, Deleted: deletedRecords(v), Abandonment: v.abandonment}
 }
 
 func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
@@ -110,6 +110,13 @@ func (b *restorer) addLifeCycle(rec *fsmpb.SnapshotLifeCycle) error {
 	}
 	b.lifeCycleSince, b.deleted.unrecorded, b.deleted.evicted = rec.Since, rec.Since, rec.Evicted
 	b.facts += b.lifeCycleFact()
+	b.abandonment = rec.Abandonment
+	switch {
+	case b.abandonment && (b.version < 10 || b.absent.Len() > 0), !b.abandonment && b.needsAbandonment:
+		return errors.New("the expiry rule does not match the channels or the snapshot's version")
+	case b.abandonment:
+		b.facts += abandonmentFact()
+	}
 	return b.addDeletedNames(rec.GetDeleted())
 }
 

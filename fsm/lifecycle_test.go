@@ -127,3 +127,14 @@ func TestNameFromBeforeAnUnrecordedDeletionIsNotKept(t *testing.T) {
 		t.Error("after a restore, want t to be kept only after EnableLifeCycle at index 4")
 	}
 }
+
+func TestOldestExitIsEvicted(t *testing.T) {
+	r, apply := lifeCycleRegistry()
+	for i := range maxExits + 1 {
+		apply(RecordExit(strconv.Itoa(i)))
+	}
+	restart(t, r)
+	if v := r.View(); v.Exited("0") || !v.Exited("1") || !v.Exited(strconv.Itoa(maxExits)) {
+		t.Errorf("the registry has %d exits from %s on, want %d from 1 on", len(v.exits), v.exits[0], maxExits)
+	}
+}

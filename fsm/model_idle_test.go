@@ -65,6 +65,9 @@ func (w *model) mayExpire(ch *fsmpb.IdleCheck_Channel) bool {
 			return false
 		}
 	}
+	if w.cycle.abandonment && !w.served(ch.Topic) {
+		return false
+	}
 	for a := range w.cycle.absent {
 		if a.queue == (queue{ch.Topic, ch.Channel}) {
 			return false

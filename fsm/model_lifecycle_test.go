@@ -19,6 +19,10 @@ type modelLifeCycle struct {
 	dormant  []string
 	released map[queue]int64 // of the channels that can expire
 	absent   map[modelAbsence]uint64
+
+	abandonment bool
+	abandoned   map[queue]string // the ProducerID that deleted the channel
+	exits       []string
 }
 
 type modelAbsence struct {
@@ -27,7 +31,7 @@ type modelAbsence struct {
 }
 
 func newModelLifeCycle() modelLifeCycle {
-	return modelLifeCycle{deleted: make(map[queue]uint64), released: make(map[queue]int64), absent: make(map[modelAbsence]uint64)}
+	return modelLifeCycle{deleted: make(map[queue]uint64), released: make(map[queue]int64), absent: make(map[modelAbsence]uint64), abandoned: make(map[queue]string)}
 }
 
 func (w *model) fencedOut(n queue, fence uint64) bool {
@@ -43,17 +47,18 @@ func (w *model) recordDeleted(n queue) {
 // pin prevents a channel from expiring.
 func (w *model) pin(n queue) {
 	delete(w.cycle.released, n)
+	delete(w.cycle.abandoned, n)
 	maps.DeleteFunc(w.cycle.absent, func(a modelAbsence, _ uint64) bool { return a.queue == n })
 }
 
 func (w *model) markAbsent(n queue, nsqd string) {
-	if _, expires := w.cycle.released[n]; expires {
+	if _, expires := w.cycle.released[n]; expires && !w.cycle.abandonment {
 		w.cycle.absent[modelAbsence{n, nsqd}] = w.index
 	}
 }
 
 func (w *model) markReleased(n queue) {
-	if _, expires := w.cycle.released[n]; expires {
+	if _, expires := w.cycle.released[n]; expires && !w.cycle.abandonment {
 		w.cycle.released[n] = w.cycle.now
 	}
 }
@@ -105,6 +110,38 @@ func (w *model) recordDisconnect(id SessionID) {
 	}
 }
 
+// served reports whether an nsqd has the topic.
+func (w *model) served(topic string) bool {
+	return slices.ContainsFunc(w.regs, func(r modelReg) bool { return r.topic == topic })
+}
+
+func (w *model) cancelExpiry(n queue) {
+	if w.cycle.abandoned[n] != "" {
+		delete(w.cycle.abandoned, n)
+		w.cycle.released[n] = w.cycle.now
+	}
+}
+
+// unregister removes the selected registrations for the session's UNREGISTER of n.
+func (w *model) unregister(id SessionID, n queue, gone func(modelReg) bool) {
+	producer := w.producer(id)
+	held := slices.ContainsFunc(w.producersOf(n.topic, n.channel), func(p TopicProducer) bool { return p.ID == producer })
+	w.removeRegs(gone)
+	if !held || !w.cycle.abandonment {
+		return
+	}
+	_, expires := w.cycle.released[n]
+	if expires && len(w.producersOf(n.topic, n.channel)) == 0 {
+		w.cycle.abandoned[n], w.cycle.released[n] = producer, w.cycle.now
+	}
+	for c, by := range w.cycle.abandoned {
+		recent := time.Duration(w.cycle.now-w.cycle.released[c]).Abs() <= 10*time.Second
+		if n == (queue{c.topic, ""}) && by == producer && recent && !ephemeral(c.topic) {
+			w.cancelExpiry(c)
+		}
+	}
+}
+
 // retire handles an ephemeral topic without registrations.
 func (w *model) retire(topic string) {
 	w.forgetPaused([2]string{topic, ""})
@@ -129,6 +166,7 @@ func (w *model) keepName(m *fsmpb.KeepName) Result {
 		return ResultStale
 	}
 	w.know(n.topic, n.channel)
+	w.cancelExpiry(n)
 	w.markAbsent(n, m.Nsqd)
 	return ResultOK
 }
@@ -156,7 +194,8 @@ func (w *model) unregisteredChannels() (all []UnregisteredChannel) {
 				c.Absent++
 			}
 		}
-		if released, expires := w.cycle.released[n]; expires && c.Absent == 0 && !c.Paused {
+		counts := !w.cycle.abandonment || w.cycle.abandoned[n] != "" && w.served(n.topic)
+		if released, expires := w.cycle.released[n]; expires && counts && c.Absent == 0 && !c.Paused {
 			c.Unused = time.Unix(0, released)
 		}
 		all = append(all, c)
@@ -167,7 +206,7 @@ func (w *model) unregisteredChannels() (all []UnregisteredChannel) {
 // lifeCycleOf returns the state of v in the form of the model.
 func lifeCycleOf(v *View) modelLifeCycle {
 	c := newModelLifeCycle()
-	c.since = v.lifeCycleSince
+	c.since, c.abandonment, c.exits = v.lifeCycleSince, v.AbandonmentEnabled(), v.exits
 	for _, rec := range deletedRecords(v) {
 		c.deleted[queue{rec.Topic, rec.Channel}] = rec.Index
 	}
@@ -178,6 +217,9 @@ func lifeCycleOf(v *View) modelLifeCycle {
 		for _, channel := range t.Channels() {
 			if u := v.usageOf(t.name, channel); u != nil {
 				c.released[queue{t.name, channel}] = u.released
+				if u.abandoned() {
+					c.abandoned[queue{t.name, channel}] = u.abandonedBy
+				}
 			}
 		}
 	}
@@ -194,7 +236,7 @@ func lifeCycleOf(v *View) modelLifeCycle {
 	return c
 }
 
-// lines describes the state in sorted lines. There are none before EnableLifeCycle.
+// lines describes the state in sorted lines.
 func (c modelLifeCycle) lines(unregistered []UnregisteredChannel) (lines []string) {
 	if c.since > 0 {
 		lines = append(lines, fmt.Sprintf("names enabled at %d", c.since))
@@ -205,6 +247,15 @@ func (c modelLifeCycle) lines(unregistered []UnregisteredChannel) (lines []strin
 			}
 			lines = append(lines, line)
 		}
+	}
+	if c.abandonment {
+		lines = append(lines, "names expire only if abandoned")
+	}
+	for n, producer := range c.abandoned {
+		lines = append(lines, fmt.Sprintf("abandoned %s/%s by %s", n.topic, n.channel, producer))
+	}
+	if len(c.exits) > 0 {
+		lines = append(lines, fmt.Sprint("exits ", c.exits))
 	}
 	for n, index := range c.deleted {
 		lines = append(lines, fmt.Sprintf("names deleted %s/%s at %d", n.topic, n.channel, index))

@@ -189,7 +189,7 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		}
 		producer := w.producer(id)
 		w.recordUnregister(id, k.Unregister.Topic, k.Unregister.Channel)
-		w.removeRegs(func(r modelReg) bool {
+		w.unregister(id, queue{k.Unregister.Topic, k.Unregister.Channel}, func(r modelReg) bool {
 			return r.topic == k.Unregister.Topic &&
 				(k.Unregister.Channel == "" || r.channel == k.Unregister.Channel) &&
 				(r.id == id || w.producer(r.id) == producer && w.orphaned(r.id))
@@ -340,6 +340,16 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		w.pin(n)
 	case *fsmpb.Mutation_EnableLifeCycle:
 		w.cycle.since = cmp.Or(w.cycle.since, w.index)
+	case *fsmpb.Mutation_EnableAbandonment:
+		w.cycle.since, w.cycle.abandonment = cmp.Or(w.cycle.since, w.index), true
+		clear(w.cycle.absent)
+	case *fsmpb.Mutation_RecordExit:
+		instance := k.RecordExit.Instance
+		if !slices.Contains(w.cycle.exits, instance) {
+			w.cycle.exits = append(w.cycle.exits, instance)
+		}
+		w.strays = slices.DeleteFunc(w.strays, func(s Stray) bool { return s.Producer.Instance == instance })
+		w.incidents = slices.DeleteFunc(w.incidents, func(i *fsmpb.Incident) bool { return i.Kind == fsmpb.Incident_ABSENCE && i.Instance == instance })
 	case *fsmpb.Mutation_StartIdleCheck:
 		return w.startIdleCheck(k.StartIdleCheck)
 	case *fsmpb.Mutation_AnswerIdleCheck:
@@ -401,7 +411,7 @@ func (w *model) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 				id := SessionID{e.Node, e.Epoch, serial}
 				info := w.session(id).info
 				w.end(id)
-				if !slices.ContainsFunc(w.sessions, func(s modelSession) bool { return ProducerID(s.info) == ProducerID(info) }) {
+				if !slices.Contains(w.cycle.exits, info.Instance) && !slices.ContainsFunc(w.sessions, func(s modelSession) bool { return ProducerID(s.info) == ProducerID(info) }) {
 					w.strays = append(w.strays, Stray{info, time.Unix(0, b.Time)})
 				}
 			}
@@ -472,7 +482,7 @@ func (w *model) updateIncidents(u *fsmpb.UpdateIncidents) Result {
 	for _, i := range u.Set {
 		at := find(i.Kind, i.DataId, i.Address)
 		registered := slices.ContainsFunc(w.sessions, func(s modelSession) bool { return i.DataId != "" && s.info.DataId == i.DataId })
-		if i.Kind == fsmpb.Incident_ABSENCE && registered || at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance {
+		if i.Kind == fsmpb.Incident_ABSENCE && (registered || slices.Contains(w.cycle.exits, i.Instance)) || at >= 0 && i.Messages == 0 && i.Instance != "" && w.incidents[at].Instance == i.Instance {
 			continue
 		}
 		for _, id := range []string{i.DataId, ""} {
@@ -510,7 +520,7 @@ func (w *model) withdraw(id SessionID, topic, channel string) {
 			s.aside = append(s.aside, [2]string{r.topic, r.channel})
 		}
 	}
-	w.removeRegs(gone)
+	w.unregister(id, queue{topic, channel}, gone)
 }
 
 // dropAside removes the selected set-aside registrations of a session, and returns them.
@@ -600,6 +610,12 @@ func (w *model) know(topic, channel string) {
 }
 
 func (w *model) hold(r modelReg) {
+	for n := range w.cycle.abandoned {
+		if n.topic == r.topic && !w.served(r.topic) {
+			w.cycle.released[n] = w.cycle.now
+		}
+	}
+	w.cancelExpiry(queue{r.topic, r.channel})
 	if !slices.Contains(w.regs, r) {
 		w.regs = append(w.regs, r)
 	}

@@ -205,3 +205,15 @@ func AnswerIdleCheck(check uint64, instance string, waits, messages []int64) *fs
 func FinishIdleCheck(check uint64, expiries []*fsmpb.FinishIdleCheck_Expiry) *fsmpb.Mutation {
 	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_FinishIdleCheck{FinishIdleCheck: &fsmpb.FinishIdleCheck{Check: check, Expiries: expiries}}}
 }
+
+// EnableAbandonment returns a mutation that includes EnableLifeCycle, and lets only abandoned channels
+// expire; see View.Abandoned.
+func EnableAbandonment() *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_EnableAbandonment{EnableAbandonment: new(fsmpb.EnableAbandonment)}}
+}
+
+// RecordExit returns a mutation that records that an nsqd process has exited without messages. instance
+// must have 1 to 255 bytes of valid UTF-8.
+func RecordExit(instance string) *fsmpb.Mutation {
+	return &fsmpb.Mutation{Kind: &fsmpb.Mutation_RecordExit{RecordExit: &fsmpb.RecordExit{Instance: instance}}}
+}

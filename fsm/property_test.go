@@ -20,13 +20,15 @@ import (
 // snapshots at random must also agree, and no View may change after it was taken.
 func TestRegistryMatchesTheReferenceModel(t *testing.T) {
 	// Rare interactions need more than the hundred logs of one check.
-	for range 5 {
+	for range 7 {
 		rapid.Check(t, compareWithModel)
 	}
 }
 
 func compareWithModel(t *rapid.T) {
 	g := &logGenerator{t: t, epochs: make(map[string]uint64), sequences: make(map[string]uint64)}
+	g.legacyUntil = rapid.SampledFrom([]uint64{0, 20, 100}).Draw(t, "entries without EnableAbandonment")
+	g.expiryOnly = rapid.IntRange(0, 2).Draw(t, "focus") == 2
 	r, restored := New(), New()
 	w := newModel()
 	var views []*View
@@ -157,6 +159,9 @@ type logGenerator struct {
 	index     uint64 // of the last entry
 	released  map[queue]int64
 	idleCheck uint64 // its index
+
+	legacyUntil uint64 // index before which there is no EnableAbandonment
+	expiryOnly  bool   // draw only what affects expiry, because other logs rarely abandon a channel
 }
 
 // note records the writer's epoch and sequence from an outcome.
@@ -199,7 +204,7 @@ func (g *logGenerator) batch() *fsmpb.Batch {
 }
 
 func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
-	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31, 32, 33, 33, 34}
+	kinds := []int{7, 8, 9, 11, 12, 12, 13, 14, 15, 18, 20, 21, 21, 23, 23, 24, 24, 25, 25, 26, 26, 26, 27, 28, 28, 29, 30, 31, 31, 32, 33, 33, 34, 35, 36}
 	if b.Writer != "" {
 		// Mutations that add state are more frequent than those that remove it.
 		kinds = append(kinds, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 4, 5, 6, 6, 10, 10, 16, 17, 17, 17, 19, 22)
@@ -207,6 +212,10 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 	session := rapid.Uint64Range(1, 3).Draw(g.t, "session")
 	topic := rapid.SampledFrom([]string{"t", "u", "e#ephemeral"}).Draw(g.t, "topic")
 	channel := rapid.SampledFrom([]string{"", "c", "d", "x#ephemeral"}).Draw(g.t, "channel")
+	if g.expiryOnly && b.Writer != "" {
+		kinds = []int{2, 17, 1, 35, 2, 17, 2, 3, 4, 6, 23, 29, 30, 31}
+		session, topic = 1, rapid.SampledFrom([]string{"t", "t", "t", "e#ephemeral"}).Draw(g.t, "topic")
+	}
 	node, epoch := g.node(), rapid.Uint64Range(1, 3).Draw(g.t, "epoch")
 	if known := g.epochs[node]; known > 0 && rapid.Bool().Draw(g.t, "newest") {
 		epoch = known
@@ -308,6 +317,13 @@ func (g *logGenerator) mutation(b *fsmpb.Batch) *fsmpb.Mutation {
 		return AnswerIdleCheck(g.idleCheck, rapid.SampledFrom([]string{"i1", "i2"}).Draw(g.t, "instance"), waits, []int64{3, 4}[:len(waits)])
 	case 34:
 		return finishAll(g.idleCheck, int(epoch))
+	case 35:
+		if g.index < g.legacyUntil {
+			return EnableLifeCycle()
+		}
+		return EnableAbandonment()
+	case 36:
+		return RecordExit(rapid.SampledFrom([]string{"i1", "i3"}).Draw(g.t, "instance"))
 	default:
 		return &fsmpb.Mutation{Kind: &fsmpb.Mutation_ClearTombstone{ClearTombstone: &fsmpb.ClearTombstone{
 			Topic:    topic,

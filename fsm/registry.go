@@ -49,12 +49,14 @@ type state struct {
 	history    *settingsChange          // see settings.go
 
 	lifeCycleSince uint64 // index of the first EnableLifeCycle, or 0
+	abandonment    bool   // EnableAbandonment was applied
 	deleted        deletedNames
 	absent         *btree.Map[string, queue] // the channels of absent holders, by absentKey
 
 	replicaSets     *btree.Map[string, *fsmpb.ReplicaSet] // by the primary's ID
 	incidents       []*fsmpb.Incident                     // replaced as a whole on every change
 	importedThrough uint64
+	exits           []string // oldest first; replaced as a whole on every change
 
 	policies *fsmpb.SnapshotPolicies // replaced as a whole on every change; nil before the first
 
@@ -298,6 +300,10 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.finishIdleCheck(k.FinishIdleCheck)
 	case *fsmpb.Mutation_EnableLifeCycle:
 		return r.enableLifeCycle()
+	case *fsmpb.Mutation_EnableAbandonment:
+		return r.enableAbandonment()
+	case *fsmpb.Mutation_RecordExit:
+		return r.recordExit(k.RecordExit.GetInstance())
 	case *fsmpb.Mutation_KeepName:
 		return r.keepName(k.KeepName)
 	case *fsmpb.Mutation_ExpireChannel:

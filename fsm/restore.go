@@ -33,14 +33,15 @@ func (r *Registry) restore(sr *snapshotReader, header *fsmpb.SnapshotHeader) err
 // references resolve and that every invariant of the registry holds.
 type restorer struct {
 	state
-	version         uint32            // of the snapshot
-	kind            int               // kind of the last record; see incarnationKind
-	sessions        []restoredSession // in snapshot order
-	opened          map[*producer][]restoredSession
-	lastIncarnation *incarnation
-	lastName        string // of the last topic
-	lastPair        string // pairKey of the last deletion
-	needsLifeCycle  bool   // a topic has state that requires EnableLifeCycle
+	version          uint32            // of the snapshot
+	kind             int               // kind of the last record; see incarnationKind
+	sessions         []restoredSession // in snapshot order
+	opened           map[*producer][]restoredSession
+	lastIncarnation  *incarnation
+	lastName         string // of the last topic
+	lastPair         string // pairKey of the last deletion
+	needsLifeCycle   bool   // a topic has state that requires EnableLifeCycle
+	needsAbandonment bool   // a channel is abandoned
 }
 
 type restoredSession struct {
@@ -396,6 +397,9 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 		return err
 	}
 	if err := b.addIdleCheck(rec.GetIdleCheck()); err != nil {
+		return err
+	}
+	if err := b.addExits(rec.GetExits()); err != nil {
 		return err
 	}
 	if err := b.addLifeCycle(rec.GetLifeCycle()); err != nil {

@@ -157,7 +157,7 @@ func (r *Registry) openSession(b *fsmpb.Batch, m openRequest, beside bool) Resul
 	}
 
 	r.removeStray(m.GetProducer())
-	r.endAbsences(m.GetProducer())
+	r.endAbsences(func(i *fsmpb.Incident) bool { return Concerns(i, m.GetProducer()) })
 
 	var p *producer
 	if _, known := r.producers.Get(name); known {

@@ -27,7 +27,7 @@ const (
 	snapshotMagic = "NSQRAFT1"
 	// snapshotVersion is the newest format version. Each snapshot uses the oldest version that
 	// can represent it; see View.snapshotVersion.
-	snapshotVersion = 9
+	snapshotVersion = 10
 
 	// maxRecord is the maximum size of a record in bytes. The largest record is a topic with
 	// all its registrations; 64 MiB holds about 30 million of them.
@@ -89,6 +89,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		Policies:        v.policies,
 		LifeCycle:       lifeCycleRecord(v),
 		IdleCheck:       v.idleCheck,
+		Exits:           v.exits,
 	}}})
 	return sw.flush()
 }
@@ -98,8 +99,11 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
 // assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
 // revision, which remains after the last policy is removed. Version 8 adds the life cycle of names.
-// Version 9 adds max-idle, its checks and the health limits.
+// Version 9 adds max-idle, its checks and the health limits. Version 10 adds abandoned channels and exits.
 func (v *View) snapshotVersion() uint32 {
+	if v.abandonment || len(v.exits) > 0 {
+		return 10
+	}
 	if v.idleCheck != nil || hasSettingsOfSet10(v.Policies()) {
 		return 9
 	}

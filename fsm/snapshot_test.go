@@ -148,9 +148,21 @@ func withLifeCycle(t testing.TB) *Registry {
 	return r
 }
 
+// withAbandonment continues withLifeCycle with an abandoned channel and an exit.
+func withAbandonment(t testing.TB) *Registry {
+	t.Helper()
+	r := withLifeCycle(t)
+	r.Apply(50, 3, &fsmpb.Batch{Writer: "z", Epoch: 1, Sequence: 2, Time: 8e9, Mutations: []*fsmpb.Mutation{
+		EnableAbandonment(), RecordExit("I1"),
+		OpenSession(2, &fsmpb.Producer{BroadcastAddress: "nsqd8", TcpPort: 4150, HttpPort: 4151}),
+		Register(2, "invoices", "abandoned"), Withdraw(2, "invoices", "abandoned"),
+	}})
+	return r
+}
+
 // The format must not change, so that snapshots of earlier versions stay readable.
 func TestSnapshotsMatchTheGoldenFiles(t *testing.T) {
-	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t), "testdata/snapshot-9.golden": withIdleCheck(t)} {
+	for path, r := range map[string]*Registry{"testdata/snapshot.golden": sample(t), "testdata/snapshot-3.golden": withNotes(t), "testdata/snapshot-4.golden": withPauses(t), "testdata/snapshot-5.golden": withCopies(t), "testdata/snapshot-6.golden": withReplicaSets(t), "testdata/snapshot-7.golden": withPolicies(t), "testdata/snapshot-8.golden": withLifeCycle(t), "testdata/snapshot-9.golden": withIdleCheck(t), "testdata/snapshot-10.golden": withAbandonment(t)} {
 		written := snapshotOf(t, r.View())
 		if *update {
 			if err := os.WriteFile(path, written, 0o644); err != nil {

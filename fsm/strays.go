@@ -24,9 +24,10 @@ type Stray struct {
 // Strays returns the strays, oldest first.
 func (v *View) Strays() []Stray { return v.strays }
 
-// recordStray records the producer of the ended session s as a stray, if it has no other session.
+// recordStray records the producer of the ended session s as a stray, if it has no other session and
+// has not sent BYE.
 func (r *Registry) recordStray(s *session, now int64) {
-	if _, known := r.producers.Get(s.producer); known {
+	if _, known := r.producers.Get(s.producer); known || r.exited(s.info.GetInstance()) {
 		return
 	}
 	r.strays = append(r.strays, Stray{s.info, time.Unix(0, now)}) // safe: published Views have a shorter slice

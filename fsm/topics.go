@@ -227,6 +227,9 @@ func (r *Registry) addHolding(t *Topic, s *session) *Topic {
 			r.invalidateQueries(t)
 		}
 	} else {
+		if !t.Registered() {
+			r.restartExpiry(t)
+		}
 		p, _ := r.producers.Get(s.producer)
 		t.listings.Set(r.index, p.id, &listing{owner: r.index, info: p.info, holdings: []holding{h}})
 		r.invalidateQueries(t)
@@ -251,6 +254,9 @@ func (r *Registry) addHeldChannel(t *Topic, name string, s *session) *Topic {
 		c.holders++
 		t.channels.Set(r.index, c.name, c)
 	}
+	if c.usage.abandoned() {
+		r.cancelExpiry(queue{t.name, name})
+	}
 	h.channels = insertSorted(h.channels, c.name)
 	r.facts += registrationFact(t.name, name, s.id)
 	r.counts.Registrations++
@@ -267,11 +273,13 @@ func (r *Registry) unregister(b *fsmpb.Batch, m *fsmpb.Unregister) Result {
 	}
 	r.dropAllAside(s.id, m.GetTopic(), m.GetChannel())
 	r.recordUnregister(s, m.GetTopic(), m.GetChannel())
-	for _, h := range r.holdingsOf(s.producer, m.GetTopic()) {
+	holdings := r.holdingsOf(s.producer, m.GetTopic())
+	for _, h := range holdings {
 		if h.session == s.id || r.orphaned(h.session) {
 			r.release(m.GetTopic(), m.GetChannel(), s.producer, h)
 		}
 	}
+	r.reviewAbandonment(s.producer, queue{m.GetTopic(), m.GetChannel()}, holdings)
 	return ResultOK
 }
 

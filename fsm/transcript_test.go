@@ -157,6 +157,12 @@ func (s *transcript) mutation(fields []string) *fsmpb.Mutation {
 	switch fields[0] {
 	case "enable":
 		return EnableLifeCycle()
+	case "enable-abandonment":
+		return EnableAbandonment()
+	case "exit":
+		return RecordExit(arg(1))
+	case "absent": // ADDRESS INSTANCE
+		return UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{Kind: fsmpb.Incident_ABSENCE, Address: arg(1), Instance: arg(2)}}})
 	case "keep-name": // TOPIC CHANNEL NSQD FENCE
 		return KeepName(arg(1), arg(2), HolderID(s.producer(arg(3), "")), s.number(arg(4)))
 	case "expire":

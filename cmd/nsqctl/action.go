@@ -167,8 +167,7 @@ func (s *selection) selectsTopic(t *clusterinfo.Topic) bool {
 
 // selectsChannel reports whether the flags select c, a channel of t. name is compared with --match.
 func (s *selection) selectsChannel(t *clusterinfo.Topic, c *clusterinfo.Channel, name string) bool {
-	deletedByAll := c.Unregistered != nil && !c.Unregistered.Expires.IsZero()
-	unused := c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && (s.unread == nil || deletedByAll)
+	unused := c.Inactive() && t.StaleNodes == 0 && !onAbsentNSQD(c) && s.unread == nil
 	return s.match.ok(name) && (!s.inactive || unused)
 }
 

@@ -177,8 +177,8 @@ func TestInactiveSkipsNamesOfMissingNSQDs(t *testing.T) {
 	s.unread = []string{"queue1:4151"}
 	declared := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Declared: true}}
 	expiring := &clusterinfo.Channel{Unregistered: &cluster.UnregisteredChannel{Expires: time.Now()}}
-	if topic := new(clusterinfo.Topic); s.selectsTopic(topic) || s.selectsChannel(topic, declared, "c") || !s.selectsChannel(topic, expiring, "c") {
-		t.Error("while an nsqd is missing, --inactive must select only the channels that every nsqd has deleted")
+	if topic := new(clusterinfo.Topic); s.selectsTopic(topic) || s.selectsChannel(topic, declared, "c") || s.selectsChannel(topic, expiring, "c") {
+		t.Error("while an nsqd is missing, --inactive must select nothing, because that nsqd may have even an expiring channel")
 	}
 }
 

@@ -302,6 +302,8 @@ type Mutation struct {
 	//	*Mutation_StartIdleCheck
 	//	*Mutation_AnswerIdleCheck
 	//	*Mutation_FinishIdleCheck
+	//	*Mutation_EnableAbandonment
+	//	*Mutation_RecordExit
 	Kind          isMutation_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -650,6 +652,24 @@ func (x *Mutation) GetFinishIdleCheck() *FinishIdleCheck {
 	return nil
 }
 
+func (x *Mutation) GetEnableAbandonment() *EnableAbandonment {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_EnableAbandonment); ok {
+			return x.EnableAbandonment
+		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetRecordExit() *RecordExit {
+	if x != nil {
+		if x, ok := x.Kind.(*Mutation_RecordExit); ok {
+			return x.RecordExit
+		}
+	}
+	return nil
+}
+
 type isMutation_Kind interface {
 	isMutation_Kind()
 }
@@ -798,6 +818,15 @@ type Mutation_FinishIdleCheck struct {
 	FinishIdleCheck *FinishIdleCheck `protobuf:"bytes,34,opt,name=finish_idle_check,json=finishIdleCheck,proto3,oneof"`
 }
 
+type Mutation_EnableAbandonment struct {
+	// Command set 11:
+	EnableAbandonment *EnableAbandonment `protobuf:"bytes,35,opt,name=enable_abandonment,json=enableAbandonment,proto3,oneof"`
+}
+
+type Mutation_RecordExit struct {
+	RecordExit *RecordExit `protobuf:"bytes,36,opt,name=record_exit,json=recordExit,proto3,oneof"`
+}
+
 func (*Mutation_OpenSession) isMutation_Kind() {}
 
 func (*Mutation_Register) isMutation_Kind() {}
@@ -865,6 +894,10 @@ func (*Mutation_StartIdleCheck) isMutation_Kind() {}
 func (*Mutation_AnswerIdleCheck) isMutation_Kind() {}
 
 func (*Mutation_FinishIdleCheck) isMutation_Kind() {}
+
+func (*Mutation_EnableAbandonment) isMutation_Kind() {}
+
+func (*Mutation_RecordExit) isMutation_Kind() {}
 
 // A Producer is an nsqd as it described itself in IDENTIFY. Lookups identify it by
 // (broadcast_address, tcp_port, http_port).
@@ -3083,7 +3116,7 @@ type KeepName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"` // empty: the topic alone
-	Nsqd          string                 `protobuf:"bytes,3,opt,name=nsqd,proto3" json:"nsqd,omitempty"`       // see fsm.HolderID
+	Nsqd          string                 `protobuf:"bytes,3,opt,name=nsqd,proto3" json:"nsqd,omitempty"`       // see fsm.HolderID; ignored after EnableAbandonment
 	Fence         uint64                 `protobuf:"varint,4,opt,name=fence,proto3" json:"fence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3477,6 +3510,89 @@ func (x *FinishIdleCheck) GetExpiries() []*FinishIdleCheck_Expiry {
 	return nil
 }
 
+// EnableAbandonment includes EnableLifeCycle, and replaces its rule for the expiry of channels; see
+// fsm/expiry.go. It removes all absent holders and stops every running expiry. Repeating it has no effect.
+type EnableAbandonment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnableAbandonment) Reset() {
+	*x = EnableAbandonment{}
+	mi := &file_command_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnableAbandonment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnableAbandonment) ProtoMessage() {}
+
+func (x *EnableAbandonment) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnableAbandonment.ProtoReflect.Descriptor instead.
+func (*EnableAbandonment) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{42}
+}
+
+// RecordExit records that an nsqd process has sent BYE; see fsm/exits.go.
+type RecordExit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Instance      string                 `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"` // see Producer.instance
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordExit) Reset() {
+	*x = RecordExit{}
+	mi := &file_command_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordExit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordExit) ProtoMessage() {}
+
+func (x *RecordExit) ProtoReflect() protoreflect.Message {
+	mi := &file_command_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordExit.ProtoReflect.Descriptor instead.
+func (*RecordExit) Descriptor() ([]byte, []int) {
+	return file_command_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *RecordExit) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
 type ReplicaSet_Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3487,7 +3603,7 @@ type ReplicaSet_Member struct {
 
 func (x *ReplicaSet_Member) Reset() {
 	*x = ReplicaSet_Member{}
-	mi := &file_command_proto_msgTypes[42]
+	mi := &file_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3615,7 @@ func (x *ReplicaSet_Member) String() string {
 func (*ReplicaSet_Member) ProtoMessage() {}
 
 func (x *ReplicaSet_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[42]
+	mi := &file_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3655,7 @@ type ReplicaSet_Former struct {
 
 func (x *ReplicaSet_Former) Reset() {
 	*x = ReplicaSet_Former{}
-	mi := &file_command_proto_msgTypes[43]
+	mi := &file_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3667,7 @@ func (x *ReplicaSet_Former) String() string {
 func (*ReplicaSet_Former) ProtoMessage() {}
 
 func (x *ReplicaSet_Former) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[43]
+	mi := &file_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3707,7 @@ type ReplicaSet_Obsolete struct {
 
 func (x *ReplicaSet_Obsolete) Reset() {
 	*x = ReplicaSet_Obsolete{}
-	mi := &file_command_proto_msgTypes[44]
+	mi := &file_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3719,7 @@ func (x *ReplicaSet_Obsolete) String() string {
 func (*ReplicaSet_Obsolete) ProtoMessage() {}
 
 func (x *ReplicaSet_Obsolete) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[44]
+	mi := &file_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3648,7 +3764,7 @@ type ReplicaSet_Failover struct {
 
 func (x *ReplicaSet_Failover) Reset() {
 	*x = ReplicaSet_Failover{}
-	mi := &file_command_proto_msgTypes[45]
+	mi := &file_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +3776,7 @@ func (x *ReplicaSet_Failover) String() string {
 func (*ReplicaSet_Failover) ProtoMessage() {}
 
 func (x *ReplicaSet_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[45]
+	mi := &file_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3854,7 @@ type IdleCheck_Channel struct {
 
 func (x *IdleCheck_Channel) Reset() {
 	*x = IdleCheck_Channel{}
-	mi := &file_command_proto_msgTypes[46]
+	mi := &file_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3866,7 @@ func (x *IdleCheck_Channel) String() string {
 func (*IdleCheck_Channel) ProtoMessage() {}
 
 func (x *IdleCheck_Channel) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[46]
+	mi := &file_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3927,7 @@ type FinishIdleCheck_Expiry struct {
 
 func (x *FinishIdleCheck_Expiry) Reset() {
 	*x = FinishIdleCheck_Expiry{}
-	mi := &file_command_proto_msgTypes[47]
+	mi := &file_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3939,7 @@ func (x *FinishIdleCheck_Expiry) String() string {
 func (*FinishIdleCheck_Expiry) ProtoMessage() {}
 
 func (x *FinishIdleCheck_Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_command_proto_msgTypes[47]
+	mi := &file_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3863,7 +3979,7 @@ const file_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x123\n" +
-	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xe0\x10\n" +
+	"\tmutations\x18\x05 \x03(\v2\x15.nsqraft.fsm.MutationR\tmutations\"\xed\x11\n" +
 	"\bMutation\x12=\n" +
 	"\fopen_session\x18\x01 \x01(\v2\x18.nsqraft.fsm.OpenSessionH\x00R\vopenSession\x123\n" +
 	"\bregister\x18\x02 \x01(\v2\x15.nsqraft.fsm.RegisterH\x00R\bregister\x129\n" +
@@ -3907,7 +4023,10 @@ const file_command_proto_rawDesc = "" +
 	"\x0eexpire_channel\x18\x1f \x01(\v2\x1a.nsqraft.fsm.ExpireChannelH\x00R\rexpireChannel\x12G\n" +
 	"\x10start_idle_check\x18  \x01(\v2\x1b.nsqraft.fsm.StartIdleCheckH\x00R\x0estartIdleCheck\x12J\n" +
 	"\x11answer_idle_check\x18! \x01(\v2\x1c.nsqraft.fsm.AnswerIdleCheckH\x00R\x0fanswerIdleCheck\x12J\n" +
-	"\x11finish_idle_check\x18\" \x01(\v2\x1c.nsqraft.fsm.FinishIdleCheckH\x00R\x0ffinishIdleCheckB\x06\n" +
+	"\x11finish_idle_check\x18\" \x01(\v2\x1c.nsqraft.fsm.FinishIdleCheckH\x00R\x0ffinishIdleCheck\x12O\n" +
+	"\x12enable_abandonment\x18# \x01(\v2\x1e.nsqraft.fsm.EnableAbandonmentH\x00R\x11enableAbandonment\x12:\n" +
+	"\vrecord_exit\x18$ \x01(\v2\x17.nsqraft.fsm.RecordExitH\x00R\n" +
+	"recordExitB\x06\n" +
 	"\x04kind\"\xf6\x02\n" +
 	"\bProducer\x12+\n" +
 	"\x11broadcast_address\x18\x01 \x01(\tR\x10broadcastAddress\x12\x19\n" +
@@ -4154,7 +4273,11 @@ const file_command_proto_rawDesc = "" +
 	"\bexpiries\x18\x02 \x03(\v2#.nsqraft.fsm.FinishIdleCheck.ExpiryR\bexpiries\x1aM\n" +
 	"\x06Expiry\x12\x18\n" +
 	"\achannel\x18\x01 \x01(\rR\achannel\x12)\n" +
-	"\x05audit\x18\x02 \x01(\v2\x13.nsqraft.fsm.RecordR\x05auditB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
+	"\x05audit\x18\x02 \x01(\v2\x13.nsqraft.fsm.RecordR\x05audit\"\x13\n" +
+	"\x11EnableAbandonment\"(\n" +
+	"\n" +
+	"RecordExit\x12\x1a\n" +
+	"\binstance\x18\x01 \x01(\tR\binstanceB\x13Z\x11nsqraft/fsm/fsmpbb\x06proto3"
 
 var (
 	file_command_proto_rawDescOnce sync.Once
@@ -4169,7 +4292,7 @@ func file_command_proto_rawDescGZIP() []byte {
 }
 
 var file_command_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_command_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_command_proto_goTypes = []any{
 	(ReplicaSet_State)(0),          // 0: nsqraft.fsm.ReplicaSet.State
 	(ReplicaSet_Completeness)(0),   // 1: nsqraft.fsm.ReplicaSet.Completeness
@@ -4216,12 +4339,14 @@ var file_command_proto_goTypes = []any{
 	(*StartIdleCheck)(nil),         // 42: nsqraft.fsm.StartIdleCheck
 	(*AnswerIdleCheck)(nil),        // 43: nsqraft.fsm.AnswerIdleCheck
 	(*FinishIdleCheck)(nil),        // 44: nsqraft.fsm.FinishIdleCheck
-	(*ReplicaSet_Member)(nil),      // 45: nsqraft.fsm.ReplicaSet.Member
-	(*ReplicaSet_Former)(nil),      // 46: nsqraft.fsm.ReplicaSet.Former
-	(*ReplicaSet_Obsolete)(nil),    // 47: nsqraft.fsm.ReplicaSet.Obsolete
-	(*ReplicaSet_Failover)(nil),    // 48: nsqraft.fsm.ReplicaSet.Failover
-	(*IdleCheck_Channel)(nil),      // 49: nsqraft.fsm.IdleCheck.Channel
-	(*FinishIdleCheck_Expiry)(nil), // 50: nsqraft.fsm.FinishIdleCheck.Expiry
+	(*EnableAbandonment)(nil),      // 45: nsqraft.fsm.EnableAbandonment
+	(*RecordExit)(nil),             // 46: nsqraft.fsm.RecordExit
+	(*ReplicaSet_Member)(nil),      // 47: nsqraft.fsm.ReplicaSet.Member
+	(*ReplicaSet_Former)(nil),      // 48: nsqraft.fsm.ReplicaSet.Former
+	(*ReplicaSet_Obsolete)(nil),    // 49: nsqraft.fsm.ReplicaSet.Obsolete
+	(*ReplicaSet_Failover)(nil),    // 50: nsqraft.fsm.ReplicaSet.Failover
+	(*IdleCheck_Channel)(nil),      // 51: nsqraft.fsm.IdleCheck.Channel
+	(*FinishIdleCheck_Expiry)(nil), // 52: nsqraft.fsm.FinishIdleCheck.Expiry
 }
 var file_command_proto_depIdxs = []int32{
 	4,  // 0: nsqraft.fsm.Batch.mutations:type_name -> nsqraft.fsm.Mutation
@@ -4259,35 +4384,37 @@ var file_command_proto_depIdxs = []int32{
 	42, // 32: nsqraft.fsm.Mutation.start_idle_check:type_name -> nsqraft.fsm.StartIdleCheck
 	43, // 33: nsqraft.fsm.Mutation.answer_idle_check:type_name -> nsqraft.fsm.AnswerIdleCheck
 	44, // 34: nsqraft.fsm.Mutation.finish_idle_check:type_name -> nsqraft.fsm.FinishIdleCheck
-	5,  // 35: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
-	5,  // 36: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
-	31, // 37: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
-	33, // 38: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
-	45, // 39: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
-	0,  // 40: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
-	45, // 41: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
-	45, // 42: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
-	46, // 43: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
-	47, // 44: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
-	48, // 45: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
-	2,  // 46: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
-	34, // 47: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
-	34, // 48: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
-	36, // 49: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
-	36, // 50: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
-	27, // 51: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
-	49, // 52: nsqraft.fsm.IdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
-	49, // 53: nsqraft.fsm.StartIdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
-	50, // 54: nsqraft.fsm.FinishIdleCheck.expiries:type_name -> nsqraft.fsm.FinishIdleCheck.Expiry
-	45, // 55: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
-	45, // 56: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
-	1,  // 57: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
-	27, // 58: nsqraft.fsm.FinishIdleCheck.Expiry.audit:type_name -> nsqraft.fsm.Record
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	45, // 35: nsqraft.fsm.Mutation.enable_abandonment:type_name -> nsqraft.fsm.EnableAbandonment
+	46, // 36: nsqraft.fsm.Mutation.record_exit:type_name -> nsqraft.fsm.RecordExit
+	5,  // 37: nsqraft.fsm.OpenSession.producer:type_name -> nsqraft.fsm.Producer
+	5,  // 38: nsqraft.fsm.OpenBeside.producer:type_name -> nsqraft.fsm.Producer
+	31, // 39: nsqraft.fsm.SetCopy.copy:type_name -> nsqraft.fsm.Copy
+	33, // 40: nsqraft.fsm.SetReplicaSet.next:type_name -> nsqraft.fsm.ReplicaSet
+	47, // 41: nsqraft.fsm.ReplicaSet.primary:type_name -> nsqraft.fsm.ReplicaSet.Member
+	0,  // 42: nsqraft.fsm.ReplicaSet.state:type_name -> nsqraft.fsm.ReplicaSet.State
+	47, // 43: nsqraft.fsm.ReplicaSet.replica:type_name -> nsqraft.fsm.ReplicaSet.Member
+	47, // 44: nsqraft.fsm.ReplicaSet.joining:type_name -> nsqraft.fsm.ReplicaSet.Member
+	48, // 45: nsqraft.fsm.ReplicaSet.former:type_name -> nsqraft.fsm.ReplicaSet.Former
+	49, // 46: nsqraft.fsm.ReplicaSet.obsolete:type_name -> nsqraft.fsm.ReplicaSet.Obsolete
+	50, // 47: nsqraft.fsm.ReplicaSet.failover:type_name -> nsqraft.fsm.ReplicaSet.Failover
+	2,  // 48: nsqraft.fsm.Incident.kind:type_name -> nsqraft.fsm.Incident.Kind
+	34, // 49: nsqraft.fsm.UpdateIncidents.remove:type_name -> nsqraft.fsm.Incident
+	34, // 50: nsqraft.fsm.UpdateIncidents.set:type_name -> nsqraft.fsm.Incident
+	36, // 51: nsqraft.fsm.UpdatePolicies.remove:type_name -> nsqraft.fsm.Policy
+	36, // 52: nsqraft.fsm.UpdatePolicies.set:type_name -> nsqraft.fsm.Policy
+	27, // 53: nsqraft.fsm.UpdatePolicies.audit:type_name -> nsqraft.fsm.Record
+	51, // 54: nsqraft.fsm.IdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
+	51, // 55: nsqraft.fsm.StartIdleCheck.channels:type_name -> nsqraft.fsm.IdleCheck.Channel
+	52, // 56: nsqraft.fsm.FinishIdleCheck.expiries:type_name -> nsqraft.fsm.FinishIdleCheck.Expiry
+	47, // 57: nsqraft.fsm.ReplicaSet.Former.member:type_name -> nsqraft.fsm.ReplicaSet.Member
+	47, // 58: nsqraft.fsm.ReplicaSet.Failover.by:type_name -> nsqraft.fsm.ReplicaSet.Member
+	1,  // 59: nsqraft.fsm.ReplicaSet.Failover.completeness:type_name -> nsqraft.fsm.ReplicaSet.Completeness
+	27, // 60: nsqraft.fsm.FinishIdleCheck.Expiry.audit:type_name -> nsqraft.fsm.Record
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_command_proto_init() }
@@ -4330,17 +4457,19 @@ func file_command_proto_init() {
 		(*Mutation_StartIdleCheck)(nil),
 		(*Mutation_AnswerIdleCheck)(nil),
 		(*Mutation_FinishIdleCheck)(nil),
+		(*Mutation_EnableAbandonment)(nil),
+		(*Mutation_RecordExit)(nil),
 	}
 	file_command_proto_msgTypes[30].OneofWrappers = []any{}
-	file_command_proto_msgTypes[43].OneofWrappers = []any{}
 	file_command_proto_msgTypes[45].OneofWrappers = []any{}
+	file_command_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_command_proto_rawDesc), len(file_command_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

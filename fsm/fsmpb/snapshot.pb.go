@@ -594,6 +594,7 @@ type SnapshotUsage struct {
 	Released      int64                  `protobuf:"varint,2,opt,name=released,proto3" json:"released,omitempty"`                                 // Unix nanoseconds
 	Absent        []string               `protobuf:"bytes,3,rep,name=absent,proto3" json:"absent,omitempty"`                                      // sorted
 	AbsentSince   []uint64               `protobuf:"varint,4,rep,packed,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"` // log indexes, parallel to absent
+	AbandonedBy   string                 `protobuf:"bytes,5,opt,name=abandoned_by,json=abandonedBy,proto3" json:"abandoned_by,omitempty"`         // since version 10; see fsm.ProducerID
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,6 +655,13 @@ func (x *SnapshotUsage) GetAbsentSince() []uint64 {
 		return x.AbsentSince
 	}
 	return nil
+}
+
+func (x *SnapshotUsage) GetAbandonedBy() string {
+	if x != nil {
+		return x.AbandonedBy
+	}
+	return ""
 }
 
 // SnapshotHolding lists one session's registrations of the topic.
@@ -845,6 +853,7 @@ type SnapshotTrailer struct {
 	Policies        *SnapshotPolicies      `protobuf:"bytes,11,opt,name=policies,proto3" json:"policies,omitempty"`                                       // since version 7; absent before the first UpdatePolicies
 	LifeCycle       *SnapshotLifeCycle     `protobuf:"bytes,12,opt,name=life_cycle,json=lifeCycle,proto3" json:"life_cycle,omitempty"`                    // since version 8; absent before EnableLifeCycle
 	IdleCheck       *IdleCheck             `protobuf:"bytes,13,opt,name=idle_check,json=idleCheck,proto3" json:"idle_check,omitempty"`                    // since version 9; absent before the first StartIdleCheck
+	Exits           []string               `protobuf:"bytes,14,rep,name=exits,proto3" json:"exits,omitempty"`                                             // since version 10; see RecordExit; oldest first
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -970,12 +979,20 @@ func (x *SnapshotTrailer) GetIdleCheck() *IdleCheck {
 	return nil
 }
 
+func (x *SnapshotTrailer) GetExits() []string {
+	if x != nil {
+		return x.Exits
+	}
+	return nil
+}
+
 // SnapshotLifeCycle holds the record of delete requests; see fsm/fences.go.
 type SnapshotLifeCycle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Since         uint64                 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`     // index of the first EnableLifeCycle
-	Evicted       uint64                 `protobuf:"varint,2,opt,name=evicted,proto3" json:"evicted,omitempty"` // the highest index that was evicted from deleted
-	Deleted       []*SnapshotDeletedName `protobuf:"bytes,3,rep,name=deleted,proto3" json:"deleted,omitempty"`  // sorted by index, then topic and channel
+	Since         uint64                 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`             // index of the first EnableLifeCycle
+	Evicted       uint64                 `protobuf:"varint,2,opt,name=evicted,proto3" json:"evicted,omitempty"`         // the highest index that was evicted from deleted
+	Deleted       []*SnapshotDeletedName `protobuf:"bytes,3,rep,name=deleted,proto3" json:"deleted,omitempty"`          // sorted by index, then topic and channel
+	Abandonment   bool                   `protobuf:"varint,4,opt,name=abandonment,proto3" json:"abandonment,omitempty"` // since version 10; EnableAbandonment was applied
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1046,13 @@ func (x *SnapshotLifeCycle) GetDeleted() []*SnapshotDeletedName {
 		return x.Deleted
 	}
 	return nil
+}
+
+func (x *SnapshotLifeCycle) GetAbandonment() bool {
+	if x != nil {
+		return x.Abandonment
+	}
+	return false
 }
 
 type SnapshotDeletedName struct {
@@ -1475,12 +1499,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"tombstones\x12\x1a\n" +
 	"\bdeclared\x18\x05 \x03(\x04R\bdeclared\x122\n" +
 	"\x06usages\x18\x06 \x03(\v2\x1a.nsqraft.fsm.SnapshotUsageR\x06usages\x12\x18\n" +
-	"\adormant\x18\a \x01(\bR\adormant\"\x80\x01\n" +
+	"\adormant\x18\a \x01(\bR\adormant\"\xa3\x01\n" +
 	"\rSnapshotUsage\x12\x18\n" +
 	"\achannel\x18\x01 \x01(\rR\achannel\x12\x1a\n" +
 	"\breleased\x18\x02 \x01(\x03R\breleased\x12\x16\n" +
 	"\x06absent\x18\x03 \x03(\tR\x06absent\x12!\n" +
-	"\fabsent_since\x18\x04 \x03(\x04R\vabsentSince\"G\n" +
+	"\fabsent_since\x18\x04 \x03(\x04R\vabsentSince\x12!\n" +
+	"\fabandoned_by\x18\x05 \x01(\tR\vabandonedBy\"G\n" +
 	"\x0fSnapshotHolding\x12\x18\n" +
 	"\asession\x18\x01 \x01(\rR\asession\x12\x1a\n" +
 	"\bchannels\x18\x02 \x03(\rR\bchannels\"C\n" +
@@ -1491,7 +1516,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x14\n" +
-	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\x8a\x05\n" +
+	"\x05nodes\x18\x04 \x03(\tR\x05nodes\"\xa0\x05\n" +
 	"\x0fSnapshotTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x04R\x04hash\x122\n" +
@@ -1508,11 +1533,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"life_cycle\x18\f \x01(\v2\x1e.nsqraft.fsm.SnapshotLifeCycleR\tlifeCycle\x125\n" +
 	"\n" +
-	"idle_check\x18\r \x01(\v2\x16.nsqraft.fsm.IdleCheckR\tidleCheck\"\x7f\n" +
+	"idle_check\x18\r \x01(\v2\x16.nsqraft.fsm.IdleCheckR\tidleCheck\x12\x14\n" +
+	"\x05exits\x18\x0e \x03(\tR\x05exits\"\xa1\x01\n" +
 	"\x11SnapshotLifeCycle\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x18\n" +
 	"\aevicted\x18\x02 \x01(\x04R\aevicted\x12:\n" +
-	"\adeleted\x18\x03 \x03(\v2 .nsqraft.fsm.SnapshotDeletedNameR\adeleted\"[\n" +
+	"\adeleted\x18\x03 \x03(\v2 .nsqraft.fsm.SnapshotDeletedNameR\adeleted\x12 \n" +
+	"\vabandonment\x18\x04 \x01(\bR\vabandonment\"[\n" +
 	"\x13SnapshotDeletedName\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x14\n" +

@@ -75,6 +75,10 @@ type ChannelSettings struct {
 	Paused   bool   `json:"paused,omitempty"`
 	Pending  bool   `json:"pending,omitempty"`  // registered at this member, but not committed as of the event's index
 	Declared uint64 `json:"declared,omitempty"` // index at which /channel/create added it; 0: an nsqd registered it, or unknown
+
+	// Abandoned reports that the last connected nsqd that had the channel has deleted it. A new topic still
+	// starts with the channel, as in upstream NSQ, but no nsqd keeps a copy.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // ReadJSONLines decodes each line of r, of at most max bytes, and passes it to handle. It

@@ -306,9 +306,15 @@ func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings
 	if topic := committed.TopicOrDormant(name); topic != nil {
 		settings.Exists, channels = committed.Topic(name) != nil, topic.Channels()
 		for _, c := range channels {
-			if !wire.Ephemeral(c) {
-				settings.Channels = append(settings.Channels, wire.ChannelSettings{Name: c, Paused: has(paused, c), Declared: topic.Declared(c)})
+			if wire.Ephemeral(c) {
+				continue
 			}
+			channel := wire.ChannelSettings{Name: c, Paused: has(paused, c), Declared: topic.Declared(c)}
+			if committed.Abandoned(name, c) {
+				channel.Abandoned = merged.Abandoned(name, c)
+				channel.Pending = !channel.Abandoned
+			}
+			settings.Channels = append(settings.Channels, channel)
 		}
 	}
 	if topic := merged.TopicOrDormant(name); topic != nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"nsqraft/fsm"
@@ -20,5 +21,21 @@ func TestTopicSettingsOfADormantTopicHaveOnlyItsDurableChannels(t *testing.T) {
 	view := reg.View()
 	if s := topicSettings(view, view, topic); s.Exists || len(s.Channels) != 1 {
 		t.Errorf("a subscriber receives %+v, want only the channel", s)
+	}
+}
+
+func TestPendingRegistrationOverridesAbandonment(t *testing.T) {
+	reg := testkit.NewRegistry()
+	for _, m := range []*fsmpb.Mutation{fsm.EnableAbandonment(), fsm.OpenBeside(1, testkit.Producer(0)), fsm.Register(1, "t", "c"), fsm.Withdraw(1, "t", "c")} {
+		reg.Apply(t, m)
+	}
+	view := reg.View()
+	fork := view.Fork("n1", 1, new(atomic.Uint64))
+	for _, pending := range []bool{false, true} {
+		c := topicSettings(view, fork.View(), "t").Channels[0]
+		if c.Pending != pending || c.Abandoned == pending {
+			t.Errorf("with a pending registration: %t, a subscriber receives %+v", pending, c)
+		}
+		fork.Apply(fsm.Register(1, "t", "c"))
 	}
 }

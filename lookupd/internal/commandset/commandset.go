@@ -7,6 +7,7 @@
 //	SharedAddresses, AuditLog  0.1.0
 //	Replication, Policies      0.4.0 and earlier
 //	LifeCycle, MaxIdle         0.5.0 and earlier
+//	Abandonment, Exits         0.6.0 and earlier
 package commandset
 
 import (
@@ -32,13 +33,26 @@ var (
 	LifeCycle = fsm.CommandSetOf(fsm.EnableLifeCycle())
 	// MaxIdle introduced the expiry of idle channels, and the health limits of policies.
 	MaxIdle = fsm.CommandSetOf(fsm.StartIdleCheck(0, 0, nil))
+	// Abandonment restricted the expiry of channels to those that an nsqd has deleted.
+	Abandonment = fsm.CommandSetOf(fsm.EnableAbandonment())
+	// Exits introduced the record of the nsqds that have sent BYE.
+	Exits = fsm.CommandSetOf(fsm.RecordExit(""))
 )
+
+// EnableLifeCycle returns the mutation that enables the newest life cycle of names in the given command
+// set, which must be at least LifeCycle.
+func EnableLifeCycle(set uint32) *fsmpb.Mutation {
+	if set >= Abandonment {
+		return fsm.EnableAbandonment()
+	}
+	return fsm.EnableLifeCycle()
+}
 
 // Submit is reg.Submit for the mutation of a command or request. It first enables the life cycle of
 // names, if m needs that and all members support it.
 func Submit(ctx context.Context, reg replica.Registry, m *fsmpb.Mutation) *replica.Proposal {
 	if reg.View().NeedsLifeCycle(m) && reg.CommandSet() >= LifeCycle {
-		reg.Submit(ctx, fsm.EnableLifeCycle())
+		reg.Submit(ctx, EnableLifeCycle(reg.CommandSet()))
 	}
 	return reg.Submit(ctx, m)
 }

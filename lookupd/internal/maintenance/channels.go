@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	// ChannelRetention is how long the registry keeps a channel that no operator has declared, after
-	// the last nsqd that had it has deleted it.
+	// ChannelRetention is how long the registry keeps an abandoned channel while an nsqd has its topic.
 	ChannelRetention = 24 * time.Hour
 	// maxExpiries bounds the channels that one sweep removes. They must fit into the write queue.
 	maxExpiries = 8192
@@ -43,9 +42,12 @@ func (s *channelSweeper) sweep(v *fsm.View, now time.Time) (expired []fsm.Unregi
 
 // expireChannels runs one sweep and commits its removals. The next sweep repeats those that fail.
 func (w *Worker) expireChannels(ctx context.Context, view *fsm.View, now time.Time) {
+	if !view.AbandonmentEnabled() {
+		return // an unused channel may only have lost its topic
+	}
 	var removals []*fsmpb.Mutation
 	for _, c := range w.channels.sweep(view, now) {
-		w.logger.Info("removing an expired channel from the registry; every nsqd that had it has deleted it", "topic", c.Topic, "channel", c.Channel, "unused_since", c.Unused)
+		w.logger.Info("removing an expired channel from the registry; the last nsqd that had it has deleted it", "topic", c.Topic, "channel", c.Channel, "unused_since", c.Unused)
 		removals = append(removals, fsm.ExpireChannel(c.Topic, c.Channel, c.Unused))
 	}
 	w.commit(ctx, removals)

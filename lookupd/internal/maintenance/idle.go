@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -34,6 +35,8 @@ const (
 	maxStale = 5 * time.Second
 	// maxUnobserved is the longest pause between two observations that does not restart all periods.
 	maxUnobserved = 30 * time.Second
+	// absenceDelay covers the time between an nsqd's disconnect and the record of its absence.
+	absenceDelay = 10 * time.Second
 )
 
 // An idlePeriod is one member's measurement for one channel.
@@ -51,6 +54,12 @@ type holder struct {
 	channel  string // empty for the topic
 }
 
+// A departure is an nsqd that has disconnected within absenceDelay, and may still have consumers.
+type departure struct {
+	instance string
+	at       time.Time
+}
+
 // An idleTracker measures the periods of the channels that have a max-idle, and decides when to start
 // and finish a check. The zero value is ready to use.
 type idleTracker struct {
@@ -59,6 +68,8 @@ type idleTracker struct {
 	absences bool // view had an absent nsqd, which can end without a new view
 	set      *policy.Set
 	periods  map[policy.Selector]*idlePeriod // without the channels that cannot expire now
+
+	departures map[string]departure // by the ID of the data directory
 
 	checkChanged time.Time // when the latest check was first seen open, or finished
 	proposed     time.Time // when this member last proposed a check
@@ -115,6 +126,7 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	if last == nil || last.Index() != v.Index() || t.absences {
 		t.updatePeriods(now)
 	}
+	t.updateDepartures(last, now)
 	c := v.IdleCheck()
 	if last != nil && last.IdleCheck().GetIndex() == c.GetIndex() && last.IdleCheck().GetFinished() == c.GetFinished() {
 		return
@@ -135,6 +147,26 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 			}
 		}
 	}
+}
+
+// updateDepartures compares the connected nsqds with those of last, which may be nil.
+func (t *idleTracker) updateDepartures(last *fsm.View, now time.Time) {
+	if last != nil && last.NodesChanged() != t.view.NodesChanged() {
+		if t.departures == nil {
+			t.departures = make(map[string]departure)
+		}
+		for p := range last.Producers() {
+			if p.Info.GetDataId() != "" {
+				t.departures[p.Info.DataId] = departure{p.Info.Instance, now}
+			}
+		}
+		for p := range t.view.Producers() {
+			delete(t.departures, p.Info.GetDataId())
+		}
+	}
+	maps.DeleteFunc(t.departures, func(_ string, d departure) bool {
+		return now.Sub(d.at) >= absenceDelay || t.view.Exited(d.instance)
+	})
 }
 
 // updatePeriods restarts the period of each channel that may have had a consumer of which no
@@ -160,6 +192,9 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 	}
 	t.periods = make(map[policy.Selector]*idlePeriod)
 	for _, topic := range v.TopicNames() {
+		if !v.Topic(topic).Registered() { // consumers cannot subscribe
+			continue
+		}
 		for _, channel := range v.Topic(topic).Channels() {
 			maxIdle := t.set.MaxIdle(topic, channel)
 			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
@@ -213,7 +248,7 @@ func containsAll(sorted, wanted []holder) bool {
 // open check only if the member that started it has failed to finish it.
 func (t *idleTracker) start(now time.Time) *fsmpb.Mutation {
 	last, age := t.view.IdleCheck(), now.Sub(t.checkChanged)
-	if last != nil && (age < idleResultTime || !last.Finished && age < 2*idleCheckTimeout) {
+	if len(t.departures) > 0 || last != nil && (age < idleResultTime || !last.Finished && age < 2*idleCheckTimeout) {
 		return nil
 	}
 	var due []policy.Selector

@@ -31,6 +31,7 @@ type idleNSQD struct {
 	instance string
 	silent   bool // it stays registered, and does not answer
 	consumer bool
+	left     time.Time // of its disconnect, until that is recorded as an absence
 	lastUse  time.Time // as this process knows it
 }
 
@@ -42,7 +43,7 @@ type idleWorld struct {
 	nsqds   [3]*idleNSQD
 	serial  uint64
 	paused  bool
-	lastUse time.Time // the last consumer or pause anywhere
+	lastUse time.Time // the last consumer or pause anywhere, or the last time without the topic
 	history []string
 }
 
@@ -59,14 +60,14 @@ func (w *idleWorld) connect(n *idleNSQD, restarted bool) {
 func (w *idleWorld) disconnect(n *idleNSQD) {
 	if n.session != 0 {
 		w.reg.Apply(w.t, fsm.EndSession(n.session))
-		n.session = 0
+		n.session, n.left = 0, time.Now()
 	}
 }
 
 // disturb makes one random change.
 func (w *idleWorld) disturb(r *rand.Rand) {
 	i := r.IntN(3)
-	n, event := w.nsqds[i], r.IntN(10)
+	n, event := w.nsqds[i], r.IntN(11)
 	w.history = append(w.history, fmt.Sprintf("%s event %d on %d", time.Now().Format("04:05"), event, i))
 	switch event {
 	case 0, 1:
@@ -94,6 +95,23 @@ func (w *idleWorld) disturb(r *rand.Rand) {
 		w.repair(n)
 	case 9:
 		w.handOverWithoutBye(n)
+	case 10:
+		w.loseTopic()
+	}
+}
+
+// loseTopic removes the topic from all nsqds for longer than max-idle. Consumers cannot subscribe meanwhile.
+func (w *idleWorld) loseTopic() {
+	for _, n := range w.nsqds {
+		w.repair(n)
+		w.reg.Apply(w.t, fsm.Unregister(n.session, "t", ""))
+	}
+	for range 2 * maxIdle / time.Second {
+		w.lastUse = time.Now()
+		w.step()
+	}
+	for _, n := range w.nsqds {
+		w.reg.Apply(w.t, fsm.Register(n.session, "t", "c"))
 	}
 }
 
@@ -127,6 +145,11 @@ func (w *idleWorld) step() (expired bool) {
 		}
 		if n.consumer || w.paused {
 			w.lastUse = now
+		}
+		if n.session == 0 && !n.left.IsZero() && now.Sub(n.left) > 6*time.Second {
+			absence := &fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, DataId: fmt.Sprint("D", n.id), Address: fmt.Sprint("host", n.id, ":4151"), Since: n.left.UnixNano()}
+			w.reg.Apply(w.t, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{absence}}))
+			n.left = time.Time{}
 		}
 		blocked = blocked || n.session == 0
 		if c := w.reg.View().IdleCheck(); c != nil && !c.Finished && n.session != 0 && !n.silent {
@@ -175,4 +198,21 @@ func TestChannelExpiresOnlyAfterAFullPeriod(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestShortMaxIdleWaitsForTheAbsenceOfADisconnectedNSQD(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &idleWorld{t: t, reg: testkit.NewRegistry()}
+		w.reg.Apply(t, fsm.EnableLifeCycle())
+		w.reg.Apply(t, fsm.UpdatePolicies(&fsmpb.UpdatePolicies{Set: []*fsmpb.Policy{{Topic: "*", MaxIdle: int64(time.Second)}}}))
+		for i := range 3 {
+			w.members[i], w.nsqds[i] = maintenance.NewWorker(w.reg, hclog.NewNullLogger()), &idleNSQD{id: i, instance: fmt.Sprint(i)}
+			w.connect(w.nsqds[i], false)
+		}
+		w.step()
+		w.disconnect(w.nsqds[0])
+		for range 60 {
+			w.step() // fails if the channel expires
+		}
+	})
 }

@@ -59,6 +59,9 @@ func (w *Worker) Step(ctx context.Context) {
 			w.journal, w.typed = view.JournalChanged(), typed
 		}
 	}
+	if view.LifeCycleEnabled() && !view.AbandonmentEnabled() && w.reg.CommandSet() >= commandset.Abandonment {
+		w.commit(ctx, []*fsmpb.Mutation{fsm.EnableAbandonment()}) // the next step repeats a failed one
+	}
 	if typed && now.Sub(w.lastSweep) >= SweepInterval {
 		w.lastSweep = now
 		w.commit(ctx, w.sweeper.Sweep(view, now))

@@ -63,7 +63,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	}
 	if p.enable {
 		// If this fails, the mutations apply as they did before the life cycle.
-		o.member.Submit(ctx, fsm.EnableLifeCycle())
+		o.member.Submit(ctx, commandset.EnableLifeCycle(o.member.CommandSet()))
 	}
 	results, err := o.submit(ctx, p.mutations)
 	if err != nil {

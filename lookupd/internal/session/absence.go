@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"nsqraft/fsm"
 	"nsqraft/fsm/fsmpb"
@@ -25,16 +26,16 @@ import (
 // lost its host, or keeps messages for its next start. Nothing else would report those messages,
 // so the registry records the nsqd as absent.
 const (
-	// byeRetention is how long a BYE is remembered. The nsqd's other connections close shortly
-	// before or after it.
+	// byeRetention is how long a BYE is remembered while an older member prevents its commit. The nsqd's
+	// other connections close shortly before or after it.
 	byeRetention = time.Minute
-	// maxAbsent limits the pending absences, and maxByes the remembered BYEs.
+	// maxAbsent limits the pending absences, and maxByes the uncommitted BYEs.
 	maxAbsent = 1000
 	maxByes   = 10_000
 )
 
-// absenceTracker tracks the nsqds that have just disconnected, and those that have sent BYE. The zero
-// value is ready to use.
+// absenceTracker tracks the nsqds that have just disconnected, and the BYEs that the registry does not
+// have yet. The zero value is ready to use.
 type absenceTracker struct {
 	mu     sync.Mutex
 	missed map[string]pendingAbsence // by instance
@@ -60,10 +61,10 @@ func lazyRoster(view *fsm.View) func() presence.Roster {
 	return sync.OnceValue(func() presence.Roster { return presence.RosterOf(view) })
 }
 
-// factsLocked returns the facts that a knows about m.
-func (a *absenceTracker) factsLocked(m pendingAbsence) liveness.Facts {
+// factsLocked returns the facts that a and view have about m.
+func (a *absenceTracker) factsLocked(m pendingAbsence, view *fsm.View) liveness.Facts {
 	_, sentBye := a.byes[m.info.Instance]
-	return liveness.Facts{Stage: liveness.Missing, Elapsed: time.Since(m.Since), SentBye: sentBye, Moved: m.moved}
+	return liveness.Facts{Stage: liveness.Missing, Elapsed: time.Since(m.Since), SentBye: sentBye || view.Exited(m.info.Instance), Moved: m.moved}
 }
 
 func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
@@ -115,15 +116,26 @@ func (a *absenceTracker) recordBye(instance string) {
 	if a.byes == nil {
 		a.byes = make(map[string]time.Time)
 	}
-	for other, at := range a.byes {
-		if time.Since(at) > byeRetention {
-			delete(a.byes, other)
-		}
-	}
 	if len(a.byes) < maxByes {
 		a.byes[instance] = time.Now()
 	}
 	delete(a.missed, instance)
+}
+
+// byesToCommit drops the BYEs that view has, and returns the instances of the others. If the members do
+// not support exits, it drops the old BYEs and returns nothing.
+func (a *absenceTracker) byesToCommit(view *fsm.View, supported bool) (instances []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for instance, at := range a.byes {
+		switch {
+		case view.Exited(instance), !supported && time.Since(at) > byeRetention:
+			delete(a.byes, instance)
+		case supported && len(instances) < maxAbsent:
+			instances = append(instances, instance)
+		}
+	}
+	return instances
 }
 
 // A dueAbsence needs a commit unless the nsqd is registered. Its facts lack Registered.
@@ -133,12 +145,12 @@ type dueAbsence struct {
 }
 
 // due drops the absences that a BYE has ended, and returns those that are due, by instance.
-func (a *absenceTracker) due(quorumAge time.Duration) map[string]dueAbsence {
+func (a *absenceTracker) due(view *fsm.View, quorumAge time.Duration) map[string]dueAbsence {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	due := make(map[string]dueAbsence)
 	for instance, m := range a.missed {
-		facts := a.factsLocked(m)
+		facts := a.factsLocked(m, view)
 		facts.QuorumAge = quorumAge
 		switch liveness.Decide(facts).Action {
 		case liveness.Forget:
@@ -165,7 +177,7 @@ func (a *absenceTracker) mergeInto(known []cluster.Absence, view *fsm.View) []cl
 	})
 	roster := lazyRoster(view)
 	for _, m := range a.missed {
-		facts := a.factsLocked(m)
+		facts := a.factsLocked(m, view)
 		facts.Registered = m.registered(view, roster)
 		if liveness.Decide(facts).ShowAbsent &&
 			!slices.ContainsFunc(known, func(k cluster.Absence) bool { return presence.About(k, m.ID, m.NSQD) }) {
@@ -188,7 +200,7 @@ func (s *session) bye(args []string) (response, error) {
 	if len(args) == 3 {
 		token, args = args[2], args[:2]
 	}
-	if len(args) != 2 || len(args[0]) > presence.MaxField+len(":65535") || args[1] == "" || len(args[1]) > presence.MaxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) {
+	if len(args) != 2 || len(args[0]) > presence.MaxField+len(":65535") || args[1] == "" || len(args[1]) > presence.MaxField || strings.ContainsFunc(args[0]+args[1], unicode.IsControl) || !utf8.ValidString(args[1]) {
 		return response{}, &wire.Error{Code: "E_INVALID", Text: "BYE requires an address and an instance ID"}
 	}
 	if err := s.mayRegister(token); err != nil {
@@ -199,7 +211,25 @@ func (s *session) bye(args []string) (response, error) {
 		s.endAbsence(context.Background(), args[0], args[1]) // stays queued until there is a leader
 		return response{text: pendingText}, nil
 	}
-	return response{text: okText, proposal: s.endAbsence(s.ctx, args[0], args[1])}, nil
+	last := s.endAbsence(s.ctx, args[0], args[1])
+	if s.reg.CommandSet() >= commandset.Exits {
+		s.beginRound()
+		last = s.reg.Submit(s.round.ctx, fsm.RecordExit(args[1])) // commitByes repeats a failed one
+	}
+	return response{text: okText, proposal: last}, nil
+}
+
+// commitByes commits the BYEs that could not be committed when they arrived.
+func (v *Server) commitByes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+	defer cancel()
+	var proposals []*replica.Proposal
+	for _, instance := range v.absent.byesToCommit(v.reg.View(), v.reg.CommandSet() >= commandset.Exits) {
+		proposals = append(proposals, v.reg.Submit(ctx, fsm.RecordExit(instance)))
+	}
+	for _, p := range proposals {
+		p.Wait() // one that fails is tried again at the next tick
+	}
 }
 
 // endAbsence proposes to end the absence of the process instance at the address nsqd, or of an nsqd
@@ -227,7 +257,7 @@ func (v *Server) commitDueAbsences(ctx context.Context) {
 	if v.reg.CommandSet() < commandset.AuditLog {
 		return
 	}
-	for instance, m := range v.absent.due(time.Since(v.quorumSince)) {
+	for instance, m := range v.absent.due(v.reg.View(), time.Since(v.quorumSince)) {
 		if !v.commitAbsence(ctx, instance, m) {
 			continue // the next tick tries again
 		}

@@ -230,3 +230,51 @@ func TestManySimultaneousAbsencesAreAllRecorded(t *testing.T) {
 		})
 	}
 }
+
+// The nsqd's BYE reaches only one side of a partition.
+func TestByeDuringAPartitionLeavesNoAbsence(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		partition  time.Duration
+		toMinority bool
+	}{
+		{"the minority misses it", 5 * time.Second, false},
+		{"the minority misses it and loses its sessions", 2 * time.Minute, false},
+		{"the majority misses it", 2 * time.Minute, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			simcluster.RunSettled(t, func(t *testing.T, c *simcluster.Cluster) {
+				const kind = simcluster.CurrentNSQD + `,"farewell":true,"instance":"i","data_id":"A"`
+				informed, uninformed := c.Leader(), c.Followers()[0]
+				isolated := uninformed.ID
+				if tt.toMinority {
+					informed, uninformed = uninformed, informed
+				}
+				first, second := informed.NSQD("a", kind, "t"), uninformed.NSQD("a", kind, "t")
+				c.Net.Isolate(isolated)
+				first.Close()
+				informed.Dial().Send("  V1BYE a:4151 i\n")
+				if tt.toMinority {
+					second.Close()
+				}
+				time.Sleep(tt.partition)
+				c.Net.Heal()
+				second.Close()
+				time.Sleep(30 * time.Second)
+				for id, n := range c.Members {
+					body := testkit.Request(n.API, "GET /cluster").Body.String()
+					if strings.Contains(body, "a:4151") {
+						t.Errorf("/cluster of %s reports the nsqd: %s", id, body)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestByeWithInvalidUTF8IsRejected(t *testing.T) {
+	simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+		conn := c.Leader().Dial()
+		conn.Want(conn.Send("  V1BYE a:4151 \xff\n")[:1], "E_INVALID BYE requires an address and an instance ID")
+	})
+}

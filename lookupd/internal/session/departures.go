@@ -62,6 +62,7 @@ func (v *Server) reviewDepartures(ctx context.Context) (hasLeader bool) {
 		v.quorumSince = time.Now()
 		return false
 	}
+	v.commitByes(ctx)
 	v.endDeparted(ctx)
 	v.commitDueAbsences(ctx)
 	return true

@@ -35,7 +35,7 @@ func TestClosedSessionDoesNotUndoADeletion(t *testing.T) {
 				c.Eventually(10*time.Second, "the overlay is committed", func() bool { return !n.Table.Uncommitted() })
 				majority.WantStatus("GET /lookup?topic=gone&consistent=true", http.StatusNotFound)
 				majority.WantChannels("t&consistent=true", "kept")
-				if got, want := testkit.Request(majority, "GET /unregistered").Body.String(), `{"topics":["t"],"channels":[{"topic":"t","channel":"kept","absent":1}]}`; got != want {
+				if got, want := testkit.Request(majority, "GET /unregistered").Body.String(), `{"topics":["t"],"channels":[{"topic":"t","channel":"kept"}]}`; got != want {
 					t.Errorf("/unregistered returned %s, want %s", got, want)
 				}
 			})

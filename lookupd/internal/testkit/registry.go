@@ -180,14 +180,14 @@ func (f *Registry) Apply(tb testing.TB, m *fsmpb.Mutation) {
 	}
 }
 
-// Log returns a short description of each mutation since the last call. It omits EnableLifeCycle,
-// which precedes the first mutation that needs it.
+// Log returns a short description of each mutation since the last call. It omits those that enable
+// the life cycle of names.
 func (f *Registry) Log() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var lines []string
 	for _, m := range f.applied {
-		if m.GetEnableLifeCycle() == nil {
+		if m.GetEnableLifeCycle() == nil && m.GetEnableAbandonment() == nil {
 			lines = append(lines, shortMutation(m))
 		}
 	}
