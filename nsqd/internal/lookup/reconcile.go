@@ -72,7 +72,7 @@ type clusterState struct {
 // An Update lists the changes that a topic must apply to match the registry.
 type Update struct {
 	Create  []string        // missing channels
-	Remove  []string        // copies that the registry no longer lists
+	Remove  []string        // copies that the registry no longer lists, or lists as abandoned
 	Paused  map[string]bool // new pause state by existing channel; "" is the topic
 	Skipped []string        // channels that are newly assumed to have been deleted here
 	Save    bool            // State has changed and must be stored
@@ -295,9 +295,11 @@ func (r *reconciler) apply(a answer, u *Update) {
 	if !lagging {
 		known = r.followPauses(a, known, u)
 	}
-	ordinary := a.initial && r.phase == phaseNew
+	first := a.initial && r.phase == phaseNew
+	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
+	ordinary := first && !lagging
 	for _, c := range a.Topic.Channels {
-		if r.local[c.Name] || lagging && !c.Pending || !ordinary && !r.mode.copies(c, r.phase) {
+		if r.local[c.Name] || lagging && !c.Pending || !first && !r.mode.copies(c, r.phase) {
 			continue
 		}
 		switch deleted := r.deleted[c.Name] > 0; {
@@ -305,6 +307,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 		case r.phase == phaseAdopting && !deleted:
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)
+		case c.Abandoned && !ordinary:
 		default:
 			if _, wanted := r.missing[c.Name]; ordinary {
 				delete(r.copies, c.Name)

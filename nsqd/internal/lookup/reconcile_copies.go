@@ -54,7 +54,7 @@ func (l listing) deletedBy(a answer) bool {
 
 // reviewCopies updates the listings of the copies from the answers, and returns the existing copies
 // that no nsqlookupd lists any longer. addresses are those of all current nsqlookupds. One that does
-// not respond keeps its listing.
+// not respond keeps its listing. An abandoned channel counts as not listed.
 func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove []string) {
 	if len(r.copies) == 0 {
 		r.doubted = nil
@@ -66,7 +66,9 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		lagging := known != nil && a.Index < known.Index
 		channels := make(map[string]wire.ChannelSettings, len(a.Topic.Channels))
 		for _, c := range a.Topic.Channels {
-			channels[c.Name] = c
+			if !c.Abandoned {
+				channels[c.Name] = c
+			}
 		}
 		delete(r.doubted, a.address)
 		for name := range r.copies {

@@ -54,6 +54,10 @@ func TestCopiedChannelsFollowTheRegistry(t *testing.T) {
 		{"a subscription makes a copy ordinary", "l1 x 1 a; create a; l1+ x 2", "a"},
 		{"a removed copy can return", "l1 x 1 a; l1 x 2; l1 x 3 a", "a*"},
 		{"deletion while the nsqd and one member are down", "l1 x 1 a; l2 x 1 a; restart; l2 x 2", ""},
+		{"abandonment removes only copies", "l1^ x 1 a; l1 x 2 a b; l1 x 3 a~ b~; restart; l1+ x 4 a~ b~", "a"},
+		{"a new topic starts with an abandoned channel", "l1^ x 1 a~", "a"},
+		{"abandoned and registered again", "l1 x 1 a; l1 x 2 a~; l1 x 3 a; l2 x 2 a~", "a*"},
+		{"abandoned in one of two registries", "l1 x 1 a; l2 y 1 a; l1+ x 2 a~", "a*"},
 		{"lagging member", "l1 x 5 a; l2 x 4; l2+ x 4", "a*"},
 		{"lagging member does not restore a copy", "l1 x 1 a; l1 x 3; l2 x 2 a", ""},
 		{"pending at a partitioned member", "l1 x 5 a?; l2+ x 9", "a*"},
@@ -85,6 +89,25 @@ func TestCopiedChannelsFollowTheRegistry(t *testing.T) {
 		}
 		if got := m.kinds(); got != tt.want {
 			t.Errorf("%s: %s: got %q, want %q", tt.name, tt.steps, got, tt.want)
+		}
+	}
+}
+
+func TestLaggingMemberGivesANewTopicOnlyCopies(t *testing.T) {
+	for name, mode := range ChannelModes {
+		m := newModel()
+		m.mode, m.addresses = mode, []string{"l1", "l2"}
+		u := m.reconcile([]answer{
+			{SubscriptionEvent: event("x", 5, "a", "deleted?"), address: "l1", initial: true},
+			{SubscriptionEvent: event("x", 9, "a"), address: "l2", initial: true},
+		}, m.addresses)
+		for _, channel := range u.Create {
+			m.created(channel, m.copies[channel] != nil)
+		}
+		partitioned := m.kinds()
+		m.doCopies("l1+ x 10 a")
+		if partitioned != "a deleted*" || m.kinds() != "a" {
+			t.Errorf("mode %q: the channels are %q, and %q after the partition; want a copy that disappears", name, partitioned, m.kinds())
 		}
 	}
 }

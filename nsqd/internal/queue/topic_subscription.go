@@ -11,7 +11,8 @@ import (
 // A channel that the registry adds to an existing topic is a copy: upstream nsqd would not have it. A
 // copy must take nothing from the other channels. It therefore receives messages only together with an
 // ordinary channel, and until the topic has one, the topic keeps its backlog. A subscription or a
-// request to create the channel makes it ordinary. Otherwise it is removed with its name in the registry.
+// request to create the channel makes it ordinary. Otherwise it is removed when the registry no longer lists it,
+// or lists it as abandoned.
 
 // hasOrdinaryChannelLocked reports whether any channel is not a copy.
 func (t *Topic) hasOrdinaryChannelLocked() bool {
@@ -152,9 +153,9 @@ func (t *Topic) createListed(name string) error {
 	return nil
 }
 
-// removeCopy deletes a detached copy that the registry no longer lists.
+// removeCopy deletes a detached copy of a channel that was deleted elsewhere.
 func (t *Topic) removeCopy(c *Channel) {
-	t.env.log.Info("TOPIC("+t.name+"): removing channel("+c.name+"), because the registry no longer lists it and it never had a consumer on this nsqd",
+	t.env.log.Info("TOPIC("+t.name+"): removing channel("+c.name+"), because it was deleted elsewhere and never had a consumer on this nsqd",
 		"messages", c.unfinished())
 	if err := t.discard(c); err != nil {
 		t.env.log.Error(err.Error(), "topic", t.name, "channel", c.name)
