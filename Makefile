@@ -145,7 +145,7 @@ interop-production: ## run the manual's procedures on secured hosts in network n
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
 	$(call interop-tests,-skip '^TestSurface$$' -race-ours)
 
-bench: ## compare performance with upstream NSQ, with results in artefacts/ (20 minutes; BENCH=-help)
+bench: ## compare four workloads with upstream NSQ, with results in artefacts/ (ten minutes; BENCH=-help)
 	go run -C interop ./bench $(BENCH)
 
 generate: ## generate the Go code of the .proto files (needs protoc)

@@ -41,11 +41,20 @@ func (b *bench) startCopied(s side, registry cluster, copies bool, flags ...stri
 	if !copies {
 		return b.startWithTopic(s, 1, flags...)
 	}
+	d, err := b.startReplicated(s, "", flags)
+	if err != nil {
+		return nil, err
+	}
+	return d, d.topic("t", 1)
+}
+
+// startReplicated is startNSQD with a replica that is in sync. flags must name a registry.
+func (b *bench) startReplicated(s side, data string, flags []string) (*daemon, error) {
 	keeper, err := b.startNSQD(side{name: "keeper", bin: s.bin}, "", flags...)
 	if err != nil {
 		return nil, err
 	}
-	d, err := b.startWithTopic(s, 1, append(flags, "--copies=2", "--copies-required=2", "--takeover-after=0")...)
+	d, err := b.startNSQD(s, data, append(flags, "--copies=2", "--copies-required=2", "--takeover-after=0")...)
 	if err != nil {
 		return nil, err
 	}

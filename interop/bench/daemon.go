@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"strconv"
+	"syscall"
 	"time"
 
 	"nsqraft/interop/host"
@@ -22,8 +25,7 @@ func (b *bench) sides() [2]side {
 	return [2]side{{name: "nsqraft-nsqd", bin: b.nsqdBinary}, {name: "upstream-nsqd", bin: b.stockNSQD}}
 }
 
-// buildNSQDs builds both nsqds, unless flags provide them, and upstream's bench_writer and
-// bench_reader.
+// buildNSQDs builds both nsqds, unless flags provide them.
 func (b *bench) buildNSQDs() error {
 	if b.nsqdBinary == "" {
 		b.nsqdBinary = filepath.Join(b.temp, "nsqd")
@@ -36,6 +38,14 @@ func (b *bench) buildNSQDs() error {
 		if err := host.Build(".", b.stockNSQD, "github.com/nsqio/nsq/apps/nsqd"); err != nil {
 			return fmt.Errorf("build upstream nsqd: %w", err)
 		}
+	}
+	return nil
+}
+
+// buildNSQDsAndClients is buildNSQDs, and also builds upstream's bench_writer and bench_reader.
+func (b *bench) buildNSQDsAndClients() error {
+	if err := b.buildNSQDs(); err != nil {
+		return err
 	}
 	for _, name := range []string{"bench_writer", "bench_reader"} {
 		if err := host.Build(".", filepath.Join(b.temp, name), "github.com/nsqio/nsq/bench/"+name); err != nil {
@@ -60,10 +70,53 @@ func (b *bench) startNSQD(s side, data string, flags ...string) (*daemon, error)
 	}
 	d.Process = b.newProcess(s.name, s.bin, append([]string{
 		"--tcp-address=" + d.tcp, "--http-address=" + d.http, "--broadcast-address=127.0.0.1", "--data-path=" + d.data}, flags...)...)
-	if err := d.Start(); err != nil {
+	return d, d.startAndWait()
+}
+
+// runningNSQD returns the nsqd with the given HTTP address. It has no Process.
+func runningNSQD(address string) (*daemon, error) {
+	name, _, err := net.SplitHostPort(address)
+	if err != nil {
 		return nil, err
 	}
-	return d, eventually(s.name+" responds", func() error {
+	var info struct {
+		Port int `json:"tcp_port"`
+	}
+	if err := getJSON(address, "/info", &info); err != nil {
+		return nil, err
+	}
+	if info.Port <= 0 {
+		return nil, fmt.Errorf("%s is not an nsqd with a TCP port", address)
+	}
+	return &daemon{http: address, tcp: net.JoinHostPort(name, strconv.Itoa(info.Port))}, nil
+}
+
+// restart stops the nsqd gracefully, starts it with args, and waits until any replica is in sync.
+func (d *daemon) restart(args []string) error {
+	if err := d.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	status, err := d.Wait(readyTimeout)
+	if err != nil {
+		return err
+	}
+	if status != 0 {
+		return fmt.Errorf("%s exited with status %d", d.Name, status)
+	}
+	d.Args = args
+	err = d.startAndWait()
+	if err != nil || d.keeper == nil {
+		return err
+	}
+	return d.awaitSync()
+}
+
+// startAndWait starts the process, and waits until it responds.
+func (d *daemon) startAndWait() error {
+	if err := d.Start(); err != nil {
+		return err
+	}
+	return eventually(d.Name+" responds", func() error {
 		if err := d.Alive(); err != nil {
 			return err
 		}

@@ -2,7 +2,8 @@
 // prints a table with each case, both results, their ratio, the goal and whether the goal was
 // met.
 //
-//	make bench                                  all groups: about 20 minutes on two cores
+//	make bench                                  the workloads: about ten minutes on two cores
+//	go run -C interop ./bench -rows=all         all groups: about 30 minutes
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
 //	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release

@@ -23,7 +23,7 @@ const (
 	appSteadyRate  = 5000 // messages per second while the latency is measured
 )
 
-// endToEnd compares the nsqds, with default flags, as an application that uses go-nsq sees them.
+// endToEnd compares the nsqds, with TLS, as an application that uses go-nsq sees them.
 // Throughput and CPU time are measured at saturation. Latency is measured at a rate that both sides
 // sustain, because at saturation it only reflects the backlog.
 func (b *bench) endToEnd() error {
@@ -31,32 +31,26 @@ func (b *bench) endToEnd() error {
 	if err != nil {
 		return err
 	}
-	for _, transport := range []struct {
-		name   string
-		flags  []string
-		client *tls.Config
-	}{{"without TLS", nil, nil}, {"with TLS", secure.flags, secure.client}} {
-		b.duels(func(s side) ([]float64, error) {
-			d, err := b.startWithTopic(s, 1, transport.flags...)
-			if err != nil {
-				return nil, err
-			}
-			defer d.end()
-			steady, err := runApplication(d, transport.client, appSteadyRate, b.window)
-			if err != nil {
-				return nil, err
-			}
-			saturated, err := runApplication(d, transport.client, 0, 2*b.window)
-			return []float64{saturated.rate, saturated.cpuPerMillion, steady.latencies.quantile(.99).Seconds()}, err
-		}, duel{
-			what: "go-nsq end to end, " + transport.name + ": throughput", goal: 1,
-			note: fmt.Sprintf("default flags, 1 KB, single PUBs from %d producers, 1 consumer with %d in flight, 1 %% requeued", appProducers, appInFlight),
-		}, duel{
-			what: "go-nsq end to end, " + transport.name + ": nsqd's CPU per million messages", goal: 1, smaller: true, show: seconds,
-		}, duel{
-			what: fmt.Sprintf("go-nsq end to end, %s: p99 latency at %s messages/s", transport.name, count(appSteadyRate)), goal: 1, smaller: true, show: milliseconds,
-		})
-	}
+	b.duels(func(s side) ([]float64, error) {
+		d, err := b.startWithTopic(s, 1, secure.flags...)
+		if err != nil {
+			return nil, err
+		}
+		defer d.end()
+		steady, err := runApplication(d, secure.client, appSteadyRate, b.window)
+		if err != nil {
+			return nil, err
+		}
+		saturated, err := runApplication(d, secure.client, 0, 2*b.window)
+		return []float64{saturated.rate, saturated.cpuPerMillion, steady.latencies.quantile(.99).Seconds()}, err
+	}, duel{
+		what: "go-nsq end to end, with TLS: throughput", goal: 1,
+		note: fmt.Sprintf("default flags, 1 KB, single PUBs from %d producers, 1 consumer with %d in flight, 1 %% requeued", appProducers, appInFlight),
+	}, duel{
+		what: "go-nsq end to end, with TLS: nsqd's CPU per million messages", goal: 1, smaller: true, show: seconds,
+	}, duel{
+		what: fmt.Sprintf("go-nsq end to end, with TLS: p99 latency at %s messages/s", count(appSteadyRate)), goal: 1, smaller: true, show: milliseconds,
+	})
 	return nil
 }
 

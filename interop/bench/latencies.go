@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// latencies measures publish-to-delivery latency at half of upstream's maximum rate and at a
-// low rate.
+// latencies measures publish-to-delivery latency at half of upstream's maximum rate.
 func (b *bench) latencies() {
 	half, err := b.upstreamPublishRate()
 	if err != nil {
@@ -23,7 +22,6 @@ func (b *bench) latencies() {
 	}{
 		{"half of upstream's maximum", fmt.Sprintf("%.0f PUB/s (half of upstream's maximum)", half), `{}`, half},
 		{"output buffering disabled", fmt.Sprintf("%.0f PUB/s, output buffering disabled", half), `{"output_buffer_size":-1}`, half},
-		{"100 PUB/s", "100 PUB/s", `{}`, 100},
 	} {
 		const what = "Publish-to-delivery latency, "
 		b.duels(func(s side) ([]float64, error) {

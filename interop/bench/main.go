@@ -24,6 +24,7 @@ import (
 type options struct {
 	rows       string
 	match      *regexp.Regexp // nil: all
+	running    string
 	baseline   string
 	recheck    bool
 	merge      bool
@@ -59,7 +60,8 @@ const helpIntro = `bench compares the performance of nsqraft with upstream NSQ o
 It prints a table of results and also writes it to bench.md and bench.json.
 
 Examples:
-  make bench BENCH=-rows=lookup,register
+  make bench BENCH='-rows=services -match=default'
+  make bench BENCH=-rows=all
   make bench BENCH=-baseline=/opt/nsqraft-0.5.0/bin
   make bench BENCH='-recheck -turns=9'
 
@@ -68,7 +70,8 @@ Usage of bench:
 
 func parseFlags() *options {
 	o := new(options)
-	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run (default: all)")
+	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run, or all (default: "+workloadGroups+"; with -recheck: all)")
+	flag.StringVar(&o.running, "nsqd-http-address", "", "run only the services workload, on the running nsqds with these comma-separated HTTP `addresses`; it creates the topics bench-0 to bench-49")
 	flag.Func("match", "measure only the rows whose name matches this regular `expression`, and write partial.md and partial.json", func(text string) (err error) {
 		o.match, err = regexp.Compile(text)
 		return err
@@ -87,7 +90,7 @@ func parseFlags() *options {
 	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
 	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
 	flag.IntVar(&o.turns, "turns", defaultTurns, "number of alternating rounds for each ratio; except with -recheck, most rows stop after 3")
-	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load")
+	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load; a workload runs for several windows")
 	flag.IntVar(&o.clients, "clients", 16, "number of keep-alive connections for the read load")
 	flag.IntVar(&o.nsqds, "nsqds", 200, "number of simulated nsqds that register")
 	flag.IntVar(&o.channels, "channels", 100, "number of channels that each simulated nsqd registers")
@@ -113,7 +116,15 @@ type group struct {
 	measure     func(*bench) error
 }
 
+// workloadGroups is the default of -rows.
+const workloadGroups = "services,jobs,tenants,firehose,idle"
+
 var groups = []group{
+	{"services", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
+	{"jobs", "workload: 200 KB messages, slow handlers, high max-in-flight", jobs.measure},
+	{"tenants", "workload: 1,000 channels with small backlogs, after a restart", tenants.measure},
+	{"firehose", "workload: one topic, batches of 200 B messages", measureFirehose},
+	{"idle", "delivery latency of the services workload on an idle and a lightly loaded nsqd", measureIdle},
 	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
 	{"topics", "registration throughput when each nsqd has its own topics, compared with three upstream nsqlookupds", measureOwnTopics},
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
@@ -126,7 +137,7 @@ var groups = []group{
 	{"hang", "the leader's disk hangs", measureHangs},
 	{"million", "a million registrations: lookup, memory, restart, unit costs", measureMillion},
 	{"connections", "cost of an idle cluster, an idle connection and a PING", measureConnections},
-	{"workloads", "nsqd: go-nsq end to end, a large memory queue, deferred messages and shutdown, compared with upstream", measureWorkloads},
+	{"special", "nsqd: go-nsq with TLS, a large memory queue, deferred messages and shutdown, compared with upstream", measureSpecial},
 	{"floor", "nsqd: go-nsq end to end, compared with a bare server that stores nothing", measureFloor},
 	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
@@ -148,6 +159,8 @@ type bench struct {
 	held     []*nsqd // simulated nsqds that stay connected
 	temp     string  // this run's directory
 	paths    int     // number of paths allocated in temp
+
+	countFsyncs bool // the host supports an fsyncCounter
 }
 
 func main() {
@@ -176,6 +189,13 @@ func main() {
 		}
 		return
 	}
+	if o.running != "" {
+		if err := runOnCluster(o.running, o.window); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	failed, err := run(o)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -188,7 +208,7 @@ func main() {
 // run measures the chosen groups and writes the table after each one, so that an interrupted
 // run leaves partial results. failed is true if a row could not be measured.
 func run(o *options) (failed bool, err error) {
-	chosen, err := choose(o.rows)
+	chosen, err := o.chosenGroups()
 	if err != nil {
 		return false, err
 	}
@@ -304,10 +324,12 @@ func (b *bench) measure(g group) {
 	b.report.Complete = append(b.report.Complete, g.name)
 }
 
-func choose(names string) ([]group, error) {
-	if names == "" {
+// chosenGroups returns the groups that -rows selects.
+func (o *options) chosenGroups() ([]group, error) {
+	if o.rows == "all" || o.rows == "" && o.recheck {
 		return groups, nil
 	}
+	names := cmp.Or(o.rows, workloadGroups)
 	wanted := strings.Split(names, ",")
 	var chosen []group
 	for _, g := range groups {

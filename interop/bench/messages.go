@@ -40,10 +40,10 @@ var queues = []struct {
 
 // measureNSQD compares nsqraft's nsqd with upstream's, using new daemons for each run.
 func measureNSQD(b *bench) error {
-	if err := b.buildNSQDs(); err != nil {
+	if err := b.buildNSQDsAndClients(); err != nil {
 		return err
 	}
-	for _, rows := range []func(){b.publishing, b.consuming, b.passing, b.latencies, b.syncing, b.queued, b.collecting, b.idling} {
+	for _, rows := range []func(){b.publishing, b.consuming, b.latencies, b.syncing, b.queued, b.collecting, b.idling} {
 		rows()
 		b.killAll()
 	}
@@ -140,20 +140,6 @@ func (b *bench) consuming() {
 					}
 					return total, err
 				},
-			})
-		}
-	}
-}
-
-// passing measures throughput and CPU time with concurrent publishers and consumers, using
-// this program's clients.
-func (b *bench) passing() {
-	for _, q := range queues {
-		for _, load := range []struct{ clients, channels int }{{1, 1}, {8, 1}, {8, 3}} {
-			b.costly(duel{
-				what: fmt.Sprintf("MPUB to FIN, %s, %s, %s", q.name, counted(load.clients, "publisher"), consumersOn(load.clients, load.channels)), goal: q.goal, cpu: halfCPU,
-			}, func(s side) (*daemon, error) { return b.startWithTopic(s, load.channels, q.flag) }, func(d *daemon) (int, time.Duration, error) {
-				return pass(d.tcp, load.clients, load.channels, b.window)
 			})
 		}
 	}

@@ -66,9 +66,27 @@ func (r *report) published(group string, warnings io.Writer) []row {
 	return rows
 }
 
-// table formats rows as a Markdown table without empty columns, followed by the conditions of the
-// run.
+// table formats rows as a Markdown table, followed by the conditions of the run.
 func (r *report) table(rows []row) string {
+	format := caseTable
+	if len(rows) > 0 && rows[0].Column != "" {
+		format = workloadTable
+	}
+	text := format(rows) + "\nMeasured on " + r.Begun.Format("2006-01-02")
+	var loads []float64
+	for _, row := range rows {
+		if load, err := strconv.ParseFloat(row.Load, 64); err == nil {
+			loads = append(loads, load)
+		}
+	}
+	if len(loads) > 0 {
+		text += fmt.Sprintf(", at a load average of up to %.1f", slices.Max(loads))
+	}
+	return text + ".\n"
+}
+
+// caseTable has one line per row, and no empty columns.
+func caseTable(rows []row) string {
 	lines := make([]string, 2+len(rows))
 	for _, column := range []struct {
 		title string
@@ -90,15 +108,34 @@ func (r *report) table(rows []row) string {
 			lines[2+i] += "| " + column.cell(row) + " "
 		}
 	}
-	text := strings.Join(lines, "|\n") + "|\n\nMeasured on " + r.Begun.Format("2006-01-02")
-	var loads []float64
-	for _, row := range rows {
-		if load, err := strconv.ParseFloat(row.Load, 64); err == nil {
-			loads = append(loads, load)
+	return strings.Join(lines, "|\n") + "|\n"
+}
+
+// workloadTable has one line per figure and one column per configuration.
+func workloadTable(rows []row) string {
+	var figures, columns []string
+	cells := make(map[[2]string]string)
+	for _, r := range rows {
+		if !slices.Contains(figures, r.Figure) {
+			figures = append(figures, r.Figure)
 		}
+		if !slices.Contains(columns, r.Column) {
+			columns = append(columns, r.Column)
+		}
+		cell := r.Ours + " / " + strings.TrimPrefix(r.Peer, upstreamLabel)
+		median, _, _ := strings.Cut(r.Ratio, " ")
+		if median != "" || r.Worse {
+			cell += " (" + marked(median, r.Worse) + ")"
+		}
+		cells[[2]string{r.Figure, r.Column}] = cell
 	}
-	if len(loads) > 0 {
-		text += fmt.Sprintf(", at a load average of up to %.1f", slices.Max(loads))
+	text := "| nsqraft / upstream (ratio) | " + strings.Join(columns, " | ") + " |\n|---" + strings.Repeat("|---", len(columns)) + "|\n"
+	for _, figure := range figures {
+		text += "| " + strings.ToUpper(figure[:1]) + figure[1:]
+		for _, column := range columns {
+			text += " | " + cells[[2]string{figure, column}]
+		}
+		text += " |\n"
 	}
-	return text + ".\n"
+	return text
 }

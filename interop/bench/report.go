@@ -30,6 +30,10 @@ type row struct {
 	Worse    bool   `json:"worse,omitempty"`     // than the peer
 	CPUWorse bool   `json:"cpu_worse,omitempty"` // in CPU time per message
 	Detail   bool   `json:"detail,omitempty"`    // omitted from the page
+
+	// The position of a workload's row in its table on the page.
+	Figure string `json:"figure,omitempty"`
+	Column string `json:"column,omitempty"`
 }
 
 // worse reports whether a ratio is on the losing side of 1 by more than the usual variation between
@@ -44,7 +48,7 @@ func worse(ratio float64, smaller bool) bool {
 // marked returns the text of a ratio, with a mark if it is worse.
 func marked(ratio string, worse bool) string {
 	if worse {
-		return "**Worse**: " + ratio
+		return strings.TrimSuffix("**Worse**: "+ratio, ": ")
 	}
 	return ratio
 }

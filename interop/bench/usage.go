@@ -6,6 +6,7 @@ import "time"
 type usage struct {
 	cpu           time.Duration
 	resident      int64 // bytes of memory
+	peakResident  int64
 	read, written int64 // bytes by system calls: sockets, files, logs
 	stopped       bool  // by SIGSTOP
 }

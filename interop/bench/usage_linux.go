@@ -44,6 +44,11 @@ func usageOf(p *host.Process) (usage, error) {
 		return u, err
 	}
 	u.resident <<= 10 // kB
+	u.peakResident, err = procValue(proc+"status", "VmHWM")
+	if err != nil {
+		return u, err
+	}
+	u.peakResident <<= 10
 	if u.written, err = procValue(proc+"io", "wchar"); err != nil {
 		return u, err
 	}

@@ -1,150 +1,253 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
-	"runtime"
 	"slices"
+	"strings"
 	"time"
 )
 
-// measureWorkloads compares the two nsqds under common workloads that do not favour either.
-func measureWorkloads(b *bench) error {
+// A workload describes an application that uses go-nsq. Each channel has one consumer with one
+// handler.
+type workload struct {
+	name             string
+	topics, channels int // channels is per topic
+	size             int // of a message body, in bytes
+	publishers       int
+	batch            int // messages per publish
+	maxInFlight      int
+	handling         time.Duration // that the handler takes per message
+	msgTimeout       time.Duration // 0: nsqd's default
+
+	// backlog is the number of messages that each channel holds before its consumer starts, after which
+	// nothing is published. If it is 0, publishers and consumers run concurrently.
+	backlog int
+	restart bool // nsqd restarts gracefully with the backlog
+	rate    int  // publishes per second without a backlog; 0: unlimited
+
+	windows int // longest duration of the measurement, in units of -window
+	rounds  int // 0: usualRounds
+}
+
+var (
+	services = workload{name: "Services", topics: 50, channels: 4, size: 1000, publishers: 32, batch: 1, maxInFlight: 200, windows: 3}
+	// jobs is a handler of 0.75 s with the default timeout of 60 s, at 30 times the speed.
+	jobs = workload{
+		name: "Jobs", topics: 4, channels: 1, size: 200_000, publishers: 4, batch: 1, maxInFlight: 200,
+		handling: 25 * time.Millisecond, msgTimeout: 2 * time.Second, backlog: 200, windows: 10, rounds: 2,
+	}
+	tenants = workload{
+		name: "Tenants", topics: 250, channels: 4, size: 4000, publishers: 4, batch: 100, maxInFlight: 1,
+		handling: 50 * time.Millisecond, backlog: 100, restart: true, windows: 3, rounds: 2,
+	}
+	firehose = workload{name: "Firehose", topics: 1, channels: 1, size: messageSize, publishers: 4, batch: batchSize, maxInFlight: readyCount, windows: 2}
+)
+
+// A configuration holds the flags of both nsqds.
+type configuration struct {
+	name           string
+	ours, upstream []string
+	replicated     bool // nsqraft's nsqd has a replica
+}
+
+const syncEach = "--sync-every=1"
+
+var (
+	defaultFlags = configuration{name: "default flags"}
+	// Upstream writes every message to disk only without a memory queue, and it has no replication.
+	configurations = []configuration{
+		defaultFlags,
+		{name: "`" + onDisk + "`", ours: []string{onDisk}, upstream: []string{onDisk}},
+		{name: "`" + syncEach + "`", ours: []string{syncEach}, upstream: []string{syncEach, onDisk}},
+		{name: "`--copies=2`", upstream: []string{onDisk}, replicated: true},
+	}
+)
+
+// measure compares the nsqds under w in each configuration.
+func (w workload) measure(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	if err := b.endToEnd(); err != nil {
-		return err
+	shown := slices.Concat(clientMetrics, processMetrics)
+	_, err := fsyncTracepoint(b.temp)
+	if err == nil {
+		shown = append(shown, fsyncMetric)
+	} else {
+		b.report.add(row{Group: b.group, What: w.name + ": " + fsyncMetric.what, Verdict: notMeasured, Note: err.Error()})
 	}
-	b.largeMemoryQueue()
-	b.deferredMemory()
-	b.largeShutdown()
+	b.countFsyncs = err == nil
+	for _, c := range configurations {
+		b.compareWorkload(w, c, c.name, shown)
+	}
 	return nil
 }
 
-// largeMemoryQueue runs bench_writer with its default number of connections against the memory
-// queue size that upstream's benchmark script uses.
-func (b *bench) largeMemoryQueue() {
-	const flag = "--mem-queue-size=1000000"
-	b.duels(func(s side) ([]float64, error) {
-		d, err := b.startWithTopic(s, 1, flag)
-		if err != nil {
-			return nil, err
-		}
-		defer d.end()
-		rate, err := b.stockBench("bench_writer", runtime.NumCPU(), "-topic=t", "-nsqd-tcp-address="+d.tcp, "-runfor="+b.window.String())
-		if err != nil {
-			return nil, err
-		}
-		used, err := usageOf(d.Process)
-		return []float64{rate, float64(used.resident) / (rate * b.window.Seconds())}, err
-	}, duel{
-		what: "`bench_writer`, 200 B, `" + flag + "`, 1 channel", goal: 2.5,
-	}, duel{
-		what: "Memory (RSS) after that run, per published message", smaller: true, show: byteCount,
-		note: "messages beyond the first million are on disk",
-	})
-}
-
-// deferredMemory measures the resident memory with deferred messages and a connected consumer. Both
-// cases hold the same number of bytes.
-func (b *bench) deferredMemory() {
-	const limit = 100 << 20
-	for _, load := range []struct{ messages, size int }{{b.million, messageSize}, {b.million / 10, 10 * messageSize}} {
-		b.duel(duel{
-			what:    fmt.Sprintf("Memory (RSS) with %s deferred messages of %s B, `%s`, a consumer connected", count(load.messages), count(load.size), onDisk),
-			smaller: true, limit: limit, peerOnce: true, show: size,
-			note: "upstream runs with " + inMemory + ", because it drops the delay of a message that overflows the topic's memory queue",
-			measure: func(s side) (float64, error) {
-				flag := onDisk
-				if b.isUpstream(s) {
-					flag = inMemory
-				}
-				d, err := b.startWithTopic(s, 1, flag)
-				if err != nil {
-					return 0, err
-				}
-				defer d.end()
-				return d.residentWithDeferred(load.messages, load.size)
-			},
-		})
-	}
-}
-
-// residentWithDeferred defers messages of size bytes by half an hour, and returns the resident
-// memory in bytes once channel c0 holds them all.
-func (d *daemon) residentWithDeferred(messages, size int) (float64, error) {
-	consumer, err := dialV2(d.tcp, `{"heartbeat_interval":60000}`)
-	if err != nil {
-		return 0, err
-	}
-	defer consumer.conn.Close()
-	if err := consumer.subscribe("t", "c0", readyCount); err != nil {
-		return 0, err
-	}
-	if err := fillDeferred(d.tcp, messages, size); err != nil {
-		return 0, err
-	}
-	if err := d.awaitChannels("t", channelStats{Deferred: messages}); err != nil {
-		return 0, err
-	}
-	used, err := usageOf(d.Process)
-	return float64(used.resident), err
-}
-
-// fillDeferred publishes messages of size bytes to topic t, each deferred by half an hour.
-func fillDeferred(addr string, messages, size int) error {
-	const perWrite = 100
-	producer, err := dialV2(addr, `{"heartbeat_interval":-1}`)
-	if err != nil {
+// measureFirehose also measures with this program's minimal clients, because go-nsq sends each FIN in
+// its own system call and so limits the throughput.
+func measureFirehose(b *bench) error {
+	if err := firehose.measure(b); err != nil {
 		return err
 	}
-	defer producer.conn.Close()
-	command := withBody("DPUB t 1800000", make([]byte, size))
-	commands := slices.Repeat(command, perWrite)
-	for sent := 0; sent < messages; sent += perWrite {
-		n := min(perWrite, messages-sent)
-		if err := producer.doAll(commands[:n*len(command)], n); err != nil {
+	const what = "throughput with minimal clients"
+	for _, c := range configurations {
+		rows := b.alternate(func(s side) ([]float64, error) {
+			defer b.scope()()
+			d, err := b.startConfigured(firehose, c, s)
+			if err != nil {
+				return nil, err
+			}
+			defer d.end()
+			n, took, err := pass(d.tcp, firehose.publishers, 1, b.window)
+			return []float64{perSecond(n, took)}, err
+		}, duel{what: firehose.name + ", " + c.name + ": " + what})
+		for _, r := range rows {
+			r.Figure, r.Column = what, c.name
+			b.report.add(r)
+		}
+	}
+	return nil
+}
+
+// measureIdle compares the delivery latency of the services workload far below saturation.
+func measureIdle(b *bench) error {
+	if err := b.buildNSQDs(); err != nil {
+		return err
+	}
+	for _, rate := range []int{100, 2000} {
+		w := services
+		w.rate, w.windows = rate, 2
+		b.compareWorkload(w, defaultFlags, count(rate)+" PUB/s", latencyMetrics)
+	}
+	return nil
+}
+
+// compareWorkload adds one row per metric. The rows form one column on the benchmark page.
+func (b *bench) compareWorkload(w workload, c configuration, column string, metrics []metric) {
+	sides := b.sides()
+	t := trial{name: w.name + ", " + column, ours: sides[0], peers: sides[1:], rounds: cmp.Or(w.rounds, usualRounds)}
+	for _, m := range metrics {
+		f := m.figure
+		f.what = t.name + ": " + m.what
+		t.figures = append(t.figures, f)
+	}
+	t.measure = func(s side) ([]float64, error) {
+		result, err := b.runWorkload(w, c, s)
+		if err != nil {
+			return nil, err
+		}
+		var values []float64
+		for _, m := range metrics {
+			values = append(values, m.of(result))
+		}
+		return values, nil
+	}
+	o, ok := b.try(t)
+	if !ok {
+		return
+	}
+	for n, m := range metrics {
+		r := m.row(o.ours[n], o.peers[0][n])
+		r.Group, r.What, r.Column = b.group, t.figures[n].what, column
+		b.report.add(r)
+	}
+}
+
+// runWorkload runs w once on a new nsqd.
+func (b *bench) runWorkload(w workload, c configuration, s side) (r workloadResult, err error) {
+	defer b.scope()()
+	d, err := b.startConfigured(w, c, s)
+	if err != nil {
+		return r, err
+	}
+	defer d.end()
+	app := newApplication(w, "topic-", []*daemon{d})
+	defer app.stop()
+	if w.restart {
+		err = b.restartWithBacklog(app, d, s)
+		if err != nil {
+			return r, err
+		}
+	}
+	if err := app.start(b.window / 2); err != nil {
+		return r, err
+	}
+	m, err := startMeter(d, b.countFsyncs)
+	if err != nil {
+		return r, err
+	}
+	r.traffic, err = app.measure(time.Duration(w.windows) * b.window)
+	used, meterErr := m.stop()
+	r.resources = used
+	err = cmp.Or(err, meterErr, app.conclude(&r.traffic))
+	return r, err
+}
+
+// startConfigured starts an nsqd that has the queues of w. They exist from the start, because upstream
+// ignores the timeouts of a new channel for up to 5 s.
+func (b *bench) startConfigured(w workload, c configuration, s side) (*daemon, error) {
+	data, err := b.dataWithTopics(w.topics, w.channels)
+	switch {
+	case err != nil:
+		return nil, err
+	case b.isUpstream(s):
+		return b.startNSQD(s, data, c.upstream...)
+	case !c.replicated:
+		return b.startNSQD(s, data, c.ours...)
+	}
+	registry, err := b.startCluster(s)
+	if err != nil {
+		return nil, err
+	}
+	return b.startReplicated(s, data, slices.Concat(c.ours, registry.lookupdFlags()))
+}
+
+// restartWithBacklog publishes the application's backlog to d, and restarts d gracefully.
+func (b *bench) restartWithBacklog(app *application, d *daemon, s side) error {
+	args := d.Args
+	if b.isUpstream(s) && slices.Contains(args, syncEach) {
+		// One fsync per message and channel would take minutes, and result in the same files.
+		unsynced := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == syncEach })
+		if err := d.restart(unsynced); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := app.fill(); err != nil {
+		return err
+	}
+	return d.restart(args)
 }
 
-// largeShutdown measures how long a graceful shutdown takes to save large messages. A restart then
-// checks that all were saved.
-func (b *bench) largeShutdown() {
-	const messages, size = 500, 1_000_000
-	command := withBody("PUB t", make([]byte, size))
-	b.duel(duel{
-		what: "Shutdown time (SIGTERM) with 500 queued messages of 1 MB", goal: 1, smaller: true, show: milliseconds,
-		measure: func(s side) (float64, error) {
-			d, err := b.startWithTopic(s, 1)
-			if err != nil {
-				return 0, err
-			}
-			defer d.end()
-			c, err := dialV2(d.tcp, "{}")
-			if err != nil {
-				return 0, err
-			}
-			defer c.conn.Close()
-			for range messages {
-				if err := c.do(command); err != nil {
-					return 0, err
-				}
-			}
-			if err := d.settled("t", messages); err != nil {
-				return 0, err
-			}
-			begun := time.Now()
-			if err := d.Stop(); err != nil {
-				return 0, err
-			}
-			took := time.Since(begun)
-			if err := d.Start(); err != nil {
-				return 0, err
-			}
-			return took.Seconds(), d.settled("t", messages)
-		},
-	})
+// runOnCluster runs the services workload on running nsqds, and prints the clients' figures. addresses
+// lists their HTTP addresses. It returns an error unless every channel receives all its messages.
+func runOnCluster(addresses string, window time.Duration) error {
+	var nsqds []*daemon
+	for address := range strings.SplitSeq(addresses, ",") {
+		d, err := runningNSQD(address)
+		if err != nil {
+			return fmt.Errorf("-nsqd-http-address: %w", err)
+		}
+		nsqds = append(nsqds, d)
+	}
+	app := newApplication(services, "bench-", nsqds)
+	defer app.stop()
+	if err := app.start(window / 2); err != nil {
+		return err
+	}
+	measured, err := app.measure(time.Duration(services.windows) * window)
+	if err != nil {
+		return err
+	}
+	if err := app.conclude(&measured); err != nil {
+		return err
+	}
+	for _, m := range clientMetrics {
+		fmt.Printf("%s: %s\n", m.what, m.show(rates{m.of(workloadResult{traffic: measured})}))
+	}
+	if err := app.drain(); err != nil {
+		return err
+	}
+	fmt.Printf("published %s to the topics %s to %s, and delivered each to %d channels\n",
+		counted(int(app.published.Load()), "message"), app.topic(0), app.topic(services.topics-1), services.channels)
+	return nil
 }

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A workloadResult holds the measurements of one run of a workload.
+type workloadResult struct {
+	traffic
+	resources
+}
+
+// A metric is one figure of a workloadResult.
+type metric struct {
+	figure
+	of func(workloadResult) float64
+}
+
+var (
+	latencyMetrics = []metric{
+		{duration("delivery latency, p50"), func(r workloadResult) float64 { return r.latencies.quantile(.5).Seconds() }},
+		{duration("delivery latency, p99"), func(r workloadResult) float64 { return r.latencies.quantile(.99).Seconds() }},
+	}
+	// clientMetrics need no access to nsqd's process.
+	clientMetrics = slices.Concat([]metric{
+		{figure{what: "throughput", show: rates.String}, func(r workloadResult) float64 { return perSecond(r.deliveries(), r.took) }},
+	}, latencyMetrics, []metric{
+		{incidents("timeouts"), func(r workloadResult) float64 { return float64(r.timeouts) }},
+	})
+	processMetrics = []metric{
+		{cost("CPU per delivery", microseconds), func(r workloadResult) float64 { return r.cpu.Seconds() / float64(r.deliveries()) }},
+		{cost("peak memory", size), func(r workloadResult) float64 { return float64(r.peakMemory) }},
+		{cost("peak disk use", size), func(r workloadResult) float64 { return float64(r.peakDisk) }},
+	}
+	fsyncMetric = metric{
+		cost("fsyncs per 1,000 deliveries", func(r rates) string { return fmt.Sprintf("%.1f", r.median()) }),
+		func(r workloadResult) float64 { return 1000 * float64(r.fsyncs) / float64(r.deliveries()) },
+	}
+)
+
+// upstreamLabel precedes upstream's result in row.Peer.
+const upstreamLabel = "upstream "
+
+// row compares the rounds of both nsqds. There is no ratio if upstream's result is displayed as zero.
+func (m metric) row(ours, upstream rates) row {
+	if m.summed {
+		ours, upstream = rates{ours.sum()}, rates{upstream.sum()}
+	}
+	r := row{Figure: m.what, Ours: m.show(ours), Peer: upstreamLabel + m.show(upstream)}
+	if m.show(rates{slices.Min(upstream)}) == m.show(rates{0}) {
+		r.Worse = r.Ours != m.show(upstream) && worse(ours.median()/upstream.median(), m.smaller)
+		return r
+	}
+	ratios := ours.over(upstream)
+	r.Ratio, r.Worse = ratios.ratioText(), worse(ratios.median(), m.smaller)
+	return r
+}
