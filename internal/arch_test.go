@@ -76,7 +76,6 @@ var layers = map[string][][]string{
 		{"replica"},
 		{"replica/internal/storage"},
 		{"replica/internal/peernet", "internal/presence", "wal"},
-		{"raftguard"},
 	},
 	"nsqd": {
 		{"."},

@@ -8,8 +8,7 @@
 //   - A leader with a stalled disk stops its heartbeats, so that it is replaced (#503, #666).
 //   - A returning follower catches up without backoff.
 //   - Request sizes, timeouts and the leader lease adapt to slow links and disks.
-//   - Identical empty requests are suppressed, and replication sleeps while the log is committed.
-//   - An idle leader sends its heartbeats to all peers together.
+//   - Identical empty requests are suppressed.
 //   - A change of a peer's address causes no data race (#681).
 //
 // It also records when each peer and a quorum last acknowledged this leader, and lets the caller

@@ -56,7 +56,6 @@ type Store struct {
 	watching atomic.Pointer[time.Time] // when the Watch in flight began
 	bytes    atomic.Int64
 	appends  appendLatencies
-	tail     logTail
 	sealed   atomic.Bool               // see SealVote
 	term     atomic.Pointer[termWrite] // the latest; nil: none by this process
 
@@ -134,9 +133,6 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		s.storing.Store(nil)
 		s.appends.record(began, time.Now())
 	}()
-	if len(logs) > 0 {
-		s.tail.announce(logs[len(logs)-1].Index)
-	}
 
 	// A leader that cannot store a configuration change steps down, but still uses the new
 	// configuration.

@@ -44,8 +44,6 @@ type Transport struct {
 	acks       ackClock
 	sizeLimits sizeLimiter
 	ackCache   ackCache
-	holds      idleHolds
-	pacer      heartbeatPacer
 	progress   progressTable
 	gate       stallGate
 	raft       atomic.Pointer[raft.Raft] // nil until Attach
@@ -75,8 +73,6 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 		acks:       ackClock{peers: make(map[raft.ServerID]*peer)},
 		sizeLimits: sizeLimiter{peers: make(map[raft.ServerID]peerSizeLimit)},
 		ackCache:   ackCache{peers: make(map[raft.ServerID]cachedAck)},
-		holds:      idleHolds{peers: make(map[raft.ServerID]*hold)},
-		pacer:      heartbeatPacer{due: make(map[raft.ServerID]time.Time)},
 		progress:   progressTable{peers: make(map[raft.ServerID]Progress)},
 		gate:       stallGate{store: store, log: logger},
 
@@ -106,20 +102,7 @@ func NewTransport(self raft.ServerID, stream raft.StreamLayer, store *Store, log
 
 // Attach sets the Raft that uses the transport. Until then, failed requests return immediately;
 // see waitForPeer.
-func (t *Transport) Attach(r *raft.Raft) {
-	r.RegisterObserver(raft.NewObserver(nil, false, t.observe))
-	t.raft.Store(r)
-}
-
-// observe is a raft.FilterFn that returns the waiting goroutines to Raft when its state changes. A
-// leader that has stepped down sends heartbeats until its replication goroutines have returned.
-func (t *Transport) observe(o *raft.Observation) bool {
-	if _, ok := o.Data.(raft.RaftState); ok {
-		t.holds.releaseAll()
-		t.pacer.hurry()
-	}
-	return false
-}
+func (t *Transport) Attach(r *raft.Raft) { t.raft.Store(r) }
 
 // CheckSnapshots sets a function that is called for each snapshot from a leader, before Raft
 // receives it. If check returns an error, the snapshot is discarded and the leader retries.
@@ -158,23 +141,18 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntries sends one request and records the response. If a request other than a heartbeat
 // fails, it returns only when the peer responds again; see waitForPeer. A request that the peer has
-// just acknowledged is not sent again; see ackCache and idleHolds.
+// just acknowledged is not sent again; see ackCache.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Raft reuses resp, so clear the fields of the previous response.
 	*resp = raft.AppendEntriesResponse{}
+	err := t.gate.check()
 	if isHeartbeat(req) {
-		t.paceHeartbeat(id)
-		if err := t.gate.check(); err != nil {
+		if err != nil {
 			return err
 		}
 		return t.heartbeat(id, target, req, resp)
 	}
 	t.addresses.begin(id)
-	if before, outdated := t.holdIfIdle(id, req); outdated {
-		*resp = before
-		return t.addresses.succeed(id, target)
-	}
-	err := t.gate.check()
 	if err == nil {
 		if before, ok := t.ackCache.lookup(id, req); ok {
 			*resp = before
@@ -198,7 +176,6 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 	err := by.AppendEntries(id, addressOf(id, target), req, resp)
 	t.sizeLimits.adapt(id, req, time.Since(sent), err)
 	t.progress.record(id, req, err)
-	t.recordOutcome(id, req.Term, err == nil && resp.Success && resp.Term == req.Term)
 	if err != nil {
 		return err
 	}

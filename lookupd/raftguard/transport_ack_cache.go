@@ -34,26 +34,13 @@ func requestKeyOf(req *raft.AppendEntriesRequest) requestKey {
 
 // lookup returns the peer's response to an identical request that was sent within ackCacheTTL.
 func (t *ackCache) lookup(id raft.ServerID, req *raft.AppendEntriesRequest) (raft.AppendEntriesResponse, bool) {
-	last, ok := t.acknowledged(id, req)
-	return last.resp, ok && time.Since(last.sent) < ackCacheTTL
-}
-
-// acknowledged returns the peer's acknowledgement of an identical request, regardless of its age.
-func (t *ackCache) acknowledged(id raft.ServerID, req *raft.AppendEntriesRequest) (cachedAck, bool) {
 	if isHeartbeat(req) || len(req.Entries) > 0 {
-		return cachedAck{}, false
+		return raft.AppendEntriesResponse{}, false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last, ok := t.peers[id]
-	return last, ok && last.key == requestKeyOf(req)
-}
-
-// forget drops the acknowledgement of the peer id, which may have restarted or seen a later term.
-func (t *ackCache) forget(id raft.ServerID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.peers, id)
+	return last.resp, ok && last.key == requestKeyOf(req) && time.Since(last.sent) < ackCacheTTL
 }
 
 func (t *ackCache) record(id raft.ServerID, req *raft.AppendEntriesRequest, sent time.Time, resp *raft.AppendEntriesResponse) {

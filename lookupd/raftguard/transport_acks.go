@@ -151,9 +151,8 @@ func (t *Transport) MajorityAcked(term uint64, voters []raft.ServerID) time.Time
 
 // WaitAcked waits until MajorityAcked is at or after since, which must come from time.Now in this
 // process. If ctx is done first, the error wraps its cause. WaitAcked sends nothing and relies on
-// the next heartbeats, which raft.VerifyLeader triggers. They are not paced; see heartbeatPacer.
+// the next heartbeats, which raft.VerifyLeader triggers immediately.
 func (t *Transport) WaitAcked(ctx context.Context, term uint64, since time.Time, voters []raft.ServerID) error {
-	t.pacer.hurry()
 	c := &t.acks
 	for {
 		c.mu.Lock()

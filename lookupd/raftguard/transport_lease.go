@@ -30,7 +30,7 @@ type heartbeatCall struct {
 
 // ExtendLease lets a leader wait longer than base, Raft's LeaderLeaseTimeout, for slow peers.
 // It must be called before Raft starts. Afterwards the result of raft.VerifyLeader proves
-// nothing; use WaitAcked. base also sets the pace of an idle leader; see heartbeatPacer.
+// nothing; use WaitAcked.
 func (t *Transport) ExtendLease(base time.Duration) { t.lease.base = base }
 
 // Wait waits for background heartbeats. Call it after Raft has shut down.
