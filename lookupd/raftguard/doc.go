@@ -23,6 +23,8 @@
 //
 // It also measures the latency and volume of writes.
 //
+// [SetTimeouts] changes the leader lease of a running Raft.
+//
 // The caller is responsible for the bugs that can be detected but not prevented (#696, #697), and
 // decides when to call Campaign, Nominate, HoldBack and Abstain.
 //

@@ -233,7 +233,11 @@ func (m *Member) start() {
 	m.wg.Go(func() { m.runMaintenance(m.ctx) })
 	m.wg.Go(func() { m.reads.becomeReady(m.ctx) })
 	if m.opts.Clustered() {
-		tuner := &tuner{raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log}
+		tuner := &tuner{
+			raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log,
+			backoff: backoff{base: m.opts.HeartbeatTimeout},
+		}
+		m.transport.ObserveWaits(tuner.backoff.recordWait)
 		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
 		m.wg.Go(func() { m.prober.run(m.ctx) })
 		m.wg.Go(func() { m.succession.watchLinks(m.ctx) })

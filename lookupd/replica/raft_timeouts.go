@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"nsqraft/lookupd/internal/cadence"
+	"nsqraft/lookupd/raftguard"
 )
 
 const (
@@ -19,7 +20,8 @@ const (
 )
 
 // A tuner keeps Raft's timeouts at the configured values, or above them while the measured
-// latencies require it. The transport extends the leader lease; see raftguard.Transport.ExtendLease.
+// latencies or the backoff require it. For slow peers, the transport extends the leader lease; see
+// raftguard.Transport.ExtendLease.
 type tuner struct {
 	raft      *raft.Raft
 	quorum    *quorum
@@ -27,13 +29,22 @@ type tuner struct {
 	needed    func() (heartbeat, election time.Duration)
 	opts      *Options
 	log       hclog.Logger
+
+	backoff backoff
+	floor   time.Duration // the backoff that is in effect; owned by run
 }
 
 func (t *tuner) run(ctx context.Context) {
 	tick := time.NewTimer(tuneInterval)
 	defer tick.Stop()
+	var leaders uint64
 	for {
 		known, changed := t.quorum.knownLeader()
+		before := leaders
+		leaders = t.quorum.leaderChanges.Load()
+		if err := t.backOff(t.backoff.update(known && leaders == before)); err != nil {
+			t.log.Error("cannot extend the Raft timeouts", "err", err)
+		}
 		if err := t.tune(); err != nil {
 			t.log.Error("cannot adapt the Raft timeouts", "err", err)
 		}
@@ -41,34 +52,58 @@ func (t *tuner) run(ctx context.Context) {
 		if known && t.quorum.contactTimeout() <= t.opts.HeartbeatTimeout {
 			interval = calmTuneInterval
 		}
-		tick.Reset(cadence.Until(interval))
+		due := time.Now().Add(cadence.Until(interval))
+		tick.Reset(time.Until(due))
 		select {
 		case <-tick.C:
 		case <-changed:
 		case <-ctx.Done():
 			return
 		}
+		t.backoff.recordWait(due) // a late wake-up reveals a pause of this process
 	}
+}
+
+// backOff makes floor the minimum of all timeouts. It changes the lease, and leaves the others to tune.
+func (t *tuner) backOff(floor time.Duration) error {
+	if floor == t.floor {
+		return nil
+	}
+	t.floor = floor
+	if floor > 0 {
+		t.log.Warn("leadership is unstable because members are delayed repeatedly; extending the Raft timeouts; check the CPU limits and load of the members", "timeout", floor.Round(time.Millisecond))
+	} else {
+		t.log.Info("members are no longer delayed; restoring the Raft timeouts")
+	}
+	return t.setWithLease(t.raft.ReloadableConfig())
+}
+
+// setWithLease sets the timeouts of c, and the lease that the backoff requires.
+func (t *tuner) setWithLease(c raft.ReloadableConfig) error {
+	return raftguard.SetTimeouts(t.raft, c.HeartbeatTimeout, c.ElectionTimeout, max(t.opts.LeaderLeaseTimeout, t.floor))
 }
 
 func (t *tuner) tune() error {
 	heartbeat, election := t.needed()
-	t.quorum.neededTimeout.Store(int64(election))
+	t.quorum.neededTimeout.Store(int64(max(election, t.floor)))
 	state := t.raft.State()
-	if state == raft.Leader {
-		// A leader derives its heartbeat interval from this timeout, and the interval must
-		// stay below the lease.
-		heartbeat = 0
-	}
 	current := t.raft.ReloadableConfig()
 	next := current
-	next.HeartbeatTimeout = adapted(t.opts.HeartbeatTimeout, current.HeartbeatTimeout, heartbeat)
-	next.ElectionTimeout = max(next.HeartbeatTimeout, adapted(t.opts.ElectionTimeout, current.ElectionTimeout, election))
+	next.HeartbeatTimeout = max(t.floor, adapted(t.opts.HeartbeatTimeout, current.HeartbeatTimeout, heartbeat))
+	if state == raft.Leader {
+		// A leader derives its heartbeat interval from this timeout, and its followers may not have
+		// extended theirs.
+		next.HeartbeatTimeout = t.opts.HeartbeatTimeout
+	}
+	next.ElectionTimeout = max(t.floor, next.HeartbeatTimeout, adapted(t.opts.ElectionTimeout, current.ElectionTimeout, election))
 	if next == current {
 		return nil
 	}
 	t.log.Debug("adapting the Raft timeouts", "heartbeat", next.HeartbeatTimeout, "election", next.ElectionTimeout)
 	t.transfers.allow(next.ElectionTimeout)
+	if t.floor > next.HeartbeatTimeout {
+		return t.setWithLease(next) // ReloadConfig rejects a lease above the heartbeat timeout
+	}
 	if state == raft.Candidate {
 		// Raft restarts a running election timer only when the heartbeat timeout decreases.
 		above := next

@@ -214,3 +214,75 @@ func TestSlowBoltAppendKeepsTheLeader(t *testing.T) {
 type twoSyncs struct{ raftguard.Backend }
 
 func (twoSyncs) SyncsPerWrite() int { return 2 }
+
+// throttle lets the members communicate for only 20 ms in every period, during the given time.
+func (c *testCluster) throttle(period, during time.Duration) {
+	const running = 20 * time.Millisecond
+	for range during / period {
+		for _, id := range c.ids {
+			c.net.Isolate(id)
+		}
+		time.Sleep(period - running)
+		c.net.Heal()
+		time.Sleep(running)
+	}
+}
+
+func TestLeadershipSettlesWhileMembersAreThrottled(t *testing.T) {
+	t.Parallel()
+	// The simulated processes do not pause, so they notice the delays later than real ones.
+	for period, limit := range map[time.Duration]uint64{250 * time.Millisecond: 3, 400 * time.Millisecond: 8} {
+		t.Run(period.String(), func(t *testing.T) {
+			inCluster(t, 3, func(t *testing.T, c *testCluster) {
+				before := c.leader().raft.CurrentTerm()
+				c.throttle(period, 30*time.Second)
+				if terms := c.leader().raft.CurrentTerm() - before; terms > limit {
+					t.Errorf("there were %d new terms, want at most %d", terms, limit)
+				}
+
+				time.Sleep(15 * time.Second)
+				for _, n := range c.nodes {
+					if got := n.raft.ReloadableConfig(); got.HeartbeatTimeout != n.opts.HeartbeatTimeout || got.ElectionTimeout != n.opts.ElectionTimeout {
+						t.Errorf("after the throttling, %s has %+v, want the configured timeouts", n.id, got)
+					}
+				}
+				leader := c.leader()
+				c.net.Isolate(leader.id)
+				c.eventually(300*time.Millisecond, "the configured lease expires", func() bool { return !leader.quorum.leads() })
+			})
+		})
+	}
+}
+
+func TestRepeatedFailoversCauseNoBackoff(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		for range 8 {
+			old := c.leader()
+			c.net.Isolate(old.id)
+			c.writable(c.followersOf(old)[0])
+			c.net.Heal()
+			time.Sleep(time.Second)
+		}
+		if got := c.logged.count("extending the Raft timeouts"); got > 0 {
+			t.Errorf("the members backed off %d times, want never", got)
+		}
+	})
+}
+
+// SetTimeouts depends on an unexported field, which an upgrade of hashicorp/raft may change.
+func TestSetTimeoutsChangesTheLeaseOfARunningLeader(t *testing.T) {
+	t.Parallel()
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		leader := c.leader()
+		if err := raftguard.SetTimeouts(leader.raft, leader.opts.HeartbeatTimeout, leader.opts.ElectionTimeout, 2*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		c.net.Isolate(leader.id)
+		time.Sleep(500 * time.Millisecond)
+		if _, err := leader.Consistent(t.Context()); !errors.Is(err, ErrUnavailable) || !leader.quorum.leads() {
+			t.Errorf("consistent read on the partitioned %v: %v, want a leader and ErrUnavailable", leader.raft.State(), err)
+		}
+		c.eventually(2*time.Second, "the lease expires", func() bool { return !leader.quorum.leads() })
+	})
+}
