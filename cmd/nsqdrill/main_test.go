@@ -92,7 +92,7 @@ func TestRunAndCheck(t *testing.T) {
 	dir := nsqtest.DrillDir(t)
 	code, stdout, stderr := call(ctx, "run", "leader-kill", "--env=processes", "--no-disks", "--seed=3",
 		"--nsqds=1", "--sessions=10", "--messages=10", binDir(t), "--out="+dir)
-	for _, want := range []string{"leader-kill: kill -9 the leader", "as leader after"} {
+	for _, want := range []string{"leader-kill: kill -9 the leader", "as leader"} {
 		if !strings.Contains(stderr, want) {
 			t.Errorf("the progress lacks %q:\n%s", want, stderr)
 		}

@@ -492,7 +492,7 @@ func TestProgressOutput(t *testing.T) {
 		}
 		plain, few := screen(false)
 		live, many := screen(true)
-		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 replaced n1 as leader after 30", "  end of kill n1",
+		for _, want := range []string{"leader-kill: kill -9 the leader", "  kill n1", "  n2 replaced n1 as leader\n", "  end of kill n1",
 			"n2 is the leader; 12 lookups/s, 100.0 % answered; 0 registrations/s, p99 1.5ms; 0 messages/s; 60 sessions\n"} {
 			if !strings.Contains(plain, want) {
 				t.Errorf("output lacks %q:\n%s", want, plain)

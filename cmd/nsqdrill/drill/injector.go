@@ -224,11 +224,10 @@ func (b *injector) awaitNewLeader(x *injectedFault, limit time.Duration) {
 	if x.record.OldLeader == "" || b.stopped() {
 		return
 	}
-	begun := time.Now()
 	if name := b.health.awaitLeader(b.ctx, limit, x.record.OldLeader); name != "" {
 		x.record.NewLeader = name
 		b.rec.Fault(x.record)
-		b.screen.succeeds(x.record, time.Since(begun))
+		b.screen.succeeds(x.record)
 	}
 }
 

@@ -118,8 +118,8 @@ func (s *screen) begins(f history.Fault) {
 	s.say("  %s %s %s", f.Kind, f.Target, f.Detail)
 }
 
-func (s *screen) succeeds(f history.Fault, after time.Duration) {
-	s.say("  %s replaced %s as leader after %s", f.NewLeader, f.OldLeader, after.Round(time.Millisecond))
+func (s *screen) succeeds(f history.Fault) {
+	s.say("  %s replaced %s as leader", f.NewLeader, f.OldLeader)
 }
 
 func (s *screen) ends(f history.Fault) {

@@ -53,6 +53,9 @@ func checkAvailable(e *evidence) []*finding {
 	if failed > 0 {
 		answered.Observed += fmt.Sprintf(", longest outage %s at %s", seconds(longest.gap), longest.node)
 	}
+	if len(e.forcing) > 0 {
+		answered.Observed += ", apart from the restart by nsqctl cluster recover"
+	}
 	serves.setEvidence("%d default lookups on members that were up", serves.seen)
 	serves.Observed = answered.Observed
 	return []*finding{answered, serves, e.checkLiveNSQDsListed()}

@@ -39,7 +39,7 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	changes := newFinding("drill/"+name+"/leaders", false, "The leader changes no more often than the drill allows.")
 	lookups := newFinding("drill/"+name+"/lookups", false, "Lookups on surviving members do not fail.")
 	var gaps, leaders, recoveries spread
-	mostChanges, failed, lagging, made := 0, 0, 0, 0
+	mostChanges, failed, lagging, restarting, made := 0, 0, 0, 0, 0
 	for _, i := range times {
 		what, fig := episodes[i], &figures[i]
 		if !what.verified {
@@ -78,7 +78,8 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 			changes.violate("unstable: %s: %s", what, numbered(fig.LeaderChanges, "new leader"))
 		}
 		made += fig.Lookups
-		failures := fig.LookupsFailed
+		failures := fig.LookupsFailed - fig.LookupsRestarting
+		restarting += fig.LookupsRestarting
 		if b.EachMember > maxLag || b.RandomLoss { // the bound allows a member to lag
 			failures -= fig.LookupsLagging
 			lagging += fig.LookupsLagging
@@ -95,6 +96,9 @@ func (e *evidence) drill(name string, times []int, episodes []*episode, figures 
 	gap.Observed, recovery.Observed = gaps.String(), recoveries.String()
 	changes.Observed = fmt.Sprintf("at most %d; time to a new leader: %s", mostChanges, &leaders)
 	lookups.Observed = fmt.Sprintf("%d of %d failed", failed, made)
+	if restarting > 0 {
+		lookups.Observed += fmt.Sprintf(", apart from %d while the surviving member restarted", restarting)
+	}
 	if lagging > 0 {
 		lookups.Observed += fmt.Sprintf("; a lagging member returned 503 for an unknown topic %s", numbered(lagging, "time"))
 	}

@@ -38,6 +38,7 @@ type evidence struct {
 	slowed    intervals            // when the leader's disk had just become slow
 	apart     map[string]intervals // by node: when its link to the leader was cut
 	noQuorum  intervals
+	forcing   intervals // when the surviving member restarted to force a new cluster
 	frozen    intervals // machine pauses; see freezes
 	// standstill covers the write outages (see stalls) and the times without a quorum.
 	standstill intervals
@@ -192,6 +193,7 @@ func (e *evidence) readFaults() {
 			}
 		}
 		if f.Kind == "recover" { // the survivor restarts to force a new cluster
+			e.forcing = append(e.forcing, interval{f.Begin, max(f.Begin, f.Began)})
 			for _, node := range e.run.Header.Nodes {
 				if !f.hits(node) {
 					down[node] = append(down[node], interval{f.Begin, max(f.Begin, f.Began)})
@@ -431,9 +433,9 @@ func (e *evidence) cutFromLeader() map[string]intervals {
 
 // A leaderChange is the first observation of a leader in a term.
 type leaderChange struct {
-	at   time.Duration // time of the sample
-	node string
-	term uint64
+	at     time.Duration // time of the sample
+	node   string
+	sample Sample
 }
 
 func leaderChanges(samples []Sample, turns []rollback) []leaderChange {
@@ -442,7 +444,7 @@ func leaderChanges(samples []Sample, turns []rollback) []leaderChange {
 	for _, s := range samples {
 		if now := asOf(turns, s.At, s.Term); s.Answered && s.Role == "leader" && !seen[now] {
 			seen[now] = true
-			changes = append(changes, leaderChange{s.At, s.Node, s.Term})
+			changes = append(changes, leaderChange{s.At, s.Node, s})
 		}
 	}
 	return changes

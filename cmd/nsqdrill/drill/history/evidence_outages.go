@@ -46,7 +46,7 @@ func stalls(run *Run) intervals {
 // Writes reports whether op requests a change to the registry.
 func (op *Op) Writes() bool {
 	switch op.Kind {
-	case Register, Unregister, CreateTopic, CreateChannel, DeleteTopic, DeleteChannel, Tombstone:
+	case Register, Unregister, CreateTopic, CreateChannel, DeleteTopic, DeleteChannel, Tombstone, TimedWrite:
 		return true
 	}
 	return false

@@ -30,6 +30,9 @@ type Figure struct {
 	// LookupsLagging counts those of LookupsFailed that a lagging member had to answer with 503,
 	// because it did not know the topic.
 	LookupsLagging int `json:"lookups_lagging"`
+	// LookupsRestarting counts those of LookupsFailed that were made while nsqctl cluster recover
+	// restarted the surviving member.
+	LookupsRestarting int `json:"lookups_restarting"`
 }
 
 // Figures returns the measurements of each episode of run, sorted by start time.
@@ -126,11 +129,12 @@ const Aftermath = time.Second
 type calls struct {
 	writes, lookups, lost []*Op
 	lag                   *lagEvidence
+	elected               map[Sample]time.Duration
 }
 
 func (e *evidence) figures(episodes []*episode) []Figure {
 	run := e.run
-	c := calls{lag: newLagEvidence(run)}
+	c := calls{lag: newLagEvidence(run), elected: ElectionTimes(run)}
 	for i := range run.Ops {
 		op := &run.Ops[i]
 		switch {
@@ -183,11 +187,15 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		}
 		if fig.NewLeader == 0 && l.node != ep.oldLeader {
 			fig.NewLeader = l.at - ep.begin
+			if c.elected[l.sample] > ep.begin {
+				fig.NewLeader = c.elected[l.sample] - ep.begin
+			}
 		}
 	}
 	var failing lookupStreaks
 	for _, op := range within(c.lookups, ep.begin, over) {
-		if !survives[op.Node] || !e.reachable(op.Node, op.Call, op.Return) {
+		restarting := e.forcing.overlap(op.Call, op.Return)
+		if !survives[op.Node] || !restarting && !e.reachable(op.Node, op.Call, op.Return) {
 			continue
 		}
 		fig.Lookups++
@@ -196,7 +204,9 @@ func (c *calls) figure(e *evidence, ep *episode) Figure {
 		} else {
 			fig.LookupsFailed++
 			failing.addFailure(op)
-			if c.lag.explains(op) {
+			if restarting {
+				fig.LookupsRestarting++
+			} else if c.lag.explains(op) {
 				fig.LookupsLagging++
 			}
 		}

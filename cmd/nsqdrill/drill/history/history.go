@@ -20,7 +20,8 @@ const (
 	CreateChannel Kind = "create_channel" // also sent to nsqds: messages published afterwards must reach the channel
 	DeleteTopic   Kind = "delete_topic"
 	DeleteChannel Kind = "delete_channel"
-	Tombstone     Kind = "tombstone" // of Producer in Topic
+	Tombstone     Kind = "tombstone"   // of Producer in Topic
+	TimedWrite    Kind = "timed_write" // a repeated creation of one topic, which only measures write outages
 	Lookup        Kind = "lookup"
 	Publish       Kind = "publish"
 	Receive       Kind = "receive" // Error, if set, describes how the body differs from the published one

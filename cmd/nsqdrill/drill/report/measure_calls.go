@@ -16,7 +16,7 @@ func classOf(op *history.Op) string {
 			return "consistent lookup"
 		}
 		return "lookup"
-	case history.CreateTopic, history.CreateChannel, history.DeleteTopic, history.DeleteChannel, history.Tombstone:
+	case history.CreateTopic, history.CreateChannel, history.DeleteTopic, history.DeleteChannel, history.Tombstone, history.TimedWrite:
 		return "mutation"
 	case history.Connect, history.Ping, history.Register, history.Unregister, history.Publish, history.Receive, history.Finish:
 		return string(op.Kind)

@@ -61,6 +61,9 @@ func (c *episodeEffects) episode(fig history.Figure) Episode {
 	survives := func(node string) bool { return !someLeft || !hit(node) }
 	ep.NoLeader = sec(longestWithin(c.none, lasted))
 	ep.Detected = sec(c.detected(ep.OldLeader, lasted, survives))
+	if ep.NewLeader > 0 { // the sample may have waited for the old leader
+		ep.Detected = min(ep.Detected, ep.NewLeader)
+	}
 	c.count(&ep, lasted, survives)
 	return ep
 }

@@ -19,6 +19,7 @@ type rolePeriod struct {
 // on. A period lasts until a sample differs or a fault takes the member down.
 func rolePeriodsOf(run *history.Run, down outages) map[string][]rolePeriod {
 	all := make(map[string][]rolePeriod)
+	elected := history.ElectionTimes(run)
 	for i := range run.Samples {
 		s := &run.Samples[i]
 		now := rolePeriod{window: window{s.At, run.Header.Length}}
@@ -34,7 +35,15 @@ func rolePeriodsOf(run *history.Run, down outages) map[string][]rolePeriod {
 			continue
 		}
 		if n > 0 {
-			list[n-1].to = s.At
+			if now.state == "leader" {
+				now.from = cmp.Or(elected[*s], s.At)
+				for n > 1 && list[n-1].from >= now.from { // a delayed response showed an outdated role
+					n--
+				}
+				list = list[:n]
+				now.from = max(now.from, list[n-1].from)
+			}
+			list[n-1].to = now.from
 			if now.state == "" && list[n-1].state != "" {
 				begin := firstIn(down[s.Node], list[n-1].window)
 				list[n-1].to, now.from = begin, begin

@@ -23,6 +23,7 @@ type presence struct {
 	closed    map[registrationKey][]window
 	bySession map[int64][]registrationKey
 	byHost    map[[2]string][]registrationKey // producer, node
+	heard     map[[2]string]time.Duration     // by producer and node: the last response in the latest lost session
 	tombs     map[[2]string]bool              // topic, producer
 	deleted   map[string]time.Duration        // by topic: when its last deletion returned
 }
@@ -30,12 +31,17 @@ type presence struct {
 func presences(run *history.Run) *presence {
 	p := &presence{open: make(map[registrationKey]time.Duration), lost: make(map[registrationKey]time.Duration), closed: make(map[registrationKey][]window),
 		bySession: make(map[int64][]registrationKey), byHost: make(map[[2]string][]registrationKey), tombs: make(map[[2]string]bool),
-		deleted: make(map[string]time.Duration)}
+		deleted: make(map[string]time.Duration), heard: make(map[[2]string]time.Duration)}
 	for i := range run.Ops {
 		op := &run.Ops[i]
 		p.take(op)
 		if op.Kind == history.Lost && unreachable(run, op) {
 			for _, s := range p.bySession[op.Session] {
+				p.close(s, op.Return)
+			}
+		}
+		if timedOutInFault(run, op) || p.graceExpired(run, op) {
+			for _, s := range p.byHost[[2]string{op.Producer, op.Node}] {
 				p.close(s, op.Return)
 			}
 		}
@@ -57,6 +63,35 @@ func unreachable(run *history.Run, op *history.Op) bool {
 	return slices.ContainsFunc(run.Faults, func(f history.Fault) bool {
 		return f.Kind == "unreach" && slices.Contains(f.Targets(), op.Node) && f.Begin <= op.Return && (f.End == 0 || op.Call <= f.End)
 	})
+}
+
+// nsqdTimeout is how long an upstream nsqd waits for a response before it closes the connection.
+const nsqdTimeout = time.Second
+
+// unanswered reports whether op is a command of an nsqd that its member did not accept.
+func unanswered(op *history.Op) bool {
+	return op.Session != 0 && classOf(op) != "" && op.Outcome != history.Done && !op.Pending
+}
+
+// timedOutInFault reports whether op is a command that its nsqd gave up while the member was down,
+// for example paused. As in unreachable, only the phase of the PINGs decides whether that happens.
+func timedOutInFault(run *history.Run, op *history.Op) bool {
+	return unanswered(op) && op.Return-op.Call >= nsqdTimeout && memberDown(run, op)
+}
+
+// graceExpired reports whether op is an nsqd's last chance to reconnect within the session grace,
+// and failed because the member was down. This requires consecutive PINGs to fall within faults.
+func (p *presence) graceExpired(run *history.Run, op *history.Op) bool {
+	if op.Kind != history.Connect || !unanswered(op) || run.Header.Grace == 0 {
+		return false
+	}
+	heard, lost := p.heard[[2]string{op.Producer, op.Node}]
+	return lost && op.Return+nsqdTimeout >= heard+run.Header.Grace && memberDown(run, op)
+}
+
+// memberDown reports whether a fault had taken op's member down when op failed.
+func memberDown(run *history.Run, op *history.Op) bool {
+	return slices.ContainsFunc(run.Faults, func(f history.Fault) bool { return f.Down(op.Node, op.Return) })
 }
 
 func (p *presence) take(op *history.Op) {
@@ -94,6 +129,7 @@ func (p *presence) take(op *history.Op) {
 			p.close(s, op.Call)
 		}
 	case history.Lost:
+		p.heard[[2]string{op.Producer, op.Node}] = op.Call
 		for _, s := range p.bySession[op.Session] {
 			p.lost[s] = op.Return
 		}

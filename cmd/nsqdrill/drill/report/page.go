@@ -90,7 +90,7 @@ func (r *Report) page() *page {
 	scene := newScene(r.Run, j.Episodes)
 	p := &page{
 		Style: template.CSS(pageStyle), Title: "nsqdrill " + oneLine(j.Run.ID), Run: j.Run,
-		Verdict: r.verdictMark(), Ruling: verdictText(r), Facts: facts(r, j), Broken: plain(r.Broken),
+		Verdict: r.verdictMark(), Ruling: ruling(r), Facts: facts(r, j), Broken: plain(r.Broken),
 		Cards: cards(j, leaderless(r.Run, rolePeriodsOf(r.Run, newOutages(r.Run)))), Violations: r.violations(scene),
 		Timeline: scene.timeline(window{0, r.Run.Header.Length}), Legend: legend(scene.led), Files: r.files,
 		Closeups: closeups(scene), Drills: drillRows(j), Groups: groups(j),

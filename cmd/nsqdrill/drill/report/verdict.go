@@ -12,7 +12,12 @@ import (
 // sentence returns the verdict as quotable text: the result and the most important
 // measurements.
 func sentence(r *Report, j *JSON) string {
-	parts := []string{seriesText(r), verdictText(r), repetitionText(r), overloadText(&r.Run.Header), facts(r, j)}
+	return ruling(r) + " " + facts(r, j)
+}
+
+// ruling returns the result with the circumstances that qualify it.
+func ruling(r *Report) string {
+	parts := []string{seriesText(r), verdictText(r), repetitionText(r), overloadText(&r.Run.Header)}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), " ")
 }
 
@@ -119,7 +124,7 @@ func facts(r *Report, j *JSON) string {
 		seen = append(seen, s)
 	}
 	if made, failed := lookups(j); made > 0 {
-		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up", count(failed), count(made)))
+		seen = append(seen, fmt.Sprintf("%s of %s lookups failed on members that were up%s", count(failed), count(made), failedLookupShares(j, failed)))
 		seen = append(seen, omissions(j))
 	}
 	seen = append(seen, lost(r, "registry/no-lost-registration", acknowledged(j, history.Register), "acknowledged registrations")...)
@@ -135,6 +140,25 @@ func facts(r *Report, j *JSON) string {
 		}
 	}
 	return what + ": " + strings.Join(seen, "; ") + "."
+}
+
+// failedLookupShares attributes the total of failed lookups to the drills, which count only the
+// members that their faults did not target. It returns "" if total is 0.
+func failedLookupShares(j *JSON, total int) string {
+	if total == 0 {
+		return ""
+	}
+	var shares []string
+	for _, d := range j.Drills {
+		if d.LookupsFailed > 0 {
+			shares = append(shares, count(d.LookupsFailed)+" in "+oneLine(d.Name))
+			total -= d.LookupsFailed
+		}
+	}
+	if total > 0 {
+		shares = append(shares, count(total)+" on the target of a fault or between drills")
+	}
+	return " (" + strings.Join(shares, ", ") + ")"
 }
 
 // omissions describes the responses that omitted a live nsqd. It names the rollbacks that explain

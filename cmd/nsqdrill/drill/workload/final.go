@@ -60,6 +60,9 @@ func (w *Workload) Remove(ctx context.Context) error {
 		}
 	}
 	topics := w.names.all()
+	if w.opts.Mutators > 0 {
+		topics = append(topics, w.names.timedWrites())
+	}
 	if w.opts.Messages > 0 && len(w.nsqds) > 0 {
 		messages := w.names.messages()
 		topics = append(topics, messages)

@@ -98,6 +98,9 @@ func (n *names) stay(i int) string {
 // messages returns the topic to which messages are published.
 func (n *names) messages() string { return n.tag + "messages" }
 
+// timedWrites returns the topic that the writers create. No client looks it up.
+func (n *names) timedWrites() string { return n.tag + "writes" }
+
 // producer returns the host name of a simulated nsqd: the tag followed by kind and i, such as
 // s12.
 func (n *names) producer(kind string, i int) string {

@@ -24,7 +24,7 @@ type Options struct {
 	Sessions  int     // simulated nsqds; default 60
 	Unique    int     // producers per second that connect, register once and leave; default 20
 	Readers   int     // per member and read mode, each with a lookup every 40 ms; default 2
-	Mutators  int     // clients that create, delete and tombstone over HTTP; default 2
+	Mutators  int     // clients that create, delete and tombstone over HTTP; default 2; a negative value also disables the writers
 	Messages  int     // messages per second published to and consumed from each nsqd; default 100
 	Stock     bool    // upstream NSQ, which has no consistent reads
 
@@ -213,6 +213,9 @@ func (w *Workload) startClients() {
 	}
 	for i := range w.opts.Mutators {
 		w.goLoad(func() { w.mutate(i) })
+	}
+	if w.opts.Mutators > 0 {
+		w.startWriters()
 	}
 	w.startReaders()
 	for _, n := range w.nodes {

@@ -167,7 +167,7 @@ func TestHistoryRecordsEveryKindOfCall(t *testing.T) {
 	for _, kind := range []history.Kind{
 		history.Connect, history.Ping, history.Register, history.Unregister, history.Disconnect, history.CreateTopic,
 		history.CreateChannel, history.DeleteTopic, history.DeleteChannel, history.Tombstone, history.Lookup,
-		history.Publish, history.Receive, history.Finish,
+		history.TimedWrite, history.Publish, history.Receive, history.Finish,
 	} {
 		l.awaitNamed(t, string(kind), 1, func(op history.Op) bool {
 			return op.Kind == kind && (op.Outcome == history.Done || kind == history.Disconnect)

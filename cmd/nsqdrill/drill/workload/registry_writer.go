@@ -1,0 +1,26 @@
+package workload
+
+import (
+	"time"
+
+	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/ctxtime"
+)
+
+// writeInterval is the interval between a writer's calls. It limits the error of a measured write
+// outage.
+const writeInterval = 50 * time.Millisecond
+
+// startWriters starts one writer for each member, staggered evenly in time. The other clients write
+// at random times, and can all be waiting for a failed member or for IDENTIFY during an outage.
+func (w *Workload) startWriters() {
+	for i, n := range w.nodes {
+		delay := writeInterval * time.Duration(i) / time.Duration(len(w.nodes))
+		op := history.Op{Kind: history.TimedWrite, Client: w.rec.Client(), Topic: w.names.timedWrites()}
+		w.goLoad(func() {
+			if ctxtime.Sleep(w.load, delay) {
+				every(w.load, writeInterval, func() { w.post(w.run, n, "/topic/create", op, "") })
+			}
+		})
+	}
+}
