@@ -43,6 +43,19 @@ func deletedTopics(b *injector) {
 	look(down)
 }
 
+// deletedPending deletes names through the leader while they are pending on a partitioned follower.
+func deletedPending(b *injector) {
+	leader, others := b.leaderAndOthers()
+	x := b.begin(env.Fault{Kind: env.Isolate}, others[0])
+	b.hold(down) // the follower detects the partition
+	b.do(func(ctx context.Context) error {
+		return b.load.DeletePending(ctx, others[0], leader, func() error {
+			b.endAll(x)
+			return b.err
+		})
+	})
+}
+
 // stopTimeout is Docker's default timeout for stopping a container.
 const stopTimeout = 10 * time.Second
 

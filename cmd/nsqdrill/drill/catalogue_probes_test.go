@@ -19,6 +19,10 @@ func (m *fakeCluster) StartProducer(context.Context, string, bool) (string, func
 	return "p:1", func() {}
 }
 
+func (m *fakeCluster) DeletePending(_ context.Context, _, _ string, heal func() error) error {
+	return heal()
+}
+
 func (m *fakeCluster) Poison(context.Context, string) (history.Probe, error) {
 	return history.Probe{Delivery: true}, nil
 }

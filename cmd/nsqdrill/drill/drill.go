@@ -129,6 +129,7 @@ type load interface {
 	CreateTopic(ctx context.Context, nsqd, topic string) error
 	StartProducer(ctx context.Context, topic string, reconnect bool) (address string, stop func())
 	AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error
+	DeletePending(ctx context.Context, partitioned, connected string, heal func() error) error
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
 	Reconnect()

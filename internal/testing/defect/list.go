@@ -25,8 +25,10 @@ const (
 	RefuseReads    Defect = "refuse-reads"
 
 	// nsqlookupd: the overlay.
-	HidePending Defect = "hide-pending"
-	DropPending Defect = "drop-pending"
+	HidePending   Defect = "hide-pending"
+	DropPending   Defect = "drop-pending"
+	NoFences      Defect = "no-fences"
+	HideRejection Defect = "hide-rejection"
 
 	// nsqd.
 	DeliverNothing  Defect = "deliver-nothing"
@@ -78,6 +80,8 @@ var All = []Description{
 	{RefuseReads, "one in 10 consistent reads fails with 503 although the quorum is healthy"},
 	{HidePending, "default reads ignore commands that were answered with PENDING"},
 	{DropPending, "PENDING registrations are discarded instead of committed when the quorum returns"},
+	{NoFences, "a PENDING registration is committed although its name was deleted afterwards"},
+	{HideRejection, "a member discards a PENDING registration that a deletion has rejected, and keeps the connection open"},
 	{DeliverNothing, "nsqd acknowledges published messages but never delivers them"},
 	{DropMessages, "nsqd acknowledges and then discards one in 100 publishes"},
 	{CorruptMessages, "nsqd changes a byte of one in 100 messages"},

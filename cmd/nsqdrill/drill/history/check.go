@@ -40,6 +40,7 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		checkReads,
 		checkAge,
 		checkOverlay,
+		checkFences,
 		checkAvailable,
 		checkRegistrations,
 		checkDeadline,

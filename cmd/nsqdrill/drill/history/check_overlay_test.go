@@ -49,7 +49,23 @@ func overlayHistories() []smallHistory {
 		return s.session(Lost, 1, 3_000, 4_000, Unknown)
 	}
 	closed := func(s *script) *script { return s.session(Disconnect, 1, 12_000, 12_001, Unknown) }
+	deleted := func(at int, outcome Outcome) *script {
+		return added().op(at, at+10, Op{Kind: DeleteTopic, Node: "n2", Topic: "t", Outcome: outcome})
+	}
+	channelDeleted := func(listed ...string) *script {
+		return partitioned().op(2_000, 2_010, channel(Register)).op(3_000, 3_010, Op{Kind: DeleteChannel, Node: "n2", Topic: "t", Channel: "c"}).
+			op(12_000, 12_010, Op{Kind: Lookup, Node: "n2", Topic: "t", Consistent: true, Answer: &Answer{Known: true, Channels: listed}})
+	}
 	return []smallHistory{
+		{"pending topic stays deleted", deleted(3_000, Done).op(12_000, 12_010, absent), "overlay/stays-deleted", Holds, ""},
+		{"pending topic returns", deleted(3_000, Done).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", Violated, "deletion undone"},
+		{"pending topic outlasts a concurrent deletion", deleted(2_005, Done).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},
+		{"pending topic outlasts an unanswered deletion", deleted(3_000, Unknown).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},
+		{"deleted topic is registered again", deleted(3_000, Done).pending(Register, 4_000).see("n2", true, 12_000, 12_010), "overlay/stays-deleted", NotTested, ""},
+		{"pending channel stays deleted", channelDeleted(), "overlay/stays-deleted", Holds, ""},
+		{"pending channel returns", channelDeleted("c"), "overlay/stays-deleted", Violated, "deletion undone"},
+		{"an applied deletion excuses no lost registration", afterDeletion().answer("n1", 950, 7, 10, 0).op(14_100, 14_110, absent), "overlay/committed", Violated, "not reflected"},
+		{"a deletion within the data age excuses it", afterDeletion().answer("n1", 950, 7, 100, 0).op(14_100, 14_110, absent), "overlay/committed", NotTested, ""},
 		{"pending registration discarded after a deletion", afterDeletion().op(14_100, 14_110, absent), "overlay/committed", NotTested, ""},
 		{"not discarded if a later one got OK", afterDeletion().op(14_100, 14_110, absent).op(10_000, 10_010, Op{Kind: Register, Node: "n1", Topic: "u", Session: 1, Producer: "p1:1"}), "overlay/committed", Missed, "late commit"},
 		{"session of a discarded registration within the grace", closed(afterDeletion()).see("n2", true, 40_000, 40_010, "p1:1").see("n2", true, 70_000, 70_010), "registry/no-phantom", Holds, ""},

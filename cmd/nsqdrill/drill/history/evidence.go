@@ -32,6 +32,7 @@ type evidence struct {
 	hampered  map[string]intervals       // by node: when its packets were dropped or delayed, or its disk was slow
 	hidden    map[string]intervals       // by node: when it may have missed the closing of a connection
 	current   map[string]intervals       // by node: when it was known to be ready and not lagging
+	aged      map[string][]*Op           // by node: the default lookups with a known data age
 	leaders   []leaderChange
 	rollbacks []rollback
 	loses     intervals            // when the leader's packets were dropped
@@ -134,7 +135,7 @@ func newEvidence(run *Run, l Limits) *evidence {
 func readRun(run *Run) *evidence {
 	e := &evidence{
 		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), rollbacks: rollbacksOf(run),
-		sessions: make(map[int64]*session), nsqds: make(map[string][]*session),
+		sessions: make(map[int64]*session), nsqds: make(map[string][]*session), aged: make(map[string][]*Op),
 	}
 	e.leaders = leaderChanges(run.Samples, e.rollbacks)
 	e.readFaults()
@@ -302,7 +303,7 @@ func (e *evidence) readOps() {
 	for _, s := range e.sessions {
 		e.nsqds[s.producer] = append(e.nsqds[s.producer], s)
 		for _, op := range s.uncommitted {
-			s.rejected = min(s.rejected, of(op.Topic).rejectedFrom(op))
+			s.rejected = min(s.rejected, e.rejectedFrom(of(op.Topic), op))
 		}
 		for name := range s.topics {
 			if s.end != nil {
@@ -327,6 +328,9 @@ func (e *evidence) readLookup(t *topic, op *Op) {
 		t.consistent = append(t.consistent, op)
 	default:
 		t.local = append(t.local, op)
+		if op.Answer.StaleMS >= 0 {
+			e.aged[op.Node] = append(e.aged[op.Node], op)
+		}
 	}
 }
 

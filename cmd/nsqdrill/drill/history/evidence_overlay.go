@@ -7,15 +7,34 @@ import (
 
 // rejectedFrom returns the earliest time at which a deletion may have made the member discard the
 // PENDING registration op, or never. The member then closes the connection, and keeps the session for
-// the grace period. The deletion may precede op, because the member's registry can lag.
-func (t *topic) rejectedFrom(op *Op) time.Duration {
-	from := never
+// the grace period. The deletion may precede op, unless the member had already applied it.
+func (e *evidence) rejectedFrom(t *topic, op *Op) time.Duration {
+	from, applied := never, e.appliedBefore(op)
 	for _, d := range t.ops {
-		if d.Kind == DeleteTopic || d.Kind == DeleteChannel && d.Channel == op.Channel {
+		if d.deletes(op) && (d.Outcome != Done || d.Return >= applied) {
 			from = min(from, max(d.Call, op.Call))
 		}
 	}
 	return from
+}
+
+// deletes reports whether op deletes a name that other, a write to the same topic, creates.
+func (op *Op) deletes(other *Op) bool {
+	return op.Kind == DeleteTopic || op.Kind == DeleteChannel && op.Channel == other.Channel
+}
+
+// appliedBefore returns a time such that op's member had applied all writes acknowledged before it
+// when op was called. It is derived from the member's last data age, and is 0 if that is unknown.
+func (e *evidence) appliedBefore(op *Op) time.Duration {
+	for _, l := range slices.Backward(within(e.aged[op.Node], 0, op.Call)) {
+		if !e.reachable(op.Node, l.Call, op.Call) {
+			break // it may have restarted with an older registry
+		}
+		if l.Return < op.Call {
+			return l.Call - time.Duration(l.Answer.StaleMS)*time.Millisecond - tolerance
+		}
+	}
+	return 0
 }
 
 // openUntil returns until when the connection of s was certainly open. An idle client can

@@ -61,6 +61,8 @@ var proofs = []proof{
 	{defect.RefuseReads, "follower-kill", "available/no-refusals", false},
 	{defect.HidePending, "leader-isolated", "overlay/visible", false},
 	{defect.DropPending, "leader-isolated", "overlay/committed", false},
+	{defect.NoFences, "deleted-pending", "overlay/stays-deleted", false},
+	{defect.HideRejection, "deleted-pending", "overlay/committed", false},
 	{defect.DeliverNothing, "nsqd-stop", "messages/delivered", false},
 	{defect.DropMessages, "nsqd-stop", "messages/delivered", false},
 	{defect.CorruptMessages, "nsqd-stop", "messages/nothing-from-nowhere", false},

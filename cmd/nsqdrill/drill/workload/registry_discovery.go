@@ -51,13 +51,13 @@ func (w *Workload) StartProducer(ctx context.Context, topic string, reconnect bo
 // AwaitProducers repeats a default lookup of topic at one member until want accepts the
 // listed addresses. If ctx ends first, the error describes the last answer.
 func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error {
-	i := slices.IndexFunc(w.nodes, func(n *daemon) bool { return n.Name == member })
-	if i < 0 {
-		return fmt.Errorf("unknown member %s", member)
+	n, err := w.member(member)
+	if err != nil {
+		return err
 	}
 	var last error
 	for {
-		listed, err := listing(ctx, w.nodes[i], topic)
+		listed, err := listing(ctx, n, topic)
 		switch {
 		case err == nil && want(listed):
 			return nil
@@ -70,6 +70,14 @@ func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, wan
 			return last
 		}
 	}
+}
+
+func (w *Workload) member(name string) (*daemon, error) {
+	i := slices.IndexFunc(w.nodes, func(n *daemon) bool { return n.Name == name })
+	if i < 0 {
+		return nil, fmt.Errorf("unknown member %s", name)
+	}
+	return w.nodes[i], nil
 }
 
 // listing returns the producers of topic at n, without recording the lookup.

@@ -73,6 +73,10 @@ var patches = []patch{
 		`q.merged = !q.consistent && !defect.On(defect.HidePending)`},
 	after("lookupd/internal/overlay", `func (p *pass) add(m *fsmpb.Mutation, commandSet uint32) {`,
 		`if defect.On(defect.DropPending) && m.GetRegister() != nil { return }`),
+	after("fsm", `func (s *state) fencedOut(topic, channel string, fence uint64) bool {`,
+		`if defect.On(defect.NoFences) { return false }`),
+	{"lookupd/internal/overlay", `slices.Contains(results[sh.from:sh.to], fsm.ResultStale)`,
+		`slices.Contains(results[sh.from:sh.to], fsm.ResultStale) && !defect.On(defect.HideRejection)`},
 
 	// nsqd.
 	before("nsqd/internal/queue", `receipt, err := t.store(s, delay)`,

@@ -1,0 +1,53 @@
+package history
+
+import "slices"
+
+// checkFences checks that committing a PENDING registration never undoes a later deletion. The
+// linearizability check cannot show this, because it lets a PENDING command apply at any later time.
+func checkFences(e *evidence) []*finding {
+	f := newFinding("overlay/stays-deleted", true, "A topic or channel that is deleted after a PENDING registration stays deleted until a client creates it again.")
+	if slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return f.Kind == "upgrade" }) {
+		f.untested = "a cluster with a member of version 0.5.0 or earlier does not guarantee this, so upgrades are not checked"
+		return []*finding{f}
+	}
+	for _, t := range e.topics {
+		t = e.beforeRollback(t)
+		for _, op := range t.ops {
+			if op.Outcome == Done && (op.Kind == DeleteTopic || op.Kind == DeleteChannel) {
+				t.checkStaysDeleted(op, f)
+			}
+		}
+	}
+	f.setEvidence("%d consistent lookups after the deletion of a pending name", f.seen)
+	if f.seen == 0 {
+		f.untested = "no pending name was deleted"
+	}
+	return []*finding{f}
+}
+
+// checkStaysDeleted checks the consistent lookups from an acknowledged deletion until the first
+// call that may create the name again.
+func (t *topic) checkStaysDeleted(deletion *Op, f *finding) {
+	var pending *Op
+	until := never
+	for _, op := range t.ops {
+		creates := op.Kind == Register || op.Kind == CreateTopic || op.Kind == CreateChannel
+		switch {
+		case !creates || !deletion.deletes(op):
+		case !op.accepted() || op.Return >= deletion.Call:
+			until = min(until, op.Call)
+		case op.Pending:
+			pending = op
+		}
+	}
+	if pending == nil {
+		return
+	}
+	for _, l := range lookupsBetween(t.consistent, deletion.Return, until) {
+		f.seen++
+		if l.Answer.Known && (deletion.Kind == DeleteTopic || slices.Contains(l.Answer.Channels, deletion.Channel)) {
+			f.violate("deletion undone at %s: consistent %s, although %s followed %s", seconds(l.Call), l, deletion, pending)
+			return
+		}
+	}
+}
