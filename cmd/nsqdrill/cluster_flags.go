@@ -69,7 +69,7 @@ func (pl *clusterFlags) flags(cmd *cobra.Command) {
 	f.StringVar(&pl.composeProject, "compose-project", "", "name of a running Docker Compose project to test and leave running; --compose is not needed, and faults require --yes-break-it")
 	f.Var((*command.List)(&pl.lookupds), "lookupd-http-address", "HTTP address of a member of a running cluster to test (repeat for every voter); faults require --exec-begin, --exec-end and --yes-break-it")
 	f.Var((*command.List)(&pl.nsqdHTTP), "nsqd-http-address", "HTTP address of an nsqd in the running cluster (repeatable)")
-	f.StringArrayVar(&pl.begin, "exec-begin", nil, "KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd' (repeatable)")
+	f.StringArrayVar(&pl.begin, "exec-begin", nil, "KIND=COMMAND: shell command that injects a fault of this kind into the running cluster, such as 'kill=ssh {node} systemctl kill -s KILL nsqlookupd'; the kind custom defines the drill custom, on any cluster (repeatable)")
 	f.StringArrayVar(&pl.end, "exec-end", nil, "KIND=COMMAND: shell command that undoes a fault of this kind (repeatable)")
 	pl.shows.Register(f)
 	f.DurationVar(&pl.grace, "session-grace", defaultGrace, "the members' --session-grace; if nsqdrill does not start the members, give the value that they use")

@@ -26,6 +26,7 @@ func call(ctx context.Context, args ...string) (code int, stdout, stderr string)
 }
 
 func TestInvalidUsage(t *testing.T) {
+	const custom = "run custom --exec-begin=custom=true --exec-end=custom=true "
 	tests := []struct {
 		args string
 		want string
@@ -37,6 +38,15 @@ func TestInvalidUsage(t *testing.T) {
 		{"run --env=moon", "must be auto, processes or netns"},
 		{"run --lookupd-http-address=127.0.0.1:1 --against=stock", "requires a cluster that nsqdrill starts"},
 		{"run --lookupd-http-address=127.0.0.1:1 --exec-begin=kill", "must have the form KIND=COMMAND"},
+		{"run custom --exec-begin=custom=true", "requires --exec-begin='custom=COMMAND' and --exec-end"},
+		{"run custom leader-kill", "must be the only drill"},
+		{"run --exec-begin=custom=true --exec-end=custom=true", "require the drill custom"},
+		{"run leader-kill --fault-duration=1s", "require the drill custom"},
+		{custom + "--fault-duration=-1s", "must not be negative"},
+		{custom + "--duration=1s", "use --fault-duration"},
+		{custom + "--fault-target=", "must not be empty"},
+		{custom + "--exec-end=custom='", "a quote is not closed"},
+		{custom + "--exec-end=custom={pid} --lookupd-http-address=127.0.0.1:1", "{pid} requires"},
 		{"explain moon-landing", `unknown drill "moon-landing"`},
 		{"check /nowhere", "/nowhere"},
 		{"break-everything", "break-everything"},
@@ -134,6 +144,22 @@ func TestRunAndCheck(t *testing.T) {
 		if claim.Status != history.Holds && claim.Status != history.NotTested && !slow {
 			t.Errorf("%s: %s: %s %q", claim.ID, claim.Status, claim.Evidence, claim.Violations)
 		}
+	}
+}
+
+func TestCustomFaultThatKillsItsTargetsIsSafe(t *testing.T) {
+	dir := nsqtest.DrillDir(t)
+	code, stdout, stderr := call(t.Context(), "run", "custom", "--env=processes", "--no-disks", "--sessions=10", "--messages=10", binDir(t), "--out="+dir,
+		"--fault-target=leader,nsqd1", "--fault-duration=1s", "--exec-begin=custom=kill -9 {pid}", "--exec-end=custom=true")
+	if code != 0 && code != 2 || !strings.Contains(stdout, "custom, 1 time: the longest write outage was") {
+		t.Fatalf("exit code %d, want 0, or 2 on a slow machine, and a write outage:\n%s\n%s", code, stdout, stderr)
+	}
+	run, err := history.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(run.Header.Exits) != 2 || strings.Join(run.Faults[0].KeptRunning, ",") != "nsqd2" {
+		t.Errorf("%d exits and the fault %+v; want 2 exits, and only nsqd2 to keep running", len(run.Header.Exits), run.Faults[0])
 	}
 }
 

@@ -108,6 +108,7 @@ func (p *program) printAvailability(missing func(env.Kind) string) {
 		}
 		fmt.Fprintf(table, "%s\t%s\n", d.Name, why)
 	}
+	fmt.Fprintf(table, "%s\t%s\n", drill.Custom.Name, drill.Custom.Explain)
 	table.Flush() // fails only if stdout does
 	var can, reasons []string
 	cannot := make(map[string][]string)

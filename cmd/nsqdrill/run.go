@@ -29,6 +29,7 @@ type runFlags struct {
 	place   clusterFlags
 	against string // ours, stock, both
 	out     string
+	custom  drill.CustomFault
 	opts    drill.Options
 	command string // repeats the whole invocation
 }
@@ -50,6 +51,7 @@ Exit codes: 0 all invariants hold, 1 an invariant was violated, 2 a time bound w
 missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 		Example: `  nsqdrill run
   nsqdrill run leader-kill --times=20
+  nsqdrill run custom --exec-begin='custom=kill -STOP {pid}' --exec-end='custom=kill -CONT {pid}'
   nsqdrill run --profile=standard --against=both --stock-bin-dir=bin/stock --out=report`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t.opts.Drills = args
@@ -58,6 +60,7 @@ missed, 3 inconclusive, 4 no drill was run, 130 interrupted.`,
 	}
 	t.place.flags(cmd)
 	f := cmd.Flags()
+	t.registerCustom(f)
 	f.StringVar(&t.opts.Profile, "profile", "smoke", "set of drills to run if none is named: smoke (one minute), standard (ten minutes), copies (message replication, two minutes) or long (random drills for --duration)")
 	f.IntVar(&t.opts.Times, "times", 1, "number of times to run each drill; rolling-upgrade starts a new cluster each time")
 	f.DurationVar(&t.opts.Duration, "duration", time.Hour, "how long --profile=long runs")
@@ -79,6 +82,10 @@ func (p *program) drill(ctx context.Context, cmd *cobra.Command, t *runFlags) er
 		t.out = fmt.Sprintf("nsqdrill-%s-%d", time.Now().Format("20060102-150405"), t.opts.Seed)
 	}
 	if err := t.check(); err != nil {
+		return err
+	}
+	err := t.readCustom(cmd.Flags())
+	if err != nil {
 		return err
 	}
 	t.place.applyDefaults(cmd)

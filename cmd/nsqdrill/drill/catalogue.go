@@ -32,7 +32,7 @@ const (
 	long  = 8 * time.Second
 )
 
-// Catalogue lists all drills, in the order in which the standard and copies profiles run them.
+// Catalogue lists the built-in drills, in the order in which the standard and copies profiles run them.
 var Catalogue = []*Drill{
 	{Name: "leader-kill", Needs: kinds(env.Kill), Stock: true,
 		Explain: "kill -9 the leader; a new leader is elected immediately, and no lookup on the other members fails",
@@ -279,6 +279,9 @@ func (d *Drill) rollsBack() bool {
 
 // Named returns the drill with the given name, or nil if there is none.
 func Named(name string) *Drill {
+	if name == Custom.Name {
+		return Custom
+	}
 	for _, d := range Catalogue {
 		if d.Name == name {
 			return d
@@ -289,7 +292,7 @@ func Named(name string) *Drill {
 
 // Unknown returns the error for a name that is not in the catalogue. It suggests a similar name.
 func Unknown(name string) error {
-	var names []string
+	names := []string{Custom.Name}
 	for _, d := range Catalogue {
 		names = append(names, d.Name)
 	}

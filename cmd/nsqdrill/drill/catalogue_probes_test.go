@@ -23,6 +23,8 @@ func (m *fakeCluster) DeletePending(_ context.Context, _, _ string, heal func() 
 	return heal()
 }
 
+func (m *fakeCluster) StartTime(context.Context, string) (int64, error) { return 1, nil }
+
 func (m *fakeCluster) Poison(context.Context, string) (history.Probe, error) {
 	return history.Probe{Delivery: true}, nil
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -47,6 +48,7 @@ type Options struct {
 	Times    int           // repetitions of each drill; default 1
 	Duration time.Duration // length of the long profile, which picks random drills
 	Seed     uint64        // seed for all random choices
+	Custom   *CustomFault  // the fault of the drill Custom; nil for other drills
 	Load     workload.Options
 	Crowd    int             // topics to fetch in the slow catch-up drills; default 30,000
 	Dir      string          // existing directory for the history
@@ -132,6 +134,7 @@ type load interface {
 	DeletePending(ctx context.Context, partitioned, connected string, heal func() error) error
 	Poison(ctx context.Context, nsqd string) (history.Probe, error)
 	Held(ctx context.Context, nsqd string) ([]history.Held, error)
+	StartTime(ctx context.Context, nsqd string) (int64, error)
 	Reconnect()
 	Complete(context.Context) bool
 	LastReads(context.Context) error
@@ -140,12 +143,24 @@ type load interface {
 	Progress() workload.Progress
 }
 
-func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*history.Recorder) load) (*history.Run, error) {
+func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*history.Recorder) load) (_ *history.Run, err error) {
 	rng := rand.New(rand.NewPCG(o.Seed, 0x6e737164))
 	h := &health{env: e, nodes: nodes, stock: o.Stock, copies: o.Copies}
 	breakable := e
 	if o.Stock {
 		breakable = stockEnv{e}
+	}
+	if o.Custom != nil {
+		breakable, err = o.Custom.open(e, filepath.Join(o.Dir, "nodes", Custom.Name))
+		if err != nil {
+			return nil, err
+		}
+		defer func() {
+			closed := breakable.Close()
+			if closed != nil {
+				err = errors.Join(err, fmt.Errorf("%w: %w", ErrLeft, closed))
+			}
+		}()
 	}
 	p, err := newPlan(o, rng, func(d *Drill) string { return missing(breakable, d, o) })
 	if err != nil {
@@ -174,7 +189,7 @@ func run(ctx context.Context, e env.Env, o Options, nodes asker, newLoad func(*h
 	load := newLoad(rec)
 	scr := newScreen(o.Screen, o.Terminal, rec, load, h)
 	announce(ctx, o, p, h, scr)
-	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
+	b := &injector{env: breakable, health: h, rec: rec, screen: scr, load: load, custom: o.Custom, ran: make(map[string]int), like: faultTargetsOf(o.Like), crowd: cmp.Or(o.Crowd, defaultCrowd)}
 
 	head := o.Header
 	meanRunnable := sampleRunnable(o.Runnable)
@@ -245,6 +260,9 @@ func remove(ctx context.Context, load load, scr *screen) error {
 
 // missing returns the reason why d is skipped in e with options o, or "" if it can run.
 func missing(e env.Env, d *Drill, o Options) string {
+	if d == Custom && o.Custom == nil {
+		return "no custom fault is defined"
+	}
 	if o.Stock && !d.Stock {
 		return "upstream nsqlookupds do not form a cluster"
 	}

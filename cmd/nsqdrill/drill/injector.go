@@ -39,7 +39,8 @@ type injector struct {
 	rng    *rand.Rand
 	screen *screen
 	load   load
-	crowd  int // number of topics in the slow catch-up drills
+	crowd  int          // number of topics in the slow catch-up drills
+	custom *CustomFault // nil unless the drill is Custom
 
 	err   error // first error of the current drill
 	drill string
@@ -154,10 +155,10 @@ func (b *injector) begin(f env.Fault, targets ...string) *injectedFault {
 	return x
 }
 
-// memoryBacklog returns the in-memory message counts of the nsqds among f's targets, if f destroys
+// memoryBacklog returns the in-memory message counts of the nsqds among f's targets, if f may destroy
 // their memory. If an nsqd does not respond, its counts are omitted and why gives the reason.
 func (b *injector) memoryBacklog(f env.Fault) (all []history.Held, why string) {
-	if f.Kind != env.Kill && f.Kind != env.Wipe && f.Kind != env.PowerCut {
+	if f.Kind != env.Kill && f.Kind != env.Wipe && f.Kind != env.PowerCut && f.Kind != env.Custom {
 		return nil, ""
 	}
 	nsqds := names(b.env.NSQDs())

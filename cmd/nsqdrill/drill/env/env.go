@@ -47,9 +47,12 @@ const (
 	ClockJump Kind = "clock_jump" // move the wall clock by Amount
 	LateClock Kind = "late_clock" // restart with the wall clock offset by Amount; the end corrects the clock
 	PowerCut  Kind = "power_cut"  // kill, and discard unsynced data
+
+	// Custom is a fault that the user defines. Only a CustomEnv injects it, and Kinds omits it.
+	Custom Kind = "custom"
 )
 
-// Kinds returns all fault kinds, in declaration order.
+// Kinds returns the built-in fault kinds, in declaration order.
 func Kinds() []Kind {
 	return []Kind{Kill, Stop, Drain, Pause, Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
 		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe, Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade, ClockJump, LateClock, PowerCut}

@@ -186,18 +186,8 @@ func (e *Hooks) Begin(ctx context.Context, f Fault) (verified bool, err error) {
 	}
 	u, verified, err := each(ctx, targets, func(target string) (undo, bool, error) {
 		n := e.node(target)
-		line := fill(e.opts.End[f.Kind], n, other)
-		if err := e.guard.expect(line); err != nil {
-			return nil, false, err
-		}
-		end := func(ctx context.Context) error {
-			if err := e.run(ctx, e.opts.End[f.Kind], n, other); err != nil {
-				return err
-			}
-			return e.guard.forget(line)
-		}
-		if err := e.run(ctx, e.opts.Begin[f.Kind], n, other); err != nil {
-			// The command may have had a partial effect.
+		end, err := beginByCommand(ctx, e.guard, fill(e.opts.Begin[f.Kind], n, other), fill(e.opts.End[f.Kind], n, other))
+		if err != nil {
 			return end, false, err
 		}
 		return end, e.seen(ctx, f.Kind, n), nil
@@ -226,16 +216,39 @@ func (e *Hooks) node(name string) Node {
 	return all[slices.Index(namesOf(all), name)]
 }
 
-// run runs a command and waits for it.
-func (e *Hooks) run(ctx context.Context, command string, n Node, other string) error {
+// beginByCommand runs the command begin, and returns an undo that runs end. It also returns the undo
+// if begin fails, which may have had a partial effect. guard runs end if this process is killed.
+func beginByCommand(ctx context.Context, guard *guardian, begin, end string) (undo, error) {
+	err := guard.expect(end)
+	if err != nil {
+		return nil, err
+	}
+	ended := false // the undo is repeated if that of another target fails
+	return func(ctx context.Context) error {
+		if ended {
+			return nil
+		}
+		err := runCommand(ctx, end)
+		if err != nil {
+			return err
+		}
+		ended = true
+		return guard.forget(end)
+	}, runCommand(ctx, begin)
+}
+
+// runCommand runs a shell command without placeholders, and waits for it.
+func runCommand(ctx context.Context, filled string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandWithin)
 	defer cancel()
-	filled := fill(command, n, other)
 	cmd := exec.CommandContext(ctx, "sh", "-c", filled)
 	cmd.WaitDelay = time.Second // background processes may keep the output pipe open
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		out = bytes.TrimSpace(out)
+		if len(out) == 0 {
+			return fmt.Errorf("%s: %w", filled, err)
+		}
 		return fmt.Errorf("%s: %w: %s", filled, err, out[:min(len(out), 500)])
 	}
 	return nil

@@ -59,6 +59,9 @@ func CheckContext(ctx context.Context, run *Run, l Limits) []Claim {
 		found := check(e)
 		took := time.Since(start).Seconds() / float64(max(1, len(found)))
 		for _, f := range found {
+			if len(e.customs) > 0 {
+				f.limitToSafety()
+			}
 			c := f.claim()
 			c.Took = took
 			claims = append(claims, c)
@@ -120,6 +123,12 @@ func (f *finding) markInconclusive(format string, args ...any) {
 	if f.doubt == "" {
 		f.doubt = fmt.Sprintf(format, args...)
 	}
+}
+
+// onlyMeasure marks f as not tested for the given reason, and discards its violations.
+func (f *finding) onlyMeasure(why string) {
+	f.untested = why
+	f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
 }
 
 // setEvidence sets the evidence, which describes the observations that were checked.

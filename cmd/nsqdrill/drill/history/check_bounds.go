@@ -174,8 +174,7 @@ func bound(d time.Duration) string { return "≤ " + seconds(d) }
 func (e *evidence) setBound(f *finding, promised bool, bound string) {
 	switch {
 	case !e.ours:
-		f.untested = "upstream NSQ does not guarantee this; the measurements are for comparison"
-		f.violations, f.missed, f.Violations, f.late, f.Narrow = 0, 0, nil, nil, false
+		f.onlyMeasure("upstream NSQ does not guarantee this; the measurements are for comparison")
 	case !promised:
 		f.untested = "this drill has no bound for this measurement"
 	default:

@@ -70,7 +70,7 @@ func checkCluster(e *evidence) []*finding {
 }
 
 // losesState contains the fault kinds after which a member may have lost all its state.
-var losesState = map[string]bool{"wipe": true, "torn_log": true, "flip_bit": true, "replace": true, "remove": true, "restore": true, "recover": true, "rebuild": true}
+var losesState = map[string]bool{"wipe": true, "torn_log": true, "flip_bit": true, "replace": true, "remove": true, "restore": true, "recover": true, "rebuild": true, custom: true}
 
 // wiped reports whether node may have lost its state between samples a and b.
 func (e *evidence) wiped(node string, a, b Sample) bool {

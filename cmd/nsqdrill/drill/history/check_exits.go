@@ -6,9 +6,9 @@ import (
 )
 
 // mayExitDuring contains the fault kinds during which a process may exit by itself, because it
-// cannot guarantee durability or detects that it has lost data.
+// cannot guarantee durability or detects that it has lost data. A custom fault may kill it.
 var mayExitDuring = map[string]bool{
-	"disk_full": true, "disk_hang": true, "slow_fsync": true, "torn_log": true, "restore": true, "flip_bit": true, "power_cut": true,
+	"disk_full": true, "disk_hang": true, "slow_fsync": true, "torn_log": true, "restore": true, "flip_bit": true, "power_cut": true, custom: true,
 }
 
 // checkExits checks that no process exits unexpectedly.
@@ -28,12 +28,12 @@ func checkExits(e *evidence) []*finding {
 		}
 		stays.violate("unexpected exit: %s exited at %s with %s%s; its log ends with: %s", x.Node, seconds(x.At), x.How, during(e.run, x.At, x.At), x.last())
 	}
-	stays.setEvidence("%d processes; %d exits during a disk fault were tolerated", stays.seen, allowed)
+	stays.setEvidence("%d processes; %d exits during a disk fault or a custom fault were tolerated", stays.seen, allowed)
 	stays.Observed = numbered(stays.violations, "unexpected exit")
 	return []*finding{stays}
 }
 
-// mayExit reports whether x occurred during a disk fault of the same process.
+// mayExit reports whether x occurred during a disk fault or a custom fault of the same process.
 func (e *evidence) mayExit(x *Exit) bool {
 	return slices.ContainsFunc(e.run.Faults, func(f Fault) bool { return mayExitDuring[f.Kind] && f.hits(x.Node) && f.lasts(x.At) })
 }

@@ -151,7 +151,7 @@ func (l *losses) excuses(e *evidence, op *Op, c channelAt) bool {
 	open := ""
 	for i := range e.run.Faults {
 		f := &e.run.Faults[i]
-		if !losesMemory[f.Kind] || max(f.Begin, f.Began) < op.Call || !f.hits(op.Node) {
+		if !f.mayLoseMemory(op.Node, op.Call) {
 			continue
 		}
 		name := fmt.Sprintf("%s in fault %d", op.Node, f.ID)

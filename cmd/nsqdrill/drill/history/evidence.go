@@ -35,6 +35,7 @@ type evidence struct {
 	aged      map[string][]*Op           // by node: the default lookups with a known data age
 	leaders   []leaderChange
 	rollbacks []rollback
+	customs   []*Fault
 	loses     intervals            // when the leader's packets were dropped
 	slowed    intervals            // when the leader's disk had just become slow
 	apart     map[string]intervals // by node: when its link to the leader was cut
@@ -134,7 +135,7 @@ func newEvidence(run *Run, l Limits) *evidence {
 // readRun indexes run, except for the presences of producers, which newEvidence adds.
 func readRun(run *Run) *evidence {
 	e := &evidence{
-		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), rollbacks: rollbacksOf(run),
+		run: run, ours: run.Header.Against != "stock", frozen: freezes(run), rollbacks: rollbacksOf(run), customs: customFaults(run),
 		sessions: make(map[int64]*session), nsqds: make(map[string][]*session), aged: make(map[string][]*Op),
 	}
 	e.leaders = leaderChanges(run.Samples, e.rollbacks)

@@ -44,6 +44,11 @@ func (e *evidence) openUntil(s *session) time.Duration {
 	if s.end != nil {
 		until = min(until, s.end.Call)
 	}
+	for _, f := range e.customs {
+		if f.mayDisrupt(s) {
+			until = min(until, max(f.Begin, s.first))
+		}
+	}
 	deaths := e.deaths[s.node]
 	if i, _ := slices.BinarySearch(deaths, s.first); i < len(deaths) {
 		until = min(until, deaths[i])

@@ -331,6 +331,8 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 			continue
 		}
 		switch {
+		case f.mayDisrupt(s): // the member may have died, or may never see the close
+			by = max(by, e.afterStalls(span.to, max(e.run.Header.Grace, e.run.Header.Inactive)+lateGrace))
 		case f.kills(s.node) && f.concerns(s):
 			// The grace period runs once, however often the member dies. It restarts only if
 			// the cluster goes down as a whole.
@@ -350,7 +352,7 @@ func (e *evidence) goneAfter(s *session, left, wait time.Duration) time.Duration
 			by = max(by, e.afterStalls(span.to, sessionEndDeadline))
 		case e.hitsLeader(f) && f.stopsPart() && breaksLinks[f.Kind]:
 			by = max(by, e.afterStalls(f.Begin, sessionEndDeadline+ConnectedWithin))
-		case e.hitsLeader(f) && f.stopsPart():
+		case e.hitsLeader(f) && f.stopsPart() && f.Kind != custom:
 			by = max(by, e.afterStalls(max(f.Begin, f.Began), sessionEndDeadline+succession))
 		case e.hitsLeader(f):
 			by = max(by, e.afterStalls(span.to, sessionEndDeadline)) // it remains leader, but is slow

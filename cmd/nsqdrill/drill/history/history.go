@@ -129,6 +129,8 @@ type Fault struct {
 	Unfinished int64 `json:"unfinished,omitempty"`
 	// Held is the in-memory backlog of an nsqd just before a fault that loses its memory.
 	Held []Held `json:"held,omitempty"`
+	// KeptRunning names the nsqds that are known not to have restarted during a custom fault.
+	KeptRunning []string `json:"kept_running,omitempty"`
 	// Probes are the measurements that the drill made during the fault.
 	Probes []Probe `json:"probes,omitempty"`
 }
@@ -185,7 +187,7 @@ func (f *Fault) lasts(t time.Duration) bool {
 
 // takesDown contains the fault kinds that stop a node or make it unreachable for clients.
 var takesDown = map[string]bool{
-	"kill": true, "stop": true, "pause": true, "unreach": true, "torn_log": true,
+	"kill": true, "stop": true, "pause": true, "unreach": true, "torn_log": true, custom: true,
 	"flip_bit": true, "wipe": true, "power_cut": true, "late_clock": true, "drain": true, "replace": true, "remove": true, "copy": true, "restore": true, "recover": true, "rebuild": true, "upgrade": true,
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/cmd/nsqdrill/drill/history"
+	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -242,6 +243,26 @@ func (w *Workload) Held(ctx context.Context, nsqd string) (all []history.Held, e
 		}
 	}
 	return all, err
+}
+
+// StartTime returns the Unix time at which an nsqd started, according to its own clock.
+func (w *Workload) StartTime(ctx context.Context, nsqd string) (int64, error) {
+	n, err := w.nsqd(nsqd)
+	if err != nil {
+		return 0, err
+	}
+	var info wire.Info
+	r, err := n.api.do(ctx, http.MethodGet, "/info", "")
+	if err == nil && r.Status != http.StatusOK {
+		err = fmt.Errorf("status %d", r.Status)
+	}
+	if err == nil {
+		err = json.Unmarshal(r.Body, &info)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("get /info of %s: %w", nsqd, err)
+	}
+	return info.StartTime, nil
 }
 
 // topicStats holds the used fields of a topic in nsqd's /stats.

@@ -1,0 +1,129 @@
+package env
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// pidPlaceholder stands for the process ID of the target. It needs no quoting.
+const pidPlaceholder = "{pid}"
+
+// Commands are the shell commands that begin and end a Custom fault on one target. They may contain
+// the placeholders of HooksOptions and, in a Processes environment, {pid}.
+type Commands struct{ Begin, End string }
+
+// Check returns an error if a command is invalid. local reports whether the environment is a Processes.
+func (c Commands) Check(local bool) error {
+	for _, command := range []string{c.Begin, c.End} {
+		err := checkCommand(command)
+		if err == nil && !local && strings.Contains(command, pidPlaceholder) {
+			err = errors.New("{pid} requires a cluster that nsqdrill starts as local processes; use {node}")
+		}
+		if err != nil {
+			return fmt.Errorf("command for fault %s: %w", Custom, err)
+		}
+	}
+	return nil
+}
+
+// A CustomEnv injects Custom faults, and no others, into the cluster of another Env.
+type CustomEnv struct {
+	Env
+	commands Commands
+	guard    *guardian
+	active   activeFaults
+}
+
+// OpenCustom returns a CustomEnv for the cluster of e. It creates dir for the script that ends the
+// fault if this process is killed. The caller must close the result before it closes e.
+func OpenCustom(e Env, c Commands, dir string) (*CustomEnv, error) {
+	_, local := e.(*Processes)
+	err := c.Check(local)
+	if err != nil {
+		return nil, err
+	}
+	err = os.MkdirAll(dir, 0o755)
+	if err != nil {
+		return nil, err
+	}
+	guard, err := newGuardian(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &CustomEnv{Env: e, commands: c, guard: guard}, nil
+}
+
+// Missing implements Env.
+func (e *CustomEnv) Missing(k Kind) string {
+	if k != Custom {
+		return "a custom fault cannot be combined with other faults"
+	}
+	return ""
+}
+
+// Begin implements Env. It runs the begin command for all targets concurrently. The intended effect
+// is unknown, so the fault counts as verified if the commands succeed.
+func (e *CustomEnv) Begin(ctx context.Context, f Fault) (verified bool, err error) {
+	if f.Kind != Custom {
+		return false, fmt.Errorf("%s: %s", f, e.Missing(f.Kind))
+	}
+	u, verified, err := each(ctx, f.Targets, func(target string) (undo, bool, error) {
+		c, err := e.commandsFor(target)
+		if err != nil {
+			return nil, false, err
+		}
+		end, err := beginByCommand(ctx, e.guard, c.Begin, c.End)
+		return end, true, err
+	})
+	if u != nil {
+		e.active.add(f, u)
+	}
+	return verified, err
+}
+
+// commandsFor returns the commands with the placeholders replaced.
+func (e *CustomEnv) commandsFor(target string) (Commands, error) {
+	all := slices.Concat(e.Nodes(), e.NSQDs())
+	i := slices.Index(namesOf(all), target)
+	if i < 0 {
+		return Commands{}, fmt.Errorf("unknown target %q", target)
+	}
+	n := all[i]
+	if n.PID == 0 && strings.Contains(e.commands.Begin+e.commands.End, pidPlaceholder) {
+		return Commands{}, fmt.Errorf("%s has no {pid}, because it is not running", target) // kill 0 would signal nsqdrill
+	}
+	pid := strings.NewReplacer(pidPlaceholder, strconv.Itoa(n.PID))
+	return Commands{fill(pid.Replace(e.commands.Begin), n, ""), fill(pid.Replace(e.commands.End), n, "")}, nil
+}
+
+// End implements Env. It runs the end command for each target, and then restarts the local
+// processes among them that have exited.
+func (e *CustomEnv) End(ctx context.Context, f Fault) error {
+	err := e.active.end(ctx, f)
+	local, ok := e.Env.(*Processes)
+	if err != nil || !ok {
+		return err
+	}
+	for _, target := range f.Targets {
+		p := local.cluster.Process(target)
+		if !settled(ctx, p) {
+			err = errors.Join(err, start(p)(ctx))
+		}
+	}
+	return err
+}
+
+// Heal implements Env.
+func (e *CustomEnv) Heal(ctx context.Context) error {
+	return errors.Join(e.active.endKinds(ctx, Custom), e.Env.Heal(ctx))
+}
+
+// Close ends an active fault. It leaves the underlying Env open.
+func (e *CustomEnv) Close() error {
+	return errors.Join(e.active.endKinds(context.Background(), Custom), e.guard.close())
+}
