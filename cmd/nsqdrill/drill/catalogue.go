@@ -21,7 +21,9 @@ type Drill struct {
 	NSQD    bool       // requires at least one real nsqd
 	Copies  bool       // requires message replication
 	Clients int        // number of concurrent extra clients
-	script  func(b *injector)
+
+	twoNSQDs bool // requires at least two real nsqds
+	script   func(b *injector)
 }
 
 // Fault durations. An upstream nsqd checks its connections only every 15 s, but failover
@@ -30,6 +32,9 @@ const (
 	down  = 2 * time.Second // outage of all members; longer than a write's timeout
 	brief = 3 * time.Second
 	long  = 8 * time.Second
+
+	// throttledFor is long enough to tell continual elections from a cluster that settles.
+	throttledFor = 20 * time.Second
 )
 
 // Catalogue lists the built-in drills, in the order in which the standard and copies profiles run them.
@@ -52,6 +57,9 @@ var Catalogue = []*Drill{
 	{Name: "pause-all", Needs: kinds(env.Pause), Stock: true,
 		Explain: "SIGSTOP all members; they resume after SIGCONT, and no session expires",
 		script:  onAll(env.Fault{Kind: env.Pause}, brief)},
+	{Name: "throttled-members", Needs: kinds(env.Throttle),
+		Explain: "let each member run for only 20 ms in about every 250 ms; leadership settles, and writes continue",
+		script:  onAll(env.Fault{Kind: env.Throttle, Amount: 250 * time.Millisecond, Percent: 8}, throttledFor)},
 	{Name: "leader-isolated", Needs: kinds(env.Isolate),
 		Explain: "partition the leader from the other members; they elect a new leader, and the old leader rejects consistent reads",
 		script:  onLeader(env.Fault{Kind: env.Isolate}, long)},
@@ -205,6 +213,9 @@ var Catalogue = []*Drill{
 	{Name: "nsqd-stop", Needs: kinds(env.Stop), Stock: true, NSQD: true,
 		Explain: "stop an nsqd with SIGTERM; it loses no message",
 		script:  onNSQD(env.Fault{Kind: env.Stop}, brief)},
+	{Name: "nsqd-pause", Needs: kinds(env.Pause), NSQD: true, twoNSQDs: true,
+		Explain: "SIGSTOP the nsqd that lookups list first; within 10 s every member lists it last, so that it delays no new consumer",
+		script:  frozenNSQD},
 	{Name: "nsqd-drain", Needs: kinds(env.Drain), NSQD: true,
 		Explain: "drain an nsqd whose consumers are slow, and kill it after 10 s, as Docker does; it loses no message",
 		script:  interruptedDrain},

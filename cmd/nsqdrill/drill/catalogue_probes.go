@@ -30,14 +30,19 @@ type prober struct {
 
 // await records the time from begin until want accepts the producers of topic.
 func (p prober) await(name string, begin, bound time.Duration, topic string, want func([]string) bool) {
+	limited, cancel := context.WithTimeout(p.ctx, probeTimeouts*bound)
+	defer cancel()
+	p.measure(limited, history.Probe{Name: name, Bound: bound, Begin: begin}, topic, want)
+}
+
+// measure completes and records probe when want accepts the producers of topic, or limited is done.
+func (p prober) measure(limited context.Context, probe history.Probe, topic string, want func([]string) bool) {
 	p.do(func(ctx context.Context) error {
-		limited, cancel := context.WithTimeout(ctx, probeTimeouts*bound)
-		defer cancel()
 		err := p.load.AwaitProducers(limited, p.member, topic, want)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		probe := history.Probe{Name: name, Bound: bound, Begin: begin, End: p.rec.Now()}
+		probe.End = p.rec.Now()
 		if err != nil {
 			probe.Error = err.Error()
 		}

@@ -272,6 +272,9 @@ func missing(e env.Env, d *Drill, o Options) string {
 	if d.NSQD && len(e.NSQDs()) == 0 {
 		return "the drill requires an nsqd, and the cluster has none"
 	}
+	if d.twoNSQDs && len(e.NSQDs()) < 2 {
+		return "the drill requires two nsqds, and the cluster has one"
+	}
 	if d.Copies && !o.Copies {
 		return "message replication drills require a cluster that nsqdrill starts as local processes"
 	}

@@ -297,6 +297,8 @@ func (e *Compose) Missing(k Kind) string {
 		return e.net.missing(k)
 	}
 	switch k {
+	case Throttle:
+		return "nsqdrill throttles only local processes"
 	case Drain:
 		return "nsqdrill can stop or kill a container, but not drain it"
 	case Replace, Remove, Recover, Rebuild, Upgrade:

@@ -16,6 +16,7 @@ const (
 	Stop      Kind = "stop"       // SIGTERM; restarted at the end
 	Drain     Kind = "drain"      // drain an nsqd, and kill it if it still runs after Amount; restarted at the end
 	Pause     Kind = "pause"      // SIGSTOP
+	Throttle  Kind = "throttle"   // let the process run for only Percent of about every Amount, as a CPU quota does
 	Isolate   Kind = "isolate"    // partition a member from all other members, in both directions
 	Cut       Kind = "cut"        // block traffic from Targets[0] to Targets[1], in that direction only
 	Deaf      Kind = "deaf"       // block traffic from the other members to the target
@@ -54,7 +55,7 @@ const (
 
 // Kinds returns the built-in fault kinds, in declaration order.
 func Kinds() []Kind {
-	return []Kind{Kill, Stop, Drain, Pause, Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
+	return []Kind{Kill, Stop, Drain, Pause, Throttle, Isolate, Cut, Deaf, Mute, Inbound, OneWay, BlackHole, Split, Delay, Thin, Loss, Reorder, CutOff, Unreach,
 		DiskFull, Cramped, SlowFsync, DiskHang, TornLog, FlipBit, Wipe, Replace, Remove, Copy, Restore, Recover, Rebuild, Upgrade, ClockJump, LateClock, PowerCut}
 }
 

@@ -188,7 +188,7 @@ func (e *Processes) Missing(k Kind) string {
 	switch k {
 	case Kill, Stop, Wipe:
 		return ""
-	case Pause:
+	case Pause, Throttle:
 		return pauseMissing
 	case ClockJump, LateClock:
 		return clockMissing()
@@ -262,7 +262,7 @@ func (e *Processes) beginNetwork(ctx context.Context, f Fault) (verified bool, e
 
 // begin injects a process, disk or clock fault into each target concurrently.
 func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
-	var at []uint64 // corruption seeds, drawn in target order to be reproducible
+	var at []uint64 // seeds, drawn in target order to be reproducible
 	for range f.Targets {
 		at = append(at, e.rng.Uint64())
 	}
@@ -277,6 +277,8 @@ func (e *Processes) begin(ctx context.Context, f Fault) (undo, bool, error) {
 			return drain(ctx, p, f.Amount)
 		case Pause:
 			return pauseProcess(ctx, p)
+		case Throttle:
+			return throttle(ctx, p, f, at[slices.Index(f.Targets, target)])
 		case Wipe:
 			return e.wipe(ctx, p)
 		case Replace:
@@ -336,9 +338,9 @@ func (e *Processes) Heal(ctx context.Context) error {
 // Close kills all processes and removes the mounts and network devices. Logs remain, as does
 // data that is not on a per-process file system. It may be called twice.
 func (e *Processes) Close() error {
-	// Undo disk faults first: a process blocked on its disk cannot be killed, and strace must
-	// be waited for.
-	undone := e.breakages.endKinds(context.Background(), DiskHang, SlowFsync, DiskFull)
+	// Undo disk faults first: a process blocked on its disk cannot be killed, and strace and
+	// the throttling goroutines must be waited for.
+	undone := e.breakages.endKinds(context.Background(), DiskHang, SlowFsync, DiskFull, Throttle)
 	e.cluster.Kill()
 	return errors.Join(undone, e.closeDisks(), e.net.close())
 }

@@ -328,7 +328,7 @@ func TestFaultsAvailableForUpstream(t *testing.T) {
 	e.net = proxies{e.cluster, true}
 	can := []Kind{Kill, Stop, Unreach, Wipe}
 	for _, k := range Kinds() {
-		if k == Pause || k == ClockJump || k == LateClock {
+		if k == Pause || k == Throttle || k == ClockJump || k == LateClock {
 			continue // depends on the system
 		}
 		if why := e.Missing(k); (why == "") != slices.Contains(can, k) {
@@ -396,5 +396,23 @@ func TestStartedReportsExitedProcess(t *testing.T) {
 	err = Started(waitContext(t), e)
 	if err == nil || !strings.Contains(err.Error(), "n1 exited (exit status 2)") || !strings.Contains(err.Error(), "no such flag") {
 		t.Errorf("Started = %v, want the exit status and the output of n1", err)
+	}
+}
+
+func TestThrottledProcessRunsUntilItIsSuspendedAgain(t *testing.T) {
+	t.Parallel()
+	e := startProcesses(t, func(o *ProcessesOptions) { o.Lookupds = 1 })
+	p, ctx := e.cluster.Process("n1"), waitContext(t)
+	f := Fault{Kind: Throttle, Targets: []string{"n1"}, Amount: 200 * time.Millisecond, Percent: 50}
+	begin(t, e, f)
+	for _, want := range []localcluster.State{localcluster.Running, localcluster.Paused} {
+		for p.State() != want {
+			must(t, ctx.Err())
+			time.Sleep(readyPause)
+		}
+	}
+	end(t, e, f)
+	if stopped(p.PID()) {
+		t.Error("n1 is still suspended after the fault")
 	}
 }

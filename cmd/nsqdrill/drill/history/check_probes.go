@@ -7,6 +7,7 @@ import "time"
 type Probe struct {
 	Name     string        `json:"name"`               // such as "new topic listed"
 	Delivery bool          `json:"delivery,omitempty"` // it measures message delivery instead of discovery
+	Order    bool          `json:"order,omitempty"`    // it measures the order of the listed nsqds instead of discovery
 	Bound    time.Duration `json:"bound"`              // the longest acceptable wait
 	Begin    time.Duration `json:"t0"`
 	End      time.Duration `json:"t1"`
@@ -17,13 +18,17 @@ type Probe struct {
 func checkProbes(e *evidence) []*finding {
 	discovery := newFinding("available/discovery", false, "A surviving member's lookups reflect a new topic and a new, moved or killed nsqd within 2 s, with or without a quorum.")
 	delivery := newFinding("messages/fair-delivery", false, "A message that is always requeued never stops the channel's other messages for more than 2 s.")
-	waits := map[*finding]*spread{discovery: {}, delivery: {}}
+	order := newFinding("available/silent-last", false, "Every member lists a frozen nsqd after the other nsqds within 10 s.")
+	waits := map[*finding]*spread{discovery: {}, delivery: {}, order: {}}
 	for i := range e.run.Faults {
 		fault := &e.run.Faults[i]
 		for _, p := range fault.Probes {
 			f := discovery
-			if p.Delivery {
+			switch {
+			case p.Delivery:
 				f = delivery
+			case p.Order:
+				f = order
 			}
 			f.seen++
 			took := e.elapsedWithoutPauses(p.Begin, p.End)
@@ -45,5 +50,5 @@ func checkProbes(e *evidence) []*finding {
 		f.Observed = took.String()
 		e.setBound(f, true, "")
 	}
-	return []*finding{discovery, delivery}
+	return []*finding{discovery, delivery, order}
 }

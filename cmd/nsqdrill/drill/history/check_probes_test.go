@@ -7,7 +7,10 @@ func probeHistories() []smallHistory {
 		p.Name, p.Bound = "result", 2*time.Second
 		return quietRun().fault("kill", "n1,n2", "one-survivor", 0, 9_000).with(func(r *Run) { r.Faults[0].Probes = []Probe{p} })
 	}
+	frozen := quietRun().fault("pause", "nsqd1", "nsqd-pause", 0, 12_000)
+	frozen.Faults[0].Probes = []Probe{{Order: true, Bound: 10_000 * ms, End: 11_000 * ms}}
 	return []smallHistory{
+		{"frozen nsqd listed last too late", frozen, "available/silent-last", Missed, "slow"},
 		{"probe in time", probed(Probe{End: 2_000 * ms}), "available/discovery", Holds, "1 probe"},
 		{"probe late", probed(Probe{End: 2_001 * ms}), "available/discovery", Missed, "slow: one-survivor"},
 		{"probe of discovery only", probed(Probe{End: 2_001 * ms}), "messages/fair-delivery", NotTested, ""},

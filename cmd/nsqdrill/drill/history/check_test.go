@@ -608,3 +608,15 @@ func TestStatedLossesAreCounted(t *testing.T) {
 		t.Errorf("%s with %d stated, want %s with 1", c.Status, c.Stated, Holds)
 	}
 }
+
+func TestLeadersThatOnlyFollowersReportAreCounted(t *testing.T) {
+	s := quietRun().fault("throttle", "n1,n2,n3", "throttled-members", 1_000, 21_000)
+	for term := range 5 {
+		s.sample(2_000*term, Sample{Node: "n1", Role: "follower", Leader: "n2", Term: uint64(term + 1)})
+	}
+	s.sample(9_000, Sample{Node: "n2", Role: "leader", Leader: "n2", Term: 5})
+	got := Figures(s.done())[0].LeaderChanges
+	if got != 4 {
+		t.Errorf("%d leader changes, want 4", got)
+	}
+}

@@ -452,5 +452,13 @@ func leaderChanges(samples []Sample, turns []rollback) []leaderChange {
 			changes = append(changes, leaderChange{s.At, s.Node, s})
 		}
 	}
+	for _, s := range samples { // a short-lived or slow leader may be known only from its followers
+		now := asOf(turns, s.At, s.Term)
+		if s.Answered && s.Role == "follower" && s.Leader != "" && !seen[now] {
+			seen[now] = true
+			changes = append(changes, leaderChange{s.At, s.Leader, s})
+		}
+	}
+	slices.SortStableFunc(changes, func(a, b leaderChange) int { return cmp.Compare(a.at, b.at) })
 	return changes
 }

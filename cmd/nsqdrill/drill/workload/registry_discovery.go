@@ -49,7 +49,7 @@ func (w *Workload) StartProducer(ctx context.Context, topic string, reconnect bo
 }
 
 // AwaitProducers repeats a default lookup of topic at one member until want accepts the
-// listed addresses. If ctx ends first, the error describes the last answer.
+// addresses, which are in the listed order. If ctx ends first, the error describes the last answer.
 func (w *Workload) AwaitProducers(ctx context.Context, member, topic string, want func([]string) bool) error {
 	n, err := w.member(member)
 	if err != nil {
@@ -89,7 +89,7 @@ func listing(ctx context.Context, n *daemon, topic string) ([]string, error) {
 	if r.Status != http.StatusOK && r.Status != http.StatusNotFound {
 		return nil, fmt.Errorf("status %d", r.Status)
 	}
-	answer, err := readAnswer(r)
+	answer, err := readAnswerInOrder(r)
 	if err != nil {
 		return nil, err
 	}

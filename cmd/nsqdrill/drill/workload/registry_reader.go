@@ -91,8 +91,17 @@ func (w *Workload) lookup(ctx context.Context, client int, n *daemon, topic stri
 	return op.Outcome == history.Done
 }
 
-// readAnswer parses a /lookup response.
+// readAnswer parses a /lookup response, and sorts its producers as a history requires.
 func readAnswer(r *httpclient.Response) (*history.Answer, error) {
+	a, err := readAnswerInOrder(r)
+	if err == nil {
+		slices.Sort(a.Producers)
+	}
+	return a, err
+}
+
+// readAnswerInOrder parses a /lookup response, and keeps the order of its producers.
+func readAnswerInOrder(r *httpclient.Response) (*history.Answer, error) {
 	a := &history.Answer{Known: r.Status == http.StatusOK, StaleMS: -1, ContactMS: -1}
 	a.Uncommitted = r.Header.Get("X-Nsq-Uncommitted") != ""
 	if err := readFreshness(a, r.Header); err != nil {
@@ -119,7 +128,6 @@ func readAnswer(r *httpclient.Response) (*history.Answer, error) {
 		a.Producers = append(a.Producers, net.JoinHostPort(p.BroadcastAddress, strconv.Itoa(p.TCPPort)))
 	}
 	slices.Sort(a.Channels)
-	slices.Sort(a.Producers)
 	return a, nil
 }
 
