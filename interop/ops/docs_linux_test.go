@@ -325,7 +325,7 @@ func TestDocsOnTLS(t *testing.T) {
 	}
 }
 
-// TestDocsOnDrills runs the first drill of docs/operations/fault-injection.md. It then drills a second cluster as
+// TestDocsOnDrills runs the drills of docs/operations/fault-injection.md. It then drills a second cluster as
 // docs/operations/live-cluster-drills.md describes, using that page's start script.
 func TestDocsOnDrills(t *testing.T) {
 	r := newSandbox(t)
@@ -333,6 +333,10 @@ func TestDocsOnDrills(t *testing.T) {
 	r.env = "PATH=$PWD/bin:$PATH"
 	if out := r.drill(blocks(t, "docs/operations/fault-injection.md")[0][0]); !strings.Contains(out, "leader-kill, 1 time") {
 		t.Errorf("unexpected output of nsqdrill:\n%s", out)
+	}
+	custom := r.drill(strings.Join(blocks(t, "docs/operations/fault-injection.md")[1], "\n"))
+	if !strings.Contains(custom, "custom, 1 time") {
+		t.Errorf("unexpected output of nsqdrill:\n%s", custom)
 	}
 	r.write("run/start", strings.Join(page[1], "\n")+"\n")
 	for i := 1; i <= 3; i++ {
