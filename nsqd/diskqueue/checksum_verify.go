@@ -140,6 +140,9 @@ func (r *checksumReader) staleNeighbour(end int64) (bool, error) {
 // unverified is the result of verify for a message without an entry, whose frame starts at offset.
 func (r *checksumReader) unverified(message []byte, offset int64) *mismatch {
 	if !r.q.distrusts(r.segment, offset, message) {
+		if r.q.o.MaybeTorn != nil && hasZeroedSector(message, offset+prefix) {
+			r.q.o.MaybeTorn(message)
+		}
 		return nil
 	}
 	return &mismatch{reason: "messages have no valid checksum, as after a power failure, and are incomplete or have another copy", next: offset + prefix + int64(len(message))}

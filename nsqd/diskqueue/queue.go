@@ -75,6 +75,10 @@ type Options struct {
 	// have one too, so Sync then also covers the checksums.
 	SkipTorn bool
 
+	// MaybeTorn, if not nil, is called before an unverified message with a zeroed sector is returned. It must be
+	// safe for concurrent use, and must not call the queue.
+	MaybeTorn func(message []byte)
+
 	// Listed has the numbers of the queue's segments, if the caller has listed the directory. Open then removes
 	// all consumed segments, and otherwise only the segments directly before the read position.
 	Listed []int64

@@ -48,6 +48,8 @@ type backlog struct {
 	knownPeak   int // see shrunk
 	copies      unreadCopies
 	replication queueLog
+	source      *store      // read-only; the store of a durable channel's durable topic, and otherwise nil
+	unreported  []MessageID // see reportFinish
 
 	borrowed borrowed // empty in a topic
 	retries  retries  // empty in a topic
@@ -203,10 +205,9 @@ func (b *backlog) releaseDiskLocked() {
 // holdLocked records that messages were read from disk, and returns those that the backlog does not
 // already have. A message can have two records on disk, because of cloneForDisk or after a crash.
 func (b *backlog) holdLocked(messages []*Message) []*Message {
-	b.replaceDamagedParkedLocked(messages)
 	fresh := messages[:0]
 	for _, m := range messages {
-		known := b.known[m.ID]
+		known := b.originalOfLocked(m)
 		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
 			if !b.recovered.includes(m.ID) { // otherwise done subtracts it
 				b.recovered.subtract(m)
@@ -348,10 +349,10 @@ func (b *backlog) doneLocked(m *Message) {
 		}
 	}
 	b.retries.remove(&m.ID)
-	b.replication.finished(m.ID)
+	b.reportFinishLocked(m.ID)
 	if m.hasUnreadCopy {
 		b.copies.finish()
-		m.Body = nil // the ID suffices to recognize the copy
+		m.dropBody()
 		return
 	}
 	delete(b.known, m.ID)
@@ -406,6 +407,7 @@ func (b *backlog) releaseFinishedLocked() {
 	if b.held.releasable > 0 {
 		b.store.queue.Release(b.held.takeReleasable())
 	}
+	b.reportTornLocked()
 }
 
 // writeSizeLimit is the approximate size in bytes of the parts into which writeWith splits a batch.

@@ -6,35 +6,6 @@ import (
 
 // This file keeps a backlog consistent when its disk queue skips damaged records.
 
-// replaceDamagedParkedLocked drops the earlier records of those messages that are parked, if these records
-// may be damaged. The messages were just read from disk: replication restores a damaged message by
-// appending it, and hold would drop that record as a duplicate. The disk lock is free or the caller's.
-func (b *backlog) replaceDamagedParkedLocked(messages []*Message) {
-	if b.parked.count == 0 || !b.store.queue.HasDamage() {
-		return
-	}
-	duplicates := make(map[uint64]*Message)
-	for _, m := range messages {
-		if b.known[m.ID] == nil && b.isParkedLocked(m.ID) {
-			duplicates[idset.Key(m.ID)] = m
-		}
-	}
-	var replaced []parkedMessage
-	for p := range b.parked.all() {
-		if len(replaced) == len(duplicates) {
-			break
-		}
-		if duplicates[p.key] != nil {
-			replaced = append(replaced, p)
-		}
-	}
-	for _, p := range replaced {
-		m := duplicates[p.key]
-		m.Attempts, m.notBefore = max(m.Attempts, p.attempts), b.dropParkedLocked(p)
-		b.recovered.remove(m)
-	}
-}
-
 // dropDamagedParkedUnlocking drops a message whose record is damaged, and reports whether it was still
 // parked. Otherwise each listing would report the damage again. The caller does not hold the disk lock.
 func (c *Channel) dropDamagedParkedUnlocking(p parkedMessage) bool {

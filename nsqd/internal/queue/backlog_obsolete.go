@@ -24,6 +24,8 @@ type obsoleteFile struct {
 	// this file has used the queue since, and the records may then be gone.
 	Queue string   `json:"queue"`
 	IDs   []string `json:"ids"`
+	// Checksums is optional. It has the CRC-32 (IEEE) of each message's body, or 0 if that is unknown.
+	Checksums []uint32 `json:"checksums,omitempty"`
 }
 
 // storeFile returns the path of the file of the channel's store that has the given suffix.
@@ -72,6 +74,8 @@ func (c *Channel) saveObsolete() {
 	for id, m := range c.backlog.known {
 		if m.finished && m.hasUnreadCopy {
 			file.IDs = append(file.IDs, id.String())
+			m.dropBody()
+			file.Checksums = append(file.Checksums, m.bodySum)
 		}
 	}
 	c.mu.Unlock()
@@ -98,17 +102,18 @@ func (c *Channel) loadObsolete() {
 			"file", c.storeFile(obsoleteSuffix), "err", err)
 	}
 	b := &c.backlog
-	for id := range ids {
+	for id, sum := range ids {
 		b.store.mark.cover(idNumber(id))
 		c.mu.Lock()
 		b.recovered.invalidate() // the sizes of the records are unknown
-		b.indexUnreadLocked(&Message{ID: id, finished: true, notBefore: b.store.deadlines.of(id)})
+		b.indexUnreadLocked(&Message{ID: id, finished: true, bodySum: sum, notBefore: b.store.deadlines.of(id)})
 		c.mu.Unlock()
 	}
 }
 
-// takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
-func (c *Channel) takeObsoleteFile() (idSet, error) {
+// takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used. It
+// returns the checksum of each ID.
+func (c *Channel) takeObsoleteFile() (map[MessageID]uint32, error) {
 	if !c.env.mayHaveFile(c.backlog.store.name + obsoleteSuffix) {
 		return nil, nil
 	}
@@ -130,12 +135,16 @@ func (c *Channel) takeObsoleteFile() (idSet, error) {
 	case file.Queue != string(meta):
 		return nil, errors.New("the disk queue has changed since the file was written")
 	}
-	ids := make(idSet, len(file.IDs))
-	for _, id := range file.IDs {
+	ids := make(map[MessageID]uint32, len(file.IDs))
+	for i, id := range file.IDs {
 		if len(id) != len(MessageID{}) {
 			return nil, fmt.Errorf("invalid message ID %q", id)
 		}
-		ids[MessageID([]byte(id))] = true
+		var sum uint32
+		if i < len(file.Checksums) {
+			sum = file.Checksums[i]
+		}
+		ids[MessageID([]byte(id))] = sum
 	}
 	return ids, nil
 }

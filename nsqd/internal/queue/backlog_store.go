@@ -29,6 +29,8 @@ type store struct {
 	deadlines *deadlines
 	bookmarks bookmarks
 	mark      readMark
+	torn      tornRecords
+	ids       *idGenerator
 	health    *health
 	reserve   *reserve // may be nil
 
@@ -48,7 +50,7 @@ type store struct {
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	o, h := e.opts, e.health
-	s := &store{name: name, health: h, reserve: e.reserve}
+	s := &store{name: name, ids: &e.ids, health: h, reserve: e.reserve}
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
@@ -58,6 +60,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.deadlines.reserve = s.reserve
 	settings := e.diskQueueOptions(name)
 	settings.MayLetGo = letGo
+	settings.MaybeTorn = s.torn.add
 	settings.Failed = func(err error) {
 		// Corrupt data was logged and is skipped, so the queue remains healthy.
 		if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {

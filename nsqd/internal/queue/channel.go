@@ -89,6 +89,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	c.backlog.known = make(map[MessageID]*Message)
 	if s != nil && !t.ephemeral {
 		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
+		c.backlog.source = t.backlog.store
 	}
 	if s != nil {
 		c.loadObsolete()

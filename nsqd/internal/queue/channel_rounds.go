@@ -99,6 +99,7 @@ func (c *Channel) readBatchUnlocking() (ready []*Message, read int, err error) {
 	c.mu.Unlock()
 	messages, err := c.backlog.store.next()
 	c.mu.Lock()
+	c.backlog.compareWithParkedUnlocking(messages)
 	wall := time.Now().UnixNano()
 	ready = messages[:0]
 	for _, m := range c.backlog.holdLocked(messages) {

@@ -35,6 +35,7 @@ type Message struct {
 	borrowed      bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
 	away          bool      // counted in recovered.away
 	ownsBody      bool      // Body shares its allocation with no other body
+	bodySum       uint32    // see dropBody; 0 if unknown
 	ticket        int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
 	due           int64     // if in flight or deferred: the deadline, by queueEnv.clock
 	sent          int64     // if in flight: the delivery time, by queueEnv.clock

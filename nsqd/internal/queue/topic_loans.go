@@ -155,14 +155,19 @@ func (c *Channel) borrowLocked(lent []*loan) {
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	for _, l := range lent {
 		// After a restart or a drain, the channel may already have the message.
-		switch m := b.known[l.message.ID]; {
-		case m == nil && b.isParkedLocked(l.message.ID):
-			c.topic.repay(l)
+		id := l.message.ID
+		m := b.known[id]
+		twin := m != nil && !m.hasBody(l.message.Body)
+		if twin || b.isParkedLocked(id) { // a parked body cannot be compared without I/O
+			id, m = b.newIDLocked(), nil
+		}
+		switch {
 		case m == nil && e.dropsOnArrival(l.message.frameSize()):
 			e.dropOnArrivalLocked(l.message)
 			c.topic.repay(l)
 		case m == nil:
 			m = l.message.forChannel()
+			m.ID = id
 			if b.recovered.inherit(m.ID); b.recovered.includes(m.ID) {
 				b.recovered.add(queueSize{1, m.frameSize()})
 			}
