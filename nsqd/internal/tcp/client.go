@@ -58,7 +58,6 @@ type client struct {
 	// Read-only.
 	srv       *Server
 	conn      net.Conn
-	socket    *socket // conn, for reads and for writes that need no wait
 	connected time.Time
 
 	// Owned by the goroutine in serve.
@@ -205,7 +204,7 @@ func (c *client) read(p []byte) (int, error) {
 		if err := c.armRead(); err != nil {
 			return 0, err
 		}
-		n, err := c.socket.read(p)
+		n, err := c.conn.Read(p)
 		if n > 0 && c.replica != nil { // a large request may take long on a slow link
 			c.lastCommand = time.Now()
 			c.replica.session.Receiving()

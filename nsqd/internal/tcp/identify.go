@@ -334,25 +334,18 @@ type baseConn struct{ c *client }
 
 func (l baseConn) Read(p []byte) (int, error) { return l.c.read(p) }
 
-// Write sets a deadline only if it must wait, because moving a timer is a large part of a small write.
-func (l baseConn) Write(p []byte) (n int, err error) {
-	if l.c.disconnecting.Load() == nil {
-		if n, err = l.c.socket.tryWrite(p); err != nil || n == len(p) {
-			return n, err
-		}
-	}
+func (l baseConn) Write(p []byte) (int, error) {
 	patience := time.Duration(l.c.heartbeat.Load())
 	if patience == 0 {
 		patience = unlimitedWrite
 	}
 	if err := l.c.conn.SetWriteDeadline(time.Now().Add(patience)); err != nil {
-		return n, err
+		return 0, err
 	}
 	if last := l.c.disconnecting.Load(); last != nil {
 		l.c.conn.SetWriteDeadline(last.until)
 	}
-	rest, err := l.c.conn.Write(p[n:])
-	return n + rest, err
+	return l.c.conn.Write(p)
 }
 
 func (l baseConn) Close() error                       { return l.c.conn.Close() }

@@ -132,7 +132,6 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	c := &client{
 		srv:         s,
 		conn:        conn,
-		socket:      newSocket(conn),
 		connected:   time.Now(),
 		lastCommand: time.Now(),
 		timeout:     s.opts.MsgTimeout,
