@@ -112,6 +112,27 @@ func (r *ring) pop() *Message {
 	return m
 }
 
+// countWithin returns how many of the first n messages fit in size bytes. The first message always fits.
+func (r *ring) countWithin(n int, size int64) (count int) {
+	n = min(n, r.count)
+	if r.bytes <= size {
+		return n
+	}
+	for i := 0; count < n; i++ {
+		p := r.at(i)
+		if whole := int64(p.size()); whole <= size {
+			count, size = count+p.count, size-whole
+			continue
+		}
+		for rest := p.frames; count < n && len(rest) > 0 && int64(frameSize(rest)) <= size; count++ {
+			size -= int64(frameSize(rest))
+			rest = rest[frameSize(rest):]
+		}
+		break
+	}
+	return min(n, max(count, 1))
+}
+
 // popSome removes and returns up to n messages from the head.
 func (r *ring) popSome(n int) (batch []chunk) {
 	for n > 0 && r.count > 0 {

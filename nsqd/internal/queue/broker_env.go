@@ -35,6 +35,7 @@ type queueEnv struct {
 	stopping    context.Context    // cancelled when the server begins to close
 
 	ids       idGenerator
+	load      deliveryLoad
 	refusals  refusals
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
 	loading   atomic.Pointer[dataFiles]  // the listing during Broker.Load, and otherwise nil

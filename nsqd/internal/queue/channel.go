@@ -41,6 +41,7 @@ type Channel struct {
 	deferred  deferredSet
 	consumers []*Consumer                // subscribed
 	idle      [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
+	pausing   []*Consumer                // consumers that coalesce a write, longest wait first
 	paused    bool
 	pausedAt  pauseStart
 	unparking bool // unparkOnTimer waits for the disk or uses it
@@ -301,7 +302,7 @@ func (c *Channel) unsubscribe(co *Consumer) {
 		return
 	}
 	c.consumers = slices.Delete(c.consumers, i, i+1)
-	c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], func(other *Consumer) bool { return other == co })
+	c.endWaitLocked(co)
 	co.unsubscribed = true
 	c.noteDepartureLocked(co)
 	c.setCountsLocked(co, 0, co.inFlight)
@@ -330,8 +331,8 @@ func (c *Channel) setReady(co *Consumer, n int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.setCountsLocked(co, n, co.inFlight)
-	if co.waits == waitReady {
-		co.wakeUp()
+	if co.waits == waitReady || co.waits == waitCoalesce {
+		c.wakeLocked(co)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -14,6 +15,10 @@ var (
 
 // MaxTake is the maximum number of messages that a consumer takes at a time.
 const MaxTake = 128
+
+// MaxTakeBytes bounds the size of the messages that a consumer takes at a time, in the disk queue format. A larger
+// message is taken alone. Timeouts start with the take, so a slow consumer must not take more than one write.
+const MaxTakeBytes = 64 << 10
 
 // A Delivery holds the fields of a message that are sent to a consumer. They are copied because the
 // message can time out and go to another consumer during the write.
@@ -33,9 +38,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
-	if co.waits == waitCoalesce {
-		co.waits = waitNone
-	}
+	c.endWaitLocked(co)
 	for {
 		e := c.backlog.enforcer.Load()
 		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturatedLocked() {
@@ -51,6 +54,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 		}
 		if co.retryAfter = c.coalesceDelayLocked(co); co.retryAfter > 0 {
 			co.waits = waitCoalesce
+			c.pausing = append(c.pausing, co)
 			if len(c.consumers) > 1 {
 				c.wakeForBacklogLocked() // another consumer may be idle
 			}
@@ -73,12 +77,28 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	}
 }
 
-// waitForMessagesLocked adds the consumer to the idle ones, unless it is one already.
+// waitForMessagesLocked adds the consumer to the idle ones.
 func (c *Channel) waitForMessagesLocked(co *Consumer) {
-	if co.waits != waitMessages {
-		co.waits = waitMessages
-		c.idle[co.distance] = append(c.idle[co.distance], co)
+	co.waits = waitMessages
+	c.idle[co.distance] = append(c.idle[co.distance], co)
+}
+
+// endWaitLocked removes the consumer from the idle or pausing ones, if it is among them.
+func (c *Channel) endWaitLocked(co *Consumer) {
+	same := func(other *Consumer) bool { return other == co }
+	switch co.waits {
+	case waitMessages:
+		c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], same)
+	case waitCoalesce:
+		c.pausing = slices.DeleteFunc(c.pausing, same)
 	}
+	co.waits = waitNone
+}
+
+// wakeLocked wakes the consumer from any wait.
+func (c *Channel) wakeLocked(co *Consumer) {
+	c.endWaitLocked(co)
+	co.wakeUp()
 }
 
 // deliverLocked marks the consumer's share of the memory queue as in flight and appends it to batch.
@@ -86,7 +106,8 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	memory := &c.backlog.memory
 	// Leave a share for the other consumers. Messages on disk count towards theirs; otherwise the
 	// end of each batch read from disk would go out in writes of a few messages.
-	share := (int64(memory.len())+c.backlog.onDisk())/int64(len(c.consumers)) + 1
+	takers := int64(len(c.consumers) - len(c.pausing))
+	share := (int64(memory.len()) + c.backlog.onDisk() + takers - 1) / takers
 	n := min(int(min(share, MaxTake)), memory.len(), int(min(co.ready-co.inFlight, MaxTake)))
 	if c.round > 0 {
 		n = min(n, c.round)
@@ -99,7 +120,7 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	if e != nil && e.policy.MaxAge > 0 {
 		wall = time.Now().UnixNano()
 	}
-	for range n {
+	for range memory.countWithin(n, MaxTakeBytes) {
 		m := memory.pop()
 		if e != nil && e.divertLocked(m, wall) {
 			continue
@@ -140,6 +161,7 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 		if memory.len() == 0 {
 			co.caughtUp = now
 		}
+		c.env.load.add(co, len(batch), now)
 		co.delivered += uint64(len(batch))
 		c.countLocalityLocked(co, uint64(len(batch)))
 		c.armLocked(due)
@@ -169,6 +191,7 @@ func (c *Channel) wakeConsumersLocked(n int) {
 			c.idle[d] = idle[:0] // the next wait then allocates nothing
 		}
 	}
+	c.wakePausingLocked(n)
 }
 
 // wakeForBacklogLocked wakes one idle consumer for each queued message.
@@ -216,8 +239,9 @@ func (c *Channel) endFlightLocked(m *Message) {
 	c.backlog.recovered.comeBack(m)
 	m.consumer, m.due = nil, 0
 	c.setCountsLocked(co, co.ready, co.inFlight-1)
-	if co.waits == waitReady || co.waits == waitCoalesce && co.inFlight < coalesceInFlight {
-		co.wakeUp()
+	mayPause := co.inFlight >= coalesceInFlight || c.env.load.pause.Load() > 0
+	if co.waits == waitReady || (co.waits == waitCoalesce && !mayPause) {
+		c.wakeLocked(co)
 	}
 }
 

@@ -69,6 +69,7 @@ type Consumer struct {
 	waits        wait
 	sending      int64 // when it began writing its last batch, by queueEnv.clock; 0 if it is not writing
 	caughtUp     int64 // when it last emptied the memory queue, by queueEnv.clock
+	countedIn    int64 // the last deliveryLoad.windowEnd that includes it
 	unsubscribed bool  // unsubscribed; only its in-flight messages still refer to it
 	isolation    isolation
 	evidence
@@ -80,8 +81,8 @@ type Consumer struct {
 // SetReady sets how many messages the consumer may have in flight.
 func (co *Consumer) SetReady(n int64) { co.channel.setReady(co, n) }
 
-// Take marks up to MaxTake messages as in flight and appends them to batch. If it appends none, the
-// caller must wait as Wait describes before calling again. Calls must not overlap.
+// Take marks messages as in flight, within MaxTake and MaxTakeBytes, and appends them to batch. If it appends
+// none, the caller must wait as Wait describes before calling again. Calls must not overlap.
 func (co *Consumer) Take(batch []Delivery) []Delivery { return co.channel.take(co, batch) }
 
 // Wait returns when to call Take again after it has returned no messages: at a signal on wake, or after
@@ -125,7 +126,7 @@ const (
 	waitNone     wait = iota
 	waitMessages      // no messages are available; the consumer is in Channel.idle
 	waitReady         // at its RDY limit, until a message leaves flight or RDY is raised
-	waitCoalesce      // busy, until it has finished most of its messages or retryAfter has passed
+	waitCoalesce      // until a write is worthwhile or retryAfter has passed; the consumer is in Channel.pausing
 )
 
 // freeSlots returns how many more messages the consumer may be sent.
@@ -136,7 +137,7 @@ func (co *Consumer) freeSlots() int64 {
 	return max(0, co.ready-co.inFlight)
 }
 
-// wakeUp wakes the consumer, so that it calls Channel.take again.
+// wakeUp makes the consumer call Channel.take again. The caller removes it from Channel.idle or Channel.pausing.
 func (co *Consumer) wakeUp() {
 	co.waits = waitNone
 	select {

@@ -1,14 +1,27 @@
 package queue
 
-import "time"
+import (
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+)
 
-// Single publishes would cost a busy consumer one write for every message or two, and system calls
-// dominate the CPU time of such a workload. As in Nagle's algorithm, a small write therefore waits
-// while the consumer still has enough unfinished messages. With fewer, it never waits.
+// Single publishes would cost one write for each delivery, and system calls dominate the CPU time of such a
+// workload. A small write therefore waits for more messages in two cases:
+//
+//   - The nsqd delivers more messages than it can cheaply write one by one. Its active consumers then share a
+//     budget of writes per second.
+//   - The consumer still has enough unfinished messages, as in Nagle's algorithm.
+//
+// A pause counts from the consumer's previous write, so a rarely used consumer never waits.
 
 const (
 	// MaxCoalesce is the longest pause between two writes that coalescing may cause.
-	MaxCoalesce = time.Millisecond
+	MaxCoalesce = 25 * time.Millisecond
+
+	// minCoalesce is the shortest pause, and that of a busy consumer. Shorter timers are imprecise.
+	minCoalesce = time.Millisecond
 
 	// coalesceInFlight is the number of in-flight messages from which a consumer counts as busy.
 	coalesceInFlight = 4
@@ -16,20 +29,88 @@ const (
 	// A write is small if it is below both of these limits.
 	coalesceMessages = 32
 	coalesceBytes    = 16 << 10
+
+	// writesPerCPU is the budget of small writes per second and CPU. With their wake-ups, they take about a
+	// tenth of that CPU.
+	writesPerCPU = 4000
+
+	// loadWindow is the period over which a deliveryLoad counts.
+	loadWindow = 100 * time.Millisecond
 )
+
+// A deliveryLoad derives the pause between small writes from the deliveries of the whole nsqd. It counts
+// messages and consumers, which a pause does not reduce, so it does not oscillate. The zero value is idle. It is
+// safe for concurrent use; a concurrent delivery may count in an adjacent window.
+type deliveryLoad struct {
+	windowEnd           atomic.Int64 // by queueEnv.clock
+	messages, consumers atomic.Int64 // in the current window
+	pause               atomic.Int64 // in nanoseconds; the result of the previous window
+}
+
+// add counts n messages for a consumer. The mutex of its channel is held.
+func (l *deliveryLoad) add(co *Consumer, n int, now int64) {
+	end := l.windowEnd.Load()
+	if now >= end && l.windowEnd.CompareAndSwap(end, now+int64(loadWindow)) {
+		elapsed := time.Duration(now-end) + loadWindow
+		rate := float64(l.messages.Swap(0)) / elapsed.Seconds()
+		l.pause.Store(int64(pauseFor(rate, l.consumers.Swap(0), runtime.GOMAXPROCS(0))))
+	}
+	l.messages.Add(int64(n))
+	if end := l.windowEnd.Load(); co.countedIn != end {
+		co.countedIn = end
+		l.consumers.Add(1)
+	}
+}
+
+// pauseFor returns the pause that keeps the consumers within the budget, if they receive rate messages per
+// second together.
+func pauseFor(rate float64, consumers int64, cpus int) time.Duration {
+	budget := writesPerCPU * cpus
+	pause := time.Duration(consumers) * time.Second / time.Duration(budget)
+	if rate <= float64(budget) || pause < minCoalesce {
+		return 0
+	}
+	return min(pause, MaxCoalesce)
+}
 
 // coalesceDelayLocked returns how long the consumer should wait for more messages before its next write,
 // or 0.
 func (c *Channel) coalesceDelayLocked(co *Consumer) time.Duration {
-	if co.coalesce == 0 || co.inFlight < coalesceInFlight || c.backlog.memory.bytes >= coalesceBytes {
+	pause := c.env.load.pause.Load()
+	if co.inFlight >= coalesceInFlight {
+		pause = max(pause, int64(minCoalesce))
+	}
+	pause = min(pause, co.coalesce)
+	if pause == 0 || !c.writeIsSmallLocked(co) {
 		return 0
 	}
 	// A pause must not fill a bounded queue, which would then drop or reject messages.
-	if e := c.backlog.enforcer.Load(); c.ephemeral || c.topic.ephemeral || e != nil && e.policy.Limited() {
+	e := c.backlog.enforcer.Load()
+	limited := e != nil && e.policy.Limited()
+	if c.ephemeral || c.topic.ephemeral || limited {
 		return 0
 	}
-	if queued := c.backlog.depthLocked(); queued == 0 || queued >= min(coalesceMessages, co.freeSlots()) {
-		return 0
+	return time.Duration(max(0, co.caughtUp+pause-c.env.clock()))
+}
+
+// writeIsSmallLocked reports whether the channel has messages, but too few to fill a write to the consumer.
+func (c *Channel) writeIsSmallLocked(co *Consumer) bool {
+	b := &c.backlog
+	queued := queueSize{int64(b.memory.len()), b.memory.bytes}
+	if b.store != nil {
+		messages, bytes := b.store.queue.UnreadSize()
+		queued = queued.plus(queueSize{messages, bytes})
 	}
-	return time.Duration(max(0, co.caughtUp+co.coalesce-c.env.clock()))
+	full := min(coalesceMessages, co.freeSlots())
+	if b.limit > 0 { // a pause must not make a small memory queue overflow
+		full = min(full, int64(b.limit/2))
+	}
+	return queued.messages > 0 && queued.messages < full && queued.bytes < coalesceBytes
+}
+
+// wakePausingLocked wakes up to n pausing consumers if the queued messages fill a write.
+func (c *Channel) wakePausingLocked(n int) {
+	for ; n > 0 && len(c.pausing) > 0 && !c.writeIsSmallLocked(c.pausing[0]); n-- {
+		c.wakeLocked(c.pausing[0])
+	}
 }

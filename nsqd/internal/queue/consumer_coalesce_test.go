@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -28,13 +29,13 @@ func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
 		finish     bool // the consumer finishes a message after the publish
 		want       time.Duration
 	}{
-		"busy":                  {unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce},
-		"busy, from disk":       {options: func(o *options.Options) { o.MemQueueSize = 0 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce},
-		"part of the pause":     {unfinished: coalesceInFlight, ready: 100, pause: MaxCoalesce / 4, publish: one, want: MaxCoalesce * 3 / 4},
-		"shorter timeout":       {options: func(o *options.Options) { o.OutputBufferTimeout = MaxCoalesce / 2 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: MaxCoalesce / 2},
+		"busy":                  {unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
+		"busy, from disk":       {options: func(o *options.Options) { o.MemQueueSize = 0 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
+		"part of the pause":     {unfinished: coalesceInFlight, ready: 100, pause: minCoalesce / 4, publish: one, want: minCoalesce * 3 / 4},
+		"shorter timeout":       {options: func(o *options.Options) { o.OutputBufferTimeout = minCoalesce / 2 }, unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce / 2},
 		"keeps up":              {unfinished: coalesceInFlight - 1, ready: 100, publish: one},
 		"catches up":            {unfinished: coalesceInFlight, ready: 100, publish: one, finish: true},
-		"no recent write":       {unfinished: coalesceInFlight, ready: 100, pause: MaxCoalesce, publish: one},
+		"no recent write":       {unfinished: coalesceInFlight, ready: 100, pause: minCoalesce, publish: one},
 		"reaches its RDY count": {unfinished: coalesceInFlight, ready: coalesceInFlight + 1, publish: one},
 		"many messages":         {unfinished: coalesceInFlight, ready: 100, publish: slices.Repeat(one, coalesceMessages)},
 		"large message":         {unfinished: coalesceInFlight, ready: 100, publish: []string{strings.Repeat("m", coalesceBytes)}},
@@ -102,8 +103,68 @@ func TestCoalescingDelaysAMessageOnlyOnce(t *testing.T) {
 		occupy(l, c, coalesceInFlight)
 		begun := time.Now()
 		occupy(l, c, 10)
-		if got := time.Since(begun); got != MaxCoalesce {
-			t.Errorf("delivered after %v, want %v", got, MaxCoalesce)
+		if got := time.Since(begun); got != minCoalesce {
+			t.Errorf("delivered after %v, want %v", got, minCoalesce)
 		}
 	})
+}
+
+// loadServer gives 100 consumers per CPU the given number of messages each, in two consecutive load windows.
+func loadServer(l *lab, messages int) {
+	var consumers []*Consumer
+	for i := range 100 * runtime.GOMAXPROCS(0) {
+		co, err := l.Subscribe("load", fmt.Sprintf("c%d#ephemeral", i), ConsumerConfig{Timeout: time.Hour})
+		if err != nil {
+			l.T.Fatal(err)
+		}
+		co.SetReady(100)
+		consumers = append(consumers, co)
+	}
+	for range 2 {
+		time.Sleep(100 * time.Millisecond)
+		l.Publish("load", slices.Repeat([]string{"m"}, messages)...)
+		for _, co := range consumers {
+			co.Take(nil)
+		}
+	}
+}
+
+func TestWritesWaitOnlyWhileTheWholeServerIsLoaded(t *testing.T) {
+	for name, tt := range map[string]struct {
+		load     int
+		after    time.Duration
+		identify string
+		ready    int
+		singles  int
+		want     time.Duration
+	}{
+		"loaded":            {load: 10, ready: 100, singles: 3, want: 25 * time.Millisecond},
+		"client's timeout":  {load: 10, identify: `"output_buffer_timeout":5`, ready: 100, singles: 3, want: 5 * time.Millisecond},
+		"no buffering":      {load: 10, identify: `"output_buffer_timeout":-1`, ready: 100, singles: 3},
+		"light load":        {load: 1, ready: 100, singles: 3},
+		"load has ended":    {load: 10, after: time.Second, ready: 100, singles: 3},
+		"RDY count reached": {load: 10, ready: 3, singles: 3},
+		"write is full":     {load: 10, ready: 100, singles: coalesceMessages},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(o *options.Options) { o.MinOutputBufferTimeout = time.Millisecond }, func(l *lab) {
+				c := l.Dial(testkit.Identify(tt.identify), testkit.Sub("t", "c"), fmt.Sprintf("RDY %d\n", tt.ready))
+				c.Want("OK", "OK")
+				loadServer(l, tt.load)
+				time.Sleep(tt.after)
+				begun := time.Now()
+				c.Fin(occupy(l, c, 1)) // the first write after a rest never waits
+				synctest.Wait()
+				for range tt.singles {
+					l.Publish("t", "m")
+				}
+				for range tt.singles {
+					c.WantMessage("m", 1)
+				}
+				if got := time.Since(begun); got != tt.want {
+					t.Errorf("delivered after %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
 }

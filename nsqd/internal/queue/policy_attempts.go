@@ -122,7 +122,7 @@ func (c *Channel) beginTrialLocked(co *Consumer) {
 	for _, other := range c.consumers {
 		if other.isolation == awaitsTrial {
 			if c.isolateLocked(other, notIsolated); other.waits == waitReady {
-				other.wakeUp()
+				c.wakeLocked(other)
 			}
 		}
 	}

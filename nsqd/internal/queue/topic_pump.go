@@ -74,7 +74,7 @@ func (t *Topic) runPump() {
 		case b.memory.len() == 0:
 			err = t.readAheadUnlocking()
 		default:
-			batch := b.memory.popSome(min(room, readMessages))
+			batch := b.memory.popSome(b.memory.countWithin(min(room, readMessages), writeSizeLimit))
 			channels := t.receiversLocked(countOf(batch))
 			t.passing = int64(countOf(batch))
 			t.mu.Unlock()

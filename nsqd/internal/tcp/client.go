@@ -3,13 +3,11 @@ package tcp
 import (
 	"bufio"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,15 +21,6 @@ import (
 )
 
 const (
-	// maxResponses bounds the bytes of responses that are buffered while more commands are read.
-	maxResponses = 16 << 10
-
-	// maxResponseDelay is the time after which buffered responses are written between two commands.
-	maxResponseDelay = 10 * time.Millisecond
-
-	// maxWrite is the approximate number of message bytes per write.
-	maxWrite = 64 << 10
-
 	// disconnectTimeout bounds the time for processing the remaining commands of a client that is being
 	// disconnected.
 	disconnectTimeout = time.Second
@@ -87,7 +76,7 @@ type client struct {
 	heartbeat     atomic.Int64                  // interval in nanoseconds; 0 if disabled
 	disconnecting atomic.Pointer[disconnection] // nil until disconnect
 	done          chan struct{}
-	idle          chan struct{} // created by SUB; deliver sends on it while it is idle, and closes it on exit
+	outbox        *outbox // created by SUB
 
 	// writing is held while a frame is written, so that frames do not interleave. Each write times
 	// out after the heartbeat interval.
@@ -225,7 +214,8 @@ func (c *client) read(p []byte) (int, error) {
 		now := time.Now()
 		c.deadline = staleDeadline
 		if !now.Before(c.nextBeat) {
-			c.writeFrame(protocol.FrameResponse, protocol.Heartbeat)
+			c.respond(protocol.FrameResponse, protocol.Heartbeat)
+			c.flushResponses()
 			c.nextBeat = now.Add(interval)
 		}
 		if now.Sub(c.lastCommand) >= 2*interval {
@@ -257,140 +247,4 @@ func (c *client) armRead() error {
 	}
 	c.deadline = want
 	return c.conn.SetReadDeadline(want)
-}
-
-// write writes whole frames.
-func (c *client) write(p []byte) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	c.writePart(p)
-	c.flushWritten()
-}
-
-// writePart writes part of a frame, and disconnects the client if that fails. c.writing is held.
-func (c *client) writePart(p []byte) {
-	if c.writeFailed {
-		return
-	}
-	if _, err := c.out.Write(p); err != nil {
-		c.writeFailed = true
-		c.disconnect(err)
-	}
-}
-
-// flushWritten flushes the compressor after a series of writePart calls. c.writing is held.
-func (c *client) flushWritten() {
-	if c.writeFailed || c.flush == nil {
-		return
-	}
-	if err := c.flush(); err != nil {
-		c.writeFailed = true
-		c.disconnect(err)
-	}
-}
-
-func appendFrame(b []byte, kind uint32, payload []byte) []byte {
-	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)+4))
-	b = binary.BigEndian.AppendUint32(b, kind)
-	return append(b, payload...)
-}
-
-func (c *client) writeFrame(kind uint32, payload []byte) {
-	c.write(appendFrame(make([]byte, 0, 8+len(payload)), kind, payload))
-}
-
-// respond buffers the response to a command. Buffered responses are written together, at the latest
-// before the next read from the connection.
-func (c *client) respond(kind uint32, payload []byte) {
-	c.responses = appendFrame(c.responses, kind, payload)
-	if len(c.responses) > maxResponses {
-		c.flushResponses()
-	}
-}
-
-func (c *client) flushResponses() {
-	if len(c.responses) > 0 {
-		c.write(c.responses)
-		c.responses, c.lastFlush = c.responses[:0], c.lastCommand
-	}
-}
-
-// flushOverdue writes the buffered responses if none were written for maxResponseDelay. One read can
-// hold hundreds of publishes that each wait for a disk or a replica. Without responses or heartbeats
-// during that time, the client would time out.
-func (c *client) flushOverdue() {
-	if len(c.responses) > 0 && c.lastCommand.Sub(c.lastFlush) >= maxResponseDelay {
-		c.flushResponses()
-	}
-}
-
-// deliver sends the channel's messages to the client until the client disconnects or c.disconnect is
-// called.
-func (c *client) deliver() {
-	defer close(c.idle)
-	batch := make([]queue.Delivery, 0, queue.MaxTake)
-	retry := time.NewTimer(0)
-	defer retry.Stop()
-	for c.disconnecting.Load() == nil {
-		batch = c.consumer.Take(batch[:0])
-		if len(batch) == 0 {
-			var due <-chan time.Time
-			wake, retryAfter := c.consumer.Wait()
-			if retryAfter > 0 {
-				retry.Reset(retryAfter)
-				due = retry.C
-			}
-			select {
-			case <-wake:
-				retry.Stop()
-			case <-due:
-			case c.idle <- struct{}{}:
-			case <-c.done:
-				return
-			}
-			continue
-		}
-		c.send(batch)
-		clear(batch) // do not retain the bodies while idle
-		if c.consumer.HasRivals() {
-			runtime.Gosched() // let the other woken consumers take their share first
-		}
-	}
-}
-
-var writeBuffers = sync.Pool{New: func() any {
-	b := make([]byte, 0, maxWrite)
-	return &b
-}}
-
-// send writes messages to the client, in one write if they fit in maxWrite bytes.
-func (c *client) send(batch []queue.Delivery) {
-	pooled := writeBuffers.Get().(*[]byte)
-	defer writeBuffers.Put(pooled)
-	b := (*pooled)[:0]
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	for i := range batch {
-		d := &batch[i]
-		b = binary.BigEndian.AppendUint32(b, uint32(4+protocol.HeaderSize+len(d.Body)))
-		b = binary.BigEndian.AppendUint32(b, protocol.FrameMessage)
-		b = binary.BigEndian.AppendUint64(b, uint64(d.Timestamp))
-		b = binary.BigEndian.AppendUint16(b, d.Attempts)
-		b = append(b, d.ID[:]...)
-		if len(b)+len(d.Body) <= cap(b) {
-			b = append(b, d.Body...)
-		} else {
-			c.writePart(b)
-			b = b[:0]
-			c.writePart(d.Body)
-		}
-		if cap(b)-len(b) < 8+protocol.HeaderSize {
-			c.writePart(b)
-			b = b[:0]
-		}
-	}
-	if len(b) > 0 {
-		c.writePart(b)
-	}
-	c.flushWritten()
 }

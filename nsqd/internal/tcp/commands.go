@@ -218,7 +218,7 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	// The response must precede the first message.
 	c.respond(protocol.FrameResponse, okText)
 	c.flushResponses()
-	c.idle = make(chan struct{})
+	c.outbox = &outbox{client: c, idle: make(chan struct{})}
 	c.delivering.Go(c.deliver)
 	return nil, nil
 }
@@ -342,6 +342,6 @@ func (c *client) startClose() ([]byte, error) {
 	}
 	c.setState(stateClosing)
 	c.consumer.SetReady(0)
-	<-c.idle // clients stop reading after CLOSE_WAIT, so no message may follow it
+	c.outbox.holdUntilIdle() // clients stop reading after CLOSE_WAIT, so no message may follow it
 	return []byte("CLOSE_WAIT"), nil
 }

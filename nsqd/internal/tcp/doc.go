@@ -4,6 +4,7 @@
 // A client is one connection. The goroutine in client.serve reads its commands and buffers their
 // responses. It collects the FINs that arrived together, and finishes them in one call. After SUB, the
 // goroutine in client.deliver takes batches of messages and writes them; client.end waits for it.
+// A consumer's responses pass through its outbox, so that reading never waits for a write.
 // Server.Close waits for all connections.
 //
 // client.writing is held while a frame is written, and its holder blocks only on that client.

@@ -364,5 +364,5 @@ func (f *features) coalesceLimit(o *options.Options) time.Duration {
 	case f.OutputBufferTimeout == 0:
 		return min(queue.MaxCoalesce, o.OutputBufferTimeout)
 	}
-	return queue.MaxCoalesce // a requested timeout is at least one millisecond
+	return min(queue.MaxCoalesce, time.Duration(f.OutputBufferTimeout)*time.Millisecond)
 }

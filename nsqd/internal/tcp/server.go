@@ -155,6 +155,9 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 
 	err = c.serve()
 	c.flushResponses() // a failure means that the client has already disconnected
+	if c.outbox != nil {
+		c.outbox.wait()
+	}
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 		s.log.Info("PROTOCOL(V2): [" + remote + "] exiting ioloop")
