@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 )
 
 // Next returns messages from the head of the queue: at most maxMessages and maxBytes, but at least
@@ -42,6 +41,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		if head != tail {
 			s = q.segments[q.indexLocked(head.segment)]
 			q.window.end = s.size
+			q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
 		}
 		q.mu.Unlock()
 
@@ -106,7 +106,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		}
 
 		to := q.gather(head.offset, maxMessages, maxBytes)
-		memory := slices.Clone(q.window.bytes(head.offset, to-head.offset))
+		memory := q.window.handOver(head.offset, to-head.offset)
 		messages = make([][]byte, len(q.lengths))
 		at := 0
 		for i, n := range q.lengths {
@@ -127,6 +127,15 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		q.mu.Unlock()
 		return messages, damage, nil
 	}
+}
+
+// readSizeLocked returns the bytes that a Next with these limits needs if the messages have the average size.
+// A queue keeps no buffer between calls, because a server can have thousands of queues.
+func (q *Queue) readSizeLocked(maxMessages, maxBytes int) int64 {
+	depth := max(q.depth, 1)
+	frame := max((q.bytesFromLocked(q.head)+depth-1)/depth, prefix+1)
+	messages := max(1, min(int64(maxMessages), int64(maxBytes)/(frame-prefix), windowSize/frame))
+	return min(messages*frame+q.format.peek(), windowSize)
 }
 
 // uncountLocked records that Next has returned or skipped n messages of s. A corrupt length can have
@@ -210,7 +219,7 @@ func (q *Queue) closeReader() {
 		q.in.Close()
 	}
 	q.in = nil
-	q.window = window{format: q.format, end: q.window.end, keep: q.window.keep}
+	q.window = window{format: q.format, end: q.window.end, ahead: q.window.ahead}
 }
 
 // strike counts consecutive errors of a bad sector at one position. It returns err until there have been

@@ -1,10 +1,12 @@
 package diskqueue
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // prefix is the size of the big-endian int32 length that precedes each message.
@@ -36,12 +38,13 @@ func (f format) length(head []byte) (n int64, ok bool) {
 // A window buffers a part of one segment in memory.
 type window struct {
 	format
-	file io.ReaderAt
-	end  int64  // end of the segment; no frame extends beyond it
-	at   int64  // segment offset of buf
-	buf  []byte // at most windowSize bytes, or one frame plus the following peek bytes
-	keep []byte // reusable backing array of buf, up to windowSize bytes
-	head []byte // buffer for the header of a frame outside buf
+	file  io.ReaderAt
+	end   int64  // end of the segment; no frame extends beyond it
+	at    int64  // segment offset of buf
+	buf   []byte // at most windowSize bytes, or one frame plus the following peek bytes
+	keep  []byte // reusable backing array of buf, up to windowSize bytes
+	ahead int64  // bytes to read at once, if fewer than windowSize are wanted
+	head  []byte // buffer for the header of a frame outside buf
 }
 
 // A shortError reports that a segment file is shorter than expected.
@@ -62,13 +65,10 @@ func (w *window) load(offset, n int64) error {
 	if w.has(offset, n) {
 		return nil
 	}
-	n = min(max(n, windowSize), w.end-offset)
+	n = min(max(n, cmp.Or(w.ahead, windowSize)), w.end-offset)
 	var buf []byte
 	if n <= windowSize {
-		if w.keep == nil {
-			// Start small and double up to windowSize, so that a small queue uses little memory.
-			w.keep = make([]byte, min(max(n, 4<<10), windowSize))
-		} else if int64(len(w.keep)) < n {
+		if int64(len(w.keep)) < n {
 			w.keep = make([]byte, min(max(n, 2*int64(len(w.keep))), windowSize))
 		}
 		buf = w.keep[:n]
@@ -93,6 +93,17 @@ func (w *window) load(offset, n int64) error {
 // bytes returns the n bytes at offset, which must be in the window.
 func (w *window) bytes(offset, n int64) []byte {
 	return w.buf[offset-w.at:][:n]
+}
+
+// handOver is like bytes, but the caller owns the result, and the window becomes empty. The bytes are copied
+// only if they would retain a much larger buffer.
+func (w *window) handOver(offset, n int64) []byte {
+	b := w.bytes(offset, n)
+	if int64(cap(w.buf)) > n+n/2 {
+		b = slices.Clone(b)
+	}
+	w.buf, w.keep = nil, nil
+	return b
 }
 
 // begins returns the length of the message whose frame starts at offset. ok is false if no valid
@@ -187,6 +198,7 @@ func (w *window) resume(offset int64) (int64, error) {
 	if w.plausible == nil {
 		return w.end, nil
 	}
+	w.ahead = 0 // the search can be long
 	for offset++; offset+w.peek() <= w.end; offset++ {
 		if err := w.load(offset, w.peek()); err != nil {
 			return 0, err

@@ -323,7 +323,7 @@ func (q *Queue) shut() {
 
 	q.reading.Lock()
 	q.closeReader()
-	q.window.keep, q.lengths = nil, nil
+	q.lengths = nil
 	q.reading.Unlock()
 }
 

@@ -235,6 +235,7 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			known.Body = m.Body // gives the record its weight
 		}
 		known.ticket = b.held.add(known)
+		known.readAttempts = m.readAttempts
 		if known.hasUnreadCopy {
 			b.copies.read(known, m.frameSize())
 			if known.finished {
@@ -524,12 +525,13 @@ func (b *backlog) close(messages []chunk) error {
 	}
 	var volatile, read []chunk
 	var unmoved []*Message // only their deadlines are updated
+	keepFrom, kept := b.held.unchangedTail()
 	for _, p := range messages {
 		switch {
 		case !p.stored():
 			volatile = append(volatile, p)
 		case p.single.borrowed: // the topic keeps it
-		case p.single.hasUnreadCopy:
+		case p.single.hasUnreadCopy, p.single.ticket >= keepFrom:
 			unmoved = append(unmoved, p.single)
 		default:
 			read = append(read, p)
@@ -540,15 +542,15 @@ func (b *backlog) close(messages []chunk) error {
 		salvage = b.salvageOrRescue
 	}
 	lost := salvage(volatile)
-	// Messages that were read are written again to record their attempts. On a full disk they
-	// stay where they are.
+	// Messages that were only read ahead keep their place in the queue. The earlier ones are written again, to
+	// record their attempts and to release the finished records between them. On a full disk they stay too.
 	left, err := read, error(nil)
 	if b.parked.count == 0 { // otherwise evictAllParked has failed
 		left, err = b.writeUnreserved(b.store.put, read)
 	}
 	if err == nil && b.parked.count == 0 {
 		b.mu.Lock() // the disk queue's timer still takes the mutex, and so checks the invariants
-		release := b.held.forget()
+		release := b.held.forget() - kept
 		b.mu.Unlock()
 		if release > 0 {
 			b.store.queue.Release(release)

@@ -170,6 +170,19 @@ func (h *held) oldestUnfinished(pins int) (list []*Message, parked []int64) {
 	return list, parked
 }
 
+// unchangedTail returns the first ticket and the number of the last records that are unfinished and still
+// have the attempts of their messages.
+func (h *held) unchangedTail() (from, count int64) {
+	for from = h.first + h.count; from > h.first; from-- {
+		m := h.at(from - 1).message
+		if m == nil || m.Attempts != m.readAttempts {
+			break
+		}
+		count++
+	}
+	return from, count
+}
+
 // forget drops all records and returns how many there were.
 func (h *held) forget() (release int64) {
 	release = h.count

@@ -179,10 +179,10 @@ func (s *store) forget(batch []chunk) {
 	}
 }
 
-// next reads a batch of messages from the head of the queue. An empty batch is not an error. The
+// next reads up to n messages from the head of the queue. An empty batch is not an error. The
 // messages stay on disk until they are released.
-func (s *store) next() ([]*Message, error) {
-	bodies, err := s.queue.Next(readMessages, readSizeLimit)
+func (s *store) next(n int) ([]*Message, error) {
+	bodies, err := s.queue.Next(n, readSizeLimit)
 	if err != nil {
 		closed := errors.Is(err, diskqueue.ErrClosed)
 		err = fmt.Errorf("read from the disk queue of %s: %w", s.name, err)

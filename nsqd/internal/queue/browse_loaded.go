@@ -114,7 +114,7 @@ func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
 	for t.destinations == nil && !t.closing && b.mayFetchLocked(most, nil) {
 		b.acquireDiskUnlocking()
 		t.mu.Unlock()
-		messages, err := b.store.next()
+		messages, err := b.store.next(readMessages)
 		t.mu.Lock()
 		b.releaseDiskLocked()
 		b.memory.pushAll(singles(b.holdLocked(messages)))

@@ -57,6 +57,7 @@ type Channel struct {
 	lastUse int64 // by queueEnv.clock; see policy_idle.go
 
 	round        int   // deliveries left in the current round; see channel_rounds.go
+	skipping     bool  // the last round read only deferred or finished messages
 	readAfter    int64 // earliest retry of a failed disk read, by queueEnv.clock
 	rewriteAfter int64 // earliest retry of a failed rewrite, by queueEnv.clock
 

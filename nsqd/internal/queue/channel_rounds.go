@@ -15,6 +15,9 @@ const (
 	// readRetry is the delay before a failed disk operation is retried.
 	readRetry = time.Second
 
+	// readAheadBytes is the size of the messages that a round reads even if no consumer is ready for them.
+	readAheadBytes = 8 << 10
+
 	// spillMessages bounds the messages spilled per round. It exceeds the number that a round
 	// reads, so an oversized memory queue shrinks.
 	spillMessages = 4 * readMessages
@@ -33,6 +36,18 @@ func (c *Channel) roundDueLocked() bool {
 	return true
 }
 
+// demandLocked returns how many messages a round reads. They stay in memory until they are finished, so
+// slow consumers get small batches.
+func (c *Channel) demandLocked() int {
+	b := &c.backlog
+	if c.skipping || b.ready.slots >= readMessages {
+		return readMessages
+	}
+	messages, bytes := b.store.queue.UnreadSize()
+	ahead := readAheadBytes * messages / max(bytes, 1)
+	return int(min(max(b.ready.slots, ahead, 1), readMessages))
+}
+
 // startRoundUnlocking reads the next batch from disk and schedules it.
 func (c *Channel) startRoundUnlocking() {
 	b := &c.backlog
@@ -41,7 +56,8 @@ func (c *Channel) startRoundUnlocking() {
 	c.round = 0
 	c.spillUnlocking()
 	c.compactUnlocking()
-	ready, read, err := c.readBatchUnlocking()
+	ready, read, err := c.readBatchUnlocking(c.demandLocked())
+	c.skipping = len(ready) == 0
 	if err != nil {
 		if !c.closing {
 			c.env.log.Error(err.Error(), "topic", c.topic.name, "channel", c.name)
@@ -86,18 +102,18 @@ func (c *Channel) readAheadUnlocking() error {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
-	ready, _, err := c.readBatchUnlocking()
+	ready, _, err := c.readBatchUnlocking(readMessages)
 	c.scheduleLocked(ready, b.memory.len())
 	c.wakeConsumersLocked(1) // a consumer may have found the disk locked
 	return err
 }
 
-// readBatchUnlocking reads one batch, which stays on disk until it is finished. It returns the messages
+// readBatchUnlocking reads up to n messages, which stay on disk until they are finished. It returns the messages
 // that are ready for delivery and the number read; deferred messages go to the heap. The caller holds
 // the disk lock.
-func (c *Channel) readBatchUnlocking() (ready []*Message, read int, err error) {
+func (c *Channel) readBatchUnlocking(n int) (ready []*Message, read int, err error) {
 	c.mu.Unlock()
-	messages, err := c.backlog.store.next()
+	messages, err := c.backlog.store.next(n)
 	c.mu.Lock()
 	c.backlog.compareWithParkedUnlocking(messages)
 	wall := time.Now().UnixNano()

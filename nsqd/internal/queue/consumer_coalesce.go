@@ -2,7 +2,6 @@ package queue
 
 import (
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"time"
 )

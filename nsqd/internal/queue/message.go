@@ -30,6 +30,7 @@ type Message struct {
 
 	// Guarded by the mutex of the channel that holds the message.
 	Attempts      uint16
+	readAttempts  uint16    // Attempts in the record from which it was decoded
 	finished      bool      // finished or dropped
 	hasUnreadCopy bool      // an unread copy exists on disk
 	borrowed      bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
@@ -98,6 +99,7 @@ func (m *Message) decode(b []byte) error {
 	}
 	m.Timestamp = int64(binary.BigEndian.Uint64(b))
 	m.Attempts = binary.BigEndian.Uint16(b[8:])
+	m.readAttempts = m.Attempts
 	m.ID = MessageID(b[10:headerSize])
 	m.Body = b[headerSize:len(b):len(b)]
 	return nil

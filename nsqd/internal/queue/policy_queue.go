@@ -155,10 +155,10 @@ func (q Ref) readOldestUnlocking() bool {
 // readBatchUnlocking is Channel.readBatch for either kind of queue.
 func (q Ref) readBatchUnlocking() (ready []*Message, read int, err error) {
 	if q.channel != nil {
-		return q.channel.readBatchUnlocking()
+		return q.channel.readBatchUnlocking(readMessages)
 	}
 	q.mu.Unlock()
-	messages, err := q.store.next()
+	messages, err := q.store.next(readMessages)
 	q.mu.Lock()
 	return q.holdLocked(messages), len(messages), err
 }

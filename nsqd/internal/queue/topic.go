@@ -55,8 +55,9 @@ type Topic struct {
 	starting     int  // holds that keep messages in the topic until its channels are created
 	flushing     bool // see flush
 	closing      bool
-	pumping      bool          // runPump is running
-	passing      int64         // messages that the pump has taken from the backlog and not finished yet
+	pumping      bool  // runPump is running
+	passing      int64 // messages that the pump has taken from the backlog and not finished yet
+	followers    followers
 	receiving    int           // moves into the topic or its channels that are in progress
 	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends
 	pumpWake     chan struct{} // signals the pump to check the channels' capacity again
@@ -76,6 +77,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 		pumpWake:  make(chan struct{}, 1),
 	}
 	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
+	t.followers.changed = sync.NewCond(&t.mu)
 	var st *store
 	if !t.ephemeral {
 		var err error
@@ -147,6 +149,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 // store queues the messages locally and sends them to the replica, if there is one. The caller
 // waits on the receipt, which is nil if the messages are not subject to replication.
 func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Receipt, err error) {
+	t.awaitTurn(s)
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	channels, err := t.beginPublish(s)
@@ -213,6 +216,9 @@ func (t *Topic) beginPublish(s *Batch) ([]*Channel, error) {
 	}
 	t.publishing.Add(1)
 	t.packer.packLocked(s)
+	if t.followsBacklogLocked(s.count) {
+		return nil, nil
+	}
 	return t.receiversLocked(s.count), nil
 }
 

@@ -47,6 +47,7 @@ func (t *Topic) startPumpLocked() {
 		return
 	}
 	t.pumping = true
+	t.followers.setFlowing(t.destinations != nil)
 	t.env.background.Go(t.runPump)
 }
 
@@ -58,13 +59,16 @@ func (t *Topic) runPump() {
 	defer t.mu.Unlock()
 	defer func() {
 		t.pumping = false
+		t.followers.setFlowing(false)
 		t.pumpStopped.Broadcast()
 	}()
 	b := &t.backlog
 	var previous, receipt replication.Receipt
 	for !t.closing && t.mayPumpLocked() {
 		var err error
-		switch room := capacityOfLocked(t.destinations); {
+		room := capacityOfLocked(t.destinations)
+		t.followers.setFlowing(room > 0 && len(t.loans.open) == 0)
+		switch {
 		case t.destinations == nil:
 			err = t.showBacklogUnlocking()
 		case room == 0 || !t.mayLendLocked():
@@ -77,12 +81,15 @@ func (t *Topic) runPump() {
 			batch := b.memory.popSome(b.memory.countWithin(min(room, readMessages), writeSizeLimit))
 			channels := t.receiversLocked(countOf(batch))
 			t.passing = int64(countOf(batch))
+			weight := weightOf(countOf(batch), diskSize(batch))
 			t.mu.Unlock()
 			receipt, err = t.moveToChannels(channels, batch)
 			previous.Wait() // keeps the pump one batch ahead of the replica
 			previous = receipt
 			t.mu.Lock()
-			if t.passing = 0; err != nil {
+			t.passing = 0
+			t.followers.passed(weight)
+			if err != nil {
 				b.memory.pushAll(batch)
 			}
 		}
@@ -99,7 +106,7 @@ func (t *Topic) readAheadUnlocking() error {
 	b := &t.backlog
 	b.acquireDiskUnlocking()
 	t.mu.Unlock()
-	messages, err := b.store.next()
+	messages, err := b.store.next(readMessages)
 	t.mu.Lock()
 	b.releaseDiskLocked()
 	b.memory.pushAll(singles(b.holdLocked(messages)))

@@ -1,0 +1,92 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/nsqd/internal/options"
+)
+
+func TestGracefulRestartKeepsTheOrderOfUndeliveredMessages(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		c := l.Consumer("t", "c", 1)
+		l.Publish("t", numbers(0, 2000)...)
+		for range 10 {
+			c.Fin(c.Message())
+		}
+		c.WantMessage("10", 1) // stays in flight, and moves to the tail as in upstream nsqd
+		c = l.restarted("stop").Consumer("t", "c", 100)
+		for _, body := range numbers(11, 2000) {
+			c.Fin(c.WantMessage(body, 1))
+		}
+		c.WantMessage("10", 2)
+		c.WantNone(time.Second)
+	})
+}
+
+func TestPublishesQueueBehindTheBacklogOfTheirTopic(t *testing.T) {
+	for _, memory := range []int64{0, 10_000} {
+		inLab(t, func(o *options.Options) { o.MemQueueSize = memory }, func(l *lab) {
+			const backlog = 3000
+			l.Publish("t", numbers(0, backlog)...)
+			r := newDeliveryRig(l, 0)
+			topic := r.c.topic
+			for i := backlog; i < 2*backlog+100; i++ {
+				r.check(topic.Publish([][]byte{fmt.Append(nil, i)}, 0))
+			}
+			topic.mu.Lock()
+			if topic.pumping {
+				t.Errorf("--mem-queue-size=%d: the publishes keep the pump running", memory)
+			}
+			topic.mu.Unlock()
+			if got := l.bodies("t", "c"); !slices.Equal(got, numbers(0, 2*backlog+100)) {
+				t.Errorf("--mem-queue-size=%d: %d messages arrived, and not in the published order", memory, len(got))
+			}
+		})
+	}
+}
+
+func TestBatchOfJobsGivesEachIdleConsumerOne(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		var rigs []*deliveryRig
+		for range 8 {
+			r := newDeliveryRig(l, 100)
+			r.co.Take(nil)
+			rigs = append(rigs, r)
+		}
+		rigs[0].put(8, 'j', 100, 0)
+		for i, r := range rigs {
+			if got := len(r.co.Take(nil)); got != 1 {
+				t.Errorf("consumer %d took %d jobs, want 1", i, got)
+			}
+		}
+	})
+}
+
+func TestChannelsWithSlowConsumersReadLittleAhead(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		var consumers []*Consumer
+		for i := range 100 {
+			co, err := l.Subscribe("t", fmt.Sprint("c", i), ConsumerConfig{Timeout: time.Hour})
+			if err != nil {
+				t.Fatal(err)
+			}
+			co.SetReady(1)
+			consumers = append(consumers, co)
+		}
+		newDeliveryRig(l, 0).put(100, 'm', 4000, 0)
+		synctest.Wait()
+		before := liveHeapBytes()
+		for _, co := range consumers {
+			if len(co.Take(nil)) != 1 {
+				t.Fatal("a consumer received no message")
+			}
+		}
+		if each := (liveHeapBytes() - before) / int64(len(consumers)); each > 32<<10 {
+			t.Errorf("one delivery costs a channel %d KiB, want at most 32", each>>10)
+		}
+	})
+}
