@@ -19,7 +19,8 @@
 //
 // The segments, <name>.diskqueue.%06d.dat, consist of frames: a big-endian int32 length
 // followed by that many bytes. A segment is full when the next frame would make it longer
-// than MaxBytesPerFile. The meta file, <name>.diskqueue.meta.dat, has three lines: the depth,
+// than MaxBytesPerFile. It ends earlier if most of its messages are released; see Queue.Trim.
+// The meta file, <name>.diskqueue.meta.dat, has three lines: the depth,
 // the reader's segment and offset, and the writer's segment and offset.
 //
 // Messages are synced first, then the positions are written, and then consumed segments are

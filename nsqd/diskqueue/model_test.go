@@ -24,6 +24,9 @@ func TestQueueIsAFIFO(t *testing.T) {
 			MinMessage:      22, MaxMessage: 100,
 			Hold: rapid.Bool().Draw(t, "hold"), SyncEvery: -1,
 		}
+		if o.Hold {
+			o.Budget = new(Budget)
+		}
 		var r reports
 		o.Failed = r.add
 		if rapid.Bool().Draw(t, "plausible") {
@@ -41,6 +44,9 @@ func TestQueueIsAFIFO(t *testing.T) {
 		}
 		reopen := func() *Queue {
 			o.Checksums = withHeader && rapid.IntRange(0, 3).Draw(t, "checksums") < 3
+			if b := o.Budget; b != nil && (b.used.Load() != 0 || b.queues.Load() != 0 || b.open.Load() != 0) {
+				t.Fatalf("without an open queue, the budget is %+v", b)
+			}
 			q, err := Open(dir, "t", o)
 			if err != nil {
 				t.Fatal(err)
@@ -97,6 +103,11 @@ func TestQueueIsAFIFO(t *testing.T) {
 				if err := q.flush(rapid.Bool().Draw(t, "shut")); err != nil {
 					t.Fatal(err)
 				}
+			},
+			"trim": func(*rapid.T) {
+				q.mu.Lock()
+				defer q.mu.Unlock()
+				q.trimLocked(1)
 			},
 			"damage checksums": func(t *rapid.T) {
 				files, _ := filepath.Glob(filepath.Join(dir, "*.crc"))

@@ -403,4 +403,5 @@ func (q *Queue) Release(n int64) {
 		n = 0
 	}
 	q.changedLocked()
+	q.applyBudgetLocked()
 }

@@ -40,6 +40,9 @@ type Options struct {
 	// Hold keeps messages that Next returned on disk until Release.
 	Hold bool
 
+	// Budget, if not nil, limits the disk space of released messages. It requires Hold.
+	Budget *Budget
+
 	// LetGo, if not nil, is called before a read position is saved that may be past consumed
 	// messages: those read or, with Hold, released. Their new holder must have made them durable
 	// when LetGo returns. It must not call the queue.
@@ -201,7 +204,9 @@ type Queue struct {
 
 	unsafe *failedSync // see Durable; nil if no fsync has failed
 
-	trimming bool // see Trim
+	trimming bool  // see Trim
+	charged  int64 // bytes that count towards Options.Budget
+	freeing  bool  // the budget has requested a round, which has not succeeded yet
 
 	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
 	keeping bool // Options.MayLetGo has refused; owned by the round in progress
@@ -252,6 +257,8 @@ func open(dir disk, name string, o Options) (*Queue, error) {
 	if err := q.recover(); err != nil {
 		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
 	}
+	o.Budget.addOpen(1)
+	q.trimAfterOpen()
 	return q, nil
 }
 
@@ -381,6 +388,9 @@ func (q *Queue) Close() error {
 // stop rejects new operations and waits for the background goroutine.
 func (q *Queue) stop() {
 	q.mu.Lock()
+	if !q.closed {
+		q.o.Budget.addOpen(-1)
+	}
 	q.closed = true
 	if q.armed && q.timer.Stop() {
 		q.armed = false

@@ -91,6 +91,7 @@ func (q *Queue) endLocked(b *batch, err error) {
 	if err != nil {
 		q.failed = err
 	}
+	q.chargeLocked()
 	close(b.done)
 }
 
@@ -200,7 +201,7 @@ func (q *Queue) settle(s state, moved, full bool) error {
 		}
 	}
 	if err == nil {
-		err = q.trim(s.released)
+		err = q.removeTrimmed(s.released)
 	}
 	return err
 }
@@ -214,6 +215,7 @@ func isFull(err error) bool {
 // segment is removed only after the next one was started. It returns false if there is nothing to
 // remove.
 func (q *Queue) GiveBack() bool {
+	q.Trim()
 	q.mu.Lock()
 	if !q.drainedLocked() && q.indexLocked(q.releasedLocked().segment) == 0 {
 		q.mu.Unlock()
@@ -363,18 +365,32 @@ func (q *Queue) armLocked(d time.Duration) {
 func (q *Queue) tick() {
 	q.mu.Lock()
 	next, rests := q.o.SyncTimeout-time.Since(q.settled), false
+	if next <= 0 && q.mostlyReleasedLocked(minTrim) {
+		q.mu.Unlock()
+		q.sealReleased()
+		q.mu.Lock()
+	}
+	freeing := q.freeing
 	// Write the positions after a change of segments: following a crash, upstream nsqd appends at
 	// the recorded write position.
-	segments := q.created || q.full || q.indexLocked(q.releasedLocked().segment) > 0
+	segments := q.created || q.full || freeing || q.indexLocked(q.releasedLocked().segment) > 0
 	positions := next <= 0 || segments
 	if positions {
 		next, rests = q.o.SyncTimeout, q.activity == q.seen && q.unsynced == 0
 		q.settled, q.seen = time.Now(), q.activity
 	}
+	if rests {
+		// Removing the last segment blocks Put, so a busy queue waits until it has a later one.
+		q.trimLocked(minTrim)
+	}
 	q.again = false
 	err := q.round(q.beginLocked(), positions, rests)
 
 	q.mu.Lock()
+	if freeing && err == nil { // a failed round is repeated only after SyncTimeout
+		q.freeing = false
+	}
+	q.applyBudgetLocked()
 	q.armed = false
 	defer q.background.Done()
 	switch {

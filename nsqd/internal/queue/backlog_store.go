@@ -89,6 +89,7 @@ func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
+		Budget:          &e.finished,
 		RetryWrite:      e.reserve.spend,
 		Plausible:       plausible,
 		Checksums:       o.Copies > 1,

@@ -79,7 +79,7 @@ func New(c Config) *Broker {
 	}
 	b.disk = &diskMonitor{
 		opts: opts, log: log, health: &b.health, reserve: b.reserve, moveReserve: b.env.moveReserve, metadata: b.metadata,
-		reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow,
+		reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow, finished: &b.env.finished,
 	}
 	b.health.survivesFullDisk = b.disk.survivesFullDisk
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
@@ -37,6 +38,7 @@ type queueEnv struct {
 	ids       idGenerator
 	load      deliveryLoad
 	refusals  refusals
+	finished  diskqueue.Budget           // for the finished messages in all disk queues
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
 	loading   atomic.Pointer[dataFiles]  // the listing during Broker.Load, and otherwise nil
 	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages

@@ -9,13 +9,32 @@ import "time"
 // compactDelay is how long compaction waits for a round to perform it before the timer does.
 const compactDelay = 100 * time.Millisecond
 
+// minCompactThreshold is the lowest weight to which a lack of disk space reduces compactThreshold.
+const minCompactThreshold = 128
+
+// compactThresholdLocked returns the weight of finished records that the channel may retain. It is reduced
+// if the disk has no space for that much in every queue, unless the unread backlog is the larger part.
+func (c *Channel) compactThresholdLocked() int {
+	b := &c.backlog
+	if b.held.finished < minCompactThreshold {
+		return b.compactThreshold
+	}
+	affordable := max(minCompactThreshold, c.env.finished.PerQueue()/weightUnit)
+	if affordable >= int64(b.compactThreshold) {
+		return b.compactThreshold
+	}
+	messages, bytes := b.store.queue.UnreadSize()
+	return min(b.compactThreshold, max(int(affordable), weightOf(int(messages), bytes)))
+}
+
 // compactUnlocking moves one batch of messages, if necessary. The caller holds the disk lock.
 func (c *Channel) compactUnlocking() {
 	b := &c.backlog
-	if !b.held.needsCompaction(b.compactThreshold) || !c.mayRewriteLocked() {
+	threshold := c.compactThresholdLocked()
+	if !b.held.needsCompaction(threshold) || !c.mayRewriteLocked() {
 		return
 	}
-	stuck, tickets := b.held.oldestUnfinished(b.compactThreshold)
+	stuck, tickets := b.held.oldestUnfinished(threshold)
 	for _, m := range stuck {
 		m.detachBody()
 		b.compacting = m.ticket
@@ -35,7 +54,7 @@ func (c *Channel) compactUnlocking() {
 // compactLaterLocked arms the timer if compaction is necessary, because an idle channel starts no
 // rounds.
 func (c *Channel) compactLaterLocked() {
-	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) {
+	if c.backlog.held.needsCompaction(c.compactThresholdLocked()) {
 		c.armLocked(max(c.env.clock()+int64(compactDelay), c.rewriteAfter))
 	}
 }
@@ -43,7 +62,8 @@ func (c *Channel) compactLaterLocked() {
 // compactOnTimerUnlocking moves one batch and schedules the next. Closing the channel waits for it by
 // taking the disk lock.
 func (c *Channel) compactOnTimerUnlocking() {
-	if b := &c.backlog; b.held.needsCompaction(b.compactThreshold) && !b.diskInUse {
+	b := &c.backlog
+	if b.held.needsCompaction(c.compactThresholdLocked()) && !b.diskInUse {
 		b.acquireDiskUnlocking()
 		c.compactUnlocking()
 		b.releaseDiskLocked()

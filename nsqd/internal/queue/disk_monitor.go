@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
@@ -26,7 +27,8 @@ type diskMonitor struct {
 	metadata     *metadataFile
 	reclaimSpace func() // removes the consumed segments of all disk queues
 
-	low *atomic.Bool // receives the value of queueEnv.diskLow
+	low      *atomic.Bool      // receives the value of queueEnv.diskLow
+	finished *diskqueue.Budget // receives its limit
 
 	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
 
@@ -43,6 +45,9 @@ const (
 
 	// lowSpace is the free space below which copied channels receive no messages.
 	lowSpace = 1 << 20
+
+	// finishedDivisor is the ratio of the free space to the budget for finished messages.
+	finishedDivisor = 8
 )
 
 // watchHealth clears the failures caused by a shortage or by the device once a test write succeeds.
@@ -175,6 +180,7 @@ func (d *diskMonitor) checkSpace() {
 	}
 	if free, err := datadir.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
 		d.free.Store(&free)
+		d.finished.SetLimit(free / finishedDivisor)
 	} else {
 		d.free.Store(nil)
 	}

@@ -415,7 +415,6 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 	}
 	q.mu.Lock()
 	q.evictedLocked(batch[:written])
-	q.store.queue.Trim()
 	if err = cmp.Or(err, unsynced); errors.Is(err, diskqueue.ErrClosed) {
 		err = ErrClosing
 	} else if err != nil {

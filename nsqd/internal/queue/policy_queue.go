@@ -203,7 +203,7 @@ func (q Ref) discardLocked(messages ...*Message) {
 		q.recycleLocked(m)
 	}
 	q.releaseFinishedLocked()
-	q.store.queue.Trim()
+	q.store.queue.Trim() // otherwise the messages that a size limit keeps would retain a whole burst
 	if c := q.channel; c != nil {
 		c.noteDroppedLocked(len(messages))
 		c.compactLaterLocked()

@@ -70,7 +70,6 @@ func (q *replicationQueues) Reclaim(queue string) {
 		b = &c.backlog
 	}
 	if b.store != nil {
-		b.store.queue.Trim()
 		b.store.queue.GiveBack()
 	}
 }
