@@ -112,7 +112,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 		}
 		if err := put(rest); err != nil {
 			if !stored && isDiskFull(err) {
-				b.store.reserve.refuse(b.store.health, spaceRequest{[]*backlog{b}, diskSize(rest)}, err)
+				b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(rest)}, err)
 			}
 			b.store.forget(rest)
 			b.mu.Lock()

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -62,6 +63,8 @@ type reserve struct {
 type spaceRequest struct {
 	queues []*backlog
 	size   int64
+
+	backlogged *Topic // its topic if the error was errBacklogged, and otherwise nil
 }
 
 // keepsMessagesInMemory reports whether a durable queue may have memory-only messages.
@@ -182,23 +185,30 @@ func (r *reserve) list(queue string, sign int64) {
 // setSearched records whether all queues were searched for space, and returns the previous value.
 func (r *reserve) setSearched(searched bool) bool { return r.searched.Swap(searched) }
 
-// refuse records a publish that lacked space. It makes the server unhealthy until acceptsAgain.
+// refuse records a publish that lacked space. It makes the server unhealthy until acceptsAgain, unless
+// servesConsumers holds. No queue's mutex is held.
 func (r *reserve) refuse(h *health, request spaceRequest, err error) {
-	if r != nil {
+	if r != nil && !r.servesConsumers(&request) {
 		r.refused.Store(&request)
 		h.failed(reserveName, err)
 	}
 }
 
-// acceptsAgain reports whether a publish like the last refused one would fit in memory now. No queue's
-// mutex is held.
+// acceptsAgain reports whether a publish like the last refused one would fit in memory now, or
+// servesConsumers holds. No queue's mutex is held.
 func (r *reserve) acceptsAgain() bool {
 	last := r.refused.Load()
 	if last == nil {
 		return false
 	}
+	if r.servesConsumers(last) {
+		return true
+	}
 	least, _ := freeSlotsOf(last.queues)
 	_, inMemory := r.spare()
+	if last.backlogged != nil {
+		inMemory -= r.maxBacklogMargin()
+	}
 	return least > 0 && inMemory >= min(last.size, r.file.headroom.Load()/2)+publishMargin+int64(len(last.queues))*queueOverhead
 }
 
@@ -280,7 +290,11 @@ func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err erro
 	size := diskSize(batch)
 	if claim, err = t.claimSpace(channels, size, 0, publishMargin, countOf(batch)); err != nil {
 		queues := t.durableBacklogs(channels)
-		t.env.reserve.refuse(t.env.health, spaceRequest{queues, size * int64(len(queues))}, err)
+		request := spaceRequest{queues: queues, size: size * int64(len(queues))}
+		if errors.Is(err, errBacklogged) {
+			request.backlogged = t
+		}
+		t.env.reserve.refuse(t.env.health, request, err)
 	} else if r, h := t.env.reserve, t.env.health; claim > 0 && h.count.Load() > 0 {
 		if onDisk, _ := r.spare(); onDisk >= publishMargin || r.acceptsAgain() {
 			h.succeeded(reserveName)
@@ -316,19 +330,23 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 		return 0, nil
 	}
 	margin += queues * queueOverhead
-	pending := r.beginClaim(claim) + queues*queueOverhead
-	if slots != straightToDisk {
-		t.preallocate(channels, pending)
-	}
-	enough := func() bool {
-		onDisk, inMemory := r.spare()
-		if onDisk >= margin || inMemory < margin {
-			return onDisk >= margin
+	var err error
+	try := func() bool {
+		if !r.file.growing.Load() { // on a full disk, even a brief claim could make another one fail
+			if err = t.checkSpace(channels, claim+margin, slots); err != nil {
+				return false
+			}
 		}
-		least, _ := freeSlotsOf(t.durableBacklogs(channels))
-		return least >= slots
+		pending := r.beginClaim(claim) + queues*queueOverhead
+		if slots != straightToDisk {
+			t.preallocate(channels, pending)
+		}
+		if err = t.checkSpace(channels, margin, slots); err != nil {
+			r.release(claim)
+		}
+		return err == nil
 	}
-	if r.confirm(enough) {
+	if r.confirm(try) {
 		return claim, nil
 	}
 	// Consumed segments may occupy the space.
@@ -340,11 +358,31 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 			t.backlog.store.queue.GiveBack()
 		}
 	}
-	if r.confirm(enough) {
+	if r.confirm(try) {
 		return claim, nil
 	}
-	r.release(claim)
-	return 0, ErrReserved
+	return 0, err
+}
+
+// checkSpace returns an error unless the destinations can use n bytes beyond all claims. For slots, see
+// claimSpace.
+func (t *Topic) checkSpace(channels []*Channel, n int64, slots int) error {
+	r := t.env.reserve
+	onDisk, inMemory := r.spare()
+	if inMemory < n {
+		return ErrReserved
+	}
+	if onDisk < n {
+		least, _ := freeSlotsOf(t.durableBacklogs(channels))
+		if least < slots {
+			return ErrReserved
+		}
+	}
+	left := inMemory - n
+	if slots != straightToDisk && left < r.maxBacklogMargin() && left < r.backlogMargin(channels) {
+		return errBacklogged
+	}
+	return nil
 }
 
 // preallocate makes the reserve's file cover pending more bytes, if the destinations may keep them in

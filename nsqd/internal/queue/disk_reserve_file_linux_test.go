@@ -120,7 +120,7 @@ func TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp(t *testing.T) 
 				r.sleep(watchInterval / 2)
 				takeFreeSpace(t, l.opts.DataPath)
 				r.sleep(watchInterval)
-				want := min(int(l.opts.MemQueueSize), int(l.opts.DiskReserve)*80/100/size)
+				want := min(int(l.opts.MemQueueSize), int(l.opts.DiskReserve)*(80-25)/100/size) // a backlog leaves a quarter
 				for range 2 {
 					if n := r.publishUntilRefused(size); n < want {
 						t.Errorf("%d messages were accepted, want at least %d", n, want)
