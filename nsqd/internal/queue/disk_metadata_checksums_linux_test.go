@@ -14,7 +14,7 @@ import (
 
 // Otherwise nsqd.dat would promise checksums for the messages of that run.
 func TestDisablingReplicationFailsUntilMetadataCanBeWritten(t *testing.T) {
-	volume, r := onTmpfs(t, smallVolumeSize, 0), newReplicatedPair(t)
+	volume, r := onVolume(t, smallVolumeSize, 0), newReplicatedPair(t)
 	topic, _ := r.queue(r.primary, "t", "c")
 	bodies := r.publishSized(topic, 3, 100, 0)
 	r.must(r.primary.Close())

@@ -18,9 +18,9 @@ import (
 
 const sharedVolumeSize = 48 << 20
 
-// onSharedVolume returns the default options with a data path on a new tmpfs.
+// onSharedVolume returns the default options with a data path on a new volume.
 func onSharedVolume(t *testing.T) func(*options.Options) {
-	volume := onTmpfs(t, sharedVolumeSize, options.Default().MemQueueSize)
+	volume := onVolume(t, sharedVolumeSize, options.Default().MemQueueSize)
 	return func(o *options.Options) {
 		volume(o)
 		o.DiskReserve = options.Default().DiskReserve
@@ -34,11 +34,15 @@ func takeFreeSpace(t testing.TB, dir string) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	for block := make([]byte, 256<<10); err == nil; {
-		_, err = f.Write(block)
-	}
-	if !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
+	// XFS refuses a write that fits only in part, and a sync returns the space that it has set aside.
+	for _, size := range []int{256 << 10, blockSize, blockSize} {
+		err := f.Sync()
+		for block := make([]byte, size); err == nil; {
+			_, err = f.Write(block)
+		}
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Fatal(err)
+		}
 	}
 }
 

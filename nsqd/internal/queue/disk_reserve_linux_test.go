@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,23 +10,11 @@ import (
 	"time"
 
 	"nsqraft/internal/api/stats"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit"
 )
 
 const smallVolumeSize = 4 << 20
-
-// onTmpfs returns options for a data path on a new tmpfs; size 0 means unlimited. The reserve has
-// little headroom, so that messages can fill the volume.
-func onTmpfs(t *testing.T, size int, memQueueSize int64) func(*options.Options) {
-	dir := t.TempDir()
-	if err := syscall.Mount("nsqraft-test", dir, "tmpfs", 0, fmt.Sprint("size=", size)); err != nil {
-		t.Skipf("needs permission to mount: %v", err)
-	}
-	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
-	return func(o *options.Options) { o.DataPath, o.MemQueueSize, o.DiskReserve = dir, memQueueSize, 64<<10 }
-}
 
 // fillDisk publishes 1,000-byte messages to topic t until one is refused, and returns how many
 // were acknowledged.
@@ -57,7 +44,7 @@ func TestShutdownOnAFullDiskLosesNothing(t *testing.T) {
 		"drain":          {1000, []string{"c"}, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			options := onTmpfs(t, smallVolumeSize, tt.memQueueSize)
+			options := onVolume(t, smallVolumeSize, tt.memQueueSize)
 			inLab(t, options, func(l *lab) {
 				for _, channel := range tt.channels {
 					l.Consumer("t", channel, 0)
@@ -90,7 +77,7 @@ func TestShutdownOnAFullDiskLosesNothing(t *testing.T) {
 func TestParkedMessagesSurviveAFullDisk(t *testing.T) {
 	for name, restart := range map[string]bool{"running": false, "restarted": true} {
 		t.Run(name, func(t *testing.T) {
-			volume := onTmpfs(t, smallVolumeSize, 0)
+			volume := onVolume(t, smallVolumeSize, 0)
 			inLab(t, volume, func(l *lab) {
 				r := newParkingRig(l, 100)
 				other := filepath.Join(l.opts.DataPath, "other")
@@ -120,7 +107,7 @@ func TestParkedMessagesSurviveAFullDisk(t *testing.T) {
 }
 
 func TestPublishingResumesAfterAFullDisk(t *testing.T) {
-	inLab(t, onTmpfs(t, smallVolumeSize, 1000), func(l *lab) {
+	inLab(t, onVolume(t, smallVolumeSize, 1000), func(l *lab) {
 		r := newDeliveryRig(l, 100)
 		first := l.fillDisk(0)
 		l.Publish("e#ephemeral", "needs no disk")
@@ -140,12 +127,12 @@ func TestPublishingResumesAfterAFullDisk(t *testing.T) {
 }
 
 func TestVolumeOfUnknownSizeAcceptsPublishes(t *testing.T) {
-	inLab(t, onTmpfs(t, 0, 1000), func(l *lab) { l.Publish("t", "accepted") })
+	inLab(t, onVolume(t, 0, 1000), func(l *lab) { l.Publish("t", "accepted") })
 }
 
 func TestShutdownWithoutAReserveSavesTheMessagesThatFit(t *testing.T) {
 	o := testkit.Options(t)
-	onTmpfs(t, smallVolumeSize, 10_000)(o)
+	onVolume(t, smallVolumeSize, 10_000)(o)
 	o.DiskReserve = 0
 	s := newServer(o, nil)
 	if err := s.Open(); err != nil {
@@ -170,7 +157,7 @@ func TestShutdownWithoutAReserveSavesTheMessagesThatFit(t *testing.T) {
 func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 	for _, writer := range []string{"replica store", "failover"} {
 		t.Run(writer, func(t *testing.T) {
-			options := onTmpfs(t, smallVolumeSize, 10_000)
+			options := onVolume(t, smallVolumeSize, 10_000)
 			inLab(t, options, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.put(2000, 'm', 1000, 0)
@@ -252,7 +239,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 	} {
 		for _, event := range []string{"none", "restart", "drain", "space returns"} {
 			t.Run(name+"/"+event, func(t *testing.T) {
-				options := onTmpfs(t, smallVolumeSize, tt.memQueueSize)
+				options := onVolume(t, smallVolumeSize, tt.memQueueSize)
 				inLab(t, options, func(l *lab) {
 					topic, rigs := l.queueInTopic(n, tt.channels...)
 					r, filler := rigs[0], filepath.Join(l.opts.DataPath, "filler")
@@ -277,7 +264,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 						topic, rigs = l.queueInTopic(0, tt.channels...)
 						topic.SetPaused(false)
 					case "space returns": // the first channel no longer waits for the others
-						r.check(syscall.Mount("", l.opts.DataPath, "", syscall.MS_REMOUNT, "size=64m"))
+						enlargeVolume(l.T, l.opts.DataPath)
 						r.sleep(3 * readRetry)
 						if depth := l.Stats(stats.Filter{}).Topics[0].Depth; depth != 0 {
 							l.T.Errorf("%d messages are still in the topic, want 0", depth)

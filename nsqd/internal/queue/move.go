@@ -136,6 +136,13 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		return 0, err
 	}
 	defer t.endReceive()
+	// A failure after the write would repeat the messages with each attempt.
+	if err := d.reserve().spend(t.env.metadata.persist); err != nil {
+		if isDiskFull(err) {
+			t.env.reserve.yield()
+		}
+		return 0, err
+	}
 	written := func() {}
 	if !d.likePublish {
 		n, written = t.env.moveReserve.makeRoom(bodies, d.origins, max(1, len(channels)))
@@ -157,7 +164,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	errs := []error{t.env.metadata.persist()}
+	errs := []error{d.reserve().spend(t.env.metadata.persist)}
 	t.eachDestination(channels, func(st *store) { errs = append(errs, st.queue.Sync()) })
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
@@ -171,6 +178,14 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		return 0, ErrNotCopied
 	}
 	return s.count, nil
+}
+
+// reserve returns the move reserve if the move may use it, and otherwise nil.
+func (d destination) reserve() *moveReserve {
+	if d.likePublish {
+		return nil
+	}
+	return d.topic.env.moveReserve
 }
 
 // needsReplica reports whether the move fails unless a replica confirms the messages.
@@ -261,26 +276,38 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 			c.Ref().recoverUpTo(last)
 		}
 	}
-	err = t.withOrigins(s.chunks, origins, len(channels), func() error {
-		receipt = t.replicate(t.replicatedQueues(channels), s.chunks, origins)
-		return t.putMoved(channels, s.chunks)
+	d.reserve().spend(func() error {
+		queued := false
+		err = t.withOrigins(s.chunks, origins, len(channels), func() error {
+			queued = true
+			receipt = t.replicate(t.replicatedQueues(channels), s.chunks, origins)
+			return t.putMoved(channels, s.chunks, d.reserve())
+		})
+		if queued { // putMoved repeats only the writes that have failed
+			return nil
+		}
+		return err
 	})
 	return s, receipt, err
 }
 
-// putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil.
-func (t *Topic) putMoved(channels []*Channel, batch []chunk) (err error) {
+// putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil. On a
+// full disk it uses the space of reserve, which may be nil.
+func (t *Topic) putMoved(channels []*Channel, batch []chunk, reserve *moveReserve) (err error) {
 	if channels == nil {
 		err = t.Ref().putFitting(batch, func(fitting []chunk) error {
-			_, err := t.enqueue(fitting, true)
-			return err
+			return reserve.spend(func() error {
+				_, err := t.enqueue(fitting, true)
+				return err
+			})
 		})
 		if err != nil {
 			t.backlog.replication.withdraw(batch)
 		}
 	}
 	for _, c := range channels {
-		if failed := c.put(batch, true); failed != nil {
+		failed := reserve.spend(func() error { return c.put(batch, true) })
+		if failed != nil {
 			c.backlog.replication.withdraw(batch)
 			err = failed
 		}

@@ -173,10 +173,7 @@ func (m *moveReserve) makeRoom(bodies, origins [][]byte, queues int) (n int, end
 		return n, func() {}
 	}
 	f := &m.file
-	f.resizing.Lock()
-	f.spending.Add(1)
-	m.lacking.Store(true)
-	f.resizing.Unlock()
+	end = m.beginSpending()
 	m.reclaimSpace()
 	spare := m.spare()
 	for n > 1 && needed(n) > spare+f.size.Load() {
@@ -185,7 +182,32 @@ func (m *moveReserve) makeRoom(bodies, origins [][]byte, queues int) (n int, end
 	for spare < needed(n) && f.shrinkBy(roundUp(needed(n)-spare), 0) {
 		spare = m.spare()
 	}
-	return n, func() { f.spending.Add(-1) }
+	return n, end
+}
+
+// beginSpending keeps the file from growing, and publishes from taking its space, until end is called.
+func (m *moveReserve) beginSpending() (end func()) {
+	f := &m.file
+	f.resizing.Lock()
+	defer f.resizing.Unlock()
+	f.spending.Add(1)
+	m.lacking.Store(true)
+	return func() { f.spending.Add(-1) }
+}
+
+// spend calls write, and while that fails for lack of space, frees more of the file and calls it again.
+// The estimate of makeRoom can be too low: XFS needs about 200 KiB to create a file, and the free space may
+// not reflect a quota.
+func (m *moveReserve) spend(write func() error) error {
+	err := write()
+	if m == nil || !isDiskFull(err) || m.file.size.Load() == 0 {
+		return err
+	}
+	defer m.beginSpending()()
+	for n := int64(rewriteMargin); isDiskFull(err) && m.file.shrinkBy(n, 0); n *= 2 {
+		err = write()
+	}
+	return err
 }
 
 // close removes the file, unless the disk is so full that the next start might not get the space.

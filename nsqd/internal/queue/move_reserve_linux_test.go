@@ -22,7 +22,7 @@ var failOnce = policy.Policy{Selector: testkit.On("t", "c"), MaxAttempts: 1, Dea
 func onFullDisk(t *testing.T, scenario func(t *testing.T, r *deliveryRig, n int)) {
 	for name, memory := range map[string]int64{"without a memory queue": 0, "with a memory queue": 10} {
 		t.Run(name, func(t *testing.T) {
-			volume := onTmpfs(t, smallVolumeSize, memory)
+			volume := onVolume(t, smallVolumeSize, memory)
 			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 1<<20, 256<<10 }, func(l *lab) {
 				r := newDeliveryRig(l, math.MaxInt32)
 				l.setPolicies(failOnce)
@@ -93,7 +93,7 @@ func TestRedriveProceedsOnADiskFullOfDeadLetters(t *testing.T) {
 }
 
 func TestPublishesLeaveFreedSpaceToTheMoveReserve(t *testing.T) {
-	inLab(t, onTmpfs(t, smallVolumeSize, 0), func(l *lab) {
+	inLab(t, onVolume(t, smallVolumeSize, 0), func(l *lab) {
 		r := newDeliveryRig(l, 0)
 		spare := filepath.Join(l.opts.DataPath, "spare")
 		r.check(os.WriteFile(spare, make([]byte, 64<<10), 0o600))
@@ -110,4 +110,29 @@ func TestPublishesLeaveFreedSpaceToTheMoveReserve(t *testing.T) {
 			t.Errorf("without a dead-letter topic, the reserve has %d bytes", size)
 		}
 	})
+}
+
+func TestFirstDeadLetterMovesOnceOnAFullDisk(t *testing.T) {
+	for name, channels := range map[string][]string{"new topic": nil, "three channels": {"a", "b", "c"}} {
+		t.Run(name, func(t *testing.T) {
+			volume := onVolume(t, 2*smallVolumeSize, 0)
+			inLab(t, func(o *options.Options) { volume(o); o.SyncEvery, o.DiskReserve = 1, 1<<20 }, func(l *lab) {
+				r := newDeliveryRig(l, 1)
+				l.setPolicies(failOnce)
+				for _, channel := range channels {
+					queueOf(t, l.Broker, "dead", channel)
+				}
+				r.put(2, 'm', 10_000, 0)
+				r.sleep(2 * l.opts.SyncTimeout)
+				takeFreeSpace(t, l.opts.DataPath)
+				r.consume(1, func(d Delivery) { r.req(d, 0) })
+				r.sleep(10 * time.Second)
+				want := 1 + max(1, len(channels))
+				if s := r.status("t", "c"); s.DeadLettered.Total != 1 || l.topics.unfinishedCount() != want {
+					t.Errorf("%d messages are unfinished and the status is %+v, want %d and one dead letter", l.topics.unfinishedCount(), s, want)
+				}
+				enlargeVolume(l.T, l.opts.DataPath) // for the positions
+			})
+		})
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,7 +17,7 @@ func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 	for name, deadLetters := range map[string]string{"expiry frees it": "", "dead letters wait": "dead"} {
 		for _, memory := range []int64{0, 1000} {
 			t.Run(name, func(t *testing.T) {
-				inLab(t, onTmpfs(t, smallVolumeSize, memory), func(l *lab) {
+				inLab(t, onVolume(t, smallVolumeSize, memory), func(l *lab) {
 					queueOf(t, l.Broker, "t", "c")
 					queueOf(t, l.Broker, "dead", "")
 					time.Sleep(time.Second)
@@ -29,9 +28,7 @@ func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 						if s.Blocked == "" || s.Depth+int64(s.ExpiredMoved) != n {
 							t.Errorf("with %d messages on a full disk, the status is %+v; want a blocked move and no loss", n, s)
 						}
-						if err := syscall.Mount("", l.opts.DataPath, "", syscall.MS_REMOUNT, "size=64m"); err != nil {
-							t.Fatal(err)
-						}
+						enlargeVolume(l.T, l.opts.DataPath)
 						time.Sleep(3 * probeInterval)
 						if moved := l.Stats(stats.Filter{Topic: "dead"}).Topics[0].Depth; moved != n {
 							t.Errorf("%d of %d messages were moved", moved, n)
@@ -53,7 +50,7 @@ func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 func TestDeadLettersWithAConsumerLeaveAFullDisk(t *testing.T) {
 	for name, memory := range map[string]int64{"on disk": 0, "in memory": 10_000} {
 		t.Run(name, func(t *testing.T) {
-			volume := onTmpfs(t, smallVolumeSize, memory)
+			volume := onVolume(t, smallVolumeSize, memory)
 			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 256<<10, 256<<10 }, func(l *lab) {
 				dead := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
 				dead.c = queueOf(t, l.Broker, "dead", "c").channel

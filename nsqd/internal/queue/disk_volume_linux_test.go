@@ -1,0 +1,113 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/options"
+)
+
+// TestXFS repeats disk tests on XFS, which refuses writes while it still reports free space. It omits
+// the tests that set up an exact amount of free space.
+func TestXFS(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(*testing.T){
+		"FinishedMessagesDoNotFillTheDisk":                         TestFinishedMessagesDoNotFillTheDisk,
+		"QueuesCanBePausedAndEmptiedOnAFullDisk":                   TestQueuesCanBePausedAndEmptiedOnAFullDisk,
+		"ShutdownRescuesMessagesWhenFreedSpaceIsTaken":             TestShutdownRescuesMessagesWhenFreedSpaceIsTaken,
+		"ShutdownLosesNothingWhileAnotherProgramKeepsWriting":      TestShutdownLosesNothingWhileAnotherProgramKeepsWriting,
+		"BacklogLeavesAPartOfTheReserveToOtherTopics":              TestBacklogLeavesAPartOfTheReserveToOtherTopics,
+		"PublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp": TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp,
+		"ShutdownUsesTheReserve":                                   TestShutdownUsesTheReserve,
+		"RestartOnAFullDiskKeepsTheReserve":                        TestRestartOnAFullDiskKeepsTheReserve,
+		"ShutdownOnAFullDiskLosesNothing":                          TestShutdownOnAFullDiskLosesNothing,
+		"PublishingResumesAfterAFullDisk":                          TestPublishingResumesAfterAFullDisk,
+		"ShutdownWithoutAReserveSavesTheMessagesThatFit":           TestShutdownWithoutAReserveSavesTheMessagesThatFit,
+		"ReplicationLeavesTheReserveIntact":                        TestReplicationLeavesTheReserveIntact,
+		"TopicBacklogDrainsOnAFullDisk":                            TestTopicBacklogDrainsOnAFullDisk,
+		"DeadLettersLeaveACompletelyFullDisk":                      TestDeadLettersLeaveACompletelyFullDisk,
+		"RedriveProceedsOnADiskFullOfDeadLetters":                  TestRedriveProceedsOnADiskFullOfDeadLetters,
+		"FirstDeadLetterMovesOnceOnAFullDisk":                      TestFirstDeadLetterMovesOnceOnAFullDisk,
+		"ExpiryOnAFullDiskFreesSpaceOrWaits":                       TestExpiryOnAFullDiskFreesSpaceOrWaits,
+		"DeadLettersWithAConsumerLeaveAFullDisk":                   TestDeadLettersWithAConsumerLeaveAFullDisk,
+	} {
+		t.Run(name, test)
+	}
+}
+
+func usesXFS(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestXFS/") }
+
+// onVolume returns options for a data path on a new file system with size free bytes. That is XFS under
+// TestXFS, and otherwise a tmpfs, for which size 0 means unlimited. The reserve has little headroom, so that
+// messages can fill the volume.
+func onVolume(t *testing.T, size int, memQueueSize int64) func(*options.Options) {
+	var dir string
+	if usesXFS(t) {
+		dir = mountXFS(t, int64(size))
+	} else {
+		dir = mountTmpfs(t, size)
+	}
+	return func(o *options.Options) { o.DataPath, o.MemQueueSize, o.DiskReserve = dir, memQueueSize, 64<<10 }
+}
+
+func mountTmpfs(t *testing.T, size int) string {
+	dir := t.TempDir()
+	if err := syscall.Mount("nsqraft-test", dir, "tmpfs", 0, fmt.Sprint("size=", size)); err != nil {
+		t.Skipf("needs permission to mount: %v", err)
+	}
+	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
+	return dir
+}
+
+// mountXFS returns an empty directory on XFS. The smallest such volume has 300 MiB, so a file beside the
+// directory takes the space beyond size.
+func mountXFS(t *testing.T, size int64) string {
+	image, root := filepath.Join(mountTmpfs(t, 0), "image"), t.TempDir()
+	for _, command := range [][]string{
+		{"truncate", "-s", "300M", image},
+		{"mkfs.xfs", "-q", image},
+		{"mount", "-t", "xfs", "-o", "loop", image, root},
+	} {
+		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+		if err != nil {
+			t.Skipf("needs XFS: %s: %v: %s", command[0], err, out)
+		}
+	}
+	t.Cleanup(func() { syscall.Unmount(root, syscall.MNT_DETACH) })
+	dir := filepath.Join(root, "data")
+	ballast, err := os.Create(filepath.Join(root, "ballast"))
+	// On a nearly full volume, takeFreeSpace could not create its file.
+	err = errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "other"), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ballast.Close()
+	free, err := datadir.FreeSpace(root)
+	if err == nil {
+		err = syscall.Fallocate(int(ballast.Fd()), 0, 0, free-size)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// enlargeVolume gives the volume of a data path from onVolume at least 64 MiB.
+func enlargeVolume(t testing.TB, dir string) {
+	var err error
+	if usesXFS(t) {
+		err = os.Truncate(filepath.Join(dir, "..", "ballast"), 0)
+	} else {
+		err = syscall.Mount("", dir, "", syscall.MS_REMOUNT, "size=64m")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
