@@ -89,6 +89,14 @@ groups:
           summary: The cluster is available, but cannot tolerate a member failure.
           description: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."
 
+      - alert: NSQRegistriesDiffer # continues after the diverged member has exited, until it is replaced
+        expr: max by (job) (nsqlookupd_registry_mismatches) > 0
+        labels: {severity: down, problem: registries-differ}
+        annotations:
+          summary: The registries of the members differ.
+          description: >-
+            Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.
+
       - alert: NSQElections
         expr: |
           max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m])) >= 5

@@ -29,6 +29,7 @@ func TestAlerts(t *testing.T) {
 	scenarios := map[string]func(*alertTest){
 		"members":      alertsOnMembers,
 		"links":        alertsOnLinks,
+		"divergence":   alertsOnDivergence,
 		"nsqds":        alertsOnNSQDs,
 		"consumers":    alertsOnConsumers,
 		"drains":       alertsOnDrains,

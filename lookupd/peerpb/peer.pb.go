@@ -1193,9 +1193,12 @@ type StatusRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	GoesAlone string                 `protobuf:"bytes,1,opt,name=goes_alone,json=goesAlone,proto3" json:"goes_alone,omitempty"` // Raft address of a caller that is about to force a new cluster, which excludes other recoveries
 	// Set by members of a recovered cluster.
-	Cluster       string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // cluster ID of the caller
-	Address       string   `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // Raft address of the caller
-	Lineage       *Lineage `protobuf:"bytes,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Cluster string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // cluster ID of the caller
+	Address string   `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // Raft address of the caller
+	Lineage *Lineage `protobuf:"bytes,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// Set by a member that compares registries.
+	Server        string            `protobuf:"bytes,5,opt,name=server,proto3" json:"server,omitempty"`                                                                             // server ID of the caller
+	Hashes        map[uint64]uint64 `protobuf:"bytes,6,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // hashes of its registry, by log index
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1254,6 +1257,20 @@ func (x *StatusRequest) GetAddress() string {
 func (x *StatusRequest) GetLineage() *Lineage {
 	if x != nil {
 		return x.Lineage
+	}
+	return nil
+}
+
+func (x *StatusRequest) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *StatusRequest) GetHashes() map[uint64]uint64 {
+	if x != nil {
+		return x.Hashes
 	}
 	return nil
 }
@@ -1427,27 +1444,28 @@ type StatusResponse struct {
 	Ready         bool                   `protobuf:"varint,16,opt,name=ready,proto3" json:"ready,omitempty"` // the result of /readyz
 	Role          string                 `protobuf:"bytes,17,opt,name=role,proto3" json:"role,omitempty"`    // Raft state: Leader, Follower or Candidate
 	// Older versions leave the following fields at zero.
-	Clock              int64            `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
-	Uptime             int64            `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
-	SnapshotIndex      uint64           `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	DataBytes          int64            `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
-	DiskFreeBytes      int64            `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	FsyncP99           int64            `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
-	CommitP99          int64            `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
-	LeaderSince        int64            `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
-	Registrations      int64            `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
-	Topics             int64            `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
-	Producers          int64            `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
-	Waiting            bool             `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
-	Out                string           `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
-	LastLogTerm        uint64           `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	Former             string           `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
-	TcpAddress         string           `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
-	CertificateExpires int64            `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
-	SlowWrite          int64            `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
-	Lineage            *Lineage         `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	BrokenLinks        []*BrokenLink    `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
-	UnappliedFiles     []*UnappliedFile `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
+	Clock              int64             `protobuf:"varint,18,opt,name=clock,proto3" json:"clock,omitempty"`   // time of the response in Unix nanoseconds
+	Uptime             int64             `protobuf:"varint,19,opt,name=uptime,proto3" json:"uptime,omitempty"` // nanoseconds
+	SnapshotIndex      uint64            `protobuf:"varint,20,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	DataBytes          int64             `protobuf:"varint,21,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"` // size of the log and snapshots on disk
+	DiskFreeBytes      int64             `protobuf:"varint,22,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	FsyncP99           int64             `protobuf:"varint,23,opt,name=fsync_p99,json=fsyncP99,proto3" json:"fsync_p99,omitempty"`          // 99th percentile of recent fsync latency in nanoseconds
+	CommitP99          int64             `protobuf:"varint,24,opt,name=commit_p99,json=commitP99,proto3" json:"commit_p99,omitempty"`       // 99th percentile of recent commit latency in nanoseconds; 0: not the leader
+	LeaderSince        int64             `protobuf:"varint,25,opt,name=leader_since,json=leaderSince,proto3" json:"leader_since,omitempty"` // Unix milliseconds; 0: not the leader
+	Registrations      int64             `protobuf:"varint,26,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	Topics             int64             `protobuf:"varint,27,opt,name=topics,proto3" json:"topics,omitempty"`
+	Producers          int64             `protobuf:"varint,28,opt,name=producers,proto3" json:"producers,omitempty"`
+	Waiting            bool              `protobuf:"varint,29,opt,name=waiting,proto3" json:"waiting,omitempty"` // the node is empty and waiting to be added
+	Out                string            `protobuf:"bytes,30,opt,name=out,proto3" json:"out,omitempty"`          // why it is no longer a member; empty: it is a member, or does not know
+	LastLogTerm        uint64            `protobuf:"varint,31,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
+	Former             string            `protobuf:"bytes,32,opt,name=former,proto3" json:"former,omitempty"`                                                    // ID of the cluster that this one replaced in a recovery; empty: none
+	TcpAddress         string            `protobuf:"bytes,34,opt,name=tcp_address,json=tcpAddress,proto3" json:"tcp_address,omitempty"`                          // address to which nsqds connect
+	CertificateExpires int64             `protobuf:"varint,33,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"` // earliest expiry of its certificates in Unix seconds; 0: none
+	SlowWrite          int64             `protobuf:"varint,35,opt,name=slow_write,json=slowWrite,proto3" json:"slow_write,omitempty"`                            // nanoseconds per write while its disk is slow; otherwise 0
+	Lineage            *Lineage          `protobuf:"bytes,36,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	BrokenLinks        []*BrokenLink     `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
+	UnappliedFiles     []*UnappliedFile  `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
+	Hashes             map[uint64]uint64 `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1744,6 +1762,13 @@ func (x *StatusResponse) GetBrokenLinks() []*BrokenLink {
 func (x *StatusResponse) GetUnappliedFiles() []*UnappliedFile {
 	if x != nil {
 		return x.UnappliedFiles
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetHashes() map[uint64]uint64 {
+	if x != nil {
+		return x.Hashes
 	}
 	return nil
 }
@@ -2276,13 +2301,18 @@ const file_peer_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\";\n" +
 	"\vAddResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
-	"\arefusal\x18\x02 \x01(\tR\arefusal\"\x96\x01\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xad\x02\n" +
 	"\rStatusRequest\x12\x1d\n" +
 	"\n" +
 	"goes_alone\x18\x01 \x01(\tR\tgoesAlone\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x122\n" +
-	"\alineage\x18\x04 \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\"C\n" +
+	"\alineage\x18\x04 \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12\x16\n" +
+	"\x06server\x18\x05 \x01(\tR\x06server\x12B\n" +
+	"\x06hashes\x18\x06 \x03(\v2*.nsqraft.lookupd.StatusRequest.HashesEntryR\x06hashes\x1a9\n" +
+	"\vHashesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"C\n" +
 	"\aLineage\x12\x1a\n" +
 	"\bclusters\x18\x01 \x03(\tR\bclusters\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\"]\n" +
@@ -2290,7 +2320,8 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\xcd\t\n" +
+	"\x10RelocateResponse\"\xcd\n" +
+	"\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1a\n" +
@@ -2334,7 +2365,11 @@ const file_peer_proto_rawDesc = "" +
 	"slow_write\x18# \x01(\x03R\tslowWrite\x122\n" +
 	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12>\n" +
 	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\x12G\n" +
-	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\"g\n" +
+	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\x12C\n" +
+	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x1a9\n" +
+	"\vHashesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +
 	"\rUnappliedFile\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
@@ -2393,7 +2428,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
@@ -2431,6 +2466,8 @@ var file_peer_proto_goTypes = []any{
 	(*BelongsResponse)(nil),   // 33: nsqraft.lookupd.BelongsResponse
 	nil,                       // 34: nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	nil,                       // 35: nsqraft.lookupd.RenewResponse.CommandSetsEntry
+	nil,                       // 36: nsqraft.lookupd.StatusRequest.HashesEntry
+	nil,                       // 37: nsqraft.lookupd.StatusResponse.HashesEntry
 }
 var file_peer_proto_depIdxs = []int32{
 	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
@@ -2442,42 +2479,44 @@ var file_peer_proto_depIdxs = []int32{
 	12, // 6: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
 	0,  // 7: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
 	21, // 8: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	21, // 9: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	13, // 10: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	25, // 11: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	3,  // 12: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 13: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 14: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	14, // 15: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	16, // 16: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	18, // 17: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	20, // 18: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 19: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	20, // 20: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	26, // 21: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	28, // 22: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	30, // 23: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	32, // 24: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	22, // 25: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 26: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 27: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 28: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	15, // 29: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	17, // 30: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	19, // 31: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	24, // 32: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 33: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	24, // 34: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	27, // 35: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	29, // 36: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	31, // 37: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	33, // 38: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	23, // 39: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	26, // [26:40] is the sub-list for method output_type
-	12, // [12:26] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	36, // 9: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
+	21, // 10: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	13, // 11: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	25, // 12: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	37, // 13: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
+	3,  // 14: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 15: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 16: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	14, // 17: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	16, // 18: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	18, // 19: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	20, // 20: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 21: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	20, // 22: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	26, // 23: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	28, // 24: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	30, // 25: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	32, // 26: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	22, // 27: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 28: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 29: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 30: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	15, // 31: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	17, // 32: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	19, // 33: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	24, // 34: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 35: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	24, // 36: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	27, // 37: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	29, // 38: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	31, // 39: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	33, // 40: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	23, // 41: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	28, // [28:42] is the sub-list for method output_type
+	14, // [14:28] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2491,7 +2530,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

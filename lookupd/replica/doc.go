@@ -23,13 +23,15 @@
 //
 //   - local holds this member's copy of the registry.
 //   - quorum knows the voters, the leader and the members that respond.
-//   - links probes the connections between members in both directions.
+//   - links probes the connections between members in both directions. The probes also carry the
+//     sessions that have missed PINGs.
 //   - proposer commits mutations in batches, each exactly once.
 //   - reads serves local and linearizable reads, and tracks staleness and readiness.
 //   - succession moves leadership: on request, after a crash, and away from a slow disk or broken
 //     links.
 //   - membership forms and joins a cluster, adds and removes members, records their new addresses,
 //     and forces a new cluster after quorum loss.
+//   - comparison stops this member if its registry differs from that of a majority.
 //   - duties renews this member's lease and tracks the command sets. On the leader, it expires
 //     leases, sessions and tombstones.
 //   - report provides the status, the health checks and the metrics.

@@ -38,6 +38,7 @@ type duties struct {
 	reads              *reads
 	proposer           *proposer
 	succession         *succession
+	comparison         *comparison
 	promote            func(context.Context)              // promotes the non-voters that have caught up
 	recordWriteLatency func(raft.ServerID, time.Duration) // reports a member's write latency to the transport
 	opts               *Options

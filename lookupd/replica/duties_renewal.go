@@ -61,7 +61,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	switch {
 	case err == nil:
 	case errors.Is(fromStatus(err), errDiverged):
-		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", v.Index(), oldCopyCause, divergedAdvice))
+		d.verifyDivergence(ctx, v.Index())
 		return
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		d.quorum.peers.Reset(id)
@@ -90,7 +90,7 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	t.leases.renewed(incarnation{req.Node, req.Epoch})
 	d.succession.recordWriteLatency(req.Node, time.Duration(req.LogWrite))
 	d.recordWriteLatency(raft.ServerID(req.Server), time.Duration(req.LogWrite))
-	err := d.compareHash(req.Node, req.Applied, req.Hash)
+	err := d.comparison.checkRenewal(req)
 	if err == nil {
 		err = d.compareLength(ctx, req.Applied)
 	}
@@ -116,29 +116,19 @@ func (d *duties) commandSet() uint32 {
 	return d.commandSets.reported()
 }
 
-// errDiverged is the leader's response to a member whose registry has diverged. That member
-// exits.
-var errDiverged = errors.New("the leader's registry differs at the same log index")
-
-// compareHash logs an error if another member's registry hash at index differs from the local
-// one. It then returns errDiverged, which stops the other member, with two exceptions: so many
-// members differ that the leader may be the wrong one, or the cluster would lose its quorum.
-func (d *duties) compareHash(other string, index, hash uint64) error {
-	differs, news := d.local.hashes.compare(other, index, hash)
-	if differs && news {
-		d.log.Error("this member and another member have different registries at the same log index; stop one of them, move its data directory away and restart it with an empty --data-path",
-			"member", other, "index", index)
+// verifyDivergence checks both causes of errDiverged, which the leader has returned for a renewal with the
+// index applied.
+func (d *duties) verifyDivergence(ctx context.Context, applied uint64) {
+	d.comparison.request()
+	committed, err := d.reads.readIndexOnce(ctx)
+	if err == nil && applied > committed {
+		d.fatal(fmt.Errorf("the entries that this member has applied up to index %d differ from the cluster's: %s; %s", applied, oldCopyCause, divergedAdvice))
 	}
-	voters := len(d.quorum.voterIDs())
-	if !differs || d.local.hashes.mismatches() > (voters-1)/2 || d.quorum.liveVoters()-1 <= voters/2 {
-		return nil
-	}
-	return errDiverged
 }
 
 // compareLength returns errDiverged if another member has applied more entries than the cluster
 // has committed. This happens when the others were restored from older copies of their data
-// directories. compareHash cannot detect it until the cluster reaches that index again.
+// directories. The hashes cannot show it until the cluster reaches that index again.
 func (d *duties) compareLength(ctx context.Context, applied uint64) error {
 	if applied <= d.quorum.raft.LastIndex() {
 		return nil

@@ -60,6 +60,7 @@ type Member struct {
 	peers      *peernet.Peers
 	transport  *raftguard.Transport
 	logs       *raftLog
+	snapshots  *raftSnapshots
 	raft       *raft.Raft
 	solitude   solitude
 	lineage    *lineage
@@ -72,6 +73,7 @@ type Member struct {
 	reads       *reads
 	succession  *succession
 	membership  *membership
+	comparison  *comparison
 	duties      *duties
 	maintenance *maintenance
 	report      *report
@@ -189,11 +191,15 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 		quorum: q, configuration: guardedConfiguration{m.raft, m.transport}, succession: m.succession, applyNoop: m.proposer.applyNoop, reads: m.reads, sessions: sessions,
 		peers: m.peers, handshake: m.peers.Handshake, store: m.store, opts: m.opts, initial: initial, lineage: m.lineage, fatal: env.Fatal, log: m.log,
 	}
+	m.comparison = &comparison{
+		quorum: q, local: m.local, transfer: m.succession.transfer, fatal: env.Fatal, log: m.log,
+		wake: make(chan struct{}, 1), mismatches: make(map[raft.ServerID]mismatch),
+	}
 	m.duties = &duties{
 		quorum: q, local: m.local, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
-		recordWriteLatency: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
+		comparison: m.comparison, recordWriteLatency: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
 	}
-	m.maintenance = &maintenance{raft: m.raft, store: m.store, log: m.log, commandSet: m.duties.commandSet}
+	m.maintenance = &maintenance{raft: m.raft, snapshots: m.snapshots, store: m.store, log: m.log, commandSet: m.duties.commandSet}
 	m.duties.commandSets.stored = m.store.Identity().CommandSets
 	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
 	m.report = &report{
@@ -206,6 +212,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.membership.commandSets = func(s raft.ServerID) (its, needed uint32) {
 		return m.duties.commandSets.compareMember(s, q.self, q.servers())
 	}
+	m.comparison.ask = m.report.askMembers
 	m.prober.epoch = m.proposer.epoch
 	m.proposer.commandSet = m.duties.commandSet
 	m.proposer.departed, m.reads.departed = m.membership.departed, m.membership.departed
@@ -241,6 +248,7 @@ func (m *Member) start() {
 		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
 		m.wg.Go(func() { m.prober.run(m.ctx) })
 		m.wg.Go(func() { m.succession.watchLinks(m.ctx) })
+		m.wg.Go(func() { m.comparison.run(m.ctx) })
 		m.wg.Go(func() { tuner.run(m.ctx) })
 		m.wg.Go(func() { m.report.disk.run(m.ctx) })
 	}

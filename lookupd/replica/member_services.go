@@ -81,8 +81,10 @@ func (s *peerService) Add(ctx context.Context, req *peerpb.AddRequest) (*peerpb.
 	return &peerpb.AddResponse{Node: id, Refusal: refusal}, nil
 }
 
-func (s *peerService) Status(context.Context, *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
-	return s.report.status(), nil
+func (s *peerService) Status(_ context.Context, req *peerpb.StatusRequest) (*peerpb.StatusResponse, error) {
+	st := s.report.status()
+	st.Hashes = s.duties.comparison.handlePoll(req)
+	return st, nil
 }
 
 func (s *peerService) Probe(_ context.Context, req *peerpb.ProbeRequest) (*peerpb.LinkReport, error) {

@@ -54,11 +54,13 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	if err := m.detectMove(machine); err != nil {
 		return err
 	}
-	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.store.Snapshots, m.transport)
+	m.snapshots = &raftSnapshots{SnapshotStore: m.store.Snapshots}
+	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	m.solitude.raft.Store(m.raft)
+	m.snapshots.raft.Store(m.raft)
 	m.transport.Attach(m.raft)
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // member skipped entries by index alone, its registry would diverge permanently.
 //
 // Raft detects the conflict only through terms, and the cluster may reach the same terms again.
-// So the leader also compares registry hashes; see compareHash.
+// So the members also compare registry hashes; see comparison.
 
 const (
 	// oldCopyCause is the cause given in the error messages.

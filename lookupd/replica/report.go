@@ -53,7 +53,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		BrokenLinks: r.quorum.links.brokenOutbound(),
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
-		SnapshotIndex: r.maintenance.snapshotIndex(), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
+		SnapshotIndex: snapshotIndex(r.quorum.raft), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),
 		Registrations: int64(counts.Registrations), Topics: int64(counts.Topics), Producers: int64(counts.Producers),
 	}
 	if used := r.maintenance.used.Load(); used != nil {
@@ -81,13 +81,13 @@ type memberResponse struct {
 }
 
 // askMember requests the status of s over the persistent connection.
-func (r *report) askMember(ctx context.Context, s raft.Server) (a memberResponse) {
+func (r *report) askMember(ctx context.Context, s raft.Server, req *peerpb.StatusRequest) (a memberResponse) {
 	client, err := r.quorum.peers.Client(s.ID, s.Address)
 	if err != nil {
 		return a
 	}
 	asked := time.Now()
-	st, err := client.Status(ctx, &peerpb.StatusRequest{})
+	st, err := client.Status(ctx, req)
 	switch {
 	case err == nil:
 		a.StatusResponse, a.roundTrip = st, time.Since(asked)

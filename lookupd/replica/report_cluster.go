@@ -44,7 +44,12 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	}
 	st.LeftBehind = r.membership.splitMembers.ids()
 	servers := r.quorum.servers()
-	answers := r.askMembers(ctx, servers, own)
+	answers := r.askMembers(ctx, servers, &peerpb.StatusRequest{})
+	for i, s := range servers {
+		if s.ID == r.quorum.self {
+			answers[i].StatusResponse = own
+		}
+	}
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
@@ -83,18 +88,17 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	return st
 }
 
-// askMembers returns each server's answer in order.
-func (r *report) askMembers(ctx context.Context, servers []raft.Server, own *peerpb.StatusResponse) []memberResponse {
+// askMembers sends req to the servers other than this member, and returns their responses in order.
+func (r *report) askMembers(ctx context.Context, servers []raft.Server, req *peerpb.StatusRequest) []memberResponse {
 	ctx, cancel := context.WithTimeout(ctx, min(max(memberTimeout, r.quorum.contactTimeout()), 2*memberTimeout))
 	defer cancel()
 	answers := make([]memberResponse, len(servers))
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		if s.ID == r.quorum.self {
-			answers[i].StatusResponse = own
 			continue
 		}
-		wg.Go(func() { answers[i] = r.askMember(ctx, s) })
+		wg.Go(func() { answers[i] = r.askMember(ctx, s, req) })
 	}
 	wg.Wait()
 	return answers
@@ -134,10 +138,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 // compareHash compares a member's registry hash with the local hash at the same index. It returns
 // "same", "differs", or "" if the local hash is unknown.
 func (r *report) compareHash(st *peerpb.StatusResponse) string {
-	own, ok := r.local.hashes.at(st.AppliedIndex)
-	if v := r.local.view(); v.Index() == st.AppliedIndex {
-		own, ok = v.Hash(), true // the history lacks the index of a restored snapshot
-	}
+	own, ok := r.local.hashAt(st.AppliedIndex)
 	switch {
 	case !ok:
 		return ""

@@ -67,6 +67,7 @@ type Stats struct {
 	Voters, FailureTolerance                      int
 	FollowerLag                                   map[string]uint64           // by member id, on the leader only: entries not yet replicated
 	Links                                         map[string]cluster.LinkKind // by member id: how the link to it is broken; empty if it is not
+	RegistryMismatches                            []string                    // ids of the members whose registry differed at the last comparison
 	LastContact                                   time.Duration               // negative: never
 	LeaderChanges                                 uint64                      // seen by this process
 	DataBytes, DiskFreeBytes                      int64                       // of the data path; 0: not known
@@ -78,7 +79,7 @@ func (r *report) stats() Stats {
 	st := Stats{
 		HasLeader: f.LeaderKnown && r.leaderUsable(), IsLeader: r.quorum.leads(),
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
-		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(),
+		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(), RegistryMismatches: r.duties.comparison.differing(),
 		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
 	}
 	for _, s := range r.quorum.linkPeers() {

@@ -20,17 +20,23 @@ const moveSet = 5
 // snapshotTimeout limits how long Member.Snapshot waits.
 const snapshotTimeout = 10 * time.Second
 
+// repairInterval is the minimum time between two attempts to replace a damaged snapshot.
+const repairInterval = 10 * time.Second
+
 // maintenance maintains the data directory: it syncs the commit mark, triggers snapshots and measures
 // disk usage.
 type maintenance struct {
 	// Read-only.
 	raft       *raft.Raft
+	snapshots  *raftSnapshots
 	store      *storage.Store
 	log        hclog.Logger
 	commandSet func() uint32            // the newest command set that all members support
 	memberSets func() map[string]uint32 // see storage.Identity.CommandSets
 
-	replayed int64 // log bytes replayed at startup and not yet in a snapshot; owned by the caller of tick
+	// Owned by the caller of tick.
+	replayed int64     // log bytes replayed at startup and not yet in a snapshot
+	repaired time.Time // of the last attempt to replace a damaged snapshot
 
 	snapshotting atomic.Bool                   // a requested snapshot is in progress
 	used         atomic.Pointer[storage.Usage] // of the data path; nil: not measured
@@ -52,6 +58,7 @@ func (u *maintenance) tick() {
 			u.log.Debug("cannot record the versions of the other members on disk", "err", err)
 		}
 	}
+	u.replaceDamagedSnapshot()
 	if u.replayed+u.store.Log.LogBytes() > snapshotBytes {
 		u.replayed = 0
 		u.store.Log.ResetLogBytes()
@@ -59,6 +66,20 @@ func (u *maintenance) tick() {
 			u.log.Warn("cannot write a snapshot", "err", err)
 		}
 	}
+}
+
+// replaceDamagedSnapshot writes a snapshot if Raft could not read the newest one.
+func (u *maintenance) replaceDamagedSnapshot() {
+	damage := u.snapshots.damage.Load()
+	if damage == nil || time.Since(u.repaired) < repairInterval {
+		return
+	}
+	u.log.Error("cannot read the newest snapshot; writing a new one from memory; check this member's disk", "err", *damage)
+	if err := u.raft.Snapshot().Error(); err != nil {
+		u.log.Warn("cannot write a snapshot", "err", err)
+	}
+	u.repaired = time.Now()
+	u.snapshots.damage.Store(nil) // also after a failure, because the read error may have been transient
 }
 
 // ErrSnapshotting means that a previously requested snapshot is still being written.
@@ -78,12 +99,12 @@ func (u *maintenance) snapshot(ctx context.Context) (uint64, error) {
 	case err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot):
 		return 0, err
 	}
-	return u.snapshotIndex(), nil
+	return snapshotIndex(u.raft), nil
 }
 
 // snapshotIndex returns the index of the newest snapshot, 0 if there is none.
-func (u *maintenance) snapshotIndex() uint64 {
-	index, err := strconv.ParseUint(u.raft.Stats()["last_snapshot_index"], 10, 64)
+func snapshotIndex(r consensus) uint64 {
+	index, err := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
 	if err != nil {
 		panic("cannot parse last_snapshot_index in the raft statistics: " + err.Error())
 	}

@@ -44,6 +44,7 @@ var (
 	descLastContact      = describe("raft_last_contact_seconds", "Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
 	descLeaderChanges    = describe("raft_leader_changes_total", "Leader changes observed by this process.")
 
+	descMismatches = describe("registry_mismatches", "Other members whose registry differed from this member's at the same log index. A diverged member that has exited counts until it is replaced.")
 	descLinkBroken = describe("peer_link_broken", "1 if this member's connections to another member's Raft port are broken. The kind is unreachable (no response) or stalled (only small requests get a response).", "peer", "kind")
 )
 
@@ -53,7 +54,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
 		descPolicies, descPolicyRevision,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
-		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken,
+		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken, descMismatches,
 	} {
 		ch <- d
 	}
@@ -92,6 +93,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descCommitIndex, float64(stats.CommitIndex))
 	gauge(descAppliedIndex, float64(stats.AppliedIndex))
 	gauge(descLastLogIndex, float64(stats.LastLogIndex))
+	gauge(descMismatches, float64(len(stats.RegistryMismatches)))
 	gauge(descVoters, float64(stats.Voters))
 	gauge(descFailureTolerance, float64(stats.FailureTolerance))
 	for peer, lag := range stats.FollowerLag {

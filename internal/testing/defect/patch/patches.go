@@ -42,8 +42,8 @@ var patches = []patch{
 		`last >= end && first <= applied && !seededDivergence()`},
 	{"lookupd/replica", `if snapshot.LastLogIndex > applied {`,
 		`if snapshot.LastLogIndex > applied || seededDivergence() {`},
-	{"lookupd/replica", `if !differs || `,
-		`if !differs || seededDivergence() || `},
+	after("lookupd/replica", `func (c *comparison) checkRenewal(req *peerpb.RenewRequest) error {`,
+		`if seededDivergence() { return nil }`),
 	{"lookupd/replica", `if applied <= d.quorum.raft.LastIndex() {`,
 		`if applied <= d.quorum.raft.LastIndex() || seededDivergence() {`},
 

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -297,10 +298,43 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("create snapshot: unsupported version %d", version)
 	}
+	id, err := s.newID(term, index)
+	if err != nil {
+		return nil, fmt.Errorf("create snapshot: %w", err)
+	}
 	return &snapshotSink{store: s, sum: crc64.New(ecma), meta: snapshotMeta{SnapshotMeta: raft.SnapshotMeta{
-		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
+		Version: version, ID: id,
 		Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}}}, nil
+}
+
+// newID returns the name of a new snapshot. It sorts after a damaged snapshot of the same index, even if
+// the clock has stepped back.
+func (s *snapshotStore) newID(term, index uint64) (string, error) {
+	prefix, millis := fmt.Sprintf("%d-%d-", term, index), time.Now().UnixMilli()
+	names, err := s.names()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = s.recreateDir()
+	}
+	for _, name := range names {
+		if used, err := strconv.ParseInt(strings.TrimPrefix(name, prefix), 10, 64); err == nil {
+			millis = max(millis, used+1)
+		}
+	}
+	return prefix + strconv.FormatInt(millis, 10), err
+}
+
+// recreateDir creates the deleted directory of the store again. It fails if the whole data directory was
+// deleted.
+func (s *snapshotStore) recreateDir() error {
+	data := filepath.Dir(s.dir)
+	if _, err := os.Stat(filepath.Join(data, identityFile)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(s.dir, 0o755); err != nil {
+		return err
+	}
+	return fsutil.SyncDir(data)
 }
 
 // A snapshotSink is a snapshot that is being written, by one goroutine.
