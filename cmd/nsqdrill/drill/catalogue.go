@@ -23,6 +23,7 @@ type Drill struct {
 	Clients int        // number of concurrent extra clients
 
 	twoNSQDs bool // requires at least two real nsqds
+	backsOff bool // may make the members extend their Raft timeouts
 	script   func(b *injector)
 }
 
@@ -57,7 +58,7 @@ var Catalogue = []*Drill{
 	{Name: "pause-all", Needs: kinds(env.Pause), Stock: true,
 		Explain: "SIGSTOP all members; they resume after SIGCONT, and no session expires",
 		script:  onAll(env.Fault{Kind: env.Pause}, brief)},
-	{Name: "throttled-members", Needs: kinds(env.Throttle),
+	{Name: "throttled-members", Needs: kinds(env.Throttle), backsOff: true,
 		Explain: "let each member run for only 20 ms in about every 250 ms; leadership settles, and writes continue",
 		script:  onAll(env.Fault{Kind: env.Throttle, Amount: 250 * time.Millisecond, Percent: 8}, throttledFor)},
 	{Name: "leader-isolated", Needs: kinds(env.Isolate),

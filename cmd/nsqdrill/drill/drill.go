@@ -26,6 +26,9 @@ const (
 	warmUp = 2 * time.Second
 	// pauseBetweenDrills is the fault-free pause between two drills.
 	pauseBetweenDrills = time.Second
+	// backoffEnds is how long members keep extended Raft timeouts after repeated delays. The bounds
+	// of the next drill assume the normal timeouts.
+	backoffEnds = 12 * time.Second
 	// watchFor is the duration of an observe-only run (Options.Watch).
 	watchFor = 20 * time.Second
 	// quietPeriod is the fault-free period before the workload ends. All recovery guarantees must be
@@ -340,6 +343,9 @@ func runDrills(ctx context.Context, p *plan, rng *rand.Rand, b *injector, after 
 		after()
 		b.awaitReconnections(d)
 		b.hold(pauseBetweenDrills)
+		if d.backsOff && !b.health.stock {
+			b.hold(backoffEnds)
+		}
 	}
 	b.hold(quietPeriod)
 	return ctx.Err()

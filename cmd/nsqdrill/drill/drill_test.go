@@ -522,3 +522,13 @@ func TestInterruptedRunWritesCompleteFile(t *testing.T) {
 		}
 	})
 }
+
+func TestNextDrillWaitsForTheEndOfARaftBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		faults := newFakeCluster().must(t, Options{Drills: []string{"throttled-members", "leader-kill", "leader-kill"}}).Faults
+		first, second := faults[1].Begin-faults[0].Healed, faults[2].Begin-faults[1].Healed
+		if first < backoffEnds || second != pauseBetweenDrills {
+			t.Errorf("pauses of %s and %s, want at least %s and %s", first, second, backoffEnds, pauseBetweenDrills)
+		}
+	})
+}
