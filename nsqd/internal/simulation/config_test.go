@@ -113,6 +113,7 @@ func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
 	}
 	if c.MaxIdle > 0 {
 		all = append(all, policy.Policy{Selector: eventsIdle.selector(), MaxIdle: policy.Duration(c.MaxIdle)})
+		all = append(all, policy.Policy{Selector: unservedIdle.selector(), MaxIdle: policy.Duration(c.MaxIdle)})
 	}
 	return all
 }

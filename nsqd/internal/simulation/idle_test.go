@@ -29,6 +29,9 @@ const idlePoll = 200 * time.Millisecond
 // idleCheckTimeout is how long the registry waits for the answers to a check that a policy change has outdated.
 const idleCheckTimeout = 30 * time.Second
 
+// unservedIdle has the same policy as events/idle. No nsqd has its topic, so it must never expire.
+var unservedIdle = channel{"unserved", "idle"}
+
 // idleState is the state of the channel events/idle.
 type idleState struct {
 	expired   atomic.Bool     // the registry has deleted it, as its policy permits
@@ -176,6 +179,9 @@ func (w *world) watchIdle() error {
 	if err != nil {
 		return err
 	}
+	if err := w.declareUnserved(transport); err != nil {
+		return fmt.Errorf("idle: %w", err)
+	}
 	history := &idleHistory{reachable: make(map[*disk]time.Time), since: make(map[*disk]time.Time)}
 	var last policy.IdleCheck
 	var began, polled time.Time
@@ -191,6 +197,9 @@ func (w *world) watchIdle() error {
 		if err != nil {
 			return fmt.Errorf("idle: %w", err)
 		}
+		if slices.ContainsFunc(check.Channels, func(c policy.IdleChannel) bool { return c.Topic == unservedIdle.topic }) {
+			return fmt.Errorf("idle: %v is checked for deletion, although no nsqd has its topic", unservedIdle)
+		}
 		if !last.Finished && slices.ContainsFunc(check.Channels, func(c policy.IdleChannel) bool { return c.Expired }) {
 			w.record("the registry deletes %v", eventsIdle)
 			if err := w.checkExpiry(history, began); err != nil {
@@ -199,6 +208,24 @@ func (w *world) watchIdle() error {
 			w.noteExpiry()
 		}
 		last = check
+	}
+	return nil
+}
+
+// declareUnserved creates unservedIdle in the registry only.
+func (w *world) declareUnserved(transport *http.Transport) error {
+	target := fmt.Sprintf("http://%s/channel/create?topic=%s&channel=%s", lookupds[0], unservedIdle.topic, unservedIdle.name)
+	request, err := http.NewRequestWithContext(w.running, http.MethodPost, target, nil)
+	if err != nil {
+		return err
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
 	}
 	return nil
 }
