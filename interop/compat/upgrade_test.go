@@ -19,17 +19,25 @@ const (
 	released = "a3be41f"
 	// lastInOneFile is the last commit whose members store their whole log in one file.
 	lastInOneFile = "7de2b35"
+	// lastWithAbsentHolders is the commit of 0.6.0, which has an earlier rule for the expiry of channels.
+	lastWithAbsentHolders = "27bbbce9"
 )
 
-// TestUpgradeDrill runs nsqdrill's upgrade drill twice. Each run must start from the older version.
+// TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from two older versions.
 func TestUpgradeDrill(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	if *harness.Race {
 		t.Skip("the race detector would slow down only the members of the current version")
 	}
 	t.Parallel()
+	t.Run("0.1.0", func(t *testing.T) { runUpgradeDrill(t, released, "0.1.0") })
+	t.Run("0.6.0", func(t *testing.T) { runUpgradeDrill(t, lastWithAbsentHolders, "0.6.0") })
+}
+
+// runUpgradeDrill runs the drill twice. Each run must start from the version of that commit.
+func runUpgradeDrill(t *testing.T, commit, version string) {
 	out := harness.DrillDir(t)
-	drill := harness.NewProcess(t, "nsqdrill", harness.NSQRaftBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, released, "nsqlookupd")), "--times=2", "--out="+out)
+	drill := harness.NewProcess(t, "nsqdrill", harness.NSQRaftBin("nsqdrill"), "run", "rolling-upgrade", "--env=processes", "--older-bin-dir="+filepath.Dir(harness.ReleasedBin(t, commit, "nsqlookupd")), "--times=2", "--out="+out)
 	drill.MustStart()
 	code, err := drill.Wait(5 * time.Minute)
 	if err != nil {
@@ -40,6 +48,7 @@ func TestUpgradeDrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	harness.WantSafe(t, string(output), code)
+	t.Logf("%s", output)
 	for _, upgrade := range []string{"upgrade-1", "upgrade-2"} {
 		text, err := os.ReadFile(filepath.Join(out, upgrade, "report.json"))
 		if err != nil {
@@ -51,7 +60,7 @@ func TestUpgradeDrill(t *testing.T) {
 		if err := json.Unmarshal(text, &report); err != nil {
 			t.Fatal(err)
 		}
-		if v := report.Run.Versions; v["n1"] == "" || v["n1"] == v["nsqdrill"] {
+		if v := report.Run.Versions; !strings.HasSuffix(v["n1"], version) {
 			t.Errorf("%s did not start from the older version: %v", upgrade, v)
 		}
 	}
