@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"nsqraft/cmd/nsqctl/internal/render"
 	"nsqraft/internal/admin/clusterinfo"
@@ -28,6 +29,8 @@ type deadLetterFlags struct {
 	clusterinfo.DeadLetterForm
 	topic, from string
 	filter      wire.DeadLetterFilter // set by parse
+	cmd         *cobra.Command        // set by parse
+	allowLive   bool                  // the topic may be the source of a dead-letter policy
 }
 
 func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
@@ -47,7 +50,7 @@ func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
 
 // parse validates the flags and the dead-letter topic, and sets f.filter.
 func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
-	f.topic = topic
+	f.topic, f.cmd = topic, cmd
 	if err := durableName("topic", topic); err != nil {
 		return err
 	}
@@ -65,6 +68,23 @@ func (f *deadLetterFlags) parse(cmd *cobra.Command, topic string) (err error) {
 		return usageError("see "+cmd.CommandPath()+" --help", "%w", err)
 	}
 	return nil
+}
+
+// commandFor returns the command that applies the selection to the dead letters that the named queue has
+// moved to topic. It omits --yes, because the user has not seen those messages.
+func (f *deadLetterFlags) commandFor(topic string) string {
+	source := cmp.Or(f.Source, clusterinfo.SourceOf(wire.DeadLetterGroup{Topic: f.topic, Channel: f.from}))
+	words := []string{f.cmd.CommandPath(), format.Word(topic), format.Word("--source=" + source)}
+	f.cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		switch {
+		case !flag.Changed, slices.Contains([]string{"source", "from-channel", "all", "yes"}, flag.Name):
+		case flag.Name == "id":
+			words = append(words, format.Word("--id="+strings.Join(f.IDs, ",")))
+		default:
+			words = append(words, format.Word("--"+flag.Name+"="+flag.Value.String()))
+		}
+	})
+	return strings.Join(words, " ")
 }
 
 func durableName(kind, name string) error {
@@ -103,6 +123,10 @@ func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLet
 	t, err := topicOf(v, f.topic)
 	if err != nil {
 		return nil, err
+	}
+	source := v.DeadLetterSource(t, f.from)
+	if source != nil && !f.allowLive {
+		return nil, usageError("name the dead-letter topic: "+f.commandFor(source.Destinations[0]), "%v", source)
 	}
 	s := &deadLetterSet{DeadLetters: clusterinfo.DeadLetters{Topic: f.topic, Filter: f.filter}, view: v}
 	if err := s.selectQueues(t, f.from); err != nil {
@@ -380,7 +404,11 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	for _, note := range s.notes {
 		p.console.note("%s", note)
 	}
-	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), "dead letter"), s.Topic, selected.Sources())
+	warning := selected.DeletionWarning(s.Topic)
+	if warning != "" {
+		p.console.note("warning: %s", warning)
+	}
+	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), selected.Noun()), s.Topic, selected.Sources())
 	switch {
 	case len(selected) == 0:
 		p.console.note("no message in %s matches; nothing was changed", s.Topic)
@@ -409,6 +437,6 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 			e.Results = append(e.Results, cluster.EventResult(r.event))
 		}
 	}
-	p.audit.record(ctx, targets(s.view), e, fmt.Sprintf("deleted %s of topic %s", format.Count(deleted, "dead letter"), s.Topic))
+	p.audit.record(ctx, targets(s.view), e, fmt.Sprintf("deleted %s of topic %s", format.Count(deleted, selected.Noun()), s.Topic))
 	return p.console.showMessageResults(results, false)
 }

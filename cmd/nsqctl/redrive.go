@@ -161,6 +161,7 @@ func (pl *redrivePlan) describeMoved() string {
 }
 
 func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
+	o.allowLive = o.to != ""
 	s, err := p.deadLetters(ctx, &o.deadLetterFlags)
 	if err != nil {
 		return err

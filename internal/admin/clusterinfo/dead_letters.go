@@ -134,6 +134,27 @@ func (g DeadLetterGroups) Split(in func(wire.DeadLetterGroup) bool) (matching, o
 	return matching, others
 }
 
+// Noun returns "dead letter" if every message has a recorded origin, and otherwise "message".
+func (g DeadLetterGroups) Noun() string {
+	_, unknown := g.Split(HasOrigin)
+	if unknown != nil {
+		return "message"
+	}
+	return "dead letter"
+}
+
+// DeletionWarning returns a warning about the messages of topic that have no recorded origin, or "".
+func (g DeadLetterGroups) DeletionWarning(topic string) string {
+	_, unknown := g.Split(HasOrigin)
+	switch unknown.Total() {
+	case 0:
+		return ""
+	case 1:
+		return "nsqd has no record of moving 1 message to " + topic + " as a dead letter. It may be a live message."
+	}
+	return "nsqd has no record of moving " + format.Count(unknown.Total(), "message") + " to " + topic + " as dead letters. They may be live messages."
+}
+
 // HasOrigin reports whether the source of the group's messages is known.
 func HasOrigin(g wire.DeadLetterGroup) bool { return g.Topic != "" }
 

@@ -199,7 +199,7 @@ type evaluation struct {
 	verdict          *Verdict
 	unknownNSQDs     []string                   // cached result of evaluation.unknown
 	histories        map[queueKey]*queueHistory // of the queues in view
-	deadLetterTopics map[string]bool            // see findDeadLetterTopics
+	deadLetterTopics map[string]bool            // see View.DeadLetterTopics
 }
 
 func (l *evaluation) add(p Problem) {

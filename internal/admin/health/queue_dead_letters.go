@@ -1,40 +1,10 @@
 package health
 
 import (
-	"slices"
-
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
-	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 )
-
-// findDeadLetterTopics returns the dead-letter topics of the registry's policies, and of those that nsqds have.
-func (l *evaluation) findDeadLetterTopics() map[string]bool {
-	topics := make(map[string]bool)
-	if stored := l.view.Policies(); stored != nil {
-		for _, p := range stored.Policies {
-			topics[p.DeadLetterTopic] = true
-		}
-	}
-	add := func(s *policy.Status) {
-		if s != nil && s.Applied != nil {
-			topics[s.Applied.DeadLetterTopic] = true
-		}
-	}
-	for _, t := range l.view.Topics {
-		add(t.Policy)
-		for _, c := range t.Channels {
-			add(c.Policy)
-			if slices.ContainsFunc(c.Nodes, func(on *clusterinfo.ChannelOnNode) bool {
-				return on.Stats.Progress != nil && on.Stats.Progress.DeadLetters
-			}) {
-				topics[t.Name] = true
-			}
-		}
-	}
-	return topics
-}
 
 // deadLettersWord and deadLettersWhy describe a topic or channel that holds dead letters.
 const deadLettersWord, deadLettersWhy = "dead letters", "its messages stay until they are redriven or consumed"

@@ -22,7 +22,7 @@ type Topic struct {
 
 func (l *evaluation) topics() {
 	l.unknownNSQDs = l.unknown()
-	l.deadLetterTopics = l.findDeadLetterTopics()
+	l.deadLetterTopics = l.view.DeadLetterTopics()
 	l.histories = make(map[queueKey]*queueHistory, len(l.judge.histories))
 	l.verdict.Topics = make([]Topic, len(l.view.Topics))
 	for i, t := range l.view.Topics {

@@ -24,12 +24,13 @@ type deadLettersPage struct {
 	Limit     int
 	Sizes     []int
 
-	Total    int64
-	Groups   []deadLetterGroup
-	Messages []deadLetterRow
-	Warnings []string
-	Self     string
-	Problem  string // why the filter or the submitted form was rejected
+	Total     int64
+	Groups    []deadLetterGroup
+	Messages  []deadLetterRow
+	Warnings  []string
+	Self      string
+	Problem   string   // why the filter or the submitted form was rejected
+	Elsewhere []string // the dead-letter topics of Topic, if that holds live messages
 
 	selection backend.DeadLetterSelection
 }
@@ -48,7 +49,7 @@ type deadLetterRow struct {
 	Busy      bool // in flight or deferred
 }
 
-// deadLettersOf reads the page's parameters. An invalid filter sets Problem.
+// deadLettersOf reads the page's parameters. An invalid filter or a topic with live messages sets Problem.
 func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 	q := r.URL.Query()
 	get := func(name string) string { return strings.TrimSpace(q.Get(name)) }
@@ -66,8 +67,14 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 			return nil, backend.ErrInvalidFilter
 		}
 	}
-	if t := p.view(r).Topic(d.Topic); t != nil {
+	v := p.view(r)
+	if t := v.Topic(d.Topic); t != nil {
 		d.Channels = t.DurableChannels()
+		source := v.DeadLetterSource(t, d.Channel)
+		if source != nil {
+			d.Problem, d.Elsewhere = "The "+source.String()+".", source.Destinations
+			return d, nil
+		}
 	}
 	switch {
 	case d.Channel != "" && !slices.Contains(d.Channels, d.Channel):
@@ -169,7 +176,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	if err != nil {
 		return nil, err
 	}
-	text := "Deleted " + format.Count(change.Done.Total(), "dead letter")
+	text := "Deleted " + format.Count(change.Done.Total(), change.Done.Noun())
 	if verb == "redrive" {
 		text = "Returned " + format.Count(change.Done.Total(), "dead letter")
 	}
@@ -208,10 +215,14 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	counted := make(url.Values)
 	change.Counted(list.Groups).Filter.AddTo(counted)
 	c.Fields, c.Beware = append(c.Fields, field{"counted", counted.Encode()}), append(c.Beware, list.Warnings...)
-	what, v := format.Count(groups.Total(), "dead letter")+" of "+d.Topic+"?", p.src.View()
+	what, v := format.Count(groups.Total(), groups.Noun())+" of "+d.Topic+"?", p.src.View()
 	if verb == "delete" {
 		c.Title, c.Button, c.Danger = "Delete "+what, "Delete", true
-		c.Effects = []string{"The dead letters from " + groups.Sources() + " are permanently removed."}
+		c.Effects = []string{"The " + groups.Noun() + "s from " + groups.Sources() + " are permanently removed."}
+		warning := groups.DeletionWarning(d.Topic)
+		if warning != "" {
+			c.Beware = append(c.Beware, warning)
+		}
 	} else {
 		c.Title, c.Button = "Return "+what, "Return"
 		c.Effects = []string{"Each message returns to its source: " + groups.Sources() + ".", "It gets a new ID and publish time, and its attempts start again."}

@@ -15,6 +15,7 @@ import (
 
 var (
 	errDeleteAll = invalidParameter("INVALID_FILTER", "select the dead letters to delete, or set all=true")
+	errLiveTopic = invalidParameter("DEAD_LETTER_SOURCE", "the topic holds live messages; name the dead-letter topic of its policy")
 	errAnySource = invalidParameter("INVALID_FILTER", "any_source must be true or false, and requires to and to_channel")
 )
 
@@ -87,6 +88,9 @@ func deleteDeadLetters(d deadLetterRequest) (any, error) {
 	selection := make(url.Values)
 	if d.filter.AddTo(selection); len(selection) == 0 && d.params.Get("all") != "true" {
 		return nil, errDeleteAll
+	}
+	if d.queue.IsDeadLetterSource() {
+		return nil, errLiveTopic
 	}
 	r.Delete = true
 	return d.queue.RemoveDeadLetters(r), nil

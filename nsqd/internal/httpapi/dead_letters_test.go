@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -40,6 +41,35 @@ func TestDeadLetterRoutesCheckTheirParameters(t *testing.T) {
 			{"GET /dead-letters/counts?topic=dead", `{"groups":[]}`},
 		} {
 			if got := l.HTTPClient().Call(step[0], nil); !strings.Contains(got, step[1]) {
+				t.Errorf("%s: got %s, want %s", step[0], got, step[1])
+			}
+		}
+	})
+}
+
+func TestDeadLetterDeletionRefusesTheSourceOfAPolicy(t *testing.T) {
+	testkit.InLab(t, nil, func(l *testkit.Lab) {
+		testkit.ReceivePolicies(l.T, l.Server,
+			policy.Policy{Selector: policy.Selector{Topic: "*", Channel: "work"}, MaxAttempts: 1, DeadLetterTopic: "retry"},
+			policy.Policy{Selector: policy.Selector{Topic: "retry"}, MaxAttempts: 1, DeadLetterTopic: "dead"},
+			policy.Policy{Selector: policy.Selector{Topic: "mails"}, MaxAttempts: 1, DeadLetterTopic: "dead"},
+			policy.Policy{Selector: policy.Selector{Topic: "dead"}, Exempt: true})
+		l.HTTPClient().Call("POST /topic/create?topic=jobs", nil)
+		l.HTTPClient().Call("POST /channel/create?topic=jobs&channel=work", nil)
+		l.HTTPClient().Call("POST /channel/create?topic=jobs&channel=other", nil)
+		for _, topic := range []string{"jobs", "mails", "retry", "own"} {
+			l.Publish(topic, "one")
+		}
+		for _, step := range [][2]string{
+			{"POST /dead-letters/delete?topic=jobs&channel=work&all=true", "DEAD_LETTER_SOURCE"},
+			{"POST /dead-letters/delete?topic=jobs&channel=other&contains=one", "DEAD_LETTER_SOURCE"},
+			{"POST /dead-letters/delete?topic=mails&all=true", "DEAD_LETTER_SOURCE"},
+			{"POST /dead-letters/delete?topic=retry&all=true", `{"done":1,`},
+			{"POST /dead-letters/delete?topic=own&all=true", `{"done":1,`},
+			{"POST /dead-letters/redrive?topic=jobs&channel=work&to=own&to_channel=c", `{"done":1,`},
+		} {
+			got := l.HTTPClient().Call(step[0], nil)
+			if !strings.Contains(got, step[1]) {
 				t.Errorf("%s: got %s, want %s", step[0], got, step[1])
 			}
 		}
