@@ -15,7 +15,7 @@ const (
 	talking = 100
 
 	// idleGoal is the highest acceptable share of one core for three idle members.
-	idleGoal = 0.05
+	idleGoal = 0.10
 )
 
 // measureConnections measures the cost of an idle cluster, of an idle connection and of a

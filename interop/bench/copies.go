@@ -200,7 +200,7 @@ func (b *bench) copiedFlow(sides [2]side, start func(side) (*daemon, error)) {
 		{"MPUB 200 × 200 B, 1 publisher", .5, start, mpub(1)},
 		{"MPUB 200 × 200 B, 8 publishers", .7, start, mpub(8)},
 		{"SUB, RDY 2500, 4 consumers", 0, full, func(d *daemon) (int, time.Duration, error) { return finish(d.tcp, 4, waiting) }},
-		{"MPUB to FIN, 1 publisher and consumer", .45, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, 1, b.window) }},
+		{"MPUB to FIN, 1 publisher and consumer", .45, start, func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 1, b.window) }},
 	} {
 		b.costly(duel{
 			sides: sides, what: r.what, goal: r.goal,

@@ -148,16 +148,16 @@ func (b *bench) consuming() {
 // pass publishes and consumes concurrently, and returns the number of finished messages and
 // the elapsed time. Publishers wait when they are far ahead, so that the result does not
 // measure backlog growth.
-func pass(addr string, clients, channels int, during time.Duration) (finished int, took time.Duration, err error) {
+func pass(addr string, clients int, during time.Duration) (finished int, took time.Duration, err error) {
 	const ahead = 50_000
 	var published, got atomic.Int64
 	var consumers, producers sync.WaitGroup
-	subscribed, err := dialAllV2(addr, clients*channels)
+	subscribed, err := dialAllV2(addr, clients)
 	if err != nil {
 		return 0, 0, err
 	}
-	for i, c := range subscribed {
-		if err := c.subscribe("t", fmt.Sprintf("c%d", i%channels), readyCount); err != nil {
+	for _, c := range subscribed {
+		if err := c.subscribe("t", "c0", readyCount); err != nil {
 			return 0, 0, err
 		}
 		consumers.Go(func() {
@@ -178,7 +178,7 @@ func pass(addr string, clients, channels int, during time.Duration) (finished in
 	for i, c := range publishing {
 		producers.Go(func() {
 			for errs[i] == nil && time.Now().Before(until) {
-				if published.Load()*int64(channels)-got.Load() > ahead*int64(channels) {
+				if published.Load()-got.Load() > ahead {
 					runtime.Gosched()
 					time.Sleep(time.Millisecond)
 					continue

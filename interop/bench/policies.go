@@ -37,7 +37,7 @@ func measurePolicies(b *bench) error {
 		registries[s.name] = c[0]
 	}
 	body := make([]byte, messageSize)
-	passing := func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 8, 1, b.window) }
+	passing := func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 8, b.window) }
 	type load struct {
 		what, flag string
 		run        func(*daemon) (int, time.Duration, error)

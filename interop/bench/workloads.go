@@ -39,7 +39,7 @@ var (
 	}
 	tenants = workload{
 		name: "Tenants", topics: 250, channels: 4, size: 4000, publishers: 4, batch: 100, maxInFlight: 1,
-		handling: 50 * time.Millisecond, backlog: 100, restart: true, windows: 3, rounds: 2,
+		handling: 50 * time.Millisecond, backlog: 100, restart: true, windows: 5, rounds: 2,
 	}
 	firehose = workload{name: "Firehose", topics: 1, channels: 1, size: messageSize, publishers: 4, batch: batchSize, maxInFlight: readyCount, windows: 2}
 )
@@ -98,7 +98,7 @@ func measureFirehose(b *bench) error {
 				return nil, err
 			}
 			defer d.end()
-			n, took, err := pass(d.tcp, firehose.publishers, 1, b.window)
+			n, took, err := pass(d.tcp, firehose.publishers, b.window)
 			return []float64{perSecond(n, took)}, err
 		}, duel{what: firehose.name + ", " + c.name + ": " + what})
 		for _, r := range rows {
