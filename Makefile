@@ -131,8 +131,10 @@ interop-long: ## run the health situations, slow replication faults, the upgrade
 	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m
 
 interop-compare: SEEDS ?= 300
-interop-compare: ## run random sequences of operations against upstream NSQ and nsqraft, and compare the results (SEEDS=300)
+interop-compare: LOADS ?= 40
+interop-compare: ## run random operations and loads against upstream NSQ and nsqraft, and compare the results (SEEDS=300 LOADS=40)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -parallel 10 -run '^TestSeeds$$' ./compare -seeds=$(SEEDS)
+	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -run '^TestLoads$$' ./compare -loads=$(LOADS)
 
 SOAK ?= 30m
 soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)

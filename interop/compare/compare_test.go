@@ -15,6 +15,7 @@ import (
 
 var (
 	seedCount = flag.Uint64("seeds", 3, "run the seeds from 1 to this number")
+	loadCount = flag.Uint64("loads", 3, "run the loads of the seeds from 1 to this number")
 	onlySeed  = flag.Uint64("seed", 0, "run only this seed")
 	shrinkFor = flag.Duration("shrink", 3*time.Minute, "time limit for shrinking the first failure; 0 disables shrinking")
 	binDir    = flag.String("bin-dir", "", "absolute path of a directory with the nsqd and nsqlookupd to test, instead of the current source")
@@ -27,13 +28,18 @@ const (
 	shrinkTimeout = 1500 * time.Millisecond
 )
 
+// seedRange returns the seeds from 1 to count, or only -seed.
+func seedRange(count uint64) (first, last uint64) {
+	if *onlySeed != 0 {
+		return *onlySeed, *onlySeed
+	}
+	return 1, count
+}
+
 // TestSeeds runs the sequence of each seed with each check.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
-	first, last := uint64(1), *seedCount
-	if *onlySeed != 0 {
-		first, last = *onlySeed, *onlySeed
-	}
+	first, last := seedRange(*seedCount)
 	for seed := first; seed <= last; seed++ {
 		for _, c := range checks {
 			t.Run(fmt.Sprintf("%s/%d", c.name, seed), func(t *testing.T) {

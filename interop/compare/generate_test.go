@@ -179,7 +179,7 @@ func (g *generator) choose(choices []choice) choice {
 
 func (g *generator) oneIn(n int) bool { return g.rng.IntN(n) == 0 }
 
-func pick[T choice | queue | string](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
 
 func TestGeneratorIsRepeatableAndUsesEveryChoice(t *testing.T) {
 	seen := make(map[choice]bool)

@@ -22,6 +22,11 @@
 //     upstream's nsqlookupd after each operation.
 //   - nsqraft keeps the delay of a message that it writes to disk. A sequence with long delays
 //     therefore has no nsqd restart and the default --mem-queue-size.
+//
+// TestLoads covers what the sequences avoid. Each seed selects a message size, a consumer speed, a RDY
+// count and a number of queues. The test compares timeouts, peak memory and disk use on one nsqd:
+//
+//	go test -C interop -count=1 ./compare -run TestLoads -loads=40 -v
 package compare
 
 import (
