@@ -15,6 +15,7 @@ type Options = options.Options
 
 // Types of the fields of Options.
 type (
+	Size        = options.Size        // --mem-queue-bytes
 	TLSRequired = options.TLSRequired // --tls-required
 	TLSVersion  = options.TLSVersion  // --tls-min-version
 	Percentiles = options.Percentiles // --e2e-processing-latency-percentile

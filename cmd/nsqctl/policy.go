@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/cli/typed"
 )
 
 // enforcementWait is how long nsqds get to apply the current policies, unless --timeout is shorter.
@@ -42,7 +43,7 @@ func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error 
 	}
 	if size := cmd.Flag("max-bytes"); size != nil && size.Changed {
 		for _, unit := range args {
-			if _, err := format.ParseSize(size.Value.String() + " " + unit); err == nil {
+			if _, err := typed.ParseSize(size.Value.String() + " " + unit); err == nil {
 				return usageError("write --max-bytes="+size.Value.String()+unit, "the unit %s is separated from the number of --max-bytes", unit)
 			}
 		}

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/internal/admin/clusterinfo"
-	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/cli/suggest"
+	"nsqraft/internal/cli/typed"
 )
 
 // policyFlags holds the settings of policy set and policy update.
@@ -122,7 +122,7 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 		return usageError(omit, "--max-depth must be at least 1, not %d", f.MaxDepth)
 	}
 	if given("max-bytes") {
-		if f.MaxBytes, err = format.ParseSize(f.maxBytes); err != nil {
+		if f.MaxBytes, err = typed.ParseSize(f.maxBytes); err != nil {
 			return usageError(omit, "--max-bytes: %w", err)
 		}
 	}

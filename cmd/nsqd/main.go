@@ -39,6 +39,10 @@ func main() { daemon.Main(program.Run) }
 func newServer(o daemon.Options, log hclog.Logger) daemon.Server {
 	opts := &o.(*options).Options
 	log.Info(fmt.Sprintf("ID: %d", opts.NodeID))
+	if limit := daemon.MemoryLimit(); limit > 0 && opts.MemQueueBytes == 0 {
+		opts.MemQueueBytes = nsqd.Size(limit / 4)
+		log.Info("limiting the queued messages in memory to a quarter of the cgroup's memory limit", "mem-queue-bytes", opts.MemQueueBytes)
+	}
 	return &server{nsqd.New(opts, log), opts.SigtermMode == "drain"}
 }
 

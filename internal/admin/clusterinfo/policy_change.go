@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/cli/typed"
 )
 
 // A PolicyChange is a validated plan to set or delete one policy. Client.ApplyPolicyChange commits it.
@@ -108,7 +108,7 @@ func PolicySettings(p *policy.Policy) string {
 	add(p.MaxAttempts > 0, "max-attempts", strconv.Itoa(p.MaxAttempts))
 	add(p.DeadLetterTopic != "", "dead-letter-topic", p.DeadLetterTopic)
 	add(p.MaxDepth > 0, "max-depth", strconv.FormatInt(p.MaxDepth, 10))
-	add(p.MaxBytes > 0, "max-bytes", format.ExactSize(p.MaxBytes))
+	add(p.MaxBytes > 0, "max-bytes", typed.ExactSize(p.MaxBytes))
 	add(p.Overflow != "", "overflow", string(p.Overflow))
 	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
 	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())

@@ -1,10 +1,6 @@
 package format
 
 import (
-	"fmt"
-	"math/big"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -27,52 +23,4 @@ func CompactSize(n int64) string {
 		return "-"
 	}
 	return strings.ReplaceAll(Bytes(n), " ", "")
-}
-
-// sizeUnits is in descending order.
-var sizeUnits = []struct {
-	name  string
-	bytes int64
-}{
-	{"PiB", 1 << 50}, {"PB", 1e15}, {"TiB", 1 << 40}, {"TB", 1e12}, {"GiB", 1 << 30}, {"GB", 1e9},
-	{"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"kB", 1e3}, {"B", 1},
-}
-
-var sizeSyntax = regexp.MustCompile(`^([0-9]{1,30}(?:\.[0-9]{1,30})?) ?([A-Za-z]*)$`)
-
-// ParseSize returns the positive number of bytes in text such as "10GiB", "1.5 GB", "500k" or "4096".
-// Units with an i are powers of 1024, and the others are powers of 1000. Case is ignored, and the B
-// is optional. A fraction of a byte is dropped.
-func ParseSize(text string) (int64, error) {
-	match := sizeSyntax.FindStringSubmatch(strings.TrimSpace(text))
-	if match == nil {
-		return 0, fmt.Errorf("%q is not a positive size such as 10GiB, 500MB or 4096", text)
-	}
-	for _, unit := range sizeUnits {
-		if !strings.EqualFold(match[2], unit.name) && !strings.EqualFold(match[2]+"B", unit.name) {
-			continue
-		}
-		size, _ := new(big.Rat).SetString(match[1]) // sizeSyntax admits only decimal numbers
-		size.Mul(size, big.NewRat(unit.bytes, 1))
-		switch bytes := new(big.Int).Quo(size.Num(), size.Denom()); {
-		case !bytes.IsInt64():
-			return 0, fmt.Errorf("size %q is too large", text)
-		case bytes.Sign() == 0:
-			return 0, fmt.Errorf("size %q is less than one byte", text)
-		default:
-			return bytes.Int64(), nil
-		}
-	}
-	return 0, fmt.Errorf("size %q has an unknown unit; use B, kB, MB, GB, TB, KiB, MiB, GiB or TiB", text)
-}
-
-// ExactSize formats a positive number of bytes without rounding, so that ParseSize returns n: "10GiB",
-// "500kB", "1234B".
-func ExactSize(n int64) string {
-	for _, unit := range sizeUnits {
-		if n > 0 && n%unit.bytes == 0 {
-			return strconv.FormatInt(n/unit.bytes, 10) + unit.name
-		}
-	}
-	return strconv.FormatInt(n, 10) + "B"
 }

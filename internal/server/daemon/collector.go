@@ -4,6 +4,9 @@ import (
 	"math"
 	"os"
 	"runtime/debug"
+	"sync"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"nsqraft/internal/server/pacing"
 )
@@ -11,20 +14,39 @@ import (
 // ballastSize is the size in bytes of the heap ballast.
 const ballastSize = 32 << 20
 
-// tuneCollector starts package pacing and returns a heap ballast, which the caller must keep alive.
+// MemoryLimit returns the memory limit of the process's cgroup at the first call, in bytes. It returns 0 if
+// there is none, or if it cannot be read.
+func MemoryLimit() int64 { return memoryLimit() }
+
+var memoryLimit = sync.OnceValue(func() int64 {
+	limit, err := memlimit.FromCgroup()
+	if err != nil || limit > math.MaxInt64 {
+		return 0
+	}
+	return int64(limit)
+})
+
+// tuneCollector starts package pacing and returns a heap ballast, which the caller must keep alive. limit is
+// the result of MemoryLimit.
 //
 // The ballast is never accessed, so it uses address space but no physical memory. The garbage
 // collector counts it as live and therefore runs less often. Without it, a small heap under load is
-// collected dozens of times per second. Resident memory grows by at most ballastSize.
+// collected dozens of times per second. Resident memory grows by at most the ballast's size.
 //
 // There is no ballast if the user has configured the collector. It would count against GOMEMLIMIT,
 // and GOGC would multiply it. GOGC also turns pacing off, which would overwrite that setting.
-func tuneCollector() (ballast []byte) {
+func tuneCollector(limit int64) (ballast []byte) {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}
-	if unlimited := debug.SetMemoryLimit(-1) == math.MaxInt64; unlimited {
+	switch {
+	case debug.SetMemoryLimit(-1) != math.MaxInt64:
+	case limit == 0 || os.Getenv("GOMEMLIMIT") == "off":
 		ballast = make([]byte, ballastSize)
+	default:
+		ballast = make([]byte, min(ballastSize, limit/16))
+		// The cgroup also counts the program's code, socket buffers and unsynced writes.
+		debug.SetMemoryLimit(limit/4*3 + int64(len(ballast)))
 	}
 	pacing.Start(int64(len(ballast)))
 	return ballast

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"runtime"
 	"runtime/metrics"
+	"strconv"
 	"testing"
 )
 
@@ -27,12 +28,15 @@ func reportHeap(_ []string, _ func(string) (string, bool), stdout, _ io.Writer) 
 
 func TestMainRespectsTheCollectorSettings(t *testing.T) {
 	if os.Getenv(reportHeapVariable) != "" {
+		limit, _ := strconv.ParseInt(os.Getenv(reportHeapVariable), 10, 64)
+		memoryLimit = func() int64 { return limit }
 		Main(reportHeap)
 	}
 	const mib = 1 << 20
+	cgroup := 0
 	heap := func(gogc, gomemlimit string) (limit, live, goal int64) {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-		cmd.Env = append(os.Environ(), reportHeapVariable+"=1", "GOGC="+gogc, "GOMEMLIMIT="+gomemlimit)
+		cmd.Env = append(os.Environ(), reportHeapVariable+"="+strconv.Itoa(cgroup), "GOGC="+gogc, "GOMEMLIMIT="+gomemlimit)
 		out, err := cmd.Output()
 		if err == nil {
 			_, err = fmt.Sscan(string(out), &limit, &live, &goal)
@@ -55,5 +59,14 @@ func TestMainRespectsTheCollectorSettings(t *testing.T) {
 	}
 	if limit, live, _ := heap("", ""); limit != math.MaxInt64 || live < ballastSize {
 		t.Errorf("by default, the limit is %d and the live heap is %d bytes; want no limit and a ballast", limit, live)
+	}
+	cgroup = 30 * mib
+	if limit, live, goal := heap("", ""); limit > 25*mib || limit < 20*mib || goal-live > 8*mib {
+		t.Errorf("in a cgroup of 30 MiB, the limit is %d and the heap may grow by %d bytes; want 20 to 25 MiB and at most 8 MiB", limit, goal-live)
+	}
+	for setting, want := range map[string]int64{"64MiB": 64 * mib, "off": math.MaxInt64} {
+		if limit, _, _ := heap("", setting); limit != want {
+			t.Errorf("in a cgroup, GOMEMLIMIT=%s gives the limit %d, want %d", setting, limit, want)
+		}
 	}
 }

@@ -20,7 +20,7 @@ const healthTimeout = 3 * time.Second
 // Main tunes the garbage collector, calls run with the process's arguments and environment, and
 // exits with the returned code. The caller's deferred functions do not run.
 func Main(run func(args []string, env func(string) (string, bool), stdout, stderr io.Writer) int) {
-	ballast := tuneCollector()
+	ballast := tuneCollector(MemoryLimit())
 	code := run(os.Args[1:], os.LookupEnv, os.Stdout, os.Stderr)
 	runtime.KeepAlive(ballast)
 	os.Exit(code)

@@ -6,7 +6,8 @@
 //   - A small heap under load would be collected dozens of times per second. It gets an allowance,
 //     which follows the allocation rate, because a needlessly large one costs page faults and cache
 //     misses.
-//   - An index that has few pointers costs little to mark, and needs little headroom.
+//   - An index that has few pointers costs little to mark, and needs little headroom. Queued messages
+//     under a memory budget count as such an index.
 package pacing
 
 import (

@@ -46,6 +46,7 @@ type Options struct {
 	// Queues and disk.
 	DataPath        string        `flag:"data-path" usage:"directory for disk-backed messages and nsqd.dat (default: the working directory)"`
 	MemQueueSize    int64         `flag:"mem-queue-size" usage:"number of messages to keep in memory per topic and per channel; 0 queues all messages on disk"`
+	MemQueueBytes   Size          `flag:"mem-queue-bytes" usage:"size of the queued messages that all durable topics and channels together keep in memory, such as 256MiB; the rest is queued on disk; with 0, the nsqd command uses a quarter of its cgroup's memory limit, if there is one"`
 	MaxBytesPerFile int64         `flag:"max-bytes-per-file" usage:"maximum size of a disk queue file, in bytes, before a new file is started"`
 	SyncEvery       int64         `flag:"sync-every" usage:"number of messages written per fsync; with 1, a publish is acknowledged only after its messages are synced to disk"`
 	SyncTimeout     time.Duration `flag:"sync-timeout" usage:"maximum time between a write and its fsync"`
@@ -73,9 +74,9 @@ type Options struct {
 	MaxHeartbeatInterval   time.Duration `flag:"max-heartbeat-interval" usage:"maximum heartbeat interval that a client can request"`
 	MaxRdyCount            int64         `flag:"max-rdy-count" usage:"maximum RDY count: the number of messages that a client can have in flight"`
 	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"maximum output buffer size that a client can request, in bytes; a requested size has no effect, except that -1 disables buffering"`
-	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; nsqd never buffers for more than 1ms"`
-	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; nsqd never buffers for more than 1ms"`
-	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only for a busy consumer, and never for more than 1ms"`
+	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; nsqd never buffers for more than 25ms"`
+	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; nsqd never buffers for more than 25ms"`
+	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only under load, and never for more than 25ms"`
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
 	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a publish to a full queue; only safe if all publishers match responses to commands in order, which pynsq does not"`

@@ -32,6 +32,7 @@ func (o *Options) validateLimits() error {
 	}
 	return cmp.Or(
 		notNegative("mem-queue-size", o.MemQueueSize),
+		notNegative("mem-queue-bytes", o.MemQueueBytes),
 		notNegative("max-channel-consumers", o.MaxChannelConsumers),
 		positive("max-msg-size", o.MaxMsgSize),
 		positive("max-rdy-count", o.MaxRdyCount),
@@ -59,6 +60,9 @@ func (o *Options) clampLimits(w *typed.Warnings) {
 	if o.SyncEvery < 1 {
 		w.Addf("--sync-every=%d disables fsync by message count; only --sync-timeout applies. Use --sync-every=1 to sync every message", o.SyncEvery)
 		o.SyncEvery = math.MaxInt32
+	}
+	if o.MemQueueBytes > 0 && o.MemQueueBytes < 64<<10 {
+		w.Addf("--mem-queue-bytes is only %d bytes, so most messages are queued on disk. Give a unit, as in --mem-queue-bytes=256MiB", o.MemQueueBytes)
 	}
 	typed.Fit(w, "sync-every", &o.SyncEvery, 1, math.MaxInt32, 1)
 	typed.Fit(w, "sync-timeout", &o.SyncTimeout, ms, day, ms)

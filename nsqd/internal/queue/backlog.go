@@ -37,6 +37,7 @@ type backlog struct {
 	diskFree      *sync.Cond // broadcast when diskInUse becomes false
 	held          held       // records that were read from disk and not yet released
 	share         reserveShare
+	budget        budgetShare
 
 	parked     parkedSet // empty in a topic
 	compacting int64     // messages with tickets up to this one are being copied, and must not be parked
@@ -81,12 +82,12 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	}
 }
 
-// bypassesMemory reports whether put would write all messages to disk and keep none in memory. mu
-// is not held.
-func (b *backlog) bypassesMemory(stored bool) bool {
+// claimDeferred reserves memory for the deferred messages of a batch, which --mem-queue-size does not count. If it
+// returns false, the whole batch must go to disk. Otherwise the caller releases the claim. mu is not held.
+func (b *backlog) claimDeferred(later []chunk, stored bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.store != nil && (stored || b.limit == 0)
+	return b.store == nil || (!stored && b.limit > 0 && b.budget.claim(later))
 }
 
 // put queues a batch. It reserves memory for as many messages as fit and returns them; the caller
@@ -102,26 +103,48 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 	if stored && b.store != nil {
 		room = 0
 	}
+	inMemory, rest := split(batch, room)
+	if !b.budget.claim(inMemory) {
+		inMemory, rest, room = nil, batch, 0
+	}
 	b.reserved += room
 	b.mu.Unlock()
-	inMemory, rest := split(batch, room)
-	if room < n && b.store != nil {
-		put := b.putStored
-		if !stored {
-			put = b.store.accept
-		}
-		if err := put(rest); err != nil {
-			if !stored && isDiskFull(err) {
-				b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(rest)}, err)
-			}
-			b.store.forget(rest)
-			b.mu.Lock()
-			b.reserved -= room
-			b.mu.Unlock()
-			return nil, err
-		}
+	if b.store == nil {
+		return inMemory, nil
+	}
+	if err := b.putOnDisk(rest, stored); err != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.endPutLocked(inMemory)
+		return nil, err
 	}
 	return inMemory, nil
+}
+
+// putOnDisk is put for a batch of which nothing stays in memory. The backlog has a store.
+func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	put := b.putStored
+	if !stored {
+		put = b.store.accept
+	}
+	err := put(batch)
+	if err == nil {
+		return nil
+	}
+	if !stored && isDiskFull(err) {
+		b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(batch)}, err)
+	}
+	b.store.forget(batch)
+	return err
+}
+
+// endPutLocked ends the reservation for the messages returned by put.
+func (b *backlog) endPutLocked(inMemory []chunk) {
+	b.reserved -= countOf(inMemory)
+	b.budget.release(inMemory)
 }
 
 // freeSlotsLocked returns how many more messages fit in memory.
@@ -135,7 +158,7 @@ func (b *backlog) freeSlotsLocked() int {
 
 // commitPutLocked adds the messages returned by put to the memory queue and ends their reservation.
 func (b *backlog) commitPutLocked(inMemory []chunk) {
-	b.reserved -= countOf(inMemory)
+	b.endPutLocked(inMemory)
 	b.memory.pushAll(inMemory)
 	b.share.add(diskSize(inMemory))
 }

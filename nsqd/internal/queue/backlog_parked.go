@@ -57,7 +57,10 @@ func (c *Channel) deferredSizeLocked() queueSize {
 // shouldParkLocked reports whether a message that is being deferred must be parked.
 func (c *Channel) shouldParkLocked(m *Message) bool {
 	b := &c.backlog
-	return m.ticket > b.compacting && weightOf(len(c.deferred.heap), c.deferred.bytes) >= b.parkThreshold
+	if m.ticket <= b.compacting {
+		return false
+	}
+	return weightOf(len(c.deferred.heap), c.deferred.bytes) >= b.parkThreshold || b.budget.free() < m.frameSize()
 }
 
 // parkLocked parks m, which has a ticket, until m.due.
@@ -228,7 +231,7 @@ func (c *Channel) crowdedLocked() bool {
 	if e := b.enforcer.Load(); e != nil {
 		weight += weightOf(e.pending.len(), e.pending.bytes)
 	}
-	return weight > b.parkThreshold
+	return weight > b.parkThreshold || (weight > 0 && b.budget.free() < 0)
 }
 
 // unparkAtLocked returns when unparkOnTimer has work, by queueEnv.clock.
@@ -259,7 +262,8 @@ func (c *Channel) unparkOnTimerUnlocking() {
 	c.unparking = true
 	b.acquireDiskUnlocking()
 	if now := c.env.clock(); !c.closing && c.unparkAtLocked() <= now {
-		c.queueParkedUnlocking(b.earliestParkedLocked(math.MaxInt, now, b.parkThreshold))
+		affordable := max(b.budget.free(), readSizeLimit) / weightUnit
+		c.queueParkedUnlocking(b.earliestParkedLocked(math.MaxInt, now, int(min(affordable, int64(b.parkThreshold)))))
 	}
 	b.releaseDiskLocked()
 	c.unparking = false

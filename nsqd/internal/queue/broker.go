@@ -68,6 +68,7 @@ func New(c Config) *Broker {
 		opts: opts, log: log, started: time.Now(), health: &b.health, reserve: b.reserve,
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        idGenerator{node: uint64(opts.NodeID)},
+		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)

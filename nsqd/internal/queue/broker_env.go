@@ -37,6 +37,7 @@ type queueEnv struct {
 
 	ids       idGenerator
 	load      deliveryLoad
+	budget    memoryBudget
 	refusals  refusals
 	finished  diskqueue.Budget           // for the finished messages in all disk queues
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies

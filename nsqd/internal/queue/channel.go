@@ -86,6 +86,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	}
 	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
+	c.backlog.joinBudget(&t.env.budget, &c.deferred)
 	c.backlog.borrowed = borrowed{lender: t}
 	c.backlog.recovered.inheritFrom(&t.backlog.recovered)
 	c.backlog.known = make(map[MessageID]*Message)
@@ -117,13 +118,17 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	}
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	all := batch
-	var later []chunk
-	if !c.backlog.bypassesMemory(stored) { // otherwise they go to disk, and are deferred when they are read
-		batch, later = splitDeferred(batch, wall)
+	batch, later := splitDeferred(all, wall)
+	var inMemory []chunk
+	if c.backlog.claimDeferred(later, stored) {
+		inMemory, err = c.backlog.put(batch, stored)
+	} else { // they are deferred when they are read
+		batch, later = all, nil
+		err = c.backlog.putOnDisk(batch, stored)
 	}
-	inMemory, err := c.backlog.put(batch, stored)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.backlog.budget.release(later)
 	if err != nil {
 		if c.deleted {
 			return false, nil // the messages would have been deleted anyway
@@ -131,7 +136,9 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 		return false, err
 	}
 	c.messages += uint64(len(later))
-	if !c.deleted {
+	if c.deleted {
+		c.backlog.endPutLocked(inMemory)
+	} else {
 		c.backlog.commitPutLocked(inMemory)
 		c.backlog.share.add(diskSize(later))
 		for _, p := range later {
@@ -167,10 +174,11 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deleted || c.backlog.freeSlotsLocked() < n {
+	if c.deleted || c.backlog.freeSlotsLocked() < n || !c.backlog.budget.claim(batch) {
 		return false
 	}
 	c.backlog.memory.pushAll(batch)
+	c.backlog.budget.release(batch)
 	c.backlog.share.add(diskSize(batch))
 	c.countQueuedLocked(batch, n)
 	c.backlog.enforceUnlocking(batch)

@@ -102,6 +102,11 @@ func (m *model) checkResources() error {
 	if err := b.checkParkedLocked(); err != nil {
 		return err
 	}
+	if b.budget.budget != nil {
+		if used, want := c.env.budget.used.Load(), b.budget.size()+c.topic.backlog.budget.size(); used != want || b.budget.claimed != 0 {
+			return fmt.Errorf("%d bytes of the memory budget are used and %d are claimed, want %d and 0", used, b.budget.claimed, want)
+		}
+	}
 	var need int64
 	for _, batch := range [][]chunk{loaded, c.topic.backlog.memory.all()} {
 		if size := volatileSize(batch); size > 0 {

@@ -89,6 +89,7 @@ func runModel(t *testing.T, rt *rapid.T) error {
 	m.opts = options.Default()
 	m.opts.DataPath = t.TempDir()
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")
+	m.opts.MemQueueBytes = rapid.SampledFrom([]options.Size{0, 0, 1000, 100_000}).Draw(rt, "mem-queue-bytes")
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{200, 1 << 20}).Draw(rt, "max-bytes-per-file")
 	m.opts.SyncEvery = rapid.SampledFrom([]int64{1, 5, 2500}).Draw(rt, "sync-every")
 	m.pins = rapid.SampledFrom([]int{3, compactThreshold}).Draw(rt, "pins")

@@ -141,13 +141,28 @@ func (c *Channel) scheduleLocked(messages []*Message, ahead int) {
 	c.wakeConsumersLocked(memory.len())
 }
 
-// spillUnlocking moves messages in excess of --mem-queue-size from the tail of the memory queue to the
-// tail of the disk queue. Without it, a consumer that requeues every message would load the whole
-// backlog into memory. The caller holds the disk lock.
+// excessLocked returns how many messages of the memory queue exceed --mem-queue-size or --mem-queue-bytes. It
+// assumes that they have the average size.
+func (c *Channel) excessLocked() int64 {
+	b := &c.backlog
+	queued := int64(b.memory.len())
+	excess := queued - max(0, c.env.opts.MemQueueSize)
+	if excess <= 0 || b.retainsExcessLocked(excess) {
+		excess = 0
+	}
+	if free := b.budget.free(); free < 0 && queued > 0 {
+		excess = max(excess, 1+min(-free, writeSizeLimit)/(b.memory.bytes/queued))
+	}
+	return min(excess, queued)
+}
+
+// spillUnlocking moves the excess messages from the tail of the memory queue to the tail of the disk queue.
+// Without it, a consumer that requeues every message would load the whole backlog into memory. The caller
+// holds the disk lock.
 func (c *Channel) spillUnlocking() {
 	b := &c.backlog
-	excess := int64(b.memory.len()) - max(0, c.env.opts.MemQueueSize)
-	if excess <= 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() || b.retainsExcessLocked(excess) {
+	excess := c.excessLocked()
+	if excess == 0 || b.backendDepthLocked() == 0 || !c.mayRewriteLocked() {
 		return
 	}
 	var batch []chunk

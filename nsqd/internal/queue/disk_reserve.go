@@ -204,7 +204,7 @@ func (r *reserve) acceptsAgain() bool {
 	if r.servesConsumers(last) {
 		return true
 	}
-	least, _ := freeSlotsOf(last.queues)
+	least, _ := freeSlotsOf(last.queues, min(last.size, publishMargin))
 	_, inMemory := r.spare()
 	if last.backlogged != nil {
 		inMemory -= r.maxBacklogMargin()
@@ -212,13 +212,16 @@ func (r *reserve) acceptsAgain() bool {
 	return least > 0 && inMemory >= min(last.size, r.file.headroom.Load()/2)+publishMargin+int64(len(last.queues))*queueOverhead
 }
 
-// freeSlotsOf returns the lowest and the highest number of free memory slots among the queues. No
-// queue's mutex is held.
-func freeSlotsOf(queues []*backlog) (least, most int) {
+// freeSlotsOf returns the lowest and the highest number of free memory slots among the queues. A queue has
+// none if its memory budget lacks size bytes. No queue's mutex is held.
+func freeSlotsOf(queues []*backlog, size int64) (least, most int) {
 	least = math.MaxInt
 	for _, b := range queues {
 		b.mu.Lock()
 		n := b.freeSlotsLocked()
+		if b.budget.free() < size {
+			n = 0
+		}
 		b.mu.Unlock()
 		least, most = min(least, n), max(most, n)
 	}
@@ -333,7 +336,7 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 	var err error
 	try := func() bool {
 		if !r.file.growing.Load() { // on a full disk, even a brief claim could make another one fail
-			if err = t.checkSpace(channels, claim+margin, slots); err != nil {
+			if err = t.checkSpace(channels, claim+margin, queues*size, slots); err != nil {
 				return false
 			}
 		}
@@ -341,7 +344,7 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 		if slots != straightToDisk {
 			t.preallocate(channels, pending)
 		}
-		if err = t.checkSpace(channels, margin, slots); err != nil {
+		if err = t.checkSpace(channels, margin, queues*size, slots); err != nil {
 			r.release(claim)
 		}
 		return err == nil
@@ -364,18 +367,22 @@ func (t *Topic) claimSpace(channels []*Channel, size, reserved, margin int64, sl
 	return 0, err
 }
 
-// checkSpace returns an error unless the destinations can use n bytes beyond all claims. For slots, see
-// claimSpace.
-func (t *Topic) checkSpace(channels []*Channel, n int64, slots int) error {
+// checkSpace returns an error unless the destinations can use n bytes beyond all claims. size is that of
+// the messages in all destinations. For slots, see claimSpace.
+func (t *Topic) checkSpace(channels []*Channel, n, size int64, slots int) error {
 	r := t.env.reserve
 	onDisk, inMemory := r.spare()
 	if inMemory < n {
 		return ErrReserved
 	}
 	if onDisk < n {
-		least, _ := freeSlotsOf(t.durableBacklogs(channels))
-		if least < slots {
+		queues := t.durableBacklogs(channels)
+		least, _ := freeSlotsOf(queues, size+int64(len(queues))*chunkOverhead)
+		if least < slots && slots == straightToDisk {
 			return ErrReserved
+		}
+		if least < slots {
+			return errBacklogged
 		}
 	}
 	left := inMemory - n
@@ -392,7 +399,7 @@ func (t *Topic) preallocate(channels []*Channel, pending int64) {
 	switch unused := f.usable() - needed; {
 	case !f.growing.Load():
 	case unused < pending && !f.filled.Load(): // filling is too slow to wait for
-		if _, most := freeSlotsOf(t.durableBacklogs(channels)); most > 0 || unused < 0 {
+		if _, most := freeSlotsOf(t.durableBacklogs(channels), 0); most > 0 || unused < 0 {
 			f.awaitGrowth(t.env.stopping, needed+pending)
 		}
 	case unused < f.headroom.Load()/2:

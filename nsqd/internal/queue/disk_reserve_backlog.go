@@ -55,7 +55,7 @@ func (r *reserve) servesConsumers(refused *spaceRequest) bool {
 		if t == refused.backlogged {
 			margin += refused.size
 		}
-		slots, _ := freeSlotsOf(queues)
+		slots, _ := freeSlotsOf(queues, 0)
 		return slots > 0 && inMemory >= margin+publishMargin+int64(len(queues))*queueOverhead
 	})
 }

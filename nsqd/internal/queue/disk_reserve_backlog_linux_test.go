@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/nsqd/internal/options"
 )
 
 func TestBacklogLeavesAPartOfTheReserveToOtherTopics(t *testing.T) {
@@ -71,4 +72,27 @@ func TestBacklogLeavesAPartOfTheReserveToOtherTopics(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBacklogAtTheMemoryBudgetStopsNoOtherTopicOnAFullDisk(t *testing.T) {
+	volume := onSharedVolume(t)
+	both := func(o *options.Options) {
+		volume(o)
+		withBudget(o)
+	}
+	inLab(t, both, func(l *lab) {
+		live, unread := newDeliveryRig(l, 1), l.rigOn("u", "c", 0)
+		takeFreeSpace(t, l.opts.DataPath)
+		live.sleep(2 * watchInterval)
+		queued := unread.publishUntilRefused(10_000)
+		for range 100 {
+			live.put(1, 'm', 10_000, 0)
+			live.consume(1, live.fin)
+		}
+		l.wantState(200, "")
+		l.Shutdown()
+		if saved := newLab(l.T, volume).topics.unfinishedCount(); saved != queued || queued > testBudget/10_000 {
+			t.Errorf("%d of %d messages were saved; want all, and at most %d", saved, queued, testBudget/10_000)
+		}
+	})
 }

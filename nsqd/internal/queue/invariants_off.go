@@ -4,8 +4,8 @@ package queue
 
 import "sync"
 
-// A queueMutex guards a topic or a channel. See invariants_on.go for its other form.
-type queueMutex = sync.Mutex
+// A checkedMutex guards a topic or a channel. See invariants_on.go for its other form.
+type checkedMutex = sync.Mutex
 
 func checkOnUnlock(*queueMutex, func() (visited int, err error)) {}
 

@@ -12,8 +12,8 @@ import (
 // Unlock, and a longer one less often.
 const visitsPerUnlock = 64
 
-// A queueMutex guards a topic or a channel, and checks its invariants.
-type queueMutex struct {
+// A checkedMutex guards a topic or a channel, and checks its invariants.
+type checkedMutex struct {
 	sync.Mutex
 	check func() (visited int, err error)
 	skip  int // calls of Unlock before the next check
@@ -23,7 +23,7 @@ type queueMutex struct {
 func checkOnUnlock(mu *queueMutex, check func() (visited int, err error)) { mu.check = check }
 
 // Unlock releases the mutex. It panics if an invariant is violated.
-func (mu *queueMutex) Unlock() {
+func (mu *checkedMutex) Unlock() {
 	defer mu.Mutex.Unlock()
 	if mu.skip > 0 {
 		mu.skip--

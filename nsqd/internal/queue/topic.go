@@ -90,6 +90,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	}
 	checkOnUnlock(&t.mu, t.checkLocked)
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
+	t.backlog.joinBudget(&env.budget, nil)
 	if st != nil {
 		t.backlog.replication = queueLog{log: env.replication, queue: name}
 	}

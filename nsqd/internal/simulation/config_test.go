@@ -18,6 +18,7 @@ type config struct {
 	Mixed         bool // the last host runs with --copies=1
 	SyncEvery     int64
 	MemQueueSize  int64
+	MemQueueBytes int64
 	SegmentSize   int64
 	TakeoverAfter time.Duration
 	AfterStop     time.Duration // --takeover-after-stop

@@ -98,6 +98,7 @@ func (h *host) newProcess() *process {
 	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = p.mount.dir, h.ip.String(), h.name, int64(h.number)
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
+	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)
 	o.DiskReserve, o.MsgTimeout, o.DrainTimeout = 256<<10, 5*time.Second, 20*time.Second
 	if h.replicates || !w.Replicated { // an nsqd without replication keeps messages from a failover on disk
 		o.MemQueueSize = w.MemQueueSize

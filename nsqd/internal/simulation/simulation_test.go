@@ -76,6 +76,7 @@ func simulate(seed uint64) (*world, error) {
 	w.MaxIdle = pick(idle, 0, 0, 0, 0, 4*time.Second, 12*time.Second)
 	flood := rand.New(rand.NewPCG(seed, 2)) // likewise
 	w.Flood = flood.IntN(6) == 0
+	w.MemQueueBytes = pick[int64](rand.New(rand.NewPCG(seed, 3)), 0, 0, 4<<10, 64<<10)
 	var endPartial, endBacklog, endFaults func()
 	w.running, w.abort = context.WithCancelCause(context.Background())
 	w.partial, endPartial = context.WithCancel(w.running)
