@@ -74,9 +74,9 @@ type Options struct {
 	MaxHeartbeatInterval   time.Duration `flag:"max-heartbeat-interval" usage:"maximum heartbeat interval that a client can request"`
 	MaxRdyCount            int64         `flag:"max-rdy-count" usage:"maximum RDY count: the number of messages that a client can have in flight"`
 	MaxOutputBufferSize    int64         `flag:"max-output-buffer-size" usage:"maximum output buffer size that a client can request, in bytes; a requested size has no effect, except that -1 disables buffering"`
-	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; nsqd never buffers for more than 25ms"`
-	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; nsqd never buffers for more than 25ms"`
-	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only under load, and never for more than 25ms"`
+	MaxOutputBufferTimeout time.Duration `flag:"max-output-buffer-timeout" usage:"maximum output buffer timeout that a client can request; nsqd never buffers for more than 40ms"`
+	MinOutputBufferTimeout time.Duration `flag:"min-output-buffer-timeout" usage:"minimum output buffer timeout that a client can request; nsqd never buffers for more than 40ms"`
+	OutputBufferTimeout    time.Duration `flag:"output-buffer-timeout" usage:"default output buffer timeout reported to clients in the IDENTIFY response; nsqd buffers only under load, and never for more than 40ms"`
 	MaxChannelConsumers    int           `flag:"max-channel-consumers" usage:"maximum number of consumers per channel on this nsqd; 0 means no limit"`
 	MaxConnections         int           `flag:"max-connections" usage:"maximum number of concurrent TCP clients; further connections wait to be accepted"`
 	NonfatalPublishErrors  bool          `flag:"nonfatal-publish-errors" usage:"keep the connection of every client open after a publish to a full queue; only safe if all publishers match responses to commands in order, which pynsq does not"`

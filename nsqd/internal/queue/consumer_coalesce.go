@@ -17,7 +17,7 @@ import (
 
 const (
 	// MaxCoalesce is the longest pause between two writes that coalescing may cause.
-	MaxCoalesce = 25 * time.Millisecond
+	MaxCoalesce = 40 * time.Millisecond
 
 	// minCoalesce is the shortest pause, and that of a busy consumer. Shorter timers are imprecise.
 	minCoalesce = time.Millisecond
@@ -29,9 +29,9 @@ const (
 	coalesceMessages = 32
 	coalesceBytes    = 16 << 10
 
-	// writesPerCPU is the budget of small writes per second and CPU. With their wake-ups, they take about a
+	// writesPerCPU is the budget of small writes per second and CPU. With their wake-ups, they take less than a
 	// tenth of that CPU.
-	writesPerCPU = 4000
+	writesPerCPU = 2500
 
 	// loadWindow is the period over which a deliveryLoad counts.
 	loadWindow = 100 * time.Millisecond

@@ -138,7 +138,7 @@ func TestWritesWaitOnlyWhileTheWholeServerIsLoaded(t *testing.T) {
 		singles  int
 		want     time.Duration
 	}{
-		"loaded":            {load: 10, ready: 100, singles: 3, want: 25 * time.Millisecond},
+		"loaded":            {load: 10, ready: 100, singles: 3, want: 40 * time.Millisecond},
 		"client's timeout":  {load: 10, identify: `"output_buffer_timeout":5`, ready: 100, singles: 3, want: 5 * time.Millisecond},
 		"no buffering":      {load: 10, identify: `"output_buffer_timeout":-1`, ready: 100, singles: 3},
 		"light load":        {load: 1, ready: 100, singles: 3},
