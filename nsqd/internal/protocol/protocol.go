@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sync"
 
 	"nsqraft/internal/api/wire"
 )
@@ -56,10 +57,21 @@ func ReadSize(r *bufio.Reader) (int32, error) {
 // ReadBytes reads n bytes, and allocates memory only as the data arrives.
 func ReadBytes(r *bufio.Reader, n int) ([]byte, error) { return ReadWithHeader(r, 0, n) }
 
+// firstChunks holds buffers for the start of a large body, which is copied once it has arrived.
+var firstChunks = sync.Pool{New: func() any { return new([BodyChunk]byte) }}
+
 // ReadWithHeader is like ReadBytes, but precedes the data with header zero bytes.
 func ReadWithHeader(r *bufio.Reader, header, n int) ([]byte, error) {
 	n += header
-	body := make([]byte, min(n, BodyChunk))
+	var body []byte
+	if n <= BodyChunk {
+		body = make([]byte, n)
+	} else {
+		first := firstChunks.Get().(*[BodyChunk]byte)
+		defer firstChunks.Put(first)
+		body = first[:]
+		clear(body[:header])
+	}
 	for have := header; ; {
 		read, err := io.ReadFull(r, body[have:])
 		if err != nil {

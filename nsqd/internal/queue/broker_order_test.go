@@ -59,7 +59,7 @@ func TestBatchOfJobsGivesEachIdleConsumerOne(t *testing.T) {
 		}
 		rigs[0].put(8, 'j', 100, 0)
 		for i, r := range rigs {
-			if got := len(r.co.Take(nil)); got != 1 {
+			if got := len(r.co.Take(nil)) + len(r.co.Take(nil)); got != 1 {
 				t.Errorf("consumer %d took %d jobs, want 1", i, got)
 			}
 		}

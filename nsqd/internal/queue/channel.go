@@ -41,6 +41,7 @@ type Channel struct {
 	deferred  deferredSet
 	consumers []*Consumer                // subscribed
 	idle      [elsewhere + 1][]*Consumer // consumers waiting for messages, by distance, longest wait first
+	woken     [elsewhere + 1]int         // consumers that have left idle and not called take yet, by distance
 	pausing   []*Consumer                // consumers that coalesce a write, longest wait first
 	paused    bool
 	pausedAt  pauseStart

@@ -38,10 +38,14 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
+	woken := co.waits == waitWoken
 	c.endWaitLocked(co)
 	for {
+		if co.unsubscribed {
+			return batch
+		}
 		e := c.backlog.enforcer.Load()
-		if c.closing || c.paused || co.unsubscribed || c.env.held.Load() || e != nil && e.saturatedLocked() {
+		if c.closing || c.paused || c.env.held.Load() || (e != nil && e.saturatedLocked()) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}
@@ -64,7 +68,9 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			c.startRoundUnlocking()
 			continue
 		}
-		if c.backlog.memory.len() == 0 || !c.mayTakeLocked(co) {
+		others := int64(c.woken[co.distance])
+		promised := !woken && others > 0 && c.backlog.depthLocked() <= others
+		if c.backlog.memory.len() == 0 || promised || !c.mayTakeLocked(co) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}
@@ -83,12 +89,14 @@ func (c *Channel) waitForMessagesLocked(co *Consumer) {
 	c.idle[co.distance] = append(c.idle[co.distance], co)
 }
 
-// endWaitLocked removes the consumer from the idle or pausing ones, if it is among them.
+// endWaitLocked removes the consumer from the idle, woken or pausing ones, if it is among them.
 func (c *Channel) endWaitLocked(co *Consumer) {
 	same := func(other *Consumer) bool { return other == co }
 	switch co.waits {
 	case waitMessages:
 		c.idle[co.distance] = slices.DeleteFunc(c.idle[co.distance], same)
+	case waitWoken:
+		c.woken[co.distance]--
 	case waitCoalesce:
 		c.pausing = slices.DeleteFunc(c.pausing, same)
 	}
@@ -183,10 +191,12 @@ func (c *Channel) wakeConsumersLocked(n int) {
 			continue
 		}
 		for i, co := range idle[:woken] {
+			co.waits = waitWoken
 			co.wakeUp()
 			idle[i] = nil
 		}
 		n -= woken
+		c.woken[d] += woken
 		if c.idle[d] = idle[woken:]; len(c.idle[d]) == 0 {
 			c.idle[d] = idle[:0] // the next wait then allocates nothing
 		}

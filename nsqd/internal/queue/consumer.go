@@ -125,6 +125,7 @@ type wait int8
 const (
 	waitNone     wait = iota
 	waitMessages      // no messages are available; the consumer is in Channel.idle
+	waitWoken         // woken for a message, which the other consumers leave to it; counted in Channel.woken
 	waitReady         // at its RDY limit, until a message leaves flight or RDY is raised
 	waitCoalesce      // until a write is worthwhile or retryAfter has passed; the consumer is in Channel.pausing
 )
@@ -137,9 +138,8 @@ func (co *Consumer) freeSlots() int64 {
 	return max(0, co.ready-co.inFlight)
 }
 
-// wakeUp makes the consumer call Channel.take again. The caller removes it from Channel.idle or Channel.pausing.
+// wakeUp makes the consumer call Channel.take again. The caller updates co.waits.
 func (co *Consumer) wakeUp() {
-	co.waits = waitNone
 	select {
 	case co.wake <- struct{}{}:
 	default:

@@ -24,11 +24,13 @@
 //
 // A topic queues messages itself while it has no channels other than copies from the registry,
 // is paused, or is still waiting for the nsqlookupds to report its channels. A pump goroutine
-// later moves these messages to the channels, and exits when the topic is empty. A dead-letter topic
+// later moves these messages to the channels, and exits when the topic is empty. New messages queue behind them.
+// A dead-letter topic
 // without a durable channel also keeps its messages, and gives copies to its ephemeral channels.
 //
-// A backlog holds the queued messages of a topic or channel: up to --mem-queue-size in memory, and
-// the rest in a store. A store is a disk queue in upstream's format plus the deadlines of its
+// A backlog holds the queued messages of a topic or channel: in memory up to --mem-queue-size and its part of
+// --mem-queue-bytes, and the rest in a store.
+// A store is a disk queue in upstream's format plus the deadlines of its
 // deferred messages. A message on disk stays there until it is finished, even after it has been
 // read, and it moves from a topic's disk queue directly to the channels' disk queues. A channel reads its
 // disk queue in order, except for the bookmarked messages that lie behind many deferred ones.

@@ -21,7 +21,7 @@ func (t *Topic) checkLocked() (visited int, err error) {
 // visited.
 func (c *Channel) checkLocked() (visited int, err error) {
 	b := &c.backlog
-	err = cmp.Or(b.checkLocked(), c.flights.check(), c.deferred.check(), b.ready.check(c.consumers))
+	err = cmp.Or(b.checkLocked(), c.flights.check(), c.deferred.check(), b.ready.check(c.consumers), c.checkWaitsLocked())
 	// During I/O and after a close, some messages are only in the variables of the goroutine that writes them.
 	if settled := !b.diskInUse && b.moves.active == 0 && !c.closing; err == nil && settled {
 		err = c.checkResourcesLocked()
@@ -165,6 +165,23 @@ func (r *readiness) check(consumers []*Consumer) error {
 	}
 	if *r != want {
 		return fmt.Errorf("the consumers are ready for %+v, but count as %+v", want, *r)
+	}
+	return nil
+}
+
+// checkWaitsLocked checks that the channel lists or counts each waiting consumer once.
+func (c *Channel) checkWaitsLocked() error {
+	var unlisted [waitCoalesce + 1]int
+	for _, co := range c.consumers {
+		unlisted[co.waits]++
+	}
+	for d := range c.idle {
+		unlisted[waitMessages] -= len(c.idle[d])
+		unlisted[waitWoken] -= c.woken[d]
+	}
+	unlisted[waitCoalesce] -= len(c.pausing)
+	if unlisted[waitMessages] != 0 || unlisted[waitWoken] != 0 || unlisted[waitCoalesce] != 0 {
+		return fmt.Errorf("the waiting consumers differ from the channel's lists by %v", unlisted)
 	}
 	return nil
 }

@@ -196,8 +196,16 @@ func (r *replicationRig) consume(c *Channel, n int, finish func(body string) boo
 		}
 		return len(bodies) >= n
 	})
+	stopTaking(co)
 	slices.Sort(bodies)
 	return bodies, attempts
+}
+
+// stopTaking makes a consumer behave as if its write were blocked, so that no message is left to it.
+func stopTaking(co *Consumer) {
+	co.channel.mu.Lock()
+	defer co.channel.mu.Unlock()
+	co.channel.endWaitLocked(co)
 }
 
 func everyBody(string) bool { return true }
