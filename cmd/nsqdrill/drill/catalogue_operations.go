@@ -121,6 +121,8 @@ func (b *injector) registerExtraTopics(topics int) (leave func()) {
 func slowCatchUp(slow env.Fault) func(*injector) {
 	return func(b *injector) {
 		node := b.follower()
+		// At 500 ms per fsync, a follower stores 128 log entries per second. The full workload writes more.
+		defer b.load.ReduceWrites()()
 		defer b.registerExtraTopics(b.crowd)()
 		empty := b.begin(env.Fault{Kind: env.Wipe}, node)
 		var x *injectedFault

@@ -125,6 +125,7 @@ type load interface {
 	Storm(ctx context.Context, sessions, topics int) (leave func(), err error)
 	Crowd(ctx context.Context, topics int) (leave func(), err error)
 	Bursts(ctx context.Context, member string) (stop func())
+	ReduceWrites() (restore func())
 	Slow() (hurry func())
 	Tombstones(ctx context.Context) error
 	MakeTopics(ctx context.Context, nsqd string, n int) ([]string, error)

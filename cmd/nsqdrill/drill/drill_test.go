@@ -190,6 +190,8 @@ func (m *fakeCluster) Crowd(context.Context, int) (func(), error) { return func(
 
 func (m *fakeCluster) Bursts(context.Context, string) func() { return func() {} }
 
+func (m *fakeCluster) ReduceWrites() func() { return func() {} }
+
 func (m *fakeCluster) Slow() func() { return func() {} }
 
 func (m *fakeCluster) Tombstones(context.Context) error { return nil }

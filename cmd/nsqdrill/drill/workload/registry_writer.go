@@ -19,8 +19,23 @@ func (w *Workload) startWriters() {
 		op := history.Op{Kind: history.TimedWrite, Client: w.rec.Client(), Topic: w.names.timedWrites()}
 		w.goLoad(func() {
 			if ctxtime.Sleep(w.load, delay) {
-				every(w.load, writeInterval, func() { w.post(w.run, n, "/topic/create", op, "") })
+				every(w.load, writeInterval, func() {
+					if w.writeDue() {
+						w.post(w.run, n, "/topic/create", op, "")
+					}
+				})
 			}
 		})
 	}
+}
+
+// ReduceWrites makes the writers skip their calls while other clients' writes succeed, until restore
+// is called. Measured write outages can then be too short by another 1.5 intervals.
+func (w *Workload) ReduceWrites() (restore func()) {
+	w.reduced.Store(true)
+	return func() { w.reduced.Store(false) }
+}
+
+func (w *Workload) writeDue() bool {
+	return !w.reduced.Load() || w.rec.Now()-time.Duration(w.written.Load()) > writeInterval*3/2
 }

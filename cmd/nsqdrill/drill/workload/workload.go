@@ -92,6 +92,8 @@ type Workload struct {
 	vanished atomic.Int64
 	storms   atomic.Int64
 	slow     atomic.Bool  // set by Slow
+	reduced  atomic.Bool  // set by ReduceWrites
+	written  atomic.Int64 // recorder time of the last acknowledged write
 	hidden   atomic.Int64 // calls of Tombstones
 	made     atomic.Int64 // numbers the topics and nsqds that drills ask for
 
@@ -248,6 +250,9 @@ func (w *Workload) goLoad(f func()) {
 func (w *Workload) record(op history.Op) {
 	if op.Return == 0 {
 		op.Return = w.rec.Now()
+	}
+	if op.Writes() && op.Outcome == history.Done {
+		w.written.Store(int64(op.Return))
 	}
 	w.rec.Op(op)
 	w.progress.see(&op)
