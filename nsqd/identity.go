@@ -20,12 +20,12 @@ const dataIDFile = "copies.id"
 // loadDataID returns the ID of the data directory, and creates one if the file is missing or blank.
 // The replica of the previous ID then delivers that nsqd's messages. An invalid ID is an error,
 // because the operator may still be able to restore the right one.
-func loadDataID(dir string) (string, error) {
+func loadDataID(fsys datadir.FS, dir string) (string, error) {
 	path := filepath.Join(dir, dataIDFile)
-	id, err := datadir.ReadFile(path)
+	id, err := datadir.ReadFile(fsys, path)
 	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
-		err = datadir.ReplaceFile(path, id)
+		err = datadir.ReplaceFile(fsys, path, id)
 	}
 	if err != nil {
 		return "", fmt.Errorf("load or create the replication ID: %w", err)

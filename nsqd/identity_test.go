@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A missing ID is created, but an invalid one is not replaced.
@@ -16,7 +18,7 @@ func TestDataIDIsCreatedOnlyIfMissing(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		id, err := loadDataID(dir)
+		id, err := loadDataID(datadir.OS, dir)
 		stored := text
 		if want == created && id != "" {
 			want, stored = id, id

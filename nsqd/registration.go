@@ -16,6 +16,7 @@ func (s *Server) newLookupClient(queues *queue.Broker) *lookup.Client {
 		Follow:         s.opts.LookupdFollow,
 		Channels:       lookup.ChannelModes[s.opts.FollowChannels],
 		DataPath:       s.opts.DataPath,
+		FS:             s.fs,
 		Token:          s.opts.LookupdToken,
 		ConnectTimeout: s.opts.HTTPConnectTimeout,
 		RequestTimeout: s.opts.HTTPRequestTimeout,

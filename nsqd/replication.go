@@ -37,8 +37,8 @@ type replicator struct {
 
 // openReplication loads the identity and the replication state. It precedes the loading of the queues.
 func (s *Server) openReplication() (err error) {
-	reused := hasDataID(s.opts.DataPath)
-	if s.dataID, err = loadDataID(s.opts.DataPath); err != nil && s.opts.Copies > 1 {
+	reused := hasDataID(s.fs, s.opts.DataPath)
+	if s.dataID, err = loadDataID(s.fs, s.opts.DataPath); err != nil && s.opts.Copies > 1 {
 		return err
 	} else if err != nil {
 		s.log.Warn("continuing without an ID for the data directory", "err", err)
@@ -64,7 +64,7 @@ func (s *Server) openReplication() (err error) {
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
-		Disk: replication.Dir{Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
+		Disk: replication.Dir{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber,
 	}, peers, reused)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 // This file opens the support for replication in version 0.4.0 and earlier.
 
 // hasDataID reports whether the data directory has an ID already.
-func hasDataID(dir string) bool {
-	_, err := datadir.Stat(filepath.Join(dir, dataIDFile))
+func hasDataID(fsys datadir.FS, dir string) bool {
+	_, err := fsys.Stat(filepath.Join(dir, dataIDFile))
 	return err == nil
 }
 
@@ -20,7 +20,7 @@ func hasDataID(dir string) bool {
 // data directory had an ID before this process started.
 func (s *Server) openNode(o *replication.Options, peers replication.Peers, reused bool) (*replication.Node, error) {
 	old, err := legacy.Open(&legacy.Options{
-		Options: o, DataPath: s.opts.DataPath, Reused: reused, Lookupd: s.lookupd, Peers: peers,
+		Options: o, FS: s.fs, DataPath: s.opts.DataPath, Reused: reused, Lookupd: s.lookupd, Peers: peers,
 		Store: s.queues.LegacyStoreOptions(),
 	})
 	if err != nil {

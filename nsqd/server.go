@@ -29,6 +29,7 @@ import (
 type Server struct {
 	// Read-only after New.
 	opts     *Options
+	fs       datadir.FS
 	log      hclog.Logger
 	instance string // random: see wire.Identity
 	domain   string // the failure domain
@@ -61,12 +62,16 @@ type Server struct {
 }
 
 // New returns a Server that holds no resources until Open. opts must have passed Validate.
-func New(opts *Options, log hclog.Logger) *Server {
+func New(opts *Options, log hclog.Logger) *Server { return newServer(datadir.OS, opts, log) }
+
+// newServer is like New, with the data directory on fsys.
+func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
 	s := &Server{
 		opts:     opts,
+		fs:       fsys,
 		log:      log,
 		instance: rand.Text(),
 		failed:   make(chan error, 8),
@@ -76,7 +81,8 @@ func New(opts *Options, log hclog.Logger) *Server {
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.replication = &replicator{opened: make(chan struct{}), stopping: s.stopping}
 	s.queues = queue.New(queue.Config{
-		Options: opts, Log: log, Stopping: s.stopping, OnDrain: s.replication.beginDrain, MayEndDrain: s.replication.placed,
+		Options: opts, FS: fsys, Log: log, Stopping: s.stopping,
+		OnDrain: s.replication.beginDrain, MayEndDrain: s.replication.placed,
 		NewLookupClient: func(queues *queue.Broker) *lookup.Client {
 			s.lookupd = s.newLookupClient(queues)
 			return s.lookupd
@@ -137,10 +143,10 @@ func (s *Server) openDataPath() (err error) {
 			return err
 		}
 	}
-	if s.lock, err = lockDataPath(s.opts.DataPath); err != nil {
+	if s.lock, err = s.fs.Lock(s.opts.DataPath); err != nil {
 		return err
 	}
-	checkDataPath, err := datadir.Watch(s.opts.DataPath)
+	checkDataPath, err := s.fs.Watch(s.opts.DataPath)
 	if err != nil {
 		return err
 	}

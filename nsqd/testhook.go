@@ -5,6 +5,7 @@ import (
 
 	routing "nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testhook"
 )
@@ -12,8 +13,8 @@ import (
 func init() { testhook.New = newForTests }
 
 // newForTests implements testhook.New.
-func newForTests(opts *Options, log hclog.Logger) *testhook.Server {
-	s := New(opts, log)
+func newForTests(fsys datadir.FS, opts *Options, log hclog.Logger) *testhook.Server {
+	s := newServer(fsys, opts, log)
 	return &testhook.Server{
 		API: s, Options: opts, Queues: s.queues, TCP: s.tcp, Lookupd: s.lookupd, Policies: s.queues.PolicyStore(),
 		Replication: s.replication, Registry: replicationRegistry{s.lookupd},

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // nsqMessage returns a message with nsqd's header.
@@ -391,7 +393,7 @@ func TestChecksumFilesAreRemovedWithTheirSegments(t *testing.T) {
 		"Trim":      func(t *testing.T, q *Queue) { release(t, q); q.Trim(); must(t, q.flush(false)) },
 		"stale": func(t *testing.T, q *Queue) {
 			must(t, q.Close())
-			dir := string(q.dir.(osDisk))
+			dir := q.dir.root
 			edit(t, dir, q.meta(), func([]byte) []byte { return fmt.Appendf(nil, "1\n2,0\n2,%d\n", q.segments[2].size) })
 			mustOpen(t, dir, q.o)
 		},
@@ -488,14 +490,14 @@ func TestChecksumsAddNoFsyncToAPut(t *testing.T) {
 
 // A badSectorDisk fails the given number of reads of one file.
 type badSectorDisk struct {
-	disk
+	datadir.FS
 	name     string
 	failures int
 }
 
-func (d *badSectorDisk) Open(name string, flag int) (file, error) {
-	f, err := d.disk.Open(name, flag)
-	if err != nil || name != d.name {
+func (d *badSectorDisk) OpenFile(name string, flag int) (file, error) {
+	f, err := d.FS.OpenFile(name, flag)
+	if err != nil || filepath.Base(name) != d.name {
 		return f, err
 	}
 	return badSectorFile{f, d}, nil
@@ -526,9 +528,9 @@ func TestSnapshotSkipsOnlyAPersistentBadSector(t *testing.T) {
 		"checksum file": {checksumName(1), 1000, all},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, o := &badSectorDisk{osDisk(t.TempDir()), tt.file, tt.failures}, checksumOptions(new(reports))
+			d, o := &badSectorDisk{datadir.OS, tt.file, tt.failures}, checksumOptions(new(reports))
 			o.MaxBytesPerFile = 10 * nsqFrameSize
-			q, err := open(d, "t", o)
+			q, err := openOn(d, t.TempDir(), o)
 			must(t, err)
 			defer q.Close()
 			mustPut(t, q, all...)
@@ -546,16 +548,16 @@ type outageDisk struct {
 	*badSectorDisk
 }
 
-func (d outageDisk) Open(name string, flag int) (file, error) {
+func (d outageDisk) OpenFile(name string, flag int) (file, error) {
 	if strings.HasSuffix(name, ".probe.tmp") && d.failures > 0 {
 		return nil, syscall.EIO
 	}
-	return d.badSectorDisk.Open(name, flag)
+	return d.badSectorDisk.OpenFile(name, flag)
 }
 
 func TestOutageDoesNotHideChecksums(t *testing.T) {
-	d, all := outageDisk{&badSectorDisk{osDisk(t.TempDir()), checksumName(0), 100}}, nsqMessages(0, 10)
-	q, err := open(d, "t", checksumOptions(new(reports)))
+	d, all := outageDisk{&badSectorDisk{datadir.OS, checksumName(0), 100}}, nsqMessages(0, 10)
+	q, err := openOn(d, t.TempDir(), checksumOptions(new(reports)))
 	must(t, err)
 	defer q.Close()
 	mustPut(t, q, all...)

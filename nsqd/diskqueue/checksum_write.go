@@ -30,7 +30,7 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 		return f, err
 	}
 	var keep int64
-	size, err := checksums.Size()
+	size, err := sizeOf(checksums)
 	if err == nil && size > 0 && s.size > 0 {
 		r := entryReader{q: q, file: checksums}
 		keep, err = r.search(s.size, max(1, s.size/(size/entrySize+1)))

@@ -11,32 +11,10 @@ import (
 )
 
 // A file is an open segment, or the meta file while it is being written.
-type file interface {
-	io.ReaderAt
-	io.WriterAt
-	io.Closer
-	Size() (int64, error)
-	Sync() error
-	Truncate(size int64) error
-}
+type file = datadir.File
 
-// A disk is the directory of a queue, and file names are relative to it. Tests implement it to
-// inject faults.
-type disk interface {
-	Open(name string, flag int) (file, error)
-	Size(name string) (int64, error)
-	Remove(name string) error // returns nil if the file does not exist
-	Rename(from, to string) error
-	Link(from, to string) error
-	Same(a, b string) bool // reports whether both names refer to the same file
-	Read(name string, most int) ([]byte, error)
-	List() ([]string, error)
-	Sync() error // makes creations, renames and removals durable
-}
-
-type osFile struct{ datadir.File }
-
-func (f osFile) Size() (int64, error) {
+// sizeOf returns the size of f in bytes.
+func sizeOf(f file) (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err
@@ -44,44 +22,42 @@ func (f osFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-type osDisk string
-
-func (d osDisk) path(name string) string { return filepath.Join(string(d), name) }
-
-func (d osDisk) Open(name string, flag int) (file, error) {
-	f, err := datadir.OpenFile(d.path(name), flag)
-	if err != nil {
-		return nil, err
-	}
-	return osFile{f}, nil
+// A directory holds the files of a queue. Its methods accept names that are relative to it.
+type directory struct {
+	fs   datadir.FS
+	root string
 }
 
-func (d osDisk) Size(name string) (int64, error) {
-	path := d.path(name)
-	if !datadir.Mounted(path) {
-		return fileSize(path)
-	}
-	info, err := datadir.Stat(path)
+func (d directory) path(name string) string { return filepath.Join(d.root, name) }
+
+func (d directory) Open(name string, flag int) (file, error) {
+	return d.fs.OpenFile(d.path(name), flag)
+}
+
+func (d directory) Size(name string) (int64, error) {
+	info, err := d.fs.Stat(d.path(name))
 	if err != nil {
 		return 0, err
 	}
 	return info.Size(), nil
 }
 
-func (d osDisk) Remove(name string) error {
-	if err := datadir.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// Remove returns nil if the file does not exist.
+func (d directory) Remove(name string) error {
+	if err := d.fs.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (d osDisk) Rename(from, to string) error { return datadir.Rename(d.path(from), d.path(to)) }
-func (d osDisk) Link(from, to string) error   { return datadir.Link(d.path(from), d.path(to)) }
+func (d directory) Rename(from, to string) error { return d.fs.Rename(d.path(from), d.path(to)) }
+func (d directory) Link(from, to string) error   { return d.fs.Link(d.path(from), d.path(to)) }
 
-func (d osDisk) Same(a, b string) bool { return datadir.Same(d.path(a), d.path(b)) }
+// Same reports whether both names refer to the same file.
+func (d directory) Same(a, b string) bool { return datadir.Same(d.fs, d.path(a), d.path(b)) }
 
-func (d osDisk) Read(name string, most int) ([]byte, error) {
-	f, err := datadir.OpenFile(d.path(name), os.O_RDONLY)
+func (d directory) Read(name string, most int) ([]byte, error) {
+	f, err := d.fs.OpenFile(d.path(name), os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +65,7 @@ func (d osDisk) Read(name string, most int) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, int64(most)))
 }
 
-func (d osDisk) List() ([]string, error) { return datadir.Names(string(d)) }
+func (d directory) List() ([]string, error) { return datadir.Names(d.fs, d.root) }
 
-func (d osDisk) Sync() error { return datadir.SyncDir(string(d)) }
+// Sync makes creations, renames and removals durable.
+func (d directory) Sync() error { return d.fs.SyncDir(d.root) }

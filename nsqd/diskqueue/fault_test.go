@@ -12,11 +12,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A faultyDisk injects errors into selected operations.
 type faultyDisk struct {
-	disk
+	datadir.FS
+	dir   string
 	mu    sync.Mutex
 	fault map[string]error // by operation
 	room  int              // bytes that a failing write still writes
@@ -37,7 +40,7 @@ func (d *faultyDisk) fails(op string) error {
 	return d.fault[op]
 }
 
-func (d *faultyDisk) Open(name string, flag int) (file, error) {
+func (d *faultyDisk) OpenFile(name string, flag int) (file, error) {
 	op := "open"
 	if strings.HasSuffix(name, ".tmp") {
 		op = "meta"
@@ -48,7 +51,7 @@ func (d *faultyDisk) Open(name string, flag int) (file, error) {
 	if flag&(os.O_CREATE|os.O_TRUNC) != 0 {
 		d.changes()
 	}
-	f, err := d.disk.Open(name, flag)
+	f, err := d.FS.OpenFile(name, flag)
 	if err != nil {
 		return nil, err
 	}
@@ -60,19 +63,19 @@ func (d *faultyDisk) Remove(name string) error {
 		return err
 	}
 	d.changes()
-	return d.disk.Remove(name)
+	return d.FS.Remove(name)
 }
 
-func (d *faultyDisk) Sync() error {
+func (d *faultyDisk) SyncDir(dir string) error {
 	if err := d.fails("sync directory"); err != nil {
 		return err
 	}
-	return d.disk.Sync()
+	return d.FS.SyncDir(dir)
 }
 
 func (d *faultyDisk) Rename(from, to string) error {
 	d.changes()
-	return d.disk.Rename(from, to)
+	return d.FS.Rename(from, to)
 }
 
 func (d *faultyDisk) changes() {
@@ -83,9 +86,10 @@ func (d *faultyDisk) changes() {
 
 // used returns the total size of the files in bytes.
 func (d *faultyDisk) used() (sum int64) {
-	names, _ := d.disk.List()
+	dir := directory{d.FS, d.dir}
+	names, _ := dir.List()
 	for _, name := range names {
-		size, _ := d.disk.Size(name)
+		size, _ := dir.Size(name)
 		sum += size
 	}
 	return sum
@@ -102,7 +106,7 @@ func (f faultyFile) WriteAt(b []byte, at int64) (int, error) {
 		return n, err
 	}
 	f.d.changes()
-	if size, err := f.file.Size(); err == nil && f.d.space > 0 {
+	if size, err := sizeOf(f.file); err == nil && f.d.space > 0 {
 		if free := f.d.space - f.d.used(); at+int64(len(b))-size > free {
 			n, _ := f.file.WriteAt(b[:max(0, min(size+free-at, int64(len(b))))], at)
 			return n, syscall.ENOSPC
@@ -136,11 +140,17 @@ func (f faultyFile) Truncate(n int64) error {
 	return f.file.Truncate(n)
 }
 
+// openOn opens the queue "t" in a directory of fsys.
+func openOn(fsys datadir.FS, dir string, o Options) (*Queue, error) {
+	o.FS = fsys
+	return Open(dir, "t", o)
+}
+
 func openFaulty(t *testing.T, o Options) (*Queue, *faultyDisk, string) {
 	t.Helper()
 	dir := t.TempDir()
-	d := &faultyDisk{disk: osDisk(dir), fault: map[string]error{}, room: 21}
-	q, err := open(d, "t", o)
+	d := &faultyDisk{FS: datadir.OS, dir: dir, fault: map[string]error{}, room: 21}
+	q, err := openOn(d, d.dir, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -348,7 +358,7 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 				}
 				d.set("remove", c.failure)
 				o.Listed = c.listed
-				q, err := open(d, "t", o)
+				q, err := openOn(d, d.dir, o)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -365,12 +375,12 @@ func TestOpenRemovesConsumedSegments(t *testing.T) {
 
 // A hookedDisk calls closing before it closes a file.
 type hookedDisk struct {
-	disk
+	datadir.FS
 	closing func()
 }
 
-func (d *hookedDisk) Open(name string, flag int) (file, error) {
-	f, err := d.disk.Open(name, flag)
+func (d *hookedDisk) OpenFile(name string, flag int) (file, error) {
+	f, err := d.FS.OpenFile(name, flag)
 	if err != nil {
 		return nil, err
 	}
@@ -393,11 +403,11 @@ func TestReleaseWhileAnIdleQueueClosesItsFilesIsSaved(t *testing.T) {
 		var q *Queue
 		idle := time.Now().Add(1500 * time.Millisecond) // the next tick finds no activity
 		release := sync.OnceFunc(func() { q.Release(1) })
-		q, err := open(&hookedDisk{osDisk(dir), func() {
+		q, err := openOn(&hookedDisk{datadir.OS, func() {
 			if time.Now().After(idle) {
 				release()
 			}
-		}}, "t", Options{Hold: true, SyncTimeout: time.Second})
+		}}, dir, Options{Hold: true, SyncTimeout: time.Second})
 		must(t, err)
 		defer q.Close()
 		mustPut(t, q, "a")

@@ -333,7 +333,7 @@ func (q *Queue) reopen(s *segment) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, err := f.Size()
+	size, err := sizeOf(f)
 	if err == nil && size > s.size {
 		err = f.Truncate(s.size)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
 )
 
@@ -86,6 +87,10 @@ type Options struct {
 	// all consumed segments, and otherwise only the segments directly before the read position.
 	Listed []int64
 
+	// FS is the file system of the directory. The default is that of the operating system. The type is
+	// internal to nsqd, so other programs leave FS nil.
+	FS datadir.FS
+
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
 
@@ -95,6 +100,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
+	if o.FS == nil {
+		o.FS = datadir.OS
+	}
 	if o.MaxBytesPerFile <= 0 {
 		o.MaxBytesPerFile = 100 << 20
 	}
@@ -157,7 +165,7 @@ type position struct{ segment, offset int64 }
 // nsqio/go-diskqueue 1.1.
 type Queue struct {
 	// Read-only after Open.
-	dir    disk
+	dir    directory
 	name   string
 	o      Options
 	format format
@@ -238,16 +246,12 @@ type Queue struct {
 // the last SyncTimeout, or read and not released, may be returned again. Open truncates and reports
 // an incomplete message at the end of a segment. It also reports missing and truncated segments.
 func Open(dir, name string, o Options) (*Queue, error) {
-	return open(osDisk(dir), name, o)
-}
-
-func open(dir disk, name string, o Options) (*Queue, error) {
 	o = o.withDefaults()
 	if o.Checksums && o.MinMessage < headerSize {
 		return nil, fmt.Errorf("open disk queue %s: Options.Checksums requires a MinMessage of at least %d", name, headerSize)
 	}
 	q := &Queue{
-		dir:    dir,
+		dir:    directory{o.FS, dir},
 		name:   name,
 		o:      o,
 		format: format{min: o.MinMessage, max: o.MaxMessage, plausible: o.Plausible},

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -316,8 +318,8 @@ func TestIdleQueueHasNoTimerOrOpenFile(t *testing.T) {
 func TestPositionsAreSavedWithinTheSyncTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		d := &faultyDisk{disk: osDisk(dir), fault: map[string]error{}}
-		q, err := open(d, "t", Options{SyncEvery: 10, SyncTimeout: 2 * time.Second, Hold: true})
+		d := &faultyDisk{FS: datadir.OS, dir: dir, fault: map[string]error{}}
+		q, err := openOn(d, d.dir, Options{SyncEvery: 10, SyncTimeout: 2 * time.Second, Hold: true})
 		if err != nil {
 			t.Fatal(err)
 		}

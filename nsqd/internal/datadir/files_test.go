@@ -13,7 +13,7 @@ func BenchmarkReplaceFile(b *testing.B) {
 		b.Run(fmt.Sprintf("%dkB", size/1000), func(b *testing.B) {
 			path, content := filepath.Join(b.TempDir(), "nsqd.dat"), make([]byte, size)
 			for b.Loop() {
-				if err := ReplaceFile(path, content); err != nil {
+				if err := ReplaceFile(OS, path, content); err != nil {
 					b.Fatal(err)
 				}
 			}

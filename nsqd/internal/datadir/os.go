@@ -7,7 +7,9 @@ import (
 	"nsqraft/internal/fsutil"
 )
 
-// osFS is the file system of the operating system.
+// OS is the file system of the operating system.
+var OS FS = osFS{}
+
 type osFS struct{}
 
 func (osFS) OpenFile(path string, flag int) (File, error) {
@@ -18,22 +20,34 @@ func (osFS) OpenFile(path string, flag int) (File, error) {
 	return osFile{f}, nil
 }
 
-func (osFS) Stat(path string) (fs.FileInfo, error)      { return os.Stat(path) }
-func (osFS) SameFile(a, b fs.FileInfo) bool             { return os.SameFile(a, b) }
-func (osFS) ReadDir(path string) ([]fs.DirEntry, error) { return os.ReadDir(path) }
-func (osFS) Mkdir(path string) error                    { return os.Mkdir(path, 0o700) }
-func (osFS) Remove(path string) error                   { return os.Remove(path) }
-func (osFS) RemoveAll(path string) error                { return os.RemoveAll(path) }
-func (osFS) Rename(from, to string) error               { return os.Rename(from, to) }
-func (osFS) Link(from, to string) error                 { return os.Link(from, to) }
-func (osFS) SyncDir(path string) error                  { return fsutil.SyncDir(path) }
+func (osFS) Stat(path string) (fs.FileInfo, error)  { return os.Stat(path) }
+func (osFS) SameFile(a, b fs.FileInfo) bool         { return os.SameFile(a, b) }
+func (osFS) Mkdir(path string) error                { return os.Mkdir(path, 0o700) }
+func (osFS) Remove(path string) error               { return os.Remove(path) }
+func (osFS) RemoveAll(path string) error            { return os.RemoveAll(path) }
+func (osFS) Rename(from, to string) error           { return os.Rename(from, to) }
+func (osFS) Link(from, to string) error             { return os.Link(from, to) }
+func (osFS) SyncDir(path string) error              { return fsutil.SyncDir(path) }
+func (osFS) Truncate(path string, size int64) error { return os.Truncate(path, size) }
+func (osFS) FreeSpace(dir string) (int64, error)    { return fsutil.FreeSpace(dir) }
+func (osFS) TotalSpace(dir string) (int64, error)   { return fsutil.TotalSpace(dir) }
 
-func (osFS) Space(path string) (free, total int64, err error) {
-	if free, err = fsutil.FreeSpace(path); err != nil {
-		return 0, 0, err
+// ReadDir avoids the sorting of os.ReadDir, because a data directory can have very many files.
+func (osFS) ReadDir(path string) ([]fs.DirEntry, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
 	}
-	total, err = fsutil.TotalSpace(path)
-	return free, total, err
+	defer f.Close()
+	return f.ReadDir(-1)
+}
+
+func (osFS) Watch(dir string) (check func() error, err error) {
+	folder, err := fsutil.NoteFolder(dir)
+	if err != nil {
+		return nil, err
+	}
+	return folder.Check, nil
 }
 
 type osFile struct{ *os.File }

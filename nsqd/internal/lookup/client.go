@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/dial"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A Registration names a channel of this nsqd, or a topic if Channel is empty.
@@ -26,6 +27,7 @@ type Config struct {
 	Follow    bool               // also connect to the other members of their cluster
 	Channels  ChannelMode        // which of the registry's channels are copied
 	DataPath  string             // directory in which Follow stores the members
+	FS        datadir.FS         // holds DataPath
 	Token     string             // presented with HTTP requests and BYE
 	TLS       func() *tls.Config // called for each connection; nil: no TLS
 

@@ -80,7 +80,7 @@ func (m membership) equal(other membership) bool {
 // loadMembers returns the membership stored in file, or an empty one.
 func (l *Client) loadMembers(file string) membership {
 	var m membership
-	text, err := datadir.ReadFile(file)
+	text, err := datadir.ReadFile(l.config.FS, file)
 	if err == nil {
 		err = json.Unmarshal(text, &m)
 	}
@@ -97,7 +97,7 @@ func (l *Client) saveMembers(file string, m membership) {
 	m.Given = l.config.Addresses // the next start does not know of SetAddresses
 	text, err := json.Marshal(m)
 	if err == nil {
-		err = datadir.ReplaceFile(file, text)
+		err = datadir.ReplaceFile(l.config.FS, file, text)
 	}
 	if err != nil {
 		l.log.Warn("LOOKUP failed to save the list of cluster members for the next start", "err", err)

@@ -11,13 +11,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // Stored members apply only with the configured addresses through which they were discovered.
 func TestStoredMembersApplyOnlyToTheSameAddresses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), membersFile)
 	members := map[string]string{"n2/1": "b:4160"}
-	l := &Client{config: Config{Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
+	l := &Client{config: Config{FS: datadir.OS, Addresses: []string{"a:4160"}}, log: hclog.NewNullLogger()}
 	if got := l.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("without a file: got %v, want no members", got)
 	}
@@ -25,7 +26,7 @@ func TestStoredMembersApplyOnlyToTheSameAddresses(t *testing.T) {
 	if got := l.loadMembers(file).Members; !maps.Equal(got, members) {
 		t.Errorf("loaded %v, want %v", got, members)
 	}
-	other := &Client{config: Config{Addresses: []string{"z:4160"}}, log: l.log}
+	other := &Client{config: Config{FS: datadir.OS, Addresses: []string{"z:4160"}}, log: l.log}
 	if got := other.loadMembers(file).Members; got == nil || len(got) > 0 {
 		t.Errorf("with another configured address: got %v, want no members", got)
 	}

@@ -23,6 +23,7 @@ import (
 	"nsqraft/internal/server/dial"
 	"nsqraft/internal/server/logline"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A fakeNSQD has the registrations of an nsqd. They may change while it is connected.
@@ -79,7 +80,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs .
 	dialer := new(dial.Dialer)
 	t.Cleanup(func() { dialer.Close() })
 	l := New(Config{
-		Addresses: addrs, ConnectTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
+		FS: datadir.OS, Addresses: addrs, ConnectTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
 		Identity: func() wire.Identity { return testIdentity }, Registrations: has.current, State: func() string { return "" },
 	}, dialer, log)
 	if network != nil {

@@ -33,6 +33,7 @@ var ErrRemoved = errors.New("the topic was deleted")
 // of memory per thousand entries. It has no file while it is empty, and keeps none open. It is safe for
 // concurrent use.
 type Log struct {
+	fs      datadir.FS   // read-only
 	path    string       // read-only
 	entries atomic.Int64 // index.count, plus the entries of an Append in progress
 
@@ -77,15 +78,15 @@ func (x *index) add(offset int64, b []byte) (used, highestFormat int) {
 }
 
 // Open indexes the file at path, which need not exist. It skips the parts that are damaged or have a bad sector.
-func Open(path string) (*Log, error) {
-	l := &Log{path: path}
-	info, err := datadir.Stat(path)
+func Open(fsys datadir.FS, path string) (*Log, error) {
+	l := &Log{fs: fsys, path: path}
+	info, err := fsys.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l, nil
 	} else if err != nil {
 		return nil, err
 	}
-	datadir.Remove(path + rewriteSuffix) // only a crash leaves one, and the next Retain overwrites it
+	fsys.Remove(path + rewriteSuffix) // only a crash leaves one, and the next Retain overwrites it
 	window := make([]byte, 2*maxExtent)
 	for offset := int64(0); offset < info.Size(); {
 		n, err := l.read(window, offset)
@@ -130,16 +131,16 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 		l.entries.Store(l.count)
 	}
 	if l.end > 0 {
-		datadir.Truncate(l.path, l.end) // after a failure, the next Append overwrites the entries
+		l.fs.Truncate(l.path, l.end) // after a failure, the next Append overwrites the entries
 	} else {
 		l.listed = false
-		datadir.Remove(l.path)
+		l.fs.Remove(l.path)
 	}
 	return err
 }
 
 func (l *Log) writeLocked(b []byte) error {
-	f, err := datadir.OpenFile(l.path, os.O_WRONLY|os.O_CREATE)
+	f, err := l.fs.OpenFile(l.path, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func (l *Log) writeLocked(b []byte) error {
 		err = f.SyncData()
 	}
 	if err = errors.Join(err, f.Close()); err == nil && !l.listed {
-		err = datadir.SyncDir(filepath.Dir(l.path))
+		err = l.fs.SyncDir(filepath.Dir(l.path))
 		l.listed = err == nil
 	}
 	return err
@@ -192,7 +193,7 @@ func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 	var f datadir.File // is created for the first entry, so that a full disk can be freed
 	err := l.eachNeededLocked(n, needed, func(b []byte) (err error) {
 		if f == nil {
-			if f, err = datadir.OpenFile(l.path+rewriteSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC); err != nil {
+			if f, err = l.fs.OpenFile(l.path+rewriteSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC); err != nil {
 				return err
 			}
 		}
@@ -209,10 +210,10 @@ func (l *Log) Retain(n int64, needed func(id uint64) bool) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = datadir.Rename(l.path+rewriteSuffix, l.path)
+		err = l.fs.Rename(l.path+rewriteSuffix, l.path)
 	}
 	if err != nil {
-		datadir.Remove(l.path + rewriteSuffix) // the first error is reported
+		l.fs.Remove(l.path + rewriteSuffix) // the first error is reported
 		return err
 	}
 	l.replaceLocked(kept)
@@ -263,7 +264,7 @@ func (l *Log) replaceLocked(x index) {
 }
 
 func (l *Log) clearLocked() error {
-	if err := datadir.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := l.fs.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	l.replaceLocked(index{})

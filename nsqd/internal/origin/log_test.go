@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 var writeFixture = flag.String("write-fixture", "", "write the file of a new format to this path")
@@ -39,7 +40,7 @@ func entriesOf(from, to uint64) (entries []Entry) {
 
 func open(t *testing.T, path string) *Log {
 	t.Helper()
-	l, err := Open(path)
+	l, err := Open(datadir.OS, path)
 	must(t, err)
 	return l
 }
@@ -88,7 +89,7 @@ func TestLaterFormatIsRefused(t *testing.T) {
 	b[blockHeader-1]++
 	binary.BigEndian.PutUint32(b[4:], crc32.Checksum(b[8:], castagnoli))
 	must(t, os.WriteFile(path, b, 0o600))
-	if _, err := Open(path); err == nil || !strings.Contains(err.Error(), "later version") {
+	if _, err := Open(datadir.OS, path); err == nil || !strings.Contains(err.Error(), "later version") {
 		t.Errorf("the error is %v, want one about a later version", err)
 	}
 }

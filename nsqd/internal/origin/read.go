@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
-
-	"nsqraft/nsqd/internal/datadir"
 )
 
 const (
@@ -32,7 +30,7 @@ func (l *Log) read(b []byte, offset int64) (n int, err error) {
 }
 
 func (l *Log) readOnce(b []byte, offset int64) (int, error) {
-	f, err := datadir.OpenFile(l.path, os.O_RDONLY)
+	f, err := l.fs.OpenFile(l.path, os.O_RDONLY)
 	if err != nil {
 		return 0, err
 	}
@@ -43,10 +41,10 @@ func (l *Log) readOnce(b []byte, offset int64) (int, error) {
 // deviceWorks reports whether an I/O error concerns the Log's file alone. The test is a synced write, because
 // the page cache may answer a read.
 func (l *Log) deviceWorks() bool {
-	f, err := datadir.OpenFile(l.path+probeSuffix, os.O_WRONLY|os.O_CREATE)
+	f, err := l.fs.OpenFile(l.path+probeSuffix, os.O_WRONLY|os.O_CREATE)
 	if err == nil {
 		_, err = f.WriteAt([]byte{0}, 0)
-		err = errors.Join(err, f.Sync(), f.Close(), datadir.Remove(l.path+probeSuffix))
+		err = errors.Join(err, f.Sync(), f.Close(), l.fs.Remove(l.path+probeSuffix))
 	}
 	return !errors.Is(err, syscall.EIO)
 }

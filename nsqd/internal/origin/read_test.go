@@ -2,9 +2,6 @@ package origin
 
 import (
 	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,20 +9,14 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// A failingDisk shows the files of a real directory, and fails the reads and fsyncs of some of them.
+// A failingDisk fails the reads and fsyncs of some files.
 type failingDisk struct {
-	datadir.FS // nil; only reads are tested
-	real       string
-	fails      func(name string) bool
+	datadir.FS
+	fails func(name string) bool
 }
 
-func (d *failingDisk) path(name string) string { return filepath.Join(d.real, filepath.Base(name)) }
-
-func (d *failingDisk) Stat(name string) (fs.FileInfo, error) { return os.Stat(d.path(name)) }
-func (d *failingDisk) Remove(name string) error              { return os.Remove(d.path(name)) }
-
 func (d *failingDisk) OpenFile(name string, flag int) (datadir.File, error) {
-	f, err := datadir.OpenFile(d.path(name), flag)
+	f, err := d.FS.OpenFile(name, flag)
 	if err == nil && d.fails(name) {
 		f = failingFile{f}
 	}
@@ -54,12 +45,13 @@ func TestOnlyABadSectorMakesOriginsUnknown(t *testing.T) {
 		}, 10, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, disk := t.TempDir(), &failingDisk{real: filepath.Dir(newLog(t, 10).path), fails: func(string) bool { return false }}
-			defer datadir.Mount(dir, disk)()
-			path := filepath.Join(dir, "t"+Suffix)
-			before := open(t, path)
+			path, disk := newLog(t, 10).path, &failingDisk{datadir.OS, func(string) bool { return false }}
+			before, err := Open(disk, path)
+			if err != nil {
+				t.Fatal(err)
+			}
 			disk.fails = tt.fails
-			after, errOpen := Open(path)
+			after, errOpen := Open(disk, path)
 			_, errFind := before.Reader().Find(Key{1, 7})
 			if !errors.Is(errOpen, tt.wantErr) || !errors.Is(errFind, tt.wantErr) {
 				t.Fatalf("Open returns %v and Find %v, want %v", errOpen, errFind, tt.wantErr)

@@ -100,7 +100,7 @@ func (c *Channel) saveBookmarks() {
 
 // writeBookmarksFile writes the file, unless that needs the space that is reserved for messages.
 func (c *Channel) writeBookmarksFile(list []bookmark) error {
-	meta, err := datadir.ReadFile(c.storeFile(queueMetaSuffix))
+	meta, err := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (c *Channel) writeBookmarksFile(list []bookmark) error {
 		return ErrReserved
 	}
 	defer c.env.reserve.release(int64(len(content)))
-	return writeFile(c.storeFile(bookmarksSuffix), content)
+	return datadir.ReplaceFile(c.env.fs, c.storeFile(bookmarksSuffix), content)
 }
 
 // loadBookmarks turns bookmarks on, and restores those that saveBookmarks stored. The channel is not in use yet.
@@ -129,12 +129,12 @@ func (c *Channel) takeBookmarksFile() ([]bookmark, error) {
 		return nil, nil
 	}
 	path := c.storeFile(bookmarksSuffix)
-	content, err := datadir.ReadFile(path)
+	content, err := datadir.ReadFile(c.env.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	meta, errMeta := datadir.ReadFile(c.storeFile(queueMetaSuffix))
-	if err = errors.Join(err, errMeta, datadir.Remove(path)); err != nil {
+	meta, errMeta := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
+	if err = errors.Join(err, errMeta, c.env.fs.Remove(path)); err != nil {
 		return nil, err
 	}
 	return decodeBookmarks(content, meta)

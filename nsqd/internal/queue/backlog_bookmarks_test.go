@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 )
@@ -225,7 +226,7 @@ func BenchmarkOpenDeadlines(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		if _, err := openDeadlines(path, nil); err != nil {
+		if _, err := openDeadlines(datadir.OS, path, nil); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 // file is rewritten.
 type deadlines struct {
 	// Read-only.
+	fs         datadir.FS
 	path       string
 	durability durability
 	reserve    *reserve // may be nil
@@ -45,9 +46,9 @@ const maxObsoleteDeadlines = 4096
 // loadDeadlines is the number of records that openDeadlines reads at a time.
 const loadDeadlines = 2048
 
-func openDeadlines(path string, durability durability) (*deadlines, error) {
-	d := &deadlines{path: path, durability: durability, unread: make(map[int64]int64)}
-	f, err := datadir.OpenFile(path, os.O_RDONLY)
+func openDeadlines(fsys datadir.FS, path string, durability durability) (*deadlines, error) {
+	d := &deadlines{fs: fsys, path: path, durability: durability, unread: make(map[int64]int64)}
+	f, err := fsys.OpenFile(path, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
 	}
@@ -141,12 +142,12 @@ func (d *deadlines) append(records []byte) error {
 		if err := d.rewrite(); err != nil { // includes these records, which are already in byID
 			return err
 		}
-		f, err := datadir.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
+		f, err := d.fs.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
 		if err != nil {
 			return err
 		}
 		d.file = f
-		return syncDir(filepath.Dir(d.path))
+		return d.fs.SyncDir(filepath.Dir(d.path))
 	}
 	if err := d.durability.write(d.file, records); err != nil {
 		// A partial record would make all later ones unreadable. Closing the file makes the next
@@ -174,9 +175,9 @@ func (d *deadlines) rewrite() error {
 	d.mu.Unlock()
 	d.records = len(records) / deadlineSize
 	if len(records) > 0 {
-		return writeFile(d.path, records)
+		return datadir.ReplaceFile(d.fs, d.path, records)
 	}
-	if err := datadir.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
+	if err := d.fs.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -82,11 +82,11 @@ func (c *Channel) saveObsolete() {
 	if len(file.IDs) == 0 {
 		return
 	}
-	meta, err := datadir.ReadFile(c.storeFile(queueMetaSuffix))
+	meta, err := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
 	if err == nil {
 		file.Queue = string(meta)
 		text, _ := json.Marshal(file) // strings always have an encoding
-		err = c.env.reserve.spend(int64(len(text)), func() error { return writeFile(c.storeFile(obsoleteSuffix), text) })
+		err = c.env.reserve.spend(int64(len(text)), func() error { return datadir.ReplaceFile(c.env.fs, c.storeFile(obsoleteSuffix), text) })
 	}
 	if err != nil {
 		c.env.log.Warn("cannot save the IDs of deleted and finished messages; they will be delivered again",
@@ -118,7 +118,7 @@ func (c *Channel) takeObsoleteFile() (map[MessageID]uint32, error) {
 		return nil, nil
 	}
 	path := c.storeFile(obsoleteSuffix)
-	text, err := datadir.ReadFile(path)
+	text, err := datadir.ReadFile(c.env.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -126,8 +126,8 @@ func (c *Channel) takeObsoleteFile() (map[MessageID]uint32, error) {
 		return nil, err
 	}
 	var file obsoleteFile
-	meta, err := datadir.ReadFile(c.storeFile(queueMetaSuffix))
-	switch err = errors.Join(err, json.Unmarshal(text, &file), datadir.Remove(path)); {
+	meta, err := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
+	switch err = errors.Join(err, json.Unmarshal(text, &file), c.env.fs.Remove(path)); {
 	case err != nil:
 		return nil, err
 	case file.Format != obsoleteFormat:

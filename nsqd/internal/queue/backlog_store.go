@@ -51,10 +51,11 @@ type store struct {
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	o, h := e.opts, e.health
 	s := &store{name: name, ids: &e.ids, health: h, reserve: e.reserve}
+	s.mark.fs = e.fs
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
-	if s.deadlines, err = openDeadlines(filepath.Join(o.DataPath, name+".deferred.dat"), durabilityOf(o)); err != nil {
+	if s.deadlines, err = openDeadlines(e.fs, filepath.Join(o.DataPath, name+".deferred.dat"), durabilityOf(o)); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	s.deadlines.reserve = s.reserve
@@ -83,6 +84,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 	o := e.opts
 	return diskqueue.Options{
+		FS:              e.fs,
 		MaxBytesPerFile: o.MaxBytesPerFile,
 		MinMessage:      headerSize,
 		MaxMessage:      headerSize + int(max(o.MaxMsgSize, maxStoredBody)),

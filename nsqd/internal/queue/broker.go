@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 )
@@ -25,6 +26,7 @@ var (
 // Config holds the dependencies of a Broker. All fields are required.
 type Config struct {
 	Options *options.Options
+	FS      datadir.FS // holds Options.DataPath
 	Log     hclog.Logger
 
 	// Stopping ends the broker's goroutines. It must be cancelled before Release.
@@ -63,9 +65,9 @@ type Broker struct {
 // New returns a Broker without topics. It opens no file and starts no goroutine.
 func New(c Config) *Broker {
 	opts, log := c.Options, c.Log
-	b := &Broker{opts: opts, log: log, reserve: newReserve(opts), health: health{log: log, wake: make(chan struct{}, 1)}}
+	b := &Broker{opts: opts, log: log, reserve: newReserve(c.FS, opts), health: health{log: log, wake: make(chan struct{}, 1)}}
 	b.env = &queueEnv{
-		opts: opts, log: log, started: time.Now(), health: &b.health, reserve: b.reserve,
+		fs: c.FS, opts: opts, log: log, started: time.Now(), health: &b.health, reserve: b.reserve,
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        idGenerator{node: uint64(opts.NodeID)},
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
@@ -73,14 +75,17 @@ func New(c Config) *Broker {
 	}
 	b.topics = newTopicTable(b.env)
 	b.env.moveReserve = newMoveReserve(b.env, b.topics.reclaimSpace)
-	b.policies = &policyFile{opts: opts, log: log, health: &b.health, apply: b.topics.applyPolicies, wake: make(chan struct{}, 1)}
-	b.metadata = &metadataFile{
-		opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: metadataCache{table: b.topics}, notify: b.register,
+	b.policies = &policyFile{
+		fs: c.FS, opts: opts, log: log, health: &b.health, apply: b.topics.applyPolicies,
 		wake: make(chan struct{}, 1),
 	}
+	b.metadata = &metadataFile{
+		fs: c.FS, opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: metadataCache{table: b.topics},
+		notify: b.register, wake: make(chan struct{}, 1),
+	}
 	b.disk = &diskMonitor{
-		opts: opts, log: log, health: &b.health, reserve: b.reserve, moveReserve: b.env.moveReserve, metadata: b.metadata,
-		reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow, finished: &b.env.finished,
+		fs: c.FS, opts: opts, log: log, health: &b.health, reserve: b.reserve, moveReserve: b.env.moveReserve,
+		metadata: b.metadata, reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow, finished: &b.env.finished,
 	}
 	b.health.survivesFullDisk = b.disk.survivesFullDisk
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
@@ -101,12 +106,12 @@ func (b *Broker) Prepare() error {
 			return err
 		}
 	}
-	if err := b.reserve.open(b.opts); err != nil {
+	if err := b.reserve.open(b.env.fs, b.opts); err != nil {
 		b.log.Warn(reserveWarning, "err", err)
 		b.disk.reserveFailed = true
 	}
 	b.policies.load()
-	b.disk.noteMoveReserve(b.env.moveReserve.open(b.opts.DataPath))
+	b.disk.noteMoveReserve(b.env.moveReserve.open(b.env.fs, b.opts.DataPath))
 	return nil
 }
 
@@ -132,7 +137,7 @@ func (b *Broker) Load() error {
 }
 
 // Start starts the goroutines that maintain the data directory. checkDataPath is the result of
-// datadir.Watch. Start must precede the first client.
+// FS.Watch. Start must precede the first client.
 func (b *Broker) Start(checkDataPath func() error) {
 	b.replication.serving.Store(true)
 	ctx := b.env.stopping

@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
@@ -19,6 +20,7 @@ import (
 // have no other access to the broker.
 type queueEnv struct {
 	// Read-only once a topic exists.
+	fs          datadir.FS
 	opts        *options.Options
 	log         hclog.Logger
 	started     time.Time

@@ -59,7 +59,7 @@ func (tt *topicTable) close() error {
 		tt.env.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", rescued)
 	}
 	if tt.env.metadata.loaded.Load() {
-		if err := recordExit(tt.env.opts.DataPath); err != nil {
+		if err := recordExit(tt.env.fs, tt.env.opts.DataPath); err != nil {
 			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
 		}
 	}
@@ -333,7 +333,7 @@ func (tt *topicTable) load() error {
 		}
 	}
 	tt.env.metadata.loaded.Store(true)
-	if tt.env.crashes, err = recordStart(tt.env.opts.DataPath, time.Now()); err != nil {
+	if tt.env.crashes, err = recordStart(tt.env.fs, tt.env.opts.DataPath, time.Now()); err != nil {
 		tt.env.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
 	}
 	return nil

@@ -26,9 +26,9 @@ type crashRecord struct {
 
 // recordStart updates crashFile in dir for a start at now, and returns its new content. The record is
 // valid even if it could not be written.
-func recordStart(dir string, now time.Time) (crashRecord, error) {
+func recordStart(fsys datadir.FS, dir string, now time.Time) (crashRecord, error) {
 	path, r := filepath.Join(dir, crashFile), crashRecord{Format: 1}
-	if text, err := datadir.ReadFile(path); err == nil {
+	if text, err := datadir.ReadFile(fsys, path); err == nil {
 		// A power failure may leave the file empty or damaged, which is still a crash.
 		if json.Unmarshal(text, &r) != nil || r.Format != 1 || now.Sub(time.Unix(r.Last, 0)) > progress.CrashGap {
 			r = crashRecord{Format: 1, First: now.Unix()}
@@ -40,12 +40,12 @@ func recordStart(dir string, now time.Time) (crashRecord, error) {
 	if err != nil {
 		return r, err
 	}
-	return r, datadir.WriteFile(path, text)
+	return r, datadir.WriteFile(fsys, path, text)
 }
 
 // recordExit removes crashFile from dir.
-func recordExit(dir string) error {
-	if err := datadir.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
+func recordExit(fsys datadir.FS, dir string) error {
+	if err := fsys.Remove(filepath.Join(dir, crashFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

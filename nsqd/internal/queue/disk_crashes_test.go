@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 func TestCrashRecordCountsRecentCrashes(t *testing.T) {
@@ -23,13 +25,13 @@ func TestCrashRecordCountsRecentCrashes(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, crashFile), []byte(c.stored), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := recordStart(dir, time.Unix(c.now, 0)); got != c.want || err != nil {
+		if got, err := recordStart(datadir.OS, dir, time.Unix(c.now, 0)); got != c.want || err != nil {
 			t.Errorf("%s: got %+v, %v; want %+v", c.name, got, err, c.want)
 		}
-		if err := recordExit(dir); err != nil {
+		if err := recordExit(datadir.OS, dir); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := recordStart(dir, time.Unix(c.now, 0)); got.Count != 0 || err != nil {
+		if got, err := recordStart(datadir.OS, dir, time.Unix(c.now, 0)); got.Count != 0 || err != nil {
 			t.Errorf("%s, after a graceful exit: got %+v, %v; want no crashes", c.name, got, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
@@ -63,7 +64,7 @@ func FuzzDeadlines(f *testing.F) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		d, err := openDeadlines(path, buffered{})
+		d, err := openDeadlines(datadir.OS, path, buffered{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +75,7 @@ func FuzzDeadlines(f *testing.F) {
 		if err := d.close(); err != nil {
 			t.Fatal(err)
 		}
-		if d, err = openDeadlines(path, buffered{}); err != nil {
+		if d, err = openDeadlines(datadir.OS, path, buffered{}); err != nil {
 			t.Fatal(err)
 		}
 		if again := maps.Collect(d.byID.all()); !maps.Equal(again, read) {

@@ -33,7 +33,7 @@ type dataFiles struct {
 // is open yet.
 func (e *queueEnv) listFiles() dataFiles {
 	dir := filepath.Clean(e.opts.DataPath)
-	names, err := datadir.Names(dir)
+	names, err := datadir.Names(e.fs, dir)
 	if err != nil {
 		e.log.Warn("cannot list the data directory to remove unused files", "err", err)
 		return dataFiles{err: err}
@@ -72,7 +72,7 @@ func (e *queueEnv) mayHaveFile(name string) bool {
 }
 
 func (e *queueEnv) removeUnused(path string) {
-	if err := datadir.Remove(path); err != nil {
+	if err := e.fs.Remove(path); err != nil {
 		e.log.Warn("cannot remove an unused file", "err", err)
 	}
 }

@@ -26,6 +26,7 @@ import (
 // A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
 type metadataFile struct {
 	// Read-only.
+	fs      datadir.FS
 	opts    *options.Options
 	log     hclog.Logger
 	health  *health
@@ -108,10 +109,10 @@ func (f *metadataFile) path() string { return filepath.Join(f.opts.DataPath, "ns
 // read returns the topics listed in nsqd.dat, or none if the file does not exist.
 func (f *metadataFile) read() ([]savedTopic, error) {
 	path := f.path()
-	if info, err := datadir.Stat(path); err == nil && info.Size() > maxMetadata {
+	if info, err := f.fs.Stat(path); err == nil && info.Size() > maxMetadata {
 		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
 	}
-	b, err := datadir.ReadFile(path)
+	b, err := datadir.ReadFile(f.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		f.checksums.found = checksumsKept // every version writes the file, so there is no sign of another one
 		return nil, nil
@@ -192,7 +193,7 @@ func (f *metadataFile) write() error {
 		return err
 	}
 	*buffer = b
-	if err := f.reserve.spend(int64(len(b)), func() error { return writeFile(path, b) }); err != nil && !(isDiskFull(err) && hasContent(path, b)) {
+	if err := f.reserve.spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil && !(isDiskFull(err) && hasContent(f.fs, path, b)) {
 		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
 	if f.checksums.key() != nil {
@@ -223,8 +224,8 @@ func (f *metadataFile) encode(b []byte) ([]byte, error) {
 }
 
 // hasContent reports whether the file at path holds exactly b.
-func hasContent(path string, b []byte) bool {
-	stored, err := datadir.ReadFile(path)
+func hasContent(fsys datadir.FS, path string, b []byte) bool {
+	stored, err := datadir.ReadFile(fsys, path)
 	return err == nil && bytes.Equal(stored, b)
 }
 

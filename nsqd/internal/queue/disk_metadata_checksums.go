@@ -52,7 +52,7 @@ func (f *metadataFile) checksumStateOf(saved savedMetadata) checksumState {
 }
 
 func (f *metadataFile) lacksMarker() bool {
-	_, err := datadir.Stat(filepath.Join(f.opts.DataPath, markerFile))
+	_, err := f.fs.Stat(filepath.Join(f.opts.DataPath, markerFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
@@ -62,7 +62,7 @@ func (f *metadataFile) mark() error {
 	if !f.lacksMarker() {
 		return nil
 	}
-	return writeFile(filepath.Join(f.opts.DataPath, markerFile), nil)
+	return datadir.ReplaceFile(f.fs, filepath.Join(f.opts.DataPath, markerFile), nil)
 }
 
 // A checksumRecord is the checksumState in nsqd.dat.
@@ -87,7 +87,7 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 	}
 	b, err := json.Marshal(savedMetadata{Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker()})
 	if err == nil {
-		err = writeFile(f.path(), b)
+		err = datadir.ReplaceFile(f.fs, f.path(), b)
 	}
 	if err != nil {
 		return fmt.Errorf("failed to persist metadata - %w (disabling replication requires this write; fix the disk, or start with --copies=2)",
@@ -123,11 +123,11 @@ func (e *queueEnv) removeChecksums(files dataFiles) error {
 	}
 	e.log.Info("removing the checksum files, because a version without checksums has used the data directory", "files", len(files.checksums))
 	for _, path := range files.checksums {
-		if err := datadir.Remove(path); err != nil {
+		if err := e.fs.Remove(path); err != nil {
 			return err
 		}
 	}
-	return syncDir(filepath.Clean(e.opts.DataPath))
+	return e.fs.SyncDir(filepath.Clean(e.opts.DataPath))
 }
 
 // beginsChecksums reports whether this start is to change the state to checksumsWritten.

@@ -19,6 +19,7 @@ import (
 // A diskMonitor checks the data directory and its free space, and updates the server's health.
 type diskMonitor struct {
 	// Read-only.
+	fs           datadir.FS
 	opts         *options.Options
 	log          hclog.Logger
 	health       *health
@@ -87,7 +88,7 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 // testDevice clears the failures of the device if one block can be written, as it may on a nearly full disk.
 func (d *diskMonitor) testDevice() {
 	names := d.health.matching(isDeviceFailure)
-	if len(names) == 0 || probe(d.opts.DataPath, blockSize) != nil {
+	if len(names) == 0 || probe(d.fs, d.opts.DataPath, blockSize) != nil {
 		return
 	}
 	for _, name := range names {
@@ -101,7 +102,7 @@ func (d *diskMonitor) testWrite() error {
 		return ErrReserved
 	}
 	defer d.reserve.release(probeSize)
-	return probe(d.opts.DataPath, probeSize)
+	return probe(d.fs, d.opts.DataPath, probeSize)
 }
 
 // exhausted reports whether the last measurement found less than probeSize bytes free.
@@ -178,7 +179,7 @@ func (d *diskMonitor) checkSpace() {
 		}
 		d.reserveFailed = err != nil
 	}
-	if free, err := datadir.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
+	if free, err := d.fs.FreeSpace(filepath.Clean(d.opts.DataPath)); err == nil {
 		d.free.Store(&free)
 		d.finished.SetLimit(free / finishedDivisor)
 	} else {
@@ -202,12 +203,12 @@ func (d *diskMonitor) noteMoveReserve(err error) {
 const reserveWarning = "cannot preallocate the disk reserve; other programs can take the space that a shutdown needs"
 
 // probe writes, syncs and removes a test file in dir, or in the working directory if dir is empty.
-func probe(dir string, size int) error {
-	f, err := datadir.CreateTemp(filepath.Clean(dir), "nsqd.probe.*.tmp")
+func probe(fsys datadir.FS, dir string, size int) error {
+	f, err := datadir.CreateTemp(fsys, filepath.Clean(dir), "nsqd.probe.*.tmp")
 	if err != nil {
 		return err
 	}
-	defer datadir.Remove(f.Name())
+	defer fsys.Remove(f.Name())
 	_, err = f.Write(make([]byte, size))
 	return errors.Join(err, f.Sync(), f.Close())
 }

@@ -75,8 +75,8 @@ func (r *reserve) saveRescued() (saved int, err error) {
 	for _, q := range r.rescue.queues {
 		total += len(q.messages)
 	}
-	if saved, err = writeRescued(f.path, f.stat(), r.rescue.queues); err == nil && saved > 0 {
-		err = renameDurably(f.path, filepath.Join(filepath.Dir(f.path), rescueFileName))
+	if saved, err = writeRescued(r.file.fs, f.path, f.stat(), r.rescue.queues); err == nil && saved > 0 {
+		err = renameDurably(r.file.fs, f.path, filepath.Join(filepath.Dir(f.path), rescueFileName))
 	}
 	if err != nil {
 		saved = 0
@@ -90,11 +90,11 @@ func (r *reserve) saveRescued() (saved int, err error) {
 }
 
 // writeRescued overwrites the file at path with as many messages as fit in size bytes.
-func writeRescued(path string, size int64, queues []rescuedQueue) (written int, err error) {
+func writeRescued(fsys datadir.FS, path string, size int64, queues []rescuedQueue) (written int, err error) {
 	if size == 0 {
 		return 0, nil
 	}
-	file, err := datadir.OpenFile(path, os.O_WRONLY)
+	file, err := fsys.OpenFile(path, os.O_WRONLY)
 	if err != nil {
 		return 0, err
 	}
@@ -124,11 +124,11 @@ func writeRescued(path string, size int64, queues []rescuedQueue) (written int, 
 	return written, errors.Join(out.Flush(), file.Sync())
 }
 
-func renameDurably(from, to string) error {
-	if err := datadir.Rename(from, to); err != nil {
+func renameDurably(fsys datadir.FS, from, to string) error {
+	if err := fsys.Rename(from, to); err != nil {
 		return err
 	}
-	return datadir.SyncDir(filepath.Dir(to))
+	return fsys.SyncDir(filepath.Dir(to))
 }
 
 var (
@@ -171,7 +171,7 @@ func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
 func (tt *topicTable) loadRescued() error {
 	env := tt.env
 	path := filepath.Join(env.opts.DataPath, rescueFileName)
-	b, err := datadir.ReadFile(path)
+	b, err := datadir.ReadFile(tt.env.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -197,11 +197,11 @@ func (tt *topicTable) loadRescued() error {
 	switch {
 	case damaged:
 		env.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
-		return datadir.Rename(path, path+".bad")
+		return tt.env.fs.Rename(path, path+".bad")
 	case volatile:
-		return errors.Join(renameDurably(path, reservePath(env.opts)), env.reserve.adjust())
+		return errors.Join(renameDurably(tt.env.fs, path, reservePath(env.opts)), env.reserve.adjust())
 	}
-	return datadir.Remove(path)
+	return tt.env.fs.Remove(path)
 }
 
 // requeueRescued queues the messages durably, or else in memory, and reports the latter. It creates the

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 func TestRescueFileFormat(t *testing.T) {
@@ -31,7 +33,7 @@ func TestRescueFileFormat(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "reserve")
 	for size, want := range map[int]string{len(stored): first + second, len(stored) - 1: first} {
 		os.WriteFile(path, bytes.Repeat([]byte{0xff}, size), 0o600)
-		writeRescued(path, int64(size), queues)
+		writeRescued(datadir.OS, path, int64(size), queues)
 		written, _ := os.ReadFile(path)
 		if read, err := decodeRescued(written); err != nil || describe(read) != want || len(written) != size {
 			t.Errorf("a file of %d bytes has %d bytes with %q, %v; want %q", size, len(written), describe(read), err, want)

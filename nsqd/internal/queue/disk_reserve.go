@@ -75,14 +75,14 @@ func keepsMessagesInMemory(o *options.Options) bool {
 func reservePath(o *options.Options) string { return filepath.Join(o.DataPath, reserveFileName) }
 
 // newReserve returns nil if the options turn the reserve off or keep no message in memory only.
-func newReserve(o *options.Options) *reserve {
+func newReserve(fsys datadir.FS, o *options.Options) *reserve {
 	if o.DiskReserve == 0 || !keepsMessagesInMemory(o) {
 		return nil
 	}
 	return &reserve{
-		free:        func() (int64, error) { return datadir.FreeSpace(filepath.Clean(o.DataPath)) },
+		free:        func() (int64, error) { return fsys.FreeSpace(filepath.Clean(o.DataPath)) },
 		segmentSize: o.MaxBytesPerFile,
-		file:        reserveFile{wake: make(chan struct{}, 1)},
+		file:        reserveFile{fs: fsys, wake: make(chan struct{}, 1)},
 	}
 }
 

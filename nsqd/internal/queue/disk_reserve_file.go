@@ -28,6 +28,7 @@ const (
 // A reserveFile keeps other programs from using the space of a reserve. It is not held open.
 type reserveFile struct {
 	// Read-only.
+	fs   datadir.FS
 	path string
 	wake chan struct{} // asks the disk monitor to call reserve.adjust; has capacity 1
 
@@ -48,10 +49,10 @@ type reserveFile struct {
 
 // open creates the file, or adopts the one that a crash or a shutdown on a full disk has left. A nil
 // reserve removes it.
-func (r *reserve) open(o *options.Options) error {
+func (r *reserve) open(fsys datadir.FS, o *options.Options) error {
 	path := reservePath(o)
-	if info, err := datadir.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
-		if err := datadir.Remove(path); err != nil {
+	if info, err := fsys.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
+		if err := fsys.Remove(path); err != nil {
 			return err
 		}
 	}
@@ -59,7 +60,7 @@ func (r *reserve) open(o *options.Options) error {
 		return nil
 	}
 	headroom := o.DiskReserve
-	if _, total, err := datadir.Space(o.DataPath); err == nil {
+	if total, err := fsys.TotalSpace(o.DataPath); err == nil {
 		headroom = min(headroom, total/4)
 	}
 	r.file.path = path
@@ -96,7 +97,7 @@ func (r *reserve) adjust() error {
 		if f.size.Store(target); r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
 			f.size.Store(size)
 		} else {
-			err = datadir.Truncate(f.path, target)
+			err = r.file.fs.Truncate(f.path, target)
 		}
 	}
 	f.growing.Store(f.size.Load() >= target-headroom/8)
@@ -113,7 +114,7 @@ func roundUp(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize
 
 // stat updates and returns the size, because an operator may have deleted the file. f.resizing is held.
 func (f *reserveFile) stat() (size int64) {
-	if info, err := datadir.Stat(f.path); err == nil {
+	if info, err := f.fs.Stat(f.path); err == nil {
 		size = info.Size()
 	}
 	f.size.Store(size)
@@ -138,7 +139,7 @@ func (r *reserve) grow(target int64) error {
 
 // allocate occupies n bytes at the offset, which is the end of the file. f.resizing is held.
 func (f *reserveFile) allocate(offset, n int64) (err error) {
-	file, err := datadir.OpenFile(f.path, os.O_WRONLY|os.O_CREATE)
+	file, err := f.fs.OpenFile(f.path, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return err
 	}
@@ -226,7 +227,7 @@ func (f *reserveFile) shrinkBy(n, keep int64) bool {
 		return false
 	}
 	f.size.Store(max(keep, size-n))
-	return datadir.Truncate(f.path, max(keep, size-n)) == nil
+	return f.fs.Truncate(f.path, max(keep, size-n)) == nil
 }
 
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start
@@ -242,7 +243,7 @@ func (r *reserve) close() error {
 		f.stat()
 		return r.grow(headroom)
 	}
-	if err := datadir.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
+	if err := r.file.fs.Remove(f.path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -196,7 +197,7 @@ func TestShutdownFreesTheReserveInPieces(t *testing.T) {
 		defer l.reserve.beginSpending()()
 		for i := range 50 {
 			path, body := filepath.Join(l.opts.DataPath, fmt.Sprint(i)), make([]byte, 100_000)
-			if err := l.reserve.spend(int64(len(body)), func() error { return writeFile(path, body) }); err != nil {
+			if err := l.reserve.spend(int64(len(body)), func() error { return datadir.ReplaceFile(datadir.OS, path, body) }); err != nil {
 				t.Fatalf("write %d: %v", i, err)
 			}
 			takeFreeSpace(t, l.opts.DataPath)

@@ -89,7 +89,7 @@ func mountXFS(t *testing.T, size int64) string {
 		t.Fatal(err)
 	}
 	defer ballast.Close()
-	free, err := datadir.FreeSpace(root)
+	free, err := datadir.OS.FreeSpace(root)
 	if err == nil {
 		err = syscall.Fallocate(int(ballast.Fd()), 0, 0, free-size)
 	}

@@ -45,16 +45,17 @@ func newMoveReserve(env *queueEnv, reclaimSpace func()) *moveReserve {
 		return nil
 	}
 	m := &moveReserve{env: env, reclaimSpace: reclaimSpace}
+	m.file.fs = env.fs
 	m.file.path = filepath.Join(env.opts.DataPath, moveReserveFileName)
 	return m
 }
 
 // open adopts the file that a crash or a shutdown on a full disk has left in dir, and adjusts it. A nil
 // moveReserve removes it. The policies must be loaded.
-func (m *moveReserve) open(dir string) error {
+func (m *moveReserve) open(fsys datadir.FS, dir string) error {
 	path := filepath.Join(dir, moveReserveFileName)
-	if info, err := datadir.Stat(path); err == nil && (m == nil || fsutil.IsSparse(info)) {
-		if err := datadir.Remove(path); err != nil {
+	if info, err := fsys.Stat(path); err == nil && (m == nil || fsutil.IsSparse(info)) {
+		if err := fsys.Remove(path); err != nil {
 			return err
 		}
 	}
@@ -62,7 +63,7 @@ func (m *moveReserve) open(dir string) error {
 		return nil
 	}
 	size := m.env.opts.DiskReserve
-	if _, total, err := datadir.Space(dir); err == nil {
+	if total, err := fsys.TotalSpace(dir); err == nil {
 		size = min(size, total/8)
 	}
 	m.file.headroom.Store(roundUp(size))
@@ -78,7 +79,7 @@ func (m *moveReserve) spare() int64 {
 		return onDisk
 	}
 	const unlimited = math.MaxInt64 / 2
-	free, err := datadir.FreeSpace(filepath.Clean(m.env.opts.DataPath))
+	free, err := m.env.fs.FreeSpace(filepath.Clean(m.env.opts.DataPath))
 	if err != nil {
 		return unlimited
 	}
@@ -140,7 +141,7 @@ func (m *moveReserve) grow() (lacking bool, err error) {
 
 // remove deletes the file. m.file.resizing is held.
 func (m *moveReserve) remove() error {
-	if err := datadir.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := m.env.fs.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	m.file.size.Store(0)

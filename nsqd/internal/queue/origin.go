@@ -13,7 +13,6 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/origin"
@@ -238,7 +237,7 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 		return nil
 	}
 	// A disk queue renames the file with its positions, and a power failure could undo that.
-	if err := datadir.SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
+	if err := t.env.fs.SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
 		return err
 	}
 	if records > 0 {

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/fsutil"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -25,6 +26,7 @@ const policyFileName = "nsqd.policies.json"
 // first policy change.
 type policyFile struct {
 	// Read-only.
+	fs     datadir.FS
 	opts   *options.Options
 	log    hclog.Logger
 	health *health
@@ -47,7 +49,7 @@ func (f *policyFile) path() string { return filepath.Join(f.opts.DataPath, polic
 // load applies the stored policies. If the file is unusable, nsqd starts without policies, which
 // discards no message, and the registry's policies later replace the file.
 func (f *policyFile) load() {
-	stored, err := readPolicyFile(f.path())
+	stored, err := readPolicyFile(f.fs, f.path())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -114,7 +116,7 @@ func (f *policyFile) save() bool {
 	if applied == nil || applied.encoded == f.saved {
 		return true
 	}
-	if err := writePolicyFile(f.path(), applied.encoded); err != nil {
+	if err := writePolicyFile(f.fs, f.path(), applied.encoded); err != nil {
 		f.health.failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
 		return false
 	}

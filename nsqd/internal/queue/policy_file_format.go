@@ -28,7 +28,7 @@ type savedPolicies struct {
 	Document json.RawMessage `json:"document"` // wire.Policies
 }
 
-func writePolicyFile(path string, p *wire.Policies) error {
+func writePolicyFile(fsys datadir.FS, path string, p *wire.Policies) error {
 	document, err := json.Marshal(p)
 	if err != nil {
 		return err
@@ -37,15 +37,15 @@ func writePolicyFile(path string, p *wire.Policies) error {
 	if err != nil {
 		return err
 	}
-	return writeFile(path, append(content, '\n'))
+	return datadir.ReplaceFile(fsys, path, append(content, '\n'))
 }
 
 // readPolicyFile returns an error that wraps fs.ErrNotExist if there is no file.
-func readPolicyFile(path string) (*wire.Policies, error) {
-	if info, err := datadir.Stat(path); err == nil && info.Size() > maxPolicyFile {
+func readPolicyFile(fsys datadir.FS, path string) (*wire.Policies, error) {
+	if info, err := fsys.Stat(path); err == nil && info.Size() > maxPolicyFile {
 		return nil, fmt.Errorf("the file is corrupt: it has %d bytes, and the maximum is %d", info.Size(), maxPolicyFile)
 	}
-	content, err := datadir.ReadFile(path)
+	content, err := datadir.ReadFile(fsys, path)
 	if err != nil {
 		return nil, err
 	}

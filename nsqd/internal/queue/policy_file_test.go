@@ -21,6 +21,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
@@ -93,6 +94,7 @@ type testPolicyFile struct {
 func newTestPolicyFile(dir string) *testPolicyFile {
 	f := new(testPolicyFile)
 	f.policyFile = &policyFile{
+		fs:   datadir.OS,
 		opts: &options.Options{DataPath: dir}, log: hclog.New(&hclog.LoggerOptions{Output: &f.logged}), health: new(health),
 		apply: func(set *policy.Set) { f.set = set }, wake: make(chan struct{}, 1),
 	}
@@ -162,7 +164,7 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		}
 		time.Sleep(metadataRetry)
 		synctest.Wait()
-		if stored, err := readPolicyFile(f.path()); err != nil || stored.Revision != 3 || f.health.err() != nil {
+		if stored, err := readPolicyFile(datadir.OS, f.path()); err != nil || stored.Revision != 3 || f.health.err() != nil {
 			t.Errorf("stored %+v, %v, and health is %s; want revision 3 and OK", stored, err, f.health.text())
 		}
 	})
@@ -183,13 +185,13 @@ func TestUnsupportedPoliciesAreStoredButNotEnforced(t *testing.T) {
 		t.Errorf("applied %+v and logged %s; want %+v and advice to upgrade", f.set.All(), &f.logged, want)
 	}
 	f.save()
-	if stored, err := readPolicyFile(f.path()); err != nil || string(stored.List) != list {
+	if stored, err := readPolicyFile(datadir.OS, f.path()); err != nil || string(stored.List) != list {
 		t.Errorf("an upgraded nsqd would load %+v, %v; want the original list", stored, err)
 	}
 
 	f.Replace(&wire.Policies{Revision: 2, List: json.RawMessage(`[{"topic":"t","max_age":"1s","dead_letter_topic":"t"}]`)})
 	f.save()
-	if stored, err := readPolicyFile(f.path()); f.enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
+	if stored, err := readPolicyFile(datadir.OS, f.path()); f.enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
 		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v; want revision 1", f.enforced().Revision, stored, err)
 	}
 }
@@ -207,7 +209,7 @@ func TestLargestPolicyDocumentIsStored(t *testing.T) {
 		t.Errorf("the list has %d bytes, but only %d can be received", len(list), limit)
 	}
 	f := newTestPolicyFile(t.TempDir())
-	if err := writePolicyFile(f.path(), &wire.Policies{Revision: 1, List: list}); err != nil {
+	if err := writePolicyFile(datadir.OS, f.path(), &wire.Policies{Revision: 1, List: list}); err != nil {
 		t.Fatal(err)
 	}
 	if f.load(); !slices.Equal(f.enforced().Policies, all) {

@@ -28,6 +28,7 @@ const (
 // message. It is synced before such a message is used, so it is correct after any crash. See policy_recovered.go.
 type readMark struct {
 	// Read-only.
+	fs     datadir.FS
 	path   string
 	ids    *idGenerator
 	absent bool // the file did not exist when the queue was opened, so load need not look
@@ -71,7 +72,7 @@ func (r *readMark) load() uint64 {
 	if r.absent {
 		return 0
 	}
-	text, err := datadir.ReadFile(r.path)
+	text, err := datadir.ReadFile(r.fs, r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -106,8 +107,8 @@ func (r *readMark) cover(number uint64) {
 // consumers must continue on a full disk. r.writing is held.
 func (r *readMark) save(number uint64) {
 	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
-	if writeFile(r.path, text) != nil {
-		datadir.WriteFile(r.path, nil) // the disk queue reports a failing disk
+	if datadir.ReplaceFile(r.fs, r.path, text) != nil {
+		datadir.WriteFile(r.fs, r.path, nil) // the disk queue reports a failing disk
 	}
 	r.exists, r.saved, r.savedAt = true, number, time.Now()
 }
@@ -118,7 +119,7 @@ func (r *readMark) reset(number uint64) {
 	defer r.writing.Unlock()
 	switch {
 	case number == 0 && r.exists:
-		datadir.Remove(r.path) // a remaining file only exempts some messages from the limit
+		r.fs.Remove(r.path) // a remaining file only exempts some messages from the limit
 	case number != r.saved:
 		r.save(number)
 	}

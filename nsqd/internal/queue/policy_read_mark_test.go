@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // The stored text of format 1 is a fixture: later versions must read it.
@@ -14,7 +16,7 @@ func TestReadMarkFormat(t *testing.T) {
 		`{"format":2,"number":123456789}`: false,
 		`{"format":1,"num`:                false,
 	} {
-		mark := readMark{path: filepath.Join(t.TempDir(), "t:c.read.dat"), ids: new(idGenerator)}
+		mark := readMark{fs: datadir.OS, path: filepath.Join(t.TempDir(), "t:c.read.dat"), ids: new(idGenerator)}
 		if err := os.WriteFile(mark.path, []byte(stored), 0o600); err != nil {
 			t.Fatal(err)
 		}

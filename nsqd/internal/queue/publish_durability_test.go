@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -104,7 +105,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 func TestProbeIsInTheWorkingDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	if err := probe("", probeSize); err != nil {
+	if err := probe(datadir.OS, "", probeSize); err != nil {
 		t.Error(err)
 	}
 }
@@ -338,7 +339,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 // A partly written deadline does not corrupt later ones, and the deadline of a refused message is not stored.
 func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "deadlines")
-	d, err := openDeadlines(path, synced{})
+	d, err := openDeadlines(datadir.OS, path, synced{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -360,7 +361,7 @@ func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	if err := d.add(message("0000000000000003")); err != nil {
 		t.Fatal(err)
 	}
-	read, err := openDeadlines(path, synced{})
+	read, err := openDeadlines(datadir.OS, path, synced{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	var st *store
 	if !t.ephemeral {
 		var err error
-		if t.dead.origins, err = origin.Open(filepath.Join(env.opts.DataPath, name+origin.Suffix)); err != nil {
+		if t.dead.origins, err = origin.Open(env.fs, filepath.Join(env.opts.DataPath, name+origin.Suffix)); err != nil {
 			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)
 		}
 		if st, err = env.openStore(name, t.syncChannels); err != nil {

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"nsqraft/nsqd/internal/datadir"
 )
@@ -40,6 +42,7 @@ type File interface {
 
 // Dir is a Disk in the file system.
 type Dir struct {
+	FS   datadir.FS
 	Path string
 	// Admit is called before size bytes are appended to a File, and done afterwards. An error
 	// fails the write.
@@ -50,7 +53,7 @@ func (d Dir) path(name string) string { return filepath.Join(d.Path, filepath.Fr
 
 // List implements Disk.
 func (d Dir) List(dir string) ([]Entry, error) {
-	files, err := datadir.ReadDir(d.path(dir))
+	files, err := d.FS.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -60,30 +63,31 @@ func (d Dir) List(dir string) ([]Entry, error) {
 			entries = append(entries, Entry{f.Name(), info.Size()})
 		}
 	}
+	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries, err
 }
 
 // ReadFile implements Disk.
-func (d Dir) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.path(name)) }
+func (d Dir) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.FS, d.path(name)) }
 
 // WriteFile implements Disk.
 func (d Dir) WriteFile(name string, content []byte) error {
 	if err := d.makeDir(filepath.Dir(name)); err != nil {
 		return err
 	}
-	return datadir.ReplaceFile(d.path(name), content)
+	return datadir.ReplaceFile(d.FS, d.path(name), content)
 }
 
 // makeDir never creates the data directory itself, whose loss must be noticed.
 func (d Dir) makeDir(dir string) error {
-	if _, err := datadir.Stat(d.path(dir)); err == nil || dir == "." {
+	if _, err := d.FS.Stat(d.path(dir)); err == nil || dir == "." {
 		return err
 	}
 	parent := filepath.Dir(dir)
 	if err := d.makeDir(parent); err != nil {
 		return err
 	}
-	if err := datadir.Mkdir(d.path(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := d.FS.Mkdir(d.path(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return d.SyncDir(parent)
@@ -92,7 +96,7 @@ func (d Dir) makeDir(dir string) error {
 // Create implements Disk.
 func (d Dir) Create(name string) (File, error) {
 	// Without O_APPEND, the next write to a truncated file would restore its size and hide the damage.
-	f, err := datadir.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND)
+	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND)
 	if err != nil {
 		return nil, err
 	}
@@ -100,13 +104,19 @@ func (d Dir) Create(name string) (File, error) {
 }
 
 // SyncDir implements Disk.
-func (d Dir) SyncDir(dir string) error { return datadir.SyncDir(d.path(dir)) }
+func (d Dir) SyncDir(dir string) error { return d.FS.SyncDir(d.path(dir)) }
 
 // Remove implements Disk.
-func (d Dir) Remove(name string) error { return datadir.RemoveAll(d.path(name)) }
+func (d Dir) Remove(name string) error { return d.FS.RemoveAll(d.path(name)) }
 
 // Space implements Disk.
-func (d Dir) Space() (free, total int64, err error) { return datadir.Space(d.Path) }
+func (d Dir) Space() (free, total int64, err error) {
+	if free, err = d.FS.FreeSpace(d.Path); err != nil {
+		return 0, 0, err
+	}
+	total, err = d.FS.TotalSpace(d.Path)
+	return free, total, err
+}
 
 type admittedFile struct {
 	datadir.File

@@ -6,13 +6,15 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // Revision 1 of the protocol added optional keys to factsFile. A replica wrote the fixture during its
 // first catch-up, for a primary with --takeover-after=5s --takeover-after-stop=10m.
 func TestFactsOfRevision1AreRestored(t *testing.T) {
 	const fixture = "testdata/format2-revision1"
-	r, err := OpenReplica(&Options{Disk: Dir{Path: fixture}, Now: time.Now, Random: func() uint64 { return 1 }}, nil)
+	r, err := OpenReplica(&Options{Disk: Dir{FS: datadir.OS, Path: fixture}, Now: time.Now, Random: func() uint64 { return 1 }}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

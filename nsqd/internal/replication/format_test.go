@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 var writeFixture = flag.String("write-fixture", "", "write the data directories of a new format to this directory")
@@ -55,7 +57,7 @@ func writeFormat(t *testing.T, dir string) {
 	s.shutDown(s.a)
 	s.shutDown(s.b)
 	for _, h := range s.hosts {
-		disk := Dir{Path: dir}
+		disk := Dir{FS: datadir.OS, Path: dir}
 		for name, f := range h.disk.files {
 			if err := disk.WriteFile(h.id+"/"+name, f.data); err != nil {
 				t.Fatal(err)

@@ -182,12 +182,29 @@ func (m *mount) SyncDir(name string) error {
 	})
 }
 
-func (m *mount) Space(name string) (free, total int64, err error) {
-	err = m.do("statfs", name, reading, func() error {
-		free, total = m.disk.freeLocked(), m.disk.size
+func (m *mount) Truncate(name string, size int64) error {
+	return m.onInode("truncate", name, writing, func(n *inode) error { return m.disk.truncateLocked(n, size) })
+}
+
+func (m *mount) FreeSpace(dir string) (free int64, err error) {
+	err = m.do("statfs", dir, reading, func() error {
+		free = m.disk.freeLocked()
 		return nil
 	})
-	return free, total, err
+	return free, err
+}
+
+func (m *mount) TotalSpace(string) (int64, error) { return m.disk.size, nil }
+
+// Lock always succeeds, because a disk has one live process.
+func (m *mount) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+
+// Watch checks only that dir is readable, because a mount point cannot be replaced.
+func (m *mount) Watch(dir string) (check func() error, err error) {
+	return func() error {
+		_, err := m.Stat(dir)
+		return err
+	}, nil
 }
 
 // A file implements datadir.File.
@@ -268,19 +285,18 @@ func (f *file) WriteAt(b []byte, offset int64) (n int, err error) {
 }
 
 func (f *file) Truncate(size int64) error {
-	return f.do("truncate", writing, func() error { return f.resizeLocked(size) })
+	return f.do("truncate", writing, func() error { return f.mount.disk.truncateLocked(f.inode, size) })
 }
 
 func (f *file) Allocate(offset, n int64) error {
-	return f.do("fallocate", writing, func() error { return f.resizeLocked(max(f.inode.content.size, offset+n)) })
+	return f.do("fallocate", writing, func() error { return f.mount.disk.truncateLocked(f.inode, max(f.inode.content.size, offset+n)) })
 }
 
-func (f *file) resizeLocked(size int64) error {
-	d := f.mount.disk
-	if size > inBlocks(f.inode.content.size)+d.freeLocked() {
+func (d *disk) truncateLocked(n *inode, size int64) error {
+	if size > inBlocks(n.content.size)+d.freeLocked() {
 		return syscall.ENOSPC
 	}
-	d.resizeLocked(f.inode, size)
+	d.resizeLocked(n, size)
 	return nil
 }
 

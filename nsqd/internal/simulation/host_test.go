@@ -4,7 +4,6 @@ package simulation
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testhook"
 )
 
@@ -84,15 +82,12 @@ func (h *host) supervise(rng *rand.Rand) {
 	}
 }
 
-// processes makes the data directories of concurrent runs unique.
-var processes atomic.Int64
-
 // newProcess prepares a process. mu is held.
 func (h *host) newProcess() *process {
 	w := h.w
 	p := &process{host: h, endpoint: &endpoint{network: w.network, ip: h.ip}, terminate: make(chan struct{}, 1)}
 	p.alive, p.end = context.WithCancel(w.running)
-	p.mount = &mount{disk: h.disk, dir: fmt.Sprint("/simulated/", processes.Add(1)), alive: p.alive, open: make(map[*file]bool)}
+	p.mount = &mount{disk: h.disk, dir: "/simulated", alive: p.alive, open: make(map[*file]bool)}
 
 	o := nsqd.DefaultOptions()
 	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = p.mount.dir, h.ip.String(), h.name, int64(h.number)
@@ -109,7 +104,7 @@ func (h *host) newProcess() *process {
 	if h.replicates && w.Required {
 		o.CopiesRequired = 2
 	}
-	p.server = testhook.New(o, w.logger(h.name, p.alive))
+	p.server = testhook.New(p.mount, o, w.logger(h.name, p.alive))
 	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
 	return p
 }
@@ -123,7 +118,6 @@ func (h *host) volatile() bool { return !h.w.Replicated && h.w.MemQueueSize > 0 
 // run returns when the process has exited. After a kill, it continues without any effect until then.
 func (p *process) run(clients *rand.Rand) {
 	h, w := p.host, p.host.w
-	defer datadir.Mount(p.mount.dir, p.mount)()
 	defer p.release(false)
 	if err := p.server.Open(); err != nil {
 		if p.alive.Err() == nil {

@@ -16,13 +16,14 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/nsqd/internal/auth"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 )
 
 // New is nsqd.New with access to the server's components.
-var New func(*options.Options, hclog.Logger) *Server
+var New func(datadir.FS, *options.Options, hclog.Logger) *Server
 
 // API lists the methods of nsqd.Server that need no type of package queue.
 type API interface {

@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testhook"
 )
@@ -21,7 +22,7 @@ import (
 type Server = testhook.Server
 
 // New returns a Server that is not open yet.
-func New(o *options.Options, log hclog.Logger) *Server { return testhook.New(o, log) }
+func New(o *options.Options, log hclog.Logger) *Server { return testhook.New(datadir.OS, o, log) }
 
 // Routes returns the server's HTTP handlers, to be called without a listener.
 func Routes(t testing.TB, s *Server) *httpapi.Router {

@@ -22,6 +22,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/copies"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
@@ -140,14 +141,14 @@ func openWorld(t *testing.T, dir string) (*world, *Service) {
 	o := &replication.Options{
 		ID: "SELF", Self: func() replicaset.Node { return replicaset.Node{ID: "SELF", HTTP: self} }, Copies: 1, DiskPercent: 50,
 		SegmentSize: replication.DefaultSegmentSize, Queues: w, Registry: w, Log: hclog.NewNullLogger(), Now: time.Now, Random: rand.Uint64,
-		Disk: replication.Dir{Path: dir, Admit: func(int64) (func(), error) {
+		Disk: replication.Dir{FS: datadir.OS, Path: dir, Admit: func(int64) (func(), error) {
 			if w.diskFull {
 				return nil, errors.New("the disk is full")
 			}
 			return func() {}, nil
 		}},
 	}
-	s, err := Open(&Options{Options: o, DataPath: dir, Lookupd: w})
+	s, err := Open(&Options{Options: o, FS: datadir.OS, DataPath: dir, Lookupd: w})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build !unix || solaris || aix
 
-package nsqd
+package datadir
 
 import "os"
 

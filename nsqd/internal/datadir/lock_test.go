@@ -1,6 +1,6 @@
 //go:build unix && !solaris && !aix
 
-package nsqd
+package datadir
 
 import (
 	"os"
@@ -11,18 +11,18 @@ import (
 
 func TestDataPathLockIsExclusive(t *testing.T) {
 	dir := t.TempDir()
-	lock, err := lockDataPath(dir)
+	lock, err := OS.Lock(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := "failed to lock data-path: cannot flock directory " + dir + " - "
-	if _, err := lockDataPath(dir); err == nil || !strings.HasPrefix(err.Error(), want) || !strings.HasSuffix(err.Error(), " (possibly in use by another instance of nsqd)") {
+	if _, err := OS.Lock(dir); err == nil || !strings.HasPrefix(err.Error(), want) || !strings.HasSuffix(err.Error(), " (possibly in use by another instance of nsqd)") {
 		t.Errorf("second lock: got %v, want %s…", err, want)
 	}
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
-	lock, err = lockDataPath(dir)
+	lock, err = OS.Lock(dir)
 	if err != nil {
 		t.Fatalf("lock after a release: %v", err)
 	}
@@ -35,7 +35,7 @@ func TestDataPathMustBeADirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{file, file + "2"} {
-		if lock, err := lockDataPath(dir); err == nil || !strings.HasPrefix(err.Error(), "failed to lock data-path: ") {
+		if lock, err := OS.Lock(dir); err == nil || !strings.HasPrefix(err.Error(), "failed to lock data-path: ") {
 			t.Errorf("%s: got %v, %v, want an error", dir, lock, err)
 		}
 	}

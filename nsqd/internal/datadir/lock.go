@@ -1,4 +1,4 @@
-package nsqd
+package datadir
 
 import (
 	"fmt"
@@ -6,19 +6,9 @@ import (
 	"os"
 
 	"nsqraft/internal/fsutil"
-	"nsqraft/nsqd/internal/datadir"
 )
 
-// lockDataPath locks dir, or the working directory if dir is empty, until the result is closed or
-// the process exits. It fails immediately if the directory does not exist or another nsqd has
-// locked it.
-func lockDataPath(dir string) (io.Closer, error) {
-	if dir == "" {
-		dir = "."
-	}
-	if datadir.Mounted(dir) { // no other process can reach it
-		return io.NopCloser(nil), nil
-	}
+func (osFS) Lock(dir string) (io.Closer, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("failed to lock data-path: %w", fsutil.ExplainPermission(err, dir))
