@@ -56,6 +56,7 @@ func TestPrimaryHoldsDeliveryUntilFailoverIsKnown(t *testing.T) {
 	if early := c.take(co, nil); len(early) > 0 {
 		t.Fatalf("%d messages were delivered, want 0", len(early))
 	}
+	stopTaking(co)
 	r.replica = r.start(inDir(r.replica.opts.DataPath))
 	r.wantDelivered(r.primary, "t", "c", sortedNumbers(10, 20))
 }
