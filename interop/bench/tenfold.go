@@ -110,12 +110,7 @@ func measureGrowth(b *bench) error {
 	b.registryGrowth(large)
 	b.tenfold(tenfold{what: "CPU for 4,000 deferred messages with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.fallingDue})
 	b.tenfold(tenfold{what: "200 consumers connect and disconnect with N idle consumers", numbers: [3]int{30, 300, 3000}, measure: b.comingAndGoing})
-	if took, ok := b.tenfold(tenfold{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: large, measure: b.behindDeferred}); ok {
-		b.report.add(row{
-			Group: "growth", Detail: true, What: fmt.Sprintf("Time to the first message after a restart with %s deferred messages", count(large[2])),
-			Ours: milliseconds(took[2:]), Goal: "≤ 100 ms", Verdict: verdict(took[2] <= 0.1),
-		})
-	}
+	b.tenfold(tenfold{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: large, measure: b.behindDeferred})
 	if took, ok := b.tenfold(tenfold{what: "Creating 100 topics of one message each with N existing topics, --sync-every=1", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics}); ok {
 		r := duel{
 			what: "Creating 100 topics with 10,000 existing topics, --sync-every=1", sides: [2]side{1: {name: "with 100 topics"}}, smaller: true, show: milliseconds, goal: 2,

@@ -47,6 +47,8 @@ func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool
 // outdated or wrong, so the caller must check that each message is the expected one. A message is nil if
 // Next has returned it, or if it cannot be read intact. PeekAt leaves the report of damage to Next, and
 // blocks no other operation.
+//
+// Deprecated: nsqd does not use it.
 func (q *Queue) PeekAt(records []Record) [][]byte {
 	r := rereader{q: q}
 	defer r.close()

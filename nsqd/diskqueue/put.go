@@ -58,6 +58,8 @@ func (q *Queue) Put(messages ...[]byte) error {
 func (q *Queue) PutFrames(frames []byte, n int) error { return q.putFrames(frames, n, nil) }
 
 // PutAndLocate is like PutFrames, and also returns the location of each message.
+//
+// Deprecated: nsqd does not use it.
 func (q *Queue) PutAndLocate(frames []byte, n int) ([]Record, error) {
 	records := make([]Record, max(n, 0))
 	if err := q.putFrames(frames, n, records); err != nil {

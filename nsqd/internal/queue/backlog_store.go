@@ -27,7 +27,6 @@ type store struct {
 	name      string
 	queue     *diskqueue.Queue
 	deadlines *deadlines
-	bookmarks bookmarks
 	mark      readMark
 	torn      tornRecords
 	ids       *idGenerator
@@ -130,7 +129,7 @@ func (s *store) put(batch []chunk) (err error) {
 		s.noteHead(&batch[0])
 	}
 	if len(batch) == 1 && batch[0].single == nil { // already in the disk format
-		return s.putFrames(batch, batch[0].frames)
+		return s.queue.PutFrames(batch[0].frames, batch[0].count)
 	}
 	buf := frames.Get().(*[]byte)
 	defer func() {
@@ -143,21 +142,7 @@ func (s *store) put(batch []chunk) (err error) {
 		b = batch[i].appendTo(b)
 	}
 	*buf = b
-	return s.putFrames(batch, b)
-}
-
-// putFrames appends the encoded batch to the disk queue, and bookmarks its ready messages if many deferred
-// ones may precede them.
-func (s *store) putFrames(batch []chunk, frames []byte) error {
-	n := countOf(batch)
-	if deferred := s.deadlines.len(); deferred == 0 || !s.bookmarks.wants(batch, min(int64(deferred), s.queue.Depth()+int64(n))) {
-		return s.queue.PutFrames(frames, n)
-	}
-	records, err := s.queue.PutAndLocate(frames, n)
-	if err == nil {
-		s.bookmarks.add(batch, records)
-	}
-	return err
+	return s.queue.PutFrames(b, countOf(batch))
 }
 
 // accept is put for messages that are not on disk yet. It fails while the data directory is lost,
@@ -206,7 +191,6 @@ func (s *store) next(n int) ([]*Message, error) {
 		}
 		batch[i] = m
 	}
-	s.bookmarks.pass(batch, s.queue.IsUnread)
 	s.arriving.Store(int64(len(batch)))
 	s.mark.cover(highestNumber(batch))
 	s.arriving.Store(0)
@@ -248,28 +232,8 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 	return messages, nil
 }
 
-// nextBookmarked returns a batch of the bookmarked messages that it has not returned before, with their
-// deadlines. Their records stay unread. It omits a message that it cannot read, and leaves it to next.
-func (s *store) nextBookmarked() (batch []*Message) {
-	list := s.bookmarks.next()
-	records := make([]diskqueue.Record, len(list))
-	for i, k := range list {
-		records[i] = k.Record
-	}
-	for i, b := range s.queue.PeekAt(records) {
-		m := &Message{ownsBody: true}
-		if b != nil && m.decode(b) == nil && m.ID == list[i].id {
-			m.Attempts, m.notBefore = max(m.Attempts, list[i].attempts), s.deadlines.of(m.ID)
-			batch = append(batch, m)
-		}
-	}
-	s.mark.cover(highestNumber(batch))
-	return batch
-}
-
 // empty drops all messages.
 func (s *store) empty() error {
-	s.bookmarks.clear()
 	s.deadlines.clear()
 	if err := s.queue.Empty(); !isDiskFull(err) { // the messages are gone, and only the positions lack space
 		return err

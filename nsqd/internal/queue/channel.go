@@ -97,7 +97,6 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	}
 	if s != nil {
 		c.loadObsolete()
-		c.loadBookmarks()
 	}
 	return c, nil
 }

@@ -128,7 +128,6 @@ func (c *Channel) close() error {
 		}
 	}
 	c.mu.Unlock()
-	defer c.saveBookmarks()
 	defer c.saveObsolete()
 	return b.close(left)
 }

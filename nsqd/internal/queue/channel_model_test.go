@@ -137,7 +137,6 @@ func (m *model) start() error {
 	if m.channel, err = topic.Channel("c"); err != nil {
 		return err
 	}
-	m.channel.backlog.store.bookmarks.enable(1)
 	m.channel.mu.Lock()
 	defer m.channel.mu.Unlock()
 	m.channel.backlog.compactThreshold, m.channel.backlog.parkThreshold = m.pins, m.parkFrom

@@ -1,15 +1,10 @@
 package queue
 
-import (
-	"time"
-
-	"nsqraft/nsqd/internal/idset"
-)
+import "time"
 
 // While a channel has a backlog on disk, it delivers in rounds. A round consists of one batch
 // from disk and at most as many messages from the memory queue, so neither starves the other.
 // A requeued message joins the tail of the memory queue and is delivered at most once per round.
-// If the batch from disk has no ready message, bookmarked messages take its place; see backlog_bookmarks.go.
 
 const (
 	// readRetry is the delay before a failed disk operation is retried.
@@ -69,32 +64,7 @@ func (c *Channel) startRoundUnlocking() {
 	if b.onDisk() == 0 { // a short last batch is no reason to reorder messages
 		share = readMessages
 	}
-	if len(ready) == 0 && b.store.bookmarks.pending() {
-		ready = c.readBookmarkedUnlocking()
-	}
 	c.scheduleLocked(ready, max(share, c.round)) // messages may have been hurried during the read
-}
-
-// readBookmarkedUnlocking reads one batch of ready messages ahead of their turn, and returns those that the
-// channel does not have yet. Their records become unread copies. The caller holds the disk lock.
-func (c *Channel) readBookmarkedUnlocking() (ready []*Message) {
-	b := &c.backlog
-	c.mu.Unlock()
-	messages := b.store.nextBookmarked()
-	c.mu.Lock()
-	wall := time.Now().UnixNano()
-	for _, m := range messages {
-		discarded := b.discarded != nil && b.discarded.Has(idset.Key(m.ID))
-		if m.notBefore > wall || discarded || b.known[m.ID] != nil || b.isParkedLocked(m.ID) {
-			continue
-		}
-		if m.Attempts > 0 {
-			b.retries.add(m, 0)
-		}
-		b.indexUnreadLocked(m)
-		ready = append(ready, m)
-	}
-	return ready
 }
 
 // readAheadUnlocking appends the next batch from disk to the memory queue.

@@ -20,6 +20,10 @@ var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc
 // reused. It is narrow, because the data directory may be the working directory of other programs.
 var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|obsolete|read)\.dat)\.\d+\.tmp$`)
 
+// legacyBookmarksSuffix names a file of version 0.6.0 with the positions of a channel's ready messages. Their
+// records are in the disk queue, so the file is not needed.
+const legacyBookmarksSuffix = ".bookmarks.dat"
+
 // dataFiles are the files of the disk queues at the start.
 type dataFiles struct {
 	segments  map[string][]int64 // numbers, by queue
@@ -42,6 +46,9 @@ func (e *queueEnv) listFiles() dataFiles {
 	files := dataFiles{segments: make(map[string][]int64), names: names}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
+			e.removeUnused(filepath.Join(dir, name))
+		}
+		if queue, ok := strings.CutSuffix(name, legacyBookmarksSuffix); ok && strings.Contains(queue, ":") {
 			e.removeUnused(filepath.Join(dir, name))
 		}
 		parts := segmentFileName.FindStringSubmatch(name)

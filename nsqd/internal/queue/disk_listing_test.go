@@ -13,6 +13,7 @@ func TestStartRemovesOnlyItsOwnTemporaryFiles(t *testing.T) {
 	dir, kept := t.TempDir(), map[string]bool{
 		"nsqd.dat.123.tmp": false, "nsqd.policies.json.4.tmp": false, "nsqd.probe.5.tmp": false,
 		"t:c.deferred.dat.6.tmp": false, "t:c.obsolete.dat.7.tmp": false, "t.read.dat.8.tmp": false, "t:c.bookmarks.dat.9.tmp": false,
+		"t:c.bookmarks.dat": false, "browser.bookmarks.dat": true,
 		"nsqd.dat.backup.tmp": true, "other.dat.9.tmp": true, "nsqd.dat.1.tmp.diskqueue.000000.dat": true,
 	}
 	for name := range kept {

@@ -32,8 +32,7 @@
 // --mem-queue-bytes, and the rest in a store.
 // A store is a disk queue in upstream's format plus the deadlines of its
 // deferred messages. A message on disk stays there until it is finished, even after it has been
-// read, and it moves from a topic's disk queue directly to the channels' disk queues. A channel reads its
-// disk queue in order, except for the bookmarked messages that lie behind many deferred ones.
+// read, and it moves from a topic's disk queue directly to the channels' disk queues.
 //
 // # Locks
 //

@@ -104,7 +104,6 @@ func (m *policyModel) start() {
 	queueOf(m.t, m.server.Broker, "t", "other")
 	m.must(m.server.metadata.persist())
 	parkFrom := rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(m.rt, "park from") // may panic, so not under mu
-	m.source.store.bookmarks.enable(1)
 	m.source.mu.Lock()
 	m.source.compactThreshold, m.source.parkThreshold = 3, parkFrom
 	m.source.mu.Unlock()

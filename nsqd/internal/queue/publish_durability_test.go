@@ -17,6 +17,7 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -612,4 +613,20 @@ func (t *Topic) backlogDepth() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.backlog.depthLocked()
+}
+
+func BenchmarkOpenDeadlines(b *testing.B) {
+	var records []byte
+	for i := range int64(1_000_000) {
+		records = appendDeadline(records, idset.ID(uint64(i)), i*int64(10*time.Microsecond)+1)
+	}
+	path := filepath.Join(b.TempDir(), "t.deferred.dat")
+	if err := os.WriteFile(path, records, 0o600); err != nil {
+		b.Fatal(err)
+	}
+	for b.Loop() {
+		if _, err := openDeadlines(datadir.OS, path, nil); err != nil {
+			b.Fatal(err)
+		}
+	}
 }

@@ -10,8 +10,7 @@ import (
 )
 
 // With config.Flood, one host receives more deferred messages than a channel reads at a time, and restarts
-// several times. The consumers of orders connect late, so ready messages queue behind the deferred ones,
-// and nsqd reads them ahead by their bookmarks.
+// several times. The consumers of orders connect late, so ready messages queue behind the deferred ones.
 
 const (
 	floodMessages = 800
