@@ -53,7 +53,8 @@ func (a *aside) set(topic string, names []string) {
 	if a.names == nil {
 		a.names = new(btree.Map[string, []string])
 	}
-	if a.names.Set(topic, names); len(names) == 0 {
+	a.names.Set(topic, names)
+	if len(names) == 0 {
 		a.names.Delete(topic)
 	}
 	if a.names.Len() == 0 {

@@ -107,7 +107,8 @@ func (r *Registry) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
 		return ResultStale
 	}
 	for i, ch := range c.Channels {
-		if ch.Wait = max(ch.Wait, m.Waits[i]); first {
+		ch.Wait = max(ch.Wait, m.Waits[i])
+		if first {
 			ch.Messages += min(max(0, m.Messages[i]), math.MaxInt64-ch.Messages)
 		}
 	}

@@ -47,7 +47,8 @@ func (v *View) JournalChanged() uint64 {
 func (v *View) JournalFading() uint64 {
 	count, size := 0, 0
 	for _, n := range slices.Backward(v.journal) {
-		if count, size = count+1, size+n.size(); count > maxJournalEntries/2 || size > maxJournalBytes/2 {
+		count, size = count+1, size+n.size()
+		if count > maxJournalEntries/2 || size > maxJournalBytes/2 {
 			return n.Index
 		}
 	}

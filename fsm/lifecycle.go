@@ -62,7 +62,8 @@ func (r *Registry) retireTopic(t *Topic) {
 	}
 	r.forgetPaused(t.name, "")
 	for _, name := range t.channels.Keys() {
-		if r.forgetPaused(t.name, name); ephemeral(name) {
+		r.forgetPaused(t.name, name)
+		if ephemeral(name) {
 			r.dropChannel(t, name)
 		}
 	}
@@ -78,7 +79,8 @@ func (r *Registry) setDormant(t *Topic, dormant bool) {
 	if t.dormant == dormant {
 		return
 	}
-	if t.dormant = dormant; dormant {
+	t.dormant = dormant
+	if dormant {
 		r.facts += dormantFact(t.name)
 		r.counts.Topics--
 	} else {

@@ -28,7 +28,8 @@ func (w *model) answerIdleCheck(m *fsmpb.AnswerIdleCheck) Result {
 		return ResultStale
 	}
 	for i, ch := range c.Channels {
-		if ch.Wait = max(ch.Wait, m.Waits[i]); !slices.Contains(c.Answered, m.Instance) {
+		ch.Wait = max(ch.Wait, m.Waits[i])
+		if !slices.Contains(c.Answered, m.Instance) {
 			ch.Messages += m.Messages[i]
 		}
 	}

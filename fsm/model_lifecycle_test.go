@@ -146,7 +146,8 @@ func (w *model) unregister(id SessionID, n queue, gone func(modelReg) bool) {
 func (w *model) retire(topic string) {
 	w.forgetPaused([2]string{topic, ""})
 	for _, channel := range w.channelsOf(topic) {
-		if w.forgetPaused([2]string{topic, channel}); ephemeral(channel) || w.cycle.since == 0 {
+		w.forgetPaused([2]string{topic, channel})
+		if ephemeral(channel) || w.cycle.since == 0 {
 			w.forgetChannel(topic, channel)
 		}
 	}

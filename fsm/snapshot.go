@@ -165,7 +165,8 @@ func (sw *snapshotWriter) write(rec *fsmpb.SnapshotRecord) {
 	if sw.err != nil {
 		return
 	}
-	if sw.err = sw.writeFrame(rec); sw.err != nil {
+	sw.err = sw.writeFrame(rec)
+	if sw.err != nil {
 		sw.err = fmt.Errorf("write snapshot record %d: %w", sw.records+1, sw.err)
 		return
 	}

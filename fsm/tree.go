@@ -80,7 +80,8 @@ func (t *tree[K, V]) Set(owner uint64, key K, value V) {
 		return
 	}
 	var at int
-	if t.root, at = t.set(t.root, owner, key, value); len(t.root.keys) == splitAt {
+	t.root, at = t.set(t.root, owner, key, value)
+	if len(t.root.keys) == splitAt {
 		separator, right := t.root.split(at)
 		t.root = &treeNode[K, V]{owner: owner, keys: []K{separator}, children: []*treeNode[K, V]{t.root, right}}
 	}
@@ -116,7 +117,8 @@ func (t *tree[K, V]) set(n *treeNode[K, V], owner uint64, key K, value V) (*tree
 
 // Delete removes a key. It returns its value, and whether it was present.
 func (t *tree[K, V]) Delete(owner uint64, key K) (value V, found bool) {
-	if value, found = t.Get(key); !found {
+	value, found = t.Get(key)
+	if !found {
 		return value, false
 	}
 	t.root = t.root.without(owner, key)
@@ -163,7 +165,8 @@ func (n *treeNode[K, V]) after(key K) int {
 
 // find returns the position of key in a leaf, or the position at which to insert it.
 func (n *treeNode[K, V]) find(key K) (i int, found bool) {
-	if i = n.after(key); i > 0 && n.keys[i-1] == key {
+	i = n.after(key)
+	if i > 0 && n.keys[i-1] == key {
 		return i - 1, true
 	}
 	return i, false

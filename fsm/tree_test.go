@@ -94,7 +94,8 @@ func TestTreeReleasesNodes(t *testing.T) {
 	if root := numbers.root; root.children != nil || !slices.Equal(root.keys, order[:1]) {
 		t.Fatalf("the root is %+v; want a leaf with key %d", root, order[0])
 	}
-	if numbers.Delete(2, order[0]); numbers.root != nil {
+	numbers.Delete(2, order[0])
+	if numbers.root != nil {
 		t.Fatalf("the root of an empty tree is %+v, want nil", numbers.root)
 	}
 }

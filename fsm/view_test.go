@@ -66,7 +66,8 @@ func TestMutationWithoutAChangeKeepsCachedResults(t *testing.T) {
 	}
 
 	after = apply(register("orders", "new"))
-	if topic = after.Topic("orders"); topic.Memo().Load() != nil || topic.Changed() != after.Index() {
+	topic = after.Topic("orders")
+	if topic.Memo().Load() != nil || topic.Changed() != after.Index() {
 		t.Errorf("a new channel: memo %v, changed at %d, want none and %d", topic.Memo().Load(), topic.Changed(), after.Index())
 	}
 }

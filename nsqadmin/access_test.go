@@ -315,7 +315,8 @@ func TestRequestBodiesAreLimited(t *testing.T) {
 		var body countingReader
 		r, w := httptest.NewRequest("POST", tt.path, io.MultiReader(strings.NewReader(tt.start), io.LimitReader(&body, 2*maxBody))), httptest.NewRecorder()
 		r.Header.Set("Content-Type", "multipart/form-data; boundary=b")
-		if in.Handler().ServeHTTP(w, r); w.Code != tt.status || body.read > tt.limit {
+		in.Handler().ServeHTTP(w, r)
+		if w.Code != tt.status || body.read > tt.limit {
 			t.Errorf("%s: status %d after %d bytes, want %d after at most %d", tt.path, w.Code, body.read, tt.status, tt.limit)
 		}
 	}

@@ -23,7 +23,8 @@ const dataIDFile = "copies.id"
 func loadDataID(fsys datadir.FS, dir string) (string, error) {
 	path := filepath.Join(dir, dataIDFile)
 	id, err := datadir.ReadFile(fsys, path)
-	if id = bytes.TrimSpace(id); errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
+	id = bytes.TrimSpace(id)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(id) == 0 {
 		id = []byte(rand.Text())
 		err = datadir.ReplaceFile(fsys, path, id)
 	}

@@ -242,7 +242,8 @@ func (r *replicator) stop() (handedOver bool, err error) {
 	case r.returning():
 		r.node.Leave()
 	case r.leaving.Load():
-		if handedOver = r.node.HandOver(); !handedOver && !r.empty() {
+		handedOver = r.node.HandOver()
+		if !handedOver && !r.empty() {
 			err = errors.New("hand-over failed: no replica confirmed that it has taken over the remaining messages; keep this disk")
 		} else if !r.legacy.Settled() || !r.node.Replica.Settled() {
 			err = errors.New("hand-over failed: messages of an absent nsqd remain on this disk")

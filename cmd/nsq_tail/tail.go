@@ -56,7 +56,8 @@ func (t *tailer) HandleMessage(m *nsq.Message) error {
 		return consume.ErrNoMore
 	}
 	if t.left > 0 {
-		if t.left--; t.left == 0 {
+		t.left--
+		if t.left == 0 {
 			t.full = true
 			t.out.end()
 		}
@@ -84,7 +85,8 @@ func (p *printer) print(topic string, m *nsq.Message) error {
 	}
 	p.line.Reset()
 	p.opts.render(&p.line, topic, m)
-	if _, p.err = p.w.Write(p.line.Bytes()); p.err != nil {
+	_, p.err = p.w.Write(p.line.Bytes())
+	if p.err != nil {
 		p.end()
 	}
 	return p.err

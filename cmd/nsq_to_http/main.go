@@ -117,7 +117,8 @@ func (o *options) validate(w *typed.Warnings) error {
 	if err := o.source.Validate(); err != nil {
 		return err
 	}
-	if o.toAll = !o.forward.Fit(w); o.toAll {
+	o.toAll = !o.forward.Fit(w)
+	if o.toAll {
 		w.Addf("--mode %q is not round-robin, hostpool or epsilon-greedy; sending every message to all destinations, as upstream NSQ does", o.forward.Mode)
 	}
 	if math.IsNaN(o.sample) {

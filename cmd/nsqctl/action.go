@@ -369,7 +369,8 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 // no longer selected. Its deletion would hide a queue that is in use from discovery.
 func checkStillInactive(ctx context.Context, confirmed []object, find objectFinder) error {
 	onNSQD := func(o object) bool { return len(o.Nodes) > 0 }
-	if confirmed = slices.DeleteFunc(slices.Clone(confirmed), onNSQD); len(confirmed) == 0 {
+	confirmed = slices.DeleteFunc(slices.Clone(confirmed), onNSQD)
+	if len(confirmed) == 0 {
 		return nil
 	}
 	_, current, err := find(ctx)

@@ -180,7 +180,8 @@ func (b *bundle) write(name string, body []byte) {
 	}
 	b.written += int64(len(body))
 	header := &tar.Header{Name: b.folder + "/" + name, Mode: 0o600, Size: int64(len(body)), ModTime: b.at}
-	if b.err = b.tar.WriteHeader(header); b.err == nil {
+	b.err = b.tar.WriteHeader(header)
+	if b.err == nil {
 		_, b.err = b.tar.Write(body)
 	}
 }

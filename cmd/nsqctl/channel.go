@@ -306,10 +306,12 @@ func (p *program) channelPage(ctx context.Context, topic, name string) (*render.
 			out.Line(render.Plain, "Only the registry has it. %s", health.RegistryOnly(c, v.At))
 		}
 		writeRegistryPause(out, v, c.PausedInRegistry, c.Paused)
-		if writeAppliedPolicy(out, c.Policy); c.Policy != nil {
+		writeAppliedPolicy(out, c.Policy)
+		if c.Policy != nil {
 			writePendingDeadLetters(out, c.Topic+"/"+c.Name, c.Policy.Pending, c.Policy.Blocked)
 		}
-		if out.Blank(); len(value.Nodes) > 0 {
+		out.Blank()
+		if len(value.Nodes) > 0 {
 			render.Table(out, channelNSQDColumns, value.Nodes)
 			out.Blank()
 		}

@@ -433,7 +433,8 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	})
 	e, deleted := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}, 0
 	for _, r := range results {
-		if deleted += r.Changed; len(e.Results) < maxRecorded {
+		deleted += r.Changed
+		if len(e.Results) < maxRecorded {
 			e.Results = append(e.Results, cluster.EventResult(r.event))
 		}
 	}

@@ -56,11 +56,13 @@ func (p *daemonPorts) fetch(ctx context.Context, client *clusterinfo.Client) {
 		p.ports, p.err = client.NSQDPorts(ctx, p.address)
 	case "nsqadmin":
 		// A client without credentials, so that no token is sent to nsqadmin.
-		if p.ports, p.err = client.WithoutTokens().Ports(ctx, p.address, "/api/access"); clusterinfo.DeniedRole(p.err) {
+		p.ports, p.err = client.WithoutTokens().Ports(ctx, p.address, "/api/access")
+		if clusterinfo.DeniedRole(p.err) {
 			p.ports, p.err = []access.Port{{Name: "http", Address: p.address, Authentication: access.ByRole}}, nil
 		}
 	default:
-		if p.ports, p.err = client.Ports(ctx, p.address, "/access"); errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
+		p.ports, p.err = client.Ports(ctx, p.address, "/access")
+		if errors.Is(p.err, clusterinfo.ErrNoAccessReport) {
 			p.inferLookupd()
 		}
 	}

@@ -143,7 +143,8 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 		var oldest *messageStream
 		for i := range streams {
 			s := &streams[i]
-			if s.fill(ctx, q.client); len(s.pending) > 0 && (oldest == nil || s.pending[0].Timestamp < oldest.pending[0].Timestamp) {
+			s.fill(ctx, q.client)
+			if len(s.pending) > 0 && (oldest == nil || s.pending[0].Timestamp < oldest.pending[0].Timestamp) {
 				oldest = s
 			}
 		}
@@ -151,7 +152,8 @@ func (q *messageQueue) each(ctx context.Context, most int, visit func(locatedMes
 			break
 		}
 		m := oldest.pending[0]
-		if oldest.pending = oldest.pending[1:]; !visit(locatedMessage{m, oldest.node}) {
+		oldest.pending = oldest.pending[1:]
+		if !visit(locatedMessage{m, oldest.node}) {
 			break
 		}
 	}

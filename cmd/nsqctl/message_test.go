@@ -40,7 +40,8 @@ func (w *world) requeue(ts *testscript.TestScript, args []string) {
 		ts.Check(binary.Read(conn, binary.BigEndian, &header))
 		frame := make([]byte, header.Size-4)
 		_, err := io.ReadFull(conn, frame)
-		if ts.Check(err); header.Type == 2 { // a message: its ID follows the timestamp and the attempts
+		ts.Check(err)
+		if header.Type == 2 { // a message: its ID follows the timestamp and the attempts
 			commands, n = commands+"REQ "+string(frame[10:26])+" 0\n", n-1
 		}
 	}
@@ -52,7 +53,8 @@ func (w *world) requeue(ts *testscript.TestScript, args []string) {
 func messageID(_ *world, ts *testscript.TestScript, args []string) {
 	page, err := clusterinfo.NewClient(clusterinfo.Options{}).MessagePage(context.Background(), ts.Getenv(args[0]),
 		clusterinfo.MessageQuery{Topic: args[1], Channel: args[2], Filter: wire.MessageFilter{Contains: args[3]}, Limit: 1})
-	if ts.Check(err); len(page.Messages) == 0 {
+	ts.Check(err)
+	if len(page.Messages) == 0 {
 		ts.Fatalf("no message contains %q", args[3])
 	}
 	ts.Setenv("ID", page.Messages[0].ID)

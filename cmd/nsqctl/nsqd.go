@@ -174,7 +174,8 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 	}{newNSQDRow(n, v.At), []topicRow{}, []channelRow{}}
 	here := &clusterinfo.View{At: v.At, Nodes: []*clusterinfo.Node{n}}
 	for _, t := range v.Topics {
-		if t = topicOnNSQD(t, n); t != nil {
+		t = topicOnNSQD(t, n)
+		if t != nil {
 			here.Topics = append(here.Topics, t)
 		}
 	}

@@ -70,7 +70,8 @@ func removableCopy(rows []replicaRow, primary, replica string) (replicaRow, erro
 	if len(copies) == 0 {
 		return replicaRow{}, &failure{exitFailed, fmt.Errorf("found no copy of %q", primary), "nsqctl nsqd replication lists the copies on the nsqds that respond"}
 	}
-	switch copies = slices.DeleteFunc(copies, func(r replicaRow) bool { return r.Connected }); len(copies) {
+	copies = slices.DeleteFunc(copies, func(r replicaRow) bool { return r.Connected })
+	switch len(copies) {
 	case 0:
 		return replicaRow{}, &failure{exitFailed, fmt.Errorf("cannot remove the copy of %s: the primary is connected and uses it", primary), "to make a replica store no copies, restart it with --copies-disk-percent=0"}
 	case 1:

@@ -96,7 +96,8 @@ func (d decimal[T]) Set(text string) error {
 	if err != nil && !errors.Is(err, strconv.ErrRange) {
 		n, err = strconv.ParseInt(text, 0, 64) // 1_000 and 0x10
 	}
-	if *d.value = T(n); err == nil && int64(*d.value) != n {
+	*d.value = T(n)
+	if err == nil && int64(*d.value) != n {
 		return strconv.ErrRange
 	}
 	return err

@@ -114,7 +114,8 @@ func (hc *healthChecker) loadAdminFiles(ctx context.Context, nsqadmins []string)
 		ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 		unapplied, err := hc.daemons.client.AdminFiles(ctx, address)
 		cancel()
-		if files[mask.Text(address)] = unapplied; err != nil {
+		files[mask.Text(address)] = unapplied
+		if err != nil {
 			errs = append(errs, errors.New(mask.Text(fmt.Sprintf("cannot check the reloads of nsqadmin %s: %v", address, err))))
 		}
 	}

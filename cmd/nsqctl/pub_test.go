@@ -28,7 +28,8 @@ func TestPubReadsLinesInCommonEncodings(t *testing.T) {
 			t.Errorf("%q: got %q, %v; want %q", input, got, err, want)
 		}
 		got = nil
-		if readMessages(strings.NewReader(input), true, func(body []byte) error { got = append(got, string(body)); return nil }); !slices.Equal(got, []string{input}) {
+		readMessages(strings.NewReader(input), true, func(body []byte) error { got = append(got, string(body)); return nil })
+		if !slices.Equal(got, []string{input}) {
 			t.Errorf("%q as one message: got %q, want it unchanged", input, got)
 		}
 	}

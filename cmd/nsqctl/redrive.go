@@ -227,7 +227,8 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 				count(batch.Total())
 			})
 		}
-		if r.Outcome, r.took = "done", time.Since(start); err != nil {
+		r.Outcome, r.took = "done", time.Since(start)
+		if err != nil {
 			r.fail(interrupted(ctx, err))
 		}
 	})

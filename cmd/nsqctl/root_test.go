@@ -172,7 +172,8 @@ type pageCounter struct {
 }
 
 func (w *pageCounter) Write(b []byte) (int, error) {
-	if w.pages++; w.pages == w.most {
+	w.pages++
+	if w.pages == w.most {
 		w.end()
 	}
 	return len(b), nil

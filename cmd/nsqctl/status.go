@@ -191,7 +191,8 @@ func writeStatus(t *render.Writer, r *statusReport) {
 	}
 	if r.Cluster != nil && !r.independent {
 		_, verdict := clusterSummary(r.Cluster)
-		if verdict = strings.TrimSpace(verdict); r.State != "ok" { // the headline is about more than this cluster
+		verdict = strings.TrimSpace(verdict)
+		if r.State != "ok" { // the headline is about more than this cluster
 			verdict = "nsqlookupd cluster: " + strings.TrimPrefix(verdict, "Healthy: ")
 		}
 		t.Line(render.Plain, "%s", verdict)

@@ -360,7 +360,8 @@ func TestStatusListsSilencedProblemsWithoutFailing(t *testing.T) {
 	// Without an expiry, the nsqd is permanently lost and no longer expected.
 	hc = &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
 	hc.checker.Noticed(hc.silences)
-	if report = hc.statusPage(v).Value.(statusReport); report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
+	report = hc.statusPage(v).Value.(statusReport)
+	if report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
 		t.Errorf("got %q, %+v; want 1 nsqd and no mention of a:4151", report.summary, report.Totals)
 	}
 }

@@ -219,11 +219,13 @@ func (s *messagePrinter) print(nsqd string, m wire.Message) {
 	if s.err != nil || s.l.most > 0 && s.shown == s.l.most {
 		return // discard it; the ephemeral channel is deleted on exit anyway
 	}
-	if _, s.err = s.out.Write(s.render(nsqd, m)); s.err != nil {
+	_, s.err = s.out.Write(s.render(nsqd, m))
+	if s.err != nil {
 		s.end()
 		return
 	}
-	if s.shown++; s.shown == s.l.most {
+	s.shown++
+	if s.shown == s.l.most {
 		s.end()
 	}
 }

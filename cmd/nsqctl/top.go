@@ -40,7 +40,8 @@ func newTopCommand(p *program) *cobra.Command {
 			if o.most < 0 || o.pages < 0 {
 				return usageError("", "--limit and --count must not be negative")
 			}
-			if o.every = p.console.watch; o.every == 0 {
+			o.every = p.console.watch
+			if o.every == 0 {
 				o.every = time.Second
 			}
 			ctx := cmd.Context()
@@ -79,7 +80,8 @@ func listingNames() string {
 
 // set selects the list and the sort column by name. An empty sort selects the default column.
 func (o *topOptions) set(list, sort string) error {
-	if o.listing = slices.IndexFunc(listings, func(l listing) bool { return l.name == list }); o.listing < 0 {
+	o.listing = slices.IndexFunc(listings, func(l listing) bool { return l.name == list })
+	if o.listing < 0 {
 		return usageError("", "--by must be one of %s, not %q", listingNames(), list)
 	}
 	columns := listings[o.listing].columns
@@ -91,7 +93,8 @@ func (o *topOptions) set(list, sort string) error {
 	for _, c := range columns {
 		names = append(names, strings.ToLower(strings.ReplaceAll(c.Name, " ", "-")))
 	}
-	if o.sort = slices.Index(names, strings.ToLower(strings.ReplaceAll(sort, " ", "-"))); o.sort < 0 {
+	o.sort = slices.Index(names, strings.ToLower(strings.ReplaceAll(sort, " ", "-")))
+	if o.sort < 0 {
 		return usageError("", "--sort must be one of %s, not %q", strings.Join(names, ", "), sort)
 	}
 	return nil

@@ -73,7 +73,8 @@ func TestRatesSkipRestartedAndHungNSQDs(t *testing.T) {
 	// b hangs, so only a's rate is known.
 	fourth := viewWith(start.Add(6*time.Second), tally{3, 1, 0}, tally{64, 0, 0})
 	for _, n := range fourth.Nodes {
-		if n.Stats.StartTime = 1003; n.Address == "b:4151" {
+		n.Stats.StartTime = 1003
+		if n.Address == "b:4151" {
 			n.State = clusterinfo.Suspect
 		}
 	}
@@ -224,7 +225,8 @@ func TestScreenScrolls(t *testing.T) {
 	for _, tt := range []struct{ keys, want string }{
 		{"", "a-topic"}, {"<down><down>", "c-topic"}, {"k", "b-topic"}, {"<end>", "u-topic"}, {"j", "u-topic"}, {"g", "a-topic"}, {"k", "a-topic"},
 	} {
-		if press(s, tt.keys); first() != tt.want {
+		press(s, tt.keys)
+		if first() != tt.want {
 			t.Errorf("after %q the first row is %s, want %s", tt.keys, first(), tt.want)
 		}
 	}

@@ -203,7 +203,8 @@ func (p *program) writeVerdict(ctx context.Context, r *report.Report, dir string
 	}
 	r.Print(p.stdout)
 	fmt.Fprintf(p.stdout, "\nReport: %s/report.html\n", dir)
-	if p.code = r.ExitCode(); r.Run.Header.Interrupted || ctx.Err() != nil {
+	p.code = r.ExitCode()
+	if r.Run.Header.Interrupted || ctx.Err() != nil {
 		p.code = exitInterrupted
 	}
 	return nil

@@ -136,7 +136,8 @@ func (t *toAny) tryEach(ctx context.Context, body []byte) error {
 		case err != nil:
 			return err
 		}
-		if failure = t.send(p, body); failure == nil || refused(failure) {
+		failure = t.send(p, body)
+		if failure == nil || refused(failure) {
 			return failure
 		}
 		if forward.QueueFull(failure) {

@@ -120,7 +120,8 @@ func runApplication(d *daemon, secure *tls.Config, rate int, during time.Duratio
 	}
 	r.rate = perSecond(len(handler.finished()), time.Since(begun))
 	err = eventually("all messages are finished", func() error {
-		if r.latencies = handler.finished(); int64(len(r.latencies)) != published.Load() {
+		r.latencies = handler.finished()
+		if int64(len(r.latencies)) != published.Load() {
 			return fmt.Errorf("%d of %d are finished", len(r.latencies), published.Load())
 		}
 		return nil

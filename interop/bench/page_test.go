@@ -66,7 +66,8 @@ func TestPageHasEveryGroup(t *testing.T) {
 		want = append(want, g.name)
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("the page has blocks for %v; want %v", got, want)
 	}
 }

@@ -72,7 +72,8 @@ func (c *v2Client) next() (kind uint32, err error) {
 		return 0, fmt.Errorf("invalid frame size of %d bytes", size)
 	}
 	c.r.Discard(8) // cannot fail after Peek
-	if size -= 4; cap(c.body) < size {
+	size -= 4
+	if cap(c.body) < size {
 		c.body = make([]byte, 2*size)
 	}
 	c.body = c.body[:size]

@@ -92,7 +92,8 @@ func missing(want, got []delivery) (bodies []string) {
 		counts[d.body]++
 	}
 	for _, d := range want {
-		if counts[d.body]--; counts[d.body] < 0 {
+		counts[d.body]--
+		if counts[d.body] < 0 {
 			bodies = append(bodies, d.body)
 		}
 	}

@@ -59,7 +59,8 @@ func (d *daemon) start() error {
 	}
 	var exited error
 	err := await(stepTimeout, func() error {
-		if exited = d.Alive(); exited != nil {
+		exited = d.Alive()
+		if exited != nil {
 			return nil
 		}
 		_, err := d.get("/ping")

@@ -58,7 +58,8 @@ func (s *system) alignEphemeralNames(name string, topics []string) error {
 		return nil
 	}
 	after, err := registry.ephemeralNames(topics)
-	if s.ephemeralNames = after; err != nil || name == lookupd {
+	s.ephemeralNames = after
+	if err != nil || name == lookupd {
 		return err
 	}
 	var errs []error

@@ -52,7 +52,8 @@ func (c comparison) run(s sequence) result {
 	}
 	defer os.RemoveAll(dir)
 
-	if r.failure = r.execute(s, dir); r.failure != nil && r.failure.symptom == upstreamFailed {
+	r.failure = r.execute(s, dir)
+	if r.failure != nil && r.failure.symptom == upstreamFailed {
 		r.logs = r.upstream.logs()
 	} else if r.failure != nil {
 		r.logs = r.subject.logs()
@@ -201,7 +202,8 @@ func (r *run) awaitCheck(name string, before state) (f *failure) {
 		for _, qs := range got.queues {
 			r.copies = r.copies || qs.Copied
 		}
-		if f = r.check.verify(before, r.want, got); f != nil {
+		f = r.check.verify(before, r.want, got)
+		if f != nil {
 			return f
 		}
 		return nil

@@ -149,7 +149,8 @@ func (s sequence) String() string {
 // that start with #.
 func parseSequence(text string) (s sequence, err error) {
 	for line := range strings.Lines(text) {
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case line == "" || line[0] == '#':
 		case line[0] == '-':
 			s.Flags = append(s.Flags, line)

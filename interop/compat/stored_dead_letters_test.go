@@ -60,7 +60,8 @@ func sourcesOf(t *testing.T, d *harness.NSQD, topic string) map[string]int {
 				counts[m.Origin.Topic+"/"+m.Origin.Channel]++
 			}
 		}
-		if cursor = "&cursor=" + url.QueryEscape(page.Next); page.Next == "" {
+		cursor = "&cursor=" + url.QueryEscape(page.Next)
+		if page.Next == "" {
 			return counts
 		}
 	}

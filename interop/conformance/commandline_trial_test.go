@@ -147,7 +147,8 @@ func (r *trial) await(check func() error) error {
 	var last error
 	timeout := host.Eventually(r.timeout, r.app, func() error {
 		exited := r.process.Alive()
-		if last = check(); exited != nil {
+		last = check()
+		if exited != nil {
 			return nil // the result cannot change any more
 		}
 		return last

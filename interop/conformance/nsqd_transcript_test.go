@@ -174,7 +174,8 @@ func when(target, text string) step {
 			if err != nil {
 				return err
 			}
-			if got = s.Normalise(a.Body); !strings.Contains(got, text) {
+			got = s.Normalise(a.Body)
+			if !strings.Contains(got, text) {
 				return fmt.Errorf("%s, want %s in it", got, text)
 			}
 			return nil

@@ -65,7 +65,8 @@ func TestKilledNSQDLosesNoAcknowledgedMessage(t *testing.T) {
 				lost := 0
 				for body := range published.Bodies {
 					if !channel.got.Bodies[body] {
-						if lost++; lost <= 5 {
+						lost++
+						if lost <= 5 {
 							t.Errorf("channel %s has lost %q", channel.name, body)
 						}
 					}

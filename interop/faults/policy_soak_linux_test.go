@@ -180,7 +180,8 @@ func (s *soak) sample() {
 		metrics := harness.MustSend(s.t, "GET", address, "/metrics", "")
 		for _, r := range resources {
 			value := s.measure(r, metrics, data) / r.unit
-			if sample[series{all, r.name}] += value; isFirst {
+			sample[series{all, r.name}] += value
+			if isFirst {
 				sample[series{first, r.name}] = value
 			}
 		}

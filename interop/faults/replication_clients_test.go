@@ -104,7 +104,8 @@ func (l *ledger) missing() (total int, err error) {
 				lost, first, last = lost+1, min(first, number), max(last, number)
 			}
 		}
-		if total += lost; lost > 0 {
+		total += lost
+		if lost > 0 {
 			err = errors.Join(err, fmt.Errorf("channel %s lacks %d of %d messages, between numbers %d and %d", channel, lost, len(l.acked), first, last))
 		}
 	}

@@ -434,7 +434,8 @@ func TestReplicationPlacementUsesFailureDomains(t *testing.T) {
 	s := newSite(t)
 	near := s.add("--copies=1", "--failure-domain=node1")
 	a := s.add("--failure-domain=node1")
-	if s.awaitReplica(a, near); !a.own().SameDomain {
+	s.awaitReplica(a, near)
+	if !a.own().SameDomain {
 		t.Error("the primary does not report that its replica is in its failure domain")
 	}
 	s.awaitRegistered(s.add("--copies=1", "--failure-domain=node1"))
@@ -442,7 +443,8 @@ func TestReplicationPlacementUsesFailureDomains(t *testing.T) {
 	far.Publish("own", "makes it the more loaded one")
 	s.awaitRegistered(far)
 	near.MustStop()
-	if s.awaitReplica(a, far); a.own().SameDomain {
+	s.awaitReplica(a, far)
+	if a.own().SameDomain {
 		t.Error("the primary reports that its replica is in its failure domain")
 	}
 }

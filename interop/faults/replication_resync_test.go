@@ -125,7 +125,8 @@ func TestReplicationRestartSendsTheDifference(t *testing.T) {
 	for _, down := range []*broker{a, b} {
 		for _, end := range []func(){down.MustStop, down.Kill} {
 			before := link.forwarded.Load()
-			if end(); down == b {
+			end()
+			if down == b {
 				s.publish(a, 100)
 			}
 			down.start()

@@ -238,7 +238,8 @@ func (s *site) awaitVerdict(what string, ok func(verdict) bool) {
 		if err := json.Unmarshal([]byte(stdout), &v); err != nil {
 			return fmt.Errorf("nsqctl status exits with %d: %s%s", code, stdout, stderr)
 		}
-		if v.code = code; ok(v) {
+		v.code = code
+		if ok(v) {
 			return nil
 		}
 		time.Sleep(300 * time.Millisecond) // the command is expensive

@@ -51,7 +51,8 @@ func (d *alertTest) wantAlertsAndStatus(lookupd string, alerts ...string) map[st
 		for _, p := range status.Problems {
 			got, commands[p.Kind] = append(got, p.Severity+" "+p.Kind), p.Command
 		}
-		if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
+		slices.Sort(got)
+		if !slices.Equal(slices.Compact(got), want) {
 			return fmt.Errorf("it reports %q, want %q", got, want)
 		}
 		return nil

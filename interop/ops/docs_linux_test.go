@@ -628,7 +628,8 @@ func shape(lines []string) []string {
 		line = spaces.ReplaceAllString(line, " ")
 		line = strings.ReplaceAll(line, " slow disk ", " up ")
 		line = varying.ReplaceAllString(line, " 0 ")
-		if line = strings.TrimSpace(spaces.ReplaceAllString(line, " ")); line != "" {
+		line = strings.TrimSpace(spaces.ReplaceAllString(line, " "))
+		if line != "" {
 			shapes = append(shapes, line)
 		}
 	}

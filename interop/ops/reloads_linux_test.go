@@ -126,7 +126,8 @@ func (s *reloadingSite) apply(f fileFault, daemons ...*reloadingDaemon) {
 	var originals []string
 	for _, d := range daemons {
 		text := s.read(d.file(f.file))
-		if originals = append(originals, text); f.change == nil {
+		originals = append(originals, text)
+		if f.change == nil {
 			s.must(os.Remove(d.file(f.file)))
 		} else {
 			s.write(d.file(f.file), f.change(text))

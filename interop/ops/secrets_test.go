@@ -69,7 +69,8 @@ func TestUtilitiesDoNotPrintSecretsInErrors(t *testing.T) {
 			}
 			all++
 			out, exit := harness.RunToExit(t, harness.NSQRaftBin(app), "--"+name+"=auth_secret "+testSecret)
-			if wantNoSecret(t, app+" --"+name, out); exit == 0 {
+			wantNoSecret(t, app+" --"+name, out)
+			if exit == 0 {
 				t.Errorf("%s --%s: exit status 0, want a failure: %s", app, name, out)
 			}
 		}
@@ -96,7 +97,8 @@ func TestDaemonsDoNotExposeSecrets(t *testing.T) {
 			flags = append(flags, "--"+o.Flag+"="+testSecret)
 			for _, wrong := range []string{testSecret, "x" + testSecret, "'" + testSecret + "'\n" + o.Key + " = '" + testSecret + "'"} {
 				out, exit := harness.RunToExit(t, harness.NSQRaftBin(app), "--config="+harness.WriteFile(t, "wrong.toml", o.Key+" = "+wrong+"\n"))
-				if wantNoSecret(t, o.Key+" = "+wrong, out); exit != 1 {
+				wantNoSecret(t, o.Key+" = "+wrong, out)
+				if exit != 1 {
 					t.Errorf("%s = %s: exit status %d, want 1: %s", o.Key, wrong, exit, out)
 				}
 			}
@@ -131,7 +133,8 @@ func TestDaemonsDoNotExposeSecrets(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if wantNoSecret(t, path, a.Body); strings.HasPrefix(path, "/config/") && (a.Status != http.StatusOK || string(a.Body) != "***") {
+					wantNoSecret(t, path, a.Body)
+					if strings.HasPrefix(path, "/config/") && (a.Status != http.StatusOK || string(a.Body) != "***") {
 						t.Errorf("%s: %d %s, want ***", path, a.Status, a.Body)
 					}
 				}

@@ -509,7 +509,8 @@ func drainsAfterRestart(s *situation) {
 	harness.AwaitPing(s.t, d.Process, d.HTTP)
 	var n atomic.Int64
 	s.consume(d, func(m *nsq.Message) error {
-		if time.Sleep(20 * time.Millisecond); n.Add(1)%100 == 0 && m.Attempts == 1 {
+		time.Sleep(20 * time.Millisecond)
+		if n.Add(1)%100 == 0 && m.Attempts == 1 {
 			m.RequeueWithoutBackoff(0)
 		}
 		return nil

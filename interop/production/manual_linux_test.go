@@ -28,7 +28,8 @@ func (s *site) blocks(page, heading string) (found []block) {
 		switch {
 		case fence:
 			indent, _, _ = strings.Cut(line, "`")
-			if inBlock = !inBlock; inBlock && inSection {
+			inBlock = !inBlock
+			if inBlock && inSection {
 				found = append(found, block{target: target})
 			}
 		case !inBlock && strings.HasPrefix(line, "#"):

@@ -57,7 +57,8 @@ func (p *sizeLimiter) limit(id raft.ServerID, req *raft.AppendEntriesRequest) (s
 	p.mu.Unlock()
 	size := 0
 	for i, entry := range req.Entries {
-		if size += len(entry.Data); size > max(peer.maxBytes, minRequestBytes) && i > 0 {
+		size += len(entry.Data)
+		if size > max(peer.maxBytes, minRequestBytes) && i > 0 {
 			req.Entries = req.Entries[:i]
 			break
 		}

@@ -243,7 +243,8 @@ func (d *drill) toggle(rng *rand.Rand, i int) {
 			s = nil
 		}
 		if s == nil {
-			if s = d.newToggler(now, d.ids[(i+rng.IntN(2))%len(d.ids)]); s == nil {
+			s = d.newToggler(now, d.ids[(i+rng.IntN(2))%len(d.ids)])
+			if s == nil {
 				continue
 			}
 		}
@@ -300,7 +301,8 @@ func (s *toggler) leave() {
 // disconnect ends a session and records the operation.
 func (d *drill) disconnect(p *process, session fsm.SessionID, serial int64) {
 	o := history.Op{Kind: history.Disconnect, Node: p.id, Session: serial, Producer: producerName(serial), Call: d.now()}
-	if _, o.Outcome = p.write(fsm.EndSession(session.Serial)); o.Outcome != history.Done {
+	_, o.Outcome = p.write(fsm.EndSession(session.Serial))
+	if o.Outcome != history.Done {
 		o.Kind, o.Outcome = history.Vanish, history.Unknown // a running member ends the session later
 	}
 	o.Return = d.now()
@@ -344,7 +346,8 @@ func (d *drill) change(p *process, serial int64, kind history.Kind, topic, chann
 	result, out := p.write(m)
 	o.Return, o.Outcome = d.now(), out
 	if out == history.Done {
-		if o.Status = httpStatus(result); result == fsm.ResultNoSession {
+		o.Status = httpStatus(result)
+		if result == fsm.ResultNoSession {
 			d.problem("%s responded no-session for its open session %d", p.id, serial)
 		}
 	}

@@ -140,7 +140,8 @@ func (ls *links) recordSuccess(id raft.ServerID, began time.Time) {
 // recordFailure records that the probe of id that started at began has failed in the given way.
 func (ls *links) recordFailure(id raft.ServerID, began time.Time, how peerpb.LinkState) {
 	ls.with(id, func(l *link, now time.Time) {
-		if l.failures++; l.failures == 1 {
+		l.failures++
+		if l.failures == 1 {
 			l.failingSince = began
 		}
 		if isBroken(l.broken) || l.failures >= brokenProbes && now.Sub(l.failingSince) >= brokenProbes*l.timeout {

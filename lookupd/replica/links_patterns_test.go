@@ -218,7 +218,8 @@ func randomPattern(rng *rand.Rand, members int, blackHoles float64) faultPattern
 		var p faultPattern
 		share := 0.1 + 0.5*rng.Float64()
 		for _, f := range allLinks(members) {
-			if f.largeOnly = rng.Float64() < blackHoles; rng.Float64() < share {
+			f.largeOnly = rng.Float64() < blackHoles
+			if rng.Float64() < share {
 				p = append(p, f)
 			}
 		}

@@ -171,7 +171,8 @@ func (m *membership) checkMembership(ctx context.Context, cluster string, id raf
 	if !m.quorum.leads() {
 		return "", ErrNotLeader
 	}
-	if out = removalReason(m.quorum.servers(), id); out == "" {
+	out = removalReason(m.quorum.servers(), id)
+	if out == "" {
 		return "", nil
 	}
 	// An uncommitted configuration change can still be reverted, also by a later leader.

@@ -318,7 +318,8 @@ func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerp
 	var wg sync.WaitGroup
 	for i, addr := range addresses {
 		wg.Go(func() {
-			if statuses[i], errs[i] = m.askForLeader(ctx, addr); errs[i] == nil {
+			statuses[i], errs[i] = m.askForLeader(ctx, addr)
+			if errs[i] == nil {
 				first.Do(func() { stragglers.Reset(introTimeout) })
 			}
 		})

@@ -76,7 +76,8 @@ func TestLeftBehindMemberServesWhenTheRecoveredClusterIsGone(t *testing.T) {
 		c.recoverAndGrow("n3")
 		old := c.start("n1")
 		serves := func() bool { _, err := old.Readable(t.Context()); return err == nil }
-		if time.Sleep(old.opts.ServeStaleAfter + time.Second); serves() {
+		time.Sleep(old.opts.ServeStaleAfter + time.Second)
+		if serves() {
 			t.Error("the left-behind member serves reads")
 		}
 		c.kill("n3")

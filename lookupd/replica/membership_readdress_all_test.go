@@ -39,7 +39,8 @@ func TestAllMembersCanChangeTheirAddresses(t *testing.T) {
 					c.kill(id)
 				}
 				for i, id := range c.ids {
-					if c.useAddresses(tt.addresses...); tt.join {
+					c.useAddresses(tt.addresses...)
+					if tt.join {
 						c.tweak = func(o *Options) { o.InitialCluster, o.Join, o.RaftAdvertise = nil, tt.addresses[0], tt.addresses[i] }
 					}
 					if tt.late && id == "n3" {

@@ -57,7 +57,8 @@ func TestSingleMemberCanChangeItsAddressAndThenGrow(t *testing.T) {
 		c.ids = append(c.ids, "n2")
 		alone := c.tweak
 		c.tweak = func(o *Options) {
-			if alone(o); o.NodeID == "n2" {
+			alone(o)
+			if o.NodeID == "n2" {
 				o.InitialCluster, o.Join, o.RaftAdvertise = nil, "n1:5162", "n2:4162"
 			}
 		}

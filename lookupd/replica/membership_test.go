@@ -81,7 +81,8 @@ func TestNewInstanceIsPromotedWhenItHasCaughtUp(t *testing.T) {
 	f.members = append(f.members, raft.Server{ID: "n3/d", Address: "n3:4162", Suffrage: raft.Nonvoter})
 	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag - 1}
 	m := f.membership()
-	if m.promote(t.Context()); len(f.changes) > 0 {
+	m.promote(t.Context())
+	if len(f.changes) > 0 {
 		t.Errorf("changes while the instance lags: %q, want none", f.changes)
 	}
 	f.heard["n3/d"] = raftguard.Contact{At: time.Now(), LastLog: 1000 - promoteLag}

@@ -32,7 +32,8 @@ func (l *fakeLog) commit(ctx context.Context, data []byte) (fsm.Outcome, error) 
 		return fsm.Outcome{}, ErrRejected
 	}
 	l.batches = append(l.batches, b)
-	if sleep(ctx, l.takes); ctx.Err() != nil {
+	sleep(ctx, l.takes)
+	if ctx.Err() != nil {
 		return fsm.Outcome{}, ErrUnknown
 	}
 	var out fsm.Outcome

@@ -91,7 +91,8 @@ func TestTimeoutsAdaptToSlowDisksAndNetworks(t *testing.T) {
 				tt.leader(c, old.id)
 				c.createTopic(n.id, "first")
 				took := time.Since(began)
-				if c.t.Logf("committed after %d ms", took.Milliseconds()); took > tt.limit {
+				c.t.Logf("committed after %d ms", took.Milliseconds())
+				if took > tt.limit {
 					c.t.Errorf("committed after %v, want at most %v", took, tt.limit)
 				}
 

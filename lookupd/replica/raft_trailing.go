@@ -31,7 +31,8 @@ func (l *raftLog) compactionLimit(first, last uint64) (uint64, error) {
 		if err := l.GetLog(last, &entry); err != nil {
 			return 0, err
 		}
-		if left -= int64(len(entry.Data)); left < 0 {
+		left -= int64(len(entry.Data))
+		if left < 0 {
 			break
 		}
 		last--

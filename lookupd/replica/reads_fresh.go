@@ -197,7 +197,8 @@ func (c *freshnessClock) upTo(index uint64) time.Time {
 func (c *freshnessClock) behindSince(index uint64) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.settleLocked(index); len(c.probes) == 0 {
+	c.settleLocked(index)
+	if len(c.probes) == 0 {
 		return time.Time{}
 	}
 	return c.probes[0].at

@@ -69,7 +69,8 @@ func (r *recentHistogram) p99() time.Duration {
 	need := total - total/100
 	var have uint64
 	for b, n := range counts {
-		if have += n; n > 0 && have >= need {
+		have += n
+		if n > 0 && have >= need {
 			return bucketEnd(b)
 		}
 	}

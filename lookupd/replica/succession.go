@@ -107,10 +107,12 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 func (s *succession) transferLocally(ctx context.Context, to string) error {
 	target, ok := s.successor()
 	if to != "" {
-		if target, ok = s.quorum.voter(to); !ok {
+		target, ok = s.quorum.voter(to)
+		if !ok {
 			return fmt.Errorf("%w: %s is not a voter in this cluster", ErrRejected, to)
 		}
-		if _, ok = s.quorum.responding(target); !ok && s.quorum.leads() {
+		_, ok = s.quorum.responding(target)
+		if !ok && s.quorum.leads() {
 			return Conflict("NO_SUCCESSOR: " + to + " does not respond")
 		}
 	}

@@ -66,10 +66,12 @@ func TestMovePacerNeedsALastingReasonAndANewReport(t *testing.T) {
 		t.Error("a move was allowed without a new report")
 	}
 	p.withdraw()
-	if now = now.Add(moveDelay); p.allow(now, now, 0) {
+	now = now.Add(moveDelay)
+	if p.allow(now, now, 0) {
 		t.Error("a move was allowed after its reason was interrupted")
 	}
-	if now = now.Add(moveDelay); !p.allow(now, now, 0) {
+	now = now.Add(moveDelay)
+	if !p.allow(now, now, 0) {
 		t.Error("a move with a lasting reason was not allowed")
 	}
 }

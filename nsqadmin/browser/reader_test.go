@@ -61,7 +61,8 @@ func (r *reader) get(target string) *response {
 func (r *reader) send(req *http.Request) *response {
 	r.t.Helper()
 	for name, values := range r.header {
-		if req.Header.Del(name); len(values) > 0 {
+		req.Header.Del(name)
+		if len(values) > 0 {
 			req.Header[name] = values
 		}
 	}

@@ -77,7 +77,8 @@ func (s *idSet) remove(id ID) bool {
 	if before&bit == 0 {
 		return false
 	}
-	if s.size--; before == bit {
+	s.size--
+	if before == bit {
 		delete(s.groups, group)
 	} else {
 		s.groups[group] = before &^ bit

@@ -295,7 +295,8 @@ func (s *Sender) append(epoch uint64, waited bool, add func(*command)) *command 
 	c := l.open
 	add(c)
 	l.bytes += len(c.text) - c.size
-	if c.size = len(c.text); c.size >= commandSize {
+	c.size = len(c.text)
+	if c.size >= commandSize {
 		l.full, l.open = append(l.full, c), nil
 	}
 	switch {
@@ -405,7 +406,8 @@ func (s *Sender) synchronize(l *link) {
 	}
 	again := false
 	end := s.tell(l.epoch, func(c *command) {
-		if again = l.again; !again {
+		again = l.again
+		if !again {
 			c.text, c.finished = beginRecord(c.text, recordEnd, 0), -1
 		}
 	})
@@ -413,7 +415,8 @@ func (s *Sender) synchronize(l *link) {
 	case again:
 		s.end(l, errAgain)
 	case end != nil:
-		if <-end.done; end.kept {
+		<-end.done
+		if end.kept {
 			s.announce(l)
 		}
 	}

@@ -201,7 +201,8 @@ func (s *shelf) dropOlder(queue string) error {
 // disconnected. It runs after the command with recordBegin.
 func (s *shelf) dropUnlisted() error {
 	listed := s.listed
-	if s.listed = nil; len(listed) == 0 { // early versions list no queues
+	s.listed = nil
+	if len(listed) == 0 { // early versions list no queues
 		return nil
 	}
 	folders, err := s.folders()
@@ -355,7 +356,8 @@ func (s *shelf) take(begin func(queues []string) error, give func(queue string, 
 				}
 				return s.noteTaken(name, messages) // otherwise a returning primary would deliver them too
 			})
-			if taken += some; err != nil {
+			taken += some
+			if err != nil {
 				return taken, fmt.Errorf("take over the messages queued in %s: %w", name, err)
 			}
 			if err := queues[name].disk.Delete(); err != nil {

@@ -162,7 +162,8 @@ func TestChecksumsDetectCorruptionOnEveryReadPath(t *testing.T) {
 					want(t, rereadAll(t, q, len(all)), left)
 					q.Release(int64(len(all)))
 				} else {
-					if o.Checksums = when != "without the option"; when != "open" {
+					o.Checksums = when != "without the option"
+					if when != "open" {
 						q = mustOpen(t, dir, o)
 					}
 					wantUnread(t, q, left, tt.lost != nil)
@@ -565,7 +566,8 @@ func TestOutageDoesNotHideChecksums(t *testing.T) {
 	if _, err := q.Snapshot().Read(func([]byte, int) error { return nil }); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Read returned %v during the outage, want an I/O error", err)
 	}
-	if d.failures = 0; q.Depth() != 10 {
+	d.failures = 0
+	if q.Depth() != 10 {
 		t.Errorf("the depth is %d, want 10", q.Depth())
 	}
 	wantUnread(t, q, all, false)

@@ -34,7 +34,8 @@ func (q *Queue) withChecksums(s *segment, f file) (file, error) {
 	if err == nil && size > 0 && s.size > 0 {
 		r := entryReader{q: q, file: checksums}
 		keep, err = r.search(s.size, max(1, s.size/(size/entrySize+1)))
-		if keep *= entrySize; r.file == nil {
+		keep *= entrySize
+		if r.file == nil {
 			err = syscall.EIO
 		}
 	}

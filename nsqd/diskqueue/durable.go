@@ -56,7 +56,8 @@ func (q *Queue) letGo() error {
 	if err != nil && !q.keeping {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): keeping consumed messages, because the queue that received them may lose them; a restart repeats them", q.name), "err", err)
 	}
-	if q.keeping = err != nil; q.keeping {
+	q.keeping = err != nil
+	if q.keeping {
 		return fmt.Errorf("disk queue %s keeps its consumed messages: %w", q.name, err)
 	}
 	return nil

@@ -110,7 +110,8 @@ func (q *Queue) Reread(records []Record) ([][]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)
 		}
-		if messages[i] = message; reason != "" && !reported[record.Segment] {
+		messages[i] = message
+		if reason != "" && !reported[record.Segment] {
 			reported[record.Segment] = true
 			q.reportHeld(record, reason)
 		}
@@ -193,7 +194,8 @@ func (q *Queue) strikeHeld(number int64) bool {
 		return true // released meanwhile
 	}
 	s := q.segments[i]
-	if s.strikes++; s.strikes < maxStrikes {
+	s.strikes++
+	if s.strikes < maxStrikes {
 		return false
 	}
 	s.strikes = 0

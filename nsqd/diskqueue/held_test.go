@@ -40,7 +40,8 @@ func TestHeldMessagesCanBeReadAgain(t *testing.T) {
 			}
 			return nil
 		})
-		if snapshot.Close(); damaged || err != nil {
+		snapshot.Close()
+		if damaged || err != nil {
 			t.Fatalf("snapshot: damaged %v, error %v", damaged, err)
 		}
 		want(t, got, all[released:read])

@@ -231,7 +231,8 @@ func (q *Queue) strike(at position, err error) (string, error) {
 	if at != q.struck {
 		q.struck, q.strikes = at, 0
 	}
-	if q.strikes++; q.strikes < maxStrikes {
+	q.strikes++
+	if q.strikes < maxStrikes {
 		return "", err
 	}
 	q.struck, q.strikes = position{}, 0

@@ -33,7 +33,8 @@ func (q *Queue) Peek(from Position, visit func(at Position, message []byte) bool
 			return damaged, nil
 		}
 		stopped, skipped, err := q.peekSegment(start, end, visit)
-		if damaged = damaged || skipped; err != nil {
+		damaged = damaged || skipped
+		if err != nil {
 			return damaged, fmt.Errorf("read from disk queue %s: %w", q.name, err)
 		}
 		if stopped {
@@ -117,7 +118,8 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 		if err != nil {
 			return false, damaged, err
 		}
-		if damaged = damaged || !ok; ok && !visit(Position{start.segment, offset}, message) {
+		damaged = damaged || !ok
+		if ok && !visit(Position{start.segment, offset}, message) {
 			return true, damaged, nil
 		}
 		offset = next

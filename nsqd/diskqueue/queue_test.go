@@ -451,7 +451,8 @@ func TestDamageLosesOnlyTheDamagedMessages(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if b = tt.damage(b); b == nil {
+					b = tt.damage(b)
+					if b == nil {
 						err = os.Remove(name)
 					} else {
 						err = os.WriteFile(name, b, 0o600)

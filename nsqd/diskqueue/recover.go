@@ -402,7 +402,8 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if missing++; found {
+		missing++
+		if found {
 			missing = 0
 		}
 	}
@@ -421,7 +422,8 @@ func (q *Queue) list() ([]int64, error) {
 		if !ok {
 			continue
 		}
-		if digits, ok = strings.CutSuffix(digits, ".dat"); !ok {
+		digits, ok = strings.CutSuffix(digits, ".dat")
+		if !ok {
 			continue
 		}
 		n, err := strconv.ParseInt(digits, 10, 64)

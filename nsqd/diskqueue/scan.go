@@ -148,7 +148,8 @@ func (w *window) frame(offset int64) (n int64, ok bool, err error) {
 	if err := w.load(offset, peek); err != nil {
 		return 0, false, err
 	}
-	if n, ok = w.begins(offset); !ok {
+	n, ok = w.begins(offset)
+	if !ok {
 		return n, false, nil
 	}
 	next := offset + prefix + n

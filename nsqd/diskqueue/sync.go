@@ -28,8 +28,10 @@ func newBatch() *batch { return &batch{done: make(chan struct{})} }
 func (q *Queue) Sync() error {
 	q.mu.Lock()
 	b := q.batch
-	if b.checksums = q.o.SkipTorn; q.unsynced == 0 {
-		if b = q.running; b == nil {
+	b.checksums = q.o.SkipTorn
+	if q.unsynced == 0 {
+		b = q.running
+		if b == nil {
 			err := q.failed
 			q.mu.Unlock()
 			return err

@@ -132,7 +132,8 @@ func (s *Snapshot) Read(show func(frames []byte, n int) error) (damaged bool, er
 		if skipped {
 			s.noteDamage(e)
 		}
-		if damaged = damaged || skipped; err != nil {
+		damaged = damaged || skipped
+		if err != nil {
 			return damaged, err
 		}
 	}
@@ -208,10 +209,12 @@ func (w *window) show(q *Queue, offset int64, show func([]byte, int) error) (dam
 		} else if err != nil {
 			return damaged, err
 		}
-		if damaged = damaged || !ok; ok {
+		damaged = damaged || !ok
+		if ok {
 			frames, n = append(binary.BigEndian.AppendUint32(frames, uint32(len(message))), message...), n+1
 		}
-		if offset = next; len(frames) >= unreadChunk {
+		offset = next
+		if len(frames) >= unreadChunk {
 			if err := show(frames, n); err != nil {
 				return damaged, err
 			}

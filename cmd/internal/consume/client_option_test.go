@@ -22,7 +22,8 @@ func TestOptionErrorsOmitTheValue(t *testing.T) {
 		var output bytes.Buffer
 		f := command.NewFlags("to_nsq", &output)
 		f.Var(&ClientOption{Config: nsq.NewConfig()}, "producer-opt", "")
-		if f.Parse(strings.Split(args, "|"), &output); output.String() != want {
+		f.Parse(strings.Split(args, "|"), &output)
+		if output.String() != want {
 			t.Errorf("%s: output %q, want %q", args, output.String(), want)
 		}
 	}

@@ -134,7 +134,8 @@ func TestNewNSQDGetsItsShareOfMaxInFlight(t *testing.T) {
 				n := nsqdtest.Start(t)
 				n.Publish("topic", "m")
 				begun := time.Now()
-				if o.NSQDs = append(o.NSQDs, n.TCP); c == nil {
+				o.NSQDs = append(o.NSQDs, n.TCP)
+				if c == nil {
 					var err error
 					if c, err = o.Start("topic", "ch", in, 1); err != nil {
 						t.Fatal(err)

@@ -104,7 +104,8 @@ func OneKind(nsqdFlag string, nsqds, lookupds []string) error {
 // Client returns the client for nsqlookupd queries. Every call returns the same client.
 func (o *Options) Client() *clusterinfo.Client {
 	o.once.Do(func() {
-		if o.client = o.Asker; o.client != nil {
+		o.client = o.Asker
+		if o.client != nil {
 			return
 		}
 		o.client = clusterinfo.NewClient(clusterinfo.Options{

@@ -155,7 +155,8 @@ func poisonMessage(b *injector) {
 		nsqd := b.env.NSQDs()[0].Name
 		x := b.loadBegins("poison", nsqd, "one message is always requeued")
 		probe, err := b.load.Poison(ctx, nsqd)
-		if x.record.End = b.rec.Now(); err == nil {
+		x.record.End = b.rec.Now()
+		if err == nil {
 			x.record.Verified, x.record.Probes = true, []history.Probe{probe}
 		}
 		b.rec.Fault(x.record)

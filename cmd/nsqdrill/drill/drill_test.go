@@ -138,7 +138,8 @@ func (m *fakeCluster) Cluster(_ context.Context, node string) (*clusterinfo.Clus
 		c.Members = append(c.Members, &clusterinfo.Member{ID: n.Name, Voter: true, Healthy: !m.isTarget(n.Name)})
 	}
 	if away := time.Since(m.leaderlessFrom); !time.Now().Before(m.since) && (away < 0 || away > 2*recoveryTimeout) {
-		if c.Leader = m.leader; node == m.leader {
+		c.Leader = m.leader
+		if node == m.leader {
 			c.Role = "leader"
 		}
 	}

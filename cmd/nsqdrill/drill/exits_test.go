@@ -30,7 +30,8 @@ func TestUnexpectedExitsAreRecorded(t *testing.T) {
 		m := newFakeCluster()
 		w := &watchedCluster{fakeCluster: m}
 		m.onBegin = func(f env.Fault) {
-			if m.onBegin = nil; f.Kind != env.Kill {
+			m.onBegin = nil
+			if f.Kind != env.Kill {
 				t.Errorf("first fault %s, want a kill", f)
 			}
 			for range maxExits + 1 {

@@ -16,7 +16,8 @@ func TestBundleContainsOnlyValidCAs(t *testing.T) {
 	all := 0
 	for rest := out.Bytes(); len(rest) > 0; all++ {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			t.Fatalf("the last %d bytes are not PEM", len(rest))
 		}
 		if c, err := x509.ParseCertificate(block.Bytes); err != nil || !c.IsCA {

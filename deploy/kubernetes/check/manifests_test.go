@@ -295,7 +295,8 @@ func (s schemas) validate(r *resource.Resource) error {
 func dropNulls(value any) {
 	if object, ok := value.(map[string]any); ok {
 		for key, field := range object {
-			if dropNulls(field); field == nil {
+			dropNulls(field)
+			if field == nil {
 				delete(object, key)
 			}
 		}

@@ -115,7 +115,8 @@ func (h *host) command(ctx context.Context, p *pod, args []string) *exec.Cmd {
 	}
 	adapt := func(texts []string) (adapted []string) {
 		for _, text := range texts {
-			if text = h.resolve(text); strings.Contains(text, "."+chart.prefix) || strings.Contains(text, ".svc") {
+			text = h.resolve(text)
+			if strings.Contains(text, "."+chart.prefix) || strings.Contains(text, ".svc") {
 				h.t.Fatalf("%s: no pod has the name in %s", p.name, text)
 			}
 			adapted = append(adapted, strings.NewReplacer(paths...).Replace(text))

@@ -52,13 +52,15 @@ func TestPodsWithoutComponents(t *testing.T) {
 
 	const drained = "draining"
 	last := s.nsqds[len(s.nsqds)-1]
-	if last.stop(func() {}); strings.Contains(last.lastLog, drained) {
+	last.stop(func() {})
+	if strings.Contains(last.lastLog, drained) {
 		t.Errorf("a restart drained %s, which rejects publishes meanwhile", last.name)
 	}
 	s.start(last)
 	s.eventually(last.name+" is ready again", last.ready)
 	*s.api.sets["nsqd"].Spec.Replicas--
-	if last.stop(func() {}); !strings.Contains(last.lastLog, drained) {
+	last.stop(func() {})
+	if !strings.Contains(last.lastLog, drained) {
 		t.Errorf("a scale-down did not drain %s", last.name)
 	}
 	s.drainFromAdmin(s.nsqds[0])

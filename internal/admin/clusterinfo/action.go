@@ -225,7 +225,8 @@ func (c *Client) Empty(ctx context.Context, t Targets, topic, channel string) []
 	o := object{topic, channel}
 	var asked, copies []Result
 	if o.check() == nil {
-		if asked = c.denials(ctx, t.Lookupds); len(asked) == 0 {
+		asked = c.denials(ctx, t.Lookupds)
+		if len(asked) == 0 {
 			copies = c.discardCopies(ctx, t, Discard{Topic: topic, Channel: channel, Empty: true})
 		}
 	}

@@ -112,7 +112,8 @@ func (c *Client) discardCopies(ctx context.Context, t Targets, d Discard) (resul
 		return c.delete(ctx, address, object{d.Topic, d.Channel})
 	})
 	for i, r := range all {
-		if r.Err = cmp.Or(r.Err, imported[i].Err); len(answers[i].Primaries) > 0 || r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly) {
+		r.Err = cmp.Or(r.Err, imported[i].Err)
+		if len(answers[i].Primaries) > 0 || r.Err != nil && !errors.Is(r.Err, ErrCopiesReadOnly) {
 			results = append(results, r)
 		}
 	}
@@ -157,7 +158,8 @@ func (c *Client) PreviewCopies(ctx context.Context, v *View, holders []string, d
 	if older != nil {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s stay unchanged, because its version cannot change them. A failover may restore the messages; repeat the action after it.", format.List(older)))
 	}
-	if unreached = sortedSet(append(unreached, v.silentHolders()...)); unreached != nil {
+	unreached = sortedSet(append(unreached, v.silentHolders()...))
+	if unreached != nil {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("The copies on nsqd %s cannot be reached now. A failover may restore the messages; repeat the action when that nsqd is available.", format.List(unreached)))
 	}
 	if absent := v.mayRestore(d, p.Primaries); absent != nil {

@@ -168,7 +168,8 @@ func (g DeadLetterGroups) Sources() string {
 	var parts []string
 	var count int64
 	for i, one := range g {
-		if count += one.Count; i+1 == len(g) || SourceOf(g[i+1]) != SourceOf(one) {
+		count += one.Count
+		if i+1 == len(g) || SourceOf(g[i+1]) != SourceOf(one) {
 			parts, count = append(parts, fmt.Sprintf("%s (%s)", cmp.Or(SourceOf(one), "an unknown source"), format.Integer(count))), 0
 		}
 	}
@@ -241,7 +242,8 @@ func (c *Client) CountDeadLetters(ctx context.Context, nsqd string, d DeadLetter
 			if err := c.deadLetterRequest(ctx, nsqd, d, queue, &request{path: "/dead-letters/counts", query: url.Values{"cursor": {cursor}}}, &page); err != nil {
 				return nil, err
 			}
-			if more = page.Next != ""; more && page.Next == cursor {
+			more = page.Next != ""
+			if more && page.Next == cursor {
 				return nil, invalid(errCursorStuck)
 			}
 			groups, cursor = groups.Add(page.Groups), page.Next
@@ -269,7 +271,8 @@ func (c *Client) ListDeadLetters(ctx context.Context, nsqd string, d DeadLetters
 			if page.Damaged {
 				err = errQueueDamaged
 			}
-			if more = page.Next != ""; more && page.Next == cursor && len(page.Messages) == 0 {
+			more = page.Next != ""
+			if more && page.Next == cursor && len(page.Messages) == 0 {
 				return messages, invalid(errCursorStuck)
 			}
 			cursor = page.Next
@@ -309,7 +312,8 @@ func (c *Client) ChangeDeadLetters(ctx context.Context, nsqd string, change Dead
 			limit -= batch.Done
 			left.Busy, left.UnknownOrigin, left.MissingSource = left.Busy+batch.Busy, left.UnknownOrigin+batch.UnknownOrigin, left.MissingSource+batch.MissingSource
 			left.Blocked = cmp.Or(left.Blocked, batch.Blocked)
-			if more = batch.Next != ""; more && batch.Next == cursor && batch.Done == 0 {
+			more = batch.Next != ""
+			if more && batch.Next == cursor && batch.Done == 0 {
 				return invalid(errCursorStuck)
 			}
 			cursor = batch.Next

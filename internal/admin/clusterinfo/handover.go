@@ -45,7 +45,8 @@ type queueSize struct {
 }
 
 func (q queueSize) plus(o queueSize) queueSize {
-	if q.messages, q.bytes = q.messages+o.messages, q.bytes+o.bytes; q.limit == nil {
+	q.messages, q.bytes = q.messages+o.messages, q.bytes+o.bytes
+	if q.limit == nil {
 		q.limit = o.limit
 	}
 	return q
@@ -74,7 +75,8 @@ func queueSizes(s *NodeStats) map[policy.Selector]queueSize {
 			continue
 		}
 		var own, passed queueSize
-		if own.messages = t.Depth; t.Progress != nil {
+		own.messages = t.Depth
+		if t.Progress != nil {
 			own.bytes = t.Progress.Bytes
 		}
 		if !t.Paused && t.HasOrdinaryChannel() {

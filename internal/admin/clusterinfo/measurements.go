@@ -80,7 +80,8 @@ func withoutObsolete(nodes []*Node, c *Cluster) []*Node {
 		gone := *n
 		gone.Clients = 0
 		at := func(r cluster.Copy) bool { return r.NSQD == n.Address }
-		if gone.failedOver = c != nil && slices.ContainsFunc(c.Taken, at) && !slices.ContainsFunc(c.Kept, at); gone.failedOver {
+		gone.failedOver = c != nil && slices.ContainsFunc(c.Taken, at) && !slices.ContainsFunc(c.Kept, at)
+		if gone.failedOver {
 			gone.Depth, gone.InFlight = 0, 0
 		}
 		nodes[i] = &gone

@@ -210,7 +210,8 @@ func (c *Client) ChangeMessages(ctx context.Context, nsqd, topic, channel, verb 
 		total.Done += answer.Done
 		total.InFlight += answer.InFlight
 		total.OverMemoryLimit += answer.OverMemoryLimit
-		if total.Changed.Error = answer.Error; answer.Error != "" {
+		total.Changed.Error = answer.Error
+		if answer.Error != "" {
 			break
 		}
 	}

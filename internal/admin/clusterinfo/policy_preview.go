@@ -114,7 +114,8 @@ func (c *PolicyChange) Preview(v *View) *PolicyPreview {
 				}
 			}
 			flow := policyFlow{change: c, view: v, node: n, deadLetters: make(map[string][]messageGroup), effects: effects}
-			if flow.follow(); flow.affected && !n.Measures() {
+			flow.follow()
+			if flow.affected && !n.Measures() {
 				preview.AfterUpgrade = append(preview.AfterUpgrade, n.Address)
 			}
 		}

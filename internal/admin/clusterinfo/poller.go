@@ -335,7 +335,8 @@ func (p *Poller) finish(ctx context.Context, s *pollState, generation uint64, ap
 	}
 	before := s.state
 	now := time.Now()
-	if s.err = err; err == nil {
+	s.err = err
+	if err == nil {
 		s.state, s.answeredAt = Up, now
 		apply()
 	} else {

@@ -82,7 +82,8 @@ func (l *Lookupd) heldChannels(v *View, topic string) (names []string) {
 func (l *Lookupd) setRegistryOnly(v *View, topic string, registered []string) {
 	held := l.heldChannels(v, topic)
 	registered = slices.DeleteFunc(registered, func(name string) bool { return contains(held, name) })
-	if l.RegistryOnly[topic] = registered; len(registered) == 0 {
+	l.RegistryOnly[topic] = registered
+	if len(registered) == 0 {
 		delete(l.RegistryOnly, topic)
 	}
 }
@@ -111,7 +112,8 @@ func (l *Lookupd) unlocated(v *View) map[string]int {
 // locate subtracts names from the counts of unlocated channels.
 func locate(unlocated map[string]int, names []string) {
 	for _, name := range names {
-		if unlocated[name]--; unlocated[name] <= 0 {
+		unlocated[name]--
+		if unlocated[name] <= 0 {
 			delete(unlocated, name)
 		}
 	}
@@ -127,7 +129,8 @@ func (l *Lookupd) candidates(v *View, unlocated map[string]int) (topics []string
 			continue
 		}
 		known := append(l.heldChannels(v, topic), l.RegistryOnly[topic]...)
-		if known = slices.DeleteFunc(known, func(name string) bool { return unlocated[name] == 0 }); len(known) < len(unlocated) {
+		known = slices.DeleteFunc(known, func(name string) bool { return unlocated[name] == 0 })
+		if len(known) < len(unlocated) {
 			topics = append(topics, topic)
 		}
 	}

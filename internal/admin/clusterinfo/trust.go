@@ -37,7 +37,8 @@ func (v *View) Distrust(nodes []*Node) (d Distrust) {
 	}
 	for _, n := range nodes {
 		if reason := n.Stats.distrust(id); reason != "" && n.GoneSince.IsZero() {
-			if d.NSQDs = append(d.NSQDs, n.Address); d.Reason == "" {
+			d.NSQDs = append(d.NSQDs, n.Address)
+			if d.Reason == "" {
 				d.Reason = reason
 			}
 		}

@@ -173,7 +173,8 @@ func (l *evaluation) resourceBasis() (Answer, string) {
 // Headline returns the overall status line for the case that no open problem needs attention. well is
 // true only if nothing serious is silenced and every check is healthy. The text has no final period.
 func (v *Verdict) Headline(known []Known) (text string, well bool) {
-	if text, well = calm(known); !well {
+	text, well = calm(known)
+	if !well {
 		return text, false
 	}
 	if slices.ContainsFunc(v.Problems, func(p Problem) bool { return p.Kind == "no-nsqd-yet" }) {

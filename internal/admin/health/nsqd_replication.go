@@ -124,7 +124,8 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 		p.Do = "No action is needed. If the primary returns, it delivers only the messages that the replica never received."
 		return !f.HandedOver && !unimported(f) && !l.takingOver(f)
 	}
-	if p.Size = cmp.Or(f.Backlog, p.Size); p.Size > f.Messages {
+	p.Size = cmp.Or(f.Backlog, p.Size)
+	if p.Size > f.Messages {
 		counts += " The primary last reported " + format.Count(p.Size, "message") + "."
 	} else { // the last report may predate the missing messages
 		counts += " The number of missing messages is unknown."

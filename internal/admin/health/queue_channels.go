@@ -64,7 +64,8 @@ func (s *survey) add(d diagnosis) {
 	switch {
 	case d.trouble == progress.None, d.trouble == progress.NoConsumer:
 	case d.trouble == s.worst.trouble:
-		if s.affected++; cmp.Or(cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
+		s.affected++
+		if cmp.Or(cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
 			s.worst = d
 		}
 	case s.affected == 0 || precedes(d.trouble, s.worst.trouble):

@@ -186,7 +186,8 @@ func (l *evaluation) registryPauses(t *clusterinfo.Topic) {
 func (l *evaluation) unpausedOn(t *clusterinfo.Topic, channel string) (nodes []*clusterinfo.Node) {
 	exists := false
 	add := func(n *clusterinfo.Node, paused bool) {
-		if exists = true; !paused && !n.Stale() {
+		exists = true
+		if !paused && !n.Stale() {
 			nodes = append(nodes, n)
 		}
 	}

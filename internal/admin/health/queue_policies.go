@@ -95,7 +95,8 @@ func (l *evaluation) refusesPublishes(t *clusterinfo.Topic) bool {
 		blocks := func(c *clusterinfo.ChannelStats) bool {
 			return c.Policy != nil && new(c.State()).BlocksTopic(c.Policy, now)
 		}
-		if refusing = progress.BlocksTopic(on.Stats.Policy, now) || slices.ContainsFunc(on.Stats.Channels, blocks); !refusing {
+		refusing = progress.BlocksTopic(on.Stats.Policy, now) || slices.ContainsFunc(on.Stats.Channels, blocks)
+		if !refusing {
 			break
 		}
 	}

@@ -89,7 +89,8 @@ func (j *Judge) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]str
 			if !ok {
 				since = v.At
 			}
-			if j.unlisted[key] = since; observed.Sub(since) >= ListingGrace {
+			j.unlisted[key] = since
+			if observed.Sub(since) >= ListingGrace {
 				confirmed[t.Name] = append(confirmed[t.Name], n.Address)
 			} else {
 				unsettled = true
@@ -107,7 +108,8 @@ func observedAt(v *clusterinfo.View, n *clusterinfo.Node) (at time.Time, known b
 		if u.State != clusterinfo.Up || !slices.Contains(n.Lookupds, u.Address) {
 			continue
 		}
-		if known = true; u.AnsweredAt.Before(at) {
+		known = true
+		if u.AnsweredAt.Before(at) {
 			at = u.AnsweredAt
 		}
 	}

@@ -50,7 +50,8 @@ func TestSituations(t *testing.T) {
 				}
 			}
 			got = w.problems()
-			if want = strings.TrimSpace(want); got != want && !*update {
+			want = strings.TrimSpace(want)
+			if got != want && !*update {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
 		})

@@ -260,7 +260,8 @@ func helloFrom(body []byte) (string, error) {
 			from, n := protowire.ConsumeString(body)
 			return from, protowire.ParseError(min(n, 0))
 		}
-		if n = protowire.ConsumeFieldValue(field, kind, body); n < 0 {
+		n = protowire.ConsumeFieldValue(field, kind, body)
+		if n < 0 {
 			return "", protowire.ParseError(n)
 		}
 		body = body[n:]

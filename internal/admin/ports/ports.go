@@ -70,7 +70,8 @@ func (s *source) any() (addr string, err error) {
 		if s.turn%s.size == 0 {
 			continue // a guard
 		}
-		if addr = at(s.first + s.turn%n); !taken(addr) {
+		addr = at(s.first + s.turn%n)
+		if !taken(addr) {
 			return addr, nil
 		}
 	}

@@ -35,7 +35,8 @@ func (d *Duration) UnmarshalText(text []byte) error {
 		if days, err = strconv.ParseUint(number, 10, 16); err != nil {
 			return malformed
 		}
-		if rest = after; rest == "" {
+		rest = after
+		if rest == "" {
 			rest = "0"
 		}
 	}

@@ -90,7 +90,8 @@ func TestCounter(t *testing.T) {
 		{3, 69, Counter{Total: 5, Last: 69, Since: 10, Burst: 5}},
 		{1, 129, Counter{Total: 6, Last: 129, Since: 129, Burst: 1}},
 	} {
-		if c.Add(step.n, step.now); c != step.want {
+		c.Add(step.n, step.now)
+		if c != step.want {
 			t.Errorf("after %d messages at %d: got %+v, want %+v", step.n, step.now, c, step.want)
 		}
 	}

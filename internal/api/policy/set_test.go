@@ -13,7 +13,8 @@ import (
 func rule(text string) (p Policy) {
 	text, p.DeadLetterTopic, _ = strings.Cut(text, ">")
 	p.Topic, p.Channel, _ = strings.Cut(text, "/")
-	if p.Exempt = p.DeadLetterTopic == ""; !p.Exempt {
+	p.Exempt = p.DeadLetterTopic == ""
+	if !p.Exempt {
 		p.MaxAttempts = 1
 	}
 	return p
@@ -215,7 +216,8 @@ func BenchmarkNewSet(b *testing.B) {
 	for _, channels := range []int{0, MaxPolicies / 2} {
 		all := make([]Policy, MaxPolicies)
 		for i := range all {
-			if all[i] = rule(fmt.Sprintf("t%d>t%d.dead", i, i)); i < channels {
+			all[i] = rule(fmt.Sprintf("t%d>t%d.dead", i, i))
+			if i < channels {
 				all[i] = rule(fmt.Sprintf("*/c%d", i))
 			}
 		}

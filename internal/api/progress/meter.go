@@ -111,7 +111,8 @@ func (m *Meter) sample(at time.Duration, backlog int64) {
 		}
 		m.growingSince, m.lagging = at-3*span+step, false
 	}
-	if m.growth = 0; last > max(first, middle) {
+	m.growth = 0
+	if last > max(first, middle) {
 		m.growth = float64(last-first) / (2 * span.Seconds())
 	}
 }
@@ -233,7 +234,8 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	}
 	m.updateLatches(now)
 	c.RequeuingFor, c.TimingOutFor = m.requeuing.seconds(now), m.timingOut.seconds(now)
-	if c.Abandons = int(m.abandons.at(now)); c.Abandons > 0 {
+	c.Abandons = int(m.abandons.at(now))
+	if c.Abandons > 0 {
 		c.AbandonsFor = Seconds(now - m.abandons.first)
 	}
 	if published+finished+requeued+timedOut+dropped > 0 {

@@ -15,7 +15,8 @@ func TestDelayIsReportedWithoutFlapping(t *testing.T) {
 		if now >= 6*time.Hour {
 			c.Delay = Seconds(50 * time.Minute)
 		}
-		if m.ReadOverdue(now, &c); c.Overdue != overdue {
+		m.ReadOverdue(now, &c)
+		if c.Overdue != overdue {
 			changes, overdue = append(changes, now), c.Overdue
 		}
 	}

@@ -164,7 +164,8 @@ func (c *Config) byPrimary(p Proposal) error {
 	switch p.Kind {
 	case Join:
 		c.remove(p.Member.ID)
-		if c.Joining = (Member{}); p.Member.ID == replica.ID {
+		c.Joining = (Member{})
+		if p.Member.ID == replica.ID {
 			c.Replica = p.Member
 		} else {
 			c.Joining = p.Member
@@ -231,7 +232,8 @@ func (c *Config) failOver(p Proposal, f Facts) error {
 	switch {
 	case p.Failover.HandedOver: // the primary has verified the copy
 	case c.State == FailedOver: // the first holder's verdict reflects the earlier state
-		if completeness = Unknown; c.Failover.Completeness == Incomplete {
+		completeness = Unknown
+		if c.Failover.Completeness == Incomplete {
 			completeness = Incomplete
 		}
 	case c.State != InSync:
@@ -261,7 +263,8 @@ func (c *Config) keep(m Member) {
 // remove drops every mention of the nsqd's copy.
 func (c *Config) remove(id string) {
 	if c.Replica.ID == id {
-		if c.Replica = (Member{}); c.State == InSync {
+		c.Replica = (Member{})
+		if c.State == InSync {
 			c.State = Degraded
 		}
 	}

@@ -27,7 +27,8 @@ func TestFlagValuesAreTrimmed(t *testing.T) {
 		}
 	}
 	out.Reset()
-	if f.Parse([]string{"--help"}, io.Discard); strings.Contains(out.String(), "panic") || !strings.Contains(out.String(), "-wait duration") {
+	f.Parse([]string{"--help"}, io.Discard)
+	if strings.Contains(out.String(), "panic") || !strings.Contains(out.String(), "-wait duration") {
 		t.Errorf("want \"-wait duration\" and no panic in the usage:\n%s", &out)
 	}
 }

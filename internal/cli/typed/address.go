@@ -129,7 +129,8 @@ func WithScheme(address string) string {
 func Host(text string) (string, error) {
 	host := text
 	if inner, ok := strings.CutPrefix(text, "["); ok {
-		if inner, ok = strings.CutSuffix(inner, "]"); ok {
+		inner, ok = strings.CutSuffix(inner, "]")
+		if ok {
 			host = inner
 		}
 	}

@@ -171,7 +171,8 @@ func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
 	if token == "" {
 		return "", role, false
 	}
-	if name, ok = u.tokens[sha256.Sum256([]byte(token))]; ok {
+	name, ok = u.tokens[sha256.Sum256([]byte(token))]
+	if ok {
 		role = *u.Users[name].Role
 	}
 	return name, role, ok
@@ -183,7 +184,8 @@ func (u *Users[R]) ByToken(token string) (name string, role R, ok bool) {
 func (u *Users[R]) ByCertificate(c *x509.Certificate) (name string, role R, ok bool) {
 	presented := append(slices.Clone(c.DNSNames), c.Subject.CommonName)
 	for _, subject := range presented {
-		if name, ok = u.certificates[subject]; ok {
+		name, ok = u.certificates[subject]
+		if ok {
 			return name, *u.Users[name].Role, true
 		}
 	}
@@ -191,7 +193,8 @@ func (u *Users[R]) ByCertificate(c *x509.Certificate) (name string, role R, ok b
 		presented = append(presented, ip.String())
 	}
 	for _, subject := range presented {
-		if name = u.canonical[canonicalName(subject)]; name != "" {
+		name = u.canonical[canonicalName(subject)]
+		if name != "" {
 			return name, *u.Users[name].Role, true
 		}
 	}

@@ -15,7 +15,8 @@ import (
 type role string
 
 func (r *role) UnmarshalText(text []byte) error {
-	if *r = role(text); *r != "reader" && *r != "writer" {
+	*r = role(text)
+	if *r != "reader" && *r != "writer" {
 		return errors.New("unknown role " + string(text))
 	}
 	return nil

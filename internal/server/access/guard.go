@@ -102,7 +102,8 @@ type Credentials struct {
 
 // identify returns the user that the credentials belong to.
 func (c Credentials) identify(users *Users[Role]) (name string, role Role, known bool) {
-	if name, role, known = users.ByToken(c.Token); !known && c.Certificate != nil {
+	name, role, known = users.ByToken(c.Token)
+	if !known && c.Certificate != nil {
 		return users.ByCertificate(c.Certificate)
 	}
 	return name, role, known

@@ -77,7 +77,8 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	}
 	// An empty argument comes from an unset shell variable.
 	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return typed.Trim(arg) == "" })
-	if remarks.File = c.Config; c.Config != "" {
+	remarks.File = c.Config
+	if c.Config != "" {
 		if remarks.Warnings, err = loadFile(c.Config, options); err != nil {
 			return remarks, err
 		}
@@ -178,7 +179,8 @@ func (o *option) variable(env func(string) (string, bool)) (name, text string) {
 		if !o.verbatim {
 			text = typed.Trim(text)
 		}
-		if text = typed.Unquote(text); text != "" {
+		text = typed.Unquote(text)
+		if text != "" {
 			return name, text
 		}
 	}

@@ -371,7 +371,8 @@ func TestUnsupportedTypePanics(t *testing.T) {
 type demand string
 
 func (d *demand) UnmarshalText(text []byte) error {
-	switch *d = demand(text); *d {
+	*d = demand(text)
+	switch *d {
 	case "true", "false", "partly":
 		return nil
 	}

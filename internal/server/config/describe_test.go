@@ -31,7 +31,8 @@ func TestDescribe(t *testing.T) {
 		"dry-run":     {Key: "", Env: "NSQLOOKUPD_DRY_RUN", Value: "false", Source: FromDefault},
 	} {
 		s := got[flag]
-		if want.Flag, want.Usage = flag, s.Usage; s != want {
+		want.Flag, want.Usage = flag, s.Usage
+		if s != want {
 			t.Errorf("%s: got %+v, want %+v", flag, s, want)
 		}
 	}

@@ -77,7 +77,8 @@ func (d *Dialer) DialTLS(ctx context.Context, address string, config *tls.Config
 	if err != nil {
 		return nil, err
 	}
-	if config = config.Clone(); config == nil {
+	config = config.Clone()
+	if config == nil {
 		config = new(tls.Config)
 	}
 	if config.ServerName == "" {

@@ -55,7 +55,8 @@ func TestDialFollowsDNS(t *testing.T) {
 		defer d.Close()
 		for _, step := range steps {
 			d.lookupHost = func(ctx context.Context, _ string) ([]string, error) {
-				if time.Sleep(step.delay); ctx.Err() != nil {
+				time.Sleep(step.delay)
+				if ctx.Err() != nil {
 					return nil, ctx.Err()
 				}
 				return step.addrs, step.err
@@ -86,7 +87,8 @@ func TestLookupsAreSharedBoundedAndCanceled(t *testing.T) {
 			}
 		}
 		began := time.Now()
-		if d.Close(); len(d.hosts) != maxHosts || time.Since(began) > 0 {
+		d.Close()
+		if len(d.hosts) != maxHosts || time.Since(began) > 0 {
 			t.Errorf("%d hosts are cached and Close took %v; want %d and 0s", len(d.hosts), time.Since(began), maxHosts)
 		}
 		if _, err := d.DialContext(t.Context(), "tcp", "peer:1"); !errors.Is(err, net.ErrClosed) {

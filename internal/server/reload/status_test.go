@@ -37,7 +37,8 @@ func TestStatusListsEachFileUntilItsReloadSucceeds(t *testing.T) {
 		want(key, cluster.UnappliedFile{File: "users", Reason: cluster.FileUnsafe, Cause: "users would open a port, which requires a restart", Since: start + 60}, config)
 
 		reload()
-		if want(config); s.Failing() {
+		want(config)
+		if s.Failing() {
 			t.Error("Failing is true although only the configuration file is invalid")
 		}
 		s.ConfigReloaded("config", nil)

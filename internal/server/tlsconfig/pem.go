@@ -133,7 +133,8 @@ func Bundle(name string) (*Trust, error) {
 	if lists < bytes.Count(text, []byte("-----BEGIN "+RevocationBlock)) {
 		return nil, fmt.Errorf("%s contains a malformed certificate revocation list", name)
 	}
-	if trust.malformed = countMalformed(text); trust.malformed > 0 {
+	trust.malformed = countMalformed(text)
+	if trust.malformed > 0 {
 		trust.Skipped.Addf("%s: %d of %d PEM blocks are malformed", name, trust.malformed, found+trust.malformed)
 	}
 	return trust, nil

@@ -158,8 +158,11 @@ func (s *AdminFixture) Settled(t testing.TB) string {
 		time.Sleep(20 * time.Millisecond)
 		if now := s.state(t); now != state {
 			state, same = now, 0
-		} else if same++; same == 5 {
-			return state
+		} else {
+			same++
+			if same == 5 {
+				return state
+			}
 		}
 	}
 }

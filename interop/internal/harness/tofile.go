@@ -110,7 +110,8 @@ func (f *ToFile) WantRecords(published map[string]bool) {
 	for body := range published {
 		switch n := records[body]; {
 		case n == 0:
-			if lost++; lost <= 5 {
+			lost++
+			if lost <= 5 {
 				f.T.Errorf("message %q was finished, but is not in any file", body)
 			}
 		case n > 1:

@@ -394,7 +394,8 @@ func TestBlockingQueryReturnsOnDisconnectOverloadAndShutdown(t *testing.T) {
 		time.Sleep(time.Second)
 		leave()
 		start := time.Now()
-		if <-answered; time.Since(start) != 0 {
+		<-answered
+		if time.Since(start) != 0 {
 			t.Errorf("the query returned %v after the client disconnected, want 0s", time.Since(start))
 		}
 

@@ -221,7 +221,8 @@ func (s *subscriber) push(ctx context.Context, consistent bool) error {
 	s.sendPolicies(consistent) // first, so that they apply before a new topic starts
 	topics, ok := s.committed.SettingsChanged(committed)
 	pending, pendingOK := s.merged.SettingsChanged(merged)
-	if topics = append(topics, pending...); !ok || !pendingOK {
+	topics = append(topics, pending...)
+	if !ok || !pendingOK {
 		topics = slices.Collect(maps.Keys(s.sent))
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool {

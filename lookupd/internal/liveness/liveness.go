@@ -236,7 +236,8 @@ func Decide(f Facts) (d Decision) {
 		if f.Fenced {
 			d.KeepFor = max(d.KeepFor, ReconnectTime(f.Nsqraft, f.Grace))
 		}
-		if d.Action = End; d.KeepFor > 0 {
+		d.Action = End
+		if d.KeepFor > 0 {
 			d.Action = Interrupt
 		}
 

@@ -178,7 +178,8 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 		return
 	}
 	// The registry does not know the channels of an absent or draining nsqd.
-	if t.absences = len(presence.Awaited(v, now)) > 0; t.absences {
+	t.absences = len(presence.Awaited(v, now)) > 0
+	if t.absences {
 		return
 	}
 	sessions := make(map[string][]*fsm.Session) // by producer

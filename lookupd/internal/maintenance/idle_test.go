@@ -49,7 +49,8 @@ type idleWorld struct {
 
 func (w *idleWorld) connect(n *idleNSQD, restarted bool) {
 	w.serial++
-	if n.session = w.serial; restarted {
+	n.session = w.serial
+	if restarted {
 		n.instance, n.consumer, n.lastUse = fmt.Sprint("I", w.serial), false, time.Now()
 	}
 	w.reg.Apply(w.t, fsm.OpenSession(n.session, testkit.DataProducer(fmt.Sprint("D", n.id), fmt.Sprint("host", n.id), n.instance)))
@@ -130,7 +131,8 @@ func (w *idleWorld) handOverWithoutBye(replica *idleNSQD) {
 }
 
 func (w *idleWorld) repair(n *idleNSQD) {
-	if n.silent, n.consumer, w.paused = false, false, false; n.session == 0 {
+	n.silent, n.consumer, w.paused = false, false, false
+	if n.session == 0 {
 		w.connect(n, false)
 	}
 	w.reg.Apply(w.t, fsm.SetPaused("t", "c", false))
@@ -161,7 +163,8 @@ func (w *idleWorld) step() (expired bool) {
 		m.Step(w.t.Context())
 	}
 	time.Sleep(time.Second)
-	if expired = len(w.reg.View().Topic("t").Channels()) == 0; expired && (blocked || now.Sub(w.lastUse) < maxIdle) {
+	expired = len(w.reg.View().Topic("t").Channels()) == 0
+	if expired && (blocked || now.Sub(w.lastUse) < maxIdle) {
 		w.t.Fatalf("at %s, the channel has expired %v after its last use; an nsqd is disconnected: %t\n%s", now.Format("04:05"), now.Sub(w.lastUse), blocked, strings.Join(w.history, "\n"))
 	}
 	return expired

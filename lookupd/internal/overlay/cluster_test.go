@@ -284,7 +284,8 @@ func TestOverlayInvariants(t *testing.T) {
 						conns[host], model[host], settles[host] = nil, nil, time.Now().Add(time.Second)
 					default:
 						command := "UNREGISTER " + topic + "\n"
-						if model[host][topic] = step%3 > 0; model[host][topic] {
+						model[host][topic] = step%3 > 0
+						if model[host][topic] {
 							command = fmt.Sprintf("REGISTER %s c%d\n", topic, step%2)
 						}
 						if conns[host].Command(command) != "OK" {
@@ -344,7 +345,8 @@ func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {
 				conn := leader.NSQD("dead", dying, "t")
 				time.Sleep(time.Second)
 				c.Net.Isolate(n.ID)
-				if time.Sleep(2 * time.Second); !connectsBefore {
+				time.Sleep(2 * time.Second)
+				if !connectsBefore {
 					halfOpen = n.NSQD("dead", dying, "t")
 				}
 				for range 5 {
@@ -364,7 +366,8 @@ func TestHealedMemberDoesNotReviveADeadNSQD(t *testing.T) {
 				if after := presence.Absences(leader.View(), time.Now()); len(after) != 1 || !after[0].Since.Equal(before[0].Since) {
 					t.Errorf("the absences are %+v, want the unchanged %+v", after, before)
 				}
-				if n.API.WantHosts("t", ""); !halfOpen.Closed() || n.Table.Uncommitted() {
+				n.API.WantHosts("t", "")
+				if !halfOpen.Closed() || n.Table.Uncommitted() {
 					t.Errorf("the silent connection is closed: %t, uncommitted changes: %t; want true, false", halfOpen.Closed(), n.Table.Uncommitted())
 				}
 			})

@@ -84,7 +84,8 @@ func (o *Overlay) candidates() (sessions []*Session, due bool) {
 		if s.Unconfirmed() && !s.connectedElsewhere(view) {
 			continue
 		}
-		if sessions = append(sessions, s); len(sessions) == maxPassSessions {
+		sessions = append(sessions, s)
+		if len(sessions) == maxPassSessions {
 			break
 		}
 	}
@@ -97,7 +98,8 @@ func (o *Overlay) submit(ctx context.Context, mutations []*fsmpb.Mutation) ([]fs
 	var proposals []*replica.Proposal
 	for _, m := range mutations {
 		p := o.member.Submit(ctx, m)
-		if proposals = append(proposals, p); p.Failed() {
+		proposals = append(proposals, p)
+		if p.Failed() {
 			break
 		}
 	}

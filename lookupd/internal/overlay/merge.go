@@ -89,7 +89,8 @@ func (o *Overlay) plan(cached *fsm.View) plan {
 		}
 	}
 	p.changes += len(p.replayed)
-	if p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations); !p.rebuild {
+	p.rebuild = p.rebuild || len(p.replayed) > 0 || o.retainsRemoved(p.mutations)
+	if !p.rebuild {
 		return p
 	}
 

@@ -17,7 +17,8 @@ func (s *Session) RecordState(m *fsmpb.Mutation) {
 	supported := o.member.CommandSet() >= fsm.CommandSetOf(m)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s.state = m; !supported {
+	s.state = m
+	if !supported {
 		o.postponed[s] = true
 	}
 }

@@ -37,7 +37,8 @@ func TestStateWaitsForTheCommandSet(t *testing.T) {
 			}
 			for _, state := range tt.states {
 				m := fsm.SetState(1, state)
-				if s.RecordState(m); tt.deferred {
+				s.RecordState(m)
+				if tt.deferred {
 					s.Defer(m, nil)
 				}
 			}

@@ -42,7 +42,8 @@ func latestRecords[T any](v *fsm.View, prefix string, read func(*T) (nsqd string
 			continue
 		}
 		matters := false
-		if m.nsqd, matters = read(&m.what); m.first < last[m.nsqd] {
+		m.nsqd, matters = read(&m.what)
+		if m.first < last[m.nsqd] {
 			continue // a renewal of an entry that was already superseded
 		}
 		last[m.nsqd] = m.first

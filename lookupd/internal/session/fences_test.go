@@ -115,7 +115,8 @@ func TestLifeCycleWaitsForAllMembersAndItsFirstUse(t *testing.T) {
 		c.Want(c.Send("REGISTER t old\n"), "OK")
 		reg.Set(func(f *testkit.Registry) { f.Supported++ })
 		c = f.Identified(1)
-		if c.Want(c.Send("REGISTER t old\nPING\n"), "OK", "OK"); reg.View().LifeCycleEnabled() {
+		c.Want(c.Send("REGISTER t old\nPING\n"), "OK", "OK")
+		if reg.View().LifeCycleEnabled() {
 			t.Fatal("the life cycle is enabled before its first use, which prevents a downgrade")
 		}
 		c.Want(c.Send("REGISTER t new\nUNREGISTER t\n"), "OK", "OK")

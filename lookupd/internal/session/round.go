@@ -37,7 +37,8 @@ func (s *session) resetRound() {
 
 // propose returns the answer that waits for m. It submits m unless the round is deferred.
 func (s *session) propose(m *fsmpb.Mutation) response {
-	if s.beginRound(); s.round.deferred {
+	s.beginRound()
+	if s.round.deferred {
 		return response{mutation: m}
 	}
 	return response{mutation: m, proposal: commandset.Submit(s.round.ctx, s.reg, m)}
@@ -53,7 +54,8 @@ func (s *session) unchanged(changes func(*fsm.View) bool) (bool, error) {
 	if s.round.ctx != nil || s.deferring() || changes(s.reg.View()) {
 		return false, nil
 	}
-	if s.beginRound(); s.round.deferred {
+	s.beginRound()
+	if s.round.deferred {
 		return false, nil
 	}
 	v, err := s.reg.Consistent(s.round.ctx)

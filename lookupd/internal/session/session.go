@@ -223,7 +223,8 @@ func (s *session) readCommands() (last bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if s.responses = append(s.responses, a); last {
+		s.responses = append(s.responses, a)
+		if last {
 			break
 		}
 	}

@@ -507,7 +507,8 @@ func TestInterruptedSessionStaysForTheGracePeriod(t *testing.T) {
 			time.Sleep(replica.RegisterTimeout + time.Millisecond)
 			c.reg.Release()
 			time.Sleep(v.grace - 2*time.Second)
-			if c.wantLog(); !c.Closed() || !v.sessions.Has(fsm.SessionID{Node: "n1", Epoch: 1, Serial: 1}) {
+			c.wantLog()
+			if !c.Closed() || !v.sessions.Has(fsm.SessionID{Node: "n1", Epoch: 1, Serial: 1}) {
 				t.Fatalf("connection closed: %v; want a closed connection whose session is retained", c.Closed())
 			}
 			if reconnects {

@@ -73,7 +73,8 @@ func (t *Table) remove(id fsm.SessionID) bool {
 		delete(t.live, id)
 		name := fsm.ProducerID(s.info)
 		others := slices.DeleteFunc(slices.Clone(t.byProducer[name]), func(other *session) bool { return other == s })
-		if t.byProducer[name] = others; len(others) == 0 {
+		t.byProducer[name] = others
+		if len(others) == 0 {
 			delete(t.byProducer, name)
 		}
 	}

@@ -95,7 +95,8 @@ func (c *Conn) Command(in string) string {
 	c.t.Helper()
 	got := c.Send(in)
 	for start := time.Now(); len(got) == 0; got = c.Replies() {
-		if time.Sleep(10 * time.Millisecond); time.Since(start) >= UpstreamTimeout {
+		time.Sleep(10 * time.Millisecond)
+		if time.Since(start) >= UpstreamTimeout {
 			c.t.Fatalf("%q: no reply within %v", in, UpstreamTimeout)
 		}
 	}

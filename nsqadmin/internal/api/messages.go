@@ -23,7 +23,8 @@ type publishJSON struct {
 func (p *publishJSON) applyTo(a *backend.Action) {
 	a.Name, a.Node, a.Count = "publish", p.Node, p.Count
 	a.Deferred = time.Duration(min(max(p.DeferMS, -1), int64(maxDefer/time.Millisecond))) * time.Millisecond
-	if a.Body = []byte(p.Body); len(p.BodyBase64) > 0 {
+	a.Body = []byte(p.Body)
+	if len(p.BodyBase64) > 0 {
 		a.Body = p.BodyBase64
 	}
 }

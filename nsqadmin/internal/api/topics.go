@@ -116,7 +116,8 @@ func (l *latencyJSON) add(of *clusterinfo.LatencyStats) {
 		have := l.Percentiles[i]
 		have["min"], have["max"] = min(have["min"], value), max(have["max"], value)
 		have["value"] = have["max"]
-		if have["count"] += count; have["count"] > 0 {
+		have["count"] += count
+		if have["count"] > 0 {
 			have["average"] += (value - have["average"]) * count / have["count"]
 		}
 	}

@@ -23,10 +23,12 @@ func TestLogIsBoundedAndOrdered(t *testing.T) {
 	default:
 		t.Error("a waiting reader was not woken")
 	}
-	if events, _ = a.After(before); len(events) != MaxEvents || events[0].Text != "10" {
+	events, _ = a.After(before)
+	if len(events) != MaxEvents || events[0].Text != "10" {
 		t.Errorf("%d events from %q, want %d from 10", len(events), events[0].Text, MaxEvents)
 	}
-	if events, _ = a.After(a.LastPosition() - 2); len(events) != 2 || events[0].ID != events[1].ID-1 {
+	events, _ = a.After(a.LastPosition() - 2)
+	if len(events) != 2 || events[0].ID != events[1].ID-1 {
 		t.Errorf("%d events after the third newest, want 2", len(events))
 	}
 	newest := a.Newest(3, func(e *Event) bool { return e.Kind == "action" })

@@ -82,7 +82,8 @@ func (w *Observer) observeRegistries(v *clusterinfo.View, now time.Time) {
 		w.differing = 0
 		return
 	}
-	if w.differing++; w.differing == 2 {
+	w.differing++
+	if w.differing == 2 {
 		w.recordDaemonEvent(now, "registry", b, "differs", fmt.Sprintf("%s and %s hold different registries at index %d", a, b, index))
 	}
 }

@@ -267,7 +267,8 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 			name += " (was " + clusterinfo.PolicySettings(a.Policy.Old) + ")"
 		}
 	case aProblem:
-		if name = format.Count(len(a.Problems), "problem"); a.Planned != "" {
+		name = format.Count(len(a.Problems), "problem")
+		if a.Planned != "" {
 			name = "future problems of " + a.Planned
 		}
 		if a.Silence != nil && a.Silence.Why != "" {
@@ -275,7 +276,8 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 		}
 	}
 	if d := a.DeadLetters; d != nil {
-		if name = format.Count(d.Done.Total(), "dead letter") + " of topic " + name; d.Done != nil {
+		name = format.Count(d.Done.Total(), "dead letter") + " of topic " + name
+		if d.Done != nil {
 			name += ", from " + d.Done.Sources()
 		}
 	}
@@ -435,7 +437,8 @@ func (x *executor) tombstone(ctx context.Context, a *Action, v *clusterinfo.View
 // publish sends the message, count times, to one nsqd.
 func (x *executor) publish(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
 	start := time.Now()
-	if a.Node = publishTo(a, v); a.Node == "" {
+	a.Node = publishTo(a, v)
+	if a.Node == "" {
 		return []clusterinfo.Result{{Address: "any", Kind: "nsqd", Err: errNoNode}}
 	}
 	result := clusterinfo.Result{Address: a.Node, Kind: "nsqd"}

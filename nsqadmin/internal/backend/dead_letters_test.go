@@ -13,7 +13,8 @@ func TestCheckedDeadLettersMatchOnlyTheirOwnIDOnTheirNSQD(t *testing.T) {
 	want := map[string]string{"a:4151": "id=1&id=3&own_ids=true", "b:4151": "id=2&own_ids=true"}
 	for nsqd, d := range s.byNSQD() {
 		query := make(url.Values)
-		if d.Filter.AddTo(query); query.Encode() != want[nsqd] {
+		d.Filter.AddTo(query)
+		if query.Encode() != want[nsqd] {
 			t.Errorf("the selection on %s is %s, want %s", nsqd, query.Encode(), want[nsqd])
 		}
 		delete(want, nsqd)

@@ -102,7 +102,8 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 			q.From, q.Cursor = nsqds[0], ""
 		}
 		rest := q.MessageQuery
-		if rest.Limit -= len(l.Messages); rest.Limit <= 0 || time.Since(start) > queuedSearchTime {
+		rest.Limit -= len(l.Messages)
+		if rest.Limit <= 0 || time.Since(start) > queuedSearchTime {
 			l.Next = &q
 			break
 		}
@@ -119,7 +120,8 @@ func (l *QueuedList) fill(ctx context.Context, client *clusterinfo.Client, nsqds
 		for _, m := range page.Messages {
 			l.Messages = append(l.Messages, newQueuedMessage(q.From, m))
 		}
-		if q.Cursor = page.Next; page.Next == "" {
+		q.Cursor = page.Next
+		if page.Next == "" {
 			nsqds = nsqds[1:]
 		}
 	}

@@ -265,7 +265,8 @@ func (h *History) Series(k Key, m Metric, span time.Duration) []Point {
 		p.At = time.Unix(0, slot*int64(step))
 		// The totals have a value whenever any data was available. Without one, nothing was
 		// polled, and t must not appear to have been constant.
-		if p.Value = all.rings[i].at(slot, m); !math.IsNaN(p.Value) {
+		p.Value = all.rings[i].at(slot, m)
+		if !math.IsNaN(p.Value) {
 			p.Value = t.value(i, slot, m)
 		}
 	}

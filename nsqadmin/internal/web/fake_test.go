@@ -323,12 +323,14 @@ func leaderlessFake() *fake {
 	c.NodeID, c.Role, c.Leader, c.FailureTolerance = "n1", "candidate", "", -1
 	for i, m := range c.Members {
 		m.Healthy, m.LeaderSinceMS, m.LastContactMS = false, 0, -1
-		if m.Role = "candidate"; i > 0 {
+		m.Role = "candidate"
+		if i > 0 {
 			*m = clusterinfo.Member{ID: m.ID, Instance: m.Instance, Address: m.Address, Role: "unreachable", Voter: true, LastContactMS: -1}
 		}
 	}
 	for i, l := range f.v.Lookupds {
-		if l.StaleMS = 68000; i > 0 {
+		l.StaleMS = 68000
+		if i > 0 {
 			l.State, l.Err, l.AnsweredAt = clusterinfo.Down, errors.New("dial tcp n2:4161: connect: connection refused"), now.Add(-68*time.Second)
 		}
 	}

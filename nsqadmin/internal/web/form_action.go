@@ -317,7 +317,8 @@ func (p *Pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 	self := p.base + link(trim("topics", topic, channel)...)
 	back := self
 	if name == "delete" {
-		if back = p.base + "/topics"; channel != "" {
+		back = p.base + "/topics"
+		if channel != "" {
 			back = p.base + link("topics", topic)
 		}
 	}

@@ -191,7 +191,8 @@ func TestBulkActionsArePreviewedAndConfirmed(t *testing.T) {
 	for _, a := range s.executed {
 		topics = append(topics, a.Name+" "+a.Topic)
 	}
-	if slices.Sort(topics); !slices.Equal(topics, []string{"delete_topic audit", "delete_topic clicks"}) {
+	slices.Sort(topics)
+	if !slices.Equal(topics, []string{"delete_topic audit", "delete_topic clicks"}) {
 		t.Errorf("executed %v, want the deletion of audit and clicks", topics)
 	}
 	s.results = []clusterinfo.Result{{Address: "10.0.0.4:4151", Kind: "nsqd", Err: errors.New("timeout")}}

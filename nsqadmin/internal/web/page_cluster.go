@@ -141,7 +141,8 @@ func (d *clusterPage) describe(p *Pages, v *clusterinfo.View, c *clusterinfo.Clu
 		d.Lanes[i].Now = c.Leader != "" && d.Lanes[i].Node == c.Leader
 	}
 	same, differ, _ := health.Registry(c)
-	if d.Same, d.SameLevel = same, backend.Good; differ {
+	d.Same, d.SameLevel = same, backend.Good
+	if differ {
 		d.SameLevel = backend.Bad
 	}
 	d.summarize(p, v, c, periods)

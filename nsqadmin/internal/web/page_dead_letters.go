@@ -155,7 +155,8 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	}
 	change := &backend.DeadLetterAction{DeadLetterSelection: d.selection}
 	if !all {
-		if change.Messages = messages; len(change.Messages) == 0 {
+		change.Messages = messages
+		if len(change.Messages) == 0 {
 			d.Problem = "No message is selected. Nothing was done."
 			return p.listDeadLetters(r, d)
 		}

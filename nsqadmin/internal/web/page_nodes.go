@@ -172,7 +172,8 @@ func (p *Pages) node(w http.ResponseWriter, r *http.Request) (*page, error) {
 	}
 	data.List, topics = partOf(r.URL.Query(), topics, func(t *clusterinfo.TopicStats) []string { return []string{t.Name} })
 	consumers := map[series.Key][]*clusterinfo.ClientStats{}
-	if data.Many = data.List.All > rowsPerPage; !data.Many {
+	data.Many = data.List.All > rowsPerPage
+	if !data.Many {
 		stats, missing := p.clients(r.Context(), "", "", n.Address)
 		data.Unknown = len(missing) > 0
 		if s := stats[n.Address]; s != nil {

@@ -51,12 +51,14 @@ var (
 
 // setLimits parses the optional limits of a silence into n.
 func setLimits(n *health.Notice, messages, age string) (err error) {
-	if messages = strings.TrimSpace(messages); messages != "" {
+	messages = strings.TrimSpace(messages)
+	if messages != "" {
 		if n.MaxMessages, err = strconv.ParseInt(messages, 10, 64); err != nil || n.MaxMessages < 0 {
 			return errSilenceLimit
 		}
 	}
-	if age = strings.TrimSpace(age); age != "" {
+	age = strings.TrimSpace(age)
+	if age != "" {
 		if n.MaxAge, err = time.ParseDuration(age); err != nil || n.MaxAge < 0 {
 			return errSilenceLimit
 		}
@@ -86,7 +88,8 @@ func (p *Pages) silenceForm(r *http.Request, refusal string) *page {
 		data.Spans = append(data.Spans, field{span.label, span.name})
 	}
 	pg := &page{Template: "known", Title: "Silence problems", Nav: "overview", Frozen: true, Data: data}
-	if data.InAdvance = data.ID == "" && data.Kind == ""; data.InAdvance {
+	data.InAdvance = data.ID == "" && data.Kind == ""
+	if data.InAdvance {
 		pg.Title, data.Planned = "Silence planned work", p.src.Verdict(p.src.View()).Planned
 	}
 	if refusal != "" {

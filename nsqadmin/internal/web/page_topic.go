@@ -96,7 +96,8 @@ func chartSpan(r *http.Request) (string, time.Duration) {
 // exist, it returns the error page pg instead.
 func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic, c *clusterinfo.Channel, pg *page) {
 	name := chi.URLParam(r, "topic")
-	if t = v.Topic(name); t == nil {
+	t = v.Topic(name)
+	if t == nil {
 		if noDaemonResponded(v) {
 			return nil, nil, p.notPolledYet("topic", name, "topics", backend.NoResponseText)
 		}
@@ -115,7 +116,8 @@ func (p *Pages) find(r *http.Request, v *clusterinfo.View) (t *clusterinfo.Topic
 	if name == "" {
 		return t, nil, nil
 	}
-	if c = t.Channel(name); c == nil {
+	c = t.Channel(name)
+	if c == nil {
 		answered := func(n *clusterinfo.TopicOnNode) bool { return !n.Node.StatsAt.IsZero() }
 		if len(t.Nodes) > 0 && !slices.ContainsFunc(t.Nodes, answered) {
 			return nil, nil, p.notPolledYet("channel", name, "topics", "None of the nsqds that have topic "+t.Name+" has responded since nsqadmin started.")

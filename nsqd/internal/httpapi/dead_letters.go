@@ -86,7 +86,8 @@ func deleteDeadLetters(d deadLetterRequest) (any, error) {
 		return nil, err
 	}
 	selection := make(url.Values)
-	if d.filter.AddTo(selection); len(selection) == 0 && d.params.Get("all") != "true" {
+	d.filter.AddTo(selection)
+	if len(selection) == 0 && d.params.Get("all") != "true" {
 		return nil, errDeleteAll
 	}
 	if d.queue.IsDeadLetterSource() {

@@ -129,7 +129,8 @@ func messagesByID(r *http.Request, params url.Values, source queue.Ref) (any, er
 	}
 	maxBody := math.MaxInt
 	if len(ids) > 1 {
-		if maxBody = bodyShown; params.Get("body") != "" {
+		maxBody = bodyShown
+		if params.Get("body") != "" {
 			return nil, errInvalidBodyMode
 		}
 	}

@@ -33,7 +33,8 @@ func (a *API) readyz(r *http.Request) (any, error) {
 	if reason == "" && !publishOnly && !a.lookupd.Listed() {
 		reason = lookup.Unlisted
 	}
-	if reason = cmp.Or(reason, a.replicationRefusal()); reason != "" {
+	reason = cmp.Or(reason, a.replicationRefusal())
+	if reason != "" {
 		return nil, httpapi.NewError(http.StatusServiceUnavailable, "NOK - "+reason)
 	}
 	if own := a.replication.Status(); own != nil && !own.Complete {

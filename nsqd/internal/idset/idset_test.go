@@ -82,7 +82,8 @@ func TestConsecutiveIDsHaveConsecutiveKeys(t *testing.T) {
 func TestKeepNewestIgnoresTheNodeID(t *testing.T) {
 	old, recent := Key(idOf(1, 900, 0)), Key(idOf(2, 3, 0))
 	s := Of(Range{old, old}, Range{recent, recent})
-	if s.KeepNewest(1); s.Has(old) || !s.Has(recent) {
+	s.KeepNewest(1)
+	if s.Has(old) || !s.Has(recent) {
 		t.Errorf("kept %v, want only the recent ID", slices.Collect(s.All()))
 	}
 }

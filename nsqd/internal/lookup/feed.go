@@ -57,7 +57,8 @@ func (k *link) subscribe() {
 			level, warned = hclog.Warn, time.Now()
 		}
 		k.log.Log(level, "LOOKUPD("+k.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
-		if backoff = min(2*backoff, maxBackoff); forbidden(err) {
+		backoff = min(2*backoff, maxBackoff)
+		if forbidden(err) {
 			backoff = deniedBackoff
 		} else if time.Since(begun) >= steadyTime {
 			backoff = minBackoff
@@ -222,7 +223,8 @@ func (s *stream) exchange(ctx context.Context) error {
 				q = asked[e.Topic.Name]
 				s.overdue.Reset(s.timeout)
 			}
-			if s.handle(e, q); e.Ack {
+			s.handle(e, q)
+			if e.Ack {
 				return nil
 			}
 		case <-ctx.Done():

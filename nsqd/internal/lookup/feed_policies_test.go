@@ -111,7 +111,8 @@ func TestLatestPoliciesOfSeveralRegistriesApply(t *testing.T) {
 	topic, store := subscribe(l, "t"), new(fakePolicyStore)
 	l.policies.store = store
 	l.Open()
-	if <-topic.released; !store.has("a") {
+	<-topic.released
+	if !store.has("a") {
 		t.Errorf("the topic starts with the policies %+v, want the policies of registry a", store.Current())
 	}
 

@@ -60,7 +60,8 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 			l.answered.Store(k)
 			return err
 		}
-		if l.answered.Store(links[(i+1)%len(links)]); !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
+		l.answered.Store(links[(i+1)%len(links)])
+		if !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
 	}

@@ -17,7 +17,8 @@ func TestPendingRegistrationIsListedButNotCommitted(t *testing.T) {
 		l.Open()
 		want := func(committed bool, when string) {
 			t.Helper()
-			if synctest.Wait(); !l.Listed() || l.Committed() != committed {
+			synctest.Wait()
+			if !l.Listed() || l.Committed() != committed {
 				t.Errorf("after %s: listed %v, committed %v; want true, %v", when, l.Listed(), l.Committed(), committed)
 			}
 		}

@@ -336,7 +336,8 @@ func TestDeniedNSQDReconnectsSlowly(t *testing.T) {
 		revoked.welcome()
 		revoked.acknowledge("PING")
 		revoked.conn.Close()
-		if synctest.Wait(); !l.Listed() {
+		synctest.Wait()
+		if !l.Listed() {
 			t.Error("the nsqd is unlisted directly after a disconnect")
 		}
 		var last time.Time
@@ -349,7 +350,8 @@ func TestDeniedNSQDReconnectsSlowly(t *testing.T) {
 			last = time.Now()
 			c.answer("E_UNAUTHORIZED the token is unknown")
 			c.awaitClose()
-			if synctest.Wait(); l.Listed() {
+			synctest.Wait()
+			if l.Listed() {
 				t.Error("the nsqd counts as listed by an nsqlookupd that refuses it")
 			}
 		}

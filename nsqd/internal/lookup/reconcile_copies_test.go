@@ -26,7 +26,8 @@ func (m *model) doCopies(step string) {
 		index, _ := strconv.ParseUint(w[2], 10, 64)
 		a := answer{SubscriptionEvent: event(w[1], index, w[3:]...), address: w[0][:2], connection: 1,
 			settled: strings.HasSuffix(w[0], "+"), initial: strings.HasSuffix(w[0], "^")}
-		if a.Consistent = a.settled; w[1] == "-" {
+		a.Consistent = a.settled
+		if w[1] == "-" {
 			a.Cluster, a.Index, a.connection = "", 0, index
 		}
 		m.receive(a)
@@ -156,7 +157,8 @@ func TestDeletionIsKeptWhileAnyLookupdListsTheChannel(t *testing.T) {
 	var names []string
 	for i := range 3 * keptDeletions {
 		names = append(names, fmt.Sprint("c", i))
-		if m.remove(names[i]); i == keptDeletions+10 {
+		m.remove(names[i])
+		if i == keptDeletions+10 {
 			m.doCopies("l2 - 1 " + strings.Join(names, " "))
 		}
 	}
@@ -165,7 +167,8 @@ func TestDeletionIsKeptWhileAnyLookupdListsTheChannel(t *testing.T) {
 	if len(m.local) > 0 {
 		t.Errorf("%d deleted channels are back, want none", len(m.local))
 	}
-	if m.doCopies("l2 - 2"); len(m.deleted) != keptDeletions {
+	m.doCopies("l2 - 2")
+	if len(m.deleted) != keptDeletions {
 		t.Errorf("%d deletions are kept when no nsqlookupd lists any, want %d", len(m.deleted), keptDeletions)
 	}
 }
@@ -180,10 +183,12 @@ func TestCopyIsRemovedOnceTheLookupdHasSettled(t *testing.T) {
 				topic.sub, _ = l.Resume("t", topic, &State{Listings: map[string][]listing{"lost": {{Address: "lookupd0:4160", Cluster: "old", Index: 9}}}})
 				topic.sub.ChannelCreated("lost", true)
 				topic.mu.Unlock()
-				if time.Sleep(settleTime - time.Second); topic.String() != "lost" {
+				time.Sleep(settleTime - time.Second)
+				if topic.String() != "lost" {
 					t.Errorf("the copy was removed before other nsqds could register the channel again")
 				}
-				if time.Sleep(20 * time.Second); topic.String() != "" {
+				time.Sleep(20 * time.Second)
+				if topic.String() != "" {
 					t.Errorf("the topic has %q, want no channel", topic)
 				}
 			})
@@ -220,7 +225,8 @@ func TestUpstreamRuleDoesNotHoldATopicForRetries(t *testing.T) {
 		l.topics.mu.Unlock()
 		topic := subscribe(l, "t")
 		topic.wantRelease(t, "", 0, 0)
-		if time.Sleep(time.Minute); topic.String() != "" {
+		time.Sleep(time.Minute)
+		if topic.String() != "" {
 			t.Errorf("the topic has %q, want no channel", topic)
 		}
 	})
@@ -244,7 +250,8 @@ func TestCreatorOfATopicWaitsBrieflyForTheFirstQuery(t *testing.T) {
 				l, _ := openWith(t, tt.registries...)
 				time.Sleep(time.Second)
 				begun := time.Now()
-				if subscribe(l, "t").sub.AwaitFirstQuery(); time.Since(begun) != tt.want {
+				subscribe(l, "t").sub.AwaitFirstQuery()
+				if time.Since(begun) != tt.want {
 					t.Errorf("waited for %v, want %v", time.Since(begun), tt.want)
 				}
 			})

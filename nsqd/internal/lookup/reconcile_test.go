@@ -21,7 +21,8 @@ func event(cluster string, index uint64, channels ...string) wire.SubscriptionEv
 	for _, word := range channels {
 		name, declared, _ := strings.Cut(word, "@")
 		c := wire.ChannelSettings{Name: strings.TrimRight(name, "!?~"), Paused: strings.HasSuffix(name, "!"), Pending: strings.HasSuffix(name, "?"), Abandoned: strings.HasSuffix(name, "~")}
-		if c.Declared, _ = strconv.ParseUint(declared, 10, 64); c.Name == "" {
+		c.Declared, _ = strconv.ParseUint(declared, 10, 64)
+		if c.Name == "" {
 			e.Topic.Paused = true
 		} else {
 			e.Topic.Channels = append(e.Topic.Channels, c)
@@ -73,7 +74,8 @@ func (m *model) do(step string) {
 	case "ask", "hear":
 		index, _ := strconv.ParseUint(w[2], 10, 64)
 		e := event(w[1], index, w[3:]...)
-		if e.Consistent = w[0] == "ask"; e.Consistent {
+		e.Consistent = w[0] == "ask"
+		if e.Consistent {
 			m.answered(m.mark(e.Cluster))
 			m.confirmed(e.Cluster, index, m.mark(e.Cluster))
 		}
@@ -152,7 +154,8 @@ func TestDeletionsAreBoundedButListedOnesAreKept(t *testing.T) {
 		m.remove(fmt.Sprint("c", i))
 	}
 	m.do("poll listed")
-	if m.do("poll listed"); m.String() != "" || len(m.deleted) != keptDeletions+1 {
+	m.do("poll listed")
+	if m.String() != "" || len(m.deleted) != keptDeletions+1 {
 		t.Errorf("channels %q and %d deletions, want none and %d", m, len(m.deleted), keptDeletions+1)
 	}
 }
@@ -195,7 +198,8 @@ func TestDeletedChannelStaysDeleted(t *testing.T) {
 				}
 			},
 		})
-		if m.hear(answer(len(log) - 1)); !everDeleted && log[len(log)-1] != nil && !m.local["c"] {
+		m.hear(answer(len(log) - 1))
+		if !everDeleted && log[len(log)-1] != nil && !m.local["c"] {
 			t.Fatal("the channel is missing")
 		}
 	})

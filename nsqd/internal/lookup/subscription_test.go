@@ -38,7 +38,8 @@ func subscribe(l *Client, name string) *fakeTopic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var held bool
-	if f.sub, held = l.Subscribe(name, f); !held {
+	f.sub, held = l.Subscribe(name, f)
+	if !held {
 		f.released <- ""
 	}
 	return f
@@ -180,7 +181,8 @@ func openWith(t *testing.T, registries ...registry) (l *Client, fakes []*fakeReg
 	var addrs []string
 	for i, r := range registries {
 		host := fmt.Sprint("lookupd", i)
-		if addrs = append(addrs, host+":4160"); r.down {
+		addrs = append(addrs, host+":4160")
+		if r.down {
 			continue
 		}
 		if r.announces == "" {

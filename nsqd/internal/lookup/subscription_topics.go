@@ -120,7 +120,8 @@ func (t *topics) add(name string, topic Topic, state State, isNew bool) (s *Subs
 		s.endFirstQuery()
 	}
 	for _, src := range t.sources {
-		if src.ask(name, true); isNew && src.failing {
+		src.ask(name, true)
+		if isNew && src.failing {
 			signal(src.retry)
 		}
 	}

@@ -65,11 +65,13 @@ func (t *trust) hear(k *link, s statement) (changed bool) {
 		return false
 	}
 	t.mu.Lock()
-	if changed = k.standing.statement == nil || *k.standing.statement != s; changed {
+	changed = k.standing.statement == nil || *k.standing.statement != s
+	if changed {
 		k.standing.statement = &s
 	}
 	t.mu.Unlock()
-	if k.standing.decide(); changed && s.protection.CoversSettings() {
+	k.standing.decide()
+	if changed && s.protection.CoversSettings() {
 		t.await(k.ctx)
 	}
 	return changed

@@ -79,7 +79,8 @@ func TestPausesFollowOnlyTrustedAnswers(t *testing.T) {
 				step := fmt.Sprint(verb, " x ", index)
 				for _, name := range []string{"", "a", "b"} {
 					paused := rapid.Bool().Draw(t, "paused")
-					if step += " " + name; paused {
+					step += " " + name
+					if paused {
 						step += "!"
 					}
 					if verb != "ignore" {
@@ -108,7 +109,8 @@ func guardedClient(t *testing.T, addrs ...string) (*Client, *logBuffer, *fakePol
 	for _, addr := range addrs {
 		k := newLink(l, addr)
 		k.peer.Version = "1.3.0+raft"
-		if l.links = append(l.links, k); !strings.HasPrefix(addr, "found") {
+		l.links = append(l.links, k)
+		if !strings.HasPrefix(addr, "found") {
 			l.configured = append(l.configured, addr)
 		}
 	}
@@ -183,7 +185,8 @@ func TestSilentLookupdDelaysTrustOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _, store := guardedClient(t, "secured", "silent")
 		begun := time.Now()
-		if offerPolicies(l.links[0], statement{"x", wire.Protected}, 5); store.Current().Changed != 5 || time.Since(begun) != statementWait {
+		offerPolicies(l.links[0], statement{"x", wire.Protected}, 5)
+		if store.Current().Changed != 5 || time.Since(begun) != statementWait {
 			t.Errorf("the policies are %+v after %v, want change 5 after %v", store.Current(), time.Since(begun), statementWait)
 		}
 	})
@@ -194,10 +197,12 @@ func TestUntrustedRegistryDoesNotDisplacePolicies(t *testing.T) {
 		l, _, store := guardedClient(t, "open", "secured")
 		store.Replace(&wire.Policies{Cluster: "x", Revision: 1, Changed: 5})
 		offerPolicies(l.links[0], statement{"x", wire.NoAuthFile}, 9)
-		if offerPolicies(l.links[1], statement{"y", wire.Protected}, 3); store.Current().Changed != 5 {
+		offerPolicies(l.links[1], statement{"y", wire.Protected}, 3)
+		if store.Current().Changed != 5 {
 			t.Errorf("the stored policies were replaced by %+v", store.Current())
 		}
-		if offerPolicies(l.links[1], statement{"y", wire.Protected}, 7); store.Current().Changed != 7 {
+		offerPolicies(l.links[1], statement{"y", wire.Protected}, 7)
+		if store.Current().Changed != 7 {
 			t.Errorf("after a trusted change, the policies are %+v, want change 7", store.Current())
 		}
 	})
@@ -211,7 +216,8 @@ func TestStoredPausesOfAStartingMemberRequireTrust(t *testing.T) {
 		e := event("x", 1, "!")
 		e.Topic.Name, e.Protection = "t", protection
 		(&stream{link: k}).handle(e, question{sub: sub})
-		if l.topics.ready(sub); sub.next().Paused[""] != want {
+		l.topics.ready(sub)
+		if sub.next().Paused[""] != want {
 			t.Errorf("with protection %s, the topic does not start with paused=%t", protection, want)
 		}
 	}
@@ -239,14 +245,17 @@ func TestPolledLookupdMustStateItsProtection(t *testing.T) {
 	}
 
 	protection.Store(new(wire.Protection))
-	if k.pollPolicies(); store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
+	k.pollPolicies()
+	if store.Current().Revision != 0 || startsPaused("a") || !errors.As(call(), new(*UntrustedError)) {
 		t.Errorf("an older nsqlookupd is trusted: policies %+v, call %v", store.Current(), call())
 	}
 	protection.Store(new(wire.Protected))
-	if k.pollPolicies(); store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
+	k.pollPolicies()
+	if store.Current().Revision != 7 || !k.source.queued["a"] || !startsPaused("b") || call() != nil {
 		t.Errorf("a secured nsqlookupd is not trusted: policies %+v, questions %v, call %v", store.Current(), k.source.queued, call())
 	}
-	if protection.Store(new(wire.AnonymousOperator)); startsPaused("c") {
+	protection.Store(new(wire.AnonymousOperator))
+	if startsPaused("c") {
 		t.Error("a pause is accepted between a reload and the next sweep")
 	}
 }

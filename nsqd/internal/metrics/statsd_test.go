@@ -86,7 +86,8 @@ nsq.h_4151.mem.gc_runs:4|c
 
 	// The topic was deleted and created again, so its counter has decreased.
 	p.last.Topics[0].MessageCount = 1000
-	if got = p.packets(); !strings.Contains(string(got[0]), "topic.orders.message_count:123|c\n") {
+	got = p.packets()
+	if !strings.Contains(string(got[0]), "topic.orders.message_count:123|c\n") {
 		t.Errorf("recreated topic: got %q, want a message_count of 123", got)
 	}
 }
@@ -116,7 +117,8 @@ func TestStatsdPacketsAreSpreadOverTheInterval(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		begun, at = time.Now(), nil
-		if spread(ended, packets, 8*time.Second, send); len(at) != 4 || at[3] != 0 {
+		spread(ended, packets, 8*time.Second, send)
+		if len(at) != 4 || at[3] != 0 {
 			t.Errorf("after cancellation: sent at %v, want all at once", at)
 		}
 	})

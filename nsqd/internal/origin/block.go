@@ -67,7 +67,8 @@ func blocksIn(b []byte) iter.Seq2[int, block] {
 	return func(yield func(int, block) bool) {
 		for at := 0; ; {
 			skipped := bytes.Index(b[at:], []byte(magic))
-			if at += skipped; skipped < 0 || len(b)-at < blockHeader {
+			at += skipped
+			if skipped < 0 || len(b)-at < blockHeader {
 				return
 			}
 			size := blockHeader + int(min(binary.BigEndian.Uint32(b[at+8:]), maxBlock))

@@ -63,10 +63,12 @@ func found(t *testing.T, l *Log, from, to uint64) (count uint64) {
 	r := l.Reader()
 	for n := from; n < to; n++ {
 		encoded, err := r.Find(Key{n, 7})
-		if must(t, err); encoded == nil {
+		must(t, err)
+		if encoded == nil {
 			continue
 		}
-		if count++; *Decode(encoded) != originOf(n) {
+		count++
+		if *Decode(encoded) != originOf(n) {
 			t.Fatalf("message %d has the origin %+v", n, Decode(encoded))
 		}
 	}

@@ -77,7 +77,8 @@ func ReadWithHeader(r *bufio.Reader, header, n int) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if have += read; have == n {
+		have += read
+		if have == n {
 			return body, nil
 		}
 		grown := make([]byte, min(n, 4*len(body)))

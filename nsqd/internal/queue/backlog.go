@@ -368,7 +368,8 @@ func (b *backlog) doneLocked(m *Message) {
 	}
 	m.finished = true
 	if b.suspects != nil {
-		if delete(b.suspects, m.ID); len(b.suspects) == 0 {
+		delete(b.suspects, m.ID)
+		if len(b.suspects) == 0 {
 			b.suspects = nil
 		}
 	}

@@ -30,15 +30,18 @@ func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
 			s.push(m)
 			reference = append(reference, m)
 		case r.IntN(2) == 0:
-			if got = s.popDue(math.MaxInt64); slices.ContainsFunc(reference, func(m *Message) bool { return m.due < got.due }) {
+			got = s.popDue(math.MaxInt64)
+			if slices.ContainsFunc(reference, func(m *Message) bool { return m.due < got.due }) {
 				t.Fatalf("step %d: the message that is due at %d is not the earliest", step, got.due)
 			}
 		default:
-			if got = s.popOldest(); slices.ContainsFunc(reference, func(m *Message) bool { return idNumber(m.ID) < idNumber(got.ID) }) {
+			got = s.popOldest()
+			if slices.ContainsFunc(reference, func(m *Message) bool { return idNumber(m.ID) < idNumber(got.ID) }) {
 				t.Fatalf("step %d: message %s is not the oldest", step, got.ID)
 			}
 		}
-		if reference = slices.DeleteFunc(reference, func(m *Message) bool { return m == got }); len(reference) != len(s.heap) {
+		reference = slices.DeleteFunc(reference, func(m *Message) bool { return m == got })
+		if len(reference) != len(s.heap) {
 			t.Fatalf("step %d: the set has %d messages, want %d", step, len(s.heap), len(reference))
 		}
 	}
@@ -61,7 +64,8 @@ func TestParkedIndexFindsTheOldestMessageAmongManyPages(t *testing.T) {
 		if m.key != want {
 			t.Fatalf("the oldest key is %d, want %d", m.key, want)
 		}
-		if x.remove(m.ticket); x.count > 0 {
+		x.remove(m.ticket)
+		if x.count > 0 {
 			first := x.byDue[0].at(x.byDue[0].first)
 			x.remove(first.ticket)
 			removed[first.key] = true
@@ -93,7 +97,8 @@ func TestSortByAgeOrdersTheRingAfterEveryChange(t *testing.T) {
 		default:
 			want := queue.all()
 			slices.SortFunc(want, func(a, b chunk) int { return compareAge(&a, &b) })
-			if queue.sortByAge(); !slices.EqualFunc(queue.all(), want, func(a, b chunk) bool { return a.single == b.single }) {
+			queue.sortByAge()
+			if !slices.EqualFunc(queue.all(), want, func(a, b chunk) bool { return a.single == b.single }) {
 				t.Fatalf("step %d: the ring of %d chunks is not sorted", step, len(want))
 			}
 			for i := queue.chunks; i < len(queue.buf); i++ {
@@ -166,7 +171,8 @@ func BenchmarkDropOldest(b *testing.B) {
 			publish(bodies[:1])
 			first := time.Since(start)
 			for b.Loop() {
-				if publish(bodies[:1]); tt.requeue {
+				publish(bodies[:1])
+				if tt.requeue {
 					requeue(1)
 				}
 			}

@@ -37,7 +37,8 @@ func (b *backlog) forgetLostCopiesLocked() {
 		if !m.hasUnreadCopy {
 			continue
 		}
-		if b.copies.read(m, 0); m.finished {
+		b.copies.read(m, 0)
+		if m.finished {
 			delete(b.known, id)
 			b.store.deadlines.take(id)
 		} else if !m.stored() {

@@ -91,7 +91,8 @@ func (h *held) attach(ticket int64, m *Message) {
 func (h *held) detach(ticket int64) {
 	block, i := h.slot(ticket)
 	block.messages[i] = nil
-	if block.inMemory--; block.inMemory == 0 && block.weights[blockTickets-1] != 0 { // add is done with it
+	block.inMemory--
+	if block.inMemory == 0 && block.weights[blockTickets-1] != 0 { // add is done with it
 		block.messages = nil
 	}
 }
@@ -130,7 +131,8 @@ func (h *held) finish(ticket int64) {
 	h.finished += r.weight
 	for ; h.count > 0 && h.blocks[0].weights[h.first%blockTickets] < 0; h.releasable++ {
 		h.finished += int(h.blocks[0].weights[h.first%blockTickets])
-		if h.first, h.count = h.first+1, h.count-1; h.first%blockTickets == 0 {
+		h.first, h.count = h.first+1, h.count-1
+		if h.first%blockTickets == 0 {
 			h.blocks[0], h.blocks = nil, h.blocks[1:]
 		}
 	}

@@ -91,7 +91,8 @@ func (m *keyMap) insert(block, at int, e keyEntry) {
 
 func (m *keyMap) remove(block, at int) {
 	entries := slices.Delete(m.blocks[block], at, at+1)
-	switch m.count--; {
+	m.count--
+	switch {
 	case m.count == 0:
 		m.blocks = nil
 	case len(entries) == 0:

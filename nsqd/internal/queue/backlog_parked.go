@@ -174,7 +174,8 @@ func (c *Channel) evictParkedUnlocking(list []parkedMessage) bool {
 		return err == nil
 	}
 	for _, m := range messages {
-		if m.notBefore = c.deferralDeadlineLocked(m); m.notBefore == 0 {
+		m.notBefore = c.deferralDeadlineLocked(m)
+		if m.notBefore == 0 {
 			b.store.deadlines.take(m.ID)
 		}
 	}
@@ -216,7 +217,8 @@ func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkedMessa
 		}
 		p, _ := b.parked.get(ticket)
 		list = append(list, p)
-		if weight -= r.weight; weight <= 0 {
+		weight -= r.weight
+		if weight <= 0 {
 			break
 		}
 	}

@@ -121,7 +121,8 @@ func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
 func (x *parkedIndex) remove(ticket int64) {
 	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
 	p.used &^= 1 << slot
-	switch x.count--; {
+	x.count--
+	switch {
 	case x.count == 0:
 		x.clear() // a map never frees its buckets
 	case p.used == 0:
@@ -137,7 +138,8 @@ func (x *parkedIndex) removePage(p *parkedPage) {
 	pacing.AddIndex(-pageFootprint)
 	n := len(x.byDue) - 1
 	last := x.byDue[n]
-	if x.byDue[n], x.byDue = nil, x.byDue[:n]; last != p {
+	x.byDue[n], x.byDue = nil, x.byDue[:n]
+	if last != p {
 		x.place(last, p.index)
 	} else {
 		updateAges(&x.ages, x.byDue, n)

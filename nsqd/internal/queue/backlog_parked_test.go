@@ -110,7 +110,8 @@ func TestHurriedMessagesStayReadyAfterARestart(t *testing.T) {
 		r.check(err)
 		l.Shutdown()
 		r = newDeliveryRig(newLab(l.T, func(o *options.Options) { *o = *l.opts }), 2)
-		if r.consume(2, r.fin); r.counts().FinishCount != 2 {
+		r.consume(2, r.fin)
+		if r.counts().FinishCount != 2 {
 			l.T.Errorf("%d of 2 hurried messages were delivered", r.counts().FinishCount)
 		}
 	})
@@ -182,7 +183,8 @@ func TestKeyMapMatchesAMap(t *testing.T) {
 				value = 0
 			}
 			m.set(key, value)
-			if reference[key] = value; value == 0 {
+			reference[key] = value
+			if value == 0 {
 				delete(reference, key)
 			}
 		}

@@ -81,7 +81,8 @@ func (r *retries) oldest() int64 {
 		scanned := 0
 		for _, since := range times.all() {
 			oldest = min(oldest, since)
-			if scanned++; scanned == maxScanned {
+			scanned++
+			if scanned == maxScanned {
 				break
 			}
 		}

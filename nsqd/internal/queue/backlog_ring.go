@@ -106,7 +106,8 @@ func (r *ring) pop() *Message {
 	}
 	r.count--
 	r.bytes -= m.frameSize()
-	if p.count--; p.count == 0 {
+	p.count--
+	if p.count == 0 {
 		r.drop()
 	}
 	return m

@@ -85,7 +85,8 @@ func (c *clientGroup) run() {
 	close(stop)
 	begun := time.Now()
 	for !c.done(topic) {
-		if time.Sleep(time.Second); time.Since(begun) > time.Hour {
+		time.Sleep(time.Second)
+		if time.Since(begun) > time.Hour {
 			c.T.Errorf("messages are still unfinished after %v: %+v", time.Since(begun), topic.stats(stats.Filter{}))
 			break
 		}
@@ -230,7 +231,8 @@ func (c *clientGroup) consume(channel string) error {
 			command = fmt.Sprintf("TOUCH %s\nFIN %s\n", m.ID, m.ID)
 			c.count(channel, string(m.Body), 1)
 		}
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			closing = true
 			command += "CLS\n"
 		} else if rand.IntN(20) == 0 {

@@ -28,7 +28,8 @@ func (d *drainer) start() {
 	d.began()
 	endSpending := d.env.reserve.beginSpending()
 	err := errors.Join(d.env.metadata.persist(), d.topics.flush())
-	if endSpending(); err != nil {
+	endSpending()
+	if err != nil {
 		d.env.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)
 	}
 	d.env.lookupd.Reconnect()

@@ -55,7 +55,8 @@ func (tt *topicTable) close() error {
 	}))
 	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
 	rescued, err := tt.env.reserve.saveRescued()
-	if errs = append(errs, err); rescued > 0 {
+	errs = append(errs, err)
+	if rescued > 0 {
 		tt.env.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", rescued)
 	}
 	if tt.env.metadata.loaded.Load() {

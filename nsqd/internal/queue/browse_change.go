@@ -48,7 +48,8 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 	inMemory := func() error {
 		idle := make(idSet)
 		for _, m := range br.findInMemory(wanted) {
-			if idle[m.ID] = m.State != stateInFlight; !idle[m.ID] {
+			idle[m.ID] = m.State != stateInFlight
+			if !idle[m.ID] {
 				result.InFlight++
 			}
 		}
@@ -71,7 +72,8 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 		batch = append(batch, unreadMessage{&Message{
 			ID: m.ID, Timestamp: m.Time.UnixNano(), Attempts: m.Attempts, Body: bytes.Clone(m.Body), ownsBody: true,
 		}, at})
-		if size += len(m.Body); size < changeBytes {
+		size += len(m.Body)
+		if size < changeBytes {
 			return nil
 		}
 		return flush()

@@ -55,7 +55,8 @@ func (br browser) findUnread(ctx context.Context, wanted idSet, found func(diskq
 	}
 	var failed error
 	visit := func(at diskqueue.Position, m *WaitingMessage) bool {
-		if failed = ctx.Err(); failed == nil && wanted[m.ID] {
+		failed = ctx.Err()
+		if failed == nil && wanted[m.ID] {
 			delete(wanted, m.ID)
 			if !br.superseded(m.ID) {
 				failed = found(at, m)
@@ -84,7 +85,8 @@ func (br browser) likelyStart(id MessageID) (start diskqueue.Position, err error
 	for from, advanced := start, true; advanced && err == nil; from = (diskqueue.Position{Segment: start.Segment + 1}) {
 		advanced = false
 		_, err = br.eachOnDisk(from, func(at diskqueue.Position, first *WaitingMessage) bool {
-			if advanced = compareIDs(first.ID, id) <= 0; advanced {
+			advanced = compareIDs(first.ID, id) <= 0
+			if advanced {
 				start = at
 			}
 			return false

@@ -213,7 +213,8 @@ func (c *Channel) hurryLoadedLocked(ids []MessageID) int {
 	waiting := c.backlog.memory.take()
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
-		if m.due = 0; m.ticket != 0 && m.notBefore != 0 { // otherwise a restart would defer it again
+		m.due = 0
+		if m.ticket != 0 && m.notBefore != 0 { // otherwise a restart would defer it again
 			c.backlog.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}

@@ -55,7 +55,8 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 		case state == stateInFlight:
 			state = stateDeferred
 		}
-		if views = append(views, viewOf(m, state)); state != stateWaiting {
+		views = append(views, viewOf(m, state))
+		if state != stateWaiting {
 			views[len(views)-1].Due = wall.Add(time.Duration(m.due - now))
 		}
 		if len(views) == memoryBatch {
@@ -95,7 +96,8 @@ func (br browser) lowestInMemory(from MessageID, wanted func(*WaitingMessage) bo
 	full := false
 	trim := func() {
 		slices.SortFunc(lowest, func(a, b WaitingMessage) int { return compareIDs(a.ID, b.ID) })
-		if full = len(lowest) >= memoryBatch; full {
+		full = len(lowest) >= memoryBatch
+		if full {
 			lowest = lowest[:memoryBatch]
 		}
 	}
@@ -103,7 +105,8 @@ func (br browser) lowestInMemory(from MessageID, wanted func(*WaitingMessage) bo
 		if compareIDs(m.ID, from) < 0 || full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0 || !wanted(m) {
 			return
 		}
-		if lowest = append(lowest, *m); len(lowest) == 2*memoryBatch {
+		lowest = append(lowest, *m)
+		if len(lowest) == 2*memoryBatch {
 			trim()
 		}
 	})

@@ -20,7 +20,8 @@ func TestSearchReadsMemoryOnceAndReleasesTheMutex(t *testing.T) {
 		last := []MessageID{c.deferred.heap[len(bodies)-1].ID}
 		examined := 0
 		found := c.browser().lowestInMemory(MessageID{}, func(m *WaitingMessage) bool {
-			if examined++; examined == 1 {
+			examined++
+			if examined == 1 {
 				c.DeleteMessages(last)
 			}
 			return string(m.Body) == "2500"

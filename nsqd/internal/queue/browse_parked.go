@@ -49,7 +49,8 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 		}
 		views, skipped, err := br.channel.viewParkedUnlocking(list)
 		b.mu.Unlock()
-		if damaged = damaged || skipped; err != nil {
+		damaged = damaged || skipped
+		if err != nil {
 			return damaged, err
 		}
 		for i := range views {

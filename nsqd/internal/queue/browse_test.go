@@ -81,7 +81,8 @@ func listAll(t *testing.T, br browser, q PageQuery) (all []wire.Message) {
 		if err != nil || len(p.messages) > q.Limit {
 			t.Fatalf("page of %d messages with limit %d: %v", len(p.messages), q.Limit, err)
 		}
-		if all = append(all, p.messages...); p.next == nil {
+		all = append(all, p.messages...)
+		if p.next == nil {
 			return all
 		}
 		if q.From, err = ParseCursor(p.next.String()); err != nil {
@@ -105,7 +106,8 @@ func (b *browsedChannel) consume(n int, requeue bool) (bodies []string) {
 		taken = append(taken, batch...)
 	}
 	for _, d := range taken {
-		if bodies = append(bodies, string(d.Body)); requeue {
+		bodies = append(bodies, string(d.Body))
+		if requeue {
 			b.must(b.requeue(co, d.ID, 0))
 		} else {
 			b.finish(co, []MessageID{d.ID}, func(_ MessageID, err error) { b.t.Error(err) })
@@ -189,7 +191,8 @@ func TestBrowserMatchesLedger(t *testing.T) {
 				case 6:
 					change(b.hurrying())
 					gone = b.consume(len(ids), false)
-					if slices.Sort(gone); !slices.Equal(gone, slices.Sorted(slices.Values(bodies))) {
+					slices.Sort(gone)
+					if !slices.Equal(gone, slices.Sorted(slices.Values(bodies))) {
 						t.Fatalf("step %d: hurried %q, received %q", step, bodies, gone)
 					}
 				case 7:

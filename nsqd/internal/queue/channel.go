@@ -216,7 +216,8 @@ func splitDeferred(batch []chunk, wall int64) (now, later []chunk) {
 // deferUntilLocked defers the message until due, by queueEnv.clock. It may park the message, so the
 // caller must not use m afterwards.
 func (c *Channel) deferUntilLocked(m *Message, due int64) {
-	if m.due = due; c.shouldParkLocked(m) {
+	m.due = due
+	if c.shouldParkLocked(m) {
 		c.parkLocked(m)
 	} else {
 		c.pushDeferredLocked(m)

@@ -98,7 +98,8 @@ func (d *deferred) remove(node int) (deepest int) {
 	h := *d
 	last := h[len(h)-1]
 	h[len(h)-1] = nil
-	if h, deepest = h[:len(h)-1], node; node < len(h) {
+	h, deepest = h[:len(h)-1], node
+	if node < len(h) {
 		deepest = max(node, h.place(last, node))
 	}
 	if cap(h) >= shrinkFrom && len(h) <= cap(h)/16 {

@@ -56,7 +56,8 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			}
 			return batch
 		}
-		if co.retryAfter = c.coalesceDelayLocked(co); co.retryAfter > 0 {
+		co.retryAfter = c.coalesceDelayLocked(co)
+		if co.retryAfter > 0 {
 			co.waits = waitCoalesce
 			c.pausing = append(c.pausing, co)
 			if len(c.consumers) > 1 {
@@ -74,7 +75,8 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			c.waitForMessagesLocked(co)
 			return batch
 		}
-		if batch = c.deliverLocked(co, batch); len(batch) > 0 {
+		batch = c.deliverLocked(co, batch)
+		if len(batch) > 0 {
 			return batch
 		}
 		// The first needs a trial, or sampling or a policy took all of them and may take millions more.
@@ -134,7 +136,8 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 			continue
 		}
 		trial := e != nil && e.needsTrialLocked(m)
-		if awaits = trial && co.inFlight+int64(len(batch)) > 0; awaits {
+		awaits = trial && co.inFlight+int64(len(batch)) > 0
+		if awaits {
 			memory.insert(0, []*Message{m})
 			break
 		}
@@ -197,7 +200,8 @@ func (c *Channel) wakeConsumersLocked(n int) {
 		}
 		n -= woken
 		c.woken[d] += woken
-		if c.idle[d] = idle[woken:]; len(c.idle[d]) == 0 {
+		c.idle[d] = idle[woken:]
+		if len(c.idle[d]) == 0 {
 			c.idle[d] = idle[:0] // the next wait then allocates nothing
 		}
 	}

@@ -121,7 +121,8 @@ func TestFailingMessagesDoNotStarveTheDisk(t *testing.T) {
 					r.put(1000, 'g', 1, 0)
 					good, attempts := 0, make(map[MessageID]uint16)
 					r.consume(1000+6*tt.bad, func(d Delivery) {
-						if attempts[d.ID]++; d.Attempts != attempts[d.ID] {
+						attempts[d.ID]++
+						if d.Attempts != attempts[d.ID] {
 							l.T.Fatalf("delivery %d has attempts=%d, want the same number", attempts[d.ID], d.Attempts)
 						}
 						if d.Body[0] == 'b' {

@@ -116,7 +116,8 @@ func TestZeroFilledMessageSurvivesInAQueueThatWasNotListed(t *testing.T) {
 
 	r.must(r.start(withReplica, inDir(dir)).Close())
 	r.wantChecksumsKey(dir, "true")
-	if r.primary = r.start(withReplica, inDir(dir)); !r.primary.env.skipTorn {
+	r.primary = r.start(withReplica, inDir(dir))
+	if !r.primary.env.skipTorn {
 		t.Fatal("the primary has forgotten its replica")
 	}
 	r.queue(r.primary, "t", "c")

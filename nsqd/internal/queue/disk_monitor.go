@@ -170,7 +170,8 @@ func (d *diskMonitor) checkSpace() {
 	wasExhausted := d.exhausted()
 	d.noteMoveReserve(d.moveReserve.adjust()) // first, because only a move may be able to free more space
 	if r := d.reserve; r != nil {
-		if r.setSearched(wasExhausted); wasExhausted {
+		r.setSearched(wasExhausted)
+		if wasExhausted {
 			d.reclaimSpace()
 		}
 		err := r.adjust()

@@ -107,7 +107,8 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []rescuedQueu
 		record = appendContent(binary.BigEndian.AppendUint64(append(record[:0], make([]byte, 8)...), uint64(deadline)))
 		binary.BigEndian.PutUint32(record, uint32(len(record)-8))
 		binary.BigEndian.PutUint32(record[4:], crc32.ChecksumIEEE(record[8:]))
-		if size -= int64(len(record)); size >= 0 {
+		size -= int64(len(record))
+		if size >= 0 {
 			out.Write(record)
 		}
 		return size >= 0
@@ -152,7 +153,8 @@ func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
 			break
 		}
 		deadline, content := int64(binary.BigEndian.Uint64(b[8:])), b[16:8+n]
-		switch b = b[8+n:]; {
+		b = b[8+n:]
+		switch {
 		case deadline == queueRecord:
 			queues = append(queues, rescuedQueue{name: string(content)})
 		case len(queues) == 0 || len(content) < frameHeader || frameSize(content) != len(content):

@@ -94,7 +94,8 @@ func (r *reserve) adjust() error {
 		err = r.grow(target)
 	case size > target+headroom && r.freeBytes() > headroom, // on a full disk, the space would not return
 		size > target && blocking:
-		if f.size.Store(target); r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
+		f.size.Store(target)
+		if r.claimed.Load()+r.needed() > target { // a publisher relies on the old size
 			f.size.Store(size)
 		} else {
 			err = r.file.fs.Truncate(f.path, target)
@@ -131,7 +132,8 @@ func (r *reserve) grow(target int64) error {
 	}
 	err := f.allocate(size, n)
 	r.measure() // first, so that the space never counts both as free and as allocated
-	if f.stat(); isDiskFull(err) {
+	f.stat()
+	if isDiskFull(err) {
 		return nil
 	}
 	return err
@@ -177,7 +179,8 @@ func (r *reserve) yield() {
 // awaitGrowth waits for an adjustment that tries to allocate at least the wanted bytes.
 func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
 	f.mu.Lock()
-	if f.wanted = max(f.wanted, wanted); f.adjusted == nil {
+	f.wanted = max(f.wanted, wanted)
+	if f.adjusted == nil {
 		f.adjusted = make(chan struct{})
 	}
 	adjusted := f.adjusted

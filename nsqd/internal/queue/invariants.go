@@ -100,7 +100,8 @@ func (u *unreadCopies) check(known map[MessageID]*Message) error {
 	var count, obsolete int
 	for _, m := range known {
 		if m.hasUnreadCopy {
-			if count++; m.finished {
+			count++
+			if m.finished {
 				obsolete++
 			}
 		}

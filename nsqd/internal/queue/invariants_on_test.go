@@ -26,13 +26,15 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		"memory-only messages":    func(c *Channel, by int64) { c.backlog.share.add(by) },
 		"messages are indexed": func(c *Channel, by int64) {
 			for _, id := range []MessageID{{1}, {2}} {
-				if delete(c.backlog.known, id); by > 0 {
+				delete(c.backlog.known, id)
+				if by > 0 {
 					c.backlog.known[id] = &Message{ID: id}
 				}
 			}
 		},
 		"admitted publishes": func(c *Channel, by int64) {
-			if c.backlog.enforcer.Store(nil); by > 0 {
+			c.backlog.enforcer.Store(nil)
+			if by > 0 {
 				c.backlog.enforcer.Store(&enforcer{admitted: admissions{size: queueSize{bytes: 1}}})
 			}
 		},

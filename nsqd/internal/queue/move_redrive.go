@@ -97,7 +97,8 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 		q.putBackLocked(batch)
 		result.Moved, limit = result.Moved+int64(n), limit-n
 	}
-	if result.Remaining = ready(); err != nil {
+	result.Remaining = ready()
+	if err != nil {
 		result.Blocked = err.Error()
 	}
 	return result

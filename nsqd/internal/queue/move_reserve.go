@@ -133,7 +133,8 @@ func (m *moveReserve) grow() (lacking bool, err error) {
 	defer m.env.reserve.release(n)
 	err = f.allocate(size, n)
 	m.env.reserve.wroteBytes(n)
-	if f.stat(); isDiskFull(err) {
+	f.stat()
+	if isDiskFull(err) {
 		return true, nil
 	}
 	return err == nil && missing-n >= blockSize, err
@@ -170,7 +171,8 @@ func (m *moveReserve) makeRoom(bodies, origins [][]byte, queues int) (n int, end
 		each := sizeOfBodies(bodies[:n]).bytes + int64(n)*recordOverhead + queueOverhead
 		return int64(queues)*each + origin.Size(origins[:min(n, len(origins))]) + rewriteMargin
 	}
-	if n = len(bodies); m == nil || m.file.size.Load() == 0 || m.spare() >= needed(n) {
+	n = len(bodies)
+	if m == nil || m.file.size.Load() == 0 || m.spare() >= needed(n) {
 		return n, func() {}
 	}
 	f := &m.file

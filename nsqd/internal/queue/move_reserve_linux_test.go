@@ -39,7 +39,8 @@ func onFullDisk(t *testing.T, scenario func(t *testing.T, r *deliveryRig, n int)
 func (r *deliveryRig) failEvery(every int) (failed int) {
 	i := 0
 	r.consume(math.MaxInt, func(d Delivery) {
-		if i++; (i-1)%every == 0 {
+		i++
+		if (i-1)%every == 0 {
 			r.req(d, 0)
 			failed++
 		} else {
@@ -73,13 +74,15 @@ func TestRedriveProceedsOnADiskFullOfDeadLetters(t *testing.T) {
 		dead := queueOf(t, r.Broker, "dead", "")
 		first := wire.DeadLetterFilter{IDs: []string{r.listed("dead", "")[0].ID}}
 		pending := r.status("t", "c").Pending
-		if removeAll(t, dead, Removal{Filter: first, Limit: n}); r.status("t", "c").Pending != pending {
+		removeAll(t, dead, Removal{Filter: first, Limit: n})
+		if r.status("t", "c").Pending != pending {
 			t.Errorf("the redrive of one stored dead letter has returned pending ones: %+v", r.status("t", "c"))
 		}
 		for range 20 {
 			removeAll(t, dead, Removal{Limit: n, Deadline: time.Now().Add(time.Hour)})
 			r.consume(math.MaxInt, func(d Delivery) {
-				if r.fin(d); d.Attempts != 1 {
+				r.fin(d)
+				if d.Attempts != 1 {
 					t.Errorf("message %s has %d attempts", d.ID, d.Attempts)
 				}
 				n--

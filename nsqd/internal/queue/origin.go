@@ -111,7 +111,8 @@ func (t *Topic) withOrigins(batch []chunk, origins [][]byte, queues int, queue f
 func findOrigins(r *origin.Reader, batch []chunk) (origins [][]byte, err error) {
 	i := 0
 	eachMessage(batch, func(m *Message) {
-		if i++; err != nil {
+		i++
+		if err != nil {
 			return
 		}
 		var encoded []byte

@@ -68,7 +68,8 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 		if !selected[i] {
 			continue
 		}
-		if m.Attempts = 0; e.policy.MaxAge > 0 {
+		m.Attempts = 0
+		if e.policy.MaxAge > 0 {
 			m.Timestamp = time.Now().UnixNano()
 		}
 		e.replication.returned(m, 0)

@@ -76,7 +76,8 @@ func (q Ref) RemoveDeadLetters(request Removal) wire.DeadLettersChanged {
 	if complete {
 		r.skipUnlisted()
 	}
-	if r.result.Groups = r.removed.sorted(); err != nil {
+	r.result.Groups = r.removed.sorted()
+	if err != nil {
 		r.result.Blocked = err.Error()
 	} else if !complete {
 		r.result.Next = r.From.String()
@@ -92,7 +93,8 @@ func (q Ref) newRemover(request Removal) *remover {
 		Removal: request, q: q, selector: q.topic.newSelector(request.Filter),
 		sources: make(map[queueName]*destination), refusing: make(map[*destination]bool), removed: make(tally),
 	}
-	if r.progress = &r.From.Removal; r.progress.Number == 0 {
+	r.progress = &r.From.Removal
+	if r.progress.Number == 0 {
 		now := time.Now()
 		r.progress.Began, r.progress.Number = now.UnixNano(), q.topic.takeIDs(now, 1)
 	}
@@ -336,14 +338,16 @@ func (r *remover) group(candidates []candidate) (groups []*removalGroup, examine
 	for i := range candidates {
 		c := &candidates[i]
 		o, selected := r.selector.selects(&c.view)
-		if c.origin = o; !selected || r.isNew(&c.view) {
+		c.origin = o
+		if !selected || r.isNew(&c.view) {
 			continue
 		}
 		to, ok := r.destinationOf(c.origin)
 		if !ok || r.refusing[to] {
 			continue
 		}
-		if room--; room < 0 {
+		room--
+		if room < 0 {
 			return groups, i
 		}
 		g := byDestination[to]
@@ -378,7 +382,8 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 		}
 		rest, r.result.Done, r.progress.Pending = rest[n:], r.result.Done+int64(n), r.progress.Pending-int64(n)
 	}
-	if r.diskFull = r.diskFull || isDiskFull(err); err == nil || r.To != nil {
+	r.diskFull = r.diskFull || isDiskFull(err)
+	if err == nil || r.To != nil {
 		return err
 	}
 	r.refusing[g.to], r.progress.Refused, r.result.Blocked = true, true, cmp.Or(r.result.Blocked, err.Error())
@@ -400,7 +405,8 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 			left = append(left, m)
 			continue
 		}
-		if stored = append(stored, m); q.channel != nil && m.notBefore != 0 { // as in spill
+		stored = append(stored, m)
+		if q.channel != nil && m.notBefore != 0 { // as in spill
 			q.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}

@@ -38,7 +38,8 @@ func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 		return nil, false
 	}
 	var encoded []byte
-	if encoded, s.err = s.origins.Find(originKey(m.ID, m.Time.UnixNano())); s.err != nil {
+	encoded, s.err = s.origins.Find(originKey(m.ID, m.Time.UnixNano()))
+	if s.err != nil {
 		return nil, false
 	}
 	o = origin.Decode(encoded)
@@ -142,7 +143,8 @@ func (q Ref) scan(c *scanCursor, deadline time.Time, s *selector, visit func(*Wa
 				c.Next, complete = at, false
 				return false
 			}
-			if examined = true; unread {
+			examined = true
+			if unread {
 				c.Last, c.LastID = at, m.ID.String()
 			}
 			if o, ok := s.selects(m); ok && (!unread || !br.superseded(m.ID)) {

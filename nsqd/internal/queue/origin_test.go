@@ -47,7 +47,8 @@ func failInChannels(t testing.TB, s *Broker, from, to int, divisors map[string]i
 			for _, d := range c.take(co, nil) {
 				var n int
 				fmt.Sscan(string(d.Body), &n)
-				if left--; n%divisors[name] != 0 {
+				left--
+				if n%divisors[name] != 0 {
 					c.finish(co, []MessageID{d.ID}, func(_ MessageID, err error) { t.Error(err) })
 				} else if err := c.requeue(co, d.ID, 0); err != nil {
 					t.Fatal(err)
@@ -149,7 +150,8 @@ func (l *lab) listed(topic, channel string) (all []wire.Message) {
 		if err != nil {
 			l.T.Fatal(err)
 		}
-		if all = append(all, page.Messages...); page.Next == "" {
+		all = append(all, page.Messages...)
+		if page.Next == "" {
 			return all
 		}
 	}

@@ -96,7 +96,8 @@ const maxPolicyWait = time.Minute
 
 // armLocked makes run start at due, unless it starts earlier.
 func (e *enforcer) armLocked(due int64) {
-	if due = max(due, 1); e.stopped || e.running || e.armed != 0 && e.armed <= due {
+	due = max(due, 1)
+	if e.stopped || e.running || e.armed != 0 && e.armed <= due {
 		return
 	}
 	e.armed = due
@@ -219,7 +220,8 @@ func (e *enforcer) warnLocked(action string) {
 // logWarningsUnlocking writes the warnings.
 func (e *enforcer) logWarningsUnlocking() {
 	warnings := e.warnings
-	if e.warnings = nil; warnings == nil {
+	e.warnings = nil
+	if warnings == nil {
 		return
 	}
 	e.mu.Unlock()
@@ -235,7 +237,8 @@ func (b *backlog) stopEnforcingUnlocking() {
 	if e == nil {
 		return
 	}
-	if e.stopped = true; e.timer != nil {
+	e.stopped = true
+	if e.timer != nil {
 		e.timer.Stop()
 	}
 	for e.running {

@@ -121,7 +121,8 @@ func (c *Channel) beginTrialLocked(co *Consumer) {
 	c.isolateLocked(co, holdsTrial)
 	for _, other := range c.consumers {
 		if other.isolation == awaitsTrial {
-			if c.isolateLocked(other, notIsolated); other.waits == waitReady {
+			c.isolateLocked(other, notIsolated)
+			if other.waits == waitReady {
 				c.wakeLocked(other)
 			}
 		}

@@ -61,7 +61,8 @@ func TestPrefetchedMessagesOfASlowConsumerAreNotDeadLettered(t *testing.T) {
 		finished := 0
 		for buffered := takeAll(co); len(buffered) > 0; buffered = append(buffered[1:], takeAll(co)...) {
 			time.Sleep(20 * time.Millisecond)
-			if synctest.Wait(); finishOne(co, buffered[0]) {
+			synctest.Wait()
+			if finishOne(co, buffered[0]) {
 				finished++
 			}
 		}

@@ -34,7 +34,8 @@ func (e *enforcer) divertLocked(m *Message, wall int64) bool {
 	m.detachBody()
 	m.due = 0
 	e.recovered.leave(m)
-	if e.pending.push(chunk{count: 1, single: m}); e.saturatedLocked() && e.targetFull {
+	e.pending.push(chunk{count: 1, single: m})
+	if e.saturatedLocked() && e.targetFull {
 		e.retryAt = 0
 	}
 	e.armLocked(e.retryAt)
@@ -104,7 +105,8 @@ func (e *enforcer) reconsiderLocked(messages []*Message) {
 	var queued []*Message
 	wall := time.Now().UnixNano()
 	for _, m := range messages {
-		if e.recovered.comeBack(m); !e.divertLocked(m, wall) {
+		e.recovered.comeBack(m)
+		if !e.divertLocked(m, wall) {
 			queued = append(queued, m)
 		}
 	}
@@ -126,7 +128,8 @@ func (e *enforcer) expireUnlocking() {
 	}
 	var to *Topic
 	if p.DeadLetterTopic != "" {
-		if to = e.deadLetterTopicUnlocking(); to == nil {
+		to = e.deadLetterTopicUnlocking()
+		if to == nil {
 			return
 		}
 	}
@@ -207,7 +210,8 @@ func (e *enforcer) countMovedLocked(p policy.Policy) func([]*Message) {
 
 // setBlockedLocked records the result of a move, and delays the next one after an error.
 func (e *enforcer) setBlockedLocked(err error) {
-	if e.targetFull, e.diskFull = errors.Is(err, ErrQueueFull), isDiskFull(err); err == nil {
+	e.targetFull, e.diskFull = errors.Is(err, ErrQueueFull), isDiskFull(err)
+	if err == nil {
 		e.counts.Blocked, e.counts.BlockedSince, e.retryAt = "", 0, 0
 		return
 	}

@@ -212,7 +212,8 @@ func TestLargestPolicyDocumentIsStored(t *testing.T) {
 	if err := writePolicyFile(datadir.OS, f.path(), &wire.Policies{Revision: 1, List: list}); err != nil {
 		t.Fatal(err)
 	}
-	if f.load(); !slices.Equal(f.enforced().Policies, all) {
+	f.load()
+	if !slices.Equal(f.enforced().Policies, all) {
 		t.Errorf("loaded %d policies, want %d\n%s", f.set.Len(), len(all), &f.logged)
 	}
 }

@@ -128,7 +128,8 @@ func (r *idleReporter) run(ctx context.Context) {
 		} else if r.check.Index == 0 {
 			continue
 		}
-		if r.poll(ctx); r.check.Index != 0 && !r.outdated() {
+		r.poll(ctx)
+		if r.check.Index != 0 && !r.outdated() {
 			wait = minIdlePoll
 		}
 	}

@@ -144,7 +144,8 @@ func admitArrival(queues []*enforcer, a arrival) (admission, error) {
 		if reserved == len(queues) {
 			return granted, nil
 		}
-		if granted.release(); err != nil {
+		granted.release()
+		if err != nil {
 			return admission{}, err
 		}
 		// A publish in progress may already be part of the size, or may fail. Its outcome decides.
@@ -219,14 +220,16 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		}
 		e.memory.sortByAge()
 		if c := e.channel; c != nil && c.oldestIsParkedLocked() {
-			if n -= readMessages / 2; !c.unparkOldestUnlocking() {
+			n -= readMessages / 2
+			if !c.unparkOldestUnlocking() {
 				e.readRetryAt = time.Now().Add(readRetry).UnixNano()
 				break
 			}
 			continue
 		}
 		if e.oldestIsOnDiskLocked(e.deferredPublishedLocked()) {
-			if n -= readMessages / 2; !e.readOldestUnlocking() { // a read may yield only deferred messages
+			n -= readMessages / 2
+			if !e.readOldestUnlocking() { // a read may yield only deferred messages
 				break
 			}
 			continue
@@ -238,7 +241,8 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 			if m == nil {
 				break
 			}
-			if dropped = append(dropped, m); e.recovered.size.messages == 0 || !e.recovered.includes(m.ID) {
+			dropped = append(dropped, m)
+			if e.recovered.size.messages == 0 || !e.recovered.includes(m.ID) {
 				size = size.minus(queueSize{1, m.frameSize()})
 			}
 		}

@@ -70,7 +70,8 @@ func runPolicyModel(t *testing.T, rt *rapid.T, crashing bool) {
 	m.opts.DataPath = t.TempDir()
 	m.opts.MemQueueSize = rapid.SampledFrom([]int64{0, 3, 1000}).Draw(rt, "mem-queue-size")
 	m.opts.MaxBytesPerFile = rapid.SampledFrom([]int64{500, 1 << 20}).Draw(rt, "max-bytes-per-file")
-	if m.crashing = crashing; crashing {
+	m.crashing = crashing
+	if crashing {
 		m.opts.MemQueueSize = 0
 	}
 	m.start()
@@ -324,7 +325,8 @@ func (m *policyModel) counted() int {
 // unfinished returns the numbers of all messages in a queue, and the size of the ready and deferred ones.
 func unfinished(q Ref) (numbers []int, size queueSize) {
 	visitUnfinished(q, func(w *WaitingMessage, pending bool) {
-		if numbers = append(numbers, numberOf(w.Body)); !pending && w.State != stateInFlight {
+		numbers = append(numbers, numberOf(w.Body))
+		if !pending && w.State != stateInFlight {
 			size = size.plus(sizeOfBodies([][]byte{w.Body}))
 		}
 	})
@@ -463,7 +465,8 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 						if err := co.channel.topic.Publish([][]byte{fmt.Append(nil, next)}, delay()); (err == nil) != fits {
 							t.Fatalf("seed %d: a publish at depth %d of %d with %d free slots returned %v", seed, len(want), depth, free, err)
 						}
-						if next++; fits {
+						next++
+						if fits {
 							want = append(want, next-1)
 						}
 						time.Sleep(time.Millisecond)
@@ -482,7 +485,8 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 						co.Requeue(flying[0].ID, delay())
 						flying = flying[1:]
 					}
-					if slices.Sort(want); overflow == policy.DropOldest {
+					slices.Sort(want)
+					if overflow == policy.DropOldest {
 						want = want[max(0, len(want)-depth):]
 					}
 				}
@@ -493,7 +497,8 @@ func TestLimitsRemoveTheOldestMessagesBeyondTheCapacity(t *testing.T) {
 						got = append(got, numberOf(w.Body))
 					}
 				})
-				if slices.Sort(got); !slices.Equal(got, want) {
+				slices.Sort(got)
+				if !slices.Equal(got, want) {
 					t.Fatalf("seed %d: the channel has %v under %s at depth %d, want %v", seed, got, overflow, depth, want)
 				}
 			}

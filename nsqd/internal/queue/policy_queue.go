@@ -77,7 +77,8 @@ func (b *backlog) unreadSizeLocked() queueSize {
 		return queueSize{}
 	}
 	messages, bytes := b.store.queue.UnreadSize()
-	if messages -= int64(b.copies.count); messages <= 0 {
+	messages -= int64(b.copies.count)
+	if messages <= 0 {
 		return queueSize{}
 	}
 	return queueSize{messages, max(0, bytes-b.copies.bytes)}

@@ -92,7 +92,8 @@ func (r *readMark) load() uint64 {
 func (r *readMark) cover(number uint64) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	if r.highest = max(r.highest, number); r.highest <= r.saved || !r.enabled.Load() {
+	r.highest = max(r.highest, number)
+	if r.highest <= r.saved || !r.enabled.Load() {
 		return
 	}
 	if time.Since(r.savedAt) < markInterval {

@@ -53,7 +53,8 @@ func (r *recovered) add(size queueSize) { r.size = r.size.plus(size) }
 func (r *recovered) beginWrite(size queueSize) { r.arriving = r.arriving.plus(size) }
 
 func (r *recovered) endWrite(size queueSize, written bool) {
-	if r.arriving = r.arriving.minus(size); written {
+	r.arriving = r.arriving.minus(size)
+	if written {
 		r.add(size)
 	}
 }
@@ -117,7 +118,8 @@ func (b *backlog) putStored(batch []chunk) error {
 	var size queueSize
 	b.mu.Lock()
 	eachMessage(batch, func(m *Message) {
-		if r.inherit(m.ID); r.includes(m.ID) {
+		r.inherit(m.ID)
+		if r.includes(m.ID) {
 			size = size.plus(queueSize{1, m.frameSize()})
 		}
 	})

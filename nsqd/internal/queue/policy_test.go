@@ -84,7 +84,8 @@ func (l *lab) publishEach(topic string, from, to int) (bodies []string) {
 func (l *lab) wantBodies(topic, channel string, want ...string) {
 	l.T.Helper()
 	got := l.bodies(topic, channel)
-	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		l.T.Errorf("%s/%s has %d messages, want %d: %q", topic, channel, len(got), len(want), got[:min(len(got), 20)])
 	}
 }
@@ -280,7 +281,8 @@ func TestConcurrentPublishersFillTheLimitExactly(t *testing.T) {
 			}
 		})
 	}
-	if all.Wait(); accepted.Load() != limit {
+	all.Wait()
+	if accepted.Load() != limit {
 		t.Errorf("%d messages were accepted, want %d", accepted.Load(), limit)
 	}
 }
@@ -329,14 +331,16 @@ func TestMessagesExpireWithoutConsumers(t *testing.T) {
 			old := l.publishEach("t", 0, 1500)
 			time.Sleep(10 * time.Second)
 			young := l.publishEach("t", 1500, 1510)
-			if time.Sleep(8 * time.Second); l.status("t", tt.channel).Depth != 1510 {
+			time.Sleep(8 * time.Second)
+			if l.status("t", tt.channel).Depth != 1510 {
 				l.T.Errorf("%+v: messages have expired early", tt)
 			}
 			time.Sleep(3 * time.Second)
 			if s, used := l.status("t", tt.channel), l.diskUse(q.store.name); s.Depth != 10 || s.Expired.Total != 1500 || used > 16<<10 {
 				l.T.Errorf("%+v: with %d bytes on disk: %+v, want 10 queued, 1500 expired and at most 16 KiB", tt, used, s)
 			}
-			if l.wantBodies("t", "c", young...); tt.deadLetters != "" {
+			l.wantBodies("t", "c", young...)
+			if tt.deadLetters != "" {
 				l.wantBodies("dead", "c", old...)
 			}
 			time.Sleep(20 * time.Second)

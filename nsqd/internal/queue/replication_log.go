@@ -33,7 +33,8 @@ func (q *queueLog) flush() {
 		return
 	}
 	q.log.Finish(q.queue, q.finishes)
-	if q.finishes = q.finishes[:0]; cap(q.finishes) > readMessages {
+	q.finishes = q.finishes[:0]
+	if cap(q.finishes) > readMessages {
 		q.finishes = nil
 	}
 }
@@ -94,7 +95,8 @@ func (t *Topic) reportQueueLocked(c *Channel) {
 	if c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if q, name, paused = &c.backlog.replication, c.name, c.paused; c.deleted {
+		q, name, paused = &c.backlog.replication, c.name, c.paused
+		if c.deleted {
 			return
 		}
 	}

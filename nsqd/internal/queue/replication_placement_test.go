@@ -34,7 +34,8 @@ func TestPrimaryChoosesTheBestPlacedReplica(t *testing.T) {
 		for i, c := range candidates {
 			r.replica = r.start(func(o *options.Options) {
 				o.Copies = max(1, c.copies)
-				if o.TopologyZone, o.FailureDomain = c.zone, c.domain; c.unreachable {
+				o.TopologyZone, o.FailureDomain = c.zone, c.domain
+				if c.unreachable {
 					address, err := net.ResolveTCPAddr("tcp", nsqtest.FreeAddress(t))
 					r.must(err)
 					o.BroadcastTCPPort = address.Port
@@ -76,7 +77,8 @@ func TestSameDomainIsLoggedOnce(t *testing.T) {
 		warnings int // so far
 	}{{"near", 1}, {"near", 1}, {"far", 1}, {"near", 2}} {
 		previous := r.replica
-		if r.replica = r.start(in(step.domain)); previous != nil {
+		r.replica = r.start(in(step.domain))
+		if previous != nil {
 			previous.Node().Replica.Drain(false) // the primary then does not wait for its return
 			r.publish(topic, 0, 1, 0)
 			r.awaitSync()

@@ -25,10 +25,12 @@ type replicationQueues struct {
 // not exist.
 func (q *replicationQueues) find(queue string) (t *Topic, c *Channel) {
 	topic, channel, isChannel := strings.Cut(queue, ":")
-	if t = q.topics.find(topic); t == nil || !isChannel {
+	t = q.topics.find(topic)
+	if t == nil || !isChannel {
 		return t, nil
 	}
-	if c = t.FindChannel(channel); c == nil {
+	c = t.FindChannel(channel)
+	if c == nil {
 		return nil, nil
 	}
 	return t, c
@@ -39,7 +41,8 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 	topics, channels := make(map[string]bool), make(map[string][]savedChannel)
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
-		if topics[topic] = topics[topic] || !isChannel && queue.Paused; isChannel {
+		topics[topic] = topics[topic] || !isChannel && queue.Paused
+		if isChannel {
 			channels[topic] = append(channels[topic], savedChannel{Name: channel, Paused: queue.Paused})
 		}
 	}
@@ -70,7 +73,8 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	for _, b := range batches {
 		for rest := b.Frames; len(rest) > 0; {
 			m := &Message{notBefore: b.Until}
-			if rest = m.unpack(rest); b.Origins {
+			rest = m.unpack(rest)
+			if b.Origins {
 				m.Body, origins[m] = replication.CutOrigin(m.Body)
 			}
 			messages[b.Queues[0]] = append(messages[b.Queues[0]], m)

@@ -60,7 +60,8 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	for i := range channels {
 		stats := &channels[i]
 		if c := t.channels[stats.Name]; c != nil && c.copied {
-			if stats.Copied = true; keeps {
+			stats.Copied = true
+			if keeps {
 				stats.Depth, stats.TopicDepth = stats.Depth+depth, depth
 			}
 		}

@@ -108,7 +108,8 @@ func (s *service) must(err error) {
 
 // step simulates one minute. The consumer needs that long for the messages that it holds.
 func (s *service) step(minute int) {
-	if s.current = noOutage; s.from <= minute && minute < s.to {
+	s.current = noOutage
+	if s.from <= minute && minute < s.to {
 		s.current = s.outage
 	}
 	if s.current != crawling || minute%3 == 0 {
@@ -277,7 +278,8 @@ func generateServices(l *lab, r *rand.Rand) (services []*service) {
 			if s.rule.MaxAge > 0 {
 				s.rule.MaxAge += policy.Duration(producer.delay)
 			}
-			if s.rule.Selector.Topic = topic; s.rule.Enforces() {
+			s.rule.Selector.Topic = topic
+			if s.rule.Enforces() {
 				policies = append(policies, s.rule)
 			}
 			if producer.name == "nightly" && consumer.name == "slow" {

@@ -98,7 +98,8 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	scanned := 0
 	for m := range c.backlog.parked.all() {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.attempts))
-		if scanned++; scanned == maxScanned {
+		scanned++
+		if scanned == maxScanned {
 			break
 		}
 	}
@@ -112,7 +113,8 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	p.Delay = progress.Seconds(time.Duration(wall.UnixNano() - due))
 	for _, co := range c.consumers {
 		if co.hung(now) {
-			if p.HungConsumers++; p.HungConsumers == 1 && co.describe != nil {
+			p.HungConsumers++
+			if p.HungConsumers == 1 && co.describe != nil {
 				p.HungConsumer = co.describe().RemoteAddress
 			}
 		}

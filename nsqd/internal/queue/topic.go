@@ -314,7 +314,8 @@ func (t *Topic) Empty() error {
 func (t *Topic) start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.starting--; t.starting == 0 {
+	t.starting--
+	if t.starting == 0 {
 		t.backlog.startingSlots = 0
 	}
 	t.updateDestinationsLocked()

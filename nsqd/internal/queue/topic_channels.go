@@ -38,7 +38,8 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		return nil, false, ErrClosing
 	}
 	if c, ok := t.channels[name]; ok {
-		if made = c.copied && origin == byRequest; made {
+		made = c.copied && origin == byRequest
+		if made {
 			t.adoptLocked(c)
 		}
 		return c, made, nil
@@ -46,7 +47,8 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	copied := origin == savedCopy
 	if origin == byRegistry {
 		var wanted bool
-		if wanted, copied = t.subscription.Wants(name); !wanted {
+		wanted, copied = t.subscription.Wants(name)
+		if !wanted {
 			return nil, false, ErrClosing
 		}
 	}

@@ -57,10 +57,12 @@ func (t *Topic) lendLocked(channels []*Channel, batch []chunk) {
 func (t *Topic) repay(l *loan) {
 	t.loans.mu.Lock()
 	defer t.loans.mu.Unlock()
-	if l.borrowers--; l.borrowers > 0 {
+	l.borrowers--
+	if l.borrowers > 0 {
 		return
 	}
-	if t.loans.repaid = append(t.loans.repaid, l); len(t.loans.repaid) == 1 {
+	t.loans.repaid = append(t.loans.repaid, l)
+	if len(t.loans.repaid) == 1 {
 		t.env.background.Go(func() {
 			t.mu.Lock()
 			defer t.mu.Unlock()
@@ -131,7 +133,8 @@ func (b *borrowed) repay(m *Message) {
 	}
 	m.borrowed = false
 	b.lender.repay(b.loans[m])
-	if delete(b.loans, m); len(b.loans) == 0 {
+	delete(b.loans, m)
+	if len(b.loans) == 0 {
 		b.loans = nil
 	}
 }
@@ -171,7 +174,8 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		case m == nil:
 			m = l.message.forChannel()
 			m.ID = id
-			if b.recovered.inherit(m.ID); b.recovered.includes(m.ID) {
+			b.recovered.inherit(m.ID)
+			if b.recovered.includes(m.ID) {
 				b.recovered.add(queueSize{1, m.frameSize()})
 			}
 			b.borrowed.add(m, l)

@@ -50,7 +50,8 @@ func TestTopicKeepsMessagesThatAChannelFailedToSync(t *testing.T) {
 		r.sleep(time.Minute)
 
 		got := l.killed().bodies("t", "c")
-		if slices.Sort(got); !slices.Equal(got, []string{"a", "b", "first", "later"}) {
+		slices.Sort(got)
+		if !slices.Equal(got, []string{"a", "b", "first", "later"}) {
 			t.Errorf("delivered after a crash: %q, want a, b, first and later", got)
 		}
 		r.check(r.c.Empty()) // lets the topic close without an error
@@ -94,7 +95,8 @@ func TestFailingChannelDoesNotRepeatMessagesInTheOthers(t *testing.T) {
 		obstacle := filepath.Join(l.opts.DataPath, "t:failing.diskqueue.meta.dat")
 		r.check(os.Mkdir(obstacle, 0o700))
 		r.check(r.c.topic.SetPaused(false))
-		if r.sleep(10 * time.Second); r.c.backlog.onDisk() != 2 {
+		r.sleep(10 * time.Second)
+		if r.c.backlog.onDisk() != 2 {
 			t.Errorf("the working channel has %d messages, want 2", r.c.backlog.onDisk())
 		}
 		r.check(os.RemoveAll(obstacle))

@@ -83,7 +83,8 @@ func (t *Topic) hasReceiverLocked() bool {
 func (t *Topic) updateViewersLocked() {
 	for _, c := range t.channels {
 		if c.ephemeral && !c.copied {
-			if t.viewers = append(t.viewers, c); c.viewer == nil {
+			t.viewers = append(t.viewers, c)
+			if c.viewer == nil {
 				c.viewer = &viewer{scan: newBacklogScan()}
 			}
 		}
@@ -120,7 +121,8 @@ func (c *Channel) showLocked(m *Message) bool {
 	if !c.putInMemory([]chunk{{count: 1, frames: m.appendFrame(make([]byte, 0, m.frameSize()))}}) {
 		return false
 	}
-	if v.shown.Add(idset.Range{First: key, Last: key}); v.scan == nil && v.shown.Ranges() > maxShownRanges {
+	v.shown.Add(idset.Range{First: key, Last: key})
+	if v.scan == nil && v.shown.Ranges() > maxShownRanges {
 		v.shown.KeepNewest(maxShownRanges / 2)
 	}
 	return true

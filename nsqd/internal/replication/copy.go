@@ -147,7 +147,8 @@ func (c *heldCopy) publish() {
 	if s.Connected && !s.Complete {
 		s.Began = c.began
 	}
-	if s.Problem = cmp.Or(c.diskProblem, c.problem); f.Importing {
+	s.Problem = cmp.Or(c.diskProblem, c.problem)
+	if f.Importing {
 		s.Problem = cmp.Or(c.diskProblem, c.importProblem)
 	}
 	if c.store != nil {
@@ -287,7 +288,8 @@ func (c *heldCopy) maintain() (more bool) {
 		c.mu.Unlock() // the session continues meanwhile
 		err = sync()
 		c.syncing.Unlock()
-		if c.mu.Lock(); c.store != s {
+		c.mu.Lock()
+		if c.store != s {
 			return false
 		}
 	}
@@ -297,7 +299,8 @@ func (c *heldCopy) maintain() (more bool) {
 	if err == nil && s.dropped > 0 {
 		c.mu.Unlock()
 		err = s.disk.SyncDir(s.dir)
-		if c.mu.Lock(); c.store != s {
+		c.mu.Lock()
+		if c.store != s {
 			return false
 		}
 		s.dropped = 0

@@ -102,7 +102,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if c.facts.Session != session {
 		return
 	}
-	if c.pollAt = now.Add(pollInterval); err != nil {
+	c.pollAt = now.Add(pollInterval)
+	if err != nil {
 		c.watch.read = time.Time{}
 		if c.session == nil && o.Now().Sub(c.r.opened) > startupTime {
 			c.primaryDown = o.Now().Sub(c.heard) > minSilence
@@ -110,7 +111,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		}
 		return
 	}
-	if c.observe(status, o.Now()); c.session != nil {
+	c.observe(status, o.Now())
+	if c.session != nil {
 		return
 	}
 	c.primaryDown = !c.primaryWorks(status, o.Now())
@@ -140,12 +142,14 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if proposal.Kind != "" {
 		c.mu.Unlock()
 		_, why = o.Registry.Propose(ctx, proposal)
-		if c.mu.Lock(); c.session != nil || c.facts.Session != session {
+		c.mu.Lock()
+		if c.session != nil || c.facts.Session != session {
 			return
 		}
 	}
 	if why == nil && proposal.Kind == replicaset.FailOver {
-		if c.recorded = true; act == failOver {
+		c.recorded = true
+		if act == failOver {
 			why = c.beginImport()
 		}
 	}

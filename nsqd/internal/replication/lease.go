@@ -63,7 +63,8 @@ func (c *heldCopy) observe(s replicaset.Status, now time.Time) {
 	if w.epoch != s.Epoch || now.Sub(w.read) > maxWatchGap {
 		w.unchanged = now
 	}
-	if w.epoch, w.read = s.Epoch, now; s.Running && (changed || !c.leased(s)) {
+	w.epoch, w.read = s.Epoch, now
+	if s.Running && (changed || !c.leased(s)) {
 		w.alive = now
 	}
 }

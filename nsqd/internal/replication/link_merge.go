@@ -120,10 +120,12 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
-	if l.remote = remote; l.mayRelease() { // only a scan shows that the copy is not needed
+	l.remote = remote
+	if l.mayRelease() { // only a scan shows that the copy is not needed
 		p.verified = false
 	}
-	if l.verifies = !p.verified; l.verifies { // one link at a time may add messages to the ledger
+	l.verifies = !p.verified
+	if l.verifies { // one link at a time may add messages to the ledger
 		if l.readOnly && p.streaming() != nil {
 			return errMergeLater
 		} else if other := p.side; !l.readOnly && other != nil && other.phase != greeting {
@@ -257,11 +259,13 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
 		if found := own.unknown(keys[i]); l.verifies && !found.Empty() { // queued after the ledger was saved
-			if p.dirty = true; s.empties != p.empties[queue] {
+			p.dirty = true
+			if s.empties != p.empties[queue] {
 				p.finish(queue, slices.Collect(found.All()))
 				continue
 			}
-			if own.unfinished.AddAll(found); need != nil {
+			own.unfinished.AddAll(found)
+			if need != nil {
 				need.AddAll(l.remote.ledger.account(queue).unknown(found))
 			}
 		}
@@ -272,7 +276,8 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 			continue
 		}
 		wanted := keys[i].Intersect(need).Intersect(&own.unfinished)
-		if b.Frames = selectFrames(b.Frames, keys[i], wanted); len(b.Frames) > 0 {
+		b.Frames = selectFrames(b.Frames, keys[i], wanted)
+		if len(b.Frames) > 0 {
 			b.Queues = append([]string{queue}, l.share(b.Frames, wanted)...)
 			l.out.add(putRecord(b.forRevision(l.remote.Revision)))
 			signal(l.urgent)
@@ -347,7 +352,8 @@ func (l *Link) fetch() {
 	asked := make(ledger)
 	for r := range l.want.records(recordUnfinished) {
 		asked.apply(r)
-		if payload = r.appendTo(payload); len(payload) >= requestSize {
+		payload = r.appendTo(payload)
+		if len(payload) >= requestSize {
 			break
 		}
 	}
@@ -407,7 +413,8 @@ func (l *Link) restore(reply []byte) error {
 		return err
 	}
 	p.mu.Lock()
-	if l.fetching = nil; len(batches) > 0 {
+	l.fetching = nil
+	if len(batches) > 0 {
 		p.repairs = streak{}
 	}
 	p.mu.Unlock()

@@ -43,7 +43,8 @@ func (l *Link) trim() {
 	if len(finishes) > 0 {
 		l.last = l.send(requestRecords, nil)
 	}
-	if l.noteMerged(); l.last == nil {
+	l.noteMerged()
+	if l.last == nil {
 		l.end(errMerged)
 	}
 }

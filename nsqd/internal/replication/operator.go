@@ -77,7 +77,8 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
 		}
 	}
-	if found = len(records) > 0 && c.store.ledger.count() > 0; !found || m.DryRun {
+	found = len(records) > 0 && c.store.ledger.count() > 0
+	if !found || m.DryRun {
 		return messages, found, nil
 	}
 	defer c.publish()

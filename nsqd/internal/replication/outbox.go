@@ -97,7 +97,8 @@ func (o *outbox) finish(queue string, keys []idset.Range) {
 	if n := len(held); n > 0 && keys[0].First > 0 && held[n-1].Last == keys[0].First-1 {
 		held[n-1].Last, keys = keys[0].Last, keys[1:]
 	}
-	if o.finishes[queue] = append(held, keys...); len(held) > rangesPerRecord {
+	o.finishes[queue] = append(held, keys...)
+	if len(held) > rangesPerRecord {
 		o.flushFinishes()
 	}
 }

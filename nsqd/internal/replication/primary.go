@@ -197,7 +197,8 @@ func (p *Primary) Empty(queue string) {
 	if a == nil {
 		return
 	}
-	if p.dirty = true; !p.verified {
+	p.dirty = true
+	if !p.verified {
 		p.empties[queue]++
 	}
 	a.unfinished.AddAll(a.unknown(&a.lost))
@@ -362,7 +363,8 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
 	current := p.config.State == replicaset.InSync && (p.started || p.registryFails() && !p.config.Stopped) // otherwise the record is about to change
 	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
-	if s.Complete = l.phase == synced && recorded; s.Complete {
+	s.Complete = l.phase == synced && recorded
+	if s.Complete {
 		s.State = cluster.ReplicationInSync
 	} else if len(l.refused) > 0 {
 		s.Problem = l.refusalProblem()

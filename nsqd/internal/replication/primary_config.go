@@ -156,7 +156,8 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 			next.Kind = replicaset.Stop
 		}
 	case p.o.Copies < 2:
-		if next.Superseded = p.superseded(p.merged); len(next.Superseded) > 0 {
+		next.Superseded = p.superseded(p.merged)
+		if len(next.Superseded) > 0 {
 			next.Kind = replicaset.Retire
 		} else if p.renewalDue() {
 			next.Kind = replicaset.Degrade

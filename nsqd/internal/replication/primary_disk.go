@@ -116,7 +116,8 @@ func (p *Primary) giveWay(failure error) {
 	p.failed.Store(true)
 	p.invalidateMerges(nil)
 	p.mu.Unlock()
-	if p.o.Queues.SetFailure(failure); hold {
+	p.o.Queues.SetFailure(failure)
+	if hold {
 		p.o.Queues.Hold()
 	}
 }

@@ -57,7 +57,8 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	}
 	p.lostAt, p.failures = p.opened, make(map[string]failure)
 	key, err := o.Disk.ReadFile(keyFile)
-	if key = bytes.TrimSpace(key); errors.Is(err, fs.ErrNotExist) || err == nil && len(key) == 0 {
+	key = bytes.TrimSpace(key)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(key) == 0 {
 		key = fmt.Appendf(nil, "%016x%016x", o.Random(), o.Random())
 		err = o.Disk.WriteFile(keyFile, key)
 	}
@@ -203,7 +204,8 @@ func (p *Primary) save() int {
 	err := p.o.Disk.WriteFile(ledgerFile, b)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.unsaved = false; err == nil {
+	p.unsaved = false
+	if err == nil {
 		p.saves = streak{}
 		return len(b)
 	}

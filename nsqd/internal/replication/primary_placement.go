@@ -142,7 +142,8 @@ func (p *Primary) checkListed(ctx context.Context, l *Link) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.listedAfter = p.o.Now().Add(refreshInterval); unlisted {
+	p.listedAfter = p.o.Now().Add(refreshInterval)
+	if unlisted {
 		p.listedAfter = p.o.Now().Add(refreshInterval / 2)
 	}
 	if unlisted && l.unlisted && l.phase != ended {
@@ -244,7 +245,8 @@ func (p *Primary) failedRecently(n replicaset.Node) bool {
 func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, registryDown bool) (best []replicaset.Node, awaited bool) {
 	ids := make(map[string]int)
 	for _, n := range nodes {
-		if ids[n.ID]++; n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
+		ids[n.ID]++
+		if n.ID != "" && p.failures[n.TCP].relayed { // it has been upgraded since
 			delete(p.failures, n.TCP)
 		}
 	}
@@ -365,19 +367,22 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	signal(p.wakeLinks)
 	signal(p.wakeConfig)
 	if l.readOnly {
-		if p.side = nil; !errors.Is(err, errMerged) {
+		p.side = nil
+		if !errors.Is(err, errMerged) {
 			p.o.Log.Debug("failed to merge the copy of a former replica", "replica", l.node.HTTP, "err", err)
 		}
 		return
 	}
-	if p.main = nil; p.left {
+	p.main = nil
+	if p.left {
 		return
 	}
 	if was == synced {
 		p.lostAt = l.heard
 	}
 	if errors.As(err, new(*wire.Error)) && l.holder.ID == p.config.Replica.ID {
-		if p.lostAt = (time.Time{}); isBusy(err) {
+		p.lostAt = (time.Time{})
+		if isBusy(err) {
 			p.lostAt = p.o.Now()
 		}
 	}

@@ -112,7 +112,8 @@ func (r record) split(size int) iter.Seq[record] {
 		for rest := r.frames; len(rest) > 0; {
 			part := putRecord(firstBytes([]Batch{r.batch(r.queues, rest)}, int64(size))[0])
 			part.keys, _ = keysOf(nil, part.frames)
-			if rest = rest[len(part.frames):]; !yield(part) {
+			rest = rest[len(part.frames):]
+			if !yield(part) {
 				return
 			}
 		}
@@ -179,7 +180,8 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		r.queues, b = append(r.queues, name), b[end:]
 	}
 	if kind == recordPut || kind == recordRequeue {
-		if r.until, n = binary.Varint(b); n <= 0 {
+		r.until, n = binary.Varint(b)
+		if n <= 0 {
 			return r, errRecord
 		}
 		b = b[n:]
@@ -197,7 +199,8 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 			ok = ok && len(r.keys) == 1
 		}
 	case recordQueue:
-		if ok = len(b) == 1; ok {
+		ok = len(b) == 1
+		if ok {
 			r.flags = b[0]
 		}
 	case recordFinish, recordUnfinished, recordLost:
@@ -261,7 +264,8 @@ func selectFrames(frames []byte, all, wanted *idset.Set) (selected []byte) {
 // firstBytes returns the first messages of the batches: up to limit bytes, but at least one.
 func firstBytes(batches []Batch, limit int64) []Batch {
 	for i, b := range batches {
-		if limit -= int64(len(b.Frames)); limit >= 0 {
+		limit -= int64(len(b.Frames))
+		if limit >= 0 {
 			continue
 		}
 		n := 0
@@ -271,7 +275,8 @@ func firstBytes(batches []Batch, limit int64) []Batch {
 			}
 			n += len(frame)
 		}
-		if b.Frames = b.Frames[:n]; n == 0 {
+		b.Frames = b.Frames[:n]
+		if n == 0 {
 			return batches[:i]
 		}
 		return append(batches[:i:i], b)

@@ -139,7 +139,8 @@ func (l *Link) describeRelay(s *cluster.OwnCopies) {
 		return
 	}
 	s.KeeperID, s.Problem = "", ""
-	if s.Complete = l == l.p.inSync(); s.Complete {
+	s.Complete = l == l.p.inSync()
+	if s.Complete {
 		s.State = cluster.ReplicationInSync
 	} else if l.phase == synced {
 		s.Problem = l.p.linkProblem

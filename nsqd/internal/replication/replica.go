@@ -97,7 +97,8 @@ func (r *Replica) acquire(primary string, create bool) *heldCopy {
 		if c == nil {
 			return nil
 		}
-		if c.mu.Lock(); !c.dropped {
+		c.mu.Lock()
+		if !c.dropped {
 			return c
 		}
 		c.mu.Unlock()
@@ -153,7 +154,8 @@ func (r *Replica) Load(bytes int64, copies []cluster.Kept) int {
 func (r *Replica) Drain(leaving bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.draining = true; leaving && r.leaving.IsZero() {
+	r.draining = true
+	if leaving && r.leaving.IsZero() {
 		r.leaving = r.o.Now()
 	}
 	signal(r.wakeFailover)

@@ -36,10 +36,12 @@ func TestFailoverDoesNotWaitForTheRegistration(t *testing.T) {
 			s.restartAll()
 			s.fill(s.a, 10)
 			fault(s)
-			if s.advance(4 * time.Second); s.b.process.queues.Unfinished() != 0 {
+			s.advance(4 * time.Second)
+			if s.b.process.queues.Unfinished() != 0 {
 				t.Error("the failover began before its delay")
 			}
-			if s.advance(5 * time.Second); s.b.process.queues.Unfinished() != 20 {
+			s.advance(5 * time.Second)
+			if s.b.process.queues.Unfinished() != 20 {
 				t.Errorf("no failover within 9 s:%s", s.describe())
 			}
 		})
@@ -67,10 +69,12 @@ func TestFailoverAfterAGracefulStopHasItsOwnDelay(t *testing.T) {
 	s.restartAll()
 	s.fill(s.a, 10)
 	s.shutDown(s.a)
-	if s.advance(55 * time.Second); s.queued() != 0 || !s.held(s.b).PrimaryDown {
+	s.advance(55 * time.Second)
+	if s.queued() != 0 || !s.held(s.b).PrimaryDown {
 		t.Errorf("before the delay, %d messages are queued and the copy is %+v", s.queued(), s.held(s.b))
 	}
-	if s.advance(10 * time.Second); s.queued() != 10 || s.record(s.a.id).Failover.Completeness != replicaset.Complete {
+	s.advance(10 * time.Second)
+	if s.queued() != 10 || s.record(s.a.id).Failover.Completeness != replicaset.Complete {
 		t.Errorf("after the delay, %d messages are queued and the record is %+v", s.queued(), s.record(s.a.id))
 	}
 }
@@ -81,7 +85,8 @@ func TestRecordedStopOfAnEarlierProcessPreventsNoFailover(t *testing.T) {
 	s.noQuorum = true
 	s.boot(s.a)
 	s.advance(3 * time.Second)
-	if s.fill(s.a, 10); s.a.process.primary.Status().Complete {
+	s.fill(s.a, 10)
+	if s.a.process.primary.Status().Complete {
 		t.Error("the primary is in sync while its record says that it has stopped")
 	}
 	s.kill(s.a.process, false)
@@ -103,7 +108,8 @@ func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 		t.Errorf("the record is %+v, want a complete failover", r)
 	}
 	s.a.disk.broken = false
-	if s.until("the nsqds are in sync", s.settled); s.queued() != 10 || a.queues.Unfinished() != 0 {
+	s.until("the nsqds are in sync", s.settled)
+	if s.queued() != 10 || a.queues.Unfinished() != 0 {
 		t.Errorf("%d messages are queued, %d of them on the primary; want 10 on the replica", s.queued(), a.queues.Unfinished())
 	}
 }
@@ -123,7 +129,8 @@ func TestPrimaryDeliversWheneverItsDiskRecovers(t *testing.T) {
 		s.a.disk.broken, s.noQuorum = true, true
 		s.advance(outage)
 		s.a.disk.broken = false
-		if s.advance(2 * holdTimeout); !s.a.process.queues.resumed {
+		s.advance(2 * holdTimeout)
+		if !s.a.process.queues.resumed {
 			t.Errorf("the primary delivers nothing after a disk failure of %v", outage)
 		}
 	}
@@ -133,7 +140,8 @@ func TestFullDiskIsNoReasonToGiveWay(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
 	s.a.disk.full = true
-	if s.advance(time.Minute); !s.a.process.primary.Status().Complete || !s.a.process.primary.DiskWorks() {
+	s.advance(time.Minute)
+	if !s.a.process.primary.Status().Complete || !s.a.process.primary.DiskWorks() {
 		t.Errorf("the primary has left its replica:%s", s.describe())
 	}
 }
@@ -164,11 +172,13 @@ func TestPrimaryLeavesAReplicaThatTheRegistryDoesNotList(t *testing.T) {
 	s := newScenario(t, 3)
 	s.fill(s.a, 10)
 	s.b.offline, s.noQuorum = true, true
-	if s.advance(time.Minute); s.a.process.primary.Status().KeeperID != s.b.id {
+	s.advance(time.Minute)
+	if s.a.process.primary.Status().KeeperID != s.b.id {
 		t.Fatalf("an outage of the registry has ended replication:%s", s.describe())
 	}
 	s.noQuorum = false
-	if s.advance(12 * time.Second); !s.a.process.primary.Status().Complete || s.record(s.a.id).Replica.ID == s.b.id {
+	s.advance(12 * time.Second)
+	if !s.a.process.primary.Status().Complete || s.record(s.a.id).Replica.ID == s.b.id {
 		t.Errorf("the primary has not moved:%s", s.describe())
 	}
 }

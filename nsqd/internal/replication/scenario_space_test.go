@@ -36,7 +36,8 @@ func (s *scenario) held(h *host) cluster.Kept {
 func (s *scenario) trickle(n int) {
 	s.a.process.queues.ensureAll()
 	for i := range n {
-		if s.publish(s.a.process); i%10 == 9 {
+		s.publish(s.a.process)
+		if i%10 == 9 {
 			s.advance(50 * time.Millisecond)
 		}
 	}
@@ -64,7 +65,8 @@ func TestBacklogStaysWithinTheBudgetsOfItsHolders(t *testing.T) {
 		t.Errorf("the primary reports %+v, want a lack of space", own)
 	}
 	s.sent = 0
-	if s.advance(time.Minute); s.sent > 200_000 {
+	s.advance(time.Minute)
+	if s.sent > 200_000 {
 		t.Errorf("%d bytes were sent while no holder had room", s.sent)
 	}
 }
@@ -121,7 +123,8 @@ func TestFullHolderKeepsATopicsMessagesUntilItsChannelsFinishThem(t *testing.T) 
 		s.a.process.queues.pump(func(simMessage) {})
 	}
 	s.consumeAll(s.a, 0)
-	if s.advance(10 * time.Second); s.held(s.b).Messages != before || before == 0 {
+	s.advance(10 * time.Second)
+	if s.held(s.b).Messages != before || before == 0 {
 		t.Errorf("the copy has %d messages, want %d", s.held(s.b).Messages, before)
 	}
 	s.consumeAll(s.a, 1)
@@ -145,7 +148,8 @@ func TestFullHolderKeepsTheOriginalOfAMovedMessage(t *testing.T) {
 	}
 	before := s.held(s.b).Messages
 	s.consume(s.a.process, 1, true)
-	if s.advance(10 * time.Second); !held() || s.held(s.b).Messages != before-1 {
+	s.advance(10 * time.Second)
+	if !held() || s.held(s.b).Messages != before-1 {
 		t.Errorf("the copy has the original: %v, and %d messages; want it among %d", held(), s.held(s.b).Messages, before-1)
 	}
 	s.consumeAll(s.a, 0)
@@ -171,7 +175,8 @@ func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 			s.shutDown(s.b)
 			s.boot(s.b)
 			s.until("the nsqds are in sync", s.settled)
-			if s.trickle(100); c.lose != nil {
+			s.trickle(100)
+			if c.lose != nil {
 				c.lose(s)
 			}
 			s.b.disk.foreign, s.b.process.queues.published = smallDisk, c.publishes
@@ -182,8 +187,10 @@ func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 			if n := len(s.a.storage["t:x"].current); n != 100 {
 				t.Errorf("the primary has %d messages, want 100", n)
 			}
-			if s.b.disk.foreign = 0; !c.wantKept {
-				if s.advance(4 * time.Second); !s.a.process.primary.Status().Complete {
+			s.b.disk.foreign = 0
+			if !c.wantKept {
+				s.advance(4 * time.Second)
+				if !s.a.process.primary.Status().Complete {
 					t.Errorf("the primary has not returned to the holder:%s", s.describe())
 				}
 			}
@@ -270,7 +277,8 @@ func TestOperatorChangesOnlyTheCopiesOfDisconnectedPrimaries(t *testing.T) {
 		}
 	}
 	s.boot(s.a)
-	if s.until("the nsqds are in sync", s.settled); s.a.process.queues.Unfinished() != 10 {
+	s.until("the nsqds are in sync", s.settled)
+	if s.a.process.queues.Unfinished() != 10 {
 		t.Errorf("the primary has %d messages, want the 10 of the remaining channel", s.a.process.queues.Unfinished())
 	}
 	s.shutDown(s.a)
@@ -287,7 +295,8 @@ func TestFailoverDoesNotRestoreAChannelThatWasDeletedMeanwhile(t *testing.T) {
 	s.kill(s.a.process, false)
 	s.advance(time.Second)
 	s.b.process.replica.Discard(Removal{Queue: "t:y", Delete: true})
-	if s.until("the failover is over", func() bool { return s.queued() == 10 }); s.b.storage["t:y"] != nil {
+	s.until("the failover is over", func() bool { return s.queued() == 10 })
+	if s.b.storage["t:y"] != nil {
 		t.Error("the replica has created the deleted channel")
 	}
 }
@@ -312,11 +321,13 @@ func TestPrimaryTestsItsDiskBeforeItReleasesACopy(t *testing.T) {
 		s := newCrampedScenario(t, 2)
 		s.trickle(100)
 		s.b.disk.foreign, s.b.process.queues.published = smallDisk, true
-		if s.advance(delay); delay > 0 && s.held(s.b).Messages == 0 {
+		s.advance(delay)
+		if delay > 0 && s.held(s.b).Messages == 0 {
 			return // released while the disk worked
 		}
 		s.a.disk.broken = true
-		if s.advance(20 * time.Second); s.held(s.b).Messages != 200 {
+		s.advance(20 * time.Second)
+		if s.held(s.b).Messages != 200 {
 			t.Errorf("the disk failed after %v: the holder has %+v, want 200 messages", delay, s.held(s.b))
 		}
 	}

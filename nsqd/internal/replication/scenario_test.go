@@ -138,7 +138,8 @@ func TestAutomaticFailoverRequiresALostPrimaryAndAQuorum(t *testing.T) {
 			s := newScenario(t, 2)
 			s.fill(s.a, 10)
 			fault(s)
-			if s.advance(time.Minute); s.b.process.queues.Unfinished() != 0 {
+			s.advance(time.Minute)
+			if s.b.process.queues.Unfinished() != 0 {
 				t.Fatal("the replica took over")
 			}
 			if n, err := s.b.process.replica.Takeover(context.Background(), s.a.id); n != 20 || err != nil {
@@ -248,7 +249,8 @@ func TestMessagesSurviveRareFaultWindows(t *testing.T) {
 			c.fault(s)
 			s.publishing = false
 			s.every(10*time.Millisecond, s.act)
-			if s.await(func() bool { return s.missing() == nil }); s.missing() != nil {
+			s.await(func() bool { return s.missing() == nil })
+			if s.missing() != nil {
 				t.Error(s.missing())
 			}
 		})
@@ -261,7 +263,8 @@ func TestDeletedChannelDoesNotFailOver(t *testing.T) {
 	s.a.process.primary.Delete("t:y")
 	s.advance(time.Second)
 	s.kill(s.a.process, false)
-	if s.until("the failover is over", func() bool { return s.queued() == 10 }); s.b.storage["t:y"] != nil {
+	s.until("the failover is over", func() bool { return s.queued() == 10 })
+	if s.b.storage["t:y"] != nil {
 		t.Error("the replica has created the deleted channel")
 	}
 }
@@ -277,7 +280,8 @@ func TestRestartSendsOnlyTheDifference(t *testing.T) {
 		}
 		s.sent = 0
 		s.boot(h)
-		if s.until("the nsqds are in sync", s.settled); s.sent > full/10 {
+		s.until("the nsqds are in sync", s.settled)
+		if s.sent > full/10 {
 			t.Errorf("sent %d bytes after a restart of %s; the backlog took %d", s.sent, h.id, full)
 		}
 	}
@@ -336,7 +340,8 @@ func TestStatusNamesTheHolderOfMissingMessages(t *testing.T) {
 	s.a.storage["t:x"].current = nil
 	s.boot(s.a)
 	status := s.a.process.primary.Status
-	if s.until("it has another replica", func() bool { return status().Complete }); status().Missing != 10 || !slices.Equal(status().MissingOn, []string{s.b.address}) {
+	s.until("it has another replica", func() bool { return status().Complete })
+	if status().Missing != 10 || !slices.Equal(status().MissingOn, []string{s.b.address}) {
 		t.Errorf("status %+v, want 10 messages on %s", status(), s.b.address)
 	}
 	s.boot(s.b)
@@ -364,7 +369,8 @@ func TestLostKeyFailsOver(t *testing.T) {
 	s.kill(s.a.process, false)
 	s.a.disk, s.a.storage = newSimDisk(), make(simStorage)
 	s.boot(s.a)
-	if s.until("the nsqds are in sync", s.settled); s.queued() != 10 || s.a.process.queues.Unfinished() != 0 {
+	s.until("the nsqds are in sync", s.settled)
+	if s.queued() != 10 || s.a.process.queues.Unfinished() != 0 {
 		t.Errorf("%d messages are queued, want 10 on the replica", s.queued())
 	}
 }

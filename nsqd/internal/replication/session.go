@@ -50,7 +50,8 @@ func (s *Session) Greeted() bool { return s.copy != nil }
 // Handle returns the response to a request, which it does not retain. An error is a *wire.Error,
 // after which the connection must be closed.
 func (s *Session) Handle(request []byte) ([]byte, error) {
-	if s.last++; len(request) < requestHeader || binary.BigEndian.Uint64(request[1:]) != s.last {
+	s.last++
+	if len(request) < requestHeader || binary.BigEndian.Uint64(request[1:]) != s.last {
 		return nil, refusal(errors.New("the request is truncated or out of order"))
 	}
 	kind, payload := requestKind(request[0]), request[requestHeader:]
@@ -61,7 +62,8 @@ func (s *Session) Handle(request []byte) ([]byte, error) {
 	} else {
 		response, err = s.serve(response, kind, payload)
 	}
-	if s.pulse.beat(&s.hello, s.r.o.Now(), time.Time{}); err != nil {
+	s.pulse.beat(&s.hello, s.r.o.Now(), time.Time{})
+	if err != nil {
 		return nil, refusal(err)
 	}
 	return response, nil
@@ -122,7 +124,8 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 		c.released = full != nil
 		return appendWithHeader(response, own), nil
 	}
-	if own.Full = full != nil; own.Full {
+	own.Full = full != nil
+	if own.Full {
 		own.Surplus = c.facts.Partial && !h.Required || c.store.ledger.count() == 0 || c.yields(h)
 		c.tight, c.store.finishes = true, c.store.finishes || !c.tight
 	}

@@ -98,7 +98,8 @@ func newGreetedClient(t *testing.T, readOnly bool) (*client, *simulation) {
 	s := newSimulation(0, profile{}, 1)
 	s.boot(s.hosts[0])
 	c := newClient(s.hosts[0].process, "key", "orders")
-	if c.revision = revision; readOnly {
+	c.revision = revision
+	if readOnly {
 		owner := newClient(s.hosts[0].process, "key", "orders")
 		owner.greet(false)
 		owner.Close(true)
@@ -146,11 +147,13 @@ func TestSessionReportsProgressOnlyWhileARequestArrives(t *testing.T) {
 	c, s := newGreetedClient(t, false)
 	for range 20 {
 		c.Receiving()
-		if s.advance(ProgressInterval / 2); c.Progress() == nil || !s.hosts[0].process.replica.List()[0].Connected {
+		s.advance(ProgressInterval / 2)
+		if c.Progress() == nil || !s.hosts[0].process.replica.List()[0].Connected {
 			t.Fatal("a slow request does not count as progress")
 		}
 	}
-	if s.advance(sessionTimeout + time.Second); c.Progress() != nil || s.hosts[0].process.replica.List()[0].Connected {
+	s.advance(sessionTimeout + time.Second)
+	if c.Progress() != nil || s.hosts[0].process.replica.List()[0].Connected {
 		t.Error("a stalled request counts as progress")
 	}
 }

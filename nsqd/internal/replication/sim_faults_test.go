@@ -42,7 +42,8 @@ func (s *simulation) swapAddresses() {
 	left := len(all)
 	for _, p := range all {
 		s.stop(p, func() {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				for i, p := range all {
 					p.host.address = addresses[i]
 					s.bootLater(p.host, 2*time.Second)
@@ -181,7 +182,8 @@ func (s *simulation) damage() {
 			case 0:
 				q.current = q.current[:s.rng.IntN(len(q.current)+1)]
 			case 1:
-				if q.current = nil; stopped {
+				q.current = nil
+				if stopped {
 					delete(h.storage, name)
 				}
 			}

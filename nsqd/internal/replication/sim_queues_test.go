@@ -76,7 +76,8 @@ func (s simStorage) clone() simStorage {
 
 func (s simStorage) crash(powerCut bool) {
 	for _, q := range s {
-		if q.current = slices.Clone(q.synced); powerCut {
+		q.current = slices.Clone(q.synced)
+		if powerCut {
 			q.added = nil
 		}
 		q.current = append(q.current, q.added...)
@@ -145,7 +146,8 @@ func (q *simQueues) pump(moved func(simMessage)) {
 func (q *simQueues) Snapshot(queue string, newestFirst bool) Cursor {
 	c := &simCursor{queue: queue}
 	if s := q.storage[queue]; s != nil && q.alive() {
-		if c.rest = slices.Clone(s.current); newestFirst {
+		c.rest = slices.Clone(s.current)
+		if newestFirst {
 			slices.Reverse(c.rest)
 		}
 	}

@@ -68,7 +68,8 @@ func TestSimulation(t *testing.T) {
 		}
 		total = tally{total.faults + s.tally.faults, total.destructive + s.tally.destructive, total.deliveries + s.tally.deliveries, total.duplicates + s.tally.duplicates}
 	}
-	if t.Logf("%+v", total); total.destructive < *simSeeds/2 {
+	t.Logf("%+v", total)
+	if total.destructive < *simSeeds/2 {
 		t.Errorf("only %d faults destroyed data", total.destructive)
 	}
 }
@@ -252,7 +253,8 @@ func (s *simulation) consume(p *process, channel int, finish bool) {
 	q.current = slices.Delete(slices.Clone(q.current), i, i+1)
 	if !finish {
 		m.attempts++
-		if c.attempts, c.requeued = m.attempts, s.now; p != s.messages[m.body].origin {
+		c.attempts, c.requeued = m.attempts, s.now
+		if p != s.messages[m.body].origin {
 			c.attempts = 0 // a crash of the new primary resets the attempts, as it does without replication
 		}
 		q.current = append(q.current, m)
@@ -261,7 +263,8 @@ func (s *simulation) consume(p *process, channel int, finish bool) {
 	}
 	p.primary.Finish(name, m.keys())
 	s.tally.deliveries++
-	if c.deliveries++; !c.finished.IsZero() {
+	c.deliveries++
+	if !c.finished.IsZero() {
 		s.tally.duplicates++
 		faults := len(s.faultTimes) - slices.IndexFunc(append(s.faultTimes, s.now), func(t time.Time) bool { return !t.Before(s.messages[m.body].published) })
 		if s.window >= 0 && !s.faultSoonAfter(c.finished) && !s.faultWithin(3*s.window, s.messages[m.body].moved) || c.deliveries > 3+faults {
@@ -281,7 +284,8 @@ func (s *simulation) faultWithin(d time.Duration, t time.Time) bool {
 }
 
 func (s *simulation) fail(format string, args ...any) {
-	if s.logf("FAILURE: "+format, args...); s.err == nil {
+	s.logf("FAILURE: "+format, args...)
+	if s.err == nil {
 		s.err = fmt.Errorf(format, args...)
 	}
 }

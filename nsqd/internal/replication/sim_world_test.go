@@ -75,7 +75,8 @@ func newWorld(seed uint64) *world {
 
 func (w *world) logf(format string, args ...any) {
 	line := fmt.Sprintf("%8.3f ", w.now.Sub(simStart).Seconds()) + fmt.Sprintf(format, args...)
-	if io.WriteString(w.trace, line); w.verbose {
+	io.WriteString(w.trace, line)
+	if w.verbose {
 		fmt.Println(line)
 	}
 }
@@ -143,7 +144,8 @@ func (t *task) schedule(d time.Duration) {
 		}
 		t.due, t.running = time.Time{}, true
 		next := t.step()
-		if t.running = false; next == 0 {
+		t.running = false
+		if next == 0 {
 			next = w.upTo(20 * time.Millisecond)
 		}
 		t.schedule(next)
@@ -184,7 +186,8 @@ type process struct {
 // alive is called before each access to the disk, so that a process can die in the middle of a step.
 func (p *process) alive() bool {
 	if p.fuse > 0 && !p.dead {
-		if p.fuse--; p.fuse == 0 {
+		p.fuse--
+		if p.fuse == 0 {
 			p.blow()
 		}
 	}
@@ -275,7 +278,8 @@ func (w *world) exit(p *process, powerCut bool) {
 func (w *world) kill(p *process, powerCut bool) {
 	w.logf("%s is killed; power cut: %v", p.host.id, powerCut)
 	w.exit(p, powerCut)
-	if p.host.storage.crash(powerCut); powerCut {
+	p.host.storage.crash(powerCut)
+	if powerCut {
 		p.host.disk.cutPower(w.rng)
 	}
 }
@@ -343,7 +347,8 @@ func (c *connection) carry(direction int, deliver func()) {
 	}
 	c.arrival[direction] = at
 	w.after(at.Sub(w.now), func() {
-		if c.broken = c.broken || c.from.host.isolated || c.to.host.isolated; !c.broken {
+		c.broken = c.broken || c.from.host.isolated || c.to.host.isolated
+		if !c.broken {
 			deliver()
 		}
 	})
@@ -378,7 +383,8 @@ func (p *process) Connect(l *Link) {
 					return
 				}
 				response, err := c.session.Handle(data[commandHeader:])
-				if refused = err != nil; c.to.dead {
+				refused = err != nil
+				if c.to.dead {
 					return
 				} else if refused {
 					c.session.Close(false)
@@ -398,7 +404,8 @@ func (p *process) Connect(l *Link) {
 	}, l.workable)
 	var watcher *task
 	watcher = p.start(func() time.Duration {
-		if l.Tick(); l.Ended() {
+		l.Tick()
+		if l.Ended() {
 			writer.ended, worker.ended, watcher.ended = true, true, true
 			l.Release()
 			c.reset()

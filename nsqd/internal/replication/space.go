@@ -87,7 +87,8 @@ func (c *heldCopy) reserve(n int64) error {
 	defer c.r.granting.Unlock()
 	c.granted.Store(0)
 	room := c.r.limit(s, size) - size
-	if c.tight = room < size/3; c.tight && c.store.reclaimable() {
+	c.tight = room < size/3
+	if c.tight && c.store.reclaimable() {
 		signal(c.r.wakeDisk)
 	}
 	if n > room {

@@ -106,7 +106,8 @@ func entries(b []byte) iter.Seq2[[]record, error] {
 				yield(nil, errDamaged)
 				return
 			}
-			if b = b[entryHeader+len(content):]; !yield(decodeRecords(content)) {
+			b = b[entryHeader+len(content):]
+			if !yield(decodeRecords(content)) {
 				return
 			}
 		}
@@ -152,7 +153,8 @@ func (s *store) append(encoded []byte, records []record) error {
 	for _, r := range records {
 		for part := range r.split(int(s.segmentSize)) {
 			before := len(entry)
-			if entry = part.appendTo(entry); int64(len(entry)) > s.segmentSize {
+			entry = part.appendTo(entry)
+			if int64(len(entry)) > s.segmentSize {
 				if err := s.appendEntry(entry[:before], parts); err != nil {
 					return err
 				}
@@ -201,7 +203,8 @@ func (s *store) write(records ...record) error {
 	var encoded []byte
 	for i := range records {
 		r := &records[i]
-		if encoded = r.appendTo(encoded); r.kind == recordPut {
+		encoded = r.appendTo(encoded)
+		if r.kind == recordPut {
 			r.keys, _ = keysOf(nil, r.frames)
 		}
 	}
@@ -288,7 +291,8 @@ func (s *store) live(seg *segment) map[string]*idset.Set {
 	live := make(map[string]*idset.Set)
 	for queue, keys := range seg.keys {
 		if a := s.ledger[queue]; a != nil {
-			if keys = keys.Intersect(&a.unfinished); !keys.Empty() {
+			keys = keys.Intersect(&a.unfinished)
+			if !keys.Empty() {
 				live[queue] = keys
 			}
 		}
@@ -316,11 +320,13 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches
 					continue
 				}
 				frames := selectFrames(r.frames, all, keys)
-				if keys.RemoveAll(all); keys.Empty() {
+				keys.RemoveAll(all)
+				if keys.Empty() {
 					delete(wanted, queue)
 				}
 				batches = s.ledger[queue].appendBatches(batches, r.batch([]string{queue}, frames))
-				if size += len(frames); size >= readLimit || len(wanted) == 0 {
+				size += len(frames)
+				if size >= readLimit || len(wanted) == 0 {
 					return batches, nil
 				}
 			}

@@ -185,11 +185,13 @@ func TestCompactionAfterALargeRequestNeedsLittleSpace(t *testing.T) {
 			var want []simMessage
 			for n := range messages {
 				m := numbered(n)
-				if m.until = 7; n%perRecord == 0 {
+				m.until = 7
+				if n%perRecord == 0 {
 					puts = append(puts, putRecord(Batch{Queues: []string{"t:x"}, Until: m.until}))
 				}
 				last := &puts[len(puts)-1]
-				if last.frames = append(last.frames, m.batch().Frames...); n%20 < 10 {
+				last.frames = append(last.frames, m.batch().Frames...)
+				if n%20 < 10 {
 					finishes = append(finishes, finishRecord("t:x", m))
 				} else {
 					want = append(want, m)

@@ -141,13 +141,15 @@ func (c *heldCopy) importPart(queue string, batches []Batch) error {
 		} else {
 			f.delay = min(max(f.delay, 2*c.failing[queue].delay), maxImportRetry)
 		}
-		if f.until = o.Now().Add(f.delay); c.failing == nil {
+		f.until = o.Now().Add(f.delay)
+		if c.failing == nil {
 			c.failing = make(map[string]importFailure)
 		}
 		c.failing[queue] = f
 		return f.err
 	}
-	if delete(c.failing, queue); c.r.own != nil {
+	delete(c.failing, queue)
+	if c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
 	var keys []idset.Range

@@ -54,7 +54,8 @@ func (w *world) checkVerdict() (err error) {
 		w.mu.Unlock()
 		v := w.view()
 		verdict := dataSafety(v)
-		if w.record("data safety is %s: %s", verdict.Answer, verdict.Evidence); verdict.Answer != health.Healthy || !detected {
+		w.record("data safety is %s: %s", verdict.Answer, verdict.Evidence)
+		if verdict.Answer != health.Healthy || !detected {
 			return nil
 		}
 		queued, _ := w.queued(func(h *host) *process { return h.respondingIn(v) })
@@ -98,7 +99,8 @@ func (w *world) queued(selected func(*host) *process) (counts map[channel]int, p
 				if c.Policy != nil {
 					n += int(c.Policy.Pending)
 				}
-				if counts[channel{t.Name, c.Name}.account()] += n; n > 0 {
+				counts[channel{t.Name, c.Name}.account()] += n
+				if n > 0 {
 					places = append(places, fmt.Sprintf("%d in %s/%s on %v", n, t.Name, c.Name, h))
 				}
 			}

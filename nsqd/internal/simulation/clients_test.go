@@ -60,7 +60,8 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 	w.reconnect(p, func(conn *clientConn) error {
 		for published < maxPerProcess && ctxtime.Sleep(w.faulty, upTo(rng, pace)) {
 			n, err := w.publish(conn, p, rng)
-			if published += n; err != nil {
+			published += n
+			if err != nil {
 				return err
 			}
 		}

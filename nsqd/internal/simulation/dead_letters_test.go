@@ -36,7 +36,8 @@ func deadLetterPages[T any](w *world, h *host, method, path, queue string, query
 		return w.clients.Dial(ctx, address)
 	}}
 	client := &http.Client{Transport: transport, Timeout: 30 * time.Second}
-	if query.Set("topic", deadLetters.topic); queue != "" {
+	query.Set("topic", deadLetters.topic)
+	if queue != "" {
 		query.Set("channel", queue)
 	}
 	for {
@@ -50,7 +51,8 @@ func deadLetterPages[T any](w *world, h *host, method, path, queue string, query
 		}
 		body, err := io.ReadAll(response.Body)
 		var page T
-		if response.Body.Close(); err == nil && response.StatusCode != http.StatusOK {
+		response.Body.Close()
+		if err == nil && response.StatusCode != http.StatusOK {
 			err = errors.New(string(body))
 		} else if err == nil {
 			err = json.Unmarshal(body, &page)

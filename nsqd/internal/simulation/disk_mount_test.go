@@ -92,7 +92,8 @@ func (m *mount) OpenFile(name string, flag int) (datadir.File, error) {
 		a = writing
 	}
 	err := m.do("open", name, a, func() error {
-		switch f.inode = m.findLocked(name); {
+		f.inode = m.findLocked(name)
+		switch {
 		case f.inode == nil && flag&os.O_CREATE == 0:
 			return syscall.ENOENT
 		case f.inode == nil, flag&os.O_EXCL != 0:
@@ -241,7 +242,8 @@ func (f *file) Close() error {
 
 func (f *file) Read(b []byte) (n int, err error) {
 	n, err = f.ReadAt(b, f.offset)
-	if f.offset += int64(n); n > 0 {
+	f.offset += int64(n)
+	if n > 0 {
 		err = nil
 	}
 	return n, err
@@ -271,7 +273,8 @@ func (f *file) WriteAt(b []byte, offset int64) (n int, err error) {
 		if f.appends {
 			offset = c.size
 		}
-		if n = int(max(0, min(int64(len(b)), inBlocks(c.size)+d.freeLocked()-offset))); n > 0 {
+		n = int(max(0, min(int64(len(b)), inBlocks(c.size)+d.freeLocked()-offset)))
+		if n > 0 {
 			d.resizeLocked(f.inode, max(c.size, offset+int64(n)))
 			c.write(b[:n], offset)
 			f.inode.dirtyFrom = min(f.inode.dirtyFrom, offset)

@@ -165,14 +165,16 @@ func (d *disk) changeLocked(dir *inode, change map[string]*inode) {
 
 func applyChange(entries, change map[string]*inode) {
 	for name, n := range change {
-		if entries[name] = n; n == nil {
+		entries[name] = n
+		if n == nil {
 			delete(entries, name)
 		}
 	}
 }
 
 func (d *disk) releaseLocked(n *inode) {
-	if n.references--; n.references == 0 {
+	n.references--
+	if n.references == 0 {
 		d.used -= inBlocks(n.content.size)
 	}
 }
@@ -292,7 +294,8 @@ func (d *disk) corrupt() (path string, offset int) {
 	d.walkLocked(d.root, "", func(p string, n *inode) {
 		segment := strings.Contains(p, ".diskqueue.0") || strings.HasSuffix(p, ".log")
 		if size := len(n.content.data); segment && size > 0 {
-			if total += size; d.rng.IntN(total) < size {
+			total += size
+			if d.rng.IntN(total) < size {
 				path, victim = p, n
 			}
 		}

@@ -63,7 +63,8 @@ func (w *world) runActions(rng *rand.Rand) {
 		if rng.IntN(2) == 0 {
 			ctxtime.Sleep(w.running, pause)
 		} else if recovering := w.awaitRecovery(); recovering != nil {
-			if h = recovering; w.Aftershocks {
+			h = recovering
+			if w.Aftershocks {
 				name = aftershock
 			}
 			time.Sleep(reaction)
@@ -197,7 +198,8 @@ func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
 		defer w.begin("the disk of %v is %v", h, c)()
 		d := h.currentDisk()
 		w.disturb()
-		if d.setCondition(c); c == readOnly || c == unreadable {
+		d.setCondition(c)
+		if c == readOnly || c == unreadable {
 			h.set(&h.failedDisk, true)
 		}
 		w.last(rng)

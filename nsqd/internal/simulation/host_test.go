@@ -142,7 +142,8 @@ func (p *process) run(clients *rand.Rand) {
 		return
 	}
 	w.record("%v exits with error %v", h, err)
-	if p.exited.Store(err == nil); err != nil {
+	p.exited.Store(err == nil)
+	if err != nil {
 		h.loseMemory()
 	}
 }
@@ -253,7 +254,8 @@ func (h *host) retire() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	was := h.retired
-	if h.retired = true; !was && h.stoppedID != "" {
+	h.retired = true
+	if !was && h.stoppedID != "" {
 		h.w.lostStopped.Store(h.stoppedID, nil)
 	}
 	return !was

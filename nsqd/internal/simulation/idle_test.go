@@ -42,7 +42,8 @@ type idleState struct {
 
 // startIdle starts the clients of events/idle and the check of its deletions.
 func (w *world) startIdle(rng *rand.Rand) {
-	if w.idle.consumed, w.idle.abandon = context.WithCancel(w.running); w.MaxIdle == 0 {
+	w.idle.consumed, w.idle.abandon = context.WithCancel(w.running)
+	if w.MaxIdle == 0 {
 		return
 	}
 	w.tasks.Go(func() { w.visitIdle(rng) })
@@ -269,7 +270,8 @@ func (w *world) missesLostHost() bool {
 
 // checkExpires abandons events/idle, and checks that it disappears from the registry and from all nsqds.
 func (w *world) checkExpires() error {
-	if w.idle.abandon(); w.MaxIdle == 0 {
+	w.idle.abandon()
+	if w.MaxIdle == 0 {
 		return nil
 	}
 	w.record("the consumers of %v leave", eventsIdle)

@@ -114,7 +114,8 @@ func (l *ledger) finish(c channel, m *message) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := m.fates[c.account()]
-	if f.finishes++; f.finishes > 1+2*(l.begun-m.faultsBefore) {
+	f.finishes++
+	if f.finishes > 1+2*(l.begun-m.faultsBefore) {
 		return fmt.Errorf("duplicates: %v has finished %v %d times after %d faults", c, m, f.finishes, l.begun-m.faultsBefore)
 	}
 	return nil
@@ -264,7 +265,8 @@ func (l *ledger) addTo(t *tally) {
 				continue
 			}
 			t.Acknowledged++
-			if t.Duplicates += max(0, f.finishes-1); f.finishes == 0 && !intended[f.excuse] {
+			t.Duplicates += max(0, f.finishes-1)
+			if f.finishes == 0 && !intended[f.excuse] {
 				t.Lost++
 			}
 		}

@@ -297,7 +297,8 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		for n < len(b) && len(c.inbox) > 0 && c.inbox[0].data != nil && !c.inbox[0].arrives.After(time.Now()) {
 			p := &c.inbox[0]
 			copied := copy(b[n:], p.data)
-			if n, p.data = n+copied, p.data[copied:]; len(p.data) == 0 {
+			n, p.data = n+copied, p.data[copied:]
+			if len(p.data) == 0 {
 				c.inbox = c.inbox[1:]
 			}
 		}

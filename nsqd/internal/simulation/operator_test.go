@@ -226,7 +226,8 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	}
 	var ids []string
 	for _, m := range messages {
-		if ids = append(ids, m.ID); verb == "delete" {
+		ids = append(ids, m.ID)
+		if verb == "delete" {
 			w.ledger.excuseBody(removed, ordersA, m.Body)
 		} else if verb == "move" {
 			w.ledger.noteMoved(m.Body)

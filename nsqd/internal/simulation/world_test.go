@@ -215,7 +215,8 @@ func (w *world) unprotected() error {
 			replicas[own.ID] = own.KeeperID
 		}
 		for _, k := range r.Stored() {
-			if holders[k.ID] = r.ID(); !k.Connected || !k.Complete {
+			holders[k.ID] = r.ID()
+			if !k.Connected || !k.Complete {
 				return fmt.Errorf("%v stores a copy that is not in use: %+v", h, k)
 			}
 		}

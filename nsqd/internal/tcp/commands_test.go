@@ -49,7 +49,8 @@ func TestUnansweredHeartbeatsCloseTheConnection(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if answered = string(payload) == "OK"; !answered {
+				answered = string(payload) == "OK"
+				if !answered {
 					beats++
 				}
 			}

@@ -181,7 +181,8 @@ func (s *session) startLookups(ctx context.Context, members []*localcluster.Proc
 		defer mu.Unlock()
 		asked++
 		if err != nil {
-			if failed++; failed == 1 {
+			failed++
+			if failed == 1 {
 				why = err.Error()
 			}
 		}

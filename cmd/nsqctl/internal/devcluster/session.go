@@ -154,7 +154,8 @@ func (s *session) execute(ctx context.Context, line string) (quit bool) {
 	}
 	var p *localcluster.Process
 	if len(words) > 1 {
-		if p = s.cluster.Process(words[1]); p == nil {
+		p = s.cluster.Process(words[1])
+		if p == nil {
 			s.report("unknown process %q; the processes are %s", words[1], names(s.cluster.Processes()))
 			return false
 		}
@@ -242,7 +243,8 @@ func (s *session) reachable() string { return strconv.Itoa(len(s.survivors(nil))
 func (s *session) kill(ctx context.Context, p *localcluster.Process) {
 	var leader *localcluster.Process
 	if p == nil {
-		if leader = s.leader(ctx); leader == nil {
+		leader = s.leader(ctx)
+		if leader == nil {
 			return
 		}
 		p = leader
@@ -307,7 +309,8 @@ func (s *session) partition(ctx context.Context, p *localcluster.Process) {
 	}
 	var leader *localcluster.Process
 	if p == nil {
-		if leader = s.leader(ctx); leader == nil {
+		leader = s.leader(ctx)
+		if leader == nil {
 			return
 		}
 		p = leader

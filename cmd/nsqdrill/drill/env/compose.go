@@ -224,7 +224,8 @@ func (e *Compose) addContainer(c container) error {
 		return err
 	}
 	if list == &e.nodes {
-		if n.Shown = e.opts.Shown; requiresTLS(command) {
+		n.Shown = e.opts.Shown
+		if requiresTLS(command) {
 			n.HTTP = "https://" + n.HTTP
 		}
 	}

@@ -122,7 +122,8 @@ func freeSubnet() (byte, error) {
 	used := func(ip net.IP) bool {
 		for _, r := range routes {
 			if ones := 0; r.Dst != nil && r.Dst.Contains(ip) {
-				if ones, _ = r.Dst.Mask.Size(); ones > 0 {
+				ones, _ = r.Dst.Mask.Size()
+				if ones > 0 {
 					return true
 				}
 			}

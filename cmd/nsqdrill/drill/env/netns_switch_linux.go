@@ -243,7 +243,8 @@ func (s *packetSwitch) next() (f frame, in time.Duration) {
 	if len(s.delayed) == 0 {
 		return frame{}, time.Hour
 	}
-	if in = time.Until(s.delayed[0].due); in > 0 {
+	in = time.Until(s.delayed[0].due)
+	if in > 0 {
 		return frame{}, in
 	}
 	return heap.Pop(&s.delayed).(frame), 0

@@ -101,7 +101,8 @@ func newAvailabilityFinding(id, title string) *finding {
 // violate records a violation. The report package parses the text to find related calls: "at"
 // or "since" before a time, "fault N", "session N" and "consistent lookup".
 func (f *finding) violate(format string, args ...any) {
-	if f.violations++; len(f.Violations) < maxViolations {
+	f.violations++
+	if len(f.Violations) < maxViolations {
 		f.Violations = append(f.Violations, fmt.Sprintf(format, args...))
 	}
 }
@@ -114,7 +115,8 @@ func (f *finding) exceed(slow bool, format string, args ...any) {
 		return
 	}
 	f.violations++
-	if f.missed++; f.missed <= maxViolations {
+	f.missed++
+	if f.missed <= maxViolations {
 		f.late = append(f.late, fmt.Sprintf(format, args...))
 	}
 }

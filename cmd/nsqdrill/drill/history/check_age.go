@@ -38,7 +38,8 @@ func checkAge(e *evidence) []*finding {
 		seen, most := checkAgeStreaks(node, byNode[node], calm, known)
 		longest = max(longest, most)
 		counts = append(counts, fmt.Sprintf("%d on %s", seen, node))
-		if known.seen += seen; seen == 0 {
+		known.seen += seen
+		if seen == 0 {
 			known.markInconclusive("no lookup at %s was made 3 s or more after a fault had healed", node)
 		}
 	}

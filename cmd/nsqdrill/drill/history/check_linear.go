@@ -250,7 +250,8 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 			f.seen++
 			e.shorten(ctx, t)
 			f.violate("not linearizable: %s: %s", t.what, describeFailure(t.calls, t.info))
-			if pictures++; pictures <= maxPictures {
+			pictures++
+			if pictures <= maxPictures {
 				e.draw(t, f)
 			}
 		default:
@@ -262,7 +263,8 @@ func (e *evidence) verdicts(ctx context.Context, tasks []*task, whole, each *fin
 	if slowest != nil {
 		whole.Observed = fmt.Sprintf("slowest successful check: %s for %s", seconds(slowest.took), slowest.what)
 		if e.limits.Dir != "" {
-			if slowest.result, slowest.info = search(ctx, slowest.model, slowest.calls, e.limits.Time, e.limits.Memory); slowest.result != stopped {
+			slowest.result, slowest.info = search(ctx, slowest.model, slowest.calls, e.limits.Time, e.limits.Memory)
+			if slowest.result != stopped {
 				e.draw(slowest, whole)
 			}
 		}

@@ -70,7 +70,8 @@ func (e *evidence) longestWithoutSuccess(span interval, selected func(*Op) bool)
 		if op.Call < span.from || op.Call > span.to || !selected(op) {
 			continue
 		}
-		if tried++; op.Outcome == Done && op.Return < span.to {
+		tried++
+		if op.Outcome == Done && op.Return < span.to {
 			successes = append(successes, op.Return)
 		}
 	}

@@ -66,7 +66,8 @@ func (e *evidence) checkRemovedMember(f *Fault, knows *finding) {
 		switch op.Kind {
 		case Lookup, Connect, Ping, Register:
 			knows.seen++
-			if serving = op.accepted(); serving {
+			serving = op.accepted()
+			if serving {
 				accepted = append(accepted, op)
 			}
 		}

@@ -188,7 +188,8 @@ func (f *Fault) held(c channelAt) (held *Held, told bool) {
 		if h.Node != c.node {
 			continue
 		}
-		if told = true; h.Topic == c.topic && h.Channel == c.channel {
+		told = true
+		if h.Topic == c.topic && h.Channel == c.channel {
 			return h, true
 		}
 	}

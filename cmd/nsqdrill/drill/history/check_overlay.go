@@ -42,7 +42,8 @@ func checkOverlay(e *evidence) []*finding {
 	}
 	e.marks(unmarked, committed)
 	for _, f := range all {
-		if f.setEvidence("%d lookups", f.seen); f.seen == 0 {
+		f.setEvidence("%d lookups", f.seen)
+		if f.seen == 0 {
 			f.untested = "no lookup involved an uncommitted change"
 		}
 	}
@@ -70,7 +71,8 @@ func (t *topic) lookupsAfter(op *Op, to time.Duration) []*Op {
 // expectListing requires each lookup to reflect op, a Register or Unregister.
 func expectListing(f *finding, op *Op, lookups []*Op) {
 	for _, l := range lookups {
-		if f.seen++; !op.reflectedIn(l) {
+		f.seen++
+		if !op.reflectedIn(l) {
 			f.violate("not reflected: %s ignores %s", l, op)
 		}
 	}
@@ -90,7 +92,8 @@ func (e *evidence) expectCommit(f *finding, t *topic, op *Op, until time.Duratio
 		commit.lost = true
 	}
 	for _, l := range lookups {
-		switch f.seen++; {
+		f.seen++
+		switch {
 		case op.reflectedIn(l):
 		case commit.late(l):
 			f.exceed(true, "late commit: %s does not yet reflect %s", l, op)
@@ -106,7 +109,8 @@ func (e *evidence) listedWhileConnected(t *topic, p *presence, visible, kept *fi
 	for _, l := range t.lookupsAfter(p.register, p.held) {
 		listed := l.Answer.shows(producer)
 		if shown < l.Call {
-			if kept.seen++; !listed {
+			kept.seen++
+			if !listed {
 				kept.violate("omitted: %s omitted the connected nsqd %s from topic %s at %s, but listed it at %s%s", l.Node, producer, t.name, seconds(l.Call), seconds(shown), during(e.run, l.Call, l.Return))
 			}
 		} else if p.register.Pending {
@@ -170,7 +174,8 @@ func (e *evidence) marks(unmarked, committed *finding) {
 		switch l := &e.run.Ops[i]; {
 		case l.Answer == nil:
 		case l.Consistent:
-			if unmarked.seen++; l.Answer.Uncommitted {
+			unmarked.seen++
+			if l.Answer.Uncommitted {
 				unmarked.violate("marked as uncommitted: consistent %s", l)
 			}
 		case l.Call > healed:

@@ -48,7 +48,8 @@ func (e *evidence) expectOnEachMember(f *finding, lookups []*Op, deadline time.D
 		arrivals[member] = e.arrivalOf(own, deadline, reflects)
 	}
 	for _, l := range lookups {
-		if f.seen++; !reflects(l) {
+		f.seen++
+		if !reflects(l) {
 			f.exceed(arrivals[l.Node].late(l), "%s", describe(l))
 		}
 	}

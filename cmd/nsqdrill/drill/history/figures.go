@@ -81,7 +81,8 @@ func (e *evidence) episodes() []*episode {
 		if ep.over < never {
 			ep.over += Aftermath
 		}
-		if ep.next = never; i+1 < len(all) {
+		ep.next = never
+		if i+1 < len(all) {
 			ep.next = all[i+1].begin
 		}
 		ep.over = min(ep.over, ep.next)

@@ -74,7 +74,8 @@ func plain(s string) string {
 	var b strings.Builder
 	n := 0
 	for _, r := range strings.ToValidUTF8(s, "\ufffd") {
-		if n++; n > longestText {
+		n++
+		if n > longestText {
 			b.WriteString("…")
 			break
 		}

@@ -98,7 +98,8 @@ func (s *violationRenderer) what(t *shownViolation, text string, cluster bool) {
 	if s.finder == nil {
 		s.finder, s.drawn = newFinder(s.run, newNodeLogs(s.dir, s.run.Header.Started)), make(map[int]bool)
 	}
-	if t.Excerpt = s.finder.about(text, cluster); t.Excerpt != nil {
+	t.Excerpt = s.finder.about(text, cluster)
+	if t.Excerpt != nil {
 		s.shown++
 		return
 	}

@@ -72,9 +72,11 @@ func (w *Workload) connect(ctx context.Context, client int, n *daemon, host stri
 	op := s.op(history.Connect)
 	err := s.dial(ctx, &op, host)
 	op.Return = w.rec.Now()
-	if op.Outcome = history.Done; err != nil {
+	op.Outcome = history.Done
+	if err != nil {
 		op.Error = err.Error()
-		if op.Outcome = history.Unknown; s.conn == nil || errors.Is(err, errRefused) {
+		op.Outcome = history.Unknown
+		if s.conn == nil || errors.Is(err, errRefused) {
 			op.Outcome = history.Refused
 		}
 	} else if op.Pending {
@@ -266,7 +268,8 @@ func (s *session) readResponse(op *history.Op, c command, err error) error {
 		op.Outcome, s.heard = history.Done, op.Return
 	}
 	if op.Writes() {
-		if s.pending++; !op.Pending {
+		s.pending++
+		if !op.Pending {
 			s.pending = 0
 		}
 	}

@@ -272,7 +272,8 @@ func TestRunStopsPromptly(t *testing.T) {
 				time.Sleep(1500 * time.Millisecond) // until all clients are active
 				begun := time.Now()
 				end()
-				if took = time.Since(begun); took < limit {
+				took = time.Since(begun)
+				if took < limit {
 					checkHistory(t, l)
 					return
 				}

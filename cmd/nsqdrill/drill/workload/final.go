@@ -56,7 +56,8 @@ func (w *Workload) Remove(ctx context.Context) error {
 		if err == nil {
 			return
 		}
-		if left++; first == nil {
+		left++
+		if first == nil {
 			first = err
 		}
 	}

@@ -130,7 +130,8 @@ func (p *publisher) run(tcp bool) {
 	single := false
 	every(p.w.load, interval, func() {
 		n := batch
-		if single = !single; single {
+		single = !single
+		if single {
 			n = 1
 		}
 		if tcp {
@@ -168,7 +169,8 @@ func (p *publisher) publish(n int, by func(op *history.Op, bodies [][]byte)) {
 // byTCP sends PUB or MPUB. The connection is closed if it fails.
 func (p *publisher) byTCP(op *history.Op, bodies [][]byte) {
 	err := p.dial()
-	if op.Outcome = history.Done; err != nil {
+	op.Outcome = history.Done
+	if err != nil {
 		op.Outcome, op.Error = history.Refused, err.Error()
 		return
 	}

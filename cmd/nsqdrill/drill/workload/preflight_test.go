@@ -69,7 +69,8 @@ func TestMessagesFlowThroughAnNSQDThatRequiresTLS(t *testing.T) {
 	if !byHTTP.Secure() || byHTTP.TCP != queue.TCP {
 		t.Fatalf("the addresses are %s and %s, want HTTPS and %s", byHTTP.HTTP, byHTTP.TCP, queue.TCP)
 	}
-	if locate(t, c, byHTTP.HTTP, creds); c.nsqds[0].TCP != queue.TCP {
+	locate(t, c, byHTTP.HTTP, creds)
+	if c.nsqds[0].TCP != queue.TCP {
 		t.Fatalf("with the HTTPS address, the TCP address is %s, want %s", c.nsqds[0].TCP, queue.TCP)
 	}
 	if err := Preflight(t.Context(), c); err != nil {

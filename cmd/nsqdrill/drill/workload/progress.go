@@ -60,7 +60,8 @@ func (p *progress) see(op *history.Op) {
 	case history.Receive:
 		s.messages++
 	case history.Register:
-		if s.registers++; len(s.took) < maxLatencies {
+		s.registers++
+		if len(s.took) < maxLatencies {
 			s.took = append(s.took, op.Return-op.Call)
 		}
 	}
@@ -95,7 +96,8 @@ func (w *Workload) Progress() Progress {
 		r.LookupsFailed += s.failed
 		took = append(took, s.took...)
 	}
-	if slices.Sort(took); len(took) > 0 {
+	slices.Sort(took)
+	if len(took) > 0 {
 		r.RegisterP99 = took[(len(took)*99-1)/100]
 	}
 	return r

@@ -64,7 +64,8 @@ func (w *Workload) connectWithTopics(ctx context.Context, topics int) (*session,
 	for range crowdTries {
 		s := w.connect(ctx, w.rec.Client(), w.nodes[0], w.names.producer("c", int(w.made.Add(1))), ourTimeout)
 		if s != nil {
-			if last = s.crowd(ctx, topics); last == nil {
+			last = s.crowd(ctx, topics)
+			if last == nil {
 				return s, nil
 			}
 			s.lose(last)

@@ -120,7 +120,8 @@ func (n *simulated) asStock() {
 	pingAll := func() {
 		for i, s := range sessions {
 			if s == nil {
-				if connect(i); sessions[i] == nil {
+				connect(i)
+				if sessions[i] == nil {
 					continue
 				}
 				s = sessions[i]

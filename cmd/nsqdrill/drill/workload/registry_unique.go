@@ -98,7 +98,8 @@ type lingeringProducers struct {
 func (l *lingeringProducers) add(leave context.CancelFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.leave = append(l.leave, leave); len(l.leave) > maxLingering {
+	l.leave = append(l.leave, leave)
+	if len(l.leave) > maxLingering {
 		l.leave[0]()
 		l.leave = l.leave[1:]
 	}

@@ -91,7 +91,8 @@ func (l *memoryRecorder) awaitNamed(t *testing.T, what string, n int, is func(hi
 	t.Helper()
 	var ops []history.Op
 	eventually(t, func() error {
-		if ops = l.filter(is); len(ops) < n {
+		ops = l.filter(is)
+		if len(ops) < n {
 			return fmt.Errorf("%d %s, want %d", len(ops), what, n)
 		}
 		return nil

@@ -96,6 +96,6 @@ var patches = []patch{
 		`if !defect.On(defect.EarlyFinish) { q.replication.forwarding(to.topic) }`},
 	after("nsqd/internal/queue", `func (q Ref) countedLocked() queueSize {`,
 		`if defect.On(defect.CountRecovered) { return q.sizeLocked() }`),
-	before("fsm", `if ch.Wait = max(ch.Wait, m.Waits[i]); first {`,
+	before("fsm", `ch.Wait = max(ch.Wait, m.Waits[i])`,
 		`if defect.On(defect.LastIdleAnswer) { ch.Wait = 0 }`),
 }

@@ -73,7 +73,8 @@ func Walk(t testing.TB, table access.Table, rt *httpapi.Router) {
 					t.Errorf("%s %s requires %s; with %s: %v", method, path, required, role, err)
 				} else if err != nil {
 					w := httptest.NewRecorder()
-					if rt.ServeHTTP(w, r); w.Code != denial {
+					rt.ServeHTTP(w, r)
+					if w.Code != denial {
 						t.Errorf("%s %s with %s: status %d, want %d", method, path, role, w.Code, denial)
 					}
 				}

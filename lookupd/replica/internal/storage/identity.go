@@ -82,7 +82,8 @@ func (s *Store) ChangeIdentity(change func(*Identity)) error {
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	id := s.identity
-	if change(&id); reflect.DeepEqual(id, s.identity) {
+	change(&id)
+	if reflect.DeepEqual(id, s.identity) {
 		return nil
 	}
 	if err := s.Dir.SaveIdentity(id); err != nil {

@@ -116,7 +116,8 @@ func (o *logOpener) migrateToWAL(log hclog.Logger) (raft.LogStore, uint64, error
 		return nil, 0, err
 	}
 	steps := (&walMigration{dir: o.dir, id: o.id, bolt: o.bolt, from: o.boltFrom}).steps()
-	if o.postponed = o.checkSpace(size); o.postponed == nil {
+	o.postponed = o.checkSpace(size)
+	if o.postponed == nil {
 		o.postponed = runSteps(steps[:commitStep])
 	}
 	if o.postponed != nil {
@@ -136,7 +137,8 @@ func (o *logOpener) migrateToBolt(log hclog.Logger) (raft.LogStore, uint64, erro
 	if err != nil {
 		return nil, 0, err
 	}
-	if o.postponed = o.checkBoltSpace(entries, from); o.postponed != nil {
+	o.postponed = o.checkBoltSpace(entries, from)
+	if o.postponed != nil {
 		return entries, from, nil
 	}
 	err = runSteps(revertSteps(o.dir, o.id, o.bolt, entries, from))

@@ -88,7 +88,8 @@ func countSyncs(t *testing.T, store LogStore) (counts []int) {
 			}
 			return counts[1:] // the first count is from opening the log
 		}
-		if signal = status.StopSignal(); signal != unix.SIGTRAP|0x80 {
+		signal = status.StopSignal()
+		if signal != unix.SIGTRAP|0x80 {
 			continue // a real signal, which is passed on
 		}
 		signal = 0

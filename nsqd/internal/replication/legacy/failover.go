@@ -228,7 +228,8 @@ func (r *Replica) convert(ctx context.Context, k cluster.Kept) error {
 	}
 	err = r.keeper.Export(k.ID, func(queue string, m copies.Message) error {
 		part.Batches = appendMessage(part.Batches, queue, m)
-		if size += idOffset + idSize + len(m.Body); size < adoptionSize {
+		size += idOffset + idSize + len(m.Body)
+		if size < adoptionSize {
 			return nil
 		}
 		return adopt()

@@ -136,7 +136,8 @@ func (p *Primary) finishTaken(list []byte) (needed bool) {
 	for _, queue := range p.own.OpenQueues() {
 		topic := topicOf(queue)
 		keys := idset.Of(taken[topic]...) // they may have moved from the topic to its channels
-		if keys.AddAll(idset.Of(taken[queue]...)); keys.Empty() {
+		keys.AddAll(idset.Of(taken[queue]...))
+		if keys.Empty() {
 			continue
 		}
 		needed = needed || queue == topic && p.o.Queues.Unfinished() > 0
@@ -197,7 +198,8 @@ func (p *Primary) ask(ctx context.Context) error {
 	if err != nil || last.Keeper == "" || last.Keeper == last.NSQD {
 		return err
 	}
-	if p.remember(last.Keeper); !last.Taken && !p.powerLost {
+	p.remember(last.Keeper)
+	if !last.Taken && !p.powerLost {
 		return nil
 	}
 	nodes, err := p.o.Registry.Nodes(ctx)

@@ -60,8 +60,10 @@ func (p *Primary) keepAssigned(ctx context.Context, l *replication.Link) {
 			return
 		}
 		pause := time.Second
-		if l.Assign(err); err == nil {
-			if p.remember(l.Holder()); !assigned {
+		l.Assign(err)
+		if err == nil {
+			p.remember(l.Holder())
+			if !assigned {
 				p.o.Log.Info("all messages are replicated to " + l.Address() + ", in the protocol of version 0.4.0")
 			}
 			assigned, pause = true, reassignInterval

@@ -246,7 +246,8 @@ func (r *Replica) Converting(primary string) bool {
 		delete(r.greeted, primary)
 		return false
 	}
-	if r.signal(); r.greeted[primary].IsZero() {
+	r.signal()
+	if r.greeted[primary].IsZero() {
 		r.greeted[primary] = now
 	}
 	return r.converting == primary || now.Sub(r.greeted[primary]) < convertTimeout
@@ -262,7 +263,8 @@ func (r *Replica) setConverting(primary string) {
 func (r *Replica) Drain(leaving bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.draining = true; leaving && r.leaving.IsZero() {
+	r.draining = true
+	if leaving && r.leaving.IsZero() {
 		r.leaving = r.o.Now()
 	}
 	r.signal()

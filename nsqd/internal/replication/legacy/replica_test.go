@@ -45,7 +45,8 @@ const (
 func fixtureMessages(fixture string) []string {
 	all := []string{"orders:a later 0 deferred", "orders:b later 0 deferred"}
 	for i := range 20 {
-		if all = append(all, fmt.Sprintf("orders:b o%d 0", i)); i < 10 {
+		all = append(all, fmt.Sprintf("orders:b o%d 0", i))
+		if i < 10 {
 			all = append(all, fmt.Sprintf("held h%d 0", i))
 		}
 		if i > 6 || fixture == "killed" {
@@ -122,7 +123,8 @@ func (w *world) Propose(context.Context, replicaset.Proposal) (replicaset.Config
 
 func (w *world) Call(_ context.Context, r lookup.Request, v any) error {
 	c := w.assigned[r.Query.Get("id")]
-	if c.Taken = c.Taken || r.Method == http.MethodPost; c.Keeper != "" {
+	c.Taken = c.Taken || r.Method == http.MethodPost
+	if c.Keeper != "" {
 		w.assigned[r.Query.Get("id")] = c
 	}
 	*v.(*cluster.Copy) = c

@@ -88,7 +88,8 @@ func (s *keepStream) Put(b replication.Batch) error {
 	}
 	head := binary.BigEndian.AppendUint16(nil, uint16(len(b.Queues)))
 	for _, queue := range b.Queues {
-		if head = appendName(head, queue); s.unfinished[queue] == nil {
+		head = appendName(head, queue)
+		if s.unfinished[queue] == nil {
 			s.unfinished[queue] = new(idset.Set)
 		}
 		for _, r := range keys {
@@ -113,7 +114,8 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	}
 	finished := idset.Of(keys...).Intersect(unfinished)
 	// During the resend, recordEmptied would also drop the queue from the replica's older copy.
-	if unfinished.RemoveAll(finished); s.complete && unfinished.Empty() && finished.Count() > int64(idsPerRecord) {
+	unfinished.RemoveAll(finished)
+	if s.complete && unfinished.Empty() && finished.Count() > int64(idsPerRecord) {
 		s.add(recordEmptied, appendName(nil, queue))
 		return nil
 	}
@@ -121,7 +123,8 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	for r := range finished.All() {
 		for i := range r.Last - r.First + 1 {
 			id := s.idOf(r.First + i)
-			if ids = append(ids, id[:]...); len(ids) < idsPerRecord*idSize {
+			ids = append(ids, id[:]...)
+			if len(ids) < idsPerRecord*idSize {
 				continue
 			}
 			s.add(recordFinished, appendName(nil, queue), ids)
@@ -171,7 +174,8 @@ func (s *keepStream) Leave(handOver bool) {
 func (s *keepStream) Flush() error {
 	s.command = append(binary.BigEndian.AppendUint32(append(s.command[:0], "KEEP "+s.id+"\n"...), uint32(len(s.records))), s.records...)
 	err := s.send(s.command)
-	if s.records = s.records[:0]; cap(s.records) > 4*commandSize {
+	s.records = s.records[:0]
+	if cap(s.records) > 4*commandSize {
 		s.records, s.command = nil, nil
 	}
 	if err == nil && s.complete && !s.announced {
