@@ -191,7 +191,7 @@ func TestImportRules(t *testing.T) {
 			}
 			return nil
 		}
-		if !strings.HasSuffix(name, ".go") || name == filepath.Join(top, "internal", "arch_test.go") {
+		if !strings.HasSuffix(name, ".go") || (filepath.Dir(name) == filepath.Join(top, "internal") && strings.HasSuffix(name, "_test.go")) {
 			return nil
 		}
 		files++

@@ -147,7 +147,7 @@ func (p *program) findUnreadNSQDs(s *selection, v *clusterinfo.View) {
 		return
 	}
 	s.unread = nil
-	for _, n := range p.health.checker.Look(v).NSQDs {
+	for _, n := range p.health.checker.Check(v).NSQDs {
 		if n.Stats == nil && !v.FailedOver(n) {
 			s.unread = append(s.unread, n.Address)
 		}

@@ -68,7 +68,7 @@ func newChannelListCommand(p *program) *cobra.Command {
 					}
 				}
 				rows := []channelRow{}
-				checked := p.health.checker.Look(v).Topics
+				checked := p.health.checker.Check(v).Topics
 				for i, t := range v.Topics {
 					for j, c := range t.Channels {
 						if match.ok(c.Name) && (len(args) == 0 || t.Name == args[0]) {

@@ -161,7 +161,7 @@ var checks = map[string]string{
 // addProblems adds the health check's problems as findings. Notes and silenced problems are warnings, and
 // all others are failures. Silenced problems have no hint.
 func (d *doctor) addProblems(v *clusterinfo.View) {
-	open, known := d.health.checker.Look(v).Aside(d.health.silences)
+	open, known := d.health.checker.Check(v).Aside(d.health.silences)
 	for _, p := range open {
 		add := d.fail
 		if p.Severity == health.Note {

@@ -179,7 +179,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 			here.Topics = append(here.Topics, t)
 		}
 	}
-	checked := new(health.Judge).Look(here).Topics
+	checked := new(health.Checker).Check(here).Topics
 	for i, t := range here.Topics {
 		value.TopicRows = append(value.TopicRows, newTopicRow(t, checked[i]))
 		for j, c := range t.Channels {

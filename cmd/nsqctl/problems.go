@@ -17,8 +17,8 @@ import (
 // history that the checks need from the daemons.
 type healthChecker struct {
 	daemons  *daemonClient
-	checker  health.Judge             // keeps its history across --watch refreshes
-	silences map[string]health.Notice // silences, by problem ID
+	checker  health.Checker            // keeps its history across --watch refreshes
+	silences map[string]health.Silence // silences, by problem ID
 }
 
 // A problem is the output form of a problem that the health check found.
@@ -65,7 +65,7 @@ type silenceLimits struct {
 	MaxMessages int64   `json:"max_messages,omitempty"`
 	MaxAge      float64 `json:"max_age_seconds,omitempty"`
 
-	text string // see health.Notice.Limits
+	text string // see health.Silence.Limits
 }
 
 // describeSilence formats the silence's author, expiry and reason.
@@ -99,8 +99,8 @@ func newProblem(g health.Group) problem {
 // upstream nsqlookupd has no silences.
 func (hc *healthChecker) loadSilences(ctx context.Context) {
 	if kept, err := hc.daemons.client.Notices(ctx, hc.daemons.lookupds); err == nil {
-		hc.silences = health.Notices(kept)
-		hc.checker.Noticed(hc.silences)
+		hc.silences = health.Silences(kept)
+		hc.checker.SetSilences(hc.silences)
 	}
 }
 
@@ -133,11 +133,11 @@ func reportedProblems(open []health.Problem) []problem {
 	return list
 }
 
-func silencedProblems(known []health.Known) []silencedProblem {
+func silencedProblems(known []health.Silenced) []silencedProblem {
 	list := []silencedProblem{}
 	for _, k := range known {
-		list = append(list, silencedProblem{newProblem(health.Group{Problem: k.Problem}), k.Notice.Until, k.Notice.By, k.Notice.Why,
-			silenceLimits{k.Notice.MaxMessages, k.Notice.MaxAge.Seconds(), k.Notice.Limits()}})
+		list = append(list, silencedProblem{newProblem(health.Group{Problem: k.Problem}), k.Silence.Until, k.Silence.By, k.Silence.Why,
+			silenceLimits{k.Silence.MaxMessages, k.Silence.MaxAge.Seconds(), k.Silence.Limits()}})
 	}
 	return list
 }

@@ -53,7 +53,7 @@ func newKnownCommand(p *program) *cobra.Command {
 
 // newSilenceSubjectCommand returns the silence command without its subcommands.
 func newSilenceSubjectCommand(p *program) *cobra.Command {
-	var n health.Notice
+	var n health.Silence
 	var span time.Duration
 	var withdraw, planned bool
 	cmd := &cobra.Command{
@@ -155,13 +155,13 @@ func joinChannel(args []string) []string {
 
 // problems returns the current problems, split into unsilenced and silenced ones. known also has the
 // silences that do not currently apply.
-func (p *program) problems(ctx context.Context) (open []health.Problem, known []health.Known, v *clusterinfo.View, err error) {
+func (p *program) problems(ctx context.Context) (open []health.Problem, known []health.Silenced, v *clusterinfo.View, err error) {
 	if v, err = p.healthView(ctx, nil); err != nil {
 		return nil, nil, nil, err
 	}
 	p.health.loadSilences(ctx)
 	p.health.loadHistory(ctx, v)
-	open, known = p.health.checker.Look(v).Aside(p.health.silences)
+	open, known = p.health.checker.Check(v).Aside(p.health.silences)
 	return open, append(known, health.Dormant(p.health.silences, known, v.At)...), v, nil
 }
 
@@ -193,7 +193,7 @@ var silenceColumns = []render.Column[silencedProblem]{
 
 // silence applies n to the current problems of subject. If there are none, or if planned is set, it sets
 // the silence in advance.
-func (p *program) silence(ctx context.Context, subject string, n health.Notice, planned bool) error {
+func (p *program) silence(ctx context.Context, subject string, n health.Silence, planned bool) error {
 	open, _, v, err := p.problems(ctx)
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (p *program) silence(ctx context.Context, subject string, n health.Notice, 
 	return p.storeSilence(ctx, v, keys, n, fmt.Sprintf("%s of %s", format.Count(len(open), "problem"), subject))
 }
 
-func (p *program) silenceInAdvance(ctx context.Context, v *clusterinfo.View, subject string, n health.Notice) error {
+func (p *program) silenceInAdvance(ctx context.Context, v *clusterinfo.View, subject string, n health.Silence) error {
 	future, err := health.FindSubject(v, subject)
 	if err != nil {
 		return unknownSubject(err)
@@ -234,7 +234,7 @@ func unknownSubject(err error) error {
 }
 
 // storeSilence stores n under each of keys. what describes the silenced problems.
-func (p *program) storeSilence(ctx context.Context, v *clusterinfo.View, keys []string, n health.Notice, what string) error {
+func (p *program) storeSilence(ctx context.Context, v *clusterinfo.View, keys []string, n health.Silence, what string) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -260,7 +260,9 @@ func (p *program) withdrawSilences(ctx context.Context, subject string) error {
 		return err
 	}
 	future, unknown := health.FindSubject(v, subject) // a deleted subject can still have silences
-	known = slices.DeleteFunc(known, func(k health.Known) bool { return k.Subject() != subject && (unknown != nil || k.Key != future.ID()) })
+	known = slices.DeleteFunc(known, func(k health.Silenced) bool {
+		return k.Subject() != subject && (unknown != nil || k.Key != future.ID())
+	})
 	if len(known) == 0 {
 		if e, ok := errors.AsType[*health.UnknownSubjectError](unknown); ok && e.Meant != "" {
 			return unknownSubject(unknown)
@@ -274,7 +276,7 @@ func (p *program) withdrawSilences(ctx context.Context, subject string) error {
 		return err
 	}
 	what := fmt.Sprintf("%s of %s", format.Count(len(known), "problem"), subject)
-	if slices.ContainsFunc(known, func(k health.Known) bool { return k.Planned() }) {
+	if slices.ContainsFunc(known, func(k health.Silenced) bool { return k.Planned() }) {
 		what = "current and future problems of " + subject
 	}
 	p.audit.record(ctx, targets(v), cluster.Event{Action: "withdraw_notice"}, "removed the silence on "+what)

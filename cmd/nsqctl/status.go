@@ -82,7 +82,7 @@ type totals struct {
 }
 
 func (hc *healthChecker) totals(v *clusterinfo.View) totals {
-	nsqds := hc.checker.Look(v).NSQDs
+	nsqds := hc.checker.Check(v).NSQDs
 	sum := totals{Topics: len(v.Topics), Nodes: len(nsqds)}
 	for _, t := range v.Topics {
 		sum.Channels += len(t.Channels)
@@ -152,7 +152,7 @@ var checkColumns = []render.Column[health.Check]{
 // statusPage returns the output of status.
 func (hc *healthChecker) statusPage(v *clusterinfo.View) *render.Page {
 	r := statusReport{State: "ok", Lookupds: []lookupdRow{}, Nodes: nsqdRows(v), Totals: hc.totals(v)}
-	verdict := hc.checker.Look(v)
+	verdict := hc.checker.Check(v)
 	open, known := verdict.Aside(hc.silences)
 	r.Checks, r.at = verdict.Checks, v.At
 	r.Problems, r.Known = reportedProblems(open), silencedProblems(known)

@@ -332,7 +332,7 @@ func TestStatusListsSilencedProblemsWithoutFailing(t *testing.T) {
 	gone := v.Nodes[0]
 	gone.State, gone.GoneSince, gone.Err, gone.Lookupds = clusterinfo.Down, v.At.Add(-time.Hour), errors.New("connection refused"), nil
 	gone.Stats = &clusterinfo.NodeStats{Topics: []*clusterinfo.TopicStats{{Name: "t", Depth: 100}}}
-	hc := &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down, Until: time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC), By: "ann", Why: "a new disk comes"}}}
+	hc := &healthChecker{silences: map[string]health.Silence{"nsqd-gone|||a:4151|": {Severity: health.Down, Until: time.Date(2999, 1, 1, 0, 0, 0, 0, time.UTC), By: "ann", Why: "a new disk comes"}}}
 	pg := hc.statusPage(v)
 	report := pg.Value.(statusReport)
 	if pg.Err != nil || report.State != "ok" || len(report.Problems) != 0 || len(report.Known) != 1 {
@@ -358,8 +358,8 @@ func TestStatusListsSilencedProblemsWithoutFailing(t *testing.T) {
 	}
 
 	// Without an expiry, the nsqd is permanently lost and no longer expected.
-	hc = &healthChecker{silences: map[string]health.Notice{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
-	hc.checker.Noticed(hc.silences)
+	hc = &healthChecker{silences: map[string]health.Silence{"nsqd-gone|||a:4151|": {Severity: health.Down}}}
+	hc.checker.SetSilences(hc.silences)
 	report = hc.statusPage(v).Value.(statusReport)
 	if report.Totals.Nodes != 1 || strings.Contains(report.summary, "a:4151") || len(report.Known) != 1 {
 		t.Errorf("got %q, %+v; want 1 nsqd and no mention of a:4151", report.summary, report.Totals)

@@ -145,7 +145,7 @@ func topColumn(name string) render.Column[topRow] {
 
 func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []topRow {
 	var rows []topRow
-	checked := p.health.checker.Look(v).Topics
+	checked := p.health.checker.Check(v).Topics
 	for i, t := range v.Topics {
 		row := topRow{Topic: t.Name, State: checked[i].Word, Depth: t.Depth, InFlight: t.InFlight, Deferred: t.Deferred,
 			Requeued: t.Requeued, TimedOut: t.TimedOut, Clients: t.Clients, Count: len(t.Channels), Finished: t.Finished}
@@ -167,7 +167,7 @@ func topTopics(_ context.Context, p *program, v *clusterinfo.View, r *rates) []t
 
 func topChannels(_ context.Context, p *program, v *clusterinfo.View, r *rates) []topRow {
 	var rows []topRow
-	checked := p.health.checker.Look(v).Topics
+	checked := p.health.checker.Check(v).Topics
 	for i, t := range v.Topics {
 		for j, c := range t.Channels {
 			row := topRow{Topic: t.Name, Channel: c.Name, State: checked[i].Channels[j].Word, Depth: c.Depth, InFlight: c.InFlight,

@@ -67,7 +67,7 @@ func newTopicListCommand(p *program) *cobra.Command {
 				v = p.withRegistryOnly(ctx, v)
 				p.console.noteUnread(v)
 				rows := []topicRow{}
-				checked := p.health.checker.Look(v).Topics
+				checked := p.health.checker.Check(v).Topics
 				for i, t := range v.Topics {
 					if match.ok(t.Name) {
 						rows = append(rows, newTopicRow(t, checked[i]))
@@ -123,7 +123,7 @@ func newTopicRow(t *clusterinfo.Topic, checked health.Topic) topicRow {
 
 // topicHealth returns the health of t, which must be in v.Topics.
 func (hc *healthChecker) topicHealth(v *clusterinfo.View, t *clusterinfo.Topic) health.Topic {
-	return hc.checker.Look(v).Topics[slices.Index(v.Topics, t)]
+	return hc.checker.Check(v).Topics[slices.Index(v.Topics, t)]
 }
 
 // condition combines the pause state of a topic or channel with its health.

@@ -8,18 +8,18 @@ import (
 	"path/filepath"
 )
 
-// A Folder records the identity of a data directory and its files at startup, to detect their
+// A WatchedDir records the identity of a data directory and its files at startup, to detect their
 // deletion or replacement. Nothing else would reveal it: an open file stays readable and
 // writable after deletion, and its data is lost when the process exits.
-type Folder struct {
+type WatchedDir struct {
 	path  string
 	files map[string]fs.FileInfo // by path; includes the directory itself
 }
 
-// NoteFolder records dir and the named files in it. The files must exist, and the process must
+// WatchDir records dir and the named files in it. The files must exist, and the process must
 // never replace them.
-func NoteFolder(dir string, names ...string) (*Folder, error) {
-	f := &Folder{path: filepath.Clean(dir), files: make(map[string]fs.FileInfo)}
+func WatchDir(dir string, names ...string) (*WatchedDir, error) {
+	f := &WatchedDir{path: filepath.Clean(dir), files: make(map[string]fs.FileInfo)}
 	for _, name := range append([]string{""}, names...) {
 		path := filepath.Join(f.path, name)
 		info, err := os.Stat(path)
@@ -36,7 +36,7 @@ var ErrLost = errors.New("was deleted or replaced while it was in use")
 
 // Check returns an error if the directory or one of the recorded files was deleted or
 // replaced, or cannot be examined. It may block if the disk hangs.
-func (f *Folder) Check() error {
+func (f *WatchedDir) Check() error {
 	for path, was := range f.files {
 		info, err := os.Stat(path)
 		switch {

@@ -28,7 +28,7 @@ func TestCheckDetectsDeletedOrReplacedDirectory(t *testing.T) {
 		if err := errors.Join(os.Mkdir(dir, 0o700), WriteFile(filepath.Join(dir, "file"), nil)); err != nil {
 			t.Fatal(err)
 		}
-		f, err := NoteFolder(dir, "file")
+		f, err := WatchDir(dir, "file")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -124,7 +124,7 @@ func (l *evaluation) discoveryBasis() (Answer, string) {
 }
 
 func (l *evaluation) progressBasis() (Answer, string) {
-	estimated := l.view.At.Sub(l.judge.firstAt) >= estimateAfter
+	estimated := l.view.At.Sub(l.checker.firstAt) >= estimateAfter
 	why := l.missingData("progress; to estimate it, run nsqctl status --watch or nsqadmin for "+format.Span(estimateAfter), func(n *clusterinfo.Node) bool { return !n.Measures() && !estimated })
 	if why != "" {
 		return Unknown, why
@@ -172,7 +172,7 @@ func (l *evaluation) resourceBasis() (Answer, string) {
 
 // Headline returns the overall status line for the case that no open problem needs attention. well is
 // true only if nothing serious is silenced and every check is healthy. The text has no final period.
-func (v *Verdict) Headline(known []Known) (text string, well bool) {
+func (v *Verdict) Headline(known []Silenced) (text string, well bool) {
 	text, well = calm(known)
 	if !well {
 		return text, false

@@ -20,7 +20,7 @@ const (
 
 // AdminFiles sets the files that nsqadmins have not applied, by address. A View does not include
 // nsqadmins. Each call replaces the previous map.
-func (j *Judge) AdminFiles(files map[string][]cluster.UnappliedFile) {
+func (j *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.adminFiles = files
@@ -52,8 +52,8 @@ func (l *evaluation) reloads() {
 			l.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
 		}
 	}
-	for _, address := range slices.Sorted(maps.Keys(l.judge.adminFiles)) {
-		l.unapplied(Problem{}, "nsqadmin "+address, l.judge.adminFiles[address])
+	for _, address := range slices.Sorted(maps.Keys(l.checker.adminFiles)) {
+		l.unapplied(Problem{}, "nsqadmin "+address, l.checker.adminFiles[address])
 	}
 }
 

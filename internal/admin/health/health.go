@@ -100,8 +100,8 @@ func (v *Verdict) Severity() Severity {
 	return v.Problems[0].Severity
 }
 
-// A Judge produces Verdicts. The zero value is ready to use. It is safe for concurrent use.
-type Judge struct {
+// A Checker produces Verdicts. The zero value is ready to use. It is safe for concurrent use.
+type Checker struct {
 	mu        sync.Mutex
 	view      *clusterinfo.View // the View that verdict was computed from
 	verdict   *Verdict
@@ -118,36 +118,36 @@ type Judge struct {
 	transfers     []time.Time                        // see HandedOn
 	pauses        map[queueKey]time.Time             // see PausedBy
 	adminFiles    map[string][]cluster.UnappliedFile // see AdminFiles
-	silences      map[string]Notice                  // see Noticed
+	silences      map[string]Silence                 // see SetSilences
 	unlisted      map[topicOnNSQD]time.Time          // when each was first seen; see Unsettled
 }
 
 // HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
 // elections do not count as a problem. Each call replaces the previous list.
-func (j *Judge) HandedOn(at []time.Time) {
+func (j *Checker) HandedOn(at []time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.transfers = at
 }
 
-// Noticed sets the current silences, by problem ID. Look still reports silenced problems. However, a
+// SetSilences sets the current silences, by problem ID. Check still reports silenced problems. However, a
 // silenced "nsqd-gone" problem of an nsqd without recorded stats no longer marks topics as "partly
 // known". Each call replaces the previous map.
-func (j *Judge) Noticed(notices map[string]Notice) {
+func (j *Checker) SetSilences(silences map[string]Silence) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.silences = notices
+	j.silences = silences
 }
 
-// Look returns the verdict for v. If v is the previous View or an older one, it returns the cached
+// Check returns the verdict for v. If v is the previous View or an older one, it returns the cached
 // verdict.
-func (j *Judge) Look(v *clusterinfo.View) *Verdict {
+func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.verdict != nil && (j.view == v || v.At.Before(j.view.At)) {
 		return j.verdict
 	}
-	l := &evaluation{judge: j, view: v, verdict: &Verdict{At: v.At}}
+	l := &evaluation{checker: j, view: v, verdict: &Verdict{At: v.At}}
 	if j.firstAt.IsZero() {
 		j.firstAt = v.At
 	}
@@ -193,7 +193,7 @@ func (p *Problem) rank() int {
 
 // An evaluation holds the state of one evaluation of a View.
 type evaluation struct {
-	judge            *Judge
+	checker          *Checker
 	view             *clusterinfo.View
 	cluster          *clusterinfo.Cluster // nil if the nsqlookupds are not replicated, or none reports a cluster
 	verdict          *Verdict
@@ -221,14 +221,14 @@ func (l *evaluation) setStartTimes() {
 	began := make(map[string]problemStart, len(l.verdict.Problems))
 	for i := range l.verdict.Problems {
 		p := &l.verdict.Problems[i]
-		first, ok := l.judge.began[p.ID()]
+		first, ok := l.checker.began[p.ID()]
 		switch {
 		case ok && (p.Since.IsZero() || p.Since.Sub(first.at).Abs() < startTolerance):
 			p.Since, p.Older = first.at, first.older
 		case p.Since.IsZero():
-			p.Since, p.Older = l.view.At, l.judge.view == nil
+			p.Since, p.Older = l.view.At, l.checker.view == nil
 		}
 		began[p.ID()] = problemStart{p.Since, p.Older}
 	}
-	l.judge.began = began
+	l.checker.began = began
 }

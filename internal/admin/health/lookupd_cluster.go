@@ -398,7 +398,7 @@ func (l *evaluation) certificate(p Problem, of string, expires int64) {
 
 // elections reports a problem if leader elections are too frequent.
 func (l *evaluation) elections(c *clusterinfo.Cluster) {
-	j := l.judge
+	j := l.checker
 	if c.Leader != "" {
 		if j.term != 0 && c.Term > j.term {
 			// Terms without a leader also count, because each had an election.

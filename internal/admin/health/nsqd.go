@@ -94,7 +94,7 @@ func (l *evaluation) nsqds() {
 	l.undeliveredReplicas()
 	l.orphanedCopies()
 	l.singleCopies()
-	l.judge.disks = disks
+	l.checker.disks = disks
 	l.noNSQD()
 	l.allDraining()
 	l.clones()
@@ -122,7 +122,7 @@ func (l *evaluation) departed(n *clusterinfo.Node) bool {
 		return false
 	}
 	left, known := remainingMessages(n)
-	switch notice := l.judge.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
+	switch notice := l.checker.silences[(&Problem{Kind: "nsqd-gone", NSQD: n.Address}).ID()]; {
 	case l.moved(n), notice.permanent() && l.isSilenced(n):
 		return true
 	case l.delivered(n):
@@ -503,7 +503,7 @@ type drain struct {
 func (l *evaluation) drains() {
 	drains := make(map[string]drain)
 	for _, n := range l.view.Nodes {
-		last, ok := l.judge.drains[n.Address]
+		last, ok := l.checker.drains[n.Address]
 		switch {
 		case n.State == clusterinfo.Draining && !n.StatsAt.Equal(last.at):
 			drains[n.Address] = drain{n.StatsAt, n.Finished, n.Finished - last.finished}
@@ -514,14 +514,14 @@ func (l *evaluation) drains() {
 			drains[n.Address] = last
 		}
 	}
-	l.judge.drains = drains
+	l.checker.drains = drains
 }
 
 // drained reports whether the departed nsqd n probably exited because its drain completed. left is its
 // last reported message count. nsqd exits as soon as the last message is finished, so a poll rarely
 // observes a count of zero.
 func (l *evaluation) drained(n *clusterinfo.Node, left int64) bool {
-	d, ok := l.judge.drains[n.Address]
+	d, ok := l.checker.drains[n.Address]
 	return ok && left-n.InFlight <= d.pace
 }
 
@@ -540,7 +540,7 @@ func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
 		return
 	}
 	left, _ := remainingMessages(n)
-	first, ok := l.judge.disks[n.Address]
+	first, ok := l.checker.disks[n.Address]
 	if !ok || n.DiskFreeBytes >= first.free {
 		first = disk{l.view.At, n.DiskFreeBytes, left}
 	}

@@ -44,8 +44,8 @@ func (l *evaluation) recordedLosses() map[string]loss {
 func (l *evaluation) losses() {
 	accounts, lost, told := make(map[string]nsqdCounters), make(map[string]loss), l.recordedLosses()
 	for _, n := range l.view.Nodes {
-		before, known := l.judge.counters[n.Address]
-		if gone := l.judge.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
+		before, known := l.checker.counters[n.Address]
+		if gone := l.checker.lost[n.Address]; gone.messages > 0 && l.view.At.Sub(gone.at) < lossReportedFor {
 			lost[n.Address] = gone
 		}
 		if n.Stale() || n.Stats == nil {
@@ -71,7 +71,7 @@ func (l *evaluation) losses() {
 				Do:   "Check that it uses the same --data-path as before. To keep all messages on disk, set --mem-queue-size=0. This problem is reported for a day unless you silence it in nsqadmin or with `nsqctl silence`."})
 		}
 	}
-	l.judge.counters, l.judge.lost = accounts, lost
+	l.checker.counters, l.checker.lost = accounts, lost
 }
 
 // inCopies returns the part of NodeStats.Left that is in copied channels. An nsqd removes such a

@@ -92,7 +92,7 @@ func (l *evaluation) crashes(n *clusterinfo.Node) {
 	c := n.Stats.Crashes
 	if !c.Looping() {
 		restart := l.ago(progress.Duration(c.Since))
-		counted := l.judge.lost[n.Address].at.After(restart.Add(-startTolerance))
+		counted := l.checker.lost[n.Address].at.After(restart.Add(-startTolerance))
 		if progress.Duration(c.Since) < crashReportedFor && !counted && n.Replication() == nil {
 			l.add(Problem{Kind: "nsqd-crashed", Severity: Note, NSQD: n.Address, Since: restart,
 				What: fmt.Sprintf("nsqd %s restarted after a crash.", n.Address),

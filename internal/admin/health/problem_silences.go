@@ -12,10 +12,10 @@ import (
 	"nsqraft/internal/admin/format"
 )
 
-// A Notice is a silence: an operator has acknowledged a problem as expected or as being handled. The
+// A Silence records that an operator has acknowledged a problem as expected or as being handled. The
 // nsqlookupd cluster stores it as JSON under the problem's ID, or under the ID from FindSubject if it was
 // set in advance.
-type Notice struct {
+type Silence struct {
 	Severity Severity  `json:"severity"`       // severity when silenced; a worse severity is not covered
 	Until    time.Time `json:"until,omitzero"` // zero: never expires
 	By       string    `json:"by,omitempty"`
@@ -28,11 +28,11 @@ type Notice struct {
 }
 
 // permanent reports whether the silence has neither an expiry nor a limit.
-func (n *Notice) permanent() bool { return n.Until.IsZero() && n.MaxMessages == 0 && n.MaxAge == 0 }
+func (n *Silence) permanent() bool { return n.Until.IsZero() && n.MaxMessages == 0 && n.MaxAge == 0 }
 
 // Exceeded reports whether p exceeds a limit of the silence. If the age of its messages is unknown, as
 // on upstream nsqd, the age of the problem counts.
-func (n *Notice) Exceeded(p *Problem, at time.Time) bool {
+func (n *Silence) Exceeded(p *Problem, at time.Time) bool {
 	age := p.Age
 	if age == 0 {
 		age = at.Sub(p.Since)
@@ -41,7 +41,7 @@ func (n *Notice) Exceeded(p *Problem, at time.Time) bool {
 }
 
 // Limits describes the limits of the silence, such as "up to 5,000 messages". It returns "" if there are none.
-func (n Notice) Limits() string {
+func (n Silence) Limits() string {
 	var limits []string
 	if n.MaxMessages > 0 {
 		limits = append(limits, format.Count(n.MaxMessages, "message"))
@@ -57,13 +57,13 @@ func (n Notice) Limits() string {
 
 // covers reports whether the silence applies to p at the given time. It does not apply if the same
 // nsqd has disappeared again or lost messages again.
-func (n *Notice) covers(p *Problem, at time.Time) bool {
+func (n *Silence) covers(p *Problem, at time.Time) bool {
 	again := (p.Kind == "nsqd-gone" || p.Kind == "messages-lost") && !n.Since.IsZero() && p.Since.Sub(n.Since) > sameDeparture
 	return !again && !n.Exceeded(p, at) && p.Severity.Rank() <= n.Severity.Rank() && (n.Until.IsZero() || at.Before(n.Until))
 }
 
 // Cover raises the silence's Since and Severity so that it covers the problems in their current state.
-func (n *Notice) Cover(problems []Problem) {
+func (n *Silence) Cover(problems []Problem) {
 	for _, p := range problems {
 		if p.Since.After(n.Since) {
 			n.Since = p.Since
@@ -78,31 +78,31 @@ func (n *Notice) Cover(problems []Problem) {
 // disappear or return.
 const sameDeparture = 10 * time.Second
 
-// Notices decodes stored silences and returns them by problem ID. It skips invalid entries.
-func Notices(kept []clusterinfo.Notice) map[string]Notice {
-	notices := make(map[string]Notice, len(kept))
+// Silences decodes stored silences and returns them by problem ID. It skips invalid entries.
+func Silences(kept []clusterinfo.Notice) map[string]Silence {
+	silences := make(map[string]Silence, len(kept))
 	for _, k := range kept {
-		var n Notice
+		var n Silence
 		if json.Unmarshal(k.Text, &n) == nil && n.Severity.Rank() > 0 {
-			notices[k.Problem] = n
+			silences[k.Problem] = n
 		}
 	}
-	return notices
+	return silences
 }
 
-// A Known is a silenced problem with its silence.
-type Known struct {
+// A Silenced is a silenced problem with its silence.
+type Silenced struct {
 	Problem
-	Notice Notice
-	Key    string // under which the silence is stored
+	Silence Silence
+	Key     string // under which the silence is stored
 }
 
 // Aside splits the problems of v into open problems and silenced problems.
-func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Known) {
+func (v *Verdict) Aside(silences map[string]Silence) (open []Problem, known []Silenced) {
 	open = slices.DeleteFunc(slices.Clone(v.Problems), func(p Problem) bool {
 		for _, key := range append([]string{p.ID()}, p.plannedKeys()...) {
-			if n, ok := notices[key]; ok && n.covers(&p, v.At) {
-				known = append(known, Known{p, n, key})
+			if n, ok := silences[key]; ok && n.covers(&p, v.At) {
+				known = append(known, Silenced{p, n, key})
 				return true
 			}
 		}
@@ -114,17 +114,17 @@ func (v *Verdict) Aside(notices map[string]Notice) (open []Problem, known []Know
 // Dormant returns the unexpired silences that cover none of the problems in known, sorted by problem ID.
 // Such a silence applies again when its problem returns or falls below its limit. Each result has only the
 // kind, subject and severity of the problem, and a summary that says so.
-func Dormant(notices map[string]Notice, known []Known, at time.Time) (dormant []Known) {
-	for _, id := range slices.Sorted(maps.Keys(notices)) {
-		n, key := notices[id], strings.SplitN(id, "|", 5)
-		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Known) bool { return k.Key == id }) {
+func Dormant(silences map[string]Silence, known []Silenced, at time.Time) (dormant []Silenced) {
+	for _, id := range slices.Sorted(maps.Keys(silences)) {
+		n, key := silences[id], strings.SplitN(id, "|", 5)
+		if len(key) != 5 || !n.Until.IsZero() && !at.Before(n.Until) || slices.ContainsFunc(known, func(k Silenced) bool { return k.Key == id }) {
 			continue
 		}
 		what := "The silence of " + key[0] + " does not currently apply."
 		if key[0] == plannedKind {
 			what = "Future problems are silenced, up to the severity " + string(n.Severity) + "."
 		}
-		dormant = append(dormant, Known{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
+		dormant = append(dormant, Silenced{Problem{Kind: key[0], Topic: key[1], Channel: key[2], NSQD: key[3], Lookupd: key[4],
 			Severity: n.Severity, Since: n.Since, What: what}, n, id})
 	}
 	return dormant
@@ -146,10 +146,10 @@ func (g *Group) brief() string {
 // calm returns the overall status line for the case that no open problem needs attention. well is true
 // if no silenced problem is worse than a Note; otherwise the text lists the silenced problems. An
 // nsqd that is permanently silenced as lost no longer counts.
-func calm(known []Known) (text string, well bool) {
+func calm(known []Silenced) (text string, well bool) {
 	var wrong []Problem
 	for _, k := range known {
-		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Notice.permanent()) {
+		if k.Severity != Note && !(k.Kind == "nsqd-gone" && k.Silence.permanent()) {
 			wrong = append(wrong, k.Problem)
 		}
 	}

@@ -89,7 +89,7 @@ func subjectsOf(v *clusterinfo.View) map[string]Problem {
 
 // Plan makes n a silence in advance for subject, a result of FindSubject. It returns ErrEndlessPlan if n has
 // neither an expiry nor a limit.
-func (n *Notice) Plan(subject *Problem) error {
+func (n *Silence) Plan(subject *Problem) error {
 	if n.permanent() {
 		return ErrEndlessPlan
 	}
@@ -118,4 +118,4 @@ func soleMember(ids []string) string {
 }
 
 // Planned reports whether the silence was set in advance.
-func (k *Known) Planned() bool { return strings.HasPrefix(k.Key, plannedKind+"|") }
+func (k *Silenced) Planned() bool { return strings.HasPrefix(k.Key, plannedKind+"|") }

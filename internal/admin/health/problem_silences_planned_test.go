@@ -12,12 +12,12 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 	const stopped = "topic t on=a,b; channel t/c deferred=5; after 1s; nsqd b gone"
 	for _, tt := range []struct {
 		subject, commands string
-		notice            Notice
+		notice            Silence
 		open              bool
 	}{
 		{subject: "t / c", commands: idle},
 		{subject: "channel t/c", commands: idle + "; after 3h", open: true},
-		{subject: "channel t/c", commands: idle, notice: Notice{MaxMessages: 4}, open: true},
+		{subject: "channel t/c", commands: idle, notice: Silence{MaxMessages: 4}, open: true},
 		{subject: "channel t/other", commands: idle, open: true},
 		{subject: "topic t", commands: idle, open: true},
 		{subject: "nsqd b:4151", commands: stopped},
@@ -39,8 +39,8 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 		if err := tt.notice.Plan(&subject); err != nil {
 			t.Fatal(err)
 		}
-		notices := map[string]Notice{subject.ID(): tt.notice}
-		if dormant := Dormant(notices, nil, w.now); len(dormant) != 1 || !dormant[0].Planned() {
+		silences := map[string]Silence{subject.ID(): tt.notice}
+		if dormant := Dormant(silences, nil, w.now); len(dormant) != 1 || !dormant[0].Planned() {
 			t.Errorf("%s: before the work, the silences are listed as %+v", tt.subject, dormant)
 		}
 		for command := range strings.SplitSeq(tt.commands+"; after 1m; after 5m", "; ") {
@@ -48,20 +48,20 @@ func TestSilenceInAdvanceCoversPlannedWorkOnItsSubject(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		open, known := w.last.Aside(notices)
-		if (len(open) > 0) != tt.open || (len(known) > 0) == tt.open || !tt.open && (known[0].Key != subject.ID() || Dormant(notices, known, w.now) != nil) {
+		open, known := w.last.Aside(silences)
+		if (len(open) > 0) != tt.open || (len(known) > 0) == tt.open || !tt.open && (known[0].Key != subject.ID() || Dormant(silences, known, w.now) != nil) {
 			t.Errorf("%s, then %s: open %+v, silenced %+v", tt.subject, tt.commands, open, known)
 		}
 	}
 }
 
 func TestSilenceInAdvanceDoesNotCoverAnOutage(t *testing.T) {
-	notices := map[string]Notice{"planned|t|c||": {Severity: Degraded, MaxMessages: 1}, "planned||||": {Severity: Degraded, MaxMessages: 1}}
+	silences := map[string]Silence{"planned|t|c||": {Severity: Degraded, MaxMessages: 1}, "planned||||": {Severity: Degraded, MaxMessages: 1}}
 	v := &Verdict{Problems: []Problem{{Kind: "queue-full", Severity: Down, Topic: "t", Channel: "c"}, {Kind: "no-leader", Severity: Down}, {Kind: reloadFailed, Severity: Degraded}}}
-	if _, known := v.Aside(notices); known != nil {
+	if _, known := v.Aside(silences); known != nil {
 		t.Errorf("%+v are silenced", known)
 	}
-	if err := new(Notice).Plan(&Problem{}); !errors.Is(err, ErrEndlessPlan) {
+	if err := new(Silence).Plan(&Problem{}); !errors.Is(err, ErrEndlessPlan) {
 		t.Errorf("a silence without an expiry or a limit: %v, want ErrEndlessPlan", err)
 	}
 }

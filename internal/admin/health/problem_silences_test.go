@@ -36,8 +36,8 @@ func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 		"invalid JSON":                         {`x`, p, false},
 	}
 	for name, tt := range tests {
-		notices := Notices([]clusterinfo.Notice{{Problem: tt.problem.ID(), Text: []byte(tt.notice)}})
-		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: "grows", Severity: Degraded, Topic: "t"}}}).Aside(notices)
+		silences := Silences([]clusterinfo.Notice{{Problem: tt.problem.ID(), Text: []byte(tt.notice)}})
+		open, known := (&Verdict{At: at, Problems: []Problem{tt.problem, {Kind: "grows", Severity: Degraded, Topic: "t"}}}).Aside(silences)
 		if (len(known) == 1) != tt.known || len(open)+len(known) != 2 {
 			t.Errorf("%s: open %v, silenced %v; want silenced = %v", name, open, known, tt.known)
 		}
@@ -45,20 +45,20 @@ func TestSilenceAppliesWithinItsLimits(t *testing.T) {
 }
 
 func TestHeadlineMentionsSilencedProblems(t *testing.T) {
-	gone := func(nsqd string) Known {
-		return Known{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Notice: Notice{Until: time.Unix(1, 0)}}
+	gone := func(nsqd string) Silenced {
+		return Silenced{Problem: Problem{Kind: "nsqd-gone", Severity: Down, NSQD: nsqd, What: "nsqd " + nsqd + " is down and holds undelivered messages."}, Silence: Silence{Until: time.Unix(1, 0)}}
 	}
-	hint := Known{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
+	hint := Silenced{Problem: Problem{Kind: "versions", Severity: Note, What: "The nsqds run different versions."}}
 	tests := []struct {
-		known []Known
+		known []Silenced
 		want  string
 	}{
 		{nil, "All is well"},
-		{[]Known{hint}, "All is well"},
-		{[]Known{{Problem: gone("a").Problem}}, "All is well"},
-		{[]Known{gone("a"), hint}, "Nothing new is wrong, and 1 problem is silenced: nsqd a is down"},
-		{[]Known{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are silenced: nsqd a is down; nsqd b is down"},
-		{[]Known{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
+		{[]Silenced{hint}, "All is well"},
+		{[]Silenced{{Problem: gone("a").Problem}}, "All is well"},
+		{[]Silenced{gone("a"), hint}, "Nothing new is wrong, and 1 problem is silenced: nsqd a is down"},
+		{[]Silenced{gone("a"), gone("b")}, "Nothing new is wrong, and 2 problems are silenced: nsqd a is down; nsqd b is down"},
+		{[]Silenced{gone("a"), gone("b"), gone("c"), gone("d")}, "Nothing new is wrong, and 4 problems are silenced: 4 nsqds are down and may hold undelivered messages"},
 	}
 	for _, tt := range tests {
 		if got, healthy := calm(tt.known); got != tt.want || healthy != (tt.want == "All is well") {
@@ -73,14 +73,14 @@ func TestDormantSilences(t *testing.T) {
 		return Problem{Kind: "no-consumer", Severity: Degraded, Topic: "t", Channel: channel, Size: size}
 	}
 	v := &Verdict{At: now, Problems: []Problem{problem("applies", 100), problem("exceeded", 300)}}
-	limited := Notice{Severity: Degraded, MaxMessages: 200}
-	notices := map[string]Notice{
+	limited := Silence{Severity: Degraded, MaxMessages: 200}
+	silences := map[string]Silence{
 		"no-consumer|t|applies||": limited, "no-consumer|t|exceeded||": limited, "no-consumer|t|resolved||": limited,
 		"no-consumer|t|expired||": {Severity: Degraded, Until: now}, "malformed": limited,
 	}
-	_, known := v.Aside(notices)
-	got := Dormant(notices, known, now)
-	if len(got) != 2 || got[0].ID() != "no-consumer|t|exceeded||" || got[1].Subject() != "channel t/resolved" || got[1].Notice != limited {
+	_, known := v.Aside(silences)
+	got := Dormant(silences, known, now)
+	if len(got) != 2 || got[0].ID() != "no-consumer|t|exceeded||" || got[1].Subject() != "channel t/resolved" || got[1].Silence != limited {
 		t.Errorf("got %+v, want the silences of the channels exceeded and resolved", got)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
-// PausedBy sets the audit log events, in any order. The Judge uses them to date pauses that began
+// PausedBy sets the audit log events, in any order. The Checker uses them to date pauses that began
 // before its first View, on nsqds that do not report the time. Each call replaces the previous events.
-func (j *Judge) PausedBy(events []cluster.Event) {
+func (j *Checker) PausedBy(events []cluster.Event) {
 	last := make(map[queueKey]cluster.Event)
 	for _, e := range events {
 		switch e.Action {
@@ -36,7 +36,7 @@ func (j *Judge) PausedBy(events []cluster.Event) {
 // A queueKey identifies a topic, or a channel if channel is not empty.
 type queueKey struct{ topic, channel string }
 
-// A queueHistory is what the Judge remembers of a topic or channel.
+// A queueHistory is what the Checker remembers of a topic or channel.
 type queueHistory struct {
 	paused    time.Time  // when the pause was first observed; zero if not paused
 	seen      bool       // the transition to paused was observed, so paused is the actual time
@@ -47,7 +47,7 @@ type queueHistory struct {
 
 // history returns the history of q, keeps it for the next evaluation, and records whether q is paused.
 func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
-	t, known := l.judge.histories[q]
+	t, known := l.checker.histories[q]
 	if !known {
 		t = new(queueHistory)
 	}
@@ -60,7 +60,7 @@ func (l *evaluation) history(q queueKey, paused bool) *queueHistory {
 	case t.paused.IsZero():
 		t.paused, t.seen = l.view.At, known
 	}
-	if told := l.judge.pauses[q]; !t.seen && told.Before(l.view.At) {
+	if told := l.checker.pauses[q]; !t.seen && told.Before(l.view.At) {
 		t.told = told
 	}
 	if at, complete := l.reportedPause(q); complete || t.pausedAt().IsZero() || at.Before(t.pausedAt()) {

@@ -56,7 +56,7 @@ type topicOnNSQD struct{ topic, nsqd string }
 // Unsettled records the topics in v that an nsqd has and the nsqlookupds do not list for it. It reports
 // whether any of them is too recent to count as a problem, because the nsqd may be about to register it.
 // A caller that evaluates a single View should then obtain a newer one, for up to ListingGrace.
-func (j *Judge) Unsettled(v *clusterinfo.View) bool {
+func (j *Checker) Unsettled(v *clusterinfo.View) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	_, unsettled := j.observeUnlisted(v)
@@ -65,7 +65,7 @@ func (j *Judge) Unsettled(v *clusterinfo.View) bool {
 
 // observeUnlisted updates j.unlisted from v. It returns, by topic, the nsqds for which both the nsqd and
 // its nsqlookupds have confirmed after ListingGrace that the topic is not listed.
-func (j *Judge) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
+func (j *Checker) observeUnlisted(v *clusterinfo.View) (confirmed map[string][]string, unsettled bool) {
 	before := j.unlisted
 	j.unlisted, confirmed = make(map[topicOnNSQD]time.Time), make(map[string][]string)
 	c, _ := v.Cluster()
@@ -118,7 +118,7 @@ func observedAt(v *clusterinfo.View, n *clusterinfo.Node) (at time.Time, known b
 
 // unlistedTopics reports the topics that consumers cannot discover on a registered nsqd.
 func (l *evaluation) unlistedTopics() {
-	confirmed, _ := l.judge.observeUnlisted(l.view)
+	confirmed, _ := l.checker.observeUnlisted(l.view)
 	for _, t := range l.view.Topics {
 		if nsqds := confirmed[t.Name]; nsqds != nil {
 			l.add(Problem{Kind: "topic-unlisted", Severity: Degraded, Topic: t.Name,

@@ -23,14 +23,14 @@ type Topic struct {
 func (l *evaluation) topics() {
 	l.unknownNSQDs = l.unknown()
 	l.deadLetterTopics = l.view.DeadLetterTopics()
-	l.histories = make(map[queueKey]*queueHistory, len(l.judge.histories))
+	l.histories = make(map[queueKey]*queueHistory, len(l.checker.histories))
 	l.verdict.Topics = make([]Topic, len(l.view.Topics))
 	for i, t := range l.view.Topics {
 		l.verdict.Topics[i] = l.topic(t)
 		l.registryPauses(t)
 		l.registryOnly(t)
 	}
-	l.judge.histories = l.histories
+	l.checker.histories = l.histories
 }
 
 func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
@@ -115,7 +115,7 @@ func (l *evaluation) unknown() (nsqds []string) {
 // isSilenced reports whether the "nsqd-gone" problem of n is silenced.
 func (l *evaluation) isSilenced(n *clusterinfo.Node) bool {
 	return slices.ContainsFunc(l.verdict.Problems, func(p Problem) bool {
-		notice, ok := l.judge.silences[p.ID()]
+		notice, ok := l.checker.silences[p.ID()]
 		return ok && p.Kind == "nsqd-gone" && p.NSQD == n.Address && notice.covers(&p, l.view.At)
 	})
 }
@@ -169,7 +169,7 @@ func nsqdsLacking[T any](on []T, lacks func(T) (n *clusterinfo.Node, depth int64
 // undiscovered completes p, a problem of messages on an nsqd that the consumers have not discovered. It
 // is a note until it has lasted for discoveryGrace. lasted is its measured duration, or 0.
 func (l *evaluation) undiscovered(p *Problem, lasted time.Duration) {
-	if first, ok := l.judge.began[p.ID()]; ok && lasted == 0 {
+	if first, ok := l.checker.began[p.ID()]; ok && lasted == 0 {
 		lasted = l.view.At.Sub(first.at)
 	} else {
 		p.Since = l.ago(lasted)

@@ -104,7 +104,7 @@ func TestQueuesOfAnUnreachableNSQDArePartlyKnown(t *testing.T) {
 			w.evaluate()
 		}
 		if tt.known {
-			w.checker.Noticed(map[string]Notice{"nsqd-gone|||b:4151|": {Severity: Down}})
+			w.checker.SetSilences(map[string]Silence{"nsqd-gone|||b:4151|": {Severity: Down}})
 		}
 		if err := w.run(strings.Fields(tt.command)); err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestQueuesOfAnUnreachableNSQDArePartlyKnown(t *testing.T) {
 
 // A deployment is the simulated state that the health checks evaluate.
 type deployment struct {
-	checker   Judge
+	checker   Checker
 	now       time.Time
 	cluster   *clusterinfo.Cluster // nil: not replicated
 	lookupds  []*clusterinfo.Lookupd
@@ -648,7 +648,7 @@ func (w *deployment) evaluate() {
 		}
 		nodes = append(nodes, &shown)
 	}
-	w.last = w.checker.Look(clusterinfo.NewView(w.now, lookupds, nodes))
+	w.last = w.checker.Check(clusterinfo.NewView(w.now, lookupds, nodes))
 }
 
 // topicOn returns the stats of a topic on one nsqd.

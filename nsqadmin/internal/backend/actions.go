@@ -47,7 +47,7 @@ type Action struct {
 	Messages       []string // queued messages, each as "nsqd id"
 	To             string   // destination topic of move_messages
 	Problems       []string // IDs of the problems to silence or unsilence
-	Silence        *health.Notice
+	Silence        *health.Silence
 	Planned        string // the subject of a silence in advance, for the audit log
 	Policy         *clusterinfo.PolicyChange
 	DeadLetters    *DeadLetterAction

@@ -99,7 +99,7 @@ func (rec *recorder) Events(limit int, keep func(*audit.Event) bool) []*audit.Ev
 }
 
 // ActiveSilences returns the silences, keyed by problem ID.
-func (rec *recorder) ActiveSilences() map[string]health.Notice { return rec.silences.all() }
+func (rec *recorder) ActiveSilences() map[string]health.Silence { return rec.silences.all() }
 
 // Verdict returns the result of the health check for v.
 func (rec *recorder) Verdict(v *clusterinfo.View) *Verdict {

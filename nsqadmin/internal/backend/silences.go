@@ -16,7 +16,7 @@ const silenceRefreshInterval = 5 * time.Second
 type silences struct {
 	client   *clusterinfo.Client
 	lookupds func() []string
-	notices  atomic.Pointer[map[string]health.Notice] // nil: never fetched
+	notices  atomic.Pointer[map[string]health.Silence] // nil: never fetched
 }
 
 // run refreshes the cached silences until ctx ends. Upstream nsqlookupds
@@ -37,13 +37,13 @@ func (s *silences) run(ctx context.Context) {
 // fetch refreshes the cache. On error, the cache keeps its content.
 func (s *silences) fetch(ctx context.Context) {
 	if kept, err := s.client.Notices(ctx, s.lookupds()); err == nil {
-		notices := health.Notices(kept)
+		notices := health.Silences(kept)
 		s.notices.Store(&notices)
 	}
 }
 
 // all returns the silences, keyed by problem ID.
-func (s *silences) all() map[string]health.Notice {
+func (s *silences) all() map[string]health.Silence {
 	if notices := s.notices.Load(); notices != nil {
 		return *notices
 	}

@@ -63,8 +63,8 @@ type Problem struct {
 // A SilencedProblem is a problem with the silence that covers it.
 type SilencedProblem struct {
 	Problem
-	Notice health.Notice
-	Key    string // under which the silence is stored
+	Silence health.Silence
+	Key     string // under which the silence is stored
 }
 
 // A Verdict is the health check's result for a View, with the rates and silences at that time.
@@ -81,7 +81,7 @@ type Verdict struct {
 	Problems  []Problem           // not silenced, and without notes; worst first, and grouped by kind
 	Notes     []Problem           // not silenced; grouped by kind
 	Known     []SilencedProblem   // silenced problems and notes
-	Planned   []health.Known      // the unexpired silences that were set in advance
+	Planned   []health.Silenced   // the unexpired silences that were set in advance
 	NSQDs     []*clusterinfo.Node // as in health.Verdict
 	Ungrouped []Problem           // all problems and notes, ungrouped
 	Topics    []TopicHealth       // parallel to View.Topics
@@ -95,18 +95,18 @@ type HealthSource interface {
 	Latest(k series.Key, m series.Metric) (value float64, ok bool)
 	Growth(k series.Key, span time.Duration) (perSecond float64, ok bool)
 	LeaderPeriods(span time.Duration) []series.LeaderPeriod
-	ActiveSilences() map[string]health.Notice
+	ActiveSilences() map[string]health.Silence
 	Events(limit int, keep func(*audit.Event) bool) []*audit.Event
 }
 
 // VerdictCache runs the health check once for each View and caches the result. The zero value is
 // ready to use. It is safe for concurrent use.
 type VerdictCache struct {
-	checker health.Judge
+	checker health.Checker
 
 	mu     sync.Mutex
 	of     *health.Verdict // of and with are the inputs from which latest was built
-	with   map[string]health.Notice
+	with   map[string]health.Silence
 	latest *Verdict
 }
 
@@ -114,8 +114,8 @@ type VerdictCache struct {
 func (c *VerdictCache) Evaluate(src HealthSource, v *clusterinfo.View) *Verdict {
 	c.checker.HandedOn(leadershipTransfers(src))
 	c.checker.PausedBy(pauses(src))
-	c.checker.Noticed(src.ActiveSilences())
-	found := c.checker.Look(v)
+	c.checker.SetSilences(src.ActiveSilences())
+	found := c.checker.Check(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if silences := src.ActiveSilences(); c.latest == nil || c.of != found || !maps.Equal(c.with, silences) {
@@ -141,7 +141,7 @@ func pauses(src HealthSource) (done []cluster.Event) {
 }
 
 // NewVerdict combines found, the health check's result for v, with the rates in src and the silences.
-func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, silences map[string]health.Notice) *Verdict {
+func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, silences map[string]health.Silence) *Verdict {
 	w := &Verdict{At: found.At, Checks: found.Checks, NSQDs: found.NSQDs, Topics: make([]TopicHealth, len(found.Topics))}
 	for i := range found.Topics {
 		w.Topics[i] = newTopicHealth(src, v.Topics[i], &found.Topics[i])
@@ -155,9 +155,9 @@ func NewVerdict(src HealthSource, v *clusterinfo.View, found *health.Verdict, si
 		}
 	}
 	for _, k := range aside {
-		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Notice, k.Key})
+		w.Known = append(w.Known, SilencedProblem{newProblem(src, v, health.Group{Problem: k.Problem}), k.Silence, k.Key})
 	}
-	w.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Known) bool { return k.Planned() })
+	w.Planned = filter(health.Dormant(silences, nil, found.At), func(k health.Silenced) bool { return k.Planned() })
 	for _, p := range found.Problems {
 		w.Ungrouped = append(w.Ungrouped, newProblem(src, v, health.Group{Problem: p}))
 		if t := w.Topic(p.Topic); t != nil {
@@ -255,7 +255,7 @@ func (w *Verdict) findings() []health.Problem {
 }
 
 // setBanner sets the health banner of every page from the worst problem.
-func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Known) {
+func (w *Verdict) setBanner(v *clusterinfo.View, found *health.Verdict, known []health.Silenced) {
 	switch {
 	case v.At.IsZero():
 		w.Level, w.Text, w.Do = Neutral, "Starting.", "Waiting for the first response from a daemon."

@@ -41,7 +41,7 @@ type fake struct {
 	messages    []*backend.PeekedMessage
 	queued      []*backend.QueuedMessage
 	deadLetters backend.DeadLetterList
-	silences    map[string]health.Notice
+	silences    map[string]health.Silence
 
 	mu       sync.Mutex // guards executed
 	executed []backend.Action
@@ -161,7 +161,7 @@ func (f *fake) Peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*b
 	return f.messages[:min(count, len(f.messages))], f.err
 }
 
-func (f *fake) ActiveSilences() map[string]health.Notice { return f.silences }
+func (f *fake) ActiveSilences() map[string]health.Silence { return f.silences }
 
 func newNode(i int, state clusterinfo.State, age time.Duration) *clusterinfo.Node {
 	address := fmt.Sprintf("10.0.0.%d:4151", i)

@@ -144,7 +144,7 @@ func siteWithProblems(t *testing.T, f *fake, problems ...health.Problem) *site {
 		}
 	}
 	slices.SortFunc(f.v.Topics, func(a, b *clusterinfo.Topic) int { return strings.Compare(a.Name, b.Name) })
-	found := new(health.Judge).Look(f.v)
+	found := new(health.Checker).Check(f.v)
 	found.Problems = problems
 	f.verdict = backend.NewVerdict(f, f.v, found, nil)
 	return newSite(t, f, "")

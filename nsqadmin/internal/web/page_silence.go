@@ -25,9 +25,9 @@ type silencePage struct {
 	Spans    []field // Name is the label of the option
 
 	InAdvance bool
-	Form      url.Values     // the values to show
-	Refusal   string         // why the form was not accepted
-	Planned   []health.Known // the silences that were set in advance
+	Form      url.Values        // the values to show
+	Refusal   string            // why the form was not accepted
+	Planned   []health.Silenced // the silences that were set in advance
 }
 
 // silenceDurations lists the durations that a silence can have.
@@ -50,7 +50,7 @@ var (
 )
 
 // setLimits parses the optional limits of a silence into n.
-func setLimits(n *health.Notice, messages, age string) (err error) {
+func setLimits(n *health.Silence, messages, age string) (err error) {
 	messages = strings.TrimSpace(messages)
 	if messages != "" {
 		if n.MaxMessages, err = strconv.ParseInt(messages, 10, 64); err != nil || n.MaxMessages < 0 {
@@ -130,12 +130,12 @@ func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 }
 
 // noticeOf returns the silence that the form of r describes, without a severity.
-func (p *Pages) noticeOf(r *http.Request) (*health.Notice, error) {
+func (p *Pages) noticeOf(r *http.Request) (*health.Silence, error) {
 	f := r.PostForm
 	user, _ := auth.UserOf(r)
 	for _, span := range silenceDurations {
 		if span.name == f.Get("for") {
-			n := &health.Notice{Until: span.until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
+			n := &health.Silence{Until: span.until(p.now().UTC()), By: user, Why: cutText(300, strings.TrimSpace(f.Get("why")))}
 			return n, setLimits(n, f.Get("max_messages"), f.Get("max_age"))
 		}
 	}
@@ -143,7 +143,7 @@ func (p *Pages) noticeOf(r *http.Request) (*health.Notice, error) {
 }
 
 // silenceInAdvance applies n to the future problems of the form's subject, or shows the form again.
-func (p *Pages) silenceInAdvance(r *http.Request, n *health.Notice) (*page, error) {
+func (p *Pages) silenceInAdvance(r *http.Request, n *health.Silence) (*page, error) {
 	future, err := health.FindSubject(p.src.View(), health.ParseSubject(cutText(300, r.PostForm.Get("subject"))))
 	if e, unknown := errors.AsType[*health.UnknownSubjectError](err); unknown {
 		refusal := "There is no " + cmp.Or(e.Subject, "subject") + "."
@@ -169,7 +169,7 @@ func (p *Pages) withdrawSilence(r *http.Request, id string) (*page, error) {
 	if i := slices.IndexFunc(verdict.Known, func(k backend.SilencedProblem) bool { return k.ID() == id }); i >= 0 {
 		a.Problems[0] = verdict.Known[i].Key
 	}
-	if i := slices.IndexFunc(verdict.Planned, func(k health.Known) bool { return k.Key == a.Problems[0] }); i >= 0 {
+	if i := slices.IndexFunc(verdict.Planned, func(k health.Silenced) bool { return k.Key == a.Problems[0] }); i >= 0 {
 		a.Planned = verdict.Planned[i].Subject()
 	}
 	results, err := p.src.Execute(r, a)

@@ -32,7 +32,7 @@ func TestProblemsAreSilencedAndUnsilenced(t *testing.T) {
 		t.Errorf("an invalid duration returns %d, want 400", got.status)
 	}
 
-	f.silences = map[string]health.Notice{id: *a.Silence}
+	f.silences = map[string]health.Silence{id: *a.Silence}
 	got = s.get("/")
 	got.want(t, 200, "Nothing new is wrong, and 1 problem is silenced: Channel zz / cold has messages and no consumer.", "No new problems.", "1 silenced problem", "Silenced by ann until Monday 16 March 06:00 UTC: cold storage")
 	if fs := htmlFaults(got.body, ""); fs != nil {
@@ -65,7 +65,7 @@ func TestPlannedWorkIsSilencedInAdvance(t *testing.T) {
 
 	f = healthyFake()
 	addTopic(f.v, "zz", f.v.Nodes[:1], map[string][2]int64{"cold": {10, 0}})
-	f.silences = map[string]health.Notice{key: *a.Silence}
+	f.silences = map[string]health.Silence{key: *a.Silence}
 	s = newSite(t, f, "")
 	s.get("/").want(t, 200, "Nothing new is wrong, and 1 problem is silenced")
 	got := s.get("/known")

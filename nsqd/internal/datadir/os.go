@@ -43,11 +43,11 @@ func (osFS) ReadDir(path string) ([]fs.DirEntry, error) {
 }
 
 func (osFS) Watch(dir string) (check func() error, err error) {
-	folder, err := fsutil.NoteFolder(dir)
+	watched, err := fsutil.WatchDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	return folder.Check, nil
+	return watched.Check, nil
 }
 
 type osFile struct{ *os.File }

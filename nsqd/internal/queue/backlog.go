@@ -43,11 +43,11 @@ type backlog struct {
 	compacting int64     // messages with tickets up to this one are being copied, and must not be parked
 
 	// known indexes a channel's unfinished messages that were delivered, borrowed or read from disk,
-	// unless they are parked, and the messages that have an unread copy on disk (see cloneForDisk). It is
-	// nil in a topic, which writes no such copies.
+	// unless they are parked, and the messages that have an unread rewrite on disk (see cloneForDisk). It is
+	// nil in a topic, which writes no such rewrites.
 	known       map[MessageID]*Message
 	knownPeak   int // see shrunk
-	copies      unreadCopies
+	rewrites    unreadRewrites
 	replication queueLog
 	source      *store      // read-only; the store of a durable channel's durable topic, and otherwise nil
 	unreported  []MessageID // see reportFinish
@@ -168,7 +168,7 @@ func (b *backlog) pushBackLocked(m *Message) {
 	b.memory.push(chunk{count: 1, single: m})
 }
 
-// onDisk returns the number of unread records in the disk queue, including copies. mu need not be
+// onDisk returns the number of unread records in the disk queue, including rewrites. mu need not be
 // held.
 func (b *backlog) onDisk() int64 {
 	if b.store == nil {
@@ -177,25 +177,25 @@ func (b *backlog) onDisk() int64 {
 	return b.store.queue.Depth()
 }
 
-// backendDepthLocked returns the number of messages queued on disk, excluding copies.
+// backendDepthLocked returns the number of messages queued on disk, excluding rewrites.
 func (b *backlog) backendDepthLocked() int64 {
 	records := b.onDisk()
-	if n := records - int64(b.copies.count); n > 0 {
+	if n := records - int64(b.rewrites.count); n > 0 {
 		return n
 	}
-	if records > 0 && b.store.queue.HasDamage() { // some of the counted copies may be lost
+	if records > 0 && b.store.queue.HasDamage() { // some of the counted rewrites may be lost
 		return 1
 	}
 	return 0
 }
 
 // deferredOnDiskLocked returns how many messages queued on disk are deferred beyond now, in Unix
-// nanoseconds. The result may be too low; see deferredCopies.
+// nanoseconds. The result may be too low; see deferredRewrites.
 func (b *backlog) deferredOnDiskLocked(now int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	return min(b.backendDepthLocked(), max(0, b.store.deadlines.countAfter(now)-b.deferredCopiesLocked(now)))
+	return min(b.backendDepthLocked(), max(0, b.store.deadlines.countAfter(now)-b.deferredRewritesLocked(now)))
 }
 
 // inTransitLocked returns the number of queued messages that depthLocked omits, because they are being read,
@@ -259,8 +259,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 		}
 		known.ticket = b.held.add(known)
 		known.readAttempts = m.readAttempts
-		if known.hasUnreadCopy {
-			b.copies.read(known, m.frameSize())
+		if known.hasUnreadRewrite {
+			b.rewrites.read(known, m.frameSize())
 			if known.finished {
 				b.doneLocked(known)
 			}
@@ -271,29 +271,29 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 	if b.discarded != nil && b.onDisk() == 0 {
 		b.discarded = nil
 	}
-	if b.copies.count > 0 && b.onDisk() == 0 {
-		b.forgetLostCopiesLocked()
+	if b.rewrites.count > 0 && b.onDisk() == 0 {
+		b.forgetLostRewritesLocked()
 	}
 	b.releaseFinishedLocked()
 	return fresh
 }
 
-// cloneForDiskLocked returns copies of messages that stay in memory. The caller appends the copies to
+// cloneForDiskLocked returns rewrites of messages that stay in memory. The caller appends the rewrites to
 // the disk queue and then calls markRewritten, which releases the earlier records, if there are any.
-// hold recognizes a copy by its ID when it is read. until returns a message's deferral deadline, or 0.
+// hold recognizes a rewrite by its ID when it is read. until returns a message's deferral deadline, or 0.
 func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) int64) []*Message {
-	copies := make([]*Message, len(messages))
+	rewrites := make([]*Message, len(messages))
 	for i, m := range messages {
-		copies[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: b.storedAttemptsLocked(m), notBefore: until(m), ticket: m.ticket}
+		rewrites[i] = &Message{ID: m.ID, Timestamp: m.Timestamp, Body: m.Body, Attempts: b.storedAttemptsLocked(m), notBefore: until(m), ticket: m.ticket}
 	}
-	return copies
+	return rewrites
 }
 
-// markRewrittenLocked records that copies[i], a copy of messages[i], was written to disk. The caller
+// markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk. The caller
 // holds mu, and has held the disk lock since cloneForDisk.
-func (b *backlog) markRewrittenLocked(messages, copies []*Message) {
-	for i, m := range messages[:len(copies)] {
-		if until := copies[i].notBefore; until != 0 {
+func (b *backlog) markRewrittenLocked(messages, rewrites []*Message) {
+	for i, m := range messages[:len(rewrites)] {
+		if until := rewrites[i].notBefore; until != 0 {
 			m.notBefore = until // now recorded in the deadlines file
 		}
 		if !m.finished { // it may have been finished during the write
@@ -301,7 +301,7 @@ func (b *backlog) markRewrittenLocked(messages, copies []*Message) {
 			b.held.finish(m.ticket)
 		}
 		m.ticket = 0
-		b.copies.add(m, copies[i].frameSize())
+		b.rewrites.add(m, rewrites[i].frameSize())
 		b.known[m.ID] = m
 	}
 	b.releaseFinishedLocked()
@@ -322,7 +322,7 @@ func (b *backlog) evictedLocked(batch []chunk) {
 }
 
 // forgetKnownLocked prepares queued or deferred messages for being moved from memory to the tail of the
-// disk queue. It removes them from the index, so that hold does not mistake them for copies. For until,
+// disk queue. It removes them from the index, so that hold does not mistake them for rewrites. For until,
 // see cloneForDisk.
 func (b *backlog) forgetKnownLocked(batch []chunk, until func(*Message) int64) {
 	for _, p := range batch {
@@ -375,8 +375,8 @@ func (b *backlog) doneLocked(m *Message) {
 	}
 	b.retries.remove(&m.ID)
 	b.reportFinishLocked(m.ID)
-	if m.hasUnreadCopy {
-		b.copies.finish()
+	if m.hasUnreadRewrite {
+		b.rewrites.finish()
 		m.dropBody()
 		return
 	}
@@ -390,10 +390,10 @@ func (b *backlog) doneLocked(m *Message) {
 	}
 }
 
-// recycleLocked makes a finished message available for reuse, unless a copy of it is unread or may be
+// recycleLocked makes a finished message available for reuse, unless a rewrite of it is unread or may be
 // being written, or a listing may refer to it.
 func (b *backlog) recycleLocked(m *Message) {
-	if !m.hasUnreadCopy && !b.diskInUse && b.browsers == 0 {
+	if !m.hasUnreadRewrite && !b.diskInUse && b.browsers == 0 {
 		m.recycle()
 	}
 }
@@ -530,7 +530,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	b.borrowed.repayAll()
 	b.share.clear()
 	b.releaseFinishedLocked()
-	b.copies.clear()
+	b.rewrites.clear()
 	b.recovered.clear()
 	if b.store == nil {
 		return nil
@@ -555,7 +555,7 @@ func (b *backlog) close(messages []chunk) error {
 		case !p.stored():
 			volatile = append(volatile, p)
 		case p.single.borrowed: // the topic keeps it
-		case p.single.hasUnreadCopy, p.single.ticket >= keepFrom:
+		case p.single.hasUnreadRewrite, p.single.ticket >= keepFrom:
 			unmoved = append(unmoved, p.single)
 		default:
 			read = append(read, p)

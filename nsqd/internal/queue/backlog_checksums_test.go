@@ -192,7 +192,7 @@ func TestIncompleteWriteIsRestoredFromTheReplica(t *testing.T) {
 }
 
 // A message in memory outlives its corrupt copy on disk, which must then no longer reduce the depth.
-func TestDamagedUnreadCopyLeavesTheDepthCorrect(t *testing.T) {
+func TestDamagedUnreadRewriteLeavesTheDepthCorrect(t *testing.T) {
 	t.Parallel()
 	r := newReplicatedPair(t)
 	topic, c := r.queue(r.primary, "t", "c")
@@ -213,11 +213,11 @@ func TestDamagedUnreadCopyLeavesTheDepthCorrect(t *testing.T) {
 	r.must(err)
 	r.wantUnfinished(r.primary, 2)
 	c.mu.Lock()
-	copies := c.backlog.copies.count
+	copies := c.backlog.rewrites.count
 	err = c.readAheadUnlocking()
 	c.mu.Unlock()
 	if err != nil || copies != 2 {
-		t.Fatalf("%d unread copies, error %v; want 2", copies, err)
+		t.Fatalf("%d unread rewrites, error %v; want 2", copies, err)
 	}
 	r.publish(topic, 1, 3, 0)
 	r.wantUnfinished(r.primary, 4)

@@ -29,15 +29,15 @@ func (b *backlog) dropParkedLocked(p parkedMessage) (until int64) {
 	return b.store.deadlines.unpark(idset.ID(p.key))
 }
 
-// forgetLostCopiesLocked is called when the disk queue has no unread records, although messages still have
-// unread copies. Those records were damaged, so the unfinished messages are in memory only. The caller
+// forgetLostRewritesLocked is called when the disk queue has no unread records, although messages still have
+// unread rewrites. Those records were damaged, so the unfinished messages are in memory only. The caller
 // holds the disk lock.
-func (b *backlog) forgetLostCopiesLocked() {
+func (b *backlog) forgetLostRewritesLocked() {
 	for id, m := range b.known {
-		if !m.hasUnreadCopy {
+		if !m.hasUnreadRewrite {
 			continue
 		}
-		b.copies.read(m, 0)
+		b.rewrites.read(m, 0)
 		if m.finished {
 			delete(b.known, id)
 			b.store.deadlines.take(id)
@@ -45,5 +45,5 @@ func (b *backlog) forgetLostCopiesLocked() {
 			b.share.add(m.diskSize())
 		}
 	}
-	b.copies.setBytes(0)
+	b.rewrites.setBytes(0)
 }

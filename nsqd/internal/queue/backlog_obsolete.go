@@ -38,17 +38,17 @@ const (
 	queueMetaSuffix = ".diskqueue.meta.dat"
 )
 
-// maxCountedCopies bounds the index entries that deferredCopies examines for one request for stats.
-const maxCountedCopies = 1 << 14
+// maxCountedRewrites bounds the index entries that deferredRewrites examines for one request for stats.
+const maxCountedRewrites = 1 << 14
 
-// deferredCopiesLocked returns how many unread copies are deferred beyond now, in Unix nanoseconds, or
+// deferredRewritesLocked returns how many unread rewrites are deferred beyond now, in Unix nanoseconds, or
 // an upper bound if the index is large.
-func (b *backlog) deferredCopiesLocked(now int64) (n int64) {
-	if b.copies.count == 0 || len(b.known) > maxCountedCopies || b.store.deadlines.len() == 0 {
-		return int64(b.copies.count)
+func (b *backlog) deferredRewritesLocked(now int64) (n int64) {
+	if b.rewrites.count == 0 || len(b.known) > maxCountedRewrites || b.store.deadlines.len() == 0 {
+		return int64(b.rewrites.count)
 	}
 	for _, m := range b.known {
-		if m.hasUnreadCopy && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
+		if m.hasUnreadRewrite && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
 			n++
 		}
 	}
@@ -60,7 +60,7 @@ func (b *backlog) deferredCopiesLocked(now int64) (n int64) {
 func (c *Channel) skipObsoleteUnlocking() {
 	b := &c.backlog
 	maxWeight := b.held.unfinished + 2*compactThreshold
-	for b.copies.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
+	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
 		if c.readAheadUnlocking() != nil {
 			return // saveObsolete covers the rest
 		}
@@ -72,7 +72,7 @@ func (c *Channel) saveObsolete() {
 	file := obsoleteFile{Format: obsoleteFormat}
 	c.mu.Lock()
 	for id, m := range c.backlog.known {
-		if m.finished && m.hasUnreadCopy {
+		if m.finished && m.hasUnreadRewrite {
 			file.IDs = append(file.IDs, id.String())
 			m.dropBody()
 			file.Checksums = append(file.Checksums, m.bodySum)

@@ -106,7 +106,7 @@ func (br browser) superseded(id MessageID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	suppressed := b.discarded != nil && b.discarded.Has(idset.Key(id))
-	return suppressed || b.known[id] != nil && b.known[id].hasUnreadCopy
+	return suppressed || b.known[id] != nil && b.known[id].hasUnreadRewrite
 }
 
 // A Cursor is the place where a listing continues. A listing has the messages in memory first, in

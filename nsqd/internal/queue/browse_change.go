@@ -92,7 +92,7 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 
 // withAdopted adds the messages to the memory queue, unless the channel has read them by now, and
 // returns the result of calling apply with mu held and the IDs of the batch. The records stay on disk
-// as unread copies, like the copies that compaction writes. Parked messages join the deferred heap instead.
+// as unread rewrites, like those of compaction. Parked messages join the deferred heap instead.
 func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int) (int, error) {
 	b := &c.backlog
 	var highest uint64
@@ -123,7 +123,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 
 // indexUnreadLocked records that m has an unread record on disk, which hold must recognize.
 func (b *backlog) indexUnreadLocked(m *Message) {
-	b.copies.add(m, m.frameSize())
+	b.rewrites.add(m, m.frameSize())
 	b.known[m.ID] = m
 }
 

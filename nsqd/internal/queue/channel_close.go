@@ -42,7 +42,7 @@ func (c *Channel) remove() error {
 }
 
 // flush writes the memory-only messages to disk. Queued and deferred messages leave memory and are
-// read back later. In-flight messages stay with their consumers and get a copy on disk. After
+// read back later. In-flight messages stay with their consumers and get a rewrite on disk. After
 // flush, all new messages go to disk.
 func (c *Channel) flush() error {
 	b := &c.backlog
@@ -66,14 +66,14 @@ func (c *Channel) flush() error {
 		}
 	}
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
-	copies := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
+	rewrites := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.writing = int64(countOf(waiting))
 	c.mu.Unlock()
-	b.store.mark.cover(highestNumber(copies))
-	// Write the copies of in-flight messages first, so that they are soon read and recognized.
+	b.store.mark.cover(highestNumber(rewrites))
+	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
 	var released int64 // in advance; markRewritten releases it for good
-	left, err := b.writeReserved(singles(copies), func(size int64) {
+	left, err := b.writeReserved(singles(rewrites), func(size int64) {
 		b.store.reserve.add(-size)
 		released += size
 	})
@@ -83,7 +83,7 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	b.writing = 0
-	b.markRewrittenLocked(flying, copies[:len(copies)-len(left)])
+	b.markRewrittenLocked(flying, rewrites[:len(rewrites)-len(left)])
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
 			c.deferUntilLocked(p.single, p.single.due)

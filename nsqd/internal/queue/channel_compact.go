@@ -3,7 +3,7 @@ package queue
 import "time"
 
 // A disk queue can release only its oldest records, so one unfinished message retains every
-// finished message behind it. Compaction copies the oldest unfinished messages to the tail of the
+// finished message behind it. Compaction rewrites the oldest unfinished messages at the tail of the
 // queue. That bounds disk usage and the number of messages delivered again after a crash.
 
 // compactDelay is how long compaction waits for a round to perform it before the timer does.
@@ -39,8 +39,8 @@ func (c *Channel) compactUnlocking() {
 		m.detachBody()
 		b.compacting = m.ticket
 	}
-	copies := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
-	b.markRewrittenLocked(stuck, copies[:c.rewriteUnlocking(singles(copies))])
+	rewrites := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
+	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))])
 	b.compacting = 0
 	if c.mayRewriteLocked() {
 		parked := make([]parkedMessage, len(tickets))

@@ -96,7 +96,7 @@ func (m *model) checkResources() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	loaded := slices.Concat(b.memory.all(), singles(c.flights.all()), singles(c.deferred.heap))
-	if len(b.known) > countOf(loaded)+b.copies.obsolete {
+	if len(b.known) > countOf(loaded)+b.rewrites.obsolete {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory", len(b.known), countOf(loaded))
 	}
 	if err := b.checkParkedLocked(); err != nil {

@@ -138,7 +138,7 @@ func (c *Channel) spillUnlocking() {
 	var batch []chunk
 	for _, p := range b.memory.popLast(int(min(excess, spillMessages))) {
 		m := p.single
-		if m != nil && m.hasUnreadCopy { // a second record would be delivered twice
+		if m != nil && m.hasUnreadRewrite { // a second record would be delivered twice
 			b.memory.push(p)
 			continue
 		}

@@ -52,7 +52,7 @@
 //
 // # Counters
 //
-// Counters that must change together belong to one type, such as unreadCopies, reserveShare or
+// Counters that must change together belong to one type, such as unreadRewrites, reserveShare or
 // outgoingMoves. Other code may read its fields, but only its methods change them, which
 // TestOnlyOwnersChangeCounters enforces. The type's comment states its invariant. With the build tag
 // "invariants", a queue checks the invariants when its mutex is released.

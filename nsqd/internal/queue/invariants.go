@@ -46,7 +46,7 @@ func (b *backlog) entriesLocked() int {
 
 // checkLocked checks the counters that topics and channels have in common.
 func (b *backlog) checkLocked() error {
-	err := cmp.Or(b.memory.check(), b.held.check(), b.share.check(), b.copies.check(b.known), b.moves.check(), b.recovered.check())
+	err := cmp.Or(b.memory.check(), b.held.check(), b.share.check(), b.rewrites.check(b.known), b.moves.check(), b.recovered.check())
 	if e := b.enforcer.Load(); e != nil && err == nil {
 		return cmp.Or(e.admitted.check(), e.pending.check())
 	}
@@ -96,10 +96,10 @@ func (s *reserveShare) check() error {
 	return nil
 }
 
-func (u *unreadCopies) check(known map[MessageID]*Message) error {
+func (u *unreadRewrites) check(known map[MessageID]*Message) error {
 	var count, obsolete int
 	for _, m := range known {
-		if m.hasUnreadCopy {
+		if m.hasUnreadRewrite {
 			count++
 			if m.finished {
 				obsolete++
@@ -107,7 +107,7 @@ func (u *unreadCopies) check(known map[MessageID]*Message) error {
 		}
 	}
 	if count != u.count || obsolete != u.obsolete || u.bytes < 0 {
-		return fmt.Errorf("%d unread copies, of which %d are obsolete, are counted as %+v", count, obsolete, *u)
+		return fmt.Errorf("%d unread rewrites, of which %d are obsolete, are counted as %+v", count, obsolete, *u)
 	}
 	return nil
 }
@@ -234,8 +234,8 @@ func (c *Channel) checkResourcesLocked() error {
 		}
 		loaded.addRing(&e.pending)
 	}
-	if len(b.known) > loaded.count+b.copies.obsolete {
-		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.copies.obsolete)
+	if len(b.known) > loaded.count+b.rewrites.obsolete {
+		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.rewrites.obsolete)
 	}
 	if loaded.volatile != b.share.volatile {
 		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.volatile)

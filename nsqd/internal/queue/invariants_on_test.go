@@ -15,7 +15,7 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		"held records weigh":      func(c *Channel, by int64) { c.backlog.held.finished += int(by) },
 		"are releasable":          func(c *Channel, by int64) { c.backlog.held.releasable += by },
 		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.reserved += by },
-		"unread copies":           func(c *Channel, by int64) { c.backlog.copies.obsolete += int(by) },
+		"unread rewrites":         func(c *Channel, by int64) { c.backlog.rewrites.obsolete += int(by) },
 		"moves with":              func(c *Channel, by int64) { c.backlog.moves.queued.messages += by },
 		"arriving":                func(c *Channel, by int64) { c.backlog.recovered.arriving.bytes -= by },
 		"are away":                func(c *Channel, by int64) { c.backlog.recovered.away.messages += by },

@@ -29,19 +29,19 @@ type Message struct {
 	notBefore int64 // deferral deadline, in Unix nanoseconds; 0 if not deferred
 
 	// Guarded by the mutex of the channel that holds the message.
-	Attempts      uint16
-	readAttempts  uint16    // Attempts in the record from which it was decoded
-	finished      bool      // finished or dropped
-	hasUnreadCopy bool      // an unread copy exists on disk
-	borrowed      bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
-	away          bool      // counted in recovered.away
-	ownsBody      bool      // Body shares its allocation with no other body
-	bodySum       uint32    // see dropBody; 0 if unknown
-	ticket        int64     // identifies its disk record in held; 0 if it has none, or only an unread copy
-	due           int64     // if in flight or deferred: the deadline, by queueEnv.clock
-	sent          int64     // if in flight: the delivery time, by queueEnv.clock
-	consumer      *Consumer // if in flight: the recipient
-	prev, next    *Message  // if in flight: its neighbours in a flightList
+	Attempts         uint16
+	readAttempts     uint16    // Attempts in the record from which it was decoded
+	finished         bool      // finished or dropped
+	hasUnreadRewrite bool      // an unread rewrite exists on disk
+	borrowed         bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
+	away             bool      // counted in recovered.away
+	ownsBody         bool      // Body shares its allocation with no other body
+	bodySum          uint32    // see dropBody; 0 if unknown
+	ticket           int64     // identifies its disk record in held; 0 if it has none, or only an unread rewrite
+	due              int64     // if in flight or deferred: the deadline, by queueEnv.clock
+	sent             int64     // if in flight: the delivery time, by queueEnv.clock
+	consumer         *Consumer // if in flight: the recipient
+	prev, next       *Message  // if in flight: its neighbours in a flightList
 }
 
 // messagePool is a pool of finished Messages for reuse.
@@ -66,8 +66,8 @@ func (m *Message) detachBody() {
 }
 
 // stored reports whether the message survives a shutdown without being written: it has a record or
-// an unread copy on disk, or it is borrowed.
-func (m *Message) stored() bool { return m.ticket != 0 || m.hasUnreadCopy || m.borrowed }
+// an unread rewrite on disk, or it is borrowed.
+func (m *Message) stored() bool { return m.ticket != 0 || m.hasUnreadRewrite || m.borrowed }
 
 // wasScheduled reports whether the message is a deferred publish that is due, and has not been delivered.
 func (m *Message) wasScheduled() bool {

@@ -223,7 +223,7 @@ func (m *policyModel) sizeOf(keep func(int) bool, inFlight bool) (size queueSize
 func (m *policyModel) exact() bool {
 	m.source.mu.Lock()
 	defer m.source.mu.Unlock()
-	return !m.killed && m.source.copies.obsolete == 0
+	return !m.killed && m.source.rewrites.obsolete == 0
 }
 
 // take is the only step in which the consumer is ready, so the limits apply without its capacity.

@@ -71,17 +71,17 @@ func (q Ref) sizeLocked() queueSize {
 	return size
 }
 
-// unreadSizeLocked returns the size of the unread messages on disk, excluding copies.
+// unreadSizeLocked returns the size of the unread messages on disk, excluding rewrites.
 func (b *backlog) unreadSizeLocked() queueSize {
 	if b.store == nil {
 		return queueSize{}
 	}
 	messages, bytes := b.store.queue.UnreadSize()
-	messages -= int64(b.copies.count)
+	messages -= int64(b.rewrites.count)
 	if messages <= 0 {
 		return queueSize{}
 	}
-	return queueSize{messages, max(0, bytes-b.copies.bytes)}
+	return queueSize{messages, max(0, bytes-b.rewrites.bytes)}
 }
 
 // mayRemoveLocked reports whether queued messages may be dropped or moved. That requires the server to

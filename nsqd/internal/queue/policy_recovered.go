@@ -183,7 +183,7 @@ func (q Ref) loadedRecoveredLocked() (size queueSize) {
 	return size
 }
 
-// recountUnlocking measures the recovered messages and the unread copies. It reads the whole disk queue,
+// recountUnlocking measures the recovered messages and the unread rewrites. It reads the whole disk queue,
 // so it runs only when a limit would otherwise act.
 func (q Ref) recountUnlocking() {
 	r := &q.recovered
@@ -194,25 +194,25 @@ func (q Ref) recountUnlocking() {
 		return
 	}
 	r.setMeasured(q.loadedRecoveredLocked())
-	copies, discarded := make(idSet), new(idset.Set)
+	rewrites, discarded := make(idSet), new(idset.Set)
 	for id, m := range q.known {
-		if m.hasUnreadCopy {
-			copies[id] = true
+		if m.hasUnreadRewrite {
+			rewrites[id] = true
 		}
 	}
 	if q.discarded != nil {
 		discarded = q.discarded.Clone()
 	}
 	var found queueSize
-	var copyBytes int64
+	var rewriteBytes int64
 	var m Message
 	q.mu.Unlock()
 	_, err := q.store.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
 		m.decode(record) // cannot fail: the queue enforces a minimum length
 		switch {
-		case copies[m.ID]:
-			delete(copies, m.ID)
-			copyBytes += m.frameSize()
+		case rewrites[m.ID]:
+			delete(rewrites, m.ID)
+			rewriteBytes += m.frameSize()
 		case r.includes(m.ID) || discarded.Has(idset.Key(m.ID)):
 			found = found.plus(queueSize{1, m.frameSize()})
 		}
@@ -220,7 +220,7 @@ func (q Ref) recountUnlocking() {
 	})
 	q.mu.Lock()
 	if err == nil {
-		q.copies.setBytes(copyBytes)
+		q.rewrites.setBytes(rewriteBytes)
 	} else { // any unread message may be a recovered one
 		found = q.unreadSizeLocked()
 	}

@@ -355,7 +355,7 @@ func get(routes http.Handler, target string) *httptest.ResponseRecorder {
 	return answer
 }
 
-// checkOnce applies a Judge without history to the JSON of /stats, as nsqctl status does. It returns the
+// checkOnce applies a Checker without history to the JSON of /stats, as nsqctl status does. It returns the
 // kinds of the problems that are worse than notes, by topic.
 func checkOnce(t testing.TB, routes http.Handler) (*clusterinfo.View, map[string][]string) {
 	stats := new(clusterinfo.NodeStats)
@@ -364,7 +364,7 @@ func checkOnce(t testing.TB, routes http.Handler) (*clusterinfo.View, map[string
 	}
 	node := &clusterinfo.Node{Address: "nsqd:4151", State: clusterinfo.Up, Stats: stats, StatsAt: time.Now(), DiskFreeBytes: -1}
 	view, alarms := clusterinfo.NewView(time.Now(), nil, []*clusterinfo.Node{node}), make(map[string][]string)
-	for _, p := range new(checks.Judge).Look(view).Problems {
+	for _, p := range new(checks.Checker).Check(view).Problems {
 		if p.Severity != checks.Note {
 			alarms[p.Topic] = append(alarms[p.Topic], p.Kind)
 		}

@@ -141,7 +141,7 @@ func (w *workload) consume(co *Consumer, b behaviour, capacity int) int {
 
 // alarms returns the kinds of the problems that j finds in the JSON of /stats. With upstream, it removes
 // the measurements first.
-func (w *workload) alarms(j *checks.Judge, upstream bool) (kinds []string) {
+func (w *workload) alarms(j *checks.Checker, upstream bool) (kinds []string) {
 	answer := httptest.NewRecorder()
 	w.routes.ServeHTTP(answer, httptest.NewRequest("GET", "/stats?format=json&include_clients=false&include_mem=false", nil))
 	stats := new(clusterinfo.NodeStats)
@@ -157,7 +157,7 @@ func (w *workload) alarms(j *checks.Judge, upstream bool) (kinds []string) {
 			Members: []*clusterinfo.Member{{ID: "n1", Role: "leader", Voter: true, Healthy: true, Ready: true}}},
 		Policies: &clusterinfo.RegistryPolicies{Set: w.env.policies.Load()}}
 	node.Lookupds, node.Topics = []string{registry.Address}, []clusterinfo.ProducerTopic{{Topic: "t"}}
-	for _, p := range j.Look(clusterinfo.NewView(time.Now(), []*clusterinfo.Lookupd{registry}, []*clusterinfo.Node{node})).Problems {
+	for _, p := range j.Check(clusterinfo.NewView(time.Now(), []*clusterinfo.Lookupd{registry}, []*clusterinfo.Node{node})).Problems {
 		if p.Severity != checks.Note {
 			kinds = append(kinds, p.Kind)
 		}
@@ -174,7 +174,7 @@ func (w *workload) exported(kind string) bool {
 }
 
 // TestVerdictMatchesLedger generates workloads and faults, and compares the health verdict with a ledger.
-// A Judge without history, a Judge with history and /metrics must agree. The estimate for upstream nsqd
+// A Checker without history, a Checker with history and /metrics must agree. The estimate for upstream nsqd
 // must meet the same requirements, except for refused publishes, which it cannot see.
 func TestVerdictMatchesLedger(t *testing.T) {
 	t.Parallel()
@@ -202,7 +202,7 @@ func TestVerdictMatchesLedger(t *testing.T) {
 
 func (w *workload) verify(phases []behaviour) {
 	t := w.T
-	var running, estimating checks.Judge
+	var running, estimating checks.Checker
 	for _, b := range phases {
 		began, raised := time.Now(), false
 		for n := range 240 + w.rand.IntN(120) {
@@ -210,7 +210,7 @@ func (w *workload) verify(phases []behaviour) {
 			if n%4 != 0 {
 				continue
 			}
-			alarms := w.alarms(new(checks.Judge), false)
+			alarms := w.alarms(new(checks.Checker), false)
 			if other := w.alarms(&running, false); !slices.Equal(alarms, other) {
 				t.Fatalf("%s for %d s: a new judge finds %q, and a running one %q", b, n, alarms, other)
 			}

@@ -199,7 +199,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 	c.armLocked(now + int64(readRetry))
 }
 
-// storeBorrowedUnlocking writes copies of the borrowed messages to the channel's disk queue if they fit,
+// storeBorrowedUnlocking rewrites the borrowed messages to the channel's disk queue if they fit,
 // which ends their loans. The caller holds the disk lock.
 func (c *Channel) storeBorrowedUnlocking() {
 	b := &c.backlog
@@ -209,11 +209,11 @@ func (c *Channel) storeBorrowedUnlocking() {
 	messages := slices.SortedFunc(maps.Keys(b.borrowed.loans), func(x, y *Message) int {
 		return slices.Compare(x.ID[:], y.ID[:])
 	})
-	copies := b.cloneForDiskLocked(messages, c.deferralDeadlineLocked)
+	rewrites := b.cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 	c.mu.Unlock()
-	b.store.mark.cover(max(highestNumber(copies), b.recovered.upTo.Load()))
+	b.store.mark.cover(max(highestNumber(rewrites), b.recovered.upTo.Load()))
 	c.mu.Lock()
-	b.markRewrittenLocked(messages, copies[:c.rewriteUnlocking(singles(copies))])
+	b.markRewrittenLocked(messages, rewrites[:c.rewriteUnlocking(singles(rewrites))])
 }
 
 // storeBorrowedOnTimerUnlocking calls storeBorrowed, and schedules a retry while loans remain.

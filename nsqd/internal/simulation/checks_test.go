@@ -40,7 +40,7 @@ func sizeOf(d *disk, prefix string) (total int64) {
 
 // dataSafety returns the result of that check of nsqctl status.
 func dataSafety(v *clusterinfo.View) health.Check {
-	checks := new(health.Judge).Look(v).Checks
+	checks := new(health.Checker).Check(v).Checks
 	return checks[slices.IndexFunc(checks, func(c health.Check) bool { return c.Name == "durability" })]
 }
 

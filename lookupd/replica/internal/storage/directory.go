@@ -45,7 +45,7 @@ type Usage struct {
 // A diskDirectory is a Directory on disk. After it was deleted or replaced, no file is written by
 // path, because the file would go into the replacement, which may be a backup.
 type diskDirectory struct {
-	files     *fsutil.Folder
+	files     *fsutil.WatchedDir
 	dir       string
 	snapshots *snapshotStore
 	log       hclog.Logger
@@ -59,7 +59,7 @@ func watchDirectory(dir string, store LogStore, snapshots *snapshotStore, log hc
 	if store == LogStoreWAL {
 		names = append(names, logDir, filepath.Join(logDir, wal.MarkFile))
 	}
-	files, err := fsutil.NoteFolder(dir, names...)
+	files, err := fsutil.WatchDir(dir, names...)
 	if err != nil {
 		return nil, err
 	}
