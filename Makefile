@@ -18,36 +18,27 @@ build: ## build static binaries into bin/
 	@[ -e bin/nsqctl ] || echo "building all programs; the first build takes a few minutes"
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
-# CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice. The tag makes
-# nsqd's queues check their invariants.
+# CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice.
 test stress simulate vet lint vulncheck: export CGO_ENABLED := 0
-test race simulate: export GOFLAGS := -trimpath -tags=invariants $(GOFLAGS)
-stress vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
+test race stress simulate vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
 SLOWEST  := ./lookupd/replica ./nsqd/internal/queue ./nsqd/internal/simulation ./lookupd ./cmd/nsqctl ./cmd/nsqdrill/drill/env ./nsqadmin/internal/web ./cmd/nsqdrill ./cmd/nsqdrill/drill/workload ./fsm
 PACKAGES ?= $(SLOWEST) $$(go list ./... | grep -v /nsqadmin/browser)
 
-# Vet has its own target. The tests have small heaps, so a larger GOGC saves CPU time for little memory.
-UNIT := GOGC=$${GOGC:-400} xargs -r -L 1 -P 9 go test -vet=off -timeout 15m -ldflags='-s -w' $(TESTFLAGS)
-
-# go test links every test binary on every run, unless -o names a directory with a current copy. It
-# names the copy after the last element of the package path, and rejects duplicates. The nth package
-# with a name therefore belongs to group n, and each group has its own concurrent go test.
-# go list -export compiles first, so that the groups do not compile the same dependencies.
-GROUP := awk -F/ 'NF { n = ++seen[$$NF]; group[n] = group[n] " " $$0 } \
-	END { for (n in group) print "-p", (n == 1 ? 5 : 2), "-o bin/test/packages/" n "/" group[n] }'
+# The tag makes nsqd's queues check their invariants. Vet has its own target.
+# The tests have small heaps, so a larger GOGC saves CPU time for little memory.
 test: ## run the unit tests and simulated clusters (PACKAGES, TESTFLAGS)
-	@packages=$$(go list -export -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PACKAGES)) && \
-	echo "$$packages" | $(GROUP) | $(UNIT)
+	GOGC=400 go test -tags invariants -vet=off -timeout 15m -p 5 $(TESTFLAGS) $(PACKAGES)
 
-race: ## run the same tests with the race detector (needs a C compiler)
+# The tag invariants replaces nsqd's I/O locks, so it is omitted: the detector must see the released ones.
+race: ## run the tests with the race detector and the released locks (needs a C compiler)
 	CGO_ENABLED=1 go test $(TESTFLAGS) -race -vet=off -timeout 15m -p 3 $(PACKAGES)
 
 simulate: SEEDS ?= 5000
 simulate: ## run whole nsqds under simulated faults, and check that seeded defects are found (SEEDS=5000)
-	GOGC=400 go test $(TESTFLAGS) -count=1 -vet=off -timeout 0 -v ./nsqd/internal/simulation -defects -seeds=$(SEEDS)
+	GOGC=400 go test $(TESTFLAGS) -tags invariants -count=1 -vet=off -timeout 0 -v ./nsqd/internal/simulation -defects -seeds=$(SEEDS)
 
 # The first command compiles without load, and keeps the binary for the repetitions.
 COUNT ?= 20
