@@ -66,6 +66,7 @@ func (c *Channel) shouldParkLocked(m *Message) bool {
 // parkLocked parks m, which has a ticket, until m.due.
 func (c *Channel) parkLocked(m *Message) {
 	b := &c.backlog
+	c.env.probe.reach(Parking)
 	delay := m.due - c.env.clock()
 	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
 	b.parked.add(parkedMessage{m.ticket, idset.Key(m.ID), m.due, m.Attempts}, m.frameSize())
@@ -184,6 +185,7 @@ func (c *Channel) evictParkedUnlocking(list []parkedMessage) bool {
 	written := c.rewriteUnlocking(batch)
 	b.writing = 0
 	b.evictedLocked(batch[:written])
+	c.env.probe.reach(Eviction)
 	for _, m := range messages[written:] {
 		c.parkLocked(m)
 	}

@@ -26,6 +26,7 @@ type queueEnv struct {
 	started     time.Time
 	crashes     crashRecord
 	zoneAware   bool
+	probe       Probe
 	health      *health
 	reserve     *reserve     // may be nil; see newReserve
 	moveReserve *moveReserve // may be nil; see newMoveReserve

@@ -34,6 +34,7 @@ func (c *Channel) compactUnlocking() {
 	if !b.held.needsCompaction(threshold) || !c.mayRewriteLocked() {
 		return
 	}
+	c.env.probe.reach(Compaction)
 	stuck, tickets := b.held.oldestUnfinished(threshold)
 	for _, m := range stuck {
 		m.detachBody()

@@ -90,7 +90,15 @@ func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, erro
 	if w.Deferrals && count == 1 && rng.IntN(2) == 0 {
 		delay = between(rng, 100*time.Millisecond, 20*time.Second).Truncate(time.Millisecond)
 	}
-	return w.publishTo(conn, p, topic, count, delay, func() int { return rng.IntN(w.LargestBody) })
+	if w.Tenants > 0 && rng.IntN(3) == 0 {
+		topic = tenant(rng.IntN(w.Tenants)).topic
+	}
+	return w.publishTo(conn, p, topic, count, delay, func() int {
+		if w.HugeBodies && rng.IntN(100) == 0 {
+			return rng.IntN(hugeBody)
+		}
+		return rng.IntN(w.LargestBody)
+	})
 }
 
 // publishTo is publish for the given topic, number of messages and delay. size returns the size of each body.
@@ -100,8 +108,11 @@ func (w *world) publishTo(conn *clientConn, p *process, topic string, count int,
 	if overflows && !w.Overflows {
 		return 0, nil
 	}
-	channels := w.eventChannels()
-	if topic == ordersA.topic {
+	channels := []channel{{topic, "a"}}
+	switch topic {
+	case eventsA.topic:
+		channels = w.eventChannels()
+	case ordersA.topic:
 		channels = []channel{ordersA, ordersB}
 		if w.Abandoned {
 			channels = append(channels, ordersOld)
@@ -124,7 +135,7 @@ func (w *world) publishTo(conn *clientConn, p *process, topic string, count int,
 		w.ledger.acknowledge(m, protected, w.SyncEvery == 1)
 	}
 	if !protected && h.is(&h.retired) {
-		w.ledger.excuse("dead disk", func(m *message, _ channel) bool { return slices.Contains(messages, m) })
+		w.ledger.excuse(oneCopy, func(m *message, _ channel) bool { return slices.Contains(messages, m) })
 	}
 	return count, nil
 }
@@ -144,7 +155,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			continue // a response, or an error for a message that has timed out
 		}
 		attempts, id := binary.BigEndian.Uint16(frame[8:]), frame[10:26]
-		m, err := w.ledger.deliver(c, frame[26:])
+		m, err := w.ledger.deliver(conn.to.host, c, frame[26:])
 		if err != nil {
 			w.fail(err)
 			return nil
@@ -157,11 +168,13 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 		case failing && w.fails(c, m): // becomes a dead letter
 			fmt.Fprintf(conn, "REQ %s %d\n", id, between(rng, 10*time.Millisecond, 2*time.Second).Milliseconds())
 		case failing && w.Requeues && attempts < maxAttempts && luck < 5:
-			fmt.Fprintf(conn, "REQ %s %d\n", id, pick(rng, 0, 500, 20_000))
+			delay := pick(rng, 0, 500*time.Millisecond, 20*time.Second)
+			w.ledger.requeue(conn.to, c, m, delay)
+			fmt.Fprintf(conn, "REQ %s %d\n", id, delay.Milliseconds())
 		case failing && w.Requeues && luck == 5: // times out
 		default:
 			if m != nil {
-				err = w.ledger.finish(c, m)
+				err = w.ledger.finish(conn.to, c, m)
 			}
 			if err != nil {
 				w.fail(err)
@@ -182,6 +195,7 @@ const (
 type clientConn struct {
 	net.Conn
 	reader *bufio.Reader
+	to     *process
 }
 
 func (w *world) connect(p *process) (*clientConn, error) {
@@ -195,7 +209,7 @@ func (w *world) connect(p *process) (*clientConn, error) {
 		return nil, err
 	}
 	io.WriteString(conn, "  V2")
-	return &clientConn{conn, bufio.NewReader(conn)}, nil
+	return &clientConn{conn, bufio.NewReader(conn), p}, nil
 }
 
 // next returns the next frame other than a heartbeat.

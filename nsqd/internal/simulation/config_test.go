@@ -3,15 +3,20 @@
 package simulation
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd"
 )
 
 // A config is the set of features that a seed enables.
 type config struct {
+	Opening       string
+	Packaged      bool // the flags of deploy/: --sync-every=1, and the default sizes
 	Hosts         int
 	Replicated    bool
 	Required      bool // --copies-required=2
@@ -25,6 +30,10 @@ type config struct {
 	SmallDisks    bool
 	Latency       latency
 	LargestBody   int
+	HugeBodies    bool // a few bodies have up to hugeBody bytes
+	Tenants       int  // further topics, with one channel each
+
+	CompactThreshold, ParkThreshold int // see queue.Probe
 
 	Backlog   bool // orders/b has no consumer until the end
 	Abandoned bool // orders/old exists, and has no consumer until the end
@@ -69,13 +78,51 @@ func newConfig(rng *rand.Rand) config {
 	if c.SmallDisks {
 		c.LargestBody = 20_000
 	}
-	for _, a := range actions {
+	for _, a := range plainActions {
 		if rng.IntN(3) == 0 && (c.Replicated || !a.needsReplica) {
 			c.Actions = append(c.Actions, a.name)
 		}
 	}
 	c.Shared = c.MaxAttempts && often()
 	return c
+}
+
+// hugeBody exceeds a chunk, a write to a consumer and a read from disk.
+const hugeBody = 300_000
+
+// vary makes the choices that the regressions do not have.
+func (c *config) vary(seed uint64) opening {
+	rng := rand.New(rand.NewPCG(seed, 4))
+	c.CompactThreshold, c.ParkThreshold = pick(rng, 0, 4, 32), pick(rng, 0, 1, 4)
+	c.HugeBodies = rng.IntN(6) == 0 && !c.SmallDisks
+	c.Tenants = pick(rng, 0, 0, 0, 0, 0, 2, 2, 12)
+	for _, a := range aimedActions {
+		if rng.IntN(6) == 0 {
+			c.Actions = append(c.Actions, a.name)
+		}
+	}
+	c.Packaged = seed%3 == 0
+	c.SyncEvery = pick[int64](rng, 1, 2500, 2500, 2500, 2500, 2500)
+	if c.Packaged {
+		defaults := nsqd.DefaultOptions()
+		c.SyncEvery, c.SegmentSize = 1, defaults.MaxBytesPerFile
+		c.MemQueueSize, c.MemQueueBytes = defaults.MemQueueSize, int64(defaults.MemQueueBytes)
+		if rng.IntN(2) == 0 { // the chart can enable it
+			c.disableReplication()
+		}
+	}
+	o := openings[seed%uint64(len(openings))]
+	if o.run != nil {
+		c.Opening = o.name
+		o.configure(c)
+	}
+	return o
+}
+
+func (c *config) disableReplication() {
+	c.Replicated, c.Required, c.Mixed, c.Aftershocks, c.AfterStop = false, false, false, false, 0
+	c.Hosts = 2 // they are independent
+	c.Actions = slices.DeleteFunc(c.Actions, func(name string) bool { return actionNamed(name).needsReplica })
 }
 
 func (c config) diskSize(rng *rand.Rand) int64 {
@@ -130,6 +177,8 @@ var (
 	eventsIdle  = channel{"events", "idle"}
 	deadLetters = channel{"unprocessed", "a"} // of orders/a, and with Shared of orders/b; a catch-up sends it last
 )
+
+func tenant(n int) channel { return channel{fmt.Sprint("tenant", n), "a"} }
 
 func (c channel) String() string            { return c.topic + "/" + c.name }
 func (c channel) selector() policy.Selector { return policy.Selector{Topic: c.topic, Channel: c.name} }

@@ -78,7 +78,7 @@ func (w *world) auditDeadLetters(h *host, queue string) (unknown []wire.Message)
 		for _, m := range page.Messages {
 			if m.Origin == nil {
 				unknown = append(unknown, m)
-			} else if err := w.checkOrigin(m); err != nil {
+			} else if err := w.checkOrigin(h, m); err != nil {
 				w.fail(err)
 			}
 		}
@@ -87,7 +87,7 @@ func (w *world) auditDeadLetters(h *host, queue string) (unknown []wire.Message)
 	return unknown
 }
 
-func (w *world) checkOrigin(dead wire.Message) error {
+func (w *world) checkOrigin(h *host, dead wire.Message) error {
 	l, o := &w.ledger, dead.Origin
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +98,7 @@ func (w *world) checkOrigin(dead wire.Message) error {
 	} else {
 		valid = valid && w.MaxAttempts && o.Attempts >= maxAttempts
 	}
-	if !l.torn { // a torn record may have any body and timestamp
+	if !l.mayTearLocked(h) { // a torn record may have any body and timestamp
 		valid = valid && m != nil && o.Timestamp >= m.published.UnixNano() && o.Timestamp <= dead.Timestamp
 	}
 	if !valid {
@@ -141,7 +141,7 @@ func (w *world) returnDeadLetters(h *host) {
 	for _, queue := range deadLetterQueues {
 		var ids []string
 		for _, m := range w.auditDeadLetters(h, queue) {
-			if err := w.excuseUnknownOrigin(m); err != nil {
+			if err := w.excuseUnknownOrigin(h, m); err != nil {
 				w.fail(fmt.Errorf("%w on %v", err, h))
 			}
 			ids = append(ids, m.ID)
@@ -157,14 +157,14 @@ func (w *world) returnDeadLetters(h *host) {
 
 // excuseUnknownOrigin returns an error unless an operator has moved the message to the dead-letter topic, or a
 // fault may have damaged it or its origin. The operator then processes it by hand.
-func (w *world) excuseUnknownOrigin(dead wire.Message) error {
+func (w *world) excuseUnknownOrigin(h *host, dead wire.Message) error {
 	l := &w.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(dead.Body)
 	damaged := w.originsCorrupt.Load()
 	switch intact := m != nil && bytes.Equal(dead.Body, m.body()); {
-	case !intact && l.torn:
+	case !intact && l.mayTearLocked(h):
 	case intact && (damaged || m.moved):
 		l.excuseLocked(removed, func(other *message, c channel) bool { return other == m && (c == ordersA || damaged && c == ordersB) })
 	default:

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd/internal/origin"
@@ -23,7 +24,9 @@ type action struct {
 	run func(w *world, h *host, rng *rand.Rand) bool
 }
 
-var actions = []action{
+var actions = slices.Concat(plainActions, aimedActions)
+
+var plainActions = []action{
 	{"restart", false, (*world).restart},
 	{"kill", false, (*world).kill},
 	{"power failure", false, (*world).cutPower},
@@ -53,6 +56,17 @@ var actions = []action{
 	{"status", false, (*world).status},
 }
 
+// aimedActions produce a brief state, and then a fault.
+var aimedActions = []action{
+	{"stop on a full disk", false, (*world).stopOnFullDisk},
+	{"power failure after a move", false, (*world).cutPowerAfterMove},
+	{"power failure in a topic's backlog", false, (*world).cutPowerInTopicBacklog},
+}
+
+func actionNamed(name string) action {
+	return actions[slices.IndexFunc(actions, func(a action) bool { return a.name == name })]
+}
+
 // runActions starts the enabled actions at random times.
 func (w *world) runActions(rng *rand.Rand) {
 	ctxtime.Sleep(w.running, 2*time.Second+upTo(rng, 5*time.Second))
@@ -76,7 +90,7 @@ func (w *world) runActions(rng *rand.Rand) {
 }
 
 func (w *world) do(name string, h *host, rng *rand.Rand) {
-	if actions[slices.IndexFunc(actions, func(a action) bool { return a.name == name })].run(w, h, rng) {
+	if actionNamed(name).run(w, h, rng) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.occurrences[name]++
@@ -108,11 +122,12 @@ func (w *world) awaitHost(hosts []*host, selected func(testhook.Replication) boo
 	return nil
 }
 
-// begin records the start of a temporary fault, and returns the function that ends it.
-func (w *world) begin(format string, args ...any) (end func()) {
+// begin records the start of a temporary fault that may repeat the selected messages. It returns the function
+// that ends it.
+func (w *world) begin(repeats scope, format string, args ...any) (end func()) {
 	w.record(format, args...)
 	w.temporary.Add(1)
-	endFault := w.ledger.fault()
+	endFault := w.ledger.fault(repeats)
 	return func() {
 		w.record("end: "+format, args...)
 		w.temporary.Add(-1)
@@ -141,7 +156,7 @@ func (w *world) routes(ip netip.Addr, others ...netip.Addr) (all []route) {
 }
 
 func (w *world) restart(h *host, rng *rand.Rand) bool {
-	defer w.begin("%v stops", h)()
+	defer w.begin(noMessages, "%v stops", h)()
 	p, release := h.hold()
 	defer release()
 	p.stop()
@@ -150,7 +165,7 @@ func (w *world) restart(h *host, rng *rand.Rand) bool {
 }
 
 func (w *world) kill(h *host, rng *rand.Rand) bool {
-	defer w.begin("%v is killed", h)()
+	defer w.begin(h.mayHave, "%v is killed", h)()
 	p, release := h.hold()
 	defer release()
 	p.kill(false)
@@ -163,9 +178,12 @@ func (w *world) cutAllPower(_ *host, rng *rand.Rand) bool { return w.cutPowerOf(
 
 func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 	for _, h := range hosts {
-		end := w.begin("%v loses power", h)
-		w.ledger.beginPowerLoss(len(hosts) == 1 && h.replicates, !h.is(&h.detectsTears))
+		end := w.begin(h.mayHave, "%v loses power", h)
 		powerOn := w.powerOff(h)
+		w.ledger.notePowerLoss(h, len(hosts) == 1 && h.replicates)
+		if !h.is(&h.detectsTears) {
+			w.ledger.noteTorn(h)
+		}
 		h.currentDisk().losePower()
 		h.set(&h.lostPower, true)
 		rng := fork(rng)
@@ -176,6 +194,23 @@ func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 		})
 	}
 	return true
+}
+
+func (w *world) cutPowerAfterMove(h *host, rng *rand.Rand) bool {
+	if !w.redriveToSources(h, rng) && !w.changeMessages(h, rng) {
+		return false
+	}
+	return ctxtime.Sleep(w.faulty, between(rng, time.Millisecond, syncTimeout)) && w.cutPower(h, rng)
+}
+
+// cutPowerInTopicBacklog cuts the power while a topic passes its backlog to its channels.
+func (w *world) cutPowerInTopicBacklog(h *host, rng *rand.Rand) bool {
+	to := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}
+	w.paused.Store(true)
+	w.record("pause %s on %v: %v", ordersA.topic, h, failures(w.admin.Pause(w.running, to, ordersA.topic, "", true)))
+	ctxtime.Sleep(w.faulty, time.Second+upTo(rng, 6*time.Second))
+	w.tasks.Go(func() { w.admin.Pause(w.running, to, ordersA.topic, "", false) }) // cleanUp repeats it
+	return ctxtime.Sleep(w.faulty, between(rng, 5*time.Millisecond, syncTimeout)) && w.cutPower(h, rng)
 }
 
 // powerOff ends the host's process without a sign to other hosts.
@@ -195,7 +230,7 @@ func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
 			return false
 		}
 		defer h.set(&h.diskFault, false)
-		defer w.begin("the disk of %v is %v", h, c)()
+		defer w.begin(h.mayHave, "the disk of %v is %v", h, c)()
 		d := h.currentDisk()
 		w.disturb()
 		d.setCondition(c)
@@ -209,13 +244,30 @@ func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
 }
 
 func (w *world) fillDisk(h *host, rng *rand.Rand) bool {
-	defer w.begin("another program fills the disk of %v", h)()
+	defer w.begin(h.mayHave, "another program fills the disk of %v", h)()
 	d := h.currentDisk()
 	w.disturb()
-	w.ledger.noteExposed()
 	d.fill(pick[int64](rng, 0, 100<<10, 1<<20))
 	w.last(rng)
 	d.unfill()
+	return true
+}
+
+// stopOnFullDisk stops nsqd while another program takes all space that becomes free.
+func (w *world) stopOnFullDisk(h *host, rng *rand.Rand) bool {
+	defer w.begin(h.mayHave, "%v stops while another program keeps its disk full", h)()
+	p, release := h.hold()
+	d := h.currentDisk()
+	w.disturb()
+	d.keepFull()
+	p.stop()
+	d.unfill()
+	if rng.IntN(2) == 0 {
+		d.fill(0)
+		defer d.unfill()
+	}
+	release()
+	w.last(rng)
 	return true
 }
 
@@ -224,35 +276,35 @@ func (w *world) partition(h *host, rng *rand.Rand) bool {
 	if other := pick(rng, w.hosts...); other != h {
 		routes, to = []route{{h.ip, other.ip}}, other.name
 	}
-	defer w.begin("%v cannot reach %s", h, to)()
+	defer w.begin(w.replicatedMessages, "%v cannot reach %s", h, to)()
 	defer w.network.cut(routes...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) isolate(h *host, rng *rand.Rand) bool {
-	defer w.begin("%v reaches only its clients", h)()
+	defer w.begin(w.replicatedMessages, "%v reaches only its clients", h)()
 	defer w.network.cut(w.routes(h.ip, lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) cutRegistry(_ *host, rng *rand.Rand) bool {
-	defer w.begin("no nsqd reaches the registry")()
+	defer w.begin(w.replicatedMessages, "no nsqd reaches the registry")()
 	defer w.network.cut(w.routes(lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) slowLinks(h *host, rng *rand.Rand) bool {
-	defer w.begin("the links of %v are slow", h)()
+	defer w.begin(w.replicatedMessages, "the links of %v are slow", h)()
 	defer w.network.slow(w.routes(h.ip)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
-	defer w.begin("the connections of %v are reset", h)()
+	defer w.begin(w.replicatedMessages, "the connections of %v are reset", h)()
 	for _, r := range w.routes(h.ip, lookupdIP) {
 		w.network.reset(r)
 	}
@@ -261,10 +313,10 @@ func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
 
 // beginDataLoss reports whether a fault may destroy data on the host's disk now, and records that it does.
 func (w *world) beginDataLoss(h *host, what string) bool {
-	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(what) {
+	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(h) {
 		return false
 	}
-	w.ledger.fault()
+	w.ledger.fault(h.mayHave)
 	w.record("%s on %v", what, h)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -300,7 +352,7 @@ func (w *world) loseHost(h *host, rng *rand.Rand) bool {
 
 // loseInCatchUp loses a host while it sends its replica the changes that a partition has held back.
 func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
-	end, heal := w.begin("%v cannot reach any nsqd", h), w.network.cut(w.routes(h.ip)...)
+	end, heal := w.begin(w.replicatedMessages, "%v cannot reach any nsqd", h), w.network.cut(w.routes(h.ip)...)
 	ctxtime.Sleep(w.faulty, 4*time.Second+upTo(rng, 2*time.Second))
 	heal()
 	end()

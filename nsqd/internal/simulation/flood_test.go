@@ -45,7 +45,11 @@ func (w *world) flood(rng *rand.Rand) {
 
 // interrupt stops or kills the host's nsqd, which starts again at once.
 func (w *world) interrupt(h *host, kill bool) {
-	defer w.begin("%v is interrupted (kill: %v)", h, kill)()
+	repeats := noMessages
+	if kill {
+		repeats = h.mayHave
+	}
+	defer w.begin(repeats, "%v is interrupted (kill: %v)", h, kill)()
 	p, release := h.hold()
 	defer release()
 	if kill {

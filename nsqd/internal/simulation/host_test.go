@@ -4,15 +4,18 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/nsqd"
+	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/testhook"
 )
 
@@ -36,6 +39,8 @@ type host struct {
 	damaged bool
 	// failedDisk is set once the disk has returned errors, and lostPower by a power failure.
 	failedDisk, lostPower bool
+	// crowded is set once a small disk may have become full between two observations.
+	crowded bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
@@ -54,8 +59,8 @@ type process struct {
 	endpoint *endpoint
 	alive    context.Context
 	end      func()
-	serving  atomic.Bool // from the end of Open to the start of Close
-	stopping atomic.Bool // from then on
+	serving  atomic.Bool               // from the end of Open to the start of Close
+	stopped  atomic.Pointer[time.Time] // the start of Close; nil before
 
 	terminate chan struct{} // SIGTERM; has capacity 1
 	exited    atomic.Bool   // with status 0
@@ -70,7 +75,7 @@ func (h *host) supervise(rng *rand.Rand) {
 			p = h.newProcess()
 			h.process, h.damaged = p, false
 			if h.lostPower && !h.detectsTears { // it may read a torn record again, which no replica can replace
-				h.w.ledger.noteTorn()
+				h.w.ledger.noteTorn(h)
 			}
 		}
 		h.mu.Unlock()
@@ -94,7 +99,10 @@ func (h *host) newProcess() *process {
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)
-	o.DiskReserve, o.MsgTimeout, o.DrainTimeout = 256<<10, 5*time.Second, 20*time.Second
+	o.MsgTimeout, o.DrainTimeout = 5*time.Second, 20*time.Second
+	if !w.Packaged {
+		o.DiskReserve = 256 << 10
+	}
 	if h.replicates || !w.Replicated { // an nsqd without replication keeps messages from a failover on disk
 		o.MemQueueSize = w.MemQueueSize
 	}
@@ -104,7 +112,8 @@ func (h *host) newProcess() *process {
 	if h.replicates && w.Required {
 		o.CopiesRequired = 2
 	}
-	p.server = testhook.New(p.mount, o, w.logger(h.name, p.alive))
+	p.server = testhook.New(p.mount, o, watchedLog{w.logger(h.name, p.alive), p})
+	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, Reached: p.reach})
 	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
 	return p
 }
@@ -132,10 +141,14 @@ func (p *process) run(clients *rand.Rand) {
 	case <-p.terminate:
 	case <-p.server.Drained():
 	}
-	p.stopping.Store(true)
+	now := time.Now()
+	p.stopped.Store(&now)
 	p.serving.Store(false)
 	if p.alive.Err() == nil {
 		h.noteStopped(p.server.Replication.ID())
+		if w.AfterStop > 0 {
+			w.tasks.Go(func() { h.watchDowntime(p) })
+		}
 	}
 	err := p.server.Close()
 	if p.alive.Err() != nil {
@@ -143,8 +156,28 @@ func (p *process) run(clients *rand.Rand) {
 	}
 	w.record("%v exits with error %v", h, err)
 	p.exited.Store(err == nil)
-	if err != nil {
-		h.loseMemory()
+	_, rescued := h.currentDisk().files()["nsqd.rescued.dat"] // the next start may load it into memory
+	switch {
+	case err == nil && !rescued && !w.Replicated:
+		w.ledger.noteFlushed(h)
+	case errors.Is(err, syscall.EIO):
+		h.loseMemory(unflushed)
+	}
+}
+
+// watchDowntime records a fault if a stopped nsqd stays down for long enough to fail over.
+func (h *host) watchDowntime(stopped *process) {
+	w := h.w
+	down := func() bool { return h.serving() == nil }
+	for down() && time.Since(*stopped.stopped.Load()) < w.AfterStop-2*time.Second {
+		time.Sleep(250 * time.Millisecond)
+	}
+	if !down() {
+		return
+	}
+	defer w.ledger.fault(h.mayHave)()
+	for down() && w.running.Err() == nil {
+		time.Sleep(time.Second)
 	}
 }
 
@@ -153,12 +186,6 @@ func (p *process) release(powerOff bool) {
 	p.end()
 	p.endpoint.close(powerOff)
 	p.mount.closeFiles()
-}
-
-func (h *host) loseMemory() {
-	if h.volatile() {
-		h.w.ledger.excuse("in memory", func(m *message, _ channel) bool { return m.origin == h })
-	}
 }
 
 // hold keeps nsqd from starting until release is called. It returns the last process.
@@ -176,10 +203,11 @@ func (h *host) hold() (p *process, release func()) {
 // kill ends the process at once.
 func (p *process) kill(powerOff bool) {
 	p.host.w.disturb()
-	if p.alive.Err() == nil {
-		p.host.loseMemory()
-	}
+	alive := p.alive.Err() == nil
 	p.release(powerOff)
+	if alive {
+		p.host.loseMemory(inMemory)
+	}
 }
 
 // stop sends SIGTERM, and waits for the exit.
@@ -216,7 +244,7 @@ func (h *host) respondingIn(v *clusterinfo.View) *process {
 	h.mu.Lock()
 	p, retired := h.process, h.retired
 	h.mu.Unlock()
-	if !retired && p != nil && p.alive.Err() == nil && p.stopping.Load() && v.Responding("", h.httpAddress()) != nil {
+	if !retired && p != nil && p.alive.Err() == nil && p.stopped.Load() != nil && v.Responding("", h.httpAddress()) != nil {
 		return p
 	}
 	return h.serving()

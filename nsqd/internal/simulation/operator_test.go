@@ -76,7 +76,7 @@ func (w *world) setPolicies(maxAge time.Duration) error {
 }
 
 func (w *world) drain(h *host, rng *rand.Rand) bool {
-	defer w.begin("%v drains", h)()
+	defer w.begin(noMessages, "%v drains", h)()
 	p, release := h.hold()
 	defer release()
 	if w.admin.Drain(p.alive, h.httpAddress()) != nil {
@@ -92,7 +92,7 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	if !h.replicates || h.is(&h.retired) {
 		return false
 	}
-	end := w.begin("%v hands over", h)
+	end := w.begin(h.mayHave, "%v hands over", h)
 	p, release := h.hold()
 	defer release()
 	err := w.admin.HandOver(p.alive, h.httpAddress())
@@ -101,7 +101,7 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	}
 	end()
 	if err == nil && p.exited.Load() && w.ledger.beginDecommissioning() && h.retire() {
-		w.ledger.fault()
+		w.ledger.fault(h.mayHave)
 		w.record("the disk of %v is discarded", h)
 		w.awaitReplacement(h, rng)
 	}
@@ -110,6 +110,7 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 
 func (w *world) pause(_ *host, rng *rand.Rand) bool {
 	c := pick(rng, ordersA, ordersB, channel{topic: ordersA.topic}, channel{topic: eventsA.topic})
+	w.paused.Store(true)
 	w.record("pause %v: %v", c, failures(w.admin.Pause(w.running, w.targets(w.view(), c.topic), c.topic, c.name, true)))
 	ctxtime.Sleep(w.backlog, between(rng, time.Second, time.Minute))
 	w.record("unpause %v: %v", c, failures(w.admin.Pause(w.running, w.targets(w.view(), c.topic), c.topic, c.name, false)))
@@ -120,7 +121,7 @@ func (w *world) pause(_ *host, rng *rand.Rand) bool {
 // an nsqd.
 func (w *world) cleanUp() {
 	to := w.everywhere()
-	if slices.Contains(w.Actions, "pause") {
+	if w.paused.Load() {
 		for _, c := range []channel{ordersA, ordersB, {topic: ordersA.topic}, {topic: eventsA.topic}} {
 			w.admin.Pause(w.running, to, c.topic, c.name, false)
 		}
@@ -206,11 +207,11 @@ func (w *world) deleteChannel(*host, *rand.Rand) bool {
 // watchFaults returns a function that reports whether no fault has begun since this call, and no
 // temporary one was in effect.
 func (w *world) watchFaults() (quiet func() bool) {
-	begun, calm := w.ledger.faults(), w.temporary.Load() == 0
+	begun, calm := w.ledger.begun(), w.temporary.Load() == 0
 	for _, h := range w.hosts {
 		calm = calm && (h.serving() != nil && !h.is(&h.damaged) || h.is(&h.retired))
 	}
-	return func() bool { return calm && w.ledger.faults() == begun }
+	return func() bool { return calm && w.ledger.begun() == begun }
 }
 
 // changeMessages moves, prioritizes or deletes some messages of orders/a.
@@ -222,7 +223,7 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	verb, to := pick(rng, "move", "move", "hurry", "delete"), ""
 	if verb == "move" {
 		to = deadLetters.topic
-		defer w.begin("%v moves messages", h)() // a consumer can receive one while it is copied
+		defer w.begin(func(m *message) bool { return m.moved }, "%v moves messages", h)() // a consumer can receive one while it is copied
 	}
 	var ids []string
 	for _, m := range messages {

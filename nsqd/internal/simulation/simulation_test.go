@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -43,7 +44,7 @@ func selectedSeeds() (all []int) {
 }
 
 func TestSimulation(t *testing.T) {
-	var total tally
+	total, runs := tally{Lost: make(map[limit]int)}, 0
 	occurrences := make(map[string]int)
 	for _, seed := range selectedSeeds() {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -59,13 +60,15 @@ func TestSimulation(t *testing.T) {
 				}
 				t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
 			}
+			runs++
 			w.ledger.addTo(&total)
 			for name, n := range w.occurrences {
 				occurrences[name] += n
 			}
 		})
 	}
-	t.Logf("messages per channel: %+v; actions: %v", total, occurrences)
+	t.Logf("messages per channel: %+v; actions and mechanisms: %v", total, occurrences)
+	checkReached(t, runs, occurrences)
 }
 
 // simulate runs one seed, and returns the first violation.
@@ -77,6 +80,10 @@ func simulate(seed uint64) (*world, error) {
 	flood := rand.New(rand.NewPCG(seed, 2)) // likewise
 	w.Flood = flood.IntN(6) == 0
 	w.MemQueueBytes = pick[int64](rand.New(rand.NewPCG(seed, 3)), 0, 0, 4<<10, 64<<10)
+	var first opening
+	if !slices.Contains(regressions, int(seed)) {
+		first = w.vary(seed)
+	}
 	var endPartial, endBacklog, endFaults func()
 	w.running, w.abort = context.WithCancelCause(context.Background())
 	w.partial, endPartial = context.WithCancel(w.running)
@@ -90,11 +97,9 @@ func simulate(seed uint64) (*world, error) {
 		return w, err
 	}
 	w.startIdle(idle)
-	if w.SmallDisks {
-		w.ledger.fault() // a publish or a move that fits only some channels is repeated
-	}
 	for _, phase := range []func() error{
 		func() error {
+			w.open(first, rand.New(rand.NewPCG(seed, 5)))
 			if w.Flood {
 				w.flood(flood)
 			}

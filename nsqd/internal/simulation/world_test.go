@@ -48,6 +48,7 @@ type world struct {
 	temporary atomic.Int32   // the temporary faults that are in effect
 	oldState  atomic.Int32   // see deleteChannel
 	emptying  atomic.Int32   // see emptyChannel
+	paused    atomic.Bool    // an operator has paused a queue
 	// originsCorrupt is set once a fault has hit a file with the origins of dead letters.
 	originsCorrupt atomic.Bool
 	// lostStopped has the IDs of the retired nsqds that may have announced a graceful stop.
@@ -59,7 +60,7 @@ type world struct {
 	dataLoss    time.Time // when a fault last destroyed data
 	operations  []string
 	log         strings.Builder
-	occurrences map[string]int // of each action that took effect
+	occurrences map[string]int // of each action that took effect; 1 for each mechanism that was reached
 }
 
 // clock formats a time as the seconds since the start of the bubble.
@@ -165,11 +166,8 @@ func (w *world) observe() {
 			if tight := free < d.size/4; tight || condition != working {
 				w.disturb()
 			}
-			if p := h.serving(); free < d.size/8 || p != nil && h.replicates && p.server.Replication.Status().NoSpace {
-				w.ledger.noteExposed()
-				for _, h := range w.hosts {
-					h.set(&h.detectsTears, false) // its copy may be released
-				}
+			if free < d.size/2 && w.SmallDisks && h.set(&h.crowded, true) {
+				w.ledger.fault(h.mayHave) // a publish or a move that fits only some channels is repeated
 			}
 		}
 		w.mu.Lock()
@@ -235,6 +233,9 @@ func (w *world) channels() []channel {
 	}
 	if w.MaxIdle > 0 {
 		all = append(all, eventsIdle)
+	}
+	for n := range w.Tenants {
+		all = append(all, tenant(n))
 	}
 	return all
 }

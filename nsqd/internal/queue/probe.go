@@ -1,0 +1,37 @@
+package queue
+
+import "cmp"
+
+// A Probe lets a test outside this package reach and observe the mechanisms that otherwise need thousands
+// of messages.
+type Probe struct {
+	CompactThreshold, ParkThreshold int // weights; 0 keeps the default
+
+	// Reached is called whenever a mechanism runs. A queue's mutex is held.
+	Reached func(Mechanism)
+}
+
+// A Mechanism is a part of a queue that a Probe observes.
+type Mechanism string
+
+// The values of Mechanism.
+const (
+	Compaction Mechanism = "compaction"
+	Parking    Mechanism = "parking"
+	Eviction   Mechanism = "eviction of parked messages"
+)
+
+// SetProbe installs p. It must precede Load.
+func (b *Broker) SetProbe(p Probe) { b.env.probe = p }
+
+// configure sets the thresholds of a backlog that is not in use yet.
+func (p *Probe) configure(b *backlog) {
+	b.compactThreshold = cmp.Or(p.CompactThreshold, b.compactThreshold)
+	b.parkThreshold = cmp.Or(p.ParkThreshold, b.parkThreshold)
+}
+
+func (p *Probe) reach(m Mechanism) {
+	if p.Reached != nil {
+		p.Reached(m)
+	}
+}

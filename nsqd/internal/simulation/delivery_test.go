@@ -1,0 +1,144 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// This file has the rules for a delivery: its body, its time, and how often it may happen.
+
+// A response is a FIN or REQ that a consumer has sent.
+type response struct {
+	to *process
+	at time.Time
+}
+
+// responseTime bounds the time from sending a response until nsqd has processed it.
+const responseTime = 100 * time.Millisecond
+
+// missed reports whether the message may still have been in flight when its nsqd stopped. See inFlight.
+func (r response) missed() bool {
+	stopped := r.to.stopped.Load()
+	return stopped != nil && stopped.Sub(r.at) < responseTime
+}
+
+// A scope selects messages. The ledger's mutex is held.
+type scope func(*message) bool
+
+func noMessages(*message) bool { return false }
+
+// replicatedMessages is the scope of a fault between the daemons.
+func (w *world) replicatedMessages(*message) bool { return w.Replicated }
+
+// mayHave is the scope of a fault on the host. Any host can become a replica while the fault lasts.
+func (h *host) mayHave(m *message) bool { return m.origin == h || h.w.Replicated }
+
+// A fault may repeat the messages in its scope that were published before its end. See repeated.
+type fault struct {
+	scope scope
+	ended time.Time // zero while it lasts
+}
+
+// fault records the start of a fault, and returns the function that ends it.
+func (l *ledger) fault(s scope) (end func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := &fault{scope: s}
+	l.faults = append(l.faults, f)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		f.ended = time.Now()
+	}
+}
+
+// begun returns the number of faults that have begun.
+func (l *ledger) begun() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.faults)
+}
+
+// faultsOfLocked returns the number of faults that may have repeated m.
+func (l *ledger) faultsOfLocked(m *message) (n int) {
+	for _, f := range l.faults {
+		if f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published)) {
+			n++
+		}
+	}
+	return n
+}
+
+// noteTorn records that the host may deliver or replicate incomplete records. See tornBody.
+func (l *ledger) noteTorn(h *host) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Contains(l.torn, h) {
+		l.torn = append(l.torn, h)
+	}
+}
+
+// mayTearLocked reports whether the host may have an incomplete record, its own or from a failover.
+func (l *ledger) mayTearLocked(h *host) bool {
+	return slices.ContainsFunc(l.torn, func(t *host) bool { return t == h || t.replicates })
+}
+
+// looksTorn reports whether zeros can explain a body that differs from that of m, which may be nil. They are in
+// the body, or in the upper bytes of the record's length.
+func looksTorn(m *message, body []byte) bool {
+	return m == nil || bytes.Contains(body, []byte{0}) || (serialSize+m.size-len(body))%256 == 0 && len(body) < m.size
+}
+
+// deliver checks a delivery by a host. It returns nil without an error for a body that a fault was allowed to tear.
+func (l *ledger) deliver(h *host, c channel, body []byte) (*message, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	m := l.findLocked(body)
+	intact := m != nil && bytes.Equal(body, m.body())
+	switch {
+	case !intact && l.mayTearLocked(h) && looksTorn(m, body):
+		return nil, nil
+	case !intact:
+		return nil, fmt.Errorf("corruption: %v on %v delivered a body of %d bytes that was never published: %v", c, h, len(body), m)
+	case m.fates[c.account()] == nil:
+		return nil, fmt.Errorf("corruption: %v on %v delivered a message of another channel: %v", c, h, m)
+	case c == deadLetters, m.mayBeEarly:
+		return m, nil
+	case time.Now().Before(m.due):
+		return nil, fmt.Errorf("deferral: %v on %v delivered %v before its deadline %s", c, h, m, clock(m.due))
+	}
+	f := m.fates[c]
+	if time.Since(f.requeue.at) < f.delay && !f.requeue.missed() && l.faultsOfLocked(m) == 0 { // see requeueDelay
+		return nil, fmt.Errorf("deferral: %v on %v delivered %v, which was requeued at %s for %v", c, h, m, clock(f.requeue.at), f.delay)
+	}
+	return m, nil
+}
+
+// requeue records that a consumer has deferred a message.
+func (l *ledger) requeue(p *process, c channel, m *message, delay time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := m.fates[c]
+	f.requeue, f.delay = response{p, time.Now()}, delay
+}
+
+// finish records that a consumer has processed a message. Each fault may repeat it twice, because a compaction
+// leaves two records of it.
+func (l *ledger) finish(p *process, c channel, m *message) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := m.fates[c.account()]
+	f.finishes = append(f.finishes, response{p, time.Now()})
+	received := slices.DeleteFunc(slices.Clone(f.finishes), response.missed)
+	faults := l.faultsOfLocked(m)
+	if len(received) > 1+2*faults {
+		first := received[0]
+		return fmt.Errorf("duplicates: %v has finished %v %d times after %d faults, first on %v at %s and now on %v",
+			c, m, len(received), faults, first.to.host, clock(first.at), p.host)
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A limit is an exception to the guarantees. The checks allow nothing else.
+type limit string
+
+const (
+	// These permit a loss.
+	removed      limit = "removed by the operator"
+	dropped      limit = "dropped by a policy"
+	inMemory     limit = "in memory"
+	unflushed    limit = "shutdown on a failing disk"
+	unsynced     limit = "not synced"
+	oneCopy      limit = "acknowledged with one copy"
+	releasedCopy limit = "copy released"
+
+	// These permit a damaged, repeated or early delivery.
+	tornBody     limit = "torn body"
+	repeated     limit = "repeated by a fault"
+	inFlight     limit = "in flight at a shutdown"
+	lostDeadline limit = "deadline not stored"
+	requeueDelay limit = "delay of a REQ"
+)
+
+const guaranteesPage = "../../../docs/concepts/guarantees.md"
+
+// documented has the words in which guaranteesPage states each limit.
+var documented = map[limit]string{
+	removed:      "until their queue is emptied or deleted",
+	dropped:      "or a [policy](queue-policies.md) removes it",
+	inMemory:     "*Messages in memory* are",
+	unflushed:    "If the disk fails, the messages in memory are lost",
+	unsynced:     "*Unsynced writes* cover up to `--sync-timeout`",
+	oneCopy:      "rows apply to messages acknowledged while",
+	releasedCopy: "a replica that runs out of disk space can",
+	tornBody:     "a body that is partly zeroed",
+	repeated:     "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
+	inFlight:     "A graceful restart repeats only the messages that were in flight",
+	lostDeadline: "A power failure can end that delay early",
+	requeueDelay: "The delay of a `REQ` survives a graceful restart",
+}
+
+func TestLimitsAreDocumented(t *testing.T) {
+	page, err := os.ReadFile(guaranteesPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, words := range documented {
+		if !bytes.Contains(page, []byte(words)) {
+			t.Errorf("the simulation allows %q, but %s does not say %q", name, guaranteesPage, words)
+		}
+	}
+}
+
+// serialPrefix starts the body of each of the first 65,536 messages.
+var serialPrefix = bytes.Repeat([]byte{0xff}, serialSize-2)
+
+// stored returns the paths of the files that have each message's whole body.
+func (l *ledger) stored(d *disk) map[*message][]string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	paths := make(map[*message][]string)
+	d.walkLocked(d.root, "", func(path string, n *inode) {
+		for rest := n.content.data; ; rest = rest[1:] {
+			i := bytes.Index(rest, serialPrefix)
+			if i < 0 {
+				return
+			}
+			rest = rest[i:]
+			m := l.findLocked(rest)
+			if m != nil && bytes.HasPrefix(rest, m.body()) {
+				paths[m] = append(paths[m], path)
+			}
+		}
+	})
+	return paths
+}
+
+// holdings selects the messages that were published to the host or are on its disk now.
+func (h *host) holdings() scope {
+	stored := h.w.ledger.stored(h.currentDisk())
+	return func(m *message) bool { return m.origin == h || stored[m] != nil }
+}
+
+// loseMemory excuses the messages of the host that are not in their channel's files.
+func (h *host) loseMemory(why limit) {
+	if !h.volatile() {
+		return
+	}
+	stored := h.w.ledger.stored(h.currentDisk())
+	h.w.ledger.excuse(why, func(m *message, c channel) bool {
+		for _, path := range stored[m] {
+			queue, _, _ := strings.Cut(path, ".diskqueue.")
+			if queue == c.topic+":"+c.name {
+				return false
+			}
+		}
+		return m.origin == h
+	})
+}
+
+// beginDataLoss permits a fault that destroys data on the host's disk, unless the last one is not repaired yet.
+// That fault may destroy only the messages on that host that have one copy.
+func (l *ledger) beginDataLoss(h *host) (permitted bool) {
+	held := h.holdings()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.degraded {
+		return false
+	}
+	l.degraded = true
+	l.excuseLocked(oneCopy, func(m *message, _ channel) bool { return held(m) && !m.protected })
+	l.excuseLocked(releasedCopy, func(m *message, _ channel) bool { return held(m) && m.released })
+	return true
+}
+
+// notePowerLoss records a power failure, before it changes the disk. It may destroy the messages on that host
+// that were not synced, unless another host has them.
+func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
+	held := h.holdings()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	covered := replicaSurvives && !l.degraded
+	l.degraded = true
+	l.excuseLocked(unsynced, func(m *message, _ channel) bool {
+		return held(m) && !m.durable && !(covered && m.protected && !m.released)
+	})
+	for _, m := range l.messages {
+		if held(m) && h.w.SyncEvery > 1 { // see lostDeadline
+			m.mayBeEarly = true
+		}
+	}
+}
+
+// noteReleased records that a holder has deleted its copy of the primary's messages for lack of disk space.
+func (l *ledger) noteReleased(primary *host) {
+	held := primary.holdings()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.messages {
+		m.released = m.released || held(m)
+	}
+}
+
+// noteFlushed records that a graceful shutdown has synced all messages of a host without replication.
+func (l *ledger) noteFlushed(h *host) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.messages {
+		m.durable = m.durable || m.origin == h && m.acknowledgedIn(time.Time{}, time.Now())
+	}
+}

@@ -1,0 +1,72 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"nsqraft/internal/ctxtime"
+)
+
+// An opening is a scenario that each host runs before the random actions, which would rarely produce it.
+type opening struct {
+	name      string
+	configure func(*config)
+	run       func(w *world, h *host, rng *rand.Rand)
+}
+
+// openings is indexed by the seed modulo its length. Multiples of three have the packaged flags.
+var openings = [12]opening{
+	1: {"rescue", configureRescue, (*world).openWithRescue},
+	3: {"restarts", configureRestarts, (*world).openWithRestarts},
+	4: {"restarts", configureRestarts, (*world).openWithRestarts},
+	7: {"moves", configureMoves, (*world).openWithMoves},
+	9: {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
+}
+
+func (w *world) open(o opening, rng *rand.Rand) {
+	if o.run == nil {
+		return
+	}
+	ctxtime.Sleep(w.running, 3*time.Second)
+	var hosts sync.WaitGroup
+	for _, h := range w.hosts {
+		rng := fork(rng)
+		hosts.Go(func() { o.run(w, h, rng) })
+	}
+	hosts.Wait()
+}
+
+func configureRescue(c *config) {
+	c.disableReplication()
+	c.SyncEvery, c.MemQueueSize, c.Backlog = 2500, 1000, true
+}
+
+func (w *world) openWithRescue(h *host, rng *rand.Rand) { w.do("stop on a full disk", h, rng) }
+
+func configureRestarts(c *config) { c.Deferrals, c.Requeues = true, true }
+
+// openWithRestarts restarts the host while no fault permits a duplicate.
+func (w *world) openWithRestarts(h *host, rng *rand.Rand) {
+	for range 2 {
+		ctxtime.Sleep(w.running, upTo(rng, 5*time.Second))
+		w.interrupt(h, false)
+	}
+}
+
+func configureMoves(c *config) {
+	c.disableReplication()
+	c.SyncEvery, c.MemQueueSize, c.MaxAttempts, c.Backlog = 2500, 0, true, true
+}
+
+// openWithMoves waits until some dead letters are old enough to be durable.
+func (w *world) openWithMoves(h *host, rng *rand.Rand) {
+	ctxtime.Sleep(w.running, 6*time.Second)
+	w.do("power failure after a move", h, rng)
+}
+
+func (w *world) openWithTopicBacklog(h *host, rng *rand.Rand) {
+	w.do("power failure in a topic's backlog", h, rng)
+}
