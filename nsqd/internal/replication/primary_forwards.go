@@ -5,12 +5,28 @@ import "nsqraft/nsqd/internal/idset"
 // A moved message has a new ID, which a holder without disk space does not receive. That holder keeps the
 // original instead, so that a dead letter does not lose its second copy.
 
-// forwards records the moves since the replica last had all messages. It is not saved. The zero value is empty.
+// forwards records the moves since the replica last had all messages. The zero value is empty.
 type forwards struct {
 	announced map[string]bool       // the queues whose next finish is for moved messages
 	originals map[string]*idset.Set // by source queue
 	upTo      map[string]uint64     // by destination topic, a bound on the idset.Number of the moved messages
 	position  int64                 // Primary.position at the last move
+}
+
+// assumeForwards returns the moves that may have preceded a saved ledger, which records only their sources:
+// each finished message of such a queue may have become any message up to the highest number.
+func assumeForwards(saved ledger, highest uint64) forwards {
+	f := forwards{announced: make(map[string]bool), originals: make(map[string]*idset.Set), upTo: make(map[string]uint64)}
+	for queue, a := range saved {
+		f.upTo[topicOf(queue)] = highest
+		if a.flags&flagForwards != 0 {
+			f.originals[queue] = a.finished.Clone()
+		}
+	}
+	if len(f.originals) == 0 {
+		return forwards{}
+	}
+	return f
 }
 
 // announce records a move from a queue to a topic or its channels. No appended message has a higher number.

@@ -84,6 +84,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		o.Log.Warn("ignoring the damaged replication ledger; some finished messages may be delivered again", "file", ledgerFile)
 	case header.ID == o.ID:
 		p.ledger, p.intact, p.config, p.lastReplica = saved, header.Intact, header.Config, header.Replica
+		p.forwards = assumeForwards(saved, p.HighestNumber())
 	}
 	return p, nil
 }

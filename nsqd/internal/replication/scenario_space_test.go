@@ -152,6 +152,12 @@ func TestFullHolderKeepsTheOriginalOfAMovedMessage(t *testing.T) {
 	if !held() || s.held(s.b).Messages != before-1 {
 		t.Errorf("the copy has the original: %v, and %d messages; want it among %d", held(), s.held(s.b).Messages, before-1)
 	}
+	s.shutDown(s.a)
+	s.boot(s.a)
+	s.advance(10 * time.Second)
+	if !held() {
+		t.Error("the copy has lost the original after a restart of the primary")
+	}
 	s.consumeAll(s.a, 0)
 	s.consumeAll(s.a, 1)
 	s.until("the copy is empty and in sync", func() bool { return s.settled() && s.held(s.b).Messages == 0 })
