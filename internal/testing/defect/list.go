@@ -43,6 +43,12 @@ const (
 	EarlyFinish    Defect = "early-finish"
 	CountRecovered Defect = "count-recovered"
 	LastIdleAnswer Defect = "last-idle-answer"
+
+	// nsqd: messages that are written a second time.
+	TruncatedCopies  Defect = "truncated-copies"
+	ImportUndeferred Defect = "import-undeferred"
+	KeepFinished     Defect = "keep-finished"
+	UnsyncedMove     Defect = "unsynced-move"
 )
 
 // A Description explains a defect in one sentence.
@@ -58,6 +64,10 @@ var Simulated = []Description{
 	{EarlyFinish, "a replica that is catching up learns that a message was moved before it has the destination's copy"},
 	{CountRecovered, "drop-oldest counts the finished messages that a crash has brought back"},
 	{LastIdleAnswer, "the last nsqd to answer decides whether an idle channel is deleted"},
+	{TruncatedCopies, "a compaction omits the last byte of each body"},
+	{ImportUndeferred, "a failover drops the deadlines of deferred messages"},
+	{KeepFinished, "a graceful shutdown keeps the finished messages behind an unfinished one"},
+	{UnsyncedMove, "a move finishes messages in their source before their destination is synced"},
 }
 
 // All lists the defects that nsqdrill must find.

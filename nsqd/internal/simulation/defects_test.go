@@ -15,10 +15,21 @@ import (
 
 var defects = flag.Bool("defects", false, "compile the simulation with seeded defects, and check that it finds each")
 
-var (
-	failedSeed  = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
-	missingData = regexp.MustCompile(`(?m)(loss|status|idle): .*$`)
-)
+var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
+
+// checksOf returns the pattern of the violations that the defect can cause.
+func checksOf(d defect.Defect) *regexp.Regexp {
+	checks := "loss|status|idle"
+	switch d {
+	case defect.TruncatedCopies:
+		checks = "corruption"
+	case defect.ImportUndeferred:
+		checks = "deferral"
+	case defect.KeepFinished:
+		checks = "duplicates|deferral"
+	}
+	return regexp.MustCompile(`(?m)(` + checks + `): .*$`)
+}
 
 func TestSimulationFindsDefects(t *testing.T) {
 	if !*defects {
@@ -34,12 +45,13 @@ func TestSimulationFindsDefects(t *testing.T) {
 	}
 	for _, d := range defect.Simulated {
 		t.Run(string(d.Name), func(t *testing.T) {
+			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSimulation$", "-test.failfast", "-seeds=5000")
 			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name))
 			out, _ := cmd.CombinedOutput()
-			seed, violation := failedSeed.FindSubmatch(out), missingData.Find(out)
+			seed, violation := failedSeed.FindSubmatch(out), checksOf(d.Name).Find(out)
 			if seed == nil || violation == nil {
-				t.Fatalf("no seed lost a message, although %s:\n%s", d.Explain, out)
+				t.Fatalf("no seed failed the expected check, although %s:\n%s", d.Explain, out)
 			}
 			t.Logf("%s: %s", seed[1], violation)
 		})

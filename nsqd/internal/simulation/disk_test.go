@@ -211,13 +211,6 @@ func (d *disk) fill(leave int64) {
 	d.foreign += max(0, d.freeLocked()-inBlocks(leave))
 }
 
-// keepFull lets another program take all space, including any that is freed before unfill.
-func (d *disk) keepFull() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.foreign = d.size
-}
-
 func (d *disk) unfill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -161,3 +161,9 @@ func (l *ledger) noteFlushed(h *host) {
 		m.durable = m.durable || m.origin == h && m.acknowledgedIn(time.Time{}, time.Now())
 	}
 }
+
+func (d *disk) keepFull() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.foreign = d.size
+}

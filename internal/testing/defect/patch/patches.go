@@ -98,4 +98,13 @@ var patches = []patch{
 		`if defect.On(defect.CountRecovered) { return q.sizeLocked() }`),
 	before("fsm", `ch.Wait = max(ch.Wait, m.Waits[i])`,
 		`if defect.On(defect.LastIdleAnswer) { ch.Wait = 0 }`),
+
+	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
+		`if defect.On(defect.TruncatedCopies) { for _, m := range copies { m.Body = m.Body[:len(m.Body)-1] } }`),
+	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,
+		`if foreign && defect.On(defect.ImportUndeferred) { m.notBefore = 0 }`),
+	after("nsqd/internal/queue", `release := b.held.forget() - kept`,
+		`if defect.On(defect.KeepFinished) { release = 0 }`),
+	{"nsqd/internal/queue", `func(st *store) { errs = append(errs, st.queue.Sync()) }`,
+		`func(st *store) { if !defect.On(defect.UnsyncedMove) { errs = append(errs, st.queue.Sync()) } }`},
 }
