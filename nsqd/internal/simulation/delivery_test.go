@@ -98,7 +98,7 @@ func (l *ledger) deliver(h *host, c channel, body []byte) (*message, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(body)
-	intact := m != nil && bytes.Equal(body, m.body())
+	intact := m != nil && bytes.Equal(body[serialSize:], m.filling())
 	switch {
 	case !intact && l.mayTearLocked(h) && looksTorn(m, body):
 		return nil, nil
@@ -126,8 +126,8 @@ func (l *ledger) requeue(p *process, c channel, m *message, delay time.Duration)
 	f.requeue, f.delay = response{p, time.Now()}, delay
 }
 
-// finish records that a consumer has processed a message. Each fault may repeat it twice, because a compaction
-// leaves two records of it.
+// finish records that a consumer has processed a message. Each fault may repeat it once for each of its records:
+// those of a source and a destination, or those that compactions have left.
 func (l *ledger) finish(p *process, c channel, m *message) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,7 +135,7 @@ func (l *ledger) finish(p *process, c channel, m *message) error {
 	f.finishes = append(f.finishes, response{p, time.Now()})
 	received := slices.DeleteFunc(slices.Clone(f.finishes), response.missed)
 	faults := l.faultsOfLocked(m)
-	if len(received) > 1+2*faults {
+	if len(received) > 1+faults*max(2, m.records) {
 		first := received[0]
 		return fmt.Errorf("duplicates: %v has finished %v %d times after %d faults, first on %v at %s and now on %v",
 			c, m, len(received), faults, first.to.host, clock(first.at), p.host)

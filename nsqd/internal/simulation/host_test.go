@@ -128,6 +128,7 @@ func (h *host) volatile() bool { return !h.w.Replicated && h.w.MemQueueSize > 0 
 func (p *process) run(clients *rand.Rand) {
 	h, w := p.host, p.host.w
 	defer p.release(false)
+	w.ledger.countRecords(h.currentDisk())
 	if err := p.server.Open(); err != nil {
 		if p.alive.Err() == nil {
 			w.record("%v fails to start: %v", h, err)

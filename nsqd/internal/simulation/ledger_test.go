@@ -34,6 +34,7 @@ type message struct {
 	protected  bool // it has had two copies
 	released   bool // its second copy was released since
 	durable    bool // each of its copies was synced
+	records    int  // the most that one queue had on disk at a start
 	fates      map[channel]*fate
 }
 
@@ -58,8 +59,11 @@ var filler = func() []byte {
 const serialSize = 8
 
 func (m *message) body() []byte {
-	return append(binary.BigEndian.AppendUint64(nil, ^uint64(m.serial)), filler[m.serial%4096:][:m.size]...)
+	return append(binary.BigEndian.AppendUint64(nil, ^uint64(m.serial)), m.filling()...)
 }
+
+// filling returns the body after the serial number.
+func (m *message) filling() []byte { return filler[m.serial%4096:][:m.size] }
 
 // findLocked returns the message with the body's serial number, or nil.
 func (l *ledger) findLocked(body []byte) *message {

@@ -64,7 +64,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 // serialPrefix starts the body of each of the first 65,536 messages.
 var serialPrefix = bytes.Repeat([]byte{0xff}, serialSize-2)
 
-// stored returns the paths of the files that have each message's whole body.
+// stored returns the path of the file for each whole body on the disk.
 func (l *ledger) stored(d *disk) map[*message][]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,12 +79,29 @@ func (l *ledger) stored(d *disk) map[*message][]string {
 			}
 			rest = rest[i:]
 			m := l.findLocked(rest)
-			if m != nil && bytes.HasPrefix(rest, m.body()) {
+			if m != nil && bytes.HasPrefix(rest[serialSize:], m.filling()) {
 				paths[m] = append(paths[m], path)
 			}
 		}
 	})
 	return paths
+}
+
+// countRecords updates message.records from a disk.
+func (l *ledger) countRecords(d *disk) {
+	stored := l.stored(d)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for m, paths := range stored {
+		counts := make(map[string]int)
+		for _, path := range paths {
+			queue, _, ok := strings.Cut(path, ".diskqueue.")
+			if ok {
+				counts[queue]++
+				m.records = max(m.records, counts[queue])
+			}
+		}
+	}
 }
 
 // holdings selects the messages that were published to the host or are on its disk now.
