@@ -195,6 +195,7 @@ func (w *world) checkPublishes() error {
 		}
 		w.ledger.acknowledge(m, false, false)
 	}
+	time.Sleep(time.Millisecond) // a message is owed only after its acknowledgement
 	return nil
 }
 

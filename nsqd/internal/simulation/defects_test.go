@@ -45,7 +45,6 @@ func TestSimulationFindsDefects(t *testing.T) {
 	}
 	for _, d := range defect.Simulated {
 		t.Run(string(d.Name), func(t *testing.T) {
-			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), program, "-test.run=^TestSimulation$", "-test.failfast", "-seeds=5000")
 			cmd.Env = append(cmd.Environ(), "SEEDED_DEFECT="+string(d.Name))
 			out, _ := cmd.CombinedOutput()

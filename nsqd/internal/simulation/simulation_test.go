@@ -8,8 +8,10 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,32 +45,55 @@ func selectedSeeds() (all []int) {
 	return all
 }
 
+// A series sums up concurrent runs.
+type series struct {
+	mu          sync.Mutex
+	runs        int
+	total       tally
+	occurrences map[string]int
+}
+
 func TestSimulation(t *testing.T) {
-	total, runs := tally{Lost: make(map[limit]int)}, 0
-	occurrences := make(map[string]int)
-	for _, seed := range selectedSeeds() {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			var w *world
-			var err error
-			synctest.Test(t, func(*testing.T) { w, err = simulate(uint64(seed)) })
-			if history := strings.Join(w.operations, "\n"); err != nil {
-				if *printLogs {
-					history = w.log.String()
-				}
-				for _, h := range w.hosts {
-					history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.files())
-				}
-				t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
-			}
-			runs++
-			w.ledger.addTo(&total)
-			for name, n := range w.occurrences {
-				occurrences[name] += n
+	s := &series{total: tally{Lost: make(map[limit]int)}, occurrences: make(map[string]int)}
+	next := make(chan int)
+	var workers sync.WaitGroup // unlike t.Parallel, they keep the order of the seeds and obey -failfast
+	for range min(runtime.GOMAXPROCS(0), 8) {
+		workers.Go(func() {
+			for seed := range next {
+				t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { s.run(t, seed) })
 			}
 		})
 	}
-	t.Logf("messages per channel: %+v; actions and mechanisms: %v", total, occurrences)
-	checkReached(t, runs, occurrences)
+	for _, seed := range selectedSeeds() {
+		next <- seed
+	}
+	close(next)
+	workers.Wait()
+	t.Logf("messages per channel: %+v; actions and mechanisms: %v", s.total, s.occurrences)
+	checkReached(t, s.runs, s.occurrences)
+}
+
+func (s *series) run(t *testing.T, seed int) {
+	var w *world
+	var err error
+	synctest.Test(t, func(*testing.T) { w, err = simulate(uint64(seed)) })
+	if err != nil {
+		history := strings.Join(w.operations, "\n")
+		if *printLogs {
+			history = w.log.String()
+		}
+		for _, h := range w.hosts {
+			history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.files())
+		}
+		t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.runs++
+	w.ledger.addTo(&s.total)
+	for name, n := range w.occurrences {
+		s.occurrences[name] += n
+	}
 }
 
 // simulate runs one seed, and returns the first violation.
