@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -276,19 +277,21 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 			c.Ref().recoverUpTo(last)
 		}
 	}
-	d.reserve().spend(func() error {
+	var putErr error
+	err = d.reserve().spend(func() error {
 		queued := false
-		err = t.withOrigins(s.chunks, origins, len(channels), func() error {
+		err := t.withOrigins(s.chunks, origins, len(channels), func() error {
 			queued = true
 			receipt = t.replicate(t.replicatedQueues(channels), s.chunks, origins)
 			return t.putMoved(channels, s.chunks, d.reserve())
 		})
 		if queued { // putMoved repeats only the writes that have failed
+			putErr = err
 			return nil
 		}
 		return err
 	})
-	return s, receipt, err
+	return s, receipt, cmp.Or(err, putErr)
 }
 
 // putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil. On a
