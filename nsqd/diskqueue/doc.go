@@ -62,8 +62,11 @@
 // # Concurrency
 //
 // The locks are acquired in this order: the sync round (only one runs at a time, see
-// beginLocked), writing, reading, mu. Only mu is shared by all operations, and it is never
+// beginUnlocking), writing, reading, mu. Only mu is shared by all operations, and it is never
 // held during I/O.
+//
+// A function with the suffix Locked needs mu and keeps it. With Unlocking, it may release mu meanwhile.
+// With AndUnlock, it returns without mu.
 //
 // The only goroutine is that of a timer, which runs tick. The first change arms the timer.
 // Once the queue has been idle for SyncTimeout, tick closes the files and does not rearm it.

@@ -47,7 +47,7 @@ func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), []string{"a", "b", "c", "d", "e"})
 
 	q.mu.Lock()
-	round := q.beginLocked() // excludes a background round
+	round := q.beginUnlocking() // excludes a background round
 	refusal = nil
 	q.endLocked(round, nil)
 	q.mu.Unlock()

@@ -314,7 +314,7 @@ func (q *Queue) Delete() error {
 // it.
 func (q *Queue) drop(meta bool) error {
 	q.mu.Lock()
-	round := q.beginLocked()
+	round := q.beginUnlocking()
 	q.unsafe = nil
 	q.mu.Unlock()
 	q.writing.Lock()
@@ -322,7 +322,7 @@ func (q *Queue) drop(meta bool) error {
 
 	q.mu.Lock()
 	used := q.next > 0 // an earlier Empty may have removed its segments
-	segments, state := q.clear()
+	segments, state := q.clearAndUnlock()
 	q.window = window{format: q.format}
 
 	// Write the positions first, so that a crash leaves either the whole queue or none of it. On a
@@ -361,9 +361,9 @@ func (q *Queue) drop(meta bool) error {
 	return err
 }
 
-// clear drops all segments from the queue's state and closes their files. It returns the segments
+// clearAndUnlock drops all segments from the queue's state and closes their files. It returns the segments
 // and the positions after them. It is called in a round with all locks held, and releases mu.
-func (q *Queue) clear() ([]*segment, state) {
+func (q *Queue) clearAndUnlock() ([]*segment, state) {
 	files, segments := q.openLocked(), q.withBypassedLocked(q.segments, q.next)
 	q.segments, q.held, q.holding, q.depth = nil, nil, 0, 0
 	q.sealed, q.skipped, q.missed = false, false, nil

@@ -45,11 +45,11 @@ func (q *Queue) Sync() error {
 // messages that were released before the call. It returns ErrClosed after Close.
 func (q *Queue) SyncPositions() error {
 	q.mu.Lock()
-	b := q.beginLocked()
+	b := q.beginUnlocking()
 	if q.closed { // the file names may belong to another queue
-		return errors.Join(ErrClosed, q.round(b, false, false))
+		return errors.Join(ErrClosed, q.roundAndUnlock(b, false, false))
 	}
-	return q.round(b, true, false)
+	return q.roundAndUnlock(b, true, false)
 }
 
 // wait returns the result of syncing b. The first caller runs the round for all of them.
@@ -68,14 +68,14 @@ func (q *Queue) wait(b *batch) error {
 			q.mu.Lock()
 			continue
 		}
-		q.round(q.beginLocked(), false, false) // b.err holds the result
+		q.roundAndUnlock(q.beginUnlocking(), false, false) // b.err holds the result
 		q.mu.Lock()
 	}
 }
 
-// beginLocked waits until no round is in progress, and then begins one. During the round, only the
+// beginUnlocking waits until no round is in progress, and then begins one. During the round, only the
 // caller may sync, write the meta file or close the files that are open for writing.
-func (q *Queue) beginLocked() *batch {
+func (q *Queue) beginUnlocking() *batch {
 	for q.running != nil {
 		running := q.running
 		q.mu.Unlock()
@@ -101,13 +101,13 @@ func (q *Queue) endLocked(b *batch, err error) {
 // also closes the files.
 func (q *Queue) flush(shut bool) error {
 	q.mu.Lock()
-	return q.round(q.beginLocked(), true, shut)
+	return q.roundAndUnlock(q.beginUnlocking(), true, shut)
 }
 
-// round syncs the messages of batch b. With positions, it also writes the meta file and removes the
+// roundAndUnlock syncs the messages of batch b. With positions, it also writes the meta file and removes the
 // released segments. With shut, it closes the files unless a Put has happened in the meantime. It
 // is called with mu held, and releases it.
-func (q *Queue) round(b *batch, positions, shut bool) error {
+func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	rolled, out, created := q.rolled, q.out, q.created
 	q.rolled, q.created = nil, false
 	q.advanceLocked()
@@ -224,10 +224,10 @@ func (q *Queue) GiveBack() bool {
 		return false
 	}
 	q.full = true
-	b := q.beginLocked()
+	b := q.beginUnlocking()
 	// After Close, the file names may belong to another queue. A concurrent Close waits for this
 	// round.
-	q.round(b, !q.closed, false) // round reports its own errors
+	q.roundAndUnlock(b, !q.closed, false) // it reports its own errors
 	return true
 }
 
@@ -244,7 +244,7 @@ func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 		q.mu.Unlock()
 		return false, nil
 	}
-	segments, s := q.clear()
+	segments, s := q.clearAndUnlock()
 	if full {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	}
@@ -386,7 +386,7 @@ func (q *Queue) tick() {
 		q.trimLocked(minTrim)
 	}
 	q.again = false
-	err := q.round(q.beginLocked(), positions, rests)
+	err := q.roundAndUnlock(q.beginUnlocking(), positions, rests)
 
 	q.mu.Lock()
 	if freeing && err == nil { // a failed round is repeated only after SyncTimeout
