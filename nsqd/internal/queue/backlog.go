@@ -32,7 +32,7 @@ type backlog struct {
 	memory        ring
 	browsers      int        // calls of eachInMemory in progress, which refer to messages without the mutex
 	reserved      int        // memory slots reserved by calls of put in progress
-	writing       int64      // messages that flush, spill or evictParked is writing; statistics count them, so that the queue does not look empty
+	writing       int64      // messages that the pump, flush, spill or evictParked is writing; statistics count them, so that the queue does not look empty
 	diskInUse     bool       // see acquireDisk
 	diskFree      *sync.Cond // broadcast when diskInUse becomes false
 	held          held       // records that were read from disk and not yet released

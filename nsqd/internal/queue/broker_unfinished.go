@@ -20,30 +20,20 @@ func (tt *topicTable) unfinishedCount() int {
 }
 
 // unfinished returns the number of messages in a durable topic's own queue.
-func (t *Topic) unfinished() int64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.backlog.unfinishedLocked(t.passing)
-}
+func (t *Topic) unfinished() int64 { return t.Ref().unfinished() }
 
 // unfinished returns the number of a durable channel's messages.
-func (c *Channel) unfinished() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.backlog.unfinishedLocked(int64(c.flights.count) + c.deferredSizeLocked().messages)
-}
+func (c *Channel) unfinished() int64 { return c.Ref().unfinished() }
 
-// unfinishedLocked returns the number of messages in a backlog with a store, plus the given number that
-// its owner holds.
-func (b *backlog) unfinishedLocked(withOwner int64) int64 {
-	if b.store == nil {
+func (q Ref) unfinished() int64 {
+	if q.store == nil {
 		return 0
 	}
-	n := withOwner + b.depthLocked() + b.inTransitLocked()
-	if e := b.enforcer.Load(); e != nil {
-		n += int64(e.pending.len() + e.sending)
-	}
-	if b.moves.active > 0 || b.diskInUse && !b.store.queue.Drained() { // no counter has the batch in transit
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := q.countAllLocked()
+	reading := q.diskInUse && !q.store.queue.Drained()
+	if q.moves.active > 0 || reading { // no counter has the batch in transit
 		return max(n, 1)
 	}
 	return n

@@ -58,29 +58,22 @@ func (q Ref) Find(ctx context.Context, ids []MessageID, maxBody int) (wire.Messa
 
 // A browser reads the unfinished messages of a topic or channel without changing it. Unlike
 // Channel.Messages, it loads nothing into the memory queue.
-type browser struct {
-	backlog *backlog
-	channel *Channel // nil in a topic, where all messages count as waiting
-}
+type browser Ref
 
-func (c *Channel) browser() browser { return browser{&c.backlog, c} }
-func (q Ref) browser() browser      { return browser{q.backlog, q.channel} }
+func (c *Channel) browser() browser { return c.Ref().browser() }
+func (q Ref) browser() browser      { return browser(q) }
 
 // counts returns the number of queued messages, and of all unfinished ones.
 func (br browser) counts() (depth, unfinished int64) {
-	br.backlog.mu.Lock()
-	defer br.backlog.mu.Unlock()
-	depth = br.backlog.depthLocked()
-	if c := br.channel; c != nil {
-		return depth, depth + c.deferredSizeLocked().messages + int64(c.flights.count)
-	}
-	return depth, depth
+	br.mu.Lock()
+	defer br.mu.Unlock()
+	return br.depthLocked(), Ref(br).countAllLocked()
 }
 
 // eachOnDisk calls visit with the unread records of the disk queue, until it returns false. The
 // message is valid during the call. For from and damaged, see diskqueue.Queue.Peek.
 func (br browser) eachOnDisk(from diskqueue.Position, visit func(diskqueue.Position, *WaitingMessage) bool) (damaged bool, err error) {
-	s := br.backlog.store
+	s := br.store
 	if s == nil {
 		return false, nil
 	}
@@ -199,7 +192,7 @@ func (br browser) page(q PageQuery) (*page, error) {
 
 // diskMayHold reports whether the disk queue can have a message in the state; "" is any state.
 func (br browser) diskMayHold(state string) bool {
-	if s := br.backlog.store; state == stateDeferred {
+	if s := br.store; state == stateDeferred {
 		return br.channel != nil && s != nil && s.deadlines.len() > 0
 	}
 	return state != stateInFlight

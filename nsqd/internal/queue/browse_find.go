@@ -20,6 +20,8 @@ func newIDSet(ids []MessageID) idSet {
 	return set
 }
 
+func (s idSet) has(id MessageID) bool { return s[id] }
+
 // findInMemory returns the wanted messages that are in memory, and removes their IDs from wanted.
 func (br browser) findInMemory(wanted idSet) (found []WaitingMessage) {
 	if len(wanted) == 0 {

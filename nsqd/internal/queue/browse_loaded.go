@@ -54,7 +54,7 @@ func (b *backlog) loadedBytesLocked(later []*Message) int64 {
 }
 
 // Messages returns up to most of the channel's messages, and never more than 500. Queued messages
-// come first, in delivery order, then deferred messages by deadline, then in-flight messages.
+// come first, in delivery order, then pending dead letters, deferred messages by deadline, and in-flight messages.
 // Messages on disk are read ahead, as for a consumer, and remain queued. Reading stops at 24 MiB,
 // so fewer messages may be returned than are queued.
 func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
@@ -83,6 +83,8 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	for _, m := range b.memory.first(most) {
 		seen = append(seen, viewOf(m, stateWaiting))
 	}
+	pending, _ := split(pendingPlace{}.loadedLocked(c.Ref()), most-len(seen))
+	eachMessage(pending, func(m *Message) { add(m, stateWaiting) })
 	ready := len(seen)
 	for later := slices.Clone(c.deferred.heap); len(later) > 0 && len(seen) < most; {
 		add(later.popDue(math.MaxInt64), stateDeferred)
@@ -112,13 +114,7 @@ func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
 	defer t.mu.Unlock()
 	b := &t.backlog
 	for t.destinations == nil && !t.closing && b.mayFetchLocked(most, nil) {
-		b.acquireDiskUnlocking()
-		t.mu.Unlock()
-		messages, err := b.store.next(readMessages)
-		t.mu.Lock()
-		b.releaseDiskLocked()
-		b.memory.pushAll(singles(b.holdLocked(messages)))
-		if err != nil {
+		if err := t.readAheadUnlocking(); err != nil {
 			return nil, err
 		}
 	}
@@ -129,56 +125,20 @@ func (t *Topic) Messages(most int) ([]WaitingMessage, error) {
 	return seen, nil
 }
 
-// idSelection maps requested IDs to their messages. The value is nil until the message is found.
-type idSelection map[MessageID]*Message
-
-func selectIDs(ids []MessageID) idSelection {
-	w := make(idSelection, len(ids))
-	for _, id := range ids {
-		w[id] = nil
+// inOrderOf sorts messages by the first positions of their IDs, and returns them.
+func inOrderOf(ids []MessageID, messages []*Message) []*Message {
+	position := make(map[MessageID]int, len(ids))
+	for i, id := range slices.Backward(ids) {
+		position[id] = i
 	}
-	return w
+	slices.SortFunc(messages, func(a, b *Message) int { return position[a.ID] - position[b.ID] })
+	return messages
 }
 
-// extract stores the batch's requested messages in w and returns the others.
-func (w idSelection) extract(batch []chunk) (rest []chunk) {
-	for _, p := range batch {
-		if !p.holds(w) {
-			rest = append(rest, p)
-			continue
-		}
-		for _, m := range p.unpacked() {
-			if _, ok := w[m.ID]; ok {
-				w[m.ID] = m
-			} else {
-				rest = append(rest, chunk{count: 1, single: m})
-			}
-		}
-	}
-	return rest
-}
-
-// found returns the messages that were found, in the order of ids and without duplicates.
-func (w idSelection) found(ids []MessageID) (found []*Message) {
-	for _, id := range ids {
-		if m := w[id]; m != nil {
-			found = append(found, m)
-			delete(w, id)
-		}
-	}
-	return found
-}
-
-// removeByIDLocked removes the queued or deferred messages with the given IDs from memory and returns
-// them. It skips messages that are in flight or only on disk.
+// removeByIDLocked removes the messages with the given IDs from memory and returns them. It skips messages
+// that are in flight or only on disk.
 func (c *Channel) removeByIDLocked(ids []MessageID) []*Message {
-	w := selectIDs(ids)
-	for _, p := range w.extract(singles(c.deferred.takeAll())) {
-		c.deferred.push(p.single)
-	}
-	waiting := w.extract(c.backlog.memory.take())
-	c.backlog.memory.pushAll(waiting)
-	return w.found(ids)
+	return inOrderOf(ids, c.Ref().extractLocked(newIDSet(ids).has))
 }
 
 // DeleteMessages drops the queued or deferred messages with the given IDs, as if they were
@@ -252,9 +212,8 @@ func (c *Channel) MoveMessages(ids []MessageID, to *Topic) (int, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w := selectIDs(ids)
-	w.extract(slices.Concat(singles(c.deferred.heap), c.backlog.memory.all()))
-	found := w.found(ids)
+	found, _ := partition(c.Ref().loadedLocked(), newIDSet(ids).has)
+	found = inOrderOf(ids, slices.DeleteFunc(found, func(m *Message) bool { return m.consumer != nil }))
 	bodies, moved := bodiesOf(found), make([]MessageID, len(found))
 	for i, m := range found {
 		moved[i] = m.ID

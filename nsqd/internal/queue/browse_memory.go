@@ -17,10 +17,10 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	defer b.mu.Unlock()
 	b.browsers++
 	defer func() { b.browsers-- }()
-	queued, emptied := b.memory.all(), b.emptied
-	var deferred, flying []*Message
-	if c := br.channel; c != nil {
-		deferred, flying = slices.Clone(c.deferred.heap), c.flights.all()
+	places, emptied := Ref(br).places(), b.emptied
+	loaded := make([][]chunk, len(places))
+	for i, p := range places {
+		loaded[i] = p.loadedLocked(Ref(br))
 	}
 	var views []WaitingMessage
 	var view WaitingMessage
@@ -63,18 +63,14 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 			flush(nil)
 		}
 	}
-	for _, p := range queued {
-		if p.single != nil {
-			add(p.single, stateWaiting)
-		} else {
-			flush(p.frames)
+	for i, batch := range loaded {
+		for _, p := range batch {
+			if p.single != nil {
+				add(p.single, places[i].state())
+			} else {
+				flush(p.frames)
+			}
 		}
-	}
-	for _, m := range deferred {
-		add(m, stateDeferred)
-	}
-	for _, m := range flying {
-		add(m, stateInFlight)
 	}
 	flush(nil)
 }

@@ -386,7 +386,7 @@ func (c *Channel) empty() error {
 // dropUnqueuedLocked counts all messages as dropped, and drops the deferred and in-flight ones.
 func (c *Channel) dropUnqueuedLocked() {
 	c.backlog.recallPendingLocked()
-	c.noteDroppedLocked(int(c.backlog.depthLocked()+c.deferredSizeLocked().messages) + c.flights.count)
+	c.noteDroppedLocked(int(c.Ref().countAllLocked()))
 	c.deferred.takeAll()
 	c.round = 0
 	for _, m := range c.flights.all() {

@@ -121,7 +121,8 @@ func (c *Channel) close() error {
 	b.recallPendingLocked()
 	c.skipObsoleteUnlocking()
 	c.evictAllParkedUnlocking()
-	left := slices.Concat(b.memory.take(), singles(c.flights.all()), singles(c.deferred.heap))
+	left := c.Ref().loadedLocked()
+	b.memory.clear()
 	for _, p := range left {
 		if p.single != nil {
 			p.single.notBefore, p.single.Attempts = c.deferralDeadlineLocked(p.single), b.storedAttemptsLocked(p.single)

@@ -77,7 +77,7 @@
 //	consumer     subscriptions, write coalescing and zones
 //	publish      batches, their durability and refusals
 //	message      the encoding of messages, and packed chunks
-//	backlog      the queued messages of one topic or channel, in memory and on disk
+//	backlog      the queued messages of one topic or channel, in memory and on disk, and their places
 //	browse       listing and changing queued messages
 //	move         durable moves between queues
 //	origin       the origins of dead letters, and their selection, redrive and deletion

@@ -109,18 +109,35 @@ func (p chunk) unpacked() []*Message {
 	return messages
 }
 
-// holds reports whether the chunk contains any of the IDs in w.
-func (p chunk) holds(w idSelection) bool {
+// holds reports whether the chunk contains a selected message.
+func (p chunk) holds(selected func(MessageID) bool) bool {
 	if p.single != nil {
-		_, ok := w[p.single.ID]
-		return ok
+		return selected(p.single.ID)
 	}
 	for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
-		if _, ok := w[MessageID(rest[frameHeader-len(MessageID{}):])]; ok {
+		if selected(MessageID(rest[frameHeader-len(MessageID{}):])) {
 			return true
 		}
 	}
 	return false
+}
+
+// partition divides a batch into the selected messages and the others.
+func partition(batch []chunk, selected func(MessageID) bool) (found []*Message, rest []chunk) {
+	for _, p := range batch {
+		if !p.holds(selected) {
+			rest = append(rest, p)
+			continue
+		}
+		for _, m := range p.unpacked() {
+			if selected(m.ID) {
+				found = append(found, m)
+			} else {
+				rest = append(rest, chunk{count: 1, single: m})
+			}
+		}
+	}
+	return found, rest
 }
 
 // cloneForChannel returns the batch for one more channel. Packed messages are shared, and the

@@ -335,7 +335,7 @@ func unfinished(q Ref) (numbers []int, size queueSize) {
 
 // visitUnfinished calls visit once for each message in a queue. pending marks a waiting dead letter.
 func visitUnfinished(q Ref, visit func(w *WaitingMessage, pending bool)) {
-	br, seen := browser{q.backlog, q.channel}, make(map[MessageID]bool)
+	br, seen := q.browser(), make(map[MessageID]bool)
 	add := func(w *WaitingMessage) {
 		if !seen[w.ID] {
 			seen[w.ID] = true

@@ -84,12 +84,18 @@ func (b *backlog) unreadSizeLocked() queueSize {
 	return queueSize{messages, max(0, bytes-b.rewrites.bytes)}
 }
 
+func (q Ref) closingLocked() bool {
+	if q.channel == nil {
+		return q.topic.closing
+	}
+	return q.channel.closing
+}
+
 // mayRemoveLocked reports whether queued messages may be dropped or moved. That requires the server to
 // have all its queues, and to know which messages were finished elsewhere.
 func (q Ref) mayRemoveLocked() bool {
 	env := q.topic.env
-	closing := q.channel == nil && q.topic.closing || q.channel != nil && q.channel.closing
-	return !closing && q.moves.pauses == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
+	return !q.closingLocked() && q.moves.pauses == 0 && env.metadata.loaded.Load() && !env.held.Load() && env.stopping.Err() == nil
 }
 
 // headsLocked returns the publish time of the first message in memory, and an estimate of that of the

@@ -166,23 +166,16 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	if t == nil {
 		return
 	}
-	b := &t.backlog
+	b := t.Ref()
 	if c != nil {
-		b = &c.backlog
+		b = c.Ref()
 	} else if b.store != nil {
 		// After a crash, the ledger drops a channel's messages again, but not a topic's.
 		defer b.store.queue.Sync() // the store reports a failure
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.onDisk() == 0 {
-		return
-	}
-	if b.discarded != nil {
-		keys.AddAll(b.discarded)
-	}
-	b.discarded = keys
-	b.recovered.invalidate()
+	b.discardKeysUnlocking(keys)
 	if q.serving.Load() { // otherwise see skipFinished
 		skipDiscardedUnlocking(t, c)
 	}
@@ -204,7 +197,6 @@ func skipDiscardedUnlocking(t *Topic, c *Channel) {
 }
 
 // skipFinished calls skipDiscarded for the channels in which a crash has left finished messages.
-// It must not precede Resume, because Discard does not reach the messages that it has read.
 func (q *replicationQueues) skipFinished() {
 	for _, t := range q.topics.sorted() {
 		for _, c := range t.sorted() {

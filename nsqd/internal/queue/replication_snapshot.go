@@ -68,7 +68,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 func (c *Channel) inMemoryLocked() []*Message {
 	b := &c.backlog
 	messages := slices.DeleteFunc(slices.Collect(maps.Values(b.known)), func(m *Message) bool { return m.finished })
-	for _, p := range append(b.memory.all(), singles(c.deferred.heap)...) {
+	for _, p := range c.Ref().loadedLocked() {
 		if p.single != nil && b.known[p.single.ID] == nil {
 			messages = append(messages, p.single)
 		}

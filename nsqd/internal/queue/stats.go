@@ -55,7 +55,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
-	depth := t.backlog.depthLocked() + t.passing + t.backlog.inTransitLocked()
+	depth := t.backlog.depthLocked() + t.backlog.inTransitLocked()
 	keeps := !t.paused && !t.hasReceiverLocked()
 	for i := range channels {
 		stats := &channels[i]

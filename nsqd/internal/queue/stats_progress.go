@@ -87,8 +87,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	now := c.env.clock()
 	p := progress.Channel{Finished: c.finished, Dropped: c.dropped, Limits: progress.LimitsOf(c.env.policies.Load(), c.topic.name, c.name)}
 	p.Queue, p.MaxAttempts = c.backlog.measureLocked(wall, now, readyOnDisk)
-	empty := c.backlog.depthLocked() == 0 && c.flights.count == 0 && c.deferredSizeLocked().messages == 0
-	if e := c.backlog.enforcer.Load(); empty && !c.backlog.diskInUse && (e == nil || e.pending.len()+e.sending == 0) {
+	if c.Ref().countAllLocked() == 0 && !c.backlog.diskInUse {
 		c.backlog.retries = retries{} // a damaged record leaves its entry behind
 	}
 	due := min(inTopic, c.backlog.dueSinceLocked(readyOnDisk))
@@ -121,7 +120,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	}
 	if c.meter != nil {
 		m := c.meterAtLocked(now, 0)
-		if empty {
+		if c.Ref().countAllLocked() == (pendingPlace{}).countLocked(c.Ref()) { // nothing is left for consumers
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)

@@ -55,8 +55,7 @@ type Topic struct {
 	starting     int  // holds that keep messages in the topic until its channels are created
 	flushing     bool // see flush
 	closing      bool
-	pumping      bool  // runPump is running
-	passing      int64 // messages that the pump has taken from the backlog and not finished yet
+	pumping      bool // runPump is running
 	followers    followers
 	receiving    int           // moves into the topic or its channels that are in progress
 	pumpStopped  *sync.Cond    // broadcast when the pump or such a move ends

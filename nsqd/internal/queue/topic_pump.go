@@ -80,14 +80,14 @@ func (t *Topic) runPump() {
 		default:
 			batch := b.memory.popSome(b.memory.countWithin(min(room, readMessages), writeSizeLimit))
 			channels := t.receiversLocked(countOf(batch))
-			t.passing = int64(countOf(batch))
+			t.backlog.writing = int64(countOf(batch))
 			weight := weightOf(countOf(batch), diskSize(batch))
 			t.mu.Unlock()
 			receipt, err = t.moveToChannels(channels, batch)
 			previous.Wait() // keeps the pump one batch ahead of the replica
 			previous = receipt
 			t.mu.Lock()
-			t.passing = 0
+			t.backlog.writing = 0
 			t.followers.passed(weight)
 			if err != nil {
 				b.memory.pushAll(batch)
@@ -156,7 +156,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.passing = 0
+	t.backlog.writing = 0
 	if borrowers != nil {
 		t.lendLocked(borrowers, batch)
 	} else {

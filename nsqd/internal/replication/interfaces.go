@@ -70,8 +70,8 @@ type Queues interface {
 	Awaited(queue string) bool
 	// Reclaim frees the disk space of a queue's finished messages as far as possible.
 	Reclaim(queue string)
-	// Discard drops the queued messages with these keys, because they were finished elsewhere. It
-	// takes ownership of keys.
+	// Discard drops the messages with these keys, because they were finished elsewhere. Messages in flight
+	// stay. It takes ownership of keys.
 	Discard(queue string, keys *idset.Set)
 	// Distrust makes the queued messages with these keys count as damaged if their checksums are missing,
 	// because a holder has them or has finished them. A Snapshot must follow. It takes ownership of keys.
