@@ -100,7 +100,7 @@ var patches = []patch{
 		`if defect.On(defect.LastIdleAnswer) { ch.Wait = 0 }`),
 
 	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
-		`if defect.On(defect.TruncatedCopies) { for _, m := range copies { m.Body = m.Body[:len(m.Body)-1] } }`),
+		`if defect.On(defect.TruncatedCopies) { for _, m := range rewrites { m.Body = m.Body[:len(m.Body)-1] } }`),
 	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,
 		`if foreign && defect.On(defect.ImportUndeferred) { m.notBefore = 0 }`),
 	after("nsqd/internal/queue", `release := b.held.forget() - kept`,
