@@ -30,8 +30,8 @@ type application struct {
 	created time.Time
 	workers []*worker
 
-	published, handled atomic.Int64
-	recording          atomic.Bool
+	published, handled, redelivered atomic.Int64
+	recording                       atomic.Bool
 	// stopPublishers waits for the publishers and returns their first error. It may be called again.
 	stopPublishers func() error
 }
@@ -40,7 +40,7 @@ type application struct {
 type traffic struct {
 	latencies samples // one per delivery
 	took      time.Duration
-	timeouts  int // as counted by nsqd
+	timeouts  int
 }
 
 func (t traffic) deliveries() int { return len(t.latencies) }
@@ -194,19 +194,24 @@ func (a *application) measure(limit time.Duration) (t traffic, err error) {
 	return t, nil
 }
 
-// conclude stops the traffic, and adds nsqd's timeouts to t.
+// conclude stops the traffic, and adds the timeouts to t.
 func (a *application) conclude(t *traffic) error {
 	publishErr := a.stopPublishers()
-	// Upstream's /stats waits for each busy disk queue, so a request can time out.
+	if t.deliveries() == 0 {
+		return cmp.Or(publishErr, errors.New("no message was delivered"))
+	}
+	// Upstream's /stats waits for each busy disk queue, so a request can time out. With the many backlogs
+	// of a restart, it can take minutes.
+	if a.restart {
+		t.timeouts = int(a.redelivered.Load())
+		return publishErr
+	}
 	a.setMaxInFlight(0)
 	err := eventually("nsqd reports its timeouts", func() error {
 		totals, err := a.totals()
 		t.timeouts = totals.Timeouts
 		return err
 	})
-	if err == nil && t.deliveries() == 0 {
-		err = errors.New("no message was delivered")
-	}
 	return cmp.Or(publishErr, err)
 }
 
@@ -307,6 +312,7 @@ func (w *worker) HandleMessage(m *nsq.Message) error {
 	}
 	if a.backlog > 0 {
 		if w.seen[m.ID] {
+			a.redelivered.Add(1)
 			return nil
 		}
 		w.seen[m.ID] = true

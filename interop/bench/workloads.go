@@ -164,6 +164,7 @@ func (b *bench) runWorkload(w workload, c configuration, s side) (r workloadResu
 	app := newApplication(w, "topic-", []*daemon{d})
 	defer app.stop()
 	if w.restart {
+		defer d.Kill() // before the consumers stop, which would wait for a busy nsqd
 		err = b.restartWithBacklog(app, d, s)
 		if err != nil {
 			return r, err
