@@ -84,7 +84,7 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
-		{"internal/origin", "diskqueue", "internal/lookup"},
+		{"internal/origin", "diskqueue", "internal/lookup", "internal/testkit/simdisk"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},
@@ -130,7 +130,7 @@ func refusal(from, path string, test bool) string {
 		switch {
 		case test && slices.ContainsFunc(r.tests, allowed):
 			return ""
-		case test && within(local, r.dir+"/internal/testkit"):
+		case test && within(local, root(from)+"/internal/testkit"):
 			return ""
 		case testsOnly(local) && !testsOnly(from):
 			return "is for tests only"

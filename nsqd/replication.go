@@ -64,7 +64,7 @@ func (s *Server) openReplication() (err error) {
 		TakeoverAfterStop: s.opts.TakeoverAfterStop, DiskPercent: s.opts.CopiesDiskPercent,
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
-		Disk: replication.Dir{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
+		Disk: replication.Disk{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
 		Log:  s.log, Now: time.Now, Random: randomNumber,
 	}, peers, reused)
 	if err != nil {

@@ -20,7 +20,7 @@ func hasDataID(fsys datadir.FS, dir string) bool {
 // data directory had an ID before this process started.
 func (s *Server) openNode(o *replication.Options, peers replication.Peers, reused bool) (*replication.Node, error) {
 	old, err := legacy.Open(&legacy.Options{
-		Options: o, FS: s.fs, DataPath: s.opts.DataPath, Reused: reused, Lookupd: s.lookupd, Peers: peers,
+		Options: o, DataPath: s.opts.DataPath, Reused: reused, Lookupd: s.lookupd, Peers: peers,
 		Store: s.queues.LegacyStoreOptions(),
 	})
 	if err != nil {

@@ -18,6 +18,7 @@ const window = 256 << 10
 type conn struct {
 	// Read-only after connectLocked.
 	net           *Network
+	owner         *Process
 	local, remote addr
 	peer          *conn
 	dialled       bool // this end opened the connection
@@ -29,16 +30,21 @@ type conn struct {
 	stalled bool  // the data in transit is behind a write that DropLarge holds back
 	writing bool  // a Write is in progress; others wait, so that writes do not interleave
 	closed  bool
-	deaf    bool // CloseRead was called
+	deaf    bool      // CloseRead was called
+	busy    time.Time // when the data in transit will have passed a slow route
 	reads   waiters
 	writes  waiters
 }
 
-func newConn(n *Network, local, remote addr) *conn {
-	c := &conn{net: n, local: local, remote: remote}
+func newConn(owner *Process, local, remote addr) *conn {
+	n := owner.net
+	c := &conn{net: n, owner: owner, local: local, remote: remote}
 	c.reads.L, c.writes.L = &n.mu, &n.mu
 	return c
 }
+
+// inbound returns the route of the data that c reads.
+func (c *conn) inbound() Route { return Route{c.peer.owner.host, c.owner.host} }
 
 // inbox holds data from the peer, optionally followed by EOF or a reset.
 type inbox struct {
@@ -127,7 +133,11 @@ func (c *conn) Write(b []byte) (n int, err error) {
 
 // sentLocked schedules the arrival of the last n bytes in transit, and of a following EOF.
 func (c *conn) sentLocked(n int) {
-	d := c.net.underWayLocked(hostOf(string(c.remote)), hostOf(string(c.local)), n)
+	for ; c.net.jitter != nil && n > packetSize; n -= packetSize {
+		c.sentLocked(packetSize)
+	}
+	route := c.inbound()
+	d := c.net.underWayLocked(route.From, route.To, n) + c.routeDelayLocked(n)
 	if d == 0 {
 		c.due += n
 		c.arriveLocked()
@@ -143,7 +153,11 @@ func (c *conn) sentLocked(n int) {
 
 // arriveLocked makes the due bytes readable if the link is up.
 func (c *conn) arriveLocked() {
-	from, to := hostOf(string(c.remote)), hostOf(string(c.local))
+	route := c.inbound()
+	if c.net.isCutLocked(route) {
+		return
+	}
+	from, to := route.From, route.To
 	if c.dialled {
 		from, to = to, from
 	}
@@ -167,6 +181,11 @@ func (c *conn) Close() error {
 	if c.closed {
 		return c.opError("close", net.ErrClosed)
 	}
+	c.closeLocked()
+	return nil
+}
+
+func (c *conn) closeLocked() {
 	c.closed = true
 	c.reads.stopTimer()
 	c.writes.stopTimer()
@@ -174,7 +193,6 @@ func (c *conn) Close() error {
 	c.wakeLocked()
 	c.peer.transit.eof = true
 	c.peer.sentLocked(0)
-	return nil
 }
 
 // resetLocked resets c immediately, and the peer as soon as the link is up.
@@ -185,8 +203,8 @@ func (c *conn) resetLocked() {
 	c.peer.sentLocked(0)
 }
 
-func (c *conn) LocalAddr() net.Addr  { return c.local }
-func (c *conn) RemoteAddr() net.Addr { return c.remote }
+func (c *conn) LocalAddr() net.Addr  { return c.local.public() }
+func (c *conn) RemoteAddr() net.Addr { return c.remote.public() }
 
 func (c *conn) SetDeadline(t time.Time) error {
 	return c.setDeadlines(t, &c.reads, &c.writes)

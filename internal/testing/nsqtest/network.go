@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
 	"syscall"
@@ -14,11 +15,14 @@ import (
 // as they do when a kernel drops SYNs.
 const backlog = 128
 
+// The ephemeral ports.
+const firstPort, portCount = 49152, 16384
+
 // Network is an in-memory network of hosts with addresses of the form "host:port". Faults
 // apply to hosts and to the links between them, so a method that takes a host also accepts one
 // of its addresses. A fault affects all listeners of a host and both ends of its connections.
 //
-// Data arrives immediately unless Slow was called. A host can always reach itself.
+// Data arrives immediately unless Slow, SlowRoutes or Jitter was called. A host can always reach itself.
 type Network struct {
 	mu        sync.Mutex // a leaf; guards everything here and in every conn
 	listeners map[addr]*listener
@@ -27,10 +31,12 @@ type Network struct {
 	isolated  map[string]bool    // by host
 	blocked   map[[2]string]bool // by dialling host and listening host
 	maxWrite  map[[2]string]int  // by sender and receiver; see DropLarge
+	faults    map[Route][]*routeFault
+	jitter    func() time.Duration // may be nil
 	latency   time.Duration
 	rate      int                     // bytes per second; 0 means no limit
 	free      map[[2]string]time.Time // by sender and receiver: when all queued data will have been sent
-	lastPort  int
+	dials     int
 	changed   chan struct{} // closed and replaced to wake waiting dials
 }
 
@@ -54,7 +60,7 @@ func NewNetwork() *Network {
 		blocked:   make(map[[2]string]bool),
 		maxWrite:  make(map[[2]string]int),
 		free:      make(map[[2]string]time.Time),
-		lastPort:  49151, // the first dial comes from 49152, the first ephemeral port
+		faults:    make(map[Route][]*routeFault),
 		changed:   make(chan struct{}),
 	}
 }
@@ -62,13 +68,20 @@ func NewNetwork() *Network {
 // Listen opens address until it is closed or its host is killed; afterwards it
 // can be opened again.
 func (n *Network) Listen(address string) (net.Listener, error) {
+	return n.NewProcess(address).listen(addr(address))
+}
+
+func (p *Process) listen(a addr) (net.Listener, error) {
+	n := p.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	a := addr(address)
+	if p.exited {
+		return nil, &net.OpError{Op: "listen", Net: a.Network(), Addr: a, Err: net.ErrClosed}
+	}
 	if n.listeners[a] != nil {
 		return nil, &net.OpError{Op: "listen", Net: a.Network(), Addr: a, Err: syscall.EADDRINUSE}
 	}
-	l := &listener{net: n, addr: a, arrived: sync.NewCond(&n.mu)}
+	l := &listener{net: n, owner: p, addr: a, arrived: sync.NewCond(&n.mu)}
 	n.listeners[a] = l
 	return l, nil
 }
@@ -77,23 +90,33 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 // error wraps syscall.ECONNREFUSED. While the hosts are partitioned, Dial blocks until the
 // link heals or ctx is canceled.
 func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
+	return n.NewProcess(from).Dial(ctx, to)
+}
+
+// Dial is like Network.Dial from the host of the process.
+func (p *Process) Dial(ctx context.Context, to string) (net.Conn, error) {
+	n, route := p.net, Route{p.host, hostOf(to)}
 	fail := func(err error) error {
 		return &net.OpError{Op: "dial", Net: addr(to).Network(), Addr: addr(to), Err: err}
 	}
-	n.roundTrip(ctx, hostOf(from), hostOf(to))
+	n.roundTrip(ctx, route.From, route.To)
 	for {
 		if ctx.Err() != nil {
 			return nil, fail(ctx.Err())
 		}
 		n.mu.Lock()
-		if n.connectsLocked(hostOf(from), hostOf(to)) {
+		if p.exited {
+			n.mu.Unlock()
+			return nil, fail(net.ErrClosed)
+		}
+		if n.connectsLocked(route.From, route.To) && !n.isCutLocked(route) && !n.isCutLocked(route.reverse()) {
 			l := n.listeners[addr(to)]
 			if l == nil {
 				n.mu.Unlock()
 				return nil, fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 			}
 			if len(l.backlog) < backlog {
-				c := n.connectLocked(hostOf(from), l)
+				c := n.connectLocked(p, l)
 				n.mu.Unlock()
 				return c, nil
 			}
@@ -108,10 +131,11 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 	}
 }
 
-func (n *Network) connectLocked(from string, l *listener) net.Conn {
-	n.lastPort++
-	client := newConn(n, addr(net.JoinHostPort(from, fmt.Sprint(n.lastPort))), l.addr)
-	server := newConn(n, l.addr, client.local)
+func (n *Network) connectLocked(from *Process, l *listener) net.Conn {
+	port := firstPort + n.dials%portCount
+	n.dials++
+	client := newConn(from, addr(net.JoinHostPort(from.host, fmt.Sprint(port))), l.addr)
+	server := newConn(l.owner, l.addr, client.local)
 	client.peer, server.peer, client.dialled = server, client, true
 	n.conns[client], n.conns[server] = struct{}{}, struct{}{}
 	l.backlog = append(l.backlog, server)
@@ -241,6 +265,15 @@ type addr string
 func (addr) Network() string  { return "mem" }
 func (a addr) String() string { return string(a) }
 
+// public returns a *net.TCPAddr if the host is an IP address, because the daemons read their ports from
+// that type.
+func (a addr) public() net.Addr {
+	if parsed, err := netip.ParseAddrPort(string(a)); err == nil {
+		return net.TCPAddrFromAddrPort(parsed)
+	}
+	return a
+}
+
 func hostOf(address string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -250,8 +283,9 @@ func hostOf(address string) string {
 }
 
 type listener struct {
-	net  *Network
-	addr addr
+	net   *Network
+	owner *Process
+	addr  addr
 
 	// Guarded by net.mu.
 	backlog []*conn
@@ -296,4 +330,4 @@ func (l *listener) closeLocked() {
 	l.arrived.Broadcast()
 }
 
-func (l *listener) Addr() net.Addr { return l.addr }
+func (l *listener) Addr() net.Addr { return l.addr.public() }

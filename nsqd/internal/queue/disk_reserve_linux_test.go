@@ -162,7 +162,7 @@ func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 			inLab(t, options, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.put(2000, 'm', 1000, 0)
-				q, err := replication.Dir{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.admitWrite}.Create("replica")
+				q, err := replication.Disk{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.admitWrite}.Create("replica")
 				r.check(err)
 				body := make([]byte, 50_000)
 				for n := 0; err == nil && n <= smallVolumeSize; n += len(body) {

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,47 +11,25 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// A Disk is an nsqd's data directory. Names are relative to it and use slashes.
-type Disk interface {
-	// List returns a directory's entries, sorted by name. A missing directory has none.
-	List(dir string) ([]Entry, error)
-	ReadFile(name string) ([]byte, error)
-	// WriteFile replaces a file atomically and durably. It creates missing directories.
-	WriteFile(name string, content []byte) error
-	// Create creates a file in an existing directory. Its name is durable after SyncDir.
-	Create(name string) (File, error)
-	SyncDir(dir string) error
-	// Remove removes a file or a directory tree, if it exists.
-	Remove(name string) error
-	// Space returns the free and the total space of the file system, in bytes.
-	Space() (free, total int64, err error)
-}
-
 // An Entry is a file or a directory.
 type Entry struct {
 	Name string
 	Size int64
 }
 
-// A File is open for appending. Sync may be called during a Write.
-type File interface {
-	io.WriteCloser
-	Sync() error
-}
-
-// Dir is a Disk in the file system.
-type Dir struct {
+// A Disk is an nsqd's data directory. Names are relative to it and use slashes.
+type Disk struct {
 	FS   datadir.FS
 	Path string
-	// Admit is called before size bytes are appended to a File, and done afterwards. An error
-	// fails the write.
+	// Admit is called before size bytes are appended to a file from Create, and done afterwards.
+	// An error fails the write.
 	Admit func(size int64) (done func(), err error)
 }
 
-func (d Dir) path(name string) string { return filepath.Join(d.Path, filepath.FromSlash(name)) }
+func (d Disk) path(name string) string { return filepath.Join(d.Path, filepath.FromSlash(name)) }
 
-// List implements Disk.
-func (d Dir) List(dir string) ([]Entry, error) {
+// List returns a directory's entries, sorted by name. A missing directory has none.
+func (d Disk) List(dir string) ([]Entry, error) {
 	files, err := d.FS.ReadDir(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -67,11 +44,11 @@ func (d Dir) List(dir string) ([]Entry, error) {
 	return entries, err
 }
 
-// ReadFile implements Disk.
-func (d Dir) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.FS, d.path(name)) }
+// ReadFile returns the content of a file.
+func (d Disk) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.FS, d.path(name)) }
 
-// WriteFile implements Disk.
-func (d Dir) WriteFile(name string, content []byte) error {
+// WriteFile replaces a file atomically and durably. It creates missing directories.
+func (d Disk) WriteFile(name string, content []byte) error {
 	if err := d.makeDir(filepath.Dir(name)); err != nil {
 		return err
 	}
@@ -79,7 +56,7 @@ func (d Dir) WriteFile(name string, content []byte) error {
 }
 
 // makeDir never creates the data directory itself, whose loss must be noticed.
-func (d Dir) makeDir(dir string) error {
+func (d Disk) makeDir(dir string) error {
 	if _, err := d.FS.Stat(d.path(dir)); err == nil || dir == "." {
 		return err
 	}
@@ -93,8 +70,8 @@ func (d Dir) makeDir(dir string) error {
 	return d.SyncDir(parent)
 }
 
-// Create implements Disk.
-func (d Dir) Create(name string) (File, error) {
+// Create creates a file for appending, in an existing directory. Its name is durable after SyncDir.
+func (d Disk) Create(name string) (datadir.File, error) {
 	// Without O_APPEND, the next write to a truncated file would restore its size and hide the damage.
 	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_APPEND)
 	if err != nil {
@@ -103,14 +80,14 @@ func (d Dir) Create(name string) (File, error) {
 	return admittedFile{f, d.Admit}, nil
 }
 
-// SyncDir implements Disk.
-func (d Dir) SyncDir(dir string) error { return d.FS.SyncDir(d.path(dir)) }
+// SyncDir makes the creations and removals in a directory durable.
+func (d Disk) SyncDir(dir string) error { return d.FS.SyncDir(d.path(dir)) }
 
-// Remove implements Disk.
-func (d Dir) Remove(name string) error { return d.FS.RemoveAll(d.path(name)) }
+// Remove removes a file or a directory tree, if it exists.
+func (d Disk) Remove(name string) error { return d.FS.RemoveAll(d.path(name)) }
 
-// Space implements Disk.
-func (d Dir) Space() (free, total int64, err error) {
+// Space returns the free and the total space of the file system, in bytes.
+func (d Disk) Space() (free, total int64, err error) {
 	if free, err = d.FS.FreeSpace(d.Path); err != nil {
 		return 0, 0, err
 	}

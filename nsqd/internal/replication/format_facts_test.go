@@ -14,7 +14,7 @@ import (
 // first catch-up, for a primary with --takeover-after=5s --takeover-after-stop=10m.
 func TestFactsOfRevision1AreRestored(t *testing.T) {
 	const fixture = "testdata/format2-revision1"
-	r, err := OpenReplica(&Options{Disk: Dir{FS: datadir.OS, Path: fixture}, Now: time.Now, Random: func() uint64 { return 1 }}, nil)
+	r, err := OpenReplica(&Options{Disk: Disk{FS: datadir.OS, Path: fixture}, Now: time.Now, Random: func() uint64 { return 1 }}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,11 +24,14 @@ func TestFormat2FixtureIsRestored(t *testing.T) {
 	for _, h := range s.hosts {
 		dir := os.DirFS(filepath.Join("testdata", "format2", h.id))
 		err := fs.WalkDir(dir, ".", func(name string, e fs.DirEntry, err error) error {
-			if err == nil && !e.IsDir() {
-				h.disk.files[name] = new(simFile)
-				h.disk.files[name].data, err = fs.ReadFile(dir, name)
+			if err != nil || e.IsDir() {
+				return err
 			}
-			return err
+			data, err := fs.ReadFile(dir, name)
+			if err != nil {
+				return err
+			}
+			return openDisk(h.disk).WriteFile(name, data)
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -57,9 +60,9 @@ func writeFormat(t *testing.T, dir string) {
 	s.shutDown(s.a)
 	s.shutDown(s.b)
 	for _, h := range s.hosts {
-		disk := Dir{FS: datadir.OS, Path: dir}
-		for name, f := range h.disk.files {
-			if err := disk.WriteFile(h.id+"/"+name, f.data); err != nil {
+		disk := Disk{FS: datadir.OS, Path: dir}
+		for name, data := range h.disk.Contents() {
+			if err := disk.WriteFile(h.id+"/"+name, data); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // restartAll restarts the nsqds, which then use the world's current flags.
@@ -98,7 +99,7 @@ func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
 	a := s.a.process
-	s.a.disk.broken = true
+	s.a.disk.SetCondition(simdisk.ReadOnly)
 	s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
 	s.advance(time.Minute)
 	if err := a.primary.Admit(simTopic); !errors.Is(err, ErrDiskFailed) || a.queues.resumed || a.primary.DiskWorks() || a.primary.Status().DiskFailure == "" {
@@ -107,7 +108,7 @@ func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 	if r := s.record(s.a.id); r.Failover.Completeness != replicaset.Complete || !r.FailedOver() {
 		t.Errorf("the record is %+v, want a complete failover", r)
 	}
-	s.a.disk.broken = false
+	s.a.disk.SetCondition(simdisk.Working)
 	s.until("the nsqds are in sync", s.settled)
 	if s.queued() != 10 || a.queues.Unfinished() != 0 {
 		t.Errorf("%d messages are queued, %d of them on the primary; want 10 on the replica", s.queued(), a.queues.Unfinished())
@@ -117,7 +118,8 @@ func TestPrimaryGivesWayWhileItsDiskFails(t *testing.T) {
 func TestPrimaryWithAFailedDiskDeliversIfNoReplicaDoes(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
-	s.a.disk.broken, s.noQuorum = true, true
+	s.a.disk.SetCondition(simdisk.ReadOnly)
+	s.noQuorum = true
 	s.until("it has given way", func() bool { return !s.a.process.queues.resumed })
 	s.until("it delivers again", func() bool { return s.a.process.queues.resumed })
 }
@@ -126,9 +128,10 @@ func TestPrimaryDeliversWheneverItsDiskRecovers(t *testing.T) {
 	for outage := holdTimeout; outage < holdTimeout+15*time.Second; outage += time.Second / 2 {
 		s := newScenario(t, 2)
 		s.fill(s.a, 10)
-		s.a.disk.broken, s.noQuorum = true, true
+		s.a.disk.SetCondition(simdisk.ReadOnly)
+		s.noQuorum = true
 		s.advance(outage)
-		s.a.disk.broken = false
+		s.a.disk.SetCondition(simdisk.Working)
 		s.advance(2 * holdTimeout)
 		if !s.a.process.queues.resumed {
 			t.Errorf("the primary delivers nothing after a disk failure of %v", outage)
@@ -139,7 +142,7 @@ func TestPrimaryDeliversWheneverItsDiskRecovers(t *testing.T) {
 func TestFullDiskIsNoReasonToGiveWay(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
-	s.a.disk.full = true
+	s.a.disk.KeepFull()
 	s.advance(time.Minute)
 	if !s.a.process.primary.Status().Complete || !s.a.process.primary.DiskWorks() {
 		t.Errorf("the primary has left its replica:%s", s.describe())

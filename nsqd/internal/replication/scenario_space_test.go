@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/cluster"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // smallDisk has room for the copy of about 250 messages.
@@ -17,7 +18,7 @@ const smallDisk = 40_000
 func newCrampedScenario(t *testing.T, hosts int) *scenario {
 	s := newScenario(t, hosts)
 	for _, h := range s.hosts[1:] {
-		h.disk.size = smallDisk
+		h.disk.Resize(smallDisk)
 	}
 	return s
 }
@@ -100,9 +101,9 @@ func TestPowerFailureRestoresNoSpaceThatACopyHasFreed(t *testing.T) {
 			free(s)
 			s.until("the copy has freed most of its space", func() bool { return s.held(s.b).Bytes < before/4 })
 			var restorable int64
-			for name, f := range s.b.disk.removed {
+			for name, size := range s.b.disk.Restorable() {
 				if strings.HasSuffix(name, ".log") {
-					restorable += int64(len(f.data))
+					restorable += size
 				}
 			}
 			if counted := s.held(s.b).Bytes; restorable > counted {
@@ -185,7 +186,8 @@ func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 			if c.lose != nil {
 				c.lose(s)
 			}
-			s.b.disk.foreign, s.b.process.queues.published = smallDisk, c.publishes
+			s.b.disk.KeepFull()
+			s.b.process.queues.published = c.publishes
 			s.advance(20 * time.Second)
 			if kept := s.held(s.b).Messages == 200; kept != c.wantKept || s.record(s.a.id).Holds(s.b.id) != kept {
 				t.Errorf("the holder has %+v and the record is %+v; want the copy kept: %v", s.held(s.b), s.record(s.a.id), c.wantKept)
@@ -193,7 +195,7 @@ func TestCopyYieldsToTheHoldersPublishes(t *testing.T) {
 			if n := len(s.a.storage["t:x"].current); n != 100 {
 				t.Errorf("the primary has %d messages, want 100", n)
 			}
-			s.b.disk.foreign = 0
+			s.b.disk.Unfill()
 			if !c.wantKept {
 				s.advance(4 * time.Second)
 				if !s.a.process.primary.Status().Complete {
@@ -211,7 +213,7 @@ func TestPartialCopyIsReleasedWhenItCannotBeCompleted(t *testing.T) {
 	c := s.addHost("c")
 	s.boot(c)
 	s.soon(func() bool { return s.held(c).Messages > 0 })
-	c.disk.size = smallDisk
+	c.disk.Resize(smallDisk)
 	c.process.replica.sorted()[0].granted.Store(0)
 	s.until("the copy is released", func() bool { return s.held(c).ID == "" && !s.record(s.a.id).Holds(c.id) })
 }
@@ -248,7 +250,8 @@ func TestHolderCanOptOut(t *testing.T) {
 func TestFailoverWithoutSpaceServesTheChannelsWithConsumers(t *testing.T) {
 	s := newCrampedScenario(t, 2)
 	s.trickle(200)
-	s.b.disk.foreign = smallDisk / 2
+	_, free := s.b.disk.State()
+	s.b.disk.Fill(free - smallDisk/2)
 	s.b.process.queues.awaited = map[string]bool{"t:x": true}
 	s.kill(s.a.process, false)
 	s.until("the failover has begun", func() bool { return s.held(s.b).Importing })
@@ -262,7 +265,7 @@ func TestFailoverWithoutSpaceServesTheChannelsWithConsumers(t *testing.T) {
 	if _, err := s.b.process.replica.Takeover(context.Background(), s.a.id); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("a manual failover returned %v, want %v", err, ErrNoSpace)
 	}
-	s.b.disk.size = 0
+	s.b.disk.Resize(largeDisk)
 	s.until("the failover is over", func() bool { return s.record(s.a.id).Failover.Imported })
 	if n := s.b.process.queues.Unfinished(); n != 200 {
 		t.Errorf("%d messages are queued, want 200", n)
@@ -311,11 +314,12 @@ func TestFailoverDoesNotRestoreAChannelThatWasDeletedMeanwhile(t *testing.T) {
 func TestPrimaryWithAFailingDiskKeepsItsCopyOnAFullHolder(t *testing.T) {
 	s := newCrampedScenario(t, 2)
 	s.trickle(100)
-	s.a.disk.broken = true
+	s.a.disk.SetCondition(simdisk.ReadOnly)
 	if s.a.process.primary.DiskWorks() {
 		t.Fatal("the primary has not noticed the failure")
 	}
-	s.b.disk.foreign, s.b.process.queues.published = smallDisk, true
+	s.b.disk.KeepFull()
+	s.b.process.queues.published = true
 	s.advance(20 * time.Second)
 	if k := s.held(s.b); k.Messages != 200 {
 		t.Errorf("the holder has %+v, want 200 messages", k)
@@ -326,12 +330,13 @@ func TestPrimaryTestsItsDiskBeforeItReleasesACopy(t *testing.T) {
 	for delay := time.Duration(0); delay < 2*probeInterval; delay += 500 * time.Millisecond {
 		s := newCrampedScenario(t, 2)
 		s.trickle(100)
-		s.b.disk.foreign, s.b.process.queues.published = smallDisk, true
+		s.b.disk.KeepFull()
+		s.b.process.queues.published = true
 		s.advance(delay)
 		if delay > 0 && s.held(s.b).Messages == 0 {
 			return // released while the disk worked
 		}
-		s.a.disk.broken = true
+		s.a.disk.SetCondition(simdisk.ReadOnly)
 		s.advance(20 * time.Second)
 		if s.held(s.b).Messages != 200 {
 			t.Errorf("the disk failed after %v: the holder has %+v, want 200 messages", delay, s.held(s.b))

@@ -81,9 +81,10 @@ func TestFailoverReportsItsCompleteness(t *testing.T) {
 		"the primary falls silent, and may have continued alone": {
 			func(s *scenario) { s.kill(s.a.process, true) }, replicaset.Unknown, 20, 0},
 		"the copy is corrupt": {func(s *scenario) {
-			for name, f := range s.b.disk.files {
+			for name, data := range s.b.disk.Contents() {
 				if strings.HasSuffix(name, ".log") {
-					f.data[entryHeader] ^= 1
+					data[entryHeader] ^= 1
+					s.b.disk.Overwrite(name, data)
 				}
 			}
 			s.kill(s.a.process, false)
@@ -316,8 +317,8 @@ func TestReplicaStoresEachBodyOnce(t *testing.T) {
 	for _, after := range []string{"the snapshot", "a repair"} {
 		s.until("the nsqds are in sync", s.settled)
 		bodies := 0
-		for _, f := range s.b.disk.files {
-			for records := range entries(f.data) {
+		for _, data := range s.b.disk.Contents() {
+			for records := range entries(data) {
 				for _, r := range records {
 					bodies += len(unpackBatch(Batch{Frames: r.frames}))
 				}
@@ -351,7 +352,7 @@ func TestStatusNamesTheHolderOfMissingMessages(t *testing.T) {
 func TestCloneIsRefused(t *testing.T) {
 	s := newScenario(t, 3)
 	s.fill(s.a, 10)
-	clone := &host{id: s.a.id, address: "clone", disk: s.a.disk.clone(), storage: s.a.storage.clone()}
+	clone := &host{id: s.a.id, address: "clone", disk: cloneDisk(s.a.disk, s.rng), storage: s.a.storage.clone()}
 	s.hosts = append(s.hosts, clone)
 	s.boot(clone)
 	s.advance(10 * time.Second)
@@ -367,7 +368,7 @@ func TestLostKeyFailsOver(t *testing.T) {
 	s := newScenario(t, 2)
 	s.fill(s.a, 10)
 	s.kill(s.a.process, false)
-	s.a.disk, s.a.storage = newSimDisk(), make(simStorage)
+	s.a.disk, s.a.storage = newSimDisk(s.rng), make(simStorage)
 	s.boot(s.a)
 	s.until("the nsqds are in sync", s.settled)
 	if s.queued() != 10 || s.a.process.queues.Unfinished() != 0 {
@@ -382,8 +383,8 @@ func TestDisablingReplicationMergesAndReleasesTheCopy(t *testing.T) {
 	s.a.storage["t:x"].current = nil
 	s.bootWith(s.a, 1)
 	s.until("the copy and the record are deleted", func() bool { return s.copies(s.a) == 0 && s.record(s.a.id).Epoch == 0 })
-	if s.queued() != 10 || !s.a.process.queues.resumed || WasPrimary(diskHandle{s.a.disk, s.a.process.alive}) {
-		t.Errorf("%d messages are queued in %v, want 10 and no key", s.queued(), s.a.disk.names())
+	if s.queued() != 10 || !s.a.process.queues.resumed || WasPrimary(openDisk(s.a.disk)) {
+		t.Errorf("%d messages are queued in %v, want 10 and no key", s.queued(), fileNames(s.a.disk))
 	}
 }
 

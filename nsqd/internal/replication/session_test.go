@@ -62,7 +62,7 @@ func TestSessionProtectsTheCopy(t *testing.T) {
 		"an unhealthy replica":          {"key", "orders", false, func(p *process) { p.unhealthy = errors.New("EIO") }, requestRecords, finish, "unhealthy"},
 		"a hand-over to a leaving nsqd": {"key", "orders", false, func(p *process) { p.replica.Drain(true) }, requestHandOff, nil, "draining"},
 		"a sync with a gap":             {"key", "orders", false, nil, requestSync, record{kind: recordUnfinished, queues: []string{"orders:c"}, keys: numbered(2).keys()}.appendTo(nil), "lacks 1 messages"},
-		"a sync of a removed copy":      {"key", "orders", false, func(p *process) { clear(p.host.disk.files) }, requestSync, nil, "missing"},
+		"a sync of a removed copy":      {"key", "orders", false, func(p *process) { p.host.disk.RemoveFiles(anyFile) }, requestSync, nil, "missing"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSimulation(0, profile{}, 1)

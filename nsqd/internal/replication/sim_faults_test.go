@@ -97,7 +97,7 @@ func (s *simulation) partition() {
 func (s *simulation) crash() {
 	if p := s.pick(); p != nil {
 		p.stopping = true
-		p.fuse, p.blow = 1+s.rng.IntN(6), func() {
+		p.fuse, p.blow = 1+s.rng.IntN(20), func() {
 			s.faultTimes = append(s.faultTimes, s.now)
 			s.kill(p, false)
 			s.bootLater(p.host, 4*time.Second)
@@ -190,7 +190,7 @@ func (s *simulation) damage() {
 		}
 		h.storage.sync()
 		for range s.rng.IntN(3) {
-			h.disk.damage(s.rng, stopped && s.window < 0)
+			damageFile(h.disk, s.rng, stopped && s.window < 0)
 		}
 	}
 	if s.rng.IntN(2) == 0 {
@@ -211,7 +211,7 @@ func (s *simulation) damage() {
 func (s *simulation) restoreDisk() {
 	for _, p := range s.running() {
 		h, backup := p.host, s.backups[p.host]
-		s.backups[h] = &host{disk: h.disk.clone(), storage: h.storage.clone()}
+		s.backups[h] = &host{disk: cloneDisk(h.disk, s.rng), storage: h.storage.clone()}
 		if backup != nil && s.rng.IntN(2) == 0 && s.destroy(0) {
 			s.kill(p, false)
 			s.logf("%s is restored from a backup", h.id)

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -40,6 +41,8 @@ func unpackBatch(b Batch) (all []simMessage) {
 	}
 	return all
 }
+
+var errDead = errors.New("the process has exited")
 
 // A simQueue behaves like a disk queue: a crash undoes the finishes since the last sync, and a power
 // cut also undoes the puts.

@@ -20,6 +20,7 @@ import (
 	"nsqraft/fsm/fsmpb"
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/internal/api/replicaset/stored"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A world runs nsqds, their network and the registry on one goroutine and a virtual clock.
@@ -157,7 +158,7 @@ type host struct {
 	id       string
 	address  string
 	domain   string // its failure domain, unless it has its own
-	disk     *simDisk
+	disk     *simdisk.Disk
 	storage  simStorage
 	process  *process // nil while it is down
 	gone     bool     // it will not run again
@@ -174,6 +175,8 @@ type process struct {
 	queues    *simQueues
 	primary   *Primary
 	replica   *Replica
+	mount     *simdisk.Mount
+	unmount   func()
 	tasks     []*task
 	leaving   bool
 	stopping  bool
@@ -202,7 +205,7 @@ func (p *process) start(step func() time.Duration, signals ...chan struct{}) *ta
 }
 
 func (w *world) addHost(address string) *host {
-	h := &host{id: fmt.Sprintf("N%d", len(w.hosts)), address: address, disk: newSimDisk(), storage: make(simStorage)}
+	h := &host{id: fmt.Sprintf("N%d", len(w.hosts)), address: address, disk: newSimDisk(w.rng), storage: make(simStorage)}
 	w.hosts = append(w.hosts, h)
 	return h
 }
@@ -216,19 +219,22 @@ func (w *world) boot(h *host) { w.bootWith(h, 2) }
 func (w *world) bootWith(h *host, copies int) {
 	p := &process{world: w, host: h, instance: fmt.Sprint("I", w.rng.Uint32())}
 	p.node = replicaset.Node{ID: h.id, TCP: h.address, HTTP: h.address, Hostname: h.id, Domain: cmp.Or(h.domain, h.id)}
+	alive, unmount := context.WithCancel(context.Background())
+	p.mount, p.unmount = h.disk.Mount(alive), unmount
+	p.mount.Before = func() { p.alive() }
 	p.queues = &simQueues{process: p, storage: h.storage}
 	w.logf("%s starts at %s", h.id, h.address)
 	o := &Options{
 		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node },
 		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: 600,
 		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50,
-		Queues: p.queues, Registry: p, Network: p, Disk: diskHandle{h.disk, p.alive},
+		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(p.mount),
 		Log: hclog.NewNullLogger(), Now: func() time.Time { return w.now }, Random: w.rng.Uint64,
 	}
 	if w.verbose {
 		o.Log = hclog.New(&hclog.LoggerOptions{Name: h.id, Output: os.Stdout, DisableTime: true, Level: hclog.Debug})
 	}
-	h.disk.full = false
+	h.disk.Unfill()
 	var err error
 	if p.primary, err = OpenPrimary(o); err == nil {
 		p.replica, err = OpenReplica(o, p.primary)
@@ -261,6 +267,8 @@ func (w *world) bootWith(h *host, copies int) {
 // exit ends a process. After a power cut, its connections and its registration linger.
 func (w *world) exit(p *process, powerCut bool) {
 	p.dead, p.host.process = true, nil
+	p.unmount()
+	p.mount.CloseFiles()
 	linger := w.upTo(20 * time.Millisecond)
 	if powerCut {
 		linger = w.upTo(8 * time.Second)
@@ -280,7 +288,7 @@ func (w *world) kill(p *process, powerCut bool) {
 	w.exit(p, powerCut)
 	p.host.storage.crash(powerCut)
 	if powerCut {
-		p.host.disk.cutPower(w.rng)
+		p.host.disk.LosePower()
 	}
 }
 

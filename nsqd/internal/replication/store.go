@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -37,13 +38,13 @@ type store struct {
 	dir         string
 	segmentSize int64
 	ledger      ledger
-	segments    []*segment // oldest first
-	next        int        // number of the next segment
-	file        File       // of the last segment; nil if the next append starts a new one
-	sealed      []File     // earlier segments that may not be synced yet
-	created     bool       // a segment was created since the last sync
-	unsynced    int64      // bytes appended since the last sync
-	dropped     int64      // bytes of the removed segments that a power failure may restore
+	segments    []*segment     // oldest first
+	next        int            // number of the next segment
+	file        datadir.File   // of the last segment; nil if the next append starts a new one
+	sealed      []datadir.File // earlier segments that may not be synced yet
+	created     bool           // a segment was created since the last sync
+	unsynced    int64          // bytes appended since the last sync
+	dropped     int64          // bytes of the removed segments that a power failure may restore
 	buffer      []byte
 
 	failed atomic.Bool // a sync has failed, so no later one can be trusted

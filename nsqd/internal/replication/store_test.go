@@ -51,7 +51,7 @@ func TestStoreMatchesModel(t *testing.T) {
 		}
 	}
 	rng := rand.New(rand.NewPCG(1, 0))
-	disk := diskHandle{newSimDisk(), func() bool { return true }}
+	disk := openDisk(newStoreDisk())
 	s, _, err := openStore(disk, "copy", 1000)
 	check(err)
 	model := make(map[string][]simMessage)
@@ -100,13 +100,16 @@ func TestStoreMatchesModel(t *testing.T) {
 }
 
 func TestStoreListsOnlyReadableMessages(t *testing.T) {
-	disk := diskHandle{newSimDisk(), func() bool { return true }}
+	device := newStoreDisk()
+	disk := openDisk(device)
 	s, _, _ := openStore(disk, "copy", 300)
 	for n := range 20 {
 		s.write(putRecord(numbered(n).batch("t")))
 	}
-	file := disk.files[disk.names()[1]]
-	file.data[len(file.data)-1] ^= 1
+	name := fileNames(device)[1]
+	data := device.Contents()[name]
+	data[len(data)-1] ^= 1
+	device.Overwrite(name, data)
 	if _, err := s.read(ledger{"t": {unfinished: *idset.Of(idset.Range{First: 11, Last: 11})}}); err == nil {
 		t.Error("a corrupt message was read without an error")
 	}
@@ -133,7 +136,7 @@ func FuzzSession(f *testing.F) {
 		}
 		c.send(requestKind(kind), payload)
 		s.advance(time.Second)
-		if _, damaged, err := openStore(diskHandle{s.hosts[0].disk, func() bool { return true }}, "replicas/P", 1000); damaged || err != nil {
+		if _, damaged, err := openStore(openDisk(s.hosts[0].disk), "replicas/P", 1000); damaged || err != nil {
 			t.Errorf("the copy is damaged: %v, %v", damaged, err)
 		}
 	})
@@ -141,7 +144,7 @@ func FuzzSession(f *testing.F) {
 
 // A compaction writes a shared body once, and skips the bodies that an earlier attempt has copied.
 func TestRewriteStoresEachBodyOnce(t *testing.T) {
-	s, _, err := openStore(diskHandle{newSimDisk(), func() bool { return true }}, "copy", 1<<20)
+	s, _, err := openStore(openDisk(newStoreDisk()), "copy", 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +181,7 @@ func TestCompactionAfterALargeRequestNeedsLittleSpace(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			disk := diskHandle{newSimDisk(), func() bool { return true }}
+			disk := openDisk(newStoreDisk())
 			s, _, err := openStore(disk, "copy", segmentSize)
 			check(err)
 			var puts, finishes []record
@@ -220,7 +223,7 @@ func TestCompactionAfterALargeRequestNeedsLittleSpace(t *testing.T) {
 }
 
 func TestSplitRequestRepeatsFewChannelNames(t *testing.T) {
-	s, _, err := openStore(diskHandle{newSimDisk(), func() bool { return true }}, "copy", 1000)
+	s, _, err := openStore(openDisk(newStoreDisk()), "copy", 1000)
 	if err != nil {
 		t.Fatal(err)
 	}

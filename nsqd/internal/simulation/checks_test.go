@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // detectionTime is how long an nsqd may take to notice that its disk has failed.
@@ -21,16 +22,16 @@ const detectionTime = 20 * time.Second
 // --copies-disk-percent. A compaction may briefly need a little more.
 func (w *world) checkBudgets() error {
 	for _, h := range w.hosts {
-		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.size/2+d.size/16 {
-			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.size, h)
+		if d := h.currentDisk(); w.SmallDisks && sizeOf(d, "replicas/") > d.Size()/2+d.Size()/16 {
+			return fmt.Errorf("space: copies take %d of the %d bytes of %v", sizeOf(d, "replicas/"), d.Size(), h)
 		}
 	}
 	return nil
 }
 
 // sizeOf returns the size of the files with a prefix.
-func sizeOf(d *disk, prefix string) (total int64) {
-	for path, size := range d.files() {
+func sizeOf(d *simdisk.Disk, prefix string) (total int64) {
+	for path, size := range d.Files() {
 		if strings.HasPrefix(path, prefix) {
 			total += size
 		}
@@ -127,7 +128,7 @@ func (w *world) checkDelivered() error {
 func (w *world) checkRecovered() error {
 	w.cleanUp()
 	for _, h := range w.hosts {
-		h.currentDisk().removeDamaged() // they can fill a small disk
+		h.currentDisk().RemoveFiles(preservesDamage) // they can fill a small disk
 		p := h.serving()
 		if p == nil {
 			return fmt.Errorf("progress: %v is not running", h)
@@ -159,7 +160,7 @@ func (w *world) checkRecovered() error {
 func (w *world) checkFreed(h *host) error {
 	d := h.currentDisk()
 	segments := make(map[string]int)
-	for path, size := range d.files() {
+	for path, size := range d.Files() {
 		// A deletion on a failing disk reports an error, and leaves the files.
 		if size == 0 || w.oldState.Load() == oldMayReturn && strings.HasPrefix(path, "orders:old.") {
 			continue

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A config is the set of features that a seed enables.
@@ -28,7 +29,7 @@ type config struct {
 	TakeoverAfter time.Duration
 	AfterStop     time.Duration // --takeover-after-stop
 	SmallDisks    bool
-	Latency       latency
+	Latency       simdisk.Latency
 	LargestBody   int
 	HugeBodies    bool // a few bodies have up to hugeBody bytes
 	Tenants       int  // further topics, with one channel each
@@ -67,7 +68,7 @@ func newConfig(rng *rand.Rand) config {
 	c := config{
 		Hosts: 2 + rng.IntN(3), Replicated: often(), SyncEvery: pick[int64](rng, 1, 2500, 2500), MemQueueSize: pick[int64](rng, 0, 0, 20, 1000),
 		SegmentSize: pick[int64](rng, 16<<10, 64<<10, 256<<10), TakeoverAfter: pick(rng, 2*time.Second, 5*time.Second),
-		SmallDisks: seldom(), Latency: pick(rng, solidState, rotating), LargestBody: pick(rng, 50, 500, 5000),
+		SmallDisks: seldom(), Latency: pick(rng, simdisk.SolidState, simdisk.Rotating), LargestBody: pick(rng, 50, 500, 5000),
 		Backlog: half(), Abandoned: half(), Lagging: seldom(), Deferrals: half(), Requeues: half(),
 		MaxAttempts: half(), MaxAge: seldom(), Reject: seldom(), DeadLetterLimit: seldom(), DropOldest: half(), Overflows: seldom(),
 	}

@@ -12,8 +12,10 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // An action is a fault, or a command of the operator. It runs in its own goroutine, and overlaps with others.
@@ -31,10 +33,10 @@ var plainActions = []action{
 	{"kill", false, (*world).kill},
 	{"power failure", false, (*world).cutPower},
 	{"power failure of all hosts", false, (*world).cutAllPower},
-	{"slow disk", false, diskFault(slow)},
-	{"hanging disk", false, diskFault(hanging)},
-	{"read-only disk", false, diskFault(readOnly)},
-	{"unreadable disk", false, diskFault(unreadable)},
+	{"slow disk", false, diskFault(simdisk.Slow)},
+	{"hanging disk", false, diskFault(simdisk.Hanging)},
+	{"read-only disk", false, diskFault(simdisk.ReadOnly)},
+	{"unreadable disk", false, diskFault(simdisk.Unreadable)},
 	{"full disk", false, (*world).fillDisk},
 	{"partition", true, (*world).partition},
 	{"isolation", false, (*world).isolate},
@@ -145,12 +147,12 @@ func (w *world) last(rng *rand.Rand) {
 }
 
 // routes returns both directions between ip and the other nsqds, and also the given addresses.
-func (w *world) routes(ip netip.Addr, others ...netip.Addr) (all []route) {
+func (w *world) routes(ip netip.Addr, others ...netip.Addr) (all []nsqtest.Route) {
 	for _, h := range w.hosts {
 		others = append(others, h.ip)
 	}
 	for _, other := range others {
-		all = append(all, route{ip, other}, route{other, ip})
+		all = append(all, route(ip, other), route(other, ip))
 	}
 	return all
 }
@@ -184,7 +186,7 @@ func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 		if !h.is(&h.detectsTears) {
 			w.ledger.noteTorn(h)
 		}
-		h.currentDisk().losePower()
+		h.currentDisk().LosePower()
 		h.set(&h.lostPower, true)
 		rng := fork(rng)
 		w.tasks.Go(func() {
@@ -216,7 +218,7 @@ func (w *world) cutPowerInTopicBacklog(h *host, rng *rand.Rand) bool {
 // powerOff ends the host's process without a sign to other hosts.
 func (w *world) powerOff(h *host) (powerOn func()) {
 	p, release := h.hold()
-	reconnect := w.network.cut(w.routes(h.ip, lookupdIP, clientIP)...)
+	reconnect := w.network.CutRoutes(w.routes(h.ip, lookupdIP, clientIP)...)
 	p.kill(true)
 	return func() {
 		reconnect()
@@ -224,7 +226,7 @@ func (w *world) powerOff(h *host) (powerOn func()) {
 	}
 }
 
-func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
+func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	return func(w *world, h *host, rng *rand.Rand) bool {
 		if !h.set(&h.diskFault, true) {
 			return false
@@ -233,12 +235,12 @@ func diskFault(c condition) func(*world, *host, *rand.Rand) bool {
 		defer w.begin(h.mayHave, "the disk of %v is %v", h, c)()
 		d := h.currentDisk()
 		w.disturb()
-		d.setCondition(c)
-		if c == readOnly || c == unreadable {
+		d.SetCondition(c)
+		if c == simdisk.ReadOnly || c == simdisk.Unreadable {
 			h.set(&h.failedDisk, true)
 		}
 		w.last(rng)
-		d.setCondition(working)
+		d.SetCondition(simdisk.Working)
 		return true
 	}
 }
@@ -247,9 +249,9 @@ func (w *world) fillDisk(h *host, rng *rand.Rand) bool {
 	defer w.begin(h.mayHave, "another program fills the disk of %v", h)()
 	d := h.currentDisk()
 	w.disturb()
-	d.fill(pick[int64](rng, 0, 100<<10, 1<<20))
+	d.Fill(pick[int64](rng, 0, 100<<10, 1<<20))
 	w.last(rng)
-	d.unfill()
+	d.Unfill()
 	return true
 }
 
@@ -259,12 +261,12 @@ func (w *world) stopOnFullDisk(h *host, rng *rand.Rand) bool {
 	p, release := h.hold()
 	d := h.currentDisk()
 	w.disturb()
-	d.keepFull()
+	d.KeepFull()
 	p.stop()
-	d.unfill()
+	d.Unfill()
 	if rng.IntN(2) == 0 {
-		d.fill(0)
-		defer d.unfill()
+		d.Fill(0)
+		defer d.Unfill()
 	}
 	release()
 	w.last(rng)
@@ -274,31 +276,31 @@ func (w *world) stopOnFullDisk(h *host, rng *rand.Rand) bool {
 func (w *world) partition(h *host, rng *rand.Rand) bool {
 	routes, to := w.routes(h.ip), "all nsqds"
 	if other := pick(rng, w.hosts...); other != h {
-		routes, to = []route{{h.ip, other.ip}}, other.name
+		routes, to = []nsqtest.Route{route(h.ip, other.ip)}, other.name
 	}
 	defer w.begin(w.replicatedMessages, "%v cannot reach %s", h, to)()
-	defer w.network.cut(routes...)()
+	defer w.network.CutRoutes(routes...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) isolate(h *host, rng *rand.Rand) bool {
 	defer w.begin(w.replicatedMessages, "%v reaches only its clients", h)()
-	defer w.network.cut(w.routes(h.ip, lookupdIP)...)()
+	defer w.network.CutRoutes(w.routes(h.ip, lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) cutRegistry(_ *host, rng *rand.Rand) bool {
 	defer w.begin(w.replicatedMessages, "no nsqd reaches the registry")()
-	defer w.network.cut(w.routes(lookupdIP)...)()
+	defer w.network.CutRoutes(w.routes(lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) slowLinks(h *host, rng *rand.Rand) bool {
 	defer w.begin(w.replicatedMessages, "the links of %v are slow", h)()
-	defer w.network.slow(w.routes(h.ip)...)()
+	defer w.network.SlowRoutes(slowRate, w.routes(h.ip)...)()
 	w.last(rng)
 	return true
 }
@@ -306,7 +308,7 @@ func (w *world) slowLinks(h *host, rng *rand.Rand) bool {
 func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
 	defer w.begin(w.replicatedMessages, "the connections of %v are reset", h)()
 	for _, r := range w.routes(h.ip, lookupdIP) {
-		w.network.reset(r)
+		w.network.Reset(r)
 	}
 	return true
 }
@@ -352,7 +354,7 @@ func (w *world) loseHost(h *host, rng *rand.Rand) bool {
 
 // loseInCatchUp loses a host while it sends its replica the changes that a partition has held back.
 func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
-	end, heal := w.begin(w.replicatedMessages, "%v cannot reach any nsqd", h), w.network.cut(w.routes(h.ip)...)
+	end, heal := w.begin(w.replicatedMessages, "%v cannot reach any nsqd", h), w.network.CutRoutes(w.routes(h.ip)...)
 	ctxtime.Sleep(w.faulty, 4*time.Second+upTo(rng, 2*time.Second))
 	heal()
 	end()
@@ -369,12 +371,12 @@ func (w *world) killDisk(h *host, rng *rand.Rand) bool {
 		return false
 	}
 	defer h.set(&h.diskFault, false)
-	c := pick(rng, readOnly, unreadable, hanging)
+	c := pick(rng, simdisk.ReadOnly, simdisk.Unreadable, simdisk.Hanging)
 	if !w.beginDataLoss(h, "permanently "+c.String()+" disk") {
 		return false
 	}
 	h.retire()
-	h.currentDisk().setCondition(c)
+	h.currentDisk().SetCondition(c)
 	w.awaitReplacement(h, rng)
 	return true
 }
@@ -385,7 +387,7 @@ func (w *world) corrupt(h *host, rng *rand.Rand) bool {
 	}
 	h.set(&h.damaged, true)
 	w.oldState.CompareAndSwap(oldDeleted, oldMayReturn) // a copy may lose the record of the deletion
-	path, offset := h.currentDisk().corrupt()
+	path, offset := h.currentDisk().Corrupt(holdsMessages)
 	if strings.HasSuffix(path, origin.Suffix) {
 		w.originsCorrupt.Store(true)
 	}

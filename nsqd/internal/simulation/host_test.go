@@ -14,9 +14,11 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/nsqd"
 	"nsqraft/nsqd/internal/queue"
 	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A host is a machine that keeps one nsqd running, as a service manager does.
@@ -29,7 +31,7 @@ type host struct {
 	replicates bool
 
 	mu        sync.Mutex
-	disk      *disk
+	disk      *simdisk.Disk
 	process   *process // the most recent process
 	holds     int      // faults that keep nsqd from starting
 	diskFault bool     // a fault controls the disk's condition
@@ -55,8 +57,8 @@ func (h *host) httpAddress() string { return h.ip.String() + ":4151" }
 type process struct {
 	host     *host
 	server   *testhook.Server
-	mount    *mount
-	endpoint *endpoint
+	mount    *simdisk.Mount
+	endpoint *nsqtest.Process
 	alive    context.Context
 	end      func()
 	serving  atomic.Bool               // from the end of Open to the start of Close
@@ -90,12 +92,12 @@ func (h *host) supervise(rng *rand.Rand) {
 // newProcess prepares a process. mu is held.
 func (h *host) newProcess() *process {
 	w := h.w
-	p := &process{host: h, endpoint: &endpoint{network: w.network, ip: h.ip}, terminate: make(chan struct{}, 1)}
+	p := &process{host: h, endpoint: w.network.NewProcess(h.ip.String()), terminate: make(chan struct{}, 1)}
 	p.alive, p.end = context.WithCancel(w.running)
-	p.mount = &mount{disk: h.disk, dir: "/simulated", alive: p.alive, open: make(map[*file]bool)}
+	p.mount = h.disk.Mount(p.alive)
 
 	o := nsqd.DefaultOptions()
-	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = p.mount.dir, h.ip.String(), h.name, int64(h.number)
+	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = simdisk.Root, h.ip.String(), h.name, int64(h.number)
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)
@@ -157,7 +159,7 @@ func (p *process) run(clients *rand.Rand) {
 	}
 	w.record("%v exits with error %v", h, err)
 	p.exited.Store(err == nil)
-	_, rescued := h.currentDisk().files()["nsqd.rescued.dat"] // the next start may load it into memory
+	_, rescued := h.currentDisk().Files()["nsqd.rescued.dat"] // the next start may load it into memory
 	switch {
 	case err == nil && !rescued && !w.Replicated:
 		w.ledger.noteFlushed(h)
@@ -185,8 +187,8 @@ func (h *host) watchDowntime(stopped *process) {
 // release closes the sockets and files, as the kernel does when a process ends.
 func (p *process) release(powerOff bool) {
 	p.end()
-	p.endpoint.close(powerOff)
-	p.mount.closeFiles()
+	p.endpoint.Exit(powerOff)
+	p.mount.CloseFiles()
 }
 
 // hold keeps nsqd from starting until release is called. It returns the last process.
@@ -223,7 +225,7 @@ func (p *process) stop() {
 // awaitExit waits for the end of the process. It kills the process if its disk hangs.
 func (p *process) awaitExit() {
 	for ctxtime.Sleep(p.alive, 30*time.Second) {
-		if c, _ := p.mount.disk.state(); c == hanging {
+		if c, _ := p.mount.Disk().State(); c == simdisk.Hanging {
 			p.kill(false)
 		}
 	}
@@ -251,7 +253,7 @@ func (h *host) respondingIn(v *clusterinfo.View) *process {
 	return h.serving()
 }
 
-func (h *host) currentDisk() *disk {
+func (h *host) currentDisk() *simdisk.Disk {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.disk
@@ -297,7 +299,7 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	p.kill(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disk = newDisk(h.disk.size, h.w.Latency, fork(rng))
+	h.disk = newDisk(h.disk.Size(), h.w.Latency, fork(rng))
 	h.retired, h.detectsTears, h.failedDisk, h.lostPower = false, false, false, false
 	h.w.record("%v gets an empty disk", h)
 }

@@ -18,6 +18,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // With config.MaxIdle, the channel events/idle has that policy. Until the backlog phase ends, it is only visited
@@ -98,8 +99,8 @@ func (w *world) consumeIdle(p *process) {
 // idleHistory holds the observations that forbid a deletion of events/idle.
 type idleHistory struct {
 	uses      []idleUse
-	reachable map[*disk]time.Time // when each nsqd that the registry knows could last reach it
-	since     map[*disk]time.Time // when that began, for an nsqd that the registry may not know yet
+	reachable map[*simdisk.Disk]time.Time // when each nsqd that the registry knows could last reach it
+	since     map[*simdisk.Disk]time.Time // when that began, for an nsqd that the registry may not know yet
 }
 
 // An idleUse is an event that restarts the idle period.
@@ -117,7 +118,7 @@ func (w *world) observeIdle(history *idleHistory) {
 			delete(history.reachable, d)
 			continue
 		}
-		connected := p != nil && !w.network.isCut(route{h.ip, lookupdIP})
+		connected := p != nil && !w.network.IsCut(route(h.ip, lookupdIP))
 		if _, known := history.reachable[d]; !known {
 			if !connected || history.since[d].IsZero() {
 				history.since[d] = now
@@ -183,7 +184,7 @@ func (w *world) watchIdle() error {
 	if err := w.declareUnserved(transport); err != nil {
 		return fmt.Errorf("idle: %w", err)
 	}
-	history := &idleHistory{reachable: make(map[*disk]time.Time), since: make(map[*disk]time.Time)}
+	history := &idleHistory{reachable: make(map[*simdisk.Disk]time.Time), since: make(map[*simdisk.Disk]time.Time)}
 	var last policy.IdleCheck
 	var began, polled time.Time
 	for ctxtime.Sleep(w.running, idlePoll) {

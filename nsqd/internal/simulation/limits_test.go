@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A limit is an exception to the guarantees. The checks allow nothing else.
@@ -65,14 +67,12 @@ func TestLimitsAreDocumented(t *testing.T) {
 var serialPrefix = bytes.Repeat([]byte{0xff}, serialSize-2)
 
 // stored returns the path of the file for each whole body on the disk.
-func (l *ledger) stored(d *disk) map[*message][]string {
+func (l *ledger) stored(d *simdisk.Disk) map[*message][]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	paths := make(map[*message][]string)
-	d.walkLocked(d.root, "", func(path string, n *inode) {
-		for rest := n.content.data; ; rest = rest[1:] {
+	d.Walk(func(path string, data []byte) {
+		for rest := data; ; rest = rest[1:] {
 			i := bytes.Index(rest, serialPrefix)
 			if i < 0 {
 				return
@@ -88,7 +88,7 @@ func (l *ledger) stored(d *disk) map[*message][]string {
 }
 
 // countRecords updates message.records from a disk.
-func (l *ledger) countRecords(d *disk) {
+func (l *ledger) countRecords(d *simdisk.Disk) {
 	stored := l.stored(d)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,10 +177,4 @@ func (l *ledger) noteFlushed(h *host) {
 	for _, m := range l.messages {
 		m.durable = m.durable || m.origin == h && m.acknowledgedIn(time.Time{}, time.Now())
 	}
-}
-
-func (d *disk) keepFull() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.foreign = d.size
 }

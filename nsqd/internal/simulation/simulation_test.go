@@ -83,7 +83,7 @@ func (s *series) run(t *testing.T, seed int) {
 			history = w.log.String()
 		}
 		for _, h := range w.hosts {
-			history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.files())
+			history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.Files())
 		}
 		t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
 	}

@@ -18,7 +18,9 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
 	"nsqraft/internal/server/listenhook"
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/lookupd"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 var (
@@ -31,9 +33,9 @@ var (
 type world struct {
 	// Read-only.
 	config
-	network *network
+	network *nsqtest.Network
 	hosts   []*host
-	clients *endpoint
+	clients *nsqtest.Process
 	admin   *clusterinfo.Client
 	ledger  ledger
 
@@ -110,12 +112,12 @@ func (l processLog) Write(line []byte) (int, error) {
 // start starts the nsqlookupd and the hosts, and returns the function that stops everything.
 func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	w.network, w.occurrences = newNetwork(fork(rng)), make(map[string]int)
-	w.clients = &endpoint{network: w.network, ip: clientIP}
+	w.clients = w.network.NewProcess(clientIP.String())
 	w.admin = clusterinfo.NewClient(clusterinfo.Options{Dial: w.clients.Dial})
 
 	o := lookupd.DefaultOptions()
 	o.BroadcastAddress, o.NodeID = lookupdIP.String(), "lookupd"
-	registry, port := lookupd.New(o, w.logger("lookupd", w.running)), &endpoint{network: w.network, ip: lookupdIP}
+	registry, port := lookupd.New(o, w.logger("lookupd", w.running)), w.network.NewProcess(lookupdIP.String())
 	listenhook.Set(registry, port.Listen)
 	if err := registry.Open(); err != nil {
 		return nil, err
@@ -136,14 +138,14 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	w.tasks.Go(w.observe)
 	return func() {
 		w.abort(nil)
-		w.clients.close(false)
+		w.clients.Exit(false)
 		for _, h := range w.hosts {
 			if p, _ := h.hold(); p != nil {
 				p.release(false)
 			}
 		}
 		w.tasks.Wait()
-		port.close(false)
+		port.Exit(false)
 		registry.Close()
 		time.Sleep(time.Minute) // net/http lets a dial outlive its request, and the clock stops with the run
 	}, nil
@@ -162,11 +164,11 @@ func (w *world) observe() {
 	for ctxtime.Sleep(w.running, 250*time.Millisecond) {
 		for _, h := range w.hosts {
 			d := h.currentDisk()
-			condition, free := d.state()
-			if tight := free < d.size/4; tight || condition != working {
+			condition, free := d.State()
+			if tight := free < d.Size()/4; tight || condition != simdisk.Working {
 				w.disturb()
 			}
-			if free < d.size/2 && w.SmallDisks && h.set(&h.crowded, true) {
+			if free < d.Size()/2 && w.SmallDisks && h.set(&h.crowded, true) {
 				w.ledger.fault(h.mayHave) // a publish or a move that fits only some channels is repeated
 			}
 		}

@@ -11,7 +11,6 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -29,7 +28,6 @@ type Lookupd interface {
 type Options struct {
 	*replication.Options
 
-	FS       datadir.FS
 	DataPath string
 	Reused   bool // the data directory had an ID before this process started
 	Store    diskqueue.Options

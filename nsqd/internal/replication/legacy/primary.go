@@ -52,7 +52,7 @@ type Primary struct {
 func openPrimary(o *Options) (*Primary, error) {
 	p := &Primary{o: o}
 	p.boot, _ = os.ReadFile(bootIDPath) // without it, a power failure looks like a crash
-	before, err := datadir.ReadFile(o.FS, o.path(bootFile))
+	before, err := datadir.ReadFile(o.Disk.FS, o.path(bootFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("check for a power failure: %w", err)
 	}
@@ -72,14 +72,14 @@ func (p *Primary) mark() error {
 	if p.marked {
 		return nil
 	}
-	err := datadir.ReplaceFile(p.o.FS, p.o.path(bootFile), p.boot)
+	err := datadir.ReplaceFile(p.o.Disk.FS, p.o.path(bootFile), p.boot)
 	p.marked = err == nil
 	return err
 }
 
 // unmark records that no copy in format 1 is current.
 func (p *Primary) unmark() {
-	if err := p.o.FS.RemoveAll(p.o.path(bootFile)); err != nil {
+	if err := p.o.Disk.FS.RemoveAll(p.o.path(bootFile)); err != nil {
 		p.o.Log.Warn("failed to remove a file of an earlier version", "err", err)
 	}
 	p.marked = false
@@ -92,7 +92,7 @@ func (p *Primary) close() error {
 	if !p.marked {
 		return nil
 	}
-	if err := p.o.FS.Truncate(p.o.path(bootFile), 0); !errors.Is(err, fs.ErrNotExist) {
+	if err := p.o.Disk.FS.Truncate(p.o.path(bootFile), 0); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -117,12 +117,12 @@ func (p *Primary) Start() {
 	if p.own == nil {
 		return
 	}
-	b, err := datadir.ReadFile(p.o.FS, p.o.path(takenFile))
+	b, err := datadir.ReadFile(p.o.Disk.FS, p.o.path(takenFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if err == nil && !p.finishTaken(b) {
-		err = p.o.FS.Remove(p.o.path(takenFile))
+		err = p.o.Disk.FS.Remove(p.o.path(takenFile))
 	}
 	if err != nil {
 		p.o.Log.Warn("failed to convert the list of messages that failed over to a replica; some may be delivered twice", "err", err)
@@ -231,8 +231,8 @@ func (p *Primary) askReplica(ctx context.Context, replica replicaset.Node, last 
 	if !p.finishTaken(list) {
 		return nil
 	}
-	before, _ := datadir.ReadFile(p.o.FS, p.o.path(takenFile)) // Start has reported an error
-	return datadir.ReplaceFile(p.o.FS, p.o.path(takenFile), append(before, list...))
+	before, _ := datadir.ReadFile(p.o.Disk.FS, p.o.path(takenFile)) // Start has reported an error
+	return datadir.ReplaceFile(p.o.Disk.FS, p.o.path(takenFile), append(before, list...))
 }
 
 // withdraw tells the registry that this nsqd, which runs with --copies=1, needs no copy in format

@@ -143,14 +143,14 @@ func openWorld(t *testing.T, dir string) (*world, *Service) {
 	o := &replication.Options{
 		ID: "SELF", Self: func() replicaset.Node { return replicaset.Node{ID: "SELF", HTTP: self} }, Copies: 1, DiskPercent: 50,
 		SegmentSize: replication.DefaultSegmentSize, Queues: w, Registry: w, Log: hclog.NewNullLogger(), Now: time.Now, Random: rand.Uint64,
-		Disk: replication.Dir{FS: datadir.OS, Path: dir, Admit: func(int64) (func(), error) {
+		Disk: replication.Disk{FS: datadir.OS, Path: dir, Admit: func(int64) (func(), error) {
 			if w.diskFull {
 				return nil, errors.New("the disk is full")
 			}
 			return func() {}, nil
 		}},
 	}
-	s, err := Open(&Options{Options: o, FS: datadir.OS, DataPath: dir, Lookupd: w})
+	s, err := Open(&Options{Options: o, DataPath: dir, Lookupd: w})
 	if err != nil {
 		t.Fatal(err)
 	}
