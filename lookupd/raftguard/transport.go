@@ -182,7 +182,6 @@ func (t *Transport) send(id raft.ServerID, target raft.ServerAddress, req *raft.
 	t.acks.record(id, req.Term, sent, resp)
 	t.ackCache.record(id, req, sent, resp)
 	if isHeartbeat(req) {
-		t.latencies.recordBeat()
 		t.latencies.recordResponse(id, pingRPC, sent)
 	} else if len(req.Entries) > 0 && resp.Success {
 		t.latencies.recordResponse(id, entriesRPC, sent)

@@ -18,7 +18,6 @@ func (t *Transport) forwardRPCs() {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
-				t.latencies.recordBeat()
 				t.latencies.recordHeartbeat(req.Term)
 			}
 			if t.rejectSnapshot(rpc) || t.rejectPreVote(rpc) {

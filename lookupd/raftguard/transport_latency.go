@@ -67,22 +67,10 @@ func (p peerLatency) timeout() time.Duration {
 // latencies measures the peers. Only responses count: a dead or partitioned peer must not
 // extend a timeout, or it would delay ordinary failover.
 type latencies struct {
-	mu    sync.Mutex // held while onWait runs
+	mu    sync.Mutex // a leaf
 	peers map[raft.ServerID]peerLatency
 	term  uint64         // of the leader that gaps describes
 	gaps  latencySamples // between its heartbeats
-
-	onWait func(began time.Time) // see ObserveWaits; may be nil
-	beat   time.Time             // when a heartbeat was last received or answered by a peer
-}
-
-// ObserveWaits sets a function that is called at the end of each wait for a peer: for the next heartbeat
-// in either direction and of any term, and for the response to a heartbeat or pre-vote.
-// f must not block or call the transport.
-func (t *Transport) ObserveWaits(f func(began time.Time)) {
-	t.latencies.mu.Lock()
-	defer t.latencies.mu.Unlock()
-	t.latencies.onWait = f
 }
 
 func (l *latencies) recordResponse(id raft.ServerID, kind rpcKind, sent time.Time) {
@@ -92,9 +80,6 @@ func (l *latencies) recordResponse(id raft.ServerID, kind rpcKind, sent time.Tim
 	p.responded = time.Now()
 	p.rpcs[kind].record(sent, p.responded)
 	l.peers[id] = p
-	if kind == pingRPC && l.onWait != nil {
-		l.onWait(sent)
-	}
 }
 
 // recordHeartbeat records a received heartbeat. A leader waits for each response before it sends
@@ -107,16 +92,6 @@ func (l *latencies) recordHeartbeat(term uint64) {
 	} else if term > l.term {
 		l.term, l.gaps.end = term, time.Now()
 	}
-}
-
-// recordBeat records that a heartbeat or the response to one has arrived.
-func (l *latencies) recordBeat() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.onWait != nil && !l.beat.IsZero() {
-		l.onWait(l.beat)
-	}
-	l.beat = time.Now()
 }
 
 func (l *latencies) peer(id raft.ServerID) peerLatency {

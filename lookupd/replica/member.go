@@ -68,6 +68,7 @@ type Member struct {
 
 	// Components. Each depends on those before it.
 	quorum      *quorum
+	backoff     *backoff
 	prober      *linkProber
 	proposer    *proposer
 	reads       *reads
@@ -175,6 +176,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	q := m.quorum
 	q.raft, q.transport, q.peers = m.raft, m.transport, m.peers
 
+	m.backoff = &backoff{base: m.opts.HeartbeatTimeout}
 	m.prober = &linkProber{quorum: q, workFailed: m.workFailed, sessions: sessions, started: started, log: m.log}
 
 	m.proposer = newProposer(q, m.local, sessions, uint64(started.UnixNano()), m.log)
@@ -242,9 +244,8 @@ func (m *Member) start() {
 	if m.opts.Clustered() {
 		tuner := &tuner{
 			raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log,
-			backoff: backoff{base: m.opts.HeartbeatTimeout},
+			backoff: m.backoff,
 		}
-		m.transport.ObserveWaits(tuner.backoff.recordWait)
 		m.wg.Go(func() { m.membership.preresolve(m.ctx) })
 		m.wg.Go(func() { m.prober.run(m.ctx) })
 		m.wg.Go(func() { m.succession.watchLinks(m.ctx) })

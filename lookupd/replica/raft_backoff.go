@@ -7,7 +7,7 @@ import (
 
 const (
 	// Delays are repeated if there are repeatedDelays in a row, with at most delayGap between them.
-	repeatedDelays = 3
+	repeatedDelays = 2
 	delayGap       = 500 * time.Millisecond
 	// backoffWindow is how close a leader change and a repeated delay must be to cause a backoff.
 	backoffWindow = 2 * time.Second
@@ -19,12 +19,11 @@ const (
 	backoffReset = 10 * time.Second
 )
 
-// A backoff extends Raft's timeouts when terms end because members are delayed again and again, as on
-// throttled CPUs. The measured latencies cannot do that, because quick responses alternate with the
+// A backoff extends Raft's timeouts when terms end while this process is delayed again and again, as on
+// a throttled CPU. The measured latencies cannot do that, because quick responses alternate with the
 // slow ones.
 //
-// A crash, a freeze or a partition causes at most two delays, the outage and the election, so it does not
-// slow down a later failover.
+// Late messages do not count as delays: a leader with a bad link must be replaced, not tolerated.
 type backoff struct {
 	base time.Duration // the configured heartbeat timeout; read-only
 
@@ -38,8 +37,8 @@ type backoff struct {
 	timeout  time.Duration
 }
 
-// recordWait records a wait that ends now: for a heartbeat, a response or a timer that was due. It is a
-// delay if it took most of a timeout. Overlapping delays count once, because one pause causes them all.
+// recordWait records that the process has woken up for a timer that was due at began. That is a delay if
+// it is late by most of a timeout. Overlapping delays count once.
 func (b *backoff) recordWait(began time.Time) {
 	now := time.Now()
 	took := now.Sub(began)

@@ -17,11 +17,11 @@ func TestBackoffRequiresLeaderChangesAndRepeatedDelays(t *testing.T) {
 	}{
 		{name: "short waits", wait: 100 * ms, waits: 50},
 		{name: "stable leader", wait: 230 * ms, waits: 50, stable: true},
-		{name: "an outage and an election", wait: 3000 * ms, waits: 2},
+		{name: "one pause", wait: 3000 * ms, waits: 1},
 		{name: "separate pauses", wait: 500 * ms, gap: 600 * ms, waits: 50},
-		{name: "first step", wait: 900 * ms, gap: 20 * ms, waits: 3, want: 800 * ms},
-		{name: "one election counts once", wait: 900 * ms, gap: 20 * ms, waits: 4, want: 800 * ms},
-		{name: "second step", wait: 900 * ms, gap: 20 * ms, waits: 5, want: 1600 * ms},
+		{name: "first step", wait: 900 * ms, gap: 20 * ms, waits: 2, want: 800 * ms},
+		{name: "one election counts once", wait: 900 * ms, gap: 20 * ms, waits: 3, want: 800 * ms},
+		{name: "second step", wait: 900 * ms, gap: 20 * ms, waits: 4, want: 1600 * ms},
 		{name: "limited by the delays", wait: 230 * ms, gap: 20 * ms, waits: 50, want: 920 * ms},
 		{name: "maximum", wait: 5000 * ms, waits: 50, want: maxBackoff},
 	} {
@@ -33,7 +33,7 @@ func TestBackoffRequiresLeaderChangesAndRepeatedDelays(t *testing.T) {
 					began := time.Now()
 					time.Sleep(tt.wait)
 					b.recordWait(began)
-					b.recordWait(began) // the wait for another peer
+					b.recordWait(began) // the same pause
 					got = b.update(tt.stable)
 					time.Sleep(tt.gap)
 				}

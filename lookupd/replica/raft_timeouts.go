@@ -30,7 +30,7 @@ type tuner struct {
 	opts      *Options
 	log       hclog.Logger
 
-	backoff backoff
+	backoff *backoff
 	floor   time.Duration // the backoff that is in effect; owned by run
 }
 
@@ -71,9 +71,9 @@ func (t *tuner) backOff(floor time.Duration) error {
 	}
 	t.floor = floor
 	if floor > 0 {
-		t.log.Warn("leadership is unstable because members are delayed repeatedly; extending the Raft timeouts; check the CPU limits and load of the members", "timeout", floor.Round(time.Millisecond))
+		t.log.Warn("leadership is unstable and this process is delayed repeatedly; extending the Raft timeouts; check its CPU limit and the load of its host", "timeout", floor.Round(time.Millisecond))
 	} else {
-		t.log.Info("members are no longer delayed; restoring the Raft timeouts")
+		t.log.Info("this process is no longer delayed; restoring the Raft timeouts")
 	}
 	return t.setWithLease(t.raft.ReloadableConfig())
 }

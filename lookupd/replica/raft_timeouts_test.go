@@ -223,7 +223,11 @@ func (c *testCluster) throttle(period, during time.Duration) {
 		for _, id := range c.ids {
 			c.net.Isolate(id)
 		}
+		paused := time.Now()
 		time.Sleep(period - running)
+		for _, n := range c.nodes {
+			n.backoff.recordWait(paused) // simulated timers are never late
+		}
 		c.net.Heal()
 		time.Sleep(running)
 	}
@@ -231,14 +235,13 @@ func (c *testCluster) throttle(period, during time.Duration) {
 
 func TestLeadershipSettlesWhileMembersAreThrottled(t *testing.T) {
 	t.Parallel()
-	// The simulated processes do not pause, so they notice the delays later than real ones.
-	for period, limit := range map[time.Duration]uint64{250 * time.Millisecond: 3, 400 * time.Millisecond: 8} {
+	for _, period := range []time.Duration{250 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(period.String(), func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *testCluster) {
 				before := c.leader().raft.CurrentTerm()
 				c.throttle(period, 30*time.Second)
-				if terms := c.leader().raft.CurrentTerm() - before; terms > limit {
-					t.Errorf("there were %d new terms, want at most %d", terms, limit)
+				if terms := c.leader().raft.CurrentTerm() - before; terms > 3 {
+					t.Errorf("there were %d new terms, want at most 3", terms)
 				}
 
 				time.Sleep(15 * time.Second)
@@ -263,7 +266,7 @@ func TestRepeatedFailoversCauseNoBackoff(t *testing.T) {
 			c.net.Isolate(old.id)
 			c.writable(c.followersOf(old)[0])
 			c.net.Heal()
-			time.Sleep(time.Second)
+			time.Sleep(100 * time.Millisecond)
 		}
 		if got := c.logged.count("extending the Raft timeouts"); got > 0 {
 			t.Errorf("the members backed off %d times, want never", got)
