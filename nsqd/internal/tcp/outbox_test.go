@@ -1,3 +1,8 @@
+//go:build invariants
+
+// In these tests, a goroutine waits for client.writing while the simulated clock advances. That requires
+// the locks of the build tag; see package iolock.
+
 package tcp
 
 import (
