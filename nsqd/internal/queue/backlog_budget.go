@@ -54,18 +54,18 @@ func (m *memoryBudget) exempt(used, n int64) {
 // Invariant: whenever the queue's mutex is free, charged equals size.
 type budgetShare struct {
 	// Read-only.
-	budget   *memoryBudget
-	memory   *ring
-	deferred *deferredSet // nil in a topic
+	budget  *memoryBudget
+	memory  *ring
+	channel *Channel // nil in a topic
 
 	claimed int64 // for puts in progress
 	charged int64
 }
 
 // joinBudget makes a durable backlog count towards the budget. It is not in use yet.
-func (b *backlog) joinBudget(budget *memoryBudget, deferred *deferredSet) {
+func (b *backlog) joinBudget(budget *memoryBudget, channel *Channel) {
 	if b.store != nil && budget.limit > 0 {
-		b.budget = budgetShare{budget: budget, memory: &b.memory, deferred: deferred}
+		b.budget = budgetShare{budget: budget, memory: &b.memory, channel: channel}
 		b.mu.share = &b.budget
 	}
 }
@@ -80,8 +80,8 @@ func memorySize(batch []chunk) (n int64) {
 
 func (s *budgetShare) size() int64 {
 	n := s.claimed + s.memory.bytes + int64(s.memory.chunks)*chunkOverhead
-	if s.deferred != nil {
-		n += s.deferred.bytes + int64(len(s.deferred.heap))*chunkOverhead
+	if c := s.channel; c != nil {
+		n += c.deferred.bytes + int64(len(c.deferred.heap))*chunkOverhead
 	}
 	return n
 }
@@ -95,8 +95,14 @@ func (s *budgetShare) settle() {
 }
 
 // margin returns the bytes of the budget that the queue must leave free. Backlogs leave an eighth, so that an
-// abandoned channel does not send the traffic of all other queues through the disk.
-func (s *budgetShare) margin() int64 { return min(s.budget.limit/8, 16*s.charged) }
+// abandoned channel does not send the traffic of all other queues through the disk. Of that eighth, a channel
+// that delivers may take half of what is left, and any other queue only a small part.
+func (s *budgetShare) margin() int64 {
+	if c := s.channel; c != nil && len(c.consumers) > 0 && !c.paused {
+		return min(s.budget.limit/8, s.charged)
+	}
+	return min(s.budget.limit/8, 64*s.charged)
+}
 
 // claim reserves memory for the batch, and reports whether it fits. After success, the caller calls release
 // once the batch is queued or has failed.

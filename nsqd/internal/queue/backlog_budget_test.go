@@ -61,7 +61,7 @@ func TestBacklogsShareTheBudgetAndLeaveRoomForOtherQueues(t *testing.T) {
 		for i := range 10 {
 			topic := fmt.Sprint("abandoned", i)
 			if i%2 == 0 {
-				l.Consumer(topic, "c", 0)
+				queueOf(t, l.Broker, topic, "c")
 			}
 			for range 100 {
 				l.Publish(topic, strings.Repeat("x", 10_000))

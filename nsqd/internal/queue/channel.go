@@ -88,7 +88,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	t.env.probe.configure(&c.backlog)
-	c.backlog.joinBudget(&t.env.budget, &c.deferred)
+	c.backlog.joinBudget(&t.env.budget, c)
 	c.backlog.borrowed = borrowed{lender: t}
 	c.backlog.recovered.inheritFrom(&t.backlog.recovered)
 	c.backlog.known = make(map[MessageID]*Message)

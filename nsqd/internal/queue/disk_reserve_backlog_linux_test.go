@@ -85,9 +85,11 @@ func TestBacklogAtTheMemoryBudgetStopsNoOtherTopicOnAFullDisk(t *testing.T) {
 		takeFreeSpace(t, l.opts.DataPath)
 		live.sleep(2 * watchInterval)
 		queued := unread.publishUntilRefused(10_000)
-		for range 100 {
-			live.put(1, 'm', 10_000, 0)
-			live.consume(1, live.fin)
+		for range 10 {
+			for range 10 { // nearly half of the budget's last eighth
+				live.put(1, 'm', 10_000, 0)
+			}
+			live.consume(10, live.fin)
 		}
 		l.wantState(200, "")
 		l.Shutdown()
