@@ -135,7 +135,7 @@ func (l *ledger) finish(p *process, c channel, m *message) error {
 	f.finishes = append(f.finishes, response{p, time.Now()})
 	received := slices.DeleteFunc(slices.Clone(f.finishes), response.missed)
 	faults := l.faultsOfLocked(m)
-	if len(received) > 1+faults*max(2, m.records) {
+	if len(received) > 1+faults*max(2, f.records) {
 		first := received[0]
 		return fmt.Errorf("duplicates: %v has finished %v %d times after %d faults, first on %v at %s and now on %v",
 			c, m, len(received), faults, first.to.host, clock(first.at), p.host)

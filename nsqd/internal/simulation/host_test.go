@@ -153,12 +153,16 @@ func (p *process) run(clients *rand.Rand) {
 			w.tasks.Go(func() { h.watchDowntime(p) })
 		}
 	}
+	troubled := h.diskTroubled()
 	err := p.server.Close()
 	if p.alive.Err() != nil {
 		return
 	}
 	w.record("%v exits with error %v", h, err)
 	p.exited.Store(err == nil)
+	if troubled || h.diskTroubled() || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO) {
+		w.ledger.fault(h.mayHave)() // the read positions may be old; see repeated
+	}
 	_, rescued := h.currentDisk().Files()["nsqd.rescued.dat"] // the next start may load it into memory
 	switch {
 	case err == nil && !rescued && !w.Replicated:
@@ -166,6 +170,13 @@ func (p *process) run(clients *rand.Rand) {
 	case errors.Is(err, syscall.EIO):
 		h.loseMemory(unflushed)
 	}
+}
+
+// diskTroubled reports whether the disk is nearly full or not working.
+func (h *host) diskTroubled() bool {
+	d := h.currentDisk()
+	condition, free := d.State()
+	return free < d.Size()/4 || condition != simdisk.Working
 }
 
 // watchDowntime records a fault if a stopped nsqd stays down for long enough to fail over.

@@ -34,13 +34,13 @@ type message struct {
 	protected  bool // it has had two copies
 	released   bool // its second copy was released since
 	durable    bool // each of its copies was synced
-	records    int  // the most that one queue had on disk at a start
 	fates      map[channel]*fate
 }
 
 // A fate is the state of a message in one channel, including that channel's dead letters.
 type fate struct {
 	finishes []response
+	records  int           // the most that one disk had at a start, including those of the topic
 	requeue  response      // the last REQ
 	delay    time.Duration // of that REQ
 	excuse   limit         // why it need not be delivered; empty if it must

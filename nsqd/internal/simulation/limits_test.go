@@ -87,19 +87,20 @@ func (l *ledger) stored(d *simdisk.Disk) map[*message][]string {
 	return paths
 }
 
-// countRecords updates message.records from a disk.
+// countRecords updates fate.records from a disk.
 func (l *ledger) countRecords(d *simdisk.Disk) {
 	stored := l.stored(d)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for m, paths := range stored {
-		counts := make(map[string]int)
+		counts := make(map[string]int) // by queue
 		for _, path := range paths {
-			queue, _, ok := strings.Cut(path, ".diskqueue.")
-			if ok {
-				counts[queue]++
-				m.records = max(m.records, counts[queue])
-			}
+			queue, _, _ := strings.Cut(path, ".diskqueue.")
+			counts[queue]++
+		}
+		within := func(c channel) int { return counts[c.topic] + counts[c.topic+":"+c.name] }
+		for c, f := range m.fates {
+			f.records = max(f.records, within(c)+within(deadLetters))
 		}
 	}
 }

@@ -59,11 +59,13 @@ func (w *world) openWithRestarts(h *host, rng *rand.Rand) {
 func configureMoves(c *config) {
 	c.disableReplication()
 	c.SyncEvery, c.MemQueueSize, c.MaxAttempts, c.Backlog = 2500, 0, true, true
+	// A full file would sync the destination, and an unfinished message would keep the old records of the source.
+	c.SegmentSize, c.Deferrals, c.Requeues, c.Lagging = 1<<20, false, false, false
 }
 
 // openWithMoves waits until some dead letters are old enough to be durable.
 func (w *world) openWithMoves(h *host, rng *rand.Rand) {
-	ctxtime.Sleep(w.running, 6*time.Second)
+	ctxtime.Sleep(w.running, 10*time.Second)
 	w.do("power failure after a move", h, rng)
 }
 
