@@ -136,10 +136,11 @@ func (e *evidence) lookupCause(op *Op) cause {
 	return tolerated
 }
 
-// wasCurrent reports whether op's member was up to date just before op failed, and has not
-// restarted since.
+// wasCurrent reports whether op's member was up to date during all of op, and has not restarted
+// just before. A member may catch up while its response is delayed.
 func (e *evidence) wasCurrent(op *Op) bool {
-	return e.current[op.Node].overlap(op.Return, op.Return) && e.reachable(op.Node, op.Call-currentFor, op.Return)
+	current, ok := e.current[op.Node].first(op.Return, op.Return)
+	return ok && current.from <= op.Call && e.reachable(op.Node, op.Call-currentFor, op.Return)
 }
 
 // quorumCause classifies the result of an HTTP write or a consistent lookup. A member returns 503

@@ -620,3 +620,11 @@ func TestLeadersThatOnlyFollowersReportAreCounted(t *testing.T) {
 		t.Errorf("%d leader changes, want 4", got)
 	}
 }
+
+func TestDelayed503OfAMemberThatHasSinceCaughtUpIsNoRefusal(t *testing.T) {
+	s := quietRun().answer("n2", 1_900, 7, 0, 0).op(1_000, 2_000, Op{Kind: Lookup, Node: "n2", Topic: "u", Outcome: Refused, Status: 503})
+	got := claims(s.done())["available/no-refusals"]
+	if got.Status != Holds {
+		t.Errorf("got %+v, want it to hold", got)
+	}
+}
