@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"sync"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
@@ -122,6 +124,9 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 	switch {
 	case every == 1:
 		err = q.wait(batch)
+		if err != nil {
+			return datadir.UnsyncedError{Err: err}
+		}
 	case every > 0 && unsynced >= 2*every:
 		// Wait for the sync, but do not fail this Put if it fails.
 		q.wait(batch) // the round reports the error

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
@@ -155,8 +156,11 @@ func (s *store) accept(batch []chunk) error {
 }
 
 // forget drops the deadlines of messages that put failed to write, unless they already have a
-// record on disk.
-func (s *store) forget(batch []chunk) {
+// record on disk. err is the error of put.
+func (s *store) forget(batch []chunk, err error) {
+	if errors.As(err, new(datadir.UnsyncedError)) { // they are queued, and will be delivered
+		return
+	}
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
 			s.deadlines.read(m.ID)

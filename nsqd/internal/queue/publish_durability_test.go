@@ -358,7 +358,7 @@ func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	if err := d.add(message("0000000000000002")); err == nil {
 		t.Fatal("a write to a closed file succeeded")
 	}
-	(&store{deadlines: d}).forget(message("0000000000000002"))
+	(&store{deadlines: d}).forget(message("0000000000000002"), syscall.ENOSPC)
 	if err := d.add(message("0000000000000003")); err != nil {
 		t.Fatal(err)
 	}
