@@ -28,12 +28,15 @@ func (q *Queue) unsafeLocked() error {
 	if q.unsafe == nil {
 		return nil
 	}
-	released, end := q.releasedLocked(), q.unsafe.end
-	if !q.unsafe.damaged && cmp.Or(cmp.Compare(released.segment, end.segment), cmp.Compare(released.offset, end.offset)) >= 0 {
+	if !q.unsafe.damaged && !q.releasedLocked().precedes(q.unsafe.end) {
 		q.unsafe = nil
 		return nil
 	}
 	return q.unsafe.err
+}
+
+func (p position) precedes(other position) bool {
+	return cmp.Or(cmp.Compare(p.segment, other.segment), cmp.Compare(p.offset, other.offset)) < 0
 }
 
 // Drained reports whether the queue has neither unread nor held messages.

@@ -56,3 +56,33 @@ func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 	}
 	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), nil)
 }
+
+func TestFailedFsyncOfARewriteKeepsTheEarlierRecord(t *testing.T) {
+	q, d, dir := openFaulty(t, Options{SyncEvery: -1, SyncTimeout: 1 << 50})
+	mustPut(t, q, "a")
+	_, err := q.Next(1, 1<<20)
+	if err := errors.Join(err, q.SyncPositions()); err != nil {
+		t.Fatal(err)
+	}
+	end := q.BeginRewrite()
+	mustPut(t, q, "a")
+	end()
+	q.Release(1)
+	d.set("sync", syscall.EIO)
+	q.Sync()
+	d.set("sync", nil)
+	if err := q.SyncPositions(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("SyncPositions returned %v, want EIO", err)
+	}
+	afterPowerFailure := crash(t, dir)
+	if err := os.Truncate(filepath.Join(afterPowerFailure, segmentName(0)), prefix+1); err != nil {
+		t.Fatal(err)
+	}
+	want(t, drain(t, mustOpen(t, afterPowerFailure, Options{})), []string{"a"})
+
+	drain(t, q)
+	if err := q.SyncPositions(); err != nil {
+		t.Fatal(err)
+	}
+	want(t, drain(t, mustOpen(t, crash(t, dir), Options{})), nil)
+}

@@ -210,7 +210,8 @@ type Queue struct {
 	unsynced int64  // number of messages in batch
 	failed   error  // error of the last round; cleared by the next Put
 
-	unsafe *failedSync // see Durable; nil if no fsync has failed
+	unsafe   *failedSync // see Durable; nil if no fsync has failed
+	rewrites rewrites
 
 	trimming bool  // see Trim
 	charged  int64 // bytes that count towards Options.Budget
@@ -315,7 +316,7 @@ func (q *Queue) Delete() error {
 func (q *Queue) drop(meta bool) error {
 	q.mu.Lock()
 	round := q.beginUnlocking()
-	q.unsafe = nil
+	q.unsafe, q.rewrites.failed = nil, nil
 	q.mu.Unlock()
 	q.writing.Lock()
 	q.reading.Lock()

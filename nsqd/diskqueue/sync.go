@@ -151,10 +151,12 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 		q.removeOrphans()
 		q.writing.Unlock()
 	}
+	errRewrites := q.checkRewrites(state, err)
 	var errMeta error
 	if positions {
 		q.unremoved = slices.DeleteFunc(q.unremoved, func(s *segment) bool { return q.removeFiles(s) == nil }) // the first failure was reported
-		if moved {
+		errMeta = errRewrites
+		if moved && errMeta == nil {
 			errMeta = q.letGo()
 		}
 		if errMeta == nil {

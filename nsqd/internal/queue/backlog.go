@@ -474,13 +474,16 @@ func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left [
 	return nil, nil
 }
 
-// writeUnreserved is writeWith for optional writes, which must leave the disk reserve intact.
+// writeUnreserved is writeWith for rewrites. They are optional, and so must leave the disk reserve intact.
 func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	size := diskSize(batch)
 	if size > 0 && !b.store.reserve.claim(size, rewriteMargin) {
 		return batch, ErrReserved
 	}
 	defer b.store.reserve.release(size)
+	if size > 0 {
+		defer b.store.queue.BeginRewrite()()
+	}
 	return b.writeWith(put, batch)
 }
 
