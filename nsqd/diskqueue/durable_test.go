@@ -58,7 +58,7 @@ func TestConsumedMessagesStayWhileMayLetGoFails(t *testing.T) {
 }
 
 func TestFailedFsyncOfARewriteKeepsTheEarlierRecord(t *testing.T) {
-	q, d, dir := openFaulty(t, Options{SyncEvery: -1, SyncTimeout: 1 << 50})
+	q, d, dir := openFaulty(t, Options{Hold: true, SyncEvery: -1, SyncTimeout: 1 << 50})
 	mustPut(t, q, "a")
 	_, err := q.Next(1, 1<<20)
 	if err := errors.Join(err, q.SyncPositions()); err != nil {
@@ -81,6 +81,7 @@ func TestFailedFsyncOfARewriteKeepsTheEarlierRecord(t *testing.T) {
 	want(t, drain(t, mustOpen(t, afterPowerFailure, Options{})), []string{"a"})
 
 	drain(t, q)
+	q.Release(1)
 	if err := q.SyncPositions(); err != nil {
 		t.Fatal(err)
 	}
