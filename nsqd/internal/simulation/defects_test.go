@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"nsqraft/internal/testing/defect"
@@ -29,6 +30,22 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "duplicates|deferral"
 	}
 	return regexp.MustCompile(`(?m)(` + checks + `): .*$`)
+}
+
+// mayShowDefect reports whether the configuration suits the selected defect, so that the search can skip the
+// other seeds. It is true if no defect is selected.
+func (c config) mayShowDefect() bool {
+	switch {
+	case defect.On(defect.UnsyncedImport), defect.On(defect.RacySnapshot), defect.On(defect.ImportUndeferred):
+		return c.Replicated
+	case defect.On(defect.EarlyFinish):
+		return (c.MaxAttempts || c.MaxAge) && slices.Contains(c.Actions, "loss in a catch-up")
+	case defect.On(defect.CountRecovered):
+		return c.DropOldest && !c.Overflows
+	case defect.On(defect.LastIdleAnswer):
+		return c.MaxIdle > 0
+	}
+	return true
 }
 
 func TestSimulationFindsDefects(t *testing.T) {

@@ -109,6 +109,9 @@ func simulate(seed uint64) (*world, error) {
 	if !slices.Contains(regressions, int(seed)) {
 		first = w.vary(seed)
 	}
+	if !w.mayShowDefect() {
+		return w, nil
+	}
 	var endPartial, endBacklog, endFaults func()
 	w.running, w.abort = context.WithCancelCause(context.Background())
 	w.partial, endPartial = context.WithCancel(w.running)
