@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -22,5 +23,11 @@ func (osFS) Lock(dir string) (io.Closer, error) {
 		// Upstream's text.
 		return nil, fmt.Errorf("failed to lock data-path: cannot flock directory %s - %w (possibly in use by another instance of nsqd)", dir, err)
 	}
-	return f, nil
+	return dirLock{f}, nil
 }
+
+// A dirLock is an open, locked directory.
+type dirLock struct{ dir *os.File }
+
+// Close releases the lock. Closing alone would not, while a new child process still has the descriptor.
+func (l dirLock) Close() error { return errors.Join(funlock(l.dir), l.dir.Close()) }

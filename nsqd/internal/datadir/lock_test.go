@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -19,6 +20,11 @@ func TestDataPathLockIsExclusive(t *testing.T) {
 	if _, err := OS.Lock(dir); err == nil || !strings.HasPrefix(err.Error(), want) || !strings.HasSuffix(err.Error(), " (possibly in use by another instance of nsqd)") {
 		t.Errorf("second lock: got %v, want %s…", err, want)
 	}
+	inherited, err := syscall.Dup(int(lock.(dirLock).dir.Fd())) // as by a fork
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(inherited)
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -17,3 +17,5 @@ func flock(f *os.File) error {
 		}
 	}
 }
+
+func funlock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
