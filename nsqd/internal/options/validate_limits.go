@@ -32,7 +32,7 @@ func (o *Options) validateLimits() error {
 	}
 	return cmp.Or(
 		notNegative("mem-queue-size", o.MemQueueSize),
-		notNegative("mem-queue-bytes", o.MemQueueBytes),
+		inRange("mem-queue-bytes", o.MemQueueBytes, 0, 1<<50),
 		notNegative("max-channel-consumers", o.MaxChannelConsumers),
 		positive("max-msg-size", o.MaxMsgSize),
 		positive("max-rdy-count", o.MaxRdyCount),
