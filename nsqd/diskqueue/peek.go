@@ -112,7 +112,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 		return false, false, err
 	}
 	defer f.Close()
-	w := window{format: q.format, file: f, end: end}
+	w := window{format: q.format, file: f, end: end, ahead: 4 << 10} // many callers want only the first message
 	for offset := start.offset; offset < w.end; {
 		message, next, ok, err := w.message(offset)
 		if err != nil {
@@ -122,7 +122,7 @@ func (q *Queue) peekSegment(start position, end int64, visit func(Position, []by
 		if ok && !visit(Position{start.segment, offset}, message) {
 			return true, damaged, nil
 		}
-		offset = next
+		offset, w.ahead = next, 0
 	}
 	return false, damaged, nil
 }

@@ -2,10 +2,10 @@ package queue
 
 import (
 	"encoding/binary"
-	"errors"
 	"time"
 
 	"nsqraft/internal/api/progress"
+	"nsqraft/nsqd/diskqueue"
 )
 
 // maxScanned bounds the chunks and messages of each kind that one measurement visits while it holds a
@@ -207,13 +207,11 @@ func (s *store) loadHeadSince() {
 		return
 	}
 	// A read error leaves the age unknown. The first consumer's read reports it.
-	s.queue.Unread()(func(frames []byte, _ int) error { // the result is errHeadFound or a read error
+	s.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
 		head := new(Message)
-		head.unpack(frames)
+		head.decode(record) // cannot fail: the queue enforces a minimum length
 		head.notBefore = s.deadlines.of(head.ID)
 		s.noteHead(&chunk{count: 1, single: head})
-		return errHeadFound
+		return false
 	})
 }
-
-var errHeadFound = errors.New("found the first message")

@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -51,7 +52,8 @@ type client struct {
 
 	// Owned by the goroutine in serve.
 	layer          io.ReadWriter // the connection, or TLS over it
-	in             *bufio.Reader // reads from layer, through a decompressor if one was negotiated
+	source         io.Reader     // layer, or a decompressor over it
+	in             *bufio.Reader // reads from source
 	responses      []byte        // buffered, see read
 	lastCommand    time.Time
 	lastFlush      time.Time // the value of lastCommand when responses were last written
@@ -183,6 +185,15 @@ func (c *client) setHeartbeat(interval time.Duration) {
 
 // staleDeadline precedes every real deadline and is not the zero time, so armRead replaces it.
 var staleDeadline = time.Time{}.Add(1)
+
+// consumerReadBuffer is the size of a consumer's command buffer in bytes. It holds more than queue.MaxTake FINs.
+const consumerReadBuffer = 4 << 10
+
+// shrinkInput replaces the command buffer with a smaller one, and keeps the commands that it holds.
+func (c *client) shrinkInput() {
+	buffered, _ := c.in.Peek(c.in.Buffered()) // cannot fail
+	c.in = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(bytes.Clone(buffered)), c.source), consumerReadBuffer)
+}
 
 // read reads from the connection on behalf of the layers above it: TLS, a decompressor and the
 // command buffer. Before it blocks, it writes the buffered responses. While it blocks, it sends

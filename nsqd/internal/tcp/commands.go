@@ -218,6 +218,8 @@ func (c *client) subscribe(params [][]byte) ([]byte, error) {
 	// The response must precede the first message.
 	c.respond(protocol.FrameResponse, okText)
 	c.flushResponses()
+	clear(params[:cap(params)]) // they would retain the larger buffer
+	c.shrinkInput()
 	c.outbox = &outbox{client: c, idle: make(chan struct{})}
 	c.delivering.Go(c.deliver)
 	return nil, nil

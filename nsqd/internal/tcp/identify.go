@@ -321,6 +321,7 @@ func (c *client) upgradeDeflate(level int) error {
 // stack makes the client read commands from in and write frames to out. Both must wrap the previous
 // top layer of the connection.
 func (c *client) stack(in io.Reader, out io.Writer, flush func() error) {
+	c.source = in
 	c.in = bufio.NewReaderSize(in, protocol.ReadBuffer)
 	c.writing.Lock()
 	defer c.writing.Unlock()

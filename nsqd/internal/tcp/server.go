@@ -142,7 +142,7 @@ func (s *Server) serveClient(conn net.Conn) (lingers bool) {
 	host := hostOf(remote)
 	c.info = clientInfo{id: host, hostname: host}
 	c.layer = baseConn{c}
-	c.out = c.layer
+	c.source, c.out = c.layer, c.layer
 	c.setHeartbeat(s.opts.ClientTimeout / 2)
 	c.in = bufio.NewReaderSize(c.layer, protocol.ReadBuffer)
 	s.clients.add(c)
