@@ -63,7 +63,12 @@ func TestClusterSummary(t *testing.T) {
 				m.Registry = "same"
 			}
 		}), render.Good, "Healthy: 3 of 3 voters, leader n2 (term 7), can lose 1 more. Registry identical at index 98 (ff)."},
+		{"no majority contradicts a different registry", three(func(c *clusterinfo.Cluster) {
+			c.Members[1].Registry = "same"
+			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
+		}), render.Warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER at index 98."},
 		{"one lags with a different registry", three(func(c *clusterinfo.Cluster) {
+			c.Members[0].Registry, c.Members[1].Registry = "same", "same"
 			c.Members[2].AppliedIndex, c.Members[2].RegistryHash, c.Members[2].Registry = 98, "ff", "differs"
 		}), render.Warning, "Degraded: 3 of 3 voters, leader n2 (term 7), can lose 1 more. REGISTRIES DIFFER: member n3 diverges at index 98."},
 		{"one stays behind", three(func(c *clusterinfo.Cluster) {

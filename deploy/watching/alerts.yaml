@@ -95,7 +95,7 @@ groups:
         annotations:
           summary: The registries of the members differ.
           description: >-
-            Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.
+            Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.
 
       - alert: NSQElections
         expr: |

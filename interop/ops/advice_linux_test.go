@@ -92,7 +92,7 @@ var untestedAdvice = map[string]string{
 	"Let consumers reduce the backlog, or add disk space.":                                                                                                                  "the problem is reported after half an hour",
 	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                              "the problem is reported only with a backlog, and after an hour",
 	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                            "the problem is reported only with a backlog, and after an hour",
-	"Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path.": "a test cannot cause the problem",
+	"Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.": "a test cannot cause the problem",
 }
 
 // wantAllAdviceFollowed checks that all advice in the situations of package health is in followed

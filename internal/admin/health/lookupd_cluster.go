@@ -437,6 +437,9 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 		}
 		switch m.Registry {
 		case "differs":
+			if !majorityAgrees(c) { // the responding member may be the wrong one
+				return fmt.Sprintf("REGISTRIES DIFFER at index %d.", m.AppliedIndex), true, false
+			}
 			return fmt.Sprintf("REGISTRIES DIFFER: member %s diverges at index %d.", m.ID, m.AppliedIndex), true, false
 		case "same":
 			if MemberState(m).Word != "behind" {
@@ -478,9 +481,20 @@ func Registry(c *clusterinfo.Cluster) (text string, differ, whole bool) {
 	return fmt.Sprintf("Registry identical at index %d (%s).", same, short(same)), false, true
 }
 
+// majorityAgrees reports whether most members have the same registry as the responding member.
+func majorityAgrees(c *clusterinfo.Cluster) bool {
+	same := 0
+	for _, m := range c.Members {
+		if m.Role != "unreachable" && m.Registry == "same" {
+			same++
+		}
+	}
+	return same > len(c.Members)/2
+}
+
 func (l *evaluation) registries(c *clusterinfo.Cluster) {
 	if _, differ, _ := Registry(c); differ {
 		l.add(Problem{Kind: "registries-differ", Severity: Down, What: "The registries of the members differ.", Why: "This is unexpected: members that have applied the same log entries must have identical registries.",
-			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Then stop the member whose registry differs from the others, and let it rejoin with an empty --data-path."})
+			Do: "Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path."})
 	}
 }
