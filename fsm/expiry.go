@@ -16,10 +16,10 @@ import (
 //
 // expiry_legacy.go has the rule that applies before EnableAbandonment.
 
-// topicDeletionTime is how long after the UNREGISTER of a channel the UNREGISTER of its topic counts as part
+// TopicDeletionTime is how long after the UNREGISTER of a channel the UNREGISTER of its topic counts as part
 // of the same deletion. When a topic is deleted, upstream nsqd sends these commands in any order, and nsqd
 // 0.6.0 and earlier sends that of the topic last.
-const topicDeletionTime = 10 * time.Second
+const TopicDeletionTime = 10 * time.Second
 
 // A usage is the state of a channel that can expire. It is immutable.
 type usage struct {
@@ -106,7 +106,7 @@ func (r *Registry) reviewAbandonment(producer string, n queue, before []holding)
 		return
 	}
 	for _, c := range t.abandonedChannels() {
-		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(topicDeletionTime) {
+		if c.usage.abandonedBy == producer && absDiff(c.usage.released, r.now) <= uint64(TopicDeletionTime) {
 			r.cancelExpiry(queue{n.topic, c.name})
 		}
 	}
@@ -141,6 +141,15 @@ func (t *Topic) abandonedChannels() (all []channel) {
 // registration, a declaration nor a pause keeps it.
 func (v *View) Abandoned(topic, channel string) bool {
 	return v.usageOf(topic, channel).abandoned() && !v.paused.Contains(pairKey(topic, channel))
+}
+
+// AbandonedSince returns the start of the time that counts against a channel, by the clock of a member. It is zero
+// unless the channel is Abandoned.
+func (v *View) AbandonedSince(topic, channel string) time.Time {
+	if !v.Abandoned(topic, channel) {
+		return time.Time{}
+	}
+	return time.Unix(0, v.usageOf(topic, channel).released)
 }
 
 // expireChannel removes a channel that has been unused since m.Released. It records no deletion,

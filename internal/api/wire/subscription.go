@@ -79,6 +79,8 @@ type ChannelSettings struct {
 	// Abandoned reports that the last connected nsqd that had the channel has deleted it. A new topic still
 	// starts with the channel, as in upstream NSQ, but no nsqd keeps a copy.
 	Abandoned bool `json:"abandoned,omitempty"`
+	// Provisional reports that the abandonment may still be cancelled, so existing copies must stay.
+	Provisional bool `json:"provisional,omitempty"`
 }
 
 // ReadJSONLines decodes each line of r, of at most max bytes, and passes it to handle. It

@@ -89,6 +89,8 @@ type subscriber struct {
 	seed    maphash.Seed
 	sent    map[string]uint64 // by followed topic: hash of the settings last sent
 
+	abandonments abandonments
+
 	starting bool // the member was not ready when the subscription began
 
 	protection wire.Protection // last sent; "": none
@@ -161,6 +163,8 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 			resting = time.After(pushInterval)
 		case <-s.reloaded:
 			err = s.restate(ctx)
+		case <-s.abandonments.due:
+			err = s.reviewAbandonments(ctx)
 		case <-recheck:
 			err = s.checkReadiness(ctx)
 		case <-resting:
@@ -243,6 +247,9 @@ func (s *subscriber) answer(ctx context.Context, r wire.SubscriptionRequest) err
 		}
 		delete(s.sent, topic)
 	}
+	for _, topic := range r.Remove {
+		delete(s.abandonments.topics, topic)
+	}
 	if len(s.sent)+len(r.Add) > maxFollowed {
 		return fmt.Errorf("a subscription may follow at most %d topics", maxFollowed)
 	}
@@ -268,6 +275,7 @@ func (s *subscriber) confirm(ctx context.Context) bool {
 // send writes e with the settings of topic, unless the subscriber has them already.
 func (s *subscriber) send(topic string, e wire.SubscriptionEvent) {
 	e.Topic = topicSettings(s.committed, s.merged, topic)
+	s.abandonments.mark(s.committed, e.Topic)
 	encoded, _ := json.Marshal(e.Topic) // plain data
 	sum := maphash.Bytes(s.seed, encoded)
 	if last, ok := s.sent[topic]; !ok || last != sum {

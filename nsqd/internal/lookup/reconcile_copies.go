@@ -54,7 +54,7 @@ func (l listing) deletedBy(a answer) bool {
 
 // reviewCopies updates the listings of the copies from the answers, and returns the existing copies
 // that no nsqlookupd lists any longer. addresses are those of all current nsqlookupds. One that does
-// not respond keeps its listing. An abandoned channel counts as not listed.
+// not respond keeps its listing. An abandoned channel counts as not listed, unless that is provisional.
 func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove []string) {
 	if len(r.copies) == 0 {
 		r.doubted = nil
@@ -66,13 +66,14 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		lagging := known != nil && a.Index < known.Index
 		channels := make(map[string]wire.ChannelSettings, len(a.Topic.Channels))
 		for _, c := range a.Topic.Channels {
-			if !c.Abandoned {
+			if !c.Abandoned || c.Provisional {
 				channels[c.Name] = c
 			}
 		}
 		delete(r.doubted, a.address)
 		for name := range r.copies {
 			switch c, listed := channels[name]; {
+			case c.Provisional: // the final answer can have the same index, so the listing must keep an earlier one
 			case listed && (c.Pending || !lagging):
 				r.noteListed(name, a, c.Pending)
 			case lagging:
