@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
 )
 
 // readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
@@ -33,6 +34,9 @@ type store struct {
 	ids       *idGenerator
 	health    *health
 	reserve   *reserve // may be nil
+
+	// deferring is read-locked while deadlines and their messages are written, so that empty drops both or neither.
+	deferring iolock.RWMutex
 
 	arriving atomic.Int64 // messages that next has read, while it waits for the read mark
 
@@ -123,6 +127,10 @@ func (s *store) put(batch []chunk) (err error) {
 		s.reserve.wrote(batch)
 		s.health.succeeded(s.name)
 	}()
+	if slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil && p.single.notBefore != 0 }) {
+		s.deferring.RLock()
+		defer s.deferring.RUnlock()
+	}
 	if err := s.deadlines.add(batch); err != nil {
 		return err
 	}
@@ -238,6 +246,8 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 
 // empty drops all messages.
 func (s *store) empty() error {
+	s.deferring.Lock()
+	defer s.deferring.Unlock()
 	s.deadlines.clear()
 	if err := s.queue.Empty(); !isDiskFull(err) { // the messages are gone, and only the positions lack space
 		return err

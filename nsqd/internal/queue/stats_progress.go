@@ -207,7 +207,7 @@ func (s *store) loadHeadSince() {
 		return
 	}
 	// A read error leaves the age unknown. The first consumer's read reports it.
-	s.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
+	_, _ = s.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
 		head := new(Message)
 		head.decode(record) // cannot fail: the queue enforces a minimum length
 		head.notBefore = s.deadlines.of(head.ID)

@@ -1,0 +1,42 @@
+//go:build invariants
+
+package queue
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r := newDeliveryRig(l, 1)
+		resume := make(chan struct{})
+		r.c.backlog.store.deadlines.durability = stalledWrites{resume: resume}
+		r.put(1, 'd', 10, time.Hour) // opens the file of deadlines
+		var both sync.WaitGroup
+		both.Go(func() { r.put(1, 'd', 10, time.Hour) })
+		synctest.Wait()
+		both.Go(func() { r.check(r.c.Empty()) })
+		synctest.Wait()
+		close(resume)
+		both.Wait()
+		if early := r.c.take(r.co, nil); len(early) > 0 {
+			t.Error("a deferred message was delivered at once")
+		}
+	})
+}
+
+// stalledWrites delays each write of a deadline until resume is closed.
+type stalledWrites struct {
+	buffered
+	resume <-chan struct{}
+}
+
+func (s stalledWrites) write(f datadir.File, b []byte) error {
+	<-s.resume
+	return s.buffered.write(f, b)
+}
