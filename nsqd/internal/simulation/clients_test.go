@@ -169,7 +169,10 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			fmt.Fprintf(conn, "REQ %s %d\n", id, between(rng, 10*time.Millisecond, 2*time.Second).Milliseconds())
 		case failing && w.Requeues && attempts < maxAttempts && luck < 5:
 			delay := pick(rng, 0, 500*time.Millisecond, 20*time.Second)
-			w.ledger.requeue(conn.to, c, m, delay)
+			expired := w.MaxAge && c == ordersA && time.Since(m.published) > maxAge-responseTime
+			if !expired { // otherwise it becomes a dead letter now, which a redrive can return at any time
+				w.ledger.requeue(conn.to, c, m, delay)
+			}
 			fmt.Fprintf(conn, "REQ %s %d\n", id, delay.Milliseconds())
 		case failing && w.Requeues && luck == 5: // times out
 		default:

@@ -60,6 +60,7 @@ type config struct {
 // The limits of the policies.
 const (
 	maxAttempts = 3
+	maxAge      = 3 * time.Second
 	maxDepth    = 60
 )
 

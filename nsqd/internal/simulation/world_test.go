@@ -128,7 +128,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 			replicates: w.Replicated && !(w.Mixed && i == w.Hosts-1), disk: newDisk(w.diskSize(rng), w.Latency, fork(rng)),
 		})
 	}
-	if err := w.setPolicies(3 * time.Second); err != nil {
+	if err := w.setPolicies(maxAge); err != nil {
 		w.fail(err)
 	}
 	for _, h := range w.hosts {
