@@ -163,7 +163,7 @@ func (m membership) updated(reports []report) membership {
 	}
 	for _, r := range reports {
 		for _, member := range r.Members {
-			if member == nil || !r.current() && len(decided) > 0 {
+			if member == nil || (!r.current() && len(decided) > 0) {
 				continue
 			}
 			if addr := cmp.Or(member.TCPAddress, next.Members[member.Instance], m.Members[member.Instance]); addr != "" {

@@ -70,7 +70,7 @@ func (k *link) subscribe() {
 // forbidden reports whether the nsqlookupd rejected this nsqd's token or certificate.
 func forbidden(err error) bool {
 	e, ok := errors.AsType[*StatusError](err)
-	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden) || denied(err)
+	return (ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)) || denied(err)
 }
 
 // receive streams if the nsqlookupd can, and polls otherwise, until there is an error.

@@ -56,7 +56,7 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 		}
 		err := k.call(ctx, r, v)
 		refused, ok := errors.AsType[*StatusError](err)
-		if err == nil || ok && refused.Status < http.StatusInternalServerError && !refused.UnknownPath() {
+		if err == nil || (ok && refused.Status < http.StatusInternalServerError && !refused.UnknownPath()) {
 			l.answered.Store(k)
 			return err
 		}
@@ -100,5 +100,5 @@ func (e *StatusError) Code() string {
 // UnknownPath reports whether the nsqlookupd does not serve the path, or not before the other
 // members are upgraded.
 func (e *StatusError) UnknownPath() bool {
-	return e.Status == http.StatusNotImplemented || e.Status == http.StatusNotFound && e.Code() == "NOT_FOUND"
+	return e.Status == http.StatusNotImplemented || (e.Status == http.StatusNotFound && e.Code() == "NOT_FOUND")
 }

@@ -262,7 +262,7 @@ func (e *stepError) Unwrap() error { return e.err }
 func denied(err error) bool {
 	step, _ := errors.AsType[*stepError](err)
 	alert, ok := errors.AsType[*net.OpError](err)
-	return step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED") || ok && alert.Op == "remote error" // a TLS alert
+	return (step != nil && strings.HasPrefix(step.err.Error(), "E_UNAUTHORIZED")) || (ok && alert.Op == "remote error") // a TLS alert
 }
 
 // logFailure logs err in upstream's format. A failure that repeats within repeatInterval is logged at
@@ -444,7 +444,9 @@ func (c *connection) catchUp(ctx context.Context) error {
 	}
 	for _, r := range registrations {
 		known := c.known[r.Topic] != nil
-		if r.Channel != "" && !c.known[r.Topic][r.Channel] || r.Channel == "" && !known && len(want[r.Topic]) == 0 {
+		newChannel := r.Channel != "" && !c.known[r.Topic][r.Channel]
+		newBareTopic := r.Channel == "" && !known && len(want[r.Topic]) == 0
+		if newChannel || newBareTopic {
 			notices = append(notices, notice{r, true})
 		}
 	}

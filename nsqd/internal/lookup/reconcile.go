@@ -266,7 +266,7 @@ func (r *reconciler) reconcile(answers []answer, addresses []string) Update {
 		current = current || a.current()
 	}
 	u.Remove = r.reviewCopies(answers, addresses)
-	if r.phase == phaseNew && len(answers) > 0 || r.phase == phaseAdopting && current {
+	if (r.phase == phaseNew && len(answers) > 0) || (r.phase == phaseAdopting && current) {
 		r.startFollowing()
 	}
 	if current {
@@ -299,7 +299,9 @@ func (r *reconciler) apply(a answer, u *Update) {
 	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
 	ordinary := first && !lagging
 	for _, c := range a.Topic.Channels {
-		if r.local[c.Name] || lagging && !c.Pending || !first && !r.mode.copies(c, r.phase) {
+		outdated := lagging && !c.Pending
+		unwanted := !first && !r.mode.copies(c, r.phase)
+		if r.local[c.Name] || outdated || unwanted {
 			continue
 		}
 		switch deleted := r.deleted[c.Name] > 0; {
@@ -337,5 +339,5 @@ func (r *reconciler) record(a wire.SubscriptionEvent, paused []string) *clusterS
 // member of the cluster.
 func (r *reconciler) unconfirmed(address, cluster string) bool {
 	c := r.cluster(cluster)
-	return r.phase == phaseAdopting || c != nil && c.NeedsFence || r.doubted[address]
+	return r.phase == phaseAdopting || (c != nil && c.NeedsFence) || r.doubted[address]
 }

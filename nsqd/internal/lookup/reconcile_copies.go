@@ -30,7 +30,7 @@ var ChannelModes = map[string]ChannelMode{"": CopyAll, "all": CopyAll, "declared
 
 // copies reports whether a topic in the given phase copies the channel.
 func (m ChannelMode) copies(c wire.ChannelSettings, p phase) bool {
-	return m == CopyAll || m == CopyDeclared && (c.Declared > 0 || p == phaseNew)
+	return m == CopyAll || (m == CopyDeclared && (c.Declared > 0 || p == phaseNew))
 }
 
 // A listing records that one nsqlookupd has listed a copy.
@@ -123,12 +123,12 @@ func (r *reconciler) noteOmitted(name string, a answer, addresses []string) (fin
 	final = settled || slices.ContainsFunc(before, func(l listing) bool { return l.deletedBy(a) })
 	if final {
 		r.copies[name] = slices.DeleteFunc(slices.Clone(before), func(l listing) bool {
-			return l.deletedBy(a) || settled && l.Address == a.address || !configured(l)
+			return l.deletedBy(a) || (settled && l.Address == a.address) || !configured(l)
 		})
 		r.unsaved = r.unsaved || len(r.copies[name]) < len(before)
 	}
 	left := r.copies[name]
-	if slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address }) || !final && !slices.ContainsFunc(left, configured) {
+	if slices.ContainsFunc(left, func(l listing) bool { return l.Address == a.address }) || (!final && !slices.ContainsFunc(left, configured)) {
 		r.doubt(a.address)
 	}
 	return final

@@ -98,7 +98,7 @@ func ignorePauses(a answer, last *clusterState) (accepted, ignored []string) {
 			accepted = append(accepted, name)
 		}
 		// Polled nsqlookupds share one clusterState, so a missing pause may be another registry's.
-		if last.hasIgnored(name) || paused != had && (paused || a.Cluster != "") {
+		if last.hasIgnored(name) || (paused != had && (paused || a.Cluster != "")) {
 			ignored = append(ignored, name)
 		}
 	}

@@ -283,7 +283,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		return
 	}
 	s := t.all[e.Topic.Name]
-	if s == nil || s != q.sub && !s.heard[src] && !src.starting {
+	if s == nil || (s != q.sub && !s.heard[src] && !src.starting) {
 		return // meant for a deleted topic of the same name
 	}
 	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
@@ -308,7 +308,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
-	a.Consistent = e.Consistent || !e.Requested && s.answers[src].Consistent // it is newer still
+	a.Consistent = e.Consistent || (!e.Requested && s.answers[src].Consistent) // it is newer still
 	if s.answers == nil {
 		s.answers = make(map[*source]answer)
 	}

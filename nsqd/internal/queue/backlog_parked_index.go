@@ -90,7 +90,7 @@ func (x *parkedIndex) add(m parkedMessage) {
 		pacing.AddIndex(pageFootprint)
 		return
 	}
-	first, oldest := m.due < p.due[p.first] || m.due == p.due[p.first] && slot < p.first, p.older(slot)
+	first, oldest := m.due < p.due[p.first] || (m.due == p.due[p.first] && slot < p.first), p.older(slot)
 	if first {
 		p.first = slot
 	}
@@ -210,7 +210,7 @@ func (h parkedPages) number(node int) uint64 { return idset.Number(h[node].keys[
 
 func (p *parkedPage) before(other *parkedPage) bool {
 	a, b := p.due[p.first], other.due[other.first]
-	return a < b || a == b && p.number < other.number
+	return a < b || (a == b && p.number < other.number)
 }
 
 // place stores p in the heap, of which only the element at i is unused or out of order.

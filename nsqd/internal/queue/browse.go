@@ -99,7 +99,7 @@ func (br browser) superseded(id MessageID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	suppressed := b.discarded != nil && b.discarded.Has(idset.Key(id))
-	return suppressed || b.known[id] != nil && b.known[id].hasUnreadRewrite
+	return suppressed || (b.known[id] != nil && b.known[id].hasUnreadRewrite)
 }
 
 // A Cursor is the place where a listing continues. A listing has the messages in memory first, in
@@ -206,8 +206,8 @@ func (p *page) matches(m *WaitingMessage) bool {
 // offer sets p.next and returns false.
 func (p *page) offer(at Cursor, m *WaitingMessage, wanted bool) bool {
 	size := min(len(m.Body), p.MaxBody)
-	full := len(p.messages) == p.Limit || len(p.messages) > 0 && p.bytes+size > pageBytes
-	if wanted && full || p.examined && time.Until(p.Deadline) <= 0 {
+	full := len(p.messages) == p.Limit || (len(p.messages) > 0 && p.bytes+size > pageBytes)
+	if (wanted && full) || (p.examined && time.Until(p.Deadline) <= 0) {
 		p.next = new(at)
 		return false
 	}

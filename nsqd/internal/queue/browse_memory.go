@@ -98,7 +98,7 @@ func (br browser) lowestInMemory(from MessageID, wanted func(*WaitingMessage) bo
 		}
 	}
 	br.eachInMemory(func(m *WaitingMessage) {
-		if compareIDs(m.ID, from) < 0 || full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0 || !wanted(m) {
+		if compareIDs(m.ID, from) < 0 || (full && compareIDs(m.ID, lowest[memoryBatch-1].ID) > 0) || !wanted(m) {
 			return
 		}
 		lowest = append(lowest, *m)

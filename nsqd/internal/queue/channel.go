@@ -234,7 +234,7 @@ func (c *Channel) pushDeferredLocked(m *Message) {
 
 // armLocked makes the timer fire at due, by queueEnv.clock, unless it already fires earlier.
 func (c *Channel) armLocked(due int64) {
-	if c.closing || c.armed != 0 && c.armed <= due {
+	if c.closing || (c.armed != 0 && c.armed <= due) {
 		return
 	}
 	c.armed = due

@@ -21,7 +21,8 @@ const (
 // roundDueLocked reports whether the caller should start a round.
 func (c *Channel) roundDueLocked() bool {
 	b := &c.backlog
-	if c.round > 0 && b.memory.len() > 0 || b.diskInUse || b.onDisk() == 0 {
+	inRound := c.round > 0 && b.memory.len() > 0
+	if inRound || b.diskInUse || b.onDisk() == 0 {
 		return false
 	}
 	if c.env.clock() < c.readAfter {

@@ -77,7 +77,7 @@ func (h *held) check() error {
 	if unfinished != h.unfinished || finished != h.finished {
 		return fmt.Errorf("held records weigh %d unfinished and %d finished, but count as %d and %d", unfinished, finished, h.unfinished, h.finished)
 	}
-	if h.releasable != 0 || h.count > 0 && h.at(h.first).finished {
+	if h.releasable != 0 || (h.count > 0 && h.at(h.first).finished) {
 		return fmt.Errorf("finished records at the head were not released; %d are releasable", h.releasable)
 	}
 	return nil
@@ -115,14 +115,14 @@ func (u *unreadRewrites) check(known map[MessageID]*Message) error {
 func (s queueSize) negative() bool { return s != s.orZero() }
 
 func (o *outgoingMoves) check() error {
-	if o.active < 0 || o.pauses < 0 || o.queued.negative() || o.active == 0 && o.queued != (queueSize{}) {
+	if o.active < 0 || o.pauses < 0 || o.queued.negative() || (o.active == 0 && o.queued != (queueSize{})) {
 		return fmt.Errorf("%d moves with %+v are active, and there are %d pauses", o.active, o.queued, o.pauses)
 	}
 	return nil
 }
 
 func (a *admissions) check() error {
-	if a.size.negative() || a.size.messages == 0 && a.size.bytes != 0 {
+	if a.size.negative() || (a.size.messages == 0 && a.size.bytes != 0) {
 		return fmt.Errorf("the admitted publishes have the size %+v", a.size)
 	}
 	return nil

@@ -208,7 +208,7 @@ func sizeOfBodies(bodies [][]byte) queueSize {
 func (t *Topic) beginReceive(only *Channel) ([]*Channel, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closing || only != nil && t.channels[only.name] != only {
+	if t.closing || (only != nil && t.channels[only.name] != only) {
 		return nil, ErrClosing
 	}
 	t.receiving++

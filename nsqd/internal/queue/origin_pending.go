@@ -37,7 +37,7 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 		e.runEnded.Wait()
 	}
 	p, emptied := e.policy, e.emptied
-	if !e.diskFull && !e.targetFull || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
+	if (!e.diskFull && !e.targetFull) || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
 		return 0
 	}
 	var pending []*Message

@@ -109,9 +109,9 @@ func (c *Channel) queueName() queueName { return queueName{c.topic.name, c.name}
 // run continues the removal up to the limit or the deadline, and reports whether it is complete.
 func (r *remover) run() (complete bool, err error) {
 	p := r.progress
-	for first := true; first || r.result.Done < int64(r.Limit) && time.Until(r.Deadline) > 0; first = false {
+	for first := true; first || (r.result.Done < int64(r.Limit) && time.Until(r.Deadline) > 0); first = false {
 		if !p.Rotating {
-			if err := r.scan(); err != nil || p.Rotating && p.Pending == 0 {
+			if err := r.scan(); err != nil || (p.Rotating && p.Pending == 0) {
 				return err == nil, err
 			}
 			continue
@@ -276,14 +276,14 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 		}
 	}
 	passed = passed && examined == len(candidates)
-	if err == nil && (p.Rotated || p.Pending > 0 && !passed || q.held.finished > 0) {
+	if err == nil && (p.Rotated || (p.Pending > 0 && !passed) || q.held.finished > 0) {
 		p.Rotated = p.Rotated || len(staying) > 0
 		staying, err = q.appendToTailUnlocking(staying, emptied)
 	}
 	if q.emptied == emptied {
 		q.putBackLocked(append(staying, later...))
 	}
-	return passed || p.Pending <= 0 && !p.Rotated, err
+	return passed || (p.Pending <= 0 && !p.Rotated), err
 }
 
 // takeUnlocking reads some records, and removes the ready messages from memory. passed reports that the

@@ -34,7 +34,7 @@ func (t *Topic) newSelector(f wire.DeadLetterFilter) *selector {
 // selects reports whether the filter selects m. The origin is nil if it is unknown.
 func (s *selector) selects(m *WaitingMessage) (o *wire.Origin, selected bool) {
 	f := &s.filter
-	if s.err != nil || m.Time.Before(f.Since) || !f.Until.IsZero() && !m.Time.Before(f.Until) || !bytes.Contains(m.Body, s.contains) {
+	if s.err != nil || m.Time.Before(f.Since) || (!f.Until.IsZero() && !m.Time.Before(f.Until)) || !bytes.Contains(m.Body, s.contains) {
 		return nil, false
 	}
 	var encoded []byte
@@ -51,7 +51,7 @@ func (s *selector) selectsOrigin(id string, o *wire.Origin) bool {
 	f, g := &s.filter, groupOf(o)
 	return (f.Reason == "" || f.Reason == g.Reason) &&
 		(f.SourceTopic == "" || f.SourceTopic == g.Topic) && (f.SourceChannel == "" || f.SourceChannel == g.Channel) &&
-		(len(s.ids) == 0 || s.ids[id] || o != nil && !f.OwnIDs && s.ids[o.ID])
+		(len(s.ids) == 0 || s.ids[id] || (o != nil && !f.OwnIDs && s.ids[o.ID]))
 }
 
 // groupOf returns the empty group of the dead letters with this origin, which may be nil.
@@ -139,7 +139,7 @@ func (q Ref) scan(c *scanCursor, deadline time.Time, s *selector, visit func(*Wa
 	complete, examined := true, false
 	onDisk := func(unread bool) func(diskqueue.Position, *WaitingMessage) bool {
 		return func(at diskqueue.Position, m *WaitingMessage) bool {
-			if s.err != nil || examined && time.Until(deadline) <= 0 {
+			if s.err != nil || (examined && time.Until(deadline) <= 0) {
 				c.Next, complete = at, false
 				return false
 			}

@@ -97,7 +97,7 @@ const maxPolicyWait = time.Minute
 // armLocked makes run start at due, unless it starts earlier.
 func (e *enforcer) armLocked(due int64) {
 	due = max(due, 1)
-	if e.stopped || e.running || e.armed != 0 && e.armed <= due {
+	if e.stopped || e.running || (e.armed != 0 && e.armed <= due) {
 		return
 	}
 	e.armed = due
@@ -168,7 +168,7 @@ func (e *enforcer) scheduleLocked() {
 // applies to its own queue only while no channel is about to receive those messages.
 func (e *enforcer) suspendedLocked() bool {
 	t := e.topic
-	return !e.mayRemoveLocked() || e.channel == nil && (t.starting > 0 || t.destinations != nil)
+	return !e.mayRemoveLocked() || (e.channel == nil && (t.starting > 0 || t.destinations != nil))
 }
 
 // enforceUnlocking is called after a put. The publisher drops as many messages as it has added, so that

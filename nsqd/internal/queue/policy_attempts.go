@@ -72,7 +72,9 @@ func (c *Channel) countTimeoutLocked(m *Message) {
 	if !b.limitsAttemptsLocked() {
 		return
 	}
-	failed := co.alone && !co.behind || !co.unsubscribed && co.overtaken > m.sent
+	alone := co.alone && !co.behind
+	overtaken := !co.unsubscribed && co.overtaken > m.sent
+	failed := alone || overtaken
 	if failed && c.env.stopping.Err() == nil {
 		return
 	}

@@ -61,7 +61,7 @@ func (e *enforcer) refusesLocked(size, arriving queueSize) bool {
 // upper bound, so that no message is discarded on an estimate.
 func (e *enforcer) sparedLocked() queueSize {
 	n, ready := e.deliverableLocked(queueSize{})
-	if largest := e.topic.env.opts.MaxMsgSize + int64(frameHeader); n == 0 || largest > 0 && n <= ready.bytes/largest {
+	if largest := e.topic.env.opts.MaxMsgSize + int64(frameHeader); n == 0 || (largest > 0 && n <= ready.bytes/largest) {
 		return queueSize{n, n * largest}
 	}
 	return queueSize{n, ready.bytes}

@@ -49,7 +49,7 @@ func (t *Topic) idleWaitLocked(c *Channel) time.Duration {
 	idle, maxIdle := c.idleLocked()
 	status := c.backlog.policyStatusLocked()
 	// Pending dead letters belong to the dead-letter topic.
-	if maxIdle == 0 || t.paused || status != nil && status.Pending > 0 {
+	if maxIdle == 0 || t.paused || (status != nil && status.Pending > 0) {
 		return max(maxIdle, time.Second)
 	}
 	return max(0, maxIdle-idle)
@@ -185,7 +185,7 @@ func (r *idleReporter) conclude(latest policy.IdleCheck) {
 	}
 	for _, c := range channels {
 		t := r.topics.find(c.Topic)
-		if t == nil || decided && !c.Expired {
+		if t == nil || (decided && !c.Expired) {
 			continue
 		}
 		if decided && !c.Revived && !r.outdated() {

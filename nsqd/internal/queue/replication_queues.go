@@ -41,7 +41,7 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 	topics, channels := make(map[string]bool), make(map[string][]savedChannel)
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
-		topics[topic] = topics[topic] || !isChannel && queue.Paused
+		topics[topic] = topics[topic] || (!isChannel && queue.Paused)
 		if isChannel {
 			channels[topic] = append(channels[topic], savedChannel{Name: channel, Paused: queue.Paused})
 		}

@@ -34,7 +34,7 @@ type queueSnapshot struct {
 // Snapshot implements replication.Queues.
 func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication.Cursor {
 	t, c := q.find(queue)
-	if t == nil || t.backlog.store == nil || c != nil && c.backlog.store == nil {
+	if t == nil || t.backlog.store == nil || (c != nil && c.backlog.store == nil) {
 		return new(queueSnapshot)
 	}
 	t.dead.snapshots.Add(1)

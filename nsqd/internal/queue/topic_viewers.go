@@ -45,7 +45,7 @@ func (t *Topic) followDeadLetterPolicies() {
 func (t *Topic) updateDeadLettersLocked() {
 	b := &t.backlog
 	marked := t.env.policies.Load().IsDeadLetterTopic(t.name) ||
-		t.deadLetters && (b.depthLocked() > 0 || b.held.count > 0 || b.diskInUse || b.moves.active > 0 || t.receiving > 0)
+		(t.deadLetters && (b.depthLocked() > 0 || b.held.count > 0 || b.diskInUse || b.moves.active > 0 || t.receiving > 0))
 	if marked != t.deadLetters {
 		t.deadLetters = marked
 		t.noteUnsaved() // a move writes nsqd.dat before it releases its source

@@ -158,7 +158,7 @@ func (c *heldCopy) publish() {
 	s.Bytes = c.size.Load()
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
-	c.status, c.hidden = s, c.deleted || f.Imported && s.Messages == 0
+	c.status, c.hidden = s, c.deleted || (f.Imported && s.Messages == 0)
 }
 
 // streaming reports whether the primary is connected and responsive. mu is held.

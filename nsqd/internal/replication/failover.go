@@ -57,7 +57,7 @@ func (r *Replica) StepFailover(ctx context.Context) time.Duration {
 		switch more, _ := c.importSome(); { // the status reports an error
 		case more:
 			next = 0
-		case c.facts.Importing, c.facts.Provisional && (c.session != nil || c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute), c.orphaned():
+		case c.facts.Importing, c.facts.Provisional && (c.session != nil || (c.facts.HandedOver && r.o.Now().Sub(c.facts.Changed) < time.Minute)), c.orphaned():
 			next = min(next, retryInterval)
 		}
 		c.confirm()
@@ -71,7 +71,7 @@ func (c *heldCopy) orphaned() bool {
 	c.r.mu.Lock()
 	leaving := c.r.leaving
 	c.r.mu.Unlock()
-	if leaving.IsZero() || c.deleted || c.store != nil && c.store.ledger.count() == 0 {
+	if leaving.IsZero() || c.deleted || (c.store != nil && c.store.ledger.count() == 0) {
 		return false
 	}
 	return c.facts.HandedOver || c.facts.Importing || c.facts.Left || !c.contact.After(leaving)
@@ -82,11 +82,11 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	o := c.r.o
 	c.mu.Lock()
 	now, session := o.Now(), c.facts.Session
-	if c.session != nil && c.session.pulse.silence(now) < quietTime || c.store == nil && !c.deleted {
+	if (c.session != nil && c.session.pulse.silence(now) < quietTime) || (c.store == nil && !c.deleted) {
 		c.mu.Unlock()
 		return
 	}
-	if c.session == nil && !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout) {
+	if c.session == nil && !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
 		c.explain(c.beginImport())
 	}
 	due := !now.Before(c.pollAt)
@@ -116,7 +116,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		return
 	}
 	c.primaryDown = !c.primaryWorks(status, o.Now())
-	c.recorded = c.recorded || status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID
+	c.recorded = c.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
 	act, why := c.decide(status, o.Now())
 	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self, Failover: c.failover(status)}
 	switch act {
@@ -153,7 +153,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 			why = c.beginImport()
 		}
 	}
-	if errors.Is(why, replicaset.ErrConflict) || why == nil && act != wait {
+	if errors.Is(why, replicaset.ErrConflict) || (why == nil && act != wait) {
 		c.pollAt, why = time.Time{}, nil
 		signal(c.r.wakeFailover)
 	}
@@ -178,7 +178,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	f, self := &c.facts, c.r.o.ID
 	obsolete := slices.IndexFunc(s.Obsolete, func(o replicaset.Obsolete) bool { return o.ID == self })
 	if c.deleted {
-		if obsolete >= 0 || s.Holds(self) && (!s.Running || c.released) {
+		if obsolete >= 0 || (s.Holds(self) && (!s.Running || c.released)) {
 			return release, nil
 		}
 		return forget, nil
@@ -191,7 +191,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	case obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session && !f.Importing,
 		empty && !s.Running && now.Sub(f.Changed) > replicaset.Retention && now.Sub(c.heard) > idlePollInterval:
 		return discard, nil
-	case f.Importing || f.Imported && empty:
+	case f.Importing || (f.Imported && empty):
 		return c.decideAfterFailover(s), nil
 	case s.Epoch == 0 && empty && !s.Running && now.Sub(c.heard) > time.Minute:
 		return discard, nil

@@ -142,7 +142,7 @@ func (l *Link) accept(reply []byte) (err error) {
 			l.out.add(record{kind: recordQueue, queues: []string{queue}, flags: own.flags})
 			l.finish(queue, slices.Collect(own.finished.Intersect(&theirs.unfinished).All()))
 		}
-		if l.verifies || !l.readOnly && !l.need[queue].Empty() {
+		if l.verifies || (!l.readOnly && !l.need[queue].Empty()) {
 			l.toScan = append(l.toScan, queue)
 		}
 	}
@@ -158,7 +158,7 @@ var errMergeLater = errors.New("another copy is being merged")
 // the replica may lack it there until the scan is over. The same holds for a channel that forwards
 // messages. Such finishes wait for mark. p.mu is held.
 func (l *Link) finish(queue string, keys []idset.Range) {
-	if l.phase >= verifying || !isTopic(queue) && l.p.ledger.account(queue).flags&flagForwards == 0 {
+	if l.phase >= verifying || (!isTopic(queue) && l.p.ledger.account(queue).flags&flagForwards == 0) {
 		l.out.finish(queue, keys)
 		signal(l.lazy)
 	}
@@ -289,7 +289,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 			p.lose(l, queue, lost)
 		}
 	}
-	over = atEnd || !l.verifies && need.Intersect(&own.unfinished).Empty()
+	over = atEnd || (!l.verifies && need.Intersect(&own.unfinished).Empty())
 	if over {
 		delete(l.need, queue)
 	}

@@ -107,7 +107,7 @@ func (n *Node) HandOver() bool {
 		accepted = p.HandOver()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return accepted || p.streaming() == nil && !p.left
+		return accepted || (p.streaming() == nil && !p.left)
 	})
 	return accepted
 }

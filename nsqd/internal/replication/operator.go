@@ -36,7 +36,7 @@ type Removal struct {
 }
 
 func (m Removal) covers(queue string) bool {
-	return queue == m.Queue || m.Delete && topicOf(queue) == m.Queue
+	return queue == m.Queue || (m.Delete && topicOf(queue) == m.Queue)
 }
 
 // Discard applies a removal to the copies of disconnected primaries, so that a failover does not undo it.
@@ -71,7 +71,7 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 		if !m.covers(queue) {
 			continue
 		}
-		messages, inTopic = messages+a.unfinished.Count(), inTopic || isTopic(queue) && !a.unfinished.Empty()
+		messages, inTopic = messages+a.unfinished.Count(), inTopic || (isTopic(queue) && !a.unfinished.Empty())
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, slices.Collect(a.unfinished.All())))
 		if m.Delete && !a.deleted() {
 			records = append(records, record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})

@@ -66,7 +66,7 @@ func (p *Primary) streaming() *Link {
 
 // inSync returns the link to a replica that has all messages, or nil. mu is held.
 func (p *Primary) inSync() *Link {
-	if p.main == nil || p.main.phase != synced || p.main.relayed && !p.main.assigned {
+	if p.main == nil || p.main.phase != synced || (p.main.relayed && !p.main.assigned) {
 		return nil
 	}
 	return p.main
@@ -79,7 +79,7 @@ func (p *Primary) Admit(topic string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failure == nil && (p.refusing() || p.o.Required && p.main.refused[topic] != "") {
+	if p.failure == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
 		return ErrNoReplica
 	}
 	return p.failure
@@ -295,7 +295,7 @@ func (p *Primary) replicated(w watermark) (replicated, lost bool) {
 	defer p.mu.Unlock()
 	l := p.inSync()
 	lost = p.o.Copies > 1 && w.Intact != 0 && w.Intact != p.intact
-	return !lost && (p.o.Copies < 2 || p.verified && p.ledger.count() == 0 || l != nil && l.position >= w.position), lost
+	return !lost && (p.o.Copies < 2 || (p.verified && p.ledger.count() == 0) || (l != nil && l.position >= w.position)), lost
 }
 
 // Leave tells the replica that this nsqd exits and will return. It starts no more links.
@@ -361,7 +361,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		return s
 	}
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
-	current := p.config.State == replicaset.InSync && (p.started || p.registryFails() && !p.config.Stopped) // otherwise the record is about to change
+	current := p.config.State == replicaset.InSync && (p.started || (p.registryFails() && !p.config.Stopped)) // otherwise the record is about to change
 	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
 	s.Complete = l.phase == synced && recorded
 	if s.Complete {

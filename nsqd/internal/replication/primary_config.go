@@ -44,7 +44,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	proposed, err := p.reconcile(ctx, self)
 	p.mu.Lock()
 	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
-	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || refused && !errors.Is(err, replicaset.ErrConflict) {
+	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
 		p.cloned = errors.Is(err, replicaset.ErrCloned)
 	}
 	if err != nil {
@@ -58,7 +58,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		}
 	}
 	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) || errors.Is(err, context.Canceled)
-	if !routine && (!p.warned && p.o.Now().Sub(p.opened) > startupTime || p.cloned && !errors.Is(err, p.configErr)) {
+	if !routine && ((!p.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.cloned && !errors.Is(err, p.configErr))) {
 		p.warned = true
 		p.o.Log.Warn("failed to update this nsqd's replication record", "err", err)
 	}
@@ -167,7 +167,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 		if c.State != replicaset.InSync || c.Replica != l.holder || len(next.Superseded) > 0 {
 			next.Kind = replicaset.Promote
 		}
-	case l != nil && (!l.recorded() || c.Joining.ID != "" && c.Joining.ID != l.holder.ID):
+	case l != nil && (!l.recorded() || (c.Joining.ID != "" && c.Joining.ID != l.holder.ID)):
 		next.Kind, next.Member = replicaset.Join, l.holder
 	case c.State == replicaset.InSync, p.renewalDue(), next.Backlog != c.Backlog && len(c.Holders()) > 0 && p.o.Now().Sub(p.reported) >= refreshInterval:
 		next.Kind = replicaset.Degrade

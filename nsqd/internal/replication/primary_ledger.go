@@ -58,7 +58,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 	p.lostAt, p.failures = p.opened, make(map[string]failure)
 	key, err := o.Disk.ReadFile(keyFile)
 	key = bytes.TrimSpace(key)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(key) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(key) == 0) {
 		key = fmt.Appendf(nil, "%016x%016x", o.Random(), o.Random())
 		err = o.Disk.WriteFile(keyFile, key)
 	}
@@ -142,7 +142,10 @@ func (p *Primary) resumeIfReady() {
 	if p.started || p.unsupported || p.cloned {
 		ready = ready || c.Replica.ID == "" || waited >= greetingWait
 	}
-	if l := p.streaming(); c.Holds(p.heir) && !p.greeted[p.heir] || l != nil && !l.applied {
+	l := p.streaming()
+	awaitsHeir := c.Holds(p.heir) && !p.greeted[p.heir]
+	awaitsFinishes := l != nil && !l.applied
+	if awaitsHeir || awaitsFinishes {
 		ready = false
 	}
 	ready = ready && p.recalled()
@@ -163,7 +166,7 @@ func (p *Primary) StepLedger() time.Duration {
 	p.resumeIfReady()
 	unhealthy := p.o.Queues.Health() != nil
 	p.mu.Lock()
-	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || due && p.ledger.count() > 0) {
+	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
 		p.dirty = true
 	}
 	limit, holding := memoryDegraded, p.holding && p.failure == nil

@@ -110,7 +110,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	if replica != nil && !idle {
 		p.checkListed(ctx, replica)
 	}
-	if idle || !needsMain && !needsSide && !mayMove && !relaying {
+	if idle || (!needsMain && !needsSide && !mayMove && !relaying) {
 		return time.Second
 	}
 	nodes, err := p.o.Registry.Nodes(ctx)
@@ -237,7 +237,7 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 func (p *Primary) failedRecently(n replicaset.Node) bool {
 	f := p.failures[n.TCP]
 	age := p.o.Now().Sub(f.at)
-	return age < retryInterval || isFull(f.err) && (age < fullRetry || p.side != nil && p.side.node.TCP == n.TCP)
+	return age < retryInterval || (isFull(f.err) && (age < fullRetry || (p.side != nil && p.side.node.TCP == n.TCP)))
 }
 
 // candidates returns the equally good candidates for the replica. awaited reports that the recorded
@@ -251,7 +251,7 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		}
 	}
 	all := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
-		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || n.ID != "" && ids[n.ID] > 1
+		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || (n.ID != "" && ids[n.ID] > 1)
 	})
 	if i := p.olderCopy(all); i >= 0 {
 		return all[i : i+1], true
@@ -314,7 +314,7 @@ func (p *Primary) inGrace() bool {
 func (p *Primary) unmerged() []replicaset.Member {
 	return slices.DeleteFunc(p.config.Holders(), func(m replicaset.Member) bool {
 		_, merged := p.merged[m.ID]
-		return merged || p.main != nil && p.main.holder.ID == m.ID
+		return merged || (p.main != nil && p.main.holder.ID == m.ID)
 	})
 }
 
@@ -341,7 +341,7 @@ func (p *Primary) linkFormer(self replicaset.Node, nodes []replicaset.Node) {
 	case p.main == nil || p.streaming() != nil: // otherwise the only holder may be about to refuse that link
 		p.sideAfter = now.Add(refreshInterval)
 	}
-	if len(nodes) == 0 || p.left || p.cloned || p.failure != nil || !p.verified && p.streaming() != nil {
+	if len(nodes) == 0 || p.left || p.cloned || p.failure != nil || (!p.verified && p.streaming() != nil) {
 		p.mu.Unlock()
 		return
 	}
@@ -393,7 +393,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
 		p.separateUntil, p.outgrown = p.o.Now().Add(outgrownRetry<<p.outgrown), min(p.outgrown+1, 8)
 	}
-	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || was == greeting && !busy}
+	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || (was == greeting && !busy)}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
 	if was == synced {
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())

@@ -39,7 +39,7 @@ func (s *Session) Progress() []byte {
 	p, now := &s.pulse, s.r.o.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.enabled && (now.Before(p.handling) || p.receiving && now.Sub(p.heard) < ProgressInterval) {
+	if p.enabled && (now.Before(p.handling) || (p.receiving && now.Sub(p.heard) < ProgressInterval)) {
 		return make([]byte, responseHeader)
 	}
 	return nil

@@ -165,7 +165,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 	}
 	r.kind = kind
 	count, n := binary.Uvarint(b)
-	if n <= 0 || count == 0 || count > 1 && kind != recordPut {
+	if n <= 0 || count == 0 || (count > 1 && kind != recordPut) {
 		return r, errRecord
 	}
 	for b = b[n:]; count > 0; count-- {
@@ -174,7 +174,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		}
 		end := 1 + int(b[0])
 		name := string(b[1:end])
-		if topic, channel, isChannel := strings.Cut(name, ":"); !wire.ValidTopic(topic) || isChannel && !wire.ValidChannel(channel) {
+		if topic, channel, isChannel := strings.Cut(name, ":"); !wire.ValidTopic(topic) || (isChannel && !wire.ValidChannel(channel)) {
 			return r, fmt.Errorf("%q is not a valid topic or channel name", name)
 		}
 		r.queues, b = append(r.queues, name), b[end:]

@@ -126,7 +126,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	}
 	own.Full = full != nil
 	if own.Full {
-		own.Surplus = c.facts.Partial && !h.Required || c.store.ledger.count() == 0 || c.yields(h)
+		own.Surplus = (c.facts.Partial && !h.Required) || c.store.ledger.count() == 0 || c.yields(h)
 		c.tight, c.store.finishes = true, c.store.finishes || !c.tight
 	}
 	return c.store.ledger.appendTo(appendWithHeader(response, own), recordQueue, recordFinish, recordUnfinished), nil
@@ -234,7 +234,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	if refused != nil {
 		s.gap, c.completeness = true, replicaset.Incomplete
 	}
-	if refused != nil || kind == requestSync && s.gap {
+	if refused != nil || (kind == requestSync && s.gap) {
 		response[8] |= flagRefused
 	}
 	if err = s.r.accepting(); err == nil && c.yields(&s.hello) {
@@ -331,7 +331,7 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 			return nil
 		}
 		c.completeness = replicaset.Complete
-		if c.facts.Taken && s.informed || c.facts.Partial {
+		if (c.facts.Taken && s.informed) || c.facts.Partial {
 			return c.update(func(f *copyFacts) { f.Taken, f.Partial = f.Taken && !s.informed, false })
 		}
 	case requestLeave:

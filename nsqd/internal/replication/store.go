@@ -190,7 +190,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	seg := s.segments[len(s.segments)-1]
 	n, err := s.file.Write(b)
 	seg.size, s.unsynced = seg.size+int64(n), s.unsynced+int64(n)
-	if err != nil && n > 0 || seg.size >= s.segmentSize { // nothing may follow a partial entry
+	if (err != nil && n > 0) || seg.size >= s.segmentSize { // nothing may follow a partial entry
 		s.seal()
 	}
 	if err == nil {

@@ -48,7 +48,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 		live /= 8
 	}
 	s.compacting = wasted > live+2*max(s.segmentSize, s.checkpointSize)
-	if !s.compacting && (len(dead) == 0 || freed < 2*s.checkpointSize && !all) {
+	if !s.compacting && (len(dead) == 0 || (freed < 2*s.checkpointSize && !all)) {
 		return nil, nil
 	}
 	var err error
