@@ -257,7 +257,7 @@ func TestNSQDReclaimsFinishedMessagesOnAFullDisk(t *testing.T) {
 	d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--mem-queue-size=0"})
 	d.CreateTopic("read")
 	d.CreateChannel("read", "c")
-	const messages = 100
+	const messages = 5 // nsqd frees 1 MiB or more by itself, and Fill would then take that space
 	for i := range messages {
 		d.Publish("read", fmt.Sprint(i)+strings.Repeat("x", 100<<10))
 	}

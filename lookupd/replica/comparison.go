@@ -134,7 +134,7 @@ func (c *comparison) compare(id raft.ServerID, theirs registryHashes) mismatch {
 		}
 		state, isNew := c.record(id, own != theirs[index])
 		if isNew {
-			c.log.Error("this member and another member have different registries at the same log index; the member that a majority contradicts will exit; if none exits, start the stopped members with their existing data",
+			c.log.Error("this member and another member have different registries at the same log index; the member that a quorum contradicts will exit; if none exits, start the stopped members with their existing data",
 				"member", nodeOf(id), "index", index)
 			c.request()
 		}
