@@ -243,6 +243,7 @@ func (m *model) take() error {
 func (m *model) takeFor(co *modelConsumer) (int, error) {
 	m.wait(0) // lets due timers fire
 	batch := m.channel.take(co.Consumer, nil)
+	stopTaking(co.Consumer) // it takes again at a random step, not when it is woken
 	for _, d := range batch {
 		body, err := strconv.Atoi(string(d.Body))
 		if err != nil {
