@@ -89,9 +89,9 @@ var untestedAdvice = map[string]string{
 	"If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`.": "TestAlerts follows it",
 	"The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`.":                                                 "TestAlerts follows it",
 	"A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.":                                              "the problem lasts for a minute after the last rejection; TestAlerts raises it",
-	"Let consumers reduce the backlog, or add disk space.":                                                                                                                  "the problem is reported after half an hour",
-	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":                                                                              "the problem is reported only with a backlog, and after an hour",
-	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.":                                                                            "the problem is reported only with a backlog, and after an hour",
+	"Let consumers reduce the backlog, or add disk space.":                                       "the problem is reported after half an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.":   "the problem is reported only with a backlog, and after an hour",
+	"If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.": "the problem is reported only with a backlog, and after an hour",
 	"Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.": "a test cannot cause the problem",
 }
 
