@@ -1,1 +1,531 @@
-../../watching/alerts.yaml
+# Prometheus alerts for nsqlookupd and nsqd. See docs/operations/monitoring.md for the setup.
+#
+# The alerts report the same problems as `nsqctl status` and nsqadmin, with the same thresholds.
+# The label "severity" is down (a function is unavailable, or messages are unreachable),
+# degraded (the system works partially or with reduced redundancy) or note.
+# The label "problem" is the problem's kind in nsqctl's JSON output.
+# Job names must start with nsqlookupd and nsqd. Use one pair of jobs per cluster.
+# Silences set in nsqctl or nsqadmin do not affect these alerts; use Alertmanager.
+groups:
+  - name: nsqlookupd
+    rules:
+      - alert: NSQNoLookupd
+        expr: | # also if service discovery has removed all targets
+          max by (job) (up{job=~"nsqlookupd.*"}) == 0
+            or (0 * max by (job) (last_over_time(up{job=~"nsqlookupd.*"}[1d])) unless on (job) up)
+        for: 1m
+        labels: {severity: down, problem: no-lookupd}
+        annotations:
+          summary: No nsqlookupd responds.
+          description: Start an nsqlookupd.
+
+      - alert: NSQMajorityLost
+        expr: |
+          count by (job) (nsqlookupd_raft_has_leader) < floor(max by (job) (nsqlookupd_raft_voters) / 2) + 1
+            and max by (job) (nsqlookupd_raft_has_leader) == 0
+        for: 1m
+        labels: {severity: down, problem: no-leader}
+        annotations:
+          summary: The nsqlookupd cluster has lost its quorum.
+          description: >-
+            Start {{ range query (printf "up{job=%q} == 0" $labels.job) }}{{ .Labels.instance }} {{ end }}again. If their disks are lost,
+            run `nsqctl cluster recover` to force a new cluster from a surviving member. Then start the other members with an empty --data-path.
+
+      - alert: NSQNoLeader
+        expr: |
+          count by (job) (nsqlookupd_raft_has_leader) >= floor(max by (job) (nsqlookupd_raft_voters) / 2) + 1
+            and max by (job) (nsqlookupd_raft_has_leader) == 0
+        for: 1m
+        labels: {severity: down, problem: no-leader}
+        annotations:
+          summary: The nsqlookupds have no leader.
+          description: >-
+            A leader is elected within seconds once the members can reach each other at their --raft-advertise addresses. If it takes longer, check their logs.
+
+      - alert: NSQLookupdDown
+        expr: |
+          up{job=~"nsqlookupd.*"} == 0
+            and on (job) max by (job) (nsqlookupd_raft_has_leader) == 1
+        for: 1m
+        labels: {severity: degraded, problem: member-down}
+        annotations:
+          summary: "1 member of the cluster does not respond: {{ $labels.instance }}."
+          description: >-
+            Start {{ $labels.instance }} again. To replace a permanently lost member, start a new one with the same --node-id, an empty --data-path and --join. If the new member keeps waiting to join, remove the old one with `nsqctl cluster remove`.
+
+      - alert: NSQLookupdLinkBroken # the peer runs if a scraped member has no series for it: that member is the peer
+        expr: |
+          nsqlookupd_peer_link_broken{kind="unreachable"} == 1
+            and on (job, peer) (count by (job, peer) (nsqlookupd_peer_link_broken{kind="unreachable"})
+              < on (job) group_left count by (job) (count by (job, instance) (nsqlookupd_peer_link_broken)))
+            and on (job) max by (job) (nsqlookupd_raft_has_leader) == 1
+        for: 1m
+        labels: {severity: degraded, problem: link-broken}
+        annotations:
+          summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Requests from {{ $labels.instance }} to {{ $labels.peer }} get no response.
+          description: >-
+            Check the firewall rules and routes between these members. Each member must be able to open connections to the --raft-advertise address of every other member. With TLS, also check that large packets pass.
+
+      - alert: NSQLookupdLinkStalled
+        expr: nsqlookupd_peer_link_broken{kind="stalled"} == 1
+        for: 1m
+        labels: {severity: degraded, problem: link-broken}
+        annotations:
+          summary: The link from member {{ $labels.instance }} to member {{ $labels.peer }} is broken. Only small requests from {{ $labels.instance }} reach {{ $labels.peer }}.
+          description: >-
+            Large packets are lost between these members. Set the MTU of their network interfaces to that of the path, or allow ICMP "fragmentation needed" messages.
+
+      - alert: NSQNoneMayFail # no scrape fails, but a member is unhealthy or is not a scrape target
+        expr: |
+          max by (job) (nsqlookupd_raft_failure_tolerance) == 0
+            and max by (job) (nsqlookupd_raft_voters) >= 3
+            unless on (job) up{job=~"nsqlookupd.*"} == 0
+            unless on (job) (nsqlookupd_peer_link_broken == 1
+              and on (job, peer) (count by (job, peer) (nsqlookupd_peer_link_broken{kind="unreachable"})
+                < on (job) group_left count by (job) (count by (job, instance) (nsqlookupd_peer_link_broken))))
+        for: 1m
+        labels: {severity: degraded, problem: no-tolerance}
+        annotations:
+          summary: The cluster is available, but cannot tolerate a member failure.
+          description: "Some members are catching up or unhealthy; `nsqctl cluster status` shows which. This usually resolves without intervention."
+
+      - alert: NSQRegistriesDiffer # continues after the diverged member has exited, until it is replaced
+        expr: max by (job) (nsqlookupd_registry_mismatches) > 0
+        labels: {severity: down, problem: registries-differ}
+        annotations:
+          summary: The registries of the members differ.
+          description: >-
+            Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.
+
+      - alert: NSQElections
+        expr: |
+          max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m])) >= 5
+            > max by (job) (nsqlookupd_raft_voters)
+        labels: {severity: degraded, problem: elections}
+        annotations:
+          summary: The nsqlookupd cluster has frequent leader elections. {{ $value }} elections in 10m.
+          description: "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."
+
+      - alert: NSQLookupdSlowDisk
+        expr: histogram_quantile(0.99, rate(nsqlookupd_raft_fsync_duration_seconds_bucket[5m])) >= 0.5
+        labels: {severity: degraded, problem: slow-disk}
+        annotations:
+          summary: The disk of member {{ $labels.instance }} is slow. An fsync takes {{ $value | humanizeDuration }} (p99).
+          description: Move its --data-path to a dedicated disk, or check which other processes use the disk.
+
+      - alert: NSQLookupdDataPathLost
+        expr: nsqlookupd_data_path_lost == 1
+        labels: {severity: degraded, problem: data-path-lost}
+        annotations:
+          summary: The --data-path of nsqlookupd {{ $labels.instance }} was deleted or replaced while it was running. All of its data will be lost when it exits.
+          description: >-
+            Restart it with an empty --data-path while the other members are running; they bring it up to date. If there are no other members, only the registrations of running nsqds are restored.
+
+      - alert: NSQLookupdDiskNearlyFull # less than ten times its data size is free, and less than 1 GiB
+        expr: |
+          nsqlookupd_disk_free_bytes
+            < clamp_max(10 * clamp_min(nsqlookupd_data_path_bytes, 10485760), 1073741824)
+        labels: {severity: degraded, problem: little-disk}
+        annotations: &little
+          summary: The disk of {{ $labels.job }} {{ $labels.instance }} is nearly full. {{ $value | humanize1024 }}B are free.
+          description: Free up space on the disk that holds its --data-path.
+
+  - name: nsqd
+    rules:
+      - alert: NSQNoNSQD # also if service discovery has removed all targets
+        expr: |
+          max by (job) (up{job=~"nsqd.*"}) == 0
+            or (0 * max by (job) (last_over_time(up{job=~"nsqd.*"}[1d])) unless on (job) up)
+        for: 1m
+        labels: {severity: down, problem: no-nsqd}
+        annotations:
+          summary: No nsqd responds. Messages can be neither published nor consumed.
+          description: >-
+            Restore the nsqds. See the problem reported for each of them.
+
+      - alert: NSQAllDraining
+        expr: min by (job) (nsqd_draining) == 1
+        for: 1m
+        labels: {severity: down, problem: all-draining}
+        annotations:
+          summary: No nsqd accepts publishes. All responding nsqds are draining.
+          description: Start another nsqd, unless the whole deployment is being shut down.
+
+      - alert: NSQTopicRefusesPublishes # a full dead-letter topic is no outage, because its sources keep their messages
+        expr: |
+          count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
+            == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)
+            unless on (job, topic) nsqd_policy_dead_letter_topic
+        labels: {severity: down, problem: queue-full}
+        annotations:
+          summary: No nsqd accepts publishes for topic {{ $labels.topic }}.
+          description: >-
+            A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
+
+      - alert: NSQDGone # also if service discovery has removed the target, unless the nsqd was draining
+        expr: |
+          (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
+            and on (job, instance) up{job=~"nsqd.*"} == 0)
+          or (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|deferred)_messages"}[1d])) > 0
+            unless on (job, instance) (up or last_over_time(nsqd_draining[1d]) == 1))
+        for: 1m
+        labels: {severity: down, problem: nsqd-gone}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ $value }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
+          description: Start it again to deliver its messages. If it is permanently lost, silence this alert in Alertmanager.
+
+      - alert: NSQDSilent # it held no messages when it was last scraped
+        expr: |
+          up{job=~"nsqd.*"} == 0
+            unless on (job, instance) sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
+        for: 1m
+        labels: {severity: degraded, problem: nsqd-silent}
+        annotations:
+          summary: nsqd {{ $labels.instance }} does not respond.
+          description: Check its process and its log.
+
+      - alert: NSQDIll
+        expr: nsqd_healthy == 0
+        labels: {severity: down, problem: nsqd-ill}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is unhealthy.
+          description: The usual cause is a failed write to its --data-path. Check its disk and its log.
+
+      - alert: NSQDRefusesAllPublishes
+        expr: nsqd_publishes_failing == 2
+        labels: {severity: down, problem: publishes-refused}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is refusing publishes.
+          description: >-
+            The label reason gives the cause; nsqctl status names the producer and the topic.
+
+      - alert: NSQDRefusesPublishes
+        expr: nsqd_publishes_failing == 1
+        labels: {severity: degraded, problem: publishes-refused}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is refusing publishes.
+          description: >-
+            The label reason gives the cause; nsqctl status names the producer and the topic.
+
+      - alert: NSQDAuthFails
+        expr: nsqd_auth_failing == 1
+        labels: {severity: degraded, problem: auth-fails}
+        annotations:
+          summary: Clients of nsqd {{ $labels.instance }} fail to authenticate.
+          description: >-
+            The label reason gives the cause; nsqctl status names the client.
+
+      - alert: NSQDCrashLoop # scrapes fail while it restarts
+        expr: max_over_time(nsqd_crash_loop[2m]) == 1
+        labels: {severity: degraded, problem: nsqd-crashes}
+        annotations:
+          summary: nsqd {{ $labels.instance }} keeps crashing.
+          description: >-
+            Check its log, and check whether a memory limit or a liveness probe kills it.
+
+      - alert: NSQDNotListed
+        expr: nsqd_listed == 0
+        for: 1m
+        labels: {severity: degraded, problem: unregistered}
+        annotations:
+          summary: nsqd {{ $labels.instance }} is running, but is not registered with any nsqlookupd. Consumers cannot discover it.
+          description: Check its log, and check that its --lookupd-tcp-address lists members of the cluster.
+
+      - alert: NSQDConnectionsFull
+        expr: nsqd_connections_full == 1
+        labels: {severity: degraded, problem: nsqd-full}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has reached its connection limit.
+          description: Raise its --max-connections, or find the clients that open so many connections.
+
+      - alert: NSQDNoCopies # replication needs time to catch up after a start or the loss of the replica
+        expr: nsqd_copies_complete == 0 unless nsqd_healthy == 0
+        for: 5m
+        labels: {severity: degraded, problem: no-copies}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has messages that are not replicated. It runs with --copies=2, but no replica has all of its messages.
+          description: Start an nsqd on another host to act as the replica. If one is already running, check the log of the primary.
+
+      - alert: NSQDOrphanedCopy # a restart of the primary, or the default failover delay, ends sooner
+        expr: nsqd_copies_orphaned_messages > 0
+        for: 2m
+        labels: {severity: down, problem: copies-left}
+        annotations:
+          summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
+          description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.
+
+      - alert: NSQDFailoverUnfinished
+        expr: nsqd_copies_importing_messages > 0
+        for: 5m
+        labels: {severity: down, problem: failover-unfinished}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has not finished a failover.
+          description: Keep the primary's disk until the failover ends. If it waits for disk space, start consumers or free space on the replica; it then continues automatically.
+
+      - alert: NSQDDiskNearlyFull
+        expr: nsqd_disk_free_bytes < 1073741824 >= 107374182.4
+        labels: {severity: degraded, problem: little-disk}
+        annotations: *little
+
+      - alert: NSQDDiskFull
+        expr: nsqd_disk_free_bytes < 107374182.4
+        labels: {severity: down, problem: little-disk}
+        annotations: *little
+
+      - alert: NSQDDiskFills # full within 12 hours at the rate of the last 30 minutes
+        expr: |
+          24 * (nsqd_disk_free_bytes offset 30m - nsqd_disk_free_bytes) > nsqd_disk_free_bytes >= 1073741824
+            and nsqd_depth_messages > nsqd_depth_messages offset 30m
+        labels: {severity: degraded, problem: disk-fills}
+        annotations:
+          summary: The queues of nsqd {{ $labels.instance }} are filling its disk.
+          description: Let consumers reduce the backlog, or add disk space.
+
+  - name: nsq-channels
+    rules:
+      - alert: NSQTopicWithoutChannel
+        expr: |
+          sum by (job, topic) (nsqd_topic_depth_messages) > 0
+            unless on (job, topic) (nsqd_channel_depth_messages or nsqd_topic_paused == 1 or nsqd_policy_dead_letter_topic)
+        for: 2m
+        labels: {severity: degraded, problem: no-channel}
+        annotations:
+          summary: Topic {{ $labels.topic }} has messages and no channel. {{ $value }} messages are queued.
+          description: Start a consumer; subscribing creates its channel. You can also create a channel first, which keeps the messages until a consumer subscribes.
+
+      - alert: NSQChannelWithoutConsumer
+        expr: |
+          sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
+            and sum by (job, topic, channel) (nsqd_channel_consumers) == 0
+            unless on (job, topic, channel) nsqd_channel_problem{kind="consumers-crash"}
+            unless on (job, topic) nsqd_policy_dead_letter_topic
+            unless max by (job, topic, channel) (nsqd_channel_paused) == 1
+        for: 2m
+        labels: {severity: degraded, problem: no-consumer}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages and no consumer. {{ $value }} messages queued.
+          description: "Start a consumer, or delete the channel if it is unused: it stores a copy of every message published to the topic."
+
+      - alert: NSQConsumersElsewhere
+        expr: |
+          nsqd_channel_depth_messages > 0
+            and nsqd_channel_consumers == 0
+            and on (job, topic, channel) sum by (job, topic, channel) (nsqd_channel_consumers) > 0
+            unless nsqd_channel_paused == 1
+        for: 2m
+        labels: {severity: degraded, problem: consumers-elsewhere}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has no consumer on nsqd {{ $labels.instance }}. {{ $value }} messages are queued.
+          description: >-
+            The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.
+
+      # nsqd applies the same rule as nsqctl to its own measurements, and exports the result.
+      - alert: NSQConsumersCrash
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-crash"})
+        labels: {severity: degraded, problem: consumers-crash}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} keep disconnecting.
+          description: >-
+            The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.
+
+      - alert: NSQChannelStuck
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="stuck"})
+        labels: {severity: degraded, problem: stuck}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not finishing any messages.
+          description: >-
+            This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.
+
+      - alert: NSQConsumersFail
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-fail"})
+        labels: {severity: degraded, problem: consumers-fail}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
+          description: >-
+            The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.
+
+      - alert: NSQTimeouts
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="time-outs"})
+        labels: {severity: degraded, problem: time-outs}
+        annotations:
+          summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are timing out.
+          description: >-
+            The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.
+
+      - alert: NSQConsumersTakeNothing # a consumer with a low max-in-flight serves its nsqds in turn
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+        for: 2m
+        labels: {severity: degraded, problem: not-ready}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not ready to receive messages.
+          description: >-
+            The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
+
+      - alert: NSQPoisonMessages
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="poison"})
+        labels: {severity: degraded, problem: poison}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages that fail repeatedly.
+          description: >-
+            Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.
+
+      - alert: NSQChannelHighLoss
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="high-loss"})
+        labels: {severity: degraded, problem: high-loss}
+        annotations:
+          summary: A policy removes too many messages of channel {{ $labels.topic }} / {{ $labels.channel }}.
+          description: >-
+            The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`.
+
+      - alert: NSQChannelDelayed
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="delayed"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind="grows"}
+        labels: {severity: degraded, problem: delayed}
+        annotations:
+          summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are delayed.
+          description: >-
+            If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`.
+
+      - alert: NSQChannelGrows # the delay exceeds its limit, and sustained growth is the cause
+        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
+        labels: {severity: degraded, problem: grows}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has a growing backlog.
+          description: >-
+            Messages are published faster than the consumers finish them. Add consumers, or raise their max-in-flight setting.
+
+      - alert: NSQTopicPaused
+        expr: | # the second condition is for versions that do not report the age of a pause
+          max by (job, topic) (nsqd_topic_paused_seconds > 3600
+            or (nsqd_topic_paused == 1 and min_over_time(nsqd_topic_paused[1h]) == 1 and nsqd_topic_paused offset 1h == 1))
+        labels: {severity: degraded, problem: topic-paused}
+        annotations:
+          summary: Topic {{ $labels.topic }} is paused. It has been paused for over an hour.
+          description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl topic unpause`.
+
+      - alert: NSQChannelPaused
+        expr: | # the second condition is for versions that do not report the age of a pause
+          max by (job, topic, channel) (nsqd_channel_paused_seconds > 3600
+            or (nsqd_channel_paused == 1 and min_over_time(nsqd_channel_paused[1h]) == 1 and nsqd_channel_paused offset 1h == 1))
+        labels: {severity: degraded, problem: paused}
+        annotations:
+          summary: Channel {{ $labels.topic }} / {{ $labels.channel }} is paused. Its consumers have received no messages for over an hour.
+          description: If the pause is no longer needed, unpause it in nsqadmin or with `nsqctl channel unpause`.
+
+  - name: nsq-policies # the label channel is absent for a topic's own queue
+    rules:
+      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires, or NSQPublishExceedsLimit explains all rejections
+        expr: |
+          max by (job, topic, channel) (nsqd_policy_full == 1
+            or (nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m
+              unless nsqd_policy_rejected_total - nsqd_policy_rejected_total offset 1m == nsqd_policy_oversized_total - nsqd_policy_oversized_total offset 1m))
+          unless on (job, topic) (
+            count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
+              == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)
+              unless on (job, topic) nsqd_policy_dead_letter_topic)
+        labels: {severity: degraded, problem: queue-full}
+        annotations:
+          summary: '{{ with index $labels "channel" }}Channel {{ $labels.topic }} / {{ . }}{{ else }}Topic {{ $labels.topic }}{{ end }} is rejecting publishes.'
+          description: >-
+            While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`.
+
+      - alert: NSQPublishExceedsLimit
+        expr: max by (job, topic, channel) (nsqd_policy_oversized_total > nsqd_policy_oversized_total offset 1m)
+        labels: {severity: degraded, problem: exceeds-limit}
+        annotations:
+          summary: 'Publishes are larger than the size limit of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
+          description: >-
+            Retrying does not help. Publish smaller messages or batches, or raise the limit with `nsqctl policy update`.
+
+      - alert: NSQDeadLettersBlocked
+        expr: max by (job, topic, channel) (nsqd_policy_dead_letter_blocked) == 1
+        labels: {severity: degraded, problem: dead-letters-blocked}
+        annotations:
+          summary: 'The dead-letter topic of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }} accepts no messages.'
+          description: >-
+            No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space.
+
+      - alert: NSQPoliciesNotEnforced # matches the jobs by their suffix; versions without policies lack the metric
+        expr: |
+          label_replace(nsqd_policy_revision > 0, "suffix", "$1", "job", "nsqd(.*)")
+            < on (suffix) group_left max by (suffix) (label_replace(nsqlookupd_policy_revision, "suffix", "$1", "job", "nsqlookupd(.*)"))
+          or (label_replace(nsqd_healthy unless nsqd_policy_revision > 0, "suffix", "$1", "job", "nsqd(.*)")
+            and on (suffix) label_replace(nsqlookupd_policies > 0, "suffix", "$1", "job", "nsqlookupd(.*)"))
+        for: 2m
+        labels: {severity: degraded, problem: policies-not-enforced}
+        annotations:
+          summary: nsqd {{ $labels.instance }} does not enforce the current policies.
+          description: >-
+            Until it does, size limits, expiry and dead letters may not apply to its queues. It needs a version that supports policies, and a connection to the cluster. With an auth server or roles, it also needs secured nsqlookupds or --lookupd-trust-unauthenticated.
+
+      - alert: NSQDeadLetters # in the topic, or in a channel without consumers
+        expr: |
+          ((sum by (job, topic) (nsqd_topic_depth_messages) > 0 unless sum by (job, topic) (nsqd_channel_consumers) > 0)
+            or max by (job, topic) (sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
+              and sum by (job, topic, channel) (nsqd_channel_consumers) == 0))
+            and on (job, topic) nsqd_policy_dead_letter_topic
+            unless on (job, topic) nsqd_topic_paused == 1
+        labels: {severity: note, problem: dead-letters}
+        annotations:
+          summary: Topic {{ $labels.topic }} holds dead letters.
+          description: >-
+            Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`.
+
+      - alert: NSQPolicyRemovals # increase misses what a new policy removes before the first scrape
+        expr: |
+          max by (job, topic, channel) (increase(nsqd_policy_dead_lettered_total[1h]) > 0
+            or increase(nsqd_policy_expired_total[1h]) > 0
+            or increase(nsqd_policy_dropped_total[1h]) > 0
+            or ({__name__=~"nsqd_policy_(dead_lettered|expired|dropped)_total"} > 0 unless nsqd_policy_full offset 1h)
+            or (increase(nsqd_policy_rejected_total[1h]) > 0
+              unless (nsqd_policy_full == 1 or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)))
+            unless on (job, topic, channel) nsqd_channel_problem{kind="high-loss"}
+        labels: {severity: note, problem: policy-removals}
+        annotations:
+          summary: 'A policy has removed or rejected messages of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
+          description: No action is needed if this is intended. Otherwise, check the consumers or change the policy.
+
+  - name: nsq-certificates
+    rules:
+      - alert: NSQCertificateExpiresSoon # within 30 days
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_certificate_expiry_timestamp_seconds"} - time() < 30 * 86400 >= 7 * 86400
+        labels: {severity: note, problem: certificate}
+        annotations: &expires
+          summary: A certificate of {{ $labels.job }} {{ $labels.instance }} expires soon.
+          description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
+
+      - alert: NSQCertificateExpires # within 7 days
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_certificate_expiry_timestamp_seconds"} - time() < 7 * 86400 > 0
+        labels: {severity: degraded, problem: certificate}
+        annotations: *expires
+
+      - alert: NSQCertificateExpired
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_certificate_expiry_timestamp_seconds"} - time() <= 0
+        labels: {severity: down, problem: certificate}
+        annotations:
+          summary: A certificate of {{ $labels.job }} {{ $labels.instance }} has expired.
+          description: Replace the certificate, for example with one from `nsqctl tls issue`. Then send SIGHUP to the daemon to reload it.
+
+  - name: nsq-reloads
+    rules:
+      - alert: NSQReloadFailed # a certificate and its key are replaced one after the other
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_unapplied_file", reason!="restart"} == 1
+        for: 1m
+        labels: {severity: degraded, problem: reload-failed}
+        annotations:
+          summary: "{{ $labels.job }} {{ $labels.instance }} could not reload {{ $labels.file }}. The previous content remains in use. Cause: {{ $labels.reason }}."
+          description: >-
+            Correct the file and send the daemon SIGHUP. Restart it only to apply a change that requires a restart, because an invalid file prevents the start.
+
+      - alert: NSQRestartRequired
+        expr: |
+          {__name__=~"nsq(d|lookupd|admin)_unapplied_file", reason="restart"} == 1
+        labels: {severity: note, problem: restart-required}
+        annotations:
+          summary: "{{ $labels.job }} {{ $labels.instance }} needs a restart to apply {{ $labels.file }}."
+          description: A reload applies only log_level. Restart the daemon, or undo the change and send it SIGHUP.

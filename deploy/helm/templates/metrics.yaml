@@ -37,7 +37,7 @@ spec:
       {{- end }}
 {{- end }}
 {{- end }}
-{{- /* The files are symbolic links to deploy/watching. "helm package" includes their content. */}}
+{{- /* The files are copies of those in deploy/watching. A test keeps them equal. */}}
 {{- if .Values.metrics.prometheusRule.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

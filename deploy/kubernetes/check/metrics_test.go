@@ -41,7 +41,7 @@ type prometheusRule struct {
 }
 
 func TestChartShipsTheAlertsAndTheDashboard(t *testing.T) {
-	const fix = "make it a symbolic link again: ln -sf ../../watching/alerts.yaml ../../watching/dashboard.json deploy/helm/files/"
+	const fix = "run: cp deploy/watching/* deploy/helm/files/"
 	m := decode(t, chart.prefix, render(t, allMetrics))
 	var got, want any
 	if err := yaml.Unmarshal([]byte(fileText(t, "../../watching/alerts.yaml")), &want); err != nil {

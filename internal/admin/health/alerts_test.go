@@ -1,6 +1,8 @@
 package health
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -104,4 +106,20 @@ func alerts(t *testing.T) map[string]alert {
 		}
 	}
 	return all
+}
+
+// Flux omits symbolic links from Git sources, and a copied chart cannot follow them.
+func TestChartHasCopiesOfTheAlertsAndTheDashboard(t *testing.T) {
+	for _, name := range []string{"alerts.yaml", "dashboard.json"} {
+		path := "../../../deploy/helm/files/" + name
+		info, statErr := os.Lstat(path)
+		got, copyErr := os.ReadFile(path)
+		want, sourceErr := os.ReadFile("../../../deploy/watching/" + name)
+		if err := errors.Join(statErr, copyErr, sourceErr); err != nil {
+			t.Fatal(err)
+		}
+		if !info.Mode().IsRegular() || !bytes.Equal(got, want) {
+			t.Errorf("the chart's %s is stale or a link; run: cp deploy/watching/* deploy/helm/files/", name)
+		}
+	}
 }
