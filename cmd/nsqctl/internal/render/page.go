@@ -14,6 +14,7 @@ import (
 	"io"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -105,6 +106,9 @@ func block(n *yaml.Node) {
 
 // writeCSV writes the scalar and string-slice fields of rows, with their JSON names as the
 // header. It omits the fields of an embedded struct with the tag csv:"-".
+//
+// Released columns keep their positions. A new field of an embedded struct would move them, so it needs a
+// tag such as csv:"7", with the minor version that adds it. Such fields come last, ordered by that number.
 func writeCSV(w io.Writer, rows any) error {
 	v := reflect.ValueOf(rows)
 	if v.Kind() != reflect.Slice {
@@ -150,6 +154,11 @@ func csvFields(t reflect.Type) []reflect.StructField {
 			fields = append(fields, f)
 		}
 	}
+	added := func(f reflect.StructField) int {
+		version, _ := strconv.Atoi(f.Tag.Get("csv")) // 0 without the tag
+		return version
+	}
+	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return added(a) - added(b) })
 	return fields
 }
 

@@ -140,3 +140,19 @@ func TestCSVHasNoFormulas(t *testing.T) {
 		t.Errorf("got %q, want the row %q", &b, want)
 	}
 }
+
+func TestCSVAppendsNewColumns(t *testing.T) {
+	type Embedded struct {
+		Newest int `json:"d" csv:"10"`
+		New    int `json:"c" csv:"7"`
+		First  int `json:"a"`
+	}
+	type row struct {
+		Embedded
+		Second int `json:"b"`
+	}
+	var out strings.Builder
+	if err := (&Page{Value: []row{{Embedded{4, 3, 1}, 2}}}).Write(&out, "csv", false); err != nil || out.String() != "a,b,c,d\n1,2,3,4\n" {
+		t.Errorf("got %q, %v", &out, err)
+	}
+}
