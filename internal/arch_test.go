@@ -44,16 +44,17 @@ var rules = []rule{
 	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/server", may: shared("cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/cli", may: shared(), tests: []string{"internal/testing/nsqtest"}},
-	{dir: "internal/api", tests: []string{"internal/testing/nsqtest"}},
+	{dir: "internal/api", may: []string{"internal/units"}, tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/ctxtime"},
 	{dir: "internal/fsutil"},
+	{dir: "internal/units"},
 	{dir: "internal/version"},
 	{dir: "deploy"},
 }
 
 // shared returns the named groups of internal/, and the leaf packages beside them.
 func shared(groups ...string) []string {
-	dirs := []string{"internal/ctxtime", "internal/fsutil", "internal/version"}
+	dirs := []string{"internal/ctxtime", "internal/fsutil", "internal/units", "internal/version"}
 	for _, group := range groups {
 		dirs = append(dirs, "internal/"+group)
 	}

@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/cli/command"
 	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/fsutil"
+	"nsqraft/internal/units"
 )
 
 // options are the flags.
@@ -66,7 +67,10 @@ func (o *options) register(f *command.Flags) {
 	f.BoolVar(&o.gzip, "gzip", false, "compress the files with gzip")
 	f.IntVar(&o.gzipLevel, "gzip-level", 6, "gzip compression level: 1 (fastest) to 9 (smallest)")
 	f.BoolVar(&o.skipEmptyFiles, "skip-empty-files", false, "do not create empty files")
-	f.Int64Var(&o.rotateSize, "rotate-size", 0, "start a new file after this many uncompressed `bytes`; 0 disables rotation by size")
+	f.Func("rotate-size", "start a new file after this many uncompressed `bytes`; 0 disables rotation by size", func(text string) (err error) {
+		o.rotateSize, err = units.ParseSizeOption(text)
+		return err
+	})
 	f.DurationVar(&o.rotateInterval, "rotate-interval", 0, "start a new file after this interval; 0 disables rotation by age")
 	f.DurationVar(&o.syncInterval, "sync-interval", 30*time.Second, "maximum time before a message is synced to disk and finished")
 }

@@ -57,3 +57,27 @@ func TestConfigCheckDetectsTheDaemonDespiteAMissingUnit(t *testing.T) {
 		t.Errorf("the problems are %q, want only a missing unit", got)
 	}
 }
+
+// A new size or percentage fails here until it has a rule in package config.
+func TestEveryOptionAcceptsItsUnits(t *testing.T) {
+	for _, a := range apps {
+		settings, _, _ := config.Describe(a.name, a.options(), "", noEnvironment)
+		for i, s := range settings {
+			var text, want string
+			switch _, err := time.ParseDuration(s.Value); {
+			case strings.Contains(s.Usage, "in bytes"):
+				text, want = "2KiB", "2048"
+			case strings.Contains(s.Usage, "in percent"):
+				text, want = "25%", "25"
+			case err == nil && s.Value != "0":
+				text, want = "2d", "48h0m0s"
+			default:
+				continue
+			}
+			env := func(name string) (string, bool) { return map[string]string{s.Env: text}[name], name == s.Env }
+			if got, _, err := config.Describe(a.name, a.options(), "", env); err != nil || got[i].Value != want {
+				t.Errorf("%s=%s gives %s, %v; want %s", s.Env, text, got[i].Value, err, want)
+			}
+		}
+	}
+}

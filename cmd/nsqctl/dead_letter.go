@@ -37,7 +37,7 @@ func (f *deadLetterFlags) register(p *program, cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Source, "source", "", "select only the dead letters from this `queue`: TOPIC/CHANNEL, or TOPIC for all its channels")
 	flags.StringVar(&f.Reason, "reason", "", "select only the dead letters with this `reason`: attempts, expired or unknown")
-	flags.StringVar(&f.Since, "since", "", "select only messages that became dead letters since this `time`: a duration such as 2h, or RFC 3339")
+	flags.StringVar(&f.Since, "since", "", "select only messages that became dead letters since this `time`: a duration such as 2h, a date or time in UTC, or RFC 3339")
 	flags.StringVar(&f.Until, "until", "", "select only messages that became dead letters before this `time`")
 	flags.StringVar(&f.Contains, "contains", "", "select only messages whose body contains this `text`")
 	flags.StringSliceVar(&f.IDs, "id", nil, "select only the message with this `ID` or original ID; may be repeated or comma-separated")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // enforcementWait is how long nsqds get to apply the current policies, unless --timeout is shorter.
@@ -43,7 +44,7 @@ func (p *program) checkChannelArgument(cmd *cobra.Command, args []string) error 
 	}
 	if size := cmd.Flag("max-bytes"); size != nil && size.Changed {
 		for _, unit := range args {
-			if _, err := typed.ParseSize(size.Value.String() + " " + unit); err == nil {
+			if _, err := units.ParseSize(size.Value.String() + " " + unit); err == nil {
 				return usageError("write --max-bytes="+size.Value.String()+unit, "the unit %s is separated from the number of --max-bytes", unit)
 			}
 		}
@@ -135,8 +136,9 @@ func (p *program) policies(ctx context.Context) (*clusterPolicies, error) {
 	if cp.doc, err = p.daemons.client.Policies(ctx, cp.lookupds); err != nil {
 		return nil, policyFailure("read the policies", interrupted(ctx, err))
 	}
-	if cp.set, err = policy.NewSet(cp.doc.Policies); err != nil {
-		return nil, &failure{exitFailed, fmt.Errorf("read the policies: %w", err), "nsqctl may be older than the cluster; upgrade it"}
+	cp.set = policy.StoredSet(cp.doc.Policies)
+	for _, s := range slices.SortedFunc(maps.Keys(cp.doc.Unknown), policy.Selector.Compare) {
+		p.console.note("warning: policy %s has settings from a newer version: %s; upgrade nsqctl to see or change them", s, format.List(cp.doc.Unknown[s]))
 	}
 	return cp, nil
 }

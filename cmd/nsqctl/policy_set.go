@@ -13,7 +13,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/cli/suggest"
-	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // policyFlags holds the settings of policy set and policy update.
@@ -123,7 +123,7 @@ func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
 		return usageError(omit, "--max-depth must be at least 1, not %d", f.MaxDepth)
 	}
 	if given("max-bytes") {
-		if f.MaxBytes, err = typed.ParseSize(f.maxBytes); err != nil {
+		if f.MaxBytes, err = units.ParseSize(f.maxBytes); err != nil {
 			return usageError(omit, "--max-bytes: %w", err)
 		}
 	}

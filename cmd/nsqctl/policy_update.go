@@ -55,6 +55,9 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 			if base == nil {
 				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", f.Selector), "create one with nsqctl policy set"}
 			}
+			if err := cp.doc.CheckKnown(base.Selector); err != nil {
+				return nil, err
+			}
 			updated, err := updatedPolicy(*base, f.Policy, unset)
 			if err != nil {
 				return nil, err

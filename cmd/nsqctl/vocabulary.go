@@ -3,15 +3,11 @@ package main
 import (
 	"cmp"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"nsqraft/internal/api/policy"
 	"nsqraft/internal/cli/command"
-	"nsqraft/internal/cli/typed"
 )
 
 // verbs lists the sets of interchangeable verbs. A subcommand that has one verb of a set as its name or
@@ -47,7 +43,6 @@ func applyVocabulary(root *cobra.Command) {
 		acceptFormerNames(cmd)
 		for _, flags := range []*pflag.FlagSet{cmd.PersistentFlags(), cmd.Flags()} {
 			command.Tidy(flags)
-			acceptDays(flags)
 		}
 	})
 	usage := root.UsageFunc()
@@ -90,24 +85,4 @@ func renameFlags(aliases map[string]string) func(*pflag.FlagSet, string) pflag.N
 	return func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(aliases[name], name))
 	}
-}
-
-// acceptDays gives the duration flags the syntax of a policy's durations, which includes days.
-func acceptDays(flags *pflag.FlagSet) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Value.Type() == "duration" {
-			f.Value = durationWithDays{f.Value}
-		}
-	})
-}
-
-// A durationWithDays wraps the value of a duration flag.
-type durationWithDays struct{ pflag.Value }
-
-func (v durationWithDays) Set(text string) error {
-	var d policy.Duration
-	if strings.Contains(text, "d") && d.UnmarshalText([]byte(typed.Trim(text))) == nil {
-		text = time.Duration(d).String()
-	}
-	return v.Value.Set(text)
 }

@@ -213,3 +213,9 @@ func (i *interrupter) Write(p []byte) (int, error) {
 	}
 	return len(p), nil
 }
+
+func TestDurationsAcceptDays(t *testing.T) {
+	if code, _, stderr := call(t.Context(), "run", "--duration=2d", "--help"); code != 0 {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
+}

@@ -71,6 +71,9 @@ clients received against a set of invariants. A drill is one fault scenario.`,
 		return err
 	})
 	root.AddCommand(p.runCommand(), p.listCommand(), p.explainCommand(), p.checkCommand())
+	for _, cmd := range root.Commands() {
+		command.Tidy(cmd.Flags())
+	}
 	return root
 }
 

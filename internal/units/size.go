@@ -1,6 +1,7 @@
-package typed
+package units
 
 import (
+	"errors"
 	"fmt"
 	"math/big"
 	"regexp"
@@ -43,6 +44,21 @@ func ParseSize(text string) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("size %q has an unknown unit; use B, kB, MB, GB, TB, KiB, MiB, GiB or TiB", text)
+}
+
+// ParseSizeOption is ParseSize for the options that are integers in upstream NSQ. A number without a unit
+// keeps the syntax of Go's integer flags, which includes 0, negative numbers and 0x400.
+func ParseSizeOption(text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 0, 64)
+	switch {
+	case err == nil:
+		return n, nil
+	case errors.Is(err, strconv.ErrRange):
+		return 0, fmt.Errorf("%s is out of range", text)
+	case strings.Trim(text, "0123456789.") == "":
+		return 0, fmt.Errorf("%q is not a whole number of bytes or a size such as 64MiB", text)
+	}
+	return ParseSize(text)
 }
 
 // ExactSize formats a positive number of bytes without rounding, so that ParseSize returns n: "10GiB",

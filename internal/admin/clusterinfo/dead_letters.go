@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
+	"nsqraft/internal/units"
 )
 
 // ErrNoOrigins is returned for an nsqd without the routes for dead letters: upstream NSQ or an older nsqraft.
@@ -61,14 +62,14 @@ func parseMoment(name, text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	if t, err := time.Parse(time.RFC3339Nano, text); err == nil && t.Year() >= 1970 && t.Year() < 2200 {
+	if t, err := units.ParseTime(text); err == nil && t.Year() >= 1970 && t.Year() < 2200 {
 		return t, nil
 	}
-	var ago policy.Duration
-	if ago.UnmarshalText([]byte(text)) != nil || ago <= 0 {
-		return time.Time{}, fmt.Errorf("%s must be a duration such as 2h or 7d, or a time such as 2006-01-02T15:04:05Z, not %q", name, text)
+	ago, err := units.ParseDuration(text)
+	if err != nil || ago <= 0 {
+		return time.Time{}, fmt.Errorf("%s must be a duration such as 2h or 7d, or a time such as 2006-01-02, 2006-01-02 15:04 UTC or 2006-01-02T15:04:05+01:00, not %q", name, text)
 	}
-	return now.Add(-time.Duration(ago)), nil
+	return now.Add(-ago), nil
 }
 
 // DurableChannels returns the names of the durable channels that receive the messages of t.

@@ -107,7 +107,13 @@ func (c *Client) firstPolicyResponse(lookupds []string, ask func(address string)
 func (c *Client) policyRequest(ctx context.Context, address string, q *request) (*policy.Document, error) {
 	doc := new(policy.Document)
 	q.limit = policiesLimit
-	q.read = func(body io.Reader, h http.Header) error { return decodeJSON(body, h, doc) }
+	q.read = func(body io.Reader, h http.Header) error {
+		text, err := io.ReadAll(body)
+		if err != nil {
+			return err
+		}
+		return decodePolicies(text, h, doc)
+	}
 	err := c.do(ctx, address, q)
 	switch code := errorCode(err); {
 	case code == "NOT_FOUND":
@@ -121,6 +127,15 @@ func (c *Client) policyRequest(ctx context.Context, address string, q *request) 
 		doc.Policies = []policy.Policy{}
 	}
 	return doc, nil
+}
+
+// decodePolicies decodes a response into doc, including doc.Unknown.
+func decodePolicies(text []byte, h http.Header, doc *policy.Document) (err error) {
+	if err := decodeText(text, h, doc); err != nil {
+		return err
+	}
+	doc.Unknown, err = policy.UnknownSettings(text)
+	return err
 }
 
 // errorCode returns the code of the error response in err, such as OLDER_MEMBER, without the

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // A PolicyChange is a validated plan to set or delete one policy. Client.ApplyPolicyChange commits it.
@@ -22,8 +22,11 @@ type PolicyChange struct {
 }
 
 // PlanPolicySet returns the change that adds p to doc, replacing any policy with the same selector.
-// For errors, see policy.NewSet. It also refuses a size limit that no message fits.
+// For errors, see policy.NewSet and Document.CheckKnown. It also refuses a size limit that no message fits.
 func PlanPolicySet(doc *policy.Document, p policy.Policy) (*PolicyChange, error) {
+	if err := doc.CheckKnown(p.Selector); err != nil {
+		return nil, err
+	}
 	if p.MaxBytes > 0 && p.MaxBytes <= messageOverhead {
 		return nil, fmt.Errorf("%w: no message fits max-bytes %d, because each counts as its body plus %d bytes; add a unit, as in %[2]dMiB", policy.ErrInvalid, p.MaxBytes, messageOverhead)
 	}
@@ -37,10 +40,7 @@ func PlanPolicyDelete(doc *policy.Document, selector policy.Selector) (*PolicyCh
 }
 
 func planPolicyChange(doc *policy.Document, selector policy.Selector, edit func(*policy.Set) (*policy.Set, error)) (*PolicyChange, error) {
-	before, err := policy.NewSet(doc.Policies)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster's policies: %v", err) // not wrapped: the caller's input is not at fault
-	}
+	before := policy.StoredSet(doc.Policies)
 	after, err := edit(before)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func PolicySettings(p *policy.Policy) string {
 	add(p.MaxAttempts > 0, "max-attempts", strconv.Itoa(p.MaxAttempts))
 	add(p.DeadLetterTopic != "", "dead-letter-topic", p.DeadLetterTopic)
 	add(p.MaxDepth > 0, "max-depth", strconv.FormatInt(p.MaxDepth, 10))
-	add(p.MaxBytes > 0, "max-bytes", typed.ExactSize(p.MaxBytes))
+	add(p.MaxBytes > 0, "max-bytes", units.ExactSize(p.MaxBytes))
 	add(p.Overflow != "", "overflow", string(p.Overflow))
 	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
 	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())

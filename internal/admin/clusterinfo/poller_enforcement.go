@@ -13,7 +13,7 @@ import (
 // RegistryPolicies are the policies that an nsqlookupd stores.
 type RegistryPolicies struct {
 	policy.Document
-	Set *policy.Set // nil if this version cannot interpret them
+	Set *policy.Set
 }
 
 // Policies returns the policies of the nsqlookupd that Cluster selects, or nil if it has none to report.
@@ -29,10 +29,10 @@ func (v *View) Policies() *RegistryPolicies {
 func (p *Poller) pollPolicies(ctx context.Context, l *lookupdPoll, cost *time.Duration) *RegistryPolicies {
 	_, _, err := fetchCached(ctx, p.client, l.address, "/policies", &l.policies, cost, func(text []byte, h http.Header) (*RegistryPolicies, error) {
 		stored := new(RegistryPolicies)
-		if err := decodeText(text, h, &stored.Document); err != nil {
+		if err := decodePolicies(text, h, &stored.Document); err != nil {
 			return nil, err
 		}
-		stored.Set, _ = policy.NewSet(stored.Policies) // a newer version may have further settings
+		stored.Set = policy.StoredSet(stored.Policies)
 		return stored, nil
 	})
 	if errorCode(err) == "NOT_FOUND" {

@@ -7,6 +7,9 @@ type Document struct {
 	Revision uint64   `json:"revision"`             // log index of the last change; 0 if there was none
 	Changed  int64    `json:"changed_ns,omitempty"` // time of the last change, in Unix nanoseconds
 	Policies []Policy `json:"policies"`             // sorted by selector
+
+	// Unknown holds the sorted names of the settings that this version does not know; see UnknownSettings.
+	Unknown map[Selector][]string `json:"-"`
 }
 
 // A Status is the enforcement of policies in one topic or channel of one nsqd, as /stats reports it.

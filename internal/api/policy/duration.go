@@ -1,15 +1,14 @@
 package policy
 
 import (
-	"strconv"
 	"strings"
 	"time"
+
+	"nsqraft/internal/units"
 )
 
 // A Duration is a time.Duration whose text form also accepts whole days, as in "7d" or "1d12h".
 type Duration time.Duration
-
-const day = 24 * time.Hour
 
 // String returns the duration without trailing zero units: "24h" instead of "24h0m0s".
 func (d Duration) String() string {
@@ -28,22 +27,13 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 
 // UnmarshalText implements encoding.TextUnmarshaler. Its error wraps ErrInvalid.
 func (d *Duration) UnmarshalText(text []byte) error {
-	malformed := invalid("%q is not a duration such as 90s, 24h or 7d", text)
-	rest, days := string(text), uint64(0)
-	if number, after, found := strings.Cut(rest, "d"); found {
-		var err error
-		if days, err = strconv.ParseUint(number, 10, 16); err != nil {
-			return malformed
-		}
-		rest = after
-		if rest == "" {
-			rest = "0"
-		}
+	parsed, err := units.ParseDuration(string(text))
+	if err != nil {
+		return invalid("%v", err)
 	}
-	part, err := time.ParseDuration(rest)
-	if err != nil || part < 0 || part+time.Duration(days)*day < 0 {
-		return malformed
+	if parsed < 0 {
+		return invalid("%q is not a duration of 0 or more", text)
 	}
-	*d = Duration(part + time.Duration(days)*day)
+	*d = Duration(parsed)
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strconv"
-	"strings"
+
+	"nsqraft/internal/units"
 )
 
 // The health limits are DelayLimit and LossLimit. nsqd does not enforce them: they tell the health checks
@@ -31,8 +31,8 @@ func (p Policy) WithLimitsOf(other *Policy) Policy {
 
 // ParseLossLimit parses a percentage such as "50" or "50%". Its error wraps ErrInvalid.
 func ParseLossLimit(text string) (int, error) {
-	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
-	if err != nil || percent < 1 || percent > 100 {
+	percent, err := units.ParsePercent(text)
+	if err != nil || percent < 1 {
 		return 0, fmt.Errorf("%w: loss-limit must be a whole percentage between 1 and 100, not %q", ErrInvalid, text)
 	}
 	return percent, nil

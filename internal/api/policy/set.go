@@ -11,7 +11,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// A Set is an immutable collection of valid policies without dead-letter cycles. A nil Set is empty.
+// A Set is an immutable collection of policies. A nil Set is empty.
 // The policies that its methods return must not be modified.
 type Set struct {
 	all      map[Selector]*Policy
@@ -56,11 +56,19 @@ func (e *CycleError) Error() string {
 // NewSet returns the set of the normalized policies. Of two with the same selector, the later one is
 // used. The error wraps ErrInvalid, or is ErrTooMany or a *CycleError.
 func NewSet(policies []Policy) (*Set, error) {
-	s := &Set{all: make(map[Selector]*Policy), enforced: make(index), health: make(index), deadLetterTopics: make(map[string]bool)}
 	for _, p := range policies {
 		if err := p.Validate(); err != nil {
 			return nil, err
 		}
+	}
+	return new(Set).changedTo(policies)
+}
+
+// StoredSet returns the set of the policies that a cluster has accepted. It does not validate them, because
+// a newer version may have further settings and values. Use it to show and edit policies, not to enforce them.
+func StoredSet(policies []Policy) *Set {
+	s := &Set{all: make(map[Selector]*Policy), enforced: make(index), health: make(index), deadLetterTopics: make(map[string]bool)}
+	for _, p := range policies {
 		s.all[p.Selector] = new(p.Normalized())
 	}
 	for _, p := range s.all {
@@ -74,18 +82,30 @@ func NewSet(policies []Policy) (*Set, error) {
 			s.deadLetterTopics[p.DeadLetterTopic] = true
 		}
 	}
-	if len(s.all) > MaxPolicies {
+	s.shortestMaxIdle = shortestMaxIdleOf(s)
+	return s
+}
+
+// changedTo returns the set of the policies that result from a change of s. The error is ErrTooMany or a
+// *CycleError. If s seems to have a cycle, an unknown setting breaks it, and only the cluster can check.
+func (s *Set) changedTo(policies []Policy) (*Set, error) {
+	next := StoredSet(policies)
+	if next.Len() > max(MaxPolicies, s.Len()) {
 		return nil, ErrTooMany
 	}
-	if cycle := s.findCycle(); cycle != nil {
+	if cycle := next.findCycle(); cycle != nil && s.findCycle() == nil {
 		return nil, cycle
 	}
-	s.shortestMaxIdle = shortestMaxIdleOf(s)
-	return s, nil
+	return next, nil
 }
 
 // With returns a set in which p replaces any policy with the same selector. For errors, see NewSet.
-func (s *Set) With(p Policy) (*Set, error) { return NewSet(append(s.All(), p)) }
+func (s *Set) With(p Policy) (*Set, error) {
+	if err := p.Validate(); err != nil {
+		return nil, err
+	}
+	return s.changedTo(append(s.All(), p))
+}
 
 // Without returns a set without the selector's policy. The error is ErrNotFound, or a *CycleError if
 // the less specific policy that would then apply closes a cycle.
@@ -93,7 +113,7 @@ func (s *Set) Without(selector Selector) (*Set, error) {
 	if s.Get(selector) == nil {
 		return nil, ErrNotFound
 	}
-	return NewSet(slices.DeleteFunc(s.All(), func(p Policy) bool { return p.Selector == selector }))
+	return s.changedTo(slices.DeleteFunc(s.All(), func(p Policy) bool { return p.Selector == selector }))
 }
 
 // Len returns the number of policies.

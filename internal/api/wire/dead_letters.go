@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"nsqraft/internal/units"
 )
 
 // The reasons why a message becomes a dead letter.
@@ -42,7 +44,7 @@ type DeadLetterFilter struct {
 }
 
 // ParseDeadLetterFilter reads the parameters source_topic, source_channel, reason, since, until, contains,
-// id and own_ids. Times are in RFC 3339 format.
+// id and own_ids. For the format of times, see units.ParseTime.
 func ParseDeadLetterFilter(query url.Values) (DeadLetterFilter, error) {
 	f := DeadLetterFilter{
 		SourceTopic: query.Get("source_topic"), SourceChannel: query.Get("source_channel"),
@@ -50,7 +52,7 @@ func ParseDeadLetterFilter(query url.Values) (DeadLetterFilter, error) {
 	}
 	parseTime := func(name string) (t time.Time, err error) {
 		if text := query.Get(name); text != "" {
-			if t, err = time.Parse(time.RFC3339Nano, text); err != nil {
+			if t, err = units.ParseTime(text); err != nil {
 				err = fmt.Errorf("%s must be a time such as 2006-01-02T15:04:05Z", name)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/cli/suggest"
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // tidy wraps a flag value. It trims surrounding whitespace, as the daemons do, and makes parse
@@ -39,14 +40,16 @@ func (t tidy) IsBoolFlag() bool {
 	return ok && b.IsBoolFlag()
 }
 
-func setDuration(v interface{ Set(string) error }, text string) error {
-	if _, err := strconv.ParseFloat(text, 64); err == nil && v.Set(text) != nil {
+// setDuration sets a duration flag of package flag or pflag, whose own parser does not accept days.
+func setDuration(v flag.Value, text string) error {
+	d, err := units.ParseDuration(text)
+	if err == nil {
+		return v.Set(d.String())
+	}
+	if _, err := strconv.ParseFloat(text, 64); err == nil {
 		return fmt.Errorf("%q has no unit; use a duration such as 60s", text) // seconds or milliseconds?
 	}
-	if v.Set(text) != nil {
-		return fmt.Errorf("%q is not a duration such as 60s", text)
-	}
-	return nil
+	return err
 }
 
 // tidied wraps every flag of fs in tidy, except those named in verbatim. Call restore after
@@ -71,7 +74,7 @@ type tidyDuration struct{ pflag.Value }
 
 func (t tidyDuration) Set(text string) error { return setDuration(t.Value, typed.Trim(text)) }
 
-// Tidy makes the duration flags of fs trim whitespace and report errors like those of
+// Tidy makes the duration flags of fs accept the same values, and report the same errors, as those of
 // NewFlags.
 func Tidy(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // An option is one field of the struct. It implements flag.Value.
@@ -146,7 +147,24 @@ func (o *option) parse(v reflect.Value, text string) error {
 		v.Set(reflect.ValueOf(o.elements(text)))
 		return nil
 	}
+	text, err := o.withoutUnit(text)
+	if err != nil {
+		return err
+	}
 	return setText(v, text)
+}
+
+// withoutUnit converts a size or a percentage to an integer. It returns other values unchanged.
+func (o *option) withoutUnit(text string) (string, error) {
+	switch {
+	case o.size:
+		bytes, err := units.ParseSizeOption(text)
+		return strconv.FormatInt(bytes, 10), err
+	case o.percent && strings.HasSuffix(text, "%"):
+		percent, err := units.ParsePercent(text)
+		return strconv.Itoa(percent), err
+	}
+	return text, nil
 }
 
 // elements returns the list elements in text.
@@ -187,6 +205,8 @@ func (o *option) quoted() bool {
 // valueName returns the placeholder for the value in the help.
 func (o *option) valueName() string {
 	switch t := o.field.Type(); {
+	case o.size:
+		return "size"
 	case isText(t):
 		return "value"
 	case t == durationType:
@@ -213,9 +233,9 @@ func setText(v reflect.Value, text string) error {
 			v.SetInt(int64(d))
 			return nil
 		}
-		d, err := time.ParseDuration(text)
+		d, err := units.ParseDuration(text)
 		if err != nil {
-			return fmt.Errorf("%q is not a duration such as 60s", text)
+			return err
 		}
 		v.SetInt(int64(d))
 	case v.Kind() == reflect.String:

@@ -13,6 +13,8 @@ type rules struct {
 	filled   bool // an empty value is an error, because it would disable access control
 	repeats  bool // a string of comma-separated addresses, to which a repeated flag adds
 	shared   bool // client libraries read the variable too, so the file takes precedence
+	size     bool // a number of bytes, which may have a unit
+	percent  bool // an integer that may end in %
 
 	// Upstream NSQ runs with these mistakes in a configuration file, so they are warnings.
 	anyType  bool // a value of the wrong type is ignored
@@ -35,6 +37,15 @@ var rulesOf = map[string]rules{
 	"join":              {repeats: true},
 	"tcp-address":       {shared: true},
 	"http-address":      {shared: true},
+
+	"disk-reserve":           {size: true},
+	"max-body-size":          {size: true},
+	"max-bytes-per-file":     {size: true},
+	"max-msg-size":           {size: true},
+	"max-output-buffer-size": {size: true},
+	"mem-queue-bytes":        {size: true},
+	"statsd-udp-packet-size": {size: true},
+	"copies-disk-percent":    {percent: true},
 
 	"drain-timeout":             {typical: time.Minute},
 	"max-defer-timeout":         {typical: time.Hour},

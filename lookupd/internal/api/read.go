@@ -10,6 +10,7 @@ import (
 
 	"nsqraft/fsm"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/units"
 	"nsqraft/lookupd/internal/overlay"
 	"nsqraft/lookupd/replica"
 )
@@ -81,7 +82,7 @@ func parseQuery(r *http.Request) (query, error) {
 	}
 	if params.Has("max_stale") {
 		q.bounded = true
-		if q.maxStale, err = time.ParseDuration(params.Get("max_stale")); err != nil || q.maxStale < 0 {
+		if q.maxStale, err = units.ParseDuration(params.Get("max_stale")); err != nil || q.maxStale < 0 {
 			return query{}, errInvalidMaxStale
 		}
 	}
@@ -92,7 +93,7 @@ func parseQuery(r *http.Request) (query, error) {
 		}
 	}
 	if params.Has("wait") {
-		if q.wait, err = time.ParseDuration(params.Get("wait")); err != nil || q.wait < 0 {
+		if q.wait, err = units.ParseDuration(params.Get("wait")); err != nil || q.wait < 0 {
 			return query{}, errInvalidWait
 		}
 		q.wait = min(q.wait, maxWait)

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/series"
 )
@@ -220,7 +221,7 @@ func (h *API) showHistory(r *http.Request) (any, error) {
 	}
 	span := 10 * time.Minute
 	if params.Has("span") {
-		if span, err = time.ParseDuration(params.Get("span")); err != nil || span <= 0 || span > 24*time.Hour {
+		if span, err = units.ParseDuration(params.Get("span")); err != nil || span <= 0 || span > 24*time.Hour {
 			return nil, errInvalidSpan
 		}
 	}

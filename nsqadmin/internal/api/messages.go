@@ -7,6 +7,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/backend"
 )
 
@@ -53,7 +54,7 @@ func (h *API) showMessages(r *http.Request) (any, error) {
 	}
 	wait := 2 * time.Second
 	if params.Has("wait") {
-		if wait, err = time.ParseDuration(params.Get("wait")); err != nil || wait <= 0 || wait > backend.MaxPeekWait {
+		if wait, err = units.ParseDuration(params.Get("wait")); err != nil || wait <= 0 || wait > backend.MaxPeekWait {
 			return nil, errInvalidWait
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 )
@@ -56,7 +56,7 @@ func (f *policyForm) fill(p *policy.Policy) {
 		return ""
 	}
 	f.MaxAttempts, f.DeadLetterTopic = text(p.MaxAttempts > 0, strconv.Itoa(p.MaxAttempts)), p.DeadLetterTopic
-	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, typed.ExactSize(p.MaxBytes))
+	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, units.ExactSize(p.MaxBytes))
 	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
 	f.MaxIdle = text(p.MaxIdle > 0, p.MaxIdle.String())
 	f.DelayLimit, f.LossLimit = text(p.DelayLimit > 0, p.DelayLimit.String()), text(p.LossLimit > 0, strconv.Itoa(p.LossLimit))
@@ -75,7 +75,7 @@ func (f *policyForm) parse() (p policy.Policy, err error) {
 		return p, err
 	}
 	if f.MaxBytes != "" {
-		if p.MaxBytes, err = typed.ParseSize(f.MaxBytes); err != nil {
+		if p.MaxBytes, err = units.ParseSize(f.MaxBytes); err != nil {
 			return p, fmt.Errorf("%w: max-bytes: %w", policy.ErrInvalid, err)
 		}
 	}

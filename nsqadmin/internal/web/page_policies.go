@@ -109,7 +109,7 @@ func (q queuePolicy) DeadLetterTopic() string {
 // registry never had a policy, the nsqds' report in s does. stored and s may be nil.
 func applyingPolicies(stored *clusterinfo.RegistryPolicies, topic, channel string, s *policy.Status) []*policy.Policy {
 	switch {
-	case stored != nil && stored.Set != nil && stored.Revision > 0:
+	case stored != nil && stored.Revision > 0:
 		return stored.Set.Applying(topic, channel)
 	case s != nil && s.Applied != nil:
 		return []*policy.Policy{s.Applied}
@@ -133,7 +133,7 @@ func appendQueuePolicy(list []queuePolicy, v *clusterinfo.View, topic, channel s
 // hasOwnPolicy reports whether the registry stores a policy for exactly this topic or channel.
 func hasOwnPolicy(v *clusterinfo.View, topic, channel string) bool {
 	stored := v.Policies()
-	return stored != nil && stored.Set != nil && stored.Set.Get(policy.Selector{Topic: topic, Channel: channel}) != nil
+	return stored != nil && stored.Set.Get(policy.Selector{Topic: topic, Channel: channel}) != nil
 }
 
 // newPolicyQuery returns the query of the form for a queue's own policy, or "" if it cannot have one.

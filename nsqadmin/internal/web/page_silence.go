@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/admin/health"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 )
@@ -59,7 +60,7 @@ func setLimits(n *health.Silence, messages, age string) (err error) {
 	}
 	age = strings.TrimSpace(age)
 	if age != "" {
-		if n.MaxAge, err = time.ParseDuration(age); err != nil || n.MaxAge < 0 {
+		if n.MaxAge, err = units.ParseDuration(age); err != nil || n.MaxAge < 0 {
 			return errSilenceLimit
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/server/httpapi"
+	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/audit"
 	"nsqraft/nsqadmin/internal/backend"
 	"nsqraft/nsqadmin/internal/chart"
@@ -85,7 +86,7 @@ func chartSpan(r *http.Request) (string, time.Duration) {
 	if !slices.Contains(chartSpans, name) {
 		name = chartSpans[0]
 	}
-	d, err := time.ParseDuration(name)
+	d, err := units.ParseDuration(name)
 	if err != nil {
 		panic(err)
 	}
@@ -460,7 +461,7 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	}
 	var deferred time.Duration
 	if m.Defer != "" {
-		d, err := time.ParseDuration(m.Defer)
+		d, err := units.ParseDuration(m.Defer)
 		if err != nil || d < 0 {
 			return again("The delay must be a duration such as 500ms, 30s or 1h. Nothing was published.")
 		}

@@ -3,7 +3,7 @@ package options
 import (
 	"strings"
 
-	"nsqraft/internal/cli/typed"
+	"nsqraft/internal/units"
 )
 
 // A Size is a number of bytes. Its text may have a unit, as in 256MiB.
@@ -15,7 +15,7 @@ func (s *Size) UnmarshalText(text []byte) error {
 		*s = 0
 		return nil
 	}
-	n, err := typed.ParseSize(string(text))
+	n, err := units.ParseSize(string(text))
 	if err == nil {
 		*s = Size(n)
 	}
@@ -27,5 +27,5 @@ func (s Size) String() string {
 	if s == 0 {
 		return "0"
 	}
-	return typed.ExactSize(int64(s))
+	return units.ExactSize(int64(s))
 }

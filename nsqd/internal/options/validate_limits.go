@@ -61,6 +61,9 @@ func (o *Options) clampLimits(w *typed.Warnings) {
 		w.Addf("--sync-every=%d disables fsync by message count; only --sync-timeout applies. Use --sync-every=1 to sync every message", o.SyncEvery)
 		o.SyncEvery = math.MaxInt32
 	}
+	if o.DiskReserve > 0 && o.DiskReserve < 64<<10 {
+		w.Addf("--disk-reserve is only %d bytes, so publishes fail on a full disk. Give a unit, as in --disk-reserve=64MiB", o.DiskReserve)
+	}
 	if o.MemQueueBytes > 0 && o.MemQueueBytes < 64<<10 {
 		w.Addf("--mem-queue-bytes is only %d bytes, so most messages are queued on disk. Give a unit, as in --mem-queue-bytes=256MiB", o.MemQueueBytes)
 	}
