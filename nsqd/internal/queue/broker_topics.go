@@ -75,17 +75,22 @@ const closeConcurrency = 16
 // the errors.
 func forEachConcurrently[T any](list []T, f func(T) error) error {
 	errs := make([]error, len(list))
-	slots := make(chan struct{}, closeConcurrency)
+	forEachLimited(list, closeConcurrency, func(i int, element T) { errs[i] = f(element) })
+	return errors.Join(errs...)
+}
+
+// forEachLimited calls f for each index and element of list, up to limit at a time, and waits for all calls.
+func forEachLimited[T any](list []T, limit int, f func(int, T)) {
+	slots := make(chan struct{}, limit)
 	var wg sync.WaitGroup
 	for i, element := range list {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = f(element)
+			f(i, element)
 		})
 	}
 	wg.Wait()
-	return errors.Join(errs...)
 }
 
 // registrations returns the topics and channels to register with the nsqlookupds. A draining nsqd

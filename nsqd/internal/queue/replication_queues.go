@@ -6,10 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"nsqraft/nsqd/internal/idset"
-	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -56,108 +54,6 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 		}
 	}
 	return nil
-}
-
-// Restore implements replication.Queues.
-func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
-
-// Import implements replication.Queues.
-func (q *replicationQueues) Import(batches []replication.Batch) error { return q.add(batches, true) }
-
-// add queues the batches and syncs their queues. With foreign, the messages get new IDs.
-func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error {
-	if err := q.env.health.dataPathError(); err != nil {
-		return err
-	}
-	messages, origins := make(map[string][]*Message), make(map[*Message][]byte)
-	for _, b := range batches {
-		for rest := b.Frames; len(rest) > 0; {
-			m := &Message{notBefore: b.Until}
-			rest = m.unpack(rest)
-			if b.Origins {
-				m.Body, origins[m] = replication.CutOrigin(m.Body)
-			}
-			messages[b.Queues[0]] = append(messages[b.Queues[0]], m)
-		}
-	}
-	var stores []*store
-	for _, queue := range slices.Sorted(maps.Keys(messages)) {
-		s, receipt, err := q.put(queue, messages[queue], origins, foreign)
-		if foreign { // a restore is paced by its own link
-			defer receipt.Wait()
-		}
-		if err != nil {
-			return err
-		}
-		if s != nil {
-			stores = append(stores, s)
-		}
-	}
-	return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })
-}
-
-// put writes messages to the disk queue of a topic or channel, which it creates if necessary, and
-// returns that queue's store. After an error, none of them is queued.
-func (q *replicationQueues) put(queue string, messages []*Message, originOf map[*Message][]byte, foreign bool) (_ *store, receipt replication.Receipt, err error) {
-	topic, channel, isChannel := strings.Cut(queue, ":")
-	t, err := q.topics.create(topic, false)
-	if err != nil {
-		return nil, receipt, err
-	}
-	b, put := t.Ref(), t.enqueue
-	var channels []*Channel
-	if isChannel {
-		c := t.FindChannel(channel)
-		if c == nil || foreign { // a copy must not be removed with the messages of a failover
-			if c, err = t.Channel(channel); err != nil {
-				return nil, receipt, err
-			}
-		}
-		b, put, channels = c.Ref(), c.enqueue, []*Channel{c}
-	}
-	var origins [][]byte
-	if slices.ContainsFunc(messages, func(m *Message) bool { return len(originOf[m]) > 0 }) {
-		for _, m := range messages {
-			origins = append(origins, originOf[m])
-		}
-	}
-	if origins != nil && !isChannel {
-		if err := t.beginDeadLetterImport(); err != nil {
-			return nil, receipt, err
-		}
-		defer t.endReceive()
-	}
-	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
-		return nil, receipt, err
-	}
-	if foreign {
-		number := t.takeIDs(time.Now(), len(messages))
-		for i, m := range messages {
-			m.ID = q.env.ids.id(number + uint64(i))
-		}
-		b.recoverUpTo(highestNumber(messages))
-	}
-	batch := singles(messages)
-	size := diskSize(batch) + origin.Size(origins)
-	if !q.env.reserve.claim(size, rewriteMargin) {
-		q.env.reserve.yield()
-		return nil, receipt, ErrReserved
-	}
-	defer q.env.reserve.release(size)
-	t.putting.RLock()
-	defer t.putting.RUnlock()
-	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
-		return nil, receipt, ErrClosing
-	}
-	err = t.withOrigins(batch, origins, 1, func() error {
-		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
-		_, err := put(batch, true)
-		if err != nil && foreign {
-			b.replication.withdraw(batch)
-		}
-		return err
-	})
-	return b.store, receipt, err
 }
 
 // Discard implements replication.Queues.

@@ -3,6 +3,8 @@ package replication
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
@@ -17,6 +19,24 @@ type Batch struct {
 
 	Origins bool // the frames include the origins of dead letters; see AppendWithOrigin
 }
+
+// ByQueue groups batches that name one queue each.
+func ByQueue(batches []Batch) map[string][]Batch {
+	groups := make(map[string][]Batch)
+	for _, b := range batches {
+		groups[b.Queues[0]] = append(groups[b.Queues[0]], b)
+	}
+	return groups
+}
+
+// QueueErrors has the error of each queue for which an operation failed. It is not empty.
+type QueueErrors map[string]error
+
+// Error returns the text of the first queue's error.
+func (e QueueErrors) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the error of the first queue by name.
+func (e QueueErrors) Unwrap() error { return e[slices.Min(slices.Collect(maps.Keys(e)))] }
 
 // A Queue describes a durable topic or channel.
 type Queue struct {
@@ -62,8 +82,8 @@ type Queues interface {
 	// Create creates the missing queues. A topic passes on no message until all its channels exist.
 	Create([]Queue) error
 	// Restore durably queues this nsqd's own messages again, with their IDs. Import does so with
-	// another nsqd's messages, and assigns new IDs. Each batch names one queue. In an Import that is
-	// the same queue, which has none of the messages after any error but a failed fsync.
+	// another nsqd's messages, and assigns new IDs. Each batch names one queue. An error concerns all
+	// queues, unless it is a QueueErrors. Such a queue has none of the messages, except after a failed fsync.
 	Restore([]Batch) error
 	Import([]Batch) error
 	// Awaited reports whether a queue is empty and has consumers for its next messages.

@@ -138,7 +138,7 @@ func (l *Link) Receive(response []byte) {
 	l.heard = p.o.Now()
 	l.waiting, l.position = l.heard, max(l.position, req.position)
 	l.provisional, req.replicated = flags&flagProvisional != 0, l.recorded()
-	if len(l.out.sent) == maxInFlight-1 {
+	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
 		signal(l.urgent)
 	}
 	switch h := l.handOver; {

@@ -120,7 +120,7 @@ func (l *Link) accept(reply []byte) (err error) {
 	if l.phase == ended {
 		return nil
 	}
-	l.remote = remote
+	l.remote, l.out.groupCommit = remote, remote.SyncWrites
 	if l.mayRelease() { // only a scan shows that the copy is not needed
 		p.verified = false
 	}

@@ -58,6 +58,10 @@ type outbox struct {
 	bodies   int // the part of bytes in recordPut
 	number   uint64
 	spare    []byte
+
+	// groupCommit keeps a request open while an earlier one with messages is unanswered, so that all the
+	// publishes during one fsync of the holder share the next.
+	groupCommit bool
 }
 
 // begin starts a request of the given kind, which later records join.
@@ -136,7 +140,8 @@ func (o *outbox) next() []byte {
 	if len(o.sent) >= maxInFlight {
 		return nil
 	}
-	if len(o.full) == 0 {
+	syncing := o.groupCommit && slices.ContainsFunc(o.sent, func(r *request) bool { return r.bodies > 0 })
+	if len(o.full) == 0 && (!syncing || (o.open != nil && o.open.size >= requestSize)) {
 		o.flushFinishes()
 		o.seal()
 	}

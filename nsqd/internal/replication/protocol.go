@@ -80,6 +80,8 @@ type summary struct {
 
 	Revision int `json:"revision,omitempty"` // absent before revision 2
 
+	SyncWrites bool `json:"sync_writes,omitempty"` // each request with messages costs the holder an fsync
+
 	ledger ledger
 }
 

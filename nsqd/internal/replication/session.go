@@ -119,7 +119,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	s.copy, c.session, c.heard, c.problem, c.primaryDown = c, s, o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
-	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision}
+	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
 	if c.store == nil { // a read-only session without a copy
 		c.released = full != nil
 		return appendWithHeader(response, own), nil
@@ -308,7 +308,9 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if c.store.unsynced >= syncBytes {
 		signal(s.r.wakeDisk)
 	}
-	if kind == requestRecords && (!s.r.o.SyncWrites || len(records) == 0) {
+	// The loss of a finish or a requeue causes only a duplicate, so they wait for StepDisk.
+	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
+	if kind == requestRecords && (!s.r.o.SyncWrites || !essential) {
 		if len(c.store.ledger) <= fewQueues || len(records) == 0 {
 			c.publish()
 		}
@@ -353,7 +355,7 @@ func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 	for _, r := range records {
 		wanted.apply(r)
 	}
-	batches, err := s.copy.store.read(wanted)
+	batches, err := s.copy.store.read(wanted, fetchLimit)
 	if err != nil {
 		s.copy.invalidate(err)
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
@@ -19,7 +20,7 @@ func newSimDisk(rng *rand.Rand) *simdisk.Disk {
 }
 
 // diskOn returns the data directory of a process.
-func diskOn(m *simdisk.Mount) Disk {
+func diskOn(m datadir.FS) Disk {
 	return Disk{FS: m, Path: simdisk.Root, Admit: func(int64) (func(), error) { return func() {}, nil }}
 }
 
@@ -73,3 +74,40 @@ func damageFile(d *simdisk.Disk, rng *rand.Rand, corrupt bool) {
 }
 
 func anyFile(string) bool { return true }
+
+// ioCounts counts the expensive operations of a process.
+type ioCounts struct {
+	copySyncs   int // fsyncs of the copies' segments
+	ledgerSaves int
+	queueSyncs  int // one for each queue of each Import or Restore
+}
+
+type countedFS struct {
+	datadir.FS
+	counts *ioCounts
+}
+
+func (c countedFS) OpenFile(name string, flag int) (datadir.File, error) {
+	f, err := c.FS.OpenFile(name, flag)
+	if err == nil && strings.HasSuffix(name, ".log") {
+		return countedFile{f, c.counts}, nil
+	}
+	return f, err
+}
+
+func (c countedFS) Rename(from, to string) error {
+	if strings.HasSuffix(to, ledgerFile) {
+		c.counts.ledgerSaves++
+	}
+	return c.FS.Rename(from, to)
+}
+
+type countedFile struct {
+	datadir.File
+	counts *ioCounts
+}
+
+func (f countedFile) SyncData() error {
+	f.counts.copySyncs++
+	return f.File.SyncData()
+}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"syscall"
 
 	"nsqraft/nsqd/internal/idset"
 )
@@ -93,6 +94,7 @@ type simQueues struct {
 	storage simStorage
 	number  uint64 // of the last message ID
 	resumed bool
+	broken  string // a queue whose writes fail
 
 	awaited   map[string]bool // the queues with a waiting consumer
 	published bool            // clients publish all the time
@@ -193,7 +195,13 @@ func (q *simQueues) store(batches []Batch, foreign bool) error {
 	if !q.alive() {
 		return errDead
 	}
+	written, failed := make(map[string]bool), make(QueueErrors)
 	for _, b := range batches {
+		if b.Queues[0] == q.broken {
+			failed[q.broken] = syscall.EIO
+			continue
+		}
+		written[b.Queues[0]] = true
 		q.ensure(b.Queues[0], false)
 		for _, m := range unpackBatch(b) {
 			if foreign {
@@ -206,6 +214,10 @@ func (q *simQueues) store(batches []Batch, foreign bool) error {
 		return errDead
 	}
 	q.storage.sync()
+	q.io.queueSyncs += len(written)
+	if len(failed) > 0 {
+		return failed
+	}
 	return nil
 }
 

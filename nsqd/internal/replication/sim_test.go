@@ -132,6 +132,7 @@ func newSimulation(seed uint64, p profile, hosts int) *simulation {
 func simulate(seed uint64, verbose bool) (*simulation, error) {
 	s := newSimulation(seed, profiles[seed%uint64(len(profiles))], 2+int(seed/7%3))
 	s.verbose, s.required, s.lossy, s.publishing = verbose, s.rng.IntN(3) == 0, s.window < 0 && s.rng.IntN(2) == 0, true
+	s.syncWrites = seed%5 < 2
 	for _, h := range s.hosts {
 		s.boot(h)
 	}

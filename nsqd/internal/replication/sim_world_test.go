@@ -37,6 +37,8 @@ type world struct {
 	connections       []*connection
 	sent              int // bytes of requests
 	required          bool
+	syncWrites        bool
+	segmentSize       int64 // 0 for tiny segments
 	takeover          time.Duration
 	takeoverAfterStop time.Duration
 
@@ -176,6 +178,7 @@ type process struct {
 	primary   *Primary
 	replica   *Replica
 	mount     *simdisk.Mount
+	io        ioCounts
 	unmount   func()
 	tasks     []*task
 	leaving   bool
@@ -226,9 +229,9 @@ func (w *world) bootWith(h *host, copies int) {
 	w.logf("%s starts at %s", h.id, h.address)
 	o := &Options{
 		ID: h.id, Instance: p.instance, Self: func() replicaset.Node { return p.node },
-		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: 600,
-		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50,
-		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(p.mount),
+		Copies: copies, Required: w.required && copies > 1, TakeoverAfter: w.takeover, SegmentSize: cmp.Or(w.segmentSize, 600),
+		TakeoverAfterStop: w.takeoverAfterStop, DiskPercent: 50, SyncWrites: w.syncWrites,
+		Queues: p.queues, Registry: p, Network: p, Disk: diskOn(countedFS{p.mount, &p.io}),
 		Log: hclog.NewNullLogger(), Now: func() time.Time { return w.now }, Random: w.rng.Uint64,
 	}
 	if w.verbose {

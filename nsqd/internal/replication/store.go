@@ -21,8 +21,11 @@ import (
 const (
 	// entryHeader is the size of the length and the CRC-32C that precede an entry's records.
 	entryHeader = 8
-	// readLimit is the approximate number of message bytes that read returns.
-	readLimit = 4 << 20
+	// A read returns about readLimit bytes of messages, or readPerQueue for each of their queues if that is
+	// more, because an import syncs each queue of a batch. An import reads at most maxReadLimit.
+	readLimit    = 4 << 20
+	readPerQueue = 64 << 10
+	maxReadLimit = 32 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -267,24 +270,52 @@ func (s *store) check() error {
 	return nil
 }
 
+// A reading collects the result of store.read.
+type reading struct {
+	most    int64
+	batches []Batch
+	queues  map[string]bool
+	bytes   int64 // of the messages
+	loaded  int64 // bytes of the segments, which the batches retain
+}
+
+func (r *reading) full() bool {
+	return r.bytes > 0 && r.bytes >= min(r.most, max(readLimit, int64(len(r.queues))*readPerQueue))
+}
+
+// spansSegments reports whether the reading has enough queues to be worth another segment.
+func (r *reading) spansSegments() bool {
+	share := int64(len(r.queues)) * readPerQueue
+	return share > readLimit && r.loaded < min(r.most, share)
+}
+
 // read returns some of the unfinished messages that wanted lists as unfinished, or none if the
-// store has none of them. Each batch names one queue.
-func (s *store) read(wanted ledger) ([]Batch, error) {
+// store has none of them. Each batch names one queue. Only the last record can exceed most bytes.
+func (s *store) read(wanted ledger, most int64) ([]Batch, error) {
+	result := &reading{most: most, queues: make(map[string]bool)}
+	wanted = wanted.cloneSets()
 	for _, seg := range s.segments {
 		keys := s.live(seg)
 		for queue := range keys {
 			if w := wanted[queue]; w != nil {
 				keys[queue] = keys[queue].Intersect(&w.unfinished)
+				w.unfinished.RemoveAll(keys[queue]) // a compaction may have copied them to a later segment
 			}
 			if wanted[queue] == nil || keys[queue].Empty() {
 				delete(keys, queue)
 			}
 		}
-		if len(keys) > 0 {
-			return s.readSegment(seg, keys)
+		if len(keys) == 0 {
+			continue
+		}
+		if err := s.readSegment(seg, keys, result); err != nil {
+			return nil, err
+		}
+		if result.full() || !result.spansSegments() {
+			break
 		}
 	}
-	return nil, nil
+	return result.batches, nil
 }
 
 // live returns the keys of the unfinished messages in seg, by queue.
@@ -301,14 +332,14 @@ func (s *store) live(seg *segment) map[string]*idset.Set {
 	return live
 }
 
-// readSegment returns messages of seg with their current delivery state, up to about readLimit, and
+// readSegment adds messages of seg with their current delivery state to result until it is full, and
 // removes them from wanted. wanted must be a non-empty part of the result of live.
-func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches []Batch, err error) {
+func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *reading) error {
 	content, err := s.content(seg)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	size := 0
+	result.loaded += int64(len(content))
 	for records := range entries(content) { // a damaged entry ends the loop, and is reported below
 		for _, r := range records {
 			if r.kind != recordPut {
@@ -325,15 +356,16 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set) (batches
 				if keys.Empty() {
 					delete(wanted, queue)
 				}
-				batches = s.ledger[queue].appendBatches(batches, r.batch([]string{queue}, frames))
-				size += len(frames)
-				if size >= readLimit || len(wanted) == 0 {
-					return batches, nil
+				result.batches = s.ledger[queue].appendBatches(result.batches, r.batch([]string{queue}, frames))
+				result.queues[queue] = true
+				result.bytes += int64(len(frames))
+				if result.full() || len(wanted) == 0 {
+					return nil
 				}
 			}
 		}
 	}
-	return nil, seg.lacks(wanted)
+	return seg.lacks(wanted)
 }
 
 func (s *store) content(seg *segment) ([]byte, error) {

@@ -23,7 +23,7 @@ func contents(t *testing.T, s *store) map[string][]simMessage {
 	t.Helper()
 	all, wanted := make(map[string][]simMessage), s.ledger.cloneSets()
 	for {
-		batches, err := s.read(wanted)
+		batches, err := s.read(wanted, readLimit)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +110,7 @@ func TestStoreListsOnlyReadableMessages(t *testing.T) {
 	data := device.Contents()[name]
 	data[len(data)-1] ^= 1
 	device.Overwrite(name, data)
-	if _, err := s.read(ledger{"t": {unfinished: *idset.Of(idset.Range{First: 11, Last: 11})}}); err == nil {
+	if _, err := s.read(ledger{"t": {unfinished: *idset.Of(idset.Range{First: 11, Last: 11})}}, readLimit); err == nil {
 		t.Error("a corrupt message was read without an error")
 	}
 	s, damaged, err := openStore(disk, "copy", 300)

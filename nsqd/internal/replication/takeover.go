@@ -13,8 +13,8 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-// A holder takes over a copy in batches. It imports a queue's part of a batch, which syncs it, and then
-// finishes that part in the copy. A crash in between duplicates one batch. A returning primary ends the
+// A holder takes over a copy in batches. It imports a batch, which syncs its queues, and then
+// finishes that batch in the copy. A crash in between duplicates one batch. A returning primary ends the
 // import and delivers the rest.
 //
 // Each channel stores the bodies that it shares in the copy, so the import may not fit. Once the spare
@@ -80,7 +80,7 @@ func (c *heldCopy) importBatch() (more bool, err error) {
 		c.created = true
 	}
 	wanted, limit, blocked := c.importable()
-	batches, err := c.store.read(wanted)
+	batches, err := c.store.read(wanted, min(limit, maxReadLimit))
 	if err != nil {
 		c.unreadable = c.unreadable || errors.Is(err, errDamaged)
 		c.invalidate(err)
@@ -89,14 +89,10 @@ func (c *heldCopy) importBatch() (more bool, err error) {
 	if len(batches) == 0 && blocked == nil {
 		return false, c.endImport()
 	}
-	parts := make(map[string][]Batch)
-	for _, b := range firstBytes(batches, limit) {
-		parts[b.Queues[0]] = append(parts[b.Queues[0]], b)
+	if len(batches) == 0 {
+		return false, blocked
 	}
-	for _, queue := range slices.Sorted(maps.Keys(parts)) {
-		blocked = cmp.Or(blocked, c.importPart(queue, parts[queue]))
-	}
-	return len(batches) > 0, blocked
+	return true, cmp.Or(blocked, c.moveToQueues(firstBytes(batches, limit)))
 }
 
 // importable returns the part of the copy that may be imported now, and the size of a batch in bytes. The
@@ -127,40 +123,63 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 	return wanted, s.spare(), blocked
 }
 
-// importPart moves messages of one queue from the copy into this nsqd's queues. mu is held.
-func (c *heldCopy) importPart(queue string, batches []Batch) error {
-	o := c.r.o
-	err := c.createSources(batches)
-	if err == nil {
-		err = o.Queues.Import(batches)
-	}
-	if err != nil {
-		f := importFailure{err: fmt.Errorf("queue the messages of %s: %w", queue, err), delay: pollInterval}
-		if isDiskFull(err) {
-			f.err = ErrNoSpace
-		} else {
-			f.delay = min(max(f.delay, 2*c.failing[queue].delay), maxImportRetry)
+// moveToQueues moves messages from the copy into this nsqd's queues. It returns the error of the first
+// queue that failed. mu is held.
+func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
+	parts := ByQueue(batches)
+	failed := make(QueueErrors)
+	if err := c.createSources(batches); err != nil {
+		for _, b := range batches {
+			if b.Origins {
+				failed[b.Queues[0]] = err
+			}
 		}
-		f.until = o.Now().Add(f.delay)
-		if c.failing == nil {
-			c.failing = make(map[string]importFailure)
-		}
-		c.failing[queue] = f
-		return f.err
+		batches = slices.DeleteFunc(batches, func(b Batch) bool { return failed[b.Queues[0]] != nil })
 	}
-	delete(c.failing, queue)
+	errAll := c.r.o.Queues.Import(batches)
+	if some, ok := errors.AsType[QueueErrors](errAll); ok {
+		maps.Copy(failed, some)
+		errAll = nil
+	}
+	var finishes []record
+	for _, queue := range slices.Sorted(maps.Keys(parts)) {
+		if err := cmp.Or(failed[queue], errAll); err != nil {
+			blocked = cmp.Or(blocked, c.postpone(queue, err))
+			continue
+		}
+		delete(c.failing, queue)
+		var keys []idset.Range
+		for _, b := range parts[queue] {
+			keys, _ = keysOf(keys, b.Frames)
+		}
+		finishes = slices.AppendSeq(finishes, keyRecords(recordFinish, queue, keys))
+	}
+	if len(finishes) == 0 {
+		return blocked
+	}
 	if c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
-	var keys []idset.Range
-	for _, b := range batches {
-		keys, _ = keysOf(keys, b.Frames)
+	before := c.store.ledger.count()
+	c.shrink(finishes) // the next checkpoint makes up for a failure
+	c.facts.Messages += before - c.store.ledger.count()
+	return blocked
+}
+
+// postpone omits a queue from the next batches after an error, and returns the reason to report. mu is held.
+func (c *heldCopy) postpone(queue string, err error) error {
+	f := importFailure{err: fmt.Errorf("queue the messages of %s: %w", queue, err), delay: pollInterval}
+	if isDiskFull(err) {
+		f.err = ErrNoSpace
+	} else {
+		f.delay = min(max(f.delay, 2*c.failing[queue].delay), maxImportRetry)
 	}
-	unfinished := &c.store.ledger[queue].unfinished
-	before := unfinished.Count()
-	c.shrink(slices.Collect(keyRecords(recordFinish, queue, keys))) // the next checkpoint makes up for a failure
-	c.facts.Messages += before - unfinished.Count()
-	return nil
+	f.until = c.r.o.Now().Add(f.delay)
+	if c.failing == nil {
+		c.failing = make(map[string]importFailure)
+	}
+	c.failing[queue] = f
+	return f.err
 }
 
 func (c *heldCopy) endImport() error {

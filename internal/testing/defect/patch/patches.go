@@ -88,7 +88,7 @@ var patches = []patch{
 			signal(l.urgent)`,
 		`if defect.On(defect.NewCopiesOnly) { for _, q := range b.Queues { p.ledger.account(q).unfinished.RemoveAll(keys[i]) }; continue }`),
 
-	before("nsqd/internal/queue", `return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })`,
+	before("nsqd/internal/queue", `return written.queue.Sync()`,
 		`if defect.On(defect.UnsyncedImport) { return nil }`),
 	{"nsqd/internal/queue", "t.excludePuts()()\n\tb, inMemory :=",
 		"if !defect.On(defect.RacySnapshot) { t.excludePuts()() }\n\tb, inMemory :="},
@@ -102,7 +102,7 @@ var patches = []patch{
 	before("nsqd/internal/queue", `b.markRewrittenLocked(stuck,`,
 		`if defect.On(defect.TruncatedCopies) { for _, m := range rewrites { m.Body = m.Body[:len(m.Body)-1] } }`),
 	after("nsqd/internal/queue", `m := &Message{notBefore: b.Until}`,
-		`if foreign && defect.On(defect.ImportUndeferred) { m.notBefore = 0 }`),
+		`if p.foreign && defect.On(defect.ImportUndeferred) { m.notBefore = 0 }`),
 	after("nsqd/internal/queue", `release := b.held.forget() - kept`,
 		`if defect.On(defect.KeepFinished) { release = 0 }`),
 	{"nsqd/internal/queue", `func(st *store) { errs = append(errs, st.queue.Sync()) }`,

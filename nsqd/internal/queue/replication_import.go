@@ -1,0 +1,169 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/replication"
+)
+
+// importConcurrency is the number of queues that an import writes or syncs at a time. They share their
+// fsyncs and their requests to the replica.
+const importConcurrency = 64
+
+// An importPart holds the messages that a Restore or an Import adds to one queue.
+type importPart struct {
+	queue   string
+	batches []replication.Batch
+	foreign bool // the messages get new IDs
+
+	topic   *Topic
+	channel *Channel // nil for the topic's own queue
+	err     error    // of the first step that failed
+}
+
+// Restore implements replication.Queues.
+func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
+
+// Import implements replication.Queues.
+func (q *replicationQueues) Import(batches []replication.Batch) error { return q.add(batches, true) }
+
+// add creates all queues of the batches, then writes to all of them, and then syncs all of them.
+func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error {
+	if err := q.env.health.dataPathError(); err != nil || len(batches) == 0 {
+		return err
+	}
+	var parts []*importPart
+	byQueue := replication.ByQueue(batches)
+	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
+		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign}
+		p.err = p.open(q.topics)
+		parts = append(parts, p)
+	}
+	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
+		return err
+	}
+	for _, step := range []func(*importPart) error{(*importPart).write, (*importPart).sync} {
+		forEachLimited(parts, importConcurrency, func(_ int, p *importPart) {
+			if p.err == nil {
+				p.err = step(p)
+			}
+		})
+	}
+	failed := make(replication.QueueErrors)
+	for _, p := range parts {
+		if p.err != nil {
+			failed[p.queue] = p.err
+		}
+	}
+	if len(failed) > 0 {
+		return failed
+	}
+	return nil
+}
+
+// open finds or creates the queue.
+func (p *importPart) open(topics *topicTable) (err error) {
+	topic, channel, isChannel := strings.Cut(p.queue, ":")
+	if p.topic, err = topics.create(topic, false); err != nil || !isChannel {
+		return err
+	}
+	p.channel = p.topic.FindChannel(channel)
+	if p.channel == nil || p.foreign { // a copy must not be removed with the messages of a failover
+		p.channel, err = p.topic.Channel(channel)
+	}
+	return err
+}
+
+func (p *importPart) ref() Ref {
+	if p.channel != nil {
+		return p.channel.Ref()
+	}
+	return p.topic.Ref()
+}
+
+// unpack returns the messages, and their origins in the form that withOrigins requires.
+func (p *importPart) unpack() (messages []*Message, origins [][]byte) {
+	for _, b := range p.batches {
+		for rest := b.Frames; len(rest) > 0; {
+			m := &Message{notBefore: b.Until}
+			rest = m.unpack(rest)
+			var encoded []byte
+			if b.Origins {
+				m.Body, encoded = replication.CutOrigin(m.Body)
+			}
+			messages, origins = append(messages, m), append(origins, encoded)
+		}
+	}
+	if origin.Size(origins) == 0 {
+		return messages, nil
+	}
+	return messages, origins
+}
+
+// write is put, paced by the replica.
+func (p *importPart) write() error {
+	receipt, err := p.put()
+	if p.foreign { // a restore is paced by its own link
+		receipt.Wait()
+	}
+	return err
+}
+
+// put writes the messages to the disk queue. After an error other than a failed fsync, none of them is queued.
+func (p *importPart) put() (receipt replication.Receipt, err error) {
+	t, env := p.topic, p.topic.env
+	messages, origins := p.unpack()
+	enqueue := t.enqueue
+	var channels []*Channel
+	if c := p.channel; c != nil {
+		enqueue, channels = c.enqueue, []*Channel{c}
+	} else if origins != nil {
+		if err := t.beginDeadLetterImport(); err != nil {
+			return receipt, err
+		}
+		defer t.endReceive()
+		if err := env.metadata.persist(); err != nil {
+			return receipt, err
+		}
+	}
+	if p.foreign {
+		number := t.takeIDs(time.Now(), len(messages))
+		for i, m := range messages {
+			m.ID = env.ids.id(number + uint64(i))
+		}
+		p.ref().recoverUpTo(highestNumber(messages))
+	}
+	batch := singles(messages)
+	size := diskSize(batch) + origin.Size(origins)
+	if !env.reserve.claim(size, rewriteMargin) {
+		env.reserve.yield()
+		return receipt, ErrReserved
+	}
+	defer env.reserve.release(size)
+	t.putting.RLock()
+	defer t.putting.RUnlock()
+	if slices.ContainsFunc(channels, (*Channel).isDeleted) {
+		return receipt, ErrClosing
+	}
+	err = t.withOrigins(batch, origins, 1, func() error {
+		receipt = t.replicate(t.replicatedQueues(channels), batch, origins)
+		_, err := enqueue(batch, true)
+		if err != nil && p.foreign {
+			p.ref().replication.withdraw(batch)
+		}
+		return err
+	})
+	return receipt, err
+}
+
+func (p *importPart) sync() error {
+	written := p.ref().store
+	if written == nil {
+		return nil
+	}
+	return written.queue.Sync()
+}
