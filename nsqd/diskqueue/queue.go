@@ -232,6 +232,7 @@ type Queue struct {
 	seen     int64     // value of activity at the last check by tick
 	settled  time.Time // when tick last wrote the positions
 	closed   bool
+	observer Observer // may be nil
 
 	replaceable atomic.Pointer[func(message []byte) bool] // see Distrust; not guarded by mu
 

@@ -388,7 +388,7 @@ func (q *Queue) tick() {
 		q.trimLocked(minTrim)
 	}
 	q.again = false
-	err := q.roundAndUnlock(q.beginUnlocking(), positions, rests)
+	err := q.observedRoundAndUnlock(positions, rests)
 
 	q.mu.Lock()
 	if freeing && err == nil { // a failed round is repeated only after SyncTimeout
