@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"nsqraft/internal/api/wire"
@@ -18,6 +20,10 @@ import (
 
 // callTimeout bounds one attempt of Call, so that a hung nsqlookupd leaves time for the next.
 const callTimeout = 2 * time.Second
+
+// hedgeDelay is how long a GET waits for one nsqlookupd before it also asks the next. A lost host often takes
+// a member and a replica with it, and publishers then wait for these requests.
+const hedgeDelay = 300 * time.Millisecond
 
 // A Request is an HTTP request that any nsqlookupd can answer. It must be safe to repeat.
 type Request struct {
@@ -44,23 +50,26 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 		links = slices.Concat(links[i:], links[:i])
 	}
 	result := ErrUnreachable
-	for i, k := range links {
+	links = slices.DeleteFunc(links, func(k *link) bool {
 		if k.httpAddress() == "" {
-			continue
+			return true
 		}
-		if err := l.trust.check(k, wire.Protection.CoversReplication); err != nil {
-			if errors.Is(result, ErrUnreachable) {
-				result = err
-			}
-			continue
+		err := l.trust.check(k, wire.Protection.CoversReplication)
+		if err != nil && errors.Is(result, ErrUnreachable) {
+			result = err
 		}
-		err := k.call(ctx, r, v)
+		return err != nil
+	})
+	for a := range attempts(ctx, links, r) {
+		err := a.decode(v)
 		refused, ok := errors.AsType[*StatusError](err)
 		if err == nil || (ok && refused.Status < http.StatusInternalServerError && !refused.UnknownPath()) {
-			l.answered.Store(k)
+			l.answered.Store(a.link)
 			return err
 		}
-		l.answered.Store(links[(i+1)%len(links)])
+		if first := l.answered.Load(); first == a.link || !slices.Contains(links, first) { // otherwise another call has moved on
+			l.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
+		}
 		if !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
@@ -68,7 +77,58 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 	return result
 }
 
-func (k *link) call(ctx context.Context, r Request, v any) error {
+// An attempt is the outcome of a request to one nsqlookupd.
+type attempt struct {
+	link *link
+	body []byte
+	err  error
+}
+
+func (a attempt) decode(v any) error {
+	if a.err != nil {
+		return a.err
+	}
+	if err := json.Unmarshal(a.body, v); err != nil {
+		return fmt.Errorf("decode the response of nsqlookupd at %s: %w", a.link.httpAddress(), err)
+	}
+	return nil
+}
+
+// attempts sends the request to the links in order, and yields the outcomes as they arrive. It moves on
+// after each outcome, and for a GET also after hedgeDelay.
+func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
+	return func(yield func(attempt) bool) {
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		outcomes := make(chan attempt, len(links))
+		for begun, ended := 0, 0; ended < len(links); {
+			var hedge <-chan time.Time
+			if begun < len(links) {
+				k := links[begun]
+				begun++
+				calls.Go(func() {
+					body, err := k.call(ctx, r)
+					outcomes <- attempt{k, body, err}
+				})
+				if r.Method == http.MethodGet {
+					hedge = time.After(hedgeDelay)
+				}
+			}
+			select {
+			case <-hedge:
+			case a := <-outcomes:
+				ended++
+				if !yield(a) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (k *link) call(ctx context.Context, r Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
@@ -79,13 +139,14 @@ func (k *link) call(ctx context.Context, r Request, v any) error {
 	}
 	resp, err := k.do(k.client.HTTP.Do, req, http.StatusOK)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(resp.Body, MaxAnswerBody)).Decode(v); err != nil {
-		return fmt.Errorf("decode the response of nsqlookupd at %s: %w", req.URL.Host, err)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, MaxAnswerBody))
+	if err != nil {
+		return nil, fmt.Errorf("read the response of nsqlookupd at %s: %w", req.URL.Host, err)
 	}
-	return nil
+	return body, nil
 }
 
 // Code returns the error code of the response, such as "NOT_FOUND", or "" if it has none.

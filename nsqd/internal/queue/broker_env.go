@@ -49,7 +49,7 @@ type queueEnv struct {
 	diskLow   atomic.Bool                // the last measurement found less than lowSpace bytes free
 	published atomic.Bool                // a publish has begun since replicationQueues.Published
 	draining  atomic.Bool                // new topics and messages are rejected
-	held      atomic.Bool                // delivery waits, because a replica may deliver the same messages
+	gate      deliveryGate
 }
 
 // clock returns the monotonic time since the server was created, in nanoseconds.

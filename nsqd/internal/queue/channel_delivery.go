@@ -45,7 +45,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			return batch
 		}
 		e := c.backlog.enforcer.Load()
-		if c.closing || c.paused || c.env.held.Load() || (e != nil && e.saturatedLocked()) {
+		if c.closing || c.paused || c.env.gate.closed() || (e != nil && e.saturatedLocked()) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}

@@ -132,6 +132,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if d.likePublish && t.env.draining.Load() {
 		return 0, ErrClosing
 	}
+	t.backlog.replication.awaitReplica()
 	channels, err := t.beginReceive(d.channel)
 	if err != nil {
 		return 0, err

@@ -219,7 +219,7 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 		records += q.held.count + q.onDisk()
 		q.mu.Unlock()
 	}
-	if t.env.held.Load() || (records > 0 && log.Len()-t.dead.surplus <= 2*records+maxObsoleteOrigins) {
+	if t.env.gate.closed() || (records > 0 && log.Len()-t.dead.surplus <= 2*records+maxObsoleteOrigins) {
 		return nil
 	}
 	queued, needed := log.Queued(), newIDFilter(records)

@@ -14,7 +14,7 @@ func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 // them. It must precede Load. random returns a random number.
 func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	b.env.replication, b.health.damaged, b.replication.listed = p, p.Damaged, p.Listed
-	b.env.held.Store(true)
+	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
 	// --sync-every=1, a torn message was never acknowledged, or its source still has it; see backlog_twins.go.
 	b.env.skipTorn = p.HasHolders() && b.opts.SyncEvery != 1

@@ -81,6 +81,13 @@ func (q *queueLog) withdraw(batch []chunk) {
 	q.log.Finish(q.queue, keys)
 }
 
+// awaitReplica precedes a publish or a move. No lock is held.
+func (q *queueLog) awaitReplica() {
+	if q.log != nil {
+		q.log.AwaitReplica()
+	}
+}
+
 // save makes an earlier emptied or deleted durable. The mutex is not held.
 func (q *queueLog) save() {
 	if q.log != nil {

@@ -105,25 +105,6 @@ func (q *replicationQueues) skipFinished() {
 	}
 }
 
-// Resume implements replication.Queues.
-func (q *replicationQueues) Resume() {
-	q.env.held.Store(false)
-	q.env.background.Go(q.skipFinished)
-	for _, t := range q.topics.sorted() {
-		t.mu.Lock()
-		t.startPumpLocked()
-		t.mu.Unlock()
-		for _, c := range t.sorted() {
-			c.mu.Lock()
-			c.wakeForBacklogLocked()
-			c.mu.Unlock()
-		}
-	}
-}
-
-// Hold implements replication.Queues.
-func (q *replicationQueues) Hold() { q.env.held.Store(true) }
-
 // replicationName is the key of replication's failure in the server's health. No queue has this name.
 const replicationName = " replication"
 

@@ -38,7 +38,7 @@ func (q *replicationQueues) Published() bool { return q.env.published.Swap(false
 // Awaited implements replication.Queues.
 func (q *replicationQueues) Awaited(queue string) bool {
 	t, c := q.find(queue)
-	if t == nil || q.env.held.Load() {
+	if t == nil || q.env.gate.closed() {
 		return false
 	} else if c != nil {
 		return c.awaitsMessages()

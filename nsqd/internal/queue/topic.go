@@ -149,6 +149,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 // store queues the messages locally and sends them to the replica, if there is one. The caller
 // waits on the receipt, which is nil if the messages are not subject to replication.
 func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Receipt, err error) {
+	t.backlog.replication.awaitReplica()
 	t.awaitTurn(s)
 	t.putting.RLock()
 	defer t.putting.RUnlock()

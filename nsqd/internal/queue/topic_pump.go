@@ -38,7 +38,7 @@ func capacityOfLocked(channels []*Channel) (most int) {
 
 // mayPumpLocked reports whether the topic has queued messages and channels to receive them.
 func (t *Topic) mayPumpLocked() bool {
-	return !t.env.held.Load() && ((t.destinations != nil && t.backlog.depthLocked() > 0) || t.showsBacklogLocked())
+	return !t.env.gate.closed() && ((t.destinations != nil && t.backlog.depthLocked() > 0) || t.showsBacklogLocked())
 }
 
 // startPumpLocked starts runPump if it has work.

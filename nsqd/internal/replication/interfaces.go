@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
@@ -44,9 +45,11 @@ type Queue struct {
 	Paused bool // on this nsqd; a pause that the registry holds needs no replication
 }
 
-// A Log receives the changes of an nsqd's durable queues. Only Save does I/O, so the other methods
-// may be called with the queues' locks held.
+// A Log receives the changes of an nsqd's durable queues. Only AwaitReplica and Save block, so the other
+// methods may be called with the queues' locks held.
 type Log interface {
+	// AwaitReplica precedes Admit. It waits for a few seconds at most, while a required replica is replaced.
+	AwaitReplica()
 	// Admit returns ErrNoReplica, or an error that wraps ErrDiskFailed, if a publish to the topic must
 	// be refused.
 	Admit(topic string) error
@@ -99,6 +102,10 @@ type Queues interface {
 	// Resume starts delivery, which a Primary holds back at first. Hold stops it again.
 	Resume()
 	Hold()
+	// DeliverUntil also stops delivery from the deadline on, until it is called with a later one.
+	DeliverUntil(deadline time.Time)
+	// Consumed reports whether a consumer has sent a command since the last call.
+	Consumed() bool
 	// Unfinished returns the number of unfinished messages, counted per channel.
 	Unfinished() int
 	// Size estimates the bytes of a copy of the unfinished messages: if the channels of each topic

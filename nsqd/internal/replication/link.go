@@ -59,7 +59,8 @@ type Link struct {
 	out         outbox
 	waiting     time.Time // when the current wait for a response began
 	heard       time.Time
-	reply       []byte // the payload of the response that Work waits for; nil until it arrives
+	suspected   time.Time // the value of waiting when a response was last overdue
+	reply       []byte    // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
 	assigned    bool              // see Assign
 	position    int64             // the holder has acknowledged every Append up to this position
@@ -94,17 +95,14 @@ func (p *Primary) newLink(node replicaset.Node, address string, readOnly bool, b
 // Address returns the TCP address to dial.
 func (l *Link) Address() string { return l.node.TCP }
 
-// Next returns the next command to write, or nil. written is the previous result, whose buffer is
-// reused, or nil.
-func (l *Link) Next(written []byte) []byte {
+// Next returns the next command to write, or nil. The caller has written the previous one.
+func (l *Link) Next() []byte {
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
-	if written != nil && cap(written) <= 2*requestSize {
-		l.out.spare = written
-	}
-	data := l.out.next()
+	now := l.p.o.Now()
+	data := l.out.next(now)
 	if data != nil && len(l.out.sent) == 1 {
-		l.waiting = l.p.o.Now()
+		l.waiting = now
 	}
 	return data
 }
@@ -138,6 +136,9 @@ func (l *Link) Receive(response []byte) {
 	l.heard = p.o.Now()
 	l.waiting, l.position = l.heard, max(l.position, req.position)
 	l.provisional, req.replicated = flags&flagProvisional != 0, l.recorded()
+	if l == p.streaming() {
+		p.confirmLink(l, req.sent)
+	}
 	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
 		signal(l.urgent)
 	}
@@ -178,6 +179,10 @@ func (l *Link) Tick() {
 		l.end(fmt.Errorf("no response within %v", responseTimeout))
 	case l.out.bytes-l.out.bodies > maxBehind+l.markSize:
 		l.end(fmt.Errorf("the replica is %d MB behind", l.out.bytes>>20))
+	case len(l.out.sent) > 0 && now.Sub(l.waiting) > heartbeatInterval && !l.suspected.Equal(l.waiting):
+		// A member may have failed with the holder. This read finds a working one before the link times out.
+		l.suspected, l.p.refreshed = l.waiting, time.Time{}
+		signal(l.p.wakeConfig)
 	case l.out.bytes == 0 && (now.Sub(l.heard) >= heartbeatInterval || l.provisional || l.handOver != nil):
 		l.send(requestRecords, nil)
 	}
@@ -204,6 +209,7 @@ func (l *Link) end(err error) {
 	if l.phase == ended {
 		return
 	}
+	l.p.switchFrom(l)
 	was := l.phase
 	l.phase = ended
 	l.out.abandon()

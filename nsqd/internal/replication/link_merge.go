@@ -16,7 +16,7 @@ import (
 // connection wait little.
 const scanAhead = 1 << 20
 
-// A merge is the progress of a Link through its phases. Only Work changes it, with p.mu held.
+// A merge is the progress of a Link through its phases. Only Work and resend change it, with p.mu held.
 type merge struct {
 	remote   summary // as of the greeting
 	applied  bool    // the holder's finishes were applied here
@@ -25,7 +25,7 @@ type merge struct {
 
 	distrusted bool // see distrust
 	diskTested bool // see testDisk
-	shared     bool // the scan has sent messages on behalf of other channels
+	shared     bool // the holder has received messages that the scan of their own queue has not read
 
 	need     map[string]*idset.Set // messages that the holder lacks, by queue
 	toScan   []string
@@ -147,6 +147,7 @@ func (l *Link) accept(reply []byte) (err error) {
 		}
 	}
 	l.position = p.position
+	p.advanceSwitchover()
 	signal(l.urgent)
 	signal(p.wakeConfig)
 	return nil
@@ -204,7 +205,7 @@ func (l *Link) applyFinishes() error {
 	l.applied, p.greeted[l.holder.ID] = true, true
 	l.noteMerged()
 	p.mu.Unlock()
-	p.resumeIfReady()
+	p.updateDelivery()
 	return nil
 }
 

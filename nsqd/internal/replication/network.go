@@ -81,7 +81,7 @@ func writeRequests(l *Link, conn *Conn) error {
 	lingering := time.NewTimer(linger)
 	defer lingering.Stop()
 	for {
-		for data := l.Next(nil); data != nil; data = l.Next(data) {
+		for data := l.Next(); data != nil; data = l.Next() {
 			if _, err := conn.Write(data); err != nil {
 				select { // the replica's error frame is the better explanation
 				case <-l.done:

@@ -117,6 +117,9 @@ func (n *Node) Stop() {
 	n.stop()
 	n.steps.Wait()
 	n.network.links.Wait()
+	if n.Primary != nil {
+		n.Primary.Stop() // no step is left to end a switchover
+	}
 }
 
 // Close saves the ledger and closes the copies. It is called after Stop, once the queues and all

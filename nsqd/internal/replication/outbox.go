@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"time"
 
 	"nsqraft/nsqd/internal/idset"
 )
@@ -21,10 +22,12 @@ const (
 type request struct {
 	kind     requestKind
 	number   uint64
-	data     []byte // the whole command; nil once it was handed to the connection
+	data     []byte // the whole command; nil once its buffer is reused
 	size     int
 	bodies   int   // the part of size in recordPut
 	position int64 // Primary.position after the last Append in this request or before it
+	sent     time.Time
+	resent   bool // an earlier link has left it unanswered
 
 	done       chan struct{} // closed when the request is answered or abandoned
 	replicated bool          // a recorded replica has acknowledged it; set before done is closed
@@ -38,7 +41,7 @@ type Receipt struct {
 }
 
 // Wait reports whether a replica that the registry knows has acknowledged the messages. It returns
-// when the link makes no progress.
+// when the link makes no progress, and any switchover has failed.
 func (r Receipt) Wait() bool {
 	if r.request == nil {
 		return false
@@ -57,6 +60,7 @@ type outbox struct {
 	bytes    int // in all three lists
 	bodies   int // the part of bytes in recordPut
 	number   uint64
+	writing  *request // the last result of next, whose data the connection may still use
 	spare    []byte
 
 	// groupCommit keeps a request open while an earlier one with messages is unanswered, so that all the
@@ -136,7 +140,12 @@ func (o *outbox) seal() {
 }
 
 // next returns the bytes of the next command, or nil if there is none or too many are in flight.
-func (o *outbox) next() []byte {
+// They are valid until the request is answered and next is called again.
+func (o *outbox) next(now time.Time) []byte {
+	if o.writing != nil && len(o.sent) == 0 {
+		o.recycle(o.writing)
+	}
+	o.writing = nil
 	if len(o.sent) >= maxInFlight {
 		return nil
 	}
@@ -150,8 +159,8 @@ func (o *outbox) next() []byte {
 	}
 	req := o.full[0]
 	o.full, o.sent = o.full[1:], append(o.sent, req)
+	o.writing, req.sent = req, now
 	data := req.data
-	req.data = nil
 	binary.BigEndian.PutUint32(data[len(Command):], uint32(len(data)-commandHeader))
 	return data
 }
@@ -163,7 +172,47 @@ func (o *outbox) answered(number uint64) *request {
 	}
 	req := o.sent[0]
 	o.sent, o.bytes, o.bodies = o.sent[1:], o.bytes-req.size, o.bodies-req.bodies
+	if req != o.writing {
+		o.recycle(req)
+	}
 	return req
+}
+
+func (o *outbox) recycle(req *request) {
+	if cap(req.data) <= 2*requestSize {
+		o.spare = req.data
+	}
+	req.data = nil
+}
+
+// takeAppended returns the unanswered requests that have receipts, and abandons the others.
+func (o *outbox) takeAppended() (taken []*request) {
+	o.seal()
+	for _, req := range slices.Concat(o.sent, o.full) {
+		if req.kind == requestRecords && req.position > 0 {
+			taken = append(taken, req)
+		} else {
+			close(req.done)
+		}
+	}
+	*o = outbox{}
+	return taken
+}
+
+// resend queues a request from takeAppended with some of its records.
+func (o *outbox) resend(req *request, records []record) {
+	empty := o.begin(requestRecords)
+	req.number, req.data, req.size, req.bodies, req.resent = empty.number, empty.data, 0, 0, true
+	o.open = req
+	for _, r := range records { // they have fitted into one request before
+		o.add(r)
+	}
+	o.seal()
+}
+
+// resending reports whether a request from resend is unanswered.
+func (o *outbox) resending() bool {
+	return slices.ContainsFunc(slices.Concat(o.sent, o.full), func(r *request) bool { return r.resent })
 }
 
 // abandon ends all unanswered requests.

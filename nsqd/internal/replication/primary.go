@@ -28,6 +28,7 @@ type Primary struct {
 
 	saving   iolock.Mutex // held while the ledger is written; acquired before mu
 	resuming sync.Mutex   // held while delivery is started or stopped; acquired before mu
+	resumed  bool         // Queues.Resume was called, and Hold not since; guarded by resuming
 	failed   atomic.Bool  // failure is not nil
 
 	mu       sync.Mutex // never held during I/O or a call of Queues
@@ -50,9 +51,11 @@ type Primary struct {
 	holding    bool              // delivery is held back
 	left       bool              // the nsqd is exiting, or needs no Primary any more
 	handedOver bool
+	switchover *switchover // nil unless publishes wait for a new link
 
 	configState
 	diskState
+	fenceState
 	placement
 }
 
@@ -79,7 +82,7 @@ func (p *Primary) Admit(topic string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failure == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
+	if p.failure == nil && p.switchover == nil && (p.refusing() || (p.o.Required && p.main.refused[topic] != "")) {
 		return ErrNoReplica
 	}
 	return p.failure
@@ -87,7 +90,7 @@ func (p *Primary) Admit(topic string) error {
 
 func (p *Primary) refusing() bool {
 	l := p.streaming()
-	return p.o.Required && (l == nil || !l.recorded())
+	return p.o.Required && (l == nil || !l.recorded()) && (p.switchover == nil || p.switchover.initial)
 }
 
 // Append implements Log.
@@ -113,13 +116,17 @@ func (p *Primary) put(b Batch, keys []idset.Range) Receipt {
 		}
 	}
 	p.dirty = true
-	l := p.streaming()
-	if l == nil {
-		return Receipt{}
+	var req *request
+	if l := p.streaming(); l != nil {
+		req = l.out.add(putRecord(b.forRevision(l.remote.Revision)))
+		req.position = p.position
+		signal(l.urgent)
 	}
-	req := l.out.add(putRecord(b.forRevision(l.remote.Revision)))
-	req.position = p.position
-	signal(l.urgent)
+	if s := p.switchover; s != nil { // the registry does not know that holder yet
+		req = s.pending.add(putRecord(b))
+		req.position = p.position
+		p.advanceSwitchover()
+	}
 	return Receipt{req, topicOf(b.Queues[0])}
 }
 
@@ -256,7 +263,7 @@ func (p *Primary) lose(finder *Link, queue string, keys *idset.Set) {
 	p.ledger[queue].unfinished.RemoveAll(keys)
 	p.ledger[queue].lost.AddAll(keys)
 	p.dirty, p.intact = true, p.o.Random()
-	if finder.shared { // its replica may have received them through another channel
+	if finder.shared { // its replica may have received them through another channel or a switchover
 		finder = nil
 	}
 	p.invalidateMerges(finder)

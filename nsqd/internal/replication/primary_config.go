@@ -41,9 +41,13 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 		return retryInterval / 4
 	}
 	self := p.o.member()
+	began := p.o.Now()
 	proposed, err := p.reconcile(ctx, self)
 	p.mu.Lock()
 	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
+	if p.unsupported { // it authorizes no failover
+		p.confirm(began)
+	}
 	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
 		p.cloned = errors.Is(err, replicaset.ErrCloned)
 	}
@@ -67,7 +71,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
 	p.mu.Unlock()
 	signal(p.wakeLinks)
-	p.resumeIfReady()
+	p.updateDelivery()
 	switch {
 	case done:
 		p.retire()
@@ -83,7 +87,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 
 func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (proposed bool, err error) {
 	p.mu.Lock()
-	left, stale := p.left, p.o.Now().Sub(p.refreshed) >= refreshInterval
+	asked := p.o.Now()
+	left, stale := p.left, asked.Sub(p.refreshed) >= refreshInterval || p.confirmed.Before(p.doubted)
 	p.mu.Unlock()
 	if left {
 		return false, nil
@@ -93,7 +98,8 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 		if err != nil {
 			return false, err
 		}
-		p.learn(status.Config, nil)
+		p.learn(status.Config, nil, asked)
+		p.updateDelivery()
 	}
 	p.mu.Lock()
 	proposal := p.nextProposal(self)
@@ -103,15 +109,17 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 	}
 	config, err := p.o.Registry.Propose(ctx, proposal)
 	if err == nil {
-		p.learn(config, &proposal)
+		p.learn(config, &proposal, asked)
 	}
 	return true, err
 }
 
-// learn handles the registry's current record, which results from accepted unless that is nil.
-func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
+// learn handles the registry's current record, which results from accepted unless that is nil. asked
+// precedes the request.
+func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, asked time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.confirm(asked)
 	p.seenEpoch, p.refreshed = c.Epoch, p.o.Now()
 	if accepted == nil && c.Epoch < p.config.Epoch { // the registry was restored or rebuilt
 		p.started = false
@@ -120,9 +128,11 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal) {
 	if c.FailedOver() && p.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
+		p.fenceAfterFailover(c.Failover.By.ID)
 	}
 	p.dirty = p.dirty || c.Epoch != p.config.Epoch
 	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
+	p.advanceSwitchover()
 	if accepted == nil {
 		return
 	}
@@ -191,6 +201,7 @@ func (p *Primary) Stop() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stopping = true
+	p.endSwitchover()
 	signal(p.wakeConfig)
 	return p.config.Stopped || p.left || !p.started || p.registryFails()
 }

@@ -85,10 +85,16 @@ func (p *Primary) diagnose(now time.Time) error {
 // failoverDelay returns the failover delay, or a substitute if there is no automatic failover.
 func (p *Primary) failoverDelay() time.Duration { return delayOrDefault(p.o.TakeoverAfter) }
 
-// StepHealth gives way when the disk fails, and returns when it works again.
+// StepHealth gives way when the disk fails, and returns when it works again. It also drives the fence and
+// the timeout of a switchover, because it waits for no I/O.
 func (p *Primary) StepHealth() time.Duration {
+	p.checkFence()
 	p.mu.Lock()
-	now := p.o.Now()
+	now, next := p.o.Now(), time.Second
+	p.advanceSwitchover()
+	if s := p.switchover; s != nil {
+		next = min(next, s.until.Sub(now))
+	}
 	cause, failed := p.diagnose(now), p.failure != nil
 	expired := failed && cause != nil && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
 	p.holding = p.holding && !expired
@@ -99,27 +105,24 @@ func (p *Primary) StepHealth() time.Duration {
 		p.comeBack()
 	case expired:
 		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
-		p.o.Queues.Resume()
+		p.updateDelivery()
 	case !failed && cause != nil && !idle:
 		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
 	}
-	return time.Second
+	return next
 }
 
 // giveWay disconnects from the holders. If the replica will deliver all messages, this nsqd stops doing so.
 func (p *Primary) giveWay(failure error) {
-	p.resuming.Lock()
-	defer p.resuming.Unlock()
 	p.mu.Lock()
 	hold := p.inSync() != nil && p.o.TakeoverAfter > 0
 	p.failure, p.failedAt, p.holding, p.verified = failure, p.o.Now(), p.holding || hold, false
+	p.fenced = false
 	p.failed.Store(true)
 	p.invalidateMerges(nil)
 	p.mu.Unlock()
 	p.o.Queues.SetFailure(failure)
-	if hold {
-		p.o.Queues.Hold()
-	}
+	p.updateDelivery()
 }
 
 // comeBack undoes giveWay. As after a restart, delivery waits for the news of a failover.

@@ -121,49 +121,73 @@ func (p *Primary) Start() {
 			p.o.Queues.Discard(queue, keys)
 		}
 	}
-	if p.o.Queues.Unfinished() == 0 {
-		p.mu.Lock()
-		p.holding = false
-		p.mu.Unlock()
-		p.o.Queues.Resume()
+	empty := p.o.Queues.Unfinished() == 0
+	p.mu.Lock()
+	p.holding = !empty
+	if p.o.Required && p.config.Replica.ID != "" {
+		p.beginSwitchover(p.o.Now()).initial = true
+	}
+	p.mu.Unlock()
+	if empty {
+		p.updateDelivery()
 	}
 }
 
-// resumeIfReady starts delivery once it is known which messages a holder has taken over.
-func (p *Primary) resumeIfReady() {
+// updateDelivery ends a hold once it is known which messages a holder has taken over, and applies
+// Primary.holding to the queues.
+func (p *Primary) updateDelivery() {
 	p.resuming.Lock()
 	defer p.resuming.Unlock()
 	p.mu.Lock()
-	c, waited := p.config, p.o.Now().Sub(p.opened)
+	var known, expired bool
+	if p.fenced {
+		known, expired = p.fenceOver(p.o.Now())
+	} else if p.holding {
+		known, expired = p.holdOver(p.o.Now())
+	}
+	if p.failure == nil && (known || expired) {
+		p.holding, p.fenced = false, false
+	}
+	deliver, fenced := !p.holding, p.fenced
+	p.mu.Unlock()
+	switch {
+	case deliver == p.resumed:
+	case deliver:
+		if expired && !known {
+			p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica; some may be delivered twice")
+		}
+		p.o.Queues.Resume()
+	default:
+		p.o.Queues.Hold()
+		if fenced {
+			p.o.Log.Warn("this nsqd was frozen or isolated; delivery waits until it knows whether its messages failed over to a replica")
+		}
+	}
+	p.resumed = deliver
+}
+
+// holdOver is fenceOver for the hold after a start or a disk failure. mu is held.
+func (p *Primary) holdOver(now time.Time) (known, expired bool) {
+	c, waited := p.config, now.Sub(p.opened)
 	if c.State == replicaset.FailedOver || c.State == replicaset.Resuming {
 		p.heir = c.Failover.By.ID
 	}
-	ready := p.greeted[c.Replica.ID]
+	known = p.greeted[c.Replica.ID]
 	if p.started || p.unsupported || p.cloned {
-		ready = ready || c.Replica.ID == "" || waited >= greetingWait
+		known = known || c.Replica.ID == "" || waited >= greetingWait
 	}
+	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
+}
+
+// awaitsFinishes reports whether the finishes of the heir or of the linked replica are not applied yet. mu is held.
+func (p *Primary) awaitsFinishes() bool {
 	l := p.streaming()
-	awaitsHeir := c.Holds(p.heir) && !p.greeted[p.heir]
-	awaitsFinishes := l != nil && !l.applied
-	if awaitsHeir || awaitsFinishes {
-		ready = false
-	}
-	ready = ready && p.recalled()
-	resume := p.holding && p.failure == nil && (ready || waited >= holdTimeout)
-	p.holding = p.holding && !resume
-	p.mu.Unlock()
-	if !resume {
-		return
-	}
-	if !ready {
-		p.o.Log.Warn("failed to determine whether this nsqd's messages failed over to a replica; some may be delivered twice")
-	}
-	p.o.Queues.Resume()
+	return (p.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.applied)
 }
 
 // StepLedger saves the ledger, and starts delivery when that is due.
 func (p *Primary) StepLedger() time.Duration {
-	p.resumeIfReady()
+	p.updateDelivery()
 	unhealthy := p.o.Queues.Health() != nil
 	p.mu.Lock()
 	if due := p.o.Now().Sub(p.saved) >= probeInterval; p.o.Copies > 1 && (unhealthy || (due && p.ledger.count() > 0)) {
@@ -225,7 +249,7 @@ func (p *Primary) save() int {
 
 // retire ends a Primary with --copies=1 whose copies are all released.
 func (p *Primary) retire() {
-	p.resumeIfReady()
+	p.updateDelivery()
 	p.saving.Lock()
 	defer p.saving.Unlock()
 	p.mu.Lock()

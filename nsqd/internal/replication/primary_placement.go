@@ -200,6 +200,9 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 		p.explain("cannot find a replica: " + cmp.Or(err, errors.New("no other nsqd is eligible")).Error())
 	}
 	p.alone = !awaited && (len(best) == 0 || p.failures[best[0].TCP].refused) // the oldest failure comes first
+	if s := p.switchover; s != nil && p.alone && err == nil && (len(best) == 0 || p.failures[best[0].TCP].at.After(s.began)) {
+		p.endSwitchover()
+	}
 	recent := len(best) > 0 && p.failedRecently(best[0])
 	p.mu.Unlock()
 	if len(best) == 0 && !awaited {
@@ -261,7 +264,10 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		all = append(all, p.lastReplica) // the greeting verifies the ID
 	}
 	listed := slices.IndexFunc(all, func(n replicaset.Node) bool { return n.ID == replica && replica != "" })
-	if p.inGrace() && replica != "" && (listed >= 0 || ids[replica] == 0) {
+	// Waiting publishes matter more than the cost of a new copy.
+	hurried := p.switchover != nil && !p.holding && listed >= 0 && p.failures[all[listed].TCP].refused &&
+		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !p.failures[n.TCP].refused })
+	if p.inGrace() && !hurried && replica != "" && (listed >= 0 || ids[replica] == 0) {
 		if listed < 0 {
 			return nil, true
 		}

@@ -68,13 +68,14 @@ func (l *Link) Assign(problem error) {
 		p.explain("all messages are replicated to " + l.node.TCP + ", but failover is not possible until the registry records that replica: " + problem.Error())
 	default:
 		l.assigned, p.linkProblem = true, ""
+		p.advanceSwitchover()
 	}
 }
 
 // Translate passes the requests of a relayed link to s and answers them, until the link ends.
 func (l *Link) Translate(s Stream) error {
 	for {
-		for command := l.Next(nil); command != nil; command = l.Next(command) {
+		for command := l.Next(); command != nil; command = l.Next() {
 			request := command[commandHeader:]
 			response := append(binary.BigEndian.AppendUint64(nil, binary.BigEndian.Uint64(request[1:])), 0)
 			var err error

@@ -93,6 +93,34 @@ func (s *simulation) partition() {
 	}
 }
 
+// unplug disconnects a host from the nsqds, the registry and its clients for d.
+func (s *simulation) unplug(h *host, d time.Duration) {
+	s.logf("%s is unplugged for %v", h.id, d)
+	h.isolated, h.offline, h.deserted = true, true, true
+	s.pending++
+	s.after(d, func() { h.isolated, h.offline, h.deserted = false, false, false })
+	s.after(d+responseTimeout+2*heartbeatInterval, func() { s.pending-- }) // its broken links have ended
+}
+
+// suspend is unplug, and also stops the host's process.
+func (s *simulation) suspend(h *host, d time.Duration) {
+	s.logf("%s freezes", h.id)
+	h.process.thaw = s.now.Add(d)
+	s.unplug(h, d)
+}
+
+func (s *simulation) unplugHost() {
+	if p := s.pick(); p != nil {
+		s.unplug(p.host, s.upTo(30*time.Second))
+	}
+}
+
+func (s *simulation) freezeHost() {
+	if p := s.pick(); p != nil {
+		s.suspend(p.host, s.upTo(30*time.Second))
+	}
+}
+
 // crash kills a process in the middle of one of its next steps.
 func (s *simulation) crash() {
 	if p := s.pick(); p != nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"syscall"
+	"time"
 
 	"nsqraft/nsqd/internal/idset"
 )
@@ -94,7 +95,8 @@ type simQueues struct {
 	storage simStorage
 	number  uint64 // of the last message ID
 	resumed bool
-	broken  string // a queue whose writes fail
+	limit   time.Time // see DeliverUntil
+	broken  string    // a queue whose writes fail
 
 	awaited   map[string]bool // the queues with a waiting consumer
 	published bool            // clients publish all the time
@@ -139,7 +141,7 @@ func (q *simQueues) add(m simMessage, queues ...string) Receipt {
 
 // pump moves one message from the topic to its channels.
 func (q *simQueues) pump(moved func(simMessage)) {
-	if t := q.storage[simTopic]; q.resumed && !t.paused && len(t.current) > 0 {
+	if t := q.storage[simTopic]; q.delivers() && !t.paused && len(t.current) > 0 {
 		m := t.current[0]
 		q.add(m, simChannels...)
 		moved(m)
@@ -233,6 +235,13 @@ func (q *simQueues) Discard(queue string, keys *idset.Set) {
 
 func (q *simQueues) Resume() { q.resumed = true }
 func (q *simQueues) Hold()   { q.resumed = false }
+
+func (q *simQueues) DeliverUntil(deadline time.Time) { q.limit = deadline }
+func (q *simQueues) Consumed() bool                  { return !q.host.deserted }
+
+func (q *simQueues) delivers() bool {
+	return q.resumed && (q.limit.IsZero() || q.world.now.Before(q.limit))
+}
 
 func (q *simQueues) Awaited(queue string) bool {
 	return q.awaited[queue] && len(q.storage[queue].current) == 0

@@ -38,6 +38,7 @@ var profiles = []profile{
 	}},
 	{name: "single failures", single: true, takeover: 2 * time.Second, window: time.Second, faults: []func(*simulation){
 		(*simulation).crashForLong, (*simulation).loseHost, (*simulation).damage, (*simulation).handOver,
+		(*simulation).freezeHost, (*simulation).unplugHost,
 	}},
 	everything, everything, everything,
 }
@@ -45,7 +46,7 @@ var profiles = []profile{
 var everything = profile{name: "everything", takeover: 3 * time.Second, window: -1, faults: []func(*simulation){
 	(*simulation).restart, (*simulation).swapAddresses, (*simulation).loseQuorum, (*simulation).restoreRegistry,
 	(*simulation).resetConnection, (*simulation).crash, (*simulation).crashForLong, (*simulation).partition,
-	(*simulation).cutPower, (*simulation).cutAllPower,
+	(*simulation).cutPower, (*simulation).cutAllPower, (*simulation).freezeHost, (*simulation).unplugHost,
 	(*simulation).loseHost, (*simulation).damage, (*simulation).restoreDisk, (*simulation).handOver,
 }}
 
@@ -175,7 +176,7 @@ func (s *simulation) await(done func() bool) bool {
 // running returns the processes that serve clients.
 func (s *simulation) running() (all []*process) {
 	for _, h := range s.hosts {
-		if p := h.process; p != nil && !p.stopping && !p.leaving {
+		if p := h.process; p != nil && !p.stopping && !p.leaving && !h.deserted {
 			all = append(all, p)
 		}
 	}
@@ -241,7 +242,7 @@ func (s *simulation) setPaused(p *process, paused bool) {
 func (s *simulation) consume(p *process, channel int, finish bool) {
 	name := simChannels[channel]
 	q := p.host.storage[name]
-	if !p.queues.resumed || len(q.current) == 0 {
+	if !p.queues.delivers() || len(q.current) == 0 {
 		return
 	}
 	i := s.rng.IntN(min(len(q.current), 5))

@@ -145,7 +145,12 @@ func (t *task) schedule(d time.Duration) {
 		if t.process.dead || t.ended || !t.due.Equal(at) {
 			return
 		}
-		t.due, t.running = time.Time{}, true
+		t.due = time.Time{}
+		if frozen := t.process.thaw.Sub(w.now); frozen > 0 {
+			t.schedule(frozen + w.upTo(100*time.Millisecond)) // consumers may run first
+			return
+		}
+		t.running = true
 		next := t.step()
 		t.running = false
 		if next == 0 {
@@ -166,6 +171,7 @@ type host struct {
 	gone     bool     // it will not run again
 	isolated bool     // from other nsqds
 	offline  bool     // from the registry
+	deserted bool     // no client reaches it
 }
 
 // A process is one run of an nsqd. It implements Registry and Network for it.
@@ -184,6 +190,7 @@ type process struct {
 	leaving   bool
 	stopping  bool
 	unhealthy error
+	thaw      time.Time // it is frozen until then
 	dead      bool
 	fuse      int    // disk operations until it dies; 0 if none is set
 	blow      func() // kills it then
@@ -387,7 +394,7 @@ func (p *process) Connect(l *Link) {
 	w.connections = append(slices.DeleteFunc(w.connections, func(c *connection) bool { return c.link.Ended() || c.from.dead }), c)
 	refused := false
 	writer := p.start(func() time.Duration {
-		for data := l.Next(nil); data != nil; data = l.Next(nil) {
+		for data := l.Next(); data != nil; data = l.Next() {
 			w.sent += len(data)
 			c.carry(0, func() {
 				if c.to.dead || refused {

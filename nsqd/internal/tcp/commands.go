@@ -61,6 +61,9 @@ func (c *client) serve() error {
 		}
 		response, err := c.run(splitLine(params[:0], line))
 		c.lastCommand = c.now()
+		if c.state() != stateInit {
+			c.srv.queues.NoteConsumerCommand()
+		}
 		if err != nil && c.interrupted != nil {
 			return c.interrupted // E_BAD_MESSAGE would tell the client not to retry a valid message
 		}

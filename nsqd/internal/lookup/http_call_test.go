@@ -1,0 +1,40 @@
+package lookup
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// frozenMember answers the requests to all other hosts.
+type frozenMember string
+
+func (host frozenMember) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Hostname() == string(host) {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("1"))}, nil
+}
+
+func TestCallPassesAFrozenMember(t *testing.T) {
+	for method, delay := range map[string]time.Duration{http.MethodGet: hedgeDelay, http.MethodPost: callTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			l, _, _ := guardedClient(t, "a:4160", "b:4160")
+			l.config.Guarded, l.HTTP = false, &http.Client{Transport: frozenMember("a")}
+			for i, host := range []string{"a", "b"} {
+				l.links[i].peer.BroadcastAddress, l.links[i].peer.HTTPPort = host, 4161
+			}
+			for _, want := range []time.Duration{delay, 0} {
+				began, answer := time.Now(), 0
+				err := l.Call(t.Context(), Request{Method: method, Path: "/replication"}, &answer)
+				if err != nil || answer != 1 || time.Since(began) != want {
+					t.Errorf("%s returned %d, %v after %v; want 1 after %v", method, answer, err, time.Since(began), want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,59 @@
+package queue
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// A deliveryGate lets replication stop deliveries while a replica may deliver the same messages. The zero
+// value is open.
+type deliveryGate struct {
+	held     atomic.Bool
+	until    atomic.Pointer[time.Time] // see replication.Queues.DeliverUntil; nil without a limit
+	consumed atomic.Bool               // a consumer has sent a command since replicationQueues.Consumed
+}
+
+func (g *deliveryGate) closed() bool { return g.held.Load() || hasPassed(g.until.Load()) }
+
+func hasPassed(deadline *time.Time) bool { return deadline != nil && time.Until(*deadline) <= 0 }
+
+// NoteConsumerCommand records that a consumer can reach this nsqd.
+func (b *Broker) NoteConsumerCommand() {
+	if consumed := &b.env.gate.consumed; !consumed.Load() { // consumers do not contend for a value that they only read
+		consumed.Store(true)
+	}
+}
+
+// Consumed implements replication.Queues.
+func (q *replicationQueues) Consumed() bool { return q.env.gate.consumed.Swap(false) }
+
+// Hold implements replication.Queues.
+func (q *replicationQueues) Hold() { q.env.gate.held.Store(true) }
+
+// Resume implements replication.Queues.
+func (q *replicationQueues) Resume() {
+	q.env.gate.held.Store(false)
+	q.env.background.Go(q.skipFinished)
+	q.wakeAll()
+}
+
+// DeliverUntil implements replication.Queues.
+func (q *replicationQueues) DeliverUntil(deadline time.Time) {
+	if hasPassed(q.env.gate.until.Swap(&deadline)) {
+		q.wakeAll()
+	}
+}
+
+// wakeAll restarts the pumps and the consumers that have found the gate closed.
+func (q *replicationQueues) wakeAll() {
+	for _, t := range q.topics.sorted() {
+		t.mu.Lock()
+		t.startPumpLocked()
+		t.mu.Unlock()
+		for _, c := range t.sorted() {
+			c.mu.Lock()
+			c.wakeForBacklogLocked()
+			c.mu.Unlock()
+		}
+	}
+}

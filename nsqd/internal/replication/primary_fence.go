@@ -1,0 +1,108 @@
+package replication
+
+import "time"
+
+// A running primary fences itself, that is, stops delivering, while a holder may have taken over its messages:
+// after a freeze, after the failover delay without contact to a holder or the registry, and when the
+// registry reports a failover. An answer from either ends the fence, after a failover only with the merge.
+//
+// An isolated primary cannot tell a partition from the loss of its replica and the quorum. Its clients
+// decide: the fence costs nothing while none reaches it, and ends soon after one does.
+
+const (
+	// freezeTime is the gap between two calls of StepHealth from which a holder may have ended its session.
+	freezeTime = sessionTimeout - heartbeatInterval
+	// isolatedWait is how long clients wait for an isolated primary. When a partition ends, it is the time
+	// for reaching the registry.
+	isolatedWait = 5 * time.Second
+)
+
+// fenceState is a Primary's knowledge of whether it may still deliver.
+type fenceState struct {
+	checked   time.Time // the last call of checkFence
+	confirmed time.Time // when the last request began that the registry or a recorded holder has answered
+	fenced    bool      // implies Primary.holding
+	doubted   time.Time // answers to earlier requests do not end the fence
+	merging   time.Time // when the fence began to wait for a holder's finishes; zero if it has not
+	demanded  time.Time // when a client was first active without contact; zero if none was
+	appended  int64     // Primary.position at the last check
+}
+
+// confirm records the answer to a request that began at the given time. mu is held.
+func (p *Primary) confirm(asked time.Time) {
+	if asked.After(p.confirmed) {
+		p.confirmed = asked
+	}
+}
+
+// checkFence detects a freeze or isolation. It also renews the queues' permission to deliver, which expires by
+// itself, because consumers may run before this step when a freeze ends.
+func (p *Primary) checkFence() {
+	if p.o.Copies < 2 {
+		return
+	}
+	active := p.o.Queues.Consumed()
+	p.mu.Lock()
+	now, unlinked := p.o.Now(), p.streaming() == nil
+	frozen := !p.checked.IsZero() && now.Sub(p.checked) >= freezeTime
+	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && now.Sub(p.confirmed) >= max(p.o.TakeoverAfter, sessionTimeout)
+	inDoubt := frozen || isolated || p.fenced || (unlinked && p.registryFails())
+	if frozen || !inDoubt {
+		p.demanded = time.Time{}
+	}
+	if inDoubt && p.demanded.IsZero() && (active || p.position != p.appended) {
+		p.demanded = now
+	}
+	if frozen || (isolated && !p.fenced && !p.clientsWaited(now)) {
+		p.fence()
+		signal(p.wakeConfig)
+	}
+	p.checked, p.appended = now, p.position
+	p.mu.Unlock()
+	p.updateDelivery()
+	p.o.Queues.DeliverUntil(now.Add(freezeTime))
+}
+
+// fence makes the next updateDelivery stop delivery, unless a start or a disk failure controls it. mu is held.
+func (p *Primary) fence() {
+	p.doubted, p.merging = p.o.Now(), time.Time{}
+	if !p.holding && p.failure == nil && !p.left && len(p.config.Holders()) > 0 {
+		p.holding, p.fenced, p.heir = true, true, ""
+	}
+}
+
+// fenceAfterFailover makes delivery wait for the finishes of heir. mu is held.
+func (p *Primary) fenceAfterFailover(heir string) {
+	p.fence()
+	p.heir, p.sideAfter = heir, time.Time{}
+	delete(p.greeted, heir)
+	if l := p.streaming(); l != nil { // see confirmLink
+		l.send(requestRecords, nil)
+	}
+}
+
+// confirmLink records the replica's answer to a request that was sent at the given time. A holder takes over
+// nothing during a session, so the finishes of its greeting are still complete. mu is held.
+func (p *Primary) confirmLink(l *Link, sent time.Time) {
+	if l.recorded() {
+		p.confirm(sent)
+	}
+	if p.holding && l.applied && !sent.Before(p.doubted) {
+		p.greeted[l.holder.ID] = true
+	}
+}
+
+func (p *Primary) clientsWaited(now time.Time) bool {
+	return !p.demanded.IsZero() && now.Sub(p.demanded) >= isolatedWait
+}
+
+// fenceOver reports whether the outcome of any failover is known, or else was awaited for long enough. mu is held.
+func (p *Primary) fenceOver(now time.Time) (known, expired bool) {
+	if !p.awaitsFinishes() {
+		return !p.confirmed.Before(p.doubted), p.clientsWaited(now)
+	}
+	if p.merging.IsZero() {
+		p.merging = now
+	}
+	return false, now.Sub(p.merging) >= holdTimeout
+}

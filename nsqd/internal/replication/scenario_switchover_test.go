@@ -1,0 +1,89 @@
+package replication
+
+import (
+	"testing"
+	"time"
+)
+
+func newRequiredScenario(t *testing.T, hosts int) *scenario {
+	s := newScenario(t, hosts)
+	s.required = true
+	s.restartAll()
+	return s
+}
+
+// publishAndWait publishes one message, and reports whether it was acknowledged and how long that took.
+func (s *scenario) publishAndWait(p *process) (acknowledged bool, took time.Duration) {
+	if p.primary.Admit(simTopic) != nil {
+		return false, 0
+	}
+	p.queues.ensureAll()
+	s.publish(p)
+	m := s.messages[len(s.messages)-1]
+	s.soon(func() bool { return answered(m.receipt) })
+	return m.receipt.Wait(), s.now.Sub(m.published)
+}
+
+func TestLossOfARequiredReplicaRefusesNoPublish(t *testing.T) {
+	for name, fault := range map[string]func(*scenario){
+		"stop":   func(s *scenario) { s.stop(s.b.process, func() {}) },
+		"drain":  func(s *scenario) { s.b.process.replica.Drain(false) },
+		"kill":   func(s *scenario) { s.kill(s.b.process, false) },
+		"freeze": func(s *scenario) { s.suspend(s.b, time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newRequiredScenario(t, 3)
+			s.fill(s.a, 2000)
+			a := s.a.process
+			s.every(time.Millisecond, func() {
+				if !a.dead && a.primary.Status().Refusing {
+					t.Fatal("the primary is not ready")
+				}
+			})
+			fault(s)
+			for a.primary.config.Joining.ID == "" {
+				if acknowledged, took := s.publishAndWait(a); !acknowledged {
+					t.Fatalf("a publish failed after %v:%s", took, s.describe())
+				}
+			}
+			// The scan has not reached the last message.
+			queued := s.a.storage["t:y"].current
+			held := s.host(a.primary.config.Joining.ID).process.replica.copies[s.a.id].store.ledger
+			if !held.account("t:y").unfinished.Has(queued[len(queued)-1].key()) || held.count() >= 4000 {
+				t.Errorf("the new replica has %d messages, want an incomplete copy with the acknowledged one", held.count())
+			}
+		})
+	}
+}
+
+func TestPublishFailsIfTheSwitchoverCannotSucceed(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts    int
+		noQuorum bool
+	}{"no other nsqd": {2, false}, "no quorum to record the new replica": {3, true}} {
+		t.Run(name, func(t *testing.T) {
+			s := newRequiredScenario(t, c.hosts)
+			s.noQuorum = c.noQuorum
+			s.kill(s.b.process, false)
+			a := s.a.process
+			if acknowledged, took := s.publishAndWait(a); acknowledged || took > switchoverTimeout+tickInterval {
+				t.Errorf("the publish returned after %v; acknowledged: %v", took, acknowledged)
+			}
+			if err := a.primary.Admit(simTopic); err != ErrNoReplica || !a.primary.Status().Refusing {
+				t.Errorf("the next publish returns %v, and the status is %+v", err, a.primary.Status())
+			}
+		})
+	}
+}
+
+func TestRestartedPrimaryLetsPublishesWaitForItsReplica(t *testing.T) {
+	s := newRequiredScenario(t, 3)
+	s.shutDown(s.a)
+	s.boot(s.a)
+	if !s.a.process.primary.Status().Refusing {
+		t.Error("the primary is ready before it has a replica")
+	}
+	if acknowledged, took := s.publishAndWait(s.a.process); !acknowledged {
+		t.Errorf("the publish failed after %v", took)
+	}
+}
