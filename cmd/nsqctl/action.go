@@ -17,54 +17,40 @@ import (
 
 // An action is an operation on existing topics or channels, such as pause or delete.
 type action struct {
-	name     string
+	verb     clusterinfo.Verb
 	topics   string // help text of the topic command
 	channels string // help text of the channel command
-	takes    bool   // destructive, so it requires confirmation
-	do       func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result
 }
 
 var (
 	pauseAction = action{
-		name:     "pause",
+		verb:     clusterinfo.Pause,
 		topics:   "Pause topics: queue new messages without passing them to channels",
 		channels: "Pause channels: queue new messages without delivering them to consumers",
-		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
-			return c.Pause(ctx, to, topic, channel, true)
-		},
 	}
 	unpauseAction = action{
-		name:     "unpause",
+		verb:     clusterinfo.Unpause,
 		topics:   "Unpause topics: resume passing messages to channels",
 		channels: "Unpause channels: resume delivering messages to consumers",
-		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
-			return c.Pause(ctx, to, topic, channel, false)
-		},
 	}
 	emptyAction = action{
-		name:     "empty",
+		verb:     clusterinfo.Empty,
 		topics:   "Discard the messages queued in topics; messages already in channels are kept",
 		channels: "Discard all messages in channels",
-		takes:    true,
-		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
-			return c.Empty(ctx, to, topic, channel)
-		},
 	}
 	deleteAction = action{
-		name:     "delete",
+		verb:     clusterinfo.Delete,
 		topics:   "Delete topics, their channels and all their messages",
 		channels: "Delete channels and their messages, and disconnect their consumers",
-		takes:    true,
-		do: func(ctx context.Context, c *clusterinfo.Client, to clusterinfo.Targets, topic, channel string) []clusterinfo.Result {
-			if channel == "" {
-				return c.DeleteTopic(ctx, to, topic)
-			}
-			return c.DeleteChannel(ctx, to, topic, channel)
-		},
 	}
 )
 
-// An object is a topic or channel that an action will be applied to.
+// on returns a for a topic or, if channel is not empty, for a channel.
+func (a action) on(topic, channel string) clusterinfo.Action {
+	return clusterinfo.Action{Verb: a.verb, Topic: topic, Channel: channel}
+}
+
+// An object is a plan in the output of --dry-run.
 type object struct {
 	Action   string   `json:"action"`
 	Topic    string   `json:"topic"`
@@ -74,15 +60,10 @@ type object struct {
 	Nodes    []string `json:"nodes"`
 	// InCopies is the part of Messages that replicas store for absent primaries.
 	InCopies int64    `json:"messages_in_copies,omitempty"`
-	Warnings []string `json:"warnings,omitempty"` // see clusterinfo.CopiesPreview
+	Warnings []string `json:"warnings,omitempty"`
 
-	stale  int
-	kept   int64            // see clusterinfo.Channel.KeptByTopic
-	byNSQD map[string]int64 // the messages that each nsqd has reported
+	stale int
 }
-
-// name returns "topic" or "topic/channel".
-func (o object) name() string { return strings.TrimSuffix(o.Topic+"/"+o.Channel, "/") }
 
 var objectColumns = []render.Column[object]{
 	{Name: "WOULD", Cell: func(o object) render.Cell { return render.Cell{Text: o.Action} }},
@@ -93,42 +74,21 @@ var objectColumns = []render.Column[object]{
 	{Name: "NSQDS", Cell: func(o object) render.Cell { return nsqdsCell(len(o.Nodes), o.stale) }},
 }
 
-func topicObject(a action, t *clusterinfo.Topic) object {
-	o := object{Action: a.name, Topic: t.Name, Messages: t.Depth, Nodes: []string{}, stale: t.StaleNodes, byNSQD: make(map[string]int64)}
-	if a.name != emptyAction.name {
-		o.Clients = t.Clients
-		for _, c := range t.Channels {
-			o.Messages += c.Unfinished()
-			for _, n := range c.Nodes {
-				o.byNSQD[n.Node.Address] += n.Stats.Unfinished()
+func objectsOf(plans []*clusterinfo.Plan) []object {
+	objects := make([]object, len(plans))
+	for i, plan := range plans {
+		objects[i] = object{
+			Action: string(plan.Verb), Topic: plan.Topic, Channel: plan.Channel,
+			Messages: plan.Messages(), Clients: plan.Consumers, Nodes: plan.Addresses(),
+			InCopies: plan.Copies.Messages, Warnings: append(clusterinfo.Warnings(plan), plan.Caveats...),
+		}
+		for _, h := range plan.NSQDs {
+			if h.Stale {
+				objects[i].stale++
 			}
 		}
 	}
-	for _, n := range t.Nodes {
-		o.Nodes = append(o.Nodes, n.Node.Address)
-		o.byNSQD[n.Node.Address] += n.Stats.Depth
-	}
-	return o
-}
-
-// channelObject returns the object for c. Its nsqds are those that report the channel, plus
-// the topic's unresponsive nsqds, which may also have it.
-func channelObject(a action, t *clusterinfo.Topic, c *clusterinfo.Channel) object {
-	o := object{
-		Action: a.name, Topic: c.Topic, Channel: c.Name,
-		Messages: c.Unfinished(), Clients: c.Clients, Nodes: []string{}, stale: c.StaleNodes, kept: c.KeptByTopic(),
-		byNSQD: make(map[string]int64),
-	}
-	for _, n := range c.Nodes {
-		o.Nodes = append(o.Nodes, n.Node.Address)
-		o.byNSQD[n.Node.Address] = n.Stats.Unfinished()
-	}
-	for _, n := range t.Nodes {
-		if n.Node.Stale() && !slices.Contains(o.Nodes, n.Node.Address) {
-			o.Nodes = append(o.Nodes, n.Node.Address)
-		}
-	}
-	return o
+	return objects
 }
 
 // A selection holds the flags that select an action's objects and control confirmation.
@@ -138,7 +98,6 @@ type selection struct {
 	yes, dry bool
 
 	unread []string // with inactive: the missing nsqds, whose topics and channels are unknown
-	copies copiesPreviewer
 }
 
 // findUnreadNSQDs sets s.unread from v, and reports that those nsqds restrict the selection.
@@ -178,12 +137,12 @@ func onAbsentNSQD(c *clusterinfo.Channel) bool {
 
 func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 	cmd.Flags().Var(&s.match, "match", match)
-	if a.name == deleteAction.name {
+	if a.verb == clusterinfo.Delete {
 		cmd.Flags().BoolVar(&s.inactive, "inactive", false, "select only those that are in the registry and on no nsqd; without --match, select all of them")
 	}
 	cmd.Flags().BoolVar(&s.dry, "dry-run", false, "show what would change, without changing anything")
 	yes := "do not ask for confirmation"
-	if !a.takes {
+	if !a.verb.Discards() {
 		yes = "no effect, because this command never asks for confirmation; accepted for scripts"
 	}
 	cmd.Flags().BoolVarP(&s.yes, "yes", "y", false, yes)
@@ -192,8 +151,8 @@ func (s *selection) flags(cmd *cobra.Command, a action, match string) {
 func newTopicActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
-		Use: a.name + " [TOPIC...]", Short: a.topics,
-		Example:           examples("nsqctl topic "+a.name+" orders", "nsqctl topic "+a.name+" --match 'test-.*' --dry-run"),
+		Use: string(a.verb) + " [TOPIC...]", Short: a.topics,
+		Example:           examples("nsqctl topic "+string(a.verb)+" orders", "nsqctl topic "+string(a.verb)+" --match 'test-.*' --dry-run"),
 		ValidArgsFunction: p.completeTopics,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 == s.bulk() {
@@ -202,15 +161,13 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []object, error) {
+			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []clusterinfo.Action, error) {
 				v, err := p.view(ctx)
 				if err != nil {
 					return nil, nil, err
 				}
 				p.findUnreadNSQDs(&s, v)
-				s.copies = p.findCopies(ctx, v, a)
-				objects, err := topicObjects(v, a, &s, args)
-				return v, s.copies.addTo(objects, s.inactive), err
+				return v, selectTopics(v, a, &s, args), nil
 			})
 		},
 	}
@@ -221,8 +178,8 @@ func newTopicActionCommand(p *program, a action) *cobra.Command {
 func newChannelActionCommand(p *program, a action) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
-		Use: a.name + " [TOPIC] [CHANNEL...]", Short: a.channels,
-		Example:           examples("nsqctl channel "+a.name+" orders billing", "nsqctl channel "+a.name+" --match '.*/audit' --dry-run"),
+		Use: string(a.verb) + " [TOPIC] [CHANNEL...]", Short: a.channels,
+		Example:           examples("nsqctl channel "+string(a.verb)+" orders billing", "nsqctl channel "+string(a.verb)+" --match '.*/audit' --dry-run"),
 		ValidArgsFunction: p.completeChannels,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if s.bulk() && len(args) > 1 || !s.bulk() && len(args) < 2 {
@@ -231,15 +188,14 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []object, error) {
+			return p.act(cmd.Context(), a, &s, func(ctx context.Context) (*clusterinfo.View, []clusterinfo.Action, error) {
 				v, err := p.channelView(ctx, args...)
 				if err != nil {
 					return nil, nil, err
 				}
 				p.findUnreadNSQDs(&s, v)
-				s.copies = p.findCopies(ctx, v, a)
-				objects, err := channelObjects(v, a, &s, args)
-				return v, s.copies.addTo(objects, s.inactive), err
+				actions, err := selectChannels(v, a, &s, args)
+				return v, actions, err
 			})
 		},
 	}
@@ -247,82 +203,114 @@ func newChannelActionCommand(p *program, a action) *cobra.Command {
 	return cmd
 }
 
-// topicObjects returns the topics that are named in args or selected by s.
-func topicObjects(v *clusterinfo.View, a action, s *selection, args []string) ([]object, error) {
-	objects := []object{}
+// selectTopics returns a for each topic that is named in args or selected by s.
+func selectTopics(v *clusterinfo.View, a action, s *selection, args []string) (actions []clusterinfo.Action) {
 	for _, name := range args {
-		switch t, err := topicOf(v, name); {
-		case err == nil:
-			objects = append(objects, topicObject(a, t))
-		case s.copies.have(name, ""):
-			objects = append(objects, object{Action: a.name, Topic: name, Nodes: []string{}})
-		default:
-			return nil, err
-		}
+		actions = append(actions, a.on(name, ""))
 	}
 	for _, t := range v.Topics {
 		if s.selectsTopic(t) {
-			objects = append(objects, topicObject(a, t))
+			actions = append(actions, a.on(t.Name, ""))
 		}
 	}
-	return objects, nil
+	return actions
 }
 
-// channelObjects returns the channels that are named in args or selected by s.
-func channelObjects(v *clusterinfo.View, a action, s *selection, args []string) ([]object, error) {
-	objects := []object{}
-	if !s.bulk() {
-		t := v.Topic(args[0])
+// selectChannels returns a for each channel that is named in args or selected by s.
+func selectChannels(v *clusterinfo.View, a action, s *selection, args []string) (actions []clusterinfo.Action, err error) {
+	switch {
+	case !s.bulk():
 		for _, name := range args[1:] {
-			switch c, err := channelOf(v, args[0], name); {
-			case err == nil:
-				objects = append(objects, channelObject(a, t, c))
-			case name != "" && s.copies.have(args[0], name):
-				objects = append(objects, object{Action: a.name, Topic: args[0], Channel: name, Nodes: []string{}})
-			default:
-				return nil, err
+			if name == "" { // it would select the topic
+				return nil, invalidName("channel", name)
 			}
+			actions = append(actions, a.on(args[0], name))
 		}
-		return objects, nil
-	}
-	if len(args) == 1 {
+	case len(args) == 1:
 		t, err := topicOf(v, args[0])
 		if err != nil {
 			return nil, err
 		}
 		for _, c := range t.Channels {
 			if s.selectsChannel(t, c, c.Name) {
-				objects = append(objects, channelObject(a, t, c))
+				actions = append(actions, a.on(t.Name, c.Name))
 			}
 		}
-		return objects, nil
-	}
-	for _, t := range v.Topics {
-		for _, c := range t.Channels {
-			if s.selectsChannel(t, c, t.Name+"/"+c.Name) {
-				objects = append(objects, channelObject(a, t, c))
+	default:
+		for _, t := range v.Topics {
+			for _, c := range t.Channels {
+				if s.selectsChannel(t, c, t.Name+"/"+c.Name) {
+					actions = append(actions, a.on(t.Name, c.Name))
+				}
 			}
 		}
 	}
-	return objects, nil
+	return actions, nil
 }
 
-// An objectFinder reads the cluster's current state, and returns it with the selected objects.
-type objectFinder func(context.Context) (*clusterinfo.View, []object, error)
+// An actionFinder reads the cluster's current state, and returns it with the selected actions.
+type actionFinder func(context.Context) (*clusterinfo.View, []clusterinfo.Action, error)
 
-// act applies a to the objects that find returns, and prints the results. Destructive actions require
-// confirmation. With --dry-run, it only lists the objects.
-func (p *program) act(ctx context.Context, a action, s *selection, find objectFinder) error {
-	v, objects, err := find(ctx)
+// planActions plans the actions that find returns. It fails if a topic or channel does not exist.
+func (p *program) planActions(ctx context.Context, s *selection, find actionFinder) (*clusterinfo.View, []*clusterinfo.Plan, error) {
+	v, actions, err := find(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	plans := p.daemons.client.Plan(ctx, v, actions...)
+	for _, plan := range plans {
+		switch {
+		case len(plan.Copies.Primaries) > 0: // no View has the queues of copies
+		case plan.Channel == "":
+			_, err = topicOf(v, plan.Topic)
+		default:
+			_, err = channelOf(v, plan.Topic, plan.Channel)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return v, slices.DeleteFunc(plans, func(plan *clusterinfo.Plan) bool { return s.inactive && plan.Copies.Messages > 0 }), nil
+}
+
+// planAgain returns the current plans for the confirmed queues, because the prompt may have been open for
+// long. It fails if their nsqds have changed. It ignores queues that have begun to match the selection.
+func (p *program) planAgain(ctx context.Context, s *selection, find actionFinder, confirmed []*clusterinfo.Plan) (*clusterinfo.View, []*clusterinfo.Plan, error) {
+	v, plans, err := p.planActions(ctx, s, find)
+	if err != nil {
+		return nil, nil, err
+	}
+	shown := make(map[string]bool)
+	for _, plan := range confirmed {
+		shown[plan.Name()] = true
+	}
+	plans = slices.DeleteFunc(plans, func(plan *clusterinfo.Plan) bool { return !shown[plan.Name()] })
+	if err := clusterinfo.CheckScope(clusterinfo.Scope(confirmed...), plans...); err != nil {
+		return nil, nil, &failure{exitFailed, fmt.Errorf("%w; nothing was changed", err), "run the command again to see the current state"}
+	}
+	known := clusterinfo.Warnings(confirmed...)
+	p.console.noteEach("warning", slices.DeleteFunc(clusterinfo.Warnings(plans...), func(w string) bool { return slices.Contains(known, w) }))
+	return v, plans, nil
+}
+
+// act performs the actions that find returns, and prints the results. Destructive actions require
+// confirmation. With --dry-run, it only lists the plans.
+func (p *program) act(ctx context.Context, a action, s *selection, find actionFinder) error {
+	v, plans, err := p.planActions(ctx, s, find)
 	if err != nil {
 		return err
 	}
-	p.console.noteWarnings(objects)
+	asks := a.verb.Discards() && !s.yes
+	p.console.noteEach("warning", clusterinfo.Warnings(plans...))
+	if s.dry || asks {
+		p.console.noteEach("warning", clusterinfo.Caveats(plans...))
+	}
+	objects := objectsOf(plans)
 	if s.dry {
 		p.console.note("nothing was changed (--dry-run)")
 		return p.console.write(&render.Page{Value: objects, Text: func(t *render.Writer) { render.Table(t, objectColumns, objects) }})
 	}
-	if len(objects) == 0 {
+	if len(plans) == 0 {
 		flag := "--match"
 		if s.inactive {
 			flag = "--inactive"
@@ -330,63 +318,37 @@ func (p *program) act(ctx context.Context, a action, s *selection, find objectFi
 		p.console.note("nothing matches %s; nothing was changed", flag)
 		return p.console.showResults([]actionResult{})
 	}
-	if a.takes {
-		if err := p.console.confirm(ctx, s.yes, confirmationPrompt(a, objects)); err != nil {
+	if asks {
+		if err := p.console.confirm(ctx, false, confirmationPrompt(a, objects)); err != nil {
 			return err
 		}
-		if !s.yes { // the prompt may have been open for long
-			if err := checkStillInactive(ctx, objects, find); err != nil {
-				return err
-			}
+		v, plans, err = p.planAgain(ctx, s, find, plans)
+		if err != nil {
+			return err
 		}
 	}
-	var holders []string
-	if a.takes {
-		holders = p.daemons.client.CopyHolders(ctx, v) // a primary may have disconnected since the preview
-	}
+	return p.applyPlans(ctx, v, plans)
+}
+
+// applyPlans performs plans in order, records them in the audit log, and prints the results.
+func (p *program) applyPlans(ctx context.Context, v *clusterinfo.View, plans []*clusterinfo.Plan) error {
 	var all []actionResult
-	for _, o := range objects {
-		to := clusterinfo.Targets{Lookupds: targets(v), NSQDs: o.Nodes, Holders: holders}
-		all = append(all, newActionResult(a.name, o.Topic, o.Channel, a.do(ctx, p.daemons.client, to, o.Topic, o.Channel)))
+	for _, plan := range plans {
+		all = append(all, newActionResult(string(plan.Verb), plan.Topic, plan.Channel, p.daemons.client.Apply(ctx, targets(v), plan)))
 		if ctx.Err() != nil {
 			break
 		}
 	}
 	p.audit.recordResults(ctx, v, all)
-	for _, o := range objects {
-		if a.takes && o.kept > 0 {
-			p.console.note("note: Topic %s still keeps %s for its first consumer, because %s is only a copy from the registry there. To discard them, run: nsqctl topic empty %s",
-				o.Topic, format.Count(int(o.kept), "message"), o.Channel, format.Word(o.Topic))
-		}
-	}
-	if warning := v.Distrust(v.Nodes).Warning("the registry's pauses"); warning != "" && a.name == pauseAction.name {
-		p.console.note("note: The pause is sent to each nsqd that has the queue now. It may not reach an nsqd that creates the queue later: %s.", warning)
-	}
+	p.console.noteEach("note", clusterinfo.Caveats(plans...))
 	return p.console.showResults(all)
 }
 
-// checkStillInactive returns an error if an object that was on no nsqd has since appeared on one, or is
-// no longer selected. Its deletion would hide a queue that is in use from discovery.
-func checkStillInactive(ctx context.Context, confirmed []object, find objectFinder) error {
-	onNSQD := func(o object) bool { return len(o.Nodes) > 0 }
-	confirmed = slices.DeleteFunc(slices.Clone(confirmed), onNSQD)
-	if len(confirmed) == 0 {
-		return nil
+// noteEach prints each sentence after label.
+func (con *console) noteEach(label string, sentences []string) {
+	for _, sentence := range sentences {
+		con.note("%s: %s", label, sentence)
 	}
-	_, current, err := find(ctx)
-	if err != nil {
-		return err
-	}
-	inactive := make(map[string]bool)
-	for _, o := range current {
-		inactive[o.name()] = !onNSQD(o)
-	}
-	for _, o := range confirmed {
-		if !inactive[o.name()] {
-			return &failure{exitFailed, fmt.Errorf("%s is no longer only in the registry; nothing was changed", o.name()), "run the command again to see the current state"}
-		}
-	}
-	return nil
 }
 
 // confirmationPrompt returns the confirmation prompt for a, including the number of affected
@@ -402,7 +364,7 @@ func confirmationPrompt(a action, objects []object) string {
 		for _, n := range o.Nodes {
 			nsqds[n] = true
 		}
-		names = append(names, o.name())
+		names = append(names, a.on(o.Topic, o.Channel).Name())
 	}
 	what := strings.Join(names, ", ")
 	if len(names) > 5 {
@@ -412,10 +374,10 @@ func confirmationPrompt(a action, objects []object) string {
 	if inCopies > 0 {
 		cost += fmt.Sprintf(" (%s in the copies of absent nsqds)", format.Integer(inCopies))
 	}
-	if clients > 0 && a.name == deleteAction.name {
+	if clients > 0 && a.verb == clusterinfo.Delete {
 		cost += fmt.Sprintf(" and disconnects %s", format.Count(int(clients), "consumer"))
 	}
-	return fmt.Sprintf("%s%s %s? %s.", strings.ToUpper(a.name[:1]), a.name[1:], what, cost)
+	return fmt.Sprintf("%s%s %s? %s.", strings.ToUpper(string(a.verb[:1])), a.verb[1:], what, cost)
 }
 
 // invalidName returns the usage error for an invalid topic or channel name.

@@ -376,18 +376,11 @@ func (p *program) createChannels(ctx context.Context, topic string, names []stri
 	if err != nil {
 		return err
 	}
-	to := clusterinfo.Targets{Lookupds: targets(v)}
-	if t := v.Topic(topic); t != nil {
-		for _, n := range t.Nodes {
-			to.NSQDs = append(to.NSQDs, n.Node.Address)
-		}
-	}
-	var all []actionResult
+	var actions []clusterinfo.Action
 	for _, name := range names {
-		all = append(all, newActionResult("create", topic, name, p.daemons.client.CreateChannel(ctx, to, topic, name)))
+		actions = append(actions, clusterinfo.Action{Verb: clusterinfo.Create, Topic: topic, Channel: name})
 	}
-	p.audit.recordResults(ctx, v, all)
-	return p.console.showResults(all)
+	return p.applyPlans(ctx, v, p.daemons.client.Plan(ctx, v, actions...))
 }
 
 // completeChannels provides shell completion: a topic first, then that topic's channels.

@@ -59,7 +59,7 @@ func newActionResult(action, topic, channel string, results []clusterinfo.Result
 // noted reports whether d is a pause or unpause that was only stored in the registry, to be
 // applied by nsqds that create the topic later.
 func (d actionResult) noted() bool {
-	return (d.Action == pauseAction.name || d.Action == unpauseAction.name) && d.Failed+d.Unknown == 0 &&
+	return (d.Action == string(clusterinfo.Pause) || d.Action == string(clusterinfo.Unpause)) && d.Failed+d.Unknown == 0 &&
 		!slices.ContainsFunc(d.Results, func(o outcome) bool { return o.Kind != "nsqlookupd" })
 }
 

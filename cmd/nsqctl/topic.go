@@ -332,16 +332,13 @@ func (p *program) createTopics(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	var all []actionResult
+	var actions []clusterinfo.Action
 	for i, name := range names {
-		if slices.Contains(names[:i], name) {
-			continue
+		if !slices.Contains(names[:i], name) {
+			actions = append(actions, clusterinfo.Action{Verb: clusterinfo.Create, Topic: name})
 		}
-		results := p.daemons.client.CreateTopic(ctx, clusterinfo.Targets{Lookupds: targets(v)}, name)
-		all = append(all, newActionResult("create", name, "", results))
 	}
-	p.audit.recordResults(ctx, v, all)
-	return p.console.showResults(all)
+	return p.applyPlans(ctx, v, p.daemons.client.Plan(ctx, v, actions...))
 }
 
 // completeTopics provides shell completion of topic names.

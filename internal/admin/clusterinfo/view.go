@@ -192,6 +192,12 @@ func (t *Topic) Receivers() []*Channel {
 	return slices.DeleteFunc(slices.Clone(t.Channels), (*Channel).Inactive)
 }
 
+// OnlyReceiver reports whether the named channel is the only one that receives the topic's messages.
+func (t *Topic) OnlyReceiver(channel string) bool {
+	receivers := t.Receivers()
+	return len(receivers) == 1 && receivers[0].Name == channel
+}
+
 // Channel returns the channel called name, nil if it is unknown.
 func (t *Topic) Channel(name string) *Channel {
 	i, ok := slices.BinarySearchFunc(t.Channels, name, func(c *Channel, name string) int { return strings.Compare(c.Name, name) })

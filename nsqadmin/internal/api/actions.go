@@ -18,10 +18,11 @@ type actionResponseJSON struct {
 }
 
 // actionResponse converts the results of an action into an API response.
-func actionResponse(results []clusterinfo.Result, err error) (any, error) {
+func actionResponse(outcome backend.Outcome, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	results := outcome.Results
 	var failed []string
 	if len(results) == 0 {
 		failed = append(failed, "nothing was changed: no nsqd has the topic or channel")
@@ -37,7 +38,7 @@ func actionResponse(results []clusterinfo.Result, err error) (any, error) {
 		}
 		return nil, backend.UpstreamError(failed)
 	}
-	return actionResponseJSON{backend.WarningOf(failed), backend.EventResults(results)}, nil
+	return actionResponseJSON{backend.WarningOf(append(failed, outcome.Caveats...)), backend.EventResults(results)}, nil
 }
 
 func (h *API) postTopics(r *http.Request) (any, error) {

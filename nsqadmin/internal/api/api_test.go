@@ -106,7 +106,7 @@ func TestUnknownOutcomeIsNotReturnedAsAFailure(t *testing.T) {
 		{[]clusterinfo.Result{done, late}, 0},
 		{[]clusterinfo.Result{refused, late}, 504},
 	} {
-		_, err := actionResponse(tt.results, nil)
+		_, err := actionResponse(backend.Outcome{Results: tt.results}, nil)
 		e, _ := errors.AsType[*httpapi.Error](err)
 		if (e == nil) != (tt.status == 0) || e != nil && (e.Status != tt.status || !strings.HasPrefix(e.Text, "UNKNOWN_OUTCOME: ")) {
 			t.Errorf("%v: error %v, want status %d", tt.results, err, tt.status)

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -59,7 +58,9 @@ type actionKind struct {
 	role        auth.Role
 	object      object
 	auditFormat string // audit log text in the past tense; %s is the object
-	act         func(x *executor, ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result
+
+	// act is nil for the actions that clusterinfo plans; see changeQueue.
+	act func(x *executor, ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result
 }
 
 // An object is the type of thing that an action applies to. It must exist, unless the action
@@ -80,16 +81,16 @@ const (
 )
 
 var actions = map[string]actionKind{
-	"create_topic":             {auth.Operator, makesTopic, "created topic %s", (*executor).createTopic},
-	"create_channel":           {auth.Operator, makesChannel, "created channel %s", (*executor).createChannel},
-	"delete_topic":             {auth.Admin, aTopic, "deleted topic %s", (*executor).deleteTopic},
-	"delete_channel":           {auth.Admin, aChannel, "deleted channel %s", (*executor).deleteChannel},
-	"pause_topic":              {auth.Operator, aTopic, "paused topic %s", (*executor).pause},
-	"unpause_topic":            {auth.Operator, aTopic, "unpaused topic %s", (*executor).pause},
-	"pause_channel":            {auth.Operator, aChannel, "paused channel %s", (*executor).pause},
-	"unpause_channel":          {auth.Operator, aChannel, "unpaused channel %s", (*executor).pause},
-	"empty_topic":              {auth.Admin, aTopic, "emptied topic %s", (*executor).empty},
-	"empty_channel":            {auth.Admin, aChannel, "emptied channel %s", (*executor).empty},
+	"create_topic":             {auth.Operator, makesTopic, "created topic %s", nil},
+	"create_channel":           {auth.Operator, makesChannel, "created channel %s", nil},
+	"delete_topic":             {auth.Admin, aTopic, "deleted topic %s", nil},
+	"delete_channel":           {auth.Admin, aChannel, "deleted channel %s", nil},
+	"pause_topic":              {auth.Operator, aTopic, "paused topic %s", nil},
+	"unpause_topic":            {auth.Operator, aTopic, "unpaused topic %s", nil},
+	"pause_channel":            {auth.Operator, aChannel, "paused channel %s", nil},
+	"unpause_channel":          {auth.Operator, aChannel, "unpaused channel %s", nil},
+	"empty_topic":              {auth.Admin, aTopic, "emptied topic %s", nil},
+	"empty_channel":            {auth.Admin, aChannel, "emptied channel %s", nil},
 	"tombstone_topic_producer": {auth.Admin, topicOnNsqd, "tombstoned topic %s", (*executor).tombstone},
 	"publish":                  {auth.Operator, makesTopic, "published to topic %s", (*executor).publish},
 	"delete_messages":          {auth.Admin, aChannel, "deleted %s", (*executor).changeMessages},
@@ -128,24 +129,30 @@ type executor struct {
 //
 // The error is an *httpapi.Error: 400 INVALID_..., 403 FORBIDDEN, or 404 TOPIC_NOT_FOUND,
 // CHANNEL_NOT_FOUND or NODE_NOT_FOUND.
-func (x *executor) Execute(r *http.Request, a Action) ([]clusterinfo.Result, error) {
+func (x *executor) Execute(r *http.Request, a Action) (Outcome, error) {
 	kind, ok := actions[a.Name]
 	if !ok {
-		return nil, ErrInvalidAction
+		return Outcome{}, ErrInvalidAction
 	}
 	user, role := auth.UserOf(r)
 	if role < kind.role {
-		return nil, ErrForbidden
+		return Outcome{}, ErrForbidden
 	}
 	// An action runs to completion even if its client disconnects. Each request to a daemon has
 	// a timeout, and an action makes at most four in sequence once its targets are known.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 4*holdersWait+5*x.requestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 10*holdersWait+5*x.requestTimeout)
 	defer cancel()
 	v, err := x.resolve(ctx, &a, kind.object)
 	if err != nil {
-		return nil, err
+		return Outcome{}, err
 	}
-	results := kind.act(x, ctx, &a, v)
+	var outcome Outcome
+	if kind.act == nil {
+		outcome = x.changeQueue(ctx, &a)
+	} else {
+		outcome.Results = kind.act(x, ctx, &a, v)
+	}
+	results := outcome.Results
 	now := time.Now()
 	rows := EventResults(results)
 	x.count(a.Name, overallOutcome(results))
@@ -162,7 +169,7 @@ func (x *executor) Execute(r *http.Request, a Action) ([]clusterinfo.Result, err
 	}
 	x.notifier.notify(r, user, &a, rows, now)
 	x.monitor.Refresh(ctx, a.Topic)
-	return results, nil
+	return outcome, nil
 }
 
 // resolve validates a, checks that its object exists, and returns the newest View. If the View
@@ -188,7 +195,7 @@ func (x *executor) resolve(ctx context.Context, a *Action, about object) (*clust
 	x.monitor.Refresh(ctx, a.Topic)
 	v = x.monitor.View()
 	err := checkExists(v, a, about)
-	if (errors.Is(err, errTopicNotFound) || errors.Is(err, errChannelNotFound)) && (len(x.holders(ctx, a, v)) > 0 || x.onlyInCopies(ctx, a, v)) {
+	if (errors.Is(err, errTopicNotFound) || errors.Is(err, errChannelNotFound)) && x.onDaemons(ctx, a) {
 		return v, nil // a full poll takes longer than Refresh waits, and no View has the queues of copies
 	}
 	return v, err
@@ -310,123 +317,6 @@ func (a *Action) AuditText(user string, results []clusterinfo.Result) string {
 		text += fmt.Sprintf("; the outcome is unknown on %d of %d daemons, where the action may still take effect", unknown, len(results))
 	}
 	return text
-}
-
-// targets returns the daemons that receive an action on a topic or channel: all nsqlookupds,
-// and the nsqds that holders returns.
-func (x *executor) targets(ctx context.Context, a *Action, v *clusterinfo.View) clusterinfo.Targets {
-	return clusterinfo.Targets{Lookupds: x.monitor.Lookupds(), NSQDs: x.holders(ctx, a, v)}
-}
-
-// holders returns the sorted addresses of the nsqds that currently have the topic or channel of
-// a, restricted to a.Nodes if that is set. In a large cluster the View may be half a minute
-// old, so holders queries the nsqds for this topic alone. For an nsqd that does not respond, it
-// relies on the View and the nsqlookupds.
-func (x *executor) holders(ctx context.Context, a *Action, v *clusterinfo.View) []string {
-	ctx, cancel := context.WithTimeout(ctx, holdersWait)
-	defer cancel()
-	has := make(map[string]bool, len(v.Nodes))
-	for _, n := range v.Nodes {
-		has[n.Address] = false
-	}
-	if t := v.Topic(a.Topic); t != nil {
-		for _, on := range t.Nodes {
-			has[on.Node.Address] = true
-		}
-	}
-	producers, _ := x.client.TopicProducers(ctx, x.monitor.Lookupds(), a.Topic) // use whichever nsqlookupds respond
-	for _, p := range producers {
-		if p.HTTPPort != 0 && v.Node(p.HTTPAddress()) == nil {
-			has[p.HTTPAddress()] = true
-		}
-	}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	var found []string
-	for address, known := range has {
-		if a.Nodes != nil && !slices.Contains(a.Nodes, address) {
-			continue
-		}
-		wg.Go(func() {
-			if n := v.Node(address); n == nil || !n.Stale() {
-				stats, err := x.client.Stats(ctx, address, clusterinfo.StatsFilter{Topic: a.Topic, Channel: a.Channel})
-				if err == nil {
-					known = hasTarget(stats, a)
-				}
-			}
-			if known {
-				mu.Lock()
-				defer mu.Unlock()
-				found = append(found, address)
-			}
-		})
-	}
-	wg.Wait()
-	slices.Sort(found)
-	return found
-}
-
-// hasTarget reports whether stats contains the topic of a and, if a names one, its channel.
-func hasTarget(stats *clusterinfo.NodeStats, a *Action) bool {
-	return slices.ContainsFunc(stats.Topics, func(t *clusterinfo.TopicStats) bool {
-		return t.Name == a.Topic && (a.Channel == "" || slices.ContainsFunc(t.Channels, func(c *clusterinfo.ChannelStats) bool { return c.Name == a.Channel }))
-	})
-}
-
-func (x *executor) createTopic(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	return x.client.CreateTopic(ctx, x.creators(a, v), a.Topic)
-}
-
-func (x *executor) createChannel(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	t := x.creators(a, v)
-	if a.Nodes == nil {
-		for _, address := range x.holders(ctx, &Action{Topic: a.Topic}, v) {
-			if !slices.Contains(t.NSQDs, address) {
-				t.NSQDs = append(t.NSQDs, address)
-			}
-		}
-	}
-	return x.client.CreateChannel(ctx, t, a.Topic, a.Channel)
-}
-
-// creators returns the daemons on which a topic or channel is created. As in upstream nsqadmin,
-// these are the nsqlookupds, where nsqds discover it with the first message, plus any nsqds in
-// a.Nodes. Without nsqlookupds, all nsqds are the default.
-func (x *executor) creators(a *Action, v *clusterinfo.View) clusterinfo.Targets {
-	t := clusterinfo.Targets{Lookupds: x.monitor.Lookupds(), NSQDs: a.Nodes}
-	if len(t.Lookupds) == 0 && a.Nodes == nil {
-		for _, n := range v.Nodes {
-			t.NSQDs = append(t.NSQDs, n.Address)
-		}
-	}
-	return t
-}
-
-func (x *executor) deleteTopic(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	return x.client.DeleteTopic(ctx, x.discardTargets(ctx, a, v), a.Topic)
-}
-
-func (x *executor) deleteChannel(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	return x.client.DeleteChannel(ctx, x.discardTargets(ctx, a, v), a.Topic, a.Channel)
-}
-
-func (x *executor) pause(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	to := x.targets(ctx, a, v)
-	if a.Nodes != nil {
-		to.Lookupds = nil // pausing selected nsqds must not affect future ones
-	}
-	return x.client.Pause(ctx, to, a.Topic, a.Channel, strings.HasPrefix(a.Name, "pause"))
-}
-
-func (x *executor) empty(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	if a.Channel == "" {
-		return x.client.Empty(ctx, x.discardTargets(ctx, a, v), a.Topic, "")
-	}
-	// Record the time before and after, because the nsqds may be polled in between.
-	x.history.MarkEmptied(a.Topic, a.Channel, time.Now())
-	results := x.client.Empty(ctx, x.discardTargets(ctx, a, v), a.Topic, a.Channel)
-	x.history.MarkEmptied(a.Topic, a.Channel, time.Now())
-	return results
 }
 
 func (x *executor) tombstone(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {

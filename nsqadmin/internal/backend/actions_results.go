@@ -5,6 +5,12 @@ import (
 	"nsqraft/internal/api/cluster"
 )
 
+// An Outcome is the result of an action.
+type Outcome struct {
+	Results []clusterinfo.Result // one for each daemon
+	Caveats []string             // see clusterinfo.Plan
+}
+
 // EventResults converts results to the form that the API, the audit log and notifications use.
 func EventResults(results []clusterinfo.Result) []cluster.EventResult {
 	list := make([]cluster.EventResult, len(results))

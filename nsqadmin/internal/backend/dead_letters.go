@@ -139,8 +139,8 @@ type DeadLetterAction struct {
 var errUnfinished = errors.New("the time for one action is over; repeat it for the remaining messages, or use nsqctl")
 
 // changeDeadLetters returns or deletes the action's dead letters on each nsqd concurrently.
-func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
-	holders, named := x.holders(ctx, &Action{Topic: a.Topic}, v), a.DeadLetters.byNSQD()
+func (x *executor) changeDeadLetters(ctx context.Context, a *Action, _ *clusterinfo.View) []clusterinfo.Result {
+	holders, named := x.holders(ctx, a.Topic, ""), a.DeadLetters.byNSQD()
 	nsqds := holders
 	if len(named) > 0 {
 		nsqds = slices.Sorted(maps.Keys(named))

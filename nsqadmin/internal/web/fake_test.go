@@ -138,23 +138,28 @@ func (f *fake) CurrentPolicies(_ context.Context, v *clusterinfo.View) *policy.D
 	return &v.Policies().Document
 }
 
-func (f *fake) PreviewCopies(context.Context, *clusterinfo.View, ...backend.Action) clusterinfo.CopiesPreview {
-	return f.copies
+func (f *fake) Plan(_ context.Context, actions ...clusterinfo.Action) (plans []*clusterinfo.Plan) {
+	for _, a := range actions {
+		plan := f.v.Plan(a)
+		plan.Copies = f.copies
+		plans = append(plans, plan)
+	}
+	return plans
 }
 
-func (f *fake) Execute(_ *http.Request, a backend.Action) ([]clusterinfo.Result, error) {
+func (f *fake) Execute(_ *http.Request, a backend.Action) (backend.Outcome, error) {
 	needs := map[string]auth.Role{"publish": auth.Operator, "create_topic": auth.Operator, "create_channel": auth.Operator, "pause_topic": auth.Operator,
 		"unpause_topic": auth.Operator, "pause_channel": auth.Operator, "unpause_channel": auth.Operator}
 	if want, ok := needs[a.Name]; !ok && f.role < auth.Admin || f.role < want {
-		return nil, httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
+		return backend.Outcome{}, httpapi.NewError(http.StatusForbidden, "FORBIDDEN")
 	}
 	f.mu.Lock()
 	f.executed = append(f.executed, a)
 	f.mu.Unlock()
 	if f.results == nil && f.err == nil {
-		return []clusterinfo.Result{{Address: "10.0.0.1:4151", Kind: "nsqd"}}, nil
+		return backend.Outcome{Results: []clusterinfo.Result{{Address: "10.0.0.1:4151", Kind: "nsqd"}}}, nil
 	}
-	return f.results, f.err
+	return backend.Outcome{Results: f.results}, f.err
 }
 
 func (f *fake) Peek(_ *http.Request, _ string, count int, _ time.Duration) ([]*backend.PeekedMessage, error) {

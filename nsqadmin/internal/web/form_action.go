@@ -38,6 +38,7 @@ type field struct{ Name, Value string }
 type report struct {
 	Title   string
 	Text    string
+	Caveats []string // see clusterinfo.Plan
 	Rows    []reportRow
 	Retry   []field // form fields that retry the action where it failed; nil: none
 	To      string
@@ -73,6 +74,12 @@ var formActions = map[string]formAction{
 	"tombstone": {verb: "Tombstone", done: "Tombstoned", needs: auth.Admin, confirm: true},
 }
 
+// allows reports whether the user of r may perform the action.
+func (d formAction) allows(r *http.Request) bool {
+	_, role := auth.UserOf(r)
+	return role >= d.needs
+}
+
 // button returns the label of the button for the object what.
 func (d formAction) button(what string) string { return d.verb + " " + what }
 
@@ -98,12 +105,12 @@ func actionName(name, channel string) string {
 // confirmPage returns the confirmation for the form action name on a topic or channel. nodes
 // restricts it to some nsqds, and nil means all. wrong is the error from a previous attempt, if
 // any.
-func (p *Pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, channel string, nodes []string, wrong string) (*page, error) {
+func (p *Pages) confirmPage(r *http.Request, name, topic, channel string, nodes []string, wrong string) (*page, error) {
 	d, ok := formActions[name]
 	if !ok || !d.confirm || name == "tombstone" && (channel != "" || len(nodes) != 1) {
 		return nil, backend.ErrInvalidAction
 	}
-	if _, role := auth.UserOf(r); role < d.needs {
+	if !d.allows(r) {
 		return nil, backend.ErrForbidden
 	}
 	c := &confirmation{
@@ -124,20 +131,17 @@ func (p *Pages) confirmPage(r *http.Request, v *clusterinfo.View, name, topic, c
 	for _, n := range nodes {
 		c.Fields = append(c.Fields, field{"node", n})
 	}
-	t := v.Topic(topic)
+	plan := p.plan(r, name, topic, channel, nodes)
 	switch name {
 	case "empty":
-		c.emptying(t, channel, nodes)
+		c.emptying(plan)
 	case "delete":
-		c.deleting(t, channel, nodes)
-		if onNoNSQD(t, channel) {
-			c.Fields = append(c.Fields, field{"inactive", "1"})
-		}
+		c.deleting(plan)
 	case "tombstone":
 		c.Title = fmt.Sprintf("Tombstone topic %s on nsqd %s?", topic, nodes[0])
-		c.Effects, c.Beware = tombstoning(t, nodes[0])
+		c.Effects, c.Beware = tombstoning(plan, nodes[0])
 	}
-	c.addCopies(p.src.PreviewCopies(r.Context(), v, backend.Action{Name: actionName(name, channel), Topic: topic, Channel: channel, Nodes: nodes}))
+	c.addPlans(plan)
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
 }
 
@@ -152,141 +156,78 @@ func trim(elements ...string) []string {
 	return slices.DeleteFunc(elements, func(s string) bool { return s == "" })
 }
 
-// A holding is the number of messages that one nsqd has in a topic or channel.
-type holding struct {
-	node  *clusterinfo.Node
-	depth int64
+// plan returns the current plan of the form action name. A tombstone deletes the topic on one nsqd.
+func (p *Pages) plan(r *http.Request, name, topic, channel string, nodes []string) *clusterinfo.Plan {
+	a := clusterinfo.Action{Verb: clusterinfo.Verb(name), Topic: topic, Channel: channel, Only: nodes}
+	if name == "tombstone" {
+		a.Verb = clusterinfo.Delete
+	}
+	return p.src.Plan(r.Context(), a)[0]
 }
 
-// holdings returns the messages on each of nodes (nil: all) in a channel or, if channel is "",
-// in the topic's own queue.
-func holdings(t *clusterinfo.Topic, channel string, nodes []string) (out []holding) {
-	keep := func(n *clusterinfo.Node) bool { return len(nodes) == 0 || slices.Contains(nodes, n.Address) }
-	if channel == "" {
-		for _, n := range t.Nodes {
-			if keep(n.Node) {
-				out = append(out, holding{n.Node, n.Stats.Depth})
-			}
-		}
-		return out
-	}
-	if c := t.Channel(channel); c != nil {
-		for _, n := range c.Nodes {
-			if keep(n.Node) {
-				out = append(out, holding{n.Node, n.Stats.Unfinished()})
-			}
-		}
-	}
-	return out
-}
-
-// everything returns the messages on each of nodes (nil: all) in a topic and its channels.
-func everything(t *clusterinfo.Topic, nodes []string) []holding {
-	hs := holdings(t, "", nodes)
-	for _, c := range t.Channels {
-		for _, more := range holdings(t, c.Name, nodes) {
-			if i := slices.IndexFunc(hs, func(h holding) bool { return h.node == more.node }); i >= 0 {
-				hs[i].depth += more.depth
-			}
-		}
-	}
-	return hs
-}
-
-func total(hs []holding) (n int64) {
-	for _, h := range hs {
-		n += h.depth
-	}
-	return n
-}
+// scopeChangedText is the message for clusterinfo.ErrScopeChanged.
+const scopeChangedText = "The affected nsqds have changed since the confirmation was shown. Nothing was done. Review the numbers and confirm again."
 
 // drops describes how many messages are dropped on each nsqd, followed by rest.
-func drops(hs []holding, rest string) string {
-	if len(hs) == 0 {
+func drops(plan *clusterinfo.Plan, rest string) string {
+	if len(plan.NSQDs) == 0 {
 		return "The queue exists on no nsqd, so no messages are dropped."
 	}
-	parts := make([]string, len(hs))
-	for i, h := range hs {
-		parts[i] = h.node.Address + " (" + format.Integer(h.depth) + ")"
+	parts := make([]string, len(plan.NSQDs))
+	for i, h := range plan.NSQDs {
+		parts[i] = h.NSQD + " (" + format.Integer(h.Messages) + ")"
 	}
-	return fmt.Sprintf("Drops %s on %s: %s.%s", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.List(parts), rest)
+	return fmt.Sprintf("Drops %s on %s: %s.%s", format.Count(plan.OnNSQDs(), "message"), format.Count(len(parts), "nsqd"), format.List(parts), rest)
 }
 
-func (c *confirmation) emptying(t *clusterinfo.Topic, channel string, nodes []string) {
-	hs := holdings(t, channel, nodes)
-	if channel == "" {
-		c.Effects = append(c.Effects, drops(hs, ""), "Only the topic's own queue is emptied. Channels keep their messages.")
+func (c *confirmation) emptying(plan *clusterinfo.Plan) {
+	if plan.Channel == "" {
+		c.Effects = append(c.Effects, drops(plan, ""), "Only the topic's own queue is emptied. Channels keep their messages.")
 	} else {
-		c.Effects = append(c.Effects, drops(hs, " This includes in-flight and deferred messages."))
+		c.Effects = append(c.Effects, drops(plan, " This includes in-flight and deferred messages."))
 	}
 	c.Effects = append(c.Effects, "Messages published later are not affected.")
-	c.silent(hs)
 }
 
-// onNoNSQD reports whether only the registry has the named channel of t, or t itself if channel is empty.
-func onNoNSQD(t *clusterinfo.Topic, channel string) bool {
-	if channel == "" {
-		return t.Inactive()
+func (c *confirmation) deleting(plan *clusterinfo.Plan) {
+	kind := "channel"
+	if plan.Channel == "" {
+		kind = "topic"
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", format.Count(plan.OnNSQDs(), "message"), format.Count(len(plan.NSQDs), "nsqd"), format.Count(plan.Channels, "channel")))
+		c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
+	} else {
+		c.Effects = append(c.Effects, drops(plan, ""))
 	}
-	c := t.Channel(channel)
-	return c == nil || c.Inactive()
-}
-
-// isLastChannel reports whether the named channel is the only one that receives the messages of t.
-func isLastChannel(t *clusterinfo.Topic, name string) bool {
-	receivers := t.Receivers()
-	return len(receivers) == 1 && receivers[0].Name == name
-}
-
-func (c *confirmation) deleting(t *clusterinfo.Topic, channel string, nodes []string) {
-	if channel != "" {
-		c.Effects = append(c.Effects, drops(holdings(t, channel, nodes), ""))
-		if ch := t.Channel(channel); ch != nil && ch.Clients > 0 {
-			c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the channel, without its messages.", format.Count(ch.Clients, "consumer")))
-		}
-		if isLastChannel(t, channel) {
-			c.Beware = append(c.Beware, fmt.Sprintf("This is the last channel of %s. New messages will be queued in the topic and delivered to the next channel that is created.", t.Name))
-		}
-		c.silent(holdings(t, channel, nodes))
-		return
-	}
-	hs := everything(t, nodes)
-	c.Effects = append(c.Effects, fmt.Sprintf("Drops %s on %s, including the messages in %s.", format.Count(total(hs), "message"), format.Count(len(hs), "nsqd"), format.Count(len(t.Channels), "channel")))
-	if t.Clients > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the topic, without its messages.", format.Count(t.Clients, "consumer")))
-	}
-	c.Beware = append(c.Beware, "Publishing to the topic recreates it.")
-	c.silent(hs)
-}
-
-// addCopies adds the effect on the copies of absent primaries.
-func (c *confirmation) addCopies(p clusterinfo.CopiesPreview) {
-	if len(p.Primaries) > 0 {
-		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.", format.List(p.Primaries), format.Count(p.Messages, "message")))
-	}
-	c.Beware = append(c.Beware, p.Warnings...)
-}
-
-// silent adds a warning for each unreachable nsqd, which will not receive the action.
-func (c *confirmation) silent(hs []holding) {
-	for _, h := range hs {
-		if h.node.Stale() && h.node.State != clusterinfo.Unknown {
-			c.Beware = append(c.Beware, fmt.Sprintf("%s is unreachable and keeps its %s. Repeat the action when it is reachable.", h.node.Address, format.Count(h.depth, "message")))
-		}
+	if plan.Consumers > 0 {
+		c.Effects = append(c.Effects, fmt.Sprintf("Disconnects %s. A consumer that reconnects recreates the %s, without its messages.", format.Count(plan.Consumers, "consumer"), kind))
 	}
 }
 
-func tombstoning(t *clusterinfo.Topic, node string) (effects, beware []string) {
+// addPlans adds the warnings of plans, their effect on the copies of absent primaries, and the scope that
+// the form confirms.
+func (c *confirmation) addPlans(plans ...*clusterinfo.Plan) {
+	var copies clusterinfo.CopiesPreview
+	for _, plan := range plans {
+		copies.Add(plan.Copies)
+	}
+	if len(copies.Primaries) > 0 {
+		c.Effects = append(c.Effects, fmt.Sprintf("The action also reaches the copies of the absent nsqd %s, where the queue has %s.", format.List(copies.Primaries), format.Count(copies.Messages, "message")))
+	}
+	c.Beware = slices.Concat(c.Beware, clusterinfo.Warnings(plans...), clusterinfo.Caveats(plans...))
+	c.Fields = append(c.Fields, field{"scope", clusterinfo.Scope(plans...)})
+}
+
+func tombstoning(plan *clusterinfo.Plan, node string) (effects, beware []string) {
 	effects = []string{
-		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", t.Name, node),
+		fmt.Sprintf("Lookups of %s omit %s for nsqlookupd's --tombstone-lifetime (45 s by default).", plan.Topic, node),
 		"The topic is deleted on that nsqd with its channels and their messages. Other nsqds are not affected.",
 	}
-	effects = append(effects, "Drops "+format.Count(total(everything(t, []string{node})), "message")+", including in-flight and deferred messages.")
+	effects = append(effects, "Drops "+format.Count(plan.OnNSQDs(), "message")+", including in-flight and deferred messages.")
 	return effects, []string{"First stop publishing to this topic on that nsqd. A publish recreates the topic, and consumers discover it again when the tombstone expires."}
 }
 
 // act handles the form submission of a topic or channel page.
-func (p *Pages) act(r *http.Request, v *clusterinfo.View, topic, channel string) (*page, error) {
+func (p *Pages) act(r *http.Request, topic, channel string) (*page, error) {
 	name := r.PostForm.Get("action")
 	d, ok := formActions[name]
 	nodes := r.PostForm["node"]
@@ -294,23 +235,23 @@ func (p *Pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 		return nil, backend.ErrInvalidAction
 	}
 	if d.confirm && r.PostForm.Get("confirmed") == "" {
-		return p.confirmPage(r, v, name, topic, channel, nodes, "")
+		return p.confirmPage(r, name, topic, channel, nodes, "")
 	}
 	own := topic
 	if channel != "" {
 		own = channel
 	}
 	if d.typed && r.PostForm.Get("typed") != own {
-		return p.confirmPage(r, v, name, topic, channel, nodes, "The name does not match. Nothing was done.")
+		return p.confirmPage(r, name, topic, channel, nodes, "The name does not match. Nothing was done.")
 	}
-	if r.PostForm.Get("inactive") != "" && !onNoNSQD(v.Topic(topic), channel) {
-		return p.confirmPage(r, v, name, topic, channel, nodes, "An nsqd has created it since the confirmation was shown. Nothing was done.")
+	if scope := r.PostForm.Get("scope"); scope != "" && d.allows(r) && clusterinfo.CheckScope(scope, p.plan(r, name, topic, channel, nodes)) != nil {
+		return p.confirmPage(r, name, topic, channel, nodes, scopeChangedText)
 	}
 	a := backend.Action{Name: actionName(name, channel), Topic: topic, Channel: channel, Nodes: nodes}
 	if name == "tombstone" {
 		a.Node, a.Nodes = nodes[0], nil
 	}
-	results, err := p.src.Execute(r, a)
+	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
@@ -330,7 +271,7 @@ func (p *Pages) act(r *http.Request, v *clusterinfo.View, topic, channel string)
 		text += " on " + a.Node
 	}
 	again := []field{{"action", name}, {"confirmed", "1"}, {"typed", own}}
-	return p.finish(text, results, again, self, back), nil
+	return p.finish(text, outcome, again, self, back), nil
 }
 
 // noTargetText is the message for an action that had no target daemon.
@@ -339,12 +280,13 @@ const noTargetText = "No nsqd has this topic or channel yet. Repeat the action a
 // finish redirects to back with the message text if the action succeeded everywhere. Otherwise
 // it returns a page with the results and a form that retries the failed daemons, by posting the
 // fields again to the path to.
-func (p *Pages) finish(text string, results []clusterinfo.Result, again []field, to, back string) *page {
+func (p *Pages) finish(text string, outcome backend.Outcome, again []field, to, back string) *page {
+	results := outcome.Results
 	if len(results) == 0 {
 		title := "Nothing was changed"
 		return &page{Template: "outcome", Title: title, Status: http.StatusConflict, Frozen: true, Data: &report{Title: title, Text: noTargetText, To: to, Back: back}}
 	}
-	o := &report{Title: text, To: to, Back: back, Retry: again}
+	o := &report{Title: text, To: to, Back: back, Retry: again, Caveats: outcome.Caveats}
 	done := map[string]int{}
 	var failed []string
 	for _, res := range results {
@@ -374,7 +316,7 @@ func (p *Pages) finish(text string, results []clusterinfo.Result, again []field,
 		if len(where) > 0 {
 			text += " on " + format.List(where)
 		}
-		return &page{redirect: back, flash: text + "."}
+		return o.succeeded(text)
 	}
 	if slices.ContainsFunc(results, func(r clusterinfo.Result) bool { return r.Kind == clusterinfo.KindReplica && r.Err != nil }) {
 		failed = nil // an action that is restricted to some nsqds does not reach copies
@@ -386,6 +328,15 @@ func (p *Pages) finish(text string, results []clusterinfo.Result, again []field,
 		o.Text = "The failed targets reported no change."
 	}
 	return o.page(text)
+}
+
+// succeeded redirects with the message text, or shows the caveats if there are any.
+func (o *report) succeeded(text string) *page {
+	if len(o.Caveats) == 0 {
+		return &page{redirect: o.Back, flash: text + "."}
+	}
+	o.Title, o.Text, o.Retry = "The action had a limited effect", text+".", nil
+	return &page{Template: "outcome", Title: o.Title, Frozen: true, Data: o}
 }
 
 func (o *report) page(text string) *page {
@@ -425,7 +376,7 @@ func (p *Pages) create(r *http.Request, topic, channel, back string) (*page, err
 	if _, role := auth.UserOf(r); role >= auth.Operator && t != nil && (channel == "" || t.Channel(channel) != nil) {
 		return &page{redirect: to, flash: "Nothing to create: " + titleOf(topic, channel) + " already exists."}, nil
 	}
-	results, err := p.src.Execute(r, a)
+	outcome, err := p.src.Execute(r, a)
 	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {
 		f := errorPageOf(e)
 		return &page{Template: "create", Title: f.Text, Nav: "topics", Status: e.Status, Frozen: true, Data: &draft{f, topic, channel}}, nil
@@ -434,5 +385,5 @@ func (p *Pages) create(r *http.Request, topic, channel, back string) (*page, err
 		return nil, err
 	}
 	again := []field{{"action", "create"}, {"topic", topic}, {"channel", channel}}
-	return p.finish("Created "+titleOf(topic, channel), results, again, back, to), nil
+	return p.finish("Created "+titleOf(topic, channel), outcome, again, back, to), nil
 }

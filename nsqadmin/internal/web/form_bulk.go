@@ -68,7 +68,7 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	if !ok || name == "tombstone" {
 		return nil, backend.ErrInvalidAction
 	}
-	if _, role := auth.UserOf(r); role < d.needs {
+	if !d.allows(r) {
 		return nil, backend.ErrForbidden
 	}
 	back := p.base + "/topics?" + url.Values{"q": {r.FormValue("q")}, "f": {r.FormValue("f")}}.Encode()
@@ -89,10 +89,13 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 		c.Type = confirmationPhrase(rows)
 	}
 	var names []string
-	var waiting, inTopics, consumers int64
 	for _, t := range rows {
 		names = append(names, t.Name)
-		waiting, inTopics, consumers = waiting+total(everything(t.Topic, nil)), inTopics+t.Depth, consumers+t.Clients
+	}
+	plans := p.planBulk(r, name, rows)
+	var messages, consumers int64
+	for _, plan := range plans {
+		messages, consumers = messages+plan.OnNSQDs(), consumers+plan.Consumers
 	}
 	for _, n := range r.Form["name"] {
 		c.Fields = append(c.Fields, field{"name", n})
@@ -103,30 +106,36 @@ func (p *Pages) previewBulk(r *http.Request, name string, rows []*backend.TopicH
 	c.Effects = []string{"Topics: " + format.List(names) + "."}
 	switch name {
 	case "delete":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", format.Count(waiting, "message"), format.Count(consumers, "consumer")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s, including the messages in all channels. Disconnects %s.", format.Count(messages, "message"), format.Count(consumers, "consumer")))
 		c.Beware = []string{"Publishing to a deleted topic recreates it."}
 	case "empty":
-		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", format.Count(inTopics, "message")))
+		c.Effects = append(c.Effects, fmt.Sprintf("Drops %s that no channel has received yet. Channels keep their messages.", format.Count(messages, "message")))
 	case "pause":
 		c.Effects = append(c.Effects, "Messages are queued in the topics and are not passed to channels until you unpause the topics.")
 	case "unpause":
 		c.Effects = append(c.Effects, "The topics resume passing messages to their channels.")
 	}
-	if len(rows) <= maxBulk {
-		actions := make([]backend.Action, len(rows))
-		for i, t := range rows {
-			actions[i] = backend.Action{Name: actionName(name, ""), Topic: t.Name}
-		}
-		c.addCopies(p.src.PreviewCopies(r.Context(), p.src.View(), actions...))
-	}
+	c.addPlans(plans...)
 	switch {
 	case len(rows) == 0:
 		c.Title, c.Effects, c.Button, c.Type = "The selection is empty.", []string{"No topic matches the filter."}, "", ""
 	case len(rows) > maxBulk:
-		c.Effects = append(c.Effects, fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))
+		c.Effects = append(c.Effects[:1], fmt.Sprintf("An action can apply to at most %s topics. Narrow the filter.", format.Integer(maxBulk)))
 		c.Button, c.Type = "", ""
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Status: refused(wrong), Data: c}, nil
+}
+
+// planBulk returns the current plans of the form action name on rows, or none if there are too many rows.
+func (p *Pages) planBulk(r *http.Request, name string, rows []*backend.TopicHealth) []*clusterinfo.Plan {
+	if len(rows) == 0 || len(rows) > maxBulk {
+		return nil
+	}
+	actions := make([]clusterinfo.Action, len(rows))
+	for i, t := range rows {
+		actions[i] = clusterinfo.Action{Verb: clusterinfo.Verb(name), Topic: t.Name}
+	}
+	return p.src.Plan(r.Context(), actions...)
 }
 
 // topicsAct creates a topic or performs a bulk action.
@@ -148,6 +157,8 @@ func (p *Pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 		return p.previewBulk(r, name, rows, "The set of matching topics has changed. Nothing was done. Review the list and confirm again.")
 	case d.typed && r.PostForm.Get("typed") != confirmationPhrase(rows):
 		return p.previewBulk(r, name, rows, "The confirmation does not match "+confirmationPhrase(rows)+". Nothing was done.")
+	case d.confirm && d.allows(r) && r.PostForm.Has("scope") && clusterinfo.CheckScope(r.PostForm.Get("scope"), p.planBulk(r, name, rows)...) != nil:
+		return p.previewBulk(r, name, rows, scopeChangedText)
 	}
 	return p.bulk(r, name, d, rows)
 }
@@ -155,8 +166,8 @@ func (p *Pages) topicsAct(w http.ResponseWriter, r *http.Request) (*page, error)
 // bulk performs the action name on each of rows, with limited concurrency.
 func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend.TopicHealth) (*page, error) {
 	type done struct {
-		results []clusterinfo.Result
-		err     error
+		backend.Outcome
+		err error
 	}
 	all := make([]done, len(rows))
 	slots := make(chan struct{}, 16)
@@ -165,7 +176,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			all[i].results, all[i].err = p.src.Execute(r, backend.Action{Name: actionName(name, ""), Topic: t.Name})
+			all[i].Outcome, all[i].err = p.src.Execute(r, backend.Action{Name: actionName(name, ""), Topic: t.Name})
 		})
 	}
 	wg.Wait()
@@ -175,6 +186,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 	var nobody []string // topics that no nsqd has
 	for i, one := range all {
 		before := o.Failed
+		o.Caveats = append(o.Caveats, one.Caveats...)
 		if one.err != nil {
 			if e, ok := errors.AsType[*httpapi.Error](one.err); ok && e.Status == http.StatusForbidden {
 				return nil, one.err
@@ -182,7 +194,7 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 			o.Rows = append(o.Rows, reportRow{Subject: rows[i].Name, Err: one.err.Error()})
 			o.Failed++
 		}
-		for _, res := range one.results {
+		for _, res := range one.Results {
 			if res.Err != nil {
 				if res.Unknown() {
 					o.Unknown++
@@ -194,21 +206,22 @@ func (p *Pages) bulk(r *http.Request, name string, d formAction, rows []*backend
 		switch {
 		case o.Failed > before:
 			failed = append(failed, rows[i])
-		case len(one.results) == 0:
+		case len(one.Results) == 0:
 			nobody = append(nobody, rows[i].Name)
 		default:
 			o.Succeed++
 		}
 	}
+	o.Caveats = clusterinfo.Summarize(o.Caveats)
 	text := d.done + " " + format.Count(o.Succeed, "topic")
 	if len(nobody) > 0 {
 		if len(nobody) == len(rows) {
-			return p.finish(text, nil, nil, o.To, back), nil
+			return p.finish(text, backend.Outcome{}, nil, o.To, back), nil
 		}
 		text += fmt.Sprintf("; skipped %s, which no nsqd has yet", format.List(nobody))
 	}
 	if o.Failed == 0 {
-		return &page{redirect: back, flash: text + "."}, nil
+		return o.succeeded(text), nil
 	}
 	o.Retry = []field{{"action", name}, {"confirmed", "1"}, {"expect", fingerprint(failed)}, {"typed", confirmationPhrase(failed)}}
 	for _, t := range failed {

@@ -178,11 +178,11 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 		return p.confirmPolicy(v, change, f, policyConflictText+" Nothing was changed."), nil
 	}
 	change.User = user
-	results, err := p.src.Execute(r, backend.Action{Name: verb + "_policy", Topic: f.Topic, Channel: f.Channel, Policy: change})
+	outcome, err := p.src.Execute(r, backend.Action{Name: verb + "_policy", Topic: f.Topic, Channel: f.Channel, Policy: change})
 	if err != nil {
 		return nil, err
 	}
-	switch result := results[0]; {
+	switch result := outcome.Results[0]; {
 	case errors.Is(result.Err, clusterinfo.ErrPolicyConflict):
 		return refuse(http.StatusConflict, policyConflictText), nil
 	case result.Err != nil && !result.Unknown():
@@ -192,10 +192,10 @@ func (p *Pages) changePolicy(r *http.Request, v *clusterinfo.View, verb string, 
 	if verb == "delete" {
 		text = "Deleted policy " + f.String()
 	}
-	if results[0].Err == nil {
+	if outcome.Results[0].Err == nil {
 		return &page{redirect: p.base + "/policies", flash: text + "."}, nil
 	}
-	return p.finish(text, results, nil, p.base+"/policies", p.base+"/policies"), nil
+	return p.finish(text, outcome, nil, p.base+"/policies", p.base+"/policies"), nil
 }
 
 const policyConflictText = "The policies were changed by someone else in the meantime. Review the change again."

@@ -82,11 +82,14 @@ func TestDestructiveActionsRequireConfirmation(t *testing.T) {
 	if got := s.get("/topics/new?confirm=delete&back=lookup"); !strings.Contains(got.body, `name="back" value="lookup"`) || !strings.Contains(got.body, `href="/lookup" data-cancel`) {
 		t.Errorf("the confirmation does not lead back to /lookup:\n%s", got.body)
 	}
-	if got := s.get("/topics/new?confirm=delete"); !strings.Contains(got.body, `name="inactive" value="1"`) {
+	inactive := func(topic, channel string) string {
+		return clusterinfo.Scope(&clusterinfo.Plan{Action: clusterinfo.Action{Verb: clusterinfo.Delete, Topic: topic, Channel: channel}})
+	}
+	if got := s.get("/topics/new?confirm=delete"); !strings.Contains(got.body, `name="scope" value="`+inactive("new", "")) {
 		t.Errorf("the confirmation does not record that no nsqd has the topic:\n%s", got.body)
 	}
-	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders", "inactive", "1").want(t, 422, "An nsqd has created it since", "Drops ")
-	s.post("/topics/orders/billing", "action", "delete", "confirmed", "1", "typed", "billing", "inactive", "1").want(t, 422, "An nsqd has created it since")
+	s.post("/topics/orders", "action", "delete", "confirmed", "1", "typed", "orders", "scope", inactive("orders", "")).want(t, 422, "The affected nsqds have changed", "Drops ")
+	s.post("/topics/orders/billing", "action", "delete", "confirmed", "1", "typed", "billing", "scope", inactive("orders", "billing")).want(t, 422, "The affected nsqds have changed")
 	if len(s.executed) != 0 {
 		t.Fatalf("executed without a confirmation: %+v", s.executed)
 	}

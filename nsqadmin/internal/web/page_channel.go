@@ -99,13 +99,13 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 		return pg, nil
 	}
 	if name := r.FormValue("confirm"); name != "" {
-		return p.confirmPage(r, v, name, t.Name, c.Name, r.Form["node"], "")
+		return p.confirmPage(r, name, t.Name, c.Name, r.Form["node"], "")
 	}
 	verdict := p.src.Verdict(v)
 	k, q := series.Key{Topic: t.Name, Channel: c.Name}, r.URL.Query()
 	data := &channelPage{
 		Channel: c, Spans: chartSpans, Pub: backend.RateOf(p.src, k, series.Published), Fin: backend.RateOf(p.src, k, series.Finished),
-		Growth: backend.GrowthOf(p.src, k), P99: p99(c.E2ELatency), Last: isLastChannel(t, c.Name), ClientCount: c.Clients,
+		Growth: backend.GrowthOf(p.src, k), P99: p99(c.E2ELatency), Last: t.OnlyReceiver(c.Name), ClientCount: c.Clients,
 		Latency:  newLatencies(c.E2ELatency, channelLatencies(c)),
 		Delivery: chart.StackedBar([]int64{c.ZoneLocal, c.RegionLocal, c.Global}, "zone", "region", "global"),
 	}
@@ -148,7 +148,7 @@ func (p *Pages) channelAct(w http.ResponseWriter, r *http.Request) (*page, error
 	if pg != nil {
 		return pg, nil
 	}
-	return p.act(r, v, t.Name, c.Name)
+	return p.act(r, t.Name, c.Name)
 }
 
 // drainTime estimates the time until a channel is empty, given its depth and its publish and

@@ -312,7 +312,7 @@ func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 			return p.confirmMember(r, v, name, node, "The name does not match. Nothing was done.")
 		}
 	}
-	results, err := p.src.Execute(r, a)
+	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
@@ -325,7 +325,7 @@ func (p *Pages) clusterAct(w http.ResponseWriter, r *http.Request) (*page, error
 		text = "Transferred leadership"
 	}
 	self := p.base + "/cluster"
-	return p.finish(text, results, []field{{"action", name}, {"node", node}, {"confirmed", "1"}, {"typed", node}}, self, self), nil
+	return p.finish(text, outcome, []field{{"action", name}, {"node", node}, {"confirmed", "1"}, {"typed", node}}, self, self), nil
 }
 
 // staleness formats the age of the stalest nsqlookupd's data, such as " (3 s old)".

@@ -173,7 +173,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 			return nil, backend.ErrInvalidFilter
 		}
 	}
-	results, err := p.src.Execute(r, backend.Action{Name: verb + "_dead_letters", Topic: d.Topic, DeadLetters: change})
+	outcome, err := p.src.Execute(r, backend.Action{Name: verb + "_dead_letters", Topic: d.Topic, DeadLetters: change})
 	if err != nil {
 		return nil, err
 	}
@@ -181,9 +181,9 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	if verb == "redrive" {
 		text = "Returned " + format.Count(change.Done.Total(), "dead letter")
 	}
-	pg := p.finish(text, results, nil, d.Self, d.Self)
-	if outcome, failed := pg.Data.(*report); failed && len(results) > 0 {
-		outcome.Retry, outcome.Text = nil, text+". The others may still be in "+d.Topic+"."
+	pg := p.finish(text, outcome, nil, d.Self, d.Self)
+	if o, failed := pg.Data.(*report); failed && len(outcome.Results) > 0 {
+		o.Retry, o.Text = nil, text+". The others may still be in "+d.Topic+"."
 	}
 	return pg, nil
 }

@@ -225,12 +225,12 @@ func (p *Pages) nodeAct(w http.ResponseWriter, r *http.Request) (*page, error) {
 	if r.PostForm.Get("confirmed") == "" {
 		return p.confirmDrain(r, n)
 	}
-	results, err := p.src.Execute(r, backend.Action{Name: "drain_nsqd", Node: n.Address})
+	outcome, err := p.src.Execute(r, backend.Action{Name: "drain_nsqd", Node: n.Address})
 	if err != nil {
 		return nil, err
 	}
 	self := p.base + link("nodes", n.Address)
-	return p.finish("Started draining nsqd "+n.Address, results, []field{{"action", "drain"}, {"confirmed", "1"}}, self, self), nil
+	return p.finish("Started draining nsqd "+n.Address, outcome, []field{{"action", "drain"}, {"confirmed", "1"}}, self, self), nil
 }
 
 func (p *Pages) confirmDrain(r *http.Request, n *clusterinfo.Node) (*page, error) {

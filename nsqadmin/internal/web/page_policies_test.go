@@ -103,12 +103,12 @@ func TestConfirmationsCountPendingDeadLetters(t *testing.T) {
 	f := healthyFake()
 	on := f.v.Topic("orders").Channel("search").Nodes[0]
 	on.Stats.Depth, on.Stats.InFlightCount, on.Stats.DeferredCount, on.Stats.Policy = 0, 0, 0, &policy.Status{Pending: 45}
-	if got := total(holdings(f.v.Topic("orders"), "search", []string{on.Node.Address})); got != 45 {
+	if got := f.v.Plan(clusterinfo.Action{Verb: clusterinfo.Empty, Topic: "orders", Channel: "search", Only: []string{on.Node.Address}}).Messages(); got != 45 {
 		t.Errorf("emptying the channel drops %d messages, want 45", got)
 	}
 	newSite(t, f, "").get("/nodes/"+on.Node.Address+"?confirm=drain").want(t, 200, "45 pending dead letters")
 
-	drops := "Drops " + format.Count(total(everything(f.v.Topic("orders"), nil)), "message")
+	drops := "Drops " + format.Count(f.v.Plan(clusterinfo.Action{Verb: clusterinfo.Delete, Topic: "orders"}).Messages(), "message")
 	newSite(t, f, "").post("/topics", "action", "delete", "name", "orders").want(t, 200, drops+", including the messages in all channels")
 }
 

@@ -198,11 +198,11 @@ func (p *Pages) queuedAct(w http.ResponseWriter, r *http.Request) (*page, error)
 	if verb != "hurry" && r.PostForm.Get("confirmed") == "" {
 		return p.confirmSelection(verb, a, self), nil
 	}
-	results, err := p.src.Execute(r, a)
+	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
-	pg := p.finish(d.done+" "+selectionTitle(a), results, nil, self, self)
+	pg := p.finish(d.done+" "+selectionTitle(a), outcome, nil, self, self)
 	if outcome, failed := pg.Data.(*report); failed {
 		outcome.Retry = nil
 		if outcome.Failed > outcome.Unknown { // an nsqd may have changed some of its messages; its row says how many

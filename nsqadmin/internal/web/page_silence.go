@@ -123,11 +123,11 @@ func (p *Pages) silenceAct(w http.ResponseWriter, r *http.Request) (*page, error
 		a.Problems = append(a.Problems, x.ID())
 		n.Cover([]health.Problem{x.Problem})
 	}
-	results, err := p.src.Execute(r, a)
+	outcome, err := p.src.Execute(r, a)
 	if err != nil {
 		return nil, err
 	}
-	return p.finish("Silenced "+format.Count(len(problems), "problem"), results, nil, p.base+"/", p.base+"/"), nil
+	return p.finish("Silenced "+format.Count(len(problems), "problem"), outcome, nil, p.base+"/", p.base+"/"), nil
 }
 
 // noticeOf returns the silence that the form of r describes, without a severity.
@@ -156,11 +156,11 @@ func (p *Pages) silenceInAdvance(r *http.Request, n *health.Silence) (*page, err
 	if errors.Is(n.Plan(&future), health.ErrEndlessPlan) {
 		return p.silenceForm(r, "A silence in advance requires a duration or a limit."), nil
 	}
-	results, err := p.src.Execute(r, backend.Action{Name: "acknowledge_problem", Problems: []string{future.ID()}, Silence: n, Planned: future.Subject()})
+	outcome, err := p.src.Execute(r, backend.Action{Name: "acknowledge_problem", Problems: []string{future.ID()}, Silence: n, Planned: future.Subject()})
 	if err != nil {
 		return nil, err
 	}
-	return p.finish("Silenced future problems of "+future.Subject(), results, nil, p.base+"/known", p.base+"/known"), nil
+	return p.finish("Silenced future problems of "+future.Subject(), outcome, nil, p.base+"/known", p.base+"/known"), nil
 }
 
 // withdrawSilence removes the silence that covers the problem id, or that has id as its key.
@@ -173,6 +173,6 @@ func (p *Pages) withdrawSilence(r *http.Request, id string) (*page, error) {
 	if i := slices.IndexFunc(verdict.Planned, func(k health.Silenced) bool { return k.Key == a.Problems[0] }); i >= 0 {
 		a.Planned = verdict.Planned[i].Subject()
 	}
-	results, err := p.src.Execute(r, a)
-	return p.finish("Removed the silence", results, nil, next, next), err
+	outcome, err := p.src.Execute(r, a)
+	return p.finish("Removed the silence", outcome, nil, next, next), err
 }

@@ -152,7 +152,7 @@ func (p *Pages) topic(w http.ResponseWriter, r *http.Request) (*page, error) {
 		return pg, nil
 	}
 	if name := r.FormValue("confirm"); name != "" {
-		return p.confirmPage(r, v, name, t.Name, "", r.Form["node"], "")
+		return p.confirmPage(r, name, t.Name, "", r.Form["node"], "")
 	}
 	if r.FormValue("tab") == "messages" && r.Form.Has("peek") {
 		return p.peekPage(r, v, t)
@@ -408,7 +408,7 @@ func (p *Pages) topicAct(w http.ResponseWriter, r *http.Request) (*page, error) 
 	case "publish":
 		return p.publish(r, v, t)
 	}
-	return p.act(r, v, t.Name, "")
+	return p.act(r, t.Name, "")
 }
 
 func (p *Pages) peekPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.Topic) (*page, error) {
@@ -472,7 +472,7 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 	}
 	// Browsers send line ends of a text field as CR LF, whatever was typed.
 	body := strings.ReplaceAll(m.Body, "\r\n", "\n")
-	results, err := p.src.Execute(r, backend.Action{
+	outcome, err := p.src.Execute(r, backend.Action{
 		Name: "publish", Topic: t.Name, Node: m.Node, Body: []byte(body), Count: m.Times, Deferred: deferred,
 	})
 	if e, ok := errors.AsType[*httpapi.Error](err); ok && e.Status == http.StatusBadRequest {
@@ -482,6 +482,6 @@ func (p *Pages) publish(r *http.Request, v *clusterinfo.View, t *clusterinfo.Top
 		return nil, err
 	}
 	self := p.base + link("topics", t.Name)
-	return p.finish("Published "+format.Count(m.Times, "message")+" to topic "+t.Name, results,
+	return p.finish("Published "+format.Count(m.Times, "message")+" to topic "+t.Name, outcome,
 		[]field{{"action", "publish"}, {"body", m.Body}, {"times", strconv.Itoa(m.Times)}, {"defer", m.Defer}}, self, self+"?tab=messages"), nil
 }

@@ -35,8 +35,8 @@ type Source interface {
 	NodeRates(address string) (f series.Rates, ok bool)
 	Clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
 	CurrentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document
-	Execute(r *http.Request, a backend.Action) ([]clusterinfo.Result, error)
-	PreviewCopies(ctx context.Context, v *clusterinfo.View, actions ...backend.Action) clusterinfo.CopiesPreview
+	Execute(r *http.Request, a backend.Action) (backend.Outcome, error)
+	Plan(ctx context.Context, actions ...clusterinfo.Action) []*clusterinfo.Plan
 	Peek(r *http.Request, topic string, count int, wait time.Duration) ([]*backend.PeekedMessage, error)
 	QueuedMessages(r *http.Request, q backend.QueuedQuery) (*backend.QueuedList, error)
 	QueuedBody(r *http.Request, q backend.QueuedQuery, id string) ([]byte, error)
