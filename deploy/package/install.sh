@@ -86,11 +86,11 @@ for daemon in nsqlookupd nsqd nsqadmin; do
     install -m 644 "deploy/systemd/$daemon.default" "$doc/examples/"
     nsqctl config example $daemon >"$doc/examples/$daemon.cfg"
 done
-install -m 644 deploy/watching/* "$doc/examples/"
+install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"
 
 # The manual and the files that it links to keep their relative paths, so that the links work.
 for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
-    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/helm/values.yaml; do
+    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/haproxy/* deploy/helm/values.yaml; do
     mkdir -p "$doc/$(dirname "$file")"
     install -m 644 "$file" "$doc/$file"
 done

@@ -20,6 +20,7 @@ check_tree() {
         zgrep -qi '^\.SH NAME' "$1/share/man/man1/$program".1* || die "$1 has no man page for $program"
     done
     grep -q '^github.com/hashicorp/raft/LICENSE$' "$doc/THIRD_PARTY_NOTICES" || die "$1 lacks the third-party licences"
+    [[ -s $doc/examples/haproxy.cfg && -s $doc/examples/haproxy-tls.cfg ]] || die "$1 lacks the HAProxy configurations"
     for page in "$doc"/*.md "$doc"/*/*.md "$doc"/docs/*/*.md; do
         for link in $(grep -o '](\([^)#:]\+\)[)#]' "$page" | sed 's/^](//; s/.$//'); do
             [[ -e $(dirname "$page")/$link ]] || die "$page links to $link, which is not installed"

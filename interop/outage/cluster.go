@@ -1,0 +1,107 @@
+package outage
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"nsqraft/interop/host"
+)
+
+// The shipped HAProxy configurations, relative to the interop module, and their addresses.
+const (
+	proxyConfigs = "../deploy/haproxy/"
+	proxyTCP     = "127.0.0.1:4140"
+	proxyHTTP    = "127.0.0.1:4141"
+)
+
+// A cluster is the three machines and the application's HAProxy. It exists only in the child
+// process, and ends with it.
+type cluster struct {
+	Scenario
+	machines []*machine
+	tls      *tls.Config // with the application's certificate
+	client   *http.Client
+}
+
+func (s Scenario) tlsFile(name string) string { return filepath.Join(s.Dir, "tls", name) }
+
+// start creates the hosts, and waits until their daemons are ready.
+func (c *cluster) start() error {
+	if err := c.setUpApplicationHost(); err != nil {
+		return err
+	}
+	for n := 1; n <= 3; n++ {
+		m, err := newMachine(c.Scenario, n)
+		if err != nil {
+			return err
+		}
+		c.machines = append(c.machines, m)
+	}
+	for _, m := range c.machines {
+		if err := m.start(); err != nil {
+			return err
+		}
+	}
+	if err := c.await("the cluster is ready", c.checkHealthy); err != nil {
+		return err
+	}
+	proxy := &host.Process{Name: "haproxy", Bin: "haproxy", Args: []string{"-f", proxyConfigs + "haproxy-tls.cfg"}, Log: filepath.Join(c.Dir, "haproxy.log")}
+	if err := proxy.Start(); err != nil {
+		return err
+	}
+	return c.await("HAProxy is ready", func() error {
+		_, err := c.get("http://" + proxyHTTP + "/ping")
+		return err
+	})
+}
+
+// setUpApplicationHost creates the network, the CA and the application's credentials.
+func (c *cluster) setUpApplicationHost() error {
+	err := shell(`nsqctl=$1 dir=$2
+		"$nsqctl" tls init --dir="$dir/tls"
+		echo 'anonymous = "viewer"' >"$dir/tls/users.toml"
+		"$nsqctl" tls issue app --role=publisher --dir="$dir/tls"
+		mount -t tmpfs tmpfs /etc/haproxy
+		cp "$dir/tls/ca.pem" /etc/haproxy/nsq-ca.pem
+		cat "$dir/tls/app.pem" "$dir/tls/app.key" >/etc/haproxy/nsq-client.pem
+		echo '127.0.0.1 localhost' >"$dir/hosts"
+		mount --bind "$dir/hosts" /etc/hosts
+		ip link set lo up
+		ip link add site type bridge
+		ip addr add "$3" dev site
+		ip link set site up`, c.NSQCtl, c.Dir, applicationAddress)
+	if err != nil {
+		return err
+	}
+	certificate, err := tls.LoadX509KeyPair(c.tlsFile("app.pem"), c.tlsFile("app.key"))
+	if err != nil {
+		return err
+	}
+	ca, err := os.ReadFile(c.tlsFile("ca.pem"))
+	if err != nil {
+		return err
+	}
+	c.tls = &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: x509.NewCertPool()}
+	if !c.tls.RootCAs.AppendCertsFromPEM(ca) {
+		return errors.New("ca.pem contains no certificate")
+	}
+	c.client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls}}
+	return os.Setenv("SSL_CERT_FILE", c.tlsFile("ca.pem")) // for go-nsq's lookups
+}
+
+// logs returns the end of each daemon's log.
+func (c *cluster) logs() string {
+	var text strings.Builder
+	paths, _ := filepath.Glob(filepath.Join(c.Dir, "*.log")) // the logs only illustrate an error
+	for _, path := range paths {
+		fmt.Fprintf(&text, "%s:\n%s", filepath.Base(path), host.Tail(path, 25))
+	}
+	return text.String()
+}

@@ -1,0 +1,130 @@
+package outage
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+)
+
+// get returns the body of a response with status 200.
+func (c *cluster) get(url string) ([]byte, error) {
+	response, err := c.client.Get(url)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("GET %s: %s: %s", url, response.Status, body)
+	}
+	return body, err
+}
+
+func getJSON[T any](c *cluster, url string) (value T, err error) {
+	body, err := c.get(url)
+	if err == nil {
+		err = json.Unmarshal(body, &value)
+	}
+	return value, err
+}
+
+func (m *machine) nsqdURL() string   { return "https://" + m.queue + ":4152" }
+func (m *machine) memberURL() string { return "https://" + m.lookup + ":4161" }
+
+// replication is an nsqd's response to GET /copies.
+type replication struct {
+	Own struct {
+		Complete bool
+		Problem  string
+	}
+	Kept []struct {
+		Owner     string
+		Connected bool
+		Messages  int
+	}
+}
+
+// checkHealthy fails unless all daemons are ready and each nsqd is in sync with a replica.
+func (c *cluster) checkHealthy() error {
+	connected := 0
+	for _, m := range c.machines {
+		for _, url := range []string{m.memberURL(), m.nsqdURL()} {
+			if _, err := c.get(url + "/readyz"); err != nil {
+				return err
+			}
+		}
+		state, err := getJSON[replication](c, m.nsqdURL()+"/copies")
+		if err != nil {
+			return err
+		}
+		if !state.Own.Complete {
+			return fmt.Errorf("%s is not in sync: %s", m.queue, state.Own.Problem)
+		}
+		for _, kept := range state.Kept {
+			if kept.Connected {
+				connected++
+			}
+		}
+	}
+	// A primary that was frozen may not have noticed yet that its link is closed.
+	if connected < len(c.machines) {
+		return fmt.Errorf("the replicas have only %d connected primaries", connected)
+	}
+	return nil
+}
+
+// checkFailedOver fails while another nsqd is connected to victim or has a copy of its messages.
+func (c *cluster) checkFailedOver(victim *machine) error {
+	for _, m := range c.machines {
+		if m == victim {
+			continue
+		}
+		state, err := getJSON[replication](c, m.nsqdURL()+"/copies")
+		if err != nil {
+			return err
+		}
+		for _, kept := range state.Kept {
+			if kept.Owner == victim.queue+":4151" && (kept.Connected || kept.Messages > 0) {
+				return fmt.Errorf("%s has the copy %+v", m.queue, kept)
+			}
+		}
+	}
+	return nil
+}
+
+// checkBacklog fails unless m has at least as many queued messages as the application has topics.
+func (c *cluster) checkBacklog(m *machine) error {
+	type stats struct {
+		Topics []struct{ Channels []struct{ Depth int } }
+	}
+	state, err := getJSON[stats](c, m.nsqdURL()+"/stats?format=json&include_clients=false")
+	if err != nil {
+		return err
+	}
+	depth := 0
+	for _, topic := range state.Topics {
+		for _, channel := range topic.Channels {
+			depth += channel.Depth
+		}
+	}
+	if depth < topics {
+		return fmt.Errorf("%s has only %d queued messages", m.queue, depth)
+	}
+	return nil
+}
+
+// chooseVictim returns a machine whose member has the scenario's role.
+func (c *cluster) chooseVictim() (*machine, error) {
+	for _, m := range c.machines {
+		state, err := getJSON[struct{ Role string }](c, m.memberURL()+"/cluster")
+		if err != nil {
+			return nil, err
+		}
+		if (state.Role == "leader") == c.Leader {
+			return m, nil
+		}
+	}
+	return nil, errors.New("the cluster has no leader")
+}

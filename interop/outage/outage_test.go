@@ -1,0 +1,42 @@
+package outage
+
+import (
+	"flag"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+var allFaults = flag.Bool("all-faults", false, "apply every fault to the leader's and a follower's host, instead of only freezing the leader's")
+
+func TestMain(m *testing.M) {
+	RunIfChild()
+	harness.Main(m)
+}
+
+func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
+	if err := Available(); err != nil {
+		t.Skip(err)
+	}
+	t.Parallel()
+	scenarios := []Scenario{{Fault: Freeze, Leader: true}}
+	if *allFaults {
+		scenarios = nil
+		for _, fault := range Faults {
+			scenarios = append(scenarios, Scenario{Fault: fault, Leader: true}, Scenario{Fault: fault})
+		}
+	}
+	for _, s := range scenarios {
+		t.Run(s.String(), func(t *testing.T) {
+			t.Parallel()
+			s.NSQD, s.NSQLookupd, s.NSQCtl = harness.NSQRaftBin("nsqd"), harness.NSQRaftBin("nsqlookupd"), harness.NSQRaftBin("nsqctl")
+			s.MemberFlags, s.Dir = harness.MemberFlags(), t.TempDir()
+			result, err := Run(s)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Logf("%+v", result)
+		})
+	}
+}
