@@ -106,7 +106,7 @@ drill-selftest: ## check that nsqdrill detects each seeded defect (five minutes)
 INTEROP := go test -C interop $(TESTFLAGS) -count=1 -timeout 14m
 define interop-tests
 status=0; \
-$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./internal/harness $(1) || status=1; \
+$(INTEROP) -p 2 -parallel 3 ./ops ./faults ./conformance ./compat ./compare ./outage ./internal/harness $(1) || status=1; \
 $(INTEROP) ./timing $(1) || status=1; \
 exit $$status
 endef
@@ -131,8 +131,9 @@ SOAK ?= 30m
 soak: ## run replication, policies and a fault every minute, and check for leaks (Linux; SOAK=30m)
 	go test -C interop $(TESTFLAGS) -count=1 -timeout 0 -tags long -v -run '^TestSoak$$' ./faults -soak=$(SOAK)
 
-interop-production: ## run the manual's procedures on secured hosts in network namespaces (needs root)
+interop-production: ## run the manual's procedures and host failures on secured hosts in network namespaces (needs root and HAProxy)
 	$(INTEROP) ./production
+	$(INTEROP) -parallel 2 -run '^TestHostFailure' ./outage -all-faults
 
 # The race detector does not change the interfaces, so TestSurface is omitted.
 interop-race: ## run the interop tests with race-enabled daemons (needs a C compiler)
