@@ -34,15 +34,17 @@ func TestSurface(t *testing.T) {
 	if released, err := os.ReadFile("testdata/surface/version"); !*recordSurface && (err != nil || string(released) != now+"\n") {
 		t.Errorf("testdata/surface records version %q, %v, but the programs are %q; record the new interfaces with -record-surface", released, err, now)
 	}
-	s := startDaemonSet(t)
+	s, operated := startDaemonSet(t), startOperatedSet(t)
 	for name, list := range map[string]func(*testing.T, []string) []string{
-		"flags":   flags,
-		"config":  configKeys,
-		"routes":  s.routes,
-		"json":    s.jsonKeys,
-		"metrics": s.metrics,
-		"nsqctl":  s.nsqctlKeys,
-		"go":      exported,
+		"flags":      flags,
+		"config":     configKeys,
+		"routes":     s.routes,
+		"json":       s.jsonKeys,
+		"metrics":    s.metrics,
+		"nsqctl":     s.nsqctlKeys,
+		"go":         exported,
+		"operations": operated.operationKeys,
+		"csv":        operated.csvColumns,
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata/surface", name+".txt")
@@ -294,7 +296,7 @@ func (s *daemonSet) routes(t *testing.T, released []string) (lines []string) {
 		route := strings.Fields(line)
 		paths[[2]string{route[0], route[2]}] = true
 	}
-	literal := regexp.MustCompile(`"(/[\w{}:./-]*)"`)
+	literal := regexp.MustCompile(`"(?:[A-Z]+ )?(/[\w{}:./-]*)"`) // the tables of roles have the method too
 	for app, dir := range sourceDirs {
 		for _, m := range literal.FindAllStringSubmatch(harness.Source(t, dir), -1) {
 			paths[[2]string{app, m[1]}] = true
@@ -414,15 +416,37 @@ func (s *daemonSet) nsqctlKeys(t *testing.T, _ []string) (lines []string) {
 		"node ls", "node describe {node}", "version", "config show --app=nsqd " + harness.WriteFile(t, "empty.toml", ""), "topic create made_by_nsqctl", "topic delete made_by_nsqctl --yes",
 		"policy ls", "policy show orders",
 	} {
-		_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.expand(command)+" -o json")...)
-		var value any
-		if err := json.Unmarshal([]byte(stdout), &value); err != nil {
-			t.Fatalf("nsqctl %s: %v\n%s", command, err, stderr)
-		}
-		name := regexp.MustCompile(` (--|/|{)\S*`).ReplaceAllString(command, "")
-		for _, key := range keys(value, "") {
-			lines = append(lines, "nsqctl "+name+" "+key)
-		}
+		lines = append(lines, s.commandKeys(t, command)...)
+	}
+	return lines
+}
+
+// nsqctl runs a command, and returns its output and its name in the lists, which has no flags, paths or addresses.
+func (s *daemonSet) nsqctl(t *testing.T, command, format string) (name, stdout string) {
+	t.Helper()
+	_, stdout, stderr := harness.NSQCtl(t, []string{s.http["nsqlookupd"]}, strings.Fields(s.expand(command)+" -o "+format)...)
+	if stdout == "" {
+		t.Fatalf("nsqctl %s -o %s has no output:\n%s", command, format, stderr)
+	}
+	return "nsqctl " + regexp.MustCompile(` (--|/|{)\S*`).ReplaceAllString(command, ""), stdout
+}
+
+// commandKeys returns the keys in the JSON output of an nsqctl command.
+func (s *daemonSet) commandKeys(t *testing.T, command string) []string {
+	t.Helper()
+	name, stdout := s.nsqctl(t, command, "json")
+	return keysOfText(t, name, stdout)
+}
+
+// keysOfText returns the keys in a JSON text, each preceded by name.
+func keysOfText(t *testing.T, name, text string) (lines []string) {
+	t.Helper()
+	var value any
+	if err := json.Unmarshal([]byte(text), &value); err != nil {
+		t.Fatalf("%s: %v\n%s", name, err, text)
+	}
+	for _, key := range keys(value, "") {
+		lines = append(lines, name+" "+key)
 	}
 	return lines
 }
