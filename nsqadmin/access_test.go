@@ -246,7 +246,10 @@ func TestRejectedRequestsAreExplained(t *testing.T) {
 		t.Errorf("the stylesheet returns %d without a password, want 200", got.Status)
 	}
 	outside := in.Via("http://" + in.HTTPAddr().String())
-	for _, path := range []string{"/", "/topics"} {
+	for _, path := range []string{"/ping", "/livez", "/readyz"} {
+		outside.Await(path, "a probe without the base path", func(a testkit.Response) bool { return a.Status == 200 })
+	}
+	for _, path := range []string{"/", "/topics", "/metrics"} {
 		if got := outside.Do("GET", path, "", testkit.AsBrowser, testkit.WithPassword("a", "secret")); got.Status != 404 || !strings.Contains(got.Body, "--base-path=/nsq") {
 			t.Errorf("%s outside the base path returns %d %s, want 404 naming --base-path", path, got.Status, got.Body)
 		}

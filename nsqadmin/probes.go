@@ -3,6 +3,7 @@ package nsqadmin
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -24,6 +25,20 @@ func (p *probes) routes(rt *httpapi.Router) {
 	rt.PlainText("GET", p.base+"/livez", ping)
 	rt.PlainText("GET", p.base+"/readyz", p.readyz)
 	rt.Handle("GET", p.base+"/metrics", promhttp.HandlerFor(p.metrics.registry, promhttp.HandlerOpts{}))
+}
+
+var probePaths = []string{"/ping", "/livez", "/readyz"}
+
+// probesAtRoot also serves the health probes without the base path, so that the checks of an image or a
+// pod do not depend on --base-path.
+func probesAtRoot(next http.Handler, base string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != base && slices.Contains(probePaths, r.URL.Path) {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = base+r.URL.Path, ""
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func ping(*http.Request) (any, error) { return "OK", nil }

@@ -185,6 +185,7 @@ func (s *Server) serve(handler http.Handler) {
 		ln, scheme = httpapi.OptionalTLS(ln, s.serverCert.config()), "HTTPS"
 		s.http.Handler = requireTLS(handler, s.base)
 	}
+	s.http.Handler = probesAtRoot(s.http.Handler, s.base)
 	s.log.Info(scheme + ": listening on " + s.listener.Addr().String())
 	s.backend.Start()
 	s.wg.Go(s.warnUnresolved)

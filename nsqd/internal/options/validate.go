@@ -279,9 +279,11 @@ func (o *Options) validateStrings(w *typed.Warnings) error {
 	case o.TakeoverAfter > 0 && o.TakeoverAfter < minTakeoverAfter:
 		return fmt.Errorf("--takeover-after %v is shorter than any nsqd restart; a number without a unit is in milliseconds, so write 5s for five seconds", o.TakeoverAfter)
 	case o.TakeoverAfterStop > 0 && o.TakeoverAfter == 0:
-		return errors.New("--takeover-after-stop requires automatic failover, which --takeover-after=0 disables")
+		w.Addf("--takeover-after-stop has no effect: it requires automatic failover, which --takeover-after=0 disables")
+		o.TakeoverAfterStop = 0
 	case o.TakeoverAfterStop > 0 && o.TakeoverAfterStop < o.TakeoverAfter:
-		return fmt.Errorf("--takeover-after-stop %v is shorter than --takeover-after %v; a number without a unit is in milliseconds, so write 10m for ten minutes", o.TakeoverAfterStop, o.TakeoverAfter)
+		w.Addf("--takeover-after-stop=%v is shorter than --takeover-after; using %v", o.TakeoverAfterStop, o.TakeoverAfter)
+		o.TakeoverAfterStop = o.TakeoverAfter
 	}
 	for _, e := range o.EnableExperiments {
 		if e != ExperimentTopology {

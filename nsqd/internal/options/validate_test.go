@@ -39,8 +39,8 @@ func TestCheckReportsErrorsAndWarnings(t *testing.T) {
 		{"bad auth method", func(o *Options) { o.AuthHTTPMethod = "put" }, "--auth-http-request-method"},
 		{"no network", func(o *Options) { o.AllowConfigFromCIDR = "" }, ""},
 		{"a disk share above the whole", func(o *Options) { o.CopiesDiskPercent = 101 }, "--copies-disk-percent must be from 0 to 100"},
-		{"a stop delay without a unit", func(o *Options) { o.TakeoverAfterStop = 600 * time.Millisecond }, "write 10m"},
-		{"a stop delay without automatic failover", func(o *Options) { o.TakeoverAfter, o.TakeoverAfterStop = 0, time.Hour }, "requires automatic failover"},
+		{"a stop delay without a unit", func(o *Options) { o.TakeoverAfterStop = 600 * time.Millisecond }, "warning: --takeover-after-stop=600ms is shorter than --takeover-after"},
+		{"a stop delay without automatic failover", func(o *Options) { o.TakeoverAfter, o.TakeoverAfterStop = 0, time.Hour }, "warning: --takeover-after-stop has no effect"},
 		{"a reserve without a unit", func(o *Options) { o.DiskReserve = 64 }, "warning: --disk-reserve is only 64 bytes"},
 		{"a secret with a newline", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
 		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1" }, "--allow-config-from-cidr"},
@@ -197,4 +197,19 @@ func checkOptions(o *Options) error {
 		err = errors.Join(err, errors.New("warning: "+w))
 	}
 	return err
+}
+
+func TestAStopNeverFailsOverSoonerThanACrash(t *testing.T) {
+	for _, tt := range []struct{ crash, stop, want time.Duration }{
+		{0, time.Minute, 0},
+		{time.Hour, 0, 0},
+		{time.Hour, time.Minute, time.Hour},
+		{time.Minute, time.Hour, time.Hour},
+	} {
+		o := Default()
+		o.TakeoverAfter, o.TakeoverAfterStop = tt.crash, tt.stop
+		if err := o.Validate(); err != nil || o.TakeoverAfterStop != tt.want {
+			t.Errorf("%+v: the delay after a stop is %v, %v", tt, o.TakeoverAfterStop, err)
+		}
+	}
 }
