@@ -23,7 +23,7 @@ import (
 //	8  UpdatePolicies
 //	9  EnableLifeCycle, KeepName, ExpireChannel
 //	10 StartIdleCheck, AnswerIdleCheck, FinishIdleCheck, and policies with max-idle or health limits
-//	11 EnableAbandonment, RecordExit
+//	11 EnableAbandonment, RecordExit, and policies with a loss limit of 0 percent
 const CommandSet = 11
 
 // newestKinds holds the highest field number of each command set.
@@ -36,6 +36,9 @@ var mutationKinds = new(fsmpb.Mutation).ProtoReflect().Descriptor().Oneofs().ByN
 func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	if m.GetRegister() != nil { // the most frequent kind avoids reflection
 		return 1
+	}
+	if hasSettingsOfSet11(m.GetUpdatePolicies().GetSet()) {
+		return 11
 	}
 	if hasSettingsOfSet10(m.GetUpdatePolicies().GetSet()) {
 		return 10

@@ -66,6 +66,12 @@ func hasSettingsOfSet10(policies []*fsmpb.Policy) bool {
 	})
 }
 
+// hasSettingsOfSet11 reports whether any policy has the loss limit of 0 percent, which is stored as the largest
+// value. Command set 11 and snapshot version 10 added it.
+func hasSettingsOfSet11(policies []*fsmpb.Policy) bool {
+	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool { return p.GetLossLimit() == math.MaxUint32 })
+}
+
 func comparePolicies(a, b *fsmpb.Policy) int {
 	return cmp.Or(cmp.Compare(a.GetTopic(), b.GetTopic()), cmp.Compare(a.GetChannel(), b.GetChannel()))
 }

@@ -99,9 +99,10 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // audit log and notices. Version 4 adds pauses and nsqd states. Version 5 adds replica
 // assignments. Version 6 adds replica sets and incidents. Version 7 adds queue policies and their
 // revision, which remains after the last policy is removed. Version 8 adds the life cycle of names.
-// Version 9 adds max-idle, its checks and the health limits. Version 10 adds abandoned channels and exits.
+// Version 9 adds max-idle, its checks and the health limits. Version 10 adds abandoned channels, exits
+// and the loss limit of 0 percent.
 func (v *View) snapshotVersion() uint32 {
-	if v.abandonment || len(v.exits) > 0 {
+	if v.abandonment || len(v.exits) > 0 || hasSettingsOfSet11(v.Policies()) {
 		return 10
 	}
 	if v.idleCheck != nil || hasSettingsOfSet10(v.Policies()) {

@@ -80,7 +80,7 @@ func (f *policyFlags) register(p *program, cmd *cobra.Command) {
 	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
 	flags.StringVar(&f.maxIdle, "max-idle", "", "delete a channel with its messages after this `duration` without a consumer on any nsqd, such as 7d")
 	flags.StringVar(&f.delayLimit, "delay-limit", "", "report a channel whose oldest unfinished message has been due for this `duration` (default 1h)")
-	flags.StringVar(&f.lossLimit, "loss-limit", "", "report a channel if more than this `percentage` of its messages is dead-lettered, expired or dropped (default 10); 100 accepts any loss")
+	flags.StringVar(&f.lossLimit, "loss-limit", "", "report a channel if more than this `percentage` of its messages is dead-lettered, expired or dropped (default 10); 0 reports any loss, and 100 accepts any")
 	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
 }

@@ -113,7 +113,7 @@ func PolicySettings(p *policy.Policy) string {
 	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
 	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())
 	add(p.DelayLimit > 0, "delay-limit", p.DelayLimit.String())
-	add(p.LossLimit > 0, "loss-limit", strconv.Itoa(p.LossLimit))
+	add(p.LossLimit != 0, "loss-limit", strconv.Itoa(policy.LossPercent(p.LossLimit)))
 	return strings.Join(flags, " ")
 }
 

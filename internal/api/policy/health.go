@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -29,14 +28,20 @@ func (p Policy) WithLimitsOf(other *Policy) Policy {
 	return p
 }
 
-// ParseLossLimit parses a percentage such as "50" or "50%". Its error wraps ErrInvalid.
+// NoLoss is the LossLimit of 0 percent, under which every removed message is reported. A LossLimit of 0 is unset.
+const NoLoss = -1
+
+// ParseLossLimit returns the LossLimit for a percentage such as "50" or "0%". Its error wraps ErrInvalid.
 func ParseLossLimit(text string) (int, error) {
 	percent, err := units.ParsePercent(text)
-	if err != nil || percent < 1 {
-		return 0, fmt.Errorf("%w: loss-limit must be a whole percentage between 1 and 100, not %q", ErrInvalid, text)
+	if err != nil {
+		return 0, invalid("loss-limit must be a whole percentage between 0 and 100, not %q", text)
 	}
-	return percent, nil
+	return cmp.Or(percent, NoLoss), nil
 }
+
+// LossPercent returns the percentage of a LossLimit that is set.
+func LossPercent(limit int) int { return max(limit, 0) }
 
 // HealthLimits returns the delay limit and the loss limit of a channel. Each is that of the most specific
 // policy that has it, or 0.

@@ -98,7 +98,7 @@ type Policy struct {
 
 	// The health limits of a channel. Zero inherits the limit; see Set.HealthLimits.
 	DelayLimit Duration `json:"delay_limit,omitempty"` // how long a message may be due and unfinished
-	LossLimit  int      `json:"loss_limit,omitempty"`  // percentage of the messages that a policy may remove
+	LossLimit  int      `json:"loss_limit,omitempty"`  // percentage of the messages that a policy may remove, or NoLoss
 }
 
 // Limited reports whether the policy has a size limit.
@@ -158,8 +158,8 @@ func (p *Policy) Validate() error {
 		return invalid("max-idle must be between 1s and 100 years, not %s", p.MaxIdle)
 	case p.DelayLimit != 0 && (p.DelayLimit < Duration(MinAge) || p.DelayLimit > Duration(MaxAge)):
 		return invalid("delay-limit must be between 1s and 100 years, not %s", p.DelayLimit)
-	case p.LossLimit < 0 || p.LossLimit > 100:
-		return invalid("loss-limit must be between 1 and 100 percent, not %d", p.LossLimit)
+	case p.LossLimit < NoLoss || p.LossLimit > 100:
+		return invalid("loss-limit must be between 1 and 100 percent, or -1 to report any loss, not %d", p.LossLimit)
 	case p.Overflow != "" && p.Overflow != Reject && p.Overflow != DropOldest:
 		return invalid("overflow must be %s or %s, not %q", Reject, DropOldest, p.Overflow)
 	case p.Overflow != "" && !p.Limited():

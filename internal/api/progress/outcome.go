@@ -42,7 +42,7 @@ const (
 // Limits are the outcomes that a channel's policies accept.
 type Limits struct {
 	DelayLimit float64 `json:"delay_limit_seconds,omitempty"` // 0 is the default
-	LossLimit  int     `json:"loss_limit,omitempty"`          // percent; 0 is the default
+	LossLimit  int     `json:"loss_limit,omitempty"`          // percent or policy.NoLoss; 0 is the default
 	// DeadLetters is true in a dead-letter topic. Its messages are meant to wait until they are handled or
 	// expire, so its channels need no consumer and have no default limits.
 	DeadLetters bool `json:"dead_letters,omitempty"`
@@ -65,9 +65,9 @@ func (l Limits) AcceptedDelay() time.Duration {
 // AcceptedLoss returns the loss limit that applies, in percent.
 func (l Limits) AcceptedLoss() int {
 	if l.DeadLetters {
-		return cmp.Or(l.LossLimit, 100)
+		return policy.LossPercent(cmp.Or(l.LossLimit, 100))
 	}
-	return cmp.Or(l.LossLimit, DefaultLossLimit)
+	return policy.LossPercent(cmp.Or(l.LossLimit, DefaultLossLimit))
 }
 
 // A Result counts the messages that have recently left a channel. It omits those that an operator emptied,
@@ -81,9 +81,9 @@ type Result struct {
 // Loss returns the share of the messages that were removed, between 0 and 1.
 func (r Result) Loss() float64 { return float64(r.Removed) / float64(max(1, r.Finished+r.Removed)) }
 
-// exceeds reports whether many messages were removed, and more than the percentage.
+// exceeds reports whether many messages were removed, and more than the percentage. One message exceeds 0 percent.
 func (r Result) exceeds(percent int) bool {
-	return r.Removed >= manyRemovals && 100*r.Removed > uint64(percent)*(r.Finished+r.Removed)
+	return (r.Removed >= manyRemovals || percent == 0) && 100*r.Removed > uint64(percent)*(r.Finished+r.Removed)
 }
 
 // legacyResult derives the result of a channel on nsqd 0.5.0, which reports none, from the last minute or

@@ -67,7 +67,7 @@ func describeSettings(p *policy.Policy) string {
 		{p.MaxIdle > 0, "max-idle=" + p.MaxIdle.String()},
 		{p.Exempt, "exempt"},
 		{p.DelayLimit > 0, "delay-limit=" + p.DelayLimit.String()},
-		{p.LossLimit > 0, fmt.Sprint("loss-limit=", p.LossLimit)},
+		{p.LossLimit != 0, fmt.Sprint("loss-limit=", policy.LossPercent(p.LossLimit))},
 	} {
 		if s.set {
 			settings = append(settings, s.text)

@@ -28,10 +28,14 @@ func TestHealthLimitsRequireCurrentMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := testkit.NewRegistry()
 		_, h := newTestAPI(reg)
-		for _, body := range []string{`{"topic":"t","delay_limit":"6h"}`, `{"topic":"t","loss_limit":50}`} {
-			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle - 1 })
+		for body, set := range map[string]uint32{
+			`{"topic":"t","delay_limit":"6h"}`: commandset.MaxIdle,
+			`{"topic":"t","loss_limit":50}`:    commandset.MaxIdle,
+			`{"topic":"t","loss_limit":-1}`:    commandset.Exits,
+		} {
+			reg.Set(func(f *testkit.Registry) { f.Supported = set - 1 })
 			testkit.WantResponse(t, testkit.Post(h, "/policy/set", body), 503, "OLDER_MEMBER")
-			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.MaxIdle })
+			reg.Set(func(f *testkit.Registry) { f.Supported = set })
 			testkit.WantResponse(t, testkit.Post(h, "/policy/set", body), 200, "["+body+"]")
 		}
 	})

@@ -59,7 +59,7 @@ func (f *policyForm) fill(p *policy.Policy) {
 	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, units.ExactSize(p.MaxBytes))
 	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
 	f.MaxIdle = text(p.MaxIdle > 0, p.MaxIdle.String())
-	f.DelayLimit, f.LossLimit = text(p.DelayLimit > 0, p.DelayLimit.String()), text(p.LossLimit > 0, strconv.Itoa(p.LossLimit))
+	f.DelayLimit, f.LossLimit = text(p.DelayLimit > 0, p.DelayLimit.String()), text(p.LossLimit != 0, strconv.Itoa(policy.LossPercent(p.LossLimit)))
 }
 
 // parse returns the policy that the form describes, without validating it as a whole. An empty field
