@@ -119,6 +119,7 @@ func measureGrowth(b *bench) error {
 		b.report.add(r)
 	}
 	b.tenfold(tenfold{what: "Shutdown time with N non-empty topics", numbers: [3]int{50, 500, 5000}, measure: b.stopping})
+	b.takeoverGrowth()
 	return nil
 }
 
