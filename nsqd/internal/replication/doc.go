@@ -34,7 +34,9 @@
 //
 // Rarer states have a file each: a holder without disk space (space.go, link_trim.go), a primary
 // whose disk fails (primary_disk.go) or that falls silent (lease.go), a hand-over (handover.go), a
-// refused topic (authorize.go), and a slow link or disk (pulse.go). The origins of dead letters are in origins.go.
+// refused topic (authorize.go), and a slow link or disk (pulse.go). Publishes wait for a new replica in
+// primary_switchover.go, and a frozen or isolated primary stops delivering in primary_fence.go. The origins
+// of dead letters are in origins.go.
 //
 // # Structure
 //
