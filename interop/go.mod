@@ -28,6 +28,7 @@ require (
 	github.com/nsqio/go-nsq v1.1.0
 	github.com/prometheus/common v0.67.4
 	github.com/prometheus/prometheus v0.309.1
+	github.com/rabbitmq/amqp091-go v1.17.0
 	go.etcd.io/etcd/api/v3 v3.5.35
 	golang.org/x/sys v0.50.0
 	google.golang.org/grpc v1.85.0

@@ -29,6 +29,8 @@ type application struct {
 	nsqds   []*daemon
 	created time.Time
 	workers []*worker
+	// connect returns the connection of publisher i. It is connectToNSQD, except for another broker.
+	connect func(i int) (sender, error)
 
 	published, handled, redelivered atomic.Int64
 	recording                       atomic.Bool
@@ -47,7 +49,9 @@ func (t traffic) deliveries() int { return len(t.latencies) }
 
 // newApplication returns an application without clients. The caller must call stop.
 func newApplication(w workload, prefix string, nsqds []*daemon) *application {
-	return &application{workload: w, prefix: prefix, nsqds: nsqds, created: time.Now(), stopPublishers: func() error { return nil }}
+	a := &application{workload: w, prefix: prefix, nsqds: nsqds, created: time.Now(), stopPublishers: func() error { return nil }}
+	a.connect = a.connectToNSQD
+	return a
 }
 
 func (a *application) topic(i int) string { return a.prefix + strconv.Itoa(i) }
@@ -99,25 +103,44 @@ func (a *application) setMaxInFlight(n int) {
 	}
 }
 
-// eachPublisher runs the publishers, which are spread over the nsqds, and waits for them. publish sends
-// one batch.
+// A sender is the connection of one publisher.
+type sender struct {
+	send  func(topic string, bodies [][]byte) error // waits for the acknowledgement
+	close func()
+}
+
+// connectToNSQD spreads the publishers over the nsqds.
+func (a *application) connectToNSQD(i int) (sender, error) {
+	producer, err := nsq.NewProducer(a.nsqds[i%len(a.nsqds)].tcp, nsq.NewConfig())
+	if err != nil {
+		return sender{}, err
+	}
+	producer.SetLogger(nil, nsq.LogLevelError)
+	return sender{close: producer.Stop, send: func(topic string, bodies [][]byte) error {
+		switch {
+		case len(bodies) > 1:
+			return producer.MultiPublish(topic, bodies)
+		case a.deferral > 0:
+			return producer.DeferredPublish(topic, a.deferral, bodies[0])
+		}
+		return producer.Publish(topic, bodies[0])
+	}}, nil
+}
+
+// eachPublisher runs the publishers, and waits for them. publish sends one batch.
 func (a *application) eachPublisher(run func(i int, publish func(topic int) error) error) error {
 	return each(a.publishers, a.publishers, func(i int) error {
-		producer, err := nsq.NewProducer(a.nsqds[i%len(a.nsqds)].tcp, nsq.NewConfig())
+		conn, err := a.connect(i)
 		if err != nil {
 			return err
 		}
-		producer.SetLogger(nil, nsq.LogLevelError)
-		defer producer.Stop()
+		defer conn.close()
 		body := slices.Repeat([]byte{'x'}, a.size)
 		bodies := slices.Repeat([][]byte{body}, a.batch)
 		return run(i, func(topic int) error {
 			a.published.Add(int64(a.batch))
 			binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))
-			if a.batch == 1 {
-				return producer.Publish(a.topic(topic), body)
-			}
-			return producer.MultiPublish(a.topic(topic), bodies)
+			return conn.send(a.topic(topic), bodies)
 		})
 	})
 }
@@ -218,6 +241,10 @@ func (a *application) conclude(t *traffic) error {
 // drain consumes until there are as many deliveries as the published messages require.
 func (a *application) drain() error {
 	a.setMaxInFlight(a.maxInFlight)
+	return a.awaitDeliveries()
+}
+
+func (a *application) awaitDeliveries() error {
 	return eventually("all messages are delivered", func() error {
 		n := a.outstanding()
 		if n > 0 {

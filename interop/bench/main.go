@@ -37,6 +37,7 @@ type options struct {
 	nsqdBinary string
 	stockNSQD  string
 	etcd       string
+	rabbitMQ   string
 	turns      int
 	window     time.Duration
 	clients    int
@@ -88,6 +89,7 @@ func parseFlags() *options {
 	flag.StringVar(&o.nsqdBinary, "nsqd", "", "path to nsqraft's nsqd (default: built from the parent directory)")
 	flag.StringVar(&o.stockNSQD, "stock-nsqd", "", "path to upstream nsqd (default: built from the version in go.mod)")
 	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
+	flag.StringVar(&o.rabbitMQ, "rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmq-server", "RabbitMQ's start script, for the group rabbitmq, which is skipped if it is not found")
 	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
 	flag.IntVar(&o.turns, "turns", defaultTurns, "number of alternating rounds for each ratio; except with -recheck, most rows stop after 3")
 	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load; a workload runs for several windows")
@@ -125,6 +127,8 @@ var groups = []group{
 	{"tenants", "workload: 1,000 channels with small backlogs, after a restart", tenants.measure},
 	{"firehose", "workload: one topic, batches of 200 B messages", measureFirehose},
 	{"idle", "delivery latency of the services workload on an idle and a lightly loaded nsqd", measureIdle},
+	{"fsyncs", "fsyncs per publish of the services workload with --sync-every=1, when each takes 1 ms longer", measureFsyncsPerPublish},
+	{"rabbitmq", "the services workload with --sync-every=1, compared with RabbitMQ's quorum queues", measureRabbitMQ},
 	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
 	{"topics", "registration throughput when each nsqd has its own topics, compared with three upstream nsqlookupds", measureOwnTopics},
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},

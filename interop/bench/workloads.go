@@ -19,6 +19,7 @@ type workload struct {
 	maxInFlight      int
 	handling         time.Duration // that the handler takes per message
 	msgTimeout       time.Duration // 0: nsqd's default
+	deferral         time.Duration // of a single publish, which is then a DPUB
 
 	// backlog is the number of messages that each channel holds before its consumer starts, after which
 	// nothing is published. If it is 0, publishers and consumers run concurrently.
