@@ -28,7 +28,7 @@ nsqlookupd:
   shrinkFrom: 0
   image:
     tag: "" # overrides image.tag, to upgrade the members before the nsqds
-  persistence: # Kubernetes rejects changes to these settings after the installation
+  persistence: # fixed after the installation; the guide explains how to grow a volume
     size: 1Gi
     storageClass: "" # the cluster's default; "-" disables dynamic provisioning
     accessModes: [ReadWriteOnce]
@@ -64,7 +64,7 @@ nsqd:
   # The networks from which nsqadmin may drain nsqds and browse messages. Replace these private
   # ranges with your cluster's pod CIDR. Loopback is always allowed, for the preStop hook.
   allowConfigFromCIDRs: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10, "fc00::/7"]
-  persistence: # Kubernetes rejects changes to these settings after the installation
+  persistence: # fixed after the installation; the guide explains how to grow a volume
     enabled: true # without a volume, each upgrade or eviction deletes the pod's queued messages
     size: 10Gi
     storageClass: ""
@@ -130,10 +130,10 @@ replication:
   # publishes then fail while one restarts.
   required: false
   # How long after a crash or partition the replica delivers the messages (--takeover-after).
-  # "0" disables automatic failover.
+  # "0" disables automatic failover, also after a stop.
   failoverDelay: 30s
   # The same for a pod that stopped gracefully and has not returned (--takeover-after-stop). It must
-  # exceed the time to reschedule a pod and its volume.
+  # exceed the time to reschedule a pod and its volume. If failoverDelay is longer, that applies.
   failoverDelayAfterStop: 10m
   # How long a pod may take to hand its messages over on scale-down. Raise it for a backlog of
   # several gigabytes.
@@ -144,10 +144,11 @@ replication:
 # the nsqds need both server and client usage. The probes continue to use plain HTTP.
 tls:
   # Requires TLS on all ports of the members. The certificate needs the names PREFIX-lookup, and for
-  # each member PREFIX-nsqlookupd-N.PREFIX-nsqlookupd, with and without the suffix .NAMESPACE.svc.
+  # each member PREFIX-nsqlookupd-N.PREFIX-nsqlookupd, all with and without the suffix .NAMESPACE.svc.
   nsqlookupdSecret: ""
   # Requires TLS and a client certificate from all clients of the nsqds. The certificate needs the
-  # names PREFIX-publish, 127.0.0.1, and for each nsqd PREFIX-nsqd-N.PREFIX-nsqd.NAMESPACE.svc.
+  # names PREFIX-publish, PREFIX-publish.NAMESPACE.svc, 127.0.0.1, and for each nsqd
+  # PREFIX-nsqd-N.PREFIX-nsqd.NAMESPACE.svc.
   nsqdSecret: ""
   # nsqadmin's client certificate. With roles, it needs the role admin.
   nsqadminSecret: ""
@@ -156,9 +157,9 @@ tls:
   nsqctlSecret: ""
   # The client certificate of Prometheus. With roles, it needs the role viewer.
   prometheusSecret: ""
-  # Members with and without TLS cannot communicate, so "helm upgrade" refuses to add or remove
-  # nsqlookupdSecret unless this is true. After that upgrade, delete all nsqlookupd pods at once.
-  # Lookups are incomplete until the members and the nsqds have restarted.
+  # Pods with and without TLS cannot communicate. Unless this is true, "helm upgrade" refuses to add or
+  # remove nsqlookupdSecret, or nsqdSecret with replication.required. After that upgrade, delete all
+  # nsqlookupd and nsqd pods at once. Lookups and publishes fail until they have restarted.
   acceptDowntime: false
 
 roles:

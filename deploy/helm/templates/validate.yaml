@@ -31,7 +31,14 @@
 {{- end }}
 {{- $hasTLS := has "--raft-tls-cert=/tls/tls.crt" (first .spec.template.spec.containers).args }}
 {{- if and (eq $hasTLS (empty $tls.nsqlookupdSecret)) (not $tls.acceptDowntime) }}
-{{- fail (printf "adding or removing tls.nsqlookupdSecret interrupts lookups, because members with and without TLS cannot communicate; set tls.acceptDowntime=true, and after the upgrade run: kubectl -n %s delete pod -l app=%s" $.Release.Namespace $name) }}
+{{- fail (printf "adding or removing tls.nsqlookupdSecret interrupts lookups, because members with and without TLS cannot communicate; set tls.acceptDowntime=true, and after the upgrade run: %s" (include "nsqraft.restartAll" $)) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.replication.required (not $tls.acceptDowntime) }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-nsqd" (include "nsqraft.prefix" .)) }}
+{{- if eq (has "--tls-cert=/tls/tls.crt" (first .spec.template.spec.containers).args) (empty $tls.nsqdSecret) }}
+{{- fail (printf "adding or removing tls.nsqdSecret with replication.required interrupts publishes, because nsqds with and without TLS cannot replicate; set tls.acceptDowntime=true, and after the upgrade run: %s" (include "nsqraft.restartAll" $)) }}
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -35,6 +35,7 @@ var customValues = strings.NewReplacer("TEXT", strconv.Quote(awkwardText), "POD"
   affinity: {nodeAffinity: {}}`).Replace(`
 fullnameOverride: "no"
 global: {fromParentChart: 1}
+enabled: true
 image: {repository: "registry.example.com:5000/team/nsqraft", tag: "1.10", pullPolicy: Always}
 imagePullSecrets: [{name: "123"}]
 nsqlookupd: POD
@@ -225,21 +226,25 @@ func TestChartRefusesInvalidValues(t *testing.T) {
 	}
 }
 
-// serveStatefulSet starts an API server that has only set, and returns its URL.
-func serveStatefulSet(t *testing.T, set *appsv1.StatefulSet) string {
+// serveStatefulSets starts an API server that has only sets, and returns its URL.
+func serveStatefulSets(t *testing.T, sets map[string]*appsv1.StatefulSet) string {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /apis/apps/v1", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"kind":"APIResourceList","groupVersion":"apps/v1","resources":[{"name":"statefulsets","kind":"StatefulSet","namespaced":true}]}`)
 	})
-	mux.HandleFunc("GET /apis/apps/v1/namespaces/"+set.Namespace+"/statefulsets/"+set.Name, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		json.NewEncoder(w).Encode(set)
-	})
+	for _, set := range sets {
+		mux.HandleFunc("GET /apis/apps/v1/namespaces/"+set.Namespace+"/statefulsets/"+set.Name, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			json.NewEncoder(w).Encode(set)
+		})
+	}
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL
 }
+
+const requiredReplication = "replication: {enabled: true, required: true}\n---\n"
 
 func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 	const five = "nsqlookupd: {replicaCount: 5}"
@@ -255,16 +260,15 @@ func TestChartRefusesUnsafeUpgrades(t *testing.T) {
 		{name: "shrink with an old confirmation", to: "nsqlookupd: {replicaCount: 1, shrinkFrom: 5}", refusal: "shrinkFrom=3"},
 		{name: "add TLS", to: secured, refusal: "set tls.acceptDowntime=true"},
 		{name: "remove TLS", from: secured, refusal: "set tls.acceptDowntime=true"},
+		{name: "add TLS with required replication", from: requiredReplication, to: requiredReplication + secured, refusal: "delete pod -l 'app in (nsq-nsqlookupd,nsq-nsqd)'"},
+		{name: "add TLS to the nsqds", to: valuesOf(t, "tls")},
+		{name: "add TLS to nsqds that require a replica", from: requiredReplication, to: requiredReplication + valuesOf(t, "tls"), refusal: "tls.nsqdSecret with replication.required"},
+		{name: "unchanged with required replication", from: requiredReplication + secured, to: requiredReplication + secured},
 		{name: "add TLS with downtime", to: secured + "tls: {acceptDowntime: true}"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			var running *appsv1.StatefulSet
-			for name, set := range decode(t, "", render(t, tt.from)).statefulSets {
-				if strings.HasSuffix(name, "-nsqlookupd") {
-					running = set
-				}
-			}
-			_, err := helm(t, "template", tt.to, "-server="+serveStatefulSet(t, running))
+			running := decode(t, "", render(t, tt.from)).statefulSets
+			_, err := helm(t, "template", tt.to, "-server="+serveStatefulSets(t, running))
 			if (err != nil) != (tt.refusal != "") || err != nil && !strings.Contains(err.Error(), tt.refusal) {
 				t.Errorf("got %v, want the refusal %q", err, tt.refusal)
 			}

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -46,6 +47,67 @@ func TestChartRunsAsProcesses(t *testing.T) {
 			h.growAndShrink(values)
 			h.handOver()
 		})
+	}
+}
+
+const oneMember = "nsqlookupd: {replicaCount: 1}\n---\n"
+
+// TestChartValuesGivePodsThatStart covers the documented values that change a flag, and that the other tests leave unset.
+func TestChartValuesGivePodsThatStart(t *testing.T) {
+	for _, values := range []string{
+		`{replication: {enabled: true, failoverDelay: "0"}, nsqadmin: {extraArgs: [--base-path=/nsq]}}`,
+		`{replication: {enabled: true, failoverDelay: 15m, handOverTimeoutSeconds: 3600}, nsqlookupd: {extraArgs: [--log-level=warn]}}`,
+		`{replication: {enabled: true, failoverDelay: 1d, failoverDelayAfterStop: "0"}}`,
+		`{nsqd: {replicaCount: 1, drainTimeoutSeconds: 1, allowConfigFromCIDRs: [], persistence: {enabled: false}}}`,
+	} {
+		t.Run("", func(t *testing.T) {
+			t.Log(values)
+			h := newHost(t, decode(t, chart.prefix, render(t, oneMember+values)))
+			h.run(slices.Concat(h.lookupds, h.nsqds, []*pod{h.admin})...)
+		})
+	}
+}
+
+// TestChartAddsTLSWithRequiredReplication restarts the pods that the chart's notes select.
+func TestChartAddsTLSWithRequiredReplication(t *testing.T) {
+	const before = oneMember + requiredReplication
+	h := newHost(t, decode(t, chart.prefix, render(t, before)))
+	running := slices.Concat(h.lookupds, h.nsqds)
+	h.run(running...)
+	h.enqueue(h.nsqds[1], "kept", "x")
+
+	after := before + valuesOf(t, "roles") + "tls: {acceptDowntime: true}"
+	notes := renderFiles(t, after)["nsqraft/templates/NOTES.txt"]
+	command := regexp.MustCompile(`delete pod -l '(.*)'`).FindStringSubmatch(notes)
+	if command == nil {
+		t.Fatalf("the notes name no pods to delete:\n%s", notes)
+	}
+	selector, err := labels.Parse(command[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range slices.Backward(running) {
+		if !selector.Matches(labels.Set(p.template.Labels)) {
+			t.Fatalf("%s keeps running without TLS", p.name)
+		}
+		h.terminate(p)
+	}
+	h.issueCertificates()
+	sets := decode(t, chart.prefix, render(t, after)).statefulSets
+	nsqds := h.replicas(sets["nsqd"])
+	h.run(slices.Concat(h.replicas(sets["nsqlookupd"]), nsqds)...)
+	h.eventually("the message remains", nsqds[1].holdsMessage)
+}
+
+func TestDocumentedCertificatesHaveEveryFormOfTheAddresses(t *testing.T) {
+	h := newHost(t, decode(t, chart.prefix, render(t, "")))
+	h.createSecrets(fmt.Sprintf(`'%s/nsqctl' "$@"`, h.bin))
+	for name, secret := range map[string]string{"nsq-publish": "nsqd-tls", "nsq-lookup": "nsqlookupd-tls", "nsq-nsqlookupd-0.nsq-nsqlookupd": "nsqlookupd-tls"} {
+		for _, suffix := range []string{"", ".nsq", ".nsq.svc", ".nsq.svc.cluster.local"} {
+			if err := clientConfig(t, h.secrets[secret], "").Certificates[0].Leaf.VerifyHostname(name + suffix); err != nil {
+				t.Error(err)
+			}
+		}
 	}
 }
 
@@ -104,7 +166,7 @@ func (h *host) command(ctx context.Context, p *pod, args []string) *exec.Cmd {
 	for _, mount := range p.spec().VolumeMounts {
 		dir := filepath.Join(h.dir, p.name+"-"+mount.Name)
 		for _, v := range p.template.Spec.Volumes {
-			if v.Name == mount.Name {
+			if v.Name == mount.Name && v.Secret != nil {
 				dir = h.secrets[v.Secret.SecretName]
 			}
 		}
