@@ -17,6 +17,7 @@ func inEveryPlace(l *lab) (r *deliveryRig, ids []MessageID) {
 	)
 	l.Publish("dead", "fills the topic")
 	r = newDeliveryRig(l, 1)
+	r.sleep(0) // the first run of the policy would otherwise compete with take for the disk
 	r.c.backlog.parkThreshold = 2
 	r.put(5, 'd', 10, time.Minute)
 	r.put(4, 'm', 10, 0)
