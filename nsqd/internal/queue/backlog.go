@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
 )
@@ -57,6 +58,7 @@ type backlog struct {
 
 	discarded *idset.Set // unread messages that were finished elsewhere or before a crash; may be nil
 	recovered recovered
+	state     stateTracker
 
 	// Policies and moves to other queues; see policy.go and move.go.
 	enforcer    atomic.Pointer[enforcer] // nil until a policy applies; may be read without mu
@@ -257,8 +259,10 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 		if known.finished {
 			known.Body = m.Body // gives the record its weight
 		}
+		known.readAttempts, known.recordSum = m.readAttempts, m.recordSum
 		known.ticket = b.held.add(known)
-		known.readAttempts = m.readAttempts
+		clear(b.state.reads[:]) // the message's changes are older than this read
+		b.noteStateChangeLocked()
 		if known.hasUnreadRewrite {
 			b.rewrites.read(known, m.frameSize())
 			if known.finished {
@@ -289,9 +293,10 @@ func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) i
 	return rewrites
 }
 
-// markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk. The caller
-// holds mu, and has held the disk lock since cloneForDisk.
-func (b *backlog) markRewrittenLocked(messages, rewrites []*Message) {
+// markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk at or after
+// from. The caller holds mu, and has held the disk lock since cloneForDisk.
+func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqueue.Position) {
+	span := recordSpan{from, b.store.queue.Tail()}
 	for i, m := range messages[:len(rewrites)] {
 		if until := rewrites[i].notBefore; until != 0 {
 			m.notBefore = until // now recorded in the deadlines file
@@ -300,8 +305,8 @@ func (b *backlog) markRewrittenLocked(messages, rewrites []*Message) {
 			b.unreserveLocked(m)
 			b.held.finish(m.ticket)
 		}
-		m.ticket = 0
-		b.rewrites.add(m, rewrites[i].frameSize())
+		m.ticket, m.readAttempts = 0, rewrites[i].Attempts
+		b.rewrites.add(m, rewrites[i].frameSize(), span)
 		b.known[m.ID] = m
 	}
 	b.releaseFinishedLocked()
@@ -384,7 +389,7 @@ func (b *backlog) doneLocked(m *Message) {
 	if m.ticket == 0 {
 		return
 	}
-	b.held.finish(m.ticket)
+	b.held.done(m.ticket)
 	if m.notBefore != 0 {
 		b.store.deadlines.take(m.ID)
 	}
@@ -432,6 +437,7 @@ func (b *backlog) releaseFinishedLocked() {
 	if b.held.releasable > 0 {
 		b.store.queue.Release(b.held.takeReleasable())
 	}
+	b.noteFinishesLocked()
 	b.reportTornLocked()
 }
 

@@ -21,11 +21,13 @@ type held struct {
 // blockTickets is the number of consecutive tickets in a heldBlock.
 const blockTickets = 64
 
-// A heldBlock takes less than 5 bytes per record while all of them are parked or finished.
+// A heldBlock takes 9 bytes per record while all of them are parked or finished.
 type heldBlock struct {
 	messages *[blockTickets]*Message // of the records that are neither finished nor parked; may be nil
 	inMemory int                     // their number
 	weights  [blockTickets]int32     // negative once finished
+	sums     [blockTickets]uint32    // see recordSum
+	done     uint64                  // one bit for each record that was finished with its message
 }
 
 // A heldRecord describes one record. An unfinished record without a message is parked.
@@ -105,7 +107,7 @@ func (h *held) add(m *Message) int64 {
 		h.blocks = append(h.blocks, new(heldBlock))
 	}
 	block, i := h.slot(ticket)
-	block.weights[i] = int32(weight)
+	block.weights[i], block.sums[i] = int32(weight), m.recordSum
 	h.attach(ticket, m)
 	h.count++
 	h.unfinished += weight
@@ -139,6 +141,27 @@ func (h *held) finish(ticket int64) {
 	if h.count == 0 && cap(h.blocks) > readMessages {
 		h.blocks = nil // frees the array after a burst
 	}
+}
+
+// done is finish for a record whose message is finished too, and has not just moved to another record.
+func (h *held) done(ticket int64) {
+	if ticket > h.first && ticket < h.first+h.count {
+		block, i := h.slot(ticket)
+		block.done |= 1 << i
+	}
+	h.finish(ticket)
+}
+
+// isDone reports whether done was called for an unreleased record.
+func (h *held) isDone(ticket int64) bool {
+	block, i := h.slot(ticket)
+	return block.done&(1<<i) != 0
+}
+
+// sum returns the recordSum of an unreleased record.
+func (h *held) sum(ticket int64) uint32 {
+	block, i := h.slot(ticket)
+	return block.sums[i]
 }
 
 // takeReleasable returns how many records the caller must release from the disk queue.

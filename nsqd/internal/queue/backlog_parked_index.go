@@ -32,7 +32,7 @@ const pageTickets = 62
 
 // pageFootprint is the memory in bytes of one page's messages, including their entries in held, in the
 // deadlines and in the disk queue.
-const pageFootprint = pageTickets * 48
+const pageFootprint = pageTickets * 52
 
 // A parkedPage holds the parked messages among pageTickets consecutive tickets. It is never empty.
 type parkedPage struct {

@@ -9,11 +9,22 @@ package queue
 type unreadRewrites struct {
 	count    int
 	obsolete int
-	bytes    int64 // of the records; too low after a restart, until recount measures them
+	bytes    int64                      // of the records
+	records  map[*Message]rewriteRecord // of the counted messages
 }
 
-// add records that m, which has no unread rewrite yet, now has one of the given size in bytes.
-func (u *unreadRewrites) add(m *Message, size int64) {
+// A rewriteRecord lets the next start find and recognize an unread rewrite.
+type rewriteRecord struct {
+	span    recordSpan
+	bodySum uint32
+}
+
+// add records that m, which has no unread rewrite yet, now has one of the given size in bytes within the span.
+func (u *unreadRewrites) add(m *Message, size int64, span recordSpan) {
+	if u.records == nil {
+		u.records = make(map[*Message]rewriteRecord)
+	}
+	u.records[m] = rewriteRecord{span, m.bodyChecksum()}
 	m.hasUnreadRewrite = true
 	u.count++
 	u.bytes += size
@@ -29,6 +40,10 @@ func (u *unreadRewrites) finish() { u.obsolete++ }
 func (u *unreadRewrites) read(m *Message, size int64) {
 	m.hasUnreadRewrite = false
 	u.count--
+	delete(u.records, m)
+	if u.count == 0 {
+		u.records = nil // a map never frees its buckets
+	}
 	u.bytes = max(0, u.bytes-size)
 	if m.finished {
 		u.obsolete--
@@ -40,3 +55,20 @@ func (u *unreadRewrites) setBytes(bytes int64) { u.bytes = bytes }
 
 // clear forgets all rewrites, because the disk queue is being emptied.
 func (u *unreadRewrites) clear() { *u = unreadRewrites{} }
+
+// maxCountedRewrites bounds the index entries that deferredRewrites examines for one request for stats.
+const maxCountedRewrites = 1 << 14
+
+// deferredRewritesLocked returns how many unread rewrites are deferred beyond now, in Unix nanoseconds, or
+// an upper bound if the index is large.
+func (b *backlog) deferredRewritesLocked(now int64) (n int64) {
+	if b.rewrites.count == 0 || len(b.known) > maxCountedRewrites || b.store.deadlines.len() == 0 {
+		return int64(b.rewrites.count)
+	}
+	for _, m := range b.known {
+		if m.hasUnreadRewrite && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
+			n++
+		}
+	}
+	return n
+}

@@ -182,6 +182,20 @@ func (s *store) forget(batch []chunk, err error) {
 // next reads up to n messages from the head of the queue. An empty batch is not an error. The
 // messages stay on disk until they are released.
 func (s *store) next(n int) ([]*Message, error) {
+	batch, err := s.nextWithoutDeadlines(n)
+	if s.deadlines.len() > 0 { // a deadline is recorded before its message is written
+		for _, m := range batch {
+			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
+		}
+	}
+	if len(batch) > 0 && s.queue.Depth() > 0 {
+		s.noteHead(&chunk{count: 1, single: batch[len(batch)-1]})
+	}
+	return batch, err
+}
+
+// nextWithoutDeadlines is next for a caller that reads the deadlines and updates the head's times itself.
+func (s *store) nextWithoutDeadlines(n int) ([]*Message, error) {
 	bodies, err := s.queue.Next(n, readSizeLimit)
 	if err != nil {
 		closed := errors.Is(err, diskqueue.ErrClosed)
@@ -192,23 +206,17 @@ func (s *store) next(n int) ([]*Message, error) {
 		return nil, err
 	}
 	batch := make([]*Message, len(bodies))
-	anyDeferred := s.deadlines.len() > 0 // a deadline is recorded before its message is written
 	for i, b := range bodies {
 		m := newMessage()
 		if err := m.decode(b); err != nil {
 			return nil, err // not expected: the queue enforces a minimum length
 		}
-		if anyDeferred {
-			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
-		}
+		m.recordSum = recordSum(b)
 		batch[i] = m
 	}
 	s.arriving.Store(int64(len(batch)))
 	s.mark.cover(highestNumber(batch))
 	s.arriving.Store(0)
-	if len(batch) > 0 && s.queue.Depth() > 0 {
-		s.noteHead(&chunk{count: 1, single: batch[len(batch)-1]})
-	}
 	return batch, nil
 }
 

@@ -16,10 +16,15 @@ import (
 
 // dropBody frees the body of a finished message, and keeps its checksum for hasBody.
 func (m *Message) dropBody() {
-	if m.Body != nil {
-		m.bodySum = crc32.ChecksumIEEE(m.Body)
-		m.Body = nil
+	m.bodySum, m.Body = m.bodyChecksum(), nil
+}
+
+// bodyChecksum returns the CRC-32 (IEEE) of the body, also after dropBody, or 0 if it is unknown.
+func (m *Message) bodyChecksum() uint32 {
+	if m.Body == nil {
+		return m.bodySum
 	}
+	return crc32.ChecksumIEEE(m.Body)
 }
 
 // hasBody reports whether body is the message's. It is true if neither the body nor its checksum is known.

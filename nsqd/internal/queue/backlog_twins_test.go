@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -83,7 +84,7 @@ func TestTwinIsNotTakenForTheCopyOfAFinishedMessage(t *testing.T) {
 			r.c.backlog.acquireDiskUnlocking()
 			stuck := []*Message{r.c.backlog.known[torn.ID]}
 			copies := r.c.backlog.cloneForDiskLocked(stuck, r.c.deferralDeadlineLocked)
-			r.c.backlog.markRewrittenLocked(stuck, copies[:r.c.rewriteUnlocking(singles(copies))])
+			r.c.backlog.markRewrittenLocked(stuck, copies[:r.c.rewriteUnlocking(singles(copies))], diskqueue.Position{})
 			r.c.backlog.releaseDiskLocked()
 			r.c.mu.Unlock()
 			r.fin(torn)

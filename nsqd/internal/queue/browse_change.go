@@ -114,17 +114,18 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 			c.adoptParkedLocked(m)
 		} else if b.known[m.ID] == nil {
 			m.notBefore = b.store.deadlines.of(m.ID)
-			b.indexUnreadLocked(m.Message)
+			b.indexUnreadLocked(m, m.frameSize())
 			b.pushBackLocked(m.Message)
 		}
 	}
 	return apply(ids), nil
 }
 
-// indexUnreadLocked records that m has an unread record on disk, which hold must recognize.
-func (b *backlog) indexUnreadLocked(m *Message) {
-	b.rewrites.add(m, m.frameSize())
-	b.known[m.ID] = m
+// indexUnreadLocked records that m has an unread record of the given size in bytes, which hold must recognize.
+func (b *backlog) indexUnreadLocked(m unreadMessage, size int64) {
+	m.readAttempts = m.Attempts
+	b.rewrites.add(m.Message, size, spanAt(m.at))
+	b.known[m.ID] = m.Message
 }
 
 // deletion returns the change that DeleteMessages makes.

@@ -178,7 +178,7 @@ func (c *Channel) hurryLoadedLocked(ids []MessageID) int {
 			c.backlog.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}
-		c.backlog.replication.returned(m, 0)
+		c.backlog.returnedLocked(m, 0)
 	}
 	c.round += len(found)
 	c.wakeConsumersLocked(len(found))

@@ -97,7 +97,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		c.backlog.source = t.backlog.store
 	}
 	if s != nil {
-		c.loadObsolete()
+		c.openState()
 	}
 	return c, nil
 }
@@ -262,7 +262,7 @@ func (c *Channel) onTimer() {
 			c.countTimeoutLocked(m)
 			c.endFlightLocked(m)
 			m.detachBody()
-			c.backlog.replication.returned(m, 0)
+			c.backlog.returnedLocked(m, 0)
 			c.timeouts++
 			if c.retainLocked(m) {
 				c.backlog.pushBackLocked(m)

@@ -36,7 +36,7 @@ func (c *Channel) remove() error {
 	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
-		err = errors.Join(err, c.backlog.store.remove())
+		err = errors.Join(err, c.backlog.store.remove(), c.backlog.state.file.remove())
 	}
 	return err
 }
@@ -69,6 +69,7 @@ func (c *Channel) flush() error {
 	rewrites := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.writing = int64(countOf(waiting))
+	tail := b.store.queue.Tail()
 	c.mu.Unlock()
 	b.store.mark.cover(highestNumber(rewrites))
 	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
@@ -83,7 +84,7 @@ func (c *Channel) flush() error {
 	}
 	c.mu.Lock()
 	b.writing = 0
-	b.markRewrittenLocked(flying, rewrites[:len(rewrites)-len(left)])
+	b.markRewrittenLocked(flying, rewrites[:len(rewrites)-len(left)], tail)
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
 			c.deferUntilLocked(p.single, p.single.due)
@@ -129,6 +130,21 @@ func (c *Channel) close() error {
 		}
 	}
 	c.mu.Unlock()
-	defer c.saveObsolete()
-	return b.close(left)
+	err := b.close(left)
+	if b.store != nil {
+		c.saveFinalState(err == nil)
+	}
+	return err
+}
+
+// skipObsoleteUnlocking reads past the finished rewrites of a closing channel if they are near the head
+// of the queue, so that upstream nsqd would not deliver them either.
+func (c *Channel) skipObsoleteUnlocking() {
+	b := &c.backlog
+	maxWeight := b.held.unfinished + 2*compactThreshold
+	for b.rewrites.obsolete > 0 && b.onDisk() > 0 && b.onDisk() <= compactThreshold && b.held.unfinished < maxWeight {
+		if c.readAheadUnlocking() != nil {
+			return // the state file covers the rest
+		}
+	}
 }

@@ -4,7 +4,7 @@ import "time"
 
 // A disk queue can release only its oldest records, so one unfinished message retains every
 // finished message behind it. Compaction rewrites the oldest unfinished messages at the tail of the
-// queue. That bounds disk usage and the number of messages delivered again after a crash.
+// queue. That bounds disk usage and the records that a start reads after a crash.
 
 // compactDelay is how long compaction waits for a round to perform it before the timer does.
 const compactDelay = 100 * time.Millisecond
@@ -41,7 +41,8 @@ func (c *Channel) compactUnlocking() {
 		b.compacting = m.ticket
 	}
 	rewrites := b.cloneForDiskLocked(stuck, c.deferralDeadlineLocked)
-	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))])
+	tail := b.store.queue.Tail()
+	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 	b.compacting = 0
 	if c.mayRewriteLocked() {
 		parked := make([]parkedMessage, len(tickets))

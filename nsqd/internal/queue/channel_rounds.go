@@ -87,6 +87,7 @@ func (c *Channel) readBatchUnlocking(n int) (ready []*Message, read int, err err
 	messages, err := c.backlog.store.next(n)
 	c.mu.Lock()
 	c.backlog.compareWithParkedUnlocking(messages)
+	c.noteReadLocked()
 	wall := time.Now().UnixNano()
 	ready = messages[:0]
 	for _, m := range c.backlog.holdLocked(messages) {

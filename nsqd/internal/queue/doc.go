@@ -73,7 +73,7 @@
 //
 //	broker       the set of topics, health, drain and registration
 //	topic        fan-out, channel creation, the pump and the registry's channels
-//	channel      delivery, timeouts, deferral and compaction
+//	channel      delivery, timeouts, deferral, compaction and the state file
 //	consumer     subscriptions, write coalescing and zones
 //	publish      batches, their durability and refusals
 //	message      the encoding of messages, and packed chunks

@@ -106,7 +106,7 @@ func (u *unreadRewrites) check(known map[MessageID]*Message) error {
 			}
 		}
 	}
-	if count != u.count || obsolete != u.obsolete || u.bytes < 0 {
+	if count != u.count || count != len(u.records) || obsolete != u.obsolete || u.bytes < 0 {
 		return fmt.Errorf("%d unread rewrites, of which %d are obsolete, are counted as %+v", count, obsolete, *u)
 	}
 	return nil

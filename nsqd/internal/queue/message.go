@@ -30,13 +30,14 @@ type Message struct {
 
 	// Guarded by the mutex of the channel that holds the message.
 	Attempts         uint16
-	readAttempts     uint16    // Attempts in the record from which it was decoded
+	readAttempts     uint16    // Attempts in its record
 	finished         bool      // finished or dropped
 	hasUnreadRewrite bool      // an unread rewrite exists on disk
 	borrowed         bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
 	away             bool      // counted in recovered.away
 	ownsBody         bool      // Body shares its allocation with no other body
 	bodySum          uint32    // see dropBody; 0 if unknown
+	recordSum        uint32    // of the record that was last read for it
 	ticket           int64     // identifies its disk record in held; 0 if it has none, or only an unread rewrite
 	due              int64     // if in flight or deferred: the deadline, by queueEnv.clock
 	sent             int64     // if in flight: the delivery time, by queueEnv.clock

@@ -72,7 +72,7 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 		if e.policy.MaxAge > 0 {
 			m.Timestamp = time.Now().UnixNano()
 		}
-		e.replication.returned(m, 0)
+		e.returnedLocked(m, 0)
 		returned++
 	}
 	e.reconsiderLocked(pending)

@@ -52,7 +52,8 @@ func (l *lab) restarted(how string, policies ...policy.Policy) (next *lab) {
 	return next
 }
 
-// finishMost publishes 600 messages to t/c and finishes them, except the 10 that it defers and returns.
+// finishMost publishes 600 messages to t/c and finishes them, except the 10 that it defers and returns. It
+// removes the state file, so that a crash brings the finished messages back.
 func (l *lab) finishMost() (unfinished []string) {
 	r := newDeliveryRig(l, crashLimit)
 	for from := 0; from < 600; from += 60 {
@@ -66,6 +67,7 @@ func (l *lab) finishMost() (unfinished []string) {
 		})
 	}
 	r.sleep(2 * l.opts.SyncTimeout)
+	r.check(os.Remove(r.c.storeFile(stateSuffix)))
 	return unfinished
 }
 

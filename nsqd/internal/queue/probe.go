@@ -16,9 +16,10 @@ type Mechanism string
 
 // The values of Mechanism.
 const (
-	Compaction Mechanism = "compaction"
-	Parking    Mechanism = "parking"
-	Eviction   Mechanism = "eviction of parked messages"
+	Compaction   Mechanism = "compaction"
+	Parking      Mechanism = "parking"
+	Eviction     Mechanism = "eviction of parked messages"
+	StateRestore Mechanism = "restore of a channel's state"
 )
 
 // SetProbe installs p. It must precede Load.

@@ -211,8 +211,13 @@ func checkUnfinishedMessageRetainsFewOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Only the messages read since the positions were last written are delivered again.
-	if depth := r.FindTopic("t").FindChannel("c").stats(stats.Filter{}, newStream(o)).Depth; depth < 1 || depth > 2*compactThreshold {
-		t.Errorf("after a crash, %d messages are queued, want 1 to %d", depth, 2*compactThreshold)
+	c = r.FindTopic("t").FindChannel("c")
+	if records := c.backlog.store.queue.HeldBefore(c.backlog.store.queue.Tail()) + c.backlog.onDisk(); records > 2*compactThreshold {
+		t.Errorf("after a crash, the queue has %d records, want at most %d", records, 2*compactThreshold)
+	}
+	counts := c.stats(stats.Filter{}, newStream(o))
+	if depth := counts.Depth + int64(counts.DeferredCount); depth < 1 || depth > 2*compactThreshold {
+		t.Errorf("after a crash, %d messages are queued or deferred, want 1 to %d", depth, 2*compactThreshold)
 	}
 	if err := r.topics.close(); err != nil {
 		t.Error(err)

@@ -213,7 +213,8 @@ func (c *Channel) storeBorrowedUnlocking() {
 	c.mu.Unlock()
 	b.store.mark.cover(max(highestNumber(rewrites), b.recovered.upTo.Load()))
 	c.mu.Lock()
-	b.markRewrittenLocked(messages, rewrites[:c.rewriteUnlocking(singles(rewrites))])
+	tail := b.store.queue.Tail()
+	b.markRewrittenLocked(messages, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 }
 
 // storeBorrowedOnTimerUnlocking calls storeBorrowed, and schedules a retry while loans remain.

@@ -1,0 +1,85 @@
+package queue
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"sync/atomic"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+const stateSuffix = ".state.dat"
+
+// A stateFile is NAME.state.dat. Calls of its methods must not overlap.
+type stateFile struct {
+	// Read-only.
+	fs      datadir.FS
+	path    string
+	reserve *reserve // may be nil
+
+	exists atomic.Bool // the file may exist; may be read at any time
+}
+
+// read returns the stored state, which is empty if there is no file.
+func (f *stateFile) read() (channelState, error) {
+	content, err := datadir.ReadFile(f.fs, f.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return channelState{}, nil
+	}
+	f.exists.Store(true)
+	if err != nil {
+		return channelState{}, err
+	}
+	return decodeState(content)
+}
+
+// write stores the state durably.
+func (f *stateFile) write(s *channelState) error {
+	content := s.encode()
+	f.exists.Store(true)
+	err := f.replace(content)
+	if isDiskFull(err) && f.overwrite(content) {
+		return nil
+	}
+	return err
+}
+
+// replace writes a new file. Until the shutdown, a large one must leave the disk reserve intact.
+func (f *stateFile) replace(content []byte) error {
+	size := int64(len(content))
+	if r := f.reserve; r != nil && size > blockSize && r.file.spending.Load() == 0 {
+		if !r.claim(size, rewriteMargin) {
+			return ErrReserved
+		}
+		defer r.release(size)
+	}
+	return f.reserve.spend(size, func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
+}
+
+// overwrite writes the content into the blocks of the existing file if it fits, which needs no free space. It
+// reports whether that has succeeded. The checksum reveals an incomplete write.
+func (f *stateFile) overwrite(content []byte) bool {
+	file, err := f.fs.OpenFile(f.path, os.O_WRONLY)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil || int64(len(content)) > roundUp(info.Size()) {
+		return false
+	}
+	_, err = file.WriteAt(content, 0)
+	return err == nil && file.Sync() == nil
+}
+
+func (f *stateFile) remove() error {
+	if !f.exists.Load() {
+		return nil
+	}
+	if err := f.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f.exists.Store(false)
+	return nil
+}

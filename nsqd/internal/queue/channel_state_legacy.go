@@ -1,0 +1,65 @@
+package queue
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// At a graceful shutdown, versions up to 0.6.0 write the IDs of finished unread records to NAME.obsolete.dat.
+const (
+	obsoleteFormat  = 1
+	obsoleteSuffix  = ".obsolete.dat"
+	queueMetaSuffix = ".diskqueue.meta.dat"
+)
+
+// obsoleteFile is the content of NAME.obsolete.dat.
+type obsoleteFile struct {
+	Format int `json:"format"`
+	// Queue is the content of the disk queue's meta file. It differs if a program that ignores
+	// this file has used the queue since, and the records may then be gone.
+	Queue string   `json:"queue"`
+	IDs   []string `json:"ids"`
+	// Checksums is optional. It has the CRC-32 (IEEE) of each message's body, or 0 if that is unknown.
+	Checksums []uint32 `json:"checksums,omitempty"`
+}
+
+// takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
+func (c *Channel) takeObsoleteFile() ([]unreadRecord, error) {
+	if !c.env.mayHaveFile(c.backlog.store.name + obsoleteSuffix) {
+		return nil, nil
+	}
+	path := c.storeFile(obsoleteSuffix)
+	text, err := datadir.ReadFile(c.env.fs, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var file obsoleteFile
+	meta, err := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
+	switch err = errors.Join(err, json.Unmarshal(text, &file), c.env.fs.Remove(path)); {
+	case err != nil:
+		return nil, err
+	case file.Format != obsoleteFormat:
+		return nil, fmt.Errorf("unknown format %d", file.Format)
+	case file.Queue != string(meta):
+		return nil, errStateMismatch
+	}
+	records, anywhere := make([]unreadRecord, len(file.IDs)), recordSpan{to: c.backlog.store.queue.Tail()}
+	for i, id := range file.IDs {
+		if len(id) != len(MessageID{}) {
+			return nil, fmt.Errorf("invalid message ID %q", id)
+		}
+		records[i] = unreadRecord{recordSpan: anywhere, key: idset.Key(MessageID([]byte(id))), recordState: recordState{kind: recordFinished}}
+		if i < len(file.Checksums) {
+			records[i].bodySum = file.Checksums[i]
+		}
+	}
+	return records, nil
+}

@@ -1,0 +1,264 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/idset"
+)
+
+// A start reads the records that a channel's state covers, and so rebuilds the structures that the channel had.
+// Depths, listings and replication therefore need no knowledge of the state. An entry applies only to records
+// with its position and its checksum, so an outdated state cannot hide another message.
+
+var errStateMismatch = errors.New("the disk queue is damaged, or has changed since the file was written")
+
+// storeFile returns the path of the file of the channel's store that has the given suffix.
+func (c *Channel) storeFile(suffix string) string {
+	return filepath.Join(c.env.opts.DataPath, c.backlog.store.name+suffix)
+}
+
+// openState restores the stored state of a durable channel that is not in use yet, and starts to maintain it.
+func (c *Channel) openState() {
+	b := &c.backlog
+	file := &stateFile{fs: c.env.fs, path: c.storeFile(stateSuffix), reserve: c.env.reserve}
+	b.state.file = file
+	var s channelState
+	var err error
+	if c.env.mayHaveFile(b.store.name + stateSuffix) {
+		s, err = file.read()
+	}
+	plan, errPlan := b.store.planRestore(s)
+	if err = cmp.Or(err, errPlan); err != nil {
+		err = errors.Join(err, file.remove())
+	}
+	obsolete, errObsolete := c.takeObsoleteFile()
+	plan.unread = append(plan.unread, obsolete...)
+	if err = errors.Join(err, errObsolete, c.restoreState(plan)); err != nil {
+		c.env.log.Warn("cannot restore the state of a channel; finished and deleted messages may be delivered again",
+			"topic", c.topic.name, "channel", c.name, "err", err)
+	}
+	b.store.queue.Observe(c.observeSync)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b.state.changed = false // a sync may have passed without the observer
+	b.noteFinishesLocked()
+}
+
+// A verifiedRange is a recordRange whose records the queue has.
+type verifiedRange struct {
+	recordSpan
+	recordState
+}
+
+// A restorePlan is the part of a channelState that applies to the queue.
+type restorePlan struct {
+	ranges  []verifiedRange
+	records int // from the head of the queue to the end of the last range
+	unread  []unreadRecord
+}
+
+// planRestore checks that the queue has the records of all ranges that it has not released. The plan is empty
+// after an error.
+func (s *store) planRestore(state channelState) (restorePlan, error) {
+	if s.queue.Tail().Before(state.tail) { // a replaced record may be its message's only one
+		return restorePlan{}, errStateMismatch
+	}
+	plan := restorePlan{unread: state.unread}
+	rest := slices.DeleteFunc(state.ranges, func(r recordRange) bool { return !s.queue.IsUnread(r.at) })
+	if len(rest) == 0 {
+		return plan, nil
+	}
+	var found recordRange
+	earlier := 0
+	damaged, err := s.queue.Peek(diskqueue.Position{}, func(at diskqueue.Position, record []byte) bool {
+		plan.records++
+		r := rest[0]
+		switch {
+		case at.Before(state.start): // the read position is outdated, and these duplicates must fit in memory
+			earlier += weightOf(1, int64(len(record)))
+			return earlier <= compactThreshold
+		case found.count == 0 && at != r.at:
+			return at.Before(r.at)
+		}
+		found.extend(recordSum(record))
+		if found.count < r.count || found.digest != r.digest {
+			return found.count < r.count
+		}
+		plan.ranges = append(plan.ranges, verifiedRange{recordSpan{r.at, spanAt(at).to}, r.recordState})
+		found, rest = recordRange{}, rest[1:]
+		return len(rest) > 0
+	})
+	if err != nil || damaged || len(rest) > 0 {
+		return restorePlan{}, cmp.Or(err, errStateMismatch)
+	}
+	return plan, nil
+}
+
+// restoreState applies a plan. After an error, the remaining records are delivered as they are.
+func (c *Channel) restoreState(plan restorePlan) error {
+	if plan.records+len(plan.unread) == 0 {
+		return nil
+	}
+	b := &c.backlog
+	defer b.store.loadHeadSince()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b.acquireDiskUnlocking() // the timer may fire for a restored message
+	defer b.releaseDiskLocked()
+	c.env.probe.reach(StateRestore)
+	for plan.records > 0 {
+		n, rest, err := c.restoreBatchUnlocking(min(plan.records, readMessages), plan.ranges)
+		if n == 0 {
+			return cmp.Or(err, errStateMismatch)
+		}
+		plan.records, plan.ranges = plan.records-n, rest
+	}
+	c.compactLaterLocked()
+	return c.restoreUnreadUnlocking(plan.unread)
+}
+
+// restoreBatchUnlocking reads and holds up to n records. It returns their number, and the ranges that remain.
+func (c *Channel) restoreBatchUnlocking(n int, ranges []verifiedRange) (int, []verifiedRange, error) {
+	b := &c.backlog
+	c.mu.Unlock()
+	messages, err := b.store.nextWithoutDeadlines(n)
+	c.mu.Lock()
+	for _, m := range messages {
+		at := b.recordOfLocked(b.held.first + b.held.count).Position
+		for len(ranges) > 0 && !at.Before(ranges[0].to) {
+			ranges = ranges[1:]
+		}
+		var state recordState
+		if len(ranges) > 0 && !at.Before(ranges[0].from) {
+			state = ranges[0].recordState
+		}
+		c.restoreRecordUnlocking(m, state)
+	}
+	return len(messages), ranges, err
+}
+
+// restoreRecordUnlocking holds the next record. As for a released record, a finish is not reported to
+// replication, because the ID may also be that of an unfinished twin.
+func (c *Channel) restoreRecordUnlocking(m *Message, state recordState) {
+	b := &c.backlog
+	switch state.kind {
+	case recordReplaced: // the deadline belongs to the other record
+		b.held.finish(b.held.add(m))
+	case recordFinished:
+		if b.known[m.ID] == nil && !b.isParkedLocked(m.ID) && b.store.deadlines.read(m.ID) != 0 {
+			b.store.deadlines.take(m.ID)
+		}
+		b.held.done(b.held.add(m))
+	default:
+		m.notBefore = b.store.deadlines.read(m.ID)
+		read := []*Message{m}
+		b.compareWithParkedUnlocking(read)
+		if len(b.holdLocked(read)) > 0 {
+			c.queueRestoredLocked(m, state)
+		}
+	}
+	b.releaseFinishedLocked()
+}
+
+// queueRestoredLocked queues or defers an unfinished message.
+func (c *Channel) queueRestoredLocked(m *Message, state recordState) {
+	until := m.notBefore
+	if state.kind == recordRetried {
+		m.Attempts, until = state.attempts, state.until
+	}
+	if m.Attempts > 0 {
+		c.backlog.retries.add(m, 0)
+	}
+	// Any number of parked messages may have become due, so the excess is parked again.
+	delay := until - time.Now().UnixNano()
+	if delay > 0 || ((until != 0 || m.Attempts > 0) && c.crowdedLocked()) {
+		c.deferUntilLocked(m, c.env.clock()+max(delay, 1))
+		return
+	}
+	m.detachBody()
+	c.backlog.pushBackLocked(m)
+}
+
+// restoreUnreadUnlocking indexes the unread rewrites that the queue still has.
+func (c *Channel) restoreUnreadUnlocking(records []unreadRecord) error {
+	b := &c.backlog
+	c.mu.Unlock()
+	found, err := b.store.findUnread(records)
+	c.mu.Lock()
+	for _, u := range found {
+		if b.known[u.ID] != nil || b.isParkedLocked(u.ID) {
+			continue
+		}
+		u.notBefore = b.store.deadlines.of(u.ID)
+		b.indexUnreadLocked(u.unreadMessage, u.size)
+		if !u.finished {
+			c.queueRestoredLocked(u.Message, u.state)
+		}
+	}
+	return err
+}
+
+// A foundRecord is an unreadRecord that the queue has. A finished message has no body.
+type foundRecord struct {
+	unreadMessage
+	size  int64 // in the disk queue format
+	state recordState
+}
+
+// findUnread returns the records that the queue has with the same ID and body. The result is valid after an
+// error too.
+func (s *store) findUnread(records []unreadRecord) (found []foundRecord, err error) {
+	wanted := make(map[uint64]*unreadRecord, len(records))
+	for i := range records {
+		wanted[records[i].key] = &records[i]
+	}
+	var read Message
+	for _, span := range mergedSpans(records) {
+		_, err := s.queue.Peek(span.from, func(at diskqueue.Position, record []byte) bool {
+			read.decode(record) // cannot fail: the queue enforces a minimum length
+			u := wanted[idset.Key(read.ID)]
+			if u != nil && (u.bodySum == 0 || u.bodySum == read.bodyChecksum()) {
+				delete(wanted, u.key)
+				m := read
+				m.finished = u.kind == recordFinished
+				if m.finished {
+					m.dropBody()
+				}
+				m.Body, m.ownsBody = bytes.Clone(m.Body), true
+				s.mark.cover(idNumber(m.ID))
+				found = append(found, foundRecord{unreadMessage{&m, at}, read.frameSize(), u.recordState})
+			}
+			return len(wanted) > 0 && at.Before(span.to)
+		})
+		if err != nil {
+			return found, err
+		}
+	}
+	return found, nil
+}
+
+// mergedSpans returns spans in queue order that include those of the records. Nearby records share one.
+func mergedSpans(records []unreadRecord) (merged []recordSpan) {
+	spans := make([]recordSpan, len(records))
+	for i, u := range records {
+		spans[i] = u.recordSpan
+	}
+	slices.SortFunc(spans, func(a, b recordSpan) int {
+		return cmp.Or(cmp.Compare(a.from.Segment, b.from.Segment), cmp.Compare(a.from.Offset, b.from.Offset))
+	})
+	for _, s := range spans {
+		last, near := len(merged)-1, diskqueue.Position{Segment: s.from.Segment, Offset: s.from.Offset - readSizeLimit}
+		if last < 0 || merged[last].to.Before(near) {
+			merged = append(merged, s)
+		} else if merged[last].to.Before(s.to) {
+			merged[last].to = s.to
+		}
+	}
+	return merged
+}
