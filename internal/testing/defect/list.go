@@ -49,6 +49,13 @@ const (
 	ImportUndeferred Defect = "import-undeferred"
 	KeepFinished     Defect = "keep-finished"
 	UnsyncedMove     Defect = "unsynced-move"
+
+	// nsqd: the state file of a channel.
+	ForgetGaps      Defect = "forget-gaps"
+	ForgetDeletions Defect = "forget-deletions"
+	ForgetAttempts  Defect = "forget-attempts"
+	ForgetDelays    Defect = "forget-delays"
+	WideRanges      Defect = "wide-ranges"
 )
 
 // A Description explains a defect in one sentence.
@@ -68,6 +75,11 @@ var Simulated = []Description{
 	{ImportUndeferred, "a failover drops the deadlines of deferred messages"},
 	{KeepFinished, "a graceful shutdown keeps the finished messages behind an unfinished one"},
 	{UnsyncedMove, "a move finishes messages in their source before their destination is synced"},
+	{ForgetGaps, "a channel takes every gap for a brief one, and does not store it"},
+	{ForgetDeletions, "a start ignores the stored finishes of unread records"},
+	{ForgetAttempts, "a start ignores the stored attempts"},
+	{ForgetDelays, "a start ignores the stored deadlines of requeued messages"},
+	{WideRanges, "a start applies a stored range also to the records before it"},
 }
 
 // All lists the defects that nsqdrill must find.

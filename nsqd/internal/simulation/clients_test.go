@@ -155,7 +155,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			continue // a response, or an error for a message that has timed out
 		}
 		attempts, id := binary.BigEndian.Uint16(frame[8:]), frame[10:26]
-		m, err := w.ledger.deliver(conn.to.host, c, frame[26:])
+		m, err := w.ledger.deliver(conn.to.host, c, attempts, frame[26:])
 		if err != nil {
 			w.fail(err)
 			return nil
@@ -171,7 +171,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 			delay := pick(rng, 0, 500*time.Millisecond, 20*time.Second)
 			expired := w.MaxAge && c == ordersA && time.Since(m.published) > maxAge-responseTime
 			if !expired { // otherwise it becomes a dead letter now, which a redrive can return at any time
-				w.ledger.requeue(conn.to, c, m, delay)
+				w.ledger.requeue(conn.to, c, m, attempts, delay)
 			}
 			fmt.Fprintf(conn, "REQ %s %d\n", id, delay.Milliseconds())
 		case failing && w.Requeues && luck == 5: // times out

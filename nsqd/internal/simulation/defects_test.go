@@ -24,10 +24,14 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 	switch d {
 	case defect.TruncatedCopies:
 		checks = "corruption"
-	case defect.ImportUndeferred:
+	case defect.ImportUndeferred, defect.ForgetDelays:
 		checks = "deferral"
-	case defect.KeepFinished:
-		checks = "duplicates|deferral"
+	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions:
+		checks = "duplicates|deferral|attempts"
+	case defect.ForgetAttempts:
+		checks = "attempts"
+	case defect.WideRanges:
+		checks += "|deferral"
 	}
 	return regexp.MustCompile(`(?m)(` + checks + `): .*$`)
 }
@@ -42,6 +46,8 @@ func (c config) mayShowDefect() bool {
 		return (c.MaxAttempts || c.MaxAge) && slices.Contains(c.Actions, "loss in a catch-up")
 	case defect.On(defect.CountRecovered):
 		return c.DropOldest && !c.Overflows
+	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
+		return c.Opening == "crashes"
 	case defect.On(defect.LastIdleAnswer):
 		return c.MaxIdle > 0
 	}

@@ -39,15 +39,17 @@ func (h *host) mayHave(m *message) bool { return m.origin == h || h.w.Replicated
 
 // A fault may repeat the messages in its scope that were published before its end. See repeated.
 type fault struct {
-	scope scope
-	ended time.Time // zero while it lasts
+	scope   scope
+	ended   time.Time // zero while it lasts
+	crashed time.Time // the time of a kill; zero for another fault
 }
 
 // fault records the start of a fault, and returns the function that ends it.
-func (l *ledger) fault(s scope) (end func()) {
+func (l *ledger) fault(s scope) (end func()) { return l.addFault(&fault{scope: s}) }
+
+func (l *ledger) addFault(f *fault) (end func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	f := &fault{scope: s}
 	l.faults = append(l.faults, f)
 	return func() {
 		l.mu.Lock()
@@ -63,12 +65,18 @@ func (l *ledger) begun() int {
 	return len(l.faults)
 }
 
-// faultsOfLocked returns the number of faults that may have repeated m.
-func (l *ledger) faultsOfLocked(m *message) (n int) {
+// faultsOfLocked returns the number of faults that may have repeated m, or 0 if none can have undone the response.
+func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
+	// After a second fault, even a graceful restart, an outdated copy can fail over.
+	undone := m.origin.w.Replicated && len(l.faults) > 1
 	for _, f := range l.faults {
 		if f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published)) {
 			n++
+			undone = undone || f.crashed.Before(r.at.Add(storeTime)) // see recentChange
 		}
+	}
+	if !undone {
+		return 0
 	}
 	return n
 }
@@ -94,7 +102,7 @@ func looksTorn(m *message, body []byte) bool {
 }
 
 // deliver checks a delivery by a host. It returns nil without an error for a body that a fault was allowed to tear.
-func (l *ledger) deliver(h *host, c channel, body []byte) (*message, error) {
+func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*message, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := l.findLocked(body)
@@ -112,18 +120,25 @@ func (l *ledger) deliver(h *host, c channel, body []byte) (*message, error) {
 		return nil, fmt.Errorf("deferral: %v on %v delivered %v before its deadline %s", c, h, m, clock(m.due))
 	}
 	f := m.fates[c]
-	if time.Since(f.requeue.at) < f.delay && !f.requeue.missed() && l.faultsOfLocked(m) == 0 { // see requeueDelay
+	switch {
+	case f.requeue.to == nil || f.requeue.missed() || l.faultsOfLocked(m, f.requeue) > 0:
+	case attempts <= f.attempts:
+		return nil, fmt.Errorf("attempts: %v on %v delivered %v as attempt %d, but attempt %d was requeued at %s", c, h, m, attempts, f.attempts, clock(f.requeue.at))
+	case time.Since(f.requeue.at) < f.delay:
 		return nil, fmt.Errorf("deferral: %v on %v delivered %v, which was requeued at %s for %v", c, h, m, clock(f.requeue.at), f.delay)
 	}
 	return m, nil
 }
 
 // requeue records that a consumer has deferred a message.
-func (l *ledger) requeue(p *process, c channel, m *message, delay time.Duration) {
+func (l *ledger) requeue(p *process, c channel, m *message, attempts uint16, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := m.fates[c]
 	f.requeue, f.delay = response{p, time.Now()}, delay
+	if w := p.host.w; c.topic != ordersA.topic || !w.MaxAttempts && !w.MaxAge {
+		f.attempts = attempts
+	}
 }
 
 // finish records that a consumer has processed a message. Each fault may repeat it once for each of its records:
@@ -134,9 +149,12 @@ func (l *ledger) finish(p *process, c channel, m *message) error {
 	f := m.fates[c.account()]
 	f.finishes = append(f.finishes, response{p, time.Now()})
 	received := slices.DeleteFunc(slices.Clone(f.finishes), response.missed)
-	faults := l.faultsOfLocked(m)
+	if len(received) < 2 {
+		return nil
+	}
+	first := received[0]
+	faults := l.faultsOfLocked(m, first)
 	if len(received) > 1+faults*max(2, f.records) {
-		first := received[0]
 		return fmt.Errorf("duplicates: %v has finished %v %d times after %d faults, first on %v at %s and now on %v",
 			c, m, len(received), faults, first.to.host, clock(first.at), p.host)
 	}

@@ -63,6 +63,8 @@ var aimedActions = []action{
 	{"stop on a full disk", false, (*world).stopOnFullDisk},
 	{"power failure after a move", false, (*world).cutPowerAfterMove},
 	{"power failure in a topic's backlog", false, (*world).cutPowerInTopicBacklog},
+	{"kill after deletions", false, (*world).killAfterDeletions},
+	{"damaged state", false, (*world).damageState},
 }
 
 func actionNamed(name string) action {
@@ -127,9 +129,13 @@ func (w *world) awaitHost(hosts []*host, selected func(testhook.Replication) boo
 // begin records the start of a temporary fault that may repeat the selected messages. It returns the function
 // that ends it.
 func (w *world) begin(repeats scope, format string, args ...any) (end func()) {
+	return w.beginFault(&fault{scope: repeats}, format, args...)
+}
+
+func (w *world) beginFault(f *fault, format string, args ...any) (end func()) {
 	w.record(format, args...)
 	w.temporary.Add(1)
-	endFault := w.ledger.fault(repeats)
+	endFault := w.ledger.addFault(f)
 	return func() {
 		w.record("end: "+format, args...)
 		w.temporary.Add(-1)
@@ -167,7 +173,7 @@ func (w *world) restart(h *host, rng *rand.Rand) bool {
 }
 
 func (w *world) kill(h *host, rng *rand.Rand) bool {
-	defer w.begin(h.mayHave, "%v is killed", h)()
+	defer w.beginCrash(h)()
 	p, release := h.hold()
 	defer release()
 	p.kill(false)

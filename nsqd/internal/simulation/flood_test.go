@@ -45,11 +45,11 @@ func (w *world) flood(rng *rand.Rand) {
 
 // interrupt stops or kills the host's nsqd, which starts again at once.
 func (w *world) interrupt(h *host, kill bool) {
-	repeats := noMessages
 	if kill {
-		repeats = h.mayHave
+		defer w.beginCrash(h)()
+	} else {
+		defer w.begin(noMessages, "%v is interrupted", h)()
 	}
-	defer w.begin(repeats, "%v is interrupted (kill: %v)", h, kill)()
 	p, release := h.hold()
 	defer release()
 	if kill {

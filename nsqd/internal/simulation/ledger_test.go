@@ -43,6 +43,7 @@ type fate struct {
 	records  int           // the most that one disk had at a start, including those of the topic
 	requeue  response      // the last REQ
 	delay    time.Duration // of that REQ
+	attempts uint16        // of the delivery before that REQ; 0 if a policy may lower them
 	excuse   limit         // why it need not be delivered; empty if it must
 }
 

@@ -30,7 +30,7 @@ const (
 	repeated     limit = "repeated by a fault"
 	inFlight     limit = "in flight at a shutdown"
 	lostDeadline limit = "deadline not stored"
-	requeueDelay limit = "delay of a REQ"
+	recentChange limit = "changed just before a crash"
 )
 
 const guaranteesPage = "../../../docs/concepts/guarantees.md"
@@ -48,7 +48,7 @@ var documented = map[limit]string{
 	repeated:     "crashes, failovers, full or failing disks and publisher retries can cause duplicates",
 	inFlight:     "A graceful restart repeats only the messages that were in flight",
 	lostDeadline: "A power failure can end that delay early",
-	requeueDelay: "The delay of a `REQ` survives a graceful restart",
+	recentChange: "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
 }
 
 func TestLimitsAreDocumented(t *testing.T) {

@@ -13,23 +13,26 @@ import (
 
 // The mechanisms that nsqd reports in its log.
 const (
-	rescueFile  queue.Mechanism = "rescue file"
-	failover    queue.Mechanism = "failover"
-	repair      queue.Mechanism = "repair from a replica"
-	copyRelease queue.Mechanism = "release of a copy"
+	rescueFile    queue.Mechanism = "rescue file"
+	failover      queue.Mechanism = "failover"
+	repair        queue.Mechanism = "repair from a replica"
+	copyRelease   queue.Mechanism = "release of a copy"
+	stateRejected queue.Mechanism = "rejection of a channel's state"
 )
 
 // logged has the start of the log message of each such mechanism.
 var logged = map[queue.Mechanism]string{
-	rescueFile:  "loaded the messages that the last shutdown rescued",
-	failover:    "failover complete",
-	repair:      "restoring messages that are missing",
-	copyRelease: "deleting the copy of another nsqd's messages for lack of disk space",
+	rescueFile:    "loaded the messages that the last shutdown rescued",
+	failover:      "failover complete",
+	repair:        "restoring messages that are missing",
+	copyRelease:   "deleting the copy of another nsqd's messages for lack of disk space",
+	stateRejected: "cannot restore the state of a channel",
 }
 
 // reachedWithin has the number of consecutive seeds that must reach each mechanism.
 var reachedWithin = map[queue.Mechanism]int{
 	queue.Compaction: 40, queue.Parking: 40, queue.Eviction: 40, rescueFile: 40, failover: 40, repair: 200, copyRelease: 500,
+	queue.StateRestore: 40, stateRejected: 200,
 }
 
 // actionsWithin is the number of consecutive seeds in which each action must take effect.

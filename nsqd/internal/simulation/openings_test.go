@@ -19,11 +19,13 @@ type opening struct {
 
 // openings is indexed by the seed modulo its length. Multiples of three have the packaged flags.
 var openings = [12]opening{
-	1: {"rescue", configureRescue, (*world).openWithRescue},
-	3: {"restarts", configureRestarts, (*world).openWithRestarts},
-	4: {"restarts", configureRestarts, (*world).openWithRestarts},
-	7: {"moves", configureMoves, (*world).openWithMoves},
-	9: {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
+	1:  {"rescue", configureRescue, (*world).openWithRescue},
+	3:  {"restarts", configureRestarts, (*world).openWithRestarts},
+	4:  {"restarts", configureRestarts, (*world).openWithRestarts},
+	6:  {"crashes", configureCrashes, (*world).openWithCrashes},
+	7:  {"moves", configureMoves, (*world).openWithMoves},
+	9:  {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
+	10: {"crashes", configureRestarts, (*world).openWithCrashes},
 }
 
 func (w *world) open(o opening, rng *rand.Rand) {
