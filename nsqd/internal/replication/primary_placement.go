@@ -264,9 +264,7 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		all = append(all, p.lastReplica) // the greeting verifies the ID
 	}
 	listed := slices.IndexFunc(all, func(n replicaset.Node) bool { return n.ID == replica && replica != "" })
-	// Waiting publishes matter more than the cost of a new copy.
-	hurried := p.switchover != nil && !p.holding && listed >= 0 && p.failures[all[listed].TCP].refused &&
-		slices.ContainsFunc(all, func(n replicaset.Node) bool { return !p.failures[n.TCP].refused })
+	hurried := listed >= 0 && p.prefersNewReplica(all[listed], all)
 	if p.inGrace() && !hurried && replica != "" && (listed >= 0 || ids[replica] == 0) {
 		if listed < 0 {
 			return nil, true
@@ -285,6 +283,14 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 		n++
 	}
 	return all[:n], false
+}
+
+// prefersNewReplica reports whether publishes wait for a replica that has refused a link, although another
+// of the nodes could be recorded. That matters more than the cost of a new copy. mu is held.
+func (p *Primary) prefersNewReplica(replica replicaset.Node, nodes []replicaset.Node) bool {
+	hasQuorum := p.config.State != replicaset.InSync && !p.registryFails() // it has recorded the loss
+	return p.switchover != nil && !p.holding && hasQuorum && p.failures[replica.TCP].refused &&
+		slices.ContainsFunc(nodes, func(n replicaset.Node) bool { return !p.failures[n.TCP].refused })
 }
 
 // preference orders candidates by distance, and then puts those first that have a part of the

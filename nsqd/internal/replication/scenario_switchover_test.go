@@ -87,3 +87,17 @@ func TestRestartedPrimaryLetsPublishesWaitForItsReplica(t *testing.T) {
 		t.Errorf("the publish failed after %v", took)
 	}
 }
+
+func TestPrimaryAwaitsItsReplicaOnlyWithoutAQuorum(t *testing.T) {
+	for _, noQuorum := range []bool{false, true} {
+		s := newRequiredScenario(t, 3)
+		s.noQuorum, s.quickDials = noQuorum, true
+		s.publishAndWait(s.a.process)
+		s.kill(s.b.process, false)
+		s.after(minGrace/2, func() { s.boot(s.b) })
+		acknowledged, _ := s.publishAndWait(s.a.process)
+		if stayed := s.a.process.primary.Status().KeeperID == s.b.id; !acknowledged || stayed != noQuorum {
+			t.Errorf("no quorum: %v; acknowledged: %v; by the old replica: %v", noQuorum, acknowledged, stayed)
+		}
+	}
+}

@@ -37,6 +37,7 @@ type world struct {
 	connections       []*connection
 	sent              int // bytes of requests
 	required          bool
+	quickDials        bool // a dial fails without a timeout
 	syncWrites        bool
 	segmentSize       int64 // 0 for tiny segments
 	takeover          time.Duration
@@ -386,7 +387,11 @@ func (p *process) Connect(l *Link) {
 	w := p.world
 	i := slices.IndexFunc(w.hosts, func(h *host) bool { return h.process != nil && h.address == l.Address() })
 	if i < 0 || p.dead || p.host.isolated || w.hosts[i].isolated {
-		w.after(w.upTo(dialTimeout)>>(8*w.rng.IntN(2)), func() { l.Fail(errors.New("failed to dial")) })
+		delay := w.upTo(dialTimeout)
+		if w.rng.IntN(2) == 1 || w.quickDials {
+			delay >>= 8
+		}
+		w.after(delay, func() { l.Fail(errors.New("failed to dial")) })
 		return
 	}
 	c := &connection{from: p, to: w.hosts[i].process, link: l}
