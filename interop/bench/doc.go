@@ -3,7 +3,7 @@
 // met.
 //
 //	make bench                                  the workloads: about ten minutes on two cores
-//	go run -C interop ./bench -rows=all         all groups: about 30 minutes
+//	go run -C interop ./bench -rows=all         all groups: about 50 minutes
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
 //	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"nsqraft/interop/host"
+	"nsqraft/interop/outage"
 )
 
 // options are the flags.
@@ -149,6 +150,8 @@ var groups = []group{
 	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
 	{"copies", "message replication: --copies=2 compared with --copies=1 and with three JetStream replicas", measureCopies},
 	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
+	{"outage", "host failures as an application sees them, with HAProxy and the recommended go-nsq settings", measureOutages},
+	{"untuned", "host failures with the default go-nsq settings and no proxy", measureUntunedOutages},
 	{"growth", "growth of the log and snapshots; costs at 1, 10 and 100 times the workload size", measureGrowth},
 }
 
@@ -168,6 +171,7 @@ type bench struct {
 }
 
 func main() {
+	outage.RunIfChild()
 	o := parseFlags()
 	if o.bare != "" {
 		if err := serveBare(o.bare, os.Stdin); err != nil {

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"nsqraft/interop/host"
+	"nsqraft/interop/outage"
+)
+
+// The goals with the recommended client settings, in seconds.
+const publishPauseGoal, deliveryDelayGoal = 5, 15
+
+// measureOutages applies each fault to the leader's and to a follower's host.
+func measureOutages(b *bench) error {
+	var scenarios []outage.Scenario
+	for _, fault := range outage.Faults {
+		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true}, outage.Scenario{Fault: fault})
+	}
+	return b.hostFailures(scenarios)
+}
+
+// measureUntunedOutages omits the followers, because each fault takes minutes.
+func measureUntunedOutages(b *bench) error {
+	var scenarios []outage.Scenario
+	for _, fault := range outage.Faults {
+		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true, Defaults: true})
+	}
+	return b.hostFailures(scenarios)
+}
+
+func (b *bench) hostFailures(scenarios []outage.Scenario) error {
+	if err := outage.Available(); err != nil {
+		b.report.add(row{Group: b.group, What: "Host failures", Verdict: notMeasured, Note: err.Error()})
+		return nil
+	}
+	if err := b.buildNSQDs(); err != nil {
+		return err
+	}
+	nsqctl := b.path("nsqctl")
+	if err := host.Build("..", nsqctl, "./cmd/nsqctl"); err != nil {
+		return err
+	}
+	for _, s := range scenarios {
+		s.NSQCtl = nsqctl
+		b.hostFailure(s)
+	}
+	return nil
+}
+
+// hostFailure measures one scenario and adds its row.
+func (b *bench) hostFailure(s outage.Scenario) {
+	name := s.String()
+	o, ok := b.try(trial{
+		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, slow: true,
+		figures: []figure{cost(name+": publish pause", seconds), cost(name+": delivery delay", seconds), cost(name+": duplicates", whole)},
+		measure: func(version side) ([]float64, error) {
+			s.NSQD, s.NSQLookupd, s.Dir = version.bin, b.binary, b.path("outage")
+			if version.baseline {
+				s.NSQLookupd = filepath.Join(b.baseline, "nsqlookupd")
+			}
+			if err := os.Mkdir(s.Dir, 0o755); err != nil {
+				return nil, err
+			}
+			result, err := outage.Run(s)
+			return []float64{result.PublishPause.Seconds(), result.DeliveryDelay.Seconds(), float64(result.Duplicates)}, err
+		},
+	})
+	if !ok {
+		return
+	}
+	pause, delay := o.ours[0].median(), o.ours[1].median()
+	r := row{Group: b.group, What: name, Ours: fmt.Sprintf("pause %.1f s, delay %.1f s, %s", pause, delay, counted(int(o.ours[2].median()), "duplicate"))}
+	if !s.Defaults {
+		r.Goal = fmt.Sprintf("pause ≤ %d s, delay ≤ %d s", publishPauseGoal, deliveryDelayGoal)
+		r.Verdict = verdict(pause <= publishPauseGoal && delay <= deliveryDelayGoal)
+	}
+	b.report.add(r)
+}
