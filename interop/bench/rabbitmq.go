@@ -69,8 +69,9 @@ func (b *bench) runOnRabbitMQ(w workload) (t traffic, err error) {
 		app.workers = append(app.workers, handler)
 		consumers.Go(func() {
 			for d := range deliveries {
-				handler.HandleMessage(&nsq.Message{Body: d.Body})
-				d.Ack(false) // after a failure, deliveries are missing below
+				if handler.HandleMessage(&nsq.Message{Body: d.Body}) != nil || d.Ack(false) != nil {
+					return // awaitDeliveries reports the missing messages
+				}
 			}
 		})
 	}
@@ -161,7 +162,8 @@ func connectToRabbitMQ(url string) (sender, error) {
 		conn.Close()
 		return sender{}, err
 	}
-	return sender{close: func() { conn.CloseDeadline(time.Now().Add(readyTimeout)) }, send: func(exchange string, bodies [][]byte) error {
+	disconnect := func() { conn.CloseDeadline(time.Now().Add(readyTimeout)) } // no publish is outstanding, so an error is harmless
+	return sender{close: disconnect, send: func(exchange string, bodies [][]byte) error {
 		for _, body := range bodies {
 			confirm, err := ch.PublishWithDeferredConfirm(exchange, "", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
 			if err != nil {
