@@ -3,12 +3,14 @@
 package simulation
 
 import (
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/ctxtime"
 )
 
@@ -28,19 +30,43 @@ func (w *world) beginCrash(h *host) (end func()) {
 // killAfterDeletions deletes single messages of orders/b, and kills nsqd when it must have stored that.
 func (w *world) killAfterDeletions(h *host, rng *rand.Rand) bool {
 	p := h.serving()
-	messages, err := w.admin.Messages(w.running, h.httpAddress(), ordersB.topic, ordersB.name, 50)
+	query := clusterinfo.MessageQuery{Topic: ordersB.topic, Channel: ordersB.name, Limit: 50} // a page leaves the records unread
+	page, err := w.admin.MessagePage(w.running, h.httpAddress(), query)
 	if p == nil || err != nil {
 		return false
 	}
-	for range min(len(messages), 5) {
-		m := pick(rng, messages...)
+	deleted := make(map[string]bool)
+	for range min(len(page.Messages), 5) {
+		m := pick(rng, page.Messages...)
 		w.ledger.excuseBody(removed, ordersB, m.Body)
 		n, err := w.admin.ChangeMessages(w.running, h.httpAddress(), ordersB.topic, ordersB.name, "delete", []string{m.ID}, "")
 		if err == nil && n == 1 {
 			w.ledger.noteDeleted(p, ordersB, m.Body)
+			deleted[m.ID] = true
 		}
 	}
-	return ctxtime.Sleep(w.faulty, storeTime+upTo(rng, time.Second)) && w.kill(h, rng)
+	last := response{p, time.Now()}
+	if !ctxtime.Sleep(w.faulty, storeTime+upTo(rng, time.Second)) {
+		return false
+	}
+	w.kill(h, rng)
+	// A backlog is consumed only at the end, when later faults would excuse the duplicates.
+	ctxtime.Sleep(w.running, 2*time.Second)
+	page, _ = w.admin.MessagePage(w.running, h.httpAddress(), query) // another fault may keep nsqd down
+	for _, m := range page.Messages {
+		if deleted[m.ID] && !w.ledger.mayBeUndone(m.Body, last) {
+			w.fail(fmt.Errorf("duplicates: %v on %v has the message %s again, which was deleted at %s", ordersB, h, m.ID, clock(last.at)))
+		}
+	}
+	return true
+}
+
+// mayBeUndone reports whether a fault may have undone a change of the message with the body.
+func (l *ledger) mayBeUndone(body []byte, change response) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	m := l.findLocked(body)
+	return m == nil || l.faultsOfLocked(m, change) > 0
 }
 
 // noteDeleted records a deletion by ID, after which a delivery is a duplicate.
