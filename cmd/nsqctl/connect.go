@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -96,13 +97,23 @@ func (dc *daemonClient) discover(ctx context.Context) (addresses []string, answe
 		}
 		for _, m := range a.cluster.Members {
 			key := a.cluster.ClusterID + "/" + m.ID
-			if m.HTTPAddress != "" && !known[key] {
+			// A configured member that has not responded is known only by its address.
+			configured := slices.ContainsFunc(dc.lookupds, func(address string) bool { return authorityOf(address) == authorityOf(m.HTTPAddress) })
+			if m.HTTPAddress != "" && !known[key] && !configured {
 				known[key] = true
 				addresses = append(addresses, m.HTTPAddress)
 			}
 		}
 	}
 	return addresses, answers, nil
+}
+
+// authorityOf returns the host and port of an address, which may be a URL.
+func authorityOf(address string) string {
+	if u, err := url.Parse(address); err == nil && u.Host != "" {
+		return u.Host
+	}
+	return address
 }
 
 // fetchStatuses requests the cluster status from all lookupds concurrently and returns the
