@@ -44,7 +44,7 @@ type ServerOptions struct {
 
 	// MaxConns is the maximum number of open connections (--max-connections); 0 selects
 	// DefaultMaxConns. Further connections wait in the listener's backlog. The Server logs
-	// this condition, and Full reports it.
+	// this condition, and Full reports it. NewServer lowers it to fit the open file limit.
 	MaxConns int
 
 	// Admit, if not nil, is called before each Accept and blocks until another connection may
@@ -76,6 +76,7 @@ func NewServer(opts ServerOptions) *Server {
 	if opts.MaxConns <= 0 {
 		opts.MaxConns = DefaultMaxConns
 	}
+	opts.MaxConns = min(opts.MaxConns, connectionRoom())
 	ctx, stop := context.WithCancel(context.Background())
 	return &Server{
 		opts:      opts,
@@ -149,8 +150,12 @@ func (s *Server) admit() bool {
 	return true
 }
 
-// Full reports whether the Server has reached MaxConns, so that new connections wait.
+// Full reports whether the Server has reached MaxConns or the process has run out of file descriptors, so
+// that new connections wait.
 func (s *Server) Full() bool {
+	if outOfFiles() {
+		return true
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns) >= s.opts.MaxConns
@@ -164,7 +169,7 @@ func (s *Server) sayFull() {
 	}
 	s.mu.Unlock()
 	if !again {
-		s.opts.Logger.Warn("reached the --max-connections limit; new connections wait until one closes", "connections", s.opts.MaxConns)
+		s.opts.Logger.Warn("reached the --max-connections limit; new connections wait until one closes", "connections", s.opts.MaxConns, "allowed_by_open_file_limit", connectionRoom())
 	}
 }
 
