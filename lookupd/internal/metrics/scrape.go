@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/internal/api/cluster"
@@ -25,6 +27,10 @@ var (
 	descProducers   = describe("producers", "Producers (nsqds) in the registry.")
 	descTombstones  = describe("tombstones", "Tombstones in the registry.")
 	descConnections = describe("sessions", "nsqd connections to this member that have sent IDENTIFY.")
+
+	descNSQDState      = describe("nsqd_state", "1 for each registered or absent nsqd, by its advertised HTTP address. The state is registered or replicated, or for an absent nsqd disconnected, stranded, awaiting_failover, failed_over or written_off.", "address", "state")
+	descAbsent         = describe("absent_nsqds", "nsqds that crashed or exited with messages, and have not returned.")
+	descAbsentMessages = describe("absent_nsqd_messages", "Messages on an absent nsqd, as nsqadmin last observed them; 0 if unknown.", "address")
 
 	descPolicies       = describe("policies", "Queue policies in the registry.")
 	descPolicyRevision = describe("policy_revision", "Log index of the last change of the queue policies; 0 if there was none.")
@@ -52,7 +58,7 @@ var (
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
-		descPolicies, descPolicyRevision,
+		descPolicies, descPolicyRevision, descNSQDState, descAbsent, descAbsentMessages,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
 		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken, descMismatches,
 	} {
@@ -81,6 +87,15 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descConnections, float64(s.sessions()))
 	gauge(descPolicies, float64(len(view.Policies())))
 	gauge(descPolicyRevision, float64(view.PolicyRevision()))
+	absent := 0
+	for address, standing := range presence.Standings(view, time.Now()) {
+		gauge(descNSQDState, 1, address, string(standing.State))
+		if standing.Absent {
+			absent++
+			gauge(descAbsentMessages, float64(standing.Messages), address)
+		}
+	}
+	gauge(descAbsent, float64(absent))
 
 	stats := s.stats()
 	if stats.DataBytes > 0 {
