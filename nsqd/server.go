@@ -103,7 +103,7 @@ func (s *Server) newHTTPAPI() (*httpapi.API, error) {
 		Options: s.opts, Log: s.log, Queues: s.queues, Stats: s.Stats, Lookupd: s.lookupd, TCP: s.tcp, Listeners: s.http,
 		Replication: s.replication, Guard: s.security.guard, Stopping: s.stopping,
 		Metrics: metrics.NewRegistry(metrics.Sources{
-			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, ConnectionsFull: s.tcp.Full,
+			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, Address: s.lookupd.Address, ConnectionsFull: s.tcp.Full,
 			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates },
 		}),
 	})

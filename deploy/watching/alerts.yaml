@@ -5,7 +5,8 @@
 # degraded (the system works partially or with reduced redundancy) or note.
 # The label "problem" is the problem's kind in nsqctl's JSON output.
 # Job names must start with nsqlookupd and nsqd. Use one pair of jobs per cluster.
-# Silences set in nsqctl or nsqadmin do not affect these alerts; use Alertmanager.
+# Silences set in nsqctl or nsqadmin do not affect these alerts, except that of a permanently lost nsqd; use Alertmanager.
+# A rule with "unless" leaves a consequence to the alert of its cause.
 groups:
   - name: nsqlookupd
     rules:
@@ -132,6 +133,43 @@ groups:
 
   - name: nsqd
     rules:
+      # The registry records why an nsqd is missing. These rules attach its records to the nsqd job's targets.
+      - record: nsq:registry_member # the leader, or all members while there is none
+        expr: |
+          nsqlookupd_absent_nsqds and on (job, instance)
+            (nsqlookupd_raft_is_leader == on (job) group_left max by (job) (nsqlookupd_raft_is_leader))
+
+      - record: nsq:registry # by the name of the nsqd job
+        expr: label_replace(group by (job) (nsq:registry_member), "job", "nsqd$1", "job", "nsqlookupd(.*)")
+
+      - record: nsq:nsqd_address # the latest target of each advertised address
+        expr: |
+          group by (job, instance, address) (topk by (job, address) (1,
+            topk by (job, instance) (1, last_over_time(nsqd_advertised_start_time_seconds[1d]))))
+
+      - record: nsq:address_state # the value is the recorded number of messages
+        expr: |
+          label_replace(max by (job, address, state) (
+            (nsqlookupd_nsqd_state * ignoring (state) group_left nsqlookupd_absent_nsqd_messages or 0 * nsqlookupd_nsqd_state)
+              and on (job, instance) nsq:registry_member), "job", "nsqd$1", "job", "nsqlookupd(.*)")
+
+      - record: nsq:nsqd_state # an nsqd that the registry no longer expects has the state left
+        expr: |
+          nsq:address_state * on (job, address) group_left (instance) nsq:nsqd_address
+            or on (job, address) label_replace(nsq:address_state, "instance", "$1", "address", "(.*)")
+            or on (job, address) label_replace(0 * nsq:nsqd_address and on (job) nsq:registry, "state", "left", "job", ".*")
+
+      - record: nsq:nsqd_last_messages
+        expr: |
+          sum by (job, instance) (last_over_time(nsqd_depth_messages[1d])
+            + last_over_time(nsqd_in_flight_messages[1d]) + last_over_time(nsqd_deferred_messages[1d]))
+
+      - record: nsq:nsqd_missing # it does not respond, and its absence is not resolved
+        expr: |
+          group by (job, instance) (
+            (nsq:nsqd_state{state=~"disconnected|stranded|awaiting_failover"} unless on (job, instance) up == 1)
+              or (up{job=~"nsqd.*"} == 0 unless on (job, instance) nsq:nsqd_state{state=~"left|failed_over|written_off"}))
+
       - alert: NSQNoNSQD # also if service discovery has removed all targets
         expr: |
           max by (job) (up{job=~"nsqd.*"}) == 0
@@ -162,37 +200,58 @@ groups:
           description: >-
             A full queue that does not shrink refuses every publish to its topic. Start its consumers, delete the channel if it is unused, or raise the limit with `nsqctl policy update`.
 
-      - alert: NSQDGone # also if service discovery has removed the target, unless the nsqd was draining
+      - alert: NSQDGone # the last condition covers removed targets if no scraped nsqlookupd records absences
         expr: |
-          (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
-            and on (job, instance) up{job=~"nsqd.*"} == 0)
-          or (sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|deferred)_messages"}[1d])) > 0
-            unless on (job, instance) (up or last_over_time(nsqd_draining[1d]) == 1))
+          (max by (job, instance) (nsq:nsqd_state{state="stranded"}) > 0
+            or (nsq:nsqd_last_messages > 0 unless on (job, instance) nsq:nsqd_state{state!~"disconnected|stranded"})
+            or max by (job, instance) (nsq:nsqd_state{state="stranded"}))
+            and nsq:nsqd_missing
+          or (nsq:nsqd_last_messages > 0
+            unless on (job, instance) (up or last_over_time(nsqd_draining[1d]) == 1 or last_over_time(nsqd_copies_complete[1d]) == 1)
+            unless on (job) last_over_time(nsq:registry[1d]))
         for: 1m
         labels: {severity: down, problem: nsqd-gone}
         annotations:
-          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ $value }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
-          description: Start it again to deliver its messages. If it is permanently lost, silence this alert in Alertmanager.
+          summary: nsqd {{ $labels.instance }} is down and holds undelivered messages. {{ with $value }}{{ . }}{{ else }}Its{{ end }} messages (as last reported) cannot be delivered until it restarts with the same --data-path. If it was killed, messages that were only in memory are lost.
+          description: Start it again to deliver its messages. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.
 
-      - alert: NSQDSilent # it held no messages when it was last scraped
+      - alert: NSQDSilent # it is not known to hold messages, or its replica has them
         expr: |
-          up{job=~"nsqd.*"} == 0
-            unless on (job, instance) sum by (job, instance) (last_over_time({__name__=~"nsqd_(depth|in_flight|deferred)_messages"}[1d])) > 0
+          ((up == 0 and on (job, instance) nsq:nsqd_missing) or on (job, instance) nsq:nsqd_missing)
+            unless on (job, instance) nsq:nsqd_state{state=~"registered|stranded"}
+            unless on (job, instance) (nsq:nsqd_last_messages > 0 unless on (job, instance) nsq:nsqd_state{state!="disconnected"})
+            unless on (job, instance) (nsq:nsqd_state{state=~"replicated|awaiting_failover"} and on (job) nsqd_copies_orphaned_messages > 0)
         for: 1m
         labels: {severity: degraded, problem: nsqd-silent}
-        annotations:
+        annotations: &silent
           summary: nsqd {{ $labels.instance }} does not respond.
           description: Check its process and its log.
 
+      - alert: NSQDSilent # clients are still directed to it, and no replica has its messages
+        expr: up == 0 and on (job, instance) nsq:nsqd_state{state="registered"}
+        for: 1m
+        labels: {severity: down, problem: nsqd-silent}
+        annotations: *silent
+
+      - alert: NSQDSilent
+        expr: up{job=~"nsqd.*"} == 0 unless on (job, instance) nsq:nsqd_missing
+        for: 1m
+        labels: {severity: note, problem: nsqd-silent}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has left the cluster, and no messages wait for it.
+          description: Start it again, or remove its scrape target.
+
       - alert: NSQDIll
-        expr: nsqd_healthy == 0
+        expr: nsqd_healthy == 0 unless nsqd_disk_free_bytes < 107374182.4
         labels: {severity: down, problem: nsqd-ill}
         annotations:
           summary: nsqd {{ $labels.instance }} is unhealthy.
           description: The usual cause is a failed write to its --data-path. Check its disk and its log.
 
       - alert: NSQDRefusesAllPublishes
-        expr: nsqd_publishes_failing == 2
+        expr: |
+          nsqd_publishes_failing == 2
+            unless (nsqd_publishes_failing{reason="write_failed"} and on (job, instance) (nsqd_healthy == 0 or nsqd_disk_free_bytes < 107374182.4))
         labels: {severity: down, problem: publishes-refused}
         annotations:
           summary: nsqd {{ $labels.instance }} is refusing publishes.
@@ -200,7 +259,9 @@ groups:
             The label reason gives the cause; nsqctl status names the producer and the topic.
 
       - alert: NSQDRefusesPublishes
-        expr: nsqd_publishes_failing == 1
+        expr: |
+          nsqd_publishes_failing == 1
+            unless (nsqd_publishes_failing{reason="write_failed"} and on (job, instance) (nsqd_healthy == 0 or nsqd_disk_free_bytes < 107374182.4))
         labels: {severity: degraded, problem: publishes-refused}
         annotations:
           summary: nsqd {{ $labels.instance }} is refusing publishes.
@@ -236,10 +297,12 @@ groups:
         labels: {severity: degraded, problem: nsqd-full}
         annotations:
           summary: nsqd {{ $labels.instance }} has reached its connection limit.
-          description: Raise its --max-connections, or find the clients that open so many connections.
+          description: Raise its --max-connections and its open file limit, or find the clients that open so many connections.
 
       - alert: NSQDNoCopies # replication needs time to catch up after a start or the loss of the replica
-        expr: nsqd_copies_complete == 0 unless nsqd_healthy == 0
+        expr: |
+          nsqd_copies_complete == 0 unless nsqd_healthy == 0
+            unless on (job) (nsq:nsqd_missing and on (job) sum by (job) (up) == 1)
         for: 5m
         labels: {severity: degraded, problem: no-copies}
         annotations:
@@ -283,6 +346,9 @@ groups:
 
   - name: nsq-channels
     rules:
+      - record: nsq:channel_waiting_messages # a topic keeps the messages of a channel that was copied from the registry
+        expr: nsqd_channel_depth_messages + ignoring (channel) group_left nsqd_topic_depth_messages * (1 - nsqd_topic_paused)
+
       - alert: NSQTopicWithoutChannel
         expr: |
           sum by (job, topic) (nsqd_topic_depth_messages) > 0
@@ -295,8 +361,10 @@ groups:
 
       - alert: NSQChannelWithoutConsumer
         expr: |
-          sum by (job, topic, channel) (nsqd_channel_depth_messages) > 0
+          sum by (job, topic, channel) (nsq:channel_waiting_messages) > 0
             and sum by (job, topic, channel) (nsqd_channel_consumers) == 0
+            and on (job, topic, channel) (nsqd_channel_consumers unless on (job, instance, topic, channel) nsqd_channel_condition{kind="wait-accepted"})
+            unless on (job, topic, channel) nsqd_policy_problem{kind="queue-full"} == 1
             unless on (job, topic, channel) nsqd_channel_problem{kind="consumers-crash"}
             unless on (job, topic) nsqd_policy_dead_letter_topic
             unless max by (job, topic, channel) (nsqd_channel_paused) == 1
@@ -308,7 +376,7 @@ groups:
 
       - alert: NSQConsumersElsewhere
         expr: |
-          nsqd_channel_depth_messages > 0
+          nsq:channel_waiting_messages > 0
             and nsqd_channel_consumers == 0
             and on (job, topic, channel) sum by (job, topic, channel) (nsqd_channel_consumers) > 0
             unless nsqd_channel_paused == 1
@@ -320,6 +388,7 @@ groups:
             The consumers should have discovered this nsqd by now. Configure them with the nsqlookupds that list it, instead of fixed nsqd addresses or other nsqlookupds. Check that they can reach it at its --broadcast-address.
 
       # nsqd applies the same rule as nsqctl to its own measurements, and exports the result.
+      # If the nsqds of a channel differ, a cause precedes its effects.
       - alert: NSQConsumersCrash
         expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-crash"})
         labels: {severity: degraded, problem: consumers-crash}
@@ -329,7 +398,9 @@ groups:
             The consumers are probably in a crash loop. Check their logs; one of the queued messages may cause the crash.
 
       - alert: NSQChannelStuck
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="stuck"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="stuck"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison"}
         labels: {severity: degraded, problem: stuck}
         annotations:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are not finishing any messages.
@@ -337,23 +408,31 @@ groups:
             This is normal if each message takes this long to process. Otherwise, check whether the consumers are hung.
 
       - alert: NSQConsumersFail
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-fail"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="consumers-fail"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash"}
         labels: {severity: degraded, problem: consumers-fail}
         annotations:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
           description: >-
-            The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.
+            Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic.
 
       - alert: NSQTimeouts
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="time-outs"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="time-outs"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail"}
         labels: {severity: degraded, problem: time-outs}
         annotations:
           summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are timing out.
           description: >-
             The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.
 
-      - alert: NSQConsumersTakeNothing # a consumer with a low max-in-flight serves its nsqds in turn
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+      - alert: NSQConsumersTakeNothing
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck"}
+            unless (count by (job, topic, channel) (nsqd_channel_consumers) > 1
+              and on (job, topic, channel) nsqd_channel_condition{kind="receiving"})
         for: 2m
         labels: {severity: degraded, problem: not-ready}
         annotations:
@@ -361,8 +440,33 @@ groups:
           description: >-
             The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs.
 
+      - alert: NSQConsumersTakeNothing
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_condition{kind="starved"})
+            and (count by (job, topic, channel) (nsqd_channel_consumers) > 1
+              and on (job, topic, channel) nsqd_channel_condition{kind="receiving"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck"}
+        labels: {severity: degraded, problem: not-ready, cause: max-in-flight}
+        annotations: &rotating
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} receive from only some of its nsqds at a time.
+          description: >-
+            Raise the max-in-flight setting of each consumer to at least the number of nsqds. The default of go-nsq and pynsq is 1.
+
+      - alert: NSQConsumersTakeNothing
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="not-ready"})
+            and (count by (job, topic, channel) (nsqd_channel_consumers) > 1
+              and on (job, topic, channel) nsqd_channel_condition{kind="receiving"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck|grows|delayed"}
+            unless on (job, topic, channel) nsqd_channel_condition{kind="starved"}
+        for: 2m
+        labels: {severity: note, problem: not-ready, cause: max-in-flight}
+        annotations: *rotating
+
       - alert: NSQPoisonMessages
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="poison"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="poison"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss"}
         labels: {severity: degraded, problem: poison}
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has messages that fail repeatedly.
@@ -370,17 +474,31 @@ groups:
             Inspect the messages with the most attempts, then fix the consumer or move them to another topic. To move them automatically, set a policy with --max-attempts and --dead-letter-topic.
 
       - alert: NSQChannelHighLoss
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="high-loss"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="high-loss"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs"}
+            unless on (job, topic, channel) nsqd_channel_condition{kind="dead-lettering"}
         labels: {severity: degraded, problem: high-loss}
         annotations:
           summary: A policy removes too many messages of channel {{ $labels.topic }} / {{ $labels.channel }}.
           description: >-
             The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`.
 
+      - alert: NSQChannelHighLoss
+        expr: |
+          max by (job, topic, channel, dead_letter_topic) (nsqd_channel_condition{kind="dead-lettering"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs"}
+        labels: {severity: degraded, problem: high-loss, cause: consumers}
+        annotations:
+          summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing, and its messages move to topic {{ $labels.dead_letter_topic }}.
+          description: >-
+            Check the consumers' logs for the cause. After the fix, return the messages with `nsqctl redrive`. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
+
       - alert: NSQChannelDelayed
         expr: |
           max by (job, topic, channel) (nsqd_channel_problem{kind="delayed"})
-            unless on (job, topic, channel) nsqd_channel_problem{kind="grows"}
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck|grows"}
+            unless on (job, topic, channel) nsqd_channel_condition{kind="starved"}
         labels: {severity: degraded, problem: delayed}
         annotations:
           summary: Messages of channel {{ $labels.topic }} / {{ $labels.channel }} are delayed.
@@ -388,7 +506,10 @@ groups:
             If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`.
 
       - alert: NSQChannelGrows # the delay exceeds its limit, and sustained growth is the cause
-        expr: max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
+        expr: |
+          max by (job, topic, channel) (nsqd_channel_problem{kind="grows"})
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|consumers-fail|time-outs|high-loss|poison|stuck"}
+            unless on (job, topic, channel) nsqd_channel_condition{kind="starved"}
         labels: {severity: degraded, problem: grows}
         annotations:
           summary: Channel {{ $labels.topic }} / {{ $labels.channel }} has a growing backlog.
@@ -415,11 +536,9 @@ groups:
 
   - name: nsq-policies # the label channel is absent for a topic's own queue
     rules:
-      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires, or NSQPublishExceedsLimit explains all rejections
+      - alert: NSQQueueFull # unless NSQTopicRefusesPublishes fires; version 0.6.0 exports only nsqd_policy_full
         expr: |
-          max by (job, topic, channel) (nsqd_policy_full == 1
-            or (nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m
-              unless nsqd_policy_rejected_total - nsqd_policy_rejected_total offset 1m == nsqd_policy_oversized_total - nsqd_policy_oversized_total offset 1m))
+          max by (job, topic, channel) (nsqd_policy_full == 1 or nsqd_policy_problem{kind="queue-full"} == 1)
           unless on (job, topic) (
             count by (job, topic) (nsqd_topic_refusing_publishes == 1 unless on (job, instance) nsqd_draining == 1)
               == count by (job, topic) (nsqd_topic_depth_messages unless on (job, instance) nsqd_draining == 1)
@@ -431,7 +550,7 @@ groups:
             While it is full, no channel of the topic receives new messages from that nsqd. Start or add consumers, or raise the limit with `nsqctl policy update`.
 
       - alert: NSQPublishExceedsLimit
-        expr: max by (job, topic, channel) (nsqd_policy_oversized_total > nsqd_policy_oversized_total offset 1m)
+        expr: max by (job, topic, channel) (nsqd_policy_problem{kind="exceeds-limit"}) == 1
         labels: {severity: degraded, problem: exceeds-limit}
         annotations:
           summary: 'Publishes are larger than the size limit of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }}.'
@@ -444,7 +563,7 @@ groups:
         annotations:
           summary: 'The dead-letter topic of {{ with index $labels "channel" }}channel {{ $labels.topic }} / {{ . }}{{ else }}topic {{ $labels.topic }}{{ end }} accepts no messages.'
           description: >-
-            No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space.
+            No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
 
       - alert: NSQPoliciesNotEnforced # matches the jobs by their suffix; versions without policies lack the metric
         expr: |
@@ -470,16 +589,11 @@ groups:
         annotations:
           summary: Topic {{ $labels.topic }} holds dead letters.
           description: >-
-            Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`.
+            Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`. A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin.
 
-      - alert: NSQPolicyRemovals # increase misses what a new policy removes before the first scrape
+      - alert: NSQPolicyRemovals
         expr: |
-          max by (job, topic, channel) (increase(nsqd_policy_dead_lettered_total[1h]) > 0
-            or increase(nsqd_policy_expired_total[1h]) > 0
-            or increase(nsqd_policy_dropped_total[1h]) > 0
-            or ({__name__=~"nsqd_policy_(dead_lettered|expired|dropped)_total"} > 0 unless nsqd_policy_full offset 1h)
-            or (increase(nsqd_policy_rejected_total[1h]) > 0
-              unless (nsqd_policy_full == 1 or nsqd_policy_rejected_total > nsqd_policy_rejected_total offset 1m)))
+          max by (job, topic, channel) (nsqd_policy_problem{kind="policy-removals"}) == 1
             unless on (job, topic, channel) nsqd_channel_problem{kind="high-loss"}
         labels: {severity: note, problem: policy-removals}
         annotations:

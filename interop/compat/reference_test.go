@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/nsqio/go-nsq"
 
 	"nsqraft/interop/internal/harness"
 )
@@ -229,7 +230,7 @@ func declaredMetrics(t *testing.T) (names []string) {
 }
 
 // startOptionalFeatures starts daemons that export the metrics missing from startDaemonSet:
-// certificate expiry, failed reloads, pauses, follower lag, message replication and notifications.
+// certificate expiry, failed reloads, pauses, ready consumers, absences, follower lag, message replication and notifications.
 func startOptionalFeatures(t *testing.T) []*daemonSet {
 	dir := t.TempDir()
 	for _, args := range [][]string{{"tls", "init"}, {"tls", "issue", "host", "127.0.0.1"}} {
@@ -259,6 +260,16 @@ func startOptionalFeatures(t *testing.T) []*daemonSet {
 	for _, target := range []string{"/topic/create?topic=p", "/channel/create?topic=p&channel=c", "/topic/pause?topic=p", "/channel/pause?topic=p&channel=c"} {
 		harness.MustSend(t, "POST", d.HTTP, target, "")
 	}
+
+	if err := harness.Consumer(t, "p", func(*nsq.Message) error { return nil }).ConnectToNSQD(d.TCP); err != nil {
+		t.Fatal(err)
+	}
+	killed := harness.StartNSQDOf(t, "ours", members[0].TCP)
+	killed.Publish("stranded", "x")
+	harness.Eventually(t, harness.ReadyTimeout, "the topic is registered", func() error {
+		return harness.Get(members[1].HTTP, "/lookup?topic=stranded", new(struct{}))
+	})
+	killed.Kill()
 
 	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(endpoint.Close)

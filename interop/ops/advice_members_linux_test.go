@@ -197,7 +197,7 @@ func adviceOnDisks(o *harness.Operator) {
 		}
 		return err
 	})
-	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", unhealthyAdvice)
+	o.AwaitProblem("nsqd "+d.HTTP+" is unhealthy.", "Free up space on the disk that holds its --data-path.") // as part of the full disk
 	o.AwaitProblem("Topic orders has messages and no channel.", "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel.")
 	disk.Resize("4g")
 	o.Connect(harness.Consumer(o.T, "orders", func(*nsq.Message) error { return nil }), d)

@@ -108,7 +108,7 @@ func adviceOnNSQDs(o *harness.Operator) {
 		}
 		defer conn.Close()
 	}
-	o.AwaitProblem("nsqd "+small.HTTP+" has reached its connection limit.", "Raise its --max-connections, or find the clients that open so many connections.")
+	o.AwaitProblem("nsqd "+small.HTTP+" has reached its connection limit.", "Raise its --max-connections and its open file limit, or find the clients that open so many connections.")
 	o.Restart(small.Process, "--max-connections=100")
 	o.AwaitHealthy()
 
@@ -401,7 +401,7 @@ func adviceOnConsumers(o *harness.Operator) {
 	o.NSQCtl("topic unpause paused")
 	o.AwaitProblem("Channel held / c is paused on only some nsqds.", "Pause or unpause it on all nsqds.")
 	o.NSQCtl("channel pause held c")
-	o.AwaitProblem("The consumers of channel failing / c are failing.", "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help.")
+	o.AwaitProblem("The consumers of channel failing / c are failing.", "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic.")
 	fixed.Store(true)
 	o.AwaitProblem("Messages of channel late / c are timing out.", "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
 	slow.Stop()

@@ -33,6 +33,8 @@ func TestAlerts(t *testing.T) {
 		"nsqds":        alertsOnNSQDs,
 		"consumers":    alertsOnConsumers,
 		"drains":       alertsOnDrains,
+		"libraries":    alertsOnLibraries,
+		"open files":   alertsOnOpenFiles,
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
@@ -267,6 +269,11 @@ func alertsOnConsumers(d *alertTest) {
 	d.awaitAlerts(5*time.Minute, "NSQTimeouts")
 	slow.Stop()
 	connect(harness.Consumer(d.t, "late", finish))
+	// With its default attempt limit, go-nsq would discard these messages. New ones show the repair.
+	d.betweenScrapes = func() {
+		first.Publish("late", "x")
+		time.Sleep(20 * time.Millisecond)
+	}
 	d.awaitNoAlerts()
 
 	idle := harness.Consumer(d.t, "idle", finish)

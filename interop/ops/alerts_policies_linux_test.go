@@ -30,12 +30,9 @@ func setPolicy(t *testing.T, lookupd, policy string) {
 // problems with the same severities. It returns the commands that nsqctl suggests, by kind.
 func (d *alertTest) wantAlertsAndStatus(lookupd string, alerts ...string) map[string]string {
 	d.t.Helper()
-	d.awaitAlerts(3*time.Minute, alerts...)
 	var want []string
-	for _, rule := range d.rules {
-		if slices.Contains(alerts, rule.Alert) {
-			want = append(want, rule.Labels["severity"]+" "+rule.Labels["problem"])
-		}
+	for _, a := range d.awaitAlerts(3*time.Minute, alerts...) {
+		want = append(want, a.severity+" "+a.problem)
 	}
 	slices.Sort(want)
 	commands := make(map[string]string)
@@ -183,7 +180,7 @@ func alertsOnOutcomes(d *alertTest) {
 	q.Publish("retried", "x")
 	d.wantAlertsAndStatus(lookupd, "NSQChannelDelayed", "NSQDeadLetters", "NSQPolicyRemovals")
 	d.mustNSQCtl(lookupd, "policy", "update", "retried", "--delay-limit=2h", "--timeout=1m")
-	d.awaitAlerts(2*time.Hour, "NSQDeadLetters")
+	d.wantAlertsAndStatus(lookupd, "NSQDeadLetters", "NSQPolicyRemovals")
 }
 
 func alertsOnSizeLimits(d *alertTest) {
@@ -205,9 +202,9 @@ func alertsOnSizeLimits(d *alertTest) {
 	d.betweenScrapes = func() { refuse(nsqds[0], "1\n2\n3", http.StatusRequestEntityTooLarge) }
 	d.wantAlertsAndStatus(lookupd, "NSQPublishExceedsLimit")
 	fill(nsqds[0])
-	d.wantAlertsAndStatus(lookupd, "NSQChannelWithoutConsumer", "NSQPublishExceedsLimit", "NSQQueueFull")
+	d.wantAlertsAndStatus(lookupd, "NSQPublishExceedsLimit", "NSQQueueFull")
 	fill(nsqds[1])
-	d.wantAlertsAndStatus(lookupd, "NSQChannelWithoutConsumer", "NSQPublishExceedsLimit", "NSQTopicRefusesPublishes")
+	d.wantAlertsAndStatus(lookupd, "NSQPublishExceedsLimit", "NSQTopicRefusesPublishes")
 	if _, out, _ := harness.NSQCtl(d.t, []string{lookupd}, "status"); !strings.HasPrefix(out, "DOWN: No nsqd accepts publishes for topic t\nnsqlookupd cluster: ") {
 		d.t.Errorf("nsqctl status prints\n%s", out)
 	}

@@ -38,6 +38,12 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	harness.MustSend(t, "POST", d.HTTP, "/topic/pause?topic=paused", "")
 	harness.MustSend(t, "POST", d.HTTP, "/channel/pause?topic=paused&channel=c", "")
 	p.addTargets("nsqd", startWithUnappliedFiles(t).HTTP)
+	killed := harness.StartNSQDOf(t, "ours", harness.TCPAddrs(c.Nodes)...)
+	killed.Publish("stranded", "x")
+	harness.Eventually(t, harness.ReadyTimeout, "the topic is registered", func() error {
+		return harness.Get(c.Nodes[0].HTTP, "/lookup?topic=stranded", new(struct{}))
+	})
+	killed.Kill()
 
 	trouble := map[string]nsq.HandlerFunc{
 		"failing": func(*nsq.Message) error { return errors.New("the handler fails") },
@@ -61,7 +67,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	harness.Eventually(t, harness.AdviceLimit, "all metrics and labels exist", func() error {
 		missing = nil
 		p.pass(5 * time.Minute)
-		for _, rule := range p.rules {
+		for _, rule := range slices.Concat(p.records, p.rules) {
 			p.checkExpr(rule.Expr, miss)
 		}
 		for _, panel := range dashboard(t) {
@@ -105,13 +111,13 @@ func (p *prometheus) checkExpr(expr string, miss func(format string, args ...any
 	if err != nil {
 		p.t.Fatalf("%s: %v", expr, err)
 	}
-	known := make(map[string]bool)
+	known := map[string]bool{"dead_letter_topic": true} // it exists only with one kind
 	var wanted []string
 	parser.Inspect(tree, func(node parser.Node, _ []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.VectorSelector:
-			// A kind exists only during its problem. TestAlerts raises each.
-			matchers := slices.DeleteFunc(slices.Clone(n.LabelMatchers), func(m *labels.Matcher) bool { return m.Name == "kind" })
+			// A kind or state exists only during its problem. TestAlerts and TestProcedures cause each.
+			matchers := slices.DeleteFunc(slices.Clone(n.LabelMatchers), func(m *labels.Matcher) bool { return m.Name == "kind" || m.Name == "state" })
 			alone := parser.VectorSelector{Name: n.Name, LabelMatchers: matchers}
 			found := p.query(alone.String())
 			if len(found) == 0 {

@@ -32,10 +32,12 @@ import (
 type prometheus struct {
 	t       *testing.T
 	targets map[string]string // job by instance
+	frozen  string            // a target whose scrapes fail without waiting for their timeout
 	engine  *promql.Engine
 	now     time.Time
 	series  map[string]map[string]*promql.Series // by name and labels
-	rules   []rulefmt.Rule
+	rules   []rulefmt.Rule                       // the alerts
+	records []rulefmt.Rule
 	// betweenScrapes, if not nil, is called before each scrape of pass.
 	betweenScrapes func()
 	since          map[string]time.Time // when an alert's condition began to hold, by its name and labels
@@ -53,7 +55,13 @@ func newPrometheus(t *testing.T) *prometheus {
 	p := &prometheus{t: t, now: time.Now(), targets: make(map[string]string), series: make(map[string]map[string]*promql.Series), since: make(map[string]time.Time),
 		engine: promql.NewEngine(promql.EngineOpts{MaxSamples: 50_000_000, Timeout: time.Minute, LookbackDelta: 5 * time.Minute})}
 	for _, g := range groups.Groups {
-		p.rules = append(p.rules, g.Rules...)
+		for _, rule := range g.Rules {
+			if rule.Record != "" {
+				p.records = append(p.records, rule)
+			} else {
+				p.rules = append(p.rules, rule)
+			}
+		}
 	}
 	return p
 }
@@ -65,39 +73,57 @@ func (p *prometheus) addTargets(job string, instances ...string) {
 	}
 }
 
-// scrape reads all targets. It marks the series that are no longer exported as stale.
+// scrape reads all targets and evaluates the recording rules. It marks the series that are no longer exported as stale.
 func (p *prometheus) scrape() {
 	p.t.Helper()
 	p.now = p.now.Add(scrapeEvery)
-	add := func(l labels.Labels, v float64) {
-		name, key := l.Get(model.MetricNameLabel), l.String()
-		if p.series[name] == nil {
-			p.series[name] = make(map[string]*promql.Series)
-		}
-		if p.series[name][key] == nil {
-			p.series[name][key] = &promql.Series{Metric: l}
-		}
-		s := p.series[name][key]
-		s.Floats = append(s.Floats, promql.FPoint{T: p.now.UnixMilli(), F: v})
-	}
 	for instance, job := range p.targets {
 		up := 1.0
-		if err := p.read(instance, job, add); err != nil {
+		if err := p.read(instance, job, p.add); err != nil {
 			up = 0
 		}
-		add(labels.FromStrings(model.MetricNameLabel, "up", "job", job, "instance", instance), up)
+		p.add(labels.FromStrings(model.MetricNameLabel, "up", "job", job, "instance", instance), up)
 	}
-	for _, series := range p.series {
-		for _, s := range series {
-			if last := s.Floats[len(s.Floats)-1]; last.T < p.now.UnixMilli() && !value.IsStaleNaN(last.F) {
-				add(s.Metric, math.Float64frombits(value.StaleNaN))
-			}
+	for name := range p.series {
+		if !strings.Contains(name, ":") {
+			p.markStale(name)
+		}
+	}
+	for _, rule := range p.records {
+		for _, sample := range p.query(rule.Expr) {
+			p.add(labels.NewBuilder(sample.Metric).Set(model.MetricNameLabel, rule.Record).Labels(), sample.F)
+		}
+		p.markStale(rule.Record)
+	}
+}
+
+// add appends a sample at the current time.
+func (p *prometheus) add(l labels.Labels, v float64) {
+	name, key := l.Get(model.MetricNameLabel), l.String()
+	if p.series[name] == nil {
+		p.series[name] = make(map[string]*promql.Series)
+	}
+	if p.series[name][key] == nil {
+		p.series[name][key] = &promql.Series{Metric: l}
+	}
+	s := p.series[name][key]
+	s.Floats = append(s.Floats, promql.FPoint{T: p.now.UnixMilli(), F: v})
+}
+
+// markStale ends the series of a metric that have no sample at the current time.
+func (p *prometheus) markStale(name string) {
+	for _, s := range p.series[name] {
+		if last := s.Floats[len(s.Floats)-1]; last.T < p.now.UnixMilli() && !value.IsStaleNaN(last.F) {
+			p.add(s.Metric, math.Float64frombits(value.StaleNaN))
 		}
 	}
 }
 
 // read calls add for each sample of one target.
 func (p *prometheus) read(instance, job string, add func(labels.Labels, float64)) error {
+	if instance == p.frozen {
+		return context.DeadlineExceeded
+	}
 	a, err := harness.Request("GET", instance, "/metrics", "")
 	if err != nil {
 		return err
@@ -145,7 +171,7 @@ func (p *prometheus) query(expr string) promql.Vector {
 }
 
 // A firing is an active alert, with its summary and description.
-type firing struct{ name, summary, description string }
+type firing struct{ name, severity, problem, summary, description string }
 
 // pass advances the clock by d, with regular scrapes, and returns the alerts that fire at the end.
 func (p *prometheus) pass(d time.Duration) (alerts []firing) {
@@ -166,13 +192,13 @@ func (p *prometheus) evaluate() (alerts []firing) {
 	holds := make(map[string]time.Time)
 	for _, rule := range p.rules {
 		for _, sample := range p.query(rule.Expr) {
-			key := rule.Alert + sample.Metric.String()
+			key := fmt.Sprint(rule.Alert, rule.Labels, labels.NewBuilder(sample.Metric).Del(model.MetricNameLabel).Labels())
 			holds[key] = p.now
 			if first, ok := p.since[key]; ok {
 				holds[key] = first
 			}
 			if p.now.Sub(holds[key]) >= time.Duration(rule.For) {
-				alerts = append(alerts, firing{rule.Alert, p.expand(rule.Annotations["summary"], sample), p.expand(rule.Annotations["description"], sample)})
+				alerts = append(alerts, firing{rule.Alert, rule.Labels["severity"], rule.Labels["problem"], p.expand(rule.Annotations["summary"], sample), p.expand(rule.Annotations["description"], sample)})
 			}
 		}
 	}

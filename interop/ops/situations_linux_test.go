@@ -180,11 +180,7 @@ func (s *situation) alerts(d *harness.NSQD, want ...string) {
 	p.addTargets("nsqd", d.HTTP)
 	var found []finding
 	for _, a := range p.pass(4 * time.Minute) {
-		for _, rule := range p.rules {
-			if rule.Alert == a.name {
-				found = append(found, finding{severity: rule.Labels["severity"], kind: rule.Labels["problem"]})
-			}
-		}
+		found = append(found, finding{severity: a.severity, kind: a.problem})
 	}
 	if err := matches(found, "", want); err != nil {
 		s.t.Errorf("the alerts should report %q: %v", want, err)

@@ -11,28 +11,24 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
-
-	"nsqraft/internal/api/policy"
 )
 
 // The Prometheus alerts have no rules of their own. Each has the summary and advice of a problem in
-// testdata/situations.txt. The exception is how to silence a problem: a silence set in nsqctl or
-// nsqadmin does not affect an alert's expression.
+// testdata/situations.txt. A silence ends an alert only for a permanently lost nsqd.
 func TestAlertsMatchProblemTexts(t *testing.T) {
 	text, err := os.ReadFile("testdata/situations.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	situations := string(text)
-	const (
-		silenceAlert   = "silence this alert in Alertmanager."
-		silenceProblem = "silence this problem in nsqadmin or with `nsqctl silence`."
-	)
 	for name, a := range alerts(t) {
-		if strings.Contains(a.Annotations["description"], "nsqctl silence") {
+		if strings.Contains(a.Annotations["description"], "nsqctl silence") && a.Labels["problem"] != "nsqd-gone" {
 			t.Errorf("%s advises nsqctl silence, which cannot resolve an alert", name)
 		}
-		advice := strings.Replace(a.Annotations["description"], silenceAlert, silenceProblem, 1)
+		if strings.Contains(a.Annotations["description"], "scrape target") { // only Prometheus has that problem
+			continue
+		}
+		advice := a.Annotations["description"]
 		if strings.HasPrefix(advice, "The label reason") { // the advice depends on the reason
 			advice = "{{}}"
 		}
@@ -69,8 +65,7 @@ func TestAlertsUseTheSameThresholds(t *testing.T) {
 		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},
 		"NSQTopicPaused":            {"> " + seconds(longPause), "[" + span(longPause) + "]", "offset " + span(longPause)},
 		"NSQChannelPaused":          {"> " + seconds(longPause), "[" + span(longPause) + "]", "offset " + span(longPause)},
-		"NSQPolicyRemovals":         {"[" + span(removalReportedFor) + "]"},
-		"NSQQueueFull":              {"offset " + span(policy.BurstGap*time.Second)},
+		"NSQTopicWithoutChannel":    {"for " + span(discoveryGrace)},
 		"NSQCertificateExpiresSoon": {"< " + days(certificateSoon) + " >= " + days(certificateLate)},
 		"NSQCertificateExpires":     {"< " + days(certificateLate)},
 	} {
@@ -88,7 +83,8 @@ type alert struct {
 	Labels, Annotations map[string]string
 }
 
-// alerts returns the rules of deploy/watching/alerts.yaml by name.
+// alerts returns the rules of deploy/watching/alerts.yaml by name. Further rules of the same name get a
+// suffix, and recording rules are omitted.
 func alerts(t *testing.T) map[string]alert {
 	t.Helper()
 	text, err := os.ReadFile("../../../deploy/watching/alerts.yaml")
@@ -102,7 +98,13 @@ func alerts(t *testing.T) map[string]alert {
 	all := make(map[string]alert)
 	for _, g := range file.Groups {
 		for _, a := range g.Rules {
-			all[a.Alert] = a
+			name := a.Alert
+			for all[name].Alert != "" {
+				name += "+"
+			}
+			if name != "" {
+				all[name] = a
+			}
 		}
 	}
 	return all

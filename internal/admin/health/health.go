@@ -46,6 +46,7 @@ type Problem struct {
 	Age     time.Duration // of the oldest affected message; 0 if unknown
 
 	member string // ID of the only member that a problem of the cluster concerns; see plannedKeys
+	reason string // of refused publishes
 }
 
 // ID returns a key that is stable while the problem lasts. Silences are stored under this key.
@@ -160,12 +161,18 @@ func (j *Checker) Check(v *clusterinfo.View) *Verdict {
 	l.topics()
 	l.unlistedTopics()
 	l.setStartTimes()
+	l.sortProblems()
+	l.verdict.Checks = l.checks() // a consequence still affects its own check
+	l.mergeProblems()
+	l.sortProblems()
+	j.view, j.verdict = v, l.verdict
+	return l.verdict
+}
+
+func (l *evaluation) sortProblems() {
 	slices.SortStableFunc(l.verdict.Problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(b.Severity.Rank(), a.Severity.Rank()), cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Size, a.Size))
 	})
-	l.verdict.Checks = l.checks()
-	j.view, j.verdict = v, l.verdict
-	return l.verdict
 }
 
 // rank orders problems of equal severity, the lowest first. An outage of publishing leads. Daemons precede

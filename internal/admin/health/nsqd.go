@@ -207,7 +207,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 			"Give it a --lookupd-tcp-address for every nsqlookupd.")
 	}
 	if n.Full {
-		add("nsqd-full", "has reached its connection limit.", "All connections allowed by --max-connections are in use, so new clients must wait.", "Raise its --max-connections, or find the clients that open so many connections.")
+		add("nsqd-full", "has reached its connection limit.", "All connections allowed by --max-connections or by its open file limit are in use, so new clients must wait.", "Raise its --max-connections and its open file limit, or find the clients that open so many connections.")
 	}
 	if n.Deaf {
 		add("nsqd-deaf", "advertises a TCP address at which nothing is listening.", "Consumers are directed to "+n.TCPAddress()+".", "Set its --broadcast-address to an address that consumers can reach. If the port differs, also set --broadcast-tcp-port.")
@@ -461,12 +461,23 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 	default:
 		p.Do = "Check its process and its log."
 	}
-	switch f, failedOver := l.failoverWhileRegistered(n); {
+	f, failedOver := l.failoverWhileRegistered(n)
+	holder := l.holderOf(n)
+	// The severity must not depend on how long this process has been polling.
+	switch {
+	case failedOver, holder != "": // messages that await a failover are a problem of their copy
+		p.Severity = Degraded
+	case silentSinceStart(n):
+		p.Severity = Down
+	}
+	switch {
 	case failedOver:
 		p.Why, p.Size = sentence(why)+"Its messages have failed over to nsqd "+f.Keeper+".", 0
 		if gone := (Problem{Kind: "nsqd-gone", NSQD: n.Address, Since: f.Since, Size: left}); l.failedOver(&gone, n, f.Keeper) && gone.Severity != Note {
 			l.add(gone)
 		}
+	case holder != "":
+		p.Why = sentence(why) + "Its replica is nsqd " + holder + "."
 	case !known:
 		p.Why = sentence(why) + "The number of messages on it is unknown."
 	case left > 0:
@@ -475,6 +486,16 @@ func (l *evaluation) unresponsive(n *clusterinfo.Node) {
 		p.Why = sentence(why) + "It held no messages at its last response."
 	}
 	l.add(p)
+}
+
+// holderOf returns the address of a responding nsqd that stores a copy of the messages of n, or "".
+func (l *evaluation) holderOf(n *clusterinfo.Node) string {
+	for _, other := range l.view.Nodes {
+		if !other.Stale() && keptBy(other, n.Address) != nil {
+			return other.Address
+		}
+	}
+	return ""
 }
 
 // explainNeverResponded returns the likely cause and the advice for a registered nsqd that has not responded since

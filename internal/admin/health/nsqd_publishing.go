@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -54,7 +55,7 @@ func (l *evaluation) refusals(n *clusterinfo.Node) {
 			worst = reason
 		}
 	}
-	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address)}
+	p := Problem{Kind: "publishes-refused", Severity: Degraded, What: fmt.Sprintf("nsqd %s is refusing publishes.", n.Address), reason: cmp.Or(worst, progress.NotReplicated)}
 	if _, total := all.PublishProblem(worst); total {
 		p.Severity = Down
 	}

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
+	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/wire"
 )
@@ -34,8 +36,9 @@ type survey struct {
 
 	consumers int64
 	servedFor time.Duration // longest time that any nsqd has had a consumer
-	finishing bool          // some nsqd finished messages recently
-	dropped   int64         // recently
+	receiving bool          // on some nsqd, a consumer is ready or has finished messages recently
+	result    progress.Result
+	dropped   int64 // recently
 
 	// The nsqds that have ready messages and no consumer, and those messages.
 	unattended    []string
@@ -44,13 +47,16 @@ type survey struct {
 	leftFor       time.Duration // since the last consumer left; 0 if there was none
 	timedOut      uint64        // since the last finish
 	copied        copiedChannels
+	impatient     bool // some nsqd does not accept the wait; see progress.State.WaitAccepted
 }
 
 func (s *survey) add(d diagnosis) {
 	d.trouble, d.lasted = d.Diagnose()
 	s.consumers += d.Consumers
 	s.servedFor = max(s.servedFor, progress.Duration(d.ServedFor))
-	s.finishing = s.finishing || d.FinishRate > 0
+	s.receiving = s.receiving || d.Receiving()
+	s.impatient = s.impatient || !d.WaitAccepted()
+	s.result.Add(d.Result)
 	s.dropped += d.Recent(d.DropRate)
 	if left := progress.Duration(d.UnservedFor); left > 0 && (s.leftFor == 0 || left < s.leftFor) {
 		s.leftFor = left
@@ -65,12 +71,21 @@ func (s *survey) add(d diagnosis) {
 	case d.trouble == progress.None, d.trouble == progress.NoConsumer:
 	case d.trouble == s.worst.trouble:
 		s.affected++
-		if cmp.Or(cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
+		if cmp.Or(cmp.Compare(s.worst.rank(), d.rank()), cmp.Compare(d.lasted, s.worst.lasted), cmp.Compare(d.KnownDelay(), s.worst.KnownDelay())) > 0 {
 			s.worst = d
 		}
-	case s.affected == 0 || precedes(d.trouble, s.worst.trouble):
+	case s.affected == 0 || d.rank() < s.worst.rank():
 		s.worst, s.affected = d, 1
 	}
+}
+
+// rank orders the diagnoses of a channel's nsqds, the most significant first. An nsqd that may only be waiting
+// for its turn comes last.
+func (d *diagnosis) rank() int {
+	if d.trouble == progress.NotReady && !d.Starved() {
+		return len(progress.Troubles)
+	}
+	return slices.Index(progress.Troubles, d.trouble)
 }
 
 func precedes(a, b progress.Trouble) bool {
@@ -149,6 +164,7 @@ func (l *evaluation) channel(t *clusterinfo.Topic, c *clusterinfo.Channel) Chann
 	case s.affected > 0 && (keepsDeadLetters || !s.explained()):
 		word = l.troubled(&p, c, &s)
 	case keepsDeadLetters: // the topic reports them
+	case s.consumers == 0 && !s.impatient:
 	case s.unattended != nil && s.consumers == 0:
 		word = l.noConsumer(&p, &s)
 		s.copied.explain(&p, len(s.unattended))
@@ -187,6 +203,8 @@ func calmState(c *clusterinfo.Channel, s *survey, backlog clusterinfo.Backlog) S
 		return State{Note, false, "dropping", format.Count(s.dropped, "message") + " dropped in the last minute"}
 	case c.Depth > backlogDepth:
 		return State{Note, false, "backlog", queued(c.Depth, backlog.OldestAge)}
+	case c.Clients == 0 && s.waiting > 0:
+		return State{Fine, true, "idle", "no consumers, and its messages are within the delay limit"}
 	case c.Clients == 0:
 		return State{Fine, true, "idle", "no consumers and no queued messages"}
 	}
@@ -218,7 +236,7 @@ func (l *evaluation) noConsumer(p *Problem, s *survey) string {
 	case s.leftFor < restartGrace:
 		p.Severity, p.Do = Note, "Its last consumer has just disconnected. No action is needed if it is restarting."
 	default:
-		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, silence this problem with a limit, such as `nsqctl silence --max-age`."
+		p.Do = "Its consumers have exited, or nsqd has disconnected them because they hung. Start them again. If they run on a schedule, set the longest acceptable wait with `nsqctl policy update --delay-limit`."
 	}
 	return "no consumer"
 }
@@ -235,20 +253,34 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 	case progress.Requeuing:
 		word, p.What = "consumers fail", "The consumers of channel "+name+" are failing."
 		p.Why = d.failures("requeued", d.RequeuesSinceFinish, d.RequeueRate)
-		p.Do = "The consumers requeue most messages, which are then redelivered. Check their logs for the cause; adding consumers does not help."
+		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic."
+		if d.Discarding() {
+			p.Why, p.Size = s.loss(c), p.Size+int64(s.result.Lost())
+			return word
+		}
+		if d.LatestRequeues > 0 && d.ReadyConsumers == 0 && d.Consumers > 0 {
+			p.Why += "; they are backing off, with " + queued(p.Size, p.Age)
+		}
 	case progress.TimingOut:
 		word, p.What = "time-outs", "Messages of channel "+name+" are timing out."
 		p.Why = d.failures("timed out", d.TimeoutsSinceFinish, d.TimeoutRate)
 		if d.HungConsumers > 0 {
 			p.Why += fmt.Sprintf("; %d of %s finished nothing within the timeout, including %s", d.HungConsumers, format.Count(d.Consumers, "consumer"), d.HungConsumer)
 		}
+		if d.Discarding() {
+			p.Why += "; " + s.loss(c)
+		}
 		p.Do = "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout."
 	case progress.NotReady:
 		word, p.What = "not ready", "The consumers of channel "+name+" are not ready to receive messages."
 		p.Why = fmt.Sprintf("%s, and %s at RDY 0", queued(p.Size, p.Age), format.Count(d.Consumers, "consumer"))
 		p.Do = "The consumers are probably backing off after failures, or are blocked on a dependency. Check their logs."
-		if s.finishing && len(c.Nodes) > 1 && d.nsqd != "" && d.lasted < discoveryGrace && !d.Overdue {
-			p.Severity = Note // a consumer with a low max-in-flight serves its nsqds in turn
+		if s.receiving && len(c.Nodes) > 1 && d.nsqd != "" {
+			p.What = "The consumers of channel " + name + " receive from only some of its nsqds at a time."
+			p.Do = "Raise the max-in-flight setting of each consumer to at least the number of nsqds. The default of go-nsq and pynsq is 1."
+			if !d.Starved() {
+				p.Severity = Note
+			}
 		}
 	case progress.Poison:
 		word, p.What = "poison", "Channel "+name+" has messages that fail repeatedly."
@@ -267,9 +299,15 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Do = "If messages are queued, add consumers. If they are deferred or in flight, check the consumers' logs for messages that keep failing. If this delay is acceptable, raise the limit with `nsqctl policy update --delay-limit`."
 	case progress.HighLoss:
 		word, p.What = "high loss", "A policy removes too many messages of channel "+name+"."
-		p.Why, p.Size = d.loss(), int64(d.Result.Removed)
+		p.Why, p.Size = s.loss(c), int64(s.result.Lost())
 		p.Do = "The consumers fail, or finish messages too slowly for the policy's limits. Check their logs. If this loss is intended, declare it with `nsqctl policy update --loss-limit`."
 		p.Command = l.nsqctl("policy show"+channelFlag(c.Name), c.Topic)
+		if topic := deadLetterTopicOf(c); topic != "" && d.Result.MostlyExhausted() {
+			p.What = "The consumers of channel " + name + " are failing, and its messages move to topic " + topic + "."
+			p.Do = "Check the consumers' logs for the cause. After the fix, return the messages with `nsqctl redrive`. " + redriveAccess
+			p.Command = l.nsqctl("dead-letter ls", topic)
+		}
+		return word
 	case progress.Stuck:
 		word, p.What = "stuck", "The consumers of channel "+name+" are not finishing any messages."
 		p.Why = fmt.Sprintf("for %s they have held %s in flight, with %s", format.Span(d.lasted.Round(time.Second)), format.Count(d.InFlight, "message"), queued(p.Size, p.Age))
@@ -290,14 +328,52 @@ func (d *diagnosis) delay() string {
 	return due + format.Span(d.KnownDelay().Round(time.Second)) + " (limit " + format.Span(d.AcceptedDelay()) + ")"
 }
 
-// loss describes the channel's result.
-func (d *diagnosis) loss() string {
-	period := "since nsqd started"
-	if d.Result.Span > 0 {
-		period = "in the last " + format.Span(max(time.Second, progress.Duration(d.Result.Span).Round(time.Second)))
+// loss describes the result of c on all of its nsqds.
+func (s *survey) loss(c *clusterinfo.Channel) string {
+	r, period := s.result, "since nsqd started"
+	if r.Span > 0 {
+		period = "in the last " + format.Span(max(time.Second, progress.Duration(r.Span).Round(time.Second)))
 	}
-	return fmt.Sprintf("%s dead-lettered, expired or dropped and %s finished %s, a loss of %.0f%% (limit %d%%)",
-		format.Count(int64(d.Result.Removed), "message"), format.Integer(int64(d.Result.Finished)), period, 100*d.Result.Loss(), d.AcceptedLoss())
+	var parts []string
+	add := func(n uint64, what string) {
+		if n > 0 {
+			parts = append(parts, format.Count(int64(n), "message")+" "+what)
+		}
+	}
+	add(r.Discarded, "probably discarded at the client library's attempt limit")
+	add(r.Exhausted, "dead-lettered")
+	add(r.Removed-r.Exhausted, otherRemovals(c, r))
+	text := fmt.Sprintf("%s and %s finished %s, a loss of %.0f%%", strings.Join(parts, ", "), format.Integer(int64(r.Finished-r.Discarded)), period, 100*r.Loss())
+	if s.affected < len(c.Nodes) {
+		text += fmt.Sprintf(", and of %.0f%% on nsqd %s", 100*s.worst.Result.Loss(), s.worst.nsqd)
+	}
+	return text + fmt.Sprintf(" (limit %d%%)", s.worst.AcceptedLoss())
+}
+
+// otherRemovals names what a policy did to the removed messages of r that are not known to be exhausted.
+func otherRemovals(c *clusterinfo.Channel, r progress.Result) string {
+	status := cmp.Or(c.Policy, new(policy.Status))
+	var verbs []string
+	if status.DeadLettered.Total > 0 && r.Exhausted == 0 { // version 0.6.0 does not count them separately
+		verbs = append(verbs, "dead-lettered")
+	}
+	if status.Expired.Total > 0 {
+		verbs = append(verbs, "expired")
+	}
+	if status.Dropped.Total > 0 {
+		verbs = append(verbs, "dropped")
+	}
+	return cmp.Or(strings.Join(verbs, " or "), "removed")
+}
+
+// deadLetterTopicOf returns the dead-letter topic of the policy that applies to c, or "".
+func deadLetterTopicOf(c *clusterinfo.Channel) string {
+	for _, on := range c.Nodes {
+		if status := on.Stats.Policy; status != nil && status.Applied != nil {
+			return status.Applied.DeadLetterTopic
+		}
+	}
+	return ""
 }
 
 // failures describes the failed deliveries of one kind: those since the last finish if there has been

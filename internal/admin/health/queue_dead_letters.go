@@ -9,6 +9,9 @@ import (
 // deadLettersWord and deadLettersWhy describe a topic or channel that holds dead letters.
 const deadLettersWord, deadLettersWhy = "dead letters", "its messages stay until they are redriven or consumed"
 
+// redriveAccess follows each advice that suggests a redrive.
+const redriveAccess = "A redrive requires an address within nsqd's --allow-config-from-cidr and, with --auth-file, the role admin."
+
 // deadLettersOf returns the problem of a dead-letter topic with messages that no consumer is about to
 // receive. ok is false for any other topic.
 func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
@@ -42,7 +45,7 @@ func (l *evaluation) deadLettersOf(t *clusterinfo.Topic) (p Problem, ok bool) {
 	}
 	p.Kind, p.Severity, p.Topic, p.Since = "dead-letters", Note, t.Name, l.ago(p.Age)
 	p.What, p.Why = "Topic "+t.Name+" holds dead letters.", capitalize(queued(p.Size, p.Age))+"."
-	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`."
+	p.Do = "Inspect them with `nsqctl dead-letter ls`. Fix the cause, then return them to their channels with `nsqctl redrive`, or discard them with `nsqctl dead-letter delete`. " + redriveAccess
 	p.Command = l.nsqctl(command, t.Name)
 	return p, true
 }

@@ -36,7 +36,7 @@ type enforcement struct {
 	pending    int64
 }
 
-// A recentCount sums a counter over the nsqds on which it rose within removalReportedFor.
+// A recentCount sums a counter over the nsqds on which it rose within progress.RemovalReportedFor.
 type recentCount struct {
 	total      int64
 	last, span time.Duration // since the last message, and since the start of the earliest latest burst
@@ -44,7 +44,7 @@ type recentCount struct {
 
 func (r *recentCount) add(c policy.Counter, now int64) {
 	last := elapsed(c.Last, now)
-	if c.Total == 0 || last >= removalReportedFor {
+	if c.Total == 0 || last >= progress.RemovalReportedFor {
 		return
 	}
 	if r.total == 0 || last < r.last {
@@ -170,7 +170,7 @@ func (l *evaluation) enforced(queue Problem, e *enforcement, st State) State {
 		p := Problem{Kind: "dead-letters-blocked", Severity: Degraded, Since: l.ago(e.blockedFor), Size: e.pending,
 			What: "The dead-letter topic of " + name + " accepts no messages.",
 			Why:  fmt.Sprintf("on nsqd %s: %s", format.List(e.blocked), e.blockedBy),
-			Do:   "No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space."}
+			Do:   "No message is lost. Consume or redrive the dead letters, raise the dead-letter topic's limit, or free up disk space. " + redriveAccess}
 		if e.pending > 0 {
 			p.Why += "; " + format.Count(e.pending, "dead letter") + " pending"
 		}

@@ -81,6 +81,8 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		if full != nil {
 			p.Why += fullDisksSentence(full)
 			p.Do = "Free up space on that disk, because publishes fail while it is full. Start a consumer; subscribing creates its channel."
+		} else if awaitsFirstConsumer(t) {
+			p.Severity = Note
 		}
 		l.add(p)
 	case full != nil && !t.Paused:
@@ -196,6 +198,15 @@ func topicAges(t *clusterinfo.Topic) (oldest, served time.Duration) {
 	return oldest, served
 }
 
+// awaitsFirstConsumer reports whether the messages in t are known to be so recent that consumers may not have
+// discovered the topic yet.
+func awaitsFirstConsumer(t *clusterinfo.Topic) bool {
+	oldest, _ := topicAges(t)
+	return oldest < discoveryGrace && !slices.ContainsFunc(t.Nodes, func(on *clusterinfo.TopicOnNode) bool {
+		return on.Stats.Depth > 0 && on.Stats.Progress == nil
+	})
+}
+
 // queuedSentence returns a sentence with the number of queued messages.
 func queuedSentence(n int64) string {
 	return format.Count(n, "message") + " " + format.Verb(n, "is", "are") + " queued."
@@ -219,6 +230,8 @@ func topicState(t *clusterinfo.Topic) State {
 		return State{Fine, true, "inactive", "not on any nsqd; the next publish or subscription activates it"}
 	case t.StaleNodes == len(t.Nodes):
 		return State{Down, false, "no answer", "none of its nsqds responds; the last known values are shown"}
+	case len(t.Receivers()) == 0 && t.Depth > 0 && awaitsFirstConsumer(t):
+		return State{Note, false, "no channel", "messages stay in the topic until it has a channel"}
 	case len(t.Receivers()) == 0 && t.Depth > 0:
 		return State{Degraded, false, "no channel", "messages stay in the topic until it has a channel"}
 	case len(t.Receivers()) == 0:

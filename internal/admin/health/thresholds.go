@@ -78,8 +78,6 @@ const (
 	lossReportedFor = 24 * time.Hour
 	// crashReportedFor is how long a single crash is reported.
 	crashReportedFor = time.Hour
-	// removalReportedFor is how long the messages that a policy removed or rejected are reported.
-	removalReportedFor = time.Hour
 	// policyGrace is how long an nsqd may take to apply a change of the policies. It normally takes less
 	// than a second.
 	policyGrace = 5 * time.Second

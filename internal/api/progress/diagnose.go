@@ -24,8 +24,8 @@ const (
 	Delayed    Trouble = "delayed"
 )
 
-// Troubles lists the troubles in the order in which Diagnose checks them: causes before their effects.
-var Troubles = []Trouble{Crashing, Requeuing, TimingOut, NoConsumer, NotReady, HighLoss, Poison, Stuck, Growing, Delayed}
+// Troubles lists the troubles with causes before their effects. A channel has the first that any nsqd reports.
+var Troubles = []Trouble{Crashing, Requeuing, TimingOut, NoConsumer, HighLoss, Poison, Stuck, NotReady, Growing, Delayed}
 
 // Thresholds of Diagnose, in events or in seconds.
 const (
@@ -48,6 +48,13 @@ const (
 	longGrowth = 15 * time.Minute
 	// stuckFor exceeds the usual message timeout, so only consumers that send TOUCH reach it.
 	stuckFor = 300
+	// manyHeld messages in flight for that long are more than one long job.
+	manyHeld = 5
+	// backoffRequeues among the latest answers explain a RDY count of 0. go-nsq then pauses for 16 seconds.
+	backoffRequeues = 4
+	// starvedFor exceeds the time that an nsqd waits for its turn with a consumer whose max-in-flight is lower
+	// than its number of nsqds. go-nsq picks one at random every 30 seconds.
+	starvedFor = 600
 )
 
 // A State is the input of Diagnose: one channel on one nsqd.
@@ -81,6 +88,18 @@ func Rejecting(s *policy.Status, now int64) bool {
 	return s.Full || s.Rejected.Recent(now) && (s.Oversized.Total == 0 || now-s.LastFull < policy.BurstGap)
 }
 
+// RemovalReportedFor is how long the messages that a policy removed or rejected are reported.
+const RemovalReportedFor = time.Hour
+
+// RemovedRecently reports whether a policy has removed messages within RemovalReportedFor, or has rejected
+// some and no longer does.
+func RemovedRecently(s *policy.Status, now int64) bool {
+	recent := func(c policy.Counter) bool {
+		return c.Total > 0 && time.Duration(now-c.Last)*time.Second < RemovalReportedFor
+	}
+	return recent(s.DeadLettered) || recent(s.Expired) || recent(s.Dropped) || recent(s.Rejected) && !Rejecting(s, now) && !s.Oversized.Recent(now)
+}
+
 // BlocksTopic reports whether a topic's own queue refuses all publishes: it is full, and nothing has
 // expired in the last minute. s may be nil. now is in Unix seconds of nsqd's clock.
 func BlocksTopic(s *policy.Status, now int64) bool {
@@ -106,35 +125,101 @@ func (s *State) Diagnose() (Trouble, time.Duration) {
 }
 
 func (s *State) diagnose() (Trouble, float64) {
-	served := s.Consumers > 0 || s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption
-	failing, losing := served && s.finishesNothing(), s.Result.exceeds(s.AcceptedLoss())
+	served := s.served()
+	failing, losing := served && s.finishesNothing(), s.exceededBy(s.Result)
+	// Each dead letter would end and restart a run of requeues, so the loss decides once it is known.
+	excused := losing || s.Result.Discarded > 0 && s.AcceptedLoss() == 100
 	switch {
 	case s.Paused:
 		return None, 0
 	case s.Abandons >= manyAbandons && served:
 		return Crashing, s.AbandonsFor
-	case failing && s.mostlyRequeues() && !s.Retrying && !losing: // each dead letter would end and restart it
+	case !excused && (s.requeuesAll() || s.backingOff() || s.Unresolved && s.mostlyRequeues()):
 		return Requeuing, s.FailingFor
 	case failing && !s.mostlyRequeues():
 		return TimingOut, s.FailingFor
 	case served && s.TimingOutFor > 0, s.HungConsumers > 0:
 		return TimingOut, s.TimingOutFor
-	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && (!served || !losing && !s.delayed()): // a restart interrupts no outcome
+	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() && (!served || !losing && !s.delayed()): // a restart interrupts no outcome
 		return NoConsumer, s.UnattendedFor()
-	case s.Consumers > 0 && s.Depth > 0 && s.InFlight == 0 && s.stalledFor() >= idleFor:
+	case s.Discarding() && s.DiscardsTimedOut:
+		return TimingOut, 0
+	case s.Discarding():
+		return Requeuing, 0
+	case s.unready() && s.stalledFor() >= idleFor && !(losing && s.Result.MostlyExhausted()):
 		return NotReady, s.stalledFor()
 	case losing:
 		return HighLoss, 0
 	case s.Consumers > 0 && s.MaxAttempts >= poisonAttempts:
 		return Poison, s.RequeuingFor
-	case s.Consumers > 0 && s.Depth > 0 && s.stalledFor() >= stuckFor && (!s.Retrying || s.RequeueRate == 0):
+	case s.Consumers > 0 && s.Depth > 0 && s.stalledFor() >= stuckFor && (!s.Retrying || s.RequeueRate == 0) && !s.WaitAccepted():
 		return Stuck, s.stalledFor()
+	case s.holdsWithoutFinishing():
+		return Stuck, s.heldFor()
 	case !s.delayed():
 		return None, 0
 	case served && s.Growth > 0 && !s.Capped && Duration(s.GrowingFor) >= min(longGrowth, s.AcceptedDelay()):
 		return Growing, s.GrowingFor
 	}
 	return Delayed, 0
+}
+
+// served reports whether the channel has a consumer, or has just lost one that may be restarting.
+func (s *State) served() bool {
+	return s.Consumers > 0 || s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption
+}
+
+// requeuesAll reports whether the consumers requeue every message, beyond their usual retries.
+func (s *State) requeuesAll() bool {
+	return s.served() && s.finishesNothing() && s.mostlyRequeues() && !s.Retrying
+}
+
+// Discarding reports whether the loss exceeds its limit because client libraries discard failed messages.
+func (s *State) Discarding() bool { return s.exceededBy(s.Result) && s.Result.MostlyDiscarded() }
+
+// WaitAccepted reports whether a policy sets the channel's delay limit, and both outcomes are within their
+// limits. Its messages may then wait for a scheduled consumer, or behind a long job.
+func (s *State) WaitAccepted() bool {
+	return s.DelayLimit > 0 && !s.delayed() && !s.exceededBy(s.Result)
+}
+
+// Starved reports whether the trouble NotReady does harm even if the consumers serve other nsqds meanwhile.
+func (s *State) Starved() bool {
+	return s.stalledFor() >= starvedFor || s.delayed() || s.exceededBy(s.Result)
+}
+
+// Receiving reports whether a consumer is ready for messages, or has finished some recently.
+func (s *State) Receiving() bool { return s.ReadyConsumers > 0 || s.FinishRate > 0 }
+
+// unready reports whether messages are ready and the consumers hold none.
+func (s *State) unready() bool { return s.Consumers > 0 && s.Depth > 0 && s.InFlight == 0 }
+
+// backingOff reports whether failures keep the consumers at RDY 0. An occasional success does not end that.
+func (s *State) backingOff() bool {
+	if s.Consumers == 0 || s.Depth == 0 || s.ReadyConsumers > 0 || s.LatestRequeues < backoffRequeues || min(s.OldestAge, s.ServedFor) < idleFor {
+		return false
+	}
+	return s.InFlight == 0 && (s.stalledFor() >= idleFor || s.LatestRequeues >= 2*backoffRequeues)
+}
+
+// holdsWithoutFinishing reports whether consumers hold messages for too long and finish none. With TOUCH and a
+// high max-in-flight, that causes neither timeouts nor a backlog.
+func (s *State) holdsWithoutFinishing() bool {
+	if s.Consumers == 0 || s.InFlight == 0 {
+		return false
+	}
+	if s.delayed() {
+		return s.heldFor() >= min(stuckFor, s.AcceptedDelay().Seconds())
+	}
+	return s.DelayLimit == 0 && s.InFlight >= manyHeld && s.heldFor() >= stuckFor
+}
+
+// heldFor returns for how many seconds a message has been in flight without any finish.
+func (s *State) heldFor() float64 {
+	if s.LastFinish != 0 {
+		return min(s.OldestInFlight, s.SinceFinish)
+	}
+	return s.OldestInFlight
 }
 
 // delayed reports whether the channel's delay is a problem.

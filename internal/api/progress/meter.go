@@ -2,6 +2,7 @@ package progress
 
 import (
 	"math"
+	"math/bits"
 	"slices"
 	"time"
 )
@@ -29,6 +30,7 @@ const (
 type counts struct {
 	published, finished, requeued, timedOut, dropped uint32
 	removed                                          uint32 // the part of dropped that a policy removed
+	exhausted, discarded                             uint32 // see Result
 	attempts                                         uint16
 }
 
@@ -50,10 +52,17 @@ type Meter struct {
 
 	finished, failing                bool
 	lastFinish, failingSince         time.Duration
-	requeues, timeouts               uint64 // since lastFinish
+	requeues, timeouts               uint64 // since the last finish that was no discard
 	finishedAttempts, failedAttempts uint16 // of the last finished message, and the highest since; 0 if unknown
 
+	lastRequeue time.Duration
+	unresolved  bool   // see Channel.Unresolved
+	answers     uint16 // one bit for each of the latest finishes and requeues, set for a requeue
+	limit       attemptLimit
+
 	results                   results
+	failures                  failureStreak
+	successes                 successStreak
 	exceededLimit, exceededAt time.Duration // the delay limit while the channel is overdue, and its last violation
 
 	requeuing, timingOut latch
@@ -78,6 +87,8 @@ func (m *Meter) Due(now time.Duration) bool { return now >= m.next }
 func (m *Meter) Advance(now time.Duration, backlog int64) {
 	m.updateLatches(m.next)
 	m.results.add(m.next-step, m.now)
+	m.failures.add(m.next-step, m.now)
+	m.successes.add(m.next-step, m.now)
 	index := int64((now - m.began) / step)
 	for i := max(m.index+1, index-maxTrend); i <= index; i++ {
 		m.recent[i%steps] = counts{}
@@ -128,14 +139,26 @@ func (m *Meter) Dropped(n int) { m.now.dropped += uint32(n) }
 // Removed records that a policy has removed n of the messages that are passed to Dropped.
 func (m *Meter) Removed(n int) { m.now.removed += uint32(n) }
 
-// Finished records n finished messages. n may be 0. attempts is the attempt count of the last one, or 0 if
-// it is unknown.
+// Exhausted records that n of the messages that are passed to Removed had reached their attempt limit.
+func (m *Meter) Exhausted(n int) { m.now.exhausted += uint32(n) }
+
+// Finished records n finished messages. n may be 0. attempts is their attempt count, or 0 if it is unknown.
 func (m *Meter) Finished(now time.Duration, n int, attempts uint16) {
-	if n > 0 {
-		m.now.finished += uint32(n)
-		m.finished, m.lastFinish, m.finishedAttempts = true, now, attempts
-		m.Cleared()
+	if n <= 0 {
+		return
 	}
+	m.now.finished += uint32(n)
+	m.finished, m.lastFinish = true, now
+	if m.limit.finished(attempts) {
+		m.now.discarded += uint32(n)
+		return
+	}
+	m.answers <<= n
+	if attempts > 1 || uint8(m.answers) == 0 {
+		m.unresolved = false
+	}
+	m.finishedAttempts = attempts
+	m.Cleared()
 }
 
 // Cleared forgets the failures since the last finish, because their messages are gone.
@@ -149,6 +172,11 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	}
 	if !m.failing {
 		m.failing, m.failingSince = true, now
+	}
+	if requeued > 0 {
+		m.answers = ^(^m.answers << requeued)
+		m.lastRequeue = now
+		m.limit.requeued(now, attempts)
 	}
 	m.requeues += uint64(requeued)
 	m.timeouts += uint64(timedOut)
@@ -190,7 +218,7 @@ func (m *Meter) updateLatch(l *latch, now time.Duration, weight int64, failures 
 	newest, oldest := steps, int64(0)
 	for n := range steps {
 		c := m.ago(n)
-		finished += int64(c.finished)
+		finished += int64(c.finished - c.discarded)
 		if f := failures(c); f > 0 {
 			failed, newest, oldest = failed+int64(f), min(newest, n), n
 		}
@@ -218,7 +246,7 @@ func (m *Meter) SetServed(now time.Duration, served bool) {
 }
 
 // Read sets the fields of c that depend on history, and raises c.MaxAttempts. wall is the time that
-// corresponds to now. c must hold the channel's limits.
+// corresponds to now. c must hold the channel's delay and limits.
 func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	var published, finished, requeued, timedOut, dropped float64
 	for n := range steps {
@@ -250,7 +278,11 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 		c.RequeuesSinceFinish, c.TimeoutsSinceFinish, c.FailingFor = m.requeues, m.timeouts, Seconds(now-m.failingSince)
 		c.Retrying = m.failedAttempts < m.finishedAttempts
 	}
-	c.Result = m.results.read(now, m.next-step, m.now, c.AcceptedDelay())
+	c.Result = m.readResult(now, c)
+	c.DiscardsTimedOut = c.Result.Discarded > 0 && m.limit.highest < clientAttempts
+	if c.OldestAge > 0 {
+		c.LatestRequeues = bits.OnesCount16(m.answers)
+	}
 	if m.growth > 0 {
 		c.Growth, c.GrowingFor = rounded(m.growth), Seconds(now-m.growingSince)
 	}
@@ -259,6 +291,20 @@ func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
 	} else if m.wasServed {
 		c.UnservedFor = Seconds(max(time.Millisecond, now-m.unservedSince))
 	}
+}
+
+// ReadUnresolved sets s.Unresolved. All other fields of s must be set.
+func (m *Meter) ReadUnresolved(now time.Duration, s *State) {
+	empty := s.Depth+s.InFlight+s.Deferred == 0
+	switch {
+	case s.Paused, !s.served(), empty && (s.Result.Lost() == 0 || now-m.lastRequeue > Duration(noneFinished)):
+		m.unresolved = false
+	case now-m.lastRequeue > shortWindow: // the longest requeue delay of go-nsq
+		m.unresolved = false
+	case s.requeuesAll() || s.backingOff():
+		m.unresolved = true
+	}
+	s.Unresolved = m.unresolved
 }
 
 // ReadLagging sets c.Lagging. c must hold the result of Read and the current OldestAge. That age falls

@@ -9,7 +9,8 @@ import (
 )
 
 // A channel has two outcomes. Its delay is how long its oldest unfinished message has been due. Its result
-// is the share of its messages that consumers finished, as opposed to those that a policy removed.
+// is the share of its messages that consumers processed, as opposed to those that a policy removed or a
+// client library discarded.
 
 // The limits of a channel whose policies set none.
 const (
@@ -76,14 +77,35 @@ type Result struct {
 	Finished uint64  `json:"finished"`
 	Removed  uint64  `json:"removed"`      // dead-lettered, expired or dropped by a policy
 	Span     float64 `json:"span_seconds"` // since the first of them
+
+	Exhausted uint64 `json:"exhausted,omitempty"` // the part of Removed that reached the policy's attempt limit
+	Discarded uint64 `json:"discarded,omitempty"` // the part of Finished that exceeded the client's attempt limit
 }
 
-// Loss returns the share of the messages that were removed, between 0 and 1.
-func (r Result) Loss() float64 { return float64(r.Removed) / float64(max(1, r.Finished+r.Removed)) }
+// Add adds the counts of other, and keeps the longer span.
+func (r *Result) Add(other Result) {
+	r.Finished += other.Finished
+	r.Removed += other.Removed
+	r.Exhausted += other.Exhausted
+	r.Discarded += other.Discarded
+	r.Span = max(r.Span, other.Span)
+}
 
-// exceeds reports whether many messages were removed, and more than the percentage. One message exceeds 0 percent.
+// Lost returns the number of messages that left the channel unprocessed.
+func (r Result) Lost() uint64 { return r.Removed + r.Discarded }
+
+// MostlyExhausted reports whether most lost messages became dead letters because consumers failed.
+func (r Result) MostlyExhausted() bool { return 2*r.Exhausted > r.Lost() }
+
+// MostlyDiscarded reports whether client libraries discarded most of the lost messages.
+func (r Result) MostlyDiscarded() bool { return 2*r.Discarded > r.Lost() }
+
+// Loss returns the share of the messages that were lost, between 0 and 1.
+func (r Result) Loss() float64 { return float64(r.Lost()) / float64(max(1, r.Finished+r.Removed)) }
+
+// exceeds reports whether many messages were lost, and more than the percentage. One message exceeds 0 percent.
 func (r Result) exceeds(percent int) bool {
-	return (r.Removed >= manyRemovals || percent == 0) && 100*r.Removed > uint64(percent)*(r.Finished+r.Removed)
+	return (r.Lost() >= manyRemovals || percent == 0) && 100*r.Lost() > uint64(percent)*(r.Finished+r.Removed)
 }
 
 // legacyResult derives the result of a channel on nsqd 0.5.0, which reports none, from the last minute or
@@ -95,7 +117,7 @@ func legacyResult(c *Channel, s *policy.Status, now int64) Result {
 	case total == 0 || now-last >= int64(shortWindow/time.Second):
 		return Result{}
 	case min(recent, total) >= manyRemovals:
-		return Result{uint64(c.Recent(c.FinishRate)), min(recent, total), c.Span}
+		return Result{Finished: uint64(c.Recent(c.FinishRate)), Removed: min(recent, total), Span: c.Span}
 	case last > c.LastFinish:
 		return Result{Finished: c.Finished, Removed: total}
 	}
@@ -111,8 +133,12 @@ func (c *Channel) KnownDelay() time.Duration {
 type results []periodResult
 
 type periodResult struct {
-	first             time.Duration // start of the step of its first message
-	finished, removed uint64
+	first time.Duration // start of the step of its first message
+	Result
+}
+
+func (c *counts) result() Result {
+	return Result{Finished: uint64(c.finished), Removed: uint64(c.removed), Exhausted: uint64(c.exhausted), Discarded: uint64(c.discarded)}
 }
 
 // add records the outcomes of the step that began at the given time.
@@ -124,17 +150,14 @@ func (h *results) add(at time.Duration, c *counts) {
 		h.compact(at)
 		*h = append(*h, periodResult{first: at})
 	}
-	last := &(*h)[len(*h)-1]
-	last.finished += uint64(c.finished)
-	last.removed += uint64(c.removed)
+	(*h)[len(*h)-1].Add(c.result())
 }
 
 // compact precedes a new period. It bounds the history to the recent periods and one for each earlier hour.
 func (h *results) compact(now time.Duration) {
 	*h = slices.DeleteFunc(*h, func(p periodResult) bool { return now-p.first >= resultHorizon })
 	if i := len(*h) - resultMessages; i > 0 && (*h)[i].first-(*h)[i-1].first < longWindow {
-		(*h)[i-1].finished += (*h)[i].finished
-		(*h)[i-1].removed += (*h)[i].removed
+		(*h)[i-1].Add((*h)[i].Result)
 		*h = slices.Delete(*h, i, i+1)
 	}
 }
@@ -142,27 +165,66 @@ func (h *results) compact(now time.Duration) {
 // read returns the result at now. current holds the outcomes of the step that began at the given time.
 func (h results) read(now, at time.Duration, current *counts, delayLimit time.Duration) Result {
 	since := func(start time.Duration) Result {
-		r, first := Result{Finished: uint64(current.finished), Removed: uint64(current.removed)}, at
+		r, first := current.result(), at
 		for _, period := range slices.Backward(h) {
 			if now-period.first >= resultHorizon || period.first < start && r.Finished+r.Removed >= resultMessages {
 				break
 			}
-			r.Finished, r.Removed, first = r.Finished+period.finished, r.Removed+period.removed, period.first
+			r.Add(period.Result)
+			first = period.first
 		}
 		if r.Finished+r.Removed > 0 {
 			r.Span = Seconds(now - first)
 		}
 		return r
 	}
-	last := at // the step or period of the last removal
-	for i, removed := len(h)-1, uint64(current.removed); i >= 0 && removed == 0; i-- {
-		last, removed = h[i].first, h[i].removed
+	last := at // the step or period of the last loss
+	for i, lost := len(h)-1, current.result().Lost(); i >= 0 && lost == 0; i-- {
+		last, lost = h[i].first, h[i].Lost()
 	}
 	short, long := since(now-shortWindow), since(last-max(longWindow, delayLimit))
 	if long.Loss() < short.Loss() {
 		return long
 	}
 	return short
+}
+
+// readResult returns the channel's result. c must hold the current delay and limits.
+func (m *Meter) readResult(now time.Duration, c *Channel) Result {
+	at := m.next - step
+	r := m.results.read(now, at, m.now, c.AcceptedDelay())
+	if c.exceededBy(r) && c.AcceptedLoss() > 0 && m.now.result().Lost() == 0 && m.successes.repaired(now, c.KnownDelay()) {
+		m.results = results{{m.successes.began, Result{Finished: m.successes.finished}}}
+		return m.results.read(now, at, m.now, c.AcceptedDelay())
+	}
+	failures := m.failures
+	failures.add(at, m.now)
+	// A higher loss limit makes a streak likely by chance.
+	if streak := failures.result(now); !c.exceededBy(r) && c.exceededBy(streak) && c.AcceptedLoss() <= DefaultLossLimit {
+		return streak
+	}
+	return r
+}
+
+// exceededBy reports whether the loss of r is not accepted.
+func (l Limits) exceededBy(r Result) bool { return r.exceeds(l.AcceptedLoss()) }
+
+// Redriven records that n dead letters have returned to the channel. They no longer count as removed.
+func (m *Meter) Redriven(n int) {
+	left := uint64(n)
+	take := func(removed uint64) uint64 {
+		taken := min(left, removed)
+		left -= taken
+		return removed - taken
+	}
+	m.failures.exhausted -= min(left, m.failures.exhausted)
+	m.now.removed = uint32(take(uint64(m.now.removed)))
+	m.now.exhausted = min(m.now.exhausted, m.now.removed)
+	for i := range slices.Backward(m.results) {
+		period := &m.results[i]
+		period.Removed = take(period.Removed)
+		period.Exhausted = min(period.Exhausted, period.Removed)
+	}
 }
 
 // ReadOverdue sets c.Overdue. c must hold the current delay and limits.

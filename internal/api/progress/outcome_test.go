@@ -3,6 +3,8 @@ package progress
 import (
 	"testing"
 	"time"
+
+	"nsqraft/internal/api/policy"
 )
 
 // The delay falls with each finished batch, so it crosses the limit repeatedly while it rises.
@@ -44,6 +46,16 @@ func TestLossAtOneMessageAMinute(t *testing.T) {
 		required, allowed := failsFrom+10 <= minute && minute < failsUntil, failsFrom <= minute && minute < failsUntil+20
 		if required && trouble != HighLoss || !allowed && trouble != None || len(m.results) > 50 {
 			t.Fatalf("minute %d: got %q for %+v with %d periods", minute, trouble, s.Result, len(m.results))
+		}
+	}
+}
+
+func TestRemovalsAreReportedForAnHour(t *testing.T) {
+	var status policy.Status
+	status.Expired.Add(1, 1000)
+	for now, want := range map[int64]bool{1000: true, 4599: true, 4600: false} {
+		if got := RemovedRecently(&status, now); got != want {
+			t.Errorf("at %d: got %t, want %t", now, got, want)
 		}
 	}
 }

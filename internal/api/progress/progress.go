@@ -56,12 +56,23 @@ type Channel struct {
 	DropRate    float64 `json:"drop_rate,omitempty"`
 	Span        float64 `json:"rate_span_seconds,omitempty"`
 
-	// The requeues and timeouts since the last finish, and the time since the first of them.
+	// The requeues and timeouts since the last finish, and the time since the first of them. A message
+	// that the client library discarded is no finish here.
 	RequeuesSinceFinish uint64  `json:"requeues_since_finish,omitempty"`
 	TimeoutsSinceFinish uint64  `json:"timeouts_since_finish,omitempty"`
 	FailingFor          float64 `json:"failing_seconds,omitempty"`
 	// Retrying is true while those deliveries had lower attempt counts than the last finished message.
 	Retrying bool `json:"retrying,omitempty"`
+	// LatestRequeues counts the requeues among the last 16 requeues and finishes, however old. It is 0 unless
+	// messages are ready.
+	LatestRequeues int `json:"latest_requeues,omitempty"`
+	// Unresolved is true from a reading at which the consumers were failing, until a retry succeeds, eight
+	// messages in a row succeed, or the requeues stop. A fault that spares some messages thus stays reported.
+	Unresolved bool `json:"unresolved,omitempty"`
+	// DiscardsTimedOut is true if timeouts, and not requeues, used up the attempts of the discarded messages.
+	DiscardsTimedOut bool `json:"discards_timed_out,omitempty"`
+	// ReadyConsumers counts the consumers whose RDY count is above 0.
+	ReadyConsumers int `json:"ready_consumers,omitempty"`
 
 	// RequeuingFor is how long requeues have outnumbered finishes, and TimingOutFor how long timeouts have
 	// exceeded a tenth of them. Each returns to 0 when its share has halved or its failures have stopped.

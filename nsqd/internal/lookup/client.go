@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -225,6 +226,15 @@ func (l *Client) Addresses() []string {
 func (l *Client) Listed() bool {
 	all := l.list()
 	return len(all) == 0 || slices.ContainsFunc(all, (*link).listed)
+}
+
+// Address returns the HTTP address that this nsqd registers, or "" if no nsqlookupd is configured.
+func (l *Client) Address() string {
+	if len(l.list()) == 0 {
+		return ""
+	}
+	self := l.config.Identity()
+	return net.JoinHostPort(self.BroadcastAddress, strconv.Itoa(self.HTTPPort))
 }
 
 // Committed reports whether an nsqlookupd has committed this nsqd's registration. Unlike

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,8 +26,8 @@ import (
 // in name order, get their own series. Ephemeral ones never do, because their names are
 // short-lived. nsqd_queues_left_out counts the omitted ones, which /stats still reports.
 //
-// A topic has 7 series. A channel has 21, plus one for each --e2e-processing-latency-percentile. A
-// policy adds 7 to either. In addition, there is a fixed number of series, and one histogram per route, method and status.
+// A topic has 7 series. A channel has 21 to 24, plus one for each --e2e-processing-latency-percentile. A
+// policy adds 11 to either. In addition, there is a fixed number of series, and one histogram per route, method and status.
 const maxMetricQueues = 5000
 
 // Sources are the parts of an nsqd that a scrape reads. All fields are required.
@@ -34,6 +35,7 @@ type Sources struct {
 	Queues          *queue.Broker
 	Stats           func(stats.Filter) stats.Stats // of the whole server
 	Listed          func() bool                    // see lookup.Client.Listed
+	Address         func() string                  // the advertised HTTP address; "" without nsqlookupds
 	ConnectionsFull func() bool                    // reports whether --max-connections is reached
 	Certificates    func() []tls.Certificate       // those that nsqd presents
 }
@@ -88,8 +90,9 @@ var (
 	descStart     = describe("start_time_seconds", "Start time of nsqd, in Unix seconds.")
 	descHealthy   = describe("healthy", "1 if nsqd is healthy; 0 after a disk error, while disk space is too low, or while the data directory is missing.")
 	descListed    = describe("listed", "0 while this nsqd is registered with none of its configured nsqlookupds, so that consumers cannot discover it; otherwise 1.")
+	descAddress   = describe("advertised_start_time_seconds", "Start time of nsqd, with the HTTP address that it registers. It joins this target to nsqlookupd_nsqd_state.", "address")
 	descDraining  = describe("draining", "1 while nsqd is draining: it rejects publishes and subscriptions, and lets connected consumers finish.")
-	descFull      = describe("connections_full", "1 while the --max-connections limit is reached and new TCP connections wait to be accepted.")
+	descFull      = describe("connections_full", "1 while --max-connections or the open file limit is reached and new TCP connections wait to be accepted.")
 	descDiskFree  = describe("disk_free_bytes", "Free space in the file system of the data directory, in bytes.")
 	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
@@ -129,7 +132,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
@@ -146,6 +149,9 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g.gauge(descStart, float64(s.Queues.StartTime().UnixNano())/1e9)
 	g.gauge(descHealthy, boolValue(s.Queues.Health() == nil))
 	g.gauge(descListed, boolValue(s.Listed()))
+	if address := s.Address(); address != "" {
+		g.gauge(descAddress, float64(s.Queues.StartTime().UnixNano())/1e9, strings.ToValidUTF8(address, "\ufffd"))
+	}
 	g.gauge(descDraining, boolValue(s.Queues.Draining()))
 	g.gauge(descFull, boolValue(s.ConnectionsFull()))
 	if free, known := s.Queues.DiskFree(); known {

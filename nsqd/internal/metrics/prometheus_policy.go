@@ -1,9 +1,12 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
 	"nsqraft/nsqd/internal/queue"
 )
 
@@ -26,6 +29,7 @@ var policyMetrics = []struct {
 
 var (
 	descPolicyRevision  = describe("policy_revision", "Revision of the policies that nsqd enforces; 0 if it has none. Compare it with nsqlookupd_policy_revision.")
+	descPolicyProblem   = describe("policy_problem", "1 while the queue has the problem queue-full, exceeds-limit or policy-removals on this nsqd; otherwise 0.", "topic", "channel", "kind")
 	descDeadLetterTopic = describe("policy_dead_letter_topic", "1 for each topic that is the dead-letter topic of a policy.", "topic")
 )
 
@@ -36,6 +40,7 @@ func policyDesc(name, help string) *prometheus.Desc {
 func describePolicies(ch chan<- *prometheus.Desc) {
 	ch <- descPolicyRevision
 	ch <- descDeadLetterTopic
+	ch <- descPolicyProblem
 	for _, m := range policyMetrics {
 		ch <- m.desc
 	}
@@ -61,4 +66,8 @@ func (g gatherer) policy(status *policy.Status, topic, channel string) {
 	for _, m := range policyMetrics {
 		g <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(status), topic, channel)
 	}
+	now := time.Now().Unix()
+	g.gauge(descPolicyProblem, boolValue(progress.Rejecting(status, now)), topic, channel, "queue-full")
+	g.gauge(descPolicyProblem, boolValue(status.Oversized.Recent(now)), topic, channel, "exceeds-limit")
+	g.gauge(descPolicyProblem, boolValue(progress.RemovedRecently(status, now)), topic, channel, "policy-removals")
 }

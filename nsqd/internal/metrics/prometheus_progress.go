@@ -21,8 +21,9 @@ var (
 	descTopicQueued   = describe("topic_queued_bytes", "Size of the messages queued in the topic, in bytes.", "topic")
 	descTopicRefusing = describe("topic_refusing_publishes", "1 while a full queue that does not shrink refuses every publish to the topic.", "topic")
 
-	descChannelProblem = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
-	descChannelDropped = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
+	descChannelProblem   = describe("channel_problem", "1 while the channel has a problem on this nsqd. The label kind is the kind that nsqctl status reports, or none.", "topic", "channel", "kind")
+	descChannelCondition = describe("channel_condition", "1 while a condition holds that qualifies the channel's problem: receiving (a consumer is ready or has just finished messages), wait-accepted (within a delay limit that a policy sets), starved (not-ready does harm), or dead-lettering (failures cause high-loss).", "topic", "channel", "kind", "dead_letter_topic")
+	descChannelDropped   = describe("channel_dropped_total", "Messages that were emptied, deleted, moved, removed by a policy or skipped by sampling.", "topic", "channel")
 )
 
 // progressGauges are the gauges of each channel that come from its progress measurements.
@@ -32,7 +33,7 @@ var progressGauges = []struct {
 }{
 	{channelGauge("oldest_message_age_seconds", "Time that the oldest ready message has waited."), func(p *progress.Channel) float64 { return p.OldestAge }},
 	{channelGauge("delay_seconds", "Time that the oldest unfinished message has been due, wherever it is. Retries do not reset it."), func(p *progress.Channel) float64 { return p.Delay }},
-	{channelGauge("loss_ratio", "Share of the messages that recently left the channel that a policy dead-lettered, expired or dropped."), func(p *progress.Channel) float64 { return p.Result.Loss() }},
+	{channelGauge("loss_ratio", "Share of the messages that recently left the channel that a policy dead-lettered, expired or dropped, or that a client library discarded."), func(p *progress.Channel) float64 { return p.Result.Loss() }},
 	{channelGauge("queued_bytes", "Size of the unfinished messages, in bytes."), func(p *progress.Channel) float64 { return float64(p.Bytes) }},
 	{channelGauge("last_finish_timestamp_seconds", "Time of the last finish, in Unix seconds; 0 if there was none since nsqd started."), func(p *progress.Channel) float64 { return float64(p.LastFinish) }},
 	{channelGauge("max_attempts", "Highest attempt count of the unfinished messages in memory and of the deliveries that failed in the last 15 seconds."), func(p *progress.Channel) float64 { return float64(p.MaxAttempts) }},
@@ -48,7 +49,7 @@ func channelGauge(name, help string) *prometheus.Desc {
 }
 
 func describeProgress(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descTopicAge, descTopicQueued, descTopicRefusing, descChannelDropped} {
+	for _, d := range []*prometheus.Desc{descRefused, descRefusing, descAuthFailed, descAuthFailing, descCrashLoop, descChannelProblem, descChannelCondition, descTopicAge, descTopicQueued, descTopicRefusing, descChannelDropped} {
 		ch <- d
 	}
 	for _, gauge := range progressGauges {
@@ -92,6 +93,17 @@ func (g gatherer) channelProgress(t *stats.Topic, c *stats.Channel) {
 	topic, state := t.Name, stateOf(t, c, time.Now().Unix())
 	trouble, _ := state.Diagnose()
 	g.gauge(descChannelProblem, boolValue(trouble != progress.None), topic, c.Name, cmp.Or(string(trouble), "none"))
+	condition := func(holds bool, kind, deadLetterTopic string) {
+		if holds {
+			g.gauge(descChannelCondition, 1, topic, c.Name, kind, deadLetterTopic)
+		}
+	}
+	condition(state.Receiving(), "receiving", "")
+	condition(state.WaitAccepted(), "wait-accepted", "")
+	condition(trouble == progress.NotReady && state.Starved(), "starved", "")
+	if p := c.Policy; p != nil && p.Applied != nil && p.Applied.DeadLetterTopic != "" {
+		condition(trouble == progress.HighLoss && state.Result.MostlyExhausted(), "dead-lettering", p.Applied.DeadLetterTopic)
+	}
 	g.counter(descChannelDropped, c.Progress.Dropped, topic, c.Name)
 	for _, gauge := range progressGauges {
 		g.gauge(gauge.desc, gauge.value(&c.Progress), topic, c.Name)

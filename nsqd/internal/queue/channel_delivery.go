@@ -280,9 +280,8 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 	if c.latency != nil {
 		wall = time.Now().UnixNano()
 	}
-	now, before := c.env.clock(), c.finished
+	now := c.env.clock()
 	meter, limited := c.meterAtLocked(now, 0), c.backlog.limitsAttemptsLocked()
-	var attempts uint16
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)
 		if err != nil {
@@ -296,14 +295,14 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		c.endFlightLocked(m)
 		c.backlog.doneLocked(m)
 		co.finished++
-		co.lastFinish, attempts = now, m.Attempts
+		co.lastFinish = now
+		meter.Finished(time.Duration(now), 1, m.Attempts)
 		c.finished++
 		if c.latency != nil {
 			c.latency.add(wall - m.Timestamp)
 		}
 		c.backlog.recycleLocked(m)
 	}
-	meter.Finished(time.Duration(now), int(c.finished-before), attempts)
 	c.backlog.releaseFinishedLocked()
 	c.compactLaterLocked()
 }

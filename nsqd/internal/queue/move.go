@@ -88,6 +88,9 @@ func (q Ref) transferUnlocking(bodies [][]byte, queued queueSize, to destination
 	q.moves.begin(queued)
 	q.mu.Unlock()
 	n, err = to.receive(bodies)
+	if to.channel != nil { // only a redrive addresses one channel
+		to.channel.noteRedriven(n)
+	}
 	q.mu.Lock()
 	q.topic.env.moves.Add(1)
 	q.moves.end(queued)

@@ -205,6 +205,9 @@ func (e *enforcer) countMovedLocked(p policy.Policy) func([]*Message) {
 		e.countRemovedLocked(&e.counts.DeadLettered, exhausted, "moves messages to "+p.DeadLetterTopic+" after their last attempt")
 		e.countRemovedLocked(&e.counts.Expired, len(moved)-exhausted, "moves expired messages to "+p.DeadLetterTopic)
 		e.counts.ExpiredMoved += uint64(len(moved) - exhausted)
+		if e.channel != nil {
+			e.channel.meter.Exhausted(exhausted)
+		}
 	}
 }
 

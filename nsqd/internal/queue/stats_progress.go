@@ -20,8 +20,23 @@ func (c *Channel) meterAtLocked(now int64, added int) *progress.Meter {
 		c.meter = progress.NewMeter(time.Duration(now))
 	case c.meter.Due(time.Duration(now)):
 		c.meter.Advance(time.Duration(now), c.backlog.depthLocked()+int64(c.flights.count-added))
+		if c.unfinishedLocked() <= int64(added) { // so that the verdict does not depend on when it is read
+			c.meter.Cleared()
+		}
 	}
 	return c.meter
+}
+
+// unfinishedLocked returns the number of messages that are left for consumers.
+func (c *Channel) unfinishedLocked() int64 {
+	return c.Ref().countAllLocked() - (pendingPlace{}).countLocked(c.Ref())
+}
+
+// noteRedriven records that n dead letters have returned to the channel.
+func (c *Channel) noteRedriven(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.meterAtLocked(c.env.clock(), 0).Redriven(n)
 }
 
 // meterResolution is how far apart, in nanoseconds, publishes may be and still share one clock reading.
@@ -111,6 +126,9 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	}
 	p.Delay = progress.Seconds(time.Duration(wall.UnixNano() - due))
 	for _, co := range c.consumers {
+		if co.ready > 0 {
+			p.ReadyConsumers++
+		}
 		if co.hung(now) {
 			p.HungConsumers++
 			if p.HungConsumers == 1 && co.describe != nil {
@@ -120,12 +138,19 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	}
 	if c.meter != nil {
 		m := c.meterAtLocked(now, 0)
-		if c.Ref().countAllLocked() == (pendingPlace{}).countLocked(c.Ref()) { // nothing is left for consumers
+		if c.unfinishedLocked() == 0 {
 			m.Cleared()
 		}
 		m.Read(time.Duration(now), wall, &p)
 		m.ReadLagging(&p)
 		m.ReadOverdue(time.Duration(now), &p)
+		s := progress.State{Channel: p, InFlight: int64(c.flights.count), Consumers: int64(len(c.consumers)), Paused: c.paused}
+		if p.OldestAge > 0 {
+			s.Depth = c.backlog.depthLocked()
+		}
+		s.Deferred = c.unfinishedLocked() - s.Depth - s.InFlight
+		m.ReadUnresolved(time.Duration(now), &s)
+		return s.Channel
 	}
 	return p
 }

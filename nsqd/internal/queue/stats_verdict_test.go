@@ -216,7 +216,11 @@ func (w *workload) verify(phases []behaviour) {
 			}
 			estimated := w.alarms(&estimating, true)
 			var wrong string
-			switch stuck := time.Since(w.progressed) > 45*time.Second; {
+			detection := 45 * time.Second
+			if b == absent { // the delay limit governs a channel without consumers
+				detection = time.Minute + 10*time.Second
+			}
+			switch stuck := time.Since(w.progressed) > detection; {
 			case stuck && (alarms == nil || estimated == nil):
 				wrong = "no alarm while the channel is stuck"
 			case w.refused >= 10 && !slices.Contains(alarms, "publishes-refused"):

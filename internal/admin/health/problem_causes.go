@@ -1,0 +1,92 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"nsqraft/internal/admin/clusterinfo"
+	"nsqraft/internal/api/progress"
+)
+
+// mergeProblems reports one problem for one cause. The others become part of its evidence, and it takes
+// their severity if that is worse.
+func (l *evaluation) mergeProblems() {
+	all := l.verdict.Problems
+	open := make(map[string]*Problem, len(all)) // by ID
+	for i := range all {
+		if p := &all[i]; p.Severity != Note {
+			open[p.ID()] = p
+		}
+	}
+	// The silence of a missing nsqd must not hide what happens to the others.
+	var missing []*Problem
+	unsilenced, _ := l.verdict.Aside(l.checker.silences)
+	for _, p := range unsilenced {
+		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone") && p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
+			missing = append(missing, open[p.ID()])
+		}
+	}
+	merged := make(map[string]bool)
+	for i := range all {
+		p := &all[i]
+		if p.Severity == Note {
+			continue
+		}
+		if main := l.mainProblem(p, open, missing); main != nil {
+			main.include(p)
+			merged[p.ID()] = true
+		}
+	}
+	l.verdict.Problems = slices.DeleteFunc(all, func(p Problem) bool { return merged[p.ID()] })
+}
+
+// mainProblem returns the problem that p is part of, or nil. The result is not part of another problem.
+func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing []*Problem) *Problem {
+	sameSubject := func(kind string) *Problem {
+		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
+	}
+	switch {
+	case p.Kind == "nsqd-silent":
+		return sameSubject("nsqd-gone")
+	case p.Kind == "copies-left" && sameSubject("nsqd-silent") != nil:
+		return cmp.Or(sameSubject("nsqd-gone"), sameSubject("nsqd-silent"))
+	case p.Kind == "no-copies", p.reason == progress.NotReplicated, p.Kind == "one-copy" && sameSubject("no-copies") != nil:
+		return l.missingReplica(l.view.Node(p.NSQD), missing)
+	case p.Kind == "nsqd-ill", p.reason == progress.WriteFailed:
+		if disk := sameSubject("little-disk"); disk != nil && disk.Severity == Down {
+			return disk
+		}
+		if p.Kind != "nsqd-ill" {
+			return sameSubject("nsqd-ill")
+		}
+	case p.Kind == string(progress.NoConsumer):
+		return sameSubject("queue-full")
+	}
+	return nil
+}
+
+// missingReplica returns the problem among missing that explains why n has no replica in sync, or nil.
+func (l *evaluation) missingReplica(n *clusterinfo.Node, missing []*Problem) *Problem {
+	own := n.Replication()
+	for _, p := range missing {
+		if own != nil && own.Keeper == p.NSQD {
+			return p
+		}
+	}
+	if len(missing) > 0 && l.countNSQDs(responds) == 1 {
+		return missing[0]
+	}
+	return nil
+}
+
+// include adds part to the evidence of p.
+func (p *Problem) include(part *Problem) {
+	p.Why = strings.TrimSpace(p.Why + " " + part.What + " " + part.Why)
+	if part.Severity.Rank() > p.Severity.Rank() {
+		p.Severity = part.Severity
+	}
+	if part.Kind == "copies-left" && p.Kind == "nsqd-silent" { // a failover makes the messages available
+		p.Do, p.Command, p.Size = part.Do, part.Command, part.Size
+	}
+}
