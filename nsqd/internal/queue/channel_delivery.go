@@ -328,7 +328,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	if delay > 0 {
 		until = time.Now().Add(delay).UnixNano()
 	}
-	c.backlog.replication.returned(m, until)
+	c.backlog.returnedLocked(m, until)
 	switch {
 	case !c.retainLocked(m):
 	case delay > 0:

@@ -56,9 +56,6 @@ func (c *Channel) noteAnswerLocked(m *Message, now int64) {
 
 // countRequeueLocked precedes the requeue of an in-flight message, which is always a failure.
 func (c *Channel) countRequeueLocked(m *Message, now int64) {
-	if m.stored() {
-		c.backlog.noteStateChangeLocked()
-	}
 	if b := &c.backlog; b.limitsAttemptsLocked() {
 		c.noteAnswerLocked(m, now)
 		if doubtful := b.suspects[m.ID]; doubtful > 0 {
