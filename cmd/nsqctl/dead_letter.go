@@ -220,9 +220,9 @@ func (s *deadLetterSet) incomplete() error {
 func accessHint(err error) string {
 	switch {
 	case clusterinfo.DeniedRole(err):
-		return deniedHint(err, "listing dead letters requires the role operator on nsqd, and changing them the role admin; use a different --tls-cert or --nsqd-token")
+		return deniedHint(err, clusterinfo.DeadLetterAccess+"; use a different --tls-cert or --nsqd-token")
 	case errors.Is(err, clusterinfo.ErrNotAllowed):
-		return "run the command from an address in nsqd's --allow-config-from-cidr"
+		return clusterinfo.DeadLetterAccess + "; run the command on the nsqd's host, or add this host to the list"
 	}
 	return ""
 }

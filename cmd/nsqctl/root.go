@@ -1,13 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -15,8 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"nsqraft/internal/admin/credentials"
-	"nsqraft/internal/cli/command"
-	"nsqraft/internal/cli/suggest"
 	"nsqraft/internal/cli/typed"
 	"nsqraft/internal/server/daemon"
 	"nsqraft/internal/version"
@@ -95,13 +90,7 @@ func newRootCommand(p *program) *cobra.Command {
 	root.SetOut(p.console.stdout)
 	root.SetErr(p.console.stderr)
 	root.SetVersionTemplate(daemon.Version("nsqctl", version.Version) + "\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if wrong, ok := errors.AsType[*strconv.NumError](err); ok {
-			before, _, _ := strings.Cut(err.Error(), wrong.Error())
-			err = fmt.Errorf("%s%q is not an integer", before, wrong.Num)
-		}
-		return &failure{exitUsage, err, cmp.Or(command.Meant(cmd.Flags(), err), fmt.Sprintf("see %s --help", cmd.CommandPath()))}
-	})
+	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&p.daemons.lookupds, "lookupd-http-address", nil, "`<addr>:<port>` of an nsqlookupd; may be repeated or comma-separated (default 127.0.0.1:4161, or $NSQ_LOOKUPD_HTTP_ADDRESSES, with commas)")
 	flags.StringVarP(&p.console.output, "output", "o", "table", "output `format`: table, wide, json, yaml or csv")
@@ -180,25 +169,6 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	}
 	g.AddCommand(commands...)
 	return g
-}
-
-// noSuchCommand is the argument validator of a group. It rejects any argument as an unknown
-// subcommand.
-func noSuchCommand(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	hint := fmt.Sprintf("see %s --help", cmd.CommandPath())
-	var names []string
-	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			names = append(names, c.Name())
-		}
-	}
-	if near := suggest.Nearest(args[0], names); near != "" {
-		hint = "did you mean " + near + "?"
-	}
-	return usageError(hint, "unknown command %q for %q", args[0], cmd.CommandPath())
 }
 
 // exactly returns a validator that requires exactly the named arguments.

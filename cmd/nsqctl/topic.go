@@ -35,6 +35,7 @@ func newTopicCommand(p *program) *cobra.Command {
 			Args: atLeastOne("TOPIC"),
 			RunE: func(cmd *cobra.Command, args []string) error { return p.createTopics(cmd.Context(), args) },
 		},
+		newTopicPublishersCommand(p),
 		newTopicActionCommand(p, pauseAction),
 		newTopicActionCommand(p, unpauseAction),
 		newTopicActionCommand(p, emptyAction),

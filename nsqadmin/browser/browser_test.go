@@ -32,8 +32,8 @@ func (tb *tab) sweep(name string, paths []string, schemes ...string) {
 		}
 		for _, width := range []int64{1280, 390} {
 			tb.width(width)
-			if wide := eval[[]string](tb, `[...document.querySelectorAll('td > a, td > b')].filter(e => e.offsetWidth > 260).map(e => e.offsetWidth + ' px: ' + e.innerText)`); len(wide) > 0 {
-				tb.t.Errorf("%s at %d px has names wider than 260 px: %q", path, width, wide)
+			if wide := eval[[]string](tb, `[...document.querySelectorAll('td > a, td > b')].filter(e => e.offsetWidth > (innerWidth > 760 && e.matches('.queues .name > a') ? 480 : 260)).map(e => e.offsetWidth + ' px: ' + e.innerText)`); len(wide) > 0 {
+				tb.t.Errorf("%s at %d px has names wider than 260 px, or than 480 px in a wide list of queues: %q", path, width, wide)
 			}
 			for _, scheme := range schemes {
 				tb.scheme(scheme)

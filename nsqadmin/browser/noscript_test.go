@@ -38,7 +38,7 @@ func TestEveryLinkLeadsToAWellFormedPage(t *testing.T) {
 func pagePaths(s *stack, topic, channel string) []string {
 	of, node := "/topics/"+topic, "/nodes/"+s.NSQDs()[0].HTTP
 	return []string{
-		"/", "/topics", "/channels", of, of + "?tab=messages", of + "?tab=consumers", of + "?tab=settings", of + "/" + channel, "/nodes", node,
+		"/", "/topics", "/channels", of, of + "?tab=messages", of + "?tab=publishers", of + "?tab=consumers", of + "?tab=settings", of + "/" + channel, "/nodes", node,
 		"/cluster", "/lookup", "/counter", "/activity", "/config", "/find", "/find?kind=channels", "/find?kind=consumers", "/known?kind=no-consumer",
 		"/policies", "/policies?edit=1", "/waiting?topic=" + topic + "&channel=" + channel,
 	}

@@ -93,6 +93,15 @@ func DeniedRole(err error) bool {
 	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
 }
 
+// DeadLetterAccess names all that nsqd requires for access to dead letters. A denial names only the first
+// requirement that the client fails.
+const DeadLetterAccess = "nsqd serves dead letters only to addresses in its --allow-config-from-cidr, by default its own host; " +
+	"with --auth-file, listing them requires the role operator, and changing them the role admin"
+
+// DeniedMessages reports whether err is an nsqd's denial of access to messages, because of the client's
+// role or address.
+func DeniedMessages(err error) bool { return DeniedRole(err) || errors.Is(err, ErrNotAllowed) }
+
 // CertificateUnused reports whether err is the denial of a request that was anonymous because it used plain
 // HTTP, although the Client has a certificate.
 func CertificateUnused(err error) bool {

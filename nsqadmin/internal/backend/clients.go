@@ -15,6 +15,8 @@ const (
 	maxClientsWait = time.Second
 	// clientsFresh is how long a response is cached.
 	clientsFresh = time.Second
+	// maxRateSpan is the age up to which a response is the base of the publishers' rates.
+	maxRateSpan = time.Minute
 	// maxClientLists limits the number of cached and pending responses.
 	maxClientLists = 512
 )
@@ -43,9 +45,10 @@ type clientList struct {
 	done  chan struct{}
 
 	// Valid only after done is closed.
-	answered time.Time
-	stats    *clusterinfo.NodeStats
-	err      error
+	answered   time.Time
+	stats      *clusterinfo.NodeStats
+	err        error
+	publishers []clusterinfo.Publisher // only in the list of a whole topic
 }
 
 func newClientLists(client *clusterinfo.Client, view func() *clusterinfo.View, timeout time.Duration) *clientLists {
@@ -60,8 +63,9 @@ func (l *clientLists) get(of clientListKey) *clientList {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if list := l.lists[of]; list != nil && !list.expired(now) {
-		return list
+	previous := l.lists[of]
+	if previous != nil && !previous.expired(now) {
+		return previous
 	}
 	if len(l.lists) >= maxClientLists {
 		for of, list := range l.lists {
@@ -80,9 +84,20 @@ func (l *clientLists) get(of clientListKey) *clientList {
 		defer cancel()
 		list.stats, list.err = l.client.Stats(ctx, of.node, clusterinfo.StatsFilter{Topic: of.topic, Channel: of.channel, Clients: true})
 		list.answered = time.Now()
+		if list.err == nil && of.topic != "" && of.channel == "" {
+			list.measurePublishers(of, previous)
+		}
 		close(list.done)
 	})
 	return list
+}
+
+// measurePublishers sets l.publishers, with the rates since previous, which is complete or nil.
+func (l *clientList) measurePublishers(of clientListKey, previous *clientList) {
+	if previous == nil || l.answered.Sub(previous.answered) > maxRateSpan {
+		previous = new(clientList)
+	}
+	l.publishers = clusterinfo.Publishers(of.node, of.topic, previous.stats, l.stats, l.answered.Sub(previous.answered))
 }
 
 // expired reports whether the response has arrived and expired. The cache time is extended by the
@@ -110,6 +125,27 @@ func (l *clientLists) close() {
 // queries only nsqds that are up, waits until ctx is done or for maxClientsWait, and reuses responses from
 // the last second. missing lists the nsqds that are absent from the result.
 func (l *clientLists) Clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string) {
+	answered, missing := l.await(ctx, topic, channel, node)
+	stats = make(map[string]*clusterinfo.NodeStats)
+	for address, list := range answered {
+		stats[address] = list.stats
+	}
+	return stats, missing
+}
+
+// Publishers is like Clients, but returns the sorted publishers of a topic. Their rates are unknown unless
+// the topic's clients were also requested within the last maxRateSpan.
+func (l *clientLists) Publishers(ctx context.Context, topic string) (publishers []clusterinfo.Publisher, missing []string) {
+	answered, missing := l.await(ctx, topic, "", "")
+	for _, list := range answered {
+		publishers = append(publishers, list.publishers...)
+	}
+	clusterinfo.SortPublishers(publishers)
+	return publishers, missing
+}
+
+// await returns the successful requests for Clients, keyed by nsqd address.
+func (l *clientLists) await(ctx context.Context, topic, channel, node string) (answered map[string]*clientList, missing []string) {
 	v := l.newestView()
 	var nodes []*clusterinfo.Node
 	if node != "" {
@@ -133,7 +169,7 @@ func (l *clientLists) Clients(ctx context.Context, topic, channel, node string) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxClientsWait)
 	defer cancel()
-	stats = make(map[string]*clusterinfo.NodeStats)
+	answered = make(map[string]*clientList)
 	for _, n := range nodes {
 		list := lists[n.Address]
 		if list != nil {
@@ -146,10 +182,10 @@ func (l *clientLists) Clients(ctx context.Context, topic, channel, node string) 
 			missing = append(missing, n.Address)
 			continue
 		}
-		stats[n.Address] = list.response()
+		answered[n.Address] = list
 	}
 	slices.Sort(missing)
-	return stats, missing
+	return answered, missing
 }
 
 // response returns the nsqd's response, or nil if the request is pending or failed. l may be nil.

@@ -138,6 +138,14 @@ func (f *fake) CurrentPolicies(_ context.Context, v *clusterinfo.View) *policy.D
 	return &v.Policies().Document
 }
 
+func (f *fake) Publishers(_ context.Context, topic string) ([]clusterinfo.Publisher, []string) {
+	if len(f.v.Nodes) == 0 {
+		return nil, nil
+	}
+	nsqd, client := f.v.Nodes[0].Address, &clusterinfo.ClientStats{ClientID: topic, Hostname: "web1", RemoteAddress: "10.0.8.1:50000"}
+	return []clusterinfo.Publisher{{NSQD: nsqd, Client: client, Messages: 9, PerSecond: 2}, {NSQD: nsqd, PerSecond: 1}}, nil
+}
+
 func (f *fake) Plan(_ context.Context, actions ...clusterinfo.Action) (plans []*clusterinfo.Plan) {
 	for _, a := range actions {
 		plan := f.v.Plan(a)

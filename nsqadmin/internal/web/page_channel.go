@@ -117,7 +117,7 @@ func (p *Pages) channel(w http.ResponseWriter, r *http.Request) (*page, error) {
 	data.Drain, data.DrainWhy = drainTime(c.Depth, data.Pub, data.Fin)
 	var length time.Duration
 	data.Span, length = chartSpan(r)
-	data.Plots = p.plots(k, length)
+	data.Plots = p.plots(k, length, readings{data.Pub, data.Fin, c.Depth})
 	data.Plots[0].Title = "Received"
 	for _, n := range c.Nodes {
 		row := channelNode{ChannelOnNode: n, State: backend.StatusOf(health.NSQDState(n.Node, v.At)), Age: age(n.Node, v.At)}
@@ -198,6 +198,10 @@ func (p *Pages) consumers(r *http.Request, topic, channel, node string) (rows []
 
 func newClientRow(c *clusterinfo.ClientStats, topic, channel, nsqd string) clientRow {
 	row := clientRow{ClientStats: c, Topic: topic, Channel: channel, NSQD: nsqd, Name: cmp.Or(c.Hostname, c.ClientID, c.RemoteAddress)}
+	// Client libraries use the first label of the host name as the default ID.
+	if short, _, _ := strings.Cut(c.Hostname, "."); c.ClientID != "" && c.ClientID != short {
+		row.Name = c.ClientID
+	}
 	add := func(yes bool, word, why string) {
 		if yes {
 			row.Badges = append(row.Badges, badge{word, why})
@@ -215,7 +219,7 @@ func newClientRow(c *clusterinfo.ClientStats, topic, channel, nsqd string) clien
 
 // texts returns the fields that the consumer filter searches.
 func (c clientRow) texts() []string {
-	return []string{c.Name, c.Channel, c.NSQD, c.RemoteAddress, c.UserAgent}
+	return []string{c.Name, c.Hostname, c.Channel, c.NSQD, c.RemoteAddress, c.UserAgent}
 }
 
 // backoffHint returns a hint about consumers with RDY 0, or "" if there are none.

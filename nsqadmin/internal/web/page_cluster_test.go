@@ -28,5 +28,6 @@ func TestClusterPageWhileNoLookupdResponds(t *testing.T) {
 func TestClusterPageWithoutAQuorum(t *testing.T) {
 	s := newSite(t, leaderlessFake(), "")
 	s.get("/cluster").want(t, 200, "If a majority of the disks is permanently lost", "nsqctl cluster recover forces a new cluster from the most up-to-date member", "Can lose 0 more")
-	s.get("/").want(t, 200, "Can lose 0 more")
+	s.get("/").want(t, 200, "nsqlookupds up 1 of 3 no leader")
+	newSite(t, healthyFake(), "").get("/").want(t, 200, "nsqlookupds up 3 of 3 can lose 1 member")
 }

@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 )
 
@@ -146,6 +147,11 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	if verb != "redrive" && verb != "delete" {
 		return nil, backend.ErrInvalidAction
 	}
+	if _, role := auth.UserOf(r); role < auth.Admin {
+		pg := p.failure(r, backend.ErrForbidden)
+		pg.Data.(*errorPage).Do = "Returning or deleting dead letters requires the role admin in nsqadmin. Roles are set with --admin-user and --auth-file."
+		return pg, nil
+	}
 	d, err := p.deadLettersOf(r)
 	switch {
 	case err != nil:
@@ -184,6 +190,9 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	pg := p.finish(text, outcome, nil, d.Self, d.Self)
 	if o, failed := pg.Data.(*report); failed && len(outcome.Results) > 0 {
 		o.Retry, o.Text = nil, text+". The others may still be in "+d.Topic+"."
+		if slices.ContainsFunc(outcome.Results, func(r clusterinfo.Result) bool { return clusterinfo.DeniedMessages(r.Err) }) {
+			o.Caveats = append(o.Caveats, clusterinfo.DeadLetterAccess+". This applies to nsqadmin's own address and credentials.")
+		}
 	}
 	return pg, nil
 }

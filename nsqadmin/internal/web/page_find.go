@@ -115,7 +115,7 @@ func foundConsumers(consumers []clientRow, match func(string) bool) (rows []foun
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Topic, b.Topic))
 	})
 	for _, c := range consumers {
-		if match(c.Name) || match(c.RemoteAddress) || match(c.UserAgent) || match(c.ClientID) {
+		if match(c.Hostname) || match(c.RemoteAddress) || match(c.UserAgent) || match(c.ClientID) {
 			rows = append(rows, foundRow{Path: []string{"topics", c.Topic, c.Channel}, Name: c.Name, Where: c.Topic + " / " + c.Channel + " on " + c.NSQD,
 				State: consumerState(c), Facts: fmt.Sprintf("RDY %d, %d in flight, %s finished, %s requeued", c.ReadyCount, c.InFlightCount, format.Integer(c.FinishCount), format.Integer(c.RequeueCount))})
 		}

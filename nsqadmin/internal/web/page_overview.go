@@ -98,9 +98,13 @@ type ranked struct {
 func (p *Pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) {
 	v := p.src.View()
 	verdict := p.src.Verdict(v)
+	now := readings{published: backend.RateOf(p.src, series.Key{}, series.Published), finished: backend.RateOf(p.src, series.Key{}, series.Finished)}
+	for _, n := range verdict.NSQDs {
+		now.depth += n.Depth
+	}
 	o := &overview{
-		Cards: p.cards(v, verdict.NSQDs), Events: p.src.Events(10, nil), Empty: len(v.Topics) == 0,
-		Plots: p.plots(series.Key{}, 10*time.Minute), Over: p.recordedSpan(backend.GrowthSpan), Least: leastGrowth,
+		Cards: p.cards(v, verdict.NSQDs, now), Events: p.src.Events(10, nil), Empty: len(v.Topics) == 0,
+		Plots: p.plots(series.Key{}, 10*time.Minute, now), Over: p.recordedSpan(backend.GrowthSpan), Least: leastGrowth,
 		Needs: newProblemList(verdict.Problems), Notes: newProblemList(verdict.Notes), Silenced: countSilenced(verdict.Known),
 	}
 	o.First = "127.0.0.1:4151"
@@ -115,21 +119,33 @@ func (p *Pages) overview(w http.ResponseWriter, r *http.Request) (*page, error) 
 // State returns the topic's status, as in the topic list.
 func (r ranked) State() backend.Status { return topicStatus(r.TopicHealth) }
 
+// readings are the current values that a page shows both in its tiles and above its charts.
+type readings struct {
+	published, finished float64 // messages/s; NaN: unknown
+	depth               int64
+}
+
 // plots returns the charts of a topic, a channel, or the cluster-wide totals.
-func (p *Pages) plots(k series.Key, span time.Duration) []*chart.Plot {
+func (p *Pages) plots(k series.Key, span time.Duration, now readings) []*chart.Plot {
 	to := p.now()
-	from := to.Add(-span)
+	plot := func(title, unit, class string, m series.Metric, current float64) *chart.Plot {
+		points := p.src.Series(k, m, span)
+		if len(points) > 0 {
+			points[len(points)-1].Value = current // replaces the mean of an incomplete step
+		}
+		return chart.NewPlot(title, unit, class, points, to.Add(-span), to)
+	}
 	plots := []*chart.Plot{
-		chart.NewPlot("Published", "/s", "pub", p.src.Series(k, series.Published, span), from, to),
-		chart.NewPlot("Finished", "/s", "fin", p.src.Series(k, series.Finished, span), from, to),
-		chart.NewPlot("Depth", "", "depth", p.src.Series(k, series.Depth, span), from, to),
+		plot("Published", "/s", "pub", series.Published, now.published),
+		plot("Finished", "/s", "fin", series.Finished, now.finished),
+		plot("Depth", "", "depth", series.Depth, float64(now.depth)),
 	}
 	if k.Topic == "" {
 		return plots
 	}
 	return append(plots,
-		chart.NewPlot("Requeued", "/s", "failed", p.src.Series(k, series.Requeued, span), from, to),
-		chart.NewPlot("Timed out", "/s", "failed", p.src.Series(k, series.TimedOut, span), from, to))
+		plot("Requeued", "/s", "failed", series.Requeued, backend.RateOf(p.src, k, series.Requeued)),
+		plot("Timed out", "/s", "failed", series.TimedOut, backend.RateOf(p.src, k, series.TimedOut)))
 }
 
 // rank returns up to n topics with the highest value, each with a sparkline of m. It omits
@@ -158,12 +174,12 @@ func (p *Pages) recordedSpan(length time.Duration) time.Duration {
 	return length
 }
 
-func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
-	var deep, flying, consumers int64
+func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node, now readings) []card {
+	var flying, consumers int64
 	stale := 0
 	by := map[clusterinfo.State]int{}
 	for _, n := range nsqds {
-		deep, flying, consumers = deep+n.Depth, flying+n.InFlight, consumers+n.Clients
+		flying, consumers = flying+n.InFlight, consumers+n.Clients
 		by[n.State]++
 		if n.Stale() {
 			stale++
@@ -174,12 +190,6 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 	if stale > 0 {
 		of = fmt.Sprintf("%d of %d nsqds reporting", nodes-stale, nodes)
 	}
-	rateOf := func(m series.Metric) string {
-		if x, ok := p.src.Latest(series.Key{}, m); ok {
-			return format.Rate(x)
-		}
-		return format.Unknown
-	}
 	grown := ""
 	if g, ok := p.src.Growth(series.Key{}, backend.GrowthSpan); ok && math.Abs(g) >= 0.005 {
 		grown = format.SignedRate(g) + "/s over " + format.Span(p.recordedSpan(backend.GrowthSpan))
@@ -188,9 +198,9 @@ func (p *Pages) cards(v *clusterinfo.View, nsqds []*clusterinfo.Node) []card {
 		grown = of
 	}
 	cards := []card{
-		{Label: "Published", Value: rateOf(series.Published), Unit: "/s", Note: of},
-		{Label: "Finished", Value: rateOf(series.Finished), Unit: "/s", Note: of},
-		{Label: "Depth", Value: format.Short(float64(deep)), Note: grown, Path: []string{"topics"}},
+		{Label: "Published", Value: format.Rate(now.published), Unit: "/s", Note: of},
+		{Label: "Finished", Value: format.Rate(now.finished), Unit: "/s", Note: of},
+		{Label: "Depth", Value: format.Short(float64(now.depth)), Note: grown, Path: []string{"topics"}},
 		{Label: "In flight", Value: format.Short(float64(flying)), Note: of},
 		{Label: "Consumers", Value: format.Short(float64(consumers)), Note: of},
 		nodeCard(by, nodes),
@@ -219,18 +229,20 @@ func nodeCard(by map[clusterinfo.State]int, nodes int) card {
 }
 
 func lookupCard(v *clusterinfo.View) card {
-	if c, _ := v.Cluster(); c != nil && c.Role != "alone" {
-		out := card{Label: "Can lose", Value: format.Integer(max(0, c.FailureTolerance)), Unit: " more", Level: backend.Good, Path: []string{"cluster"}}
+	c, _ := v.Cluster()
+	clustered := c != nil && c.Role != "alone"
+	if clustered && c.Leader != "" { // only a leader knows the health of all members
 		healthy := 0
 		for _, m := range c.Members {
 			if m.Voter && m.Healthy {
 				healthy++
 			}
 		}
-		out.Note = fmt.Sprintf("%d of %d voters healthy", healthy, c.Voters)
+		out := card{
+			Label: "nsqlookupds up", Value: format.Integer(healthy), Unit: " of " + format.Integer(c.Voters), Level: backend.Good, Path: []string{"cluster"},
+			Note: "can lose " + format.Count(max(0, c.FailureTolerance), "member"),
+		}
 		switch {
-		case c.Leader == "":
-			out.Level, out.Note = backend.Bad, "no leader"
 		case c.FailureTolerance < 0:
 			out.Level = backend.Bad
 		case c.FailureTolerance == 0 && c.Voters > 2:
@@ -246,6 +258,8 @@ func lookupCard(v *clusterinfo.View) card {
 	}
 	out := card{Label: "nsqlookupds up", Value: format.Integer(up), Unit: " of " + format.Integer(len(v.Lookupds)), Level: backend.Good, Path: []string{"lookup"}}
 	switch {
+	case clustered:
+		out.Level, out.Note = backend.Bad, "no leader"
 	case len(v.Lookupds) == 0:
 		out.Level, out.Note = backend.Neutral, "none configured"
 	case up == 0:

@@ -39,14 +39,15 @@ type topicPage struct {
 	Nodes        []topicNode
 	NodeHeads    []heading
 	Stale        []*clusterinfo.Node // nsqds with stale statistics
-	List         part                // of the channels, or of the consumers
+	List         part                // of the channels, the consumers or the publishers
 	Channels     []channelRow
 	ChannelHeads []heading
 	Latency      *latencies
 	Messages     *messages
 	Consumers    []clientRow
+	Publishers   []publisherRow
 	ClientHeads  []heading
-	Missing      []string      // nsqds whose consumers are not known
+	Missing      []string      // nsqds whose clients are not known
 	Gone         []string      // nsqds that left before their statistics were ever read
 	Where        []string      // addresses of nsqds to publish to
 	Policies     []queuePolicy // of its own queue and of Channels
@@ -197,13 +198,17 @@ func (p *Pages) topicPage(r *http.Request, v *clusterinfo.View, t *clusterinfo.T
 		data.Consumers, data.Missing = p.consumers(r, t.Name, "", "")
 		data.ClientHeads = sortTable(q, "sort", "channel", clientColumns, data.Consumers)
 		data.List, data.Consumers = partOf(q, data.Consumers, clientRow.texts)
+	case "publishers":
+		data.Publishers, data.Missing = p.publishers(r.Context(), t.Name)
+		data.ClientHeads = sortTable(q, "sort", "-rate", publisherColumns, data.Publishers)
+		data.List, data.Publishers = partOf(q, data.Publishers, publisherRow.texts)
 	case "settings":
 		data.SetPolicy, data.OwnPolicy = newPolicyQuery(v, t.Name, ""), hasOwnPolicy(v, t.Name, "")
 	default:
 		var length time.Duration
 		data.Tab = ""
 		data.Span, length = chartSpan(r)
-		data.Plots = p.plots(series.Key{Topic: t.Name}, length)
+		data.Plots = p.plots(series.Key{Topic: t.Name}, length, readings{data.Pub, data.Fin, data.Total()})
 		data.NodeHeads = sortTable(q, "nsort", "node", topicNodeColumns, data.Nodes)
 		data.Latency = newLatencies(t.E2ELatency, topicLatencies(t))
 		data.Channels = appendChannelRows(nil, v, data.TopicHealth)

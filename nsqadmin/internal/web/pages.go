@@ -34,6 +34,7 @@ type Source interface {
 	Series(k series.Key, m series.Metric, span time.Duration) []series.Point
 	NodeRates(address string) (f series.Rates, ok bool)
 	Clients(ctx context.Context, topic, channel, node string) (stats map[string]*clusterinfo.NodeStats, missing []string)
+	Publishers(ctx context.Context, topic string) (publishers []clusterinfo.Publisher, missing []string)
 	CurrentPolicies(ctx context.Context, v *clusterinfo.View) *policy.Document
 	Execute(r *http.Request, a backend.Action) (backend.Outcome, error)
 	Plan(ctx context.Context, actions ...clusterinfo.Action) []*clusterinfo.Plan

@@ -188,7 +188,7 @@ func allPaths(f *fake) []string {
 		"/activity", "/activity?kind=leader&q=n2", "/config", "/nowhere", "/topics/absent", "/topics/orders/absent", "/nodes/absent:1"}
 	for _, t := range f.v.Topics[:min(len(f.v.Topics), 8)] {
 		p := link("topics", t.Name)
-		paths = append(paths, p, p+"?span=24h", p+"?tab=messages", p+"?tab=consumers", p+"?tab=settings", p+"?confirm=empty", p+"?confirm=delete")
+		paths = append(paths, p, p+"?span=24h", p+"?tab=messages", p+"?tab=publishers", p+"?tab=consumers", p+"?tab=settings", p+"?confirm=empty", p+"?confirm=delete")
 		for _, c := range t.Channels {
 			p := link("topics", t.Name, c.Name)
 			paths = append(paths, p, p+"?confirm=empty", p+"?confirm=delete")
