@@ -61,6 +61,11 @@ func (plan *policyPlan) needsConfirmation() bool {
 	return plan.result.Preview.Discards() || plan.expanded || plan.orphaned != nil
 }
 
+// losesSettings reports whether queues lose settings that the user may have meant to keep.
+func (plan *policyPlan) losesSettings() bool {
+	return len(plan.removed) > 0 || len(plan.change.LostSettings()) > 0 && !plan.change.New.Exempt
+}
+
 func (p *program) planPolicy(ctx context.Context, edit policyEdit) (*policyPlan, error) {
 	cp, err := p.policies(ctx)
 	if err != nil {
@@ -110,7 +115,7 @@ func (p *program) editPolicy(ctx context.Context, edit policyEdit) error {
 			return err
 		}
 		// Scripts rely on policy set to replace the whole policy, so only a terminal is asked about that.
-		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || plan.removed != nil && p.console.interactive())
+		ask := !edit.yes && !edit.dry && (plan.needsConfirmation() || plan.losesSettings() && p.console.interactive())
 		if ask {
 			if err := p.confirmPolicy(ctx, plan); err != nil {
 				return err
@@ -186,9 +191,10 @@ func (con *console) showPolicyPlan(plan *policyPlan) error {
 	if plan.orphaned != nil {
 		con.note("warning: This change removes the policies of another registry from %s. To keep them, first run nsqctl cluster restore.", format.List(plan.orphaned))
 	}
-	if plan.removed != nil {
-		con.note("warning: This change removes %s. To keep the other settings, use nsqctl policy update.", format.List(plan.removed))
+	if len(plan.removed) > 0 {
+		con.note("warning: This change removes %s. To keep the other settings, use nsqctl policy update.", format.FullList(plan.removed))
 	}
+	con.noteEach("warning", c.LostSettings())
 	for _, warning := range c.DeadLetterWarnings() {
 		con.note("warning: %s", warning)
 	}

@@ -117,15 +117,15 @@ func PolicySettings(p *policy.Policy) string {
 	return strings.Join(flags, " ")
 }
 
-// goNSQMaxAttempts is the default of Config.MaxAttempts in go-nsq.
-const goNSQMaxAttempts = 5
+// clientMaxAttempts is the default of Config.MaxAttempts in go-nsq, and of max_tries in pynsq.
+const clientMaxAttempts = 5
 
 // AttemptsWarning returns a warning if consumers with default settings give up on a message before p
 // makes it a dead letter. It returns "" otherwise, and for nil.
 func AttemptsWarning(p *policy.Policy) string {
-	if p == nil || p.MaxAttempts <= goNSQMaxAttempts {
+	if p == nil || p.MaxAttempts <= clientMaxAttempts {
 		return ""
 	}
-	return fmt.Sprintf("By default, go-nsq discards a message after %d attempts, before it becomes a dead letter. Set the consumers' MaxAttempts to 0 or to at least %d.",
-		goNSQMaxAttempts, p.MaxAttempts)
+	return fmt.Sprintf("By default, go-nsq discards a message after %d attempts, before it becomes a dead letter, and so does pynsq. Set MaxAttempts in go-nsq, or max_tries in pynsq, to 0 or to at least %d.",
+		clientMaxAttempts, p.MaxAttempts)
 }

@@ -1,6 +1,7 @@
 package clusterinfo
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,17 +12,66 @@ import (
 
 // RemovedSettings returns the flags of the settings that the old policy has and the new one lacks, such
 // as "--max-age=1h". It returns nil for a new, deleted or exempt policy.
-func (c *PolicyChange) RemovedSettings() (removed []string) {
+func (c *PolicyChange) RemovedSettings() []string {
 	if c.Old == nil || c.New == nil || c.Old.Exempt || c.New.Exempt {
 		return nil
 	}
-	kept := PolicySettings(c.New)
-	for setting := range strings.FieldsSeq(PolicySettings(c.Old)) {
-		if name, _, _ := strings.Cut(setting, "="); name != "--overflow" && !strings.Contains(kept, name+"=") {
-			removed = append(removed, setting)
+	return slices.DeleteFunc(missingSettings(*c.Old, *c.New), isOverflow)
+}
+
+// missingSettings returns the flags of the settings that old has and now lacks.
+func missingSettings(old, now policy.Policy) (missing []string) {
+	kept := PolicySettings(&now)
+	for setting := range strings.FieldsSeq(PolicySettings(&old)) {
+		if name, _, hasValue := strings.Cut(setting, "="); hasValue && !strings.Contains(kept, name+"=") {
+			missing = append(missing, setting)
 		}
 	}
-	return removed
+	return missing
+}
+
+func isOverflow(setting string) bool { return strings.HasPrefix(setting, "--overflow=") }
+
+// LostSettings returns a sentence for each group of queues, existing or not, that loses an effective setting
+// because the new policy hides another. It omits RemovedSettings, and returns nil for a deletion.
+func (c *PolicyChange) LostSettings() (sentences []string) {
+	if c.New == nil {
+		return nil
+	}
+	channels := []string{c.Channel}
+	for _, other := range c.before.All() {
+		if c.Channel == "" && other.MatchesTopic(c.Topic) {
+			channels = append(channels, other.Channel)
+		}
+	}
+	why := "because only the most specific policy applies. To keep a setting, add it to this policy; nsqctl policy update starts from the policy that applies now"
+	if c.New.Exempt {
+		why = "because it becomes exempt"
+	}
+	removed := c.RemovedSettings()
+	var general []string // lost by the channels that no policy names
+	for _, channel := range sortedSet(channels) {
+		lost := missingSettings(effectiveSettings(c.before, c.Topic, channel), effectiveSettings(c.after, c.Topic, channel))
+		lost = slices.DeleteFunc(lost, func(setting string) bool { return slices.Contains(removed, setting) })
+		if len(lost) == 0 || len(lost) == 1 && isOverflow(lost[0]) || slices.Equal(lost, general) {
+			continue
+		}
+		if channel == "" {
+			general = lost
+		}
+		sentences = append(sentences, fmt.Sprintf("%s loses %s, %s.", policy.Selector{Topic: c.Topic, Channel: channel}, strings.Join(lost, " "), why))
+	}
+	return sentences
+}
+
+// effectiveSettings returns the settings that apply to a channel. A pattern as topic, and an empty channel,
+// stand for a name that no more specific policy has.
+func effectiveSettings(s *policy.Set, topic, channel string) policy.Policy {
+	channel = cmp.Or(channel, "*")
+	p := orNone(s.Resolve(topic, channel))
+	p.MaxIdle = policy.Duration(s.MaxIdle(topic, channel))
+	p.DelayLimit, p.LossLimit = s.HealthLimits(topic, channel)
+	return p
 }
 
 // maxDeadLetterWarnings limits the result of DeadLetterWarnings, because one pattern can match every

@@ -240,9 +240,10 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	} else {
 		c.Effects = append(c.Effects, "No queued message is discarded now.")
 	}
-	if removed := change.RemovedSettings(); removed != nil {
-		c.Beware = append(c.Beware, "This change removes "+format.List(removed)+".")
+	if removed := change.RemovedSettings(); len(removed) > 0 {
+		c.Beware = append(c.Beware, "This change removes "+format.FullList(removed)+".")
 	}
+	c.Beware = append(c.Beware, change.LostSettings()...)
 	c.Beware = append(c.Beware, change.DeadLetterWarnings()...)
 	if warning := clusterinfo.AttemptsWarning(change.New); warning != "" {
 		c.Beware = append(c.Beware, warning)
