@@ -55,8 +55,8 @@ func (al *auditLog) appendEvent(ctx context.Context, lookupds []string, e cluste
 	return err
 }
 
-// operatorName returns user@host for the current user. It identifies the user in the audit
-// log, because nsqlookupd does not require authentication.
+// operatorName returns user@host for the current user. An nsqlookupd with --auth-file records
+// it after the authenticated user.
 func operatorName() string {
 	name := "unknown"
 	if u, err := user.Current(); err == nil && u.Username != "" {

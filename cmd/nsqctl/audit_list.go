@@ -89,6 +89,6 @@ var auditColumns = []render.Column[cluster.Event]{
 		return render.Cell{Text: e.At.UTC().Format(time.DateTime + " MST")}
 	}},
 	{Name: "KIND", Cell: func(e cluster.Event) render.Cell { return render.Cell{Text: e.Kind} }},
-	{Name: "FROM", Wide: true, Cell: func(e cluster.Event) render.Cell { return render.Cell{Text: format.OrDash(e.Remote)} }},
+	{Name: "FROM", Wide: true, Cell: func(e cluster.Event) render.Cell { return render.Cell{Text: format.OrDash(e.Origin())} }},
 	{Name: "EVENT", Cell: func(e cluster.Event) render.Cell { return render.Cell{Text: e.Text} }},
 }

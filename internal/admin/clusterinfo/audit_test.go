@@ -21,7 +21,7 @@ func watchJournal(t *testing.T, lookupds ...string) (ids chan string, failed cha
 		newClient().WatchJournal(ctx, lookupds, time.Hour, func(entries []JournalEntry) {
 			var all []string
 			for _, e := range entries {
-				all = append(all, e.ID+string(e.Text))
+				all = append(all, e.ID+withoutAddress.Replace(string(e.Text)))
 			}
 			ids <- strings.Join(all, " ")
 		}, func(err error) { failed <- err })
@@ -32,6 +32,9 @@ func watchJournal(t *testing.T, lookupds ...string) (ids chan string, failed cha
 	})
 	return ids, failed
 }
+
+// withoutAddress removes the address that nsqlookupd adds to an entry.
+var withoutAddress = strings.NewReplacer(`,"remote_ip":"127.0.0.1"`, "", `"remote_ip":"127.0.0.1"`, "")
 
 func record(t *testing.T, lookupds []string, id, entry string) {
 	t.Helper()
@@ -62,7 +65,7 @@ func TestAuditLogIsSharedByAllMembers(t *testing.T) {
 		t.Error(err)
 	}
 	notices, err := c.Notices(t.Context(), all[1:2])
-	if err != nil || len(notices) != 1 || notices[0].Problem != "disk" || string(notices[0].Text) != `{"by":"ann"}` {
+	if err != nil || len(notices) != 1 || notices[0].Problem != "disk" || string(notices[0].Text) != `{"by":"ann","remote_ip":"127.0.0.1"}` {
 		t.Errorf("the silences are %s, %v; want only the one for disk", notices, err)
 	}
 	if err := c.Record(t.Context(), all, "d", []byte(`nothing`)); err == nil || errors.Is(err, ErrNoJournal) {

@@ -1,6 +1,9 @@
 package cluster
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // An Event is an audit log entry: an operator's action or an observed cluster event. nsqadmin,
 // nsqctl and nsqlookupd write events, and nsqadmin displays them.
@@ -16,6 +19,31 @@ type Event struct {
 	Remote  string        `json:"remote_ip,omitempty"`
 	Text    string        `json:"text"` // one sentence
 	Results []EventResult `json:"results,omitempty"`
+
+	// An nsqlookupd with --auth-file sets User to the authenticated user, and ForUser to the name that the
+	// client stated, if that differs.
+	ForUser string `json:"for_user,omitempty" csv:"7"`
+	// Via is the address from which nsqlookupd received the event, if the client stated Remote.
+	Via string `json:"via_ip,omitempty" csv:"7"`
+}
+
+// Anonymous names a client without credentials in the audit log.
+const Anonymous = "an anonymous client"
+
+// Actor returns who acted, such as "ann" or "nsqadmin (for ann)". It returns "" if e names no user.
+func (e Event) Actor() string {
+	if e.ForUser == "" {
+		return e.User
+	}
+	return cmp.Or(e.User, Anonymous) + " (for " + e.ForUser + ")"
+}
+
+// Origin returns Remote, followed by Via if that is set.
+func (e Event) Origin() string {
+	if e.Via == "" {
+		return e.Remote
+	}
+	return e.Remote + " via " + e.Via
 }
 
 // An EventResult is the result of an action on one daemon.

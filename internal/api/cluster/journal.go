@@ -15,7 +15,7 @@ type Journal struct {
 type JournalEntry struct {
 	Index uint64          `json:"index"` // index at which the nsqlookupd recorded the entry
 	ID    string          `json:"id"`
-	Text  json.RawMessage `json:"entry"` // a JSON object, as written by the client
+	Text  json.RawMessage `json:"entry"` // the client's JSON object, with its identity
 }
 
 // An Absence records that an nsqd disconnected unexpectedly and may have left messages. It lasts
@@ -60,5 +60,5 @@ type Notices struct {
 // A Notice is a stored silence for one problem.
 type Notice struct {
 	Problem string          `json:"id"`
-	Text    json.RawMessage `json:"notice"` // a JSON object, as written by the client
+	Text    json.RawMessage `json:"notice"` // the client's JSON object, with its identity
 }

@@ -100,11 +100,19 @@ func (a *Server) record(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	entry, err = a.authorOf(r).signEntry(entry)
+	if err != nil {
+		return nil, err
+	}
 	return nil, a.commitNote(r, fsm.Record(id, entry))
 }
 
 func (a *Server) acknowledge(r *http.Request) (any, error) {
 	id, notice, err := noteArgs(r, fsm.MaxNotice)
+	if err != nil {
+		return nil, err
+	}
+	notice, err = a.authorOf(r).signSilence(notice)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +136,8 @@ func (a *Server) withdrawNotice(r *http.Request) (any, error) {
 	if err := a.commitNote(r, fsm.Acknowledge(id, nil)); err != nil {
 		return nil, err
 	}
-	a.logger.Info("a silence was removed", "problem", id)
+	by := a.authorOf(r)
+	a.logger.Info("a silence was removed", "problem", id, "user", by.user, "remote", by.address)
 	return nil, nil
 }
 

@@ -23,8 +23,8 @@ func TestAuditLogAndSilenceRoutes(t *testing.T) {
 		{"POST /journal?id=e1", ` { "text": "a < b" } `, 200, ""},
 		{"POST /journal?id=e2", `{}`, 200, ""},
 		{"POST /journal?id=e1", `{"text":"again"}`, 200, ""},
-		{"GET /journal", "", 200, `{"index":3,"entries":[{"index":1,"id":"e1","entry":{"text":"a \u003c b"}},{"index":2,"id":"e2","entry":{}}]}`},
-		{"GET /journal?after=1", "", 200, `{"index":3,"entries":[{"index":2,"id":"e2","entry":{}}]}`},
+		{"GET /journal", "", 200, `{"index":3,"entries":[{"index":1,"id":"e1","entry":{"remote_ip":"192.0.2.1","text":"a \u003c b"}},{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
+		{"GET /journal?after=1", "", 200, `{"index":3,"entries":[{"index":2,"id":"e2","entry":{"remote_ip":"192.0.2.1"}}]}`},
 		{"GET /journal?after=x", "", 400, testkit.ErrorBody("INVALID_ARG_AFTER")},
 		{"GET /journal?index=x", "", 400, testkit.ErrorBody("INVALID_ARG_INDEX")},
 		{"POST /journal?id=e3", "{\"text\":\"caf\xe9\"}", 400, testkit.ErrorBody("INVALID_BODY: the body must be valid UTF-8")},
@@ -42,12 +42,12 @@ func TestAuditLogAndSilenceRoutes(t *testing.T) {
 		{"POST /notices?id=disk+full", `{"by":"ann"}`, 200, ""},
 		{"POST /notices?id=orders/billing", `{"by":"bob"}`, 200, ""},
 		{"POST /notices?id=disk+full", `{"by":"bob"}`, 200, ""},
-		{"GET /notices", "", 200, `{"index":7,"notices":[{"id":"orders/billing","notice":{"by":"bob"}},{"id":"disk full","notice":{"by":"bob"}}]}`},
+		{"GET /notices", "", 200, `{"index":7,"notices":[{"id":"orders/billing","notice":{"by":"bob","remote_ip":"192.0.2.1"}},{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
 		{"POST /notices?id=p", long(fsm.MaxNotice + 1), 413, testkit.ErrorBody("BODY_TOO_BIG: the body must be at most 1024 bytes")},
 		{"POST /notices/withdraw", "", 400, testkit.ErrorBody("MISSING_ARG_ID")},
 		{"POST /notices/withdraw?id=orders/billing", "", 200, ""},
 		{"POST /notices/withdraw?id=nothing", "", 200, ""},
-		{"GET /notices", "", 200, `{"index":9,"notices":[{"id":"disk full","notice":{"by":"bob"}}]}`},
+		{"GET /notices", "", 200, `{"index":9,"notices":[{"id":"disk full","notice":{"by":"bob","remote_ip":"192.0.2.1"}}]}`},
 	} {
 		if w := testkit.RequestWithBody(h, step.request, step.body); w.Code != step.status || w.Body.String() != step.want {
 			t.Fatalf("%.60s: %d %s, want %d %s", step.request, w.Code, w.Body, step.status, step.want)

@@ -24,7 +24,6 @@ import (
 	"nsqraft/internal/server/httpapi"
 	"nsqraft/lookupd/internal/commandset"
 	"nsqraft/lookupd/internal/policies"
-	"nsqraft/lookupd/internal/presence"
 )
 
 const (
@@ -218,7 +217,7 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		entry := newPolicyEvent(c, previous, a.rules.UserOf(r), presence.Host(r.RemoteAddr), time.Now())
+		entry := newPolicyEvent(c, previous, a.authorOf(r), time.Now())
 		update := &fsmpb.UpdatePolicies{Before: view.PolicyRevision(), Audit: entry.record()}
 		if c.next != nil {
 			update.Set = []*fsmpb.Policy{policies.Stored(*c.next)}

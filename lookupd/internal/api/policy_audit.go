@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -20,18 +19,14 @@ type policyEvent struct {
 	Policy   *policy.Policy `json:"policy,omitempty"`
 }
 
-// newPolicyEvent describes c, which replaces previous or nil. authenticated is the client's name in
-// --auth-file, or empty, and remote is its IP address.
-func newPolicyEvent(c policyChange, previous *policy.Policy, authenticated, remote string, now time.Time) policyEvent {
-	authenticated = fmt.Sprintf("%.50s", authenticated) // keeps the entry within fsm.MaxEntry
+// newPolicyEvent describes c, which replaces previous or nil.
+func newPolicyEvent(c policyChange, previous *policy.Policy, by author, now time.Time) policyEvent {
+	identity := by.identity(c.user)
 	e := policyEvent{Previous: previous, Policy: c.next, Event: cluster.Event{
 		ID: uint64(now.UnixMilli()), At: now.UTC(), Kind: "action", Action: "set_policy",
-		Topic: c.selector.Topic, Channel: c.selector.Channel, User: cmp.Or(authenticated, c.user), Remote: remote,
+		Topic: c.selector.Topic, Channel: c.selector.Channel, User: identity.User, ForUser: identity.ForUser, Remote: by.address,
 	}}
-	who := cmp.Or(e.User, "a client at "+remote)
-	if c.user != "" && c.user != e.User {
-		who = fmt.Sprintf("%s (for %s)", authenticated, c.user)
-	}
+	who := cmp.Or(e.Actor(), "a client at "+by.address)
 	if c.next != nil {
 		e.Text = fmt.Sprintf("%s set policy %s to %s", who, c.selector, describeSettings(c.next))
 	} else {
@@ -44,11 +39,7 @@ func newPolicyEvent(c policyChange, previous *policy.Policy, authenticated, remo
 }
 
 func (e policyEvent) record() *fsmpb.Record {
-	var entry strings.Builder
-	encoder := json.NewEncoder(&entry)
-	encoder.SetEscapeHTML(false) // escaped names could exceed fsm.MaxEntry
-	encoder.Encode(e)            // plain data
-	return &fsmpb.Record{Id: "policy/" + rand.Text(), Entry: []byte(strings.TrimSpace(entry.String()))}
+	return &fsmpb.Record{Id: "policy/" + rand.Text(), Entry: encodeCompactly(e)}
 }
 
 // describeSettings returns the settings of p with the names of nsqctl's flags.

@@ -109,7 +109,7 @@ func TestLargestPolicyEventFitsTheAuditLog(t *testing.T) {
 	p := largestPolicy(0)
 	for _, char := range []string{`"`, "<", "\u2028"} {
 		c := policyChange{selector: p.Selector, next: &p, user: strings.Repeat(char, maxUser/len(char))}
-		if entry := newPolicyEvent(c, &p, strings.Repeat("\x01", 1000), strings.Repeat("f", 60), time.Now()).record().Entry; len(entry) > fsm.MaxEntry {
+		if entry := newPolicyEvent(c, &p, author{true, strings.Repeat("\x01", 1000), strings.Repeat("f", 60)}, time.Now()).record().Entry; len(entry) > fsm.MaxEntry {
 			t.Errorf("a user name of %q makes an entry of %d bytes, want at most %d", char, len(entry), fsm.MaxEntry)
 		}
 	}

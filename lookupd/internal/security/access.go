@@ -150,6 +150,9 @@ func (r *Rules) Admit(req *http.Request) error {
 	return nil
 }
 
+// HasUsers reports whether there is an --auth-file.
+func (r *Rules) HasUsers() bool { return r.guard != nil }
+
 // UserOf returns the name in --auth-file of the client of req, or "" if it is anonymous.
 func (r *Rules) UserOf(req *http.Request) string {
 	conn, _ := req.Context().Value(connKey{}).(net.Conn)

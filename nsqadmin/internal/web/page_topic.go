@@ -245,7 +245,7 @@ func (p *Pages) pauseOf(topic, channel string, paused bool, at time.Time) *pause
 			slices.ContainsFunc(e.Results, func(r cluster.EventResult) bool { return r.Error == "" })
 	})
 	if len(last) == 1 && last[0].Action == pausing && at.Sub(last[0].At) < pauseShown {
-		out.Since, out.By = last[0].At, last[0].User
+		out.Since, out.By = last[0].At, last[0].Actor()
 	}
 	return out
 }
