@@ -28,6 +28,7 @@ func startOperatedSet(t *testing.T) *daemonSet {
 	}
 	harness.MustSend(t, "POST", s.http["nsqd"], "/topic/create?topic=jobs", "")
 	harness.MustSend(t, "POST", s.http["nsqd"], "/channel/create?topic=jobs&channel=worker", "")
+	harness.MustSend(t, "POST", s.http["nsqlookupd"], "/journal?id=relayed", `{"id":1,"kind":"action","text":"relayed","for_user":"ann","remote_ip":"127.0.0.2"}`)
 	return s
 }
 
@@ -49,7 +50,7 @@ func (s *daemonSet) awaitDeadLetter(t *testing.T) {
 var operationCommands = []string{
 	"dead-letter ls dead", "dead-letter count dead", "dead-letter delete dead --reason=expired --yes", "redrive dead --yes",
 	"message ls orders shipping", "message delete orders shipping --state=deferred --dry-run",
-	"audit ls", "silence ls", "policy ls", "policy show jobs", "policy set jobs --max-depth=10 --dry-run",
+	"topic publishers orders", "audit ls", "silence ls", "policy ls", "policy show jobs", "policy set jobs --max-depth=10 --dry-run",
 }
 
 // operationKeys returns the JSON keys of the commands and routes for messages, dead letters, policies,
