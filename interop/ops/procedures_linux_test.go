@@ -150,8 +150,8 @@ func frozenNSQD(p *procedure) {
 	p.schedule(d)
 	d.MustSignal(syscall.SIGSTOP)
 	p.engine.frozen = d.HTTP
-	p.expect("Its messages have failed over", "degraded nsqd-silent")
-	p.agree("degraded nsqd-silent")
+	p.expect("Its messages have failed over", "degraded nsqd-gone") // the replica cannot know that it had all
+	p.agree("degraded nsqd-gone", "nsqd-silent")
 	d.MustSignal(syscall.SIGCONT)
 	p.engine.frozen = ""
 }

@@ -283,18 +283,21 @@ func (l *evaluation) unclaimed(k *cluster.Kept, keeper *clusterinfo.Node) bool {
 	return l.view.At.Sub(time.Unix(n.Stats.StartTime, 0)) > patience
 }
 
-// moved reports whether the unlisted nsqd from was later registered as to: the same host and ports,
-// restarted with another broadcast address. The process may respond at both addresses.
+// moved reports whether the unlisted nsqd from was later registered as to: the same data directory,
+// or the same host and ports, restarted with another broadcast address.
+// The process may respond at both addresses.
 func moved(from, to *clusterinfo.Node) bool {
 	later := to.GoneSince.IsZero() || to.GoneSince.After(from.GoneSince)
-	if !later || to.Hostname != from.Hostname || to.TCPPort != from.TCPPort || to.HTTPPort != from.HTTPPort {
+	sameData := from.DataID() != "" && from.DataID() == to.DataID()
+	samePorts := to.Hostname == from.Hostname && to.TCPPort == from.TCPPort && to.HTTPPort == from.HTTPPort
+	if !later || !sameData && !samePorts {
 		return false
 	}
 	if from.Stats != nil && to.Stats != nil && to.Stats.StartTime != from.Stats.StartTime && to.Stats.StartTime < from.StatsAt.Unix() {
 		return false // both ran at the same time
 	}
 	// Cloned hosts share the host name, but connect from different addresses.
-	return slices.ContainsFunc(from.RemoteAddresses, func(a string) bool {
+	return sameData || slices.ContainsFunc(from.RemoteAddresses, func(a string) bool {
 		return slices.ContainsFunc(to.RemoteAddresses, func(b string) bool { return remoteHost(a) == remoteHost(b) })
 	})
 }
