@@ -74,13 +74,14 @@ func troubledStack(t *testing.T) *stack {
 	s.post(s.Lookupds()[0], "/policy/set", `{"topic":"jobs.*","max_depth":10}`)
 	s.post(s.Lookupds()[0], "/policy/set", `{"topic":"orders","max_attempts":5,"dead_letter_topic":"orders.dead"}`)
 	s.awaitPolicy("orders.dead")
-	s.channel("orders/archive", "orders/billing", "orders/search", "jobs.video/encoder", "jobs.mail/sender", "jobs.sms/sender", "clicks/stats")
+	s.channel("orders/archive", "orders/billing", "orders/search", "jobs.video/encoder", "jobs.mail/sender", "jobs.sms/sender", "clicks/stats", "clicks/export", "clicks/audit")
 	s.consume("orders", "billing", func(*nsq.Message) error { return nil })
 	s.consume("clicks", "stats", func(*nsq.Message) error { return nil })
 	for _, p := range s.NSQDs() {
 		s.post(p, "/channel/pause?topic=orders&channel=search", "")
 		s.post(p, "/channel/pause?topic=jobs.sms&channel=sender", "")
 	}
+	s.publish("clicks", 50)
 	s.publish("orders", 1200)
 	s.traffic("orders", steady(20))
 	for _, topic := range []string{"jobs.video", "jobs.mail", "jobs.sms"} {
@@ -144,6 +145,13 @@ func TestChecksProblemsAndTablesFitTheFirstScreen(t *testing.T) {
 	tb.shots("first-overview-390")
 	tb.onFirstScreen(problems+":nth-child(-n+6)", 6)
 	tb.audit("six problems")
+	for _, width := range []int64{laptopWidth, phoneWidth} {
+		tb.width(width)
+		tb.open("/activity")
+		tb.see("set policy orders")
+		tb.shot(fmt.Sprint("activity-", width))
+		tb.audit(fmt.Sprint(width, " px"))
+	}
 }
 
 func TestProblemsComeFirstOnAPhoneAndExpandWithoutJavaScript(t *testing.T) {
