@@ -22,7 +22,7 @@ func measureCopies(b *bench) error {
 	if err != nil {
 		return err
 	}
-	sides := [2]side{{name: copied, bin: b.nsqdBinary}, {name: alone, bin: b.nsqdBinary}}
+	sides := [2]side{{name: copied, bin: b.nsqdBinary}, {name: alone, bin: b.nsqdBinary, overhead: true}}
 	start := func(s side) (*daemon, error) { return b.startCopied(s, registry, s.name == copied, inMemory) }
 	b.copiedFlow(sides, start)
 	if err := b.copiedLatency(sides, start); err != nil {

@@ -3,12 +3,12 @@
 // met.
 //
 //	make bench                                  the workloads: about ten minutes on two cores
-//	go run -C interop ./bench -rows=all         all groups: about 50 minutes
+//	go run -C interop ./bench -rows=all         all groups: more than an hour
 //	go run -C interop ./bench -rows=lookup      one group of rows
 //	go run -C interop ./bench -list             the groups
 //	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release
 //	go run -C interop ./bench -recheck          measure the losses against that release again
-//	go run -C interop ./bench -publish          copy the last results into docs/reference/benchmarks.md
+//	go run -C interop ./bench -publish          copy the last results into the benchmark page and the README
 //
 // Bench is not a test: on a slow machine it prints worse numbers but does not fail. It exits
 // with status 1 only if a measurement could not be taken.

@@ -70,7 +70,7 @@ func (d duel) row(measured [2]rates) row {
 	ratio := measured[0].over(measured[1])
 	peer, _, _ := strings.Cut(d.sides[1].name, "-")
 	r := row{What: d.what, Ours: show(measured[0]), Peer: peer + " " + show(measured[1]), Ratio: ratio.ratioText(), Note: d.note}
-	r.Worse = worse(ratio.median(), d.smaller)
+	r.Worse, r.Cost = worse(ratio.median(), d.smaller), d.sides[1].overhead
 	switch {
 	case d.limit > 0:
 		r.Goal, r.Verdict = "≤ "+show(rates{d.limit}), verdict(measured[0].median() <= d.limit)
@@ -109,7 +109,7 @@ func (b *bench) costly(d duel, start func(side) (*daemon, error), load func(*dae
 		return
 	}
 	rows[0].CPUWorse = rows[1].Worse
-	rows[0].CPURatio, _, _ = strings.Cut(rows[1].Ratio, " ")
+	rows[0].CPURatio = rows[1].medianRatio()
 	rows[1].Detail = true
 	b.report.add(rows...)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // bareSide is the bareNSQD in a comparison.
-var bareSide = side{name: "bare server"}
+var bareSide = side{name: "bare server", overhead: true}
 
 // measureFloor compares nsqd with a bareNSQD under the go-nsq workload. The bare server shows the
 // limit that the machine, the Go runtime and the client set.

@@ -82,7 +82,7 @@ func parseFlags() *options {
 	flag.BoolVar(&o.recheck, "recheck", false, "compare only the losses in bench.json with the baseline again, for -turns rounds, and write recheck.md and recheck.json")
 	flag.BoolVar(&o.merge, "merge", false, "keep the results of the other groups in bench.json")
 	flag.BoolVar(&o.list, "list", false, "list the benchmark groups and exit")
-	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and exit")
+	flag.BoolVar(&o.publish, "publish", false, "copy the results of the last run from bench.json into docs/reference/benchmarks.md and README.md, and exit")
 	flag.StringVar(&o.out, "out", "../artefacts", "directory for bench.md and bench.json")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, on the disk to measure (default: a temporary directory)")
 	flag.StringVar(&o.binary, "nsqlookupd", "", "path to nsqraft's nsqlookupd (default: built from the parent directory)")
@@ -247,7 +247,7 @@ func run(o *options) (failed bool, err error) {
 	if err := b.build(); err != nil {
 		return false, err
 	}
-	if err := b.report.describe(b.temp); err != nil {
+	if err := b.report.describe(b.binary, b.temp); err != nil {
 		return false, err
 	}
 	for _, g := range chosen {

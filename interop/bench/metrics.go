@@ -18,14 +18,16 @@ type metric struct {
 }
 
 var (
+	throughputMetric = metric{
+		figure{what: "throughput", show: rates.String},
+		func(r workloadResult) float64 { return perSecond(r.deliveries(), r.took) },
+	}
 	latencyMetrics = []metric{
 		{duration("delivery latency, p50"), func(r workloadResult) float64 { return r.latencies.quantile(.5).Seconds() }},
 		{duration("delivery latency, p99"), func(r workloadResult) float64 { return r.latencies.quantile(.99).Seconds() }},
 	}
 	// clientMetrics need no access to nsqd's process.
-	clientMetrics = slices.Concat([]metric{
-		{figure{what: "throughput", show: rates.String}, func(r workloadResult) float64 { return perSecond(r.deliveries(), r.took) }},
-	}, latencyMetrics, []metric{
+	clientMetrics = slices.Concat([]metric{throughputMetric}, latencyMetrics, []metric{
 		{incidents("timeouts"), func(r workloadResult) float64 { return float64(r.timeouts) }},
 	})
 	processMetrics = []metric{

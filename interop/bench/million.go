@@ -141,7 +141,7 @@ func (l *largeRegistries) loading() {
 	if !ok {
 		return
 	}
-	l.addRate(figures[0].what, o.ours[0], "one upstream nsqlookupd, in memory,", o.peers[0][0], 0, fmt.Sprintf("%d nsqd retries", l.latest[ourRegistry].retries))
+	l.addRate(figures[0].what, o.ours[0], side{name: "one upstream nsqlookupd, in memory,"}, o.peers[0][0], 0, fmt.Sprintf("%d nsqd retries", l.latest[ourRegistry].retries))
 	costs := slices.Concat(o.ours[1:], o.peers[0][1:])
 	for k, role := range slices.Concat(roles, []string{"upstream"}) {
 		used := costs[k*perNode:]

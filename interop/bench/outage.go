@@ -72,6 +72,7 @@ func (b *bench) hostFailure(s outage.Scenario) {
 	}
 	pause, delay := o.ours[0].median(), o.ours[1].median()
 	r := row{Group: b.group, What: name, Ours: fmt.Sprintf("pause %.1f s, delay %.1f s, %s", pause, delay, counted(int(o.ours[2].median()), "duplicate"))}
+	r.PublishPause, r.DeliveryDelay = pause, delay
 	if !s.Defaults {
 		r.Goal = fmt.Sprintf("pause ≤ %d s, delay ≤ %d s", publishPauseGoal, deliveryDelayGoal)
 		r.Verdict = verdict(pause <= publishPauseGoal && delay <= deliveryDelayGoal)

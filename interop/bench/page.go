@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -17,21 +18,26 @@ const pagePath = "../docs/reference/benchmarks.md"
 // form the table, or holds the word "machine".
 var generated = regexp.MustCompile(`(?s)<!-- bench: ([a-z,]+) -->\n.*?<!-- end -->`)
 
-// publishResults copies the results in dir's bench.json into the benchmark page.
+// publishResults copies the results in dir's bench.json into the benchmark page and the README.
 func publishResults(dir string) error {
 	r, err := readReport(dir)
 	if err != nil {
 		return err
 	}
-	page, err := os.ReadFile(pagePath)
+	return errors.Join(rewrite(pagePath, r.fill), rewrite(readmePath, r.fillHeadlines))
+}
+
+// rewrite replaces the text of a file with the result of fill.
+func rewrite(path string, fill func(text string, warnings io.Writer) string) error {
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(pagePath, []byte(r.fill(string(page), os.Stderr)), 0o644)
+	return os.WriteFile(path, []byte(fill(string(text), os.Stderr)), 0o644)
 }
 
 // fill returns page with its generated blocks replaced. A table stays unchanged unless all its
-// groups were measured. Such tables and omitted rows are reported to warnings.
+// groups were measured and it has a row. Such tables and omitted rows are reported to warnings.
 func (r *report) fill(page string, warnings io.Writer) string {
 	return generated.ReplaceAllStringFunc(page, func(block string) string {
 		names := generated.FindStringSubmatch(block)[1]
@@ -44,6 +50,9 @@ func (r *report) fill(page string, warnings io.Writer) string {
 					return block
 				}
 				rows = append(rows, r.published(name, warnings)...)
+			}
+			if len(rows) == 0 {
+				return block
 			}
 			text = r.table(rows)
 		}
@@ -73,6 +82,9 @@ func (r *report) table(rows []row) string {
 		format = workloadTable
 	}
 	text := format(rows) + "\nMeasured on " + r.Begun.Format("2006-01-02")
+	if r.Version != "" {
+		text += " with " + r.Version
+	}
 	var loads []float64
 	for _, row := range rows {
 		if load, err := strconv.ParseFloat(row.Load, 64); err == nil {
@@ -95,8 +107,8 @@ func caseTable(rows []row) string {
 		{"Case", func(r row) string { return r.What }},
 		{"nsqraft", func(r row) string { return r.Ours }},
 		{"Comparison", func(r row) string { return r.Peer }},
-		{"Ratio", func(r row) string { return marked(r.Ratio, r.Worse) }},
-		{"CPU ratio", func(r row) string { return marked(r.CPURatio, r.CPUWorse) }},
+		{"Ratio", func(r row) string { return r.marked(r.Ratio, r.Worse) }},
+		{"CPU ratio", func(r row) string { return r.marked(r.CPURatio, r.CPUWorse) }},
 		{"Failed requests", func(r row) string { return r.Failures }},
 	} {
 		if !slices.ContainsFunc(rows, func(r row) bool { return column.cell(r) != "" }) {
@@ -123,9 +135,9 @@ func workloadTable(rows []row) string {
 			columns = append(columns, r.Column)
 		}
 		cell := r.Ours + " / " + strings.TrimPrefix(r.Peer, upstreamLabel)
-		median, _, _ := strings.Cut(r.Ratio, " ")
+		median := r.medianRatio()
 		if median != "" || r.Worse {
-			cell += " (" + marked(median, r.Worse) + ")"
+			cell += " (" + r.marked(median, r.Worse) + ")"
 		}
 		cells[[2]string{r.Figure, r.Column}] = cell
 	}

@@ -10,16 +10,17 @@ import (
 
 func TestFillReplacesGeneratedBlocks(t *testing.T) {
 	r := &report{
-		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Machine: "2 cores", Sync: "Sync 1 ms", Complete: []string{"a", "b"},
+		Begun: time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC), Version: "1.2.3", Machine: "2 cores", Sync: "Sync 1 ms", Complete: []string{"a", "b", "d"},
 		Rows: []row{
 			{Group: "a", What: "first", Ours: "1/s", Ratio: "0.5", Worse: true, Load: "1.50"},
 			{Group: "a", What: "detail", Detail: true},
 			{Group: "a", What: "skipped", Verdict: notMeasured, Note: "no etcd"},
 			{Group: "b", What: "second", Ours: "$1", Load: "3.00"},
 			{Group: "c", What: "from a failed group", Ours: "3/s"},
+			{Group: "d", What: "the only row", Verdict: notMeasured, Note: "requires root"},
 		},
 	}
-	const kept = "<!-- bench: a,c -->\nold\n<!-- end -->\n"
+	const kept = "<!-- bench: a,c -->\nold\n<!-- end -->\n<!-- bench: d -->\nold\n<!-- end -->\n"
 	const page = "# Title\n<!-- bench: machine -->\n<!-- end -->\n<!-- bench: b,a -->\nold\n<!-- end -->\ntext\n" + kept
 	const want = `# Title
 <!-- bench: machine -->
@@ -34,7 +35,7 @@ Machine: 2 cores. Sync 1 ms.
 | second | $1 |  |
 | first | 1/s | **Worse**: 0.5 |
 
-Measured on 2026-01-02, at a load average of up to 3.0.
+Measured on 2026-01-02 with 1.2.3, at a load average of up to 3.0.
 
 <!-- end -->
 text
@@ -44,7 +45,7 @@ text
 		if got := r.fill(input, &warnings); got != want {
 			t.Errorf("got:\n%s\nwant:\n%s", got, want)
 		}
-		for _, text := range []string{"no etcd", "BENCH=-rows=a,c"} {
+		for _, text := range []string{"no etcd", "requires root", "BENCH=-rows=a,c"} {
 			if !strings.Contains(warnings.String(), text) {
 				t.Errorf("the warnings lack %q:\n%s", text, &warnings)
 			}

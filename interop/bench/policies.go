@@ -27,7 +27,7 @@ func measurePolicies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	sides := [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary}}
+	sides := [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary, overhead: true}}
 	registries := make(map[string]*node)
 	for _, s := range sides {
 		c, err := b.startCluster(s)

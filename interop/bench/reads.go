@@ -27,15 +27,15 @@ func measureReads(b *bench) error {
 	wide := b.filled(200, 100, func(_, i int) string { return fmt.Sprintf("REGISTER topic-%d", i) })
 	const what = "`/nodes`, 200 nsqds × 100 topics, 4 clients"
 	if o, ok := b.try(b.reading(what, "/nodes", 4, wide)); ok {
-		b.addRate(what, o.ours[0], stockRegistry.name, o.peers[1][0], 100, "")
-		b.addRate(what, o.ours[0], bareHandler.name, o.peers[0][0], 0, "the upper bound for a Go server with a response of this size")
+		b.addRate(what, o.ours[0], stockRegistry, o.peers[1][0], 100, "")
+		b.addRate(what, o.ours[0], bareHandler, o.peers[0][0], 0, "the upper bound for a Go server with a response of this size")
 	}
 	return nil
 }
 
 // addRate adds a row that compares two rates. goal is the lowest acceptable ratio, or 0.
-func (b *bench) addRate(what string, ours rates, peerName string, peer rates, goal float64, note string) {
-	r := duel{what: what, sides: [2]side{1: {name: peerName}}, goal: goal, note: note}.row([2]rates{ours, peer})
+func (b *bench) addRate(what string, ours rates, against side, peer rates, goal float64, note string) {
+	r := duel{what: what, sides: [2]side{1: against}, goal: goal, note: note}.row([2]rates{ours, peer})
 	r.Group = b.group
 	b.report.add(r)
 }
@@ -55,7 +55,7 @@ func (b *bench) filled(nsqds, per int, line func(nsqd, i int) string) func(side)
 }
 
 // bareHandler is the side that replays nsqraft's response.
-var bareHandler = side{name: "bare handler"}
+var bareHandler = side{name: "bare handler", overhead: true}
 
 // reading returns the trial of the request rate for target. Its peers are the bare handler and
 // upstream.
@@ -114,8 +114,8 @@ func (b *bench) lookups(registry string, nodeOf func(side) (*node, error)) error
 	}
 	return b.profile(b.group+"-read", cluster{ours}, nil, func() error {
 		if o, ok := b.try(t); ok {
-			b.addRate(what, o.ours[0], bareHandler.name, o.peers[0][0], 0.9, "")
-			b.addRate(what, o.ours[0], stockRegistry.name, o.peers[1][0], 0, "")
+			b.addRate(what, o.ours[0], bareHandler, o.peers[0][0], 0.9, "")
+			b.addRate(what, o.ours[0], stockRegistry, o.peers[1][0], 0, "")
 		}
 		return nil
 	})

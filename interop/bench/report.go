@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -29,7 +31,12 @@ type row struct {
 	Failures string `json:"failures,omitempty"`  // requests that failed during a failover
 	Worse    bool   `json:"worse,omitempty"`     // than the peer
 	CPUWorse bool   `json:"cpu_worse,omitempty"` // in CPU time per message
+	Cost     bool   `json:"cost,omitempty"`      // the peer does less work, so a worse result is the cost of that work
 	Detail   bool   `json:"detail,omitempty"`    // omitted from the page
+
+	// The results of a host failure, in seconds.
+	PublishPause  float64 `json:"publish_pause,omitempty"`
+	DeliveryDelay float64 `json:"delivery_delay,omitempty"`
 
 	// The position of a workload's row in its table on the page.
 	Figure string `json:"figure,omitempty"`
@@ -45,12 +52,22 @@ func worse(ratio float64, smaller bool) bool {
 	return ratio < 1/notWorse
 }
 
-// marked returns the text of a ratio, with a mark if it is worse.
-func marked(ratio string, worse bool) string {
-	if worse {
-		return strings.TrimSuffix("**Worse**: "+ratio, ": ")
+// marked returns the text of one of the row's ratios, with a mark if it is worse.
+func (r row) marked(ratio string, worse bool) string {
+	if !worse {
+		return ratio
 	}
-	return ratio
+	mark := "**Worse**"
+	if r.Cost {
+		mark = "*Cost*"
+	}
+	return strings.Join(nonEmpty(mark, ratio), ": ")
+}
+
+// medianRatio returns the ratio without its range.
+func (r row) medianRatio() string {
+	median, _, _ := strings.Cut(r.Ratio, " ")
+	return median
 }
 
 // notMeasured is the verdict of a row without a result.
@@ -67,6 +84,7 @@ func verdict(met bool) string {
 // A report gathers the rows of one run.
 type report struct {
 	Begun    time.Time `json:"begun"`
+	Version  string    `json:"version"` // of nsqraft
 	Machine  string    `json:"machine"`
 	Sync     string    `json:"sync"`     // sync latency of the disk
 	Load     []string  `json:"load"`     // load averages, sampled as rows are added
@@ -100,8 +118,18 @@ func (r *report) forget(group string) {
 	r.Changes = slices.DeleteFunc(r.Changes, func(c change) bool { return c.Group == group })
 }
 
-// describe records the machine and the sync latency of the disk that holds dir.
-func (r *report) describe(dir string) error {
+// releaseNumber finds nsqraft's version in the output of --version.
+var releaseNumber = regexp.MustCompile(`\+raft\.(\S+)`)
+
+// describe records the version of a daemon, the machine and the sync latency of the disk that holds dir.
+func (r *report) describe(daemon, dir string) error {
+	out, err := exec.Command(daemon, "--version").Output()
+	if err != nil {
+		return fmt.Errorf("%s --version: %w", daemon, err)
+	}
+	if match := releaseNumber.FindSubmatch(out); match != nil {
+		r.Version = string(match[1])
+	}
 	r.Machine = fmt.Sprintf("%d cores, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 	took, err := timeSyncs(dir, 200)
 	if err != nil {
@@ -138,7 +166,7 @@ func (r *report) add(rows ...row) {
 	for _, row := range rows {
 		row.Load = loadAverage()
 		r.Rows = append(r.Rows, row)
-		fmt.Fprintf(os.Stderr, "  %s: %s\n", row.What, strings.Join(nonEmpty(row.Ours, row.Peer, marked(row.Ratio, row.Worse), row.Goal, row.Verdict, row.Note), " | "))
+		fmt.Fprintf(os.Stderr, "  %s: %s\n", row.What, strings.Join(nonEmpty(row.Ours, row.Peer, row.marked(row.Ratio, row.Worse), row.Goal, row.Verdict, row.Note), " | "))
 	}
 	r.Load = append(r.Load, loadAverage())
 }
@@ -152,12 +180,12 @@ func (r *report) markdown() string {
 	fmt.Fprintf(&b, "# Benchmark results, %s\n\n", r.Begun.Format("2006-01-02 15:04 UTC"))
 	fmt.Fprintf(&b, "%s. %s. Load average during the run: %s.\n\n", r.Machine, r.Sync, strings.Join(r.Load, " "))
 	if len(r.Rows) > 0 {
-		b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range. **Worse** marks a result that is more than 10 % behind.\n\n")
+		b.WriteString("A ratio is nsqraft's result divided by the comparison. It is the median of several runs, followed by the range. **Worse** marks a result that is more than 10 % behind a peer, and *Cost* one whose comparison does less work.\n\n")
 		b.WriteString("| Case | nsqraft | Comparison | Ratio | Goal | Result | Note |\n|---|---|---|---|---|---|---|\n")
 	}
 	for _, row := range r.Rows {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n",
-			row.What, row.Ours, row.Peer, marked(row.Ratio, row.Worse), row.Goal, row.Verdict, strings.ReplaceAll(row.Note, "\n", " "))
+			row.What, row.Ours, row.Peer, row.marked(row.Ratio, row.Worse), row.Goal, row.Verdict, strings.ReplaceAll(row.Note, "\n", " "))
 	}
 	if len(r.Changes) > 0 {
 		b.WriteString(r.baselineMarkdown())

@@ -17,7 +17,7 @@ const (
 // takeoverGrowth compares a failover and a hand-over of many topics with those of one topic.
 func (b *bench) takeoverGrowth() {
 	const many = 1000
-	sides := [2]side{b.sides()[0], {name: "with 1 topic", bin: b.nsqdBinary}}
+	sides := [2]side{b.sides()[0], {name: "with 1 topic", bin: b.nsqdBinary, overhead: true}}
 	for _, r := range []struct {
 		what  string
 		goal  float64

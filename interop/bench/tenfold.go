@@ -113,7 +113,7 @@ func measureGrowth(b *bench) error {
 	b.tenfold(tenfold{what: "Time to the first message after a restart with N deferred messages, --sync-every=1", numbers: large, measure: b.behindDeferred})
 	if took, ok := b.tenfold(tenfold{what: "Creating 100 topics of one message each with N existing topics, --sync-every=1", numbers: [3]int{100, 1000, 10_000}, measure: b.newTopics}); ok {
 		r := duel{
-			what: "Creating 100 topics with 10,000 existing topics, --sync-every=1", sides: [2]side{1: {name: "with 100 topics"}}, smaller: true, show: milliseconds, goal: 2,
+			what: "Creating 100 topics with 10,000 existing topics, --sync-every=1", sides: [2]side{1: {name: "with 100 topics", overhead: true}}, smaller: true, show: milliseconds, goal: 2,
 		}.row([2]rates{took[2:], took[:1]})
 		r.Group = "growth"
 		b.report.add(r)

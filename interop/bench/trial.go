@@ -14,6 +14,7 @@ type side struct {
 	name     string
 	bin      string // path of its nsqd, if it has one
 	baseline bool   // it runs the binaries of -baseline
+	overhead bool   // it is a bare server or nsqraft with less work, so a comparison shows a cost
 }
 
 // The sides of the trials that measure only nsqlookupd.

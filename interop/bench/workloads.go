@@ -57,12 +57,11 @@ const syncEach = "--sync-every=1"
 var (
 	defaultFlags = configuration{name: "default flags"}
 	// Upstream writes every message to disk only without a memory queue, and it has no replication.
-	configurations = []configuration{
-		defaultFlags,
-		{name: "`" + onDisk + "`", ours: []string{onDisk}, upstream: []string{onDisk}},
-		{name: "`" + syncEach + "`", ours: []string{syncEach}, upstream: []string{syncEach, onDisk}},
-		{name: "`--copies=2`", upstream: []string{onDisk}, replicated: true},
-	}
+	diskFlags       = configuration{name: "`" + onDisk + "`", ours: []string{onDisk}, upstream: []string{onDisk}}
+	durableFlags    = configuration{name: "`" + syncEach + "`", ours: []string{syncEach}, upstream: []string{syncEach, onDisk}}
+	replicatedFlags = configuration{name: "`--copies=2`", upstream: []string{onDisk}, replicated: true}
+
+	configurations = []configuration{defaultFlags, diskFlags, durableFlags, replicatedFlags}
 )
 
 // measure compares the nsqds under w in each configuration.
@@ -84,13 +83,15 @@ func (w workload) measure(b *bench) error {
 	return nil
 }
 
+// minimalThroughput names the figure that only the firehose has.
+const minimalThroughput = "throughput with minimal clients"
+
 // measureFirehose also measures with this program's minimal clients, because go-nsq sends each FIN in
 // its own system call and so limits the throughput.
 func measureFirehose(b *bench) error {
 	if err := firehose.measure(b); err != nil {
 		return err
 	}
-	const what = "throughput with minimal clients"
 	for _, c := range configurations {
 		rows := b.alternate(func(s side) ([]float64, error) {
 			defer b.scope()()
@@ -101,9 +102,9 @@ func measureFirehose(b *bench) error {
 			defer d.end()
 			n, took, err := pass(d.tcp, firehose.publishers, b.window)
 			return []float64{perSecond(n, took)}, err
-		}, duel{what: firehose.name + ", " + c.name + ": " + what})
+		}, duel{what: firehose.name + ", " + c.name + ": " + minimalThroughput})
 		for _, r := range rows {
-			r.Figure, r.Column = what, c.name
+			r.Figure, r.Column, r.Cost = minimalThroughput, c.name, c.replicated
 			b.report.add(r)
 		}
 	}
@@ -150,6 +151,7 @@ func (b *bench) compareWorkload(w workload, c configuration, column string, metr
 	for n, m := range metrics {
 		r := m.row(o.ours[n], o.peers[0][n])
 		r.Group, r.What, r.Column = b.group, t.figures[n].what, column
+		r.Cost = c.replicated && !m.summed // a second copy explains no timeout
 		b.report.add(r)
 	}
 }

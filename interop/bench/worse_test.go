@@ -23,10 +23,16 @@ func TestGrowthRowIsWorseIfBehindAtAnySize(t *testing.T) {
 	}
 }
 
-func TestCostOfAFeatureIsMarkedWorse(t *testing.T) {
-	d := duel{sides: [2]side{{name: "copies=2"}, {name: "copies=1"}}}
-	if r := d.row([2]rates{{50}, {100}}); !r.Worse {
-		t.Errorf("a throughput ratio of %s is not marked", r.Ratio)
+func TestCostOfAFeatureHasItsOwnMark(t *testing.T) {
+	for peer, want := range map[side]string{
+		{name: "copies=1", overhead: true}: "*Cost*: 0.50",
+		bareSide:                           "*Cost*: 0.50",
+		stockRegistry:                      "**Worse**: 0.50",
+	} {
+		r := duel{sides: [2]side{1: peer}}.row([2]rates{{50}, {100}})
+		if got := caseTable([]row{r}); !strings.Contains(got, want) {
+			t.Errorf("the comparison with %s lacks %q:\n%s", peer, want, got)
+		}
 	}
 }
 

@@ -100,14 +100,14 @@ func (b *bench) registrations(l layout) error {
 		return err
 	}
 	for k, r := range []*registering{one, all} {
-		b.addRate(t.figures[k].what, o.ours[k], "three upstream nsqlookupds", o.peers[0][0], []float64{l.one, l.all}[k],
+		b.addRate(t.figures[k].what, o.ours[k], side{name: "three upstream nsqlookupds"}, o.peers[0][0], []float64{l.one, l.all}[k],
 			fmt.Sprintf("each nsqd registers with all upstream nsqlookupds; %.1f commands per log entry; total CPU per channel and nsqd: %s, upstream %s; commands retried after the 1 s timeout: %d, upstream %d",
 				float64(r.turn*b.nsqds*b.channels*len(r.sets[0]))/r.entries, short(r.each()), short(peer.each()), r.failed.Load(), peer.failed.Load()))
 	}
 	switch {
 	case etcd != nil:
 		for k, with := range []string{"a connection per client", "a connection per member"} {
-			b.addRate("The same through one member each, compared with etcd puts over "+with, o.ours[0], "three etcd members", o.peers[1][k], 4,
+			b.addRate("The same through one member each, compared with etcd puts over "+with, o.ours[0], side{name: "three etcd members"}, o.peers[1][k], 4,
 				fmt.Sprintf("total CPU per channel and nsqd: %s; total etcd CPU per key: %s", short(one.each()), short(puts[k].each())))
 		}
 	case l.withEtcd:

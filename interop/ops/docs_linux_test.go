@@ -49,6 +49,9 @@ func TestDocsOnGettingStarted(t *testing.T) {
 
 	r.press("k")
 	r.wantLogged(dev, killed)
+	if out := r.run(blocks(t, "README.md")[2][0]); !strings.Contains(out, `"tcp_port":4150`) {
+		t.Errorf("the README's lookup does not list the nsqd after the leader was killed: %s", out)
+	}
 	r.follow(clusterStatus)
 	r.run("curl -d 'hello again' 'http://127.0.0.1:4151/pub?topic=greetings'")
 	harness.Eventually(t, docsLimit, "a message without n1", tail.Logs("hello again\n", 0))

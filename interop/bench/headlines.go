@@ -1,0 +1,94 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// readmePath is the README, relative to the interop module.
+const readmePath = "../README.md"
+
+// headlineCell matches a generated table cell of the README. Its comment has a key of headlines.
+var headlineCell = regexp.MustCompile(`<!-- bench: ([a-z-]+) -->[^|\n]*\|`)
+
+// A headline summarizes the rows of one group.
+type headline struct {
+	group string
+	text  func([]row) string // empty if a row is missing
+}
+
+var headlines = map[string]headline{
+	"kill":                {"kill", nextCommit},
+	"pause":               {"pause", nextCommit},
+	"outage":              {"outage", longestOutage},
+	"untuned":             {"untuned", longestOutage},
+	"services-memory":     {"services", throughputIn(defaultFlags, throughputMetric.what)},
+	"services-durable":    {"services", throughputIn(durableFlags, throughputMetric.what)},
+	"services-replicated": {"services", throughputIn(replicatedFlags, throughputMetric.what)},
+	"firehose":            {"firehose", throughputIn(defaultFlags, minimalThroughput)},
+	"register":            {"register", registrationRatios},
+}
+
+// fillHeadlines returns readme with its generated cells replaced. A cell that lacks a result stays
+// unchanged, and is reported to warnings.
+func (r *report) fillHeadlines(readme string, warnings io.Writer) string {
+	return headlineCell.ReplaceAllStringFunc(readme, func(cell string) string {
+		name := headlineCell.FindStringSubmatch(cell)[1]
+		h := headlines[name]
+		rows := slices.DeleteFunc(slices.Clone(r.Rows), func(r row) bool { return r.Group != h.group })
+		text := ""
+		if slices.Contains(r.Complete, h.group) && len(rows) > 0 {
+			text = h.text(rows)
+		}
+		if text == "" {
+			fmt.Fprintf(warnings, "headline %s is unchanged because it has no complete result; measure it with make bench BENCH='-merge -rows=%s'\n", name, h.group)
+			return cell
+		}
+		return fmt.Sprintf("<!-- bench: %s -->%s |", name, text)
+	})
+}
+
+// nextCommit summarizes the only row of a leader failure.
+func nextCommit(rows []row) string {
+	r := rows[0]
+	if r.Verdict == notMeasured {
+		return ""
+	}
+	median, _, _ := strings.Cut(strings.TrimPrefix(r.Ours, "p50 "), ",")
+	return fmt.Sprintf("Next commit after %s (median); %s failed", median, r.Failures)
+}
+
+// longestOutage needs every host failure, because one that was not measured may be the longest.
+func longestOutage(rows []row) string {
+	var pause, delay float64
+	for _, r := range rows {
+		if r.Verdict == notMeasured {
+			return ""
+		}
+		pause, delay = max(pause, r.PublishPause), max(delay, r.DeliveryDelay)
+	}
+	return fmt.Sprintf("Publishers pause for up to %.1f s; messages arrive within %.1f s", pause, delay)
+}
+
+// throughputIn summarizes one cell of a workload's table.
+func throughputIn(c configuration, figure string) func([]row) string {
+	return func(rows []row) string {
+		for _, r := range rows {
+			if r.Column == c.name && r.Figure == figure {
+				return fmt.Sprintf("%s deliveries/s, %s times upstream's", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
+			}
+		}
+		return ""
+	}
+}
+
+// registrationRatios summarizes the first two rows: through one member, and through all three.
+func registrationRatios(rows []row) string {
+	if len(rows) < 2 || rows[0].Ratio == "" || rows[1].Ratio == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s / %s times upstream's throughput", rows[0].medianRatio(), rows[1].medianRatio())
+}
