@@ -83,7 +83,7 @@ stock: ## build upstream NSQ's nsqlookupd and nsqd into bin/stock
 	cd interop && go build -o $(CURDIR)/bin/stock/ github.com/nsqio/nsq/apps/nsqlookupd github.com/nsqio/nsq/apps/nsqd
 
 REPORT ?= $(DRILL_OUT)/standard
-drill-figures: ## copy a report's summary and screenshot into docs/operations/fault-injection.md (needs Chromium; REPORT=DIRECTORY)
+drill-figures: ## copy a report's summary and screenshot into the manual (needs Chromium; REPORT=DIRECTORY)
 	docs/drill-figures.sh $(REPORT)
 
 # Exit code 2 is a missed time bound, which a shared machine can cause. A violated invariant, a

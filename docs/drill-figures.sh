@@ -1,5 +1,5 @@
 #!/bin/sh
-# Copies the screenshot and a summary of a report into docs/operations/fault-injection.md. The argument is
+# Copies a report's summary into docs/reference/drills.md, and its screenshot into docs/pictures. The argument is
 # the report directory of nsqdrill run --against=both. Run it on the machine that wrote the report,
 # because the summary names the number of cores. Requires Chromium.
 #
@@ -33,4 +33,4 @@ command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
 	printf 'Results of `%s` on %s cores:\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
 	awk '/^## / { exit } NR > 1 && NF { print "- " $0 }' "$report/report.md" | sed "s/&#39;/'/g"
 } >"$work/with"
-between "$docs/operations/fault-injection.md"
+between "$docs/reference/drills.md"
