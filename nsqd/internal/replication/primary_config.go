@@ -33,6 +33,8 @@ type configState struct {
 	reported    time.Time // when the backlog was last recorded
 	configErr   error     // of the last step
 	warned      bool      // configErr was logged
+
+	cancelRead context.CancelFunc // ends the last read of the record; nil before the first
 }
 
 // StepConfig reads this nsqd's record, and proposes the transition that the links call for.
@@ -94,7 +96,7 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 		return false, nil
 	}
 	if stale {
-		status, err := p.o.Registry.Get(ctx, p.o.ID)
+		status, err := p.readRecord(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -112,6 +114,24 @@ func (p *Primary) reconcile(ctx context.Context, self replicaset.Member) (propos
 		p.learn(config, &proposal, asked)
 	}
 	return true, err
+}
+
+// readRecord reads this nsqd's record, unless restartRead interrupts it.
+func (p *Primary) readRecord(ctx context.Context) (replicaset.Status, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p.mu.Lock()
+	p.cancelRead = cancel
+	p.mu.Unlock()
+	return p.o.Registry.Get(ctx, p.o.ID)
+}
+
+// restartRead makes StepConfig abandon a pending read of the record, and run again at once. mu is held.
+func (p *Primary) restartRead() {
+	if p.cancelRead != nil {
+		p.cancelRead()
+	}
+	signal(p.wakeConfig)
 }
 
 // learn handles the registry's current record, which results from accepted unless that is nil. asked

@@ -91,6 +91,9 @@ func (p *Primary) StepHealth() time.Duration {
 	p.checkFence()
 	p.mu.Lock()
 	now, next := p.o.Now(), time.Second
+	if p.fenced {
+		next = fenceInterval
+	}
 	p.advanceSwitchover()
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))

@@ -13,13 +13,18 @@ const (
 	// freezeTime is the gap between two calls of StepHealth from which a holder may have ended its session.
 	freezeTime = sessionTimeout - heartbeatInterval
 	// isolatedWait is how long clients wait for an isolated primary. When a partition ends, it is the time
-	// for reaching the registry.
-	isolatedWait = 5 * time.Second
+	// for a read of the registry that begins with the first client's command.
+	isolatedWait = 2 * time.Second
+	// thawWait is the least time for reaching the registry after a freeze, which may have stopped a member too.
+	thawWait = 5 * time.Second
+	// fenceInterval is the interval at which a fenced primary looks for clients.
+	fenceInterval = 100 * time.Millisecond
 )
 
 // fenceState is a Primary's knowledge of whether it may still deliver.
 type fenceState struct {
 	checked   time.Time // the last call of checkFence
+	thawed    time.Time // when the last freeze was detected
 	confirmed time.Time // when the last request began that the registry or a recorded holder has answered
 	fenced    bool      // implies Primary.holding
 	doubted   time.Time // answers to earlier requests do not end the fence
@@ -47,11 +52,17 @@ func (p *Primary) checkFence() {
 	frozen := !p.checked.IsZero() && now.Sub(p.checked) >= freezeTime
 	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && now.Sub(p.confirmed) >= max(p.o.TakeoverAfter, sessionTimeout)
 	inDoubt := frozen || isolated || p.fenced || (unlinked && p.registryFails())
+	if frozen {
+		p.thawed = now
+	}
 	if frozen || !inDoubt {
 		p.demanded = time.Time{}
 	}
 	if inDoubt && p.demanded.IsZero() && (active || p.position != p.appended) {
 		p.demanded = now
+		if p.fenced { // the partition may have just ended, and has then swallowed the pending request
+			p.restartRead()
+		}
 	}
 	if frozen || (isolated && !p.fenced && !p.clientsWaited(now)) {
 		p.fence()
@@ -93,7 +104,7 @@ func (p *Primary) confirmLink(l *Link, sent time.Time) {
 }
 
 func (p *Primary) clientsWaited(now time.Time) bool {
-	return !p.demanded.IsZero() && now.Sub(p.demanded) >= isolatedWait
+	return !p.demanded.IsZero() && now.Sub(p.demanded) >= isolatedWait && now.Sub(p.thawed) >= thawWait
 }
 
 // fenceOver reports whether the outcome of any failover is known, or else was awaited for long enough. mu is held.

@@ -1,9 +1,12 @@
 package replication
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
+
+	"nsqraft/internal/api/replicaset"
 )
 
 func TestReturningPrimaryDeliversNothingThatWasTakenOver(t *testing.T) {
@@ -17,7 +20,7 @@ func TestReturningPrimaryDeliversNothingThatWasTakenOver(t *testing.T) {
 					s.advance(outage)
 					a, back := s.a.process.queues, s.now
 					s.soon(a.delivers)
-					if a.Unfinished() != 0 || s.queued() != 100 || s.now.Sub(back) > isolatedWait {
+					if a.Unfinished() != 0 || s.queued() != 100 || s.now.Sub(back) > thawWait {
 						t.Errorf("after %v, the primary delivers %d messages; %d are queued per channel", s.now.Sub(back), a.Unfinished(), s.queued())
 					}
 				})
@@ -42,7 +45,7 @@ func TestPrimaryWithClientsPausesOnlyBriefly(t *testing.T) {
 			s.noQuorum = true
 			s.suspend(s.a, time.Minute)
 			s.advance(time.Minute)
-		}, isolatedWait},
+		}, thawWait},
 		"a failover to an nsqd that is then lost": {func(s *scenario) {
 			s.suspend(s.a, time.Minute)
 			s.advance(time.Minute)
@@ -64,5 +67,56 @@ func TestPrimaryWithClientsPausesOnlyBriefly(t *testing.T) {
 				t.Errorf("delivery paused for %v, want at most %v", paused, c.most)
 			}
 		})
+	}
+}
+
+// newIsolatedScenario returns a scenario whose primary has fenced itself, and has had no client since.
+func newIsolatedScenario(t *testing.T) *scenario {
+	s := newScenario(t, 2)
+	s.fill(s.a, 10)
+	s.noQuorum = true
+	s.unplug(s.a, time.Hour)
+	s.advance(time.Minute)
+	if s.a.process.queues.delivers() {
+		t.Fatal("the isolated primary is not fenced")
+	}
+	return s
+}
+
+func TestIsolatedPrimaryServesItsFirstClientSoon(t *testing.T) {
+	s := newIsolatedScenario(t)
+	s.a.deserted = false
+	s.advance(2200 * time.Millisecond)
+	if !s.a.process.queues.delivers() {
+		t.Error("the client still waits")
+	}
+}
+
+// A silentRegistry fails each Get after a call of meanwhile.
+type silentRegistry struct {
+	Registry
+	meanwhile func(context.Context)
+}
+
+func (r silentRegistry) Get(ctx context.Context, _ string) (replicaset.Status, error) {
+	r.meanwhile(ctx)
+	return replicaset.Status{}, errUnavailable
+}
+
+func TestFirstClientOfAnIsolatedPrimaryRestartsThePendingRead(t *testing.T) {
+	s := newIsolatedScenario(t)
+	p, restarts := s.a.process.primary, 0
+	s.a.deserted = false
+	p.o.Registry = silentRegistry{p.o.Registry, func(ctx context.Context) {
+		p.StepHealth()
+		if ctx.Err() != nil && len(p.wakeConfig) > 0 {
+			restarts++
+		}
+	}}
+	for range 3 {
+		p.StepConfig(t.Context())
+	}
+	if restarts != 1 {
+		t.Errorf("%d reads were restarted, want 1", restarts)
 	}
 }
