@@ -115,11 +115,11 @@ func (n *Node) HandOver() bool {
 // Stop ends the steps and the links. The queues can be closed afterwards.
 func (n *Node) Stop() {
 	n.stop()
+	if n.Primary != nil {
+		n.Primary.Stop() // an import may wait for a switchover, which no step ends any more
+	}
 	n.steps.Wait()
 	n.network.links.Wait()
-	if n.Primary != nil {
-		n.Primary.Stop() // no step is left to end a switchover
-	}
 }
 
 // Close saves the ledger and closes the copies. It is called after Stop, once the queues and all

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -100,4 +101,21 @@ func TestPrimaryAwaitsItsReplicaOnlyWithoutAQuorum(t *testing.T) {
 			t.Errorf("no quorum: %v; acknowledged: %v; by the old replica: %v", noQuorum, acknowledged, stayed)
 		}
 	}
+}
+
+func TestStopReleasesAStepThatWaitsForASwitchover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // reports a deadlock
+		s := newRequiredScenario(t, 2)
+		p := s.a.process.primary
+		s.kill(s.b.process, false)
+		s.soon(func() bool { return p.switchover != nil })
+		n := &Node{Primary: p, network: new(tcpNetwork), stop: func() {}}
+		receipt := p.Append([]Batch{numbered(1).batch("t:x")})
+		n.steps.Go(func() {
+			if receipt.Wait() {
+				t.Error("a message was acknowledged without a replica")
+			}
+		})
+		n.Stop()
+	})
 }
