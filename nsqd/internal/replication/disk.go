@@ -80,6 +80,15 @@ func (d Disk) Create(name string) (datadir.File, error) {
 	return admittedFile{f, d.Admit}, nil
 }
 
+// SyncFile makes the content of an existing file durable.
+func (d Disk) SyncFile(name string) error {
+	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.SyncData(), f.Close())
+}
+
 // SyncDir makes the creations and removals in a directory durable.
 func (d Disk) SyncDir(dir string) error { return d.FS.SyncDir(d.path(dir)) }
 

@@ -50,7 +50,8 @@ type store struct {
 	dropped     int64          // bytes of the removed segments that a power failure may restore
 	buffer      []byte
 
-	failed atomic.Bool // a sync has failed, so no later one can be trusted
+	failed   atomic.Bool // a sync has failed, so no later one can be trusted
+	volatile bool        // openStore could not sync the files
 
 	compacting     bool  // the last prepareReclaim rewrote a segment
 	finishes       bool  // a message was finished since the last search for obsolete segments
@@ -66,6 +67,9 @@ type segment struct {
 
 // openStore reads the copy in dir, which need not exist. It skips a segment from its first damaged
 // entry on, and reports whether it found any.
+//
+// It syncs the files, which a killed process may have left in the page cache only. If that fails, the store can
+// still be read, but every sync after an append fails.
 func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool, err error) {
 	s = &store{disk: disk, dir: dir, segmentSize: segmentSize, ledger: make(ledger), finishes: true}
 	files, err := disk.List(dir)
@@ -93,7 +97,21 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 			s.index(seg, records)
 		}
 	}
+	s.volatile = s.syncInherited() != nil
 	return s, damaged, nil
+}
+
+// syncInherited makes the segments, their names and the name of their directory durable.
+func (s *store) syncInherited() error {
+	if _, err := s.disk.FS.Stat(s.disk.path(s.dir)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, seg := range s.segments {
+		if err := s.disk.SyncFile(path.Join(s.dir, seg.name)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(s.disk.SyncDir(s.dir), s.disk.SyncDir(path.Dir(s.dir)))
 }
 
 // entries yields the records of each entry in a segment. It ends with errDamaged at an incomplete
@@ -174,6 +192,9 @@ func (s *store) append(encoded []byte, records []record) error {
 func (s *store) appendEntry(encoded []byte, records []record) error {
 	if len(encoded) == 0 {
 		return nil
+	}
+	if s.volatile {
+		s.failed.Store(true)
 	}
 	if s.file == nil {
 		name := fmt.Sprintf("%012d.log", s.next)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func numbered(n int) simMessage {
@@ -239,5 +240,51 @@ func TestSplitRequestRepeatsFewChannelNames(t *testing.T) {
 	}
 	if request := int64(len(putRecord(b).appendTo(nil))); s.size() > request*17/16 || s.ledger.count() != 200*5000 {
 		t.Errorf("a request of %d bytes takes %d bytes, and %d messages are unfinished", request, s.size(), s.ledger.count())
+	}
+}
+
+// diskAfterKill returns a disk on which a killed process has stored messages of "t" without a sync.
+func diskAfterKill(t *testing.T, messages int) *simdisk.Disk {
+	device := newStoreDisk()
+	mount := device.Mount(t.Context())
+	defer mount.CloseFiles()
+	s, _, err := openStore(diskOn(mount), "copy", 300)
+	for n := 0; n < messages && err == nil; n++ {
+		err = s.write(putRecord(numbered(n).batch("t")))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return device
+}
+
+func TestInheritedMessagesSurviveAPowerFailure(t *testing.T) {
+	device := diskAfterKill(t, 100)
+	for _, fault := range []string{"kill", "power failure"} {
+		s, _, err := openStore(openDisk(device), "copy", 300)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(contents(t, s)["t"]); got != 100 {
+			t.Errorf("after the %s, the store has %d messages, want 100", fault, got)
+		}
+		device.LosePower()
+	}
+}
+
+func TestStoreThatCannotSyncInheritedFilesIsOnlyReadable(t *testing.T) {
+	device := diskAfterKill(t, 100)
+	working, _ := device.State()
+	device.SetCondition(simdisk.ReadOnly)
+	s, _, err := openStore(openDisk(device), "copy", 300)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := len(contents(t, s)["t"]); got != 100 {
+		t.Errorf("the store has %d messages, want 100", got)
+	}
+	device.SetCondition(working)
+	if s.write(putRecord(numbered(100).batch("t"))) == nil && s.close() == nil {
+		t.Error("a sync has succeeded, although the inherited files are not durable")
 	}
 }
