@@ -240,7 +240,7 @@ func (a *Server) planPolicyChange(ctx context.Context, c policyChange) (view *fs
 	if err := a.awaitConsistent(ctx); err != nil {
 		return nil, nil, nil, err
 	}
-	if !a.supportsPolicies(ctx, c.commandSet()) {
+	if !a.awaitCommandSet(ctx, c.commandSet()) {
 		return nil, nil, nil, errOlderMember
 	}
 	view = a.reg.View()
@@ -269,9 +269,9 @@ func (c policyChange) commandSet() uint32 {
 	return commandset.Policies
 }
 
-// supportsPolicies reports whether all members support the command set. It waits briefly, because a
+// awaitCommandSet reports whether all members support the command set. It waits briefly, because a
 // member that has just started does not know the command sets of the others.
-func (a *Server) supportsPolicies(ctx context.Context, commandSet uint32) bool {
+func (a *Server) awaitCommandSet(ctx context.Context, commandSet uint32) bool {
 	ctx, cancel := context.WithTimeout(ctx, consistentTimeout)
 	defer cancel()
 	for a.reg.CommandSet() < commandSet {

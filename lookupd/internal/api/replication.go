@@ -171,6 +171,10 @@ func (a *Server) replicationView(r *http.Request) (*fsm.View, error) {
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
+	// Directly after an election, the members have not reported their command sets, which then count as 1.
+	if a.reg.View().ReplicaSetCount() == 0 {
+		a.awaitCommandSet(r.Context(), 2)
+	}
 	view := a.reg.View()
 	if a.reg.CommandSet() < commandset.Replication && view.ReplicaSetCount() == 0 {
 		return nil, errUnsupported

@@ -49,6 +49,19 @@ func TestReplicationRejectsBadRequests(t *testing.T) {
 	testkit.WantResponse(t, proposeTo(h, failOverToB(0)), 501, "UNSUPPORTED: ")
 }
 
+func TestReplicationWaitsForTheCommandSetsAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg := testkit.NewRegistry()
+		_, h := newTestAPI(reg)
+		reg.Set(func(f *testkit.Registry) { f.Supported = 1 })
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 501, "UNSUPPORTED: ")
+		time.AfterFunc(consistentTimeout/2, func() {
+			reg.Set(func(f *testkit.Registry) { f.Supported = commandset.Replication })
+		})
+		testkit.WantResponse(t, testkit.Request(h, "GET /replication?id=A"), 200, `"running":false`)
+	})
+}
+
 // In each case the member's local state lacks the primary's return.
 func TestFailoverDecisionsAreLinearizable(t *testing.T) {
 	body, _ := json.Marshal(failOverToB(3))
