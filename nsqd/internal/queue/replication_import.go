@@ -25,7 +25,7 @@ type importPart struct {
 	err     error    // of the first step that failed
 }
 
-// Restore implements replication.Queues.
+// Restore implements replication.Queues. The error of a deleted channel is ErrChannelNotFound.
 func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
 
 // Import implements replication.Queues.
@@ -72,6 +72,9 @@ func (p *importPart) open(topics *topicTable) (err error) {
 		return err
 	}
 	p.channel = p.topic.FindChannel(channel)
+	if p.channel == nil && !p.foreign && p.topic.subscription.Deleted(channel) {
+		return ErrChannelNotFound
+	}
 	if p.channel == nil || p.foreign { // a copy must not be removed with the messages of a failover
 		p.channel, err = p.topic.Channel(channel)
 	}

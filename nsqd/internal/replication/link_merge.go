@@ -110,6 +110,8 @@ func (l *Link) accept(reply []byte) (err error) {
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
+	p.completeDeletions(own)
+	p.completeDeletions(remote.ledger)
 	// A queue that only nsqd.dat has lost still has its files, which the scan must see.
 	maps.DeleteFunc(own, func(_ string, a *account) bool { return a.unfinished.Empty() })
 	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {

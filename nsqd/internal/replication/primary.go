@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -226,6 +227,23 @@ func (p *Primary) Delete(queue string) {
 	defer p.mu.Unlock()
 	delete(p.open, queue)
 	p.record(record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
+}
+
+// completeDeletions finishes the listed messages of the queues that were deleted here. After a crash, the ledger
+// may lack the deletion, or some of the messages that a holder still has.
+func (p *Primary) completeDeletions(listed ledger) {
+	for _, queue := range listed.names() {
+		if !p.o.Queues.Deleted(queue) {
+			continue
+		}
+		p.mu.Lock()
+		if !p.open[queue] { // otherwise it was just created again, or Delete is about to be called
+			p.finish(queue, slices.Collect(listed[queue].unfinished.All()))
+			p.finish(queue, slices.Collect(listed[queue].lost.All()))
+			p.record(record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
+		}
+		p.mu.Unlock()
+	}
 }
 
 // missingQueues returns the queues that a holder lists and that this nsqd has lost, as opposed to
