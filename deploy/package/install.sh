@@ -40,7 +40,7 @@ else
 fi
 
 for directory in bin lib/systemd/system share/man/man1 share/bash-completion/completions \
-    share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples; do
+    share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples share/nsqraft/production; do
     mkdir -p "$root/$directory"
 done
 for name in $names; do
@@ -88,9 +88,13 @@ for daemon in nsqlookupd nsqd nsqadmin; do
 done
 install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"
 
+# The production setup is outside share/doc, which minimal systems exclude from packages.
+install -m 644 deploy/production/* deploy/haproxy/haproxy-tls.cfg deploy/watching/alerts.yaml "$root/share/nsqraft/production/"
+install -m 755 deploy/production/configure.sh "$root/share/nsqraft/production/"
+
 # The manual and the files that it links to keep their relative paths, so that the links work.
 for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
-    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/haproxy/* deploy/helm/values.yaml; do
+    docs/*/* */DESIGN.md */example_test.go deploy/watching/* deploy/haproxy/* deploy/production/* deploy/helm/values.yaml; do
     mkdir -p "$doc/$(dirname "$file")"
     install -m 644 "$file" "$doc/$file"
 done

@@ -11,7 +11,7 @@ trap '[[ -z ${containerd:-} ]] || { kill "$containerd" && wait "$containerd"; };
 (cd "$dist" && sha256sum --quiet --check SHA256SUMS) || die "SHA256SUMS does not match"
 version=$(dpkg-deb -f "$dist"/*.deb Version)
 
-# check_tree PREFIX checks the man pages, the licences and the manual's links in an installation.
+# check_tree PREFIX checks the man pages, the licences, the configuration files and the manual's links in an installation.
 check_tree() {
     local program page link doc=$1/share/doc/nsqraft
     for program in cmd/*/main.go; do
@@ -21,6 +21,8 @@ check_tree() {
     done
     grep -q '^github.com/hashicorp/raft/LICENSE$' "$doc/THIRD_PARTY_NOTICES" || die "$1 lacks the third-party licences"
     [[ -s $doc/examples/haproxy.cfg && -s $doc/examples/haproxy-tls.cfg ]] || die "$1 lacks the HAProxy configurations"
+    (cd "$(mktemp -d -p "$work")" && PATH=$1/bin:$PATH "$1/share/nsqraft/production/configure.sh" nsq{1,2,3}.example.com >/dev/null) ||
+        die "the production setup of $1 does not run"
     for page in "$doc"/*.md "$doc"/*/*.md "$doc"/docs/*/*.md; do
         for link in $(grep -o '](\([^)#:]\+\)[)#]' "$page" | sed 's/^](//; s/.$//'); do
             [[ -e $(dirname "$page")/$link ]] || die "$page links to $link, which is not installed"

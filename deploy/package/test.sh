@@ -204,7 +204,8 @@ eventually 10 "nsqd uses another data directory" elsewhere
 on lookup4 'systemctl disable --now nsqd' 2>/dev/null
 
 for section in "Rolling restart" Upgrade Downgrade; do follow docs/operations/upgrades.md "$section"; done
-for section in "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore" "Back up or move an nsqd"; do
+for section in "Replace a member" "Add or remove a member" "Change a member's address" "Backup and restore" "Back up or move an nsqd" \
+    "Stop and start the whole cluster"; do
     follow docs/operations/cluster-operations.md "$section"
 done
 eventually 10 "nsqd has its message after the restore of its data directory" holds

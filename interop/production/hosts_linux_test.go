@@ -1,7 +1,6 @@
 package production
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -60,7 +58,9 @@ func must(t *testing.T, err error) {
 
 // machineNames lists the names of each machine. Its address is 10.0.0.1 plus its index. A member
 // and an nsqd share each of the first three.
-var machineNames = [][]string{{"lookup1", "queue1"}, {"lookup2", "queue2"}, {"lookup3", "queue3"}, {"lookup4"}, {"admin"}}
+var machineNames = [][]string{
+	{"lookup1", "queue1", "nsq1"}, {"lookup2", "queue2", "nsq2"}, {"lookup3", "queue3", "nsq3"}, {"lookup4"}, {"admin"}, {"app1"},
+}
 
 // A site is a network of machines. The test process is on the same network, as a client.
 type site struct {
@@ -68,6 +68,7 @@ type site struct {
 	dir      string
 	machines map[string]*machine // by each of their names
 	followed []string            // the sections that follow has run, as PAGE#HEADING
+	requests chan serviceRequest // from the systemctl script of any machine
 }
 
 // A machine is one host.
@@ -75,21 +76,25 @@ type machine struct {
 	*site
 	root     string        // the directory with its etc, lib and root
 	holder   *host.Process // keeps its namespaces alive
-	exports  []string      // the export commands of its shell session
+	exports  []string      // the export and source commands of its shell session
 	services map[string]*host.Process
 }
 
 // tools holds the scripts that precede the programs of the same name in each host's PATH.
 var tools = map[string]string{
 	// Only for "scp FILE... HOST:".
-	"scp": `destination=${!#}; exec cp "${@:1:$#-1}" "$SITE/${destination%:}/root/"`,
+	"scp": `destination=${!#}; exec cp "${@:1:$#-1}" "$SITE/${destination%%[.:]*}/root/"`,
+	// Only for "ssh HOST COMMAND...".
+	"ssh": `exec nsenter --target="$(cat "$SITE/${1%%.*}/pid")" --net --mount --uts env -i HOME=/root SITE="$SITE" PATH="$PATH" bash -c "cd; ${*:2}"`,
 	// The hosts already have the programs, so an upgrade restarts the same version.
-	"dpkg": `test "$1" = -i`,
+	"dpkg":      `test "$1" = -i`,
+	"apt-get":   `test "$1" = install`,
+	"systemctl": `exec curl -sS --fail-with-body --unix-socket "$SITE/` + serviceSocket + `" -d "arguments=$*" "http://$HOSTNAME/"`,
 	// Records each successful command for checkCoverage.
 	"nsqctl": `/usr/local/bin/nsqctl "$@" && echo "$*" >> "$SITE/` + commandLog + `"`,
 }
 
-// newSite installs three members, three nsqds with replication, and nsqadmin, but starts none.
+// newSite creates machines that have the files of the package, but no configuration.
 func newSite(t *testing.T) *site {
 	s := &site{t: t, dir: t.TempDir(), machines: make(map[string]*machine)}
 	hosts := "127.0.0.1 localhost\n"
@@ -105,9 +110,16 @@ func newSite(t *testing.T) *site {
 	s.shell(`mount --bind "$SITE/hosts" /etc/hosts
 		ip link set lo up
 		ip link add site type bridge && ip addr add 10.0.0.254/24 dev site && ip link set site up`)
+	s.shell(`install -D -t "$SITE/share/nsqraft/production" ` + recipeFiles)
+	s.serveSystemctl()
 	for i, names := range machineNames {
 		s.addMachine(i+1, names)
 	}
+	return s
+}
+
+// startUnauthenticated starts all daemons with the packaged settings and message replication.
+func (s *site) startUnauthenticated() {
 	for n := 1; n <= 3; n++ {
 		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", n), "broadcast-address=lookup1", fmt.Sprint("broadcast-address=lookup", n), "=queue1", fmt.Sprint("=queue", n))
 		m := s.machines[fmt.Sprint("lookup", n)]
@@ -116,11 +128,6 @@ func newSite(t *testing.T) *site {
 		m.appendTo("/etc/default/nsqd", fmt.Sprintf("NSQD_FAILURE_DOMAIN=host%d\n", n)) // the hosts share a kernel
 	}
 	s.machines["admin"].appendTo("/etc/default/nsqadmin", s.read("../deploy/systemd/nsqadmin.default"))
-	return s
-}
-
-// startUnauthenticated starts all daemons with the packaged settings.
-func (s *site) startUnauthenticated() {
 	for n := 1; n <= 3; n++ {
 		m := s.machines[fmt.Sprint("lookup", n)]
 		m.run("systemctl start nsqlookupd")
@@ -137,8 +144,9 @@ func (s *site) awaitNSQDs() {
 
 func (s *site) addMachine(number int, names []string) {
 	m := &machine{site: s, root: filepath.Join(s.dir, names[0]), services: make(map[string]*host.Process)}
-	s.write(names[0]+"/etc/passwd", "root:x:0:0::/root:/bin/sh\nnsq:x:990:990::/nonexistent:/bin/false\n")
-	s.write(names[0]+"/etc/group", "root:x:0:\nnsq:x:990:\n")
+	s.write(names[0]+"/etc/passwd", "root:x:0:0::/root:/bin/sh\nnsq:x:990:990::/nonexistent:/bin/false\n"+
+		"haproxy:x:991:991::/nonexistent:/bin/false\nprometheus:x:992:992::/nonexistent:/bin/false\n")
+	s.write(names[0]+"/etc/group", "root:x:0:\nnsq:x:990:\nhaproxy:x:991:\nprometheus:x:992:\n")
 	for i, name := range names {
 		s.machines[name] = m
 		if i > 0 {
@@ -146,13 +154,14 @@ func (s *site) addMachine(number int, names []string) {
 		}
 	}
 	m.holder = &host.Process{Name: names[0], Bin: "unshare", Log: m.root + "/holder.log", Args: []string{"--net", "--mount", "--uts", "bash", "-ec", `
-		mkdir -p "$0/etc/default" "$0/lib" "$0/root" && cp /etc/hosts "$0/etc/" && chmod -R a+rX "$0"
+		mkdir -p "$0"/etc/{default,haproxy,prometheus} "$0/lib" "$0/root" && cp /etc/hosts "$0/etc/" && chmod -R a+rX "$0"
 		echo "$1" > /proc/sys/kernel/hostname
-		mount --bind "$2" /usr/local/bin
+		mount --bind "$2" /usr/local/bin && mount --bind "$0/../share" /usr/share
 		mount --bind "$0/lib" /var/lib && mount --bind "$0/root" /root && mount --bind "$0/etc" /etc
 		echo ready && exec sleep infinity`, m.root, names[0], harness.NSQRaftBin("")}}
 	must(s.t, m.holder.Start())
 	s.t.Cleanup(m.close)
+	s.write(names[0]+"/pid", fmt.Sprint(m.holder.PID()))
 	harness.Eventually(s.t, limit, names[0]+" to start", func() error {
 		if out := host.Tail(m.holder.Log, 5); !strings.Contains(string(out), "ready") {
 			return fmt.Errorf("its output is %q", out)
@@ -214,10 +223,7 @@ func (m *machine) enter(script string) []string {
 
 // try runs a command in m's shell session, and returns its output.
 func (m *machine) try(command string) (string, error) {
-	switch words := strings.Fields(command); words[0] {
-	case "systemctl":
-		return "", m.systemctl(strings.Join(words[1:len(words)-1], " "), words[len(words)-1])
-	case "export":
+	if strings.HasPrefix(command, "export ") || strings.HasPrefix(command, "source ") {
 		m.exports = append(m.exports, command)
 		return "", nil
 	}
@@ -225,8 +231,18 @@ func (m *machine) try(command string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "nsenter", m.enter(strings.Join(m.exports, "\n")+"\n"+command)...)
 	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	return string(out), err
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Run() }()
+	for {
+		select {
+		case err := <-exited:
+			return out.String(), err
+		case r := <-m.requests:
+			r.result <- m.machines[r.host].systemctl(r.arguments)
+		}
+	}
 }
 
 // run is try for a command that must succeed.
@@ -249,30 +265,4 @@ func (m *machine) await(command, pattern string) {
 		}
 		return nil
 	})
-}
-
-// systemctl starts, stops or restarts a service as its unit file specifies.
-func (m *machine) systemctl(verb, name string) error {
-	service := cmp.Or(m.services[name], &host.Process{Name: name + " on " + m.holder.Name, Bin: "nsenter", Log: m.root + "/" + name + ".log"})
-	m.services[name] = service
-	if verb != "start" && verb != "enable --now" && service.Started() {
-		service.Signal(syscall.SIGTERM) // fails if it has exited by itself, as after a drain
-		if code, err := service.Wait(limit); err != nil || code != 0 {
-			return fmt.Errorf("stop %s: exit code %d, %v", service.Name, code, err)
-		}
-	}
-	if verb == "stop" {
-		return nil
-	}
-	unit := make(map[string]string)
-	for line := range strings.Lines(m.read("../deploy/systemd/" + name + ".service")) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		unit[key] = value
-	}
-	script := fmt.Sprintf("set -a; . %s; umask %s; cd /\n", unit["EnvironmentFile"], unit["UMask"])
-	if state := unit["StateDirectory"]; state != "" {
-		script += fmt.Sprintf("STATE_DIRECTORY=/var/lib/%s; install -d -o %s -m %s $STATE_DIRECTORY\n", state, unit["User"], unit["StateDirectoryMode"])
-	}
-	service.Args = m.enter(script + fmt.Sprintf("exec setpriv --reuid=%s --regid=%[1]s --clear-groups --no-new-privs %s", unit["User"], unit["ExecStart"]))
-	return service.Start()
 }

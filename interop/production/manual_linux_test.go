@@ -8,14 +8,14 @@ import (
 )
 
 // A block is a fenced code block of the manual. If it has a target, HOST:PATH, its lines are
-// appended to that file. Otherwise each line is a command after the prompt "HOST# ".
+// appended to that file. Otherwise it has commands, each after the prompt "HOST# ".
 type block struct {
 	target string
 	lines  []string
 }
 
 // numbered matches the names that stand for each host in turn.
-var numbered = regexp.MustCompile(`\b(lookup|queue)N\b`)
+var numbered = regexp.MustCompile(`\b(lookup|queue|n)N\b`)
 
 // blocks returns the code blocks between a heading of a page and the next heading.
 func (s *site) blocks(page, heading string) (found []block) {
@@ -45,8 +45,8 @@ func (s *site) blocks(page, heading string) (found []block) {
 }
 
 // follow runs the blocks under a heading. Consecutive blocks that mention lookupN or queueN are run
-// together for one host after the other.
-func (s *site) follow(page, heading string) {
+// together for one host after the other. It returns the output of the commands.
+func (s *site) follow(page, heading string) (output string) {
 	s.t.Helper()
 	s.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), page, heading)
 	s.followed = append(s.followed, page+"#"+heading)
@@ -56,15 +56,16 @@ func (s *site) follow(page, heading string) {
 			repeated++
 		}
 		if repeated == 0 {
-			s.runBlock(blocks[0])
+			output += s.runBlock(blocks[0])
 		}
 		for n := 1; n <= 3; n++ {
 			for _, b := range blocks[:repeated] {
-				s.runBlock(b.on(n))
+				output += s.runBlock(b.on(n))
 			}
 		}
 		blocks = blocks[max(repeated, 1):]
 	}
+	return output
 }
 
 func (b block) isNumbered() bool {
@@ -77,19 +78,25 @@ func (b block) on(n int) block {
 	return block{fill(b.target), strings.Split(fill(strings.Join(b.lines, "\n")), "\n")}
 }
 
-func (s *site) runBlock(b block) {
+// commands returns the lines of b, with the lines of each loop joined.
+func (b block) commands() []string {
+	return regexp.MustCompile(`(?m)^.*; do\n(?:  .*\n)+done$|^.+$`).FindAllString(strings.Join(b.lines, "\n"), -1)
+}
+
+func (s *site) runBlock(b block) (output string) {
 	s.t.Helper()
 	if name, path, ok := strings.Cut(b.target, ":"); ok {
 		s.machines[name].appendTo(path, strings.Join(b.lines, "\n")+"\n")
-		return
+		return ""
 	}
-	for _, line := range b.lines {
+	for _, line := range b.commands() {
 		name, command, _ := strings.Cut(line, "# ")
 		if s.machines[name] == nil {
 			s.t.Fatalf("%q does not start with the prompt of a host", line)
 		}
-		s.machines[name].run(command)
+		output += s.machines[name].run(command)
 	}
+	return output
 }
 
 // followAll follows several sections of a page.

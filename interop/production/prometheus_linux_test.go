@@ -2,7 +2,6 @@ package production
 
 import (
 	"fmt"
-	"strings"
 
 	"gopkg.in/yaml.v3"
 )
@@ -21,15 +20,12 @@ type scrapeJob struct {
 	} `yaml:"static_configs"`
 }
 
-// prometheusTargets requests the metrics of each target in docs/operations/monitoring.md with the settings of its job.
+// prometheusTargets requests the metrics of each target in deploy/production/prometheus.yml with the settings of its job.
 func prometheusTargets(s *site) {
 	var config struct {
-		Rules []string    `yaml:"rule_files"`
-		Jobs  []scrapeJob `yaml:"scrape_configs"`
+		Jobs []scrapeJob `yaml:"scrape_configs"`
 	}
-	decoder := yaml.NewDecoder(strings.NewReader(strings.Join(s.blocks("operations/monitoring.md", "Secured cluster")[0].lines, "\n")))
-	decoder.KnownFields(true)
-	must(s.t, decoder.Decode(&config))
+	must(s.t, yaml.Unmarshal([]byte(s.read("../deploy/production/prometheus.yml")), &config))
 	var scrapes []expectation
 	for _, job := range config.Jobs {
 		for _, group := range job.Groups {
@@ -40,7 +36,7 @@ func prometheusTargets(s *site) {
 		}
 	}
 	if len(scrapes) != 6 {
-		s.t.Errorf("docs/operations/monitoring.md has %d Prometheus targets, want the six daemons", len(scrapes))
+		s.t.Errorf("deploy/production/prometheus.yml has %d Prometheus targets, want the six daemons", len(scrapes))
 	}
 	s.machines["admin"].expect(true, scrapes)
 }

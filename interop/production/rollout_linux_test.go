@@ -51,7 +51,7 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 			s.t.Errorf("a drain from another host returned %v, want an error that names --allow-config-from-cidr:\n%s", err, out)
 		}
 
-		s.followAll("operations/tls-and-access-control.md", "Issue certificates", "Install the files", "1. Enable TLS on the members", "2. Enable TLS on the nsqds", "nsqadmin")
+		s.followAll("operations/tls-and-access-control.md", "Issue certificates", "Install the files", "1. Enable TLS on the members", "2. Enable TLS on the nsqds", "3. Switch the clients to TLS")
 		redeploy(s.clientTLS("tls/ca.pem", "tls/app"), 3)
 		s.followAll("operations/tls-and-access-control.md", "4. Require TLS and roles on the members", "5. Require TLS and roles on the nsqds")
 		allPortsAuthenticate(s)

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,13 +17,10 @@ import (
 // its first start. Each part leaves a complete cluster for the next, until revokedDaemons.
 func TestSecuredCluster(t *testing.T) {
 	isolated(t, func(s *site) {
-		for n := 1; n <= 3; n++ { // an automatic failover would precede nsqctl nsqd failover
-			s.machines[fmt.Sprint("queue", n)].appendTo("/etc/default/nsqd", "NSQD_TAKEOVER_AFTER=0\n")
-		}
-		s.followAll("operations/tls-and-access-control.md", "Issue certificates", "Install the files", "Secure a new cluster", "nsqadmin")
+		s.startWithRunbookNames()
 		s.awaitNSQDs()
 		s.machines["admin"].await("curl -s http://127.0.0.1:4171/livez", "(?i)^ok")
-		s.follow("operations/tls-and-access-control.md", "Check the result")
+		s.machines["admin"].run("nsqctl doctor --nsqadmin-http-address=127.0.0.1:4171")
 		for _, part := range []func(*site){
 			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, deadLetters, silences, importRegistry, nsqadminActions, failover, removeCopy,
 			roles, renewal, revocation, runbooks, addWaitingMember, checkCoverage, revokedDaemons,
@@ -32,6 +28,28 @@ func TestSecuredCluster(t *testing.T) {
 			part(s)
 		}
 	})
+}
+
+// startWithRunbookNames starts the recipe's cluster on the hosts queueN. The runbooks call the same
+// hosts lookupN, so the members' certificates get both names.
+func (s *site) startWithRunbookNames() {
+	admin := s.machines["admin"]
+	// An automatic failover would precede nsqctl nsqd failover.
+	admin.run("echo NSQD_TAKEOVER_AFTER=0 >> /usr/share/nsqraft/production/nsqd.default")
+	admin.run("touch " + packageFile)
+	configure := s.blocks(recipePage, recipeSteps[0])[0]
+	configure.lines[0] = strings.ReplaceAll(configure.lines[0], "nsq", "queue")
+	s.runBlock(configure)
+	for n := 1; n <= 3; n++ {
+		s.runBlock(block{lines: []string{
+			"admin# rm tls/lookupN.* && nsqctl tls issue lookupN lookupN.example.com queueN.example.com 127.0.0.1 --dir=tls",
+			"admin# tar -rf config/queueN.example.com.tar --owner=nsq --transform=s,tls,etc/nsq, tls/lookupN.*",
+		}}.on(n))
+	}
+	s.follow(recipePage, recipeSteps[1])
+	for n := 1; n <= 3; n++ {
+		s.machines[fmt.Sprint("lookup", n)].run("source /etc/nsq/nsqctl.env")
+	}
 }
 
 // An expectation is a command and a pattern for its output.
@@ -78,6 +96,7 @@ func nsqctlCommands(s *site) {
 	admin.expect(true, []expectation{
 		{"nsqctl version", "raft"},
 		{"nsqctl topic ls", "orders"},
+		{"nsqctl topic publishers orders", `queue\d`},
 		{"nsqctl topic describe orders", "billing"},
 		{"nsqctl channel describe orders billing", "billing"},
 		{"nsqctl peek orders --channel=billing --queued", `(?m)^5$`},
@@ -302,6 +321,7 @@ func runbooks(s *site) {
 	admin.run("nsqctl channel create parcels send")
 	admin.run("nsqctl pub parcels -m archived --nsqd-http-address=queue1.example.com:4151")
 	s.follow("operations/cluster-operations.md", "Back up or move an nsqd")
+	s.follow("operations/cluster-operations.md", "Stop and start the whole cluster")
 	admin.await("nsqctl peek parcels --channel=send --queued", "archived")
 	admin.await("nsqctl nsqd replication", `(?m)^queue1\S+ .* in sync`)
 	s.machines["lookup2"].services["nsqlookupd"].Kill()
@@ -356,14 +376,12 @@ func revokedDaemons(s *site) {
 // prepareMember gives the host lookupN the certificate and settings of a secured member, and
 // installs the new roles on the other members.
 func (s *site) prepareMember(n int) {
-	steps := slices.Concat(s.blocks("operations/tls-and-access-control.md", "Issue certificates"), s.blocks("operations/tls-and-access-control.md", "Install the files"))
-	for _, b := range steps {
-		b.lines = slices.DeleteFunc(slices.Clone(b.lines), func(line string) bool { return !strings.Contains(line, "lookupN") })
-		if len(b.lines) > 0 {
-			s.runBlock(b.on(n))
-		}
-	}
-	s.runBlock(s.blocks("operations/tls-and-access-control.md", "Secure a new cluster")[0].on(n))
+	s.runBlock(block{lines: []string{
+		"admin# nsqctl tls issue lookupN lookupN.example.com 127.0.0.1 --role=member --dir=tls",
+		"admin# scp tls/ca.pem tls/users.toml tls/lookupN.pem tls/lookupN.key lookupN:",
+		"lookupN# install -D -o nsq -m 400 -t /etc/nsq ca.pem users.toml lookupN.pem lookupN.key",
+	}}.on(n))
+	s.runBlock(block{"lookupN:/etc/default/nsqlookupd", []string{s.read("../deploy/production/nsqlookupd.default")}}.on(n))
 	for other := 1; other < n; other++ {
 		s.runBlock(block{lines: []string{"admin# scp tls/users.toml lookupN:", "lookupN# install -o nsq -m 400 -t /etc/nsq users.toml"}}.on(other))
 	}
