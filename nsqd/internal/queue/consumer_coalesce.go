@@ -33,6 +33,10 @@ const (
 	// tenth of that CPU.
 	writesPerCPU = 2500
 
+	// loadedPerCPU is the number of deliveries per second and CPU from which the budget applies. Below it, a pause
+	// would add latency although the CPUs have time to spare.
+	loadedPerCPU = 3 * writesPerCPU
+
 	// loadWindow is the period over which a deliveryLoad counts.
 	loadWindow = 100 * time.Millisecond
 )
@@ -66,7 +70,7 @@ func (l *deliveryLoad) add(co *Consumer, n int, now int64) {
 func pauseFor(rate float64, consumers int64, cpus int) time.Duration {
 	budget := writesPerCPU * cpus
 	pause := time.Duration(consumers) * time.Second / time.Duration(budget)
-	if rate <= float64(budget) || pause < minCoalesce {
+	if rate <= float64(loadedPerCPU*cpus) || pause < minCoalesce {
 		return 0
 	}
 	return min(pause, MaxCoalesce)

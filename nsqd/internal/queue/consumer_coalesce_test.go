@@ -141,7 +141,7 @@ func TestWritesWaitOnlyWhileTheWholeServerIsLoaded(t *testing.T) {
 		"loaded":            {load: 10, ready: 100, singles: 3, want: 40 * time.Millisecond},
 		"client's timeout":  {load: 10, identify: `"output_buffer_timeout":5`, ready: 100, singles: 3, want: 5 * time.Millisecond},
 		"no buffering":      {load: 10, identify: `"output_buffer_timeout":-1`, ready: 100, singles: 3},
-		"light load":        {load: 1, ready: 100, singles: 3},
+		"light load":        {load: 4, ready: 100, singles: 3},
 		"load has ended":    {load: 10, after: time.Second, ready: 100, singles: 3},
 		"RDY count reached": {load: 10, ready: 3, singles: 3},
 		"write is full":     {load: 10, ready: 100, singles: coalesceMessages},
