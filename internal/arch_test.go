@@ -85,7 +85,7 @@ var layers = map[string][][]string{
 		{"internal/queue", "internal/testkit"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
-		{"internal/origin", "diskqueue", "internal/lookup", "internal/testkit/simdisk"},
+		{"internal/origin", "internal/redo", "diskqueue", "internal/lookup", "internal/testkit/simdisk"},
 	},
 	"nsqadmin": {
 		{"internal/testkit"},

@@ -17,6 +17,7 @@ type Budget struct {
 	used   atomic.Int64 // the sum of Queue.charged
 	queues atomic.Int64 // those with a charge
 	open   atomic.Int64 // all queues
+	recent atomic.Int64 // bytes of memory; see maxRecent
 }
 
 // SetLimit sets the limit in bytes. Each queue applies it from its next Release or periodic sync.

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 )
 
 // Next returns messages from the head of the queue: at most maxMessages and maxBytes, but at least
 // one unless the queue is empty. It may return fewer than are available. For an empty queue, it
 // returns nil and no error.
 //
-// The messages share one allocation, which the caller owns. After an error, the read position is
+// The messages share their memory, which the caller owns. After an error, the read position is
 // unchanged and Next may be called again. Corrupt data is not an error: it is skipped and reported,
 // and the segment is preserved with the suffix .bad.
 func (q *Queue) Next(maxMessages, maxBytes int) ([][]byte, error) {
@@ -39,6 +40,14 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		head, tail := q.head, q.tailLocked()
 		var s *segment
 		if head != tail {
+			if messages = q.takeRecentLocked(maxMessages, maxBytes); messages != nil {
+				damage = q.appendMissedLocked(damage)
+				q.mu.Unlock()
+				if q.inNumber != head.segment { // it may be removed before the next read of a file
+					q.closeReader()
+				}
+				return messages, damage, nil
+			}
 			s = q.segments[q.indexLocked(head.segment)]
 			q.window.end = s.size
 			q.window.ahead = q.readSizeLocked(maxMessages, maxBytes)
@@ -106,26 +115,37 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		}
 
 		to := q.gather(head.offset, maxMessages, maxBytes)
-		memory := q.window.handOver(head.offset, to-head.offset)
-		messages = make([][]byte, len(q.lengths))
-		at := 0
-		for i, n := range q.lengths {
-			at += prefix
-			messages[i] = memory[at : at+int(n) : at+int(n)]
-			at += int(n)
-		}
+		messages = appendMessages(nil, q.window.handOver(head.offset, to-head.offset), q.lengths)
 
 		q.mu.Lock()
-		q.head.offset = to
-		q.uncountLocked(s, int64(len(messages)))
-		if q.o.Hold {
-			q.holdLocked(head, to, q.lengths)
-		}
-		q.advanceLocked()
+		q.consumeLocked(s, head, to)
 		damage = q.appendMissedLocked(damage)
-		q.changedLocked()
 		q.mu.Unlock()
 		return messages, damage, nil
+	}
+}
+
+// appendMessages appends the messages in frames, which have the given lengths.
+func appendMessages(messages [][]byte, frames []byte, lengths []int32) [][]byte {
+	messages = slices.Grow(messages, len(lengths))
+	for _, n := range lengths {
+		end := prefix + int(n)
+		messages, frames = append(messages, frames[prefix:end:end]), frames[end:]
+	}
+	return messages
+}
+
+// consumeLocked moves the head to the offset to in s, past the messages in q.lengths. q.reading is held.
+func (q *Queue) consumeLocked(s *segment, head position, to int64) {
+	q.head.offset = to
+	q.uncountLocked(s, int64(len(q.lengths)))
+	if q.o.Hold {
+		q.holdLocked(head, to, q.lengths)
+	}
+	q.advanceLocked()
+	q.changedLocked()
+	if q.o.Budget != nil && q.head == q.tailLocked() {
+		q.recent.following = true
 	}
 }
 

@@ -10,8 +10,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-
-	"nsqraft/nsqd/internal/datadir"
 )
 
 // maxRolled bounds the full segments that are not yet synced, and so the open files. At this limit,
@@ -124,9 +122,6 @@ func (q *Queue) put(frames []byte, n int64, records []Record) error {
 	switch {
 	case every == 1:
 		err = q.wait(batch)
-		if err != nil {
-			return datadir.UnsyncedError{Err: err}
-		}
 	case every > 0 && unsynced >= 2*every:
 		// Wait for the sync, but do not fail this Put if it fails.
 		q.wait(batch) // the round reports the error
@@ -199,6 +194,7 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 	}
 
 	var pieces []piece
+	all := frames
 	for len(frames) > 0 {
 		fits, messages := q.fit(frames, last.end)
 		if last.segment == nil || fits == 0 {
@@ -239,8 +235,12 @@ func (q *Queue) append(frames []byte, n int64, records []Record) (b *batch, unsy
 		q.undo(pieces)
 		return nil, 0, err
 	}
+	if last.created {
+		q.announce(last.segment.number, next)
+	}
 
 	q.mu.Lock()
+	q.rememberLocked(all, pieces)
 	for _, p := range pieces {
 		if p.created {
 			if q.out != nil {

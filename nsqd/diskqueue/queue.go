@@ -41,7 +41,8 @@ type Options struct {
 	// Hold keeps messages that Next returned on disk until Release.
 	Hold bool
 
-	// Budget, if not nil, limits the disk space of released messages. It requires Hold.
+	// Budget, if not nil, limits the disk space of released messages. It requires Hold. The queues of
+	// a Budget also share 8 MiB of memory, from which Next serves the readers that keep up.
 	Budget *Budget
 
 	// LetGo, if not nil, is called before a read position is saved that may be past consumed
@@ -90,6 +91,10 @@ type Options struct {
 	// FS is the file system of the directory. The default is that of the operating system. The type is
 	// internal to nsqd, so other programs leave FS nil.
 	FS datadir.FS
+
+	// Announce, if not nil, receives the paths of the segments to which the next Put may write, so that FS can
+	// prepare for that. The queue calls withdraw when a path is outdated. Neither may call the queue.
+	Announce func(path string) (withdraw func())
 
 	// Log, if not nil, logs the errors that are passed to Failed.
 	Log hclog.Logger
@@ -174,8 +179,9 @@ type Queue struct {
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in append.
-	writing iolock.Mutex
-	begun   bool // a meta file exists, possibly an empty one
+	writing   iolock.Mutex
+	begun     bool     // a meta file exists, possibly an empty one
+	announced []func() // the results of Options.Announce
 
 	// reading serializes reads. It is held during pread(2).
 	reading  iolock.Mutex
@@ -212,6 +218,7 @@ type Queue struct {
 
 	unsafe   *failedSync // see Durable; nil if no fsync has failed
 	rewrites rewrites
+	recent   recent
 
 	trimming bool  // see Trim
 	charged  int64 // bytes that count towards Options.Budget
@@ -264,6 +271,7 @@ func Open(dir, name string, o Options) (*Queue, error) {
 		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
 	}
 	o.Budget.addOpen(1)
+	q.announce(q.tailLocked().segment, q.next)
 	q.trimAfterOpen()
 	return q, nil
 }
@@ -370,6 +378,7 @@ func (q *Queue) clearAndUnlock() ([]*segment, state) {
 	q.segments, q.held, q.holding, q.depth = nil, nil, 0, 0
 	q.sealed, q.skipped, q.missed = false, false, nil
 	q.head = position{segment: q.next}
+	q.forgetRecentLocked()
 	q.moved = true
 	s := q.stateLocked()
 	q.mu.Unlock()
@@ -408,6 +417,10 @@ func (q *Queue) stop() {
 	q.writing.Lock()
 	q.reading.Lock()
 	q.lengths = nil
+	q.announce()
+	q.mu.Lock()
+	q.forgetRecentLocked()
+	q.mu.Unlock()
 	q.reading.Unlock()
 	q.writing.Unlock()
 }

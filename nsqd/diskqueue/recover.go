@@ -467,6 +467,11 @@ func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
 			damaged = false
 		}
 	}
+	// A killed process has left these messages in the page cache. Their source may release them now.
+	if err := errors.Join(f.Sync(), q.dir.Sync()); err != nil {
+		q.report(fmt.Errorf("sync disk queue %s: %w", q.name, err))
+		q.unsafe = &failedSync{err: err, end: position{s.number, s.size}}
+	}
 	if damaged && last {
 		q.sealed = true
 	}

@@ -382,6 +382,7 @@ func (q *Queue) tick() {
 	if positions {
 		next, rests = q.o.SyncTimeout, q.activity == q.seen && q.unsynced == 0
 		q.settled, q.seen = time.Now(), q.activity
+		q.forgetRecentLocked() // a stalled reader must not keep the shared memory
 	}
 	if rests {
 		// Removing the last segment blocks Put, so a busy queue waits until it has a later one.

@@ -56,6 +56,11 @@ const (
 	ForgetAttempts  Defect = "forget-attempts"
 	ForgetDelays    Defect = "forget-delays"
 	WideRanges      Defect = "wide-ranges"
+
+	UnsyncedLog      Defect = "unsynced-log"
+	EmptyCheckpoint  Defect = "empty-checkpoint"
+	KeepUncommitted  Defect = "keep-uncommitted"
+	UnsyncedRecovery Defect = "unsynced-recovery"
 )
 
 // A Description explains a defect in one sentence.
@@ -80,6 +85,10 @@ var Simulated = []Description{
 	{ForgetAttempts, "a start ignores the stored attempts"},
 	{ForgetDelays, "a start ignores the stored deadlines of requeued messages"},
 	{WideRanges, "a start applies a stored range also to the records before it"},
+	{UnsyncedLog, "a commit does not sync the redo log"},
+	{EmptyCheckpoint, "a checkpoint of the redo log syncs no queue file"},
+	{KeepUncommitted, "recovery keeps the uncommitted end of a queue file"},
+	{UnsyncedRecovery, "recovery does not sync the queue files"},
 }
 
 // All lists the defects that nsqdrill must find.

@@ -71,19 +71,31 @@ func NewTmpfs(t testing.TB, size string) *Volume {
 // skipped if the volume cannot be created or mounted.
 func NewExt4(t testing.TB) *Volume {
 	t.Helper()
+	// commit=600 postpones periodic journal commits, so that data becomes durable only when
+	// the program under test syncs it.
+	return NewVolume(t, "-t", "ext4", "-o", "loop,commit=600", newImage(t, 64<<20, "mkfs.ext4", "-F"))
+}
+
+// NewXFS is like NewExt4 for an XFS volume of the smallest size, 300 MiB.
+func NewXFS(t testing.TB) *Volume {
+	t.Helper()
+	return NewVolume(t, "-t", "xfs", "-o", "loop,nouuid", newImage(t, 300<<20, "mkfs.xfs", "-f")) // RestorePower mounts a copy
+}
+
+// newImage returns the path of a new file system with the size in bytes.
+func newImage(t testing.TB, size int64, mkfs, force string) string {
+	t.Helper()
 	image := filepath.Join(MemoryDir(t), "disk")
 	if err := os.WriteFile(image, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Truncate(image, 64<<20); err != nil {
+	if err := os.Truncate(image, size); err != nil {
 		t.Fatal(err)
 	}
-	if err := Command("mkfs.ext4", "-q", "-F", image); err != nil {
-		t.Skipf("needs mkfs.ext4: %v", err)
+	if err := Command(mkfs, "-q", force, image); err != nil {
+		t.Skipf("needs %s: %v", mkfs, err)
 	}
-	// commit=600 postpones periodic journal commits, so that data becomes durable only when
-	// the program under test syncs it.
-	return NewVolume(t, "-t", "ext4", "-o", "loop,commit=600", image)
+	return image
 }
 
 // MemoryDir returns a temporary directory in /dev/shm, where writes are not delayed by other users
@@ -103,7 +115,7 @@ func MemoryDir(t testing.TB) string {
 	return dir
 }
 
-// CutPower simulates a power failure on a volume from NewExt4. Unsynced data is lost, and I/O fails
+// CutPower simulates a power failure on a volume from NewExt4 or NewXFS. Unsynced data is lost, and I/O fails
 // until RestorePower.
 func (v *Volume) CutPower() error {
 	dir, err := os.Open(v.Dir)
@@ -111,7 +123,7 @@ func (v *Volume) CutPower() error {
 		return err
 	}
 	defer dir.Close()
-	const ext4Shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
+	const ext4Shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, which equals XFS_IOC_GOINGDOWN
 	flags := uint32(noLogFlush)
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), ext4Shutdown, uintptr(unsafe.Pointer(&flags))); errno != 0 {
 		return fmt.Errorf("cut the power of %s: %w", v.Dir, errno)

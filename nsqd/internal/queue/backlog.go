@@ -139,7 +139,7 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 	if !stored && isDiskFull(err) {
 		b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(batch)}, err)
 	}
-	b.store.forget(batch, err)
+	b.store.forget(batch)
 	return err
 }
 
@@ -499,7 +499,7 @@ func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chun
 	for len(batch) > 0 {
 		n := partLength(batch)
 		if err := put(batch[:n]); err != nil {
-			b.store.forget(batch[:n], err)
+			b.store.forget(batch[:n])
 			return batch, err
 		}
 		batch = batch[n:]

@@ -23,10 +23,9 @@ import (
 // file is rewritten.
 type deadlines struct {
 	// Read-only.
-	fs         datadir.FS
-	path       string
-	durability durability
-	reserve    *reserve // may be nil
+	fs      datadir.FS
+	path    string
+	reserve *reserve // may be nil
 
 	mu     sync.Mutex
 	byID   keyMap          // deadlines in Unix nanoseconds; negated while the message is parked
@@ -38,6 +37,9 @@ type deadlines struct {
 	records int          // in file
 }
 
+// deadlinesSuffix follows the name of the queue in the name of the file.
+const deadlinesSuffix = ".deferred.dat"
+
 const deadlineSize = len(MessageID{}) + 8
 
 // maxObsoleteDeadlines is the number of obsolete records that the file may hold before it is rewritten.
@@ -46,8 +48,8 @@ const maxObsoleteDeadlines = 4096
 // loadDeadlines is the number of records that openDeadlines reads at a time.
 const loadDeadlines = 2048
 
-func openDeadlines(fsys datadir.FS, path string, durability durability) (*deadlines, error) {
-	d := &deadlines{fs: fsys, path: path, durability: durability, unread: make(map[int64]int64)}
+func openDeadlines(fsys datadir.FS, path string) (*deadlines, error) {
+	d := &deadlines{fs: fsys, path: path, unread: make(map[int64]int64)}
 	f, err := fsys.OpenFile(path, os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d, nil
@@ -149,7 +151,7 @@ func (d *deadlines) append(records []byte) error {
 		d.file = f
 		return d.fs.SyncDir(filepath.Dir(d.path))
 	}
-	if err := d.durability.write(d.file, records); err != nil {
+	if _, err := d.file.Write(records); err != nil {
 		// A partial record would make all later ones unreadable. Closing the file makes the next
 		// append rewrite it.
 		d.file.Close()

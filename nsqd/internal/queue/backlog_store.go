@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"nsqraft/nsqd/diskqueue"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
 )
 
@@ -59,11 +58,14 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
-	if s.deadlines, err = openDeadlines(e.fs, filepath.Join(o.DataPath, name+".deferred.dat"), durabilityOf(o)); err != nil {
+	if s.deadlines, err = openDeadlines(e.fs, filepath.Join(o.DataPath, name+deadlinesSuffix)); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	s.deadlines.reserve = s.reserve
 	settings := e.diskQueueOptions(name)
+	if e.redo != nil { // a commit replaces the fsync of each put
+		settings.SyncEvery, settings.Announce = -1, e.redo.Announce
+	}
 	settings.MayLetGo = letGo
 	settings.MaybeTorn = s.torn.add
 	settings.Failed = func(err error) {
@@ -127,7 +129,7 @@ func (s *store) put(batch []chunk) (err error) {
 		s.reserve.wrote(batch)
 		s.health.succeeded(s.name)
 	}()
-	if slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil && p.single.notBefore != 0 }) {
+	if hasDeferred(batch) {
 		s.deferring.RLock()
 		defer s.deferring.RUnlock()
 	}
@@ -154,6 +156,10 @@ func (s *store) put(batch []chunk) (err error) {
 	return s.queue.PutFrames(b, countOf(batch))
 }
 
+func hasDeferred(batch []chunk) bool {
+	return slices.ContainsFunc(batch, func(p chunk) bool { return p.single != nil && p.single.notBefore != 0 })
+}
+
 // accept is put for messages that are not on disk yet. It fails while the data directory is lost,
 // because the written messages would vanish when the process exits.
 func (s *store) accept(batch []chunk) error {
@@ -164,11 +170,8 @@ func (s *store) accept(batch []chunk) error {
 }
 
 // forget drops the deadlines of messages that put failed to write, unless they already have a
-// record on disk. err is the error of put.
-func (s *store) forget(batch []chunk, err error) {
-	if errors.As(err, new(datadir.UnsyncedError)) { // they are queued, and will be delivered
-		return
-	}
+// record on disk.
+func (s *store) forget(batch []chunk) {
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
 			s.deadlines.read(m.ID)

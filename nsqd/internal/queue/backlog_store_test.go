@@ -15,8 +15,9 @@ func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
 	inLab(t, withoutMemoryQueue, func(l *lab) {
 		r := newDeliveryRig(l, 1)
 		resume := make(chan struct{})
-		r.c.backlog.store.deadlines.durability = stalledWrites{resume: resume}
 		r.put(1, 'd', 10, time.Hour) // opens the file of deadlines
+		d := r.c.backlog.store.deadlines
+		d.file = stalledWrites{d.file, resume}
 		var both sync.WaitGroup
 		both.Go(func() { r.put(1, 'd', 10, time.Hour) })
 		synctest.Wait()
@@ -32,11 +33,11 @@ func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
 
 // stalledWrites delays each write of a deadline until resume is closed.
 type stalledWrites struct {
-	buffered
+	datadir.File
 	resume <-chan struct{}
 }
 
-func (s stalledWrites) write(f datadir.File, b []byte) error {
+func (s stalledWrites) Write(b []byte) (int, error) {
 	<-s.resume
-	return s.buffered.write(f, b)
+	return s.File.Write(b)
 }

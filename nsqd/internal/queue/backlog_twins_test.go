@@ -109,6 +109,7 @@ func TestLedgerDoesNotDiscardTheTwinOfAFinishedTornRecord(t *testing.T) {
 	bodies := r.publishSized(topic, 1, 3000, 0)
 	dir := r.crash()
 	r.must(r.replica.Close())
+	r.must(os.Remove(filepath.Join(dir, "nsqd.redo.1"))) // it would repair the record; older versions leave none
 	r.must(os.Truncate(filepath.Join(dir, "t:c.diskqueue.000000.crc"), 0))
 	tear(t, filepath.Join(dir, "t:c.diskqueue.000000.dat"), 1024)
 

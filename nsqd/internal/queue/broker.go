@@ -94,11 +94,14 @@ func New(c Config) *Broker {
 	return b
 }
 
-// Prepare checks the format of the data directory, preallocates the disk reserve and loads the
-// policies. The caller must have locked the directory.
+// Prepare checks the format of the data directory, recovers the redo log, preallocates the disk reserve and
+// loads the policies. The caller must have locked the directory.
 func (b *Broker) Prepare() error {
 	topics, err := b.metadata.read() // first, so that a directory of a later version stays unchanged
 	if err != nil {
+		return err
+	}
+	if err := b.env.openRedo(); err != nil {
 		return err
 	}
 	if b.opts.Copies <= 1 { // before the reserve takes the free space
@@ -152,8 +155,8 @@ func (b *Broker) Start(checkDataPath func() error) {
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
 func (b *Broker) SpendReserve() (end func()) { return b.reserve.beginSpending() }
 
-// CloseTopics writes nsqd.dat and all messages to disk, and closes the topics.
-func (b *Broker) CloseTopics() error { return b.topics.close() }
+// CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the redo log.
+func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.closeRedo()) }
 
 // Release waits for the broker's goroutines, stores the last policies and releases the disk reserve.
 func (b *Broker) Release() {

@@ -13,6 +13,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/redo"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -20,7 +21,8 @@ import (
 // have no other access to the broker.
 type queueEnv struct {
 	// Read-only once a topic exists.
-	fs          datadir.FS
+	fs          datadir.FS // redo, if that is not nil
+	redo        *redo.Log  // nil unless syncsPublishes
 	opts        *options.Options
 	log         hclog.Logger
 	started     time.Time
@@ -64,5 +66,5 @@ func (e *queueEnv) memoryFor(store *store) int64 {
 	case e.draining.Load():
 		return 0
 	}
-	return durabilityOf(e.opts).inMemory(e.opts.MemQueueSize)
+	return memoryLimit(e.opts)
 }

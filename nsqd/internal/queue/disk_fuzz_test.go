@@ -64,7 +64,7 @@ func FuzzDeadlines(f *testing.F) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		d, err := openDeadlines(datadir.OS, path, buffered{})
+		d, err := openDeadlines(datadir.OS, path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func FuzzDeadlines(f *testing.F) {
 		if err := d.close(); err != nil {
 			t.Fatal(err)
 		}
-		if d, err = openDeadlines(datadir.OS, path, buffered{}); err != nil {
+		if d, err = openDeadlines(datadir.OS, path); err != nil {
 			t.Fatal(err)
 		}
 		if again := maps.Collect(d.byID.all()); !maps.Equal(again, read) {

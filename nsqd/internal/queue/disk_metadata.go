@@ -42,6 +42,7 @@ type metadataFile struct {
 	saved   atomic.Int64 // the file includes all changes up to this version
 	written atomic.Bool  // this server has written the file
 	writing iolock.Mutex // held while the file is written
+	claim   redoClaim    // guarded by writing once the redo log is open
 
 	mu     sync.Mutex
 	events []event // sent to the nsqlookupds after the file is written
@@ -77,6 +78,7 @@ type savedChannel struct {
 }
 
 type savedMetadata struct {
+	redoClaim
 	Topics  []savedTopic `json:"topics"`
 	Version string       `json:"version"`
 
@@ -88,17 +90,17 @@ type savedMetadata struct {
 // dataFormat is the format version of all files in the data directory. A change to the format of
 // any file must increment it, and must record it in nsqd.dat before the first file in the new
 // format is written. Format 1 consists of upstream's files plus *.deferred.dat, and is not recorded
-// in nsqd.dat.
+// in nsqd.dat. Format 2 is taken: it is format 1 with a redo log; see redoClaim.
 const dataFormat = 1
 
 // formatOf returns the format version recorded in the content of an nsqd.dat, or 0 if there is
 // none. It ignores all other fields.
-func formatOf(b []byte) int {
-	var named struct {
-		Format int `json:"format"`
-	}
+func formatOf(b []byte) int { return claimOf(b).Format }
+
+// claimOf is like formatOf, but also returns the format of the redo log.
+func claimOf(b []byte) (named redoClaim) {
 	json.Unmarshal(bytes.TrimPrefix(b, byteOrderMark), &named) // decodeMetadata reports a corrupt file
-	return named.Format
+	return named
 }
 
 // maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
@@ -120,12 +122,15 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, f.opts.DataPath))
 	}
-	if format := formatOf(b); format > dataFormat {
-		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, format, dataFormat)
+	if named := claimOf(b); named.Format > dataFormat && named != currentClaim {
+		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, named.Format, dataFormat)
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
+	}
+	if !f.found && saved.redoClaim == currentClaim {
+		f.claim = currentClaim
 	}
 	f.found, f.checksums.found = true, f.checksumStateOf(saved)
 	return saved.Topics, nil
@@ -215,18 +220,18 @@ func (f *metadataFile) encode(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	checksums := f.checksums.key()
-	rest, err := json.Marshal(savedMetadata{Version: version.Version, Checksums: checksums, Marker: checksums != nil})
+	rest, err := json.Marshal(savedMetadata{redoClaim: f.claim, Version: version.Version, Checksums: checksums, Marker: checksums != nil})
 	if err != nil {
 		return nil, err
 	}
-	before, after, _ := bytes.Cut(rest, []byte("null")) // the value of Topics, which is the first field
+	before, after, _ := bytes.Cut(rest, []byte("null")) // the value of Topics
 	return append(f.topics.appendArray(append(b, before...)), after...), nil
 }
 
-// hasContent reports whether the file at path holds exactly b.
+// hasContent reports whether the file at path holds exactly b, apart from a blanked claim.
 func hasContent(fsys datadir.FS, path string, b []byte) bool {
 	stored, err := datadir.ReadFile(fsys, path)
-	return err == nil && bytes.Equal(stored, b)
+	return err == nil && bytes.Equal(bytes.Replace(stored, blankClaim, []byte("{"), 1), b)
 }
 
 // persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not

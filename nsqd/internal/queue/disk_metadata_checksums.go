@@ -85,7 +85,7 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 	if f.checksums.found != checksumsWritten {
 		return nil
 	}
-	b, err := json.Marshal(savedMetadata{Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker()})
+	b, err := json.Marshal(savedMetadata{redoClaim: f.claim, Topics: topics, Version: version.Version, Checksums: new(false), Marker: !f.lacksMarker()})
 	if err == nil {
 		err = datadir.ReplaceFile(f.fs, f.path(), b)
 	}

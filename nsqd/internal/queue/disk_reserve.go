@@ -69,7 +69,7 @@ type spaceRequest struct {
 
 // keepsMessagesInMemory reports whether a durable queue may have memory-only messages.
 func keepsMessagesInMemory(o *options.Options) bool {
-	return durabilityOf(o).inMemory(o.MemQueueSize) > 0
+	return memoryLimit(o) > 0
 }
 
 func reservePath(o *options.Options) string { return filepath.Join(o.DataPath, reserveFileName) }

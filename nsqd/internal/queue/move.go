@@ -153,6 +153,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		n, written = t.env.moveReserve.makeRoom(bodies, d.origins, max(1, len(channels)))
 		bodies = bodies[:n]
 	}
+	commit := t.env.beginCommit()
 	s, receipt, err := d.write(channels, bodies)
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
@@ -169,9 +170,9 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	errs := []error{d.reserve().spend(t.env.metadata.persist)}
-	t.eachDestination(channels, func(st *store) { errs = append(errs, st.queue.Sync()) })
-	if err := errors.Join(errs...); err != nil {
+	var stores []*store
+	t.eachDestination(channels, func(st *store) { stores = append(stores, st) })
+	if err := errors.Join(d.reserve().spend(t.env.metadata.persist), commit.sync(stores...)); err != nil {
 		return 0, err
 	}
 	copied := receipt.Wait()

@@ -5,7 +5,8 @@ import "cmp"
 // A Probe lets a test outside this package reach and observe the mechanisms that otherwise need thousands
 // of messages.
 type Probe struct {
-	CompactThreshold, ParkThreshold int // weights; 0 keeps the default
+	CompactThreshold, ParkThreshold int   // weights; 0 keeps the default
+	RedoSize                        int64 // in bytes; 0 keeps the default
 
 	// Reached is called whenever a mechanism runs. A queue's mutex is held.
 	Reached func(Mechanism)
@@ -22,7 +23,7 @@ const (
 	StateRestore Mechanism = "restore of a channel's state"
 )
 
-// SetProbe installs p. It must precede Load.
+// SetProbe installs p. It must precede Prepare.
 func (b *Broker) SetProbe(p Probe) { b.env.probe = p }
 
 // configure sets the thresholds of a backlog that is not in use yet.

@@ -1,84 +1,77 @@
 package queue
 
 import (
-	"sync"
-
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/redo"
 )
 
-// A durability implements the guarantee that an acknowledged publish gives.
-type durability interface {
-	// inMemory returns how many memory-only messages a durable queue may hold, given most, the
-	// value of --mem-queue-size.
-	inMemory(most int64) int64
-	// write appends b to an auxiliary file of a queue, such as its deadlines.
-	write(f datadir.File, b []byte) error
-	// forEachChannel calls put for each of the n channels that receive a batch, and waits for all
-	// calls.
-	forEachChannel(n int, put func(i int))
-	// syncMetadata makes the list of topics and channels as durable as their messages. persist writes
-	// nsqd.dat if it is out of date.
-	syncMetadata(persist func() error) error
-}
+// syncsPublishes reports whether a publish is acknowledged only after an fsync.
+func syncsPublishes(o *options.Options) bool { return o.SyncEvery == 1 }
 
-// durabilityOf returns the mode selected by --sync-every and --copies.
-func durabilityOf(o *options.Options) durability {
-	switch {
-	case o.SyncEvery == 1:
-		return synced{}
-	case o.Copies > 1:
-		return replicated{}
+// writesPublishes reports whether a publish is acknowledged only after its messages and queues are in files.
+// With replication, a crash of the process would otherwise leave the replica with the only copy.
+func writesPublishes(o *options.Options) bool { return syncsPublishes(o) || o.Copies > 1 }
+
+// memoryLimit returns how many memory-only messages a durable queue may hold.
+func memoryLimit(o *options.Options) int64 {
+	if writesPublishes(o) {
+		return 0
 	}
-	return buffered{}
+	return o.MemQueueSize
 }
 
-// buffered is the default mode, and the only one in upstream nsqd: fsyncs happen in the background.
-type buffered struct{}
+// A commit makes the writes durable that follow beginCommit. After an error, their messages stay queued, but a
+// crash may lose them.
+type commit struct {
+	env  *queueEnv
+	mark redo.Mark
+}
 
-func (buffered) inMemory(most int64) int64 { return most }
+func (e *queueEnv) beginCommit() commit {
+	if e.redo == nil {
+		return commit{env: e}
+	}
+	return commit{e, e.redo.Mark()}
+}
 
-func (buffered) write(f datadir.File, b []byte) error {
-	_, err := f.Write(b)
+// await waits for the redo log, which must exist.
+func (c commit) await() error {
+	err := c.env.redo.Commit(c.mark)
+	if err != nil {
+		c.env.health.failed(redoName, err)
+	} else {
+		c.env.health.succeeded(redoName)
+	}
 	return err
 }
 
-func (buffered) forEachChannel(n int, put func(i int)) {
-	for i := range n {
-		put(i)
+// awaitPublished waits until a publish to a durable topic is as durable as the options require.
+func (c commit) awaitPublished() error {
+	if !writesPublishes(c.env.opts) {
+		return nil
 	}
-}
-
-func (buffered) syncMetadata(func() error) error { return nil }
-
-// replicated is the mode of --copies=2. No message is in memory only, so that a crash of the
-// process does not leave the replica with the only copy.
-type replicated struct{ buffered }
-
-func (replicated) inMemory(int64) int64 { return 0 }
-
-func (replicated) syncMetadata(persist func() error) error { return persist() }
-
-// synced is the mode of --sync-every=1. Deadlines and nsqd.dat are synced before a publish is
-// acknowledged. The disk queue receives the same option and syncs the messages itself.
-type synced struct{}
-
-func (synced) inMemory(int64) int64 { return 0 }
-
-func (synced) write(f datadir.File, b []byte) error {
-	if _, err := f.Write(b); err != nil {
+	if err := c.env.metadata.persist(); err != nil || c.env.redo == nil {
 		return err
 	}
-	return f.Sync()
+	return c.await()
 }
 
-// forEachChannel calls put concurrently, so that the channels wait for their fsyncs in parallel.
-func (synced) forEachChannel(n int, put func(i int)) {
-	var wg sync.WaitGroup
-	for i := range n {
-		wg.Go(func() { put(i) })
+// sync waits until the writes to the stores survive a power failure, with any options.
+func (c commit) sync(stores ...*store) error {
+	if c.env.redo != nil {
+		return c.await()
 	}
-	wg.Wait()
+	return forEachConcurrently(stores, func(s *store) error { return s.queue.Sync() })
 }
 
-func (synced) syncMetadata(persist func() error) error { return persist() }
+// forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
+// message may replace the deadline file of each channel, and with a redo log these steps then share their commits.
+func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i int, c *Channel)) {
+	if e.redo != nil && hasDeferred(batch) {
+		forEachLimited(channels, closeConcurrency, put)
+		return
+	}
+	for i, c := range channels {
+		put(i, c)
+	}
+}

@@ -345,7 +345,7 @@ func deferredOverCrashes(t *testing.T, pins int) {
 // A partly written deadline does not corrupt later ones, and the deadline of a refused message is not stored.
 func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "deadlines")
-	d, err := openDeadlines(datadir.OS, path, synced{})
+	d, err := openDeadlines(datadir.OS, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -363,11 +363,11 @@ func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
 	if err := d.add(message("0000000000000002")); err == nil {
 		t.Fatal("a write to a closed file succeeded")
 	}
-	(&store{deadlines: d}).forget(message("0000000000000002"), syscall.ENOSPC)
+	(&store{deadlines: d}).forget(message("0000000000000002"))
 	if err := d.add(message("0000000000000003")); err != nil {
 		t.Fatal(err)
 	}
-	read, err := openDeadlines(datadir.OS, path, synced{})
+	read, err := openDeadlines(datadir.OS, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -630,7 +630,7 @@ func BenchmarkOpenDeadlines(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		if _, err := openDeadlines(datadir.OS, path, nil); err != nil {
+		if _, err := openDeadlines(datadir.OS, path); err != nil {
 			b.Fatal(err)
 		}
 	}

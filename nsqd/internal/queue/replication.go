@@ -16,7 +16,7 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	b.env.replication, b.health.damaged, b.replication.listed = p, p.Damaged, p.Listed
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
-	// --sync-every=1, a torn message was never acknowledged, or its source still has it; see backlog_twins.go.
+	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.
 	b.env.skipTorn = p.HasHolders() && b.opts.SyncEvery != 1
 	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
 	// leap of about one to two hours avoids them, also after a repeated restore.

@@ -19,6 +19,7 @@ type importPart struct {
 	queue   string
 	batches []replication.Batch
 	foreign bool // the messages get new IDs
+	commit  commit
 
 	topic   *Topic
 	channel *Channel // nil for the topic's own queue
@@ -39,7 +40,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
-		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign}
+		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.beginCommit()}
 		p.err = p.open(q.topics)
 		parts = append(parts, p)
 	}
@@ -116,7 +117,7 @@ func (p *importPart) write() error {
 	return err
 }
 
-// put writes the messages to the disk queue. After an error other than a failed fsync, none of them is queued.
+// put writes the messages to the disk queue. After an error, none of them is queued.
 func (p *importPart) put() (receipt replication.Receipt, err error) {
 	t, env := p.topic, p.topic.env
 	messages, origins := p.unpack()
@@ -168,5 +169,5 @@ func (p *importPart) sync() error {
 	if written == nil {
 		return nil
 	}
-	return written.queue.Sync()
+	return p.commit.sync(written)
 }

@@ -109,8 +109,8 @@ func (t *Topic) Name() string { return t.name }
 // Publish creates a message from each body and queues it in every channel, to be delivered after
 // delay.
 //
-// After ErrClosing or a refusal by a policy, nothing was published. The same holds after a disk error, unless the topic has
-// several channels: some of them may then have the messages.
+// After ErrClosing or a refusal by a policy, nothing was published. The same holds after a failed write, unless the topic has
+// several channels: some of them may then have the messages. After a failed fsync, all of them may.
 func (t *Topic) Publish(bodies [][]byte, delay time.Duration) error {
 	var s Batch
 	for i, b := range bodies {
@@ -127,9 +127,10 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
+	commit := t.env.beginCommit()
 	receipt, err := t.store(s, delay)
 	if err == nil && !t.ephemeral {
-		err = durabilityOf(t.env.opts).syncMetadata(t.env.metadata.persist)
+		err = commit.awaitPublished()
 	}
 	if err != nil {
 		if receipt != nil {
@@ -236,8 +237,8 @@ func (t *Topic) fanOut(channels []*Channel, batch []chunk) (kept bool, err error
 		return channels[0].putNew(batch)
 	}
 	keeps, errs := make([]bool, len(channels)), make([]error, len(channels))
-	durabilityOf(t.env.opts).forEachChannel(len(channels), func(i int) {
-		keeps[i], errs[i] = channels[i].putNew(cloneForChannel(batch))
+	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
+		keeps[i], errs[i] = c.putNew(cloneForChannel(batch))
 	})
 	return slices.Contains(keeps, true), errors.Join(errs...)
 }

@@ -136,8 +136,8 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given, origins)
 	}
 	errs := make([]error, len(channels))
-	durabilityOf(t.env.opts).forEachChannel(len(channels), func(i int) {
-		switch c := channels[i]; {
+	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
+		switch {
 		case refused != nil && !c.ephemeral:
 			errs[i] = refused
 		case len(channels) == 1:

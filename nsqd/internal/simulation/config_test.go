@@ -34,7 +34,8 @@ type config struct {
 	HugeBodies    bool // a few bodies have up to hugeBody bytes
 	Tenants       int  // further topics, with one channel each
 
-	CompactThreshold, ParkThreshold int // see queue.Probe
+	CompactThreshold, ParkThreshold int   // see queue.Probe
+	RedoSize                        int64 // likewise
 
 	Backlog   bool // orders/b has no consumer until the end
 	Abandoned bool // orders/old exists, and has no consumer until the end
@@ -117,6 +118,14 @@ func (c *config) vary(seed uint64) opening {
 	if o.run != nil {
 		c.Opening = o.name
 		o.configure(c)
+	}
+	if c.SyncEvery == 1 {
+		c.RedoSize = pick[int64](rng, 0, 4<<10, 64<<10)
+		for _, a := range redoActions {
+			if rng.IntN(2) == 0 {
+				c.Actions = append(c.Actions, a.name)
+			}
+		}
 	}
 	return o
 }

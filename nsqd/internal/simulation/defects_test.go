@@ -22,7 +22,9 @@ var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
 func checksOf(d defect.Defect) *regexp.Regexp {
 	checks := "loss|status|idle"
 	switch d {
-	case defect.TruncatedCopies:
+	case defect.UnsyncedLog, defect.EmptyCheckpoint, defect.UnsyncedRecovery:
+		checks += "|corruption|deferral"
+	case defect.TruncatedCopies, defect.KeepUncommitted:
 		checks = "corruption"
 	case defect.ImportUndeferred, defect.ForgetDelays:
 		checks = "deferral"
@@ -48,6 +50,8 @@ func (c config) mayShowDefect() bool {
 		return c.DropOldest && !c.Overflows
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
 		return c.Opening == "crashes"
+	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
+		return !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.LastIdleAnswer):
 		return c.MaxIdle > 0
 	}

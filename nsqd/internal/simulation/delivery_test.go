@@ -85,7 +85,7 @@ func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
 func (l *ledger) noteTorn(h *host) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !slices.Contains(l.torn, h) {
+	if h.w.SyncEvery > 1 && !slices.Contains(l.torn, h) { // the redo log undoes an incomplete write
 		l.torn = append(l.torn, h)
 	}
 }

@@ -26,7 +26,7 @@ type action struct {
 	run func(w *world, h *host, rng *rand.Rand) bool
 }
 
-var actions = slices.Concat(plainActions, aimedActions)
+var actions = slices.Concat(plainActions, aimedActions, redoActions)
 
 var plainActions = []action{
 	{"restart", false, (*world).restart},
@@ -192,6 +192,7 @@ func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 		if !h.is(&h.detectsTears) {
 			w.ledger.noteTorn(h)
 		}
+		w.ledger.countRecords(h.currentDisk()) // the redo log can restore them
 		h.currentDisk().LosePower()
 		h.set(&h.lostPower, true)
 		rng := fork(rng)

@@ -30,6 +30,8 @@ type host struct {
 	ip         netip.Addr
 	replicates bool
 
+	tripwire atomic.Pointer[tripwire] // may be nil
+
 	mu        sync.Mutex
 	disk      *simdisk.Disk
 	process   *process // the most recent process
@@ -114,8 +116,8 @@ func (h *host) newProcess() *process {
 	if h.replicates && w.Required {
 		o.CopiesRequired = 2
 	}
-	p.server = testhook.New(p.mount, o, watchedLog{w.logger(h.name, p.alive), p})
-	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, Reached: p.reach})
+	p.server = testhook.New(watchedFS{p.mount, p}, o, watchedLog{w.logger(h.name, p.alive), p})
+	p.server.Queues.(*queue.Broker).SetProbe(queue.Probe{CompactThreshold: w.CompactThreshold, ParkThreshold: w.ParkThreshold, RedoSize: w.RedoSize, Reached: p.reach})
 	p.server.RunOn(testhook.Host{Name: h.name, Listen: p.endpoint.Listen, Dial: p.endpoint.Dial})
 	return p
 }

@@ -72,6 +72,9 @@ func (l *ledger) stored(d *simdisk.Disk) map[*message][]string {
 	defer l.mu.Unlock()
 	paths := make(map[*message][]string)
 	d.Walk(func(path string, data []byte) {
+		if isRedoLog(path) { // it only repeats the queue files
+			return
+		}
 		for rest := data; ; rest = rest[1:] {
 			i := bytes.Index(rest, serialPrefix)
 			if i < 0 {

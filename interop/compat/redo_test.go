@@ -1,0 +1,58 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"nsqraft/interop/internal/harness"
+)
+
+// killedWithRedoLog returns the data directory of a killed nsqd, in which t/c has the message "before".
+func killedWithRedoLog(t *testing.T) (data string, flags []string) {
+	harness.SkipAgainstUpstream(t)
+	t.Parallel()
+	data = t.TempDir()
+	flags = []string{"--data-path=" + data, "--sync-every=1", "--mem-queue-size=0", "--sync-timeout=1h"}
+	d := harness.StartNSQDWith(t, "ours", flags)
+	d.CreateTopic("t")
+	d.CreateChannel("t", "c")
+	d.Publish("t", "before")
+	d.MustStop() // upstream nsqd needs the meta file
+	d = harness.StartNSQDWith(t, "ours", flags)
+	d.Publish("other", "logged")
+	d.Kill()
+	return data, flags
+}
+
+func TestOlderNSQDRefusesARedoLogUntilItIsRecovered(t *testing.T) {
+	data, flags := killedWithRedoLog(t)
+	if err := os.Truncate(filepath.Join(data, "other.diskqueue.000000.dat"), 0); err != nil { // as a power failure can
+		t.Fatal(err)
+	}
+	older := harness.ReleasedBin(t, "27bbbce9", "nsqd")
+	out, exit := harness.RunToExit(t, older, append(flags, "--tcp-address="+harness.FreeAddr(t), "--http-address="+harness.FreeAddr(t))...)
+	if exit == 0 || !strings.Contains(string(out), "later version") {
+		t.Fatalf("0.6.0 exited with %d:\n%s", exit, out)
+	}
+	harness.StartNSQDWith(t, "ours", flags[:1]).MustStop() // recovery does not depend on the flags
+	if left, _ := filepath.Glob(filepath.Join(data, "nsqd.redo.*")); len(left) > 0 {
+		t.Errorf("a graceful stop left %v", left)
+	}
+	d := harness.StartNSQDBinary(t, older, flags)
+	wantDeliveredOnce(t, d, "t", "c", []string{"before"})
+	wantDeliveredOnce(t, d, "other", "c", []string{"logged"})
+}
+
+func TestStaleRedoLogKeepsTheMessagesOfUpstreamNSQD(t *testing.T) {
+	_, flags := killedWithRedoLog(t)
+	upstream := harness.StartNSQDWith(t, "stock", flags)
+	upstream.Publish("t", "upstream")
+	upstream.MustStop()
+	d := harness.StartNSQDWith(t, "ours", flags)
+	wantDeliveredOnce(t, d, "t", "c", []string{"before", "upstream"})
+	if err := d.Logs("ignoring a stale redo log", 0)(); err != nil {
+		t.Error(err)
+	}
+}

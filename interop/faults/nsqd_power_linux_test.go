@@ -1,0 +1,133 @@
+package faults
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"nsqraft/interop/internal/harness"
+)
+
+var forcedShutdowns = flag.Int("forced-shutdowns", 4, "number of power failures on each file system")
+
+// checkedBody returns a body that its first word determines.
+func checkedBody(round, publisher, serial, size int) string {
+	word := fmt.Sprintf("%d-%d-%d-%d ", round, publisher, serial, size)
+	return strings.Repeat(word, 1+size/len(word))
+}
+
+func isIntact(body string) bool {
+	var round, publisher, serial, size int
+	_, err := fmt.Sscanf(body, "%d-%d-%d-%d ", &round, &publisher, &serial, &size)
+	return err == nil && size <= len(body) && body == checkedBody(round, publisher, serial, size)
+}
+
+// publishUntilFailure returns the acknowledged bodies. It calls reached after the given bytes, and publishes at
+// most 1 MB.
+func publishUntilFailure(addr, topic string, round, publisher, bytes int, reached func()) (acked []string) {
+	defer reached()
+	c, err := harness.DialV2(addr)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	for serial, sent := 0, 0; sent < 1e6; serial++ {
+		size := []int{20, 1000, 1000, 9000}[rand.IntN(4)]
+		if rand.IntN(400) == 0 {
+			size = 300_000 // bypasses the redo log
+		}
+		body := checkedBody(round, publisher, serial, size)
+		command := harness.Pub(topic, body)
+		if serial%5 == 4 {
+			command = harness.WithBody("DPUB "+topic+" 1", body)
+		}
+		if c.Do(command) != nil {
+			break
+		}
+		acked, sent = append(acked, body), sent+size
+		if sent > bytes {
+			reached()
+		}
+	}
+	return acked
+}
+
+func TestForcedShutdownsLoseAndTearNothing(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
+	t.Parallel()
+	for name, newVolume := range map[string]func(testing.TB) *harness.Volume{"ext4": harness.NewExt4, "xfs": harness.NewXFS} {
+		t.Run(name, func(t *testing.T) {
+			v := newVolume(t)
+			d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--sync-every=1", "--sync-timeout=100ms", "--max-bytes-per-file=200000"})
+			topics, channels := []string{"t0", "t1", "t2", "t3"}, []string{"a", "b"}
+			for _, topic := range topics {
+				d.CreateTopic(topic)
+				for _, channel := range channels {
+					d.CreateChannel(topic, channel)
+				}
+			}
+			for round := range *forcedShutdowns {
+				acked := cutPowerUnderLoad(t, v, d, topics, round)
+				for i, topic := range topics {
+					for _, channel := range channels {
+						wantWholeBacklog(t, d, topic, channel, acked[i])
+					}
+				}
+				harness.NoBadFiles(t, v.Dir)
+			}
+		})
+	}
+}
+
+// cutPowerUnderLoad restarts d after a power failure, and returns the acknowledged bodies of each topic.
+func cutPowerUnderLoad(t *testing.T, v *harness.Volume, d *harness.NSQD, topics []string, round int) [][]string {
+	acked, due, bytes := make([][]string, len(topics)), make(chan struct{}), rand.IntN(700_000)
+	reached := sync.OnceFunc(func() { close(due) })
+	var publishers sync.WaitGroup
+	for i, topic := range topics {
+		publishers.Go(func() { acked[i] = publishUntilFailure(d.TCP, topic, round, i, bytes, reached) })
+	}
+	<-due
+	err := v.CutPower()
+	d.Kill()
+	publishers.Wait()
+	if err := errors.Join(err, v.RestorePower()); err != nil {
+		t.Fatal(err)
+	}
+	if len(slices.Concat(acked...)) == 0 {
+		t.Fatalf("round %d: no publish was acknowledged", round)
+	}
+	d.MustStart()
+	harness.AwaitPing(t, d.Process, d.HTTP)
+	return acked
+}
+
+// wantWholeBacklog consumes a channel, which must have all acknowledged bodies and no torn one.
+func wantWholeBacklog(t *testing.T, d *harness.NSQD, topic, channel string, acked []string) {
+	got := make(map[string]int)
+	harness.Eventually(t, time.Minute, "the channel is drained", func() error {
+		n, err := harness.Backlog(d, topic, channel)
+		if err != nil || n == 0 {
+			return err
+		}
+		maps.Copy(got, harness.Consume(t, d.TCP, topic, channel, n, 5*time.Second))
+		return fmt.Errorf("%d messages were left", n)
+	})
+	for body := range got {
+		if !isIntact(body) {
+			t.Fatalf("%s/%s delivered a torn body of %d bytes: %.40q", topic, channel, len(body), body)
+		}
+	}
+	for _, body := range acked {
+		if got[body] == 0 {
+			t.Fatalf("%s/%s lost %.20q", topic, channel, body)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package queue
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"nsqraft/internal/fsutil"
+	"nsqraft/internal/version"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/redo"
+)
+
+// nsqd.dat has a claim while the data directory depends on a redo log. The claim's format number makes older
+// versions refuse the directory. Upstream nsqd starts regardless and rewrites nsqd.dat without the claim, which
+// marks the log as stale.
+
+// A redoClaim is the start of nsqd.dat. The zero value is no claim.
+type redoClaim struct {
+	Format  int `json:"format,omitempty"`
+	RedoLog int `json:"redo_log,omitempty"` // the format of the log
+}
+
+var (
+	currentClaim = redoClaim{Format: dataFormat + 1, RedoLog: redo.Format}
+
+	// claimText is the encoding of currentClaim. On a full disk, blankClaim overwrites it.
+	claimText  = fmt.Appendf(nil, `{"format":%d,"redo_log":%d,`, currentClaim.Format, currentClaim.RedoLog)
+	blankClaim = fmt.Appendf(nil, "%-*s", len(claimText), "{")
+)
+
+const (
+	// maxRedoSize is the size in bytes of each of the log's two files.
+	maxRedoSize = 16 << 20
+
+	// redoDivisor limits each file to a fraction of a small volume.
+	redoDivisor = 256
+
+	// redoName is the key of the log in the server's health. No queue has this name.
+	redoName = "redo log"
+)
+
+// isLogged reports whether the named file has messages or deadlines.
+func isLogged(name string) bool {
+	return strings.HasSuffix(name, deadlinesSuffix) || strings.HasSuffix(name, ".dat") && segmentFileName.MatchString(name)
+}
+
+// openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
+// and no queue is open.
+func (e *queueEnv) openRedo() error {
+	dir := filepath.Clean(e.opts.DataPath)
+	recovery, err := e.recoverRedo(dir)
+	if err == nil && !syncsPublishes(e.opts) && e.metadata.claim == currentClaim {
+		err = e.removeRedo()
+	}
+	if err != nil {
+		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
+			dir, fsutil.ExplainPermission(err, dir))
+	}
+	if !syncsPublishes(e.opts) {
+		return nil
+	}
+	size := int64(maxRedoSize)
+	if total, err := e.fs.TotalSpace(dir); err == nil && total > 0 {
+		size = min(size, total/redoDivisor)
+	}
+	e.redo = redo.New(redo.Config{
+		FS: e.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(e.probe.RedoSize, size),
+		Claim: func() error { return e.metadata.setClaim(currentClaim) },
+	}, recovery)
+	e.fs = e.redo
+	e.beginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
+	return nil
+}
+
+// recoverRedo applies the log in dir, or sets it aside if it is stale or damaged.
+func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
+	if e.metadata.claim != currentClaim {
+		if !redo.Exists(e.fs, dir) {
+			return redo.Recovery{}, nil
+		}
+		e.log.Warn("ignoring a stale redo log, because nsqd.dat no longer refers to it; its files get the suffix .bad")
+		return redo.Recovery{}, redo.SetAside(e.fs, dir)
+	}
+	recovery, err := redo.Recover(e.fs, dir)
+	if isDiskFull(err) && e.fs.Remove(filepath.Join(dir, moveReserveFileName)) == nil {
+		recovery, err = redo.Recover(e.fs, dir)
+	}
+	switch {
+	case errors.Is(err, redo.ErrDamaged):
+		e.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; its files get the suffix .bad", "err", err)
+		if err = e.metadata.setClaim(redoClaim{}); err == nil {
+			err = redo.SetAside(e.fs, dir)
+		}
+	case err != nil:
+	case recovery.Found():
+		e.log.Info("recovered the queue files from the redo log")
+	default:
+		e.log.Warn("nsqd.dat refers to a redo log that is missing or empty; the queue files are used as they are")
+	}
+	return recovery, err
+}
+
+// closeRedo syncs the queue files and removes the log, if there is one. All queues are closed.
+func (e *queueEnv) closeRedo() error {
+	if e.redo == nil {
+		return nil
+	}
+	err := e.redo.Close()
+	if err == nil {
+		err = e.removeRedo()
+	}
+	if err != nil {
+		return fmt.Errorf("close the redo log: %w (the next start of this version recovers it)", err)
+	}
+	return nil
+}
+
+// removeRedo removes a log that the queue files no longer need.
+func (e *queueEnv) removeRedo() error {
+	if err := e.metadata.setClaim(redoClaim{}); err != nil {
+		return err
+	}
+	return redo.Remove(e.fs, filepath.Clean(e.opts.DataPath))
+}
+
+// setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are
+// closed. Removing the claim needs no disk space.
+func (f *metadataFile) setClaim(claim redoClaim) error {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	saved := savedMetadata{Topics: []savedTopic{}, Version: version.Version, Checksums: new(false)} // as read treats a missing file
+	stored, err := datadir.ReadFile(f.fs, f.path())
+	if err == nil {
+		saved, err = decodeMetadata(stored)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if saved.redoClaim != claim {
+		saved.redoClaim = claim
+		b, err := json.Marshal(saved)
+		if err == nil {
+			err = datadir.ReplaceFile(f.fs, f.path(), b)
+		}
+		if isDiskFull(err) && bytes.HasPrefix(stored, claimText) {
+			err = f.blankClaim()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.claim = claim
+	return nil
+}
+
+// blankClaim overwrites the claim with spaces. That is atomic, because the claim lies within one sector.
+func (f *metadataFile) blankClaim() error {
+	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimText) {
+		return err // a failed replacement may have renamed its file
+	}
+	file, err := f.fs.OpenFile(f.path(), os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt(blankClaim, 0)
+	return errors.Join(err, file.Sync(), file.Close())
+}

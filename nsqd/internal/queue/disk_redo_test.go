@@ -1,0 +1,73 @@
+package queue
+
+import (
+	"errors"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// unsyncableFS is a file system on which each fsync of a file fails while failing is set.
+type unsyncableFS struct {
+	datadir.FS
+	failing *atomic.Bool
+}
+
+func (u unsyncableFS) OpenFile(path string, flag int) (datadir.File, error) {
+	f, err := u.FS.OpenFile(path, flag)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncableFile{f, u.failing}, nil
+}
+
+type unsyncableFile struct {
+	datadir.File
+	failing *atomic.Bool
+}
+
+func (u unsyncableFile) SyncData() error { return u.Sync() }
+
+func (u unsyncableFile) Sync() error {
+	if u.failing.Load() {
+		return syscall.EIO
+	}
+	return u.File.Sync()
+}
+
+func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
+	env, failing := newUnopenedServer(t).env, new(atomic.Bool)
+	env.fs, env.opts.SyncEvery = unsyncableFS{env.fs, failing}, 1
+	if err := env.openRedo(); err != nil {
+		t.Fatal(err)
+	}
+	defer env.closeRedo()
+	s, err := env.openStore("t:c", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.close()
+	deadline := time.Now().Add(time.Hour).UnixNano()
+	b, commit := backlog{store: s}, env.beginCommit()
+	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.id(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
+		t.Fatal(err)
+	}
+	failing.Store(true)
+	if err := commit.sync(s); !errors.Is(err, syscall.EIO) || env.health.err() == nil {
+		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.text())
+	}
+	read, err := s.next(1)
+	if err != nil || len(read) != 1 {
+		t.Fatalf("read %d messages with error %v, want 1", len(read), err)
+	}
+	if read[0].notBefore != deadline {
+		t.Errorf("the deadline is %d, want %d", read[0].notBefore, deadline)
+	}
+	failing.Store(false)
+	if err := errors.Join(env.beginCommit().sync(s), env.health.err()); err != nil {
+		t.Errorf("after the disk has recovered: %v", err)
+	}
+}

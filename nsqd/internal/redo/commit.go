@@ -1,0 +1,167 @@
+package redo
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+)
+
+// A Mark is a point in time before some writes.
+type Mark struct{ failure *error }
+
+// Mark returns the argument of the Commit for the writes that follow.
+func (l *Log) Mark() Mark { return Mark{l.failure.Load()} }
+
+// Commit returns nil once all writes between the mark and this call are durable. Concurrent calls share an fsync.
+// After an error, the writes remain in their files, but a crash may undo them.
+func (l *Log) Commit(since Mark) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.awaitUnlocking(l.changes)
+	// A repair cannot restore writes that were not in the log yet, if the kernel has dropped them.
+	if failure := l.failure.Load(); err == nil && failure != since.failure {
+		return *failure
+	}
+	return err
+}
+
+// A round is one attempt to commit.
+type round struct {
+	upTo uint64        // the last change that it covers; guarded by Log.mu
+	done chan struct{} // closed when err is final
+	err  error
+}
+
+// awaitUnlocking returns when a change is committed, or a round that covers it has failed.
+func (l *Log) awaitUnlocking(change uint64) error {
+	for l.committed < change {
+		r := l.running
+		switch {
+		case r != nil:
+			l.mu.Unlock()
+			<-r.done
+			l.mu.Lock()
+		case l.closed:
+			return fs.ErrClosed
+		default:
+			r = l.runRoundUnlocking()
+		}
+		if r.upTo >= change {
+			return r.err
+		}
+	}
+	return nil
+}
+
+func (l *Log) runRoundUnlocking() *round {
+	r := &round{done: make(chan struct{})}
+	l.running = r
+	err := l.commitUnlocking(r)
+	if _, noSpace := errors.AsType[growthError](err); noSpace { // a full round reuses the existing space
+		l.requireFullLocked()
+		err = l.commitUnlocking(r)
+	}
+	if err == nil {
+		l.committed = r.upTo
+	} else {
+		r.err = fmt.Errorf("commit the redo log: %w", err)
+		l.requireFullLocked()
+	}
+	l.running = nil
+	close(r.done)
+	return r
+}
+
+// commitUnlocking commits the pending batch.
+func (l *Log) commitUnlocking(r *round) error {
+	b, before, table := l.pending, l.committed, l.tableBytes
+	clear(b.bodies)
+	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
+	r.upTo = l.changes
+	for _, e := range b.direct {
+		e.direct = false
+		if !e.ended {
+			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
+		}
+	}
+	if b.full {
+		b.frame = b.frame[:headerSize]
+	}
+	begins := b.full || l.writer.length+int64(len(b.frame)) > l.config.Size+table
+	if begins {
+		for _, e := range l.entries {
+			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
+		}
+	}
+	l.spare = b.frame
+	l.mu.Unlock()
+	defer l.mu.Lock()
+
+	if err := l.prepare(b, begins); err != nil {
+		return err
+	}
+	w := &l.writer
+	w.other().grow(headerSize + table) // for a full round on a full disk, which reports a failure
+	if begins {
+		l.begunAt = before
+		return w.begin(b.frame, !b.full)
+	}
+	if w.length > l.config.Size/2+table { // by now, the owners of many files have synced them
+		l.startCheckpoint()
+	}
+	return w.append(b.frame)
+}
+
+// prepare syncs everything that must be durable before the frame of b, which may begin a generation.
+func (l *Log) prepare(b batch, begins bool) error {
+	if !l.writer.ready {
+		if err := l.config.Claim(); err != nil {
+			return err
+		}
+		if err := l.writer.open(l.FS, l.config.Dir); err != nil {
+			return err
+		}
+	}
+	var err error
+	switch {
+	case b.full:
+		return l.syncAll()
+	case begins:
+		l.startCheckpoint()
+		err = l.awaitCheckpoint()
+	}
+	if err == nil && len(b.direct) > 0 {
+		err = forEach(b.direct, l.syncFile)
+	}
+	if err != nil {
+		return err
+	}
+	return l.syncDir() // last, because a removed file is not synced
+}
+
+// syncAll makes all files durable without the log.
+func (l *Log) syncAll() error {
+	l.awaitCheckpoint() // its work is repeated
+	if err := l.repair(); err != nil {
+		return err
+	}
+	if err := l.syncUpTo(math.MaxUint64); err != nil {
+		return err
+	}
+	return l.syncDir()
+}
+
+// Close syncs all files and closes the log. No write may be in progress or follow. If it returns nil, the
+// directory needs no recovery.
+func (l *Log) Close() error {
+	l.mu.Lock()
+	l.closed = true
+	running := l.running
+	l.mu.Unlock()
+	if running != nil {
+		<-running.done
+	}
+	defer l.writer.close()
+	return l.syncAll()
+}

@@ -1,0 +1,147 @@
+package redo
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"path/filepath"
+)
+
+const (
+	// Format is the version of the log's files.
+	Format = 1
+
+	magic      = "RDO\x01"
+	headerSize = 36
+
+	// maxOffset bounds the integers of a record, so that their sums do not overflow.
+	maxOffset = 1 << 60
+)
+
+// fileNames has the file of the even generations, and that of the odd ones.
+var fileNames = [2]string{"nsqd.redo.0", "nsqd.redo.1"}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
+
+// A header identifies the place of a frame in a log.
+type header struct {
+	id, generation uint64
+	previous       int64 // bytes of the previous generation that recovery needs
+}
+
+// seal fills in the first headerSize bytes of a frame.
+func (h header) seal(frame []byte) {
+	copy(frame, magic)
+	binary.BigEndian.PutUint64(frame[8:], h.id)
+	binary.BigEndian.PutUint64(frame[16:], h.generation)
+	binary.BigEndian.PutUint64(frame[24:], uint64(h.previous))
+	binary.BigEndian.PutUint32(frame[32:], uint32(len(frame)-headerSize))
+	binary.BigEndian.PutUint32(frame[4:], checksum(frame[8:]))
+}
+
+// parseHeader returns the unverified header at the start of b.
+func parseHeader(b []byte) (h header, ok bool) {
+	if len(b) < headerSize || !bytes.HasPrefix(b, []byte(magic)) {
+		return header{}, false
+	}
+	return header{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), int64(binary.BigEndian.Uint64(b[24:]))}, true
+}
+
+// parseFrame returns the frame at the start of b, or nil if there is no intact one.
+func parseFrame(b []byte) (header, []byte) {
+	h, ok := parseHeader(b)
+	if !ok {
+		return header{}, nil
+	}
+	end := headerSize + int64(binary.BigEndian.Uint32(b[32:]))
+	if end > int64(len(b)) || checksum(b[8:end]) != binary.BigEndian.Uint32(b[4:]) {
+		return header{}, nil
+	}
+	return h, b[:end]
+}
+
+type kind byte
+
+const (
+	kindSize kind = iota + 1
+	kindData
+	kindSame
+	kindEnd
+)
+
+// appendRecord appends a record, except for the bytes of a kindData.
+func appendRecord(frame []byte, k kind, name string, numbers ...int64) []byte {
+	frame = binary.AppendUvarint(append(frame, byte(k)), uint64(len(name)))
+	frame = append(frame, name...)
+	for _, n := range numbers {
+		frame = binary.AppendUvarint(frame, uint64(n))
+	}
+	return frame
+}
+
+// sizeRecordBytes returns an upper bound on the length of a file's kindSize record.
+func sizeRecordBytes(name string) int64 { return int64(3 + len(name) + binary.MaxVarintLen64) }
+
+// A record is a decoded change of a file.
+type record struct {
+	kind   kind
+	name   string
+	offset int64  // of data, or the size of the file
+	data   []byte // a part of the frame
+}
+
+// A decoder reads the records of a frame.
+type decoder struct {
+	frame, rest []byte
+	invalid     bool
+}
+
+func (d *decoder) number() int64 {
+	v, n := binary.Uvarint(d.rest)
+	if n <= 0 || v > maxOffset {
+		d.invalid = true
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return int64(v)
+}
+
+// slice returns n bytes of b at the offset.
+func (d *decoder) slice(b []byte, offset, n int64) []byte {
+	if offset+n > int64(len(b)) {
+		d.invalid = true
+		return nil
+	}
+	return b[offset : offset+n]
+}
+
+// bytes reads a length and that many bytes.
+func (d *decoder) bytes() []byte {
+	n := d.number()
+	b := d.slice(d.rest, 0, n)
+	d.rest = d.rest[len(b):]
+	return b
+}
+
+// next decodes a record. d.rest is not empty.
+func (d *decoder) next() (r record, ok bool) {
+	r.kind, d.rest = kind(d.rest[0]), d.rest[1:]
+	r.name = string(d.bytes())
+	switch r.kind {
+	case kindSize:
+		r.offset = d.number()
+	case kindData:
+		r.offset = d.number()
+		r.data = d.bytes()
+	case kindSame:
+		r.offset = d.number()
+		n := d.number()
+		r.data = d.slice(d.frame, d.number(), n)
+	case kindEnd:
+	default:
+		return r, false
+	}
+	return r, !d.invalid && filepath.IsLocal(r.name) && filepath.Base(r.name) == r.name
+}

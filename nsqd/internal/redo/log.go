@@ -1,0 +1,252 @@
+package redo
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/iolock"
+)
+
+const (
+	// largeWrite is the size in bytes from which an fsync of the file is cheaper than a copy in the log.
+	largeWrite = 256 << 10
+
+	// maxFrame bounds the bytes of the records that wait for a commit.
+	maxFrame = 2 << 20
+
+	// maxUncommitted is the number of uncommitted bytes from which a write waits for a commit. Otherwise a
+	// writer that rarely commits would prolong the commits of all others.
+	maxUncommitted = 4 << 20
+)
+
+// A Config describes a Log. All fields are required.
+type Config struct {
+	FS  datadir.FS
+	Dir string
+
+	// Covers reports whether the log covers the file in Dir with the given name. Such a file has one writer at a
+	// time, which only appends and truncates, and does so through an open file.
+	Covers func(name string) bool
+
+	// Size is the number of bytes after which a generation ends, not counting the list of files.
+	Size int64
+
+	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
+	Claim func() error
+}
+
+// A Log is a file system whose covered files share their fsyncs. It is safe for concurrent use.
+type Log struct {
+	datadir.FS // the underlying file system
+	config     Config
+
+	// Owned by the round in progress.
+	writer     writer
+	spare      []byte     // a buffer for the next frame
+	begunAt    uint64     // the last change before the current generation
+	checkpoint chan error // receives the result of the previous generation's checkpoint; nil until that starts
+
+	dirChanged atomic.Bool           // a covered file was created, renamed or removed since the directory was synced
+	failure    atomic.Pointer[error] // the last failed fsync of a covered file
+
+	mu         sync.Mutex
+	entries    map[string]*entry
+	tableBytes int64  // bounds the size records of all entries
+	changes    uint64 // the number of the last change
+	committed  uint64 // the number of the last committed change
+	lastEnd    uint64 // the change that last ended an entry
+	pending    batch
+	running    *round // nil if there is none
+	closed     bool
+}
+
+// A batch holds the changes since the last round began.
+type batch struct {
+	frame  []byte         // the space for a header, and the records
+	bodies map[uint32]int // the offsets of the data in frame, by checksum
+	direct []*entry       // the files with writes that are not in frame
+	bytes  int            // of the writes, without the repeated ones
+	full   bool           // the records are insufficient, so the round must sync all files
+}
+
+// An entry is the state of a covered file that is open, announced or not synced.
+type entry struct {
+	name string
+
+	// syncing serializes the fsyncs, because only one of them may see an error. It guards handle.
+	syncing iolock.Mutex
+	handle  datadir.File // nil unless the file is open
+	// writing is held while the file changes.
+	writing iolock.Mutex
+
+	// Guarded by Log.mu.
+	references int
+	size       int64
+	syncedSize int64
+	sized      uint64 // the change that must be committed before the next write
+	last       uint64 // the last change
+	unsynced   uint64 // no earlier change needs an fsync of the file; 0 if none does
+	inherited  bool   // it may have unsynced bytes from another process
+	direct     bool   // it is in pending.direct
+	failed     bool   // an fsync has failed, so the bytes after syncedSize must be written again
+	ended      bool   // it is no longer in Log.entries
+}
+
+// New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.
+func New(c Config, r Recovery) *Log {
+	c.Dir = filepath.Clean(c.Dir)
+	l := &Log{FS: c.FS, config: c, entries: make(map[string]*entry), spare: make([]byte, headerSize)}
+	l.pending = batch{frame: make([]byte, headerSize), bodies: make(map[uint32]int)}
+	l.requireFullLocked()
+	l.writer.header = r.last
+	if !r.Found() {
+		var id [8]byte
+		rand.Read(id[:])
+		l.writer.header.id = binary.BigEndian.Uint64(id[:])
+	}
+	return l
+}
+
+func (l *Log) path(e *entry) string { return filepath.Join(l.config.Dir, e.name) }
+
+// Announce adds the size of a covered file, which need not exist, to the next commit. Until withdraw is called,
+// a write to the file then needs no commit before it.
+func (l *Log) Announce(path string) (withdraw func()) {
+	e, err := l.acquire(path)
+	if err != nil { // OpenFile tries again
+		return func() {}
+	}
+	return func() { l.release(e) }
+}
+
+// acquire returns the entry of a covered file. The caller must release it.
+func (l *Log) acquire(path string) (*entry, error) {
+	name := filepath.Base(path)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var size int64
+	if l.entries[name] == nil {
+		l.mu.Unlock()
+		info, err := l.FS.Stat(path)
+		l.mu.Lock()
+		if err == nil {
+			size = info.Size()
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	e := l.entries[name]
+	if e == nil {
+		e = &entry{name: name, syncedSize: size, inherited: size > 0}
+		l.entries[name] = e
+		l.tableBytes += sizeRecordBytes(name)
+		l.resizeLocked(e, size)
+	}
+	e.references++
+	return e, nil
+}
+
+func (l *Log) release(e *entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e.references--
+	l.endUnusedLocked(e)
+}
+
+func (l *Log) endUnusedLocked(e *entry) {
+	if e.references == 0 && e.unsynced == 0 {
+		l.endLocked(e)
+	}
+}
+
+// endLocked records that recovery must leave the file as it is. e may be nil.
+func (l *Log) endLocked(e *entry) {
+	if e == nil || e.ended {
+		return
+	}
+	e.ended = true
+	delete(l.entries, e.name)
+	l.tableBytes -= sizeRecordBytes(e.name)
+	l.lastEnd = l.recordLocked(e, kindEnd)
+}
+
+// resizeLocked records the size of a new entry, or that of a truncated file.
+func (l *Log) resizeLocked(e *entry, size int64) {
+	e.size, e.syncedSize = size, min(size, e.syncedSize)
+	e.sized = l.recordLocked(e, kindSize, size)
+}
+
+// recordLocked adds a record without data, and returns the number of that change.
+func (l *Log) recordLocked(e *entry, k kind, numbers ...int64) uint64 {
+	if p := &l.pending; len(p.frame) > 2*maxFrame {
+		p.full = true
+	} else {
+		p.frame = appendRecord(p.frame, k, e.name, numbers...)
+	}
+	l.changes++
+	e.last = l.changes
+	return e.last
+}
+
+// requireFullLocked makes the next commit sync all files.
+func (l *Log) requireFullLocked() {
+	l.pending.full = true
+	l.changes++
+}
+
+// dirtyLocked records that the file needs an fsync for its last change.
+func (e *entry) dirtyLocked() {
+	if e.unsynced == 0 {
+		e.unsynced = e.last
+	}
+}
+
+// recordWrite records that b was written at the offset, which becomes the end of the file.
+func (l *Log) recordWrite(e *entry, b []byte, offset int64) {
+	var sum uint32
+	if len(b) < largeWrite {
+		sum = checksum(b)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e.ended {
+		return
+	}
+	l.changes++
+	e.last, e.size = l.changes, offset+int64(len(b))
+	e.dirtyLocked()
+	p := &l.pending
+	switch {
+	case e.direct:
+	case e.inherited || len(b) >= largeWrite || !p.add(e.name, b, offset, sum, int(min(maxFrame, l.config.Size))):
+		e.direct, p.direct = true, append(p.direct, e)
+	default:
+		return
+	}
+	p.bytes += len(b)
+}
+
+// add records a write whose checksum is sum, unless the frame would exceed limit bytes. Equal writes, such as
+// those of a topic's channels, share their data.
+func (p *batch) add(name string, b []byte, offset int64, sum uint32, limit int) bool {
+	at, found := p.bodies[sum]
+	switch {
+	case found && len(p.frame) <= limit && bytes.HasPrefix(p.frame[at:], b):
+		p.frame = appendRecord(p.frame, kindSame, name, offset, int64(len(b)), int64(at))
+	case len(p.frame)+len(b) <= limit:
+		p.frame = appendRecord(p.frame, kindData, name, offset, int64(len(b)))
+		p.bodies[sum] = len(p.frame)
+		p.frame = append(p.frame, b...)
+		p.bytes += len(b)
+	default:
+		return false
+	}
+	return true
+}

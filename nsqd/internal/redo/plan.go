@@ -1,0 +1,167 @@
+package redo
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// ErrDamaged means that a commit before the last one is unreadable. Such a log cannot be applied, because it
+// would undo the later commits.
+var ErrDamaged = errors.New("the redo log is damaged")
+
+// A plan is the committed state of the files, as a stored log describes it.
+type plan struct {
+	last  header // of the last commit; zero if there is none
+	files map[string]*content
+}
+
+// content is the committed state of one file.
+type content struct {
+	size    int64
+	extents []extent // in the order of their offsets
+}
+
+// An extent is a logged write.
+type extent struct {
+	offset int64
+	data   []byte
+}
+
+func (e extent) end() int64 { return e.offset + int64(len(e.data)) }
+
+// resize sets the size, and drops the bytes beyond it.
+func (c *content) resize(size int64) {
+	c.size = size
+	for len(c.extents) > 0 {
+		last := &c.extents[len(c.extents)-1]
+		if last.offset < size {
+			last.data = last.data[:min(size, last.end())-last.offset]
+			return
+		}
+		c.extents = c.extents[:len(c.extents)-1]
+	}
+}
+
+// copySize is the number of bytes that a recovery or repair writes at a time.
+const copySize = 256 << 10
+
+// writeTo writes the extents to f. It joins adjacent ones.
+func (c *content) writeTo(f datadir.File) error {
+	var run []byte
+	for i, e := range c.extents {
+		run = append(run, e.data...)
+		if i+1 < len(c.extents) && c.extents[i+1].offset == e.end() && len(run) < copySize {
+			continue
+		}
+		if _, err := f.WriteAt(run, e.end()-int64(len(run))); err != nil {
+			return err
+		}
+		run = run[:0]
+	}
+	return nil
+}
+
+// A generation is the intact start of one of the log's files.
+type generation struct {
+	last   header // of the last frame
+	frames [][]byte
+	length int64
+	rest   []byte // of the file
+}
+
+func parseGeneration(b []byte) generation {
+	g := generation{rest: b}
+	for {
+		h, frame := parseFrame(g.rest)
+		if frame == nil || g.length > 0 && (h.id != g.last.id || h.generation != g.last.generation) {
+			return g
+		}
+		g.last, g.frames = h, append(g.frames, frame)
+		g.length += int64(len(frame))
+		g.rest = g.rest[len(frame):]
+	}
+}
+
+// hasFrameAfter reports whether b has an intact frame of h's generation or a later one, at any offset.
+func hasFrameAfter(b []byte, h header) bool {
+	for {
+		i := bytes.Index(b, []byte(magic))
+		if i < 0 {
+			return false
+		}
+		if found, _ := parseHeader(b[i:]); found.id == h.id && found.generation >= h.generation {
+			if _, frame := parseFrame(b[i:]); frame != nil {
+				return true
+			}
+		}
+		b = b[i+len(magic):]
+	}
+}
+
+// readPlan reads the log in dir. A missing log gives an empty plan.
+func readPlan(fsys datadir.FS, dir string) (plan, error) {
+	var stored [2][]byte
+	for i, name := range fileNames {
+		var err error
+		if stored[i], err = datadir.ReadFile(fsys, filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return plan{}, err
+		}
+	}
+	return parsePlan(stored)
+}
+
+// parsePlan is readPlan for the contents of the two files.
+func parsePlan(stored [2][]byte) (plan, error) {
+	older, newer := parseGeneration(stored[0]), parseGeneration(stored[1])
+	if older.last.generation > newer.last.generation {
+		older, newer = newer, older
+	}
+	p := plan{last: newer.last, files: make(map[string]*content)}
+	switch {
+	case newer.length == 0:
+		return p, nil
+	case len(stored[0]) == 0 || len(stored[1]) == 0:
+		return plan{}, fmt.Errorf("%w: one of its two files is missing or empty", ErrDamaged)
+	case older.length > 0 && older.last.id != p.last.id:
+		return plan{}, fmt.Errorf("%w: its two files belong to different logs", ErrDamaged)
+	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
+		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, newer.length, fileNames[p.last.generation%2])
+	}
+	frames := newer.frames
+	// An incomplete generation was being overwritten, which follows its checkpoint.
+	if older.last.generation+1 == p.last.generation && older.length == p.last.previous {
+		frames = append(older.frames, frames...)
+	}
+	for _, frame := range frames {
+		for d := (decoder{frame: frame, rest: frame[headerSize:]}); len(d.rest) > 0; {
+			r, ok := d.next()
+			if !ok {
+				return plan{}, fmt.Errorf("%w: it has an invalid record", ErrDamaged)
+			}
+			p.add(r)
+		}
+	}
+	return p, nil
+}
+
+func (p *plan) add(r record) {
+	if r.kind == kindEnd {
+		delete(p.files, r.name)
+		return
+	}
+	c := p.files[r.name]
+	if c == nil {
+		c = new(content)
+		p.files[r.name] = c
+	}
+	c.resize(r.offset)
+	if len(r.data) > 0 {
+		c.extents = append(c.extents, extent{r.offset, r.data})
+		c.size += int64(len(r.data))
+	}
+}

@@ -1,0 +1,109 @@
+package redo
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// syncConcurrency is the number of files that are synced at a time. Concurrent fsyncs share the commits of the
+// file system's journal.
+const syncConcurrency = 16
+
+// forEach calls f concurrently for all elements, and returns the first error.
+func forEach[T any](list []T, f func(T) error) error {
+	if len(list) == 1 {
+		return f(list[0])
+	}
+	var group errgroup.Group
+	group.SetLimit(syncConcurrency)
+	for _, element := range list {
+		group.Go(func() error { return f(element) })
+	}
+	return group.Wait()
+}
+
+// A Recovery is the result of Recover. The zero value stands for a directory without a log.
+type Recovery struct {
+	last header
+}
+
+// Found reports whether the directory had a log with at least one commit.
+func (r Recovery) Found() bool { return r.last.generation > 0 }
+
+// Recover durably restores the files in dir to the last commit of its log. It does not change the log, so it can
+// be repeated after an error or a crash. The caller must know that no other program has changed the files. After
+// ErrDamaged, no file has changed.
+func Recover(fsys datadir.FS, dir string) (Recovery, error) {
+	p, err := readPlan(fsys, dir)
+	if err != nil {
+		return Recovery{}, err
+	}
+	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
+		return restore(fsys, filepath.Join(dir, name), p.files[name])
+	})
+	if err != nil {
+		return Recovery{}, err
+	}
+	return Recovery{p.last}, fsys.SyncDir(dir) // the files that a killed process has removed must not return
+}
+
+func restore(fsys datadir.FS, path string, c *content) error {
+	info, err := fsys.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	f, err := fsys.OpenFile(path, os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if info.Size() > c.size {
+		if err := f.Truncate(c.size); err != nil {
+			return err
+		}
+	}
+	if err := c.writeTo(f); err != nil {
+		return err
+	}
+	return f.Sync() // also without a change, which an interrupted recovery may have made
+}
+
+// Exists reports whether dir may have a file of a log.
+func Exists(fsys datadir.FS, dir string) bool {
+	return slices.ContainsFunc(fileNames[:], func(name string) bool {
+		_, err := fsys.Stat(filepath.Join(dir, name))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+}
+
+// Remove durably removes the log in dir. A crash can leave a part of it, so the caller must have recorded that the
+// log is not to be recovered.
+func Remove(fsys datadir.FS, dir string) error { return dispose(fsys, dir, fsys.Remove) }
+
+// SetAside is like Remove, but keeps the files with the suffix .bad.
+func SetAside(fsys datadir.FS, dir string) error {
+	return dispose(fsys, dir, func(path string) error { return fsys.Rename(path, path+".bad") })
+}
+
+func dispose(fsys datadir.FS, dir string, remove func(path string) error) error {
+	if err := fsys.SyncDir(dir); err != nil { // the caller's record may come from a killed process
+		return err
+	}
+	for _, name := range fileNames {
+		if err := remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return fsys.SyncDir(dir)
+}

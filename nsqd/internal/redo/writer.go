@@ -1,0 +1,120 @@
+package redo
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+const (
+	// pageSize is the size of the writes that extend a log file. After larger ones, Linux caches the file in
+	// larger units, and each fsync then writes a whole unit.
+	pageSize = 4 << 10
+
+	// maxGrowth is the number of bytes by which a log file grows beyond the need.
+	maxGrowth = 256 << 10
+)
+
+var zeroPage [pageSize]byte
+
+// A logFile is one of the two files of a log. It is filled with zeros in advance, because an fsync is much
+// cheaper if it changes no metadata.
+type logFile struct {
+	file datadir.File
+	size int64
+}
+
+// grow ensures that the file has at least size bytes.
+func (f *logFile) grow(size int64) error {
+	if size <= f.size {
+		return nil
+	}
+	for goal := size + min(size/4, maxGrowth); f.size < goal; {
+		n, err := f.file.WriteAt(zeroPage[f.size%pageSize:], f.size)
+		f.size += int64(n)
+		if err != nil && f.size < size {
+			return err
+		} else if err != nil {
+			break
+		}
+	}
+	return nil
+}
+
+// A writer appends frames to the files of a log. Only the round in progress uses it.
+type writer struct {
+	files  [2]logFile
+	ready  bool   // both files are open and durable
+	header header // of the current generation
+	length int64  // of the current generation
+}
+
+// open opens or creates the files, and syncs the directory. It can be repeated after an error.
+func (w *writer) open(fsys datadir.FS, dir string) (err error) {
+	w.close() // of an earlier attempt, which has written no frame
+	for i, name := range fileNames {
+		f := &w.files[i]
+		if f.file, err = fsys.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE); err != nil {
+			return err
+		}
+		info, err := f.file.Stat()
+		if err != nil {
+			return err
+		}
+		f.size = info.Size()
+		if err := errors.Join(f.grow(pageSize), f.file.Sync()); err != nil {
+			return err
+		}
+	}
+	err = fsys.SyncDir(dir)
+	w.ready = err == nil
+	return err
+}
+
+func (w *writer) current() *logFile { return &w.files[w.header.generation%2] }
+func (w *writer) other() *logFile   { return &w.files[(w.header.generation+1)%2] }
+
+// append durably adds a frame to the current generation. After an error, only begin may follow.
+func (w *writer) append(frame []byte) error { return w.write(w.header, w.length, frame) }
+
+// begin durably starts the next generation with a frame, and so overwrites the previous one. With continues,
+// recovery still needs the current one.
+func (w *writer) begin(frame []byte, continues bool) error {
+	next := header{id: w.header.id, generation: w.header.generation + 1}
+	if continues {
+		next.previous = w.length
+	}
+	return w.write(next, 0, frame)
+}
+
+// A growthError means that a frame was not written, because its file could not be extended.
+type growthError struct{ error }
+
+func (e growthError) Unwrap() error { return e.error }
+
+func (w *writer) write(h header, offset int64, frame []byte) error {
+	f, end := &w.files[h.generation%2], offset+int64(len(frame))
+	if err := f.grow(end); err != nil {
+		return growthError{err}
+	}
+	h.seal(frame)
+	if _, err := f.file.WriteAt(frame, offset); err != nil {
+		return err
+	}
+	if err := f.file.SyncData(); err != nil {
+		return err
+	}
+	w.header, w.length = h, end
+	return nil
+}
+
+func (w *writer) close() {
+	for _, f := range w.files {
+		if f.file != nil {
+			f.file.Close() // each commit was synced
+		}
+	}
+	w.files, w.ready = [2]logFile{}, false
+}

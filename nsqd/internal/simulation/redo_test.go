@@ -1,0 +1,99 @@
+//go:build invariants
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// redoActions cut the power at the fsyncs of a host with --sync-every=1.
+var redoActions = []action{
+	{"power failure in a commit", false, func(w *world, h *host, rng *rand.Rand) bool {
+		return w.cutPowerAtSync(h, rng, func(s syncCall) bool { return isRedoLog(s.path) })
+	}},
+	{"power failure in a checkpoint", false, func(w *world, h *host, rng *rand.Rand) bool {
+		return w.cutPowerAtSync(h, rng, func(s syncCall) bool { return s.beginsFile && isRedoLog(s.path) || isSegment(s.path) })
+	}},
+	{"power failure in a recovery", false, func(w *world, h *host, rng *rand.Rand) bool {
+		return w.cutPower(h, rng) && w.cutPowerAtSync(h, rng, func(s syncCall) bool { return !s.serving })
+	}},
+}
+
+func isRedoLog(path string) bool { return strings.Contains(path, "nsqd.redo.") }
+func isSegment(path string) bool { return strings.Contains(path, ".diskqueue.0") }
+
+// A syncCall is an fsync that is about to begin.
+type syncCall struct {
+	path       string
+	beginsFile bool // the last write was at offset 0
+	serving    bool // the process has finished its start
+}
+
+// A tripwire signals the matching fsyncs of a host.
+type tripwire struct {
+	matches func(syncCall) bool
+	tripped chan struct{}
+}
+
+// cutPowerAtSync cuts the power during one of the next matching fsyncs.
+func (w *world) cutPowerAtSync(h *host, rng *rand.Rand, matches func(syncCall) bool) bool {
+	wire := &tripwire{matches, make(chan struct{})}
+	if !h.tripwire.CompareAndSwap(nil, wire) {
+		return false
+	}
+	defer h.tripwire.Store(nil)
+	timeout := time.After(30 * time.Second)
+	for range 1 + rng.IntN(8) {
+		select {
+		case <-wire.tripped:
+		case <-timeout:
+			return false
+		case <-w.faulty.Done():
+			return false
+		}
+	}
+	return w.cutPower(h, rng)
+}
+
+// A watchedFS passes the fsyncs of a process to its host's tripwire.
+type watchedFS struct {
+	datadir.FS
+	p *process
+}
+
+func (fs watchedFS) OpenFile(path string, flag int) (datadir.File, error) {
+	f, err := fs.FS.OpenFile(path, flag)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedFile{File: f, p: fs.p}, nil
+}
+
+type watchedFile struct {
+	datadir.File
+	p          *process
+	beginsFile atomic.Bool
+}
+
+func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
+	f.beginsFile.Store(offset == 0)
+	return f.File.WriteAt(b, offset)
+}
+
+func (f *watchedFile) Sync() error {
+	wire := f.p.host.tripwire.Load()
+	if wire != nil && f.p.alive.Err() == nil && wire.matches(syncCall{f.Name(), f.beginsFile.Load(), f.p.serving.Load()}) {
+		select {
+		case wire.tripped <- struct{}{}:
+		default:
+		}
+	}
+	return f.File.Sync()
+}
+
+func (f *watchedFile) SyncData() error { return f.Sync() }
