@@ -59,6 +59,10 @@ type heldCopy struct {
 	size    atomic.Int64 // of the files, in bytes
 	granted atomic.Int64 // bytes that the copy may grow before the next measurement; see reserve
 
+	// importDue is when the import's next batch must have ended. It is nil unless an import is advancing,
+	// and is changed with mu held.
+	importDue atomic.Pointer[time.Time]
+
 	// syncing is held while the store is synced, so that a sync covers the work of earlier ones.
 	// It is acquired after mu.
 	syncing iolock.Mutex

@@ -3,6 +3,7 @@ package replication
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"nsqraft/internal/api/replicaset"
 	"nsqraft/nsqd/internal/idset"
@@ -10,6 +11,10 @@ import (
 
 // In a hand-over, the replica takes over the copy while its primary waits on the same link. If the link
 // breaks before the end, the primary still has its messages, and starts again.
+
+// batchTimeout is how long a primary waits for one batch of its replica's import, which may create and sync
+// thousands of queues. A hand-over that starts again with another replica duplicates the messages.
+const batchTimeout = 2 * time.Minute
 
 // A handOver is the progress of a hand-over on a Link.
 type handOver struct {
@@ -77,7 +82,18 @@ func (s *Session) acceptHandOver(response []byte) error {
 	}
 	s.handedOver, s.handedNothing = c.facts.Session, c.store.ledger.count() == 0 && !c.facts.Provisional
 	c.endSession(true)
+	c.expectBatch()
 	return s.reportHandOver(response)
+}
+
+// expectBatch records that a batch of the import begins. mu is held.
+func (c *heldCopy) expectBatch() { c.importDue.Store(new(c.r.o.Now().Add(batchTimeout))) }
+
+// awaitsImport reports whether the session's hand-over waits for an import that is advancing. It does not need
+// copy.mu, which a batch can hold for longer than responseTimeout.
+func (s *Session) awaitsImport(now time.Time) bool {
+	due := s.copy.importDue.Load()
+	return s.handedOver != 0 && !s.handedNothing && s.hello.Revision > 0 && due != nil && now.Before(*due)
 }
 
 // reportHandOver sets the flags of a response after a hand-over. copy.mu is held.

@@ -3,6 +3,7 @@ package replication
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -37,6 +38,32 @@ func TestTakeoverOfManyQueuesSyncsEachOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// slowImports calls wait before each Import.
+type slowImports struct {
+	Queues
+	wait func()
+}
+
+func (q slowImports) Import(batches []Batch) error {
+	q.wait()
+	return q.Queues.Import(batches)
+}
+
+func TestHandOverOutlastsASlowBatchOfTheImport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // reports a request that waits for the batch as a deadlock
+		s := newScenario(t, 3)
+		s.fill(s.a, 1)
+		a, b := s.a.process, s.b.process
+		link := a.primary.main
+		b.tasks[0].ended = true // StepDisk would wait for the batch on the simulation's only goroutine
+		b.replica.o.Queues = slowImports{b.queues, func() { s.advance(batchTimeout / 2) }}
+		s.until("the hand-over is complete", func() bool { return link.Ended() || a.primary.HandOver() })
+		if !a.primary.HandOver() || s.queued() != 1 {
+			t.Errorf("%d messages are queued, want one and a complete hand-over:%s", s.queued(), s.describe())
+		}
+	})
 }
 
 func TestFailedQueueDoesNotRepeatTheRestOfItsBatch(t *testing.T) {

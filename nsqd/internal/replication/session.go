@@ -202,6 +202,10 @@ func (c *heldCopy) flag(response []byte) {
 // serve handles a request after the greeting.
 func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]byte, error) {
 	now := s.r.o.Now()
+	if kind == requestRecords && s.awaitsImport(now) {
+		response[8] |= flagPending | flagProvisional
+		return response, nil
+	}
 	if kind != requestRecords || s.r.o.SyncWrites {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
 	}

@@ -57,10 +57,17 @@ func (c *heldCopy) beginImport() error {
 // once. The error is the reason why some messages wait. mu is held.
 func (c *heldCopy) importSome() (more bool, err error) {
 	if !c.facts.Importing || c.store == nil || c.session != nil {
+		if !c.facts.HandedOver || c.store == nil { // otherwise the import may be about to begin
+			c.importDue.Store(nil)
+		}
 		return false, nil
 	}
+	c.expectBatch()
 	defer c.publish()
 	more, err = c.importBatch()
+	if !more {
+		c.importDue.Store(nil)
+	}
 	problem := ""
 	if err != nil {
 		problem = err.Error()
