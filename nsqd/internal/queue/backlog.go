@@ -34,6 +34,7 @@ type backlog struct {
 	browsers      int        // calls of eachInMemory in progress, which refer to messages without the mutex
 	reserved      int        // memory slots reserved by calls of put in progress
 	writing       int64      // messages that the pump, flush, spill or evictParked is writing; statistics count them, so that the queue does not look empty
+	offered       int64      // the part of writing that channels may deliver already
 	diskInUse     bool       // see acquireDisk
 	diskFree      *sync.Cond // broadcast when diskInUse becomes false
 	held          held       // records that were read from disk and not yet released

@@ -55,7 +55,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
-	depth := t.backlog.depthLocked() + t.backlog.inTransitLocked()
+	depth := t.reportedDepthLocked()
 	keeps := !t.paused && !t.hasReceiverLocked()
 	for i := range channels {
 		stats := &channels[i]
@@ -79,6 +79,12 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 		PausedTime:   int64(t.pausedAt),
 		E2ELatency:   latency,
 	}
+}
+
+// reportedDepthLocked returns the topic's depth in its statistics. It omits the batch that the pump is passing
+// to the channels, which consumers may have received already. Topic.unfinished includes that batch.
+func (t *Topic) reportedDepthLocked() int64 {
+	return t.backlog.depthLocked() + t.backlog.inTransitLocked() - t.backlog.offered
 }
 
 // stats returns the channel's statistics, and merges its latency samples into topic.

@@ -87,7 +87,7 @@ func (t *Topic) runPump() {
 			previous.Wait() // keeps the pump one batch ahead of the replica
 			previous = receipt
 			t.mu.Lock()
-			t.backlog.writing = 0
+			t.backlog.writing, t.backlog.offered = 0, 0
 			t.followers.passed(weight)
 			if err != nil {
 				b.memory.pushAll(batch)
@@ -135,6 +135,9 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 		}
 		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given, origins)
 	}
+	t.mu.Lock()
+	t.backlog.offered = t.backlog.writing
+	t.mu.Unlock()
 	errs := make([]error, len(channels))
 	t.env.forEachChannel(channels, batch, func(i int, c *Channel) {
 		switch {
@@ -156,7 +159,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.backlog.writing = 0
+	t.backlog.writing, t.backlog.offered = 0, 0
 	if borrowers != nil {
 		t.lendLocked(borrowers, batch)
 	} else {
