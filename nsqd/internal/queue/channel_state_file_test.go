@@ -50,7 +50,7 @@ func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
 
 func TestStateIsNotStoredAfterAFailedFsync(t *testing.T) {
 	inLab(t, withoutMemoryQueue, func(l *lab) {
-		l.env.fs = unsyncableSegments{l.env.fs}
+		l.env.fs = unsyncableFS{l.env.fs, segmentFileName.MatchString}
 		r := newDeliveryRig(l, 10)
 		r.put(100, 'a', 1000, 0)
 		r.consume(1, func(d Delivery) { r.req(d, time.Hour) })

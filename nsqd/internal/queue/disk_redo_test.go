@@ -10,10 +10,10 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// unsyncableFS is a file system on which each fsync of a file fails while failing is set.
+// unsyncableFS is a file system on which the fsyncs of the selected files fail.
 type unsyncableFS struct {
 	datadir.FS
-	failing *atomic.Bool
+	fails func(path string) bool
 }
 
 func (u unsyncableFS) OpenFile(path string, flag int) (datadir.File, error) {
@@ -21,18 +21,18 @@ func (u unsyncableFS) OpenFile(path string, flag int) (datadir.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return unsyncableFile{f, u.failing}, nil
+	return unsyncableFile{f, u.fails}, nil
 }
 
 type unsyncableFile struct {
 	datadir.File
-	failing *atomic.Bool
+	fails func(path string) bool
 }
 
 func (u unsyncableFile) SyncData() error { return u.Sync() }
 
 func (u unsyncableFile) Sync() error {
-	if u.failing.Load() {
+	if u.fails(u.Name()) {
 		return syscall.EIO
 	}
 	return u.File.Sync()
@@ -40,7 +40,7 @@ func (u unsyncableFile) Sync() error {
 
 func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	env, failing := newUnopenedServer(t).env, new(atomic.Bool)
-	env.fs, env.opts.SyncEvery = unsyncableFS{env.fs, failing}, 1
+	env.fs, env.opts.SyncEvery = unsyncableFS{env.fs, func(string) bool { return failing.Load() }}, 1
 	if err := env.openRedo(); err != nil {
 		t.Fatal(err)
 	}

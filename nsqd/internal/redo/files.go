@@ -162,7 +162,10 @@ func (f *file) Truncate(size int64) error {
 }
 
 // Sync syncs the file itself, and commits its size, so that recovery keeps all of it.
-func (f *file) Sync() error {
+func (f *file) Sync() error { return f.SyncData() }
+
+// SyncData equals Sync.
+func (f *file) SyncData() error {
 	l := f.log
 	l.mu.Lock()
 	last := f.entry.last
@@ -176,8 +179,6 @@ func (f *file) Sync() error {
 	}
 	return l.awaitUnlocking(last)
 }
-
-func (f *file) SyncData() error { return f.Sync() }
 
 func (f *file) Close() error {
 	f.closing.Do(func() {

@@ -121,6 +121,6 @@ var patches = []patch{
 		`if defect.On(defect.EmptyCheckpoint) { upTo = 0 }`),
 	{"nsqd/internal/redo", `if info.Size() > c.size {`,
 		`if info.Size() > c.size && !defect.On(defect.KeepUncommitted) {`},
-	before("nsqd/internal/redo", `return f.Sync() // also`,
+	before("nsqd/internal/redo", `return f.Sync()`,
 		`if defect.On(defect.UnsyncedRecovery) { return nil }`),
 }
