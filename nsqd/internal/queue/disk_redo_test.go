@@ -21,7 +21,7 @@ func (u unsyncableFS) OpenFile(path string, flag int) (datadir.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return unsyncableFile{f, u.fails}, nil
+	return &unsyncableFile{f, u.fails}, nil
 }
 
 type unsyncableFile struct {
