@@ -31,7 +31,7 @@ func TestOlderNSQDRefusesARedoLogUntilItIsRecovered(t *testing.T) {
 	if err := os.Truncate(filepath.Join(data, "other.diskqueue.000000.dat"), 0); err != nil { // as a power failure can
 		t.Fatal(err)
 	}
-	older := harness.ReleasedBin(t, "27bbbce9", "nsqd")
+	older := harness.ReleasedBin(t, lastWithAbsentHolders, "nsqd")
 	out, exit := harness.RunToExit(t, older, append(flags, "--tcp-address="+harness.FreeAddr(t), "--http-address="+harness.FreeAddr(t))...)
 	if exit == 0 || !strings.Contains(string(out), "later version") {
 		t.Fatalf("0.6.0 exited with %d:\n%s", exit, out)

@@ -69,20 +69,22 @@ func (c *mixedCluster) wantNoLoss() {
 	c.wantAll("live", 1500)
 }
 
-// TestReplicationUpgradeFrom050UnderLoad replaces one program at a time. One nsqd is then
+// TestReplicationUpgradeUnderLoad replaces one program at a time. One nsqd is then
 // destroyed, so that its messages come from its replica.
-func TestReplicationUpgradeFrom050UnderLoad(t *testing.T) {
+func TestReplicationUpgradeUnderLoad(t *testing.T) {
 	for _, tt := range []struct {
-		name, required string
-		lookupdsFirst  bool
+		name, commit, flags string
+		lookupdsFirst       bool
 	}{
-		{"nsqlookupds first", "1", true},
-		{"nsqlookupds first, with two copies required", "2", true},
-		{"nsqds first", "2", false},
+		{"0.5.0, nsqlookupds first", lastWithRevision0, "--copies-required=1", true},
+		{"0.5.0, nsqlookupds first, with two copies required", lastWithRevision0, "--copies-required=2", true},
+		{"0.5.0, nsqds first", lastWithRevision0, "--copies-required=2", false},
+		{"0.6.0, nsqlookupds first, with synced publishes", lastWithAbsentHolders, "--sync-every=1", true},
+		{"0.6.0, nsqds first", lastWithAbsentHolders, "--copies-required=2", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			flags := []string{"--copies=2", "--copies-required=" + tt.required}
-			c := startMixedAt(t, lastWithRevision0, flags, flags, flags)
+			flags := []string{"--copies=2", tt.flags}
+			c := startMixedAt(t, tt.commit, flags, flags, flags)
 			stop := c.startLoad()
 			if tt.lookupdsFirst {
 				c.upgradeLookupds()
