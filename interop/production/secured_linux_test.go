@@ -22,7 +22,7 @@ func TestSecuredCluster(t *testing.T) {
 		s.machines["admin"].await("curl -s http://127.0.0.1:4171/livez", "(?i)^ok")
 		s.machines["admin"].run("nsqctl doctor --nsqadmin-http-address=127.0.0.1:4171")
 		for _, part := range []func(*site){
-			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, queuedMessages, policies, deadLetters, silences, importRegistry, nsqadminActions, failover, removeCopy,
+			allPortsAuthenticate, probes, prometheusTargets, nsqctlCommands, publishers, queuedMessages, policies, deadLetters, silences, importRegistry, nsqadminActions, failover, removeCopy,
 			roles, renewal, revocation, runbooks, addWaitingMember, checkCoverage, revokedDaemons,
 		} {
 			part(s)
@@ -96,7 +96,6 @@ func nsqctlCommands(s *site) {
 	admin.expect(true, []expectation{
 		{"nsqctl version", "raft"},
 		{"nsqctl topic ls", "orders"},
-		{"nsqctl topic publishers orders", `queue\d`},
 		{"nsqctl topic describe orders", "billing"},
 		{"nsqctl channel describe orders billing", "billing"},
 		{"nsqctl peek orders --channel=billing --queued", `(?m)^5$`},
@@ -126,6 +125,17 @@ func nsqctlCommands(s *site) {
 		{"nsqctl tls show tls/queue1.pem", "queue1.example.com"},
 		{"nsqctl debug bundle -f bundle.tar.gz && tar tzf bundle.tar.gz", `(?s)queue1\S+goroutine`},
 	})
+}
+
+// publishers finds a connected TCP publisher by its address.
+func publishers(s *site) {
+	producer, err := nsq.NewProducer("queue1.example.com:4150", (&client{tls: s.clientTLS("tls/ca.pem", "tls/app")}).config())
+	must(s.t, err)
+	producer.SetLogger(nil, nsq.LogLevelError)
+	defer producer.Stop()
+	must(s.t, producer.Publish("flood", []byte("drop")))
+	s.machines["admin"].await("nsqctl topic publishers flood", `10\.0\.0\.254:\d+ +queue1`)
+	s.machines["admin"].run("nsqctl topic delete flood --yes")
 }
 
 // failover moves the message of a crashed nsqd to its replica.
