@@ -57,6 +57,9 @@ func TestRecipeSurvivesAHostFailure(t *testing.T) {
 		}
 	}
 	isolated(t, func(s *site) {
+		for n := 1; n <= 3; n++ { // doctor would report the latency of a disk that other tests share
+			s.machines[fmt.Sprint("nsq", n)].run("mount -t tmpfs -o size=16G,mode=755 data /var/lib")
+		}
 		admin := s.machines["admin"]
 		admin.run("touch " + packageFile)
 		s.followAll(recipePage, recipeSteps[:4]...)
