@@ -17,6 +17,8 @@ import (
 
 var forcedShutdowns = flag.Int("forced-shutdowns", 4, "number of power failures on each file system")
 
+var fileSystems = map[string]func(testing.TB) *harness.Volume{"ext4": harness.NewExt4, "xfs": harness.NewXFS}
+
 // checkedBody returns a body that its first word determines.
 func checkedBody(round, publisher, serial, size int) string {
 	word := fmt.Sprintf("%d-%d-%d-%d ", round, publisher, serial, size)
@@ -62,7 +64,7 @@ func publishUntilFailure(addr, topic string, round, publisher, bytes int, reache
 func TestForcedShutdownsLoseAndTearNothing(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
-	for name, newVolume := range map[string]func(testing.TB) *harness.Volume{"ext4": harness.NewExt4, "xfs": harness.NewXFS} {
+	for name, newVolume := range fileSystems {
 		t.Run(name, func(t *testing.T) {
 			v := newVolume(t)
 			d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--sync-every=1", "--sync-timeout=100ms", "--max-bytes-per-file=200000"})
@@ -129,5 +131,44 @@ func wantWholeBacklog(t *testing.T, d *harness.NSQD, topic, channel string, acke
 		if got[body] == 0 {
 			t.Fatalf("%s/%s lost %.20q", topic, channel, body)
 		}
+	}
+}
+
+func TestConsumersDrainAFullDiskAfterAPowerFailure(t *testing.T) {
+	harness.SkipAgainstUpstream(t)
+	t.Parallel()
+	for name, newVolume := range fileSystems {
+		t.Run(name, func(t *testing.T) {
+			v := newVolume(t)
+			d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--sync-every=1", "--sync-timeout=1h"})
+			d.CreateTopic("t")
+			d.CreateChannel("t", "a")
+			d.CreateChannel("t", "b")
+			var acked []string
+			for i := range 20 {
+				acked = append(acked, checkedBody(0, 0, i, 9000))
+				d.Publish("t", acked[i])
+			}
+			free := func() {}
+			restart := func(fill bool) {
+				err := v.CutPower()
+				d.Kill()
+				if err := errors.Join(err, v.RestorePower()); err != nil {
+					t.Fatal(err)
+				}
+				if fill {
+					free = v.Fill()
+				}
+				d.MustStart()
+				harness.Eventually(t, harness.ReadyTimeout, "nsqd serves clients", func() error { return harness.Get(d.HTTP, "/info", new(struct{})) })
+			}
+			restart(true)
+			wantWholeBacklog(t, d, "t", "a", acked)
+			free()
+			acked = append(acked, checkedBody(1, 0, 0, 100))
+			d.Publish("t", acked[len(acked)-1])
+			restart(false)
+			wantWholeBacklog(t, d, "t", "b", acked)
+		})
 	}
 }

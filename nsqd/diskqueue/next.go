@@ -40,7 +40,8 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		head, tail := q.head, q.tailLocked()
 		var s *segment
 		if head != tail {
-			if messages = q.takeRecentLocked(maxMessages, maxBytes); messages != nil {
+			messages = q.takeRecentLocked(maxMessages, maxBytes)
+			if messages != nil {
 				damage = q.appendMissedLocked(damage)
 				q.mu.Unlock()
 				if q.inNumber != head.segment { // it may be removed before the next read of a file

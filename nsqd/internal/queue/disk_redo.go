@@ -89,8 +89,8 @@ func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
 		return redo.Recovery{}, redo.SetAside(e.fs, dir)
 	}
 	recovery, err := redo.Recover(e.fs, dir)
-	if isDiskFull(err) && e.fs.Remove(filepath.Join(dir, moveReserveFileName)) == nil {
-		recovery, err = redo.Recover(e.fs, dir)
+	if err == nil && !syncsPublishes(e.opts) {
+		err = recovery.Incomplete()
 	}
 	switch {
 	case errors.Is(err, redo.ErrDamaged):
@@ -99,6 +99,8 @@ func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
 			err = redo.SetAside(e.fs, dir)
 		}
 	case err != nil:
+	case recovery.Incomplete() != nil:
+		e.log.Warn("the disk is too full to restore the queue files; messages are delivered from the redo log, and publishes fail until there is space")
 	case recovery.Found():
 		e.log.Info("recovered the queue files from the redo log")
 	default:

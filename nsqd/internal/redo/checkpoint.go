@@ -124,16 +124,20 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 // has dropped them. It is called in a round.
 func (l *Log) repair() error {
 	failed := l.selectEntries(func(e *entry) bool { return e.failed })
-	if len(failed) == 0 {
-		return nil
+	var p plan
+	if slices.ContainsFunc(failed, func(e *entry) bool { return e.missing.Load() == nil }) {
+		var err error
+		if p, err = readPlan(l.FS, l.config.Dir); err != nil && !errors.Is(err, ErrDamaged) { // without the log, the page cache has the only copy
+			return err
+		}
 	}
-	p, err := readPlan(l.FS, l.config.Dir)
-	if err != nil && !errors.Is(err, ErrDamaged) { // without the log, the page cache has the only copy
-		return err
+	for _, e := range failed {
+		c := cmp.Or(e.missing.Load(), p.files[e.name], new(content))
+		if err := l.withFile(e, func(f datadir.File) error { return l.rewrite(e, f, c) }); err != nil {
+			return err
+		}
 	}
-	return forEach(failed, func(e *entry) error {
-		return l.withFile(e, func(f datadir.File) error { return l.rewrite(e, f, cmp.Or(p.files[e.name], new(content))) })
-	})
+	return nil
 }
 
 // rewrite repairs one file, whose logged writes are in c.
@@ -143,15 +147,17 @@ func (l *Log) rewrite(e *entry, f datadir.File, c *content) error {
 	l.mu.Lock()
 	from, to, ended := e.syncedSize, e.size, e.ended
 	l.mu.Unlock()
-	if !ended && from < to {
+	if !ended {
 		// The uncommitted writes are not in the log, but the next commit includes them in the size.
 		if _, err := io.CopyBuffer(io.NewOffsetWriter(f, from), io.NewSectionReader(f, from, to-from), make([]byte, copySize)); err != nil {
 			return err
 		}
+		c = &content{extents: slices.Clone(c.extents)}
 		c.resize(to)
 		if err := c.writeTo(f); err != nil {
 			return err
 		}
+		e.missing.Store(nil)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

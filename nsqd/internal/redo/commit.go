@@ -102,7 +102,7 @@ func (l *Log) commitUnlocking(r *round) error {
 		return err
 	}
 	w := &l.writer
-	w.other().grow(headerSize + table) // for a full round on a full disk, which reports a failure
+	w.other().grow(firstFrame + headerSize + table) // for a full round on a full disk, which reports a failure
 	if begins {
 		l.begunAt = before
 		return w.begin(b.frame, !b.full)

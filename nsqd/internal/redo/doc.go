@@ -15,12 +15,10 @@
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
 //
-// Damage to the last commit cannot be distinguished from a torn write, and undoes that commit.
-//
 // # Files, format 1
 //
 // The log is a series of generations, which alternate between nsqd.redo.0 and nsqd.redo.1. A generation is a
-// series of frames from offset 0, one for each commit. Its first frame has the sizes of all tracked files.
+// series of frames from offset 4096, one for each commit. Its first frame has the sizes of all tracked files.
 // Integers in the header of a frame are big-endian.
 //
 //	4 bytes  "RDO" and the format number
@@ -37,6 +35,10 @@
 //	2 data  a file offset, a length, and that many bytes
 //	3 same  a file offset, a length, and the offset of the bytes within the frame
 //	4 end   nothing; the earlier records of the file no longer apply
+//
+// After each commit, offset 0 of the other file receives an end mark: a frame without records that has the length
+// of the current generation in place of the previous one's. It distinguishes damage to the last commits from a
+// torn write. It is not synced, so a power failure can leave an older one.
 //
 // # Concurrency
 //

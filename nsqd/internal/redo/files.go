@@ -14,9 +14,21 @@ func (l *Log) covers(path string) bool {
 
 // OpenFile implements datadir.FS. A covered file must not be opened with os.O_TRUNC.
 func (l *Log) OpenFile(path string, flag int) (datadir.File, error) {
-	if flag&(os.O_WRONLY|os.O_RDWR) == 0 || !l.covers(path) {
+	if !l.covers(path) {
 		return l.FS.OpenFile(path, flag)
 	}
+	open := l.FS.OpenFile
+	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
+		open = l.openForWriting
+	}
+	f, err := open(path, flag)
+	if err != nil {
+		return nil, err
+	}
+	return l.withOverlay(f, filepath.Base(path)), nil
+}
+
+func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 	e, err := l.acquire(path)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,9 @@ const (
 	magic      = "RDO\x01"
 	headerSize = 36
 
+	// firstFrame is the offset of a generation in its file. The end mark before it has its own page.
+	firstFrame = 4096
+
 	// maxOffset bounds the integers of a record, so that their sums do not overflow.
 	maxOffset = 1 << 60
 )

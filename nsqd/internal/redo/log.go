@@ -78,7 +78,8 @@ type batch struct {
 
 // An entry is the state of a covered file that is open, announced or not synced.
 type entry struct {
-	name string
+	name    string
+	missing atomic.Pointer[content] // the writes that Recover could not repeat; immutable, and usually nil
 
 	// syncing serializes the fsyncs, because only one of them may see an error. It guards handle.
 	syncing iolock.Mutex
@@ -105,6 +106,7 @@ func New(c Config, r Recovery) *Log {
 	l := &Log{FS: c.FS, config: c, entries: make(map[string]*entry), spare: make([]byte, headerSize)}
 	l.pending = batch{frame: make([]byte, headerSize), bodies: make(map[uint32]int)}
 	l.requireFullLocked()
+	l.adoptIncomplete(r)
 	l.writer.header = r.last
 	if !r.Found() {
 		var id [8]byte
@@ -145,12 +147,16 @@ func (l *Log) acquire(path string) (*entry, error) {
 	e := l.entries[name]
 	if e == nil {
 		e = &entry{name: name, syncedSize: size, inherited: size > 0}
-		l.entries[name] = e
-		l.tableBytes += sizeRecordBytes(name)
-		l.resizeLocked(e, size)
+		l.addLocked(e, size)
 	}
 	e.references++
 	return e, nil
+}
+
+func (l *Log) addLocked(e *entry, size int64) {
+	l.entries[e.name] = e
+	l.tableBytes += sizeRecordBytes(e.name)
+	l.resizeLocked(e, size)
 }
 
 func (l *Log) release(e *entry) {

@@ -2,16 +2,18 @@ package redo
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"nsqraft/nsqd/internal/datadir"
 )
 
-// ErrDamaged means that a commit before the last one is unreadable. Such a log cannot be applied, because it
-// would undo the later commits.
+// ErrDamaged means that a completed commit is unreadable. Such a log cannot be applied, because it would undo
+// that commit and all later ones.
 var ErrDamaged = errors.New("the redo log is damaged")
 
 // A plan is the committed state of the files, as a stored log describes it.
@@ -75,7 +77,7 @@ type generation struct {
 }
 
 func parseGeneration(b []byte) generation {
-	g := generation{rest: b}
+	g := generation{rest: b[min(len(b), firstFrame):]}
 	for {
 		h, frame := parseFrame(g.rest)
 		if frame == nil || g.length > 0 && (h.id != g.last.id || h.generation != g.last.generation) {
@@ -85,6 +87,12 @@ func parseGeneration(b []byte) generation {
 		g.length += int64(len(frame))
 		g.rest = g.rest[len(frame):]
 	}
+}
+
+// endsBefore reports whether a file's end mark proves a commit after the last one of g.
+func (g generation) endsBefore(file []byte) bool {
+	mark, frame := parseFrame(file)
+	return frame != nil && cmp.Or(cmp.Compare(g.last.generation, mark.generation), cmp.Compare(g.length, mark.previous)) < 0
 }
 
 // hasFrameAfter reports whether b has an intact frame of h's generation or a later one, at any offset.
@@ -123,6 +131,8 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	}
 	p := plan{last: newer.last, files: make(map[string]*content)}
 	switch {
+	case slices.ContainsFunc(stored[:], newer.endsBefore):
+		return plan{}, fmt.Errorf("%w: its last commits are missing", ErrDamaged)
 	case newer.length == 0:
 		return p, nil
 	case len(stored[0]) == 0 || len(stored[1]) == 0:
@@ -130,7 +140,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	case older.length > 0 && older.last.id != p.last.id:
 		return plan{}, fmt.Errorf("%w: its two files belong to different logs", ErrDamaged)
 	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
-		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, newer.length, fileNames[p.last.generation%2])
+		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, fileNames[p.last.generation%2])
 	}
 	frames := newer.frames
 	// An incomplete generation was being overwritten, which follows its checkpoint.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
@@ -32,8 +34,14 @@ func forEach[T any](list []T, f func(T) error) error {
 
 // A Recovery is the result of Recover. The zero value stands for a directory without a log.
 type Recovery struct {
-	last header
+	last       header
+	incomplete map[string]*content // the files that have holes; see overlay.go
+	err        error               // the cause of that
 }
+
+// Incomplete returns an error if the disk was too full to restore all files. They must then be accessed only
+// through a Log, which completes them.
+func (r Recovery) Incomplete() error { return r.err }
 
 // Found reports whether the directory had a log with at least one commit.
 func (r Recovery) Found() bool { return r.last.generation > 0 }
@@ -46,13 +54,23 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 	if err != nil {
 		return Recovery{}, err
 	}
+	r := Recovery{last: p.last, incomplete: make(map[string]*content)}
+	var mu sync.Mutex
 	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
-		return restore(fsys, filepath.Join(dir, name), p.files[name])
+		path, c := filepath.Join(dir, name), p.files[name]
+		err := restore(fsys, path, c)
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+			return err
+		}
+		mu.Lock()
+		r.incomplete[name], r.err = c, err
+		mu.Unlock()
+		return fsys.Truncate(path, c.size) // a hole needs no space
 	})
 	if err != nil {
 		return Recovery{}, err
 	}
-	return Recovery{p.last}, fsys.SyncDir(dir) // the files that a killed process has removed must not return
+	return r, fsys.SyncDir(dir) // the files that a killed process has removed must not return
 }
 
 func restore(fsys datadir.FS, path string, c *content) error {

@@ -331,13 +331,15 @@ func TestCommitNeedsNoSpaceForTheLog(t *testing.T) {
 func TestDamagedLogChangesNoFile(t *testing.T) {
 	flip := func(text string) func([]byte) []byte {
 		return func(b []byte) []byte {
-			b[bytes.Index(b, []byte(text))] ^= 1
+			b[firstFrame+bytes.Index(b[firstFrame:], []byte(text))] ^= 1
 			return b
 		}
 	}
 	for name, damage := range map[string]func([]byte) []byte{
 		"first frame":  flip(magic),
 		"middle frame": flip("three"),
+		"last frame":   flip("four"),
+		"truncation":   func(b []byte) []byte { return b[:bytes.Index(b, []byte("three"))] },
 		"lost file":    func([]byte) []byte { return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -380,7 +382,7 @@ func FuzzPlan(f *testing.F) {
 	f.Fuzz(func(t *testing.T, records []byte) {
 		frame := append(make([]byte, headerSize), records...)
 		header{id: 1, generation: 1}.seal(frame)
-		p, _ := parsePlan([2][]byte{append([]byte{0}, records...), frame})
+		p, _ := parsePlan([2][]byte{append([]byte{0}, records...), append(make([]byte, firstFrame), frame...)})
 		for name, c := range p.files {
 			end := int64(0)
 			for _, e := range c.extents {

@@ -45,10 +45,11 @@ func (f *logFile) grow(size int64) error {
 
 // A writer appends frames to the files of a log. Only the round in progress uses it.
 type writer struct {
-	files  [2]logFile
-	ready  bool   // both files are open and durable
-	header header // of the current generation
-	length int64  // of the current generation
+	files   [2]logFile
+	ready   bool             // both files are open and durable
+	header  header           // of the current generation
+	length  int64            // of the current generation
+	endMark [headerSize]byte // a buffer
 }
 
 // open opens or creates the files, and syncs the directory. It can be repeated after an error.
@@ -96,17 +97,19 @@ func (e growthError) Unwrap() error { return e.error }
 
 func (w *writer) write(h header, offset int64, frame []byte) error {
 	f, end := &w.files[h.generation%2], offset+int64(len(frame))
-	if err := f.grow(end); err != nil {
+	if err := f.grow(firstFrame + end); err != nil {
 		return growthError{err}
 	}
 	h.seal(frame)
-	if _, err := f.file.WriteAt(frame, offset); err != nil {
+	if _, err := f.file.WriteAt(frame, firstFrame+offset); err != nil {
 		return err
 	}
 	if err := f.file.SyncData(); err != nil {
 		return err
 	}
 	w.header, w.length = h, end
+	header{h.id, h.generation, end}.seal(w.endMark[:])
+	w.other().file.WriteAt(w.endMark[:], 0) // an outdated or missing mark only detects less damage
 	return nil
 }
 

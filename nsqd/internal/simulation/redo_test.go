@@ -30,7 +30,7 @@ func isSegment(path string) bool { return strings.Contains(path, ".diskqueue.0")
 // A syncCall is an fsync that is about to begin.
 type syncCall struct {
 	path       string
-	beginsFile bool // the last write was at offset 0
+	beginsFile bool // the last write was at the offset of a first frame
 	serving    bool // the process has finished its start
 }
 
@@ -81,7 +81,7 @@ type watchedFile struct {
 }
 
 func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
-	f.beginsFile.Store(offset == 0)
+	f.beginsFile.Store(offset == 4096)
 	return f.File.WriteAt(b, offset)
 }
 
