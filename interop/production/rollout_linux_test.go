@@ -74,7 +74,8 @@ func TestRolloutOfTLSCausesNoFailures(t *testing.T) {
 		}
 		prometheusTargets(s)
 		if after := term(); after != before || !strings.Contains(after, "term") {
-			s.t.Errorf("the rotation caused an election: %s, then %s", before, after)
+			events := admin.run(`cd "$SITE" && grep -E 'raft|leader|reloaded' lookup?/nsqlookupd.log | sort -k2,3 | tail -n 100`)
+			s.t.Errorf("the rotation caused an election: %s, then %s\n%s", before, after, events)
 		}
 
 		admin.run("nsqctl nsqd drain --hand-over --wait --yes queue3.example.com:4151")
