@@ -316,6 +316,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 			} else if !wanted {
 				r.copies[c.Name] = []listing{}
 			}
+			delete(r.deleted, c.Name)
 			r.missing[c.Name] = r.missing[c.Name] || c.Paused
 		}
 	}

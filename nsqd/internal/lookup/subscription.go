@@ -129,21 +129,6 @@ func (s *Subscription) ChannelDeleted(channel string) {
 	s.topics.confirm(s)
 }
 
-// Deleted reports whether State lists the channel as deleted.
-func (s *Subscription) Deleted(channel string) bool {
-	s.topics.mu.Lock()
-	defer s.topics.mu.Unlock()
-	return s.rules.deleted[channel] > 0
-}
-
-// ForgetDeletion removes a channel that is about to be created from the deleted ones in State.
-func (s *Subscription) ForgetDeletion(channel string) {
-	s.topics.mu.Lock()
-	defer s.topics.mu.Unlock()
-	s.topic.StateChanged()
-	delete(s.rules.deleted, channel)
-}
-
 // PauseChanging records a local request to pause or unpause the channel, or the topic if
 // channel is empty. Events that are already in transit do not undo the request.
 func (s *Subscription) PauseChanging(channel string) {

@@ -26,13 +26,13 @@ type importPart struct {
 	err     error    // of the first step that failed
 }
 
-// Restore implements replication.Queues. The error of a deleted channel is ErrChannelNotFound.
+// Restore implements replication.Queues.
 func (q *replicationQueues) Restore(batches []replication.Batch) error { return q.add(batches, false) }
 
 // Import implements replication.Queues.
 func (q *replicationQueues) Import(batches []replication.Batch) error { return q.add(batches, true) }
 
-// add creates all queues of the batches, then writes to all of them, and then syncs all of them.
+// add opens all queues of the batches, then writes to all of them, and then syncs all of them.
 func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error {
 	if err := q.env.health.dataPathError(); err != nil || len(batches) == 0 {
 		return err
@@ -41,7 +41,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
 		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.beginCommit()}
-		p.err = p.open(q.topics)
+		p.err = p.open(q)
 		parts = append(parts, p)
 	}
 	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
@@ -66,20 +66,23 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	return nil
 }
 
-// open finds or creates the queue.
-func (p *importPart) open(topics *topicTable) (err error) {
+// open finds the queue. For an import, it creates the queue if necessary.
+func (p *importPart) open(q *replicationQueues) (err error) {
 	topic, channel, isChannel := strings.Cut(p.queue, ":")
-	if p.topic, err = topics.create(topic, false); err != nil || !isChannel {
+	if p.foreign {
+		if p.topic, err = q.topics.create(topic, false); err == nil && isChannel {
+			p.channel, err = p.topic.Channel(channel) // also makes a copy ordinary, so that it is not removed
+		}
 		return err
 	}
-	p.channel = p.topic.FindChannel(channel)
-	if p.channel == nil && !p.foreign && p.topic.subscription.Deleted(channel) {
+	p.topic, p.channel = q.find(p.queue)
+	switch {
+	case p.topic != nil:
+		return nil
+	case isChannel:
 		return ErrChannelNotFound
 	}
-	if p.channel == nil || p.foreign { // a copy must not be removed with the messages of a failover
-		p.channel, err = p.topic.Channel(channel)
-	}
-	return err
+	return ErrTopicNotFound
 }
 
 func (p *importPart) ref() Ref {

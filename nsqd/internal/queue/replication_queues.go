@@ -56,13 +56,6 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 	return nil
 }
 
-// Deleted implements replication.Queues.
-func (q *replicationQueues) Deleted(queue string) bool {
-	topic, channel, isChannel := strings.Cut(queue, ":")
-	t := q.topics.find(topic)
-	return isChannel && t != nil && t.subscription.Deleted(channel)
-}
-
 // Discard implements replication.Queues.
 func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	t, c := q.find(queue)

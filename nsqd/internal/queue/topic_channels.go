@@ -53,7 +53,6 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		}
 	}
 	t.busy[name] = struct{}{}
-	t.forgetDeletionUnlocking(name)
 	t.mu.Unlock()
 	c, err = newChannel(t, name, paused)
 	t.mu.Lock()
@@ -73,19 +72,6 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	t.reportQueueLocked(c)
 	t.updateDestinationsLocked()
 	return c, !copied, nil
-}
-
-// forgetDeletionUnlocking removes an earlier deletion of a replicated channel from nsqd.dat, before the new
-// channel can receive messages. After a crash, they would otherwise not be restored from the replica.
-func (t *Topic) forgetDeletionUnlocking(name string) {
-	if t.backlog.replication.log == nil || !t.env.metadata.loaded.Load() || !t.subscription.Deleted(name) {
-		return
-	}
-	t.subscription.ForgetDeletion(name)
-	t.noteUnsaved()
-	t.mu.Unlock()
-	defer t.mu.Lock()
-	t.env.metadata.persist() // persist logs a failure and retries
 }
 
 func (t *Topic) isBusy(name string) bool {

@@ -84,13 +84,10 @@ type Queues interface {
 	Snapshot(queue string, newestFirst bool) Cursor
 	// Create creates the missing queues. A topic passes on no message until all its channels exist.
 	Create([]Queue) error
-	// Deleted reports whether nsqd.dat records the deletion of a queue that was not created again since. It
-	// does so for channels only. A queue that is merely missing may have been lost.
-	Deleted(queue string) bool
 	// Restore durably queues this nsqd's own messages again, with their IDs. Import does so with
 	// another nsqd's messages, and assigns new IDs. Each batch names one queue. An error concerns all
 	// queues, unless it is a QueueErrors. Such a queue has none of the messages, except after a failed fsync.
-	// Both create missing queues, but Restore fails for a queue that is Deleted.
+	// Only Import creates missing queues, so that Restore cannot undo a concurrent deletion.
 	Restore([]Batch) error
 	Import([]Batch) error
 	// Awaited reports whether a queue is empty and has consumers for its next messages.

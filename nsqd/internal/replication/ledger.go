@@ -22,6 +22,10 @@ type account struct {
 	// lost lists the messages that a primary's queue has lost. A holder may have a channel's in the
 	// topic, where they count as finished. It may include messages that were restored since.
 	lost idset.Set
+
+	// deletedHere is set while the last change of this process was the queue's deletion, which then covers all
+	// of a holder's messages. It is not stored: a restored backup may predate a new queue with the same name.
+	deletedHere bool
 }
 
 // account returns the queue's account, and creates it if necessary.

@@ -110,8 +110,6 @@ func (l *Link) accept(reply []byte) (err error) {
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
-	p.completeDeletions(own)
-	p.completeDeletions(remote.ledger)
 	// A queue that only nsqd.dat has lost still has its files, which the scan must see.
 	maps.DeleteFunc(own, func(_ string, a *account) bool { return a.unfinished.Empty() })
 	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {
@@ -403,13 +401,19 @@ func (l *Link) restore(reply []byte) error {
 			maps.Copy(missing, lost[queue])
 		}
 		for _, to := range slices.Sorted(maps.Keys(missing)) {
-			if frames := selectFrames(r.frames, keys, missing[to]); len(frames) > 0 {
+			if p.ledger.account(to).deletedHere {
+				p.finish(to, r.keys)
+			} else if frames := selectFrames(r.frames, keys, missing[to]); len(frames) > 0 {
 				batches = append(batches, r.batch([]string{to}, frames))
 			}
 		}
 	}
+	closed := p.closedQueues(batches)
 	p.mu.Unlock()
-	if err := p.o.Queues.Restore(batches); err != nil {
+	if err = p.o.Queues.Create(closed); err == nil {
+		err = p.o.Queues.Restore(batches)
+	}
+	if err != nil {
 		err = p.repairFailed(fmt.Errorf("restore messages from the replica: %w", err))
 		l.Fail(err)
 		p.Damaged() // the ledger may list messages that were not queued
@@ -422,6 +426,16 @@ func (l *Link) restore(reply []byte) error {
 	}
 	p.mu.Unlock()
 	return nil
+}
+
+// closedQueues returns the queues of the batches that do not exist here. p.mu is held.
+func (p *Primary) closedQueues(batches []Batch) (closed []Queue) {
+	for _, name := range slices.Sorted(maps.Keys(ByQueue(batches))) {
+		if !p.open[name] {
+			closed = append(closed, Queue{Name: name})
+		}
+	}
+	return closed
 }
 
 // noteMerged records that this nsqd knows everything in the holder's copy, once that is so. p.mu is

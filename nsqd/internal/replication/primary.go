@@ -3,7 +3,6 @@ package replication
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -186,6 +185,7 @@ func (p *Primary) Open(q Queue) {
 	if p.retired {
 		return
 	}
+	p.ledger.account(q.Name).deletedHere = false
 	known := p.ledger.account(q.Name).flags
 	flags := known & flagForwards
 	if q.Paused {
@@ -226,24 +226,8 @@ func (p *Primary) Delete(queue string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.open, queue)
+	p.ledger.account(queue).deletedHere = true
 	p.record(record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
-}
-
-// completeDeletions finishes the listed messages of the queues that were deleted here. After a crash, the ledger
-// may lack the deletion, or some of the messages that a holder still has.
-func (p *Primary) completeDeletions(listed ledger) {
-	for _, queue := range listed.names() {
-		if !p.o.Queues.Deleted(queue) {
-			continue
-		}
-		p.mu.Lock()
-		if !p.open[queue] { // otherwise it was just created again, or Delete is about to be called
-			p.finish(queue, slices.Collect(listed[queue].unfinished.All()))
-			p.finish(queue, slices.Collect(listed[queue].lost.All()))
-			p.record(record{kind: recordQueue, queues: []string{queue}, flags: flagDeleted})
-		}
-		p.mu.Unlock()
-	}
 }
 
 // missingQueues returns the queues that a holder lists and that this nsqd has lost, as opposed to

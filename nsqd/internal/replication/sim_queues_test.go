@@ -190,8 +190,6 @@ func (q *simQueues) Create(queues []Queue) error {
 	return nil
 }
 
-func (q *simQueues) Deleted(string) bool { return false }
-
 func (q *simQueues) Restore(batches []Batch) error { return q.store(batches, false) }
 func (q *simQueues) Import(batches []Batch) error  { return q.store(batches, true) }
 
