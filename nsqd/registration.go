@@ -23,6 +23,7 @@ func (s *Server) newLookupClient(queues *queue.Broker) *lookup.Client {
 		Identity:       s.identity,
 		Registrations:  queues.Registrations,
 		State:          queues.State,
+		Unfinished:     queues.Unfinished,
 		Policies:       queues.PolicyStore(),
 		Guarded:        !s.opts.LookupdTrust && (len(s.opts.AuthHTTPAddresses) > 0 || s.opts.AuthFile != ""),
 	}

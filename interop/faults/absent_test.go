@@ -2,7 +2,7 @@ package faults
 
 import (
 	"fmt"
-	"strings"
+	"regexp"
 	"testing"
 	"time"
 
@@ -15,10 +15,14 @@ func TestAbsentNSQDIsReportedOnlyIfItHadMessages(t *testing.T) {
 	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	c := harness.StartCluster(t)
-	const gone = " disconnected unexpectedly."
 	reportsAbsent := func(want bool, d *harness.NSQD) func() error {
+		problem := "(is down|disconnected)"
+		if want {
+			problem = `is down and holds undelivered messages\.\s+evidence: 1 message `
+		}
+		report := regexp.MustCompile(regexp.QuoteMeta(d.HTTP) + " " + problem)
 		return func() error {
-			if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); strings.Contains(stdout, "nsqd "+d.HTTP+gone) != want {
+			if _, stdout, stderr := harness.NSQCtl(t, harness.HTTPAddrs(c.Nodes[:1]), "status"); report.MatchString(stdout) != want {
 				return fmt.Errorf("want reported as absent: %v; nsqctl status printed:\n%s%s", want, stdout, stderr)
 			}
 			return nil
@@ -33,6 +37,7 @@ func TestAbsentNSQDIsReportedOnlyIfItHadMessages(t *testing.T) {
 	harness.Eventually(t, harness.PropagationTimeout, "all nsqds are listed", harness.Listed(harness.HTTPAddrs(c.Nodes), "orders", killed.HTTP, stopped.HTTP, emptied.HTTP))
 	// A new topic keeps its messages until it knows its channels.
 	harness.Eventually(t, harness.ReadyTimeout, "the message is in its channel", emptied.Channel("orders", "c", "1 message", func(c harness.ChannelState) bool { return c.Depth == 1 }))
+	time.Sleep(7 * time.Second) // two PING intervals, so that the members have the message counts
 	harness.MustSend(t, "POST", emptied.HTTP, "/channel/empty?topic=orders&channel=c", "")
 	killed.Kill()
 	stopped.MustStop()

@@ -247,6 +247,16 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	inMemory.MustStop()
 
 	d := harness.StartNSQDWith(o.T, "ours", []string{"--mem-queue-size=0"}, l.TCP)
+	d.CreateTopic("orders")
+	harness.Eventually(o.T, harness.PropagationTimeout, "the nsqd is listed", harness.Listed([]string{l.HTTP}, "orders", d.HTTP))
+	d.Kill()
+	o.AwaitProblem("nsqd "+d.HTTP+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.")
+	d.MustStart()
+	harness.AwaitPing(o.T, d.Process, d.HTTP)
+	o.AwaitHealthy()
+	d.Restart() // a graceful exit, so that the later kills are no crash loop
+	harness.AwaitPing(o.T, d.Process, d.HTTP)
+
 	d.Publish("orders", "x")
 	d.CreateChannel("orders", "c")
 	release := make(chan struct{})
@@ -292,12 +302,13 @@ func adviceOnAbsentNSQDs(o *harness.Operator) {
 	l.MustStart()
 	o.AwaitHealthy()
 
-	// An nsqd that was never reachable has an unknown backlog.
+	// An nsqd that was never reachable reports its backlog through the registry.
 	d.Restart("--broadcast-address=127.0.0.77")
 	unreached := "nsqd 127.0.0.77:" + harness.PortOf(d.HTTP)
 	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
+	time.Sleep(7 * time.Second) // two PING intervals
 	d.Kill()
-	o.AwaitProblem(unreached+" disconnected unexpectedly.", "Start it again. If it is permanently lost, silence this problem in nsqadmin or with `nsqctl silence`.")
+	o.AwaitProblem(unreached+" is down and holds undelivered messages.", gone)
 	d.MustStart()
 	o.AwaitProblem(unreached+" is registered, but does not respond.", neverReached)
 	o.Restart(d.Process, "--broadcast-address=127.0.0.1")

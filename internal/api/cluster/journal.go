@@ -27,8 +27,7 @@ type Absence struct {
 	Over  bool      `json:"over,omitempty"`
 	ID    string    `json:"nsqd_id,omitempty"` // its data directory; the entry may also hold an Event, which has "id"; empty for version 0.4.0 and earlier
 
-	// Messages is the nsqd's message count as last observed by an nsqadmin, or 0 if there was no
-	// observation.
+	// Messages is the nsqd's message count at its last PING or poll by nsqadmin, or 0 if it is unknown.
 	Messages int64 `json:"messages,omitempty"`
 }
 

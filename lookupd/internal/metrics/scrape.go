@@ -30,7 +30,7 @@ var (
 
 	descNSQDState      = describe("nsqd_state", "1 for each registered or absent nsqd, by its advertised HTTP address. The state is registered or replicated, or for an absent nsqd disconnected, stranded, awaiting_failover, failed_over or written_off.", "address", "state")
 	descAbsent         = describe("absent_nsqds", "nsqds that crashed or exited with messages, and have not returned.")
-	descAbsentMessages = describe("absent_nsqd_messages", "Messages on an absent nsqd, as nsqadmin last observed them; 0 if unknown.", "address")
+	descAbsentMessages = describe("absent_nsqd_messages", "Messages on an absent nsqd, as last reported; 0 if unknown.", "address")
 
 	descPolicies       = describe("policies", "Queue policies in the registry.")
 	descPolicyRevision = describe("policy_revision", "Log index of the last change of the queue policies; 0 if there was none.")

@@ -67,14 +67,14 @@ func (a *absenceTracker) factsLocked(m pendingAbsence, view *fsm.View) liveness.
 	return liveness.Facts{Stage: liveness.Missing, Elapsed: time.Since(m.Since), SentBye: sentBye || view.Exited(m.info.Instance), Moved: m.moved}
 }
 
-func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer) {
+func (a *absenceTracker) recordDisconnect(info *fsmpb.Producer, messages int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.missed == nil {
 		a.missed = make(map[string]pendingAbsence)
 	}
 	if len(a.missed) < maxAbsent {
-		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: presence.Address(info), ID: info.DataId, Since: time.Now().UTC()}}
+		a.missed[info.Instance] = pendingAbsence{info, false, cluster.Absence{NSQD: presence.Address(info), ID: info.DataId, Since: time.Now().UTC(), Messages: messages}}
 	}
 }
 
@@ -285,7 +285,7 @@ func (v *Server) commitAbsence(ctx context.Context, instance string, m dueAbsenc
 		text, _ := json.Marshal(cluster.Absence{NSQD: m.NSQD, Since: m.Since}) // cannot fail
 		v.reg.Submit(ctx, fsm.Record(disconnectPrefix+m.NSQD+"/"+instance, text))
 		proposal = v.reg.Submit(ctx, fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Set: []*fsmpb.Incident{{
-			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(),
+			Kind: fsmpb.Incident_ABSENCE, DataId: m.ID, Address: m.NSQD, Instance: instance, Since: m.Since.UnixNano(), Messages: m.Messages,
 		}}}))
 	case !hasLegacyAbsence(view, m.NSQD, instance):
 		proposal = v.submitLegacyAbsence(ctx, instance, cluster.Absence{NSQD: m.NSQD, Since: m.Since})

@@ -278,3 +278,17 @@ func TestByeWithInvalidUTF8IsRejected(t *testing.T) {
 		conn.Want(conn.Send("  V1BYE a:4151 \xff\n")[:1], "E_INVALID BYE requires an address and an instance ID")
 	})
 }
+
+func TestAbsenceHasTheMessageCountOfTheLastPing(t *testing.T) {
+	for ping, want := range map[string]int64{"PING  42": 42, "PING draining 42": 42, "PING": 0, "PING  -1": 0, "PING  99999999999999999999": 0} {
+		simcluster.Run(t, func(t *testing.T, c *simcluster.Cluster) {
+			s := c.Connect(0, testkit.Identify(`{"hostname":"h","broadcast_address":"a","tcp_port":4150,"http_port":4151,"version":"1","instance":"a","farewell":true}`))
+			s.Exchange("REGISTER t\nPING  7\n"+ping+"\n", 3)
+			s.Close()
+			time.Sleep(2 * time.Minute)
+			if absent := c.Leader().ClusterStatus(t.Context()).Absent; len(absent) != 1 || absent[0].Messages != want {
+				t.Errorf("after %q, the absences are %+v; want one with %d messages", ping, absent, want)
+			}
+		})
+	}
+}

@@ -79,7 +79,7 @@ func (s *session) end() {
 func (s *session) recordDeparture() {
 	d := liveness.Decide(s.closeFacts(liveness.Ended))
 	if d.Missing {
-		s.absent.recordDisconnect(s.info)
+		s.absent.recordDisconnect(s.info, s.messages.Load())
 	}
 	if d.Exited {
 		s.departures.record(fsm.ProducerID(s.info))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -33,6 +34,7 @@ func (s *session) exec(line []byte) (response, error) {
 	}
 	switch name {
 	case "PING":
+		s.messages.Store(messagesOf(args))
 		return response{text: okText, ping: s.identified, state: stateOf(args)}, nil
 	case "IDENTIFY":
 		return s.identify()
@@ -229,6 +231,19 @@ func stateOf(args []string) string {
 		return ""
 	}
 	return args[0]
+}
+
+// messagesOf returns the message count that an nsqd sends as the second argument of PING, or 0 if it is
+// missing or invalid.
+func messagesOf(args []string) int64 {
+	if len(args) < 2 {
+		return 0
+	}
+	n, err := strconv.ParseInt(args[1], 10, 64)
+	if err != nil {
+		return 0
+	}
+	return max(n, 0)
 }
 
 // stillMissing reports whether the session had registrations set aside at both this PING and the

@@ -72,6 +72,8 @@ type session struct {
 
 	// Unix nanoseconds of the last PING or IDENTIFY, for /debug.
 	lastUpdate atomic.Int64
+	// The nsqd's message count at its last PING; 0 if it is unknown.
+	messages atomic.Int64
 
 	info  *fsmpb.Producer // read-only once the session is live
 	token string          // from IDENTIFY, for CloseRefused

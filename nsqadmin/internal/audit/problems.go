@@ -58,7 +58,9 @@ func lossEvent(p *health.Problem, c *clusterinfo.Cluster) *Event {
 func absenceEvent(p *health.Problem, n *clusterinfo.Node, c *clusterinfo.Cluster, now time.Time) *Event {
 	known, found := clusterinfo.LatestAbsence(c, p.NSQD)
 	ours := n != nil && strings.Contains(n.Version, "+raft")
-	if known.Messages > 0 || ours && (!found || now.Sub(known.Since) < absenceDelay) {
+	// An nsqraft nsqd reports a count with its PINGs, which are less frequent than polls.
+	recorded := known.Messages > 0 && (!ours || known.Messages == p.Size)
+	if recorded || ours && (!found || now.Sub(known.Since) < absenceDelay) {
 		return nil
 	}
 	absence := cluster.Absence{NSQD: p.NSQD, Since: p.Since.UTC(), Messages: p.Size}

@@ -37,6 +37,7 @@ type Config struct {
 	Identity      func() wire.Identity  // called for each connection
 	Registrations func() []Registration // in any order; a topic with channels may be omitted
 	State         func() string         // "", cluster.Draining or cluster.Failing
+	Unfinished    func() int            // the number of messages that this nsqd holds
 
 	Policies PolicyStore // nil: policies are not requested
 	// Guarded restricts policies, pauses and Call to the nsqlookupds that authenticate changes.

@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -328,6 +329,8 @@ type connection struct {
 	state string                     // the state sent with the last PING
 	known map[string]map[string]bool // the registered channels, by topic
 
+	sendsCount bool // PING includes the message count, because the nsqlookupd is nsqraft's
+
 	mu          sync.Mutex
 	outstanding []command // commands awaiting a response, oldest first
 }
@@ -373,6 +376,7 @@ func (c *connection) write(ctx context.Context) error {
 				err = c.ping(ctx)
 			}
 		case <-c.frequentPings:
+			c.sendsCount = true
 			ping.Reset(wire.FrequentPingInterval)
 		case <-ping.C:
 			c.link.log.Debug("LOOKUPD(" + c.link.addr + "): sending heartbeat")
@@ -396,10 +400,17 @@ func (c *connection) write(ctx context.Context) error {
 	}
 }
 
-// ping sends a heartbeat with this nsqd's state. Upstream nsqlookupd ignores the argument.
+// ping sends the heartbeat "PING [STATE [MESSAGES]]", in which STATE may be empty. The registry records the
+// last count if this nsqd disappears. An nsqlookupd ignores the arguments that it does not know.
 func (c *connection) ping(ctx context.Context) error {
 	c.state = c.link.client.config.State()
-	return c.send(ctx, []command{{line: strings.TrimSpace("PING " + c.state)}})
+	line := "PING " + c.state
+	if c.sendsCount {
+		if n := c.link.client.config.Unfinished(); n > 0 {
+			line += " " + strconv.Itoa(n)
+		}
+	}
+	return c.send(ctx, []command{{line: strings.TrimSpace(line)}})
 }
 
 // follow sends one command for each notice.

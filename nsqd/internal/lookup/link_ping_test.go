@@ -35,3 +35,20 @@ func TestLinkPingsFrequentlyOnConnectionsThatAcceptIt(t *testing.T) {
 		}
 	})
 }
+
+func TestLinkSendsTheMessageCountOnlyToNsqraft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := nsqtest.NewNetwork()
+		lookupd := listenAs(t, network, "lookupd:4160")
+		l, _ := newTestLinks(t, network, new(fakeNSQD), "lookupd:4160")
+		l.config.Unfinished = func() int { return 42 }
+		l.Open()
+		for response, want := range map[string]string{strings.Replace(welcome, "}", `,"frequent_pings":true}`, 1): "PING  42", welcome: "PING"} {
+			c := lookupd.accept()
+			c.hello()
+			c.answer(response)
+			c.acknowledge("PING", want)
+			c.conn.Close()
+		}
+	})
+}

@@ -82,6 +82,7 @@ func newTestLinks(t *testing.T, network *nsqtest.Network, has *fakeNSQD, addrs .
 	l := New(Config{
 		FS: datadir.OS, Addresses: addrs, ConnectTimeout: 2 * time.Second, RequestTimeout: 5 * time.Second,
 		Identity: func() wire.Identity { return testIdentity }, Registrations: has.current, State: func() string { return "" },
+		Unfinished: func() int { return 0 },
 	}, dialer, log)
 	if network != nil {
 		l.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return network.Dial(ctx, "nsqd", addr) }
