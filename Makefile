@@ -116,7 +116,7 @@ interop: ## test real processes with and against upstream NSQ
 
 LONG_FAULTS = $$(sed -n 's/^func \(Test[A-Za-z]*\).*/\1/p' interop/faults/replication_long_linux_test.go | paste -sd '|' -)
 interop-long: ## run the health situations, slow replication faults, the upgrades of replication and policies, and a short soak test
-	$(INTEROP) -tags long -parallel 8 -run '^Test(Situations|Procedures)$$' ./ops
+	$(INTEROP) -tags long -parallel 9 -run '^Test(Situations|Procedures|Workloads)$$' ./ops
 	$(INTEROP) -tags long -parallel 4 -run "^($(LONG_FAULTS))$$" ./faults
 	$(INTEROP) -tags long -parallel 4 -run '^Test(Replication|Policy)Upgrade' ./compat
 	$(INTEROP) -tags long -run '^TestSoak$$' ./faults -soak=1m

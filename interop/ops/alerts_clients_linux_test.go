@@ -74,6 +74,9 @@ func alertsOnLibraries(d *alertTest) {
 
 	serve("backs-off", func(*nsq.Message) error { return failure }, "max_backoff_duration=2m", "default_requeue_delay=90s")
 	d.awaitAlerts(time.Minute, "NSQConsumersFail", "NSQConsumersFail", "NSQTimeouts")
+
+	setPolicy(d.t, lookupd, `{"topic":"fails","loss_limit":100}`)
+	d.awaitAlerts(time.Minute, "NSQConsumersFail", "NSQTimeouts")
 }
 
 func alertsOnOpenFiles(d *alertTest) {

@@ -33,7 +33,7 @@ func TestProcedures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := harness.StartMemoryCluster(t)
-			p := &procedure{cluster: c, engine: newPrometheus(t), server: startPrometheusServer(t),
+			p := &procedure{cluster: c, engine: newPrometheus(t), server: startPrometheusServer(t, 2*time.Second),
 				situation: situation{t: t, lookupd: &harness.Subject{HTTP: c.Nodes[0].HTTP}, admin: harness.StartNSQRaftAdmin(t, c.Nodes[0].HTTP)}}
 			p.engine.addTargets("nsqlookupd-eu", harness.HTTPAddrs(c.Nodes)...)
 			play(p)
@@ -107,7 +107,7 @@ func (p *procedure) agree(problem string, alertKind ...string) {
 	if p.server != nil {
 		p.server.discover(p.engine.targets)
 		scraped := time.Now()
-		await("the Prometheus server", func() ([]firing, error) { return p.server.active(scraped) })
+		await("the Prometheus server", func() ([]firing, error) { return p.server.alerts(scraped, "pending", "firing") })
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -21,8 +22,9 @@ type prometheusServer struct {
 	address, targets string
 }
 
-// startPrometheusServer returns nil if Prometheus is not installed.
-func startPrometheusServer(t *testing.T) *prometheusServer {
+// startPrometheusServer starts a server that scrapes and evaluates at the given interval. It returns nil if
+// Prometheus is not installed.
+func startPrometheusServer(t *testing.T, interval time.Duration) *prometheusServer {
 	bin, err := exec.LookPath("prometheus")
 	if err != nil {
 		t.Log("prometheus is not installed; only its embedded engine evaluates the alerts")
@@ -34,9 +36,9 @@ func startPrometheusServer(t *testing.T) *prometheusServer {
 	}
 	s := &prometheusServer{t, harness.FreeAddr(t), harness.WriteFile(t, "targets.json", "[]")}
 	config := harness.WriteFile(t, "prometheus.yml", fmt.Sprintf(`
-global: {scrape_interval: 2s, evaluation_interval: 2s}
+global: {scrape_interval: %v, evaluation_interval: %v}
 rule_files: [%q]
-scrape_configs: [{job_name: all, file_sd_configs: [{files: [%q], refresh_interval: 1s}]}]`, rules, s.targets))
+scrape_configs: [{job_name: all, file_sd_configs: [{files: [%q], refresh_interval: 1s}]}]`, interval, interval, rules, s.targets))
 	harness.NewProcess(t, "prometheus", bin, "--config.file="+config, "--web.listen-address="+s.address, "--storage.tsdb.path="+harness.MemoryDir(t)).MustStart()
 	return s
 }
@@ -77,15 +79,18 @@ func (s *prometheusServer) discover(targets map[string]string) {
 	})
 }
 
-// active returns the alerts that are pending or firing. It fails unless all rules were evaluated after since.
-func (s *prometheusServer) active(since time.Time) (alerts []firing, err error) {
+// alerts returns the alerts in the given states. It fails unless all rules were evaluated after since.
+func (s *prometheusServer) alerts(since time.Time, states ...string) (alerts []firing, err error) {
 	var answer struct {
 		Data struct {
 			Groups []struct {
 				Rules []struct {
 					Name, LastError string
 					LastEvaluation  time.Time
-					Alerts          []struct{ Labels map[string]string }
+					Alerts          []struct {
+						State  string
+						Labels map[string]string
+					}
 				}
 			}
 		}
@@ -99,7 +104,9 @@ func (s *prometheusServer) active(since time.Time) (alerts []firing, err error) 
 				return nil, fmt.Errorf("%s is not evaluated: %s", rule.Name, rule.LastError)
 			}
 			for _, a := range rule.Alerts {
-				alerts = append(alerts, firing{name: rule.Name, severity: a.Labels["severity"], problem: a.Labels["problem"]})
+				if slices.Contains(states, a.State) {
+					alerts = append(alerts, firing{name: rule.Name, severity: a.Labels["severity"], problem: a.Labels["problem"]})
+				}
 			}
 		}
 	}

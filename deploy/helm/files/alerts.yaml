@@ -98,10 +98,11 @@ groups:
           description: >-
             Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.
 
-      - alert: NSQElections
+      - alert: NSQElections # each restarted member explains one election
         expr: |
-          max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m])) >= 5
-            > max by (job) (nsqlookupd_raft_voters)
+          max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m]))
+            - sum by (job) (changes(process_start_time_seconds{job=~"nsqlookupd.*"}[10m]) > bool 0 or 0 * nsqlookupd_raft_term)
+            >= 5 > max by (job) (nsqlookupd_raft_voters)
         labels: {severity: degraded, problem: elections}
         annotations:
           summary: The nsqlookupd cluster has frequent leader elections. {{ $value }} elections in 10m.
@@ -335,10 +336,12 @@ groups:
         labels: {severity: down, problem: little-disk}
         annotations: *little
 
-      - alert: NSQDDiskFills # full within 12 hours at the rate of the last 30 minutes
+      - alert: NSQDDiskFills # full within 12 hours at the rate of the last 30 minutes; a restart or failover is no trend
         expr: |
           24 * (nsqd_disk_free_bytes offset 30m - nsqd_disk_free_bytes) > nsqd_disk_free_bytes >= 1073741824
             and nsqd_depth_messages > nsqd_depth_messages offset 30m
+            unless changes(nsqd_start_time_seconds[35m]) > 0
+            unless max_over_time(nsqd_copies_importing_messages[35m]) > 0
         labels: {severity: degraded, problem: disk-fills}
         annotations:
           summary: The queues of nsqd {{ $labels.instance }} are filling its disk.
@@ -365,7 +368,7 @@ groups:
             and sum by (job, topic, channel) (nsqd_channel_consumers) == 0
             and on (job, topic, channel) (nsqd_channel_consumers unless on (job, instance, topic, channel) nsqd_channel_condition{kind="wait-accepted"})
             unless on (job, topic, channel) nsqd_policy_problem{kind="queue-full"} == 1
-            unless on (job, topic, channel) nsqd_channel_problem{kind="consumers-crash"}
+            unless on (job, topic, channel) nsqd_channel_problem{kind=~"consumers-crash|time-outs"}
             unless on (job, topic) nsqd_policy_dead_letter_topic
             unless max by (job, topic, channel) (nsqd_channel_paused) == 1
         for: 2m
@@ -380,6 +383,7 @@ groups:
             and nsqd_channel_consumers == 0
             and on (job, topic, channel) sum by (job, topic, channel) (nsqd_channel_consumers) > 0
             unless nsqd_channel_paused == 1
+            unless on (job, topic, channel) nsqd_channel_problem{kind="time-outs"}
         for: 2m
         labels: {severity: degraded, problem: consumers-elsewhere}
         annotations:

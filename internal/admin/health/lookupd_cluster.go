@@ -415,7 +415,13 @@ func (l *evaluation) elections(c *clusterinfo.Cluster) {
 			reigns = slices.Delete(reigns, i, i+1)
 		}
 	}
-	if n := len(reigns); n >= manyElections && n > len(c.Members) {
+	n := len(reigns)
+	for _, m := range c.Members { // an observed restart explains one election, so that a crash loop still counts
+		if m.Role != "unreachable" && time.Duration(m.UptimeSeconds)*time.Second < min(electionSpan, l.view.At.Sub(j.firstAt)-time.Second) {
+			n--
+		}
+	}
+	if n >= manyElections && n > len(c.Members) {
 		l.add(Problem{Kind: "elections", Severity: Degraded,
 			What: "The nsqlookupd cluster has frequent leader elections.",
 			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", format.Count(n, "election"), format.Span(electionSpan)),

@@ -556,6 +556,17 @@ type disk struct {
 	queued int64 // messages on the nsqd
 }
 
+// movedToDiskSince reports whether n has restarted or taken over messages since the given time. Both write a
+// backlog to its disk once, which is no trend.
+func (l *evaluation) movedToDiskSince(n *clusterinfo.Node, since time.Time) bool {
+	if n.Stats != nil && n.Stats.StartTime > since.Unix() {
+		return true
+	}
+	return l.cluster != nil && slices.ContainsFunc(l.cluster.Taken, func(f cluster.Copy) bool {
+		return f.Keeper == n.Address && (f.Since.After(since) || unimported(f))
+	})
+}
+
 // filling reports a problem if the disk of n will be full within diskSoon. It requires that the queues
 // have grown, because writes of other programs are no basis for a prediction. It stores the baseline
 // in disks.
@@ -565,7 +576,7 @@ func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
 	}
 	left, _ := remainingMessages(n)
 	first, ok := l.checker.disks[n.Address]
-	if !ok || n.DiskFreeBytes >= first.free {
+	if !ok || n.DiskFreeBytes >= first.free || l.movedToDiskSince(n, first.at) {
 		first = disk{l.view.At, n.DiskFreeBytes, left}
 	}
 	disks[n.Address] = first

@@ -256,6 +256,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic."
 		if d.Discarding() {
 			p.Why, p.Size = s.loss(c), p.Size+int64(s.result.Lost())
+			p.Do += " If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`."
 			return word
 		}
 		if d.LatestRequeues > 0 && d.ReadyConsumers == 0 && d.Consumers > 0 {
@@ -271,6 +272,9 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 			p.Why += "; " + s.loss(c)
 		}
 		p.Do = "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout."
+		if s.consumers == 0 {
+			p.Why += "; no consumer is connected any more, with " + queued(p.Size, p.Age)
+		}
 	case progress.NotReady:
 		word, p.What = "not ready", "The consumers of channel "+name+" are not ready to receive messages."
 		p.Why = fmt.Sprintf("%s, and %s at RDY 0", queued(p.Size, p.Age), format.Count(d.Consumers, "consumer"))

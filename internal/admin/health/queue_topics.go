@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -49,7 +50,10 @@ func (l *evaluation) topic(t *clusterinfo.Topic) Topic {
 		out.NoConsumer = out.NoConsumer || ch.Word == "no consumer"
 		out.SomePaused = out.SomePaused || c.Paused || c.PausedInRegistry
 		if ch.Severity.Rank() > out.Severity.Rank() {
-			out.State = State{ch.Severity, false, ch.Word, "channel " + c.Name + ": " + ch.Why}
+			out.State = State{ch.Severity, false, ch.Word, ch.Why}
+			if !strings.HasPrefix(ch.Why, "channel ") {
+				out.Why = "channel " + c.Name + ": " + ch.Why
+			}
 		}
 	}
 	oldest, served := topicAges(t)

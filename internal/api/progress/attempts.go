@@ -35,3 +35,52 @@ func (l *attemptLimit) finished(attempts uint16) (discarded bool) {
 	l.exceeded = true
 	return l.highest <= clientAttempts || l.confirmed
 }
+
+// unconfirmedFor is how long discards count if no failure follows them. It lets alerts report a discarded batch.
+const unconfirmedFor = 5 * time.Minute
+
+// A suspicion holds the evidence for the counted discards. A handler that recovers at the sixth attempt sends the
+// same commands as a library that gives up, so only later deliveries distinguish them.
+type suspicion struct {
+	attempts  uint16        // of the last discard; 0 if there was none
+	at        time.Duration // of the last discard
+	confirmed bool          // a delivery has failed after a discard
+}
+
+// discarded records the discard of a message with that attempt count.
+func (s *suspicion) discarded(now time.Duration, attempts uint16) {
+	*s = suspicion{attempts, now, s.confirmed && now-s.at < resultHorizon}
+}
+
+// expireDiscards withdraws the discards if the failures ended with them.
+func (m *Meter) expireDiscards(now time.Duration) {
+	if s := m.suspicion; s.attempts > 0 && !s.confirmed && now-s.at >= unconfirmedFor {
+		m.withdrawDiscards()
+		m.Cleared()
+		m.unresolved = false
+	}
+}
+
+// reviewDiscards confirms or refutes the discards with a failed delivery of that attempt count.
+func (m *Meter) reviewDiscards(now time.Duration, requeued bool, attempts uint16) {
+	m.expireDiscards(now)
+	switch {
+	case m.suspicion.attempts == 0:
+	case requeued && attempts >= m.suspicion.attempts: // the handler is called at that count
+		m.withdrawDiscards()
+		m.suspicion = suspicion{}
+	default:
+		m.suspicion.confirmed = true
+	}
+}
+
+// withdrawDiscards counts all discards as processed messages.
+func (m *Meter) withdrawDiscards() {
+	m.failures.discarded = 0
+	for i := range m.recent {
+		m.recent[i].discarded = 0
+	}
+	for i := range m.results {
+		m.results[i].Discarded = 0
+	}
+}

@@ -136,9 +136,9 @@ func (s *State) diagnose() (Trouble, float64) {
 		return Crashing, s.AbandonsFor
 	case !excused && (s.requeuesAll() || s.backingOff() || s.Unresolved && s.mostlyRequeues()):
 		return Requeuing, s.FailingFor
-	case failing && !s.mostlyRequeues():
+	case failing && !s.mostlyRequeues() && s.FailingFor > s.UnservedFor, s.leftHung():
 		return TimingOut, s.FailingFor
-	case served && s.TimingOutFor > 0, s.HungConsumers > 0:
+	case served && s.TimingOutFor > s.UnservedFor, s.HungConsumers > 0: // the messages of a consumer that has exited always time out
 		return TimingOut, s.TimingOutFor
 	case s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted() && (!served || !losing && !s.delayed()): // a restart interrupts no outcome
 		return NoConsumer, s.UnattendedFor()
@@ -167,6 +167,13 @@ func (s *State) diagnose() (Trouble, float64) {
 // served reports whether the channel has a consumer, or has just lost one that may be restarting.
 func (s *State) served() bool {
 	return s.Consumers > 0 || s.UnservedFor > 0 && Duration(s.UnservedFor) <= interruption
+}
+
+// leftHung reports whether the last consumer disconnected after it had let messages time out. A hung handler
+// blocks the heartbeats of go-nsq, so nsqd closes its connection.
+func (s *State) leftHung() bool {
+	unattended := s.Consumers == 0 && s.Depth > 0 && !s.DeadLetters && !s.WaitAccepted()
+	return unattended && s.UnservedFor > 0 && s.FailingFor > s.UnservedFor && s.RequeuesSinceFinish == 0
 }
 
 // requeuesAll reports whether the consumers requeue every message, beyond their usual retries.

@@ -59,6 +59,7 @@ type Meter struct {
 	unresolved  bool   // see Channel.Unresolved
 	answers     uint16 // one bit for each of the latest finishes and requeues, set for a requeue
 	limit       attemptLimit
+	suspicion   suspicion
 
 	results                   results
 	failures                  failureStreak
@@ -151,6 +152,7 @@ func (m *Meter) Finished(now time.Duration, n int, attempts uint16) {
 	m.finished, m.lastFinish = true, now
 	if m.limit.finished(attempts) {
 		m.now.discarded += uint32(n)
+		m.suspicion.discarded(now, attempts)
 		return
 	}
 	m.answers <<= n
@@ -170,6 +172,7 @@ func (m *Meter) Failed(now time.Duration, requeued, timedOut int, attempts uint1
 	if requeued+timedOut == 0 {
 		return
 	}
+	m.reviewDiscards(now, requeued > 0, attempts)
 	if !m.failing {
 		m.failing, m.failingSince = true, now
 	}
@@ -248,6 +251,7 @@ func (m *Meter) SetServed(now time.Duration, served bool) {
 // Read sets the fields of c that depend on history, and raises c.MaxAttempts. wall is the time that
 // corresponds to now. c must hold the channel's delay and limits.
 func (m *Meter) Read(now time.Duration, wall time.Time, c *Channel) {
+	m.expireDiscards(now)
 	var published, finished, requeued, timedOut, dropped float64
 	for n := range steps {
 		s := m.ago(n)

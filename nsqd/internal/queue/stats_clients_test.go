@@ -239,6 +239,37 @@ func TestVerdictOfAQuietChannel(t *testing.T) {
 			}
 			s.want(0)
 		},
+		"a recovery at the sixth attempt ends the alarm": func(s scene) {
+			s.requeueDelay = time.Second
+			s.publish(30)
+			for attempt := 1; attempt <= 6; attempt++ {
+				s.step(s.l.T, 1, attempt < 6, false)
+				time.Sleep(time.Minute)
+			}
+			s.want(4 * time.Minute)
+			s.want(time.Hour)
+		},
+		"a requeue at the sixth attempt refutes the discards": func(s scene) {
+			s.requeueDelay = time.Second
+			for _, needed := range []int{6, 6, 7} {
+				s.publish(30)
+				for attempt := 1; attempt <= needed; attempt++ {
+					s.step(s.l.T, 1, attempt < needed, false)
+					time.Sleep(10 * time.Second)
+				}
+			}
+			s.want(0)
+		},
+		"repeated discards stay reported": func(s scene) {
+			s.maxAttempts = 5
+			for range 2 {
+				time.Sleep(24 * time.Hour)
+				s.publish(30)
+				s.step(s.l.T, 1, true, false)
+				s.want(4*time.Minute, "consumers-fail")
+			}
+			s.want(24*time.Hour, "consumers-fail")
+		},
 		"a delay limit covers the time between batch runs": func(s scene) {
 			s.l.setPolicies(policy.Policy{Selector: selector, DelayLimit: policy.Duration(6 * time.Hour)})
 			s.target.unsubscribe(s.co)
@@ -255,6 +286,24 @@ func TestVerdictOfAQuietChannel(t *testing.T) {
 			}
 			s.want(0, "stuck")
 			s.want(2*time.Hour, "stuck")
+		},
+		"a hung consumer is disconnected": func(s scene) {
+			s.fault, s.co.timeout = exceedsTime, int64(time.Minute)
+			s.publish(30)
+			s.step(s.l.T, 1, true, false)
+			s.want(90*time.Second, "time-outs")
+			s.target.unsubscribe(s.co)
+			s.want(time.Second, "time-outs")
+			s.want(10*time.Minute, "time-outs")
+		},
+		"a consumer exits with messages in flight": func(s scene) {
+			s.co.timeout = int64(10 * time.Second)
+			s.target.setReady(s.co, 20)
+			s.publish(30)
+			s.target.take(s.co, nil)
+			s.target.unsubscribe(s.co)
+			s.want(25*time.Second, "no-consumer")
+			s.want(10*time.Minute, "no-consumer")
 		},
 		"one long job": func(s scene) {
 			s.target.setReady(s.co, 1)
