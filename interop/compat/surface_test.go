@@ -271,6 +271,7 @@ func startDaemonSet(t *testing.T) *daemonSet {
 	harness.MustSnapshot(t, n.HTTP)
 	harness.MustSend(t, "POST", n.HTTP, "/topic/create?topic=nobody_has_it", "")
 	harness.MustSend(t, "POST", admin, "/api/topics", `{"topic":"made_by_nsqadmin"}`)
+	harness.MustSend(t, "POST", n.HTTP, "/journal?id=named", fmt.Sprintf(`{"id":2,"at":%q,"kind":"action","text":"ann acted","user":"ann"}`, time.Now().Format(time.RFC3339)))
 	for _, addr := range s.http { // adds an error to the metrics
 		if _, err := harness.Request("GET", addr, "/nothing", ""); err != nil {
 			t.Fatal(err)
