@@ -74,8 +74,7 @@ func (w *writer) open(fsys datadir.FS, dir string) (err error) {
 	return err
 }
 
-func (w *writer) current() *logFile { return &w.files[w.header.generation%2] }
-func (w *writer) other() *logFile   { return &w.files[(w.header.generation+1)%2] }
+func (w *writer) other() *logFile { return &w.files[(w.header.generation+1)%2] }
 
 // append durably adds a frame to the current generation. After an error, only begin may follow.
 func (w *writer) append(frame []byte) error { return w.write(w.header, w.length, frame) }
