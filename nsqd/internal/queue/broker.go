@@ -143,6 +143,9 @@ func (b *Broker) Load() error {
 // FS.Watch. Start must precede the first client.
 func (b *Broker) Start(checkDataPath func() error) {
 	b.replication.serving.Store(true)
+	for _, t := range b.topics.sorted() { // no consumer could subscribe during a slow start
+		t.markChannelsUsed()
+	}
 	ctx := b.env.stopping
 	b.background.Go(func() { b.metadata.run(ctx) })
 	b.background.Go(func() { b.policies.run(ctx) })

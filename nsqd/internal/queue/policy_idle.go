@@ -11,8 +11,8 @@ import (
 // The registry decides when a channel has reached its max-idle on all nsqds; see lookupd/DESIGN.md. This
 // nsqd measures its own part, answers the registry's checks and carries out the decisions.
 //
-// Channel.lastUse is the latest of these events: the channel was created or loaded, a consumer came or
-// left, the pause of the channel or its topic was set, or its max-idle changed.
+// Channel.lastUse is the latest of these events: the channel was created, nsqd finished its start, a consumer
+// came or left, the pause of the channel or its topic was set, or its max-idle changed.
 
 const (
 	// The registry is asked for a check four times per max-idle, within these bounds. minIdlePoll is also

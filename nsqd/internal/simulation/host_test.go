@@ -39,6 +39,8 @@ type host struct {
 	diskFault bool     // a fault controls the disk's condition
 	// retired is set while the cluster must work without the host, until it gets a new disk.
 	retired bool
+	// handedOver is set from the exit after a hand-over until observeIdle has seen that.
+	handedOver bool
 	// damaged is set from a corruption until the next start, because nsqd may not notice it earlier.
 	damaged bool
 	// failedDisk is set once the disk has returned errors, and lostPower by a power failure.

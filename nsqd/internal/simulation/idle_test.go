@@ -118,6 +118,11 @@ func (w *world) observeIdle(history *idleHistory) {
 			delete(history.reachable, d)
 			continue
 		}
+		// policy-settings.md: after a hand-over, an nsqd "counts only once it has reached a member".
+		if h.set(&h.handedOver, false) {
+			delete(history.reachable, d)
+			delete(history.since, d)
+		}
 		connected := p != nil && !w.network.IsCut(route(h.ip, lookupdIP))
 		if _, known := history.reachable[d]; !known {
 			if !connected || history.since[d].IsZero() {

@@ -100,6 +100,9 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 		p.awaitExit()
 	}
 	end()
+	if err == nil && p.exited.Load() {
+		h.set(&h.handedOver, true)
+	}
 	if err == nil && p.exited.Load() && w.ledger.beginDecommissioning() && h.retire() {
 		w.ledger.fault(h.mayHave)
 		w.record("the disk of %v is discarded", h)
