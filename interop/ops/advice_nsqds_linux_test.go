@@ -412,7 +412,7 @@ func adviceOnConsumers(o *harness.Operator) {
 	o.NSQCtl("topic unpause paused")
 	o.AwaitProblem("Channel held / c is paused on only some nsqds.", "Pause or unpause it on all nsqds.")
 	o.NSQCtl("channel pause held c")
-	o.AwaitProblem("The consumers of channel failing / c are failing.", "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic.")
+	o.AwaitProblem("The consumers of channel failing / c are failing.", "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower.")
 	fixed.Store(true)
 	o.AwaitProblem("Messages of channel late / c are timing out.", "The consumers are hung, or take longer than their message timeout. Check their logs. For slow messages, send TOUCH or raise msg_timeout.")
 	slow.Stop()

@@ -419,7 +419,7 @@ groups:
         annotations:
           summary: The consumers of channel {{ $labels.topic }} / {{ $labels.channel }} are failing.
           description: >-
-            Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic.
+            Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower.
 
       - alert: NSQTimeouts
         expr: |

@@ -253,7 +253,7 @@ func (l *evaluation) troubled(p *Problem, c *clusterinfo.Channel, s *survey) (wo
 	case progress.Requeuing:
 		word, p.What = "consumers fail", "The consumers of channel "+name+" are failing."
 		p.Why = d.failures("requeued", d.RequeuesSinceFinish, d.RequeueRate)
-		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic."
+		p.Do = "Check the consumers' logs for the cause; adding consumers does not help. By default, client libraries discard a message after 5 attempts. To keep such messages, set a policy with --max-attempts and --dead-letter-topic. The limit in the client (MaxAttempts, max_tries) must not be lower."
 		if d.Discarding() {
 			p.Why, p.Size = s.loss(c), p.Size+int64(s.result.Lost())
 			p.Do += " If these messages did succeed at their last attempt, run `nsqctl policy update --loss-limit=100`."
