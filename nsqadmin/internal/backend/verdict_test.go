@@ -20,7 +20,7 @@ func TestLeadershipTransfersAreNotAProblem(t *testing.T) {
 			at := start.Add(time.Duration(i) * time.Minute)
 			c := &clusterinfo.Cluster{ClusterID: "c1", NodeID: "n1", Role: "leader", Leader: "n1", Term: uint64(100 + i), Ready: true, Voters: 3, FailureTolerance: 1}
 			for id, role := range map[string]string{"n1": "leader", "n2": "follower", "n3": "follower"} {
-				c.Members = append(c.Members, &clusterinfo.Member{ID: id, Role: role, Voter: true, Healthy: true, Ready: true})
+				c.Members = append(c.Members, &clusterinfo.Member{ID: id, Role: role, Voter: true, Healthy: true, Ready: true, UptimeSeconds: 3600})
 			}
 			v := &clusterinfo.View{At: at, Lookupds: []*clusterinfo.Lookupd{{Address: "n1:4161", State: clusterinfo.Up, AnsweredAt: at, Cluster: c}}}
 			if requested {
