@@ -266,6 +266,15 @@ func (d *deadlines) take(id MessageID) int64 {
 	return until
 }
 
+// dropUnlessParked removes the deadline of an unwritten message, unless it belongs to a parked one with the same ID.
+func (d *deadlines) dropUnlessParked(id MessageID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if key := idset.Key(id); d.byID.get(key) > 0 {
+		d.byID.set(key, 0)
+	}
+}
+
 // clear drops all deadlines from memory.
 func (d *deadlines) clear() {
 	d.mu.Lock()

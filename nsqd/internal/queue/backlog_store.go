@@ -176,7 +176,7 @@ func (s *store) forget(batch []chunk) {
 		if m := p.single; m != nil && m.notBefore != 0 {
 			s.deadlines.read(m.ID)
 			if m.ticket == 0 {
-				s.deadlines.take(m.ID)
+				s.deadlines.dropUnlessParked(m.ID)
 			}
 		}
 	}

@@ -31,6 +31,16 @@ func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
 	})
 }
 
+func TestFailedWriteOfADuplicateKeepsTheParkedDeadline(t *testing.T) {
+	s := &store{deadlines: &deadlines{unread: make(map[int64]int64)}}
+	duplicate := &Message{ID: new(idGenerator).id(1), notBefore: 5e9}
+	s.deadlines.park(duplicate.ID, duplicate.notBefore)
+	s.forget(singles([]*Message{duplicate}))
+	if !s.deadlines.isParked(duplicate.ID) || s.deadlines.of(duplicate.ID) != duplicate.notBefore {
+		t.Error("the parked message has lost its deadline")
+	}
+}
+
 // stalledWrites delays each write of a deadline until resume is closed.
 type stalledWrites struct {
 	datadir.File
