@@ -79,6 +79,7 @@ func (l load) timeout() time.Duration {
 const (
 	extraMemory       = (32 + 16) << 20 // the heap ballast of package daemon, and the larger program
 	diskReserve       = 16 << 20        // --disk-reserve and its rounding
+	redoLog           = 33 << 20        // takes the place of the reserve with --sync-every=1
 	extraDiskPerQueue = 2 << 20         // finished messages in a queue's last file
 )
 
@@ -104,7 +105,11 @@ func compareLoad(t *testing.T, l load) {
 		t.Errorf("the peak memory is %d MiB; upstream's is %d MiB", got.peakMemory>>20, want.peakMemory>>20)
 	}
 	upstreamDisk := upstream.diskUse()
-	diskLimit := upstreamDisk + diskReserve + int64((l.channelCount()+l.Topics)*(extraDiskPerQueue+l.Size))
+	fixed := int64(diskReserve)
+	if slices.Contains(l.Flags, "--sync-every=1") {
+		fixed = redoLog
+	}
+	diskLimit := upstreamDisk + fixed + int64((l.channelCount()+l.Topics)*(extraDiskPerQueue+l.Size))
 	used := ours.awaitDiskUse(diskLimit)
 	if used > diskLimit {
 		t.Errorf("one unfinished message per channel takes %d MiB of disk; upstream takes %d MiB", used>>20, upstreamDisk>>20)
