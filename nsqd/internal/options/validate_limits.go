@@ -67,6 +67,9 @@ func (o *Options) clampLimits(w *typed.Warnings) {
 	if o.MemQueueBytes > 0 && o.MemQueueBytes < 64<<10 {
 		w.Addf("--mem-queue-bytes is only %d bytes, so most messages are queued on disk. Give a unit, as in --mem-queue-bytes=256MiB", o.MemQueueBytes)
 	}
+	if o.MaxBytesPerFile > 0 && o.MaxBytesPerFile <= 1000 {
+		w.Addf("--max-bytes-per-file is only %d bytes, so nsqd creates a file for every few messages. Give a unit, as in --max-bytes-per-file=100MiB", o.MaxBytesPerFile)
+	}
 	typed.Fit(w, "sync-every", &o.SyncEvery, 1, math.MaxInt32, 1)
 	typed.Fit(w, "sync-timeout", &o.SyncTimeout, ms, day, ms)
 	typed.Fit(w, "mem-queue-size", &o.MemQueueSize, 0, 1<<30, 0)

@@ -41,6 +41,7 @@ func TestCheckReportsErrorsAndWarnings(t *testing.T) {
 		{"a disk share above the whole", func(o *Options) { o.CopiesDiskPercent = 101 }, "--copies-disk-percent must be from 0 to 100"},
 		{"a stop delay without a unit", func(o *Options) { o.TakeoverAfterStop = 600 * time.Millisecond }, "warning: --takeover-after-stop=600ms is shorter than --takeover-after"},
 		{"a stop delay without automatic failover", func(o *Options) { o.TakeoverAfter, o.TakeoverAfterStop = 0, time.Hour }, "warning: --takeover-after-stop has no effect"},
+		{"a file size without a unit", func(o *Options) { o.MaxBytesPerFile = 100 }, "warning: --max-bytes-per-file is only 100 bytes"},
 		{"a reserve without a unit", func(o *Options) { o.DiskReserve = 64 }, "warning: --disk-reserve is only 64 bytes"},
 		{"a secret with a newline", func(o *Options) { o.CopiesAuthSecret = "abc\n" }, `--copies-auth-secret "***" contains a control character`},
 		{"bad network", func(o *Options) { o.AllowConfigFromCIDR = "127.0.0.1" }, "--allow-config-from-cidr"},
