@@ -98,11 +98,8 @@ groups:
           description: >-
             Run `nsqctl debug bundle` to collect data for a bug report. Start all stopped members with their existing data. The member that a majority contradicts then exits. Let only that member rejoin with an empty --data-path.
 
-      - alert: NSQElections # each restarted member explains one election
-        expr: |
-          max by (job) (nsqlookupd_raft_term - min_over_time((nsqlookupd_raft_term > 0)[10m:1m]))
-            - sum by (job) (changes(process_start_time_seconds{job=~"nsqlookupd.*"}[10m]) > bool 0 or 0 * nsqlookupd_raft_term)
-            >= 5 > max by (job) (nsqlookupd_raft_voters)
+      - alert: NSQElections
+        expr: max by (job) (nsqlookupd_raft_unplanned_elections) >= 5
         labels: {severity: degraded, problem: elections}
         annotations:
           summary: The nsqlookupd cluster has frequent leader elections. {{ $value }} elections in 10m.
@@ -336,12 +333,8 @@ groups:
         labels: {severity: down, problem: little-disk}
         annotations: *little
 
-      - alert: NSQDDiskFills # full within 12 hours at the rate of the last 30 minutes; a restart or failover is no trend
-        expr: |
-          24 * (nsqd_disk_free_bytes offset 30m - nsqd_disk_free_bytes) > nsqd_disk_free_bytes >= 1073741824
-            and nsqd_depth_messages > nsqd_depth_messages offset 30m
-            unless changes(nsqd_start_time_seconds[35m]) > 0
-            unless max_over_time(nsqd_copies_importing_messages[35m]) > 0
+      - alert: NSQDDiskFills # full within 12 hours
+        expr: nsqd_disk_free_bytes >= 1073741824 < 43200 * nsqd_disk_growth_bytes_per_second
         labels: {severity: degraded, problem: disk-fills}
         annotations:
           summary: The queues of nsqd {{ $labels.instance }} are filling its disk.

@@ -139,7 +139,9 @@ func alertsOnMembers(d *alertTest) {
 			c.Lead(n)
 		}
 	}
-	d.awaitAlerts(time.Minute, "NSQElections")
+	if fire := d.pass(time.Minute); strings.Contains(alertNames(fire), "NSQElections") {
+		d.t.Errorf("leadership transfers raise %q", fire)
+	}
 	d.awaitNoAlerts()
 
 	if err := os.RemoveAll(n2.Data); err != nil {
@@ -147,6 +149,23 @@ func alertsOnMembers(d *alertTest) {
 	}
 	d.awaitAlerts(time.Minute, "NSQLookupdDataPathLost")
 	n2.Restart("--data-path=" + filepath.Join(harness.MemoryDir(d.t), "empty"))
+	d.awaitNoAlerts()
+
+	for range 5 {
+		c.WaitReady(c.Nodes...)
+		c.Lead(n1)
+		n1.Kill()
+		c.WaitReady(n2, n3)
+		n1.MustStart()
+	}
+	d.awaitAlerts(time.Minute, "NSQElections")
+	// The members would keep the count for ten real minutes.
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	for _, n := range c.Nodes {
+		n.MustStart()
+	}
 	d.awaitNoAlerts()
 }
 

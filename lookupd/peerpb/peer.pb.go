@@ -592,6 +592,7 @@ type RenewResponse struct {
 	CommandSet    uint32                 `protobuf:"varint,5,opt,name=command_set,json=commandSet,proto3" json:"command_set,omitempty"`                                                                              // newest command set that all members support; 0: the first
 	CommandSets   map[string]uint32      `protobuf:"bytes,6,rep,name=command_sets,json=commandSets,proto3" json:"command_sets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the command set that each member reported, by server ID
 	Unsettled     bool                   `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`                                                                                                  // a reachable member may still hold uncommitted nsqd commands
+	Elections     map[uint64]uint32      `protobuf:"bytes,8,rep,name=elections,proto3" json:"elections,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`                       // seconds since each recent unplanned election, by term
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +674,13 @@ func (x *RenewResponse) GetUnsettled() bool {
 		return x.Unsettled
 	}
 	return false
+}
+
+func (x *RenewResponse) GetElections() map[uint64]uint32 {
+	if x != nil {
+		return x.Elections
+	}
+	return nil
 }
 
 // A LinkReport is what one member tells another about its links. It must fit in a small packet.
@@ -2257,7 +2265,7 @@ const file_peer_proto_rawDesc = "" +
 	" \x01(\bR\vuncommitted\x1a>\n" +
 	"\x10CommandSetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xcf\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xda\x03\n" +
 	"\rRenewResponse\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x12\n" +
@@ -2266,9 +2274,13 @@ const file_peer_proto_rawDesc = "" +
 	"\vcommand_set\x18\x05 \x01(\rR\n" +
 	"commandSet\x12R\n" +
 	"\fcommand_sets\x18\x06 \x03(\v2/.nsqraft.lookupd.RenewResponse.CommandSetsEntryR\vcommandSets\x12\x1c\n" +
-	"\tunsettled\x18\a \x01(\bR\tunsettled\x1a>\n" +
+	"\tunsettled\x18\a \x01(\bR\tunsettled\x12K\n" +
+	"\telections\x18\b \x03(\v2-.nsqraft.lookupd.RenewResponse.ElectionsEntryR\telections\x1a>\n" +
 	"\x10CommandSetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1a<\n" +
+	"\x0eElectionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc0\x01\n" +
 	"\n" +
 	"LinkReport\x12\x16\n" +
@@ -2428,7 +2440,7 @@ func file_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_peer_proto_goTypes = []any{
 	(LinkState)(0),            // 0: nsqraft.lookupd.LinkState
 	(*Hello)(nil),             // 1: nsqraft.lookupd.Hello
@@ -2466,57 +2478,59 @@ var file_peer_proto_goTypes = []any{
 	(*BelongsResponse)(nil),   // 33: nsqraft.lookupd.BelongsResponse
 	nil,                       // 34: nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	nil,                       // 35: nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	nil,                       // 36: nsqraft.lookupd.StatusRequest.HashesEntry
-	nil,                       // 37: nsqraft.lookupd.StatusResponse.HashesEntry
+	nil,                       // 36: nsqraft.lookupd.RenewResponse.ElectionsEntry
+	nil,                       // 37: nsqraft.lookupd.StatusRequest.HashesEntry
+	nil,                       // 38: nsqraft.lookupd.StatusResponse.HashesEntry
 }
 var file_peer_proto_depIdxs = []int32{
 	7,  // 0: nsqraft.lookupd.RenewRequest.waits:type_name -> nsqraft.lookupd.Wait
 	34, // 1: nsqraft.lookupd.RenewRequest.command_sets:type_name -> nsqraft.lookupd.RenewRequest.CommandSetsEntry
 	7,  // 2: nsqraft.lookupd.RenewResponse.waits:type_name -> nsqraft.lookupd.Wait
 	35, // 3: nsqraft.lookupd.RenewResponse.command_sets:type_name -> nsqraft.lookupd.RenewResponse.CommandSetsEntry
-	0,  // 4: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
-	10, // 5: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
-	12, // 6: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
-	0,  // 7: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
-	21, // 8: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
-	36, // 9: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
-	21, // 10: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
-	13, // 11: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
-	25, // 12: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
-	37, // 13: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
-	3,  // 14: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
-	5,  // 15: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
-	8,  // 16: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
-	14, // 17: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
-	16, // 18: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
-	18, // 19: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
-	20, // 20: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
-	11, // 21: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
-	20, // 22: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
-	26, // 23: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
-	28, // 24: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
-	30, // 25: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
-	32, // 26: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
-	22, // 27: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
-	4,  // 28: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
-	6,  // 29: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
-	9,  // 30: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
-	15, // 31: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
-	17, // 32: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
-	19, // 33: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
-	24, // 34: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
-	10, // 35: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
-	24, // 36: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
-	27, // 37: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
-	29, // 38: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
-	31, // 39: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
-	33, // 40: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
-	23, // 41: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
-	28, // [28:42] is the sub-list for method output_type
-	14, // [14:28] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	36, // 4: nsqraft.lookupd.RenewResponse.elections:type_name -> nsqraft.lookupd.RenewResponse.ElectionsEntry
+	0,  // 5: nsqraft.lookupd.LinkReport.link:type_name -> nsqraft.lookupd.LinkState
+	10, // 6: nsqraft.lookupd.ProbeRequest.report:type_name -> nsqraft.lookupd.LinkReport
+	12, // 7: nsqraft.lookupd.ProbeRequest.silent:type_name -> nsqraft.lookupd.SilentSessions
+	0,  // 8: nsqraft.lookupd.BrokenLink.state:type_name -> nsqraft.lookupd.LinkState
+	21, // 9: nsqraft.lookupd.StatusRequest.lineage:type_name -> nsqraft.lookupd.Lineage
+	37, // 10: nsqraft.lookupd.StatusRequest.hashes:type_name -> nsqraft.lookupd.StatusRequest.HashesEntry
+	21, // 11: nsqraft.lookupd.StatusResponse.lineage:type_name -> nsqraft.lookupd.Lineage
+	13, // 12: nsqraft.lookupd.StatusResponse.broken_links:type_name -> nsqraft.lookupd.BrokenLink
+	25, // 13: nsqraft.lookupd.StatusResponse.unapplied_files:type_name -> nsqraft.lookupd.UnappliedFile
+	38, // 14: nsqraft.lookupd.StatusResponse.hashes:type_name -> nsqraft.lookupd.StatusResponse.HashesEntry
+	3,  // 15: nsqraft.lookupd.Peer.Propose:input_type -> nsqraft.lookupd.ProposeRequest
+	5,  // 16: nsqraft.lookupd.Peer.ReadIndex:input_type -> nsqraft.lookupd.ReadIndexRequest
+	8,  // 17: nsqraft.lookupd.Peer.Renew:input_type -> nsqraft.lookupd.RenewRequest
+	14, // 18: nsqraft.lookupd.Peer.Transfer:input_type -> nsqraft.lookupd.TransferRequest
+	16, // 19: nsqraft.lookupd.Peer.Remove:input_type -> nsqraft.lookupd.RemoveRequest
+	18, // 20: nsqraft.lookupd.Peer.Add:input_type -> nsqraft.lookupd.AddRequest
+	20, // 21: nsqraft.lookupd.Peer.Status:input_type -> nsqraft.lookupd.StatusRequest
+	11, // 22: nsqraft.lookupd.Peer.Probe:input_type -> nsqraft.lookupd.ProbeRequest
+	20, // 23: nsqraft.lookupd.Introduction.Status:input_type -> nsqraft.lookupd.StatusRequest
+	26, // 24: nsqraft.lookupd.Introduction.Form:input_type -> nsqraft.lookupd.FormRequest
+	28, // 25: nsqraft.lookupd.Introduction.Join:input_type -> nsqraft.lookupd.JoinRequest
+	30, // 26: nsqraft.lookupd.Introduction.Invite:input_type -> nsqraft.lookupd.InviteRequest
+	32, // 27: nsqraft.lookupd.Introduction.Belongs:input_type -> nsqraft.lookupd.BelongsRequest
+	22, // 28: nsqraft.lookupd.Introduction.Relocate:input_type -> nsqraft.lookupd.RelocateRequest
+	4,  // 29: nsqraft.lookupd.Peer.Propose:output_type -> nsqraft.lookupd.ProposeResponse
+	6,  // 30: nsqraft.lookupd.Peer.ReadIndex:output_type -> nsqraft.lookupd.ReadIndexResponse
+	9,  // 31: nsqraft.lookupd.Peer.Renew:output_type -> nsqraft.lookupd.RenewResponse
+	15, // 32: nsqraft.lookupd.Peer.Transfer:output_type -> nsqraft.lookupd.TransferResponse
+	17, // 33: nsqraft.lookupd.Peer.Remove:output_type -> nsqraft.lookupd.RemoveResponse
+	19, // 34: nsqraft.lookupd.Peer.Add:output_type -> nsqraft.lookupd.AddResponse
+	24, // 35: nsqraft.lookupd.Peer.Status:output_type -> nsqraft.lookupd.StatusResponse
+	10, // 36: nsqraft.lookupd.Peer.Probe:output_type -> nsqraft.lookupd.LinkReport
+	24, // 37: nsqraft.lookupd.Introduction.Status:output_type -> nsqraft.lookupd.StatusResponse
+	27, // 38: nsqraft.lookupd.Introduction.Form:output_type -> nsqraft.lookupd.FormResponse
+	29, // 39: nsqraft.lookupd.Introduction.Join:output_type -> nsqraft.lookupd.JoinResponse
+	31, // 40: nsqraft.lookupd.Introduction.Invite:output_type -> nsqraft.lookupd.InviteResponse
+	33, // 41: nsqraft.lookupd.Introduction.Belongs:output_type -> nsqraft.lookupd.BelongsResponse
+	23, // 42: nsqraft.lookupd.Introduction.Relocate:output_type -> nsqraft.lookupd.RelocateResponse
+	29, // [29:43] is the sub-list for method output_type
+	15, // [15:29] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_peer_proto_init() }
@@ -2530,7 +2544,7 @@ func file_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peer_proto_rawDesc), len(file_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -55,6 +55,8 @@ type Transport struct {
 	preVote       atomic.Pointer[raft.RequestPreVoteRequest] // of the current round
 	holdBackUntil atomic.Pointer[time.Time]                  // nil until HoldBack is called
 	abstains      atomic.Bool
+	nominated     atomic.Bool   // the last TimeoutNow request came from a peer, not from Campaign
+	transferTerm  atomic.Uint64 // the last term that such a request began
 
 	checkSnapshot atomic.Pointer[func(*raft.InstallSnapshotRequest) error] // nil accepts all snapshots
 
@@ -206,6 +208,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 // timeout it retries once with a longer timeout. That is safe, because a peer repeats a vote that
 // it has granted.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if req.LeadershipTransfer && t.nominated.Load() {
+		t.transferTerm.Store(req.Term)
+	}
 	began := time.Now()
 	err := t.NetworkTransport.RequestVote(id, addressOf(id, target), req, resp)
 	if r := t.raft.Load(); err != nil && time.Since(began) >= rpcTimeout && r != nil && r.State() == raft.Candidate && r.CurrentTerm() == req.Term {

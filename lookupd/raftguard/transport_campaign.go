@@ -20,6 +20,9 @@ func (t *Transport) forwardRPCs() {
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && isHeartbeat(req) {
 				t.latencies.recordHeartbeat(req.Term)
 			}
+			if _, ok := rpc.Command.(*raft.TimeoutNowRequest); ok {
+				t.nominated.Store(true)
+			}
 			if t.rejectSnapshot(rpc) || t.rejectPreVote(rpc) {
 				continue
 			}
@@ -47,6 +50,7 @@ func (t *Transport) forwardRPCs() {
 // However, deposing a leader that still sends heartbeats triggers #695. Campaign is safe only
 // because heartbeats are handled in order; see SetHeartbeatHandler.
 func (t *Transport) Campaign(ctx context.Context) error {
+	t.nominated.Store(false)
 	rpc := raft.RPC{
 		Command:  t.timeoutNowRequest(),
 		RespChan: make(chan raft.RPCResponse, 1), // the response is ignored, but must not block Raft
@@ -60,6 +64,10 @@ func (t *Transport) Campaign(ctx context.Context) error {
 		return fmt.Errorf("start an election: raft is busy: %w", context.Cause(ctx))
 	}
 }
+
+// Transferred reports whether this server began its latest election, that of the given term, at the
+// request of a leader.
+func (t *Transport) Transferred(term uint64) bool { return t.transferTerm.Load() == term }
 
 // Nominate makes peer id, which must be a voter, start an election immediately. Unlike a leadership
 // transfer, it does not first replicate the log, so it also works when the log cannot be replicated.

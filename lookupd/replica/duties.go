@@ -41,6 +41,7 @@ type duties struct {
 	comparison         *comparison
 	promote            func(context.Context)              // promotes the non-voters that have caught up
 	recordWriteLatency func(raft.ServerID, time.Duration) // reports a member's write latency to the transport
+	transferred        func(term uint64) bool             // reports whether a leadership transfer began the term
 	opts               *Options
 	fatal              func(error)
 	log                hclog.Logger
@@ -48,6 +49,7 @@ type duties struct {
 	term        atomic.Pointer[term] // the term that this member leads, or nil
 	graceTimers graceTimers
 	commandSets commandSets
+	elections   electionLog
 	liveVoters  atomic.Uint32 // quorum.dependableVoters as the leader last reported it
 }
 
@@ -60,6 +62,9 @@ type term struct {
 
 // lead runs the leader's work for the given term. The caller cancels ctx when leadership ends.
 func (d *duties) lead(ctx context.Context, number uint64) {
+	if !d.transferred(number) {
+		d.elections.merge(map[uint64]uint32{number: 0})
+	}
 	if err := d.begin(ctx, number); err != nil {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
 		return

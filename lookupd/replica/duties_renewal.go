@@ -72,6 +72,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	d.liveVoters.Store(resp.Live)
 	d.graceTimers.replace(resp.Waits, time.Now())
 	d.commandSets.replace(resp)
+	d.elections.merge(resp.Elections)
 	d.reads.recordRenewal(asked, resp.Applied, time.Duration(resp.Age))
 	if !resp.Unsettled {
 		d.reads.settling.reached(resp.Applied)
@@ -104,7 +105,7 @@ func (d *duties) handleRenewal(ctx context.Context, req *peerpb.RenewRequest) (*
 	unsettled := d.uncommitted() || !d.reads.othersSettled() // before Applied is read
 	return &peerpb.RenewResponse{
 		Applied: d.local.view().Index(), Age: int64(age), Live: uint32(d.quorum.dependableVoters()), Waits: d.graceTimers.snapshot(now),
-		CommandSet: d.commandSet(), CommandSets: sets, Unsettled: unsettled,
+		CommandSet: d.commandSet(), CommandSets: sets, Unsettled: unsettled, Elections: d.elections.ages(),
 	}, nil
 }
 

@@ -199,7 +199,8 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	}
 	m.duties = &duties{
 		quorum: q, local: m.local, reads: m.reads, proposer: m.proposer, succession: m.succession, promote: m.membership.promote,
-		comparison: m.comparison, recordWriteLatency: m.transport.NoteDisk, opts: m.opts, fatal: env.Fatal, log: m.log,
+		comparison: m.comparison, recordWriteLatency: m.transport.NoteDisk, transferred: m.transport.Transferred,
+		opts: m.opts, fatal: env.Fatal, log: m.log,
 	}
 	m.maintenance = &maintenance{raft: m.raft, snapshots: m.snapshots, store: m.store, log: m.log, commandSet: m.duties.commandSet}
 	m.duties.commandSets.stored = m.store.Identity().CommandSets

@@ -32,6 +32,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		CommitIndex: own.CommitIndex, AppliedIndex: own.AppliedIndex, LastLogIndex: own.LastLogIndex, LastLogTerm: own.LastLogTerm,
 		RegistryHash: hashText(own.Hash), Members: []*cluster.Member{}, DataPathLost: r.store.Dir.Lost(),
 		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
+		UnplannedElections: len(r.duties.elections.ages()),
 	}
 	presence.Fill(st, v, presence.Missing(v, now), now)
 	_, simulated := presence.CountSimulated(v)

@@ -70,6 +70,7 @@ type Stats struct {
 	RegistryMismatches                            []string                    // ids of the members whose registry differed at the last comparison
 	LastContact                                   time.Duration               // negative: never
 	LeaderChanges                                 uint64                      // seen by this process
+	UnplannedElections                            int                         // see cluster.Status
 	DataBytes, DiskFreeBytes                      int64                       // of the data path; 0: not known
 }
 
@@ -81,6 +82,7 @@ func (r *report) stats() Stats {
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(), AppliedIndex: r.local.view().Index(), LastLogIndex: r.quorum.raft.LastIndex(),
 		LastContact: f.LastContact, LeaderChanges: r.quorum.leaderChanges.Load(), RegistryMismatches: r.duties.comparison.differing(),
 		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
+		UnplannedElections: len(r.duties.elections.ages()),
 	}
 	for _, s := range r.quorum.linkPeers() {
 		st.Links[nodeOf(s.ID)] = linkKind(r.quorum.links.outbound(s.ID))

@@ -443,6 +443,7 @@ const metricsLimit = 32 << 20
 // gauges holds the values read from /metrics and /copies of an nsqraft nsqd.
 type gauges struct {
 	diskFree int64 // bytes, of the file system of the data path; -1: unknown
+	growth   int64 // of the backlog on disk, in bytes per second
 	expiry   int64 // certificate expiry in Unix seconds; 0 if it has no certificate
 	full     int64 // 1: the connection limit is reached
 	copied   int64 // 0: replication is enabled but incomplete; -1: disabled or unknown
@@ -467,7 +468,10 @@ func (c *Client) refusesTCP(ctx context.Context, address string) bool {
 
 func (c *Client) gaugesOf(ctx context.Context, nsqd string) *gauges {
 	g := unknownGauges
-	values := map[string]*int64{"nsqd_disk_free_bytes": &g.diskFree, "nsqd_certificate_expiry_timestamp_seconds": &g.expiry, "nsqd_connections_full": &g.full, "nsqd_copies_complete": &g.copied}
+	values := map[string]*int64{
+		"nsqd_disk_free_bytes": &g.diskFree, "nsqd_disk_growth_bytes_per_second": &g.growth,
+		"nsqd_certificate_expiry_timestamp_seconds": &g.expiry, "nsqd_connections_full": &g.full, "nsqd_copies_complete": &g.copied,
+	}
 	c.do(ctx, nsqd, &request{path: "/metrics", query: url.Values{"name[]": slices.Sorted(maps.Keys(values))}, limit: metricsLimit, read: func(body io.Reader, _ http.Header) error { // after an error, the remaining gauges stay unknown
 		lines := bufio.NewScanner(body)
 		for lines.Scan() {

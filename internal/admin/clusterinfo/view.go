@@ -148,6 +148,7 @@ type Node struct {
 
 	// Read from /metrics and /copies of nsqraft's nsqd every few seconds; -1 or zero if unknown.
 	DiskFreeBytes      int64           // -1: unknown
+	DiskGrowth         int64           // of the backlog on disk, in bytes per second
 	CertificateExpires int64           // unix seconds
 	Full               bool            // it has reached its connection limit, so new clients wait
 	Deaf               bool            // its advertised TCP address refuses connections

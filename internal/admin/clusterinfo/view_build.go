@@ -181,7 +181,7 @@ func (n *nodePoll) node() *Node {
 
 		Enforcement: n.enforcement,
 
-		DiskFreeBytes: n.gauges.diskFree, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
+		DiskFreeBytes: n.gauges.diskFree, DiskGrowth: n.gauges.growth, CertificateExpires: n.gauges.expiry, Full: n.gauges.full == 1, Alone: n.gauges.copied == 0, Copies: n.gauges.copies,
 		Deaf: n.gauges.refusedAt != "" && n.gauges.refusedAt == n.tcpAddress(),
 	}
 	switch {

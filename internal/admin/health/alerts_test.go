@@ -56,12 +56,12 @@ func TestAlertsUseTheSameThresholds(t *testing.T) {
 	span := func(d time.Duration) string { return regexp.MustCompile(`^\d+[hm]`).FindString(d.String()) } // whole hours or minutes only
 	all := alerts(t)
 	for name, limits := range map[string][]string{
-		"NSQElections":              {fmt.Sprint(">= ", manyElections), "[" + span(electionSpan) + ":"},
+		"NSQElections":              {fmt.Sprint(">= ", manyElections)},
 		"NSQLookupdSlowDisk":        {">= " + seconds(fatalFsync)},
 		"NSQLookupdDiskNearlyFull":  {fmt.Sprintf("%d * clamp_min(nsqlookupd_data_path_bytes, %d), %d)", memberDiskFactor, minDataBytes, lowDiskBytes)},
 		"NSQDDiskNearlyFull":        {fmt.Sprintf("< %d >= %.1f", lowDiskBytes, lowDiskBytes/10.)},
 		"NSQDDiskFull":              {fmt.Sprintf("< %.1f", lowDiskBytes/10.)},
-		"NSQDDiskFills":             {fmt.Sprintf("%d * (", diskSoon/diskTrend), "offset " + span(diskTrend), fmt.Sprint(">= ", lowDiskBytes)},
+		"NSQDDiskFills":             {seconds(diskSoon) + " * ", fmt.Sprint(">= ", lowDiskBytes)},
 		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},
 		"NSQTopicPaused":            {"> " + seconds(longPause), "[" + span(longPause) + "]", "offset " + span(longPause)},
 		"NSQChannelPaused":          {"> " + seconds(longPause), "[" + span(longPause) + "]", "offset " + span(longPause)},

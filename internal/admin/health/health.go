@@ -109,26 +109,14 @@ type Checker struct {
 	firstAt   time.Time               // time of the first View
 	began     map[string]problemStart // start of each problem, by problem ID
 	histories map[queueKey]*queueHistory
-	disks     map[string]disk
 	drains    map[string]drain
 	// By nsqd address: the last reported message counts, and losses detected after a restart.
-	counters      map[string]nsqdCounters
-	lost          map[string]loss
-	term          uint64                             // Raft term of the last leader seen
-	electionTimes []time.Time                        // start times of recent terms, see elections
-	transfers     []time.Time                        // see HandedOn
-	pauses        map[queueKey]time.Time             // see PausedBy
-	adminFiles    map[string][]cluster.UnappliedFile // see AdminFiles
-	silences      map[string]Silence                 // see SetSilences
-	unlisted      map[topicOnNSQD]time.Time          // when each was first seen; see Unsettled
-}
-
-// HandedOn sets the times of manual leadership transfers, taken from the audit log. The resulting
-// elections do not count as a problem. Each call replaces the previous list.
-func (j *Checker) HandedOn(at []time.Time) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.transfers = at
+	counters   map[string]nsqdCounters
+	lost       map[string]loss
+	pauses     map[queueKey]time.Time             // see PausedBy
+	adminFiles map[string][]cluster.UnappliedFile // see AdminFiles
+	silences   map[string]Silence                 // see SetSilences
+	unlisted   map[topicOnNSQD]time.Time          // when each was first seen; see Unsettled
 }
 
 // SetSilences sets the current silences, by problem ID. Check still reports silenced problems. However, a
@@ -184,6 +172,8 @@ func (p *Problem) rank() int {
 		return -2
 	case p.Kind == "queue-full" && p.Severity == Down:
 		return -1
+	case p.Kind == "elections": // they do not affect the delivery of messages
+		return 5
 	case p.Topic == "" && p.NSQD == "":
 		return 0
 	case p.Topic == "", p.Kind == "topic-unlisted": // it explains why the topic's channels have no consumer

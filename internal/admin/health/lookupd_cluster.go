@@ -396,35 +396,12 @@ func (l *evaluation) certificate(p Problem, of string, expires int64) {
 	l.add(p)
 }
 
-// elections reports a problem if leader elections are too frequent.
+// elections reports a problem if the members have recorded many elections that no transfer caused.
 func (l *evaluation) elections(c *clusterinfo.Cluster) {
-	j := l.checker
-	if c.Leader != "" {
-		if j.term != 0 && c.Term > j.term {
-			// Terms without a leader also count, because each had an election.
-			for range min(c.Term-j.term, manyElections) {
-				j.electionTimes = append(j.electionTimes, l.view.At)
-			}
-		}
-		j.term = c.Term
-	}
-	j.electionTimes = slices.DeleteFunc(j.electionTimes, func(at time.Time) bool { return l.view.At.Sub(at) > electionSpan })
-	reigns := slices.Clone(j.electionTimes)
-	for _, handed := range j.transfers {
-		if i := slices.IndexFunc(reigns, func(at time.Time) bool { return at.Sub(handed).Abs() <= transferTolerance }); i >= 0 {
-			reigns = slices.Delete(reigns, i, i+1)
-		}
-	}
-	n := len(reigns)
-	for _, m := range c.Members { // an observed restart explains one election, so that a crash loop still counts
-		if m.Role != "unreachable" && time.Duration(m.UptimeSeconds)*time.Second < min(electionSpan, l.view.At.Sub(j.firstAt)-time.Second) {
-			n--
-		}
-	}
-	if n >= manyElections && n > len(c.Members) {
+	if n := c.UnplannedElections; n >= manyElections {
 		l.add(Problem{Kind: "elections", Severity: Degraded,
 			What: "The nsqlookupd cluster has frequent leader elections.",
-			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", format.Count(n, "election"), format.Span(electionSpan)),
+			Why:  fmt.Sprintf("%s in %s. Nothing is committed during an election.", format.Count(n, "election"), format.Span(cluster.ElectionSpan)),
 			Do:   "Check for a slow disk, packet loss or CPU starvation. The members' logs show the reason for the elections."})
 	}
 }

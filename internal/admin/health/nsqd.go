@@ -75,7 +75,6 @@ func remainingMessages(n *clusterinfo.Node) (messages int64, known bool) {
 // nsqds runs the checks of all nsqds and fills Verdict.NSQDs.
 func (l *evaluation) nsqds() {
 	versions := make(map[string]int)
-	disks := make(map[string]disk)
 	l.drains()
 	l.losses()
 	for _, n := range l.view.Nodes {
@@ -83,7 +82,7 @@ func (l *evaluation) nsqds() {
 			versions[n.Version]++
 		}
 		l.nsqd(n)
-		l.filling(n, disks)
+		l.filling(n)
 		l.unenforced(n)
 		l.untrustedReplication(n)
 		if !l.departed(n) {
@@ -94,7 +93,6 @@ func (l *evaluation) nsqds() {
 	l.undeliveredReplicas()
 	l.orphanedCopies()
 	l.singleCopies()
-	l.checker.disks = disks
 	l.noNSQD()
 	l.allDraining()
 	l.clones()
@@ -549,48 +547,20 @@ func (l *evaluation) drained(n *clusterinfo.Node, left int64) bool {
 	return ok && left-n.InFlight <= d.pace
 }
 
-// A disk is the baseline for measuring the disk usage trend of an nsqd.
-type disk struct {
-	at     time.Time
-	free   int64
-	queued int64 // messages on the nsqd
-}
-
-// movedToDiskSince reports whether n has restarted or taken over messages since the given time. Both write a
-// backlog to its disk once, which is no trend.
-func (l *evaluation) movedToDiskSince(n *clusterinfo.Node, since time.Time) bool {
-	if n.Stats != nil && n.Stats.StartTime > since.Unix() {
-		return true
-	}
-	return l.cluster != nil && slices.ContainsFunc(l.cluster.Taken, func(f cluster.Copy) bool {
-		return f.Keeper == n.Address && (f.Since.After(since) || unimported(f))
-	})
-}
-
-// filling reports a problem if the disk of n will be full within diskSoon. It requires that the queues
-// have grown, because writes of other programs are no basis for a prediction. It stores the baseline
-// in disks.
-func (l *evaluation) filling(n *clusterinfo.Node, disks map[string]disk) {
-	if n.DiskFreeBytes <= 0 || n.Stale() {
+// filling reports a problem if the queues of n will fill its disk within diskSoon.
+func (l *evaluation) filling(n *clusterinfo.Node) {
+	if n.Stale() || n.DiskGrowth == 0 || n.DiskFreeBytes < lowDiskBytes {
 		return
 	}
-	left, _ := remainingMessages(n)
-	first, ok := l.checker.disks[n.Address]
-	if !ok || n.DiskFreeBytes >= first.free || l.movedToDiskSince(n, first.at) {
-		first = disk{l.view.At, n.DiskFreeBytes, left}
-	}
-	disks[n.Address] = first
-	over := l.view.At.Sub(first.at)
-	if over < diskTrend || left <= first.queued || n.DiskFreeBytes < lowDiskBytes {
+	seconds := n.DiskFreeBytes / n.DiskGrowth
+	if seconds >= int64(diskSoon/time.Second) {
 		return
 	}
-	perSecond := float64(first.free-n.DiskFreeBytes) / over.Seconds()
-	if full := time.Duration(float64(n.DiskFreeBytes) / perSecond * float64(time.Second)); full < diskSoon {
-		p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
-			What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
-			Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", format.Span(full.Round(time.Minute)), format.Size(n.DiskFreeBytes)),
-			Do:   "Let consumers reduce the backlog, or add disk space."}
-		l.nameLargestQueue(&p, n)
-		l.add(p)
-	}
+	full := time.Duration(seconds) * time.Second
+	p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
+		What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
+		Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", format.Span(full.Round(time.Minute)), format.Size(n.DiskFreeBytes)),
+		Do:   "Let consumers reduce the backlog, or add disk space."}
+	l.nameLargestQueue(&p, n)
+	l.add(p)
 }

@@ -120,23 +120,22 @@ func TestQueuesOfAnUnreachableNSQDArePartlyKnown(t *testing.T) {
 
 // A deployment is the simulated state that the health checks evaluate.
 type deployment struct {
-	checker   Checker
-	now       time.Time
-	cluster   *clusterinfo.Cluster // nil: not replicated
-	lookupds  []*clusterinfo.Lookupd
-	nsqds     map[string]*clusterinfo.Node
-	topics    map[string]*clusterinfo.TopicStats // identical on each nsqd that has the topic
-	on        map[string][]string                // nsqds of a topic
-	pausedOn  map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
-	drained   map[string]string                  // the nsqd on which a topic/channel has no backlog
-	serving   map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
-	reports   map[string]string                  // see the command "reports"
-	misses    map[string]string                  // see the command "misses"
-	unlisted  map[string]string                  // the nsqd for which the registry does not list a topic
-	policies  *clusterinfo.RegistryPolicies
-	transfers []time.Time
-	done      []cluster.Event
-	last      *Verdict
+	checker  Checker
+	now      time.Time
+	cluster  *clusterinfo.Cluster // nil: not replicated
+	lookupds []*clusterinfo.Lookupd
+	nsqds    map[string]*clusterinfo.Node
+	topics   map[string]*clusterinfo.TopicStats // identical on each nsqd that has the topic
+	on       map[string][]string                // nsqds of a topic
+	pausedOn map[string]string                  // the only nsqd that has a topic, or topic/channel, paused
+	drained  map[string]string                  // the nsqd on which a topic/channel has no backlog
+	serving  map[string]string                  // the only nsqd on which a topic has channels, or a topic/channel consumers
+	reports  map[string]string                  // see the command "reports"
+	misses   map[string]string                  // see the command "misses"
+	unlisted map[string]string                  // the nsqd for which the registry does not list a topic
+	policies *clusterinfo.RegistryPolicies
+	done     []cluster.Event
+	last     *Verdict
 }
 
 func newDeployment() *deployment {
@@ -298,10 +297,9 @@ func (w *deployment) setCluster(args []string) error {
 		w.lookupds = w.lookupds[:n]
 	case "elects":
 		c.Term += uint64(number(args[1]))
-	case "hands-on": // a manual leadership transfer
+		c.UnplannedElections += int(number(args[1]))
+	case "hands-on": // a leadership transfer, by hand or at a shutdown
 		c.Term++
-		w.transfers = append(w.transfers, w.now)
-		w.checker.HandedOn(w.transfers)
 	case "left-behind": // members of the cluster that this one was recovered from
 		c.LeftBehind = args[1:]
 	case "lost-path":
@@ -449,6 +447,8 @@ func (w *deployment) nsqd(name string, args []string) error {
 		n.Stats = &clusterinfo.NodeStats{Health: strings.Join(args[1:], " ")}
 	case "disk":
 		n.DiskFreeBytes = int64(number(args[1])) << 20
+	case "disk-growth": // KiB per second
+		n.DiskGrowth = int64(number(args[1])) << 10
 	case "full":
 		n.Full = true
 	case "policies": // their revision, "unsupported" or "untrusted"

@@ -49,21 +49,15 @@ const (
 	memberDiskFactor = 10
 	minDataBytes     = 10 << 20
 	// diskSoon is how far ahead a full disk is predicted: enough time to page an operator and add a
-	// disk. The prediction requires at least diskTrend of growth, because a shorter trend is
-	// unreliable.
-	diskSoon  = 12 * time.Hour
-	diskTrend = 30 * time.Minute
+	// disk.
+	diskSoon = 12 * time.Hour
 	// certificateSoon is the remaining validity at which to request a new certificate, which can take
 	// weeks with an external CA. At certificateLate, the new certificate should be installed.
 	certificateSoon = 30 * 24 * time.Hour
 	certificateLate = 7 * 24 * time.Hour
-	// manyElections within electionSpan are a problem if they also outnumber the members. A healthy
-	// cluster has no election for weeks, and an upgrade causes at most one per member.
+	// manyElections within cluster.ElectionSpan are a problem. A healthy cluster has no unplanned
+	// election for weeks.
 	manyElections = 5
-	electionSpan  = 10 * time.Minute
-	// transferTolerance is the tolerance for matching an election to a manual leadership transfer. The
-	// election is observed only at the next poll, and with a different clock.
-	transferTolerance = 10 * time.Second
 
 	// startTolerance is the tolerated change of a problem's start time between evaluations. The time
 	// jitters when it is derived from an age that a daemon reports.

@@ -3,7 +3,10 @@
 // members omit the fields that they do not support.
 package cluster
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // A Status is the cluster as seen by the queried member, including each member's current report about
 // itself.
@@ -51,7 +54,12 @@ type Status struct {
 	// SimulatedNSQDs is the number of nsqdrill's connected simulated nsqds, which the other fields,
 	// /nodes and publishers' lookups omit. It is nil if the member's version lists them as real.
 	SimulatedNSQDs *int `json:"simulated_nsqds,omitempty"`
+	// UnplannedElections counts the leaders of the last ElectionSpan that no leadership transfer appointed.
+	UnplannedElections int `json:"unplanned_elections,omitempty"`
 }
+
+// ElectionSpan is how long an election counts towards Status.UnplannedElections.
+const ElectionSpan = 10 * time.Minute
 
 // Whole reports whether there is a leader and every member is a healthy voter. A member that is
 // joining, or that returned without its data, makes it false. Only a whole cluster has its full fault

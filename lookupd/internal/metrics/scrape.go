@@ -49,6 +49,7 @@ var (
 	descFollowerLag      = describe("raft_follower_lag_entries", "Log entries not yet replicated to a follower. Only the leader reports this metric.", "peer")
 	descLastContact      = describe("raft_last_contact_seconds", "Seconds since the last contact with the leader; 0 on the leader, -1 if there has been no contact.")
 	descLeaderChanges    = describe("raft_leader_changes_total", "Leader changes observed by this process.")
+	descElections        = describe("raft_unplanned_elections", "Leaders elected in the last 10 minutes without a leadership transfer, up to 20. A leader that stops gracefully transfers its leadership.")
 
 	descMismatches = describe("registry_mismatches", "Other members whose registry differed from this member's at the same log index. A diverged member that has exited counts until it is replaced.")
 	descLinkBroken = describe("peer_link_broken", "1 if this member's connections to another member's Raft port are broken. The kind is unreachable (no response) or stalled (only small requests get a response).", "peer", "kind")
@@ -60,7 +61,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		descTopics, descChannels, descProducers, descTombstones, descConnections, descDataBytes, descDiskFree,
 		descPolicies, descPolicyRevision, descNSQDState, descAbsent, descAbsentMessages,
 		descHasLeader, descIsLeader, descTerm, descCommitIndex, descAppliedIndex, descLastLogIndex,
-		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descLinkBroken, descMismatches,
+		descVoters, descFailureTolerance, descFollowerLag, descLastContact, descLeaderChanges, descElections, descLinkBroken, descMismatches,
 	} {
 		ch <- d
 	}
@@ -109,6 +110,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descAppliedIndex, float64(stats.AppliedIndex))
 	gauge(descLastLogIndex, float64(stats.LastLogIndex))
 	gauge(descMismatches, float64(len(stats.RegistryMismatches)))
+	gauge(descElections, float64(stats.UnplannedElections))
 	gauge(descVoters, float64(stats.Voters))
 	gauge(descFailureTolerance, float64(stats.FailureTolerance))
 	for peer, lag := range stats.FollowerLag {

@@ -112,7 +112,6 @@ type VerdictCache struct {
 
 // Evaluate returns the verdict for v. Views must be passed in chronological order.
 func (c *VerdictCache) Evaluate(src HealthSource, v *clusterinfo.View) *Verdict {
-	c.checker.HandedOn(leadershipTransfers(src))
 	c.checker.PausedBy(pauses(src))
 	c.checker.SetSilences(src.ActiveSilences())
 	found := c.checker.Check(v)
@@ -122,14 +121,6 @@ func (c *VerdictCache) Evaluate(src HealthSource, v *clusterinfo.View) *Verdict 
 		c.of, c.with, c.latest = found, silences, NewVerdict(src, v, found, silences)
 	}
 	return c.latest
-}
-
-// leadershipTransfers returns the times of recent manual leadership transfers.
-func leadershipTransfers(src HealthSource) (at []time.Time) {
-	for _, e := range src.Events(100, func(e *audit.Event) bool { return e.Action == "transfer_leadership" }) {
-		at = append(at, e.At)
-	}
-	return at
 }
 
 // pauses returns the pause and unpause actions in the audit log.

@@ -94,6 +94,7 @@ var (
 	descDraining  = describe("draining", "1 while nsqd is draining: it rejects publishes and subscriptions, and lets connected consumers finish.")
 	descFull      = describe("connections_full", "1 while --max-connections or the open file limit is reached and new TCP connections wait to be accepted.")
 	descDiskFree  = describe("disk_free_bytes", "Free space in the file system of the data directory, in bytes.")
+	descDiskTrend = describe("disk_growth_bytes_per_second", "Growth of the backlog on disk, averaged over 30 minutes. Messages that a restart, failover or drain has written do not count.")
 	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
 	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
@@ -132,7 +133,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
@@ -157,6 +158,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	if free, known := s.Queues.DiskFree(); known {
 		g.gauge(descDiskFree, float64(free))
 	}
+	g.gauge(descDiskTrend, float64(s.Queues.DiskGrowth()))
 	snapshot := s.Stats(stats.Filter{})
 	if own := snapshot.Copies; own != nil {
 		g.gauge(descCopied, boolValue(own.Complete))

@@ -55,6 +55,7 @@ type Broker struct {
 	metadata    *metadataFile
 	policies    *policyFile
 	disk        *diskMonitor
+	trend       *diskTrend
 	drain       *drainer
 	replication *replicationQueues
 
@@ -89,7 +90,8 @@ func New(c Config) *Broker {
 	}
 	b.health.survivesFullDisk = b.disk.survivesFullDisk
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
-	b.replication = &replicationQueues{env: b.env, topics: b.topics}
+	b.trend = &diskTrend{size: b.topics.diskBytes}
+	b.replication = &replicationQueues{env: b.env, topics: b.topics, trend: b.trend}
 	b.env.metadata, b.env.lookupd = b.metadata, c.NewLookupClient(b)
 	return b
 }
@@ -151,6 +153,7 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
+	b.background.Go(func() { b.trend.run(ctx) })
 	b.background.Go(func() { b.disk.watchHealth(ctx) })
 	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })
 }
@@ -204,6 +207,15 @@ func (b *Broker) DiskFree() (bytes int64, known bool) {
 		return *free, true
 	}
 	return 0, false
+}
+
+// DiskGrowth returns the growth of the backlog on disk during the last 30 minutes, in bytes per second.
+// Messages that a restart, a failover or a drain has written do not count.
+func (b *Broker) DiskGrowth() int64 {
+	if b.Draining() {
+		return 0
+	}
+	return b.trend.rate()
 }
 
 // Policies returns the enforced queue policies. The caller must not modify them.

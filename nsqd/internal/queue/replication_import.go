@@ -37,6 +37,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	if err := q.env.health.dataPathError(); err != nil || len(batches) == 0 {
 		return err
 	}
+	defer q.trend.exclude()()
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {

@@ -15,6 +15,7 @@ import (
 type replicationQueues struct {
 	env     *queueEnv
 	topics  *topicTable
+	trend   *diskTrend
 	listed  func(queue string) int64 // the unfinished messages in the ledger; set before Resume
 	serving atomic.Bool              // the server has finished loading
 }
