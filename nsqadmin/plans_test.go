@@ -1,6 +1,7 @@
 package nsqadmin_test
 
 import (
+	"html"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -22,7 +23,7 @@ func confirmed(page testkit.Response, typed string) string {
 	form := url.Values{"typed": {typed}}
 	_, section, _ := strings.Cut(page.Body, `id="confirm"`)
 	for _, m := range hiddenField.FindAllStringSubmatch(section, -1) {
-		form.Add(m[1], m[2])
+		form.Add(m[1], html.UnescapeString(m[2]))
 	}
 	return form.Encode()
 }

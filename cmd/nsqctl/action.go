@@ -286,11 +286,16 @@ func (p *program) planAgain(ctx context.Context, s *selection, find actionFinder
 	}
 	plans = slices.DeleteFunc(plans, func(plan *clusterinfo.Plan) bool { return !shown[plan.Name()] })
 	if err := clusterinfo.CheckScope(clusterinfo.Scope(confirmed...), plans...); err != nil {
-		return nil, nil, &failure{exitFailed, fmt.Errorf("%w; nothing was changed", err), "run the command again to see the current state"}
+		return nil, nil, scopeFailure(err)
 	}
 	known := clusterinfo.Warnings(confirmed...)
 	p.console.noteEach("warning", slices.DeleteFunc(clusterinfo.Warnings(plans...), func(w string) bool { return slices.Contains(known, w) }))
 	return v, plans, nil
+}
+
+// scopeFailure returns the failure for clusterinfo.ErrScopeChanged.
+func scopeFailure(err error) error {
+	return &failure{exitFailed, fmt.Errorf("%w; nothing was changed", err), "run the command again to see the current state"}
 }
 
 // act performs the actions that find returns, and prints the results. Destructive actions require

@@ -98,20 +98,9 @@ func durableName(kind, name string) error {
 
 // A deadLetterSet is a selection of dead letters, with the nsqds that may hold them.
 type deadLetterSet struct {
-	clusterinfo.DeadLetters
-	view    *clusterinfo.View
-	holders []deadLetterHolder
-	notes   []string
-	// consumers is the number of consumers of the selected channel, which is the last of Queues.
-	consumers int64
-}
-
-// A deadLetterHolder is an nsqd that has, or may have, the dead-letter topic.
-type deadLetterHolder struct {
-	node   *clusterinfo.Node
-	size   queueSize                    // without the filter
-	groups clusterinfo.DeadLetterGroups // set by count
-	err    error                        // why the nsqd's messages are unknown
+	*clusterinfo.DeadLetterPlan
+	view  *clusterinfo.View
+	notes []string
 }
 
 // deadLetters returns the selection that the parsed flags describe.
@@ -120,77 +109,71 @@ func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLet
 	if err != nil {
 		return nil, err
 	}
-	t, err := topicOf(v, f.topic)
+	if _, err := topicOf(v, f.topic); err != nil {
+		return nil, err
+	}
+	plan, err := v.PlanDeadLetters(clusterinfo.DeadLetterQuery{Topic: f.topic, Channel: f.from, Filter: f.filter, AllowLive: f.allowLive})
+	if source, ok := errors.AsType[*clusterinfo.DeadLetterSource](err); ok {
+		return nil, usageError("name the dead-letter topic: "+f.commandFor(source.Destinations[0]), "%w", err)
+	}
 	if err != nil {
-		return nil, err
+		return nil, usageError("select one with --from-channel", "%w", err)
 	}
-	source := v.DeadLetterSource(t, f.from)
-	if source != nil && !f.allowLive {
-		return nil, usageError("name the dead-letter topic: "+f.commandFor(source.Destinations[0]), "%v", source)
-	}
-	s := &deadLetterSet{DeadLetters: clusterinfo.DeadLetters{Topic: f.topic, Filter: f.filter}, view: v}
-	if err := s.selectQueues(t, f.from); err != nil {
-		return nil, err
-	}
-	if c := t.Channel(s.Queues[len(s.Queues)-1]); c != nil {
-		s.consumers = int64(c.Clients)
-	}
-	held := make(map[*clusterinfo.Node]*clusterinfo.TopicStats)
-	for _, on := range t.Nodes {
-		held[on.Node] = on.Stats
-	}
-	for _, n := range v.Nodes {
-		switch stats := held[n]; {
-		case v.FailedOver(n), stats == nil && n.GoneSince.IsZero(), stats == nil && !n.Stale():
-		case n.Stale(): // the topics of an absent nsqd are unknown
-			s.holders = append(s.holders, deadLetterHolder{node: n, err: fmt.Errorf("cannot be reached: %w", cmp.Or(n.Err, errTimeout))})
-		default:
-			s.holders = append(s.holders, deadLetterHolder{node: n, size: sizeOfQueues(stats, s.Queues)})
+	if f.from != "" {
+		if _, err := channelOf(v, f.topic, f.from); err != nil {
+			return nil, err
 		}
+	}
+	s := &deadLetterSet{DeadLetterPlan: plan, view: v}
+	if plan.Omitted != "" {
+		s.notes = append(s.notes, "note: "+plan.Omitted)
+	}
+	if len(plan.Queues) > 1 {
+		s.notes = append(s.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", plan.Queues[1], f.topic))
 	}
 	return s, nil
 }
 
-// selectQueues sets the queues of t that the messages are taken from. from is --from-channel.
-func (s *deadLetterSet) selectQueues(t *clusterinfo.Topic, from string) error {
-	switch durable := t.DurableChannels(); {
-	case from != "":
-		if _, err := channelOf(s.view, t.Name, from); err != nil {
-			return err
+// confirmDeadLetters asks question about the counted selection s and then plans again, unless yes is set. It
+// sets the error of the holders that must not be changed, and appends those that s lacks.
+func (p *program) confirmDeadLetters(ctx context.Context, f *deadLetterFlags, s *deadLetterSet, yes bool, question string) error {
+	if err := p.console.confirm(ctx, yes, question); err != nil || yes {
+		return err
+	}
+	current, err := p.deadLetters(ctx, f)
+	if err != nil {
+		return err
+	}
+	if err := current.CheckScope(s.Scope()); err != nil {
+		return scopeFailure(err)
+	}
+	for _, h := range current.Holders {
+		if shown := s.Holder(h.Node.Address); shown != nil {
+			shown.Err = cmp.Or(shown.Err, h.Err)
+		} else if h.Err != nil {
+			s.Holders = append(s.Holders, h)
 		}
-		s.Queues = []string{from}
-		if t.Depth > 0 {
-			s.notes = append(s.notes, fmt.Sprintf("note: Topic %s also has %s not yet passed to its channels. Only those in %s are selected.", t.Name, format.Count(t.Depth, "message"), from))
-		}
-	case len(durable) == 0:
-		s.Queues = []string{""}
-	case len(durable) == 1:
-		s.Queues = []string{"", durable[0]}
-		s.notes = append(s.notes, fmt.Sprintf("note: The source includes %s, the only durable channel of %s.", durable[0], t.Name))
-	default:
-		return usageError("select one with --from-channel", "topic %s has %s (%s), and each has its own copy of the messages",
-			t.Name, format.Count(len(durable), "channel"), format.List(durable))
 	}
 	return nil
 }
 
 // eachHolder calls ask concurrently for the holders that have messages and no error, and stores its error.
-func (s *deadLetterSet) eachHolder(ask func(i int, h *deadLetterHolder) error) {
-	forEachConcurrently(len(s.holders), func(i int) {
-		if h := &s.holders[i]; h.err == nil && h.size.ready+h.size.unready > 0 {
-			h.err = ask(i, h)
+func (s *deadLetterSet) eachHolder(ask func(i int, h *clusterinfo.DeadLetterHolder) error) {
+	forEachConcurrently(len(s.Holders), func(i int) {
+		if h := &s.Holders[i]; h.Err == nil && h.Ready+h.Unready > 0 {
+			h.Err = ask(i, h)
 		}
 	})
 }
 
 // count sets the groups of each holder, and returns their sum.
 func (s *deadLetterSet) count(ctx context.Context, client *clusterinfo.Client) (all clusterinfo.DeadLetterGroups) {
-	s.eachHolder(func(_ int, h *deadLetterHolder) (err error) {
-		h.groups, err = client.CountDeadLetters(ctx, h.node.Address, s.DeadLetters)
+	s.eachHolder(func(_ int, h *clusterinfo.DeadLetterHolder) (err error) {
+		h.Groups, err = client.CountDeadLetters(ctx, h.Node.Address, s.DeadLetters)
 		return interrupted(ctx, err)
 	})
-	for _, h := range s.holders {
-		all = all.Add(h.groups)
+	for _, h := range s.Holders {
+		all = all.Add(h.Groups)
 	}
 	return all
 }
@@ -199,13 +182,13 @@ func (s *deadLetterSet) count(ctx context.Context, client *clusterinfo.Client) (
 func (s *deadLetterSet) incomplete() error {
 	f := &failure{code: exitFailed}
 	var reasons []string
-	for _, h := range s.holders {
-		if h.err == nil {
+	for _, h := range s.Holders {
+		if h.Err == nil {
 			f.code = exitPartial
 			continue
 		}
-		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.node.Address, h.err)), cmp.Or(f.hint, accessHint(h.err))
-		if errors.Is(h.err, clusterinfo.ErrNoOrigins) {
+		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err)), cmp.Or(f.hint, accessHint(h.Err))
+		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) {
 			f.hint = cmp.Or(f.hint, "nsqctl message ls lists the messages of an older nsqd")
 		}
 	}
@@ -347,16 +330,16 @@ func (p *program) listDeadLetters(ctx context.Context, f *deadLetterFlags, most 
 	if err != nil {
 		return err
 	}
-	lists := make([][]wire.Message, len(s.holders))
-	s.eachHolder(func(i int, h *deadLetterHolder) (err error) {
+	lists := make([][]wire.Message, len(s.Holders))
+	s.eachHolder(func(i int, h *clusterinfo.DeadLetterHolder) (err error) {
 		// One more shows whether the list is complete.
-		lists[i], err = p.daemons.client.ListDeadLetters(ctx, h.node.Address, s.DeadLetters, max(most, most+1), previewBytes)
+		lists[i], err = p.daemons.client.ListDeadLetters(ctx, h.Node.Address, s.DeadLetters, max(most, most+1), previewBytes)
 		return interrupted(ctx, err)
 	})
 	rows := []deadLetterRow{}
 	for i, list := range lists {
 		for _, m := range list {
-			rows = append(rows, newDeadLetterRow(locatedMessage{m, s.holders[i].node}))
+			rows = append(rows, newDeadLetterRow(locatedMessage{m, s.Holders[i].Node}))
 		}
 	}
 	slices.SortStableFunc(rows, func(a, b deadLetterRow) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
@@ -408,6 +391,9 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	if warning != "" {
 		p.console.note("warning: %s", warning)
 	}
+	if s.ConsumerWarning != "" && len(selected) > 0 {
+		p.console.note("warning: %s", s.ConsumerWarning)
+	}
 	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), selected.Noun()), s.Topic, selected.Sources())
 	switch {
 	case len(selected) == 0:
@@ -417,18 +403,24 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 		p.console.note("would delete %s; nothing was changed (--dry-run)", what)
 		return s.incomplete()
 	}
-	if err := p.console.confirm(ctx, yes, "Delete "+what+"? They cannot be recovered."); err != nil {
+	if err := p.confirmDeadLetters(ctx, f, s, yes, "Delete "+what+"? They cannot be recovered."); err != nil {
 		return err
 	}
-	results := make([]messageResult, len(s.holders))
+	scope := s.Scope()
+	results := make([]messageResult, len(s.Holders))
 	forEachConcurrently(len(results), func(i int) {
-		h, r, start := s.holders[i], &results[i], time.Now()
-		*r = messageResult{Action: "delete", NSQD: h.node.Address, Selected: int(h.groups.Total())}
-		if h.err == nil {
-			change := clusterinfo.DeadLetterChange{DeadLetters: s.Counted(h.groups), Delete: true}
-			h.err = interrupted(ctx, p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, h.groups.Total(), func(done clusterinfo.DeadLetterGroups) { r.Changed += int(done.Total()) }))
+		h, r, start := s.Holders[i], &results[i], time.Now()
+		*r = messageResult{Action: "delete", NSQD: h.Node.Address, Selected: int(h.Groups.Total())}
+		if h.Err == nil {
+			change := clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, Delete: true}
+			var limit int64
+			change.Filter, limit = scope.Limit(r.NSQD, s.Filter)
+			h.Err = interrupted(ctx, p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, limit, func(done clusterinfo.DeadLetterGroups) { r.Changed += int(done.Total()) }))
 		}
-		r.event = newActionResult(r.Action, "", "", []clusterinfo.Result{{Address: r.NSQD, Kind: "nsqd", Err: h.err, Took: time.Since(start)}}).Results[0]
+		if h.Err != nil {
+			h.Err = &clusterinfo.DaemonError{Address: r.NSQD, Err: h.Err}
+		}
+		r.event = newActionResult(r.Action, "", "", []clusterinfo.Result{{Address: r.NSQD, Kind: "nsqd", Err: h.Err, Took: time.Since(start)}}).Results[0]
 		r.Outcome, r.Error = r.event.Outcome, r.event.Error
 	})
 	e, deleted := cluster.Event{Action: "delete_dead_letters", Topic: s.Topic}, 0

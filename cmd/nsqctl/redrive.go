@@ -186,18 +186,19 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 		return p.console.showRedrive(plan)
 	}
 	if selected > 0 && (plan.risky || plan.doubtful && p.console.interactive()) {
-		if err := p.console.confirm(ctx, o.yes, "Move "+plan.describe(selected, plan.planned)+"?"); err != nil {
+		if err := p.confirmDeadLetters(ctx, &o.deadLetterFlags, s, o.yes, "Move "+plan.describe(selected, plan.planned)+"?"); err != nil {
 			return err
 		}
+		plan.skipFailed(s.Holders)
 	}
-	p.runRedrive(ctx, plan)
+	p.runRedrive(ctx, plan, s.Scope())
 	p.console.note("moved %s", plan.describeMoved())
 	p.recordRedrive(ctx, s.view, plan)
 	return p.console.showRedrive(plan)
 }
 
 // runRedrive executes the plan on all nsqds concurrently, fills in its results and reports the progress.
-func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
+func (p *program) runRedrive(ctx context.Context, plan *redrivePlan, scope *clusterinfo.DeadLetterScope) {
 	selected, _ := plan.totals()
 	var moved atomic.Int64
 	var reporter sync.WaitGroup
@@ -222,7 +223,9 @@ func (p *program) runRedrive(ctx context.Context, plan *redrivePlan) {
 			slices.Reverse(queues) // the channel has the older messages
 			err = p.daemons.client.Redrive(ctx, r.NSQD, clusterinfo.Redrive{Topic: plan.Topic, Queues: queues, To: plan.To, ToChannel: plan.ToChannel}, r.Selected, count)
 		} else {
-			err = p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, plan.DeadLetterChange, r.Selected, func(batch clusterinfo.DeadLetterGroups) {
+			change := plan.DeadLetterChange
+			change.Filter, _ = scope.Limit(r.NSQD, plan.Filter) // r.Selected is within the limit
+			err = p.daemons.client.ChangeDeadLetters(ctx, r.NSQD, change, r.Selected, func(batch clusterinfo.DeadLetterGroups) {
 				r.groups = r.groups.Add(batch)
 				count(batch.Total())
 			})

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"nsqraft/internal/admin/clusterinfo"
@@ -44,7 +43,7 @@ func (pl *redrivePlan) moves(g wire.DeadLetterGroup) bool {
 }
 
 // planRedrive returns the plan for the valid options o and the counted selection s, whose sum is
-// selected. destination is nil without --to.
+// selected. destination is nil without --to. It counts the holders of s that record no origins from their depth.
 func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destination *clusterinfo.Channel, o *redriveOptions) *redrivePlan {
 	pl := &redrivePlan{
 		DeadLetterChange: clusterinfo.DeadLetterChange{DeadLetters: s.DeadLetters, To: o.to, ToChannel: o.channel},
@@ -59,41 +58,27 @@ func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destin
 	}
 	var unready int64
 	var left clusterinfo.DeadLetterGroups
-	discards, limit := make(map[string]int64), o.limit
-	for _, h := range s.holders {
-		if errors.Is(h.err, clusterinfo.ErrNoOrigins) && destination != nil && o.IsZero() {
-			h.groups, h.err = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.size.ready}}, nil
-			if h.size.ready > 0 && !h.node.Measures() {
-				h.err = clusterinfo.ErrNoRedrive
+	overflows, limit := make(clusterinfo.Overflows), o.limit
+	for i := range s.Holders {
+		h := &s.Holders[i]
+		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) && destination != nil && o.IsZero() {
+			h.Groups, h.Err = clusterinfo.DeadLetterGroups{{Reason: wire.ReasonUnknown, Count: h.Ready}}, nil
+			if h.Ready > 0 && !h.Node.Measures() {
+				h.Err = clusterinfo.ErrNoRedrive
 			}
 		}
-		r := redriveResult{NSQD: h.node.Address, Queued: h.size.ready, Outcome: "planned"}
-		if h.err != nil {
-			r.fail(h.err)
+		r := redriveResult{NSQD: h.Node.Address, Queued: h.Ready, Outcome: "planned"}
+		if h.Err != nil {
+			r.fail(h.Err)
 			pl.results = append(pl.results, r)
 			continue
 		}
-		moved, others := h.groups.Split(pl.moves)
+		moved, others := h.Groups.Split(pl.moves)
 		r.Selected = min(moved.Total(), r.Queued, limit)
-		r.plain = destination != nil && o.IsZero() && !slices.ContainsFunc(h.groups, clusterinfo.HasOrigin)
+		r.plain = destination != nil && o.IsZero() && !slices.ContainsFunc(h.Groups, clusterinfo.HasOrigin)
 		pl.results, pl.planned, left = append(pl.results, r), pl.planned.Add(moved), left.Add(others)
-		limit, unready = limit-r.Selected, unready+h.size.unready
-
-		arriving := make(map[*clusterinfo.Channel]int64)
-		for _, g := range moved {
-			channels := []*clusterinfo.Channel{destination}
-			if destination == nil {
-				channels = s.view.ReturnTargets(g)
-			}
-			for _, c := range channels {
-				arriving[c] += g.Count
-			}
-		}
-		for c, count := range arriving {
-			if n := c.DiscardsOn(h.node, min(count, r.Selected), h.size.bytes/max(h.size.ready+h.size.unready, 1)); n > 0 {
-				discards[c.Topic+"/"+c.Name] += n
-			}
-		}
+		limit, unready = limit-r.Selected, unready+h.Unready
+		s.AddOverflows(overflows, h, moved, r.Selected, destination)
 	}
 	if destination == nil {
 		pl.unknown = left.Total()
@@ -103,15 +88,27 @@ func planRedrive(s *deadLetterSet, selected clusterinfo.DeadLetterGroups, destin
 	if unready > 0 {
 		pl.notef("note: The source also has %s in flight or deferred. Only ready messages are moved.", format.Count(unready, "message"))
 	}
-	for _, name := range slices.Sorted(maps.Keys(discards)) {
-		pl.notef("warning: The drop-oldest limit of %s may discard about %s. Use --limit to move fewer.", name, format.Count(discards[name], "message"))
+	for _, warning := range overflows.Warnings() {
+		pl.notef("warning: %s Use --limit to move fewer.", warning)
 		pl.risky = true
 	}
-	if total, _ := pl.totals(); s.consumers > 0 && total > 0 {
-		pl.notef("warning: Channel %s/%s has %s, which will not receive the moved messages.", pl.Topic, pl.Queues[len(pl.Queues)-1], format.Count(s.consumers, "consumer"))
+	if total, _ := pl.totals(); s.ConsumerWarning != "" && total > 0 {
+		pl.notef("warning: %s", s.ConsumerWarning)
 		pl.risky = true
 	}
 	return pl
+}
+
+// skipFailed fails the results of the holders that have an error. holders must start with those of the plan.
+func (pl *redrivePlan) skipFailed(holders []clusterinfo.DeadLetterHolder) {
+	for i, h := range holders {
+		if i == len(pl.results) {
+			pl.results = append(pl.results, redriveResult{NSQD: h.Node.Address, Queued: h.Ready})
+		}
+		if h.Err != nil {
+			pl.results[i].fail(h.Err)
+		}
+	}
 }
 
 // noteOtherSources reports the messages that do not come from the destination: those that stay, which
@@ -146,24 +143,4 @@ func (pl *redrivePlan) noteOtherSources(v *clusterinfo.View, left clusterinfo.De
 			pl.Topic, format.List(others), format.Count(unknown.Total(), "message"), pl.destination())
 		pl.doubtful = true
 	}
-}
-
-// A queueSize counts the messages of some queues on one nsqd. unready are those in flight or deferred.
-type queueSize struct{ ready, unready, bytes int64 }
-
-// sizeOfQueues returns the size of the named queues of t. The name "" is the topic's own queue.
-func sizeOfQueues(t *clusterinfo.TopicStats, queues []string) (size queueSize) {
-	if slices.Contains(queues, "") {
-		size.ready = t.Depth
-		if t.Progress != nil {
-			size.bytes = t.Progress.Bytes
-		}
-	}
-	for _, c := range t.Channels {
-		if slices.Contains(queues, c.Name) {
-			s := c.State()
-			size = queueSize{size.ready + s.Depth, size.unready + s.InFlight + s.Deferred, size.bytes + s.Bytes}
-		}
-	}
-	return size
 }

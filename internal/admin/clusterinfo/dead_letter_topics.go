@@ -40,7 +40,7 @@ type DeadLetterSource struct {
 	Destinations []string // its dead-letter topics; not empty
 }
 
-func (s *DeadLetterSource) String() string {
+func (s *DeadLetterSource) Error() string {
 	return "topic " + s.Topic + " holds live messages; its dead letters are in " + format.List(s.Destinations)
 }
 

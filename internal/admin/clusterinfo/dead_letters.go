@@ -177,10 +177,10 @@ func (g DeadLetterGroups) Sources() string {
 	return format.List(parts)
 }
 
-// DiscardsOn estimates how many messages the channel's drop-oldest limit discards on n if it receives
+// discardsOn estimates how many messages the channel's drop-oldest limit discards on n if it receives
 // count messages of averageSize bytes and consumes none.
-func (c *Channel) DiscardsOn(n *Node, count, averageSize int64) int64 {
-	if count == 0 || !c.DropsOldest() {
+func (c *Channel) discardsOn(n *Node, count, averageSize int64) int64 {
+	if count == 0 || !c.dropsOldest() {
 		return 0
 	}
 	messages, bytes := count, count*averageSize
@@ -199,13 +199,13 @@ func (c *Channel) DiscardsOn(n *Node, count, averageSize int64) int64 {
 	return excess
 }
 
-// DropsOldest reports whether the channel has a drop-oldest limit.
-func (c *Channel) DropsOldest() bool {
+// dropsOldest reports whether the channel has a drop-oldest limit.
+func (c *Channel) dropsOldest() bool {
 	return c.Policy != nil && c.Policy.Applied != nil && c.Policy.Applied.Overflow == policy.DropOldest
 }
 
-// ReturnTargets returns the channels that receive the group's messages when they return to their source.
-func (v *View) ReturnTargets(g wire.DeadLetterGroup) []*Channel {
+// returnTargets returns the channels that receive the group's messages when they return to their source.
+func (v *View) returnTargets(g wire.DeadLetterGroup) []*Channel {
 	t := v.Topic(g.Topic)
 	switch {
 	case t == nil:
@@ -366,13 +366,20 @@ func leftError(left wire.DeadLettersChanged) error {
 	return errors.New(strings.Join(reasons, "; "))
 }
 
-// Counted returns d without the messages that became dead letters after those in groups. A user who has
+// Counted returns f without the messages that became dead letters after those in g. A user who has
 // confirmed a count has not seen them.
-func (d DeadLetters) Counted(groups DeadLetterGroups) DeadLetters {
-	var newest int64
-	for _, g := range groups {
-		newest = max(newest, g.Newest)
+func (g DeadLetterGroups) Counted(f wire.DeadLetterFilter) wire.DeadLetterFilter {
+	return upTo(f, g.newest())
+}
+
+func (g DeadLetterGroups) newest() (unixNanos int64) {
+	for _, one := range g {
+		unixNanos = max(unixNanos, one.Newest)
 	}
-	d.Filter.Until = time.Unix(0, newest+1)
-	return d
+	return unixNanos
+}
+
+func upTo(f wire.DeadLetterFilter, unixNanos int64) wire.DeadLetterFilter {
+	f.Until = time.Unix(0, unixNanos+1)
+	return f
 }

@@ -38,15 +38,10 @@ func (x *executor) changeQueue(ctx context.Context, a *Action) Outcome {
 	return Outcome{Results: x.client.Apply(ctx, x.monitor.Lookupds(), plan), Caveats: plan.Caveats}
 }
 
-// holders returns the sorted addresses of the nsqds that currently have the topic or its channel.
-func (x *executor) holders(ctx context.Context, topic, channel string) []string {
-	return x.Plan(ctx, clusterinfo.Action{Topic: topic, Channel: channel})[0].Addresses()
-}
-
 // onDaemons reports whether an nsqd has the topic or channel of a now, or a copy that a reaches.
 func (x *executor) onDaemons(ctx context.Context, a *Action) bool {
 	if actions[a.Name].act == nil {
 		return x.Plan(ctx, a.queueAction())[0].Found()
 	}
-	return len(x.holders(ctx, a.Topic, a.Channel)) > 0
+	return x.Plan(ctx, clusterinfo.Action{Topic: a.Topic, Channel: a.Channel})[0].Found()
 }

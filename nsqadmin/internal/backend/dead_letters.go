@@ -30,6 +30,10 @@ type DeadLetterList struct {
 	Groups   clusterinfo.DeadLetterGroups // all selected messages
 	Messages []DeadLetter                 // the oldest of them
 	Warnings []string                     // reasons why messages are missing
+
+	Scope           *clusterinfo.DeadLetterScope // of Groups
+	ConsumerWarning string                       // see clusterinfo.DeadLetterPlan
+	Overflows       clusterinfo.Overflows        // if Groups return to their sources
 }
 
 // A DeadLetter is a message of a dead-letter topic.
@@ -41,27 +45,42 @@ type DeadLetter struct {
 
 // A DeadLetterSelection selects dead letters by a filter, or one by one.
 type DeadLetterSelection struct {
-	clusterinfo.DeadLetters
+	clusterinfo.DeadLetterQuery
 	Messages []string // each as "nsqd id"; if there are any, they replace the filter
 }
 
 // byNSQD returns the selection on each nsqd that is named in Messages. IDs are unique only within a topic
 // of one nsqd, so they must match neither on other nsqds nor as original IDs.
-func (s DeadLetterSelection) byNSQD() map[string]clusterinfo.DeadLetters {
-	selections := make(map[string]clusterinfo.DeadLetters)
+func (s DeadLetterSelection) byNSQD() map[string]clusterinfo.DeadLetterQuery {
+	selections := make(map[string]clusterinfo.DeadLetterQuery)
 	for _, m := range s.Messages {
 		nsqd, id, _ := strings.Cut(m, " ")
-		d := s.DeadLetters
+		d := s.DeadLetterQuery
 		d.Filter = wire.DeadLetterFilter{IDs: append(selections[nsqd].Filter.IDs, id), OwnIDs: true}
 		selections[nsqd] = d
 	}
 	return selections
 }
 
+// plan returns the plan for s. If s has Messages, the holders are the nsqds that those name.
+func (s DeadLetterSelection) plan(v *clusterinfo.View) (*clusterinfo.DeadLetterPlan, error) {
+	plan, err := v.PlanDeadLetters(s.DeadLetterQuery)
+	if err != nil || len(s.Messages) == 0 {
+		return plan, err
+	}
+	var named []clusterinfo.DeadLetterHolder
+	for _, nsqd := range slices.Sorted(maps.Keys(s.byNSQD())) {
+		unknown := &clusterinfo.DeadLetterHolder{Node: &clusterinfo.Node{Address: nsqd}, Err: errTopicNotOnNSQD}
+		named = append(named, *cmp.Or(plan.Holder(nsqd), unknown))
+	}
+	plan.Holders = named
+	return plan, nil
+}
+
 // DeadLetters counts the selected dead letters on all nsqds, and lists up to limit of them. It requires
 // the same permissions as Peek.
 func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, limit int) (*DeadLetterList, error) {
-	nodes, err := mr.queuedNodes(r, QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: s.Topic}})
+	_, err := mr.queuedNodes(r, QueuedQuery{MessageQuery: clusterinfo.MessageQuery{Topic: s.Topic}})
 	if err != nil {
 		return nil, err
 	}
@@ -71,6 +90,10 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 			return nil, ErrInvalidFilter
 		}
 	}
+	plan, err := s.plan(mr.monitor.View())
+	if err != nil {
+		return &DeadLetterList{Warnings: []string{err.Error()}}, nil
+	}
 	release, err := mr.admit()
 	if err != nil {
 		return nil, err
@@ -78,27 +101,29 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), deadLetterSearchTime)
 	defer cancel()
-	list := new(DeadLetterList)
+	list := &DeadLetterList{ConsumerWarning: plan.ConsumerWarning, Overflows: make(clusterinfo.Overflows)}
+	if plan.Omitted != "" {
+		list.Warnings = append(list.Warnings, plan.Omitted)
+	}
 	var mu sync.Mutex // guards list
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxDeadLetterReads)
-	for _, n := range nodes {
-		d, ok := named[n.Address]
-		if len(named) == 0 {
-			d = s.DeadLetters
-		} else if !ok {
-			continue
+	for i := range plan.Holders {
+		h, d := &plan.Holders[i], plan.DeadLetters
+		if len(named) > 0 {
+			d.Filter = named[h.Node.Address].Filter
 		}
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			groups, messages, err := mr.readDeadLetters(ctx, n, d, limit)
+			messages, err := mr.readDeadLetters(ctx, h, d, limit)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				list.Warnings = append(list.Warnings, "nsqd "+n.Address+": "+clusterinfo.Cause(err))
+				list.Warnings = append(list.Warnings, "nsqd "+h.Node.Address+": "+clusterinfo.Cause(err))
 			}
-			list.Groups = list.Groups.Add(groups)
+			list.Groups = list.Groups.Add(h.Groups)
+			plan.AddOverflows(list.Overflows, h, h.Groups, h.Groups.Total(), nil)
 			list.Messages = append(list.Messages, messages...)
 			slices.SortFunc(list.Messages, func(a, b DeadLetter) int { return cmp.Or(a.Published.Compare(b.Published), cmp.Compare(a.ID, b.ID)) })
 			list.Messages = list.Messages[:min(len(list.Messages), limit)]
@@ -106,63 +131,69 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 	}
 	wg.Wait()
 	slices.Sort(list.Warnings)
+	list.Scope = plan.Scope()
 	return list, nil
 }
 
-func (mr *messageReader) readDeadLetters(ctx context.Context, n *clusterinfo.Node, d clusterinfo.DeadLetters, limit int) (clusterinfo.DeadLetterGroups, []DeadLetter, error) {
-	if n.Stale() {
-		return nil, nil, errors.New("unreachable")
+// readDeadLetters sets the Groups or the error of h, and returns up to limit of its messages.
+func (mr *messageReader) readDeadLetters(ctx context.Context, h *clusterinfo.DeadLetterHolder, d clusterinfo.DeadLetters, limit int) (letters []DeadLetter, err error) {
+	if h.Err == nil {
+		h.Groups, h.Err = mr.client.CountDeadLetters(ctx, h.Node.Address, d)
 	}
-	groups, err := mr.client.CountDeadLetters(ctx, n.Address, d)
-	if err != nil {
-		return nil, nil, err
+	if h.Err != nil {
+		return nil, h.Err
 	}
-	limit = int(min(int64(limit), groups.Total()))
-	var letters []DeadLetter
+	limit = int(min(int64(limit), h.Groups.Total()))
 	for _, queue := range slices.Backward(d.Queues) { // a channel has older messages than its topic
 		one := clusterinfo.DeadLetters{Topic: d.Topic, Queues: []string{queue}, Filter: d.Filter}
-		messages, listErr := mr.client.ListDeadLetters(ctx, n.Address, one, limit-len(letters), maxDeadLetterBody)
+		messages, listErr := mr.client.ListDeadLetters(ctx, h.Node.Address, one, limit-len(letters), maxDeadLetterBody)
 		for _, m := range messages {
-			letters = append(letters, DeadLetter{newQueuedMessage(n.Address, m), m.Origin, queue})
+			letters = append(letters, DeadLetter{newQueuedMessage(h.Node.Address, m), m.Origin, queue})
 		}
 		err = cmp.Or(err, listErr)
 	}
-	return groups, letters, err
+	return letters, err
 }
 
 // A DeadLetterAction is the part of an Action that returns or deletes dead letters.
 type DeadLetterAction struct {
 	DeadLetterSelection
-	Done clusterinfo.DeadLetterGroups // set by Execute
+	Confirmed *clusterinfo.DeadLetterScope // nil: only the selection limits the action
+	Done      clusterinfo.DeadLetterGroups // set by Execute
 }
 
 var errUnfinished = errors.New("the time for one action is over; repeat it for the remaining messages, or use nsqctl")
 
-// changeDeadLetters returns or deletes the action's dead letters on each nsqd concurrently.
-func (x *executor) changeDeadLetters(ctx context.Context, a *Action, _ *clusterinfo.View) []clusterinfo.Result {
-	holders, named := x.holders(ctx, a.Topic, ""), a.DeadLetters.byNSQD()
-	nsqds := holders
-	if len(named) > 0 {
-		nsqds = slices.Sorted(maps.Keys(named))
+// changeDeadLetters plans the action for the current state of the nsqds, and returns or deletes its dead
+// letters on each concurrently.
+func (x *executor) changeDeadLetters(ctx context.Context, a *Action, v *clusterinfo.View) []clusterinfo.Result {
+	confirmed, named := a.DeadLetters.Confirmed, a.DeadLetters.byNSQD()
+	// The policies of all topics decide whether this one holds live messages.
+	plan, err := a.DeadLetters.plan(x.client.Reread(ctx, v, "", x.requestTimeout))
+	if err == nil && confirmed != nil {
+		err = plan.CheckScope(confirmed)
 	}
-	results := make([]clusterinfo.Result, len(nsqds))
+	if err != nil {
+		return []clusterinfo.Result{{Address: "all", Kind: "nsqd", Err: err}}
+	}
+	results := make([]clusterinfo.Result, len(plan.Holders))
 	var mu sync.Mutex // guards a.DeadLetters.Done
 	var wg sync.WaitGroup
-	for i, nsqd := range nsqds {
-		if !slices.Contains(holders, nsqd) {
-			results[i] = clusterinfo.Result{Address: nsqd, Kind: "nsqd", Err: errTopicNotOnNSQD}
-			continue
-		}
-		change := clusterinfo.DeadLetterChange{DeadLetters: a.DeadLetters.DeadLetters, Delete: a.Name == "delete_dead_letters"}
+	for i, h := range plan.Holders {
+		nsqd, limit := h.Node.Address, int64(math.MaxInt64)
+		change := clusterinfo.DeadLetterChange{DeadLetters: plan.DeadLetters, Delete: a.Name == "delete_dead_letters"}
 		if len(named) > 0 {
-			change.DeadLetters = named[nsqd]
+			change.Filter = named[nsqd].Filter
+		}
+		if confirmed != nil {
+			change.Filter, limit = confirmed.Limit(nsqd, change.Filter)
 		}
 		wg.Go(func() {
 			results[i] = timed(nsqd, "nsqd", func() error {
-				if err := change.Filter.Validate(); err != nil {
+				if err := cmp.Or(h.Err, change.Filter.Validate()); err != nil {
 					return err
 				}
-				err := x.client.ChangeDeadLetters(ctx, nsqd, change, math.MaxInt64, func(done clusterinfo.DeadLetterGroups) {
+				err := x.client.ChangeDeadLetters(ctx, nsqd, change, limit, func(done clusterinfo.DeadLetterGroups) {
 					mu.Lock()
 					defer mu.Unlock()
 					a.DeadLetters.Done = a.DeadLetters.Done.Add(done)

@@ -2,8 +2,11 @@ package backend
 
 import (
 	"net/url"
+	"strings"
 	"testing"
+	"time"
 
+	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/wire"
 )
 
@@ -21,5 +24,20 @@ func TestCheckedDeadLettersMatchOnlyTheirOwnIDOnTheirNSQD(t *testing.T) {
 	}
 	if len(want) > 0 {
 		t.Errorf("the selections %v are missing", want)
+	}
+}
+
+func TestDeadLetterActionsFailOnAbsentHolders(t *testing.T) {
+	v := clusterinfo.NewView(time.Now(), nil, []*clusterinfo.Node{{Address: "absent", State: clusterinfo.Down, GoneSince: time.Now()}})
+	shown := clusterinfo.DeadLetterPlan{
+		DeadLetters: clusterinfo.DeadLetters{Queues: []string{""}},
+		Holders:     []clusterinfo.DeadLetterHolder{{Node: &clusterinfo.Node{Address: "left"}, Groups: clusterinfo.DeadLetterGroups{{Count: 1}}}},
+	}
+	change := &DeadLetterAction{Confirmed: shown.Scope()}
+	change.Topic = "dead"
+	x := &executor{client: clusterinfo.NewClient(clusterinfo.Options{})}
+	got := EventResults(x.changeDeadLetters(t.Context(), &Action{Name: "delete_dead_letters", Topic: "dead", DeadLetters: change}, v))
+	if len(got) != 2 || !strings.Contains(got[0].Error, "cannot be reached") || !strings.Contains(got[1].Error, "has left the cluster") {
+		t.Errorf("the results are %+v, want a failure for both nsqds", got)
 	}
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -20,7 +21,7 @@ import (
 type deadLettersPage struct {
 	clusterinfo.DeadLetterForm
 	Topic, ID string
-	Channel   string   // the durable channel that is read in addition to the topic's own queue; may be empty
+	Channel   string   // the durable channel that is read; may be empty
 	Channels  []string // the durable channels of Topic
 	Limit     int
 	Sizes     []int
@@ -73,7 +74,7 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 		d.Channels = t.DurableChannels()
 		source := v.DeadLetterSource(t, d.Channel)
 		if source != nil {
-			d.Problem, d.Elsewhere = "The "+source.String()+".", source.Destinations
+			d.Problem, d.Elsewhere = "The "+source.Error()+".", source.Destinations
 			return d, nil
 		}
 	}
@@ -84,7 +85,10 @@ func (p *Pages) deadLettersOf(r *http.Request) (*deadLettersPage, error) {
 		d.Channel = d.Channels[0]
 		d.Self = p.deadLettersLink(q, "channel", d.Channel)
 	}
-	d.selection.DeadLetters = clusterinfo.DeadLetters{Topic: d.Topic, Queues: slices.Compact([]string{"", d.Channel})}
+	d.selection.Topic = d.Topic
+	if len(d.Channels) > 1 {
+		d.selection.Channel = d.Channel
+	}
 	if d.selection.Filter, err = d.Parse(p.now()); err != nil {
 		d.Problem = "Invalid filter: " + sentence(cutText(300, err.Error()))
 	}
@@ -179,6 +183,11 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 			return nil, backend.ErrInvalidFilter
 		}
 	}
+	if scope := r.PostForm.Get("scope"); scope != "" {
+		if err := json.Unmarshal([]byte(scope), &change.Confirmed); err != nil {
+			return nil, backend.ErrInvalidFilter
+		}
+	}
 	outcome, err := p.src.Execute(r, backend.Action{Name: verb + "_dead_letters", Topic: d.Topic, DeadLetters: change})
 	if err != nil {
 		return nil, err
@@ -223,9 +232,14 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 		return p.listDeadLetters(r, d)
 	}
 	counted := make(url.Values)
-	change.Counted(list.Groups).Filter.AddTo(counted)
-	c.Fields, c.Beware = append(c.Fields, field{"counted", counted.Encode()}), append(c.Beware, list.Warnings...)
-	what, v := format.Count(groups.Total(), groups.Noun())+" of "+d.Topic+"?", p.src.View()
+	list.Groups.Counted(change.Filter).AddTo(counted)
+	scope, err := json.Marshal(list.Scope)
+	if err != nil {
+		return nil, err
+	}
+	c.Fields = append(c.Fields, field{"counted", counted.Encode()}, field{"scope", string(scope)})
+	c.Beware = append(c.Beware, list.Warnings...)
+	what := format.Count(groups.Total(), groups.Noun()) + " of " + d.Topic + "?"
 	if verb == "delete" {
 		c.Title, c.Button, c.Danger = "Delete "+what, "Delete", true
 		c.Effects = []string{"The " + groups.Noun() + "s from " + groups.Sources() + " are permanently removed."}
@@ -236,24 +250,10 @@ func (p *Pages) confirmDeadLetters(r *http.Request, d *deadLettersPage, verb str
 	} else {
 		c.Title, c.Button = "Return "+what, "Return"
 		c.Effects = []string{"Each message returns to its source: " + groups.Sources() + ".", "It gets a new ID and publish time, and its attempts start again."}
-		c.Beware = append(c.Beware, dropOldestWarnings(v, groups)...)
+		c.Beware = append(c.Beware, list.Overflows.Warnings()...)
 	}
-	if t := v.Topic(d.Topic); t != nil {
-		if channel := t.Channel(d.Channel); channel != nil && channel.Clients > 0 {
-			c.Beware = append(c.Beware, "Channel "+d.Channel+" has "+format.Count(channel.Clients, "consumer")+", which will not receive these messages.")
-		}
+	if list.ConsumerWarning != "" {
+		c.Beware = append(c.Beware, list.ConsumerWarning)
 	}
 	return &page{Template: "confirm", Title: c.Title, Nav: "topics", Frozen: true, Data: c}, nil
-}
-
-// dropOldestWarnings names the channels that may discard messages when the groups return to them.
-func dropOldestWarnings(v *clusterinfo.View, groups clusterinfo.DeadLetterGroups) (warnings []string) {
-	for _, g := range groups {
-		for _, c := range v.ReturnTargets(g) {
-			if warning := "The drop-oldest limit of " + c.Topic + "/" + c.Name + " may discard messages."; c.DropsOldest() && !slices.Contains(warnings, warning) {
-				warnings = append(warnings, warning)
-			}
-		}
-	}
-	return warnings
 }
