@@ -1,6 +1,8 @@
 package nsqadmin_test
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqadmin/internal/testkit"
+	"nsqraft/nsqd"
 )
 
 const deadLettersPath = "/dead-letters?topic=dead"
@@ -87,4 +90,17 @@ func TestRedriveConfirmationEstimatesTheDiscardedMessages(t *testing.T) {
 		"/dead-letters/counts": `{"groups":[{"topic":"t","channel":"c","reason":"attempts","count":5}]}`,
 	})
 	wantPage(t, startOnNSQD(t, nsqd).Do("POST", deadLettersPath, "action=redrive-all", asForm), "t/c may discard about 2 messages")
+}
+
+func TestRedriveThatNSQDDeniesNamesTheRoleAdmin(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "users.toml")
+	if err := os.WriteFile(file, []byte(`anonymous = "publisher"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := nsqdtest.StartWith(t, func(o *nsqd.Options) { o.AuthFile = file })
+	n.Publish("dead", "1")
+	in := startOnNSQD(t, n.HTTP)
+	wantPage(t, in.Get(deadLettersPath), "role operator is required")
+	wantPage(t, in.Do("POST", deadLettersPath, "action=redrive-all", asForm), "role admin is required")
 }

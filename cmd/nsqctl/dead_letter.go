@@ -99,8 +99,9 @@ func durableName(kind, name string) error {
 // A deadLetterSet is a selection of dead letters, with the nsqds that may hold them.
 type deadLetterSet struct {
 	*clusterinfo.DeadLetterPlan
-	view  *clusterinfo.View
-	notes []string
+	view   *clusterinfo.View
+	notes  []string
+	change bool // the command changes the messages, which requires the role admin
 }
 
 // deadLetters returns the selection that the parsed flags describe.
@@ -170,6 +171,9 @@ func (s *deadLetterSet) eachHolder(ask func(i int, h *clusterinfo.DeadLetterHold
 func (s *deadLetterSet) count(ctx context.Context, client *clusterinfo.Client) (all clusterinfo.DeadLetterGroups) {
 	s.eachHolder(func(_ int, h *clusterinfo.DeadLetterHolder) (err error) {
 		h.Groups, err = client.CountDeadLetters(ctx, h.Node.Address, s.DeadLetters)
+		if s.change {
+			err = clusterinfo.RequiringAdmin(err)
+		}
 		return interrupted(ctx, err)
 	})
 	for _, h := range s.Holders {
@@ -187,7 +191,7 @@ func (s *deadLetterSet) incomplete() error {
 			f.code = exitPartial
 			continue
 		}
-		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err)), cmp.Or(f.hint, accessHint(h.Err))
+		reasons, f.hint = append(reasons, fmt.Sprintf("nsqd %s: %v", h.Node.Address, h.Err)), cmp.Or(f.hint, accessHint(h.Err, s.change))
 		if errors.Is(h.Err, clusterinfo.ErrNoOrigins) {
 			f.hint = cmp.Or(f.hint, "nsqctl message ls lists the messages of an older nsqd")
 		}
@@ -199,13 +203,14 @@ func (s *deadLetterSet) incomplete() error {
 	return f
 }
 
-// accessHint returns the fix for an error that repeating the command does not cure, or "".
-func accessHint(err error) string {
+// accessHint returns the fix for an error that repeating the command does not cure, or "". For change, see
+// clusterinfo.DeadLetterAccess.
+func accessHint(err error, change bool) string {
 	switch {
 	case clusterinfo.DeniedRole(err):
-		return deniedHint(err, clusterinfo.DeadLetterAccess+"; use a different --tls-cert or --nsqd-token")
+		return deniedHint(err, clusterinfo.DeadLetterAccess(change)+"; use a different --tls-cert or --nsqd-token")
 	case errors.Is(err, clusterinfo.ErrNotAllowed):
-		return clusterinfo.DeadLetterAccess + "; run the command on the nsqd's host, or add this host to the list"
+		return clusterinfo.DeadLetterAccess(change) + "; run the command on the nsqd's host, or add this host to the list"
 	}
 	return ""
 }
@@ -383,6 +388,7 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	if err != nil {
 		return err
 	}
+	s.change = !dry
 	selected := s.count(ctx, p.daemons.client)
 	for _, note := range s.notes {
 		p.console.note("%s", note)
@@ -396,9 +402,12 @@ func (p *program) deleteDeadLetters(ctx context.Context, f *deadLetterFlags, yes
 	}
 	what := fmt.Sprintf("%s of %s, from %s", format.Count(selected.Total(), selected.Noun()), s.Topic, selected.Sources())
 	switch {
+	case len(selected) == 0 && s.incomplete() != nil:
+		p.console.note("nothing was changed")
+		return s.incomplete()
 	case len(selected) == 0:
 		p.console.note("no message in %s matches; nothing was changed", s.Topic)
-		return s.incomplete()
+		return nil
 	case dry:
 		p.console.note("would delete %s; nothing was changed (--dry-run)", what)
 		return s.incomplete()

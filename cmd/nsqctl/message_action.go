@@ -120,16 +120,24 @@ func (c *messageChange) selectMessages(ctx context.Context, q *messageQueue) (ro
 		for _, m := range found {
 			rows = append(rows, newMessageRow(m))
 		}
-		return rows, false, err
+		return rows, false, c.withRole(err)
 	}
 	more, err = q.each(ctx, c.most, func(m locatedMessage) bool {
 		rows = append(rows, newMessageRow(m))
 		return true
 	})
 	if err != nil {
-		err = &failure{exitFailed, fmt.Errorf("select messages: %w", err), "nothing was changed; select a working nsqd with --nsqd, or give message IDs"}
+		err = &failure{exitFailed, fmt.Errorf("select messages: %w", c.withRole(err)), "nothing was changed; select a working nsqd with --nsqd, or give message IDs"}
 	}
 	return rows, more, err
+}
+
+// withRole returns err, the error of selecting messages. A denial names the role that the whole command requires.
+func (c *messageChange) withRole(err error) error {
+	if c.dry || c.verb == "hurry" {
+		return err
+	}
+	return clusterinfo.RequiringAdmin(err)
 }
 
 // describe names n of the selected messages, and their destination if they have one.

@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -36,4 +38,31 @@ func TestListingFailsIfEveryNSQDDeniesIt(t *testing.T) {
 	await(exitFailed)
 	start("127.0.0.0/8")
 	await(exitPartial)
+}
+
+func TestDenialNamesTheRoleOfTheWholeCommand(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "users.toml")
+	if err := os.WriteFile(file, []byte(`anonymous = "publisher"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	lookupd := lookupdtest.Start(t)
+	outputOf(t, lookupd.HTTP, "channel create dead c")
+	nsqdtest.StartWith(t, func(o *nsqd.Options) {
+		o.AuthFile, o.LookupdTCPAddresses = file, []string{lookupd.TCP}
+	}).Publish("dead", "1")
+	lookupd.AwaitProducers("dead", 1)
+	for _, tt := range []struct{ command, role, other string }{
+		{"redrive dead", "admin", "operator"},
+		{"dead-letter delete dead --all --yes", "admin", "operator"},
+		{"message delete dead c --all --yes", "admin", "operator"},
+		{"message prioritize dead c --all", "operator", "admin"},
+		{"dead-letter count dead", "operator", "admin"},
+	} {
+		var out bytes.Buffer
+		code := run(t.Context(), append(strings.Fields(tt.command), "--lookupd-http-address="+lookupd.HTTP), strings.NewReader(""), &out, &out, noEnvironment)
+		if code != exitFailed || !strings.Contains(out.String(), "role "+tt.role+" is required") || strings.Contains(out.String(), tt.other) {
+			t.Errorf("%s: code %d, want a failure that names only the role %s:\n%s", tt.command, code, tt.role, &out)
+		}
+	}
 }

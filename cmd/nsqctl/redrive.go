@@ -176,6 +176,7 @@ func (p *program) redrive(ctx context.Context, o *redriveOptions) error {
 			return err
 		}
 	}
+	s.change = !o.dry
 	plan := planRedrive(s, s.count(ctx, p.daemons.client), destination, o)
 	for _, note := range plan.notes {
 		p.console.note("%s", note)
@@ -280,7 +281,7 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 		if errors.Is(r.err, clusterinfo.ErrNoOrigins) {
 			f.hint = "for an older nsqd, give --to and --channel, and no selection"
 		}
-		f.hint = cmp.Or(accessHint(r.err), f.hint)
+		f.hint = cmp.Or(accessHint(r.err, true), f.hint)
 	}
 	err := con.write(&render.Page{Value: plan.results, Text: func(out *render.Writer) { render.Table(out, redriveColumns, plan.results) }})
 	switch selected, _ := plan.totals(); {

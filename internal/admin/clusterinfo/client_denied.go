@@ -93,10 +93,32 @@ func DeniedRole(err error) bool {
 	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden && strings.HasPrefix(e.Text, "FORBIDDEN: "))
 }
 
-// DeadLetterAccess names all that nsqd requires for access to dead letters. A denial names only the first
-// requirement that the client fails.
-const DeadLetterAccess = "nsqd serves dead letters only to addresses in its --allow-config-from-cidr, by default its own host; " +
-	"with --auth-file, listing them requires the role operator, and changing them the role admin"
+// DeadLetterAccess names all that nsqd requires for changing dead letters, or for listing them if change is
+// false. A denial names only the first requirement that the client fails.
+func DeadLetterAccess(change bool) string {
+	const addresses = "nsqd serves dead letters only to addresses in its --allow-config-from-cidr, by default its own host; "
+	if change {
+		return addresses + "with --auth-file, changing them requires the role admin"
+	}
+	return addresses + "with --auth-file, listing them requires the role operator"
+}
+
+// RequiringAdmin returns err, the error of a read that prepares a deletion, move or redrive of messages. If
+// it is a denial, its text names the role admin, which the change requires, instead of the role for the read.
+func RequiringAdmin(err error) error {
+	if !DeniedRole(err) {
+		return err
+	}
+	return adminDenial{err}
+}
+
+type adminDenial struct{ err error }
+
+func (e adminDenial) Unwrap() error { return e.err }
+
+func (e adminDenial) Error() string {
+	return strings.ReplaceAll(e.err.Error(), "role operator is required", "role admin is required")
+}
 
 // DeniedMessages reports whether err is an nsqd's denial of access to messages, because of the client's
 // role or address.

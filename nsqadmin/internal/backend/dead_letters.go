@@ -47,6 +47,7 @@ type DeadLetter struct {
 type DeadLetterSelection struct {
 	clusterinfo.DeadLetterQuery
 	Messages []string // each as "nsqd id"; if there are any, they replace the filter
+	Change   bool     // the user is about to change them; see clusterinfo.RequiringAdmin
 }
 
 // byNSQD returns the selection on each nsqd that is named in Messages. IDs are unique only within a topic
@@ -117,6 +118,9 @@ func (mr *messageReader) DeadLetters(r *http.Request, s DeadLetterSelection, lim
 		wg.Go(func() {
 			defer func() { <-slots }()
 			messages, err := mr.readDeadLetters(ctx, h, d, limit)
+			if s.Change {
+				err = clusterinfo.RequiringAdmin(err)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

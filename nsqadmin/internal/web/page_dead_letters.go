@@ -163,6 +163,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	case d.Problem != "":
 		return d.page(), nil
 	}
+	d.selection.Change = true
 	change := &backend.DeadLetterAction{DeadLetterSelection: d.selection}
 	if !all {
 		change.Messages = messages
@@ -200,7 +201,7 @@ func (p *Pages) deadLettersAct(_ http.ResponseWriter, r *http.Request) (*page, e
 	if o, failed := pg.Data.(*report); failed && len(outcome.Results) > 0 {
 		o.Retry, o.Text = nil, text+". The others may still be in "+d.Topic+"."
 		if slices.ContainsFunc(outcome.Results, func(r clusterinfo.Result) bool { return clusterinfo.DeniedMessages(r.Err) }) {
-			o.Caveats = append(o.Caveats, clusterinfo.DeadLetterAccess+". This applies to nsqadmin's own address and credentials.")
+			o.Caveats = append(o.Caveats, clusterinfo.DeadLetterAccess(true)+". This applies to nsqadmin's own address and credentials.")
 		}
 	}
 	return pg, nil
