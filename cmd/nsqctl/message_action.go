@@ -182,7 +182,21 @@ func (p *program) changeMessages(ctx context.Context, topic, channel string, c *
 	}
 	results := c.apply(ctx, q, rows)
 	p.recordMessageChange(ctx, q, c, results)
-	return p.console.showMessageResults(results, more)
+	return p.console.showMessageResults(append(results, c.absentResults(q.view)...), more)
+}
+
+// absentResults returns a failed result for each absent nsqd that may have messages that match c's filters.
+func (c *messageChange) absentResults(v *clusterinfo.View) (results []messageResult) {
+	if len(c.ids) > 0 || c.filter.nsqd != "" {
+		return nil
+	}
+	for _, n := range v.Nodes {
+		if v.MayHaveAnyTopic(n) {
+			err := &clusterinfo.DaemonError{Address: n.Address, Err: clusterinfo.SkipError(n)}
+			results = append(results, messageResult{Action: c.verb, NSQD: n.Address, Outcome: "failed", Error: err.Error(), command: c.name})
+		}
+	}
+	return results
 }
 
 // A messageResult is the result of a messageAction on one nsqd.
