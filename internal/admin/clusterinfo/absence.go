@@ -15,3 +15,14 @@ func LatestAbsence(c *Cluster, address string) (latest cluster.Absence, found bo
 	}
 	return latest, found
 }
+
+// retired reports whether the registry expects no more messages from n: it exited without any, failed over,
+// or was written off.
+func (v *View) retired(n *Node) bool {
+	c, _ := v.Cluster()
+	if c == nil || !n.Stale() || n.GoneSince.IsZero() {
+		return false
+	}
+	a, absent := LatestAbsence(c, n.Address)
+	return !absent || a.WrittenOff || v.FailedOver(n)
+}

@@ -77,7 +77,7 @@ func (v *View) PlanDeadLetters(q DeadLetterQuery) (*DeadLetterPlan, error) {
 	}
 	for _, n := range v.Nodes {
 		switch {
-		case v.FailedOver(n), held[n] == nil && !v.MayHaveAnyTopic(n):
+		case v.retired(n), held[n] == nil && !v.MayHaveAnyTopic(n):
 		case n.Stale():
 			p.Holders = append(p.Holders, DeadLetterHolder{Node: n, Err: SkipError(n)})
 		default:
@@ -87,9 +87,9 @@ func (v *View) PlanDeadLetters(q DeadLetterQuery) (*DeadLetterPlan, error) {
 	return p, nil
 }
 
-// MayHaveAnyTopic reports whether n is absent, its topics are unknown, and its messages have not failed over.
+// MayHaveAnyTopic reports whether n is absent, its topics are unknown, and it may return with messages.
 func (v *View) MayHaveAnyTopic(n *Node) bool {
-	return n.Stale() && !n.GoneSince.IsZero() && n.Stats == nil && !v.FailedOver(n)
+	return n.Stale() && !n.GoneSince.IsZero() && n.Stats == nil && !v.retired(n)
 }
 
 // SkipError returns the error of an action that skips n because it is Stale.

@@ -29,6 +29,8 @@ type Absence struct {
 
 	// Messages is the nsqd's message count at its last PING or poll by nsqadmin, or 0 if it is unknown.
 	Messages int64 `json:"messages,omitempty"`
+	// WrittenOff is set in Status.Absent if an operator has silenced the nsqd as permanently lost.
+	WrittenOff bool `json:"written_off,omitempty"`
 }
 
 // AbsencePrefix is the ID prefix of audit log entries that hold an Absence.

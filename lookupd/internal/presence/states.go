@@ -39,7 +39,7 @@ func Standings(v *fsm.View, now time.Time) map[string]Standing {
 	all, roster := make(map[string]Standing), RosterOf(v)
 	slices.SortStableFunc(st.Absent, func(a, b cluster.Absence) int { return a.Since.Compare(b.Since) })
 	for _, a := range st.Absent { // the latest at each address remains
-		all[a.NSQD] = Standing{State: absentState(v, &st, roster, a), Absent: true, Messages: a.Messages}
+		all[a.NSQD] = Standing{State: absentState(&st, roster, a), Absent: true, Messages: a.Messages}
 	}
 	for p := range v.Producers() {
 		for _, id := range p.Sessions() {
@@ -61,11 +61,11 @@ func registeredState(v *fsm.View, id string) State {
 	return registered
 }
 
-func absentState(v *fsm.View, st *cluster.Status, roster Roster, a cluster.Absence) State {
+func absentState(st *cluster.Status, roster Roster, a cluster.Absence) State {
 	about := func(c cluster.Copy) bool { return About(a, c.ID, c.NSQD) }
 	kept, taken := slices.IndexFunc(st.Kept, about), slices.IndexFunc(st.Taken, about)
 	switch {
-	case silencedAsLost(v, a):
+	case a.WrittenOff:
 		return writtenOff
 	case kept >= 0 && roster.Has(st.Kept[kept].KeeperID, st.Kept[kept].Keeper):
 		return awaitingFailover

@@ -48,6 +48,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 		case f.HandedOver, now.Sub(f.Since) >= lossRetention:
 			continue
 		}
+		a.WrittenOff = silencedAsLost(v, a)
 		st.Absent = append(st.Absent, a)
 	}
 }
