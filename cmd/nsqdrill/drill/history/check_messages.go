@@ -274,6 +274,14 @@ const (
 	inTime = time.Second
 )
 
+// failoverDuplicate reports whether another nsqd delivered the message again, and a failover before fin can
+// explain its copy; see "Duplicates" in docs/reference/replication-details.md. A client that records
+// finishes consumes from one nsqd.
+func (m *messages) failoverDuplicate(e *evidence, fin, again *Op) bool {
+	from := m.published[fin.Message]
+	return from != nil && again.Client != fin.Client && e.nextUngracefulFault(from.Node, from.Call+synced) < fin.Call
+}
+
 // returned finds messages that were finished well before a graceful restart of their nsqd and
 // were delivered again after it.
 func (m *messages) returned(e *evidence, f *finding) {
@@ -288,7 +296,7 @@ func (m *messages) returned(e *evidence, f *finding) {
 				finished[key] = op
 			}
 		case Receive:
-			if fin := finished[key]; fin != nil && e.restarted(op.Node, fin.Return+synced, op.Call) {
+			if fin := finished[key]; fin != nil && e.restarted(op.Node, fin.Return+synced, op.Call) && !m.failoverDuplicate(e, fin, op) {
 				f.violate("redelivered: message %s was delivered to channel %s again at %s, after a graceful restart of %s; it was finished at %s", op.Message, op.Channel, seconds(op.Call), op.Node, seconds(fin.Return))
 			}
 			delete(finished, key) // a redelivery shows that the FIN had no effect

@@ -111,6 +111,7 @@ func TestSmallHistories(t *testing.T) {
 	published := Op{Kind: Publish, Node: "nsqd1", Topic: "m", Message: "a-1"}
 	publishFailed := Op{Kind: Publish, Node: "nsqd1", Topic: "m", Message: "a-9", Outcome: Unknown, Error: "EOF"}
 	received := Op{Kind: Receive, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
+	receivedElsewhere := Op{Kind: Receive, Client: 99, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	finished := Op{Kind: Finish, Node: "nsqd1", Topic: "m", Channel: "c", Message: "a-1"}
 	channel := Op{Kind: CreateChannel, Node: "nsqd1", Topic: "m", Channel: "c"}
 	created, deleted := Op{Kind: CreateTopic, Node: "nsqd1", Topic: "t"}, Op{Kind: DeleteTopic, Node: "nsqd1", Topic: "t"}
@@ -359,6 +360,9 @@ func TestSmallHistories(t *testing.T) {
 		{"queued on another channel", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) { h.Backlog = []Backlog{{Node: "nsqd1", Topic: "m", Channel: "other", Messages: 1}} }), "messages/delivered", Violated, "lost: message a-1"},
 		{"not delivered when the run was interrupted", quietRun().op(1, 2, channel).op(3, 4, published).header(func(h *Header) { h.Quiet, h.Interrupted = 0, true }), "messages/delivered", Inconclusive, "still outstanding"},
 		{"finished, and redelivered after a restart", finishedOnce().op(9_000, 9_000, received), "messages/finished-stay-finished", Violated, "redelivered: message a-1"},
+		{"finished, and redelivered by a replica", finishedOnce().op(9_000, 9_000, receivedElsewhere), "messages/finished-stay-finished", Violated, "redelivered: message a-1"},
+		{"finished after a failover, and delivered by the replica too", quietRun().op(3, 4, published).fault("cut_off", "nsqd1", "owner-cut-off", 100, 900).op(3_000, 3_000, received).op(3_001, 3_001, finished).fault("stop", "nsqd1", "nsqd-stop", 8_000, 8_100).op(9_000, 9_000, receivedElsewhere), "messages/finished-stay-finished", NotTested, ""},
+		{"finished after a failover, and redelivered by the primary", quietRun().op(3, 4, published).fault("cut_off", "nsqd1", "owner-cut-off", 100, 900).op(3_000, 3_000, received).op(3_001, 3_001, finished).fault("stop", "nsqd1", "nsqd-stop", 8_000, 8_100).op(9_000, 9_000, received), "messages/finished-stay-finished", Violated, "redelivered: message a-1"},
 		{"finished, and not redelivered", finishedOnce(), "messages/finished-stay-finished", Holds, ""},
 		{"finished, and redelivered before the restart", finishedOnce().op(2_000, 2_000, received).op(9_000, 9_000, received), "messages/finished-stay-finished", NotTested, ""},
 		{"finished late, and redelivered", quietRun().op(3, 4, published).op(5, 5, received).op(4_000, 4_000, finished).fault("stop", "nsqd1", "nsqd-stop", 8_000, 8_100).op(9_000, 9_000, received), "messages/finished-stay-finished", NotTested, ""},

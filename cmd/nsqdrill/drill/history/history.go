@@ -42,7 +42,7 @@ const (
 type Op struct {
 	Kind    Kind          `json:"k"`
 	Client  int           `json:"c"`           // a client makes one call at a time
-	Node    string        `json:"n"`           // the daemon that was called, such as "n1" or "nsqd1"
+	Node    string        `json:"n"`           // the daemon that was called, such as "n1" or "nsqd1"; for Receive and Finish, that of the publish
 	Call    time.Duration `json:"t"`           //
 	Dialed  time.Duration `json:"d,omitempty"` // for Connect: when the connection was established; 0: never, or unknown
 	Return  time.Duration `json:"r"`           // when the response arrived or the call failed
