@@ -138,6 +138,8 @@ type Close struct {
 	Reset          bool // a close with an unread response
 	Unacknowledged bool // the nsqd's host has not acknowledged the last response
 	Deferring      bool // the session's mutations went to the overlay at that time
+
+	Idle time.Duration // since the last response
 }
 
 // An Action is what the member must do.
@@ -258,7 +260,8 @@ func Decide(f Facts) (d Decision) {
 			// 15 s to reconnect. This member's clock cannot show that timeout, because either side may
 			// have been stalled. The socket does: an nsqd that gave up never read the last response.
 			d.TimedOut = f.Close.Reset || f.Close.EOF && f.Close.Unacknowledged
-			d.Exited = f.Close.EOF && !d.TimedOut
+			// A proxy acknowledges the response in place of the nsqd, so a close soon after it proves no exit.
+			d.Exited = f.Close.EOF && !d.TimedOut && f.Close.Idle >= upstreamTimeout
 		}
 
 	case Exited:

@@ -79,7 +79,8 @@ func TestDecide(t *testing.T) {
 		}},
 		{"Ended", Ended, []rule{
 			{"closed by the member", Facts{}, end},
-			{"upstream nsqd closes", Facts{Close: Close{EOF: true}}, exited},
+			{"upstream nsqd closes", Facts{Close: Close{EOF: true, Idle: time.Second}}, exited},
+			{"upstream nsqd may have timed out behind a proxy", Facts{Close: Close{EOF: true}}, Decision{Action: End}},
 			{"upstream nsqd times out before the response", Facts{Close: Close{EOF: true, Unacknowledged: true}}, Decision{Action: End, TimedOut: true}},
 			{"upstream nsqd times out with an unread response", Facts{Close: Close{Reset: true, Deferring: true}}, Decision{Action: End, TimedOut: true}},
 			{"nsqraft nsqd closes during a command", Facts{Nsqraft: true, Close: Close{EOF: true, Unacknowledged: true}}, exited},

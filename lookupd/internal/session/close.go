@@ -15,13 +15,14 @@ import (
 	"nsqraft/lookupd/internal/security"
 )
 
-// recordClose records the read error err of an idle connection.
-func (s *session) recordClose(err error) {
+// recordClose records the read error err of a connection that has been idle for the given time.
+func (s *session) recordClose(err error, idle time.Duration) {
 	s.close = liveness.Close{
 		EOF:            errors.Is(err, io.EOF),
 		Reset:          errors.Is(err, syscall.ECONNRESET),
 		Unacknowledged: wire.Unacknowledged(security.RawConn(s.conn)),
 		Deferring:      s.deferring(),
+		Idle:           idle,
 	}
 }
 

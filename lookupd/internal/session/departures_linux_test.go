@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"time"
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest"
@@ -19,14 +20,17 @@ func TestUpstreamTimeoutDoesNotCountAsAnExit(t *testing.T) {
 	for _, c := range []struct {
 		name, commands string
 		waits, departs bool
+		idle           time.Duration // between the response and the close
 	}{
-		{"upstream nsqd exits", identify("1.3.0"), true, true},
-		{"upstream nsqd times out", identify("1.3.0"), false, false},
-		{"nsqraft nsqd exits", identify("1.3.0+raft.0.5.0"), true, true},
-		{"nsqraft nsqd is killed during a command", identify("1.3.0+raft.0.5.0"), false, true},
+		{"upstream nsqd exits", identify("1.3.0"), true, true, 2 * time.Second},
+		{"upstream nsqd times out behind a proxy, which reads the response", identify("1.3.0"), true, false, 0},
+		{"upstream nsqd times out", identify("1.3.0"), false, false, 0},
+		{"nsqraft nsqd exits", identify("1.3.0+raft.0.5.0"), true, true, 0},
+		{"nsqraft nsqd is killed during a command", identify("1.3.0+raft.0.5.0"), false, true, 0},
 	} {
 		for _, port := range []string{"plain", "shared with TLS"} {
 			t.Run(c.name+"/"+port, func(t *testing.T) {
+				t.Parallel()
 				nsqd, member := socketPair(t, port != "plain")
 				if _, err := io.WriteString(nsqd, c.commands); err != nil {
 					t.Fatal(err)
@@ -43,6 +47,7 @@ func TestUpstreamTimeoutDoesNotCountAsAnExit(t *testing.T) {
 					if _, err := wire.ReadBody(nsqd, maxBody); err != nil {
 						t.Error(err)
 					}
+					time.Sleep(c.idle)
 					nsqd.Close()
 				}
 				<-handled

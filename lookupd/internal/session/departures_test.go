@@ -59,6 +59,7 @@ func TestExitOfAnNSQDEndsItsSessionOnAFailedMember(t *testing.T) {
 				ending[i].Exchange("REGISTER t\nPING\n", 2)
 				staying[i].Exchange("REGISTER u\nPING\n", 2)
 			}
+			time.Sleep(time.Second) // an earlier close of an upstream nsqd may be a timeout
 			c.Kill(c.IDs[dying])
 			time.Sleep(after)
 			for i, conn := range ending {

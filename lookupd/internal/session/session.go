@@ -163,10 +163,11 @@ func (s *session) awaitCommand() error {
 	if s.r.Buffered() > 0 {
 		return nil
 	}
-	hangUp := time.Now().Add(s.readTimeout())
+	idleSince := time.Now()
+	hangUp := idleSince.Add(s.readTimeout())
 	var silentAt time.Time
 	if s.identified {
-		silentAt = time.Now().Add(s.silentAfter)
+		silentAt = idleSince.Add(s.silentAfter)
 	}
 	silent := false
 	defer func() {
@@ -182,7 +183,7 @@ func (s *session) awaitCommand() error {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
-			s.recordClose(err)
+			s.recordClose(err, time.Since(idleSince))
 			return fmt.Errorf("%w: %w", errBrokenConn, err)
 		case wake.Equal(hangUp):
 			return err
