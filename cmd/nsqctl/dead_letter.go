@@ -138,6 +138,11 @@ func (p *program) deadLetters(ctx context.Context, f *deadLetterFlags) (*deadLet
 // confirmDeadLetters asks question about the counted selection s and then plans again, unless yes is set. It
 // sets the error of the holders that must not be changed, and appends those that s lacks.
 func (p *program) confirmDeadLetters(ctx context.Context, f *deadLetterFlags, s *deadLetterSet, yes bool, question string) error {
+	for _, h := range s.Holders {
+		if h.Err != nil && !yes {
+			p.console.note("warning: the messages of nsqd %s are not counted: %v", h.Node.Address, h.Err)
+		}
+	}
 	if err := p.console.confirm(ctx, yes, question); err != nil || yes {
 		return err
 	}
@@ -150,7 +155,7 @@ func (p *program) confirmDeadLetters(ctx context.Context, f *deadLetterFlags, s 
 	}
 	for _, h := range current.Holders {
 		if shown := s.Holder(h.Node.Address); shown != nil {
-			shown.Err = cmp.Or(shown.Err, h.Err)
+			shown.Err = cmp.Or(h.Err, shown.Err)
 		} else if h.Err != nil {
 			s.Holders = append(s.Holders, h)
 		}

@@ -3,12 +3,14 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest"
 	"nsqraft/internal/testing/nsqtest/lookupdtest"
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 )
@@ -88,5 +90,46 @@ func TestDeadLetterDeletionPlansAgainAfterThePrompt(t *testing.T) {
 		if code != tt.code || !strings.Contains(text, tt.want) {
 			t.Errorf("after %s: exit code %d, want %d and %q:\n%s", tt.meanwhile, code, tt.code, tt.want, text)
 		}
+	}
+}
+
+func TestDeadLetterPromptNamesAnAbsentNSQD(t *testing.T) {
+	t.Parallel()
+	l := lookupdtest.StartCluster(t, 1)[0]
+	nsqdtest.Start(t, l.TCP).Publish("dead", "m1")
+	b := nsqdtest.Start(t, l.TCP)
+	b.Publish("dead", "m2")
+	l.AwaitProducers("dead", 2)
+	b.Close()
+	nsqtest.Poll{Timeout: waitTimeout, Interval: 100 * time.Millisecond}.NoError(t, func() error {
+		var out bytes.Buffer
+		run(t.Context(), []string{"status", "-o", "json", "--lookupd-http-address=" + l.HTTP}, strings.NewReader(""), &out, &out, noEnvironment)
+		if !strings.Contains(out.String(), "nsqd-gone") {
+			return fmt.Errorf("the absence is not recorded yet: %s", &out)
+		}
+		return nil
+	})
+	code, text := confirmAfter(t, l.HTTP, "dead-letter delete dead --all", func() {})
+	prompt, _, _ := strings.Cut(text, "?")
+	if want := b.HTTP + " are not counted"; code != exitPartial || !strings.Contains(prompt, want) {
+		t.Errorf("exit code %d, want %d and %q before the question:\n%s", code, exitPartial, want, text)
+	}
+}
+
+func TestDrainReportsTheDeadLettersThatItLeaves(t *testing.T) {
+	t.Parallel()
+	l := lookupdtest.Start(t)
+	n := nsqdtest.Start(t, l.TCP)
+	n.Publish("dead", "m1", "m2")
+	l.AwaitProducers("dead", 1)
+	var out bytes.Buffer
+	code := make(chan int, 1)
+	go func() {
+		code <- run(t.Context(), []string{"nsqd", "drain", n.HTTP, "--wait", "--yes", "--lookupd-http-address=" + l.HTTP}, strings.NewReader(""), &out, &out, noEnvironment)
+	}()
+	l.AwaitProducers("dead", 0)
+	n.Close()
+	if got, want := <-code, "had 2 messages at its last response; keep its disk"; got != 0 || !strings.Contains(out.String(), want) {
+		t.Errorf("exit code %d, want 0 and %q:\n%s", got, want, &out)
 	}
 }

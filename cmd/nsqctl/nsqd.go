@@ -343,10 +343,15 @@ func newDrainCommand(p *program) *cobra.Command {
 				return nil
 			}
 			left, err := p.awaitDrained(ctx, n.Address, n.Unfinished())
-			if err != nil || !handOver {
+			switch {
+			case err != nil:
 				return err
+			case handOver:
+				return p.confirmHandOver(ctx, n, left)
+			case left > 0:
+				p.console.note("%s had %s at its last response; keep its disk until nsqctl status shows that none are left", n.Address, format.Count(left, "message"))
 			}
-			return p.confirmHandOver(ctx, n, left)
+			return nil
 		},
 	}
 	addConfirmFlags(cmd, &yes, &dry)

@@ -1,6 +1,13 @@
 package clusterinfo
 
-import "nsqraft/internal/api/cluster"
+import (
+	"time"
+
+	"nsqraft/internal/api/cluster"
+)
+
+// absenceDelay exceeds the time that the registry allows for a restart before it records an absence.
+const absenceDelay = 10 * time.Second
 
 // LatestAbsence returns the most recent absence that c records for the nsqd address. Earlier ones concern
 // nsqds that have since been replaced at that address. c may be nil.
@@ -24,5 +31,5 @@ func (v *View) retired(n *Node) bool {
 		return false
 	}
 	a, absent := LatestAbsence(c, n.Address)
-	return !absent || a.WrittenOff || v.FailedOver(n)
+	return !absent && v.At.Sub(n.GoneSince) > absenceDelay || a.WrittenOff || v.FailedOver(n)
 }

@@ -12,16 +12,18 @@ func TestOnlyAnNSQDThatMayReturnFailsADeadLetterPlan(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		status  *Cluster
+		gone    time.Duration
 		holders int
 	}{
-		{"killed", &Cluster{Absent: absent}, 1},
-		{"upstream nsqlookupd", nil, 1},
-		{"scaled down", &Cluster{}, 0},
-		{"failed over", &Cluster{Absent: absent, Taken: []cluster.Copy{{NSQD: "a"}}}, 0},
-		{"permanently lost", &Cluster{Absent: []cluster.Absence{{NSQD: "a", WrittenOff: true}}}, 0},
+		{"killed", &Cluster{Absent: absent}, time.Hour, 1},
+		{"upstream nsqlookupd", nil, time.Hour, 1},
+		{"killed a moment ago", &Cluster{}, time.Second, 1},
+		{"scaled down", &Cluster{}, time.Hour, 0},
+		{"failed over", &Cluster{Absent: absent, Taken: []cluster.Copy{{NSQD: "a"}}}, time.Hour, 0},
+		{"permanently lost", &Cluster{Absent: []cluster.Absence{{NSQD: "a", WrittenOff: true}}}, time.Hour, 0},
 	} {
 		now := time.Now()
-		v := NewView(now, []*Lookupd{{Address: "n1", State: Up, AnsweredAt: now, Cluster: c.status}}, []*Node{{Address: "a", State: Down, GoneSince: now}})
+		v := NewView(now, []*Lookupd{{Address: "n1", State: Up, AnsweredAt: now, Cluster: c.status}}, []*Node{{Address: "a", State: Down, GoneSince: now.Add(-c.gone)}})
 		p, err := v.PlanDeadLetters(DeadLetterQuery{Topic: "dead"})
 		if err != nil {
 			t.Fatal(err)

@@ -559,8 +559,9 @@ func (l *evaluation) filling(n *clusterinfo.Node) {
 	full := time.Duration(seconds) * time.Second
 	p := Problem{Kind: "disk-fills", Severity: Degraded, NSQD: n.Address,
 		What: fmt.Sprintf("The queues of nsqd %s are filling its disk.", n.Address),
-		Why:  fmt.Sprintf("The disk will be full in about %s (%s free), and nsqd will then reject messages.", format.Span(full.Round(time.Minute)), format.Size(n.DiskFreeBytes)),
-		Do:   "Let consumers reduce the backlog, or add disk space."}
+		Why: fmt.Sprintf("%s are free. That lasts %s at the average growth of the last 30 minutes, and less if the growth began later. nsqd then rejects messages.",
+			format.Size(n.DiskFreeBytes), format.Span(full.Round(time.Minute))),
+		Do: "Let consumers reduce the backlog, or add disk space."}
 	l.nameLargestQueue(&p, n)
 	l.add(p)
 }
