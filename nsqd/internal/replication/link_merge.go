@@ -197,11 +197,13 @@ func (l *Link) applyFinishes() error {
 			p.finish(queue, slices.Collect(keys.All()))
 		}
 	}
+	p.discarding++
 	p.mu.Unlock()
 	for _, queue := range slices.Sorted(maps.Keys(finished)) {
 		p.o.Queues.Discard(queue, finished[queue])
 	}
 	p.mu.Lock()
+	p.discarding--
 	l.applied, p.greeted[l.holder.ID] = true, true
 	l.noteMerged()
 	p.mu.Unlock()

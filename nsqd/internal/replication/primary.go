@@ -47,6 +47,7 @@ type Primary struct {
 	main, side *Link             // to the replica, and read-only to a former one; nil if there is none
 	merged     map[string]uint64 // the sessions of the copies that this nsqd knows completely, by holder
 	greeted    map[string]bool   // the holders whose finishes were applied
+	discarding int               // the links whose finishes are in the ledger, but not yet applied to the queues
 	heir       string            // the holder that the registry named in a failover of this nsqd
 	holding    bool              // delivery is held back
 	left       bool              // the nsqd is exiting, or needs no Primary any more

@@ -179,10 +179,11 @@ func (p *Primary) holdOver(now time.Time) (known, expired bool) {
 	return known && !p.awaitsFinishes() && p.recalled(), waited >= holdTimeout
 }
 
-// awaitsFinishes reports whether the finishes of the heir or of the linked replica are not applied yet. mu is held.
+// awaitsFinishes reports whether the finishes of the heir, of the linked replica or of a replaced link are not
+// applied yet. mu is held.
 func (p *Primary) awaitsFinishes() bool {
 	l := p.streaming()
-	return (p.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.applied)
+	return p.discarding > 0 || (p.config.Holds(p.heir) && !p.greeted[p.heir]) || (l != nil && !l.applied)
 }
 
 // StepLedger saves the ledger, and starts delivery when that is due.

@@ -29,6 +29,27 @@ func TestReturningPrimaryDeliversNothingThatWasTakenOver(t *testing.T) {
 	}
 }
 
+// The new link finds the finishes in the ledger, although the queues still have their messages.
+func TestFenceOutlastsTheDiscardOfAReplacedLink(t *testing.T) {
+	s := newScenario(t, 2)
+	s.fill(s.a, 100)
+	a := s.a.process.queues
+	a.beforeDiscard = func() {
+		for _, c := range s.connections {
+			c.link.Fail(errUnavailable)
+		}
+		s.advance(holdTimeout / 2)
+		if a.delivers() {
+			t.Errorf("the primary delivers %d messages that were taken over", a.Unfinished())
+		}
+	}
+	s.suspend(s.a, time.Minute)
+	s.advance(2 * time.Minute)
+	if a.beforeDiscard != nil || !a.delivers() || a.Unfinished() != 0 {
+		t.Errorf("the primary has %d messages; it delivers: %t", a.Unfinished(), a.delivers())
+	}
+}
+
 func TestPrimaryWithClientsPausesOnlyBriefly(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault func(*scenario)

@@ -100,6 +100,8 @@ type simQueues struct {
 
 	awaited   map[string]bool // the queues with a waiting consumer
 	published bool            // clients publish all the time
+
+	beforeDiscard func() // if not nil, the next Discard calls it first
 }
 
 func (q *simQueues) newID() (id [16]byte) {
@@ -227,6 +229,10 @@ func (q *simQueues) store(batches []Batch, foreign bool) error {
 func (q *simQueues) Distrust(string, *idset.Set) {}
 
 func (q *simQueues) Discard(queue string, keys *idset.Set) {
+	if before := q.beforeDiscard; before != nil {
+		q.beforeDiscard = nil
+		before()
+	}
 	if s := q.storage[queue]; s != nil && q.alive() {
 		s.current = slices.DeleteFunc(slices.Clone(s.current), func(m simMessage) bool { return keys.Has(m.key()) })
 		q.storage.sync()
