@@ -12,7 +12,6 @@ import (
 	"nsqraft/internal/testing/nsqtest/nsqdtest"
 	"nsqraft/nsqadmin"
 	"nsqraft/nsqadmin/internal/testkit"
-	"nsqraft/nsqd"
 )
 
 const deadLettersPath = "/dead-letters?topic=dead"
@@ -98,7 +97,7 @@ func TestRedriveThatNSQDDeniesNamesTheRoleAdmin(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`anonymous = "publisher"`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := nsqdtest.StartWith(t, func(o *nsqd.Options) { o.AuthFile = file })
+	n := nsqdtest.StartWithRoles(t, file)
 	n.Publish("dead", "1")
 	in := startOnNSQD(t, n.HTTP)
 	wantPage(t, in.Get(deadLettersPath), "role operator is required")

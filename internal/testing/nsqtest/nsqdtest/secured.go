@@ -20,3 +20,9 @@ func StartSecured(t testing.TB, ca *nsqtest.Authority, authFile, tlsRequired str
 		}
 	})
 }
+
+// StartWithRoles starts an nsqd with --auth-file and without TLS.
+func StartWithRoles(t testing.TB, authFile string) *NSQD {
+	t.Helper()
+	return StartWith(t, func(o *nsqd.Options) { o.AuthFile = authFile })
+}
