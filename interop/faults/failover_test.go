@@ -32,8 +32,9 @@ func TestLookupsSucceedWhileEachMemberIsKilled(t *testing.T) {
 		w := harness.StartMonitor(t, c.Without(victim), "/lookup?topic=steady", false, harness.AlwaysLists(d.HTTP))
 		begun := topics.count()
 		victim.Kill()
-		// The member stays down until the nsqd has created more topics.
+		// The member stays down until the nsqd has created more topics and the others have answered lookups.
 		harness.Eventually(t, harness.ReadyTimeout, "topics created without "+victim.ID, topics.reach(begun+20))
+		w.Await(c.Without(victim), 50)
 		victim.MustStart()
 		c.WaitReady(victim)
 		w.Stop(50)

@@ -87,6 +87,21 @@ func (w *Monitor) end() {
 	w.wg.Wait()
 }
 
+// Await waits until the monitor has checked count responses from each of nodes.
+func (w *Monitor) Await(nodes []*Node, count int) {
+	w.t.Helper()
+	Eventually(w.t, ReadyTimeout, "the monitor has enough responses", func() error {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, n := range nodes {
+			if got := w.checked[n.ID]; got < count {
+				return fmt.Errorf("%s: checked %d responses, want %d", n.ID, got, count)
+			}
+		}
+		return nil
+	})
+}
+
 // Stop stops the monitor. It fails the test if a response was wrong, or if fewer than atLeast
 // responses from a node were checked.
 func (w *Monitor) Stop(atLeast int) {
