@@ -70,12 +70,15 @@ const longestText = 600
 // plain makes text from a history safe to display. It replaces invisible and control
 // characters, except newlines, with escape sequences, and truncates the text after longestText
 // runes.
-func plain(s string) string {
+func plain(s string) string { return plainUpTo(s, longestText) }
+
+// plainUpTo is like plain, but truncates the text after limit runes.
+func plainUpTo(s string, limit int) string {
 	var b strings.Builder
 	n := 0
 	for _, r := range strings.ToValidUTF8(s, "\ufffd") {
 		n++
-		if n > longestText {
+		if n > limit {
 			b.WriteString("…")
 			break
 		}

@@ -9,8 +9,12 @@ import (
 )
 
 // md escapes text from a history for use in a Markdown table.
-func md(s string) string {
-	s = html.EscapeString(oneLine(s))
+func md(s string) string { return mdParagraph(oneLine(s)) }
+
+// mdParagraph is like md, but does not truncate. A verdict needs that, because it ends with the
+// lost messages.
+func mdParagraph(s string) string {
+	s = html.EscapeString(plainUpTo(strings.Join(strings.Fields(s), " "), len(s)))
 	return strings.NewReplacer(`\`, `\\`, "|", `\|`, "`", "\\`", "*", `\*`, "_", `\_`, "[", `\[`, "]", `\]`, "~", `\~`).Replace(s)
 }
 
@@ -18,13 +22,13 @@ func (r *Report) markdown() ([]byte, error) {
 	j := r.document()
 	var b strings.Builder
 	say := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	say("# %s\n\n%s\n", r.verdictMark().Word, md(j.Verdict.Sentence))
+	say("# %s\n\n%s\n", r.verdictMark().Word, mdParagraph(j.Verdict.Sentence))
 	if r.Broken != "" {
 		say("The run did not finish normally: %s\n", md(r.Broken))
 	}
 	if r.Baseline != nil {
-		say("Upstream NSQ, with the same drills and seed: %s\n", md(r.stockFacts()))
-		say("**%s**\n", md(r.versusSentence()))
+		say("Upstream NSQ, with the same drills and seed: %s\n", mdParagraph(r.stockFacts()))
+		say("**%s**\n", mdParagraph(r.versusSentence()))
 	}
 	b.WriteString(stockTable(j))
 	b.WriteString(drillTable(j))

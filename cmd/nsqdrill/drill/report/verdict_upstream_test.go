@@ -49,3 +49,24 @@ func TestComparisonWithUpstream(t *testing.T) {
 		})
 	}
 }
+
+func TestLongVerdictsAreNotTruncated(t *testing.T) {
+	report := func(took time.Duration) *Report {
+		long := strings.Repeat("x", longestText)
+		run := smallRun()
+		run.Faults[0].Drill = "leader-kill" // a name that needs no escaping
+		run.Faults[0].Probes = []history.Probe{{Name: long, Bound: time.Second, End: took}}
+		return &Report{Run: run, Broken: long, Claims: []history.Claim{{ID: "messages/delivered", Title: long, Status: history.Violated}}}
+	}
+	r := report(time.Minute)
+	r.Baseline = report(ms)
+	files := writeReport(t, r)
+	for _, want := range []string{r.document().Verdict.Sentence, r.stockFacts(), r.versusSentence()} {
+		if len(want) <= longestText {
+			t.Fatalf("%q is too short for this test", want)
+		}
+		if !strings.Contains(files["report.md"], want) {
+			t.Errorf("report.md lacks %q", want)
+		}
+	}
+}
