@@ -19,9 +19,10 @@ fail() {
 }
 
 (($# == 3)) || fail "usage: configure.sh HOST1 HOST2 HOST3"
+label='[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?'
 for host; do
     # A short name could equal the name of another certificate, and would then receive its role.
-    [[ $host =~ ^[a-z0-9][a-z0-9-]*(\.[a-z0-9-]+)+$ ]] || fail "'$host' is not a fully qualified host name in lower case"
+    [[ $host =~ ^$label(\.$label)+$ ]] || fail "'$host' is not a fully qualified host name in lower case"
 done
 [[ $1 != "$2" && $1 != "$3" && $2 != "$3" ]] || fail "the three hosts must differ"
 [[ -e $templates/alerts.yaml ]] || fail "$templates has no alerts.yaml; run the installed script in share/nsqraft/production"

@@ -140,6 +140,8 @@ func TestConfigureRefusesBadInput(t *testing.T) {
 			{configure + "a.test b.test a.test", "must differ"},
 			{configure + "a.test b.test lookup1", "fully qualified"},
 			{configure + "a.test b.test c.test:4150", "fully qualified"},
+			{configure + "a.test b.test c-.test", "fully qualified"},
+			{configure + "a.test b.test c." + strings.Repeat("x", 64), "fully qualified"},
 		})
 		admin.expect(true, []expectation{
 			{"ls -A", "^$"},
