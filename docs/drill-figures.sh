@@ -31,6 +31,6 @@ between() {
 command=$(tail -n 1 "$report/report.md" | sed 's/^ *//')
 {
 	printf 'Results of `%s` on %s cores:\n' "$command" "$(getconf _NPROCESSORS_ONLN)"
-	awk '/^## / { exit } NR > 1 && NF { print "- " $0 }' "$report/report.md" | sed "s/&#39;/'/g"
+	awk '/^## / { exit } NR > 1 && NF { print "- " $0 }' "$report/report.md" | sed "s/&#39;/'/g; s| (see repeated/report.html)||"
 } >"$work/with"
 between "$docs/reference/drills.md"
