@@ -243,3 +243,34 @@ func TestNSQDWithoutReplicationRemovesOrphanedChecksumFilesAndWritesNone(t *test
 		t.Errorf("the files are %q, error %v; want %q", got, err, want)
 	}
 }
+
+func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T) {
+	r := newReplicatedPair(t)
+	topic, c := r.queue(r.primary, "t", "c")
+	b := &c.backlog
+	c.mu.Lock()
+	b.parkThreshold = 0
+	c.mu.Unlock()
+	bodies := r.publishSized(topic, 5, 1000, time.Hour)
+	readAll := func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for b.onDisk() > 0 {
+			r.must(c.readAheadUnlocking())
+		}
+		if ready := b.memory.len(); ready > 0 || b.parked.count != len(bodies) {
+			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.count, len(bodies))
+		}
+	}
+	readAll()
+	r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 100, 2500)
+	r.primary.health.damaged()
+	r.await("the message is restored", func() bool { return b.onDisk() > 0 })
+
+	c.mu.Lock()
+	b.acquireDiskUnlocking()
+	c.evictParkedUnlocking(slices.Collect(b.parked.all()))
+	b.releaseDiskLocked()
+	c.mu.Unlock()
+	readAll()
+}

@@ -139,7 +139,11 @@ func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 			return true
 		}
 		b.retries.remove(&id)
-		b.store.deadlines.take(id) // it stays unfinished for replication, which can restore it
+		// The message stays unfinished for replication. An unread record may already restore it, and
+		// that record shares the deadline.
+		if until <= time.Now().UnixNano() {
+			b.store.deadlines.take(id)
+		}
 	}
 	b.held.finish(p.ticket)
 	return false
