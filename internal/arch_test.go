@@ -41,6 +41,7 @@ var rules = []rule{
 	{dir: "internal/testing/nsqtest", may: []string{"lookupd", "nsqd", "nsqadmin", "internal"}},
 	{dir: "internal/api/replicaset/stored", may: []string{"fsm", "internal/api/replicaset"}},
 	{dir: "internal/testing/defect"},
+	{dir: "internal/testing/shipped", may: shared("server", "api")},
 	{dir: "internal/admin", may: shared("server", "cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/server", may: shared("cli", "api"), tests: []string{"internal/testing/nsqtest"}},
 	{dir: "internal/cli", may: shared(), tests: []string{"internal/testing/nsqtest"}},

@@ -90,7 +90,7 @@ install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"
 
 # The production setup is outside share/doc, which minimal systems exclude from packages.
 install -m 644 deploy/production/* deploy/haproxy/haproxy-tls.cfg deploy/watching/alerts.yaml "$root/share/nsqraft/production/"
-install -m 755 deploy/production/configure.sh "$root/share/nsqraft/production/"
+install -m 755 deploy/production/*.sh "$root/share/nsqraft/production/"
 
 # The manual and the files that it links to keep their relative paths, so that the links work.
 for file in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE THIRD_PARTY_NOTICES \
