@@ -92,7 +92,7 @@ type Options struct {
 	// internal to nsqd, so other programs leave FS nil.
 	FS datadir.FS
 
-	// Announce, if not nil, receives the paths of the segments to which the next Put may write, so that FS can
+	// Announce, if not nil, receives the paths of the files to which the next Put may write, so that FS can
 	// prepare for that. The queue calls withdraw when a path is outdated. Neither may call the queue.
 	Announce func(path string) (withdraw func())
 

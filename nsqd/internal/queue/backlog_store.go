@@ -100,7 +100,7 @@ func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 		Budget:          &e.finished,
 		RetryWrite:      e.reserve.spend,
 		Plausible:       plausible,
-		Checksums:       o.Copies > 1,
+		Checksums:       writesPublishes(o),
 		Unchecked:       e.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        e.skipTorn,
 		Listed:          e.segments[name],

@@ -37,7 +37,7 @@ const (
 	// checksumsKept: each checksum file covers its segment, but new segments may have none. The key is false.
 	checksumsKept
 	// checksumsWritten: in addition, each segment that is newer than its queue's positions was written with
-	// a checksum file. The key is true.
+	// a checksum file. The key is true. Only replication uses this state, because leaving it needs disk space.
 	checksumsWritten
 )
 
@@ -79,7 +79,7 @@ func (r *checksumRecord) key() *bool {
 	return nil
 }
 
-// endChecksums changes the stored state from checksumsWritten to checksumsKept. A server without checksums
+// endChecksums changes the stored state from checksumsWritten to checksumsKept. A server without replication
 // must not open a queue until that has succeeded. topics is the result of read.
 func (f *metadataFile) endChecksums(topics []savedTopic) error {
 	if f.checksums.found != checksumsWritten {
@@ -98,7 +98,7 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 
 // reviewChecksums removes the checksum files if another version may have outdated them. No queue is open yet.
 func (e *queueEnv) reviewChecksums(files dataFiles) {
-	r, writes := &e.metadata.checksums, e.opts.Copies > 1
+	r := &e.metadata.checksums
 	remain := len(files.checksums) > 0 || files.err != nil
 	if r.found == checksumsUnknown && remain {
 		if err := e.removeChecksums(files); err != nil {
@@ -109,9 +109,9 @@ func (e *queueEnv) reviewChecksums(files dataFiles) {
 		remain = false
 	}
 	switch {
-	case writes:
+	case e.opts.Copies > 1:
 		r.state.Store(int32(max(r.found, checksumsKept)))
-	case remain:
+	case remain, writesPublishes(e.opts):
 		r.state.Store(int32(checksumsKept))
 	}
 }
@@ -162,7 +162,7 @@ func (e *queueEnv) recordUnlisted(files dataFiles) error {
 	})
 }
 
-// beginChecksums changes the state to checksumsWritten if this server writes checksums. The queues in
+// beginChecksums changes the state to checksumsWritten if this server replicates. The queues in
 // nsqd.dat are loaded, and unlistedErr is the result of recordUnlisted. After a failure, the next start
 // tries again.
 func (tt *topicTable) beginChecksums(unlistedErr error) {

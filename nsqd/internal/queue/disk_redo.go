@@ -46,9 +46,9 @@ const (
 	redoName = "redo log"
 )
 
-// isLogged reports whether the named file has messages or deadlines.
+// isLogged reports whether the named file has messages, their checksums or their deadlines.
 func isLogged(name string) bool {
-	return strings.HasSuffix(name, deadlinesSuffix) || strings.HasSuffix(name, ".dat") && segmentFileName.MatchString(name)
+	return strings.HasSuffix(name, deadlinesSuffix) || segmentFileName.MatchString(name)
 }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
