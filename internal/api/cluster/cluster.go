@@ -122,6 +122,7 @@ type Member struct {
 	CertificateExpires int64 `json:"certificate_expires,omitempty"` // earliest expiry of its certificates, in Unix seconds; 0 if it has none
 
 	UnappliedFiles []UnappliedFile `json:"unapplied_files,omitempty"` // the files that it could not reload
+	IgnoredFlags   []string        `json:"ignored_flags,omitempty"`   // the names of the flags that had no effect
 
 	// SlowWriteMS is the duration of a write to the member's disk while that disk is slow enough
 	// to extend the Raft timeouts, and otherwise 0. Unlike FsyncP99MS, it is also measured without

@@ -1,10 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -29,8 +31,9 @@ var (
 // common holds the options that control loading. Every daemon has them, in addition to
 // --version.
 type common struct {
-	Config string `flag:"config" cfg:"-" usage:"path to a TOML configuration file"`
-	Strict bool   `flag:"strict-config" cfg:"-" usage:"treat configuration file warnings (such as unknown keys) and ignored flags as errors"`
+	Config    string `flag:"config" cfg:"-" usage:"path to a TOML configuration file"`
+	Strict    bool   `flag:"strict-config" cfg:"-" usage:"treat configuration file warnings (such as unknown keys) and ignored flags as errors"`
+	StrictEnv bool   `flag:"strict-env" cfg:"-" usage:"treat mistakes in environment variables (unknown names, comments or further assignments in a value, values that a flag overrides) as errors"`
 }
 
 // Remarks are the messages from Load that the program should log.
@@ -38,6 +41,10 @@ type Remarks struct {
 	File     string   // the value of --config
 	Warnings []string // ignored keys, values and arguments, and durations without a unit
 	Notes    []string // values from the environment, which are not visible in the flags or the file
+
+	// Ignored has the sorted names, without dashes, of the flags that follow a positional argument, or
+	// whose variables are part of another variable's value.
+	Ignored []string
 }
 
 // Log writes the warnings at level warn and the notes at level info.
@@ -52,10 +59,11 @@ func (r Remarks) Log(log hclog.Logger) {
 
 // Load fills the struct that opts points to, which must hold the defaults, for the program
 // called app. args excludes the program name, env is os.LookupEnv or a substitute, and help
-// and usage errors go to stderr. Load adds the flags --config, --strict-config and --version.
+// and usage errors go to stderr. Load adds --config, --strict-config, --strict-env and --version.
 // Arguments after the flags are ignored as in upstream NSQ, with a warning. An ignored flag is
 // an error if it controls access or if --strict-config is set. So is a misspelled security
-// variable; Load looks for those among the names in os.Environ, with the values from env.
+// variable and, with --strict-env, any other mistake in a variable. Load looks for those among
+// the names in os.Environ, with the values from env.
 //
 // Load returns flag.ErrHelp after printing the help; the caller should exit with 0. It may
 // also return ErrVersion or an error that wraps ErrUsage. Any other error describes a problem
@@ -65,16 +73,24 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 	var c common
 	commonOptions := optionsOf(app, reflect.ValueOf(&c).Elem())
 	options := optionsOf(app, reflect.ValueOf(opts).Elem())
-	ignored, err := parseFlags(app, slices.Concat(commonOptions, options), args, stderr)
+	variables := audit{newEnvironment(os.Environ(), env), strings.ToUpper(app) + "_", slices.Concat(commonOptions, options)}
+	ignored, err := parseFlags(app, variables.options, args, stderr)
 	if err != nil {
 		return remarks, err
 	}
-	if _, err := overlay(commonOptions, env); err != nil {
+
+	// The mistake may have damaged or swallowed the very line that asks for strictness.
+	_, err = overlay(commonOptions, env)
+	if c.StrictEnv || variables.swallowedStrictness() || err != nil {
+		err = cmp.Or(variables.check(), err)
+	}
+	if err != nil {
 		return remarks, err
 	}
 	if slices.ContainsFunc(ignored, controlsAccess) || c.Strict && slices.ContainsFunc(ignored, dashed) {
 		return remarks, usageError(stderr, fmt.Errorf("%q is not a flag, so these arguments would be ignored: %q; write flags as --name=value", ignored[0], ignored))
 	}
+
 	// An empty argument comes from an unset shell variable.
 	ignored = slices.DeleteFunc(ignored, func(arg string) bool { return typed.Trim(arg) == "" })
 	remarks.File = c.Config
@@ -86,9 +102,14 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 			return remarks, errors.New(strings.Join(remarks.Warnings, "; "))
 		}
 	}
+
 	if len(ignored) > 0 {
 		remarks.Warnings = append(remarks.Warnings, fmt.Sprintf("flag parsing stops at the first argument that is not a flag; ignored: %q", ignored))
 	}
+	swallowed, warnings := variables.swallowed()
+	remarks.Warnings = append(remarks.Warnings, warnings...)
+	remarks.Ignored = sortedSet(slices.Concat(flagsAmong(ignored, variables.options), swallowed))
+
 	remarks.Notes, err = overlay(options, env)
 	if observer, ok := opts.(defaultObserver); ok {
 		noteDefaults(observer, options)
@@ -97,7 +118,7 @@ func Load(app string, opts any, args []string, env func(string) (string, bool), 
 		return remarks, err
 	}
 	remarks.Warnings = append(remarks.Warnings, unitWarnings(options, c.Config, env)...)
-	unknown, err := misspelledVariables(app, options, env)
+	unknown, err := misspelledVariables(app, options, variables.environment)
 	remarks.Warnings = append(remarks.Warnings, unknown...)
 	return remarks, err
 }

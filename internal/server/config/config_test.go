@@ -312,6 +312,8 @@ Usage of nsqlookupd:
         a rate
   --strict-config
         treat configuration file warnings (such as unknown keys) and ignored flags as errors
+  --strict-env
+        treat mistakes in environment variables (unknown names, comments or further assignments in a value, values that a flag overrides) as errors
   --tcp-address string
         <addr>:<port> to listen on (default "0.0.0.0:4160")
   --tombstone-lifetime duration

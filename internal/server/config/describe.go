@@ -15,6 +15,7 @@ const (
 	FromDefault     Source = "default"
 	FromFile        Source = "file"
 	FromEnvironment Source = "environment"
+	FromFlag        Source = "flag"
 )
 
 // A Setting is one option with the value that Load would give it.
@@ -32,7 +33,11 @@ type Setting struct {
 // Load, except that Describe continues after an invalid value: it joins all such errors and
 // returns the settings without those values.
 func Describe(app string, opts any, file string, env func(string) (string, bool)) (settings []Setting, warnings []string, err error) {
-	options := optionsOf(app, reflect.ValueOf(opts).Elem())
+	return describe(opts, optionsOf(app, reflect.ValueOf(opts).Elem()), file, env)
+}
+
+// describe implements Describe for the options of opts, which may have values from flags.
+func describe(opts any, options []*option, file string, env func(string) (string, bool)) (settings []Setting, warnings []string, err error) {
 	var keys map[string]any
 	if file != "" {
 		if keys, err = readFile(file); err != nil {
@@ -58,6 +63,9 @@ func Describe(app string, opts any, file string, env func(string) (string, bool)
 		s := Setting{Flag: o.flag, Key: o.key, Env: o.env, Value: o.String(), Source: o.source, Usage: o.usage}
 		if s.Key == "-" {
 			s.Key = ""
+		}
+		if o.flagged.IsValid() {
+			s.Source = FromFlag
 		}
 		settings = append(settings, s)
 	}

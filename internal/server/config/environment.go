@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,18 +14,32 @@ import (
 // start with the name of a daemon.
 var serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_.*)?|NAME|ENV_.*)$`)
 
-// misspelledVariables examines the process's variables that start with app and match no option. It
+// An environment is a set of variables.
+type environment struct {
+	names  []string // sorted
+	lookup func(string) (string, bool)
+}
+
+// newEnvironment returns the variables that entries name, as NAME=value, with the values from lookup.
+func newEnvironment(entries []string, lookup func(string) (string, bool)) environment {
+	names := make([]string, len(entries))
+	for i, entry := range entries {
+		names[i], _, _ = strings.Cut(entry, "=")
+	}
+	return environment{sortedSet(names), lookup}
+}
+
+// misspelledVariables examines the variables that start with app and match no option. It
 // returns an error if one is a single typing error away from an unset option that controls access,
 // and a warning for each other that looks like a security setting. The test is stricter than that
 // for keys, because other programs share the environment.
-func misspelledVariables(app string, options []*option, env func(string) (string, bool)) (warnings []string, err error) {
+func misspelledVariables(app string, options []*option, env environment) (warnings []string, err error) {
 	prefix := strings.ToUpper(app) + "_"
-	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
-		name, _, _ := strings.Cut(entry, "=")
+	for _, name := range env.names {
 		spelling := strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		key, ours := strings.CutPrefix(spelling, prefix)
 		known := slices.ContainsFunc(options, func(o *option) bool { return name == o.env || name == o.keyEnv })
-		if text, _ := env(name); !ours || known || serviceLink.MatchString(spelling) || disables(text) {
+		if text, _ := env.lookup(name); !ours || known || serviceLink.MatchString(spelling) || disables(text) {
 			continue
 		}
 		flag := "-" + strings.ToLower(strings.ReplaceAll(key, "_", "-"))

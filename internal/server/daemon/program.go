@@ -40,6 +40,12 @@ type Drainer interface {
 	Drained() <-chan struct{} // signals the end of a drain, however it was started
 }
 
+// A flagReporter is a Server whose API lists the flags that had no effect.
+type flagReporter interface {
+	// FlagsIgnored receives config.Remarks.Ignored before Open.
+	FlagsIgnored(names []string)
+}
+
 // Options is a pointer to a program's options struct, as config.Load requires.
 type Options interface {
 	Check() (warnings []string, err error)
@@ -135,7 +141,7 @@ func (p *Program) Run(args []string, env func(string) (string, bool), stdout, st
 	}
 	config.Remarks{Warnings: warnings}.Log(log)
 	for {
-		server, err := p.open(opts, log)
+		server, err := p.open(opts, remarks.Ignored, log)
 		if err != nil {
 			failed(err)
 			return 1
@@ -157,9 +163,12 @@ func (p *Program) load(args []string, env func(string) (string, bool), stderr io
 	return opts, remarks, err
 }
 
-func (p *Program) open(opts Options, log hclog.Logger) (Server, error) {
+func (p *Program) open(opts Options, ignored []string, log hclog.Logger) (Server, error) {
 	log.Info(Version(p.Name, p.Version))
 	server := p.New(opts, log)
+	if reporter, ok := server.(flagReporter); ok {
+		reporter.FlagsIgnored(ignored)
+	}
 	return server, server.Open()
 }
 
