@@ -1,11 +1,11 @@
 package queue
 
 // An ageIndex finds the oldest element of a binary heap that is ordered by due time. For each node, it stores
-// the lowest idNumber in the node's subtree. It is nil until the first search, so only a queue that drops
+// the lowest idset.Number in the node's subtree. It is nil until the first search, so only a queue that drops
 // messages pays for it: 8 bytes per node, and one more walk to the root for each change.
 type ageIndex []uint64
 
-// An agedHeap is a binary heap whose nodes have an idNumber.
+// An agedHeap is a binary heap whose nodes have an idset.Number.
 type agedHeap interface {
 	len() int
 	number(node int) uint64
@@ -46,7 +46,7 @@ func updateAges[H agedHeap](x *ageIndex, h H, node int) {
 	}
 }
 
-// oldestNode returns the node with the lowest idNumber. The heap is not empty.
+// oldestNode returns the node with the lowest idset.Number. The heap is not empty.
 func oldestNode[H agedHeap](x *ageIndex, h H) (node int) {
 	if *x == nil {
 		*x = make(ageIndex, h.len())

@@ -47,32 +47,6 @@ func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
 	}
 }
 
-func TestParkedIndexFindsTheOldestMessageAmongManyPages(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
-	var x parkedIndex
-	keys := r.Perm(100 * pageTickets)
-	for ticket, key := range keys {
-		x.add(parkedMessage{ticket: int64(ticket), key: uint64(key), due: r.Int64N(1000)})
-		x.oldest()
-	}
-	removed := make(map[uint64]bool)
-	for want := uint64(0); x.count > 0; want++ {
-		if removed[want] {
-			continue
-		}
-		m := x.oldest()
-		if m.key != want {
-			t.Fatalf("the oldest key is %d, want %d", m.key, want)
-		}
-		x.remove(m.ticket)
-		if x.count > 0 {
-			first := x.byDue[0].at(x.byDue[0].first)
-			x.remove(first.ticket)
-			removed[first.key] = true
-		}
-	}
-}
-
 func TestSortByAgeOrdersTheRingAfterEveryChange(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var queue ring

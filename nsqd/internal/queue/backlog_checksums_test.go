@@ -130,7 +130,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 			for c.backlog.onDisk() > 0 {
 				r.must(c.readAheadUnlocking())
 			}
-			if n := c.backlog.parked.count; n != len(bodies) {
+			if n := c.backlog.parked.len(); n != len(bodies) {
 				t.Errorf("%d messages are parked, want %d", n, len(bodies))
 			}
 		}
@@ -258,8 +258,8 @@ func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T)
 		for b.onDisk() > 0 {
 			r.must(c.readAheadUnlocking())
 		}
-		if ready := b.memory.len(); ready > 0 || b.parked.count != len(bodies) {
-			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.count, len(bodies))
+		if ready := b.memory.len(); ready > 0 || b.parked.len() != len(bodies) {
+			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.len(), len(bodies))
 		}
 	}
 	readAll()

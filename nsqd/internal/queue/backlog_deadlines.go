@@ -170,7 +170,7 @@ func (d *deadlines) rewrite() error {
 		d.file = nil
 	}
 	d.mu.Lock()
-	records := make([]byte, 0, d.byID.count*deadlineSize)
+	records := make([]byte, 0, d.byID.len()*deadlineSize)
 	for key, until := range d.byID.all() {
 		records = appendDeadline(records, idset.ID(key), max(until, -until))
 	}
@@ -188,7 +188,7 @@ func (d *deadlines) rewrite() error {
 func (d *deadlines) len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.byID.count
+	return d.byID.len()
 }
 
 // of returns the deadline of a message in Unix nanoseconds, or 0 if it is not deferred.

@@ -116,3 +116,6 @@ func (m *keyMap) all() iter.Seq2[uint64, int64] {
 		}
 	}
 }
+
+// len returns the number of entries.
+func (m *keyMap) len() int { return m.count }

@@ -51,7 +51,7 @@ func (s *parkedSet) clear() {
 // deferredSizeLocked returns the size of the deferred messages that are in memory or parked.
 func (c *Channel) deferredSizeLocked() queueSize {
 	b := &c.backlog
-	return queueSize{int64(len(c.deferred.heap) + b.parked.count), c.deferred.bytes + b.parked.bytes}
+	return queueSize{int64(len(c.deferred.heap) + b.parked.len()), c.deferred.bytes + b.parked.bytes}
 }
 
 // shouldParkLocked reports whether a message that is being deferred must be parked.
@@ -69,7 +69,7 @@ func (c *Channel) parkLocked(m *Message) {
 	c.env.probe.reach(Parking)
 	delay := m.due - c.env.clock()
 	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
-	b.parked.add(parkedMessage{m.ticket, idset.Key(m.ID), m.due, m.Attempts}, m.frameSize())
+	b.parked.add(parkedMessage{ticket: m.ticket, key: idset.Key(m.ID), due: m.due, attempts: m.Attempts}, m.frameSize())
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
 	c.armForParkedLocked()
@@ -77,7 +77,7 @@ func (c *Channel) parkLocked(m *Message) {
 
 // isParkedLocked reports whether the message with the ID is parked.
 func (b *backlog) isParkedLocked(id MessageID) bool {
-	return b.parked.count > 0 && b.store.deadlines.isParked(id)
+	return b.parked.len() > 0 && b.store.deadlines.isParked(id)
 }
 
 // recordOfLocked returns the location of an unreleased record.
@@ -205,7 +205,7 @@ func (c *Channel) evictAllParkedUnlocking() {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
-	for from := b.held.first; b.parked.count > 0; {
+	for from := b.held.first; b.parked.len() > 0; {
 		list := b.parkedFromLocked(from, parkThreshold)
 		if !c.evictParkedUnlocking(list) {
 			return
@@ -253,7 +253,7 @@ func (c *Channel) unparkAtLocked() int64 {
 
 // armForParkedLocked arms the timer for the parked messages.
 func (c *Channel) armForParkedLocked() {
-	if c.backlog.parked.count > 0 && !c.unparking {
+	if c.backlog.parked.len() > 0 && !c.unparking {
 		c.armForDeferredLocked(c.unparkAtLocked())
 	}
 }
@@ -310,7 +310,7 @@ func (c *Channel) oldestLoadedLocked() uint64 {
 // message has no publish time in memory, so the IDs are compared.
 func (c *Channel) oldestIsParkedLocked() bool {
 	parked := &c.backlog.parked
-	return parked.count > 0 && idset.Number(parked.oldest().key) < c.oldestLoadedLocked()
+	return parked.len() > 0 && idset.Number(parked.oldest().key) < c.oldestLoadedLocked()
 }
 
 // unparkOldestUnlocking moves a few parked messages that are older than all loaded ones to the deferred heap,
@@ -323,7 +323,7 @@ func (c *Channel) unparkOldestUnlocking() bool {
 		return false
 	}
 	weight, loaded := 0, c.oldestLoadedLocked()
-	messages, err := c.unparkUnlocking(b.parked.inOrder(b.parked.oldest, func(p parkedMessage) bool {
+	messages, err := c.unparkUnlocking(b.parked.oldestFirst(func(p parkedMessage) bool {
 		accepted := weight < readMessages && idset.Number(p.key) < loaded
 		weight += b.held.at(p.ticket).weight
 		return accepted

@@ -11,9 +11,9 @@ import (
 
 // A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.
 type parkedMessage struct {
-	ticket   int64  // of its record; see held
+	ticket   int64  // numbers the records of a queue consecutively
 	key      uint64 // of its ID; see idset.Key
-	due      int64  // by queueEnv.clock
+	due      int64  // by the caller's clock
 	attempts uint16
 }
 
@@ -39,7 +39,7 @@ type parkedPage struct {
 	number   int64  // a ticket is number*pageTickets plus its slot
 	used     uint64 // one bit per slot
 	first    int32  // the slot that is due first; the lowest among equals
-	oldest   int32  // the slot with the lowest idNumber
+	oldest   int32  // the slot with the lowest idset.Number
 	index    int    // in parkedIndex.byDue
 	keys     [pageTickets]uint64
 	due      [pageTickets]int64
@@ -108,6 +108,9 @@ func (x *parkedIndex) place(p *parkedPage, i int) {
 	updateAges(&x.ages, x.byDue, max(i, p.index))
 }
 
+// len returns the number of messages.
+func (x *parkedIndex) len() int { return x.count }
+
 // get returns the message with the ticket, if it is parked.
 func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
 	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
@@ -166,10 +169,15 @@ func (x *parkedIndex) earliest(accept func(parkedMessage) bool) []parkedMessage 
 	return x.inOrder(func() parkedMessage { return x.byDue[0].at(x.byDue[0].first) }, accept)
 }
 
-// oldest returns the message with the lowest idNumber. The index is not empty.
+// oldest returns the message with the lowest idset.Number. The index is not empty.
 func (x *parkedIndex) oldest() parkedMessage {
 	p := x.byDue[oldestNode(&x.ages, x.byDue)]
 	return p.at(p.oldest)
+}
+
+// oldestFirst is like earliest, but in the order of the IDs.
+func (x *parkedIndex) oldestFirst(accept func(parkedMessage) bool) []parkedMessage {
+	return x.inOrder(x.oldest, accept)
 }
 
 // inOrder is earliest for any order. first returns the first message of the index in that order.

@@ -2,17 +2,12 @@ package queue
 
 import (
 	"bytes"
-	"cmp"
-	"maps"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
-	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 )
 
@@ -134,62 +129,4 @@ func TestDamageLosesOnlyTheDamagedParkedMessage(t *testing.T) {
 			l.T.Errorf("%d finished, %d deferred, %d bytes retained, preserved file: %v; want 2, 0, 0 and a .bad file", s.FinishCount, s.DeferredCount, s.Progress.DiskBytes, err)
 		}
 	})
-}
-
-func TestParkedIndexMatchesAMap(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
-	var x parkedIndex
-	reference := make(map[int64]parkedMessage)
-	for step := range 5000 {
-		m := parkedMessage{1 + r.Int64N(4*pageTickets), r.Uint64(), r.Int64N(50), uint16(step)}
-		if got, ok := x.get(m.ticket); got != reference[m.ticket] {
-			t.Fatalf("step %d: got %v, want %v", step, got, reference[m.ticket])
-		} else if ok {
-			x.remove(m.ticket)
-			delete(reference, m.ticket)
-		} else if step/1000%2 == 0 {
-			x.add(m)
-			reference[m.ticket] = m
-		}
-		if step%10 != 0 {
-			continue
-		}
-		if byAge := slices.SortedFunc(maps.Values(reference), func(a, b parkedMessage) int {
-			return cmp.Compare(idset.Number(a.key), idset.Number(b.key))
-		}); len(byAge) > 0 && x.oldest() != byAge[0] {
-			t.Fatalf("step %d: the oldest is %v, want %v", step, x.oldest(), byAge[0])
-		}
-		want := slices.SortedFunc(maps.Values(reference), func(a, b parkedMessage) int {
-			return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.ticket, b.ticket))
-		})
-		want = slices.DeleteFunc(want, func(p parkedMessage) bool { return p.due > m.due })
-		if got := x.earliest(func(p parkedMessage) bool { return p.due <= m.due }); !slices.Equal(got, want) || x.count != len(reference) {
-			t.Fatalf("step %d: due at %d are %v, want %v", step, m.due, got, want)
-		}
-	}
-}
-
-func TestKeyMapMatchesAMap(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
-	var m keyMap
-	reference := make(map[uint64]int64)
-	for phase := range 4 {
-		for range 30_000 {
-			key, value := r.Uint64N(8*keyBlock), r.Int64N(5)-2
-			if got := m.get(key); got != reference[key] {
-				t.Fatalf("key %d has %d, want %d", key, got, reference[key])
-			}
-			if phase%2 == 1 {
-				value = 0
-			}
-			m.set(key, value)
-			reference[key] = value
-			if value == 0 {
-				delete(reference, key)
-			}
-		}
-		if got := maps.Collect(m.all()); !maps.Equal(got, reference) || m.count != len(reference) {
-			t.Fatalf("phase %d: %d entries, counted as %d, want %d", phase, len(got), m.count, len(reference))
-		}
-	}
 }

@@ -188,7 +188,7 @@ func (deferredPlace) extractLocked(q Ref, selected func(MessageID) bool) []*Mess
 type parkedPlace struct{ withoutLoaded }
 
 func (parkedPlace) state() string           { return stateDeferred }
-func (parkedPlace) countLocked(q Ref) int64 { return int64(q.parked.count) }
+func (parkedPlace) countLocked(q Ref) int64 { return int64(q.parked.len()) }
 
 func (parkedPlace) discardStoredLocked(q Ref, keys *idset.Set) {
 	var found []parkedMessage

@@ -29,7 +29,7 @@ func (r *retries) add(m *Message, deadline int64) {
 		return
 	case deadline != 0:
 		r.scheduled.set(key, min(deadline, time.Now().UnixNano())) // an operator may have hurried it
-	case r.published.count < maxScanned:
+	case r.published.len() < maxScanned:
 		r.published.set(key, m.Timestamp)
 	case key < r.published.lastKey() && r.published.get(key) == 0:
 		r.published.set(r.published.lastKey(), 0)
@@ -53,7 +53,7 @@ func (r *retries) failed(m *Message) {
 
 // remove forgets a message that has left the channel.
 func (r *retries) remove(id *MessageID) {
-	if r.published.count+r.scheduled.count > 0 && string(id[:]) <= string(r.newest[:]) {
+	if r.published.len()+r.scheduled.len() > 0 && string(id[:]) <= string(r.newest[:]) {
 		key := idset.Key(*id)
 		r.published.set(key, 0)
 		r.scheduled.set(key, 0)
@@ -63,7 +63,7 @@ func (r *retries) remove(id *MessageID) {
 // dueSince returns when m became due. attempts is the number of its failed deliveries. The result is in
 // the future for a deferred publish that is not due yet.
 func (r *retries) dueSince(m *Message, attempts uint16) int64 {
-	if r.scheduled.count > 0 {
+	if r.scheduled.len() > 0 {
 		if deadline := r.scheduled.get(idset.Key(m.ID)); deadline != 0 {
 			return deadline
 		}

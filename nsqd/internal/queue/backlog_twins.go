@@ -68,7 +68,7 @@ func (b *backlog) originalOfLocked(m *Message) *Message {
 // parked message for a duplicate. It renames twins. A message whose parked record is damaged replaces that
 // record, because replication restores a message by appending it. The caller holds the disk lock.
 func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
-	if b.parked.count == 0 {
+	if b.parked.len() == 0 {
 		return
 	}
 	candidates := make(map[uint64][]*Message)

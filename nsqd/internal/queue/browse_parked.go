@@ -40,7 +40,7 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 	for next := int64(0); ; {
 		var list []parkedMessage
 		b.mu.Lock()
-		if b.parked.count > 0 {
+		if b.parked.len() > 0 {
 			list = b.parkedFromLocked(max(next, b.ticketFromLocked(from)), readMessages)
 		}
 		if len(list) == 0 {

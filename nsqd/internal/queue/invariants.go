@@ -262,8 +262,8 @@ func (b *backlog) checkParkedLocked() error {
 		}
 		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
 	}
-	if count != b.parked.count || bytes != b.parked.bytes {
-		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.count, b.parked.bytes)
+	if count != b.parked.len() || bytes != b.parked.bytes {
+		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.len(), b.parked.bytes)
 	}
 	keys := make(map[uint64]bool)
 	for p := range b.parked.all() {

@@ -48,7 +48,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	messages := inMemory()
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
 	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, dead: &t.dead}
-	if b.parked.count > 0 {
+	if b.parked.len() > 0 {
 		s.parked = c.snapshotParkedLocked()
 	}
 	b.releaseDiskLocked()
@@ -193,7 +193,7 @@ func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
 	return &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,
 		held:     b.store.queue.SnapshotHeld(),
-		messages: slices.AppendSeq(make([]parkedMessage, 0, b.parked.count), b.parked.all()),
+		messages: slices.AppendSeq(make([]parkedMessage, 0, b.parked.len()), b.parked.all()),
 	}
 }
 

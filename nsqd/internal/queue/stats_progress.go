@@ -206,7 +206,7 @@ func (b *backlog) dueSinceLocked(readyOnDisk bool) int64 {
 	switch head := b.store.headDue.Load(); {
 	case head > 0:
 		return min(due, head)
-	case head < 0 && b.retries.scheduled.count == 0: // otherwise it may be a deferred publish, which retries covers
+	case head < 0 && b.retries.scheduled.len() == 0: // otherwise it may be a deferred publish, which retries covers
 		return min(due, -head)
 	}
 	return due
