@@ -579,10 +579,10 @@ func (b *backlog) close(messages []chunk) error {
 	// Messages that were only read ahead keep their place in the queue. The earlier ones are written again, to
 	// record their attempts and to release the finished records between them. On a full disk they stay too.
 	left, err := read, error(nil)
-	if b.parked.len() == 0 { // otherwise evictAllParked has failed
+	if b.parked.Len() == 0 { // otherwise evictAllParked has failed
 		left, err = b.writeUnreserved(b.store.put, read)
 	}
-	if err == nil && b.parked.len() == 0 {
+	if err == nil && b.parked.Len() == 0 {
 		b.mu.Lock() // the disk queue's timer still takes the mutex, and so checks the invariants
 		release := b.held.forget() - kept
 		b.mu.Unlock()

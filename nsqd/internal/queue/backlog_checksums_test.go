@@ -130,7 +130,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 			for c.backlog.onDisk() > 0 {
 				r.must(c.readAheadUnlocking())
 			}
-			if n := c.backlog.parked.len(); n != len(bodies) {
+			if n := c.backlog.parked.Len(); n != len(bodies) {
 				t.Errorf("%d messages are parked, want %d", n, len(bodies))
 			}
 		}
@@ -258,8 +258,8 @@ func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T)
 		for b.onDisk() > 0 {
 			r.must(c.readAheadUnlocking())
 		}
-		if ready := b.memory.len(); ready > 0 || b.parked.len() != len(bodies) {
-			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.len(), len(bodies))
+		if ready := b.memory.len(); ready > 0 || b.parked.Len() != len(bodies) {
+			t.Fatalf("%d messages are ready and %d parked, want 0 and %d", ready, b.parked.Len(), len(bodies))
 		}
 	}
 	readAll()
@@ -269,7 +269,7 @@ func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T)
 
 	c.mu.Lock()
 	b.acquireDiskUnlocking()
-	c.evictParkedUnlocking(slices.Collect(b.parked.all()))
+	c.evictParkedUnlocking(slices.Collect(b.parked.All()))
 	b.releaseDiskLocked()
 	c.mu.Unlock()
 	readAll()

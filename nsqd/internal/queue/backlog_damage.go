@@ -2,20 +2,21 @@ package queue
 
 import (
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // This file keeps a backlog consistent when its disk queue skips damaged records.
 
 // dropDamagedParkedUnlocking drops a message whose record is damaged, and reports whether it was still
 // parked. Otherwise each listing would report the damage again. The caller does not hold the disk lock.
-func (c *Channel) dropDamagedParkedUnlocking(p parkedMessage) bool {
+func (c *Channel) dropDamagedParkedUnlocking(p parkindex.Entry) bool {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
-	_, parked := b.parked.get(p.ticket)
+	_, parked := b.parked.Get(p.Ticket)
 	if parked && !c.closing {
 		b.dropParkedLocked(p)
-		b.retries.remove(new(MessageID(idset.ID(p.key))))
+		b.retries.remove(new(MessageID(idset.ID(p.Key))))
 		b.releaseFinishedLocked()
 	}
 	return parked
@@ -23,10 +24,10 @@ func (c *Channel) dropDamagedParkedUnlocking(p parkedMessage) bool {
 
 // dropParkedLocked finishes the record of a parked message, but not the message, which replication can
 // restore. It keeps and returns the deadline. The disk lock is free or the caller's.
-func (b *backlog) dropParkedLocked(p parkedMessage) (until int64) {
-	b.parked.remove(p.ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.ticket).Length))
-	b.held.finish(p.ticket)
-	return b.store.deadlines.unpark(idset.ID(p.key))
+func (b *backlog) dropParkedLocked(p parkindex.Entry) (until int64) {
+	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
+	b.held.finish(p.Ticket)
+	return b.store.deadlines.unpark(idset.ID(p.Key))
 }
 
 // forgetLostRewritesLocked is called when the disk queue has no unread records, although messages still have

@@ -12,6 +12,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/iolock"
+	"nsqraft/nsqd/internal/queue/internal/keymap"
 )
 
 // deadlines stores the deferral deadlines of the messages in a disk queue, whose format has no
@@ -28,7 +29,7 @@ type deadlines struct {
 	reserve *reserve // may be nil
 
 	mu     sync.Mutex
-	byID   keyMap          // deadlines in Unix nanoseconds; negated while the message is parked
+	byID   keymap.Map      // deadlines in Unix nanoseconds; negated while the message is parked
 	unread map[int64]int64 // number of unread messages that are due in each Unix second
 
 	// writing is held while the file is written, and is acquired before mu. Lookups do not need it.
@@ -75,7 +76,7 @@ func openDeadlines(fsys datadir.FS, path string) (*deadlines, error) {
 func (d *deadlines) load(records []byte) {
 	for ; len(records) >= deadlineSize; records = records[deadlineSize:] {
 		if key, ok := idset.Parse((*[16]byte)(records)); ok { // otherwise no message has this ID
-			d.byID.set(key, max(0, int64(binary.BigEndian.Uint64(records[len(MessageID{}):]))))
+			d.byID.Set(key, max(0, int64(binary.BigEndian.Uint64(records[len(MessageID{}):]))))
 		}
 	}
 }
@@ -83,7 +84,7 @@ func (d *deadlines) load(records []byte) {
 // countUnread counts all messages as unread. d is not in use yet.
 func (d *deadlines) countUnread() {
 	var second, run int64 // neighbours are mostly due in the same second, and then share one update of the map
-	for _, until := range d.byID.all() {
+	for _, until := range d.byID.All() {
 		if until/1e9 != second && run > 0 {
 			d.unread[second] += run
 			run = 0
@@ -109,10 +110,10 @@ func (d *deadlines) add(batch []chunk) error {
 	d.mu.Lock()
 	for _, p := range batch {
 		if m := p.single; m != nil && m.notBefore != 0 {
-			if key := idset.Key(m.ID); d.byID.get(key) < 0 {
-				d.byID.set(key, -m.notBefore)
+			if key := idset.Key(m.ID); d.byID.Get(key) < 0 {
+				d.byID.Set(key, -m.notBefore)
 			} else {
-				d.byID.set(key, m.notBefore)
+				d.byID.Set(key, m.notBefore)
 			}
 			d.unread[m.notBefore/1e9]++
 		}
@@ -170,8 +171,8 @@ func (d *deadlines) rewrite() error {
 		d.file = nil
 	}
 	d.mu.Lock()
-	records := make([]byte, 0, d.byID.len()*deadlineSize)
-	for key, until := range d.byID.all() {
+	records := make([]byte, 0, d.byID.Len()*deadlineSize)
+	for key, until := range d.byID.All() {
 		records = appendDeadline(records, idset.ID(key), max(until, -until))
 	}
 	d.mu.Unlock()
@@ -188,7 +189,7 @@ func (d *deadlines) rewrite() error {
 func (d *deadlines) len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.byID.len()
+	return d.byID.Len()
 }
 
 // of returns the deadline of a message in Unix nanoseconds, or 0 if it is not deferred.
@@ -200,7 +201,7 @@ func (d *deadlines) of(id MessageID) int64 {
 
 // getLocked is of with mu held.
 func (d *deadlines) getLocked(id MessageID) int64 {
-	until := d.byID.get(idset.Key(id))
+	until := d.byID.Get(idset.Key(id))
 	return max(until, -until)
 }
 
@@ -209,7 +210,7 @@ func (d *deadlines) getLocked(id MessageID) int64 {
 func (d *deadlines) park(id MessageID, until int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.byID.set(idset.Key(id), -until)
+	d.byID.Set(idset.Key(id), -until)
 }
 
 // unpark is like of, but also removes the mark that park has set.
@@ -217,7 +218,7 @@ func (d *deadlines) unpark(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	until := d.getLocked(id)
-	d.byID.set(idset.Key(id), until)
+	d.byID.Set(idset.Key(id), until)
 	return until
 }
 
@@ -225,7 +226,7 @@ func (d *deadlines) unpark(id MessageID) int64 {
 func (d *deadlines) isParked(id MessageID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.byID.get(idset.Key(id)) < 0
+	return d.byID.Get(idset.Key(id)) < 0
 }
 
 // read is like of, but also stops counting the message as unread. It is called for a message that
@@ -262,7 +263,7 @@ func (d *deadlines) take(id MessageID) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	until := d.getLocked(id)
-	d.byID.set(idset.Key(id), 0)
+	d.byID.Set(idset.Key(id), 0)
 	return until
 }
 
@@ -270,8 +271,8 @@ func (d *deadlines) take(id MessageID) int64 {
 func (d *deadlines) dropUnlessParked(id MessageID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if key := idset.Key(id); d.byID.get(key) > 0 {
-		d.byID.set(key, 0)
+	if key := idset.Key(id); d.byID.Get(key) > 0 {
+		d.byID.Set(key, 0)
 	}
 }
 
@@ -279,7 +280,7 @@ func (d *deadlines) dropUnlessParked(id MessageID) {
 func (d *deadlines) clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.byID = keyMap{}
+	d.byID = keymap.Map{}
 	clear(d.unread)
 }
 

@@ -6,14 +6,15 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // A deferred message that was read from disk keeps its record there until it is finished. A channel
-// with many deferred messages therefore parks the excess: it drops the Message, keeps a parkedMessage,
+// with many deferred messages therefore parks the excess: it drops the Message, keeps a parkindex.Entry,
 // and reads the record again when the message is due.
 //
 // A parked message is not in backlog.known. Its entry in the store's deadlines is marked instead, so
-// that another record with its ID is recognized. Messages leave the parkedIndex only under the disk
+// that another record with its ID is recognized. Messages leave the parkindex.Index only under the disk
 // lock.
 
 // parkThreshold is the weight of deferred messages that a channel keeps in memory before it parks
@@ -26,32 +27,32 @@ const parkThreshold = 4096
 // Invariant: the index has exactly the parked records of backlog.held, bytes is their size, and the store's
 // deadlines mark the same IDs as parked.
 type parkedSet struct {
-	parkedIndex
+	parkindex.Index
 	bytes int64 // in the disk queue format
 }
 
 // add adds a message whose record has the given size in bytes.
-func (s *parkedSet) add(m parkedMessage, size int64) {
-	s.parkedIndex.add(m)
+func (s *parkedSet) add(m parkindex.Entry, size int64) {
+	s.Index.Add(m)
 	s.bytes += size
 }
 
 // remove undoes add for the message with the ticket.
 func (s *parkedSet) remove(ticket, size int64) {
-	s.parkedIndex.remove(ticket)
+	s.Index.Remove(ticket)
 	s.bytes -= size
 }
 
 // clear removes all messages.
 func (s *parkedSet) clear() {
-	s.parkedIndex.clear()
+	s.Index.Clear()
 	s.bytes = 0
 }
 
 // deferredSizeLocked returns the size of the deferred messages that are in memory or parked.
 func (c *Channel) deferredSizeLocked() queueSize {
 	b := &c.backlog
-	return queueSize{int64(len(c.deferred.heap) + b.parked.len()), c.deferred.bytes + b.parked.bytes}
+	return queueSize{int64(len(c.deferred.heap) + b.parked.Len()), c.deferred.bytes + b.parked.bytes}
 }
 
 // shouldParkLocked reports whether a message that is being deferred must be parked.
@@ -69,7 +70,7 @@ func (c *Channel) parkLocked(m *Message) {
 	c.env.probe.reach(Parking)
 	delay := m.due - c.env.clock()
 	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
-	b.parked.add(parkedMessage{ticket: m.ticket, key: idset.Key(m.ID), due: m.due, attempts: m.Attempts}, m.frameSize())
+	b.parked.add(parkindex.Entry{Ticket: m.ticket, Key: idset.Key(m.ID), Due: m.due, Attempts: m.Attempts}, m.frameSize())
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
 	c.armForParkedLocked()
@@ -77,7 +78,7 @@ func (c *Channel) parkLocked(m *Message) {
 
 // isParkedLocked reports whether the message with the ID is parked.
 func (b *backlog) isParkedLocked(id MessageID) bool {
-	return b.parked.len() > 0 && b.store.deadlines.isParked(id)
+	return b.parked.Len() > 0 && b.store.deadlines.isParked(id)
 }
 
 // recordOfLocked returns the location of an unreleased record.
@@ -93,31 +94,31 @@ func (b *backlog) ticketFromLocked(at diskqueue.Position) int64 {
 
 // earliestParkedLocked returns the parked messages that are due first: at most n, none that is due after
 // until, and no more once they reach the weight.
-func (b *backlog) earliestParkedLocked(n int, until int64, weight int) []parkedMessage {
+func (b *backlog) earliestParkedLocked(n int, until int64, weight int) []parkindex.Entry {
 	weight = max(weight, 1)
-	return b.parked.earliest(func(p parkedMessage) bool {
-		accepted := n > 0 && weight > 0 && p.due <= until
-		n, weight = n-1, weight-b.held.at(p.ticket).weight
+	return b.parked.Earliest(func(p parkindex.Entry) bool {
+		accepted := n > 0 && weight > 0 && p.Due <= until
+		n, weight = n-1, weight-b.held.at(p.Ticket).weight
 		return accepted
 	})
 }
 
 // readParkedUnlocking returns private copies of parked messages, with nil for each damaged one, and
 // their records.
-func (b *backlog) readParkedUnlocking(list []parkedMessage) ([]*Message, []diskqueue.Record, error) {
+func (b *backlog) readParkedUnlocking(list []parkindex.Entry) ([]*Message, []diskqueue.Record, error) {
 	if len(list) == 0 {
 		return nil, nil, nil
 	}
 	records := make([]diskqueue.Record, len(list))
 	for i, p := range list {
-		records[i] = b.recordOfLocked(p.ticket)
+		records[i] = b.recordOfLocked(p.Ticket)
 	}
 	b.mu.Unlock()
 	defer b.mu.Lock()
 	messages, err := b.store.reread(records)
 	for i, m := range messages {
 		if m != nil {
-			m.ID, m.Attempts, m.due = idset.ID(list[i].key), list[i].attempts, list[i].due
+			m.ID, m.Attempts, m.due = idset.ID(list[i].Key), list[i].Attempts, list[i].Due
 		}
 	}
 	return messages, records, err
@@ -127,15 +128,15 @@ func (b *backlog) readParkedUnlocking(list []parkedMessage) ([]*Message, []diskq
 // The caller must then queue or defer m. If m is nil because the record is damaged, or if the channel
 // has the message already, restore finishes the record and returns false. The disk lock is free or the
 // caller's.
-func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
-	id := MessageID(idset.ID(p.key))
-	b.parked.remove(p.ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.ticket).Length))
+func (b *backlog) restoreLocked(p parkindex.Entry, m *Message) bool {
+	id := MessageID(idset.ID(p.Key))
+	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
 	until := b.store.deadlines.unpark(id)
 	if b.known[id] == nil {
 		if m != nil {
-			m.Attempts, m.due, m.ticket, m.notBefore = p.attempts, p.due, p.ticket, until
+			m.Attempts, m.due, m.ticket, m.notBefore = p.Attempts, p.Due, p.Ticket, until
 			b.known[id] = m
-			b.held.attach(p.ticket, m)
+			b.held.attach(p.Ticket, m)
 			return true
 		}
 		b.retries.remove(&id)
@@ -145,13 +146,13 @@ func (b *backlog) restoreLocked(p parkedMessage, m *Message) bool {
 			b.store.deadlines.take(id)
 		}
 	}
-	b.held.finish(p.ticket)
+	b.held.finish(p.Ticket)
 	return false
 }
 
 // unparkUnlocking reads parked messages back into memory. The caller must queue or defer the result.
 // After an error, they stay parked. The caller holds the disk lock.
-func (c *Channel) unparkUnlocking(list []parkedMessage) (restored []*Message, err error) {
+func (c *Channel) unparkUnlocking(list []parkindex.Entry) (restored []*Message, err error) {
 	b := &c.backlog
 	messages, _, err := b.readParkedUnlocking(list)
 	if err != nil {
@@ -172,7 +173,7 @@ func (c *Channel) unparkUnlocking(list []parkedMessage) (restored []*Message, er
 // evictParkedUnlocking moves parked messages to the tail of the disk queue, with their attempt counts
 // and deadlines, and reports whether all of them moved. The others stay parked. The caller holds the
 // disk lock.
-func (c *Channel) evictParkedUnlocking(list []parkedMessage) bool {
+func (c *Channel) evictParkedUnlocking(list []parkindex.Entry) bool {
 	b := &c.backlog
 	messages, err := c.unparkUnlocking(list)
 	if len(messages) == 0 {
@@ -205,23 +206,23 @@ func (c *Channel) evictAllParkedUnlocking() {
 	b := &c.backlog
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
-	for from := b.held.first; b.parked.len() > 0; {
+	for from := b.held.first; b.parked.Len() > 0; {
 		list := b.parkedFromLocked(from, parkThreshold)
 		if !c.evictParkedUnlocking(list) {
 			return
 		}
-		from = list[len(list)-1].ticket + 1
+		from = list[len(list)-1].Ticket + 1
 	}
 }
 
 // parkedFromLocked returns the parked messages in queue order, from the ticket on, until they reach the
 // weight.
-func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkedMessage) {
+func (b *backlog) parkedFromLocked(ticket int64, weight int) (list []parkindex.Entry) {
 	for ticket, r := range b.held.from(ticket) {
 		if !r.parked() {
 			continue
 		}
-		p, _ := b.parked.get(ticket)
+		p, _ := b.parked.Get(ticket)
 		list = append(list, p)
 		weight -= r.weight
 		if weight <= 0 {
@@ -244,7 +245,7 @@ func (c *Channel) crowdedLocked() bool {
 
 // unparkAtLocked returns when unparkOnTimer has work, by queueEnv.clock.
 func (c *Channel) unparkAtLocked() int64 {
-	at := max(c.backlog.parked.firstDue(), c.readAfter)
+	at := max(c.backlog.parked.FirstDue(), c.readAfter)
 	if c.crowdedLocked() {
 		return max(at, c.rewriteAfter)
 	}
@@ -253,7 +254,7 @@ func (c *Channel) unparkAtLocked() int64 {
 
 // armForParkedLocked arms the timer for the parked messages.
 func (c *Channel) armForParkedLocked() {
-	if c.backlog.parked.len() > 0 && !c.unparking {
+	if c.backlog.parked.Len() > 0 && !c.unparking {
 		c.armForDeferredLocked(c.unparkAtLocked())
 	}
 }
@@ -280,7 +281,7 @@ func (c *Channel) unparkOnTimerUnlocking() {
 }
 
 // queueParkedUnlocking makes due parked messages ready. The caller holds the disk lock.
-func (c *Channel) queueParkedUnlocking(list []parkedMessage) {
+func (c *Channel) queueParkedUnlocking(list []parkindex.Entry) {
 	if c.crowdedLocked() {
 		c.evictParkedUnlocking(list)
 		return
@@ -310,7 +311,7 @@ func (c *Channel) oldestLoadedLocked() uint64 {
 // message has no publish time in memory, so the IDs are compared.
 func (c *Channel) oldestIsParkedLocked() bool {
 	parked := &c.backlog.parked
-	return parked.len() > 0 && idset.Number(parked.oldest().key) < c.oldestLoadedLocked()
+	return parked.Len() > 0 && idset.Number(parked.Oldest().Key) < c.oldestLoadedLocked()
 }
 
 // unparkOldestUnlocking moves a few parked messages that are older than all loaded ones to the deferred heap,
@@ -323,9 +324,9 @@ func (c *Channel) unparkOldestUnlocking() bool {
 		return false
 	}
 	weight, loaded := 0, c.oldestLoadedLocked()
-	messages, err := c.unparkUnlocking(b.parked.oldestFirst(func(p parkedMessage) bool {
-		accepted := weight < readMessages && idset.Number(p.key) < loaded
-		weight += b.held.at(p.ticket).weight
+	messages, err := c.unparkUnlocking(b.parked.OldestFirst(func(p parkindex.Entry) bool {
+		accepted := weight < readMessages && idset.Number(p.Key) < loaded
+		weight += b.held.at(p.Ticket).weight
 		return accepted
 	}))
 	for _, m := range messages {

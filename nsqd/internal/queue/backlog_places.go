@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // A place is where a queue can have an unfinished message. Each message is in exactly one; nsqd/DESIGN.md has
@@ -188,17 +189,17 @@ func (deferredPlace) extractLocked(q Ref, selected func(MessageID) bool) []*Mess
 type parkedPlace struct{ withoutLoaded }
 
 func (parkedPlace) state() string           { return stateDeferred }
-func (parkedPlace) countLocked(q Ref) int64 { return int64(q.parked.len()) }
+func (parkedPlace) countLocked(q Ref) int64 { return int64(q.parked.Len()) }
 
 func (parkedPlace) discardStoredLocked(q Ref, keys *idset.Set) {
-	var found []parkedMessage
-	for p := range q.parked.all() {
-		if keys.Has(p.key) {
+	var found []parkindex.Entry
+	for p := range q.parked.All() {
+		if keys.Has(p.Key) {
 			found = append(found, p)
 		}
 	}
 	for _, p := range found {
-		if m := (&Message{ID: idset.ID(p.key)}); q.restoreLocked(p, m) {
+		if m := (&Message{ID: idset.ID(p.Key)}); q.restoreLocked(p, m) {
 			q.doneLocked(m)
 		}
 		q.recovered.invalidate() // done has not subtracted the body

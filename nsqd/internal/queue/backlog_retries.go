@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/keymap"
 )
 
 // retries records when the unfinished messages whose delivery has failed first became due. Such a message
@@ -13,10 +14,10 @@ import (
 type retries struct {
 	// published has the publish times of the oldest maxScanned ordinary messages. A later one is added
 	// when it fails again.
-	published keyMap
+	published keymap.Map
 	// scheduled has the deadlines of deferred publishes, which a requeue overwrites. It needs at most the
 	// memory that their entries in the store's deadlines took.
-	scheduled keyMap
+	scheduled keymap.Map
 	newest    MessageID // no entry has a later ID, so most finished messages need no lookup
 }
 
@@ -25,15 +26,15 @@ type retries struct {
 func (r *retries) add(m *Message, deadline int64) {
 	key := idset.Key(m.ID)
 	switch {
-	case r.scheduled.get(key) != 0:
+	case r.scheduled.Get(key) != 0:
 		return
 	case deadline != 0:
-		r.scheduled.set(key, min(deadline, time.Now().UnixNano())) // an operator may have hurried it
-	case r.published.len() < maxScanned:
-		r.published.set(key, m.Timestamp)
-	case key < r.published.lastKey() && r.published.get(key) == 0:
-		r.published.set(r.published.lastKey(), 0)
-		r.published.set(key, m.Timestamp)
+		r.scheduled.Set(key, min(deadline, time.Now().UnixNano())) // an operator may have hurried it
+	case r.published.Len() < maxScanned:
+		r.published.Set(key, m.Timestamp)
+	case key < r.published.LastKey() && r.published.Get(key) == 0:
+		r.published.Set(r.published.LastKey(), 0)
+		r.published.Set(key, m.Timestamp)
 	default:
 		return
 	}
@@ -53,18 +54,18 @@ func (r *retries) failed(m *Message) {
 
 // remove forgets a message that has left the channel.
 func (r *retries) remove(id *MessageID) {
-	if r.published.len()+r.scheduled.len() > 0 && string(id[:]) <= string(r.newest[:]) {
+	if r.published.Len()+r.scheduled.Len() > 0 && string(id[:]) <= string(r.newest[:]) {
 		key := idset.Key(*id)
-		r.published.set(key, 0)
-		r.scheduled.set(key, 0)
+		r.published.Set(key, 0)
+		r.scheduled.Set(key, 0)
 	}
 }
 
 // dueSince returns when m became due. attempts is the number of its failed deliveries. The result is in
 // the future for a deferred publish that is not due yet.
 func (r *retries) dueSince(m *Message, attempts uint16) int64 {
-	if r.scheduled.len() > 0 {
-		if deadline := r.scheduled.get(idset.Key(m.ID)); deadline != 0 {
+	if r.scheduled.Len() > 0 {
+		if deadline := r.scheduled.Get(idset.Key(m.ID)); deadline != 0 {
 			return deadline
 		}
 	}
@@ -77,9 +78,9 @@ func (r *retries) dueSince(m *Message, attempts uint16) int64 {
 // oldest returns the earliest time among the first entries, or math.MaxInt64 if there is none.
 func (r *retries) oldest() int64 {
 	oldest := int64(math.MaxInt64)
-	for _, times := range []*keyMap{&r.published, &r.scheduled} {
+	for _, times := range []*keymap.Map{&r.published, &r.scheduled} {
 		scanned := 0
-		for _, since := range times.all() {
+		for _, since := range times.All() {
 			oldest = min(oldest, since)
 			scanned++
 			if scanned == maxScanned {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // A power failure can tear a record that nsqd was copying, such as a topic's message on its way to a channel.
@@ -68,7 +69,7 @@ func (b *backlog) originalOfLocked(m *Message) *Message {
 // parked message for a duplicate. It renames twins. A message whose parked record is damaged replaces that
 // record, because replication restores a message by appending it. The caller holds the disk lock.
 func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
-	if b.parked.len() == 0 {
+	if b.parked.Len() == 0 {
 		return
 	}
 	candidates := make(map[uint64][]*Message)
@@ -79,25 +80,25 @@ func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
 			candidates[key] = append(candidates[key], m)
 		}
 	}
-	var list []parkedMessage
-	for p := range b.parked.all() {
+	var list []parkindex.Entry
+	for p := range b.parked.All() {
 		if len(list) == len(candidates) {
 			break
 		}
-		if candidates[p.key] != nil {
+		if candidates[p.Key] != nil {
 			list = append(list, p)
 		}
 	}
 	originals, _, err := b.readParkedUnlocking(list)
 	for i, p := range list {
 		if err == nil && originals[i] == nil {
-			m := candidates[p.key][0]
-			m.Attempts = max(m.Attempts, p.attempts)
+			m := candidates[p.Key][0]
+			m.Attempts = max(m.Attempts, p.Attempts)
 			m.notBefore = b.dropParkedLocked(p)
 			b.recovered.remove(m)
 			continue
 		}
-		for _, m := range candidates[p.key] {
+		for _, m := range candidates[p.Key] {
 			if err != nil || !originals[i].hasBody(m.Body) {
 				b.renameLocked(m)
 			}

@@ -40,7 +40,7 @@ const (
 // mayFetchLocked reports whether a listing of most messages should read another batch from disk. later
 // are the owner's deferred messages.
 func (b *backlog) mayFetchLocked(most int, later []*Message) bool {
-	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.len() >= maxFetched {
+	if b.onDisk() == 0 || b.memory.len() >= most || b.memory.len()+len(later)+b.parked.Len() >= maxFetched {
 		return false
 	}
 	return b.loadedBytesLocked(later)+b.parked.bytes < maxFetchedBytes

@@ -5,6 +5,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // A parkedView is a parked message and the position of its record.
@@ -15,7 +16,7 @@ type parkedView struct {
 
 // viewParkedUnlocking reads parked messages, which stay parked. It drops damaged messages, and omits
 // messages that have left the index meanwhile. The caller does not hold the disk lock.
-func (c *Channel) viewParkedUnlocking(list []parkedMessage) (views []parkedView, damaged bool, err error) {
+func (c *Channel) viewParkedUnlocking(list []parkindex.Entry) (views []parkedView, damaged bool, err error) {
 	messages, records, err := c.backlog.readParkedUnlocking(list)
 	for i, m := range messages {
 		if m == nil && c.dropDamagedParkedUnlocking(list[i]) {
@@ -24,7 +25,7 @@ func (c *Channel) viewParkedUnlocking(list []parkedMessage) (views []parkedView,
 	}
 	now, wall := c.env.clock(), time.Now()
 	for i, m := range messages {
-		if _, parked := c.backlog.parked.get(list[i].ticket); !parked || m == nil {
+		if _, parked := c.backlog.parked.Get(list[i].Ticket); !parked || m == nil {
 			continue
 		}
 		view := parkedView{viewOf(m, stateDeferred), records[i].Position}
@@ -38,9 +39,9 @@ func (c *Channel) viewParkedUnlocking(list []parkedMessage) (views []parkedView,
 func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Position, *WaitingMessage) bool) (damaged bool, err error) {
 	b := br.backlog
 	for next := int64(0); ; {
-		var list []parkedMessage
+		var list []parkindex.Entry
 		b.mu.Lock()
-		if b.parked.len() > 0 {
+		if b.parked.Len() > 0 {
 			list = b.parkedFromLocked(max(next, b.ticketFromLocked(from)), readMessages)
 		}
 		if len(list) == 0 {
@@ -58,7 +59,7 @@ func (br browser) eachParked(from diskqueue.Position, visit func(diskqueue.Posit
 				return damaged, nil
 			}
 		}
-		next = list[len(list)-1].ticket + 1
+		next = list[len(list)-1].Ticket + 1
 	}
 }
 
@@ -69,8 +70,8 @@ func (br browser) findParked(wanted idSet, found func(diskqueue.Position, *Waiti
 		var views []parkedView
 		var err error
 		b.mu.Lock()
-		if p, parked := b.parked.get(ticket); parked {
-			views, _, err = br.channel.viewParkedUnlocking([]parkedMessage{p})
+		if p, parked := b.parked.Get(ticket); parked {
+			views, _, err = br.channel.viewParkedUnlocking([]parkindex.Entry{p})
 		}
 		b.mu.Unlock()
 		if len(views) > 0 && wanted[views[0].ID] {
@@ -95,12 +96,12 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 			keys[idset.Key(id)] = true
 		}
 	}
-	for p := range b.parked.all() {
+	for p := range b.parked.All() {
 		if len(tickets) == len(keys) {
 			break
 		}
-		if keys[p.key] {
-			tickets = append(tickets, p.ticket)
+		if keys[p.Key] {
+			tickets = append(tickets, p.Ticket)
 		}
 	}
 	return tickets
@@ -110,7 +111,7 @@ func (br browser) parkedTickets(wanted idSet) (tickets []int64) {
 // free.
 func (c *Channel) adoptParkedLocked(m unreadMessage) {
 	b := &c.backlog
-	if p, parked := b.parked.get(b.ticketFromLocked(m.at)); parked && p.key == idset.Key(m.ID) && b.restoreLocked(p, m.Message) {
+	if p, parked := b.parked.Get(b.ticketFromLocked(m.at)); parked && p.Key == idset.Key(m.ID) && b.restoreLocked(p, m.Message) {
 		c.pushDeferredLocked(m.Message)
 	}
 	b.releaseFinishedLocked()

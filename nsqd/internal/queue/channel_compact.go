@@ -1,6 +1,10 @@
 package queue
 
-import "time"
+import (
+	"time"
+
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
+)
 
 // A disk queue can release only its oldest records, so one unfinished message retains every
 // finished message behind it. Compaction rewrites the oldest unfinished messages at the tail of the
@@ -45,9 +49,9 @@ func (c *Channel) compactUnlocking() {
 	b.markRewrittenLocked(stuck, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)
 	b.compacting = 0
 	if c.mayRewriteLocked() {
-		parked := make([]parkedMessage, len(tickets))
+		parked := make([]parkindex.Entry, len(tickets))
 		for i, ticket := range tickets {
-			parked[i], _ = b.parked.get(ticket)
+			parked[i], _ = b.parked.Get(ticket)
 		}
 		c.evictParkedUnlocking(parked)
 	}

@@ -3,6 +3,8 @@ package queue
 import (
 	"slices"
 	"time"
+
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
 // A channel with at least coalesceDeferred deferred messages fires its timer for them once per
@@ -26,13 +28,13 @@ func (c *Channel) armForDeferredLocked(due int64) {
 // Invariant: bytes is the size of the messages in heap.
 type deferredSet struct {
 	heap  deferred
-	ages  ageIndex
+	ages  parkindex.Ages
 	bytes int64 // in the disk queue format
 }
 
 func (s *deferredSet) push(m *Message) {
 	s.heap.push(m)
-	updateAges(&s.ages, s.heap, len(s.heap)-1)
+	parkindex.UpdateAges(&s.ages, s.heap, len(s.heap)-1)
 	s.bytes += m.frameSize()
 }
 
@@ -50,16 +52,16 @@ func (s *deferredSet) oldest() *Message {
 	if len(s.heap) == 0 {
 		return nil
 	}
-	return s.heap[oldestNode(&s.ages, s.heap)]
+	return s.heap[parkindex.OldestNode(&s.ages, s.heap)]
 }
 
 // popOldest removes and returns the result of oldest. The set is not empty.
-func (s *deferredSet) popOldest() *Message { return s.remove(oldestNode(&s.ages, s.heap)) }
+func (s *deferredSet) popOldest() *Message { return s.remove(parkindex.OldestNode(&s.ages, s.heap)) }
 
 func (s *deferredSet) remove(node int) *Message {
 	m := s.heap[node]
 	deepest := s.heap.remove(node)
-	updateAges(&s.ages, s.heap, deepest)
+	parkindex.UpdateAges(&s.ages, s.heap, deepest)
 	s.bytes -= m.frameSize()
 	return m
 }
@@ -74,9 +76,9 @@ func (s *deferredSet) takeAll() []*Message {
 // deferred is a binary min-heap of messages, ordered by due time because delays are arbitrary.
 type deferred []*Message
 
-func (d deferred) len() int { return len(d) }
+func (d deferred) Len() int { return len(d) }
 
-func (d deferred) number(node int) uint64 { return idNumber(d[node].ID) }
+func (d deferred) Number(node int) uint64 { return idNumber(d[node].ID) }
 
 func (d *deferred) push(m *Message) {
 	*d = append(*d, m)

@@ -197,8 +197,8 @@ func (c *Channel) heldStateLocked(ticket int64, r heldRecord, t stateClock) reco
 	case r.message != nil:
 		return c.stateOfLocked(r.message, t)
 	}
-	if p, _ := c.backlog.parked.get(ticket); p.attempts > 0 {
-		return t.retried(p.attempts, p.due)
+	if p, _ := c.backlog.parked.Get(ticket); p.Attempts > 0 {
+		return t.retried(p.Attempts, p.Due)
 	}
 	return recordState{}
 }

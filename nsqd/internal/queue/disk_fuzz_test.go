@@ -71,14 +71,14 @@ func FuzzDeadlines(f *testing.F) {
 		if d.len() > len(content)/deadlineSize {
 			t.Errorf("%d deadlines in %d bytes, want at most one per record", d.len(), len(content))
 		}
-		read := maps.Collect(d.byID.all())
+		read := maps.Collect(d.byID.All())
 		if err := d.close(); err != nil {
 			t.Fatal(err)
 		}
 		if d, err = openDeadlines(datadir.OS, path); err != nil {
 			t.Fatal(err)
 		}
-		if again := maps.Collect(d.byID.all()); !maps.Equal(again, read) {
+		if again := maps.Collect(d.byID.All()); !maps.Equal(again, read) {
 			t.Errorf("read %v, and after a rewrite %v", read, again)
 		}
 		for key, until := range read {

@@ -257,21 +257,21 @@ func (b *backlog) checkParkedLocked() error {
 		if !r.parked() {
 			continue
 		}
-		if _, ok := b.parked.get(ticket); !ok {
+		if _, ok := b.parked.Get(ticket); !ok {
 			return fmt.Errorf("parked record %d is not in the index", ticket)
 		}
 		count, bytes = count+1, bytes+int64(4+b.recordOfLocked(ticket).Length)
 	}
-	if count != b.parked.len() || bytes != b.parked.bytes {
-		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.len(), b.parked.bytes)
+	if count != b.parked.Len() || bytes != b.parked.bytes {
+		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.Len(), b.parked.bytes)
 	}
 	keys := make(map[uint64]bool)
-	for p := range b.parked.all() {
-		keys[p.key] = true
+	for p := range b.parked.All() {
+		keys[p.Key] = true
 	}
 	b.store.deadlines.mu.Lock()
 	defer b.store.deadlines.mu.Unlock()
-	for key, until := range b.store.deadlines.byID.all() {
+	for key, until := range b.store.deadlines.byID.All() {
 		if keys[key] != (until < 0) {
 			return fmt.Errorf("message %x has the deadline %d, and parked is %v", key, until, keys[key])
 		}

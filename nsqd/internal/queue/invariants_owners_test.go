@@ -14,7 +14,7 @@ import (
 
 // counterOwners are the types whose fields only their own methods may change.
 var counterOwners = []string{
-	"admissions", "budgetShare", "deferredSet", "flights", "held", "memoryBudget", "outgoingMoves", "parkedIndex", "parkedSet",
+	"admissions", "budgetShare", "deferredSet", "flights", "held", "memoryBudget", "outgoingMoves", "parkedSet",
 	"readiness", "recovered", "reserve", "reserveShare", "ring", "unreadRewrites",
 }
 

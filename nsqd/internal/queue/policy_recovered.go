@@ -175,9 +175,9 @@ func (q Ref) loadedRecoveredLocked() (size queueSize) {
 			size = size.plus(queueSize{1, m.frameSize()})
 		}
 	})
-	for p := range q.parked.all() {
-		if q.recovered.includes(idset.ID(p.key)) {
-			size = size.plus(queueSize{1, int64(frameHeader - headerSize + q.recordOfLocked(p.ticket).Length)})
+	for p := range q.parked.All() {
+		if q.recovered.includes(idset.ID(p.Key)) {
+			size = size.plus(queueSize{1, int64(frameHeader - headerSize + q.recordOfLocked(p.Ticket).Length)})
 		}
 	}
 	return size

@@ -14,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/parkindex"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -48,7 +49,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	messages := inMemory()
 	packed := slices.DeleteFunc(b.memory.all(), func(p chunk) bool { return p.single != nil })
 	s := &queueSnapshot{queues: []string{queue}, disk: b.store.queue.Snapshot(), deadlines: b.store.deadlines, dead: &t.dead}
-	if b.parked.len() > 0 {
+	if b.parked.Len() > 0 {
 		s.parked = c.snapshotParkedLocked()
 	}
 	b.releaseDiskLocked()
@@ -182,9 +183,9 @@ func (s *queueSnapshot) Close() {
 // A parkedSnapshot holds the parked messages of a channel. Their records lie among finished ones.
 type parkedSnapshot struct {
 	held     *diskqueue.Snapshot
-	messages []parkedMessage // the ticket is 0 once selected
-	sorted   bool            // by key
-	epoch    int64           // when queueEnv.clock was 0, in Unix nanoseconds
+	messages []parkindex.Entry // the ticket is 0 once selected
+	sorted   bool              // by key
+	epoch    int64             // when queueEnv.clock was 0, in Unix nanoseconds
 }
 
 // snapshotParkedLocked returns the parked messages. The caller holds the disk lock.
@@ -193,21 +194,21 @@ func (c *Channel) snapshotParkedLocked() *parkedSnapshot {
 	return &parkedSnapshot{
 		epoch:    time.Now().UnixNano() - now,
 		held:     b.store.queue.SnapshotHeld(),
-		messages: slices.AppendSeq(make([]parkedMessage, 0, b.parked.len()), b.parked.all()),
+		messages: slices.AppendSeq(make([]parkindex.Entry, 0, b.parked.Len()), b.parked.All()),
 	}
 }
 
 // selectFrom returns the parked messages among held records, with their attempts and deadlines.
 func (s *parkedSnapshot) selectFrom(records chunk) (batch []chunk) {
 	if !s.sorted {
-		slices.SortFunc(s.messages, func(a, b parkedMessage) int { return cmp.Compare(a.key, b.key) })
+		slices.SortFunc(s.messages, func(a, b parkindex.Entry) int { return cmp.Compare(a.Key, b.Key) })
 		s.sorted = true
 	}
 	for _, m := range records.unpacked() {
-		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkedMessage, key uint64) int { return cmp.Compare(p.key, key) })
-		if found && s.messages[i].ticket != 0 {
+		i, found := slices.BinarySearchFunc(s.messages, idset.Key(m.ID), func(p parkindex.Entry, key uint64) int { return cmp.Compare(p.Key, key) })
+		if found && s.messages[i].Ticket != 0 {
 			p := &s.messages[i]
-			m.Attempts, m.notBefore, p.ticket = p.attempts, s.epoch+p.due, 0
+			m.Attempts, m.notBefore, p.Ticket = p.Attempts, s.epoch+p.Due, 0
 			batch = append(batch, chunk{count: 1, single: m})
 		}
 	}

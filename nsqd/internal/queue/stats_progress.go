@@ -110,8 +110,8 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 	}
 	scanned := 0
-	for m := range c.backlog.parked.all() {
-		p.MaxAttempts = max(p.MaxAttempts, int(m.attempts))
+	for m := range c.backlog.parked.All() {
+		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
 		scanned++
 		if scanned == maxScanned {
 			break
@@ -206,7 +206,7 @@ func (b *backlog) dueSinceLocked(readyOnDisk bool) int64 {
 	switch head := b.store.headDue.Load(); {
 	case head > 0:
 		return min(due, head)
-	case head < 0 && b.retries.scheduled.len() == 0: // otherwise it may be a deferred publish, which retries covers
+	case head < 0 && b.retries.scheduled.Len() == 0: // otherwise it may be a deferred publish, which retries covers
 		return min(due, -head)
 	}
 	return due

@@ -99,8 +99,8 @@ func TestRetriesKeepTheOldestMessages(t *testing.T) {
 		r.failed(message(n))
 	}
 	r.remove(&message(1).ID)
-	if oldest := r.oldest(); oldest != 2 || r.published.len() != maxScanned-1 {
-		t.Errorf("got %d entries, the oldest from %d, want %d and 2", r.published.len(), oldest, maxScanned-1)
+	if oldest := r.oldest(); oldest != 2 || r.published.Len() != maxScanned-1 {
+		t.Errorf("got %d entries, the oldest from %d, want %d and 2", r.published.Len(), oldest, maxScanned-1)
 	}
 }
 

@@ -1,4 +1,6 @@
-package queue
+// Package parkindex indexes parked messages: deferred messages whose bodies are only on disk. It does no I/O,
+// and its types are not safe for concurrent use.
+package parkindex
 
 import (
 	"iter"
@@ -9,21 +11,21 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-// A parkedMessage is the in-memory entry of a deferred message whose body is only on disk.
-type parkedMessage struct {
-	ticket   int64  // numbers the records of a queue consecutively
-	key      uint64 // of its ID; see idset.Key
-	due      int64  // by the caller's clock
-	attempts uint16
+// An Entry is the in-memory entry of a deferred message whose body is only on disk.
+type Entry struct {
+	Ticket   int64  // numbers the records of a queue consecutively
+	Key      uint64 // of its ID; see idset.Key
+	Due      int64  // by the caller's clock
+	Attempts uint16
 }
 
-// A parkedIndex finds parked messages by ticket, by due time and by age. It stores them in pages of
+// An Index finds parked messages by ticket, by due time and by age. It stores them in pages of
 // consecutive tickets, and orders only the pages, so a message takes 19 bytes without pointers. The
 // zero value is empty.
-type parkedIndex struct {
+type Index struct {
 	pages map[int64]*parkedPage // by number
 	byDue parkedPages
-	ages  ageIndex // of byDue
+	ages  Ages // of byDue
 	count int
 }
 
@@ -40,14 +42,14 @@ type parkedPage struct {
 	used     uint64 // one bit per slot
 	first    int32  // the slot that is due first; the lowest among equals
 	oldest   int32  // the slot with the lowest idset.Number
-	index    int    // in parkedIndex.byDue
+	index    int    // in Index.byDue
 	keys     [pageTickets]uint64
 	due      [pageTickets]int64
 	attempts [pageTickets]uint16
 }
 
-func (p *parkedPage) at(slot int32) parkedMessage {
-	return parkedMessage{p.number*pageTickets + int64(slot), p.keys[slot], p.due[slot], p.attempts[slot]}
+func (p *parkedPage) at(slot int32) Entry {
+	return Entry{p.number*pageTickets + int64(slot), p.keys[slot], p.due[slot], p.attempts[slot]}
 }
 
 // findFirst sets first and oldest.
@@ -70,16 +72,16 @@ func (p *parkedPage) older(slot int32) bool {
 	return idset.Number(p.keys[slot]) < idset.Number(p.keys[p.oldest])
 }
 
-// add adds a message whose ticket is not in the index.
-func (x *parkedIndex) add(m parkedMessage) {
-	number, slot := m.ticket/pageTickets, int32(m.ticket%pageTickets)
+// Add adds a message whose ticket is not in the index.
+func (x *Index) Add(m Entry) {
+	number, slot := m.Ticket/pageTickets, int32(m.Ticket%pageTickets)
 	p, exists := x.pages[number]
 	if !exists {
 		p = &parkedPage{number: number, first: slot, oldest: slot}
 	}
 	x.count++
 	p.used |= 1 << slot
-	p.keys[slot], p.due[slot], p.attempts[slot] = m.key, m.due, m.attempts
+	p.keys[slot], p.due[slot], p.attempts[slot] = m.Key, m.Due, m.Attempts
 	if !exists {
 		if x.pages == nil {
 			x.pages = make(map[int64]*parkedPage)
@@ -90,7 +92,7 @@ func (x *parkedIndex) add(m parkedMessage) {
 		pacing.AddIndex(pageFootprint)
 		return
 	}
-	first, oldest := m.due < p.due[p.first] || (m.due == p.due[p.first] && slot < p.first), p.older(slot)
+	first, oldest := m.Due < p.due[p.first] || (m.Due == p.due[p.first] && slot < p.first), p.older(slot)
 	if first {
 		p.first = slot
 	}
@@ -103,16 +105,16 @@ func (x *parkedIndex) add(m parkedMessage) {
 }
 
 // place is parkedPages.place, and updates the ages.
-func (x *parkedIndex) place(p *parkedPage, i int) {
+func (x *Index) place(p *parkedPage, i int) {
 	x.byDue.place(p, i)
-	updateAges(&x.ages, x.byDue, max(i, p.index))
+	UpdateAges(&x.ages, x.byDue, max(i, p.index))
 }
 
-// len returns the number of messages.
-func (x *parkedIndex) len() int { return x.count }
+// Len returns the number of messages.
+func (x *Index) Len() int { return x.count }
 
-// get returns the message with the ticket, if it is parked.
-func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
+// Get returns the message with the ticket, if it is parked.
+func (x *Index) Get(ticket int64) (m Entry, ok bool) {
 	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
 	if p == nil || p.used&(1<<slot) == 0 {
 		return m, false
@@ -120,14 +122,14 @@ func (x *parkedIndex) get(ticket int64) (m parkedMessage, ok bool) {
 	return p.at(slot), true
 }
 
-// remove removes the message with the ticket, which must be in the index.
-func (x *parkedIndex) remove(ticket int64) {
+// Remove removes the message with the ticket, which must be in the index.
+func (x *Index) Remove(ticket int64) {
 	p, slot := x.pages[ticket/pageTickets], int32(ticket%pageTickets)
 	p.used &^= 1 << slot
 	x.count--
 	switch {
 	case x.count == 0:
-		x.clear() // a map never frees its buckets
+		x.Clear() // a map never frees its buckets
 	case p.used == 0:
 		x.removePage(p)
 	case slot == p.first || slot == p.oldest:
@@ -136,7 +138,7 @@ func (x *parkedIndex) remove(ticket int64) {
 	}
 }
 
-func (x *parkedIndex) removePage(p *parkedPage) {
+func (x *Index) removePage(p *parkedPage) {
 	delete(x.pages, p.number)
 	pacing.AddIndex(-pageFootprint)
 	n := len(x.byDue) - 1
@@ -145,60 +147,60 @@ func (x *parkedIndex) removePage(p *parkedPage) {
 	if last != p {
 		x.place(last, p.index)
 	} else {
-		updateAges(&x.ages, x.byDue, n)
+		UpdateAges(&x.ages, x.byDue, n)
 	}
 }
 
-// clear removes all messages.
-func (x *parkedIndex) clear() {
+// Clear removes all messages.
+func (x *Index) Clear() {
 	pacing.AddIndex(-pageFootprint * int64(len(x.pages)))
-	*x = parkedIndex{}
+	*x = Index{}
 }
 
-// firstDue returns the earliest due time, or math.MaxInt64 if the index is empty.
-func (x *parkedIndex) firstDue() int64 {
+// FirstDue returns the earliest due time, or math.MaxInt64 if the index is empty.
+func (x *Index) FirstDue() int64 {
 	if x.count == 0 {
 		return math.MaxInt64
 	}
 	return x.byDue[0].due[x.byDue[0].first]
 }
 
-// earliest returns the messages in the order of their due times, up to the first that accept rejects.
+// Earliest returns the messages in the order of their due times, up to the first that accept rejects.
 // They stay in the index, which accept must not use.
-func (x *parkedIndex) earliest(accept func(parkedMessage) bool) []parkedMessage {
-	return x.inOrder(func() parkedMessage { return x.byDue[0].at(x.byDue[0].first) }, accept)
+func (x *Index) Earliest(accept func(Entry) bool) []Entry {
+	return x.inOrder(func() Entry { return x.byDue[0].at(x.byDue[0].first) }, accept)
 }
 
-// oldest returns the message with the lowest idset.Number. The index is not empty.
-func (x *parkedIndex) oldest() parkedMessage {
-	p := x.byDue[oldestNode(&x.ages, x.byDue)]
+// Oldest returns the message with the lowest idset.Number. The index is not empty.
+func (x *Index) Oldest() Entry {
+	p := x.byDue[OldestNode(&x.ages, x.byDue)]
 	return p.at(p.oldest)
 }
 
-// oldestFirst is like earliest, but in the order of the IDs.
-func (x *parkedIndex) oldestFirst(accept func(parkedMessage) bool) []parkedMessage {
-	return x.inOrder(x.oldest, accept)
+// OldestFirst is like earliest, but in the order of the IDs.
+func (x *Index) OldestFirst(accept func(Entry) bool) []Entry {
+	return x.inOrder(x.Oldest, accept)
 }
 
 // inOrder is earliest for any order. first returns the first message of the index in that order.
-func (x *parkedIndex) inOrder(first func() parkedMessage, accept func(parkedMessage) bool) (list []parkedMessage) {
+func (x *Index) inOrder(first func() Entry, accept func(Entry) bool) (list []Entry) {
 	for x.count > 0 {
 		m := first()
 		if !accept(m) {
 			break
 		}
-		x.remove(m.ticket)
+		x.Remove(m.Ticket)
 		list = append(list, m)
 	}
 	for _, m := range list {
-		x.add(m)
+		x.Add(m)
 	}
 	return list
 }
 
-// all yields the messages in no particular order. The index must not change meanwhile.
-func (x *parkedIndex) all() iter.Seq[parkedMessage] {
-	return func(yield func(parkedMessage) bool) {
+// All yields the messages in no particular order. The index must not change meanwhile.
+func (x *Index) All() iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
 		for _, p := range x.byDue {
 			for rest := p.used; rest != 0; rest &= rest - 1 {
 				if !yield(p.at(int32(bits.TrailingZeros64(rest)))) {
@@ -212,9 +214,9 @@ func (x *parkedIndex) all() iter.Seq[parkedMessage] {
 // parkedPages is a binary min-heap of pages, ordered by their first messages.
 type parkedPages []*parkedPage
 
-func (h parkedPages) len() int { return len(h) }
+func (h parkedPages) Len() int { return len(h) }
 
-func (h parkedPages) number(node int) uint64 { return idset.Number(h[node].keys[h[node].oldest]) }
+func (h parkedPages) Number(node int) uint64 { return idset.Number(h[node].keys[h[node].oldest]) }
 
 func (p *parkedPage) before(other *parkedPage) bool {
 	a, b := p.due[p.first], other.due[other.first]

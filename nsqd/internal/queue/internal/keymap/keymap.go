@@ -1,4 +1,5 @@
-package queue
+// Package keymap provides a compact ordered map for the indexes that have an entry per message.
+package keymap
 
 import (
 	"cmp"
@@ -7,9 +8,9 @@ import (
 	"sort"
 )
 
-// A keyMap maps the keys of message IDs (see idset.Key) to numbers other than 0. It needs about 16
+// A Map maps the keys of message IDs (see idset.Key) to numbers other than 0. It needs about 16
 // bytes per entry, a third of a Go map, and frees memory as it shrinks. The zero value is empty.
-type keyMap struct {
+type Map struct {
 	blocks [][]keyEntry // not empty, and sorted by key within and across blocks
 	count  int
 }
@@ -23,14 +24,14 @@ type keyEntry struct {
 const keyBlock = 256
 
 // find returns where the key is or belongs. There must be a block.
-func (m *keyMap) find(key uint64) (block, at int, found bool) {
+func (m *Map) find(key uint64) (block, at int, found bool) {
 	block = max(0, sort.Search(len(m.blocks), func(i int) bool { return m.blocks[i][0].key > key })-1)
 	at, found = slices.BinarySearchFunc(m.blocks[block], key, func(e keyEntry, key uint64) int { return cmp.Compare(e.key, key) })
 	return block, at, found
 }
 
-// get returns the value of the key, or 0.
-func (m *keyMap) get(key uint64) int64 {
+// Get returns the value of the key, or 0.
+func (m *Map) Get(key uint64) int64 {
 	if m.count > 0 {
 		if block, at, found := m.find(key); found {
 			return m.blocks[block][at].value
@@ -39,21 +40,21 @@ func (m *keyMap) get(key uint64) int64 {
 	return 0
 }
 
-// lastKey returns the highest key. The map must not be empty.
-func (m *keyMap) lastKey() uint64 {
+// LastKey returns the highest key. The map must not be empty.
+func (m *Map) LastKey() uint64 {
 	block := m.blocks[len(m.blocks)-1]
 	return block[len(block)-1].key
 }
 
-// set sets the value of the key. The value 0 removes it.
-func (m *keyMap) set(key uint64, value int64) {
+// Set sets the value of the key. The value 0 removes it.
+func (m *Map) Set(key uint64, value int64) {
 	if m.count == 0 {
 		if value != 0 {
 			m.blocks, m.count = [][]keyEntry{{{key, value}}}, 1
 		}
 		return
 	}
-	if value != 0 && key > m.lastKey() {
+	if value != 0 && key > m.LastKey() {
 		m.push(keyEntry{key, value})
 		return
 	}
@@ -68,7 +69,7 @@ func (m *keyMap) set(key uint64, value int64) {
 }
 
 // push adds an entry whose key is the highest. It needs no search and moves no entries.
-func (m *keyMap) push(e keyEntry) {
+func (m *Map) push(e keyEntry) {
 	m.count++
 	if last := &m.blocks[len(m.blocks)-1]; len(*last) < keyBlock-1 {
 		*last = append(*last, e)
@@ -77,7 +78,7 @@ func (m *keyMap) push(e keyEntry) {
 	m.blocks = append(m.blocks, append(make([]keyEntry, 0, keyBlock), e))
 }
 
-func (m *keyMap) insert(block, at int, e keyEntry) {
+func (m *Map) insert(block, at int, e keyEntry) {
 	m.count++
 	entries := slices.Insert(m.blocks[block], at, e)
 	if len(entries) < keyBlock {
@@ -89,7 +90,7 @@ func (m *keyMap) insert(block, at int, e keyEntry) {
 	m.blocks = slices.Insert(m.blocks, block+1, slices.Delete(entries, 0, keyBlock/2))
 }
 
-func (m *keyMap) remove(block, at int) {
+func (m *Map) remove(block, at int) {
 	entries := slices.Delete(m.blocks[block], at, at+1)
 	m.count--
 	switch {
@@ -104,8 +105,8 @@ func (m *keyMap) remove(block, at int) {
 	}
 }
 
-// all yields the keys and their values in ascending order. The map must not change meanwhile.
-func (m *keyMap) all() iter.Seq2[uint64, int64] {
+// All yields the keys and their values in ascending order. The map must not change meanwhile.
+func (m *Map) All() iter.Seq2[uint64, int64] {
 	return func(yield func(uint64, int64) bool) {
 		for _, block := range m.blocks {
 			for _, e := range block {
@@ -117,5 +118,5 @@ func (m *keyMap) all() iter.Seq2[uint64, int64] {
 	}
 }
 
-// len returns the number of entries.
-func (m *keyMap) len() int { return m.count }
+// Len returns the number of entries.
+func (m *Map) Len() int { return m.count }

@@ -1,28 +1,28 @@
-package queue
+package parkindex
 
-// An ageIndex finds the oldest element of a binary heap that is ordered by due time. For each node, it stores
+// An Ages finds the oldest element of a binary heap that is ordered by due time. For each node, it stores
 // the lowest idset.Number in the node's subtree. It is nil until the first search, so only a queue that drops
 // messages pays for it: 8 bytes per node, and one more walk to the root for each change.
-type ageIndex []uint64
+type Ages []uint64
 
-// An agedHeap is a binary heap whose nodes have an idset.Number.
-type agedHeap interface {
-	len() int
-	number(node int) uint64
+// An Heap is a binary heap whose nodes have an idset.Number.
+type Heap interface {
+	Len() int
+	Number(node int) uint64
 }
 
 // lowestBelow computes the entry of a node from the entries of its children.
-func lowestBelow[H agedHeap](x ageIndex, h H, node int) uint64 {
-	lowest := h.number(node)
+func lowestBelow[H Heap](x Ages, h H, node int) uint64 {
+	lowest := h.Number(node)
 	for child := 2*node + 1; child < min(2*node+3, len(x)); child++ {
 		lowest = min(lowest, x[child])
 	}
 	return lowest
 }
 
-// updateAges must follow each change of the heap. Apart from removing the last node, the change has
+// UpdateAges must follow each change of the heap. Apart from removing the last node, the change has
 // affected only the given node, which may be new, and its ancestors.
-func updateAges[H agedHeap](x *ageIndex, h H, node int) {
+func UpdateAges[H Heap](x *Ages, h H, node int) {
 	if *x == nil {
 		return
 	}
@@ -31,7 +31,7 @@ func updateAges[H agedHeap](x *ageIndex, h H, node int) {
 			(*x)[node] = lowestBelow(*x, h, node)
 		}
 	}
-	switch n := h.len(); {
+	switch n := h.Len(); {
 	case n <= cap(*x)/16:
 		*x = nil // frees the memory of a burst
 		return
@@ -46,10 +46,10 @@ func updateAges[H agedHeap](x *ageIndex, h H, node int) {
 	}
 }
 
-// oldestNode returns the node with the lowest idset.Number. The heap is not empty.
-func oldestNode[H agedHeap](x *ageIndex, h H) (node int) {
+// OldestNode returns the node with the lowest idset.Number. The heap is not empty.
+func OldestNode[H Heap](x *Ages, h H) (node int) {
 	if *x == nil {
-		*x = make(ageIndex, h.len())
+		*x = make(Ages, h.Len())
 		for i := len(*x) - 1; i >= 0; i-- {
 			(*x)[i] = lowestBelow(*x, h, i)
 		}

@@ -1,4 +1,4 @@
-package queue
+package keymap
 
 import (
 	"maps"
@@ -8,24 +8,24 @@ import (
 
 func TestKeyMapMatchesAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
-	var m keyMap
+	var m Map
 	reference := make(map[uint64]int64)
 	for phase := range 4 {
 		for range 30_000 {
 			key, value := r.Uint64N(8*keyBlock), r.Int64N(5)-2
-			if got := m.get(key); got != reference[key] {
+			if got := m.Get(key); got != reference[key] {
 				t.Fatalf("key %d has %d, want %d", key, got, reference[key])
 			}
 			if phase%2 == 1 {
 				value = 0
 			}
-			m.set(key, value)
+			m.Set(key, value)
 			reference[key] = value
 			if value == 0 {
 				delete(reference, key)
 			}
 		}
-		if got := maps.Collect(m.all()); !maps.Equal(got, reference) || m.count != len(reference) {
+		if got := maps.Collect(m.All()); !maps.Equal(got, reference) || m.count != len(reference) {
 			t.Fatalf("phase %d: %d entries, counted as %d, want %d", phase, len(got), m.count, len(reference))
 		}
 	}
