@@ -140,7 +140,6 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 	if !stored && isDiskFull(err) {
 		b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(batch)}, err)
 	}
-	b.store.forget(batch)
 	return err
 }
 
@@ -198,7 +197,7 @@ func (b *backlog) deferredOnDiskLocked(now int64) int64 {
 	if b.store == nil {
 		return 0
 	}
-	return min(b.backendDepthLocked(), max(0, b.store.deadlines.countAfter(now)-b.deferredRewritesLocked(now)))
+	return min(b.backendDepthLocked(), max(0, b.store.deadlines.UnreadAfter(now)-b.deferredRewritesLocked(now)))
 }
 
 // inTransitLocked returns the number of queued messages that depthLocked omits, because they are being read,
@@ -243,7 +242,7 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			continue
 		}
 		if known == nil && b.isParkedLocked(m.ID) { // its earlier record stays
-			b.held.finish(b.held.add(m))
+			b.skipRecordLocked(m)
 			b.recovered.remove(m)
 			continue
 		}
@@ -255,12 +254,12 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			fresh = append(fresh, m)
 			continue
 		}
-		b.held.finish(known.ticket)
+		b.finishRecordLocked(known)
 		b.unreserveLocked(known)
 		if known.finished {
 			known.Body = m.Body // gives the record its weight
 		}
-		known.readAttempts, known.recordSum = m.readAttempts, m.recordSum
+		known.readAttempts, known.recordSum, known.holdsDeadline = m.readAttempts, m.recordSum, m.holdsDeadline
 		known.ticket = b.held.add(known)
 		clear(b.state.reads[:]) // the message's changes are older than this read
 		b.noteStateChangeLocked()
@@ -300,11 +299,14 @@ func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqu
 	span := recordSpan{from, b.store.queue.Tail()}
 	for i, m := range messages[:len(rewrites)] {
 		if until := rewrites[i].notBefore; until != 0 {
-			m.notBefore = until // now recorded in the deadlines file
+			m.notBefore = until                  // now recorded in the deadlines file
+			if m.due == 0 || m.consumer != nil { // it may have been hurried during the write
+				b.hurryLocked(m)
+			}
 		}
 		if !m.finished { // it may have been finished during the write
 			b.unreserveLocked(m)
-			b.held.finish(m.ticket)
+			b.finishRecordLocked(m)
 		}
 		m.ticket, m.readAttempts = 0, rewrites[i].Attempts
 		b.rewrites.add(m, rewrites[i].frameSize(), span)
@@ -321,7 +323,7 @@ func (b *backlog) evictedLocked(batch []chunk) {
 		if m := p.single; m != nil {
 			delete(b.known, m.ID)
 			b.borrowed.repay(m)
-			b.held.finish(m.ticket)
+			b.finishRecordLocked(m)
 		}
 	}
 	b.releaseFinishedLocked()
@@ -387,12 +389,8 @@ func (b *backlog) doneLocked(m *Message) {
 		return
 	}
 	delete(b.known, m.ID)
-	if m.ticket == 0 {
-		return
-	}
-	b.held.done(m.ticket)
-	if m.notBefore != 0 {
-		b.store.deadlines.take(m.ID)
+	if m.ticket != 0 {
+		b.finishRecordLocked(m)
 	}
 }
 
@@ -500,7 +498,6 @@ func (b *backlog) writeWith(put func([]chunk) error, batch []chunk) (left []chun
 	for len(batch) > 0 {
 		n := partLength(batch)
 		if err := put(batch[:n]); err != nil {
-			b.store.forget(batch[:n])
 			return batch, err
 		}
 		batch = batch[n:]
@@ -595,7 +592,7 @@ func (b *backlog) close(messages []chunk) error {
 	for _, p := range left {
 		unmoved = append(unmoved, p.single)
 	}
-	err = errors.Join(err, b.store.deadlines.replace(unmoved), b.store.close())
+	err = errors.Join(err, b.store.close(unmoved...))
 	if err == nil && b.held.count == 0 { // otherwise finished records remain, as after a crash
 		b.store.mark.reset(b.recovered.remaining())
 	}

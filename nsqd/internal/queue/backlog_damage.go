@@ -23,11 +23,13 @@ func (c *Channel) dropDamagedParkedUnlocking(p parkindex.Entry) bool {
 }
 
 // dropParkedLocked finishes the record of a parked message, but not the message, which replication can
-// restore. It keeps and returns the deadline. The disk lock is free or the caller's.
+// restore. It returns the deadline. The disk lock is free or the caller's.
 func (b *backlog) dropParkedLocked(p parkindex.Entry) (until int64) {
 	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
-	b.held.finish(p.Ticket)
-	return b.store.deadlines.unpark(idset.ID(p.Key))
+	m := &Message{ID: idset.ID(p.Key), ticket: p.Ticket, holdsDeadline: true}
+	until = b.store.deadlines.Unpark(m.ID)
+	b.finishRecordLocked(m)
+	return until
 }
 
 // forgetLostRewritesLocked is called when the disk queue has no unread records, although messages still have
@@ -41,7 +43,6 @@ func (b *backlog) forgetLostRewritesLocked() {
 		b.rewrites.read(m, 0)
 		if m.finished {
 			delete(b.known, id)
-			b.store.deadlines.take(id)
 		} else if !m.stored() {
 			b.share.add(m.diskSize())
 		}

@@ -1,292 +1,142 @@
 package queue
 
 import (
-	"encoding/binary"
-	"errors"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"context"
 	"sync"
+	"time"
 
-	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/idset"
-	"nsqraft/nsqd/internal/iolock"
-	"nsqraft/nsqd/internal/queue/internal/keymap"
+	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
-// deadlines stores the deferral deadlines of the messages in a disk queue, whose format has no
-// field for them. Upstream nsqd ignores this file and delivers deferred messages immediately after
-// a restart.
-//
-// Each record in the file holds a message ID and a time (int64, Unix nanoseconds). A message
-// without a record is not deferred. A record without a message is harmless, and is dropped when the
-// file is rewritten.
-type deadlines struct {
-	// Read-only.
-	fs      datadir.FS
-	path    string
-	reserve *reserve // may be nil
+// This file reports the records of a store to its deferral.Table, which decides when a deadline ends.
 
-	mu     sync.Mutex
-	byID   keymap.Map      // deadlines in Unix nanoseconds; negated while the message is parked
-	unread map[int64]int64 // number of unread messages that are due in each Unix second
+const (
+	// recountBytes is the size of the records that one step of a recount reads.
+	recountBytes = 1 << 20
 
-	// writing is held while the file is written, and is acquired before mu. Lookups do not need it.
-	writing iolock.Mutex
-	file    datadir.File // opened for the first record
-	records int          // in file
-}
+	// recountRetry is the delay before a recount repeats a failed read.
+	recountRetry = time.Minute
+)
 
-// deadlinesSuffix follows the name of the queue in the name of the file.
-const deadlinesSuffix = ".deferred.dat"
-
-const deadlineSize = len(MessageID{}) + 8
-
-// maxObsoleteDeadlines is the number of obsolete records that the file may hold before it is rewritten.
-const maxObsoleteDeadlines = 4096
-
-// loadDeadlines is the number of records that openDeadlines reads at a time.
-const loadDeadlines = 2048
-
-func openDeadlines(fsys datadir.FS, path string) (*deadlines, error) {
-	d := &deadlines{fs: fsys, path: path, unread: make(map[int64]int64)}
-	f, err := fsys.OpenFile(path, os.O_RDONLY)
-	if errors.Is(err, fs.ErrNotExist) {
-		return d, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	for buffer := make([]byte, loadDeadlines*deadlineSize); err == nil; {
-		var n int
-		n, err = io.ReadFull(f, buffer)
-		d.load(buffer[:n])
-	}
-	if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, err
-	}
-	d.countUnread()
-	return d, nil
-}
-
-// load adds records of the file. A partial record at the end was left by a crash, and its message was not
-// acknowledged. d is not in use yet.
-func (d *deadlines) load(records []byte) {
-	for ; len(records) >= deadlineSize; records = records[deadlineSize:] {
-		if key, ok := idset.Parse((*[16]byte)(records)); ok { // otherwise no message has this ID
-			d.byID.Set(key, max(0, int64(binary.BigEndian.Uint64(records[len(MessageID{}):]))))
-		}
-	}
-}
-
-// countUnread counts all messages as unread. d is not in use yet.
-func (d *deadlines) countUnread() {
-	var second, run int64 // neighbours are mostly due in the same second, and then share one update of the map
-	for _, until := range d.byID.All() {
-		if until/1e9 != second && run > 0 {
-			d.unread[second] += run
-			run = 0
-		}
-		second, run = until/1e9, run+1
-	}
-	if run > 0 {
-		d.unread[second] += run
-	}
-}
-
-// add records the deadlines of the batch's deferred messages, in memory and in the file.
-func (d *deadlines) add(batch []chunk) error {
-	var records []byte
+// deadlinesOf returns the batch's records that may have a deadline.
+func (s *store) deadlinesOf(batch []chunk) (list []deferral.Deadline) {
 	for _, p := range batch {
-		if m := p.single; m != nil && m.notBefore != 0 {
-			records = appendDeadline(records, m.ID, m.notBefore)
+		if m := p.single; m != nil && (m.notBefore != 0 || s.deadlines.Of(m.ID) != 0) {
+			list = append(list, deferral.Deadline{ID: m.ID, Until: m.notBefore})
 		}
 	}
-	if records == nil {
+	return list
+}
+
+// readDeadlines sets the deadlines of messages that were just read. s.reading is held.
+func (s *store) readDeadlines(batch []*Message) {
+	if s.deadlines.Len() == 0 { // a deadline is recorded before its message is written
+		return
+	}
+	for _, m := range batch {
+		m.notBefore = s.deadlines.Read(m.ID)
+		m.holdsDeadline = m.notBefore != 0
+	}
+	s.deadlines.ForgetSkipped(s.queue.Depth)
+}
+
+// finishRecordLocked finishes the held record of m, if it has one. Every record of a queue that is neither
+// emptied nor closed ends here.
+func (b *backlog) finishRecordLocked(m *Message) {
+	if m.finished {
+		b.held.done(m.ticket)
+	} else {
+		b.held.finish(m.ticket)
+	}
+	if m.holdsDeadline {
+		m.holdsDeadline = false
+		b.store.deadlines.Release(m.ID)
+	}
+}
+
+// skipRecordLocked holds and finishes the record of a message that was just read.
+func (b *backlog) skipRecordLocked(m *Message) {
+	m.ticket = b.held.add(m)
+	b.finishRecordLocked(m)
+}
+
+// hurryLocked moves the deadline of a ready or in-flight message to the present, if it is later. Otherwise a
+// restart would defer the message again.
+func (b *backlog) hurryLocked(m *Message) {
+	now := time.Now().UnixNano()
+	m.notBefore = min(m.notBefore, now)
+	if b.store != nil {
+		b.store.deadlines.Hurry(m.ID, now)
+	}
+}
+
+// startRecount finds the records of the stored deadlines. It reads a large queue in the background, so that the
+// start does not wait; all queues then take turns through the semaphore. stop ends the recount and waits for it.
+func (s *store) startRecount(turns chan struct{}) (stop func()) {
+	r := recount{store: s, end: s.queue.Tail()}
+	if r.step() == nil && !s.deadlines.Recounting() {
+		return func() {}
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { r.run(ctx, turns) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// A recount reads the records that a store had when it was opened.
+type recount struct {
+	*store
+	begun bool
+	from  diskqueue.Position // of the last record found, if begun
+	end   diskqueue.Position
+}
+
+func (r *recount) run(ctx context.Context, turns chan struct{}) {
+	for ctx.Err() == nil && r.deadlines.Recounting() {
+		select {
+		case turns <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		err := r.step()
+		<-turns
+
+		if err != nil { // a consumer's read reports the failure
+			ctxtime.Sleep(ctx, recountRetry)
+		}
+	}
+}
+
+// step reads the next records, and ends the recount after the last.
+func (r *recount) step() error {
+	r.reading.Lock()
+	defer r.reading.Unlock()
+	if !r.deadlines.Recounting() {
 		return nil
 	}
-	d.mu.Lock()
-	for _, p := range batch {
-		if m := p.single; m != nil && m.notBefore != 0 {
-			if key := idset.Key(m.ID); d.byID.Get(key) < 0 {
-				d.byID.Set(key, -m.notBefore)
-			} else {
-				d.byID.Set(key, m.notBefore)
-			}
-			d.unread[m.notBefore/1e9]++
+
+	// from must stay at the start of a record, so each step visits the last record of the previous one again.
+	size := 0
+	_, err := r.queue.Peek(r.from, func(at diskqueue.Position, record []byte) bool {
+		switch {
+		case !at.Before(r.end):
+			return false
+		case r.begun && at == r.from:
+			return true
 		}
+		r.deadlines.Found(MessageID(record[headerSize-len(MessageID{}):]))
+		r.from, r.begun = at, true
+		size += len(record)
+		return size < recountBytes
+	})
+	if err == nil && size < recountBytes {
+		r.deadlines.EndRecount()
 	}
-	d.mu.Unlock()
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	return d.reserve.spend(int64(len(records)), func() error { return d.append(records) })
-}
-
-// replace is like add, but also drops the deadlines of those messages that are no longer deferred.
-func (d *deadlines) replace(messages []*Message) error {
-	for _, m := range messages {
-		if m.notBefore == 0 {
-			d.take(m.ID)
-		}
-	}
-	return d.add(singles(messages))
-}
-
-func appendDeadline(b []byte, id MessageID, until int64) []byte {
-	return binary.BigEndian.AppendUint64(append(b, id[:]...), uint64(until))
-}
-
-// append appends records to the file, or rewrites the file if it is not open or has too many
-// obsolete records. d.writing is held.
-func (d *deadlines) append(records []byte) error {
-	if d.file == nil || d.records > 2*d.len()+maxObsoleteDeadlines {
-		if err := d.rewrite(); err != nil { // includes these records, which are already in byID
-			return err
-		}
-		f, err := d.fs.OpenFile(d.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE)
-		if err != nil {
-			return err
-		}
-		d.file = f
-		return d.fs.SyncDir(filepath.Dir(d.path))
-	}
-	if _, err := d.file.Write(records); err != nil {
-		// A partial record would make all later ones unreadable. Closing the file makes the next
-		// append rewrite it.
-		d.file.Close()
-		d.file = nil
-		return err
-	}
-	d.records += len(records) / deadlineSize
-	return nil
-}
-
-// rewrite replaces the file with one that holds only the current deadlines, or removes it if there
-// are none. d.writing is held.
-func (d *deadlines) rewrite() error {
-	if d.file != nil {
-		d.file.Close() // an error does not matter, because the content is rewritten
-		d.file = nil
-	}
-	d.mu.Lock()
-	records := make([]byte, 0, d.byID.Len()*deadlineSize)
-	for key, until := range d.byID.All() {
-		records = appendDeadline(records, idset.ID(key), max(until, -until))
-	}
-	d.mu.Unlock()
-	d.records = len(records) / deadlineSize
-	if len(records) > 0 {
-		return datadir.ReplaceFile(d.fs, d.path, records)
-	}
-	if err := d.fs.Remove(d.path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
-func (d *deadlines) len() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.byID.Len()
-}
-
-// of returns the deadline of a message in Unix nanoseconds, or 0 if it is not deferred.
-func (d *deadlines) of(id MessageID) int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.getLocked(id)
-}
-
-// getLocked is of with mu held.
-func (d *deadlines) getLocked(id MessageID) int64 {
-	until := d.byID.Get(idset.Key(id))
-	return max(until, -until)
-}
-
-// park sets the deadline of a message, and marks the message as parked. The file receives the deadline
-// when it is next rewritten.
-func (d *deadlines) park(id MessageID, until int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.byID.Set(idset.Key(id), -until)
-}
-
-// unpark is like of, but also removes the mark that park has set.
-func (d *deadlines) unpark(id MessageID) int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	until := d.getLocked(id)
-	d.byID.Set(idset.Key(id), until)
-	return until
-}
-
-// isParked reports whether the message has the mark that park sets.
-func (d *deadlines) isParked(id MessageID) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.byID.Get(idset.Key(id)) < 0
-}
-
-// read is like of, but also stops counting the message as unread. It is called for a message that
-// was read from the disk queue or could not be written to it.
-func (d *deadlines) read(id MessageID) int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	until := d.getLocked(id)
-	if second := until / 1e9; d.unread[second] > 1 {
-		d.unread[second]--
-	} else if until != 0 {
-		delete(d.unread, second)
-	}
-	return until
-}
-
-// countAfter returns how many unread messages are deferred beyond now, in Unix nanoseconds, with a
-// resolution of one second.
-func (d *deadlines) countAfter(now int64) (n int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for second, messages := range d.unread {
-		if second <= now/1e9 || messages == 0 {
-			delete(d.unread, second)
-			continue
-		}
-		n += messages
-	}
-	return n
-}
-
-// take removes and returns the deadline of a message, or 0 if it is not deferred.
-func (d *deadlines) take(id MessageID) int64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	until := d.getLocked(id)
-	d.byID.Set(idset.Key(id), 0)
-	return until
-}
-
-// dropUnlessParked removes the deadline of an unwritten message, unless it belongs to a parked one with the same ID.
-func (d *deadlines) dropUnlessParked(id MessageID) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if key := idset.Key(id); d.byID.Get(key) > 0 {
-		d.byID.Set(key, 0)
-	}
-}
-
-// clear drops all deadlines from memory.
-func (d *deadlines) clear() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.byID = keymap.Map{}
-	clear(d.unread)
-}
-
-// close writes the current deadlines and closes the file.
-func (d *deadlines) close() error {
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	return d.reserve.spend(int64(d.len()*deadlineSize), d.rewrite)
+	return err
 }

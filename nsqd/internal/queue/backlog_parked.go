@@ -69,7 +69,7 @@ func (c *Channel) parkLocked(m *Message) {
 	b := &c.backlog
 	c.env.probe.reach(Parking)
 	delay := m.due - c.env.clock()
-	b.store.deadlines.park(m.ID, time.Now().UnixNano()+delay)
+	b.store.deadlines.Park(m.ID, time.Now().UnixNano()+delay, m.holdsDeadline)
 	b.parked.add(parkindex.Entry{Ticket: m.ticket, Key: idset.Key(m.ID), Due: m.due, Attempts: m.Attempts}, m.frameSize())
 	b.held.detach(m.ticket)
 	delete(b.known, m.ID)
@@ -78,7 +78,7 @@ func (c *Channel) parkLocked(m *Message) {
 
 // isParkedLocked reports whether the message with the ID is parked.
 func (b *backlog) isParkedLocked(id MessageID) bool {
-	return b.parked.Len() > 0 && b.store.deadlines.isParked(id)
+	return b.parked.Len() > 0 && b.store.deadlines.IsParked(id)
 }
 
 // recordOfLocked returns the location of an unreleased record.
@@ -130,24 +130,22 @@ func (b *backlog) readParkedUnlocking(list []parkindex.Entry) ([]*Message, []dis
 // caller's.
 func (b *backlog) restoreLocked(p parkindex.Entry, m *Message) bool {
 	id := MessageID(idset.ID(p.Key))
-	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
-	until := b.store.deadlines.unpark(id)
-	if b.known[id] == nil {
-		if m != nil {
-			m.Attempts, m.due, m.ticket, m.notBefore = p.Attempts, p.Due, p.Ticket, until
-			b.known[id] = m
-			b.held.attach(p.Ticket, m)
-			return true
-		}
+	switch {
+	case b.known[id] != nil:
+		b.dropParkedLocked(p)
+		return false
+	case m == nil:
+		b.dropParkedLocked(p)
 		b.retries.remove(&id)
-		// The message stays unfinished for replication. An unread record may already restore it, and
-		// that record shares the deadline.
-		if until <= time.Now().UnixNano() {
-			b.store.deadlines.take(id)
-		}
+		return false
 	}
-	b.held.finish(p.Ticket)
-	return false
+
+	b.parked.remove(p.Ticket, int64(frameHeader-headerSize+b.recordOfLocked(p.Ticket).Length))
+	m.Attempts, m.due, m.ticket = p.Attempts, p.Due, p.Ticket
+	m.notBefore, m.holdsDeadline = b.store.deadlines.Unpark(id), true
+	b.known[id] = m
+	b.held.attach(p.Ticket, m)
+	return true
 }
 
 // unparkUnlocking reads parked messages back into memory. The caller must queue or defer the result.
@@ -181,9 +179,6 @@ func (c *Channel) evictParkedUnlocking(list []parkindex.Entry) bool {
 	}
 	for _, m := range messages {
 		m.notBefore = c.deferralDeadlineLocked(m)
-		if m.notBefore == 0 {
-			b.store.deadlines.take(m.ID)
-		}
 	}
 	batch := singles(messages)
 	b.writing = int64(len(batch))

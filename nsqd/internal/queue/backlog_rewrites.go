@@ -62,11 +62,11 @@ const maxCountedRewrites = 1 << 14
 // deferredRewritesLocked returns how many unread rewrites are deferred beyond now, in Unix nanoseconds, or
 // an upper bound if the index is large.
 func (b *backlog) deferredRewritesLocked(now int64) (n int64) {
-	if b.rewrites.count == 0 || len(b.known) > maxCountedRewrites || b.store.deadlines.len() == 0 {
+	if b.rewrites.count == 0 || len(b.known) > maxCountedRewrites || b.store.deadlines.Len() == 0 {
 		return int64(b.rewrites.count)
 	}
 	for _, m := range b.known {
-		if m.hasUnreadRewrite && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.countAfter
+		if m.hasUnreadRewrite && m.notBefore/1e9 > now/1e9 { // the resolution of deadlines.UnreadAfter
 			n++
 		}
 	}

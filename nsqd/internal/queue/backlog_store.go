@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
 // readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
@@ -27,15 +29,16 @@ const maxStoredBody = 64 << 20
 type store struct {
 	name      string
 	queue     *diskqueue.Queue
-	deadlines *deadlines
+	deadlines *deferral.Table
 	mark      readMark
 	torn      tornRecords
 	ids       *idGenerator
 	health    *health
 	reserve   *reserve // may be nil
 
-	// deferring is read-locked while deadlines and their messages are written, so that empty drops both or neither.
-	deferring iolock.RWMutex
+	// reading is held while records are reported to the deadlines, so that a recount finds none that was read.
+	reading     iolock.Mutex
+	stopRecount func()
 
 	arriving atomic.Int64 // messages that next has read, while it waits for the read mark
 
@@ -58,10 +61,9 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
-	if s.deadlines, err = openDeadlines(e.fs, filepath.Join(o.DataPath, name+deadlinesSuffix)); err != nil {
+	if s.deadlines, err = deferral.Open(e.fs, filepath.Join(o.DataPath, name+deferral.Suffix), e.reserve.spend); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
-	s.deadlines.reserve = s.reserve
 	settings := e.diskQueueOptions(name)
 	if e.redo != nil { // a commit replaces the fsync of each put
 		settings.SyncEvery, settings.Announce = -1, e.redo.Announce
@@ -78,10 +80,10 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	}
 	s.queue, err = diskqueue.Open(o.DataPath, name, settings)
 	if err != nil {
-		s.deadlines.close() // the first error is reported
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
 	s.loadHeadSince()
+	s.stopRecount = s.startRecount(e.recounts)
 	s.reserve.list(name, 1)
 	return s, nil
 }
@@ -129,13 +131,11 @@ func (s *store) put(batch []chunk) (err error) {
 		s.reserve.wrote(batch)
 		s.health.succeeded(s.name)
 	}()
-	if hasDeferred(batch) {
-		s.deferring.RLock()
-		defer s.deferring.RUnlock()
-	}
-	if err := s.deadlines.add(batch); err != nil {
-		return err
-	}
+	return s.deadlines.Append(s.deadlinesOf(batch), func() error { return s.putRecords(batch) })
+}
+
+// putRecords appends the batch to the disk queue.
+func (s *store) putRecords(batch []chunk) error {
 	if len(batch) > 0 && s.queue.Depth() == 0 {
 		s.noteHead(&batch[0])
 	}
@@ -169,36 +169,28 @@ func (s *store) accept(batch []chunk) error {
 	return s.put(batch)
 }
 
-// forget drops the deadlines of messages that put failed to write, unless they already have a
-// record on disk.
-func (s *store) forget(batch []chunk) {
-	for _, p := range batch {
-		if m := p.single; m != nil && m.notBefore != 0 {
-			s.deadlines.read(m.ID)
-			if m.ticket == 0 {
-				s.deadlines.dropUnlessParked(m.ID)
-			}
-		}
-	}
-}
-
 // next reads up to n messages from the head of the queue. An empty batch is not an error. The
 // messages stay on disk until they are released.
 func (s *store) next(n int) ([]*Message, error) {
-	batch, err := s.nextWithoutDeadlines(n)
-	if s.deadlines.len() > 0 { // a deadline is recorded before its message is written
-		for _, m := range batch {
-			m.notBefore = s.deadlines.read(m.ID) // the deadline stays stored as long as the message does
-		}
+	batch, err := s.read(n)
+	if err != nil {
+		return nil, err
 	}
+
+	s.arriving.Store(int64(len(batch)))
+	s.mark.cover(highestNumber(batch))
+	s.arriving.Store(0)
+
 	if len(batch) > 0 && s.queue.Depth() > 0 {
 		s.noteHead(&chunk{count: 1, single: batch[len(batch)-1]})
 	}
-	return batch, err
+	return batch, nil
 }
 
-// nextWithoutDeadlines is next for a caller that reads the deadlines and updates the head's times itself.
-func (s *store) nextWithoutDeadlines(n int) ([]*Message, error) {
+// read decodes up to n records, and sets their deadlines.
+func (s *store) read(n int) ([]*Message, error) {
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	bodies, err := s.queue.Next(n, readSizeLimit)
 	if err != nil {
 		closed := errors.Is(err, diskqueue.ErrClosed)
@@ -217,9 +209,7 @@ func (s *store) nextWithoutDeadlines(n int) ([]*Message, error) {
 		m.recordSum = recordSum(b)
 		batch[i] = m
 	}
-	s.arriving.Store(int64(len(batch)))
-	s.mark.cover(highestNumber(batch))
-	s.arriving.Store(0)
+	s.readDeadlines(batch)
 	return batch, nil
 }
 
@@ -257,10 +247,7 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 
 // empty drops all messages.
 func (s *store) empty() error {
-	s.deferring.Lock()
-	defer s.deferring.Unlock()
-	s.deadlines.clear()
-	if err := s.queue.Empty(); !isDiskFull(err) { // the messages are gone, and only the positions lack space
+	if err := s.deadlines.Empty(s.queue.Empty); !isDiskFull(err) { // the messages are gone, and only the positions lack space
 		return err
 	}
 	return nil
@@ -269,20 +256,15 @@ func (s *store) empty() error {
 // remove drops all messages and the files.
 func (s *store) remove() error {
 	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
-	err := s.queue.Delete()
+	s.stopRecount()
+	err := s.deadlines.Empty(s.queue.Delete)
 	s.mark.reset(0)
 	s.reserve.list(s.name, -1)
-	s.deadlines.clear()
-	if closed := s.deadlines.close(); err == nil {
-		err = closed
-	}
-	return err
+	return cmp.Or(err, s.deadlines.Close(nil))
 }
 
-func (s *store) close() error {
-	err := s.queue.Close()
-	if closed := s.deadlines.close(); err == nil {
-		err = closed
-	}
-	return err
+// close closes the files, and stores the deadlines of the messages in memory that keep their records.
+func (s *store) close(unmoved ...*Message) error {
+	s.stopRecount()
+	return cmp.Or(s.queue.Close(), s.deadlines.Close(s.deadlinesOf(singles(unmoved))))
 }

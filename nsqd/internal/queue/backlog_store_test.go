@@ -3,21 +3,22 @@
 package queue
 
 import (
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
 func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
 	inLab(t, withoutMemoryQueue, func(l *lab) {
-		r := newDeliveryRig(l, 1)
 		resume := make(chan struct{})
+		l.env.fs = stalledFS{l.env.fs, resume}
+		r := newDeliveryRig(l, 1)
 		r.put(1, 'd', 10, time.Hour) // opens the file of deadlines
-		d := r.c.backlog.store.deadlines
-		d.file = stalledWrites{d.file, resume}
 		var both sync.WaitGroup
 		both.Go(func() { r.put(1, 'd', 10, time.Hour) })
 		synctest.Wait()
@@ -31,14 +32,18 @@ func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
 	})
 }
 
-func TestFailedWriteOfADuplicateKeepsTheParkedDeadline(t *testing.T) {
-	s := &store{deadlines: &deadlines{unread: make(map[int64]int64)}}
-	duplicate := &Message{ID: new(idGenerator).id(1), notBefore: 5e9}
-	s.deadlines.park(duplicate.ID, duplicate.notBefore)
-	s.forget(singles([]*Message{duplicate}))
-	if !s.deadlines.isParked(duplicate.ID) || s.deadlines.of(duplicate.ID) != duplicate.notBefore {
-		t.Error("the parked message has lost its deadline")
+// stalledFS opens the file of deadlines with stalledWrites.
+type stalledFS struct {
+	datadir.FS
+	resume <-chan struct{}
+}
+
+func (s stalledFS) OpenFile(path string, flag int) (datadir.File, error) {
+	f, err := s.FS.OpenFile(path, flag)
+	if err == nil && strings.HasSuffix(path, deferral.Suffix) {
+		f = stalledWrites{f, s.resume}
 	}
+	return f, err
 }
 
 // stalledWrites delays each write of a deadline until resume is closed.

@@ -42,7 +42,7 @@ func (b *backlog) newIDLocked() MessageID {
 	for {
 		id := b.store.ids.id(b.store.ids.take(time.Now(), 1))
 		discarded := b.discarded != nil && b.discarded.Has(idset.Key(id))
-		if b.known[id] == nil && !b.isParkedLocked(id) && !discarded {
+		if b.known[id] == nil && b.store.deadlines.Of(id) == 0 && !discarded {
 			return id
 		}
 	}
@@ -51,7 +51,11 @@ func (b *backlog) newIDLocked() MessageID {
 // renameLocked gives a message that was just read a new ID. Its record keeps the old one.
 func (b *backlog) renameLocked(m *Message) {
 	b.recovered.remove(m)
-	m.ID = b.newIDLocked()
+	id := b.newIDLocked()
+	if m.holdsDeadline {
+		b.store.deadlines.Rename(m.ID, id)
+	}
+	m.ID = id
 }
 
 // originalOfLocked returns the known message of which m, which was just read, is a duplicate. It returns nil if

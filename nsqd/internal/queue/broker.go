@@ -72,6 +72,7 @@ func New(c Config) *Broker {
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        idGenerator{node: uint64(opts.NodeID)},
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
+		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)

@@ -37,6 +37,7 @@ type queueEnv struct {
 	replication replication.Log    // nil without message replication
 	skipTorn    bool               // see Broker.Replicate
 	segments    map[string][]int64 // at the start; see listFiles
+	recounts    chan struct{}      // a semaphore; see store.startRecount
 	background  *sync.WaitGroup    // Broker.Release waits for it
 	stopping    context.Context    // cancelled when the server begins to close
 

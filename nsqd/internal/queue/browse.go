@@ -77,14 +77,14 @@ func (br browser) eachOnDisk(from diskqueue.Position, visit func(diskqueue.Posit
 	if s == nil {
 		return false, nil
 	}
-	anyDeferred, wall := br.channel != nil && s.deadlines.len() > 0, time.Now().UnixNano()
+	anyDeferred, wall := br.channel != nil && s.deadlines.Len() > 0, time.Now().UnixNano()
 	var view WaitingMessage
 	var m Message
 	return s.queue.Peek(from, func(at diskqueue.Position, record []byte) bool {
 		m.decode(record) // cannot fail: the queue enforces a minimum length
 		view = viewOf(&m, stateWaiting)
 		if anyDeferred {
-			if until := s.deadlines.of(m.ID); until > wall {
+			if until := s.deadlines.Of(m.ID); until > wall {
 				view.State, view.Due = stateDeferred, time.Unix(0, until)
 			}
 		}
@@ -193,7 +193,7 @@ func (br browser) page(q PageQuery) (*page, error) {
 // diskMayHold reports whether the disk queue can have a message in the state; "" is any state.
 func (br browser) diskMayHold(state string) bool {
 	if s := br.store; state == stateDeferred {
-		return br.channel != nil && s != nil && s.deadlines.len() > 0
+		return br.channel != nil && s != nil && s.deadlines.Len() > 0
 	}
 	return state != stateInFlight
 }

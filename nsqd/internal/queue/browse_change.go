@@ -113,7 +113,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 		if !b.store.queue.IsUnread(m.at) {
 			c.adoptParkedLocked(m)
 		} else if b.known[m.ID] == nil {
-			m.notBefore = b.store.deadlines.of(m.ID)
+			m.notBefore = b.store.deadlines.Of(m.ID)
 			b.indexUnreadLocked(m, m.frameSize())
 			b.pushBackLocked(m.Message)
 		}

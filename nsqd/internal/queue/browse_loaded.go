@@ -174,10 +174,7 @@ func (c *Channel) hurryLoadedLocked(ids []MessageID) int {
 	c.backlog.memory.pushAll(slices.Concat(singles(found), waiting))
 	for _, m := range found {
 		m.due = 0
-		if m.ticket != 0 && m.notBefore != 0 { // otherwise a restart would defer it again
-			c.backlog.store.deadlines.take(m.ID)
-			m.notBefore = 0
-		}
+		c.backlog.hurryLocked(m)
 		c.backlog.returnedLocked(m, 0)
 	}
 	c.round += len(found)

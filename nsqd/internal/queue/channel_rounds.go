@@ -144,8 +144,7 @@ func (c *Channel) spillUnlocking() {
 			b.memory.push(p)
 			continue
 		}
-		if m != nil && m.notBefore != 0 && !m.wasScheduled() { // expired, or cancelled by HurryMessages
-			b.store.deadlines.take(m.ID)
+		if m != nil && m.notBefore != 0 && !m.wasScheduled() { // a past deadline needs no write
 			m.notBefore = 0
 		}
 		batch = append(batch, p)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
@@ -117,6 +118,8 @@ func (c *Channel) saveState(s *channelState, synced diskqueue.SyncResult) {
 	default: // the disk queue has reported its failure
 		postponed = true
 	}
+	err = errors.Join(err, b.store.deadlines.Flush())
+
 	c.mu.Lock()
 	report := err != nil && !b.state.failing
 	b.state.failing = err != nil

@@ -127,7 +127,7 @@ func (c *Channel) restoreState(plan restorePlan) error {
 func (c *Channel) restoreBatchUnlocking(n int, ranges []verifiedRange) (int, []verifiedRange, error) {
 	b := &c.backlog
 	c.mu.Unlock()
-	messages, err := b.store.nextWithoutDeadlines(n)
+	messages, err := b.store.next(n)
 	c.mu.Lock()
 	for _, m := range messages {
 		at := b.recordOfLocked(b.held.first + b.held.count).Position
@@ -148,15 +148,10 @@ func (c *Channel) restoreBatchUnlocking(n int, ranges []verifiedRange) (int, []v
 func (c *Channel) restoreRecordUnlocking(m *Message, state recordState) {
 	b := &c.backlog
 	switch state.kind {
-	case recordReplaced: // the deadline belongs to the other record
-		b.held.finish(b.held.add(m))
-	case recordFinished:
-		if b.known[m.ID] == nil && !b.isParkedLocked(m.ID) && b.store.deadlines.read(m.ID) != 0 {
-			b.store.deadlines.take(m.ID)
-		}
-		b.held.done(b.held.add(m))
+	case recordReplaced, recordFinished:
+		m.finished = state.kind == recordFinished
+		b.skipRecordLocked(m)
 	default:
-		m.notBefore = b.store.deadlines.read(m.ID)
 		read := []*Message{m}
 		b.compareWithParkedUnlocking(read)
 		if len(b.holdLocked(read)) > 0 {
@@ -195,7 +190,7 @@ func (c *Channel) restoreUnreadUnlocking(records []unreadRecord) error {
 		if b.known[u.ID] != nil || b.isParkedLocked(u.ID) {
 			continue
 		}
-		u.notBefore = b.store.deadlines.of(u.ID)
+		u.notBefore = b.store.deadlines.Of(u.ID)
 		b.indexUnreadLocked(u.unreadMessage, u.size)
 		if !u.finished {
 			c.queueRestoredLocked(u.Message, u.state)

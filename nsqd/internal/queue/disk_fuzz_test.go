@@ -2,15 +2,12 @@ package queue
 
 import (
 	"bytes"
-	"maps"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 
-	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -49,45 +46,6 @@ func FuzzMetadata(f *testing.F) {
 		}
 		if contents[0] != contents[1] {
 			t.Errorf("the first save wrote %s\nand the second %s", contents[0], contents[1])
-		}
-	})
-}
-
-// Any deadlines file can be read, and is written back with the same deadlines.
-func FuzzDeadlines(f *testing.F) {
-	record := appendDeadline(nil, MessageID([]byte("0123456789abcdef")), 1<<60)
-	f.Add(record)
-	f.Add(append(bytes.Repeat(record, 3), "half a record"...))
-	f.Add([]byte{})
-	f.Fuzz(func(t *testing.T, content []byte) {
-		path := filepath.Join(t.TempDir(), "t.deferred.dat")
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		d, err := openDeadlines(datadir.OS, path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d.len() > len(content)/deadlineSize {
-			t.Errorf("%d deadlines in %d bytes, want at most one per record", d.len(), len(content))
-		}
-		read := maps.Collect(d.byID.All())
-		if err := d.close(); err != nil {
-			t.Fatal(err)
-		}
-		if d, err = openDeadlines(datadir.OS, path); err != nil {
-			t.Fatal(err)
-		}
-		if again := maps.Collect(d.byID.All()); !maps.Equal(again, read) {
-			t.Errorf("read %v, and after a rewrite %v", read, again)
-		}
-		for key, until := range read {
-			if got := d.take(idset.ID(key)); got != until {
-				t.Errorf("the deadline is %d, want %d", got, until)
-			}
-		}
-		if d.len() > 0 && !bytes.Contains(content, make([]byte, 8)) { // 0 means no deadline
-			t.Errorf("%d deadlines remain after all were taken, want 0", d.len())
 		}
 	})
 }

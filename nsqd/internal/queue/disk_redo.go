@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/redo"
 )
 
@@ -48,7 +49,7 @@ const (
 
 // isLogged reports whether the named file has messages, their checksums or their deadlines.
 func isLogged(name string) bool {
-	return strings.HasSuffix(name, deadlinesSuffix) || segmentFileName.MatchString(name)
+	return strings.HasSuffix(name, deferral.Suffix) || segmentFileName.MatchString(name)
 }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,

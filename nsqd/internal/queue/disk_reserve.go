@@ -11,6 +11,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
 // ErrReserved is returned for a write that would leave too little disk space for a shutdown.
@@ -258,10 +259,10 @@ func (r *reserve) admitWrite(size int64) (done func(), err error) {
 
 // diskSize returns the bytes that the message needs on disk. It includes a deadline record,
 // because a consumer can defer any message.
-func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deadlineSize) }
+func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deferral.EntrySize) }
 
 // diskSize returns the sum of Message.diskSize over the chunk.
-func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deadlineSize) }
+func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deferral.EntrySize) }
 
 // diskSize returns the sum of Message.diskSize over the batch.
 func diskSize(batch []chunk) (n int64) {

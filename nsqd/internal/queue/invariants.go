@@ -3,6 +3,8 @@ package queue
 import (
 	"cmp"
 	"fmt"
+
+	"nsqraft/nsqd/internal/idset"
 )
 
 // This file checks the invariants of topics and channels, which the comments of their counters' types
@@ -36,7 +38,7 @@ func (c *Channel) checkLocked() (visited int, err error) {
 func (b *backlog) entriesLocked() int {
 	n := b.memory.chunks + int(b.held.count) + len(b.known)
 	if b.store != nil {
-		n += b.store.deadlines.len()
+		n += b.store.deadlines.Len()
 	}
 	if e := b.enforcer.Load(); e != nil {
 		n += e.pending.chunks
@@ -249,11 +251,14 @@ func (c *Channel) checkResourcesLocked() error {
 	return b.checkParkedLocked()
 }
 
-// checkParkedLocked checks that the index, the held records and the deadlines agree on the parked messages.
+// checkParkedLocked checks that the index, the held records and the deadlines agree.
 func (b *backlog) checkParkedLocked() error {
-	var count int
+	var count, loaded int
 	var bytes int64
 	for ticket, r := range b.held.from(0) {
+		if r.message != nil && r.message.holdsDeadline {
+			loaded++
+		}
 		if !r.parked() {
 			continue
 		}
@@ -265,16 +270,14 @@ func (b *backlog) checkParkedLocked() error {
 	if count != b.parked.Len() || bytes != b.parked.bytes {
 		return fmt.Errorf("%d parked records of %d bytes are counted as %d and %d", count, bytes, b.parked.Len(), b.parked.bytes)
 	}
-	keys := make(map[uint64]bool)
+
 	for p := range b.parked.All() {
-		keys[p.Key] = true
-	}
-	b.store.deadlines.mu.Lock()
-	defer b.store.deadlines.mu.Unlock()
-	for key, until := range b.store.deadlines.byID.All() {
-		if keys[key] != (until < 0) {
-			return fmt.Errorf("message %x has the deadline %d, and parked is %v", key, until, keys[key])
+		if !b.store.deadlines.IsParked(idset.ID(p.Key)) {
+			return fmt.Errorf("the deadline of message %x is not marked as parked", p.Key)
 		}
+	}
+	if held, parked := b.store.deadlines.Held(); held != loaded+count || parked != count {
+		return fmt.Errorf("%d loaded and %d parked records have deadlines, but count as %d and %d", loaded, count, held-parked, parked)
 	}
 	return nil
 }

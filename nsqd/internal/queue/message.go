@@ -35,6 +35,7 @@ type Message struct {
 	hasUnreadRewrite bool      // an unread rewrite exists on disk
 	borrowed         bool      // the topic keeps the message on behalf of the channel; see topic_loans.go
 	away             bool      // counted in recovered.away
+	holdsDeadline    bool      // the deadlines of the store count its held record
 	ownsBody         bool      // Body shares its allocation with no other body
 	bodySum          uint32    // see dropBody; 0 if unknown
 	recordSum        uint32    // of the record that was last read for it

@@ -407,7 +407,6 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 		}
 		stored = append(stored, m)
 		if q.channel != nil && m.notBefore != 0 { // as in spill
-			q.store.deadlines.take(m.ID)
 			m.notBefore = 0
 		}
 	}

@@ -17,7 +17,6 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -342,45 +341,6 @@ func deferredOverCrashes(t *testing.T, pins int) {
 	})
 }
 
-// A partly written deadline does not corrupt later ones, and the deadline of a refused message is not stored.
-func TestPartlyWrittenDeadlineCorruptsNoOthers(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "deadlines")
-	d, err := openDeadlines(datadir.OS, path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	message := func(id string) []chunk {
-		return singles([]*Message{{ID: MessageID([]byte(id)), notBefore: 7}})
-	}
-	if err := d.add(message("0000000000000001")); err != nil {
-		t.Fatal(err)
-	}
-	whole := d.file
-	if _, err := whole.Write([]byte("half")); err != nil {
-		t.Fatal(err)
-	}
-	whole.Close() // the next write fails, and the file ends in half a record
-	if err := d.add(message("0000000000000002")); err == nil {
-		t.Fatal("a write to a closed file succeeded")
-	}
-	(&store{deadlines: d}).forget(message("0000000000000002"))
-	if err := d.add(message("0000000000000003")); err != nil {
-		t.Fatal(err)
-	}
-	read, err := openDeadlines(datadir.OS, path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for id, want := range map[string]int64{"0000000000000001": 7, "0000000000000002": 0, "0000000000000003": 7} {
-		if got := read.read(MessageID([]byte(id))); got != want {
-			t.Errorf("%s is deferred until %d, want %d", id, got, want)
-		}
-	}
-	if err := d.close(); err != nil {
-		t.Error(err)
-	}
-}
-
 // killed returns a server on a copy of the lab's current files, as kill -9 would leave them.
 func (l *lab) killed() *lab {
 	l.T.Helper()
@@ -618,20 +578,4 @@ func (t *Topic) backlogDepth() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.backlog.depthLocked()
-}
-
-func BenchmarkOpenDeadlines(b *testing.B) {
-	var records []byte
-	for i := range int64(1_000_000) {
-		records = appendDeadline(records, idset.ID(uint64(i)), i*int64(10*time.Microsecond)+1)
-	}
-	path := filepath.Join(b.TempDir(), "t.deferred.dat")
-	if err := os.WriteFile(path, records, 0o600); err != nil {
-		b.Fatal(err)
-	}
-	for b.Loop() {
-		if _, err := openDeadlines(datadir.OS, path); err != nil {
-			b.Fatal(err)
-		}
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/queue/internal/parkindex"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -25,7 +26,7 @@ type queueSnapshot struct {
 	memory    []chunk
 	parked    *parkedSnapshot // nil if no message is parked
 	disk      *diskqueue.Snapshot
-	deadlines *deadlines
+	deadlines *deferral.Table
 	origins   *origin.Reader                // nil if the topic had none
 	dead      *deadLetterState              // counts the snapshot; nil once it is closed
 	next      func() ([]chunk, error, bool) // reads parked and disk; nil before its first use
@@ -133,12 +134,12 @@ func (s *queueSnapshot) batchesOf(batch []chunk) ([]replication.Batch, error) {
 
 // withDeadlines returns unread messages with their deadlines.
 func (s *queueSnapshot) withDeadlines(p chunk) []chunk {
-	if s.deadlines.len() == 0 {
+	if s.deadlines.Len() == 0 {
 		return []chunk{p}
 	}
 	messages := p.unpacked()
 	for _, m := range messages {
-		m.notBefore = s.deadlines.of(m.ID)
+		m.notBefore = s.deadlines.Of(m.ID)
 	}
 	return singles(messages)
 }

@@ -235,7 +235,7 @@ func (s *store) loadHeadSince() {
 	_, _ = s.queue.Peek(diskqueue.Position{}, func(_ diskqueue.Position, record []byte) bool {
 		head := new(Message)
 		head.decode(record) // cannot fail: the queue enforces a minimum length
-		head.notBefore = s.deadlines.of(head.ID)
+		head.notBefore = s.deadlines.Of(head.ID)
 		s.noteHead(&chunk{count: 1, single: head})
 		return false
 	})

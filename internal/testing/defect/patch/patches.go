@@ -107,7 +107,7 @@ var patches = []patch{
 		`if defect.On(defect.KeepFinished) { release = 0 }`),
 	before("nsqd/internal/queue", `for _, r := range b.state.reads {`,
 		`if defect.On(defect.ForgetGaps) { return true }`),
-	before("nsqd/internal/queue", `u.notBefore = b.store.deadlines.of(u.ID)`,
+	before("nsqd/internal/queue", `u.notBefore = b.store.deadlines.Of(u.ID)`,
 		`if u.finished && defect.On(defect.ForgetDeletions) { continue }`),
 	before("nsqd/internal/queue", `m.Attempts, until = state.attempts, state.until`,
 		`if defect.On(defect.ForgetAttempts) { state.attempts = m.Attempts }; if defect.On(defect.ForgetDelays) { state.until = 0 }`),

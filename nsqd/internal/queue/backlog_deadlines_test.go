@@ -1,0 +1,102 @@
+package queue
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testkit"
+)
+
+func withSyncedPublishes(o *options.Options) { o.MemQueueSize, o.SyncEvery = 0, 1 }
+
+func (r *deliveryRig) expectCounts(ready int64, deferred int) {
+	r.T.Helper()
+	if s := r.counts(); s.Depth != ready || s.DeferredCount != deferred {
+		r.T.Fatalf("depth %d and %d deferred, want %d and %d", s.Depth, s.DeferredCount, ready, deferred)
+	}
+}
+
+func TestRemovedDeferredMessagesHideNoBacklogAfterARestart(t *testing.T) {
+	for name, remove := range map[string]func(*deliveryRig){
+		"empty": func(r *deliveryRig) { r.check(r.c.Empty()) },
+		"drop-oldest": func(r *deliveryRig) {
+			r.setPolicies(policy.Policy{Selector: testkit.On("t", "c"), MaxDepth: 105, Overflow: policy.DropOldest})
+		},
+		"delete": func(r *deliveryRig) {
+			_, err := r.c.DeleteByID(r.T.Context(), queuedIDs(r.T.(*testing.T), r.c))
+			r.check(err)
+		},
+	} {
+		for _, size := range []int{10, 40 << 10} { // the larger backlog is recounted in the background
+			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
+				inLab(t, withSyncedPublishes, func(l *lab) {
+					r := newDeliveryRig(l, 0)
+					r.put(100, 'd', 10, 50*time.Minute)
+					remove(r)
+					r.sleep(time.Second)
+					r.put(100, 'r', size, 0)
+					r.put(5, 'd', 10, 50*time.Minute)
+					r.sleep(3 * l.opts.SyncTimeout)
+					for how := range strings.FieldsSeq("kill stop") {
+						l = l.restarted(how)
+						newDeliveryRig(l, 0).expectCounts(100, 5)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestDeadlinesOfFinishedMessagesDoNotAccumulate(t *testing.T) {
+	inLab(t, withSyncedPublishes, func(l *lab) {
+		for range 3 {
+			r := newDeliveryRig(l, 100)
+			r.put(100, 'd', 10, time.Second)
+			r.sleep(time.Second)
+			r.consume(100, r.fin)
+			r.sleep(3 * l.opts.SyncTimeout)
+			l = l.restarted("kill")
+		}
+		l.Shutdown()
+		if size := dataPathBytes(t, l.opts.DataPath, "*.deferred.dat"); size != 0 {
+			l.T.Errorf("an empty channel has %d bytes of deadlines", size)
+		}
+	})
+}
+
+func TestHurriedMessagesStayReadyAfterAKill(t *testing.T) {
+	for _, place := range []string{"unread", "loaded", "parked"} {
+		t.Run(place, func(t *testing.T) {
+			inLab(t, withSyncedPublishes, func(l *lab) {
+				r := newParkingRig(l, map[string]int{"loaded": 100}[place])
+				r.put(10, 'd', 10, time.Hour)
+				if place != "unread" {
+					r.consume(1, r.unexpected)
+				}
+				_, err := r.c.HurryByID(l.T.Context(), queuedIDs(l.T.(*testing.T), r.c)[2:5])
+				r.check(err)
+				r.expectCounts(3, 7)
+				r.sleep(l.opts.SyncTimeout)
+				newDeliveryRig(l.restarted("kill"), 0).expectCounts(3, 7)
+			})
+		})
+	}
+}
+
+func TestFailedWriteOfADuplicateKeepsTheDeadline(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r := newDeliveryRig(l, 1)
+		r.put(1, 'd', 1, time.Hour)
+		duplicate := &Message{ID: queuedIDs(l.T.(*testing.T), r.c)[0], Body: make([]byte, maxStoredBody+1), notBefore: time.Now().Add(time.Hour).UnixNano()}
+		if r.c.put(singles([]*Message{duplicate}), true) == nil {
+			l.T.Fatal("an oversized record was written")
+		}
+		r.put(1, 'd', 1, time.Hour)
+		r.expectCounts(0, 2)
+		r.consume(1, r.unexpected)
+	})
+}
