@@ -129,7 +129,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	}
 	commit := t.env.beginCommit()
 	receipt, err := t.store(s, delay)
-	if err == nil && !t.ephemeral {
+	if err == nil && (!t.ephemeral || t.commitsChannels()) {
 		err = commit.awaitPublished()
 	}
 	if err != nil {
@@ -145,6 +145,22 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	}
 	t.env.acceptedPublish()
 	return nil
+}
+
+// commitsChannels reports whether a publish to an ephemeral topic must wait for the redo log. A recovery would
+// otherwise cut the messages off the topic's durable channels.
+func (t *Topic) commitsChannels() bool {
+	if !syncsPublishes(t.env.opts) {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.channels {
+		if !c.ephemeral {
+			return true
+		}
+	}
+	return false
 }
 
 // store queues the messages locally and sends them to the replica, if there is one. The caller
