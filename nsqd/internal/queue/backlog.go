@@ -75,7 +75,7 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	b.diskFree = sync.NewCond(mu)
 	b.moves = outgoingMoves{ended: sync.NewCond(mu)}
 	if s != nil {
-		b.share = reserveShare{reserve: s.reserve}
+		b.share = s.reserve.newShare()
 		if mark := s.mark.load(); mark != 0 {
 			b.recovered.raise(mark)
 			if b.onDisk() > 0 {
@@ -138,7 +138,7 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 		return nil
 	}
 	if !stored && isDiskFull(err) {
-		b.store.reserve.refuse(b.store.health, spaceRequest{queues: []*backlog{b}, size: diskSize(batch)}, err)
+		b.store.reserve.refused(spaceRefusal{Queues: backlogs{b}, Size: diskSize(batch), Err: err})
 	}
 	return err
 }
@@ -464,13 +464,16 @@ func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left [
 		}
 		return err
 	}
-	r := b.store.reserve
-	if len(batch) == 0 || !r.lacksFreeSpace() {
+	if len(batch) == 0 {
+		return nil, nil
+	}
+	end, scarce := b.store.reserve.beginScarceFlush(writeSizeLimit)
+	if !scarce {
 		return b.writeWith(put, batch)
 	}
+	defer end()
+
 	// Only the file's slack can be freed in advance, so one chunk at a time is written.
-	r.scarce.Lock()
-	defer r.scarce.Unlock()
 	for i := range batch {
 		if _, err := b.writeWith(put, batch[i:i+1]); err != nil {
 			return batch[i:], err
@@ -482,7 +485,7 @@ func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left [
 // writeUnreserved is writeWith for rewrites. They are optional, and so must leave the disk reserve intact.
 func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	size := diskSize(batch)
-	if size > 0 && !b.store.reserve.claim(size, rewriteMargin) {
+	if size > 0 && !b.store.reserve.claim(size) {
 		return batch, ErrReserved
 	}
 	defer b.store.reserve.release(size)

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
@@ -74,7 +75,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 		// Corrupt data was logged and is skipped, so the queue remains healthy.
 		if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
 			h.failed(name, err)
-		} else if h.damaged != nil {
+		} else {
 			h.damaged()
 		}
 	}
@@ -99,10 +100,10 @@ func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
-		Budget:          &e.finished,
+		Budget:          e.disk.budget(),
 		RetryWrite:      e.reserve.spend,
 		Plausible:       plausible,
-		Checksums:       writesPublishes(o),
+		Checksums:       options.WritesPublishes(o),
 		Unchecked:       e.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        e.skipTorn,
 		Listed:          e.segments[name],
@@ -128,7 +129,7 @@ func (s *store) put(batch []chunk) (err error) {
 			}
 			return
 		}
-		s.reserve.wrote(batch)
+		s.reserve.wroteBytes(diskSize(batch))
 		s.health.succeeded(s.name)
 	}()
 	return s.deadlines.Append(s.deadlinesOf(batch), func() error { return s.putRecords(batch) })

@@ -51,24 +51,24 @@ type Broker struct {
 	log         hclog.Logger
 	env         *queueEnv
 	topics      *topicTable
-	reserve     *reserve // may be nil; see newReserve
+	reserve     *reserve // may be nil
 	metadata    *metadataFile
 	policies    *policyFile
 	disk        *diskMonitor
 	trend       *diskTrend
 	drain       *drainer
 	replication *replicationQueues
+	health      *health
 
-	health     health
 	background sync.WaitGroup // the goroutines that no component waits for
 }
 
 // New returns a Broker without topics. It opens no file and starts no goroutine.
 func New(c Config) *Broker {
 	opts, log := c.Options, c.Log
-	b := &Broker{opts: opts, log: log, reserve: newReserve(c.FS, opts), health: health{log: log, wake: make(chan struct{}, 1)}}
+	b := &Broker{opts: opts, log: log}
 	b.env = &queueEnv{
-		fs: c.FS, opts: opts, log: log, started: time.Now(), health: &b.health, reserve: b.reserve,
+		fs: c.FS, opts: opts, log: log, started: time.Now(),
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        idGenerator{node: uint64(opts.NodeID)},
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
@@ -76,22 +76,23 @@ func New(c Config) *Broker {
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)
-	b.env.moveReserve = newMoveReserve(b.env, b.topics.reclaimSpace)
+	b.disk = newDiskMonitor(monitorConfig{
+		FS: c.FS, Options: opts, Log: log, Stopping: c.Stopping, ReclaimSpace: b.topics.reclaimSpace,
+		HasDeadLetterTopics: func() bool { return b.env.policies.Load().HasDeadLetterTopics() },
+	})
+	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
+	b.env.disk, b.env.health, b.env.reserve, b.env.moveReserve = b.disk, b.health, b.reserve, b.disk.MoveReserve()
+
 	b.policies = &policyFile{
-		fs: c.FS, opts: opts, log: log, health: &b.health, apply: b.topics.applyPolicies,
+		fs: c.FS, opts: opts, log: log, health: b.health, apply: b.topics.applyPolicies,
 		wake: make(chan struct{}, 1),
 	}
 	b.metadata = &metadataFile{
-		fs: c.FS, opts: opts, log: log, health: &b.health, reserve: b.reserve, topics: metadataCache{table: b.topics},
+		fs: c.FS, opts: opts, log: log, health: b.health, reserve: b.reserve, topics: metadataCache{table: b.topics},
 		notify: b.register, wake: make(chan struct{}, 1),
 	}
-	b.disk = &diskMonitor{
-		fs: c.FS, opts: opts, log: log, health: &b.health, reserve: b.reserve, moveReserve: b.env.moveReserve,
-		metadata: b.metadata, reclaimSpace: b.topics.reclaimSpace, low: &b.env.diskLow, finished: &b.env.finished,
-	}
-	b.health.survivesFullDisk = b.disk.survivesFullDisk
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
-	b.trend = &diskTrend{size: b.topics.diskBytes}
+	b.trend = newDiskTrend(b.topics.diskBytes)
 	b.replication = &replicationQueues{env: b.env, topics: b.topics, trend: b.trend}
 	b.env.metadata, b.env.lookupd = b.metadata, c.NewLookupClient(b)
 	return b
@@ -112,12 +113,8 @@ func (b *Broker) Prepare() error {
 			return err
 		}
 	}
-	if err := b.reserve.open(b.env.fs, b.opts); err != nil {
-		b.log.Warn(reserveWarning, "err", err)
-		b.disk.reserveFailed = true
-	}
 	b.policies.load()
-	b.disk.noteMoveReserve(b.env.moveReserve.open(b.env.fs, b.opts.DataPath))
+	b.disk.open()
 	return nil
 }
 
@@ -132,7 +129,7 @@ func (b *Broker) Load() error {
 	if err := b.topics.load(); err != nil {
 		return err
 	}
-	if err := b.topics.loadRescued(); err != nil {
+	if err := b.disk.loadRescued(b.topics.requeueRescued); err != nil {
 		return err
 	}
 	b.topics.beginChecksums(unlistedErr)
@@ -155,8 +152,7 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
 	b.background.Go(func() { b.trend.run(ctx) })
-	b.background.Go(func() { b.disk.watchHealth(ctx) })
-	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })
+	b.background.Go(func() { b.disk.run(ctx, b.metadata.watching(checkDataPath), b.stateReporter()) })
 }
 
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
@@ -169,9 +165,7 @@ func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.en
 func (b *Broker) Release() {
 	b.background.Wait()
 	b.policies.save() // a change that arrived during the shutdown
-	if err := errors.Join(b.reserve.close(), b.env.moveReserve.close()); err != nil {
-		b.log.Warn("cannot release the disk reserve", "err", err)
-	}
+	b.disk.close()
 }
 
 // FindTopic returns the named topic, or nil if it does not exist.
@@ -203,12 +197,7 @@ func (b *Broker) Health() error { return b.health.err() }
 func (b *Broker) DataPathError() error { return b.health.dataPathError() }
 
 // DiskFree returns the free space of the data directory at the last check, in bytes.
-func (b *Broker) DiskFree() (bytes int64, known bool) {
-	if free := b.disk.free.Load(); free != nil {
-		return *free, true
-	}
-	return 0, false
-}
+func (b *Broker) DiskFree() (bytes int64, known bool) { return b.disk.Free() }
 
 // DiskGrowth returns the growth of the backlog on disk during the last 30 minutes, in bytes per second.
 // Messages that a restart, a failover or a drain has written do not count.

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
@@ -22,16 +21,17 @@ import (
 type queueEnv struct {
 	// Read-only once a topic exists.
 	fs          datadir.FS // redo, if that is not nil
-	redo        *redo.Log  // nil unless syncsPublishes
+	redo        *redo.Log  // nil unless options.SyncsPublishes
 	opts        *options.Options
 	log         hclog.Logger
 	started     time.Time
 	crashes     crashRecord
 	zoneAware   bool
 	probe       Probe
+	disk        *diskMonitor
 	health      *health
-	reserve     *reserve     // may be nil; see newReserve
-	moveReserve *moveReserve // may be nil; see newMoveReserve
+	reserve     *reserve     // may be nil
+	moveReserve *moveReserve // may be nil
 	metadata    *metadataFile
 	lookupd     *lookup.Client
 	replication replication.Log    // nil without message replication
@@ -45,11 +45,9 @@ type queueEnv struct {
 	load      deliveryLoad
 	budget    memoryBudget
 	refusals  refusals
-	finished  diskqueue.Budget           // for the finished messages in all disk queues
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
 	loading   atomic.Pointer[dataFiles]  // the listing during Broker.Load, and otherwise nil
 	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages
-	diskLow   atomic.Bool                // the last measurement found less than lowSpace bytes free
 	published atomic.Bool                // a publish has begun since replicationQueues.Published
 	draining  atomic.Bool                // new topics and messages are rejected
 	gate      deliveryGate
@@ -67,5 +65,5 @@ func (e *queueEnv) memoryFor(store *store) int64 {
 	case e.draining.Load():
 		return 0
 	}
-	return memoryLimit(e.opts)
+	return options.MemoryLimit(e.opts)
 }

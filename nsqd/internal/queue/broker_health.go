@@ -20,8 +20,7 @@ type health struct {
 	log  hclog.Logger  // may be nil
 	wake chan struct{} // signals a failure; has capacity 1; may be nil
 
-	// damaged, if not nil, is called when a disk queue has lost messages. It is set before any queue is opened.
-	damaged func()
+	damageHandler func() // may be nil
 
 	// survivesFullDisk, if not nil, reports whether traffic continues although the named part lacks
 	// disk space. Such a failure is not recorded.
@@ -32,6 +31,23 @@ type health struct {
 	count    atomic.Int32 // len(failures), so that the hot path needs no lock
 }
 
+// metadataName is the name of nsqd.dat in a Health. No test write clears its failure, because its writer retries.
+const metadataName = "nsqd.dat"
+
+// onDamage sets the function that Damaged calls. It must precede the opening of any queue.
+func (h *health) onDamage(handler func()) { h.damageHandler = handler }
+
+// damaged reports that a disk queue has lost messages.
+func (h *health) damaged() {
+	if h.damageHandler != nil {
+		h.damageHandler()
+	}
+}
+
+// failing reports whether there is a failure. It takes no lock.
+func (h *health) failing() bool { return h.count.Load() > 0 }
+
+// failed records the failure of a queue or another part, until Succeeded is called with the same name.
 func (h *health) failed(name string, err error) {
 	if h.survivesFullDisk != nil && isDiskFull(err) && h.survivesFullDisk(name) {
 		return
@@ -54,6 +70,7 @@ func (h *health) failed(name string, err error) {
 	}
 }
 
+// succeeded clears the failure of the named part.
 func (h *health) succeeded(name string) {
 	if h.count.Load() == 0 {
 		return
@@ -120,7 +137,7 @@ func (h *health) testable() []string {
 	return h.matching(func(err error) bool { return isShortage(err) || isDeviceFailure(err) })
 }
 
-// matching returns the names of the selected failures. It omits nsqd.dat, which metadataFile.run retries itself.
+// matching returns the names of the selected failures. It omits nsqd.dat.
 func (h *health) matching(selected func(error) bool) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

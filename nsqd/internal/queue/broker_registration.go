@@ -16,7 +16,7 @@ func (b *Broker) State() string {
 	switch {
 	case b.Draining():
 		return cluster.Draining
-	case b.health.count.Load() > 0, b.disk.full():
+	case b.health.failing(), b.disk.full():
 		return cluster.Failing
 	}
 	return ""

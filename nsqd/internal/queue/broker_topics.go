@@ -54,11 +54,7 @@ func (tt *topicTable) close() error {
 		return nil
 	}))
 	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
-	rescued, err := tt.env.reserve.saveRescued()
-	errs = append(errs, err)
-	if rescued > 0 {
-		tt.env.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", rescued)
-	}
+	errs = append(errs, tt.env.disk.saveRescued())
 	if tt.env.metadata.loaded.Load() {
 		if err := recordExit(tt.env.fs, tt.env.opts.DataPath); err != nil {
 			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
@@ -380,4 +376,20 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 		c.mu.Unlock()
 	}
 	return nil
+}
+
+// diskBytes returns the size of the messages in all disk queues.
+func (tt *topicTable) diskBytes() (bytes int64) {
+	add := func(q Ref) {
+		if q.store != nil {
+			bytes += q.store.queue.Bytes()
+		}
+	}
+	for _, t := range tt.sorted() {
+		add(t.Ref())
+		for _, c := range t.sorted() {
+			add(c.Ref())
+		}
+	}
+	return bytes
 }

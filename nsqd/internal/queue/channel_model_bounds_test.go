@@ -113,8 +113,8 @@ func (m *model) checkResources() error {
 			need += size + queueOverhead
 		}
 	}
-	if r := m.server.reserve; r != nil && r.reserved.Load() != need {
-		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.reserved.Load(), need)
+	if r := m.server.reserve; r != nil && r.reservedBytes() != need {
+		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.reservedBytes(), need)
 	}
 	return nil
 }

@@ -38,23 +38,11 @@ func (f *stateFile) read() (channelState, error) {
 func (f *stateFile) write(s *channelState) error {
 	content := s.encode()
 	f.exists.Store(true)
-	err := f.replace(content)
+	err := f.reserve.spendSpare(int64(len(content)), func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
 	if isDiskFull(err) && f.overwrite(content) {
 		return nil
 	}
 	return err
-}
-
-// replace writes a new file. Until the shutdown, a large one must leave the disk reserve intact.
-func (f *stateFile) replace(content []byte) error {
-	size := int64(len(content))
-	if r := f.reserve; r != nil && size > blockSize && r.file.spending.Load() == 0 {
-		if !r.claim(size, rewriteMargin) {
-			return ErrReserved
-		}
-		defer r.release(size)
-	}
-	return f.reserve.spend(size, func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
 }
 
 // overwrite writes the content into the blocks of the existing file if it fits, which needs no free space. It

@@ -165,9 +165,6 @@ func (f *metadataFile) persist() error {
 	return err
 }
 
-// metadataName is the key of nsqd.dat in health.
-const metadataName = "nsqd.dat"
-
 // save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
 // does nothing if that write included all earlier changes.
 func (f *metadataFile) save() error {
@@ -237,7 +234,7 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 // persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
 func (f *metadataFile) persistSetting() error {
-	if err := f.persist(); !isDiskFull(err) || !keepsMessagesInMemory(f.opts) {
+	if err := f.persist(); !isDiskFull(err) || !options.KeepsMessagesInMemory(f.opts) {
 		return err
 	}
 	return nil
@@ -324,5 +321,16 @@ func (f *metadataFile) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// watching returns checkDataPath, but also notes the loss of the directory, whose replacement needs nsqd.dat too.
+func (f *metadataFile) watching(checkDataPath func() error) func() error {
+	return func() error {
+		err := checkDataPath()
+		if errors.Is(err, fsutil.ErrLost) && f.health.dataPathError() == nil {
+			f.written.Store(false)
+		}
+		return err
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/options"
 )
 
 // A message without a checksum may be an incomplete write, or the intact message of a process that wrote
@@ -111,7 +112,7 @@ func (e *queueEnv) reviewChecksums(files dataFiles) {
 	switch {
 	case e.opts.Copies > 1:
 		r.state.Store(int32(max(r.found, checksumsKept)))
-	case remain, writesPublishes(e.opts):
+	case remain, options.WritesPublishes(e.opts):
 		r.state.Store(int32(checksumsKept))
 	}
 }

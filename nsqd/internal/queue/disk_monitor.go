@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +17,19 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// A diskMonitor checks the data directory and its free space, and updates the server's health.
+// A monitorConfig holds the dependencies of a diskMonitor. All fields are required.
+type monitorConfig struct {
+	FS       datadir.FS
+	Options  *options.Options
+	Log      hclog.Logger
+	Stopping context.Context // ends the waits of publishers
+
+	ReclaimSpace        func()      // removes the consumed segments of all disk queues
+	HasDeadLetterTopics func() bool // reports whether any policy has one
+}
+
+// A diskMonitor checks the data directory and its free space, and maintains the reserves and the server's health.
+// Its owner calls Open, Run and Close in this order. The other methods are safe for concurrent use.
 type diskMonitor struct {
 	// Read-only.
 	fs           datadir.FS
@@ -25,16 +38,73 @@ type diskMonitor struct {
 	health       *health
 	reserve      *reserve     // may be nil
 	moveReserve  *moveReserve // may be nil
-	metadata     *metadataFile
-	reclaimSpace func() // removes the consumed segments of all disk queues
+	reclaimSpace func()
 
-	low      *atomic.Bool      // receives the value of queueEnv.diskLow
-	finished *diskqueue.Budget // receives its limit
-
-	free atomic.Pointer[int64] // bytes at the last check; nil if unknown
+	finished diskqueue.Budget
+	free     atomic.Pointer[int64] // bytes at the last check; nil if unknown
 
 	reserveFailed     bool // the last adjustment of the reserve failed; owned by watchDisk
 	moveReserveFailed bool // likewise
+}
+
+// newDiskMonitor returns a diskMonitor with its reserves. It opens no file and starts no goroutine.
+func newDiskMonitor(c monitorConfig) *diskMonitor {
+	d := &diskMonitor{fs: c.FS, opts: c.Options, log: c.Log, reclaimSpace: c.ReclaimSpace}
+	d.health = &health{log: c.Log, wake: make(chan struct{}, 1), survivesFullDisk: d.survivesFullDisk}
+	d.reserve = newReserve(c, d.health)
+	d.moveReserve = newMoveReserve(c, d.health, d.reserve)
+	return d
+}
+
+// Health returns the record of the current failures.
+func (d *diskMonitor) Health() *health { return d.health }
+
+// Reserve returns the disk reserve, which is nil if the options need none.
+func (d *diskMonitor) Reserve() *reserve { return d.reserve }
+
+// MoveReserve returns the reserve for moves, which is nil if the options turn it off.
+func (d *diskMonitor) MoveReserve() *moveReserve { return d.moveReserve }
+
+// budget returns the budget for the finished messages in all disk queues, which follows the free space.
+func (d *diskMonitor) budget() *diskqueue.Budget { return &d.finished }
+
+// Free returns the free bytes at the last check.
+func (d *diskMonitor) Free() (bytes int64, known bool) {
+	if free := d.free.Load(); free != nil {
+		return *free, true
+	}
+	return 0, false
+}
+
+// isLow reports whether the last check found less than 1 MiB free.
+func (d *diskMonitor) isLow() bool {
+	free, known := d.Free()
+	return known && free < lowSpace
+}
+
+// open preallocates the reserves, and logs a failure. The policies must be loaded.
+func (d *diskMonitor) open() {
+	if err := d.reserve.open(d.fs, d.opts); err != nil {
+		d.log.Warn(reserveWarning, "err", err)
+		d.reserveFailed = true
+	}
+	d.noteMoveReserve(d.moveReserve.open(d.fs, d.opts.DataPath))
+}
+
+// run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called before
+// each check.
+func (d *diskMonitor) run(ctx context.Context, checkDataPath func() error, reportState func()) {
+	var probing sync.WaitGroup
+	defer probing.Wait()
+	probing.Go(func() { d.watchHealth(ctx) })
+	d.watchDisk(ctx, checkDataPath, reportState)
+}
+
+// close releases the reserves after the last write, and logs a failure.
+func (d *diskMonitor) close() {
+	if err := errors.Join(d.reserve.close(), d.moveReserve.close()); err != nil {
+		d.log.Warn("cannot release the disk reserve", "err", err)
+	}
 }
 
 const (
@@ -98,7 +168,7 @@ func (d *diskMonitor) testDevice() {
 
 // testWrite writes a probe file without using the disk reserve.
 func (d *diskMonitor) testWrite() error {
-	if !d.reserve.claim(probeSize, rewriteMargin) {
+	if !d.reserve.claim(probeSize) {
 		return ErrReserved
 	}
 	defer d.reserve.release(probeSize)
@@ -114,7 +184,7 @@ func (d *diskMonitor) exhausted() bool {
 // full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
 func (d *diskMonitor) full() bool {
 	if d.reserve == nil {
-		return d.exhausted() && !keepsMessagesInMemory(d.opts)
+		return d.exhausted() && !options.KeepsMessagesInMemory(d.opts)
 	}
 	_, inMemory := d.reserve.spare()
 	return d.exhausted() && inMemory < publishMargin+queueOverhead
@@ -124,7 +194,7 @@ func (d *diskMonitor) full() bool {
 // Without one, failed writes of messages count, as in upstream nsqd.
 func (d *diskMonitor) survivesFullDisk(name string) bool {
 	if d.reserve == nil {
-		return name == metadataName && keepsMessagesInMemory(d.opts)
+		return name == metadataName && options.KeepsMessagesInMemory(d.opts)
 	}
 	return name != reserveName
 }
@@ -147,10 +217,7 @@ func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error,
 		switch known := d.health.dataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:
 			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
-			d.metadata.written.Store(false) // a replacement directory needs nsqd.dat too
-			if d.health.damaged != nil {
-				d.health.damaged()
-			}
+			d.health.damaged()
 		case err == nil && known:
 			d.health.dataPathRestored()
 			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
@@ -186,8 +253,6 @@ func (d *diskMonitor) checkSpace() {
 	} else {
 		d.free.Store(nil)
 	}
-	free := d.free.Load()
-	d.low.Store(free != nil && *free < lowSpace)
 	if d.exhausted() && !wasExhausted && d.reserve != nil {
 		d.log.Warn("the disk is full; publishes succeed only while their messages fit in memory and in the disk reserve", "path", d.opts.DataPath)
 	}

@@ -14,6 +14,7 @@ import (
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/redo"
 )
@@ -57,14 +58,14 @@ func isLogged(name string) bool {
 func (e *queueEnv) openRedo() error {
 	dir := filepath.Clean(e.opts.DataPath)
 	recovery, err := e.recoverRedo(dir)
-	if err == nil && !syncsPublishes(e.opts) && e.metadata.claim == currentClaim {
+	if err == nil && !options.SyncsPublishes(e.opts) && e.metadata.claim == currentClaim {
 		err = e.removeRedo()
 	}
 	if err != nil {
 		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
 			dir, fsutil.ExplainPermission(err, dir))
 	}
-	if !syncsPublishes(e.opts) {
+	if !options.SyncsPublishes(e.opts) {
 		return nil
 	}
 	size := int64(maxRedoSize)
@@ -90,7 +91,7 @@ func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
 		return redo.Recovery{}, redo.SetAside(e.fs, dir)
 	}
 	recovery, err := redo.Recover(e.fs, dir)
-	if err == nil && !syncsPublishes(e.opts) {
+	if err == nil && !options.SyncsPublishes(e.opts) {
 		err = recovery.Incomplete()
 	}
 	switch {

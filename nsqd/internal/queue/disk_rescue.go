@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/protocol"
 )
 
 // A shutdown frees the reserve's file to write the queue files, and another program can win the race for
@@ -35,7 +36,18 @@ const (
 // A rescuedQueue holds the messages that a topic or channel could not write.
 type rescuedQueue struct {
 	name     string // of the store
-	messages []*Message
+	messages []rescuedMessage
+}
+
+// A rescuedMessage is a message in the wire format.
+type rescuedMessage struct {
+	Header, Body []byte
+	Until        int64 // the deferral deadline in Unix nanoseconds, or 0
+}
+
+func (m rescuedMessage) appendFrame(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(len(m.Header)+len(m.Body)))
+	return append(append(b, m.Header...), m.Body...)
 }
 
 // A rescue collects the rescuedQueues of a shutdown.
@@ -44,27 +56,25 @@ type rescue struct {
 	queues []rescuedQueue
 }
 
-// salvageOrRescue is salvage for a queue with a reserve, which takes the messages that do not fit. mu is
-// not held.
-func (b *backlog) salvageOrRescue(batch []chunk) error {
-	left, err := b.write(batch)
-	if !isDiskFull(err) {
-		return b.salvage(left)
-	}
-	queue := rescuedQueue{name: b.store.name}
-	for _, p := range left {
-		queue.messages = append(queue.messages, p.unpacked()...)
-	}
-	r := &b.store.reserve.rescue
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.queues = append(r.queues, queue)
-	return nil
+// Rescue keeps the messages for diskMonitor.saveRescued. r is not nil.
+func (r *reserve) Rescue(q rescuedQueue) {
+	r.rescue.mu.Lock()
+	defer r.rescue.mu.Unlock()
+	r.rescue.queues = append(r.rescue.queues, q)
 }
 
-// saveRescued writes the rescued messages into the reserve's file, and returns how many it has saved. The
-// error reports the number lost. All queues must be closed.
-func (r *reserve) saveRescued() (saved int, err error) {
+// saveRescued stores the messages that were passed to Rescue. The error reports the number lost. All queues must
+// be closed.
+func (d *diskMonitor) saveRescued() error {
+	saved, err := d.reserve.storeRescued()
+	if saved > 0 {
+		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
+	}
+	return err
+}
+
+// storeRescued writes the rescued messages into the reserve's file, and returns how many it has saved.
+func (r *reserve) storeRescued() (saved int, err error) {
 	if r == nil || len(r.rescue.queues) == 0 {
 		return 0, nil
 	}
@@ -116,7 +126,7 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []rescuedQueu
 	for _, q := range queues {
 		put(queueRecord, func(b []byte) []byte { return append(b, q.name...) })
 		for _, m := range q.messages {
-			if put(m.notBefore, m.appendFrame) {
+			if put(m.Until, m.appendFrame) {
 				written++
 			}
 		}
@@ -157,23 +167,21 @@ func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
 		switch {
 		case deadline == queueRecord:
 			queues = append(queues, rescuedQueue{name: string(content)})
-		case len(queues) == 0 || len(content) < frameHeader || frameSize(content) != len(content):
+		case len(queues) == 0 || len(content) < 4+protocol.HeaderSize || int(binary.BigEndian.Uint32(content)) != len(content)-4:
 			ok = false
 		default:
-			m, q := &Message{notBefore: deadline}, &queues[len(queues)-1]
-			m.unpack(bytes.Clone(content))
-			q.messages = append(q.messages, m)
+			record, q := bytes.Clone(content[4:]), &queues[len(queues)-1]
+			q.messages = append(q.messages, rescuedMessage{record[:protocol.HeaderSize], record[protocol.HeaderSize:], deadline})
 		}
 	}
 	return queues, errRescueDamaged
 }
 
-// loadRescued returns the messages of rescueFileName to their queues. If the disk is still full, they go
-// to memory, and the file becomes the reserve again. The queues must be loaded.
-func (tt *topicTable) loadRescued() error {
-	env := tt.env
-	path := filepath.Join(env.opts.DataPath, rescueFileName)
-	b, err := datadir.ReadFile(tt.env.fs, path)
+// loadRescued passes the messages of the last shutdown to requeue, which stores them durably. If it can keep them
+// only in memory, the file becomes the reserve again. The queues must be loaded.
+func (d *diskMonitor) loadRescued(requeue func(rescuedQueue) (inMemory bool, err error)) error {
+	path := filepath.Join(d.opts.DataPath, rescueFileName)
+	b, err := datadir.ReadFile(d.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -189,59 +197,19 @@ func (tt *topicTable) loadRescued() error {
 	slices.SortStableFunc(queues, func(a, b rescuedQueue) int { return strings.Compare(b.name, a.name) })
 	total, volatile := 0, false
 	for _, q := range queues {
-		inMemory, err := tt.requeueRescued(q)
+		inMemory, err := requeue(q)
 		if err != nil {
 			return fmt.Errorf("load the messages in %s: %w", path, err)
 		}
 		total, volatile = total+len(q.messages), volatile || inMemory
 	}
-	env.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
+	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
 	switch {
 	case damaged:
-		env.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
-		return tt.env.fs.Rename(path, path+".bad")
+		d.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)
+		return d.fs.Rename(path, path+".bad")
 	case volatile:
-		return errors.Join(renameDurably(tt.env.fs, path, reservePath(env.opts)), env.reserve.adjust())
+		return errors.Join(renameDurably(d.fs, path, reservePath(d.opts)), d.reserve.adjust())
 	}
-	return tt.env.fs.Remove(path)
-}
-
-// requeueRescued queues the messages durably, or else in memory, and reports the latter. It creates the
-// queue if the shutdown could not write nsqd.dat.
-func (tt *topicTable) requeueRescued(q rescuedQueue) (inMemory bool, err error) {
-	topic, channel, isChannel := strings.Cut(q.name, ":")
-	t, err := tt.create(topic, false)
-	if err != nil {
-		return false, err
-	}
-	b, enqueue := &t.backlog, t.enqueue
-	if isChannel {
-		c := t.FindChannel(channel) // a copy stays a copy
-		if c == nil {
-			if c, err = t.Channel(channel); err != nil {
-				return false, err
-			}
-		}
-		b, enqueue = &c.backlog, c.enqueue
-	}
-	if err = tt.env.metadata.persist(); err == nil {
-		if _, err = enqueue(singles(q.messages), true); err == nil {
-			return false, b.store.queue.Sync()
-		}
-	}
-	if !isDiskFull(err) {
-		return false, err
-	}
-	if tt.env.reserve == nil {
-		return false, fmt.Errorf("%w; free some disk space", err)
-	}
-	raiseLimit := func(n int) {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.limit += n
-	}
-	raiseLimit(len(q.messages)) // those that were in flight exceed it
-	defer raiseLimit(-len(q.messages))
-	_, err = enqueue(singles(q.messages), false)
-	return true, err
+	return d.fs.Remove(path)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 // loseReserveSlack leaves the state after another program has won all the space that a shutdown may free.
 func (l *lab) loseReserveSlack() {
 	l.reserve.beginSpending() // stops the monitor from growing the file
-	l.reserve.file.shrinkBy(sharedVolumeSize, roundUp(l.reserve.reserved.Load()))
+	l.reserve.spend(sharedVolumeSize, func() error { return syscall.ENOSPC })
 	takeFreeSpace(l.T, l.opts.DataPath)
 }
 
@@ -39,7 +40,7 @@ func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
 				for range 2 {
 					l.loseReserveSlack()
 					l.Shutdown()
-					if _, err := os.Stat(filepath.Join(dir, rescueFileName)); err != nil {
+					if _, err := os.Stat(filepath.Join(dir, "nsqd.rescued.dat")); err != nil {
 						t.Fatal(err)
 					}
 					if freed {
@@ -49,7 +50,7 @@ func TestShutdownRescuesMessagesWhenFreedSpaceIsTaken(t *testing.T) {
 					}
 					l = newLab(l.T, small)
 				}
-				if _, err := os.Stat(filepath.Join(dir, rescueFileName)); !errors.Is(err, fs.ErrNotExist) {
+				if _, err := os.Stat(filepath.Join(dir, "nsqd.rescued.dat")); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("after the start, the rescue file gives %v, want it removed", err)
 				}
 				os.Remove(filepath.Join(dir, "other"))

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -19,7 +20,7 @@ func TestRescueFileFormat(t *testing.T) {
 	describe := func(queues []rescuedQueue) (text string) {
 		for _, q := range queues {
 			for _, m := range q.messages {
-				text += fmt.Sprintf("%s %s %s %d %d; ", q.name, m.ID, m.Body, m.Attempts, m.notBefore)
+				text += fmt.Sprintf("%s %s %s %d %d; ", q.name, m.Header[10:], m.Body, binary.BigEndian.Uint16(m.Header[8:]), m.Until)
 			}
 		}
 		return text

@@ -1,10 +1,13 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
-	"slices"
+	"math"
 )
 
+// This file admits new messages.
+//
 // All queues share the reserve's headroom. A topic with a backlog must leave a part of it unused, so that
 // it cannot stop the topics whose consumers keep up.
 
@@ -15,47 +18,179 @@ func (r *reserve) maxBacklogMargin() int64 {
 	return min(r.file.size.Load(), r.file.headroom.Load()) / 4
 }
 
-// backlogMargin returns the bytes that new messages for the channels must leave unused: as many as the
-// channels already use, up to maxBacklogMargin. That maximum applies if a durable channel cannot deliver,
-// and to the topic's own queue, for which channels is nil. No queue's mutex is held.
-func (r *reserve) backlogMargin(channels []*Channel) int64 {
-	most := r.maxBacklogMargin()
-	if channels == nil {
-		return most
-	}
-	var used int64
-	for _, c := range channels {
-		c.mu.Lock()
-		used += c.backlog.share.volatile
-		unread := !c.ephemeral && (c.paused || len(c.consumers) == 0)
-		c.mu.Unlock()
-		if unread {
-			return most
-		}
-	}
-	return min(used, most)
+// Queues are the durable queues that are to receive a batch. Their methods may take the queues' mutexes, so a
+// caller that passes them must hold none.
+type Queues interface {
+	// Len returns their number.
+	Len() int
+	// FreeSlots returns the lowest and the highest number of free memory slots among them. A queue has none if its
+	// memory budget lacks size bytes.
+	FreeSlots(size int64) (least, most int)
 }
 
-// servesConsumers reports whether the refusal of a publish for its backlog leaves a durable topic whose
-// consumers can receive new messages. The server then stays healthy, so that publishers still reach that
-// topic. No queue's mutex is held.
-func (r *reserve) servesConsumers(refused *spaceRequest) bool {
-	if refused.backlogged == nil {
+// Destinations are the Queues of one topic.
+type Destinations interface {
+	Queues
+	// Backlog returns the bytes of their memory-only messages, or math.MaxInt64 if one of them cannot deliver.
+	Backlog() int64
+	// Reclaim removes their consumed segments.
+	Reclaim()
+}
+
+// A Request describes the space that a batch needs.
+type Request struct {
+	Size     int64 // bytes in each destination
+	Overhead int64 // further bytes of the memory budget in each destination
+	Reserved int64 // the part of the total that the reserve already covers
+	Slots    int   // memory slots that each destination needs to keep the batch in memory, or StraightToDisk
+	New      bool  // it is a publish, which must leave space for moving accepted messages
+}
+
+// StraightToDisk is Request.Slots for a batch that must not stay in memory.
+const StraightToDisk = math.MaxInt
+
+// Admit claims space for a batch. The caller releases the claim when the batch is stored. Admit is generic so that a
+// publish allocates nothing.
+func Admit[D Destinations](r *reserve, to D, request Request) (claim int64, err error) {
+	if r == nil {
+		return 0, nil
+	}
+	queues := int64(to.Len())
+	claim = queues*request.Size - request.Reserved
+	if claim <= 0 {
+		return 0, nil
+	}
+	margin := queues*queueOverhead + rewriteMargin
+	if request.New {
+		margin = queues*queueOverhead + publishMargin
+	}
+
+	try := func() bool {
+		if !r.file.growing.Load() { // on a full disk, even a brief claim could make another one fail
+			if err = checkSpace(r, to, claim+margin, request); err != nil {
+				return false
+			}
+		}
+		pending := r.beginClaim(claim) + queues*queueOverhead
+		if request.Slots != StraightToDisk {
+			preallocate(r, to, pending)
+		}
+		if err = checkSpace(r, to, margin, request); err != nil {
+			r.release(claim)
+		}
+		return err == nil
+	}
+	if r.confirm(try) {
+		return claim, nil
+	}
+
+	// Consumed segments may occupy the space. A search of all queues is too slow to repeat for each refusal.
+	if !r.setSearched(true) {
+		r.reclaimSpace()
+	} else {
+		to.Reclaim()
+	}
+	if r.confirm(try) {
+		return claim, nil
+	}
+	return 0, err
+}
+
+// checkSpace returns an error unless the destinations can use n bytes beyond all claims.
+func checkSpace[D Destinations](r *reserve, to D, n int64, request Request) error {
+	onDisk, inMemory := r.spare()
+	if inMemory < n {
+		return ErrReserved
+	}
+
+	if onDisk < n { // only messages that stay in memory can use the file
+		if request.Slots == StraightToDisk {
+			return ErrReserved
+		}
+		if least, _ := to.FreeSlots(int64(to.Len()) * (request.Size + request.Overhead)); least < request.Slots {
+			return errBacklogged
+		}
+	}
+
+	left := inMemory - n
+	if request.Slots != StraightToDisk && left < r.maxBacklogMargin() && left < to.Backlog() {
+		return errBacklogged
+	}
+	return nil
+}
+
+// preallocate makes the file cover pending more bytes, if the destinations may keep them in memory. The file
+// normally grows in the background, ahead of the messages.
+func preallocate[Q Queues](r *reserve, to Q, pending int64) {
+	f, needed := &r.file, r.needed()
+	switch unused := f.usable() - needed; {
+	case !f.growing.Load():
+	case unused < pending && !f.filled.Load(): // filling is too slow to wait for
+		if _, most := to.FreeSlots(0); most > 0 || unused < 0 {
+			f.awaitGrowth(r.stopping, needed+pending)
+		}
+	case unused < f.headroom.Load()/2:
+		f.requestGrowth()
+	}
+}
+
+// serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.
+func (r *reserve) serves(to Destinations, size int64) bool {
+	queues, backlog := int64(to.Len()), to.Backlog()
+	if queues == 0 || backlog >= r.maxBacklogMargin() {
 		return false
 	}
+	slots, _ := to.FreeSlots(0)
 	_, inMemory := r.spare()
-	return slices.ContainsFunc(refused.backlogged.table.sorted(), func(t *Topic) bool {
-		t.mu.Lock()
-		channels := t.receiversLocked(0)
-		t.mu.Unlock()
-		queues, margin := t.durableBacklogs(channels), r.backlogMargin(channels)
-		if len(queues) == 0 || margin >= r.maxBacklogMargin() {
-			return false
-		}
-		if t == refused.backlogged {
-			margin += refused.size
-		}
-		slots, _ := freeSlotsOf(queues, 0)
-		return slots > 0 && inMemory >= margin+publishMargin+int64(len(queues))*queueOverhead
-	})
+	return slots > 0 && inMemory >= backlog+size+publishMargin+queues*queueOverhead
+}
+
+// A spaceRefusal describes a publish that lacked space.
+type spaceRefusal struct {
+	Queues Queues
+	Size   int64 // bytes for all queues together
+	Err    error
+
+	// ServesAny reports whether reserve.serves holds for any topic. It is required if Err comes from Admit.
+	ServesAny func() bool
+}
+
+// spared reports whether the refusal concerns only a backlog, while other consumers still receive new messages.
+// The server then stays healthy, so that publishers still reach their topics.
+func (f *spaceRefusal) spared() bool { return errors.Is(f.Err, errBacklogged) && f.ServesAny() }
+
+// refused makes the server unhealthy until such a publish would succeed, unless it still serves other topics.
+func (r *reserve) refused(refusal spaceRefusal) {
+	if r != nil && !refusal.spared() {
+		r.lastRefusal.Store(&refusal)
+		r.health.failed(reserveName, refusal.Err)
+	}
+}
+
+// accepted follows the admission of a publish, which may end the failure of an earlier refusal.
+func (r *reserve) accepted() {
+	if r == nil || !r.health.failing() {
+		return
+	}
+	if onDisk, _ := r.spare(); onDisk >= publishMargin || r.acceptsAgain() {
+		r.health.succeeded(reserveName)
+	}
+}
+
+// acceptsAgain reports whether a publish like the last refused one would fit in memory now, or is spared.
+func (r *reserve) acceptsAgain() bool {
+	last := r.lastRefusal.Load()
+	if last == nil {
+		return false
+	}
+	if last.spared() {
+		return true
+	}
+
+	least, _ := last.Queues.FreeSlots(min(last.Size, publishMargin))
+	_, inMemory := r.spare()
+	if errors.Is(last.Err, errBacklogged) {
+		inMemory -= r.maxBacklogMargin()
+	}
+	return least > 0 && inMemory >= min(last.Size, r.file.headroom.Load()/2)+publishMargin+int64(last.Queues.Len())*queueOverhead
 }

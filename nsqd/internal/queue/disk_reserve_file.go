@@ -111,6 +111,7 @@ func (f *reserveFile) usable() int64 {
 	return size - min(size, f.headroom.Load())/8
 }
 
+// roundUp returns the bytes of the blocks that a file of n bytes occupies.
 func roundUp(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
 
 // stat updates and returns the size, because an operator may have deleted the file. f.resizing is held.
@@ -205,7 +206,7 @@ func (r *reserve) beginSpending() (end func()) {
 
 // spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
 // during a flush, spend frees that much of the file and tries again at once. Another program can
-// take that space, so spend leaves enough of the file for the messages in memory; see disk_rescue.go.
+// take that space, so spend leaves enough of the file for the messages in memory; see rescue.go.
 func (r *reserve) spend(size int64, write func() error) error {
 	err := write()
 	if r == nil {
@@ -219,6 +220,18 @@ func (r *reserve) spend(size int64, write func() error) error {
 		r.measure()
 	}
 	return err
+}
+
+// spendSpare is Spend for an optional write. Until the shutdown, one of more than a block must leave the reserve
+// intact.
+func (r *reserve) spendSpare(size int64, write func() error) error {
+	if r != nil && size > blockSize && r.file.spending.Load() == 0 {
+		if !r.claim(size) {
+			return ErrReserved
+		}
+		defer r.release(size)
+	}
+	return r.spend(size, write)
 }
 
 // shrinkBy frees up to n of the bytes beyond keep, and reports whether there were any.

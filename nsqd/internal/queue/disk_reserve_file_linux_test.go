@@ -172,7 +172,7 @@ func TestShutdownUsesTheReserve(t *testing.T) {
 					}
 				}
 				l.Shutdown()
-				if dataPathBytes(t, l.opts.DataPath, rescueFileName) > 0 {
+				if dataPathBytes(t, l.opts.DataPath, "nsqd.rescued.dat") > 0 {
 					t.Error("some messages are not in upstream's format, although no other program took their space")
 				}
 				takeFreeSpace(t, l.opts.DataPath)
@@ -224,10 +224,25 @@ func TestRestartOnAFullDiskKeepsTheReserve(t *testing.T) {
 	})
 }
 
+// withoutAllocate is a file system that cannot allocate space without writing it.
+type withoutAllocate struct{ datadir.FS }
+
+type fileWithoutAllocate struct{ datadir.File }
+
+func (w withoutAllocate) OpenFile(path string, flag int) (datadir.File, error) {
+	f, err := w.FS.OpenFile(path, flag)
+	if err != nil {
+		return nil, err
+	}
+	return fileWithoutAllocate{f}, nil
+}
+
+func (fileWithoutAllocate) Allocate(int64, int64) error { return errors.ErrUnsupported }
+
 func TestReserveFileFollowsTheMessagesInMemory(t *testing.T) {
-	for name, filled := range map[string]bool{"fallocate": false, "written": true} {
+	for name, fsys := range map[string]datadir.FS{"fallocate": datadir.OS, "written": withoutAllocate{datadir.OS}} {
 		t.Run(name, func(t *testing.T) {
-			inLab(t, onSharedVolume(t), func(l *lab) {
+			inLabOn(t, fsys, onSharedVolume(t), func(l *lab) {
 				r, idle := newDeliveryRig(l, 100), l.opts.DiskReserve
 				want := func(when string, least int64) {
 					t.Helper()
@@ -236,8 +251,7 @@ func TestReserveFileFollowsTheMessagesInMemory(t *testing.T) {
 					}
 				}
 				want("idle", idle)
-				l.reserve.file.filled.Store(filled)
-				r.check(os.Remove(reservePath(l.opts)))
+				r.check(os.Remove(filepath.Join(l.opts.DataPath, "nsqd.reserve")))
 				takeFreeSpace(t, l.opts.DataPath)
 				want("deleted on a full disk", 0)
 				l.wantState(200, cluster.Failing)

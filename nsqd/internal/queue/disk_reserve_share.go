@@ -1,14 +1,22 @@
 package queue
 
-// A reserveShare is one backlog's part of the disk reserve.
+import "fmt"
+
+// A reserveShare is one queue's part of the disk reserve. The queue's mutex guards it.
 //
-// Invariant: volatile is the diskSize of the queue's memory-only messages, including the deferred and
+// Invariant: volatile is the size on disk of the queue's memory-only messages, including the deferred and
 // in-flight ones. Whenever the queue's mutex is free, reserved equals needed, and the reserve includes it.
 type reserveShare struct {
 	reserve  *reserve // read-only; nil for an ephemeral queue, and if the reserve is off
 	volatile int64
 	reserved int64
 }
+
+// newShare returns an empty share of r, which may be nil.
+func (r *reserve) newShare() reserveShare { return reserveShare{reserve: r} }
+
+// size returns the bytes of the memory-only messages.
+func (s *reserveShare) size() int64 { return s.volatile }
 
 // needed returns the bytes that a shutdown would write for the queue.
 func (s *reserveShare) needed() int64 {
@@ -36,3 +44,17 @@ func (s *reserveShare) settle() { s.add(0) }
 
 // clear releases the whole share.
 func (s *reserveShare) clear() { s.add(-s.volatile) }
+
+// check returns an error if the invariant is violated.
+func (s *reserveShare) check() error {
+	if s.reserved != s.needed() {
+		return fmt.Errorf("%d bytes of disk space are reserved, want %d", s.reserved, s.needed())
+	}
+	// The sum of the shares would need the mutexes of all queues, so only the model test compares it.
+	if r := s.reserve; r != nil {
+		if claimed := r.claimed.Load(); claimed < 0 {
+			return fmt.Errorf("the disk reserve has %d claimed bytes", claimed)
+		}
+	}
+	return nil
+}

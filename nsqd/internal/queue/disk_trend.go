@@ -15,13 +15,16 @@ const (
 
 // A diskTrend measures how fast the backlog on disk grows. It is safe for concurrent use.
 type diskTrend struct {
-	size func() int64 // bytes in all disk queues
+	size func() int64
 
 	mu       sync.Mutex
 	sizes    []int64 // one for each trendInterval of the last trendSpan, the oldest first
 	imports  int     // calls of exclude that have not ended
 	restarts uint64  // calls of exclude that have ended
 }
+
+// newDiskTrend returns a diskTrend of size, which returns the bytes in all disk queues.
+func newDiskTrend(size func() int64) *diskTrend { return &diskTrend{size: size} }
 
 // run samples the size until ctx is done.
 func (d *diskTrend) run(ctx context.Context) {
@@ -78,20 +81,4 @@ func (d *diskTrend) rate() int64 {
 		return 0
 	}
 	return max(0, size-d.sizes[0]) / int64(trendSpan/time.Second)
-}
-
-// diskBytes returns the size of the messages in all disk queues.
-func (tt *topicTable) diskBytes() (bytes int64) {
-	add := func(q Ref) {
-		if q.store != nil {
-			bytes += q.store.queue.Bytes()
-		}
-	}
-	for _, t := range tt.sorted() {
-		add(t.Ref())
-		for _, c := range t.sorted() {
-			add(c.Ref())
-		}
-	}
-	return bytes
 }

@@ -85,19 +85,6 @@ func (h *held) check() error {
 	return nil
 }
 
-func (s *reserveShare) check() error {
-	if s.reserved != s.needed() {
-		return fmt.Errorf("%d bytes of disk space are reserved, want %d", s.reserved, s.needed())
-	}
-	// The sum of the shares would need the mutexes of all queues, so only the model test compares it.
-	if r := s.reserve; r != nil {
-		if claimed := r.claimed.Load(); claimed < 0 {
-			return fmt.Errorf("the disk reserve has %d claimed bytes", claimed)
-		}
-	}
-	return nil
-}
-
 func (u *unreadRewrites) check(known map[MessageID]*Message) error {
 	var count, obsolete int
 	for _, m := range known {
@@ -239,8 +226,8 @@ func (c *Channel) checkResourcesLocked() error {
 	if len(b.known) > loaded.count+b.rewrites.obsolete {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.rewrites.obsolete)
 	}
-	if loaded.volatile != b.share.volatile {
-		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.volatile)
+	if loaded.volatile != b.share.size() {
+		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.size())
 	}
 	if loaded.away != b.recovered.away {
 		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", loaded.away, b.recovered.away)

@@ -14,7 +14,7 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		"the memory queue has":    func(c *Channel, by int64) { c.backlog.memory.bytes += by },
 		"held records weigh":      func(c *Channel, by int64) { c.backlog.held.finished += int(by) },
 		"are releasable":          func(c *Channel, by int64) { c.backlog.held.releasable += by },
-		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.reserved += by },
+		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.subtract(-by) },
 		"unread rewrites":         func(c *Channel, by int64) { c.backlog.rewrites.obsolete += int(by) },
 		"moves with":              func(c *Channel, by int64) { c.backlog.moves.queued.messages += by },
 		"arriving":                func(c *Channel, by int64) { c.backlog.recovered.arriving.bytes -= by },

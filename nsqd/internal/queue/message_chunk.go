@@ -3,6 +3,8 @@ package queue
 import (
 	"encoding/binary"
 	"slices"
+
+	"nsqraft/nsqd/internal/queue/internal/deferral"
 )
 
 // frameHeader is the number of bytes before a body in a disk queue or a chunk.
@@ -154,4 +156,29 @@ func cloneForChannel(batch []chunk) []chunk {
 		}
 	}
 	return batch
+}
+
+// diskSize returns the bytes that the message needs on disk. It includes a deadline record,
+// because a consumer can defer any message.
+func (m *Message) diskSize() int64 { return int64(frameHeader + len(m.Body) + deferral.EntrySize) }
+
+// diskSize returns the sum of Message.diskSize over the chunk.
+func (p *chunk) diskSize() int64 { return int64(p.size() + p.count*deferral.EntrySize) }
+
+// diskSize returns the sum of Message.diskSize over the batch.
+func diskSize(batch []chunk) (n int64) {
+	for i := range batch {
+		n += batch[i].diskSize()
+	}
+	return n
+}
+
+// volatileSize is diskSize for the memory-only messages of the batch.
+func volatileSize(batch []chunk) (n int64) {
+	for i := range batch {
+		if !batch[i].stored() {
+			n += batch[i].diskSize()
+		}
+	}
+	return n
 }

@@ -150,7 +150,9 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	written := func() {}
 	if !d.likePublish {
-		n, written = t.env.moveReserve.makeRoom(bodies, d.origins, max(1, len(channels)))
+		n, written = t.env.moveReserve.makeRoom(len(bodies), max(1, len(channels)), func(n int) (each, shared int64) {
+			return sizeOfBodies(bodies[:n]).bytes, origin.Size(d.origins[:min(n, len(d.origins))])
+		})
 		bodies = bodies[:n]
 	}
 	commit := t.env.beginCommit()
@@ -266,7 +268,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
 	origins := d.origins[:min(len(d.origins), len(bodies))]
-	claim, err := t.claimSpace(channels, diskSize(s.chunks)+origin.Size(origins), 0, rewriteMargin, straightToDisk)
+	claim, err := Admit(t.env.reserve, destinations{t, channels}, Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: StraightToDisk})
 	if err != nil {
 		return s, receipt, err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/datadir"
-	"nsqraft/nsqd/internal/origin"
 )
 
 const (
@@ -32,22 +31,21 @@ var errMoveReserved = fmt.Errorf("%w: the remaining space is reserved for moving
 // move can free space. A nil moveReserve keeps no space. It is safe for concurrent use.
 type moveReserve struct {
 	// Read-only.
-	env          *queueEnv
-	reclaimSpace func() // removes the consumed segments of all disk queues
+	config  monitorConfig
+	health  *health
+	reserve *reserve // may be nil
 
 	file    reserveFile // its headroom is the full size, and spending counts the moves that use freed space
 	lacking atomic.Bool // the file is incomplete, because moves use its space or the disk is full
 }
 
 // newMoveReserve returns nil if the options turn the reserve off.
-func newMoveReserve(env *queueEnv, reclaimSpace func()) *moveReserve {
-	if env.opts.DiskReserve == 0 {
+func newMoveReserve(c monitorConfig, h *health, r *reserve) *moveReserve {
+	if c.Options.DiskReserve == 0 {
 		return nil
 	}
-	m := &moveReserve{env: env, reclaimSpace: reclaimSpace}
-	m.file.fs = env.fs
-	m.file.path = filepath.Join(env.opts.DataPath, moveReserveFileName)
-	return m
+	path := filepath.Join(c.Options.DataPath, moveReserveFileName)
+	return &moveReserve{config: c, health: h, reserve: r, file: reserveFile{fs: c.FS, path: path}}
 }
 
 // open adopts the file that a crash or a shutdown on a full disk has left in dir, and adjusts it. A nil
@@ -62,7 +60,7 @@ func (m *moveReserve) open(fsys datadir.FS, dir string) error {
 	if m == nil {
 		return nil
 	}
-	size := m.env.opts.DiskReserve
+	size := m.config.Options.DiskReserve
 	if total, err := fsys.TotalSpace(dir); err == nil {
 		size = min(size, total/8)
 	}
@@ -73,13 +71,13 @@ func (m *moveReserve) open(fsys datadir.FS, dir string) error {
 
 // spare returns the free bytes that the messages in memory do not need. Unknown free space counts as unlimited.
 func (m *moveReserve) spare() int64 {
-	if r := m.env.reserve; r != nil {
+	if r := m.reserve; r != nil {
 		r.remeasure()
 		onDisk, _ := r.spare()
 		return onDisk
 	}
 	const unlimited = math.MaxInt64 / 2
-	free, err := m.env.fs.FreeSpace(filepath.Clean(m.env.opts.DataPath))
+	free, err := m.config.FS.FreeSpace(filepath.Clean(m.config.Options.DataPath))
 	if err != nil {
 		return unlimited
 	}
@@ -93,7 +91,7 @@ func (m *moveReserve) adjust() error {
 		return nil
 	}
 	if m.lacking.Load() {
-		m.reclaimSpace()
+		m.config.ReclaimSpace()
 	}
 	return m.resize()
 }
@@ -107,13 +105,13 @@ func (m *moveReserve) resize() (err error) {
 	switch {
 	case f.spending.Load() > 0:
 		return nil
-	case m.env.policies.Load().HasDeadLetterTopics():
+	case m.config.HasDeadLetterTopics():
 		lacking, err = m.grow()
 	case f.size.Load() > 0:
 		err = m.remove()
 	}
 	if m.lacking.Swap(lacking) && !lacking {
-		m.env.health.succeeded(moveReserveName)
+		m.health.succeeded(moveReserveName)
 	}
 	return err
 }
@@ -127,12 +125,12 @@ func (m *moveReserve) grow() (lacking bool, err error) {
 		return false, nil
 	}
 	n := min(missing, m.spare()-rewriteMargin) / blockSize * blockSize
-	if n <= 0 || !m.env.reserve.claim(n, rewriteMargin) {
+	if n <= 0 || !m.reserve.claim(n) {
 		return true, nil
 	}
-	defer m.env.reserve.release(n)
+	defer m.reserve.release(n)
 	err = f.allocate(size, n)
-	m.env.reserve.wroteBytes(n)
+	m.reserve.wroteBytes(n)
 	f.stat()
 	if isDiskFull(err) {
 		return true, nil
@@ -142,15 +140,16 @@ func (m *moveReserve) grow() (lacking bool, err error) {
 
 // remove deletes the file. m.file.resizing is held.
 func (m *moveReserve) remove() error {
-	if err := m.env.fs.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := m.config.FS.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	m.file.size.Store(0)
 	return nil
 }
 
-// isLacking reports whether the file is incomplete for lack of space.
-func (m *moveReserve) isLacking() bool { return m != nil && m.lacking.Load() }
+// limitsPublishes reports whether a publish must call admitPublish, because the file is incomplete for lack of
+// space. With a Reserve, publishMargin already keeps publishes from the space of a move.
+func (m *moveReserve) limitsPublishes() bool { return m != nil && m.reserve == nil && m.lacking.Load() }
 
 // admitPublish completes the file, and returns an error if that fails for lack of space. Otherwise publishes
 // would take the space that the moves have borrowed.
@@ -159,25 +158,25 @@ func (m *moveReserve) admitPublish() error {
 	if !m.lacking.Load() {
 		return nil
 	}
-	m.env.health.failed(moveReserveName, errMoveReserved)
+	m.health.failed(moveReserveName, errMoveReserved)
 	return errMoveReserved
 }
 
 // makeRoom frees the part of the file that a move to the given number of queues needs beyond the free space.
-// It returns how many of the bodies the move should write, which is at least one. origins is nil, or has an
-// element for each body. The file does not grow until end is called.
-func (m *moveReserve) makeRoom(bodies, origins [][]byte, queues int) (n int, end func()) {
+// It returns how many of the messages the move should write, which is at least one. size returns the bytes of
+// the first n messages in each queue, and in a file that the queues share. The file does not grow until end is called.
+func (m *moveReserve) makeRoom(messages, queues int, size func(n int) (each, shared int64)) (n int, end func()) {
 	needed := func(n int) int64 {
-		each := sizeOfBodies(bodies[:n]).bytes + int64(n)*recordOverhead + queueOverhead
-		return int64(queues)*each + origin.Size(origins[:min(n, len(origins))]) + rewriteMargin
+		each, shared := size(n)
+		return int64(queues)*(each+int64(n)*recordOverhead+queueOverhead) + shared + rewriteMargin
 	}
-	n = len(bodies)
+	n = messages
 	if m == nil || m.file.size.Load() == 0 || m.spare() >= needed(n) {
 		return n, func() {}
 	}
 	f := &m.file
 	end = m.beginSpending()
-	m.reclaimSpace()
+	m.config.ReclaimSpace()
 	spare := m.spare()
 	for n > 1 && needed(n) > spare+f.size.Load() {
 		n /= 2

@@ -57,7 +57,7 @@ func TestDeadLettersLeaveACompletelyFullDisk(t *testing.T) {
 		if s := r.status("t", "c"); s.Pending != 0 || s.DeadLettered.Total != uint64(failed) || r.Health() != nil {
 			t.Errorf("after %d failures, the status is %+v and the health %v", failed, s, r.Health())
 		}
-		if size := dataPathBytes(t, r.opts.DataPath, moveReserveFileName); size != 256<<10 {
+		if size := dataPathBytes(t, r.opts.DataPath, "nsqd.moves.reserve"); size != 256<<10 {
 			t.Errorf("the reserve has %d bytes, want all of them again", size)
 		}
 		r.put(1000, 'a', 1000, 0)
@@ -109,7 +109,7 @@ func TestPublishesLeaveFreedSpaceToTheMoveReserve(t *testing.T) {
 		}
 		l.setPolicies()
 		r.put(1, 'a', 1, 0)
-		if size := dataPathBytes(t, l.opts.DataPath, moveReserveFileName); size != 0 {
+		if size := dataPathBytes(t, l.opts.DataPath, "nsqd.moves.reserve"); size != 0 {
 			t.Errorf("without a dead-letter topic, the reserve has %d bytes", size)
 		}
 	})

@@ -5,21 +5,6 @@ import (
 	"nsqraft/nsqd/internal/redo"
 )
 
-// syncsPublishes reports whether a publish is acknowledged only after an fsync.
-func syncsPublishes(o *options.Options) bool { return o.SyncEvery == 1 }
-
-// writesPublishes reports whether a publish is acknowledged only after its messages and queues are in files.
-// With replication, a crash of the process would otherwise leave the replica with the only copy.
-func writesPublishes(o *options.Options) bool { return syncsPublishes(o) || o.Copies > 1 }
-
-// memoryLimit returns how many memory-only messages a durable queue may hold.
-func memoryLimit(o *options.Options) int64 {
-	if writesPublishes(o) {
-		return 0
-	}
-	return o.MemQueueSize
-}
-
 // A commit makes the writes durable that follow beginCommit. After an error, their messages stay queued, but a
 // crash may lose them.
 type commit struct {
@@ -47,7 +32,7 @@ func (c commit) await() error {
 
 // awaitPublished waits until a publish to a durable topic is as durable as the options require.
 func (c commit) awaitPublished() error {
-	if !writesPublishes(c.env.opts) {
+	if !options.WritesPublishes(c.env.opts) {
 		return nil
 	}
 	if err := c.env.metadata.persist(); err != nil || c.env.redo == nil {

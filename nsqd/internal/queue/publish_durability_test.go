@@ -2,13 +2,11 @@ package queue
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/stats"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -99,47 +96,6 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 			t.Errorf("%q: error %v, want %q in it", content, err, want)
 		}
 	}
-}
-
-// For an empty path, os.CreateTemp would use the temporary directory, which may be on another disk.
-func TestProbeIsInTheWorkingDirectory(t *testing.T) {
-	t.Chdir(t.TempDir())
-	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	if err := probe(datadir.OS, "", probeSize); err != nil {
-		t.Error(err)
-	}
-}
-
-// An error from a full disk ends when there is space again, even if the queue gets no more writes. Other errors
-// remain.
-func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := options.Default()
-		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
-		o.MemQueueSize = 0 // with a disk reserve, only a refused publish is a failure
-		s := newServer(o, hclog.NewNullLogger())
-		s.background.Go(func() { s.disk.watchHealth(s.env.stopping) })
-		s.health.failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})
-		time.Sleep(time.Minute)
-		if s.Health() == nil {
-			t.Error("health is OK while nothing can be written")
-		}
-		if err := os.Mkdir(o.DataPath, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(2 * probeInterval)
-		if err := s.Health(); err != nil {
-			t.Errorf("health is %v, want no error", err)
-		}
-		broken := errors.New("input/output error")
-		s.health.failed("broken", broken)
-		time.Sleep(time.Minute)
-		if s.Health() != broken {
-			t.Errorf("health is %v, want %v", s.Health(), broken)
-		}
-		s.Stop()
-		s.background.Wait()
-	})
 }
 
 // A message that stays unfinished does not retain all later ones on disk. A crash brings back that message, but

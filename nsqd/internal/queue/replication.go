@@ -13,7 +13,8 @@ func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 // Replicate makes the queues report their changes to p, and holds their deliveries until p resumes
 // them. It must precede Load. random returns a random number.
 func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
-	b.env.replication, b.health.damaged, b.replication.listed = p, p.Damaged, p.Listed
+	b.env.replication, b.replication.listed = p, p.Listed
+	b.health.onDamage(p.Damaged)
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
 	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.

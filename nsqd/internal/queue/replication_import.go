@@ -147,7 +147,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	}
 	batch := singles(messages)
 	size := diskSize(batch) + origin.Size(origins)
-	if !env.reserve.claim(size, rewriteMargin) {
+	if !env.reserve.claim(size) {
 		env.reserve.yield()
 		return receipt, ErrReserved
 	}

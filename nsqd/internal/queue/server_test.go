@@ -2,9 +2,11 @@ package queue
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -47,6 +49,12 @@ func newLab(t testing.TB, change func(*options.Options)) *lab {
 func inLab(t *testing.T, change func(*options.Options), scenario func(l *lab)) {
 	t.Helper()
 	testkit.InLab(t, change, func(l *testkit.Lab) { scenario(labWithBroker(l)) })
+}
+
+// inLabOn is inLab with the given file system.
+func inLabOn(t *testing.T, fsys datadir.FS, change func(*options.Options), scenario func(l *lab)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { scenario(labWithBroker(testkit.NewLabOn(t, fsys, testkit.Log(t), change))) })
 }
 
 // previewSize is the number of bytes of each body that GET /messages returns by default.

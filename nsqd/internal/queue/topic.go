@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -150,7 +151,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 // commitsChannels reports whether a publish to an ephemeral topic must wait for the redo log. A recovery would
 // otherwise cut the messages off the topic's durable channels.
 func (t *Topic) commitsChannels() bool {
-	if !syncsPublishes(t.env.opts) {
+	if !options.SyncsPublishes(t.env.opts) {
 		return false
 	}
 	t.mu.Lock()

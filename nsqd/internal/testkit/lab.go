@@ -17,7 +17,9 @@ import (
 	"nsqraft/internal/api/stats"
 	"nsqraft/internal/api/wire"
 	"nsqraft/internal/testing/nsqtest"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/testhook"
 )
 
 // A Lab is a server on an in-memory network, without an HTTP listener, so it can run on synctest's clock. Its
@@ -46,6 +48,12 @@ func NewLab(t testing.TB, change func(*options.Options)) *Lab {
 // NewLabLogging is NewLab with the given logger.
 func NewLabLogging(t testing.TB, log hclog.Logger, change func(*options.Options)) *Lab {
 	t.Helper()
+	return NewLabOn(t, datadir.OS, log, change)
+}
+
+// NewLabOn is NewLabLogging with the given file system.
+func NewLabOn(t testing.TB, fsys datadir.FS, log hclog.Logger, change func(*options.Options)) *Lab {
+	t.Helper()
 	o := options.Default()
 	o.BroadcastAddress = "nsqd"
 	o.ClientTimeout = 30 * 24 * time.Hour // peers answer heartbeats only while they wait for a frame
@@ -58,7 +66,7 @@ func NewLabLogging(t testing.TB, log hclog.Logger, change func(*options.Options)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	l := &Lab{Server: New(o, log), T: t, Network: nsqtest.NewNetwork()}
+	l := &Lab{Server: testhook.New(fsys, o, log), T: t, Network: nsqtest.NewNetwork()}
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil && !l.CloseMayFail {
 			t.Error(err)

@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"fmt"
+	"strings"
+)
+
+// salvageOrRescue is salvage for a queue with a reserve, which takes the messages that do not fit. mu is
+// not held.
+func (b *backlog) salvageOrRescue(batch []chunk) error {
+	left, err := b.write(batch)
+	if !isDiskFull(err) {
+		return b.salvage(left)
+	}
+	queue := rescuedQueue{name: b.store.name}
+	eachMessage(left, func(m *Message) {
+		queue.messages = append(queue.messages, rescuedMessage{Header: m.appendHeader(nil), Body: m.Body, Until: m.notBefore})
+	})
+	b.store.reserve.Rescue(queue)
+	return nil
+}
+
+func batchOfRescued(q rescuedQueue) []chunk {
+	messages := make([]*Message, len(q.messages))
+	for i, rescued := range q.messages {
+		m := &Message{notBefore: rescued.Until}
+		m.decode(rescued.Header) // cannot fail for a whole header
+		m.Body, messages[i] = rescued.Body, m
+	}
+	return singles(messages)
+}
+
+// requeueRescued queues the messages durably, or else in memory, and reports the latter. It creates the
+// queue if the shutdown could not write nsqd.dat.
+func (tt *topicTable) requeueRescued(q rescuedQueue) (inMemory bool, err error) {
+	topic, channel, isChannel := strings.Cut(q.name, ":")
+	t, err := tt.create(topic, false)
+	if err != nil {
+		return false, err
+	}
+	b, enqueue := &t.backlog, t.enqueue
+	if isChannel {
+		c := t.FindChannel(channel) // a copy stays a copy
+		if c == nil {
+			if c, err = t.Channel(channel); err != nil {
+				return false, err
+			}
+		}
+		b, enqueue = &c.backlog, c.enqueue
+	}
+	if err = tt.env.metadata.persist(); err == nil {
+		if _, err = enqueue(batchOfRescued(q), true); err == nil {
+			return false, b.store.queue.Sync()
+		}
+	}
+	if !isDiskFull(err) {
+		return false, err
+	}
+	if tt.env.reserve == nil {
+		return false, fmt.Errorf("%w; free some disk space", err)
+	}
+	raiseLimit := func(n int) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.limit += n
+	}
+	raiseLimit(len(q.messages)) // those that were in flight exceed it
+	defer raiseLimit(-len(q.messages))
+	_, err = enqueue(batchOfRescued(q), false)
+	return true, err
+}

@@ -1,0 +1,136 @@
+package queue
+
+import (
+	"math"
+	"slices"
+)
+
+// admit claims disk space for a published batch in each durable channel, or in the topic if
+// channels is nil. The caller releases the claim when the batch is stored. mu is not held.
+func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
+	to, r := destinations{t, channels}, t.env.reserve
+	if m := t.env.moveReserve; m.limitsPublishes() && to.Len() > 0 {
+		if err := m.admitPublish(); err != nil {
+			return 0, err
+		}
+	}
+
+	size := diskSize(batch)
+	claim, err = Admit(r, to, Request{Size: size, Overhead: chunkOverhead, Slots: countOf(batch), New: true})
+	if err != nil {
+		total := size * int64(to.Len())
+		r.refused(spaceRefusal{Queues: to, Size: total, Err: err, ServesAny: func() bool { return t.table.servesConsumers(t, total) }})
+	} else if claim > 0 {
+		r.accepted()
+	}
+	return claim, err
+}
+
+// servesConsumers reports whether the consumers of any durable topic can receive new messages, although a
+// publish of size bytes to one topic was refused. No queue's mutex is held.
+func (tt *topicTable) servesConsumers(refused *Topic, size int64) bool {
+	return slices.ContainsFunc(tt.sorted(), func(t *Topic) bool {
+		t.mu.Lock()
+		to := destinations{t, t.receiversLocked(0)}
+		t.mu.Unlock()
+		if t == refused {
+			return tt.env.reserve.serves(to, size)
+		}
+		return tt.env.reserve.serves(to, 0)
+	})
+}
+
+// admitQueued is admit for a batch that moves from the topic's backlog to its channels.
+func (t *Topic) admitQueued(channels []*Channel, batch []chunk) (claim int64, err error) {
+	size, volatile := diskSize(batch), volatileSize(batch)
+	slots := countOf(batch)
+	if volatile < size {
+		slots = StraightToDisk
+	}
+	if t.ephemeral {
+		volatile = 0
+	}
+	return Admit(t.env.reserve, destinations{t, channels}, Request{Size: size, Overhead: chunkOverhead, Reserved: volatile, Slots: slots})
+}
+
+// durableBacklogs returns the backlogs of the stores that eachDestination visits.
+func (t *Topic) durableBacklogs(channels []*Channel) (queues backlogs) {
+	if channels == nil && !t.ephemeral {
+		return backlogs{&t.backlog}
+	}
+	for _, c := range channels {
+		if !c.ephemeral {
+			queues = append(queues, &c.backlog)
+		}
+	}
+	return queues
+}
+
+// eachDestination calls f with the store of each durable channel, or of the topic if channels is nil.
+func (t *Topic) eachDestination(channels []*Channel, f func(*store)) {
+	if channels == nil && !t.ephemeral {
+		f(t.backlog.store)
+	}
+	for _, c := range channels {
+		if !c.ephemeral {
+			f(c.backlog.store)
+		}
+	}
+}
+
+// backlogs implements diskspace.Queues.
+type backlogs []*backlog
+
+func (queues backlogs) Len() int { return len(queues) }
+
+func (queues backlogs) FreeSlots(size int64) (least, most int) {
+	least = math.MaxInt
+	for _, b := range queues {
+		b.mu.Lock()
+		n := b.freeSlotsLocked()
+		if b.budget.free() < size {
+			n = 0
+		}
+		b.mu.Unlock()
+		least, most = min(least, n), max(most, n)
+	}
+	return least, most
+}
+
+// destinations implements diskspace.Destinations.
+type destinations struct {
+	topic    *Topic
+	channels []*Channel // nil for the topic's own queue
+}
+
+func (d destinations) Len() (n int) {
+	d.topic.eachDestination(d.channels, func(*store) { n++ })
+	return n
+}
+
+func (d destinations) FreeSlots(size int64) (least, most int) {
+	return d.topic.durableBacklogs(d.channels).FreeSlots(size)
+}
+
+func (d destinations) Backlog() (used int64) {
+	if d.channels == nil {
+		return math.MaxInt64
+	}
+	for _, c := range d.channels {
+		c.mu.Lock()
+		used += c.backlog.share.size()
+		unread := !c.ephemeral && (c.paused || len(c.consumers) == 0)
+		c.mu.Unlock()
+		if unread {
+			return math.MaxInt64
+		}
+	}
+	return used
+}
+
+func (d destinations) Reclaim() {
+	d.topic.eachDestination(d.channels, func(st *store) { st.queue.GiveBack() })
+	if d.channels != nil && !d.topic.ephemeral {
+		d.topic.backlog.store.queue.GiveBack()
+	}
+}
