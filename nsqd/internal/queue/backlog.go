@@ -10,6 +10,7 @@ import (
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // A backlog holds the queued messages of a topic or channel: in memory up to a limit, and the rest
@@ -38,7 +39,7 @@ type backlog struct {
 	diskInUse     bool       // see acquireDisk
 	diskFree      *sync.Cond // broadcast when diskInUse becomes false
 	held          held       // records that were read from disk and not yet released
-	share         reserveShare
+	share         diskspace.Share
 	budget        budgetShare
 
 	parked     parkedSet // empty in a topic
@@ -75,7 +76,7 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	b.diskFree = sync.NewCond(mu)
 	b.moves = outgoingMoves{ended: sync.NewCond(mu)}
 	if s != nil {
-		b.share = s.reserve.newShare()
+		b.share = s.reserve.NewShare()
 		if mark := s.mark.load(); mark != 0 {
 			b.recovered.raise(mark)
 			if b.onDisk() > 0 {
@@ -137,8 +138,8 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 	if err == nil {
 		return nil
 	}
-	if !stored && isDiskFull(err) {
-		b.store.reserve.refused(spaceRefusal{Queues: backlogs{b}, Size: diskSize(batch), Err: err})
+	if !stored && diskspace.IsFull(err) {
+		b.store.reserve.Refused(diskspace.Refusal{Queues: backlogs{b}, Size: diskSize(batch), Err: err})
 	}
 	return err
 }
@@ -162,7 +163,7 @@ func (b *backlog) freeSlotsLocked() int {
 func (b *backlog) commitPutLocked(inMemory []chunk) {
 	b.endPutLocked(inMemory)
 	b.memory.pushAll(inMemory)
-	b.share.add(diskSize(inMemory))
+	b.share.Add(diskSize(inMemory))
 }
 
 // pushBackLocked appends a message that was already read or delivered to the memory queue.
@@ -318,7 +319,7 @@ func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqu
 // evictedLocked forgets messages that left memory for the tail of the disk queue, and releases their
 // earlier records. The caller has held the disk lock since the write, and holds mu.
 func (b *backlog) evictedLocked(batch []chunk) {
-	b.share.subtract(volatileSize(batch))
+	b.share.Subtract(volatileSize(batch))
 	for _, p := range batch {
 		if m := p.single; m != nil {
 			delete(b.known, m.ID)
@@ -361,7 +362,7 @@ func (b *backlog) takeVolatileLocked() (only []chunk) {
 // or its share of the disk reserve; releaseFinished passes the latter on.
 func (b *backlog) unreserveLocked(m *Message) {
 	if !m.stored() {
-		b.share.subtract(m.diskSize())
+		b.share.Subtract(m.diskSize())
 	}
 	b.borrowed.repay(m)
 }
@@ -411,7 +412,7 @@ func (b *backlog) finishedLocked(batch []chunk) {
 			b.recycleLocked(p.single)
 			continue
 		}
-		b.share.subtract(p.diskSize())
+		b.share.Subtract(p.diskSize())
 		if b.recovered.size.messages > 0 {
 			eachMessage([]chunk{p}, b.recovered.remove)
 		}
@@ -428,7 +429,7 @@ func (b *backlog) finishedLocked(batch []chunk) {
 // messages.
 func (b *backlog) releaseFinishedLocked() {
 	b.replication.flush()
-	b.share.settle()
+	b.share.Settle()
 	b.known = shrunk(b.known, &b.knownPeak)
 	if r := &b.recovered; (r.stale || r.size != queueSize{}) && !b.diskInUse && b.held.count == 0 && len(b.known) == 0 && b.depthLocked() == 0 {
 		r.setMeasured(queueSize{})
@@ -450,7 +451,7 @@ func (b *backlog) write(batch []chunk) (left []chunk, err error) {
 	return b.writeReserved(batch, func(size int64) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.share.add(-size)
+		b.share.Add(-size)
 	})
 }
 
@@ -467,7 +468,7 @@ func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left [
 	if len(batch) == 0 {
 		return nil, nil
 	}
-	end, scarce := b.store.reserve.beginScarceFlush(writeSizeLimit)
+	end, scarce := b.store.reserve.BeginScarceFlush(writeSizeLimit)
 	if !scarce {
 		return b.writeWith(put, batch)
 	}
@@ -485,10 +486,10 @@ func (b *backlog) writeReserved(batch []chunk, written func(size int64)) (left [
 // writeUnreserved is writeWith for rewrites. They are optional, and so must leave the disk reserve intact.
 func (b *backlog) writeUnreserved(put func([]chunk) error, batch []chunk) (left []chunk, err error) {
 	size := diskSize(batch)
-	if size > 0 && !b.store.reserve.claim(size) {
-		return batch, ErrReserved
+	if size > 0 && !b.store.reserve.Claim(size) {
+		return batch, diskspace.ErrReserved
 	}
-	defer b.store.reserve.release(size)
+	defer b.store.reserve.Release(size)
 	if size > 0 {
 		defer b.store.queue.BeginRewrite()()
 	}
@@ -538,7 +539,7 @@ func (b *backlog) empty(meanwhile func()) error {
 	clear(b.known)
 	b.suspects, b.retries = nil, retries{}
 	b.borrowed.repayAll()
-	b.share.clear()
+	b.share.Clear()
 	b.releaseFinishedLocked()
 	b.rewrites.clear()
 	b.recovered.clear()

@@ -13,6 +13,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // publishSized publishes n different bodies of the given size, and returns them sorted.
@@ -86,12 +87,12 @@ func TestCorruptBodiesAreRestoredFromTheReplica(t *testing.T) {
 		if s.stopped {
 			r.must(r.primary.Close())
 		}
-		segment, blocks := filepath.Join(dir, s.queue+".diskqueue.000000.dat"), []int64{3 * blockSize, 40 * blockSize, 90 * blockSize}
-		r.zero(segment, blockSize, blocks...)
+		segment, blocks := filepath.Join(dir, s.queue+".diskqueue.000000.dat"), []int64{3 * diskspace.BlockSize, 40 * diskspace.BlockSize, 90 * diskspace.BlockSize}
+		r.zero(segment, diskspace.BlockSize, blocks...)
 		hit := 0
 		for _, offset := range blocks {
 			frame := int64(frameHeader + s.size)
-			hit += int((offset+blockSize-1)/frame - offset/frame + 1)
+			hit += int((offset+diskspace.BlockSize-1)/frame - offset/frame + 1)
 		}
 		if s.stopped {
 			r.primary = r.start(withReplica, inDir(dir))
@@ -141,7 +142,7 @@ func TestCorruptParkedMessageIsRestoredOnce(t *testing.T) {
 		r.zero(filepath.Join(dir, "t:c.diskqueue.000000.dat"), 100, int64(2*s.size+500))
 		switch s.finder {
 		case "scan":
-			r.primary.health.damaged()
+			r.primary.health.Damaged()
 			r.await("the message is restored", func() bool { return c.backlog.onDisk() > 0 })
 			readAll()
 		case "restart":
@@ -264,7 +265,7 @@ func TestRestoredMessageStaysDeferredWhenItsDamagedRecordIsEvicted(t *testing.T)
 	}
 	readAll()
 	r.zero(filepath.Join(r.primary.opts.DataPath, "t:c.diskqueue.000000.dat"), 100, 2500)
-	r.primary.health.damaged()
+	r.primary.health.Damaged()
 	r.await("the message is restored", func() bool { return b.onDisk() > 0 })
 
 	c.mu.Lock()

@@ -44,7 +44,7 @@ func (b *backlog) forgetLostRewritesLocked() {
 		if m.finished {
 			delete(b.known, id)
 		} else if !m.stored() {
-			b.share.add(m.diskSize())
+			b.share.Add(m.diskSize())
 		}
 	}
 	b.rewrites.setBytes(0)

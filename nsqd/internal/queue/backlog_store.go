@@ -13,6 +13,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
@@ -34,8 +35,8 @@ type store struct {
 	mark      readMark
 	torn      tornRecords
 	ids       *idGenerator
-	health    *health
-	reserve   *reserve // may be nil
+	health    *diskspace.Health
+	reserve   *diskspace.Reserve // may be nil
 
 	// reading is held while records are reported to the deadlines, so that a recount finds none that was read.
 	reading     iolock.Mutex
@@ -62,7 +63,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
 	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
 	var err error
-	if s.deadlines, err = deferral.Open(e.fs, filepath.Join(o.DataPath, name+deferral.Suffix), e.reserve.spend); err != nil {
+	if s.deadlines, err = deferral.Open(e.fs, filepath.Join(o.DataPath, name+deferral.Suffix), e.reserve.Spend); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
 	settings := e.diskQueueOptions(name)
@@ -74,9 +75,9 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	settings.Failed = func(err error) {
 		// Corrupt data was logged and is skipped, so the queue remains healthy.
 		if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
-			h.failed(name, err)
+			h.Failed(name, err)
 		} else {
-			h.damaged()
+			h.Damaged()
 		}
 	}
 	s.queue, err = diskqueue.Open(o.DataPath, name, settings)
@@ -85,7 +86,7 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	}
 	s.loadHeadSince()
 	s.stopRecount = s.startRecount(e.recounts)
-	s.reserve.list(name, 1)
+	s.reserve.List(name, 1)
 	return s, nil
 }
 
@@ -100,8 +101,8 @@ func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
-		Budget:          e.disk.budget(),
-		RetryWrite:      e.reserve.spend,
+		Budget:          e.disk.Budget(),
+		RetryWrite:      e.reserve.Spend,
 		Plausible:       plausible,
 		Checksums:       options.WritesPublishes(o),
 		Unchecked:       e.metadata.checksums.found != checksumsWritten,
@@ -125,12 +126,12 @@ func (s *store) put(batch []chunk) (err error) {
 			closed := errors.Is(err, diskqueue.ErrClosed) // deleted concurrently, which is not a health problem
 			err = fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
 			if !closed {
-				s.health.failed(s.name, err)
+				s.health.Failed(s.name, err)
 			}
 			return
 		}
-		s.reserve.wroteBytes(diskSize(batch))
-		s.health.succeeded(s.name)
+		s.reserve.Wrote(diskSize(batch))
+		s.health.Succeeded(s.name)
 	}()
 	return s.deadlines.Append(s.deadlinesOf(batch), func() error { return s.putRecords(batch) })
 }
@@ -164,7 +165,7 @@ func hasDeferred(batch []chunk) bool {
 // accept is put for messages that are not on disk yet. It fails while the data directory is lost,
 // because the written messages would vanish when the process exits.
 func (s *store) accept(batch []chunk) error {
-	if err := s.health.dataPathError(); err != nil {
+	if err := s.health.DataPathError(); err != nil {
 		return fmt.Errorf("write to the disk queue of %s: %w", s.name, err)
 	}
 	return s.put(batch)
@@ -197,7 +198,7 @@ func (s *store) read(n int) ([]*Message, error) {
 		closed := errors.Is(err, diskqueue.ErrClosed)
 		err = fmt.Errorf("read from the disk queue of %s: %w", s.name, err)
 		if !closed {
-			s.health.failed(s.name, err)
+			s.health.Failed(s.name, err)
 		}
 		return nil, err
 	}
@@ -232,7 +233,7 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 	bodies, err := s.queue.Reread(records)
 	if err != nil {
 		err = fmt.Errorf("read deferred messages from the disk queue of %s: %w", s.name, err)
-		s.health.failed(s.name, err)
+		s.health.Failed(s.name, err)
 		return nil, err
 	}
 	messages := make([]*Message, len(bodies))
@@ -248,7 +249,7 @@ func (s *store) reread(records []diskqueue.Record) ([]*Message, error) {
 
 // empty drops all messages.
 func (s *store) empty() error {
-	if err := s.deadlines.Empty(s.queue.Empty); !isDiskFull(err) { // the messages are gone, and only the positions lack space
+	if err := s.deadlines.Empty(s.queue.Empty); !diskspace.IsFull(err) { // the messages are gone, and only the positions lack space
 		return err
 	}
 	return nil
@@ -256,11 +257,11 @@ func (s *store) empty() error {
 
 // remove drops all messages and the files.
 func (s *store) remove() error {
-	s.health.succeeded(s.name) // a deleted store must not keep the server unhealthy
+	s.health.Succeeded(s.name) // a deleted store must not keep the server unhealthy
 	s.stopRecount()
 	err := s.deadlines.Empty(s.queue.Delete)
 	s.mark.reset(0)
-	s.reserve.list(s.name, -1)
+	s.reserve.List(s.name, -1)
 	return cmp.Or(err, s.deadlines.Close(nil))
 }
 

@@ -14,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // Errors that package nsqd exports.
@@ -22,6 +23,9 @@ var (
 	ErrTopicNotFound   = errors.New("topic not found")
 	ErrChannelNotFound = errors.New("channel not found")
 )
+
+// ErrReserved is returned for a write that would leave too little disk space for a shutdown.
+var ErrReserved = diskspace.ErrReserved
 
 // Config holds the dependencies of a Broker. All fields are required.
 type Config struct {
@@ -51,14 +55,14 @@ type Broker struct {
 	log         hclog.Logger
 	env         *queueEnv
 	topics      *topicTable
-	reserve     *reserve // may be nil
+	reserve     *diskspace.Reserve // may be nil
 	metadata    *metadataFile
 	policies    *policyFile
-	disk        *diskMonitor
-	trend       *diskTrend
+	disk        *diskspace.Monitor
+	trend       *diskspace.Trend
 	drain       *drainer
 	replication *replicationQueues
-	health      *health
+	health      *diskspace.Health
 
 	background sync.WaitGroup // the goroutines that no component waits for
 }
@@ -76,7 +80,7 @@ func New(c Config) *Broker {
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)
-	b.disk = newDiskMonitor(monitorConfig{
+	b.disk = diskspace.New(diskspace.Config{
 		FS: c.FS, Options: opts, Log: log, Stopping: c.Stopping, ReclaimSpace: b.topics.reclaimSpace,
 		HasDeadLetterTopics: func() bool { return b.env.policies.Load().HasDeadLetterTopics() },
 	})
@@ -92,7 +96,7 @@ func New(c Config) *Broker {
 		notify: b.register, wake: make(chan struct{}, 1),
 	}
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
-	b.trend = newDiskTrend(b.topics.diskBytes)
+	b.trend = diskspace.NewTrend(b.topics.diskBytes)
 	b.replication = &replicationQueues{env: b.env, topics: b.topics, trend: b.trend}
 	b.env.metadata, b.env.lookupd = b.metadata, c.NewLookupClient(b)
 	return b
@@ -114,7 +118,7 @@ func (b *Broker) Prepare() error {
 		}
 	}
 	b.policies.load()
-	b.disk.open()
+	b.disk.Open()
 	return nil
 }
 
@@ -129,7 +133,7 @@ func (b *Broker) Load() error {
 	if err := b.topics.load(); err != nil {
 		return err
 	}
-	if err := b.disk.loadRescued(b.topics.requeueRescued); err != nil {
+	if err := b.disk.LoadRescued(b.topics.requeueRescued); err != nil {
 		return err
 	}
 	b.topics.beginChecksums(unlistedErr)
@@ -151,12 +155,12 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
-	b.background.Go(func() { b.trend.run(ctx) })
-	b.background.Go(func() { b.disk.run(ctx, b.metadata.watching(checkDataPath), b.stateReporter()) })
+	b.background.Go(func() { b.trend.Run(ctx) })
+	b.background.Go(func() { b.disk.Run(ctx, b.metadata.watching(checkDataPath), b.stateReporter()) })
 }
 
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
-func (b *Broker) SpendReserve() (end func()) { return b.reserve.beginSpending() }
+func (b *Broker) SpendReserve() (end func()) { return b.reserve.BeginSpending() }
 
 // CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the redo log.
 func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.closeRedo()) }
@@ -165,7 +169,7 @@ func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.en
 func (b *Broker) Release() {
 	b.background.Wait()
 	b.policies.save() // a change that arrived during the shutdown
-	b.disk.close()
+	b.disk.Close()
 }
 
 // FindTopic returns the named topic, or nil if it does not exist.
@@ -191,10 +195,10 @@ func (b *Broker) Drained() <-chan struct{} { return b.drain.done }
 func (b *Broker) Unfinished() int { return b.topics.unfinishedCount() }
 
 // Health returns a current failure of a disk queue, nsqd.dat or the data directory, or nil.
-func (b *Broker) Health() error { return b.health.err() }
+func (b *Broker) Health() error { return b.health.Err() }
 
 // DataPathError returns an error while the data directory is deleted or replaced.
-func (b *Broker) DataPathError() error { return b.health.dataPathError() }
+func (b *Broker) DataPathError() error { return b.health.DataPathError() }
 
 // DiskFree returns the free space of the data directory at the last check, in bytes.
 func (b *Broker) DiskFree() (bytes int64, known bool) { return b.disk.Free() }
@@ -205,7 +209,7 @@ func (b *Broker) DiskGrowth() int64 {
 	if b.Draining() {
 		return 0
 	}
-	return b.trend.rate()
+	return b.trend.Rate()
 }
 
 // Policies returns the enforced queue policies. The caller must not modify them.

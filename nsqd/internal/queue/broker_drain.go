@@ -26,7 +26,7 @@ func (d *drainer) start() {
 	}
 	d.env.log.Info("draining")
 	d.began()
-	endSpending := d.env.reserve.beginSpending()
+	endSpending := d.env.reserve.BeginSpending()
 	err := errors.Join(d.env.metadata.persist(), d.topics.flush())
 	endSpending()
 	if err != nil {

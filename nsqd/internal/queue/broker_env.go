@@ -12,6 +12,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -28,10 +29,10 @@ type queueEnv struct {
 	crashes     crashRecord
 	zoneAware   bool
 	probe       Probe
-	disk        *diskMonitor
-	health      *health
-	reserve     *reserve     // may be nil
-	moveReserve *moveReserve // may be nil
+	disk        *diskspace.Monitor
+	health      *diskspace.Health
+	reserve     *diskspace.Reserve     // may be nil
+	moveReserve *diskspace.MoveReserve // may be nil
 	metadata    *metadataFile
 	lookupd     *lookup.Client
 	replication replication.Log    // nil without message replication

@@ -6,14 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
 func TestWriteFailureShowsInProbesAndStats(t *testing.T) {
 	s := openServer(t, testkit.Options(t))
 	c := testkit.NewHTTPClient(t, s.Server)
-	s.health.failed("t", io.ErrShortWrite)
-	defer s.health.succeeded("t")
+	s.health.Failed("t", io.ErrShortWrite)
+	defer s.health.Succeeded("t")
 	for request, want := range map[string]string{
 		"GET /ping":   "500 NOK - short write",
 		"GET /livez":  "200 OK",
@@ -31,8 +32,8 @@ func TestWriteFailureShowsInProbesAndStats(t *testing.T) {
 // An unhealthy nsqd receives no publishes and no copies, so no write to the failed queue would follow.
 func TestHealthRecoversFromAnIOErrorWithoutAPublish(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
-		l.health.failed("t", syscall.EIO)
-		time.Sleep(2 * probeInterval)
+		l.health.Failed("t", syscall.EIO)
+		time.Sleep(2 * diskspace.ProbeInterval)
 		if err := l.Health(); err != nil {
 			t.Errorf("the server is still unhealthy: %v", err)
 		}

@@ -16,7 +16,7 @@ func (b *Broker) State() string {
 	switch {
 	case b.Draining():
 		return cluster.Draining
-	case b.health.failing(), b.disk.full():
+	case b.health.Failing(), b.disk.Full():
 		return cluster.Failing
 	}
 	return ""

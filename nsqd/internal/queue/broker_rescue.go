@@ -3,26 +3,28 @@ package queue
 import (
 	"fmt"
 	"strings"
+
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // salvageOrRescue is salvage for a queue with a reserve, which takes the messages that do not fit. mu is
 // not held.
 func (b *backlog) salvageOrRescue(batch []chunk) error {
 	left, err := b.write(batch)
-	if !isDiskFull(err) {
+	if !diskspace.IsFull(err) {
 		return b.salvage(left)
 	}
-	queue := rescuedQueue{name: b.store.name}
+	queue := diskspace.RescuedQueue{Name: b.store.name}
 	eachMessage(left, func(m *Message) {
-		queue.messages = append(queue.messages, rescuedMessage{Header: m.appendHeader(nil), Body: m.Body, Until: m.notBefore})
+		queue.Messages = append(queue.Messages, diskspace.RescuedMessage{Header: m.appendHeader(nil), Body: m.Body, Until: m.notBefore})
 	})
 	b.store.reserve.Rescue(queue)
 	return nil
 }
 
-func batchOfRescued(q rescuedQueue) []chunk {
-	messages := make([]*Message, len(q.messages))
-	for i, rescued := range q.messages {
+func batchOfRescued(q diskspace.RescuedQueue) []chunk {
+	messages := make([]*Message, len(q.Messages))
+	for i, rescued := range q.Messages {
 		m := &Message{notBefore: rescued.Until}
 		m.decode(rescued.Header) // cannot fail for a whole header
 		m.Body, messages[i] = rescued.Body, m
@@ -32,8 +34,8 @@ func batchOfRescued(q rescuedQueue) []chunk {
 
 // requeueRescued queues the messages durably, or else in memory, and reports the latter. It creates the
 // queue if the shutdown could not write nsqd.dat.
-func (tt *topicTable) requeueRescued(q rescuedQueue) (inMemory bool, err error) {
-	topic, channel, isChannel := strings.Cut(q.name, ":")
+func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, err error) {
+	topic, channel, isChannel := strings.Cut(q.Name, ":")
 	t, err := tt.create(topic, false)
 	if err != nil {
 		return false, err
@@ -53,7 +55,7 @@ func (tt *topicTable) requeueRescued(q rescuedQueue) (inMemory bool, err error) 
 			return false, b.store.queue.Sync()
 		}
 	}
-	if !isDiskFull(err) {
+	if !diskspace.IsFull(err) {
 		return false, err
 	}
 	if tt.env.reserve == nil {
@@ -64,8 +66,8 @@ func (tt *topicTable) requeueRescued(q rescuedQueue) (inMemory bool, err error) 
 		defer b.mu.Unlock()
 		b.limit += n
 	}
-	raiseLimit(len(q.messages)) // those that were in flight exceed it
-	defer raiseLimit(-len(q.messages))
+	raiseLimit(len(q.Messages)) // those that were in flight exceed it
+	defer raiseLimit(-len(q.Messages))
 	_, err = enqueue(batchOfRescued(q), false)
 	return true, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // A topicTable owns the topics of a server. It creates, finds, deletes and closes them.
@@ -48,13 +49,13 @@ func (tt *topicTable) close() error {
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
 	errs = append(errs, forEachConcurrently(topics, func(t *Topic) error {
 		t.beginClose()
-		if err := t.flush(); !isDiskFull(err) { // otherwise close tries again, and reports any loss
+		if err := t.flush(); !diskspace.IsFull(err) { // otherwise close tries again, and reports any loss
 			return err
 		}
 		return nil
 	}))
 	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
-	errs = append(errs, tt.env.disk.saveRescued())
+	errs = append(errs, tt.env.disk.SaveRescued())
 	if tt.env.metadata.loaded.Load() {
 		if err := recordExit(tt.env.fs, tt.env.opts.DataPath); err != nil {
 			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)

@@ -141,7 +141,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 		c.backlog.endPutLocked(inMemory)
 	} else {
 		c.backlog.commitPutLocked(inMemory)
-		c.backlog.share.add(diskSize(later))
+		c.backlog.share.Add(diskSize(later))
 		for _, p := range later {
 			c.deferUntilLocked(p.single, now+p.single.notBefore-wall)
 		}
@@ -180,7 +180,7 @@ func (c *Channel) putInMemory(batch []chunk) bool {
 	}
 	c.backlog.memory.pushAll(batch)
 	c.backlog.budget.release(batch)
-	c.backlog.share.add(diskSize(batch))
+	c.backlog.share.Add(diskSize(batch))
 	c.countQueuedLocked(batch, n)
 	c.backlog.enforceUnlocking(batch)
 	return true

@@ -75,10 +75,10 @@ func (c *Channel) flush() error {
 	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
 	var released int64 // in advance; markRewritten releases it for good
 	left, err := b.writeReserved(singles(rewrites), func(size int64) {
-		b.store.reserve.add(-size)
+		b.store.reserve.Add(-size)
 		released += size
 	})
-	defer func() { b.store.reserve.add(released) }()
+	defer func() { b.store.reserve.Add(released) }()
 	if err == nil {
 		waiting, err = b.write(waiting)
 	}

@@ -23,7 +23,7 @@ func (c *Channel) compactThresholdLocked() int {
 	if b.held.finished < minCompactThreshold {
 		return b.compactThreshold
 	}
-	affordable := max(minCompactThreshold, c.env.disk.budget().PerQueue()/weightUnit)
+	affordable := max(minCompactThreshold, c.env.disk.Budget().PerQueue()/weightUnit)
 	if affordable >= int64(b.compactThreshold) {
 		return b.compactThreshold
 	}

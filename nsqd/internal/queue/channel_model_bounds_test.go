@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // failingConsumer checks liveness. One consumer never finishes some or all messages while more are
@@ -110,11 +112,11 @@ func (m *model) checkResources() error {
 	var need int64
 	for _, batch := range [][]chunk{loaded, c.topic.backlog.memory.all()} {
 		if size := volatileSize(batch); size > 0 {
-			need += size + queueOverhead
+			need += size + diskspace.QueueOverhead
 		}
 	}
-	if r := m.server.reserve; r != nil && r.reservedBytes() != need {
-		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.reservedBytes(), need)
+	if r := m.server.reserve; r != nil && r.Reserved() != need {
+		return fmt.Errorf("%d bytes of disk space are reserved, want %d", r.Reserved(), need)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 const stateSuffix = ".state.dat"
@@ -16,7 +17,7 @@ type stateFile struct {
 	// Read-only.
 	fs      datadir.FS
 	path    string
-	reserve *reserve // may be nil
+	reserve *diskspace.Reserve // may be nil
 
 	exists atomic.Bool // the file may exist; may be read at any time
 }
@@ -38,8 +39,8 @@ func (f *stateFile) read() (channelState, error) {
 func (f *stateFile) write(s *channelState) error {
 	content := s.encode()
 	f.exists.Store(true)
-	err := f.reserve.spendSpare(int64(len(content)), func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
-	if isDiskFull(err) && f.overwrite(content) {
+	err := f.reserve.SpendSpare(int64(len(content)), func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
+	if diskspace.IsFull(err) && f.overwrite(content) {
 		return nil
 	}
 	return err
@@ -54,7 +55,7 @@ func (f *stateFile) overwrite(content []byte) bool {
 	}
 	defer file.Close()
 	info, err := file.Stat()
-	if err != nil || int64(len(content)) > roundUp(info.Size()) {
+	if err != nil || int64(len(content)) > diskspace.RoundUp(info.Size()) {
 		return false
 	}
 	_, err = file.WriteAt(content, 0)

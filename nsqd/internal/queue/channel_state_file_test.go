@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -27,7 +28,7 @@ func awaitSavedState(t *testing.T, c *Channel) {
 }
 
 func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
-	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: blockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: diskspace.BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
 	f := stateFile{fs: disk.Mount(t.Context()), path: simdisk.Root + "/t:c" + stateSuffix}
 	var want channelState
 	for _, step := range []struct {

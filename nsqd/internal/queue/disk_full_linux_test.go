@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"nsqraft/internal/api/stats"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 func TestCopiedChannelDoesNotStopTrafficOnAFullDisk(t *testing.T) {
@@ -17,14 +18,14 @@ func TestCopiedChannelDoesNotStopTrafficOnAFullDisk(t *testing.T) {
 		r.check(err)
 		r.put(10, 'm', 1000, 0)
 		takeFreeSpace(t, l.opts.DataPath)
-		r.sleep(2 * watchInterval)
+		r.sleep(2 * diskspace.WatchInterval)
 		for range 40 {
 			r.put(500, 'm', 1000, 0)
 			r.consume(math.MaxInt, r.fin)
 		}
 		l.wantState(200, "")
 		os.Remove(filepath.Join(l.opts.DataPath, "other"))
-		r.sleep(2 * watchInterval)
+		r.sleep(2 * diskspace.WatchInterval)
 		r.put(5, 'm', 1000, 0)
 		if got := copied.stats(stats.Filter{}, newStream(l.opts)); got.Depth != 15 || got.Progress.Dropped != 20_000 {
 			t.Errorf("the copy has %d messages and dropped %d, want 15 and 20000", got.Depth, got.Progress.Dropped)
@@ -37,7 +38,7 @@ func TestQueuesCanBePausedAndEmptiedOnAFullDisk(t *testing.T) {
 	inLab(t, volume, func(l *lab) {
 		r := newDeliveryRig(l, 0)
 		r.put(10, 'm', 1000, 0)
-		r.sleep(watchInterval)
+		r.sleep(diskspace.WatchInterval)
 		takeFreeSpace(t, l.opts.DataPath)
 		r.check(errors.Join(r.c.SetPaused(true), r.c.topic.SetPaused(true), r.c.topic.SetPaused(false), r.c.Empty(), r.c.topic.Empty()))
 		l.Shutdown()

@@ -21,6 +21,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
@@ -29,9 +30,9 @@ type metadataFile struct {
 	fs      datadir.FS
 	opts    *options.Options
 	log     hclog.Logger
-	health  *health
-	reserve *reserve    // may be nil
-	notify  func(event) // called for each event after an attempt to write it
+	health  *diskspace.Health
+	reserve *diskspace.Reserve // may be nil
+	notify  func(event)        // called for each event after an attempt to write it
 
 	topics    metadataCache
 	checksums checksumRecord
@@ -157,7 +158,7 @@ func (f *metadataFile) persist() error {
 	}
 	err := f.save()
 	if err != nil {
-		if f.health.dataPathError() == nil { // a lost directory was already logged, and this repeats every second
+		if f.health.DataPathError() == nil { // a lost directory was already logged, and this repeats every second
 			f.log.Error("failed to persist metadata - " + err.Error())
 		}
 		f.schedule()
@@ -176,10 +177,10 @@ func (f *metadataFile) save() error {
 	}
 	// The health changes under the lock. Nothing would clear a failure that is recorded after a later success.
 	if err := f.write(); err != nil {
-		f.health.failed(metadataName, err)
+		f.health.Failed(diskspace.MetadataName, err)
 		return err
 	}
-	f.health.succeeded(metadataName)
+	f.health.Succeeded(diskspace.MetadataName)
 	return nil
 }
 
@@ -195,7 +196,7 @@ func (f *metadataFile) write() error {
 		return err
 	}
 	*buffer = b
-	if err := f.reserve.spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil && !(isDiskFull(err) && hasContent(f.fs, path, b)) {
+	if err := f.reserve.Spend(int64(len(b)), func() error { return datadir.ReplaceFile(f.fs, path, b) }); err != nil && !(diskspace.IsFull(err) && hasContent(f.fs, path, b)) {
 		return fsutil.ExplainPermission(err, f.opts.DataPath)
 	}
 	if f.checksums.key() != nil {
@@ -234,7 +235,7 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 // persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
 func (f *metadataFile) persistSetting() error {
-	if err := f.persist(); !isDiskFull(err) || !options.KeepsMessagesInMemory(f.opts) {
+	if err := f.persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(f.opts) {
 		return err
 	}
 	return nil
@@ -328,7 +329,7 @@ func (f *metadataFile) run(ctx context.Context) {
 func (f *metadataFile) watching(checkDataPath func() error) func() error {
 	return func() error {
 		err := checkDataPath()
-		if errors.Is(err, fsutil.ErrLost) && f.health.dataPathError() == nil {
+		if errors.Is(err, fsutil.ErrLost) && f.health.DataPathError() == nil {
 			f.written.Store(false)
 		}
 		return err

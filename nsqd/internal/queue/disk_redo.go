@@ -16,6 +16,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
 )
 
@@ -153,7 +154,7 @@ func (f *metadataFile) setClaim(claim redoClaim) error {
 		if err == nil {
 			err = datadir.ReplaceFile(f.fs, f.path(), b)
 		}
-		if isDiskFull(err) && bytes.HasPrefix(stored, claimText) {
+		if diskspace.IsFull(err) && bytes.HasPrefix(stored, claimText) {
 			err = f.blankClaim()
 		}
 		if err != nil {

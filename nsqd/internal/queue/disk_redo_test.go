@@ -56,8 +56,8 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 		t.Fatal(err)
 	}
 	failing.Store(true)
-	if err := commit.sync(s); !errors.Is(err, syscall.EIO) || env.health.err() == nil {
-		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.text())
+	if err := commit.sync(s); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
+		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.Text())
 	}
 	read, err := s.next(1)
 	if err != nil || len(read) != 1 {
@@ -67,7 +67,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 		t.Errorf("the deadline is %d, want %d", read[0].notBefore, deadline)
 	}
 	failing.Store(false)
-	if err := errors.Join(env.beginCommit().sync(s), env.health.err()); err != nil {
+	if err := errors.Join(env.beginCommit().sync(s), env.health.Err()); err != nil {
 		t.Errorf("after the disk has recovered: %v", err)
 	}
 }

@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
 // loseReserveSlack leaves the state after another program has won all the space that a shutdown may free.
 func (l *lab) loseReserveSlack() {
-	l.reserve.beginSpending() // stops the monitor from growing the file
-	l.reserve.spend(sharedVolumeSize, func() error { return syscall.ENOSPC })
+	l.reserve.BeginSpending() // stops the monitor from growing the file
+	l.reserve.Spend(sharedVolumeSize, func() error { return syscall.ENOSPC })
 	takeFreeSpace(l.T, l.opts.DataPath)
 }
 
@@ -103,7 +104,7 @@ func TestShutdownLosesNothingWhileAnotherProgramKeepsWriting(t *testing.T) {
 	stop.Store(true)
 	writer.Wait()
 	other.Close()
-	if err != nil && !isDiskFull(err) { // the queues' positions may lack space
+	if err != nil && !diskspace.IsFull(err) { // the queues' positions may lack space
 		t.Error(err)
 	}
 	if got := startServer(t, volume).topics.unfinishedCount(); got != topics*each {

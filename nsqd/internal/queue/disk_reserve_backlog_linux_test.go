@@ -7,6 +7,7 @@ import (
 
 	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 func TestBacklogLeavesAPartOfTheReserveToOtherTopics(t *testing.T) {
@@ -27,7 +28,7 @@ func TestBacklogLeavesAPartOfTheReserveToOtherTopics(t *testing.T) {
 				if tt.filler {
 					takeFreeSpace(t, l.opts.DataPath)
 				}
-				live.sleep(2 * watchInterval)
+				live.sleep(2 * diskspace.WatchInterval)
 				queued := 0
 				fill := func(name string) {
 					topic := queueOf(t, l.Broker, name, "").topic
@@ -83,7 +84,7 @@ func TestBacklogAtTheMemoryBudgetStopsNoOtherTopicOnAFullDisk(t *testing.T) {
 	inLab(t, both, func(l *lab) {
 		live, unread := newDeliveryRig(l, 1), l.rigOn("u", "c", 0)
 		takeFreeSpace(t, l.opts.DataPath)
-		live.sleep(2 * watchInterval)
+		live.sleep(2 * diskspace.WatchInterval)
 		queued := unread.publishUntilRefused(10_000)
 		for range 10 {
 			for range 10 { // nearly half of the budget's last eighth

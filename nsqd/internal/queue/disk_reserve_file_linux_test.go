@@ -15,6 +15,7 @@ import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 const sharedVolumeSize = 48 << 20
@@ -36,7 +37,7 @@ func takeFreeSpace(t testing.TB, dir string) {
 	}
 	defer f.Close()
 	// XFS refuses a write that fits only in part, and a sync returns the space that it has set aside.
-	for _, size := range []int{256 << 10, blockSize, blockSize} {
+	for _, size := range []int{256 << 10, diskspace.BlockSize, diskspace.BlockSize} {
 		err := f.Sync()
 		for block := make([]byte, size); err == nil; {
 			_, err = f.Write(block)
@@ -48,7 +49,7 @@ func takeFreeSpace(t testing.TB, dir string) {
 }
 
 func (l *lab) reserveFileSize() int64 {
-	time.Sleep(2 * watchInterval)
+	time.Sleep(2 * diskspace.WatchInterval)
 	synctest.Wait()
 	return dataPathBytes(l.T, l.opts.DataPath, "nsqd.reserve")
 }
@@ -56,7 +57,7 @@ func (l *lab) reserveFileSize() int64 {
 // wantState checks /ping and the state that the nsqd reports to the registry.
 func (l *lab) wantState(ping int, state string) {
 	l.T.Helper()
-	time.Sleep(2 * probeInterval)
+	time.Sleep(2 * diskspace.ProbeInterval)
 	synctest.Wait()
 	if got := l.HTTPClient().Call("GET /ping", nil); !strings.HasPrefix(got, fmt.Sprint(ping)) || l.State() != state {
 		l.T.Errorf("/ping returns %q and the state is %q, want %d and %q", got, l.State(), ping, state)
@@ -67,7 +68,7 @@ func (l *lab) wantState(ping int, state string) {
 func (r *deliveryRig) publishUntilRefused(size int) (n int) {
 	r.T.Helper()
 	for ; n*size < sharedVolumeSize; n++ {
-		if err := r.c.topic.Publish([][]byte{make([]byte, size)}, 0); errors.Is(err, ErrReserved) {
+		if err := r.c.topic.Publish([][]byte{make([]byte, size)}, 0); errors.Is(err, diskspace.ErrReserved) {
 			return n
 		} else if err != nil {
 			r.T.Fatal(err)
@@ -122,9 +123,9 @@ func TestPublishesBeyondTheReserveAreRefusedUntilConsumersCatchUp(t *testing.T) 
 		t.Run(name, func(t *testing.T) {
 			inLab(t, onSharedVolume(t), func(l *lab) {
 				r := newDeliveryRig(l, 100)
-				r.sleep(watchInterval / 2)
+				r.sleep(diskspace.WatchInterval / 2)
 				takeFreeSpace(t, l.opts.DataPath)
-				r.sleep(watchInterval)
+				r.sleep(diskspace.WatchInterval)
 				want := min(int(l.opts.MemQueueSize), int(l.opts.DiskReserve)*(80-25)/100/size) // a backlog leaves a quarter
 				for range 2 {
 					if n := r.publishUntilRefused(size); n < want {
@@ -194,10 +195,10 @@ func TestShutdownUsesTheReserve(t *testing.T) {
 func TestShutdownFreesTheReserveInPieces(t *testing.T) {
 	inLab(t, onSharedVolume(t), func(l *lab) {
 		takeFreeSpace(t, l.opts.DataPath)
-		defer l.reserve.beginSpending()()
+		defer l.reserve.BeginSpending()()
 		for i := range 50 {
 			path, body := filepath.Join(l.opts.DataPath, fmt.Sprint(i)), make([]byte, 100_000)
-			if err := l.reserve.spend(int64(len(body)), func() error { return datadir.ReplaceFile(datadir.OS, path, body) }); err != nil {
+			if err := l.reserve.Spend(int64(len(body)), func() error { return datadir.ReplaceFile(datadir.OS, path, body) }); err != nil {
 				t.Fatalf("write %d: %v", i, err)
 			}
 			takeFreeSpace(t, l.opts.DataPath)

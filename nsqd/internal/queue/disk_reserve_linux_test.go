@@ -11,6 +11,7 @@ import (
 
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -118,7 +119,7 @@ func TestPublishingResumesAfterAFullDisk(t *testing.T) {
 			"deleting":  func() { r.c.unsubscribe(r.co); r.check(l.DeleteTopic("t")); r = newDeliveryRig(l, 100) },
 		} {
 			free()
-			r.sleep(3 * probeInterval)
+			r.sleep(3 * diskspace.ProbeInterval)
 			r.check(l.Health())
 			if n := l.fillDisk(0); n < first*98/100 {
 				l.T.Errorf("after %s, %d messages fit, want about %d", name, n, first)
@@ -162,7 +163,7 @@ func TestReplicationLeavesTheReserveIntact(t *testing.T) {
 			inLab(t, options, func(l *lab) {
 				r := newDeliveryRig(l, 0)
 				r.put(2000, 'm', 1000, 0)
-				q, err := replication.Disk{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.admitWrite}.Create("replica")
+				q, err := replication.Disk{FS: datadir.OS, Path: l.opts.DataPath, Admit: l.reserve.AdmitWrite}.Create("replica")
 				r.check(err)
 				body := make([]byte, 50_000)
 				for n := 0; err == nil && n <= smallVolumeSize; n += len(body) {
@@ -248,7 +249,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 					r.sleep(2 * l.opts.SyncTimeout)
 					if tt.filler {
 						os.WriteFile(filler, make([]byte, smallVolumeSize), 0o600) // fails when the disk is full
-						r.sleep(2 * watchInterval)
+						r.sleep(2 * diskspace.WatchInterval)
 					}
 					topic.SetPaused(false) // takes effect even if nsqd.dat cannot be written
 					seen, want := make(map[string]bool), n*len(rigs)
@@ -275,7 +276,7 @@ func TestTopicBacklogDrainsOnAFullDisk(t *testing.T) {
 					if len(seen) != want || (event == "none" || event == "space returns") && deliveries != want {
 						l.T.Errorf("%d deliveries of %d distinct messages, want %d", deliveries, len(seen), want)
 					}
-					r.sleep(3 * probeInterval)
+					r.sleep(3 * diskspace.ProbeInterval)
 					if err, left := l.Health(), l.topics.unfinishedCount(); err != nil || left != 0 {
 						l.T.Errorf("after the backlog was consumed: health %v, %d messages left; want no error and 0", err, left)
 					}

@@ -52,7 +52,7 @@
 //
 // # Counters
 //
-// Counters that must change together belong to one type, such as unreadRewrites, reserveShare or
+// Counters that must change together belong to one type, such as unreadRewrites, diskspace.Share or
 // outgoingMoves. Other code may read its fields, but only its methods change them, which
 // TestOnlyOwnersChangeCounters enforces. The type's comment states its invariant. With the build tag
 // "invariants", a queue checks the invariants when its mutex is released.
@@ -61,7 +61,7 @@
 //
 //	Topic.runPump        exits when the topic is empty or closing; beginClose waits
 //	Topic.settleLoans    started by repay; Broker.Release waits
-//	metadataFile.run, policyFile.run, idleReporter.run, diskMonitor, topicTable.sweepOrigins
+//	metadataFile.run, policyFile.run, idleReporter.run, diskspace.Monitor, topicTable.sweepOrigins
 //	                     exit with Config.Stopping; Broker.Release waits
 //	Channel.onTimer      run by a timer that is armed while a message is in flight or deferred,
 //	                     or compaction is due; closing the channel waits for its disk lock

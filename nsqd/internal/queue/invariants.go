@@ -48,7 +48,7 @@ func (b *backlog) entriesLocked() int {
 
 // checkLocked checks the counters that topics and channels have in common.
 func (b *backlog) checkLocked() error {
-	err := cmp.Or(b.memory.check(), b.held.check(), b.share.check(), b.rewrites.check(b.known), b.moves.check(), b.recovered.check())
+	err := cmp.Or(b.memory.check(), b.held.check(), b.share.Check(), b.rewrites.check(b.known), b.moves.check(), b.recovered.check())
 	if e := b.enforcer.Load(); e != nil && err == nil {
 		return cmp.Or(e.admitted.check(), e.pending.check())
 	}
@@ -179,7 +179,7 @@ func (c *Channel) checkWaitsLocked() error {
 // loadedTotals sums the unfinished messages that are in memory.
 type loadedTotals struct {
 	count    int
-	volatile int64     // see reserveShare
+	volatile int64     // see diskspace.Share
 	away     queueSize // see recovered
 }
 
@@ -226,8 +226,8 @@ func (c *Channel) checkResourcesLocked() error {
 	if len(b.known) > loaded.count+b.rewrites.obsolete {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.rewrites.obsolete)
 	}
-	if loaded.volatile != b.share.size() {
-		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.size())
+	if loaded.volatile != b.share.Size() {
+		return fmt.Errorf("%d bytes of memory-only messages are counted as %d", loaded.volatile, b.share.Size())
 	}
 	if loaded.away != b.recovered.away {
 		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", loaded.away, b.recovered.away)

@@ -14,7 +14,7 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		"the memory queue has":    func(c *Channel, by int64) { c.backlog.memory.bytes += by },
 		"held records weigh":      func(c *Channel, by int64) { c.backlog.held.finished += int(by) },
 		"are releasable":          func(c *Channel, by int64) { c.backlog.held.releasable += by },
-		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.subtract(-by) },
+		"disk space are reserved": func(c *Channel, by int64) { c.backlog.share.Subtract(-by) },
 		"unread rewrites":         func(c *Channel, by int64) { c.backlog.rewrites.obsolete += int(by) },
 		"moves with":              func(c *Channel, by int64) { c.backlog.moves.queued.messages += by },
 		"arriving":                func(c *Channel, by int64) { c.backlog.recovered.arriving.bytes -= by },
@@ -23,7 +23,7 @@ func TestViolatedInvariantPanicsAtUnlock(t *testing.T) {
 		"deferred messages":       func(c *Channel, by int64) { c.deferred.bytes += by },
 		"consumers are ready":     func(c *Channel, by int64) { c.backlog.ready.slots += by },
 		"parked records":          func(c *Channel, by int64) { c.backlog.parked.bytes += by },
-		"memory-only messages":    func(c *Channel, by int64) { c.backlog.share.add(by) },
+		"memory-only messages":    func(c *Channel, by int64) { c.backlog.share.Add(by) },
 		"messages are indexed": func(c *Channel, by int64) {
 			for _, id := range []MessageID{{1}, {2}} {
 				delete(c.backlog.known, id)

@@ -15,7 +15,7 @@ import (
 // counterOwners are the types whose fields only their own methods may change.
 var counterOwners = []string{
 	"admissions", "budgetShare", "deferredSet", "flights", "held", "memoryBudget", "outgoingMoves", "parkedSet",
-	"readiness", "recovered", "reserve", "reserveShare", "ring", "unreadRewrites",
+	"readiness", "recovered", "ring", "unreadRewrites",
 }
 
 // atomicWrites are the methods that change a value of package sync/atomic.

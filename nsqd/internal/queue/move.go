@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -129,7 +130,7 @@ func (b *backlog) recallPendingLocked() {
 // otherwise as many as the size limits and the disk allow, or at least half of that.
 func (d destination) receive(bodies [][]byte) (n int, err error) {
 	t := d.topic
-	if err := t.env.health.dataPathError(); err != nil {
+	if err := t.env.health.DataPathError(); err != nil {
 		return 0, err
 	}
 	if d.likePublish && t.env.draining.Load() {
@@ -142,15 +143,15 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	defer t.endReceive()
 	// A failure after the write would repeat the messages with each attempt.
-	if err := d.reserve().spend(t.env.metadata.persist); err != nil {
-		if isDiskFull(err) {
-			t.env.reserve.yield()
+	if err := d.reserve().Spend(t.env.metadata.persist); err != nil {
+		if diskspace.IsFull(err) {
+			t.env.reserve.Yield()
 		}
 		return 0, err
 	}
 	written := func() {}
 	if !d.likePublish {
-		n, written = t.env.moveReserve.makeRoom(len(bodies), max(1, len(channels)), func(n int) (each, shared int64) {
+		n, written = t.env.moveReserve.MakeRoom(len(bodies), max(1, len(channels)), func(n int) (each, shared int64) {
 			return sizeOfBodies(bodies[:n]).bytes, origin.Size(d.origins[:min(n, len(d.origins))])
 		})
 		bodies = bodies[:n]
@@ -159,22 +160,22 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	s, receipt, err := d.write(channels, bodies)
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
-	for isDiskFull(err) && !d.likePublish && len(bodies) > 1 && (len(channels) < 2 || errors.Is(err, ErrReserved)) {
+	for diskspace.IsFull(err) && !d.likePublish && len(bodies) > 1 && (len(channels) < 2 || errors.Is(err, diskspace.ErrReserved)) {
 		receipt.Wait()
 		bodies = bodies[:len(bodies)/2]
 		s, receipt, err = d.write(channels, bodies)
 	}
 	defer receipt.Wait() // keeps a long series of moves, or of failed attempts, from outrunning the replica
 	defer written()
-	if isDiskFull(err) {
-		t.env.reserve.yield()
+	if diskspace.IsFull(err) {
+		t.env.reserve.Yield()
 	}
 	if err != nil {
 		return 0, err
 	}
 	var stores []*store
 	t.eachDestination(channels, func(st *store) { stores = append(stores, st) })
-	if err := errors.Join(d.reserve().spend(t.env.metadata.persist), commit.sync(stores...)); err != nil {
+	if err := errors.Join(d.reserve().Spend(t.env.metadata.persist), commit.sync(stores...)); err != nil {
 		return 0, err
 	}
 	copied := receipt.Wait()
@@ -189,7 +190,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 }
 
 // reserve returns the move reserve if the move may use it, and otherwise nil.
-func (d destination) reserve() *moveReserve {
+func (d destination) reserve() *diskspace.MoveReserve {
 	if d.likePublish {
 		return nil
 	}
@@ -268,11 +269,11 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
 	origins := d.origins[:min(len(d.origins), len(bodies))]
-	claim, err := Admit(t.env.reserve, destinations{t, channels}, Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: StraightToDisk})
+	claim, err := diskspace.Admit(t.env.reserve, destinations{t, channels}, diskspace.Request{Size: diskSize(s.chunks) + origin.Size(origins), Slots: diskspace.StraightToDisk})
 	if err != nil {
 		return s, receipt, err
 	}
-	defer t.env.reserve.release(claim)
+	defer t.env.reserve.Release(claim)
 	now := time.Now()
 	first := t.takeIDs(now, s.count)
 	s.assignIDs(&t.env.ids, first, now)
@@ -285,7 +286,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		}
 	}
 	var putErr error
-	err = d.reserve().spend(func() error {
+	err = d.reserve().Spend(func() error {
 		queued := false
 		err := t.withOrigins(s.chunks, origins, len(channels), func() error {
 			queued = true
@@ -303,10 +304,10 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 
 // putMoved writes a batch to the disk queues of the channels, or of the topic if channels is nil. On a
 // full disk it uses the space of reserve, which may be nil.
-func (t *Topic) putMoved(channels []*Channel, batch []chunk, reserve *moveReserve) (err error) {
+func (t *Topic) putMoved(channels []*Channel, batch []chunk, reserve *diskspace.MoveReserve) (err error) {
 	if channels == nil {
 		err = t.Ref().putFitting(batch, func(fitting []chunk) error {
-			return reserve.spend(func() error {
+			return reserve.Spend(func() error {
 				_, err := t.enqueue(fitting, true)
 				return err
 			})
@@ -316,7 +317,7 @@ func (t *Topic) putMoved(channels []*Channel, batch []chunk, reserve *moveReserv
 		}
 	}
 	for _, c := range channels {
-		failed := reserve.spend(func() error { return c.put(batch, true) })
+		failed := reserve.Spend(func() error { return c.put(batch, true) })
 		if failed != nil {
 			c.backlog.replication.withdraw(batch)
 			err = failed

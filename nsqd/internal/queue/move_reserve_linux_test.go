@@ -13,6 +13,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -26,7 +27,7 @@ func onFullDisk(t *testing.T, scenario func(t *testing.T, r *deliveryRig, n int)
 			inLab(t, func(o *options.Options) { volume(o); o.MaxBytesPerFile, o.DiskReserve = 1<<20, 256<<10 }, func(l *lab) {
 				r := newDeliveryRig(l, math.MaxInt32)
 				l.setPolicies(failOnce)
-				time.Sleep(2 * watchInterval)
+				time.Sleep(2 * diskspace.WatchInterval)
 				n := l.fillDisk(0)
 				takeFreeSpace(l.T, l.opts.DataPath)
 				scenario(t, r, n)
@@ -102,9 +103,9 @@ func TestPublishesLeaveFreedSpaceToTheMoveReserve(t *testing.T) {
 		r.check(os.WriteFile(spare, make([]byte, 64<<10), 0o600))
 		takeFreeSpace(t, l.opts.DataPath)
 		l.setPolicies(failOnce)
-		r.sleep(2 * watchInterval)
+		r.sleep(2 * diskspace.WatchInterval)
 		r.check(os.Remove(spare))
-		if err := r.c.topic.Publish([][]byte{{1}}, 0); !errors.Is(err, errMoveReserved) || l.Health() == nil {
+		if err := r.c.topic.Publish([][]byte{{1}}, 0); !errors.Is(err, diskspace.ErrMoveReserved) || l.Health() == nil {
 			t.Errorf("the publish returns %v, and the health is %v", err, l.Health())
 		}
 		l.setPolicies()

@@ -17,6 +17,7 @@ import (
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -94,9 +95,9 @@ func (t *Topic) withOrigins(batch []chunk, origins [][]byte, queues int, queue f
 		i++
 	})
 	failed := t.dead.origins.Append(entries, func() bool {
-		t.env.reserve.wroteBytes(size)
+		t.env.reserve.Wrote(size)
 		err = queue()
-		return !isDiskFull(err) || queues > 1 // otherwise retries would fill the disk with obsolete origins
+		return !diskspace.IsFull(err) || queues > 1 // otherwise retries would fill the disk with obsolete origins
 	})
 	if errors.Is(failed, origin.ErrRemoved) {
 		return ErrClosing
@@ -242,7 +243,7 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 		return err
 	}
 	if records > 0 {
-		done, err := t.env.reserve.admitWrite(log.Size() / max(1, log.Len()) * records)
+		done, err := t.env.reserve.AdmitWrite(log.Size() / max(1, log.Len()) * records)
 		if err != nil {
 			return err
 		}
@@ -279,7 +280,7 @@ func (q Ref) addRecords(ctx context.Context, ids idFilter) error {
 	}
 	if err := q.store.queue.SyncPositions(); errors.Is(err, diskqueue.ErrClosed) {
 		return ErrClosing
-	} else if !isDiskFull(err) { // a full disk needs the space more than duplicates need their origins
+	} else if !diskspace.IsFull(err) { // a full disk needs the space more than duplicates need their origins
 		return err
 	}
 	return nil

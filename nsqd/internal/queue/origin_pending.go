@@ -8,7 +8,7 @@ import (
 	"nsqraft/internal/api/wire"
 )
 
-// Once dead letters have used the moveReserve, a redrive and the pending dead letters can block each other: the
+// Once dead letters have used the diskspace.MoveReserve, a redrive and the pending dead letters can block each other: the
 // redrive needs the space that the pending dead letters retain in their channels, and these need the space that
 // the redrive would free. A pending dead letter is still in its source, so returning it there needs no write.
 

@@ -9,6 +9,7 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // A disk queue releases only its oldest records, so a removal of selected messages has two phases. The scan
@@ -382,7 +383,7 @@ func (r *remover) removeUnlocking(g *removalGroup) (err error) {
 		}
 		rest, r.result.Done, r.progress.Pending = rest[n:], r.result.Done+int64(n), r.progress.Pending-int64(n)
 	}
-	r.diskFull = r.diskFull || isDiskFull(err)
+	r.diskFull = r.diskFull || diskspace.IsFull(err)
 	if err == nil || r.To != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"nsqraft/internal/fsutil"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // policyFileName is the name of the file in the data directory, and its key in health.
@@ -29,7 +30,7 @@ type policyFile struct {
 	fs     datadir.FS
 	opts   *options.Options
 	log    hclog.Logger
-	health *health
+	health *diskspace.Health
 	apply  func(*policy.Set)
 	wake   chan struct{} // signals a change; has capacity 1
 
@@ -117,10 +118,10 @@ func (f *policyFile) save() bool {
 		return true
 	}
 	if err := writePolicyFile(f.fs, f.path(), applied.encoded); err != nil {
-		f.health.failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
+		f.health.Failed(policyFileName, fmt.Errorf("failed to store the queue policies - %w", fsutil.ExplainPermission(err, f.opts.DataPath)))
 		return false
 	}
 	f.saved = applied.encoded
-	f.health.succeeded(policyFileName)
+	f.health.Succeeded(policyFileName)
 	return true
 }

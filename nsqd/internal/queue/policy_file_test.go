@@ -24,6 +24,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -95,7 +96,7 @@ func newTestPolicyFile(dir string) *testPolicyFile {
 	f := new(testPolicyFile)
 	f.policyFile = &policyFile{
 		fs:   datadir.OS,
-		opts: &options.Options{DataPath: dir}, log: hclog.New(&hclog.LoggerOptions{Output: &f.logged}), health: new(health),
+		opts: &options.Options{DataPath: dir}, log: hclog.New(&hclog.LoggerOptions{Output: &f.logged}), health: new(diskspace.Health),
 		apply: func(set *policy.Set) { f.set = set }, wake: make(chan struct{}, 1),
 	}
 	return f
@@ -156,7 +157,7 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		go f.run(t.Context())
 		f.Replace(&wire.Policies{Revision: 3, List: json.RawMessage(`[{"topic":"t","max_depth":1}]`)})
 		synctest.Wait()
-		if text := f.health.text(); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
+		if text := f.health.Text(); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
 			t.Errorf("%d policies apply, and health is %s; want 1 and a write error", f.set.Len(), text)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {
@@ -164,8 +165,8 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		}
 		time.Sleep(metadataRetry)
 		synctest.Wait()
-		if stored, err := readPolicyFile(datadir.OS, f.path()); err != nil || stored.Revision != 3 || f.health.err() != nil {
-			t.Errorf("stored %+v, %v, and health is %s; want revision 3 and OK", stored, err, f.health.text())
+		if stored, err := readPolicyFile(datadir.OS, f.path()); err != nil || stored.Revision != 3 || f.health.Err() != nil {
+			t.Errorf("stored %+v, %v, and health is %s; want revision 3 and OK", stored, err, f.health.Text())
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -23,13 +24,13 @@ func TestExpiryOnAFullDiskFreesSpaceOrWaits(t *testing.T) {
 					time.Sleep(time.Second)
 					n := int64(l.fillDisk(0))
 					l.setPolicies(policy.Policy{Selector: testkit.On("t", ""), MaxAge: policy.Duration(time.Second), DeadLetterTopic: deadLetters})
-					time.Sleep(3 * probeInterval)
+					time.Sleep(3 * diskspace.ProbeInterval)
 					if s := l.status("t", "c"); deadLetters != "" {
 						if s.Blocked == "" || s.Depth+int64(s.ExpiredMoved) != n {
 							t.Errorf("with %d messages on a full disk, the status is %+v; want a blocked move and no loss", n, s)
 						}
 						enlargeVolume(l.T, l.opts.DataPath)
-						time.Sleep(3 * probeInterval)
+						time.Sleep(3 * diskspace.ProbeInterval)
 						if moved := l.Stats(stats.Filter{Topic: "dead"}).Topics[0].Depth; moved != n {
 							t.Errorf("%d of %d messages were moved", moved, n)
 						}

@@ -23,9 +23,9 @@ func (e *queueEnv) beginCommit() commit {
 func (c commit) await() error {
 	err := c.env.redo.Commit(c.mark)
 	if err != nil {
-		c.env.health.failed(redoName, err)
+		c.env.health.Failed(redoName, err)
 	} else {
-		c.env.health.succeeded(redoName)
+		c.env.health.Succeeded(redoName)
 	}
 	return err
 }

@@ -3,25 +3,27 @@ package queue
 import (
 	"math"
 	"slices"
+
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
 // admit claims disk space for a published batch in each durable channel, or in the topic if
 // channels is nil. The caller releases the claim when the batch is stored. mu is not held.
 func (t *Topic) admit(channels []*Channel, batch []chunk) (claim int64, err error) {
 	to, r := destinations{t, channels}, t.env.reserve
-	if m := t.env.moveReserve; m.limitsPublishes() && to.Len() > 0 {
-		if err := m.admitPublish(); err != nil {
+	if m := t.env.moveReserve; m.LimitsPublishes() && to.Len() > 0 {
+		if err := m.AdmitPublish(); err != nil {
 			return 0, err
 		}
 	}
 
 	size := diskSize(batch)
-	claim, err = Admit(r, to, Request{Size: size, Overhead: chunkOverhead, Slots: countOf(batch), New: true})
+	claim, err = diskspace.Admit(r, to, diskspace.Request{Size: size, Overhead: chunkOverhead, Slots: countOf(batch), New: true})
 	if err != nil {
 		total := size * int64(to.Len())
-		r.refused(spaceRefusal{Queues: to, Size: total, Err: err, ServesAny: func() bool { return t.table.servesConsumers(t, total) }})
+		r.Refused(diskspace.Refusal{Queues: to, Size: total, Err: err, ServesAny: func() bool { return t.table.servesConsumers(t, total) }})
 	} else if claim > 0 {
-		r.accepted()
+		r.Accepted()
 	}
 	return claim, err
 }
@@ -34,9 +36,9 @@ func (tt *topicTable) servesConsumers(refused *Topic, size int64) bool {
 		to := destinations{t, t.receiversLocked(0)}
 		t.mu.Unlock()
 		if t == refused {
-			return tt.env.reserve.serves(to, size)
+			return tt.env.reserve.Serves(to, size)
 		}
-		return tt.env.reserve.serves(to, 0)
+		return tt.env.reserve.Serves(to, 0)
 	})
 }
 
@@ -45,12 +47,12 @@ func (t *Topic) admitQueued(channels []*Channel, batch []chunk) (claim int64, er
 	size, volatile := diskSize(batch), volatileSize(batch)
 	slots := countOf(batch)
 	if volatile < size {
-		slots = StraightToDisk
+		slots = diskspace.StraightToDisk
 	}
 	if t.ephemeral {
 		volatile = 0
 	}
-	return Admit(t.env.reserve, destinations{t, channels}, Request{Size: size, Overhead: chunkOverhead, Reserved: volatile, Slots: slots})
+	return diskspace.Admit(t.env.reserve, destinations{t, channels}, diskspace.Request{Size: size, Overhead: chunkOverhead, Reserved: volatile, Slots: slots})
 }
 
 // durableBacklogs returns the backlogs of the stores that eachDestination visits.
@@ -118,7 +120,7 @@ func (d destinations) Backlog() (used int64) {
 	}
 	for _, c := range d.channels {
 		c.mu.Lock()
-		used += c.backlog.share.size()
+		used += c.backlog.share.Size()
 		unread := !c.ephemeral && (c.paused || len(c.consumers) == 0)
 		c.mu.Unlock()
 		if unread {

@@ -14,7 +14,7 @@ func (b *Broker) ReplicationQueues() replication.Queues { return b.replication }
 // them. It must precede Load. random returns a random number.
 func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	b.env.replication, b.replication.listed = p, p.Listed
-	b.health.onDamage(p.Damaged)
+	b.health.OnDamage(p.Damaged)
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
 	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.
@@ -30,7 +30,7 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 
 // AdmitWrite returns an error if writing size bytes to the data directory would take the disk
 // reserve. Otherwise the caller must call done after the write.
-func (b *Broker) AdmitWrite(size int64) (done func(), err error) { return b.reserve.admitWrite(size) }
+func (b *Broker) AdmitWrite(size int64) (done func(), err error) { return b.reserve.AdmitWrite(size) }
 
 // LegacyStoreOptions returns the options of the disk queues in which replicas of version 0.4.0 and
 // earlier store messages.
@@ -40,7 +40,7 @@ func (b *Broker) LegacyStoreOptions() diskqueue.Options {
 		MaxMessage:      headerSize + int(max(b.opts.MaxMsgSize, maxStoredBody)),
 		SyncEvery:       b.opts.SyncEvery,
 		SyncTimeout:     b.opts.SyncTimeout,
-		Admit:           b.reserve.admitWrite,
+		Admit:           b.reserve.AdmitWrite,
 		Plausible:       plausible,
 		Log:             b.log,
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -34,10 +35,10 @@ func (q *replicationQueues) Import(batches []replication.Batch) error { return q
 
 // add opens all queues of the batches, then writes to all of them, and then syncs all of them.
 func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error {
-	if err := q.env.health.dataPathError(); err != nil || len(batches) == 0 {
+	if err := q.env.health.DataPathError(); err != nil || len(batches) == 0 {
 		return err
 	}
-	defer q.trend.exclude()()
+	defer q.trend.Exclude()()
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
@@ -147,11 +148,11 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	}
 	batch := singles(messages)
 	size := diskSize(batch) + origin.Size(origins)
-	if !env.reserve.claim(size) {
-		env.reserve.yield()
-		return receipt, ErrReserved
+	if !env.reserve.Claim(size) {
+		env.reserve.Yield()
+		return receipt, diskspace.ErrReserved
 	}
-	defer env.reserve.release(size)
+	defer env.reserve.Release(size)
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {

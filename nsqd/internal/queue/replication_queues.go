@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -15,7 +16,7 @@ import (
 type replicationQueues struct {
 	env     *queueEnv
 	topics  *topicTable
-	trend   *diskTrend
+	trend   *diskspace.Trend
 	listed  func(queue string) int64 // the unfinished messages in the ledger; set before Resume
 	serving atomic.Bool              // the server has finished loading
 }
@@ -112,9 +113,9 @@ const replicationName = " replication"
 // SetFailure implements replication.Queues.
 func (q *replicationQueues) SetFailure(err error) {
 	if err == nil {
-		q.env.health.succeeded(replicationName)
+		q.env.health.Succeeded(replicationName)
 	} else {
-		q.env.health.failed(replicationName, errors.New(err.Error())) // unwrapped, so that no probe clears it
+		q.env.health.Failed(replicationName, errors.New(err.Error())) // unwrapped, so that no probe clears it
 	}
 }
 
@@ -122,4 +123,4 @@ func (q *replicationQueues) SetFailure(err error) {
 func (q *replicationQueues) Unfinished() int { return q.topics.unfinishedCount() }
 
 // Health implements replication.Queues.
-func (q *replicationQueues) Health() error { return q.env.health.err() }
+func (q *replicationQueues) Health() error { return q.env.health.Err() }

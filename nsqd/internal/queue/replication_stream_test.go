@@ -243,7 +243,7 @@ func TestPrimaryLeavesAnUnhealthyReplica(t *testing.T) {
 	r.publish(topic, 0, 10, 0)
 	unhealthy := r.replica
 	r.replica = r.start()
-	unhealthy.health.failed("own", syscall.EIO) // as after a failed background sync
+	unhealthy.health.Failed("own", syscall.EIO) // as after a failed background sync
 	r.awaitSync()
 	r.failOver(10)
 }

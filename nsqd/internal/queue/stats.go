@@ -13,7 +13,7 @@ import (
 // out the producers, message replication and memory, which the broker does not know.
 func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
 	return stats.Stats{
-		Version: version.Version, Health: b.health.text(), StartTime: b.env.started.Unix(),
+		Version: version.Version, Health: b.health.Text(), StartTime: b.env.started.Unix(),
 		Topics: b.topics.stats(f), Refusals: b.env.refused(),
 		Crashes: b.env.crashes.measure(time.Now()), UntrustedLookupds: b.env.lookupd.Untrusted(),
 	}

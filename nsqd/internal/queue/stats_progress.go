@@ -178,7 +178,7 @@ func (b *backlog) measureLocked(wall time.Time, now int64, readyOnDisk bool) (q 
 		q.DiskBytes = b.store.queue.Bytes()
 	}
 	q.OldestAge = progress.Seconds(time.Duration(wall.UnixNano() - oldest))
-	q.Bytes = q.DiskBytes + b.share.size()
+	q.Bytes = q.DiskBytes + b.share.Size()
 	return q, attempts
 }
 

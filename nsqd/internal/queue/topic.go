@@ -205,7 +205,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 	if err != nil {
 		return nil, err
 	}
-	defer t.env.reserve.release(claim)
+	defer t.env.reserve.Release(claim)
 	now := time.Now()
 	s.assignIDs(&t.env.ids, t.takeIDs(now, s.count), now)
 	batch := s.chunks

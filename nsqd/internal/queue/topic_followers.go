@@ -34,7 +34,7 @@ func (f *followers) passed(weight int) {
 // followsBacklogLocked reports whether n new messages go to the topic's own queue although it has destinations.
 // NSQ guarantees no order, so order yields to disk space and to the exact enforcement of a size limit.
 func (t *Topic) followsBacklogLocked(n int) bool {
-	if !t.followers.flowing.Load() || t.env.disk.isLow() {
+	if !t.followers.flowing.Load() || t.env.disk.IsLow() {
 		return false
 	}
 	b := &t.backlog

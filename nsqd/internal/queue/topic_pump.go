@@ -118,7 +118,7 @@ func (t *Topic) readAheadUnlocking() error {
 // After an error, the caller still owns the batch. mu is not held.
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
 	claim, refused := t.admitQueued(channels, batch)
-	defer t.env.reserve.release(claim)
+	defer t.env.reserve.Release(claim)
 	given, stored := slices.Clone(batch), false
 	for i := range given {
 		if m := given[i].single; m != nil {

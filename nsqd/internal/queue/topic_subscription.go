@@ -31,7 +31,7 @@ func isCopyLocked(c *Channel) bool { return c.copied }
 // receive them, and count them as dropped. A copy has no consumer, so it would use up the reserve and
 // stop all publishes.
 func (t *Topic) receiversLocked(n int) []*Channel {
-	if t.ordinary == nil || !t.env.disk.isLow() {
+	if t.ordinary == nil || !t.env.disk.IsLow() {
 		return t.destinations
 	}
 	for _, c := range t.destinations {

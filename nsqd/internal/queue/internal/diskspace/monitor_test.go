@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"errors"
@@ -22,25 +22,25 @@ func TestHealthRecoversWhenDiskSpaceReturns(t *testing.T) {
 		o := options.Default()
 		o.DataPath = filepath.Join(t.TempDir(), "not there yet")
 		o.MemQueueSize = 0 // with a disk reserve, only a refused publish is a failure
-		s := newDiskMonitor(monitorConfig{FS: datadir.OS, Options: o, Log: hclog.NewNullLogger()})
+		s := New(Config{FS: datadir.OS, Options: o, Log: hclog.NewNullLogger()})
 		go s.watchHealth(t.Context())
-		s.health.failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})
+		s.health.Failed("idle", &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC})
 		time.Sleep(time.Minute)
-		if s.health.err() == nil {
+		if s.health.Err() == nil {
 			t.Error("health is OK while nothing can be written")
 		}
 		if err := os.Mkdir(o.DataPath, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * probeInterval)
-		if err := s.health.err(); err != nil {
+		time.Sleep(2 * ProbeInterval)
+		if err := s.health.Err(); err != nil {
 			t.Errorf("health is %v, want no error", err)
 		}
 		broken := errors.New("input/output error")
-		s.health.failed("broken", broken)
+		s.health.Failed("broken", broken)
 		time.Sleep(time.Minute)
-		if s.health.err() != broken {
-			t.Errorf("health is %v, want %v", s.health.err(), broken)
+		if s.health.Err() != broken {
+			t.Errorf("health is %v, want %v", s.health.Err(), broken)
 		}
 	})
 }

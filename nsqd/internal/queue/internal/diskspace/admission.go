@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 var errBacklogged = fmt.Errorf("%w, and for topics without a backlog", ErrReserved)
 
 // maxBacklogMargin returns the bytes that a topic without consumers must leave unused.
-func (r *reserve) maxBacklogMargin() int64 {
+func (r *Reserve) maxBacklogMargin() int64 {
 	return min(r.file.size.Load(), r.file.headroom.Load()) / 4
 }
 
@@ -51,7 +51,7 @@ const StraightToDisk = math.MaxInt
 
 // Admit claims space for a batch. The caller releases the claim when the batch is stored. Admit is generic so that a
 // publish allocates nothing.
-func Admit[D Destinations](r *reserve, to D, request Request) (claim int64, err error) {
+func Admit[D Destinations](r *Reserve, to D, request Request) (claim int64, err error) {
 	if r == nil {
 		return 0, nil
 	}
@@ -60,9 +60,9 @@ func Admit[D Destinations](r *reserve, to D, request Request) (claim int64, err 
 	if claim <= 0 {
 		return 0, nil
 	}
-	margin := queues*queueOverhead + rewriteMargin
+	margin := queues*QueueOverhead + rewriteMargin
 	if request.New {
-		margin = queues*queueOverhead + publishMargin
+		margin = queues*QueueOverhead + publishMargin
 	}
 
 	try := func() bool {
@@ -71,12 +71,12 @@ func Admit[D Destinations](r *reserve, to D, request Request) (claim int64, err 
 				return false
 			}
 		}
-		pending := r.beginClaim(claim) + queues*queueOverhead
+		pending := r.beginClaim(claim) + queues*QueueOverhead
 		if request.Slots != StraightToDisk {
 			preallocate(r, to, pending)
 		}
 		if err = checkSpace(r, to, margin, request); err != nil {
-			r.release(claim)
+			r.Release(claim)
 		}
 		return err == nil
 	}
@@ -97,7 +97,7 @@ func Admit[D Destinations](r *reserve, to D, request Request) (claim int64, err 
 }
 
 // checkSpace returns an error unless the destinations can use n bytes beyond all claims.
-func checkSpace[D Destinations](r *reserve, to D, n int64, request Request) error {
+func checkSpace[D Destinations](r *Reserve, to D, n int64, request Request) error {
 	onDisk, inMemory := r.spare()
 	if inMemory < n {
 		return ErrReserved
@@ -121,7 +121,7 @@ func checkSpace[D Destinations](r *reserve, to D, n int64, request Request) erro
 
 // preallocate makes the file cover pending more bytes, if the destinations may keep them in memory. The file
 // normally grows in the background, ahead of the messages.
-func preallocate[Q Queues](r *reserve, to Q, pending int64) {
+func preallocate[Q Queues](r *Reserve, to Q, pending int64) {
 	f, needed := &r.file, r.needed()
 	switch unused := f.usable() - needed; {
 	case !f.growing.Load():
@@ -134,51 +134,51 @@ func preallocate[Q Queues](r *reserve, to Q, pending int64) {
 	}
 }
 
-// serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.
-func (r *reserve) serves(to Destinations, size int64) bool {
+// Serves reports whether the destinations can deliver, and could keep more than size new bytes in memory.
+func (r *Reserve) Serves(to Destinations, size int64) bool {
 	queues, backlog := int64(to.Len()), to.Backlog()
 	if queues == 0 || backlog >= r.maxBacklogMargin() {
 		return false
 	}
 	slots, _ := to.FreeSlots(0)
 	_, inMemory := r.spare()
-	return slots > 0 && inMemory >= backlog+size+publishMargin+queues*queueOverhead
+	return slots > 0 && inMemory >= backlog+size+publishMargin+queues*QueueOverhead
 }
 
-// A spaceRefusal describes a publish that lacked space.
-type spaceRefusal struct {
+// A Refusal describes a publish that lacked space.
+type Refusal struct {
 	Queues Queues
 	Size   int64 // bytes for all queues together
 	Err    error
 
-	// ServesAny reports whether reserve.serves holds for any topic. It is required if Err comes from Admit.
+	// ServesAny reports whether Reserve.Serves holds for any topic. It is required if Err comes from Admit.
 	ServesAny func() bool
 }
 
 // spared reports whether the refusal concerns only a backlog, while other consumers still receive new messages.
 // The server then stays healthy, so that publishers still reach their topics.
-func (f *spaceRefusal) spared() bool { return errors.Is(f.Err, errBacklogged) && f.ServesAny() }
+func (f *Refusal) spared() bool { return errors.Is(f.Err, errBacklogged) && f.ServesAny() }
 
-// refused makes the server unhealthy until such a publish would succeed, unless it still serves other topics.
-func (r *reserve) refused(refusal spaceRefusal) {
+// Refused makes the server unhealthy until such a publish would succeed, unless it still serves other topics.
+func (r *Reserve) Refused(refusal Refusal) {
 	if r != nil && !refusal.spared() {
 		r.lastRefusal.Store(&refusal)
-		r.health.failed(reserveName, refusal.Err)
+		r.health.Failed(reserveName, refusal.Err)
 	}
 }
 
-// accepted follows the admission of a publish, which may end the failure of an earlier refusal.
-func (r *reserve) accepted() {
-	if r == nil || !r.health.failing() {
+// Accepted follows the admission of a publish, which may end the failure of an earlier refusal.
+func (r *Reserve) Accepted() {
+	if r == nil || !r.health.Failing() {
 		return
 	}
 	if onDisk, _ := r.spare(); onDisk >= publishMargin || r.acceptsAgain() {
-		r.health.succeeded(reserveName)
+		r.health.Succeeded(reserveName)
 	}
 }
 
 // acceptsAgain reports whether a publish like the last refused one would fit in memory now, or is spared.
-func (r *reserve) acceptsAgain() bool {
+func (r *Reserve) acceptsAgain() bool {
 	last := r.lastRefusal.Load()
 	if last == nil {
 		return false
@@ -192,5 +192,5 @@ func (r *reserve) acceptsAgain() bool {
 	if errors.Is(last.Err, errBacklogged) {
 		inMemory -= r.maxBacklogMargin()
 	}
-	return least > 0 && inMemory >= min(last.Size, r.file.headroom.Load()/2)+publishMargin+int64(last.Queues.Len())*queueOverhead
+	return least > 0 && inMemory >= min(last.Size, r.file.headroom.Load()/2)+publishMargin+int64(last.Queues.Len())*QueueOverhead
 }

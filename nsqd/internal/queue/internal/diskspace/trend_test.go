@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import "testing"
 
@@ -24,11 +24,11 @@ func TestDiskTrendCountsOnlyPublishedGrowth(t *testing.T) {
 		{"growth after a hand-over", []step{{5, 100 * perMinute, true}, {15, perMinute, false}}, 500},
 	} {
 		size := int64(1 << 30)
-		d := &diskTrend{size: func() int64 { return size }}
+		d := &Trend{size: func() int64 { return size }}
 		for _, s := range c.steps {
 			end := func() {}
 			if s.imported {
-				end = d.exclude()
+				end = d.Exclude()
 			}
 			for range s.minutes {
 				d.sample()
@@ -36,7 +36,7 @@ func TestDiskTrendCountsOnlyPublishedGrowth(t *testing.T) {
 			}
 			end()
 		}
-		if got := d.rate(); got != c.want {
+		if got := d.Rate(); got != c.want {
 			t.Errorf("%s: the rate is %d bytes per second, want %d", c.name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"context"
@@ -16,11 +16,11 @@ import (
 var ErrReserved = fmt.Errorf("%w: the remaining space is reserved for writing in-memory messages at shutdown", syscall.ENOSPC)
 
 const (
-	// blockSize is the assumed allocation unit of the file system.
-	blockSize = 4 << 10
+	// BlockSize is the assumed allocation unit of the file system.
+	BlockSize = 4 << 10
 
-	// queueOverhead covers the partly filled blocks of one queue's files.
-	queueOverhead = 3 * blockSize
+	// QueueOverhead covers the partly filled blocks of one queue's files.
+	QueueOverhead = 3 * BlockSize
 
 	// rewriteMargin stays free for nsqd.dat and temporary files. Publishers stop earlier, at
 	// publishMargin, so that accepted messages can still move between queues.
@@ -34,22 +34,22 @@ const (
 	reserveName = "disk reserve"
 )
 
-// A reserve keeps enough disk space to write all memory-only messages at shutdown: in a preallocated
+// A Reserve keeps enough disk space to write all memory-only messages at shutdown: in a preallocated
 // file, and as free space for what the file does not cover. It estimates the free space from the last
 // measurement and the writes since, and measures again before it refuses a claim. A nil reserve grants
 // every claim. It is safe for concurrent use.
 //
 // Invariant: claimed is not negative. reserved is the sum of the queues' reserveShares, less the messages
 // that a flush in progress has written.
-type reserve struct {
+type Reserve struct {
 	free         func() (int64, error) // bytes available in the data path
 	segmentSize  int64                 // --max-bytes-per-file
-	health       *health
+	health       *Health
 	reclaimSpace func()
 	stopping     context.Context
 	file         reserveFile
 	rescue       rescue
-	scarce       iolock.Mutex // held while a flush writes on a full disk; see beginScarceFlush
+	scarce       iolock.Mutex // held while a flush writes on a full disk; see BeginScarceFlush
 
 	reserved atomic.Int64 // bytes for memory-only messages
 	listed   atomic.Int64 // bytes for nsqd.dat
@@ -57,19 +57,19 @@ type reserve struct {
 	written  atomic.Int64 // upper bound of all bytes written
 	capacity atomic.Int64 // value of written at which the disk is full
 
-	lastRefusal atomic.Pointer[spaceRefusal] // the last publish that lacked space; may be nil
-	searched    atomic.Bool                  // all queues were searched for space since the disk was last checked
+	lastRefusal atomic.Pointer[Refusal] // the last publish that lacked space; may be nil
+	searched    atomic.Bool             // all queues were searched for space since the disk was last checked
 }
 
 func reservePath(o *options.Options) string { return filepath.Join(o.DataPath, reserveFileName) }
 
 // newReserve returns nil if the options turn the reserve off or keep no message in memory only.
-func newReserve(c monitorConfig, h *health) *reserve {
+func newReserve(c Config, h *Health) *Reserve {
 	fsys, o := c.FS, c.Options
 	if o.DiskReserve == 0 || !options.KeepsMessagesInMemory(o) {
 		return nil
 	}
-	return &reserve{
+	return &Reserve{
 		free:         func() (int64, error) { return fsys.FreeSpace(filepath.Clean(o.DataPath)) },
 		health:       h,
 		reclaimSpace: c.ReclaimSpace,
@@ -80,7 +80,7 @@ func newReserve(c monitorConfig, h *health) *reserve {
 }
 
 // freeBytes returns the free space. Unknown free space counts as unlimited.
-func (r *reserve) freeBytes() int64 {
+func (r *Reserve) freeBytes() int64 {
 	const unlimited = math.MaxInt64 / 2
 	free, err := r.free()
 	if err != nil || free > unlimited {
@@ -90,25 +90,25 @@ func (r *reserve) freeBytes() int64 {
 }
 
 // measure updates the estimate of the free space.
-func (r *reserve) measure() {
+func (r *Reserve) measure() {
 	written := r.written.Load() // first, so that a concurrent write is never missed
 	free := r.freeBytes()
 	if size := float64(r.segmentSize); size > 0 {
 		// Segments are at least half full on average, and each wastes less than a block.
-		free = int64(float64(free) * size / (size + 2*blockSize))
+		free = int64(float64(free) * size / (size + 2*BlockSize))
 	}
 	r.capacity.Store(written + free)
 }
 
 // needed returns the bytes that a shutdown would write.
-func (r *reserve) needed() int64 { return r.reserved.Load() + r.listed.Load() }
+func (r *Reserve) needed() int64 { return r.reserved.Load() + r.listed.Load() }
 
-// reservedBytes returns the bytes that are reserved for memory-only messages.
-func (r *reserve) reservedBytes() int64 { return r.reserved.Load() }
+// Reserved returns the bytes that are reserved for memory-only messages.
+func (r *Reserve) Reserved() int64 { return r.reserved.Load() }
 
-// beginScarceFlush reports whether a flush is in progress, and depends on the file for writes of size bytes. The
+// BeginScarceFlush reports whether a flush is in progress, and depends on the file for writes of size bytes. The
 // caller must then write small parts, and call end. Such callers take turns, because they share the file's slack.
-func (r *reserve) beginScarceFlush(size int64) (end func(), scarce bool) {
+func (r *Reserve) BeginScarceFlush(size int64) (end func(), scarce bool) {
 	if r == nil || r.file.spending.Load() == 0 || r.freeBytes() >= r.needed()+size {
 		return nil, false
 	}
@@ -118,7 +118,7 @@ func (r *reserve) beginScarceFlush(size int64) (end func(), scarce bool) {
 
 // spare estimates the bytes that remain after all claims: for writes, which cannot use the file, and for
 // messages that stay in memory.
-func (r *reserve) spare() (onDisk, inMemory int64) {
+func (r *Reserve) spare() (onDisk, inMemory int64) {
 	claimed := r.claimed.Load() // first, because a claim ends after its messages count as needed
 	covered := r.file.usable() - r.needed()
 	free := r.capacity.Load() - r.written.Load() - claimed
@@ -126,7 +126,7 @@ func (r *reserve) spare() (onDisk, inMemory int64) {
 }
 
 // confirm reports whether enough returns true, for the estimate or else for a new measurement.
-func (r *reserve) confirm(enough func() bool) bool {
+func (r *Reserve) confirm(enough func() bool) bool {
 	if enough() {
 		return true
 	}
@@ -135,17 +135,17 @@ func (r *reserve) confirm(enough func() bool) bool {
 }
 
 // remeasure is measure for a caller that does not hold r.file.resizing.
-func (r *reserve) remeasure() {
+func (r *Reserve) remeasure() {
 	r.file.resizing.Lock() // space that is being allocated counts as neither free nor allocated
 	defer r.file.resizing.Unlock()
 	r.measure()
 }
 
-// claim reserves n bytes for rewriting or moving accepted messages. After success the caller calls Release.
-func (r *reserve) claim(n int64) bool { return r.claimWithin(n, rewriteMargin) }
+// Claim reserves n bytes for rewriting or moving accepted messages. After success the caller calls Release.
+func (r *Reserve) Claim(n int64) bool { return r.claimWithin(n, rewriteMargin) }
 
 // claimWithin is Claim if margin more bytes stay free.
-func (r *reserve) claimWithin(n, margin int64) bool {
+func (r *Reserve) claimWithin(n, margin int64) bool {
 	if r == nil {
 		return true
 	}
@@ -155,48 +155,48 @@ func (r *reserve) claimWithin(n, margin int64) bool {
 		return onDisk >= margin
 	})
 	if !granted {
-		r.release(n)
+		r.Release(n)
 	}
 	return granted
 }
 
 // beginClaim reserves n bytes without checking for space, and returns the bytes of all claims. The caller
 // calls release.
-func (r *reserve) beginClaim(n int64) int64 { return r.claimed.Add(n) }
+func (r *Reserve) beginClaim(n int64) int64 { return r.claimed.Add(n) }
 
-// release ends a claim of n bytes.
-func (r *reserve) release(n int64) {
+// Release ends a claim of n bytes.
+func (r *Reserve) Release(n int64) {
 	if r != nil && n != 0 {
 		r.claimed.Add(-n)
 	}
 }
 
-// add changes the bytes for memory-only messages by n.
-func (r *reserve) add(n int64) {
+// Add changes the bytes for memory-only messages by n.
+func (r *Reserve) Add(n int64) {
 	if r != nil && n != 0 {
 		r.reserved.Add(n)
 	}
 }
 
-// list changes the bytes for nsqd.dat by the entry of a queue. sign is 1 or -1.
-func (r *reserve) list(queue string, sign int64) {
+// List changes the bytes for nsqd.dat by the entry of a queue. sign is 1 or -1.
+func (r *Reserve) List(queue string, sign int64) {
 	if r != nil {
 		r.listed.Add(sign * int64(len(queue)+listingSize))
 	}
 }
 
 // setSearched records whether all queues were searched for space, and returns the previous value.
-func (r *reserve) setSearched(searched bool) bool { return r.searched.Swap(searched) }
+func (r *Reserve) setSearched(searched bool) bool { return r.searched.Swap(searched) }
 
-// wroteBytes records a write of size bytes to any file.
-func (r *reserve) wroteBytes(size int64) {
+// Wrote records a write of size bytes to any file.
+func (r *Reserve) Wrote(size int64) {
 	if r != nil {
-		r.written.Add(size + queueOverhead)
+		r.written.Add(size + QueueOverhead)
 	}
 }
 
-// admitWrite implements diskqueue.Options.Admit for queues that belong to no topic or channel.
-func (r *reserve) admitWrite(size int64) (done func(), err error) {
+// AdmitWrite implements diskqueue.Options.Admit for queues that belong to no topic or channel.
+func (r *Reserve) AdmitWrite(size int64) (done func(), err error) {
 	if r == nil {
 		return func() {}, nil
 	}
@@ -204,7 +204,7 @@ func (r *reserve) admitWrite(size int64) (done func(), err error) {
 		return nil, ErrReserved
 	}
 	return func() {
-		r.written.Add(size + queueOverhead)
-		r.release(size)
+		r.written.Add(size + QueueOverhead)
+		r.Release(size)
 	}, nil
 }

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"context"
@@ -13,8 +13,8 @@ const (
 	trendInterval = time.Minute
 )
 
-// A diskTrend measures how fast the backlog on disk grows. It is safe for concurrent use.
-type diskTrend struct {
+// A Trend measures how fast the backlog on disk grows. It is safe for concurrent use.
+type Trend struct {
 	size func() int64
 
 	mu       sync.Mutex
@@ -23,11 +23,11 @@ type diskTrend struct {
 	restarts uint64  // calls of exclude that have ended
 }
 
-// newDiskTrend returns a diskTrend of size, which returns the bytes in all disk queues.
-func newDiskTrend(size func() int64) *diskTrend { return &diskTrend{size: size} }
+// NewTrend returns a Trend of size, which returns the bytes in all disk queues.
+func NewTrend(size func() int64) *Trend { return &Trend{size: size} }
 
-// run samples the size until ctx is done.
-func (d *diskTrend) run(ctx context.Context) {
+// Run samples the size until ctx is done.
+func (d *Trend) Run(ctx context.Context) {
 	tick := time.NewTicker(trendInterval)
 	defer tick.Stop()
 	for {
@@ -40,7 +40,7 @@ func (d *diskTrend) run(ctx context.Context) {
 	}
 }
 
-func (d *diskTrend) sample() {
+func (d *Trend) sample() {
 	d.mu.Lock()
 	restarts := d.restarts
 	d.mu.Unlock()
@@ -56,9 +56,9 @@ func (d *diskTrend) sample() {
 	}
 }
 
-// exclude discards the measurement, which starts again after end is called. A failover or a restore
+// Exclude discards the measurement, which starts again after end is called. A failover or a restore
 // writes a backlog once, which is no trend.
-func (d *diskTrend) exclude() (end func()) {
+func (d *Trend) Exclude() (end func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.imports++
@@ -71,9 +71,9 @@ func (d *diskTrend) exclude() (end func()) {
 	}
 }
 
-// rate returns the growth during the last trendSpan, in bytes per second, or 0 if there was none. The
+// Rate returns the growth during the last trendSpan, in bytes per second, or 0 if there was none. The
 // time before the first sample counts as a time without growth.
-func (d *diskTrend) rate() int64 {
+func (d *Trend) Rate() int64 {
 	size := d.size()
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"errors"
@@ -14,43 +14,43 @@ import (
 )
 
 const (
-	// moveReserveFileName names the file that occupies the space of a moveReserve. Its content has no meaning.
+	// moveReserveFileName names the file that occupies the space of a MoveReserve. Its content has no meaning.
 	moveReserveFileName = "nsqd.moves.reserve"
 
-	// moveReserveName is the key of a moveReserve in the server's health. No queue has this name.
+	// moveReserveName is the key of a MoveReserve in the server's health. No queue has this name.
 	moveReserveName = "move reserve"
 
 	// recordOverhead exceeds the bytes that a message needs beyond its frame: a checksum and a deadline record.
 	recordOverhead = 64
 )
 
-var errMoveReserved = fmt.Errorf("%w: the remaining space is reserved for moving dead letters", syscall.ENOSPC)
+var ErrMoveReserved = fmt.Errorf("%w: the remaining space is reserved for moving dead letters", syscall.ENOSPC)
 
-// A moveReserve keeps disk space for dead letters and redrives in a preallocated file, while a policy has a
+// A MoveReserve keeps disk space for dead letters and redrives in a preallocated file, while a policy has a
 // dead-letter topic. A pending dead letter retains all later records of its channel, so on a full disk only its
-// move can free space. A nil moveReserve keeps no space. It is safe for concurrent use.
-type moveReserve struct {
+// move can free space. A nil MoveReserve keeps no space. It is safe for concurrent use.
+type MoveReserve struct {
 	// Read-only.
-	config  monitorConfig
-	health  *health
-	reserve *reserve // may be nil
+	config  Config
+	health  *Health
+	reserve *Reserve // may be nil
 
 	file    reserveFile // its headroom is the full size, and spending counts the moves that use freed space
 	lacking atomic.Bool // the file is incomplete, because moves use its space or the disk is full
 }
 
 // newMoveReserve returns nil if the options turn the reserve off.
-func newMoveReserve(c monitorConfig, h *health, r *reserve) *moveReserve {
+func newMoveReserve(c Config, h *Health, r *Reserve) *MoveReserve {
 	if c.Options.DiskReserve == 0 {
 		return nil
 	}
 	path := filepath.Join(c.Options.DataPath, moveReserveFileName)
-	return &moveReserve{config: c, health: h, reserve: r, file: reserveFile{fs: c.FS, path: path}}
+	return &MoveReserve{config: c, health: h, reserve: r, file: reserveFile{fs: c.FS, path: path}}
 }
 
 // open adopts the file that a crash or a shutdown on a full disk has left in dir, and adjusts it. A nil
-// moveReserve removes it. The policies must be loaded.
-func (m *moveReserve) open(fsys datadir.FS, dir string) error {
+// MoveReserve removes it. The policies must be loaded.
+func (m *MoveReserve) open(fsys datadir.FS, dir string) error {
 	path := filepath.Join(dir, moveReserveFileName)
 	if info, err := fsys.Stat(path); err == nil && (m == nil || fsutil.IsSparse(info)) {
 		if err := fsys.Remove(path); err != nil {
@@ -64,13 +64,13 @@ func (m *moveReserve) open(fsys datadir.FS, dir string) error {
 	if total, err := fsys.TotalSpace(dir); err == nil {
 		size = min(size, total/8)
 	}
-	m.file.headroom.Store(roundUp(size))
+	m.file.headroom.Store(RoundUp(size))
 	m.file.stat()
 	return m.adjust()
 }
 
 // spare returns the free bytes that the messages in memory do not need. Unknown free space counts as unlimited.
-func (m *moveReserve) spare() int64 {
+func (m *MoveReserve) spare() int64 {
 	if r := m.reserve; r != nil {
 		r.remeasure()
 		onDisk, _ := r.spare()
@@ -86,7 +86,7 @@ func (m *moveReserve) spare() int64 {
 
 // adjust completes the file as far as the free space allows, or removes it if no policy has a dead-letter
 // topic. A lack of space is not an error.
-func (m *moveReserve) adjust() error {
+func (m *MoveReserve) adjust() error {
 	if m == nil {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (m *moveReserve) adjust() error {
 }
 
 // resize is adjust without the search for consumed segments.
-func (m *moveReserve) resize() (err error) {
+func (m *MoveReserve) resize() (err error) {
 	f := &m.file
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
@@ -111,35 +111,35 @@ func (m *moveReserve) resize() (err error) {
 		err = m.remove()
 	}
 	if m.lacking.Swap(lacking) && !lacking {
-		m.health.succeeded(moveReserveName)
+		m.health.Succeeded(moveReserveName)
 	}
 	return err
 }
 
 // grow extends the file, and reports whether it still lacks space. m.file.resizing is held.
-func (m *moveReserve) grow() (lacking bool, err error) {
+func (m *MoveReserve) grow() (lacking bool, err error) {
 	f := &m.file
 	size := f.stat()
 	missing := f.headroom.Load() - size
-	if missing < blockSize {
+	if missing < BlockSize {
 		return false, nil
 	}
-	n := min(missing, m.spare()-rewriteMargin) / blockSize * blockSize
-	if n <= 0 || !m.reserve.claim(n) {
+	n := min(missing, m.spare()-rewriteMargin) / BlockSize * BlockSize
+	if n <= 0 || !m.reserve.Claim(n) {
 		return true, nil
 	}
-	defer m.reserve.release(n)
+	defer m.reserve.Release(n)
 	err = f.allocate(size, n)
-	m.reserve.wroteBytes(n)
+	m.reserve.Wrote(n)
 	f.stat()
-	if isDiskFull(err) {
+	if IsFull(err) {
 		return true, nil
 	}
-	return err == nil && missing-n >= blockSize, err
+	return err == nil && missing-n >= BlockSize, err
 }
 
 // remove deletes the file. m.file.resizing is held.
-func (m *moveReserve) remove() error {
+func (m *MoveReserve) remove() error {
 	if err := m.config.FS.Remove(m.file.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -147,28 +147,28 @@ func (m *moveReserve) remove() error {
 	return nil
 }
 
-// limitsPublishes reports whether a publish must call admitPublish, because the file is incomplete for lack of
+// LimitsPublishes reports whether a publish must call AdmitPublish, because the file is incomplete for lack of
 // space. With a Reserve, publishMargin already keeps publishes from the space of a move.
-func (m *moveReserve) limitsPublishes() bool { return m != nil && m.reserve == nil && m.lacking.Load() }
+func (m *MoveReserve) LimitsPublishes() bool { return m != nil && m.reserve == nil && m.lacking.Load() }
 
-// admitPublish completes the file, and returns an error if that fails for lack of space. Otherwise publishes
+// AdmitPublish completes the file, and returns an error if that fails for lack of space. Otherwise publishes
 // would take the space that the moves have borrowed.
-func (m *moveReserve) admitPublish() error {
+func (m *MoveReserve) AdmitPublish() error {
 	m.resize() // the disk monitor reports an error
 	if !m.lacking.Load() {
 		return nil
 	}
-	m.health.failed(moveReserveName, errMoveReserved)
-	return errMoveReserved
+	m.health.Failed(moveReserveName, ErrMoveReserved)
+	return ErrMoveReserved
 }
 
-// makeRoom frees the part of the file that a move to the given number of queues needs beyond the free space.
+// MakeRoom frees the part of the file that a move to the given number of queues needs beyond the free space.
 // It returns how many of the messages the move should write, which is at least one. size returns the bytes of
 // the first n messages in each queue, and in a file that the queues share. The file does not grow until end is called.
-func (m *moveReserve) makeRoom(messages, queues int, size func(n int) (each, shared int64)) (n int, end func()) {
+func (m *MoveReserve) MakeRoom(messages, queues int, size func(n int) (each, shared int64)) (n int, end func()) {
 	needed := func(n int) int64 {
 		each, shared := size(n)
-		return int64(queues)*(each+int64(n)*recordOverhead+queueOverhead) + shared + rewriteMargin
+		return int64(queues)*(each+int64(n)*recordOverhead+QueueOverhead) + shared + rewriteMargin
 	}
 	n = messages
 	if m == nil || m.file.size.Load() == 0 || m.spare() >= needed(n) {
@@ -181,14 +181,14 @@ func (m *moveReserve) makeRoom(messages, queues int, size func(n int) (each, sha
 	for n > 1 && needed(n) > spare+f.size.Load() {
 		n /= 2
 	}
-	for spare < needed(n) && f.shrinkBy(roundUp(needed(n)-spare), 0) {
+	for spare < needed(n) && f.shrinkBy(RoundUp(needed(n)-spare), 0) {
 		spare = m.spare()
 	}
 	return n, end
 }
 
-// beginSpending keeps the file from growing, and publishes from taking its space, until end is called.
-func (m *moveReserve) beginSpending() (end func()) {
+// BeginSpending keeps the file from growing, and publishes from taking its space, until end is called.
+func (m *MoveReserve) beginSpending() (end func()) {
 	f := &m.file
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
@@ -197,23 +197,23 @@ func (m *moveReserve) beginSpending() (end func()) {
 	return func() { f.spending.Add(-1) }
 }
 
-// spend calls write, and while that fails for lack of space, frees more of the file and calls it again.
-// The estimate of makeRoom can be too low: XFS needs about 200 KiB to create a file, and the free space may
+// Spend calls write, and while that fails for lack of space, frees more of the file and calls it again.
+// The estimate of MakeRoom can be too low: XFS needs about 200 KiB to create a file, and the free space may
 // not reflect a quota.
-func (m *moveReserve) spend(write func() error) error {
+func (m *MoveReserve) Spend(write func() error) error {
 	err := write()
-	if m == nil || !isDiskFull(err) || m.file.size.Load() == 0 {
+	if m == nil || !IsFull(err) || m.file.size.Load() == 0 {
 		return err
 	}
 	defer m.beginSpending()()
-	for n := int64(rewriteMargin); isDiskFull(err) && m.file.shrinkBy(n, 0); n *= 2 {
+	for n := int64(rewriteMargin); IsFull(err) && m.file.shrinkBy(n, 0); n *= 2 {
 		err = write()
 	}
 	return err
 }
 
 // close removes the file, unless the disk is so full that the next start might not get the space.
-func (m *moveReserve) close() error {
+func (m *MoveReserve) close() error {
 	if m == nil || m.file.size.Load() == 0 {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"context"
@@ -35,8 +35,8 @@ type reserveFile struct {
 	size     atomic.Int64 // allocated bytes
 	headroom atomic.Int64 // bytes to allocate beyond those that are needed; set by reserve.open
 	growing  atomic.Bool  // the last adjustment reached its target, so the next may too
-	spending atomic.Int32 // flushes in progress; see reserve.spend
-	blocking atomic.Bool  // see reserve.yield
+	spending atomic.Int32 // flushes in progress; see Reserve.Spend
+	blocking atomic.Bool  // see Reserve.Yield
 
 	filled atomic.Bool // the file system cannot allocate space without writing it
 
@@ -49,7 +49,7 @@ type reserveFile struct {
 
 // open creates the file, or adopts the one that a crash or a shutdown on a full disk has left. A nil
 // reserve removes it.
-func (r *reserve) open(fsys datadir.FS, o *options.Options) error {
+func (r *Reserve) open(fsys datadir.FS, o *options.Options) error {
 	path := reservePath(o)
 	if info, err := fsys.Stat(path); err == nil && (r == nil || fsutil.IsSparse(info)) {
 		if err := fsys.Remove(path); err != nil {
@@ -70,7 +70,7 @@ func (r *reserve) open(fsys datadir.FS, o *options.Options) error {
 
 // adjust resizes the file to the needed bytes plus the headroom, as far as the free space allows, and
 // measures that space. A lack of space is not an error.
-func (r *reserve) adjust() error {
+func (r *Reserve) adjust() error {
 	if r == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (r *reserve) adjust() error {
 	defer r.measure()
 	need, headroom := max(wanted, r.needed()), f.headroom.Load()
 	var err error
-	size, target, blocking := f.stat(), roundUp(need+headroom), f.blocking.Swap(false)
+	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)
 	switch {
 	case f.spending.Load() > 0:
 	case size < target-headroom/8:
@@ -111,8 +111,8 @@ func (f *reserveFile) usable() int64 {
 	return size - min(size, f.headroom.Load())/8
 }
 
-// roundUp returns the bytes of the blocks that a file of n bytes occupies.
-func roundUp(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
+// RoundUp returns the bytes of the blocks that a file of n bytes occupies.
+func RoundUp(n int64) int64 { return (n + BlockSize - 1) / BlockSize * BlockSize }
 
 // stat updates and returns the size, because an operator may have deleted the file. f.resizing is held.
 func (f *reserveFile) stat() (size int64) {
@@ -124,17 +124,17 @@ func (f *reserveFile) stat() (size int64) {
 }
 
 // grow extends the file to at most target bytes, and leaves publishMargin free. r.file.resizing is held.
-func (r *reserve) grow(target int64) error {
+func (r *Reserve) grow(target int64) error {
 	f := &r.file
 	size := f.size.Load()
-	n := min(target-size, r.freeBytes()-publishMargin) / blockSize * blockSize
+	n := min(target-size, r.freeBytes()-publishMargin) / BlockSize * BlockSize
 	if n <= 0 {
 		return nil
 	}
 	err := f.allocate(size, n)
 	r.measure() // first, so that the space never counts both as free and as allocated
 	f.stat()
-	if isDiskFull(err) {
+	if IsFull(err) {
 		return nil
 	}
 	return err
@@ -169,9 +169,9 @@ func (f *reserveFile) requestGrowth() {
 	}
 }
 
-// yield makes the next adjustment free the surplus of the file, also on a full disk. It follows the
+// Yield makes the next adjustment free the surplus of the file, also on a full disk. It follows the
 // refusal of a move or an import, which cannot use that space and may wait for nothing else.
-func (r *reserve) yield() {
+func (r *Reserve) Yield() {
 	if r != nil {
 		r.file.blocking.Store(true)
 	}
@@ -195,8 +195,8 @@ func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
 	}
 }
 
-// beginSpending lets spend use the file's space until end is called.
-func (r *reserve) beginSpending() (end func()) {
+// BeginSpending lets spend use the file's space until end is called.
+func (r *Reserve) BeginSpending() (end func()) {
 	if r == nil {
 		return func() {}
 	}
@@ -204,34 +204,34 @@ func (r *reserve) beginSpending() (end func()) {
 	return func() { r.file.spending.Add(-1) }
 }
 
-// spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
+// Spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
 // during a flush, spend frees that much of the file and tries again at once. Another program can
 // take that space, so spend leaves enough of the file for the messages in memory; see rescue.go.
-func (r *reserve) spend(size int64, write func() error) error {
+func (r *Reserve) Spend(size int64, write func() error) error {
 	err := write()
 	if r == nil {
 		return err
 	}
-	for more := true; more && isDiskFull(err) && r.file.spending.Load() > 0; {
-		more = r.file.shrinkBy(roundUp(size)+blockSize, roundUp(r.reserved.Load()))
+	for more := true; more && IsFull(err) && r.file.spending.Load() > 0; {
+		more = r.file.shrinkBy(RoundUp(size)+BlockSize, RoundUp(r.reserved.Load()))
 		err = write()
 	}
-	if isDiskFull(err) {
+	if IsFull(err) {
 		r.measure()
 	}
 	return err
 }
 
-// spendSpare is Spend for an optional write. Until the shutdown, one of more than a block must leave the reserve
+// SpendSpare is Spend for an optional write. Until the shutdown, one of more than a block must leave the reserve
 // intact.
-func (r *reserve) spendSpare(size int64, write func() error) error {
-	if r != nil && size > blockSize && r.file.spending.Load() == 0 {
-		if !r.claim(size) {
+func (r *Reserve) SpendSpare(size int64, write func() error) error {
+	if r != nil && size > BlockSize && r.file.spending.Load() == 0 {
+		if !r.Claim(size) {
 			return ErrReserved
 		}
-		defer r.release(size)
+		defer r.Release(size)
 	}
-	return r.spend(size, write)
+	return r.Spend(size, write)
 }
 
 // shrinkBy frees up to n of the bytes beyond keep, and reports whether there were any.
@@ -248,7 +248,7 @@ func (f *reserveFile) shrinkBy(n, keep int64) bool {
 
 // close removes the file after the last write. On a full disk it keeps the file, so that the next start
 // can accept messages.
-func (r *reserve) close() error {
+func (r *Reserve) close() error {
 	if r == nil || r.file.path == "" {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"bytes"
@@ -17,10 +17,10 @@ func TestRescueFileFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	describe := func(queues []rescuedQueue) (text string) {
+	describe := func(queues []RescuedQueue) (text string) {
 		for _, q := range queues {
-			for _, m := range q.messages {
-				text += fmt.Sprintf("%s %s %s %d %d; ", q.name, m.Header[10:], m.Body, binary.BigEndian.Uint16(m.Header[8:]), m.Until)
+			for _, m := range q.Messages {
+				text += fmt.Sprintf("%s %s %s %d %d; ", q.Name, m.Header[10:], m.Body, binary.BigEndian.Uint16(m.Header[8:]), m.Until)
 			}
 		}
 		return text

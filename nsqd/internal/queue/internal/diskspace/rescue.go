@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"bufio"
@@ -19,7 +19,7 @@ import (
 )
 
 // A shutdown frees the reserve's file to write the queue files, and another program can win the race for
-// that space. reserve.spend therefore keeps enough of the file for the messages that are still in
+// that space. Reserve.Spend therefore keeps enough of the file for the messages that are still in
 // memory. As a last resort, they are written into the file itself, which needs no new block.
 //
 // The file is then renamed to rescueFileName. It has rescueHeader, and for each message a record: the
@@ -33,19 +33,19 @@ const (
 	queueRecord    = -1
 )
 
-// A rescuedQueue holds the messages that a topic or channel could not write.
-type rescuedQueue struct {
-	name     string // of the store
-	messages []rescuedMessage
+// A RescuedQueue holds the messages that a topic or channel could not write.
+type RescuedQueue struct {
+	Name     string // of the store
+	Messages []RescuedMessage
 }
 
-// A rescuedMessage is a message in the wire format.
-type rescuedMessage struct {
+// A RescuedMessage is a message in the wire format.
+type RescuedMessage struct {
 	Header, Body []byte
 	Until        int64 // the deferral deadline in Unix nanoseconds, or 0
 }
 
-func (m rescuedMessage) appendFrame(b []byte) []byte {
+func (m RescuedMessage) appendFrame(b []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(len(m.Header)+len(m.Body)))
 	return append(append(b, m.Header...), m.Body...)
 }
@@ -53,19 +53,19 @@ func (m rescuedMessage) appendFrame(b []byte) []byte {
 // A rescue collects the rescuedQueues of a shutdown.
 type rescue struct {
 	mu     sync.Mutex
-	queues []rescuedQueue
+	queues []RescuedQueue
 }
 
-// Rescue keeps the messages for diskMonitor.saveRescued. r is not nil.
-func (r *reserve) Rescue(q rescuedQueue) {
+// Rescue keeps the messages for Monitor.SaveRescued. r is not nil.
+func (r *Reserve) Rescue(q RescuedQueue) {
 	r.rescue.mu.Lock()
 	defer r.rescue.mu.Unlock()
 	r.rescue.queues = append(r.rescue.queues, q)
 }
 
-// saveRescued stores the messages that were passed to Rescue. The error reports the number lost. All queues must
+// SaveRescued stores the messages that were passed to Rescue. The error reports the number lost. All queues must
 // be closed.
-func (d *diskMonitor) saveRescued() error {
+func (d *Monitor) SaveRescued() error {
 	saved, err := d.reserve.storeRescued()
 	if saved > 0 {
 		d.log.Warn("another program took the disk space for the queue files, so messages were saved in "+rescueFileName+"; the next start loads them, but upstream nsqd and older versions do not", "messages", saved)
@@ -74,7 +74,7 @@ func (d *diskMonitor) saveRescued() error {
 }
 
 // storeRescued writes the rescued messages into the reserve's file, and returns how many it has saved.
-func (r *reserve) storeRescued() (saved int, err error) {
+func (r *Reserve) storeRescued() (saved int, err error) {
 	if r == nil || len(r.rescue.queues) == 0 {
 		return 0, nil
 	}
@@ -83,7 +83,7 @@ func (r *reserve) storeRescued() (saved int, err error) {
 	defer f.resizing.Unlock()
 	total := 0
 	for _, q := range r.rescue.queues {
-		total += len(q.messages)
+		total += len(q.Messages)
 	}
 	if saved, err = writeRescued(r.file.fs, f.path, f.stat(), r.rescue.queues); err == nil && saved > 0 {
 		err = renameDurably(r.file.fs, f.path, filepath.Join(filepath.Dir(f.path), rescueFileName))
@@ -100,7 +100,7 @@ func (r *reserve) storeRescued() (saved int, err error) {
 }
 
 // writeRescued overwrites the file at path with as many messages as fit in size bytes.
-func writeRescued(fsys datadir.FS, path string, size int64, queues []rescuedQueue) (written int, err error) {
+func writeRescued(fsys datadir.FS, path string, size int64, queues []RescuedQueue) (written int, err error) {
 	if size == 0 {
 		return 0, nil
 	}
@@ -124,8 +124,8 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []rescuedQueu
 		return size >= 0
 	}
 	for _, q := range queues {
-		put(queueRecord, func(b []byte) []byte { return append(b, q.name...) })
-		for _, m := range q.messages {
+		put(queueRecord, func(b []byte) []byte { return append(b, q.Name...) })
+		for _, m := range q.Messages {
 			if put(m.Until, m.appendFrame) {
 				written++
 			}
@@ -149,7 +149,7 @@ var (
 
 // decodeRescued decodes a file of writeRescued. With errRescueDamaged, it returns the messages before
 // the damage.
-func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
+func decodeRescued(b []byte) (queues []RescuedQueue, err error) {
 	b, ok := bytes.CutPrefix(b, []byte(rescueHeader))
 	if !ok && bytes.HasPrefix(b, []byte(rescueMagic)) {
 		return nil, errRescueFormat
@@ -166,26 +166,26 @@ func decodeRescued(b []byte) (queues []rescuedQueue, err error) {
 		b = b[8+n:]
 		switch {
 		case deadline == queueRecord:
-			queues = append(queues, rescuedQueue{name: string(content)})
+			queues = append(queues, RescuedQueue{Name: string(content)})
 		case len(queues) == 0 || len(content) < 4+protocol.HeaderSize || int(binary.BigEndian.Uint32(content)) != len(content)-4:
 			ok = false
 		default:
 			record, q := bytes.Clone(content[4:]), &queues[len(queues)-1]
-			q.messages = append(q.messages, rescuedMessage{record[:protocol.HeaderSize], record[protocol.HeaderSize:], deadline})
+			q.Messages = append(q.Messages, RescuedMessage{record[:protocol.HeaderSize], record[protocol.HeaderSize:], deadline})
 		}
 	}
 	return queues, errRescueDamaged
 }
 
-// loadRescued passes the messages of the last shutdown to requeue, which stores them durably. If it can keep them
+// LoadRescued passes the messages of the last shutdown to requeue, which stores them durably. If it can keep them
 // only in memory, the file becomes the reserve again. The queues must be loaded.
-func (d *diskMonitor) loadRescued(requeue func(rescuedQueue) (inMemory bool, err error)) error {
+func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err error)) error {
 	path := filepath.Join(d.opts.DataPath, rescueFileName)
 	b, err := datadir.ReadFile(d.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var queues []rescuedQueue
+	var queues []RescuedQueue
 	if err == nil {
 		queues, err = decodeRescued(b)
 	}
@@ -194,14 +194,14 @@ func (d *diskMonitor) loadRescued(requeue func(rescuedQueue) (inMemory bool, err
 		return fmt.Errorf("load the messages in %s: %w", path, err)
 	}
 	// In reverse order, each channel exists before its topic has messages to pass on.
-	slices.SortStableFunc(queues, func(a, b rescuedQueue) int { return strings.Compare(b.name, a.name) })
+	slices.SortStableFunc(queues, func(a, b RescuedQueue) int { return strings.Compare(b.Name, a.Name) })
 	total, volatile := 0, false
 	for _, q := range queues {
 		inMemory, err := requeue(q)
 		if err != nil {
 			return fmt.Errorf("load the messages in %s: %w", path, err)
 		}
-		total, volatile = total+len(q.messages), volatile || inMemory
+		total, volatile = total+len(q.Messages), volatile || inMemory
 	}
 	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
 	switch {

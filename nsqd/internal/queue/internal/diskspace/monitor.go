@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 	"nsqraft/nsqd/internal/options"
 )
 
-// A monitorConfig holds the dependencies of a diskMonitor. All fields are required.
-type monitorConfig struct {
+// A Config holds the dependencies of a Monitor. All fields are required.
+type Config struct {
 	FS       datadir.FS
 	Options  *options.Options
 	Log      hclog.Logger
@@ -28,16 +28,16 @@ type monitorConfig struct {
 	HasDeadLetterTopics func() bool // reports whether any policy has one
 }
 
-// A diskMonitor checks the data directory and its free space, and maintains the reserves and the server's health.
+// A Monitor checks the data directory and its free space, and maintains the reserves and the server's health.
 // Its owner calls Open, Run and Close in this order. The other methods are safe for concurrent use.
-type diskMonitor struct {
+type Monitor struct {
 	// Read-only.
 	fs           datadir.FS
 	opts         *options.Options
 	log          hclog.Logger
-	health       *health
-	reserve      *reserve     // may be nil
-	moveReserve  *moveReserve // may be nil
+	health       *Health
+	reserve      *Reserve     // may be nil
+	moveReserve  *MoveReserve // may be nil
 	reclaimSpace func()
 
 	finished diskqueue.Budget
@@ -47,43 +47,43 @@ type diskMonitor struct {
 	moveReserveFailed bool // likewise
 }
 
-// newDiskMonitor returns a diskMonitor with its reserves. It opens no file and starts no goroutine.
-func newDiskMonitor(c monitorConfig) *diskMonitor {
-	d := &diskMonitor{fs: c.FS, opts: c.Options, log: c.Log, reclaimSpace: c.ReclaimSpace}
-	d.health = &health{log: c.Log, wake: make(chan struct{}, 1), survivesFullDisk: d.survivesFullDisk}
+// New returns a Monitor with its reserves. It opens no file and starts no goroutine.
+func New(c Config) *Monitor {
+	d := &Monitor{fs: c.FS, opts: c.Options, log: c.Log, reclaimSpace: c.ReclaimSpace}
+	d.health = &Health{log: c.Log, wake: make(chan struct{}, 1), survivesFullDisk: d.survivesFullDisk}
 	d.reserve = newReserve(c, d.health)
 	d.moveReserve = newMoveReserve(c, d.health, d.reserve)
 	return d
 }
 
 // Health returns the record of the current failures.
-func (d *diskMonitor) Health() *health { return d.health }
+func (d *Monitor) Health() *Health { return d.health }
 
 // Reserve returns the disk reserve, which is nil if the options need none.
-func (d *diskMonitor) Reserve() *reserve { return d.reserve }
+func (d *Monitor) Reserve() *Reserve { return d.reserve }
 
 // MoveReserve returns the reserve for moves, which is nil if the options turn it off.
-func (d *diskMonitor) MoveReserve() *moveReserve { return d.moveReserve }
+func (d *Monitor) MoveReserve() *MoveReserve { return d.moveReserve }
 
-// budget returns the budget for the finished messages in all disk queues, which follows the free space.
-func (d *diskMonitor) budget() *diskqueue.Budget { return &d.finished }
+// Budget returns the budget for the finished messages in all disk queues, which follows the free space.
+func (d *Monitor) Budget() *diskqueue.Budget { return &d.finished }
 
 // Free returns the free bytes at the last check.
-func (d *diskMonitor) Free() (bytes int64, known bool) {
+func (d *Monitor) Free() (bytes int64, known bool) {
 	if free := d.free.Load(); free != nil {
 		return *free, true
 	}
 	return 0, false
 }
 
-// isLow reports whether the last check found less than 1 MiB free.
-func (d *diskMonitor) isLow() bool {
+// IsLow reports whether the last check found less than 1 MiB free.
+func (d *Monitor) IsLow() bool {
 	free, known := d.Free()
 	return known && free < lowSpace
 }
 
-// open preallocates the reserves, and logs a failure. The policies must be loaded.
-func (d *diskMonitor) open() {
+// Open preallocates the reserves, and logs a failure. The policies must be loaded.
+func (d *Monitor) Open() {
 	if err := d.reserve.open(d.fs, d.opts); err != nil {
 		d.log.Warn(reserveWarning, "err", err)
 		d.reserveFailed = true
@@ -91,25 +91,25 @@ func (d *diskMonitor) open() {
 	d.noteMoveReserve(d.moveReserve.open(d.fs, d.opts.DataPath))
 }
 
-// run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called before
+// Run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called before
 // each check.
-func (d *diskMonitor) run(ctx context.Context, checkDataPath func() error, reportState func()) {
+func (d *Monitor) Run(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	probing.Go(func() { d.watchHealth(ctx) })
 	d.watchDisk(ctx, checkDataPath, reportState)
 }
 
-// close releases the reserves after the last write, and logs a failure.
-func (d *diskMonitor) close() {
+// Close releases the reserves after the last write, and logs a failure.
+func (d *Monitor) Close() {
 	if err := errors.Join(d.reserve.close(), d.moveReserve.close()); err != nil {
 		d.log.Warn("cannot release the disk reserve", "err", err)
 	}
 }
 
 const (
-	// probeInterval is the interval between test writes to a full or failing disk.
-	probeInterval = 2 * time.Second
+	// ProbeInterval is the interval between test writes to a full or failing disk.
+	ProbeInterval = 2 * time.Second
 
 	// probeSize is the number of bytes that must fit for the disk not to count as full.
 	probeSize = 256 << 10
@@ -123,7 +123,7 @@ const (
 
 // watchHealth clears the failures caused by a shortage or by the device once a test write succeeds.
 // Without it, a failed topic that receives no further publish would keep the server unhealthy forever.
-func (d *diskMonitor) watchHealth(ctx context.Context) {
+func (d *Monitor) watchHealth(ctx context.Context) {
 	for {
 		select {
 		case <-d.health.wake:
@@ -132,7 +132,7 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 		}
 		for names := d.health.testable(); len(names) > 0; names = d.health.testable() {
 			select {
-			case <-time.After(probeInterval):
+			case <-time.After(ProbeInterval):
 			case <-ctx.Done():
 				return
 			}
@@ -143,12 +143,12 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 				d.reclaimSpace()
 				d.testDevice()
 				if d.reserve != nil && d.reserve.acceptsAgain() {
-					d.health.succeeded(reserveName)
+					d.health.Succeeded(reserveName)
 				}
 				continue
 			}
 			for _, name := range names {
-				d.health.succeeded(name)
+				d.health.Succeeded(name)
 			}
 			d.log.Info("disk writes succeed again")
 		}
@@ -156,57 +156,57 @@ func (d *diskMonitor) watchHealth(ctx context.Context) {
 }
 
 // testDevice clears the failures of the device if one block can be written, as it may on a nearly full disk.
-func (d *diskMonitor) testDevice() {
+func (d *Monitor) testDevice() {
 	names := d.health.matching(isDeviceFailure)
-	if len(names) == 0 || probe(d.fs, d.opts.DataPath, blockSize) != nil {
+	if len(names) == 0 || probe(d.fs, d.opts.DataPath, BlockSize) != nil {
 		return
 	}
 	for _, name := range names {
-		d.health.succeeded(name)
+		d.health.Succeeded(name)
 	}
 }
 
 // testWrite writes a probe file without using the disk reserve.
-func (d *diskMonitor) testWrite() error {
-	if !d.reserve.claim(probeSize) {
+func (d *Monitor) testWrite() error {
+	if !d.reserve.Claim(probeSize) {
 		return ErrReserved
 	}
-	defer d.reserve.release(probeSize)
+	defer d.reserve.Release(probeSize)
 	return probe(d.fs, d.opts.DataPath, probeSize)
 }
 
 // exhausted reports whether the last measurement found less than probeSize bytes free.
-func (d *diskMonitor) exhausted() bool {
+func (d *Monitor) exhausted() bool {
 	free := d.free.Load()
 	return free != nil && *free < probeSize
 }
 
-// full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
-func (d *diskMonitor) full() bool {
+// Full reports whether the disk is exhausted, and new messages cannot stay in memory instead.
+func (d *Monitor) Full() bool {
 	if d.reserve == nil {
 		return d.exhausted() && !options.KeepsMessagesInMemory(d.opts)
 	}
 	_, inMemory := d.reserve.spare()
-	return d.exhausted() && inMemory < publishMargin+queueOverhead
+	return d.exhausted() && inMemory < publishMargin+QueueOverhead
 }
 
 // survivesFullDisk implements health.survivesFullDisk. With a reserve, only a refused publish counts.
 // Without one, failed writes of messages count, as in upstream nsqd.
-func (d *diskMonitor) survivesFullDisk(name string) bool {
+func (d *Monitor) survivesFullDisk(name string) bool {
 	if d.reserve == nil {
-		return name == metadataName && options.KeepsMessagesInMemory(d.opts)
+		return name == MetadataName && options.KeepsMessagesInMemory(d.opts)
 	}
 	return name != reserveName
 }
 
-// watchInterval is the interval between checks of the data directory. Messages acknowledged between
+// WatchInterval is the interval between checks of the data directory. Messages acknowledged between
 // its loss and the next check are lost too.
-const watchInterval = time.Second
+const WatchInterval = time.Second
 
 // watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
 // the free space, and calls reportState before each check. It runs in its own goroutine,
 // because a hung disk blocks the caller of these checks.
-func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error, reportState func()) {
+func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var growth <-chan struct{}
 	if d.reserve != nil {
 		growth = d.reserve.file.wake
@@ -214,17 +214,17 @@ func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error,
 	for {
 		reportState()
 		err := checkDataPath()
-		switch known := d.health.dataPathError() != nil; {
+		switch known := d.health.DataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:
-			d.health.failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
-			d.health.damaged()
+			d.health.Failed(dataPathName, fmt.Errorf("%w: nsqd can keep messages only in memory; restore the directory, or restart nsqd with an existing --data-path", err))
+			d.health.Damaged()
 		case err == nil && known:
 			d.health.dataPathRestored()
 			d.log.Info("the data directory is available again", "path", d.opts.DataPath)
 		}
 		d.checkSpace()
 		select {
-		case <-time.After(watchInterval):
+		case <-time.After(WatchInterval):
 		case <-growth:
 		case <-ctx.Done():
 			return
@@ -233,7 +233,7 @@ func (d *diskMonitor) watchDisk(ctx context.Context, checkDataPath func() error,
 }
 
 // checkSpace adjusts the reserves and measures the free space.
-func (d *diskMonitor) checkSpace() {
+func (d *Monitor) checkSpace() {
 	wasExhausted := d.exhausted()
 	d.noteMoveReserve(d.moveReserve.adjust()) // first, because only a move may be able to free more space
 	if r := d.reserve; r != nil {
@@ -242,7 +242,7 @@ func (d *diskMonitor) checkSpace() {
 			d.reclaimSpace()
 		}
 		err := r.adjust()
-		if err != nil && !d.reserveFailed && d.health.dataPathError() == nil {
+		if err != nil && !d.reserveFailed && d.health.DataPathError() == nil {
 			d.log.Warn(reserveWarning, "err", err)
 		}
 		d.reserveFailed = err != nil
@@ -259,8 +259,8 @@ func (d *diskMonitor) checkSpace() {
 }
 
 // noteMoveReserve logs the first of a series of failed adjustments.
-func (d *diskMonitor) noteMoveReserve(err error) {
-	if err != nil && !d.moveReserveFailed && d.health.dataPathError() == nil {
+func (d *Monitor) noteMoveReserve(err error) {
+	if err != nil && !d.moveReserveFailed && d.health.DataPathError() == nil {
 		d.log.Warn("cannot preallocate disk space for moving dead letters; a full disk can block them", "err", err)
 	}
 	d.moveReserveFailed = err != nil

@@ -1,4 +1,4 @@
-package queue
+package diskspace
 
 import (
 	"errors"
@@ -12,11 +12,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
+// Health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
 // directory. A queue's failure is cleared by a successful write to the same queue. A lack of disk
 // space or file descriptors and an I/O error are also cleared by watchHealth, and a lost data directory by
 // watchDisk.
-type health struct {
+type Health struct {
 	log  hclog.Logger  // may be nil
 	wake chan struct{} // signals a failure; has capacity 1; may be nil
 
@@ -31,25 +31,25 @@ type health struct {
 	count    atomic.Int32 // len(failures), so that the hot path needs no lock
 }
 
-// metadataName is the name of nsqd.dat in a Health. No test write clears its failure, because its writer retries.
-const metadataName = "nsqd.dat"
+// MetadataName is the name of nsqd.dat in a Health. No test write clears its failure, because its writer retries.
+const MetadataName = "nsqd.dat"
 
-// onDamage sets the function that Damaged calls. It must precede the opening of any queue.
-func (h *health) onDamage(handler func()) { h.damageHandler = handler }
+// OnDamage sets the function that Damaged calls. It must precede the opening of any queue.
+func (h *Health) OnDamage(handler func()) { h.damageHandler = handler }
 
-// damaged reports that a disk queue has lost messages.
-func (h *health) damaged() {
+// Damaged reports that a disk queue has lost messages.
+func (h *Health) Damaged() {
 	if h.damageHandler != nil {
 		h.damageHandler()
 	}
 }
 
-// failing reports whether there is a failure. It takes no lock.
-func (h *health) failing() bool { return h.count.Load() > 0 }
+// Failing reports whether there is a failure. It takes no lock.
+func (h *Health) Failing() bool { return h.count.Load() > 0 }
 
-// failed records the failure of a queue or another part, until Succeeded is called with the same name.
-func (h *health) failed(name string, err error) {
-	if h.survivesFullDisk != nil && isDiskFull(err) && h.survivesFullDisk(name) {
+// Failed records the failure of a queue or another part, until Succeeded is called with the same name.
+func (h *Health) Failed(name string, err error) {
+	if h.survivesFullDisk != nil && IsFull(err) && h.survivesFullDisk(name) {
 		return
 	}
 	h.mu.Lock()
@@ -70,8 +70,8 @@ func (h *health) failed(name string, err error) {
 	}
 }
 
-// succeeded clears the failure of the named part.
-func (h *health) succeeded(name string) {
+// Succeeded clears the failure of the named part.
+func (h *Health) Succeeded(name string) {
 	if h.count.Load() == 0 {
 		return
 	}
@@ -85,9 +85,9 @@ func (h *health) succeeded(name string) {
 // reports it first.
 const dataPathName = ""
 
-// dataPathError returns an error while the data directory is deleted or replaced. In that state,
+// DataPathError returns an error while the data directory is deleted or replaced. In that state,
 // writes to open files succeed, but their data is lost when the process exits.
-func (h *health) dataPathError() error {
+func (h *Health) DataPathError() error {
 	if h.count.Load() == 0 {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (h *health) dataPathError() error {
 }
 
 // dataPathRestored clears the loss of the data directory and all failures caused by missing files.
-func (h *health) dataPathRestored() {
+func (h *Health) dataPathRestored() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.failures, func(name string, err error) bool {
@@ -106,8 +106,8 @@ func (h *health) dataPathRestored() {
 	h.count.Store(int32(len(h.failures)))
 }
 
-// err returns the failure whose name sorts first, or nil if the server is healthy.
-func (h *health) err() error {
+// Err returns the failure whose name sorts first, or nil if the server is healthy.
+func (h *Health) Err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.failures) == 0 {
@@ -116,15 +116,15 @@ func (h *health) err() error {
 	return h.failures[slices.Min(slices.Collect(maps.Keys(h.failures)))]
 }
 
-// isDiskFull reports whether err means that the disk is full or the quota is exceeded.
-func isDiskFull(err error) bool {
+// IsFull reports whether err means that the disk is full or the quota is exceeded.
+func IsFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // isShortage reports whether err is a shortage that may be temporary: of disk space or of file
 // descriptors.
 func isShortage(err error) bool {
-	return isDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	return IsFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 // isDeviceFailure reports whether err means that the device has failed or become read-only.
@@ -133,25 +133,25 @@ func isDeviceFailure(err error) bool {
 }
 
 // testable returns the names of the failures that a test write can disprove.
-func (h *health) testable() []string {
+func (h *Health) testable() []string {
 	return h.matching(func(err error) bool { return isShortage(err) || isDeviceFailure(err) })
 }
 
 // matching returns the names of the selected failures. It omits nsqd.dat.
-func (h *health) matching(selected func(error) bool) (names []string) {
+func (h *Health) matching(selected func(error) bool) (names []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, err := range h.failures {
-		if selected(err) && name != metadataName {
+		if selected(err) && name != MetadataName {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// text returns the health in the format of /stats.
-func (h *health) text() string {
-	if err := h.err(); err != nil {
+// Text returns the health in the format of /stats.
+func (h *Health) Text() string {
+	if err := h.Err(); err != nil {
 		return "NOK - " + err.Error()
 	}
 	return "OK"
