@@ -77,8 +77,8 @@ func (b *backlog) init(mu *queueMutex, s *store, limit int64) {
 	b.moves = outgoingMoves{ended: sync.NewCond(mu)}
 	if s != nil {
 		b.share = s.reserve.NewShare()
-		if mark := s.mark.load(); mark != 0 {
-			b.recovered.raise(mark)
+		if s.recoveredUpTo != 0 {
+			b.recovered.raise(s.recoveredUpTo)
 			if b.onDisk() > 0 {
 				b.recovered.invalidate()
 			}
@@ -297,7 +297,7 @@ func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) i
 // markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk at or after
 // from. The caller holds mu, and has held the disk lock since cloneForDisk.
 func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqueue.Position) {
-	span := recordSpan{from, b.store.queue.Tail()}
+	span := recordSpan{from: from, to: b.store.queue.Tail()}
 	for i, m := range messages[:len(rewrites)] {
 		if until := rewrites[i].notBefore; until != 0 {
 			m.notBefore = until                  // now recorded in the deadlines file

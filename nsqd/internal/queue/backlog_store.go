@@ -32,11 +32,13 @@ type store struct {
 	name      string
 	queue     *diskqueue.Queue
 	deadlines *deferral.Table
-	mark      readMark
+	mark      *readMark
 	torn      tornRecords
 	ids       *idGenerator
 	health    *diskspace.Health
 	reserve   *diskspace.Reserve // may be nil
+
+	recoveredUpTo uint64 // the read mark that the previous process has left, or 0
 
 	// reading is held while records are reported to the deadlines, so that a recount finds none that was read.
 	reading     iolock.Mutex
@@ -58,10 +60,12 @@ type store struct {
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	o, h := e.opts, e.health
-	s := &store{name: name, ids: &e.ids, health: h, reserve: e.reserve}
-	s.mark.fs = e.fs
-	s.mark.path, s.mark.ids = filepath.Join(o.DataPath, name+readMarkSuffix), &e.ids
-	s.mark.absent = !e.mayHaveFile(name + readMarkSuffix)
+	s := &store{name: name, ids: e.ids, health: h, reserve: e.reserve}
+	s.mark = newReadMark(e.fs, filepath.Join(o.DataPath, name+readMarkSuffix), e.ids)
+	if e.mayHaveFile(name + readMarkSuffix) {
+		s.recoveredUpTo = s.mark.load()
+	}
+
 	var err error
 	if s.deadlines, err = deferral.Open(e.fs, filepath.Join(o.DataPath, name+deferral.Suffix), e.reserve.Spend); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)

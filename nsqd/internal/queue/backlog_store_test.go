@@ -11,12 +11,13 @@ import (
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
+	"nsqraft/nsqd/internal/testkit"
 )
 
 func TestEmptyingKeepsTheDeadlineOfAConcurrentPublish(t *testing.T) {
-	inLab(t, withoutMemoryQueue, func(l *lab) {
+	synctest.Test(t, func(t *testing.T) {
 		resume := make(chan struct{})
-		l.env.fs = stalledFS{l.env.fs, resume}
+		l := labWithBroker(testkit.NewLabOn(t, stalledFS{datadir.OS, resume}, testkit.Log(t), withoutMemoryQueue))
 		r := newDeliveryRig(l, 1)
 		r.put(1, 'd', 10, time.Hour) // opens the file of deadlines
 		var both sync.WaitGroup

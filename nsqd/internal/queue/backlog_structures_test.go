@@ -218,7 +218,7 @@ func TestMessageRoundTrip(t *testing.T) {
 			Timestamp: rapid.Int64().Draw(t, "timestamp"),
 			Attempts:  rapid.Uint16().Draw(t, "attempts"),
 			Body:      rapid.SliceOfN(rapid.Byte(), 1, 100).Draw(t, "body"),
-			ID:        (&idGenerator{node: 7}).id(rapid.Uint64().Draw(t, "id")),
+			ID:        newIDGenerator(7).id(rapid.Uint64().Draw(t, "id")),
 		}
 		frame := m.appendFrame(nil)
 		if n := binary.BigEndian.Uint32(frame); int(n) != len(frame)-4 || !plausible(frame[4:]) {

@@ -74,7 +74,7 @@ func New(c Config) *Broker {
 	b.env = &queueEnv{
 		fs: c.FS, opts: opts, log: log, started: time.Now(),
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
-		ids:        idGenerator{node: uint64(opts.NodeID)},
+		ids:        newIDGenerator(uint64(opts.NodeID)),
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
 		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,

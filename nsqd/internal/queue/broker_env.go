@@ -42,7 +42,7 @@ type queueEnv struct {
 	background  *sync.WaitGroup    // Broker.Release waits for it
 	stopping    context.Context    // cancelled when the server begins to close
 
-	ids       idGenerator
+	ids       *idGenerator
 	load      deliveryLoad
 	budget    memoryBudget
 	refusals  refusals

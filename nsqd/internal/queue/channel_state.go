@@ -44,7 +44,7 @@ func (b *backlog) noteStateChangeLocked() {
 
 // noteFinishesLocked is noteStateChange after records may have been finished or rewritten.
 func (b *backlog) noteFinishesLocked() {
-	if f := b.state.file; f != nil && (b.held.finished > 0 || b.rewrites.count > 0 || f.exists.Load()) {
+	if f := b.state.file; f != nil && (b.held.finished > 0 || b.rewrites.count > 0 || f.mayExist()) {
 		b.noteStateChangeLocked()
 	}
 }
@@ -155,7 +155,7 @@ func (c *Channel) captureStateLocked() channelState {
 			break
 		}
 		if state := c.stateOfLocked(m, t); state.kind != recordUnchanged {
-			s.unread = append(s.unread, unreadRecord{r.span, idset.Key(m.ID), r.bodySum, state})
+			s.unread = append(s.unread, unreadRecord{recordSpan: r.span, key: idset.Key(m.ID), bodySum: r.bodySum, recordState: state})
 		}
 	}
 	return s

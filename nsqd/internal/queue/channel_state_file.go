@@ -10,6 +10,7 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
+// stateSuffix follows the name of the queue in the name of the file.
 const stateSuffix = ".state.dat"
 
 // A stateFile is NAME.state.dat. Calls of its methods must not overlap.
@@ -19,8 +20,16 @@ type stateFile struct {
 	path    string
 	reserve *diskspace.Reserve // may be nil
 
-	exists atomic.Bool // the file may exist; may be read at any time
+	exists atomic.Bool
 }
+
+// newStateFile returns the stateFile at path. If it may exist, Read must precede all other calls. reserve may be nil.
+func newStateFile(fsys datadir.FS, path string, reserve *diskspace.Reserve) *stateFile {
+	return &stateFile{fs: fsys, path: path, reserve: reserve}
+}
+
+// mayExist reports whether a state may be stored. It does no I/O, and may be called at any time.
+func (f *stateFile) mayExist() bool { return f.exists.Load() }
 
 // read returns the stored state, which is empty if there is no file.
 func (f *stateFile) read() (channelState, error) {
@@ -62,6 +71,7 @@ func (f *stateFile) overwrite(content []byte) bool {
 	return err == nil && file.Sync() == nil
 }
 
+// remove deletes the stored state, if there is one.
 func (f *stateFile) remove() error {
 	if !f.exists.Load() {
 		return nil

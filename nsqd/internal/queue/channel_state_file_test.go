@@ -6,26 +6,10 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"time"
 
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
-	"nsqraft/nsqd/internal/testkit"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
-
-// awaitSavedState waits until the channel's file has its current state, apart from the exact deadlines.
-func awaitSavedState(t *testing.T, c *Channel) {
-	testkit.Eventually(t, "the state is saved", func() bool {
-		content, _ := os.ReadFile(c.backlog.state.file.path)
-		saved, err := decodeState(content)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		current := c.captureStateLocked()
-		return err == nil && len(saved.unread) == len(current.unread) && slices.EqualFunc(saved.ranges, current.ranges, func(a, b recordRange) bool {
-			return a.digest == b.digest && a.attempts == b.attempts
-		})
-	})
-}
 
 func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
 	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: diskspace.BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
@@ -47,21 +31,6 @@ func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
 		}
 		disk.Fill(0)
 	}
-}
-
-func TestStateIsNotStoredAfterAFailedFsync(t *testing.T) {
-	inLab(t, withoutMemoryQueue, func(l *lab) {
-		l.env.fs = unsyncableFS{l.env.fs, segmentFileName.MatchString}
-		r := newDeliveryRig(l, 10)
-		r.put(100, 'a', 1000, 0)
-		r.consume(1, func(d Delivery) { r.req(d, time.Hour) })
-		r.consume(30, func(d Delivery) { r.req(d, 0) }) // they move to the tail
-		r.sleep(3 * l.opts.SyncTimeout)
-		if r.c.backlog.held.finished == 0 || dataPathBytes(t, l.opts.DataPath, "*"+stateSuffix) > 0 {
-			l.T.Error("want replaced records, and no state that hides them")
-		}
-		r.check(r.c.Empty())
-	})
 }
 
 func TestStateFileRevealsEachDamagedByte(t *testing.T) {

@@ -30,11 +30,13 @@ type channelState struct {
 	unread []unreadRecord
 }
 
+// empty reports whether the state has no change.
 func (s *channelState) empty() bool { return len(s.ranges)+len(s.unread) == 0 }
 
 // A recordKind states what has happened to a record's message. The values are stored.
 type recordKind uint8
 
+// The values of recordKind.
 const (
 	recordUnchanged recordKind = iota
 	recordFinished
@@ -75,7 +77,7 @@ func spanAt(at diskqueue.Position) recordSpan {
 type unreadRecord struct {
 	recordSpan
 	key     uint64 // see idset.Key
-	bodySum uint32 // see Message.bodyChecksum
+	bodySum uint32 // the CRC-32 (IEEE) of the body, or 0 if it is unknown
 	recordState
 }
 

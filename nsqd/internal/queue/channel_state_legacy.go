@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/protocol"
 )
 
 // At a graceful shutdown, versions up to 0.6.0 write the IDs of finished unread records to NAME.obsolete.dat.
@@ -29,21 +31,20 @@ type obsoleteFile struct {
 }
 
 // takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
-func (c *Channel) takeObsoleteFile() ([]unreadRecord, error) {
-	if !c.env.mayHaveFile(c.backlog.store.name + obsoleteSuffix) {
-		return nil, nil
-	}
-	path := c.storeFile(obsoleteSuffix)
-	text, err := datadir.ReadFile(c.env.fs, path)
+// base is the path of NAME, and tail is that of the disk queue.
+func takeObsoleteFile(fsys datadir.FS, base string, tail diskqueue.Position) ([]unreadRecord, error) {
+	path := base + obsoleteSuffix
+	text, err := datadir.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	var file obsoleteFile
-	meta, err := datadir.ReadFile(c.env.fs, c.storeFile(queueMetaSuffix))
-	switch err = errors.Join(err, json.Unmarshal(text, &file), c.env.fs.Remove(path)); {
+	meta, err := datadir.ReadFile(fsys, base+queueMetaSuffix)
+	switch err = errors.Join(err, json.Unmarshal(text, &file), fsys.Remove(path)); {
 	case err != nil:
 		return nil, err
 	case file.Format != obsoleteFormat:
@@ -51,12 +52,13 @@ func (c *Channel) takeObsoleteFile() ([]unreadRecord, error) {
 	case file.Queue != string(meta):
 		return nil, errStateMismatch
 	}
-	records, anywhere := make([]unreadRecord, len(file.IDs)), recordSpan{to: c.backlog.store.queue.Tail()}
+
+	records, anywhere := make([]unreadRecord, len(file.IDs)), recordSpan{to: tail}
 	for i, id := range file.IDs {
-		if len(id) != len(MessageID{}) {
+		if len(id) != len(protocol.MessageID{}) {
 			return nil, fmt.Errorf("invalid message ID %q", id)
 		}
-		records[i] = unreadRecord{recordSpan: anywhere, key: idset.Key(MessageID([]byte(id))), recordState: recordState{kind: recordFinished}}
+		records[i] = unreadRecord{recordSpan: anywhere, key: idset.Key(protocol.MessageID([]byte(id))), recordState: recordState{kind: recordFinished}}
 		if i < len(file.Checksums) {
 			records[i].bodySum = file.Checksums[i]
 		}

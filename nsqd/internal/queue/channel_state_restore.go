@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
@@ -16,8 +15,6 @@ import (
 // Depths, listings and replication therefore need no knowledge of the state. An entry applies only to records
 // with its position and its checksum, so an outdated state cannot hide another message.
 
-var errStateMismatch = errors.New("the disk queue is damaged, or has changed since the file was written")
-
 // storeFile returns the path of the file of the channel's store that has the given suffix.
 func (c *Channel) storeFile(suffix string) string {
 	return filepath.Join(c.env.opts.DataPath, c.backlog.store.name+suffix)
@@ -26,20 +23,28 @@ func (c *Channel) storeFile(suffix string) string {
 // openState restores the stored state of a durable channel that is not in use yet, and starts to maintain it.
 func (c *Channel) openState() {
 	b := &c.backlog
-	file := &stateFile{fs: c.env.fs, path: c.storeFile(stateSuffix), reserve: c.env.reserve}
+	file := newStateFile(c.env.fs, c.storeFile(stateSuffix), c.env.reserve)
 	b.state.file = file
 	var s channelState
 	var err error
 	if c.env.mayHaveFile(b.store.name + stateSuffix) {
 		s, err = file.read()
 	}
-	plan, errPlan := b.store.planRestore(s)
+
+	duplicates := 0
+	plan, errPlan := s.planRestore(b.store.queue, func(record []byte) bool {
+		duplicates += weightOf(1, int64(len(record)))
+		return duplicates <= compactThreshold // they must fit in memory
+	})
 	if err = cmp.Or(err, errPlan); err != nil {
 		err = errors.Join(err, file.remove())
 	}
-	obsolete, errObsolete := c.takeObsoleteFile()
-	plan.unread = append(plan.unread, obsolete...)
-	if err = errors.Join(err, errObsolete, c.restoreState(plan)); err != nil {
+	if c.env.mayHaveFile(b.store.name + obsoleteSuffix) {
+		obsolete, errObsolete := takeObsoleteFile(c.env.fs, c.storeFile(""), b.store.queue.Tail())
+		plan.unread, err = append(plan.unread, obsolete...), errors.Join(err, errObsolete)
+	}
+
+	if err = errors.Join(err, c.restoreState(plan)); err != nil {
 		c.env.log.Warn("cannot restore the state of a channel; finished and deleted messages may be delivered again",
 			"topic", c.topic.name, "channel", c.name, "err", err)
 	}
@@ -48,56 +53,6 @@ func (c *Channel) openState() {
 	defer c.mu.Unlock()
 	b.state.changed = false // a sync may have passed without the observer
 	b.noteFinishesLocked()
-}
-
-// A verifiedRange is a recordRange whose records the queue has.
-type verifiedRange struct {
-	recordSpan
-	recordState
-}
-
-// A restorePlan is the part of a channelState that applies to the queue.
-type restorePlan struct {
-	ranges  []verifiedRange
-	records int // from the head of the queue to the end of the last range
-	unread  []unreadRecord
-}
-
-// planRestore checks that the queue has the records of all ranges that it has not released. The plan is empty
-// after an error.
-func (s *store) planRestore(state channelState) (restorePlan, error) {
-	if s.queue.Tail().Before(state.tail) { // a replaced record may be its message's only one
-		return restorePlan{}, errStateMismatch
-	}
-	plan := restorePlan{unread: state.unread}
-	rest := slices.DeleteFunc(state.ranges, func(r recordRange) bool { return !s.queue.IsUnread(r.at) })
-	if len(rest) == 0 {
-		return plan, nil
-	}
-	var found recordRange
-	earlier := 0
-	damaged, err := s.queue.Peek(diskqueue.Position{}, func(at diskqueue.Position, record []byte) bool {
-		plan.records++
-		r := rest[0]
-		switch {
-		case at.Before(state.start): // the read position is outdated, and these duplicates must fit in memory
-			earlier += weightOf(1, int64(len(record)))
-			return earlier <= compactThreshold
-		case found.count == 0 && at != r.at:
-			return at.Before(r.at)
-		}
-		found.extend(recordSum(record))
-		if found.count < r.count || found.digest != r.digest {
-			return found.count < r.count
-		}
-		plan.ranges = append(plan.ranges, verifiedRange{recordSpan{r.at, spanAt(at).to}, r.recordState})
-		found, rest = recordRange{}, rest[1:]
-		return len(rest) > 0
-	})
-	if err != nil || damaged || len(rest) > 0 {
-		return restorePlan{}, cmp.Or(err, errStateMismatch)
-	}
-	return plan, nil
 }
 
 // restoreState applies a plan. After an error, the remaining records are delivered as they are.
@@ -113,34 +68,27 @@ func (c *Channel) restoreState(plan restorePlan) error {
 	defer b.releaseDiskLocked()
 	c.env.probe.reach(StateRestore)
 	for plan.records > 0 {
-		n, rest, err := c.restoreBatchUnlocking(min(plan.records, readMessages), plan.ranges)
+		n, err := c.restoreBatchUnlocking(&plan)
 		if n == 0 {
 			return cmp.Or(err, errStateMismatch)
 		}
-		plan.records, plan.ranges = plan.records-n, rest
+		plan.records -= n
 	}
 	c.compactLaterLocked()
 	return c.restoreUnreadUnlocking(plan.unread)
 }
 
-// restoreBatchUnlocking reads and holds up to n records. It returns their number, and the ranges that remain.
-func (c *Channel) restoreBatchUnlocking(n int, ranges []verifiedRange) (int, []verifiedRange, error) {
+// restoreBatchUnlocking reads and holds the next records of the plan, and returns their number.
+func (c *Channel) restoreBatchUnlocking(plan *restorePlan) (int, error) {
 	b := &c.backlog
 	c.mu.Unlock()
-	messages, err := b.store.next(n)
+	messages, err := b.store.next(min(plan.records, readMessages))
 	c.mu.Lock()
 	for _, m := range messages {
 		at := b.recordOfLocked(b.held.first + b.held.count).Position
-		for len(ranges) > 0 && !at.Before(ranges[0].to) {
-			ranges = ranges[1:]
-		}
-		var state recordState
-		if len(ranges) > 0 && !at.Before(ranges[0].from) {
-			state = ranges[0].recordState
-		}
-		c.restoreRecordUnlocking(m, state)
+		c.restoreRecordUnlocking(m, plan.stateAt(at))
 	}
-	return len(messages), ranges, err
+	return len(messages), err
 }
 
 // restoreRecordUnlocking holds the next record. As for a released record, a finish is not reported to
@@ -214,7 +162,7 @@ func (s *store) findUnread(records []unreadRecord) (found []foundRecord, err err
 		wanted[records[i].key] = &records[i]
 	}
 	var read Message
-	for _, span := range mergedSpans(records) {
+	for _, span := range mergedSpans(records, readSizeLimit) {
 		_, err := s.queue.Peek(span.from, func(at diskqueue.Position, record []byte) bool {
 			read.decode(record) // cannot fail: the queue enforces a minimum length
 			u := wanted[idset.Key(read.ID)]
@@ -236,24 +184,4 @@ func (s *store) findUnread(records []unreadRecord) (found []foundRecord, err err
 		}
 	}
 	return found, nil
-}
-
-// mergedSpans returns spans in queue order that include those of the records. Nearby records share one.
-func mergedSpans(records []unreadRecord) (merged []recordSpan) {
-	spans := make([]recordSpan, len(records))
-	for i, u := range records {
-		spans[i] = u.recordSpan
-	}
-	slices.SortFunc(spans, func(a, b recordSpan) int {
-		return cmp.Or(cmp.Compare(a.from.Segment, b.from.Segment), cmp.Compare(a.from.Offset, b.from.Offset))
-	})
-	for _, s := range spans {
-		last, near := len(merged)-1, diskqueue.Position{Segment: s.from.Segment, Offset: s.from.Offset - readSizeLimit}
-		if last < 0 || merged[last].to.Before(near) {
-			merged = append(merged, s)
-		} else if merged[last].to.Before(s.to) {
-			merged[last].to = s.to
-		}
-	}
-	return merged
 }

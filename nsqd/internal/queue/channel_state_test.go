@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/testkit"
 )
@@ -233,4 +235,32 @@ func stateFixtureSegment() (frames []byte) {
 		frames = (&Message{ID: MessageID(fmt.Appendf(nil, "%016d", n+1)), Timestamp: 1, Body: fmt.Append(nil, "m", n)}).appendFrame(frames)
 	}
 	return frames
+}
+
+// awaitSavedState waits until the channel's file has its current state, apart from the exact deadlines.
+func awaitSavedState(t *testing.T, c *Channel) {
+	testkit.Eventually(t, "the state is saved", func() bool {
+		saved, err := newStateFile(datadir.OS, c.storeFile(stateSuffix), nil).read()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		current := c.captureStateLocked()
+		return err == nil && len(saved.unread) == len(current.unread) && slices.EqualFunc(saved.ranges, current.ranges, func(a, b recordRange) bool {
+			a.until = b.until
+			return a == b
+		})
+	})
+}
+
+func TestStateIsNotStoredAfterAFailedFsync(t *testing.T) {
+	inLabOn(t, unsyncableFS{datadir.OS, regexp.MustCompile(`\.diskqueue\.\d+\.`).MatchString}, withoutMemoryQueue, func(l *lab) {
+		r := newDeliveryRig(l, 10)
+		r.put(100, 'a', 1000, 0)
+		r.consume(1, func(d Delivery) { r.req(d, time.Hour) })
+		r.consume(30, func(d Delivery) { r.req(d, 0) }) // they move to the tail
+		r.sleep(3 * l.opts.SyncTimeout)
+		if r.c.backlog.held.finished == 0 || dataPathBytes(t, l.opts.DataPath, "*"+stateSuffix) > 0 {
+			l.T.Error("want replaced records, and no state that hides them")
+		}
+		r.check(r.c.Empty())
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"nsqraft/nsqd/internal/protocol"
@@ -121,53 +120,20 @@ func plausible(b []byte) bool {
 	return true
 }
 
-// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
-// ID and a counter, so the IDs of one nsqd sort by time.
-type idGenerator struct {
-	node uint64
-	last atomic.Uint64 // timestamp and counter of the last ID
-}
-
-const (
-	idEpoch     = 1288834974288 // Unix milliseconds, as in upstream nsqd
-	nodeIDBits  = 10
-	maxNodeID   = 1 << nodeIDBits
-	idCountBits = 12
-)
-
-// take reserves n consecutive sequence numbers and returns the first; id converts them to IDs. If
-// the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
-// ahead of the clock.
-func (g *idGenerator) take(now time.Time, n int) uint64 {
-	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
-	for {
-		last := g.last.Load()
-		first := max(last+1, floor)
-		if g.last.CompareAndSwap(last, first+uint64(n)-1) {
-			return first
-		}
-	}
-}
-
-// id returns the message ID for a sequence number reserved by take.
-func (g *idGenerator) id(number uint64) (id MessageID) {
-	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
-	binary.BigEndian.PutUint64(id[:8], hexDigits(uint32(n>>32)))
-	binary.BigEndian.PutUint64(id[8:], hexDigits(uint32(n)))
-	return id
-}
-
-// hexDigits returns the eight lowercase hexadecimal digits of n, one per byte. It converts them in parallel.
-func hexDigits(n uint32) uint64 {
-	const ones = 0x0101010101010101
-	v := uint64(n)
-	v = (v | v<<16) & 0x0000ffff0000ffff
-	v = (v | v<<8) & 0x00ff00ff00ff00ff
-	v = (v | v<<4) & (0x0f * ones)
-	letters := (v + 6*ones) >> 4 & ones
-	return v + '0'*ones + letters*('a'-'0'-10)
-}
-
 // ErrEmptyBody is returned by Publish for a message without a body, which a disk queue could not
 // store.
 var ErrEmptyBody = errors.New("message has no body")
+
+// highestNumber returns the idNumber of the newest of the messages, or 0 if there are none.
+func highestNumber(messages []*Message) uint64 {
+	if len(messages) == 0 {
+		return 0
+	}
+	newest := messages[len(messages)-1]
+	for _, m := range messages {
+		if string(m.ID[:]) > string(newest.ID[:]) {
+			newest = m
+		}
+	}
+	return idNumber(newest.ID)
+}

@@ -276,7 +276,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	defer t.env.reserve.Release(claim)
 	now := time.Now()
 	first := t.takeIDs(now, s.count)
-	s.assignIDs(&t.env.ids, first, now)
+	s.assignIDs(t.env.ids, first, now)
 	if last := first + uint64(s.count) - 1; d.recovered {
 		if channels == nil {
 			t.Ref().recoverUpTo(last)

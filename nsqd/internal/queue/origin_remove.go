@@ -177,7 +177,7 @@ func (r *remover) scan() (err error) {
 // back before a restart.
 func (r *remover) isNew(m *WaitingMessage) bool {
 	n := idNumber(m.ID)
-	return n > r.progress.Number && n <= r.q.topic.env.ids.last.Load() && m.Time.UnixNano() >= r.progress.Began
+	return n > r.progress.Number && n <= r.q.topic.env.ids.Last() && m.Time.UnixNano() >= r.progress.Began
 }
 
 // destinationOf returns where a selected message goes, which is nil for a deletion. ok is false if it stays.

@@ -45,8 +45,8 @@ func (q Ref) followPolicy() {
 	e.shared.Store(&p)
 	e.rejects.Store(p.Overflow == policy.Reject)
 	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
-		q.store.mark.enabled.Store(true)
-		q.topic.backlog.store.mark.enabled.Store(true) // after a crash, it passes messages on again
+		q.store.mark.enable()
+		q.topic.backlog.store.mark.enable() // after a crash, it passes messages on again
 		e.unmarked = true
 	}
 	e.setBlockedLocked(nil)

@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	// readMarkSuffix follows the name of the queue in the name of the file.
 	readMarkSuffix = ".read.dat"
 	readMarkFormat = 1
 
@@ -25,13 +26,12 @@ const (
 
 // A readMark maintains NAME.read.dat for a queue that has a size limit or a dead-letter topic. The file
 // holds an ID number above which no record of the queue can belong to a delivered, finished or deleted
-// message. It is synced before such a message is used, so it is correct after any crash. See policy_recovered.go.
+// message. It is synced before such a message is used, so it is correct after any crash.
 type readMark struct {
 	// Read-only.
-	fs     datadir.FS
-	path   string
-	ids    *idGenerator
-	absent bool // the file did not exist when the queue was opened, so load need not look
+	fs   datadir.FS
+	path string
+	ids  *idGenerator
 
 	enabled atomic.Bool // the file is kept up to date
 
@@ -49,29 +49,17 @@ type readMarkFile struct {
 	Number uint64 `json:"number"`
 }
 
-// idNumber returns the idset.Number of a message ID. It increases with each message of an nsqd.
-func idNumber(id MessageID) uint64 { return idset.Number(idset.Key(id)) }
-
-// highestNumber returns the idNumber of the newest of the messages, or 0 if there are none.
-func highestNumber(messages []*Message) uint64 {
-	if len(messages) == 0 {
-		return 0
-	}
-	newest := messages[len(messages)-1]
-	for _, m := range messages {
-		if string(m.ID[:]) > string(newest.ID[:]) {
-			newest = m
-		}
-	}
-	return idNumber(newest.ID)
+// newReadMark returns a disabled readMark. If its file may exist, Load must precede all other calls.
+func newReadMark(fsys datadir.FS, path string, ids *idGenerator) *readMark {
+	return &readMark{fs: fsys, path: path, ids: ids}
 }
+
+// enable makes Cover keep the file up to date.
+func (r *readMark) enable() { r.enabled.Store(true) }
 
 // load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
 // messages. New messages get higher numbers.
 func (r *readMark) load() uint64 {
-	if r.absent {
-		return 0
-	}
 	text, err := datadir.ReadFile(r.fs, r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
@@ -80,9 +68,7 @@ func (r *readMark) load() uint64 {
 	if json.Unmarshal(text, &file) != nil || file.Format != readMarkFormat || file.Number != idset.Number(file.Number) {
 		file.Number = r.ids.take(time.Now(), 1)
 	}
-	for last := r.ids.last.Load(); last < file.Number && !r.ids.last.CompareAndSwap(last, file.Number); {
-		last = r.ids.last.Load()
-	}
+	r.ids.SkipTo(file.Number)
 	r.exists, r.saved = true, file.Number
 	return file.Number
 }
@@ -101,7 +87,7 @@ func (r *readMark) cover(number uint64) {
 	} else {
 		r.lead = 0
 	}
-	r.save(max(r.highest, min(r.highest+r.lead, r.ids.last.Load()+secondOfIDs)))
+	r.save(max(r.highest, min(r.highest+r.lead, r.ids.Last()+secondOfIDs)))
 }
 
 // save writes the file. If that fails, it leaves an empty file, which needs no disk space, because

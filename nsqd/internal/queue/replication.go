@@ -22,9 +22,9 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
 	// leap of about one to two hours avoids them, also after a repeated restore.
 	if highest := p.HighestNumber(); highest >= b.env.ids.take(time.Now(), 1)+clockSlack {
-		b.env.ids.last.Store(highest + idLeap + random()%idLeap)
+		b.env.ids.SkipTo(highest + idLeap + random()%idLeap)
 	} else {
-		b.env.ids.last.Store(highest)
+		b.env.ids.SkipTo(highest)
 	}
 }
 

@@ -207,7 +207,7 @@ func (t *Topic) storeAdmitted(s *Batch, delay time.Duration, channels []*Channel
 	}
 	defer t.env.reserve.Release(claim)
 	now := time.Now()
-	s.assignIDs(&t.env.ids, t.takeIDs(now, s.count), now)
+	s.assignIDs(t.env.ids, t.takeIDs(now, s.count), now)
 	batch := s.chunks
 	if delay > 0 {
 		batch = s.deferred(now.Add(delay).UnixNano())
