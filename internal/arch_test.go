@@ -84,7 +84,8 @@ var layers = map[string][][]string{
 		{"internal/httpapi"}, // serves /metrics
 		{"internal/metrics", "internal/tcp"},
 		{"internal/queue", "internal/testkit"},
-		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/parkindex"},
+		{"internal/queue/internal/chanstate"},
+		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/msgid", "internal/queue/internal/parkindex"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},
 		{"internal/origin", "internal/redo", "diskqueue", "internal/lookup", "internal/testkit/simdisk"},

@@ -10,6 +10,7 @@ import (
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
@@ -297,7 +298,7 @@ func (b *backlog) cloneForDiskLocked(messages []*Message, until func(*Message) i
 // markRewrittenLocked records that rewrites[i], a rewrite of messages[i], was written to disk at or after
 // from. The caller holds mu, and has held the disk lock since cloneForDisk.
 func (b *backlog) markRewrittenLocked(messages, rewrites []*Message, from diskqueue.Position) {
-	span := recordSpan{from: from, to: b.store.queue.Tail()}
+	span := chanstate.Span{From: from, To: b.store.queue.Tail()}
 	for i, m := range messages[:len(rewrites)] {
 		if until := rewrites[i].notBefore; until != 0 {
 			m.notBefore = until                  // now recorded in the deadlines file
@@ -598,7 +599,7 @@ func (b *backlog) close(messages []chunk) error {
 	}
 	err = errors.Join(err, b.store.close(unmoved...))
 	if err == nil && b.held.count == 0 { // otherwise finished records remain, as after a crash
-		b.store.mark.reset(b.recovered.remaining())
+		b.store.mark.Reset(b.recovered.remaining())
 	}
 	return errors.Join(lost, err)
 }

@@ -9,12 +9,13 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/testkit"
 )
 
 // publishedAt returns a message whose ID and publish time have the given rank.
 func publishedAt(n int) *Message {
-	return &Message{ID: new(idGenerator).id(uint64(n)), Timestamp: int64(n / 3), Body: []byte{1}}
+	return &Message{ID: new(msgid.Generator).ID(uint64(n)), Timestamp: int64(n / 3), Body: []byte{1}}
 }
 
 func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
@@ -36,7 +37,7 @@ func TestDeferredSetFindsTheOldestMessage(t *testing.T) {
 			}
 		default:
 			got = s.popOldest()
-			if slices.ContainsFunc(reference, func(m *Message) bool { return idNumber(m.ID) < idNumber(got.ID) }) {
+			if slices.ContainsFunc(reference, func(m *Message) bool { return msgid.Number(m.ID) < msgid.Number(got.ID) }) {
 				t.Fatalf("step %d: message %s is not the oldest", step, got.ID)
 			}
 		}

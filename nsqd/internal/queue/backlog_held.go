@@ -26,7 +26,7 @@ type heldBlock struct {
 	messages *[blockTickets]*Message // of the records that are neither finished nor parked; may be nil
 	inMemory int                     // their number
 	weights  [blockTickets]int32     // negative once finished
-	sums     [blockTickets]uint32    // see recordSum
+	sums     [blockTickets]uint32    // see chanstate.Sum
 	done     uint64                  // one bit for each record that was finished with its message
 }
 
@@ -158,7 +158,7 @@ func (h *held) isDone(ticket int64) bool {
 	return block.done&(1<<i) != 0
 }
 
-// sum returns the recordSum of an unreleased record.
+// sum returns the chanstate.Sum of an unreleased record.
 func (h *held) sum(ticket int64) uint32 {
 	block, i := h.slot(ticket)
 	return block.sums[i]

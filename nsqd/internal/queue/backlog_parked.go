@@ -6,6 +6,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
@@ -289,15 +290,15 @@ func (c *Channel) queueParkedUnlocking(list []parkindex.Entry) {
 	}
 }
 
-// oldestLoadedLocked returns the lowest idNumber among the deferred messages in memory and the first message of
+// oldestLoadedLocked returns the lowest msgid.Number among the deferred messages in memory and the first message of
 // the memory queue, or math.MaxUint64 if there are none.
 func (c *Channel) oldestLoadedLocked() uint64 {
 	number := uint64(math.MaxUint64)
 	if m := c.deferred.oldest(); m != nil {
-		number = idNumber(m.ID)
+		number = msgid.Number(m.ID)
 	}
 	if memory := &c.backlog.memory; memory.len() > 0 {
-		number = min(number, idNumber(memory.at(0).firstID()))
+		number = min(number, msgid.Number(memory.at(0).firstID()))
 	}
 	return number
 }

@@ -1,5 +1,7 @@
 package queue
 
+import "nsqraft/nsqd/internal/queue/internal/chanstate"
+
 // unreadRewrites counts the unread records of a channel's disk queue whose messages the channel already has
 // in memory or has finished. Such a record is not a queued message, so depths and sizes exclude it. The
 // zero value counts none.
@@ -15,12 +17,12 @@ type unreadRewrites struct {
 
 // A rewriteRecord lets the next start find and recognize an unread rewrite.
 type rewriteRecord struct {
-	span    recordSpan
+	span    chanstate.Span
 	bodySum uint32
 }
 
 // add records that m, which has no unread rewrite yet, now has one of the given size in bytes within the span.
-func (u *unreadRewrites) add(m *Message, size int64, span recordSpan) {
+func (u *unreadRewrites) add(m *Message, size int64, span chanstate.Span) {
 	if u.records == nil {
 		u.records = make(map[*Message]rewriteRecord)
 	}

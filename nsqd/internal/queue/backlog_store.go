@@ -12,8 +12,10 @@ import (
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // readMessages and readSizeLimit bound the messages and bytes of one read from a disk queue.
@@ -32,9 +34,9 @@ type store struct {
 	name      string
 	queue     *diskqueue.Queue
 	deadlines *deferral.Table
-	mark      *readMark
+	mark      *msgid.ReadMark
 	torn      tornRecords
-	ids       *idGenerator
+	ids       *msgid.Generator
 	health    *diskspace.Health
 	reserve   *diskspace.Reserve // may be nil
 
@@ -61,9 +63,9 @@ type store struct {
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	o, h := e.opts, e.health
 	s := &store{name: name, ids: e.ids, health: h, reserve: e.reserve}
-	s.mark = newReadMark(e.fs, filepath.Join(o.DataPath, name+readMarkSuffix), e.ids)
-	if e.mayHaveFile(name + readMarkSuffix) {
-		s.recoveredUpTo = s.mark.load()
+	s.mark = msgid.NewReadMark(e.fs, filepath.Join(o.DataPath, name+msgid.ReadMarkSuffix), e.ids)
+	if e.mayHaveFile(name + msgid.ReadMarkSuffix) {
+		s.recoveredUpTo = s.mark.Load()
 	}
 
 	var err error
@@ -184,7 +186,7 @@ func (s *store) next(n int) ([]*Message, error) {
 	}
 
 	s.arriving.Store(int64(len(batch)))
-	s.mark.cover(highestNumber(batch))
+	s.mark.Cover(highestNumber(batch))
 	s.arriving.Store(0)
 
 	if len(batch) > 0 && s.queue.Depth() > 0 {
@@ -212,7 +214,7 @@ func (s *store) read(n int) ([]*Message, error) {
 		if err := m.decode(b); err != nil {
 			return nil, err // not expected: the queue enforces a minimum length
 		}
-		m.recordSum = recordSum(b)
+		m.recordSum = chanstate.Sum(b)
 		batch[i] = m
 	}
 	s.readDeadlines(batch)
@@ -264,7 +266,7 @@ func (s *store) remove() error {
 	s.health.Succeeded(s.name) // a deleted store must not keep the server unhealthy
 	s.stopRecount()
 	err := s.deadlines.Empty(s.queue.Delete)
-	s.mark.reset(0)
+	s.mark.Reset(0)
 	s.reserve.List(s.name, -1)
 	return cmp.Or(err, s.deadlines.Close(nil))
 }

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // These tests compare the queue's data structures with plain slices.
@@ -23,8 +24,8 @@ func packed(bodies ...string) []chunk {
 	for i, b := range bodies {
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
-	ids := new(idGenerator)
-	s.assignIDs(ids, ids.take(time.Now(), s.count), time.Now())
+	ids := new(msgid.Generator)
+	s.assignIDs(ids, ids.Take(time.Now(), s.count), time.Now())
 	return s.chunks
 }
 
@@ -218,7 +219,7 @@ func TestMessageRoundTrip(t *testing.T) {
 			Timestamp: rapid.Int64().Draw(t, "timestamp"),
 			Attempts:  rapid.Uint16().Draw(t, "attempts"),
 			Body:      rapid.SliceOfN(rapid.Byte(), 1, 100).Draw(t, "body"),
-			ID:        newIDGenerator(7).id(rapid.Uint64().Draw(t, "id")),
+			ID:        msgid.NewGenerator(7).ID(rapid.Uint64().Draw(t, "id")),
 		}
 		frame := m.appendFrame(nil)
 		if n := binary.BigEndian.Uint32(frame); int(n) != len(frame)-4 || !plausible(frame[4:]) {

@@ -40,7 +40,7 @@ func (m *Message) hasBody(body []byte) bool {
 // clock was set back.
 func (b *backlog) newIDLocked() MessageID {
 	for {
-		id := b.store.ids.id(b.store.ids.take(time.Now(), 1))
+		id := b.store.ids.ID(b.store.ids.Take(time.Now(), 1))
 		discarded := b.discarded != nil && b.discarded.Has(idset.Key(id))
 		if b.known[id] == nil && b.store.deadlines.Of(id) == 0 && !discarded {
 			return id

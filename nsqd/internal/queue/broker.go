@@ -15,6 +15,7 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // Errors that package nsqd exports.
@@ -74,7 +75,7 @@ func New(c Config) *Broker {
 	b.env = &queueEnv{
 		fs: c.FS, opts: opts, log: log, started: time.Now(),
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
-		ids:        newIDGenerator(uint64(opts.NodeID)),
+		ids:        msgid.NewGenerator(uint64(opts.NodeID)),
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
 		recounts:   make(chan struct{}, 1),
 		background: &b.background, stopping: c.Stopping,

@@ -13,6 +13,7 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/redo"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -42,7 +43,7 @@ type queueEnv struct {
 	background  *sync.WaitGroup    // Broker.Release waits for it
 	stopping    context.Context    // cancelled when the server begins to close
 
-	ids       *idGenerator
+	ids       *msgid.Generator
 	load      deliveryLoad
 	budget    memoryBudget
 	refusals  refusals

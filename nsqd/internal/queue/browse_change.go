@@ -7,6 +7,8 @@ import (
 
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // changeBytes is the approximate size of the bodies that a change holds at a time.
@@ -97,9 +99,9 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 	b := &c.backlog
 	var highest uint64
 	for _, m := range batch {
-		highest = max(highest, idNumber(m.ID))
+		highest = max(highest, msgid.Number(m.ID))
 	}
-	b.store.mark.cover(highest)
+	b.store.mark.Cover(highest)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.acquireDiskUnlocking() // waits for a read in progress, whose messages are not indexed yet
@@ -124,7 +126,7 @@ func (c *Channel) withAdopted(batch []unreadMessage, apply func([]MessageID) int
 // indexUnreadLocked records that m has an unread record of the given size in bytes, which hold must recognize.
 func (b *backlog) indexUnreadLocked(m unreadMessage, size int64) {
 	m.readAttempts = m.Attempts
-	b.rewrites.add(m.Message, size, spanAt(m.at))
+	b.rewrites.add(m.Message, size, chanstate.SpanAt(m.at))
 	b.known[m.ID] = m.Message
 }
 

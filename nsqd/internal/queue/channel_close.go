@@ -36,7 +36,7 @@ func (c *Channel) remove() error {
 	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
-		err = errors.Join(err, c.backlog.store.remove(), c.backlog.state.file.remove())
+		err = errors.Join(err, c.backlog.store.remove(), c.backlog.state.file.Remove())
 	}
 	return err
 }
@@ -71,7 +71,7 @@ func (c *Channel) flush() error {
 	b.writing = int64(countOf(waiting))
 	tail := b.store.queue.Tail()
 	c.mu.Unlock()
-	b.store.mark.cover(highestNumber(rewrites))
+	b.store.mark.Cover(highestNumber(rewrites))
 	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
 	var released int64 // in advance; markRewritten releases it for good
 	left, err := b.writeReserved(singles(rewrites), func(size int64) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/queue/internal/parkindex"
 )
 
@@ -78,7 +79,7 @@ type deferred []*Message
 
 func (d deferred) Len() int { return len(d) }
 
-func (d deferred) Number(node int) uint64 { return idNumber(d[node].ID) }
+func (d deferred) Number(node int) uint64 { return msgid.Number(d[node].ID) }
 
 func (d *deferred) push(m *Message) {
 	*d = append(*d, m)

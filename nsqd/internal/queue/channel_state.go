@@ -6,6 +6,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
 )
 
 // A disk queue stores only the position of its first unfinished record. With each periodic write of that
@@ -24,9 +25,9 @@ const (
 
 // A stateTracker decides when a channel's state must be stored. It is guarded by the channel's mutex.
 type stateTracker struct {
-	file    *stateFile // read-only; nil in a topic and in an ephemeral channel
-	changed bool       // since the last capture; the disk queue will call its observer
-	failing bool       // the last write has failed
+	file    *chanstate.File // read-only; nil in a topic and in an ephemeral channel
+	changed bool            // since the last capture; the disk queue will call its observer
+	failing bool            // the last write has failed
 	reads   [2]readTime
 }
 
@@ -44,7 +45,7 @@ func (b *backlog) noteStateChangeLocked() {
 
 // noteFinishesLocked is noteStateChange after records may have been finished or rewritten.
 func (b *backlog) noteFinishesLocked() {
-	if f := b.state.file; f != nil && (b.held.finished > 0 || b.rewrites.count > 0 || f.mayExist()) {
+	if f := b.state.file; f != nil && (b.held.finished > 0 || b.rewrites.count > 0 || f.MayExist()) {
 		b.noteStateChangeLocked()
 	}
 }
@@ -87,7 +88,7 @@ func (c *Channel) observeSync() func(diskqueue.SyncResult) {
 		return nil
 	}
 	b.state.changed = false
-	var s channelState
+	var s chanstate.State
 	if b.rewrites.count == 0 && c.heldBrieflyLocked() {
 		b.noteStateChangeLocked() // the gaps may last
 	} else {
@@ -106,15 +107,15 @@ func (c *Channel) saveFinalState(clean bool) {
 
 // saveState stores a state that was captured before a sync. If it cannot, the earlier state remains valid, and
 // the next sync tries again.
-func (c *Channel) saveState(s *channelState, synced diskqueue.SyncResult) {
+func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult) {
 	b := &c.backlog
 	var err error
 	postponed := false
 	switch {
-	case s.empty() && synced.Positions:
-		err = b.state.file.remove()
-	case !s.empty() && synced.Durable:
-		err = b.state.file.write(s)
+	case s.Empty() && synced.Positions:
+		err = b.state.file.Remove()
+	case !s.Empty() && synced.Durable:
+		err = b.state.file.Write(s)
 	default: // the disk queue has reported its failure
 		postponed = true
 	}
@@ -137,35 +138,35 @@ func (c *Channel) saveState(s *channelState, synced diskqueue.SyncResult) {
 type stateClock struct{ now, wall int64 }
 
 // retried returns the state of a message with the attempts that is deferred until due, or is ready if that is 0.
-func (t stateClock) retried(attempts uint16, due int64) recordState {
-	s := recordState{kind: recordRetried, attempts: attempts}
+func (t stateClock) retried(attempts uint16, due int64) chanstate.Change {
+	s := chanstate.Change{Kind: chanstate.Retried, Attempts: attempts}
 	if due > t.now {
-		s.until = t.wall + due - t.now
+		s.Until = t.wall + due - t.now
 	}
 	return s
 }
 
 // captureStateLocked returns the current state, within the bounds of maxStateWeight.
-func (c *Channel) captureStateLocked() channelState {
+func (c *Channel) captureStateLocked() chanstate.State {
 	b, t := &c.backlog, stateClock{c.env.clock(), time.Now().UnixNano()}
-	s := channelState{tail: b.store.queue.Tail()}
-	s.start, s.ranges = c.captureRangesLocked(t)
+	s := chanstate.State{Tail: b.store.queue.Tail()}
+	s.Start, s.Ranges = c.captureRangesLocked(t)
 	for m, r := range b.rewrites.records {
-		if len(s.unread) == maxStateWeight {
+		if len(s.Unread) == maxStateWeight {
 			break
 		}
-		if state := c.stateOfLocked(m, t); state.kind != recordUnchanged {
-			s.unread = append(s.unread, unreadRecord{recordSpan: r.span, key: idset.Key(m.ID), bodySum: r.bodySum, recordState: state})
+		if state := c.stateOfLocked(m, t); state.Kind != chanstate.Unchanged {
+			s.Unread = append(s.Unread, chanstate.Unread{Span: r.span, Key: idset.Key(m.ID), BodySum: r.bodySum, Change: state})
 		}
 	}
 	return s
 }
 
 // captureRangesLocked returns the position of the first held record, and the ranges of the changed ones.
-func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, ranges []recordRange) {
+func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, ranges []chanstate.Range) {
 	b := &c.backlog
 	var firsts []int // the number of held records before each range
-	var previous recordState
+	var previous chanstate.Change
 	weight := 0
 	for ticket, r := range b.held.from(0) {
 		weight += r.weight
@@ -173,11 +174,11 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 			break
 		}
 		state := c.heldStateLocked(ticket, r, t)
-		if state.kind != recordUnchanged {
+		if state.Kind != chanstate.Unchanged {
 			if state != previous {
-				ranges, firsts = append(ranges, recordRange{recordState: state}), append(firsts, int(ticket-b.held.first))
+				ranges, firsts = append(ranges, chanstate.Range{Change: state}), append(firsts, int(ticket-b.held.first))
 			}
-			ranges[len(ranges)-1].extend(b.held.sum(ticket))
+			ranges[len(ranges)-1].Extend(b.held.sum(ticket))
 		}
 		previous = state
 	}
@@ -186,29 +187,29 @@ func (c *Channel) captureRangesLocked(t stateClock) (start diskqueue.Position, r
 	}
 	positions := b.store.queue.HeldPositions(firsts[len(firsts)-1] + 1)
 	for i, first := range firsts {
-		ranges[i].at = positions[first]
+		ranges[i].At = positions[first]
 	}
 	return positions[0], ranges
 }
 
-func (c *Channel) heldStateLocked(ticket int64, r heldRecord, t stateClock) recordState {
+func (c *Channel) heldStateLocked(ticket int64, r heldRecord, t stateClock) chanstate.Change {
 	switch {
 	case r.finished && c.backlog.held.isDone(ticket):
-		return recordState{kind: recordFinished}
+		return chanstate.Change{Kind: chanstate.Finished}
 	case r.finished:
-		return recordState{kind: recordReplaced}
+		return chanstate.Change{Kind: chanstate.Replaced}
 	case r.message != nil:
 		return c.stateOfLocked(r.message, t)
 	}
 	if p, _ := c.backlog.parked.Get(ticket); p.Attempts > 0 {
 		return t.retried(p.Attempts, p.Due)
 	}
-	return recordState{}
+	return chanstate.Change{}
 }
 
 // stateOfLocked returns how a message differs from its record. A delivery in progress is no change, because
 // every channel with a slow consumer would then need a file.
-func (c *Channel) stateOfLocked(m *Message, t stateClock) recordState {
+func (c *Channel) stateOfLocked(m *Message, t stateClock) chanstate.Change {
 	attempts, due := m.Attempts, m.due
 	if m.consumer != nil {
 		due = 0
@@ -218,9 +219,9 @@ func (c *Channel) stateOfLocked(m *Message, t stateClock) recordState {
 	}
 	switch {
 	case m.finished:
-		return recordState{kind: recordFinished}
+		return chanstate.Change{Kind: chanstate.Finished}
 	case attempts != m.readAttempts, attempts > 0 && due > t.now:
 		return t.retried(attempts, due)
 	}
-	return recordState{}
+	return chanstate.Change{}
 }

@@ -9,6 +9,8 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // A start reads the records that a channel's state covers, and so rebuilds the structures that the channel had.
@@ -23,25 +25,25 @@ func (c *Channel) storeFile(suffix string) string {
 // openState restores the stored state of a durable channel that is not in use yet, and starts to maintain it.
 func (c *Channel) openState() {
 	b := &c.backlog
-	file := newStateFile(c.env.fs, c.storeFile(stateSuffix), c.env.reserve)
+	file := chanstate.NewFile(c.env.fs, c.storeFile(chanstate.Suffix), c.env.reserve)
 	b.state.file = file
-	var s channelState
+	var s chanstate.State
 	var err error
-	if c.env.mayHaveFile(b.store.name + stateSuffix) {
-		s, err = file.read()
+	if c.env.mayHaveFile(b.store.name + chanstate.Suffix) {
+		s, err = file.Read()
 	}
 
 	duplicates := 0
-	plan, errPlan := s.planRestore(b.store.queue, func(record []byte) bool {
+	plan, errPlan := s.Verify(b.store.queue, func(record []byte) bool {
 		duplicates += weightOf(1, int64(len(record)))
 		return duplicates <= compactThreshold // they must fit in memory
 	})
 	if err = cmp.Or(err, errPlan); err != nil {
-		err = errors.Join(err, file.remove())
+		err = errors.Join(err, file.Remove())
 	}
-	if c.env.mayHaveFile(b.store.name + obsoleteSuffix) {
-		obsolete, errObsolete := takeObsoleteFile(c.env.fs, c.storeFile(""), b.store.queue.Tail())
-		plan.unread, err = append(plan.unread, obsolete...), errors.Join(err, errObsolete)
+	if c.env.mayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
+		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.fs, c.storeFile(""), b.store.queue.Tail())
+		plan.Unread, err = append(plan.Unread, obsolete...), errors.Join(err, errObsolete)
 	}
 
 	if err = errors.Join(err, c.restoreState(plan)); err != nil {
@@ -56,8 +58,8 @@ func (c *Channel) openState() {
 }
 
 // restoreState applies a plan. After an error, the remaining records are delivered as they are.
-func (c *Channel) restoreState(plan restorePlan) error {
-	if plan.records+len(plan.unread) == 0 {
+func (c *Channel) restoreState(plan chanstate.Plan) error {
+	if plan.Records+len(plan.Unread) == 0 {
 		return nil
 	}
 	b := &c.backlog
@@ -67,37 +69,37 @@ func (c *Channel) restoreState(plan restorePlan) error {
 	b.acquireDiskUnlocking() // the timer may fire for a restored message
 	defer b.releaseDiskLocked()
 	c.env.probe.reach(StateRestore)
-	for plan.records > 0 {
+	for plan.Records > 0 {
 		n, err := c.restoreBatchUnlocking(&plan)
 		if n == 0 {
-			return cmp.Or(err, errStateMismatch)
+			return cmp.Or(err, chanstate.ErrMismatch)
 		}
-		plan.records -= n
+		plan.Records -= n
 	}
 	c.compactLaterLocked()
-	return c.restoreUnreadUnlocking(plan.unread)
+	return c.restoreUnreadUnlocking(plan.Unread)
 }
 
 // restoreBatchUnlocking reads and holds the next records of the plan, and returns their number.
-func (c *Channel) restoreBatchUnlocking(plan *restorePlan) (int, error) {
+func (c *Channel) restoreBatchUnlocking(plan *chanstate.Plan) (int, error) {
 	b := &c.backlog
 	c.mu.Unlock()
-	messages, err := b.store.next(min(plan.records, readMessages))
+	messages, err := b.store.next(min(plan.Records, readMessages))
 	c.mu.Lock()
 	for _, m := range messages {
 		at := b.recordOfLocked(b.held.first + b.held.count).Position
-		c.restoreRecordUnlocking(m, plan.stateAt(at))
+		c.restoreRecordUnlocking(m, plan.ChangeAt(at))
 	}
 	return len(messages), err
 }
 
 // restoreRecordUnlocking holds the next record. As for a released record, a finish is not reported to
 // replication, because the ID may also be that of an unfinished twin.
-func (c *Channel) restoreRecordUnlocking(m *Message, state recordState) {
+func (c *Channel) restoreRecordUnlocking(m *Message, state chanstate.Change) {
 	b := &c.backlog
-	switch state.kind {
-	case recordReplaced, recordFinished:
-		m.finished = state.kind == recordFinished
+	switch state.Kind {
+	case chanstate.Replaced, chanstate.Finished:
+		m.finished = state.Kind == chanstate.Finished
 		b.skipRecordLocked(m)
 	default:
 		read := []*Message{m}
@@ -110,10 +112,10 @@ func (c *Channel) restoreRecordUnlocking(m *Message, state recordState) {
 }
 
 // queueRestoredLocked queues or defers an unfinished message.
-func (c *Channel) queueRestoredLocked(m *Message, state recordState) {
+func (c *Channel) queueRestoredLocked(m *Message, state chanstate.Change) {
 	until := m.notBefore
-	if state.kind == recordRetried {
-		m.Attempts, until = state.attempts, state.until
+	if state.Kind == chanstate.Retried {
+		m.Attempts, until = state.Attempts, state.Until
 	}
 	if m.Attempts > 0 {
 		c.backlog.retries.add(m, 0)
@@ -129,7 +131,7 @@ func (c *Channel) queueRestoredLocked(m *Message, state recordState) {
 }
 
 // restoreUnreadUnlocking indexes the unread rewrites that the queue still has.
-func (c *Channel) restoreUnreadUnlocking(records []unreadRecord) error {
+func (c *Channel) restoreUnreadUnlocking(records []chanstate.Unread) error {
 	b := &c.backlog
 	c.mu.Unlock()
 	found, err := b.store.findUnread(records)
@@ -147,37 +149,37 @@ func (c *Channel) restoreUnreadUnlocking(records []unreadRecord) error {
 	return err
 }
 
-// A foundRecord is an unreadRecord that the queue has. A finished message has no body.
+// A foundRecord is an chanstate.Unread that the queue has. A finished message has no body.
 type foundRecord struct {
 	unreadMessage
 	size  int64 // in the disk queue format
-	state recordState
+	state chanstate.Change
 }
 
 // findUnread returns the records that the queue has with the same ID and body. The result is valid after an
 // error too.
-func (s *store) findUnread(records []unreadRecord) (found []foundRecord, err error) {
-	wanted := make(map[uint64]*unreadRecord, len(records))
+func (s *store) findUnread(records []chanstate.Unread) (found []foundRecord, err error) {
+	wanted := make(map[uint64]*chanstate.Unread, len(records))
 	for i := range records {
-		wanted[records[i].key] = &records[i]
+		wanted[records[i].Key] = &records[i]
 	}
 	var read Message
-	for _, span := range mergedSpans(records, readSizeLimit) {
-		_, err := s.queue.Peek(span.from, func(at diskqueue.Position, record []byte) bool {
+	for _, span := range chanstate.MergedSpans(records, readSizeLimit) {
+		_, err := s.queue.Peek(span.From, func(at diskqueue.Position, record []byte) bool {
 			read.decode(record) // cannot fail: the queue enforces a minimum length
 			u := wanted[idset.Key(read.ID)]
-			if u != nil && (u.bodySum == 0 || u.bodySum == read.bodyChecksum()) {
-				delete(wanted, u.key)
+			if u != nil && (u.BodySum == 0 || u.BodySum == read.bodyChecksum()) {
+				delete(wanted, u.Key)
 				m := read
-				m.finished = u.kind == recordFinished
+				m.finished = u.Kind == chanstate.Finished
 				if m.finished {
 					m.dropBody()
 				}
 				m.Body, m.ownsBody = bytes.Clone(m.Body), true
-				s.mark.cover(idNumber(m.ID))
-				found = append(found, foundRecord{unreadMessage{&m, at}, read.frameSize(), u.recordState})
+				s.mark.Cover(msgid.Number(m.ID))
+				found = append(found, foundRecord{unreadMessage{&m, at}, read.frameSize(), u.Change})
 			}
-			return len(wanted) > 0 && at.Before(span.to)
+			return len(wanted) > 0 && at.Before(span.To)
 		})
 		if err != nil {
 			return found, err

@@ -17,6 +17,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -186,7 +187,7 @@ func TestBriefGapsNeedNoStateFile(t *testing.T) {
 func TestStateFileAppliesOnlyToItsOwnRecords(t *testing.T) {
 	const state, segment, meta = "t:c.state.dat", "t:c.diskqueue.000000.dat", "t:c.diskqueue.meta.dat"
 	const all = "m0 m1 m2 m3 m4 m5"
-	stored, err := os.ReadFile("testdata/state-1.dat")
+	stored, err := os.ReadFile("internal/chanstate/testdata/state-1.dat")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,12 +241,12 @@ func stateFixtureSegment() (frames []byte) {
 // awaitSavedState waits until the channel's file has its current state, apart from the exact deadlines.
 func awaitSavedState(t *testing.T, c *Channel) {
 	testkit.Eventually(t, "the state is saved", func() bool {
-		saved, err := newStateFile(datadir.OS, c.storeFile(stateSuffix), nil).read()
+		saved, err := chanstate.NewFile(datadir.OS, c.storeFile(chanstate.Suffix), nil).Read()
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		current := c.captureStateLocked()
-		return err == nil && len(saved.unread) == len(current.unread) && slices.EqualFunc(saved.ranges, current.ranges, func(a, b recordRange) bool {
-			a.until = b.until
+		return err == nil && len(saved.Unread) == len(current.Unread) && slices.EqualFunc(saved.Ranges, current.Ranges, func(a, b chanstate.Range) bool {
+			a.Until = b.Until
 			return a == b
 		})
 	})
@@ -258,7 +259,7 @@ func TestStateIsNotStoredAfterAFailedFsync(t *testing.T) {
 		r.consume(1, func(d Delivery) { r.req(d, time.Hour) })
 		r.consume(30, func(d Delivery) { r.req(d, 0) }) // they move to the tail
 		r.sleep(3 * l.opts.SyncTimeout)
-		if r.c.backlog.held.finished == 0 || dataPathBytes(t, l.opts.DataPath, "*"+stateSuffix) > 0 {
+		if r.c.backlog.held.finished == 0 || dataPathBytes(t, l.opts.DataPath, "*"+chanstate.Suffix) > 0 {
 			l.T.Error("want replaced records, and no state that hides them")
 		}
 		r.check(r.c.Empty())

@@ -52,7 +52,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	defer s.close()
 	deadline := time.Now().Add(time.Hour).UnixNano()
 	b, commit := backlog{store: s}, env.beginCommit()
-	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.id(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
+	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
 		t.Fatal(err)
 	}
 	failing.Store(true)

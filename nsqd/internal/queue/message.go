@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // A MessageID identifies a message on one nsqd.
@@ -124,7 +125,7 @@ func plausible(b []byte) bool {
 // store.
 var ErrEmptyBody = errors.New("message has no body")
 
-// highestNumber returns the idNumber of the newest of the messages, or 0 if there are none.
+// highestNumber returns the msgid.Number of the newest of the messages, or 0 if there are none.
 func highestNumber(messages []*Message) uint64 {
 	if len(messages) == 0 {
 		return 0
@@ -135,5 +136,5 @@ func highestNumber(messages []*Message) uint64 {
 			newest = m
 		}
 	}
-	return idNumber(newest.ID)
+	return msgid.Number(newest.ID)
 }

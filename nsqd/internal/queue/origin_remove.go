@@ -10,6 +10,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // A disk queue releases only its oldest records, so a removal of selected messages has two phases. The scan
@@ -176,7 +177,7 @@ func (r *remover) scan() (err error) {
 // isNew reports whether m was queued after the first request. Its ID alone does not tell if the clock was set
 // back before a restart.
 func (r *remover) isNew(m *WaitingMessage) bool {
-	n := idNumber(m.ID)
+	n := msgid.Number(m.ID)
 	return n > r.progress.Number && n <= r.q.topic.env.ids.Last() && m.Time.UnixNano() >= r.progress.Began
 }
 

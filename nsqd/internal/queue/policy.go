@@ -45,8 +45,8 @@ func (q Ref) followPolicy() {
 	e.shared.Store(&p)
 	e.rejects.Store(p.Overflow == policy.Reject)
 	if p.Limited() || p.DeadLetterTopic != "" { // that topic may have a limit
-		q.store.mark.enable()
-		q.topic.backlog.store.mark.enable() // after a crash, it passes messages on again
+		q.store.mark.Enable()
+		q.topic.backlog.store.mark.Enable() // after a crash, it passes messages on again
 		e.unmarked = true
 	}
 	e.setBlockedLocked(nil)
@@ -121,7 +121,7 @@ func (e *enforcer) run() {
 	if e.unmarked {
 		e.unmarked = false
 		e.mu.Unlock()
-		e.store.mark.cover(0)
+		e.store.mark.Cover(0)
 		e.mu.Lock()
 	}
 	e.dropOldestUnlocking(moveMessages)

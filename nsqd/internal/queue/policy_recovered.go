@@ -6,11 +6,12 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // A crash brings back records that a size limit did not count before: finished, dropped and in-flight
 // messages, and duplicates. They cannot be told from the queued messages between them. The limit therefore
-// counts no message up to the queue's readMark. These recovered messages are the oldest, so drop-oldest
+// counts no message up to the queue's msgid.ReadMark. These recovered messages are the oldest, so drop-oldest
 // discards them only when the newer messages alone exceed the limit.
 
 // recovered tracks the messages of a backlog that its size limit does not count. It is guarded by the
@@ -18,7 +19,7 @@ import (
 //
 // Invariant: no size is negative, and away is the size of the messages that have Message.away set.
 type recovered struct {
-	upTo     atomic.Uint64  // their highest idNumber; may be read without the mutex
+	upTo     atomic.Uint64  // their highest msgid.Number; may be read without the mutex
 	topic    *atomic.Uint64 // upTo of a channel's topic, which passes such messages on; read-only
 	size     queueSize      // includes the unread ones in backlog.discarded
 	away     queueSize      // the part of size that is in flight or waits for the dead-letter topic
@@ -26,12 +27,12 @@ type recovered struct {
 	stale    bool           // size may be too low; see recount
 }
 
-func (r *recovered) includes(id MessageID) bool { return idNumber(id) <= r.upTo.Load() }
+func (r *recovered) includes(id MessageID) bool { return msgid.Number(id) <= r.upTo.Load() }
 
 // inheritFrom makes inherit use the recovered messages of the channel's topic. r is not in use yet.
 func (r *recovered) inheritFrom(topic *recovered) { r.topic = &topic.upTo }
 
-// raise includes all messages up to the idNumber. The caller must update or invalidate the size.
+// raise includes all messages up to the msgid.Number. The caller must update or invalidate the size.
 func (r *recovered) raise(number uint64) { r.upTo.Store(max(r.upTo.Load(), number)) }
 
 // invalidate records that the size may be too low.
@@ -88,7 +89,7 @@ func (r *recovered) inherit(id MessageID) {
 	if r.topic == nil {
 		return
 	}
-	if upTo := r.topic.Load(); upTo > r.upTo.Load() && idNumber(id) <= upTo {
+	if upTo := r.topic.Load(); upTo > r.upTo.Load() && msgid.Number(id) <= upTo {
 		r.upTo.Store(upTo)
 		r.stale = true
 	}
@@ -125,7 +126,7 @@ func (b *backlog) putStored(batch []chunk) error {
 	})
 	r.beginWrite(size)
 	b.mu.Unlock()
-	b.store.mark.cover(r.upTo.Load())
+	b.store.mark.Cover(r.upTo.Load())
 	err := b.store.put(batch)
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -67,7 +68,7 @@ func (l *lab) finishMost() (unfinished []string) {
 		})
 	}
 	r.sleep(2 * l.opts.SyncTimeout)
-	r.check(os.Remove(r.c.storeFile(stateSuffix)))
+	r.check(os.Remove(r.c.storeFile(chanstate.Suffix)))
 	return unfinished
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
 // A Batch is the batch of one publish. Its bodies are packed as they arrive. The zero value is
@@ -64,12 +65,12 @@ func (s *Batch) Read(r *bufio.Reader, n, others int) error {
 }
 
 // assignIDs assigns the messages their publish time, and the IDs that g reserved from number on.
-func (s *Batch) assignIDs(g *idGenerator, number uint64, now time.Time) {
+func (s *Batch) assignIDs(g *msgid.Generator, number uint64, now time.Time) {
 	timestamp := uint64(now.UnixNano())
 	for _, p := range s.chunks {
 		for rest := p.frames; len(rest) > 0; rest = rest[frameSize(rest):] {
 			binary.BigEndian.PutUint64(rest[4:], timestamp)
-			id := g.id(number)
+			id := g.ID(number)
 			copy(rest[frameHeader-len(id):], id[:])
 			number++
 		}

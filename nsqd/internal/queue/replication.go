@@ -21,7 +21,7 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	b.env.skipTorn = p.HasHolders() && b.opts.SyncEvery != 1
 	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
 	// leap of about one to two hours avoids them, also after a repeated restore.
-	if highest := p.HighestNumber(); highest >= b.env.ids.take(time.Now(), 1)+clockSlack {
+	if highest := p.HighestNumber(); highest >= b.env.ids.Take(time.Now(), 1)+clockSlack {
 		b.env.ids.SkipTo(highest + idLeap + random()%idLeap)
 	} else {
 		b.env.ids.SkipTo(highest)

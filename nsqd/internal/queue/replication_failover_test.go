@@ -198,7 +198,7 @@ func TestDisablingReplicationDeletesTheCopy(t *testing.T) {
 func TestPrimaryWithAnEarlierClockReusesNoID(t *testing.T) {
 	t.Parallel()
 	r := newReplicatedPair(t)
-	r.primary.env.ids.take(time.Now().Add(time.Hour), 1)
+	r.primary.env.ids.Take(time.Now().Add(time.Hour), 1)
 	topic, _ := r.queue(r.primary, "t", "c")
 	r.publish(topic, 0, 10, 0)
 	r.primary.Node().Primary.Save()

@@ -142,7 +142,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 	if p.foreign {
 		number := t.takeIDs(time.Now(), len(messages))
 		for i, m := range messages {
-			m.ID = env.ids.id(number + uint64(i))
+			m.ID = env.ids.ID(number + uint64(i))
 		}
 		p.ref().recoverUpTo(highestNumber(messages))
 	}

@@ -182,17 +182,17 @@ type idBlock struct {
 	size      int // doubles with each block, so that an idle topic wastes few IDs
 }
 
-// takeIDs is idGenerator.take for the topic's messages.
+// takeIDs is msgid.Generator.Take for the topic's messages.
 func (t *Topic) takeIDs(now time.Time, n int) uint64 {
 	if t.backlog.replication.log == nil {
-		return t.env.ids.take(now, n)
+		return t.env.ids.Take(now, n)
 	}
 	b := &t.ids
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.end-b.next < uint64(n) {
 		b.size = min(max(2*b.size, 16), maxIDBlock)
-		b.next = t.env.ids.take(now, max(b.size, n))
+		b.next = t.env.ids.Take(now, max(b.size, n))
 		b.end = b.next + uint64(max(b.size, n))
 	}
 	b.next += uint64(n)

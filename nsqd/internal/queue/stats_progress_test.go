@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/api/progress"
 	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -93,8 +94,8 @@ func TestDelayCountsFromTheFirstDueTime(t *testing.T) {
 
 func TestRetriesKeepTheOldestMessages(t *testing.T) {
 	var r retries
-	var ids idGenerator
-	message := func(n int) *Message { return &Message{ID: ids.id(uint64(n)), Timestamp: int64(n), Attempts: 1} }
+	var ids msgid.Generator
+	message := func(n int) *Message { return &Message{ID: ids.ID(uint64(n)), Timestamp: int64(n), Attempts: 1} }
 	for n := 3 * maxScanned; n > 0; n-- {
 		r.failed(message(n))
 	}

@@ -211,7 +211,7 @@ func (c *Channel) storeBorrowedUnlocking() {
 	})
 	rewrites := b.cloneForDiskLocked(messages, c.deferralDeadlineLocked)
 	c.mu.Unlock()
-	b.store.mark.cover(max(highestNumber(rewrites), b.recovered.upTo.Load()))
+	b.store.mark.Cover(max(highestNumber(rewrites), b.recovered.upTo.Load()))
 	c.mu.Lock()
 	tail := b.store.queue.Tail()
 	b.markRewrittenLocked(messages, rewrites[:c.rewriteUnlocking(singles(rewrites))], tail)

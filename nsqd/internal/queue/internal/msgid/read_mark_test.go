@@ -1,4 +1,4 @@
-package queue
+package msgid
 
 import (
 	"os"
@@ -16,11 +16,11 @@ func TestReadMarkFormat(t *testing.T) {
 		`{"format":2,"number":123456789}`: false,
 		`{"format":1,"num`:                false,
 	} {
-		mark := readMark{fs: datadir.OS, path: filepath.Join(t.TempDir(), "t:c.read.dat"), ids: new(idGenerator)}
+		mark := ReadMark{fs: datadir.OS, path: filepath.Join(t.TempDir(), "t:c.read.dat"), ids: new(Generator)}
 		if err := os.WriteFile(mark.path, []byte(stored), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := mark.load(); readable && got != number || !readable && got <= number {
+		if got := mark.Load(); readable && got != number || !readable && got <= number {
 			t.Errorf("%s: got %d, want %d if it is readable, and otherwise a current number", stored, got, number)
 		}
 	}

@@ -1,4 +1,4 @@
-package queue
+package chanstate
 
 import (
 	"encoding/json"
@@ -15,7 +15,7 @@ import (
 // At a graceful shutdown, versions up to 0.6.0 write the IDs of finished unread records to NAME.obsolete.dat.
 const (
 	obsoleteFormat  = 1
-	obsoleteSuffix  = ".obsolete.dat"
+	ObsoleteSuffix  = ".obsolete.dat"
 	queueMetaSuffix = ".diskqueue.meta.dat"
 )
 
@@ -30,10 +30,10 @@ type obsoleteFile struct {
 	Checksums []uint32 `json:"checksums,omitempty"`
 }
 
-// takeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
+// TakeObsoleteFile reads and removes NAME.obsolete.dat, which is outdated once the queue is used.
 // base is the path of NAME, and tail is that of the disk queue.
-func takeObsoleteFile(fsys datadir.FS, base string, tail diskqueue.Position) ([]unreadRecord, error) {
-	path := base + obsoleteSuffix
+func TakeObsoleteFile(fsys datadir.FS, base string, tail diskqueue.Position) ([]Unread, error) {
+	path := base + ObsoleteSuffix
 	text, err := datadir.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -50,17 +50,17 @@ func takeObsoleteFile(fsys datadir.FS, base string, tail diskqueue.Position) ([]
 	case file.Format != obsoleteFormat:
 		return nil, fmt.Errorf("unknown format %d", file.Format)
 	case file.Queue != string(meta):
-		return nil, errStateMismatch
+		return nil, ErrMismatch
 	}
 
-	records, anywhere := make([]unreadRecord, len(file.IDs)), recordSpan{to: tail}
+	records, anywhere := make([]Unread, len(file.IDs)), Span{To: tail}
 	for i, id := range file.IDs {
 		if len(id) != len(protocol.MessageID{}) {
 			return nil, fmt.Errorf("invalid message ID %q", id)
 		}
-		records[i] = unreadRecord{recordSpan: anywhere, key: idset.Key(protocol.MessageID([]byte(id))), recordState: recordState{kind: recordFinished}}
+		records[i] = Unread{Span: anywhere, Key: idset.Key(protocol.MessageID([]byte(id))), Change: Change{Kind: Finished}}
 		if i < len(file.Checksums) {
-			records[i].bodySum = file.Checksums[i]
+			records[i].BodySum = file.Checksums[i]
 		}
 	}
 	return records, nil

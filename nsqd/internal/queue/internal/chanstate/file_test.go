@@ -1,4 +1,4 @@
-package queue
+package chanstate
 
 import (
 	"math/rand/v2"
@@ -13,21 +13,21 @@ import (
 
 func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
 	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: diskspace.BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
-	f := stateFile{fs: disk.Mount(t.Context()), path: simdisk.Root + "/t:c" + stateSuffix}
-	var want channelState
+	f := File{fs: disk.Mount(t.Context()), path: simdisk.Root + "/t:c" + Suffix}
+	var want State
 	for _, step := range []struct {
 		ranges int
 		fits   bool
 	}{{10, true}, {100, true}, {1, true}, {5000, false}} {
-		s := channelState{ranges: make([]recordRange, step.ranges)}
-		if err := f.write(&s); (err == nil) != step.fits {
+		s := State{Ranges: make([]Range, step.ranges)}
+		if err := f.Write(&s); (err == nil) != step.fits {
 			t.Fatalf("writing %d ranges returned %v", step.ranges, err)
 		}
 		if step.fits {
 			want = s
 		}
-		if got, err := f.read(); err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("read %d ranges with error %v, want %d", len(got.ranges), err, len(want.ranges))
+		if got, err := f.Read(); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("read %d ranges with error %v, want %d", len(got.Ranges), err, len(want.Ranges))
 		}
 		disk.Fill(0)
 	}
@@ -45,7 +45,7 @@ func TestStateFileRevealsEachDamagedByte(t *testing.T) {
 		flipped := slices.Clone(stored)
 		flipped[i] ^= 1
 		for _, damaged := range [][]byte{flipped, stored[:i]} {
-			if s, err := decodeState(damaged); err == nil || !s.empty() {
+			if s, err := decodeState(damaged); err == nil || !s.Empty() {
 				t.Errorf("damage at byte %d gives %+v and error %v", i, s, err)
 			}
 		}

@@ -1,4 +1,4 @@
-package queue
+package chanstate
 
 import (
 	"errors"
@@ -10,11 +10,11 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// stateSuffix follows the name of the queue in the name of the file.
-const stateSuffix = ".state.dat"
+// Suffix follows the name of the queue in the name of the file.
+const Suffix = ".state.dat"
 
-// A stateFile is NAME.state.dat. Calls of its methods must not overlap.
-type stateFile struct {
+// A File is NAME.state.dat. Calls of its methods must not overlap.
+type File struct {
 	// Read-only.
 	fs      datadir.FS
 	path    string
@@ -23,29 +23,29 @@ type stateFile struct {
 	exists atomic.Bool
 }
 
-// newStateFile returns the stateFile at path. If it may exist, Read must precede all other calls. reserve may be nil.
-func newStateFile(fsys datadir.FS, path string, reserve *diskspace.Reserve) *stateFile {
-	return &stateFile{fs: fsys, path: path, reserve: reserve}
+// NewFile returns the File at path. If it may exist, Read must precede all other calls. reserve may be nil.
+func NewFile(fsys datadir.FS, path string, reserve *diskspace.Reserve) *File {
+	return &File{fs: fsys, path: path, reserve: reserve}
 }
 
-// mayExist reports whether a state may be stored. It does no I/O, and may be called at any time.
-func (f *stateFile) mayExist() bool { return f.exists.Load() }
+// MayExist reports whether a state may be stored. It does no I/O, and may be called at any time.
+func (f *File) MayExist() bool { return f.exists.Load() }
 
-// read returns the stored state, which is empty if there is no file.
-func (f *stateFile) read() (channelState, error) {
+// Read returns the stored state, which is empty if there is no file.
+func (f *File) Read() (State, error) {
 	content, err := datadir.ReadFile(f.fs, f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return channelState{}, nil
+		return State{}, nil
 	}
 	f.exists.Store(true)
 	if err != nil {
-		return channelState{}, err
+		return State{}, err
 	}
 	return decodeState(content)
 }
 
-// write stores the state durably.
-func (f *stateFile) write(s *channelState) error {
+// Write stores the state durably.
+func (f *File) Write(s *State) error {
 	content := s.encode()
 	f.exists.Store(true)
 	err := f.reserve.SpendSpare(int64(len(content)), func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
@@ -57,7 +57,7 @@ func (f *stateFile) write(s *channelState) error {
 
 // overwrite writes the content into the blocks of the existing file if it fits, which needs no free space. It
 // reports whether that has succeeded. The checksum reveals an incomplete write.
-func (f *stateFile) overwrite(content []byte) bool {
+func (f *File) overwrite(content []byte) bool {
 	file, err := f.fs.OpenFile(f.path, os.O_WRONLY)
 	if err != nil {
 		return false
@@ -71,8 +71,8 @@ func (f *stateFile) overwrite(content []byte) bool {
 	return err == nil && file.Sync() == nil
 }
 
-// remove deletes the stored state, if there is one.
-func (f *stateFile) remove() error {
+// Remove deletes the stored state, if there is one.
+func (f *File) Remove() error {
 	if !f.exists.Load() {
 		return nil
 	}

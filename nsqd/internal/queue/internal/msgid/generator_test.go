@@ -1,4 +1,4 @@
-package queue
+package msgid
 
 import (
 	"fmt"
@@ -9,10 +9,10 @@ import (
 func TestIDsAreLowercaseHexadecimal(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
-		g := idGenerator{node: rng.Uint64N(maxNodeID)}
+		g := Generator{node: rng.Uint64N(maxNodeID)}
 		time, counter := rng.Uint64N(1<<42), rng.Uint64N(1<<idCountBits)
 		want := fmt.Sprintf("%016x", time<<22|g.node<<12|counter)
-		if got := g.id(time<<idCountBits | counter); string(got[:]) != want {
+		if got := g.ID(time<<idCountBits | counter); string(got[:]) != want {
 			t.Fatalf("the ID is %q, want %q", got, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package queue
+package msgid
 
 import (
 	"encoding/json"
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// readMarkSuffix follows the name of the queue in the name of the file.
-	readMarkSuffix = ".read.dat"
+	// ReadMarkSuffix follows the name of the queue in the name of the file.
+	ReadMarkSuffix = ".read.dat"
 	readMarkFormat = 1
 
 	// secondOfIDs is the approximate distance between ID numbers that were assigned a second apart.
@@ -24,14 +24,14 @@ const (
 	markInterval = 2 * time.Second
 )
 
-// A readMark maintains NAME.read.dat for a queue that has a size limit or a dead-letter topic. The file
+// A ReadMark maintains NAME.read.dat for a queue that has a size limit or a dead-letter topic. The file
 // holds an ID number above which no record of the queue can belong to a delivered, finished or deleted
 // message. It is synced before such a message is used, so it is correct after any crash.
-type readMark struct {
+type ReadMark struct {
 	// Read-only.
 	fs   datadir.FS
 	path string
-	ids  *idGenerator
+	ids  *Generator
 
 	enabled atomic.Bool // the file is kept up to date
 
@@ -49,33 +49,33 @@ type readMarkFile struct {
 	Number uint64 `json:"number"`
 }
 
-// newReadMark returns a disabled readMark. If its file may exist, Load must precede all other calls.
-func newReadMark(fsys datadir.FS, path string, ids *idGenerator) *readMark {
-	return &readMark{fs: fsys, path: path, ids: ids}
+// NewReadMark returns a disabled ReadMark. If its file may exist, Load must precede all other calls.
+func NewReadMark(fsys datadir.FS, path string, ids *Generator) *ReadMark {
+	return &ReadMark{fs: fsys, path: path, ids: ids}
 }
 
-// enable makes Cover keep the file up to date.
-func (r *readMark) enable() { r.enabled.Store(true) }
+// Enable makes Cover keep the file up to date.
+func (r *ReadMark) Enable() { r.enabled.Store(true) }
 
-// load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
+// Load returns the number in the file, or 0 if there is no file. An unreadable file covers all existing
 // messages. New messages get higher numbers.
-func (r *readMark) load() uint64 {
+func (r *ReadMark) Load() uint64 {
 	text, err := datadir.ReadFile(r.fs, r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
 	var file readMarkFile
 	if json.Unmarshal(text, &file) != nil || file.Format != readMarkFormat || file.Number != idset.Number(file.Number) {
-		file.Number = r.ids.take(time.Now(), 1)
+		file.Number = r.ids.Take(time.Now(), 1)
 	}
 	r.ids.SkipTo(file.Number)
 	r.exists, r.saved = true, file.Number
 	return file.Number
 }
 
-// cover makes the file cover the number and those of all earlier calls, if the mark is enabled. The
+// Cover makes the file cover the number and those of all earlier calls, if the mark is enabled. The
 // queue's mutex is not held.
-func (r *readMark) cover(number uint64) {
+func (r *ReadMark) Cover(number uint64) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	r.highest = max(r.highest, number)
@@ -92,7 +92,7 @@ func (r *readMark) cover(number uint64) {
 
 // save writes the file. If that fails, it leaves an empty file, which needs no disk space, because
 // consumers must continue on a full disk. r.writing is held.
-func (r *readMark) save(number uint64) {
+func (r *ReadMark) save(number uint64) {
 	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
 	if datadir.ReplaceFile(r.fs, r.path, text) != nil {
 		datadir.WriteFile(r.fs, r.path, nil) // the disk queue reports a failing disk
@@ -100,8 +100,8 @@ func (r *readMark) save(number uint64) {
 	r.exists, r.saved, r.savedAt = true, number, time.Now()
 }
 
-// reset lowers the mark of a closed queue to the number, and removes the file if that is 0.
-func (r *readMark) reset(number uint64) {
+// Reset lowers the mark of a closed queue to the number, and removes the file if that is 0.
+func (r *ReadMark) Reset(number uint64) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	switch {

@@ -1,4 +1,5 @@
-package queue
+// Package msgid generates message IDs, and stores how far a queue has used them.
+package msgid
 
 import (
 	"encoding/binary"
@@ -9,9 +10,9 @@ import (
 	"nsqraft/nsqd/internal/protocol"
 )
 
-// idGenerator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
+// Generator generates message IDs. As in upstream nsqd, an ID consists of a timestamp, the node
 // ID and a counter, so the IDs of one nsqd sort by time.
-type idGenerator struct {
+type Generator struct {
 	node uint64
 	last atomic.Uint64 // timestamp and counter of the last ID
 }
@@ -23,23 +24,23 @@ const (
 	idCountBits = 12
 )
 
-// newIDGenerator returns the idGenerator of the nsqd with this node ID. It is safe for concurrent use.
-func newIDGenerator(node uint64) *idGenerator { return &idGenerator{node: node} }
+// NewGenerator returns the Generator of the nsqd with this node ID. It is safe for concurrent use.
+func NewGenerator(node uint64) *Generator { return &Generator{node: node} }
 
 // Last returns the highest sequence number that is reserved.
-func (g *idGenerator) Last() uint64 { return g.last.Load() }
+func (g *Generator) Last() uint64 { return g.last.Load() }
 
 // SkipTo reserves all sequence numbers up to and including number.
-func (g *idGenerator) SkipTo(number uint64) {
+func (g *Generator) SkipTo(number uint64) {
 	for last := g.last.Load(); last < number && !g.last.CompareAndSwap(last, number); {
 		last = g.last.Load()
 	}
 }
 
-// take reserves n consecutive sequence numbers and returns the first; ID converts them to IDs. If
+// Take reserves n consecutive sequence numbers and returns the first; ID converts them to IDs. If
 // the clock goes backwards, or more than 4 million IDs per second are needed, their timestamps run
 // ahead of the clock.
-func (g *idGenerator) take(now time.Time, n int) uint64 {
+func (g *Generator) Take(now time.Time, n int) uint64 {
 	floor := uint64(now.UnixNano()>>20-idEpoch) << idCountBits
 	for {
 		last := g.last.Load()
@@ -50,8 +51,8 @@ func (g *idGenerator) take(now time.Time, n int) uint64 {
 	}
 }
 
-// id returns the message ID for a sequence number reserved by Take.
-func (g *idGenerator) id(number uint64) (id protocol.MessageID) {
+// ID returns the message ID for a sequence number reserved by Take.
+func (g *Generator) ID(number uint64) (id protocol.MessageID) {
 	n := number>>idCountBits<<(idCountBits+nodeIDBits) | g.node<<idCountBits | number&(1<<idCountBits-1)
 	binary.BigEndian.PutUint64(id[:8], hexDigits(uint32(n>>32)))
 	binary.BigEndian.PutUint64(id[8:], hexDigits(uint32(n)))
@@ -69,5 +70,5 @@ func hexDigits(n uint32) uint64 {
 	return v + '0'*ones + letters*('a'-'0'-10)
 }
 
-// idNumber returns the idset.Number of a message ID. It increases with each message of an nsqd.
-func idNumber(id protocol.MessageID) uint64 { return idset.Number(idset.Key(id)) }
+// Number returns the idset.Number of a message ID. It increases with each message of an nsqd.
+func Number(id protocol.MessageID) uint64 { return idset.Number(idset.Key(id)) }
