@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
-	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
@@ -23,10 +21,6 @@ const (
 	readMessages  = 256
 	readSizeLimit = 256 << 10
 )
-
-// maxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
-// message that was accepted under a larger --max-msg-size from being treated as corrupt.
-const maxStoredBody = 64 << 20
 
 // A store holds the on-disk messages of one topic or channel. It consists of a disk queue in
 // upstream's format and a file with the deadlines of the deferred messages.
@@ -61,32 +55,17 @@ type store struct {
 // openStore opens the store of the named topic or channel. If letGo is not nil, it is
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
-	o, h := e.opts, e.health
-	s := &store{name: name, ids: e.ids, health: h, reserve: e.reserve}
-	s.mark = msgid.NewReadMark(e.fs, filepath.Join(o.DataPath, name+msgid.ReadMarkSuffix), e.ids)
-	if e.mayHaveFile(name + msgid.ReadMarkSuffix) {
+	s := &store{name: name, ids: e.ids, health: e.health, reserve: e.reserve}
+	s.mark = msgid.NewReadMark(e.dir.FS(), e.dir.path(name+msgid.ReadMarkSuffix), e.ids)
+	if e.dir.mayHaveFile(name + msgid.ReadMarkSuffix) {
 		s.recoveredUpTo = s.mark.Load()
 	}
 
 	var err error
-	if s.deadlines, err = deferral.Open(e.fs, filepath.Join(o.DataPath, name+deferral.Suffix), e.reserve.Spend); err != nil {
+	if s.deadlines, err = deferral.Open(e.dir.FS(), e.dir.path(name+deferral.Suffix), e.reserve.Spend); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
-	settings := e.diskQueueOptions(name)
-	if e.redo != nil { // a commit replaces the fsync of each put
-		settings.SyncEvery, settings.Announce = -1, e.redo.Announce
-	}
-	settings.MayLetGo = letGo
-	settings.MaybeTorn = s.torn.add
-	settings.Failed = func(err error) {
-		// Corrupt data was logged and is skipped, so the queue remains healthy.
-		if _, damage := errors.AsType[*diskqueue.Damage](err); !damage {
-			h.Failed(name, err)
-		} else {
-			h.Damaged()
-		}
-	}
-	s.queue, err = diskqueue.Open(o.DataPath, name, settings)
+	s.queue, err = e.dir.openQueue(name, queueHooks{MayLetGo: letGo, MaybeTorn: s.torn.add})
 	if err != nil {
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}
@@ -94,28 +73,6 @@ func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s.stopRecount = s.startRecount(e.recounts)
 	s.reserve.List(name, 1)
 	return s, nil
-}
-
-// diskQueueOptions returns the options for the files of the named topic or channel.
-func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
-	o := e.opts
-	return diskqueue.Options{
-		FS:              e.fs,
-		MaxBytesPerFile: o.MaxBytesPerFile,
-		MinMessage:      headerSize,
-		MaxMessage:      headerSize + int(max(o.MaxMsgSize, maxStoredBody)),
-		SyncEvery:       o.SyncEvery,
-		SyncTimeout:     o.SyncTimeout,
-		Hold:            true,
-		Budget:          e.disk.Budget(),
-		RetryWrite:      e.reserve.Spend,
-		Plausible:       plausible,
-		Checksums:       options.WritesPublishes(o),
-		Unchecked:       e.metadata.checksums.found != checksumsWritten,
-		SkipTorn:        e.skipTorn,
-		Listed:          e.segments[name],
-		Log:             e.log,
-	}
 }
 
 var frames = sync.Pool{New: func() any { return new([]byte) }}

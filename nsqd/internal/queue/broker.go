@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
@@ -73,7 +73,7 @@ func New(c Config) *Broker {
 	opts, log := c.Options, c.Log
 	b := &Broker{opts: opts, log: log}
 	b.env = &queueEnv{
-		fs: c.FS, opts: opts, log: log, started: time.Now(),
+		opts: opts, log: log, started: time.Now(),
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        msgid.NewGenerator(uint64(opts.NodeID)),
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
@@ -88,14 +88,12 @@ func New(c Config) *Broker {
 	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
 	b.env.disk, b.env.health, b.env.reserve, b.env.moveReserve = b.disk, b.health, b.reserve, b.disk.MoveReserve()
 
-	b.policies = &policyFile{
-		fs: c.FS, opts: opts, log: log, health: b.health, apply: b.topics.applyPolicies,
-		wake: make(chan struct{}, 1),
-	}
-	b.metadata = &metadataFile{
-		fs: c.FS, opts: opts, log: log, health: b.health, reserve: b.reserve, topics: metadataCache{table: b.topics},
-		notify: b.register, wake: make(chan struct{}, 1),
-	}
+	b.env.dir = newDirectory(directoryConfig{
+		FS: c.FS, Options: opts, Log: log, Disk: b.disk, Topics: b.topics,
+		Notify: b.register, ApplyPolicies: b.topics.applyPolicies,
+	})
+	b.metadata, b.policies = b.env.dir.Metadata(), b.env.dir.Policies()
+
 	b.drain = &drainer{env: b.env, topics: b.topics, began: c.OnDrain, placed: c.MayEndDrain, done: make(chan struct{})}
 	b.trend = diskspace.NewTrend(b.topics.diskBytes)
 	b.replication = &replicationQueues{env: b.env, topics: b.topics, trend: b.trend}
@@ -105,43 +103,17 @@ func New(c Config) *Broker {
 
 // Prepare checks the format of the data directory, recovers the redo log, preallocates the disk reserve and
 // loads the policies. The caller must have locked the directory.
-func (b *Broker) Prepare() error {
-	topics, err := b.metadata.read() // first, so that a directory of a later version stays unchanged
-	if err != nil {
-		return err
-	}
-	if err := b.env.openRedo(); err != nil {
-		return err
-	}
-	if b.opts.Copies <= 1 { // before the reserve takes the free space
-		if err := b.metadata.endChecksums(topics); err != nil {
-			return err
-		}
-	}
-	b.policies.load()
-	b.disk.Open()
-	return nil
-}
+func (b *Broker) Prepare() error { return b.env.dir.prepare(b.env.probe.RedoSize) }
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {
-	files := b.env.listFiles()
-	b.env.segments = files.segments
-	b.env.loading.Store(&files)
-	defer b.env.loading.Store(nil)
-	b.env.reviewChecksums(files)
-	unlistedErr := b.env.recordUnlisted(files)
-	if err := b.topics.load(); err != nil {
-		return err
-	}
-	if err := b.disk.LoadRescued(b.topics.requeueRescued); err != nil {
-		return err
-	}
-	b.topics.beginChecksums(unlistedErr)
-	if err := b.metadata.persist(); err != nil && !b.metadata.found {
-		return fmt.Errorf("failed to persist metadata - %w", err)
-	}
-	return nil
+	return b.env.dir.load(func() ([]*diskqueue.Queue, error) {
+		if err := b.topics.load(); err != nil {
+			return nil, err
+		}
+		err := b.disk.LoadRescued(b.topics.requeueRescued)
+		return b.topics.diskQueues(), err
+	})
 }
 
 // Start starts the goroutines that maintain the data directory. checkDataPath is the result of
@@ -152,25 +124,22 @@ func (b *Broker) Start(checkDataPath func() error) {
 		t.markChannelsUsed()
 	}
 	ctx := b.env.stopping
-	b.background.Go(func() { b.metadata.run(ctx) })
-	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
 	b.background.Go(func() { b.trend.Run(ctx) })
-	b.background.Go(func() { b.disk.Run(ctx, b.metadata.watching(checkDataPath), b.stateReporter()) })
+	b.background.Go(func() { b.env.dir.run(ctx, checkDataPath, b.stateReporter()) })
 }
 
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
 func (b *Broker) SpendReserve() (end func()) { return b.reserve.BeginSpending() }
 
 // CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the redo log.
-func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.closeRedo()) }
+func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.dir.closeRedo()) }
 
 // Release waits for the broker's goroutines, stores the last policies and releases the disk reserve.
 func (b *Broker) Release() {
 	b.background.Wait()
-	b.policies.save() // a change that arrived during the shutdown
-	b.disk.Close()
+	b.env.dir.release()
 }
 
 // FindTopic returns the named topic, or nil if it does not exist.

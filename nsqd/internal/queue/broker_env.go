@@ -9,12 +9,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
-	"nsqraft/nsqd/internal/redo"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -22,12 +20,10 @@ import (
 // have no other access to the broker.
 type queueEnv struct {
 	// Read-only once a topic exists.
-	fs          datadir.FS // redo, if that is not nil
-	redo        *redo.Log  // nil unless options.SyncsPublishes
+	dir         *directory
 	opts        *options.Options
 	log         hclog.Logger
 	started     time.Time
-	crashes     crashRecord
 	zoneAware   bool
 	probe       Probe
 	disk        *diskspace.Monitor
@@ -36,19 +32,16 @@ type queueEnv struct {
 	moveReserve *diskspace.MoveReserve // may be nil
 	metadata    *metadataFile
 	lookupd     *lookup.Client
-	replication replication.Log    // nil without message replication
-	skipTorn    bool               // see Broker.Replicate
-	segments    map[string][]int64 // at the start; see listFiles
-	recounts    chan struct{}      // a semaphore; see store.startRecount
-	background  *sync.WaitGroup    // Broker.Release waits for it
-	stopping    context.Context    // cancelled when the server begins to close
+	replication replication.Log // nil without message replication
+	recounts    chan struct{}   // a semaphore; see store.startRecount
+	background  *sync.WaitGroup // Broker.Release waits for it
+	stopping    context.Context // cancelled when the server begins to close
 
 	ids       *msgid.Generator
 	load      deliveryLoad
 	budget    memoryBudget
 	refusals  refusals
 	policies  atomic.Pointer[policy.Set] // see topicTable.applyPolicies
-	loading   atomic.Pointer[dataFiles]  // the listing during Broker.Load, and otherwise nil
 	moves     atomic.Uint64              // counts the moves between queues, before their sources finish the messages
 	published atomic.Bool                // a publish has begun since replicationQueues.Published
 	draining  atomic.Bool                // new topics and messages are rejected

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"nsqraft/internal/api/wire"
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/parallel"
 )
 
 // A topicTable owns the topics of a server. It creates, finds, deletes and closes them.
@@ -42,52 +44,22 @@ func (tt *topicTable) close() error {
 	topics := slices.Collect(maps.Values(tt.topics))
 	tt.mu.Unlock()
 	var errs []error
-	if tt.env.metadata.loaded.Load() { // otherwise this would overwrite a file that was not loaded
+	if tt.env.metadata.isLoaded() { // otherwise this would overwrite a file that was not loaded
 		errs = append(errs, tt.env.metadata.save())
 	}
 	tt.env.log.Info("NSQ: closing topics")
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
-	errs = append(errs, forEachConcurrently(topics, func(t *Topic) error {
+	errs = append(errs, parallel.Try(topics, func(t *Topic) error {
 		t.beginClose()
 		if err := t.flush(); !diskspace.IsFull(err) { // otherwise close tries again, and reports any loss
 			return err
 		}
 		return nil
 	}))
-	errs = append(errs, forEachConcurrently(topics, (*Topic).close))
+	errs = append(errs, parallel.Try(topics, (*Topic).close))
 	errs = append(errs, tt.env.disk.SaveRescued())
-	if tt.env.metadata.loaded.Load() {
-		if err := recordExit(tt.env.fs, tt.env.opts.DataPath); err != nil {
-			tt.env.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
-		}
-	}
+	tt.env.dir.RecordExit()
 	return errors.Join(errs...)
-}
-
-// closeConcurrency bounds how many topics, and how many channels of each topic, are closed
-// concurrently. Closing syncs files, and concurrent fsyncs cost little more than one.
-const closeConcurrency = 16
-
-// forEachConcurrently calls f for each element of list, up to closeConcurrency at a time, and joins
-// the errors.
-func forEachConcurrently[T any](list []T, f func(T) error) error {
-	errs := make([]error, len(list))
-	forEachLimited(list, closeConcurrency, func(i int, element T) { errs[i] = f(element) })
-	return errors.Join(errs...)
-}
-
-// forEachLimited calls f for each index and element of list, up to limit at a time, and waits for all calls.
-func forEachLimited[T any](list []T, limit int, f func(int, T)) {
-	slots := make(chan struct{}, limit)
-	var wg sync.WaitGroup
-	for i, element := range list {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			f(i, element)
-		})
-	}
-	wg.Wait()
 }
 
 // registrations returns the topics and channels to register with the nsqlookupds. A draining nsqd
@@ -280,20 +252,28 @@ func (tt *topicTable) retryPumps() {
 
 // reclaimSpace removes the consumed segments of all disk queues, including idle ones.
 func (tt *topicTable) reclaimSpace() {
-	for _, t := range tt.sorted() {
-		if t.backlog.store != nil {
-			t.backlog.store.queue.GiveBack()
-		}
-		for _, c := range t.sorted() {
-			if c.backlog.store != nil {
-				c.backlog.store.queue.GiveBack()
-			}
-		}
+	for _, q := range tt.diskQueues() {
+		q.GiveBack()
 	}
 }
 
+// diskQueues returns the disk queues of all topics and channels.
+func (tt *topicTable) diskQueues() (queues []*diskqueue.Queue) {
+	for _, t := range tt.sorted() {
+		if !t.ephemeral {
+			queues = append(queues, t.backlog.store.queue)
+		}
+		for _, c := range t.sorted() {
+			if !c.ephemeral {
+				queues = append(queues, c.backlog.store.queue)
+			}
+		}
+	}
+	return queues
+}
+
 // flush writes all memory-only messages to disk. New publishes must already be rejected.
-func (tt *topicTable) flush() error { return forEachConcurrently(tt.sorted(), (*Topic).flush) }
+func (tt *topicTable) flush() error { return parallel.Try(tt.sorted(), (*Topic).flush) }
 
 // subscribeTries bounds how often SUB recreates a topic or channel that is deleted concurrently. An
 // ephemeral one is deleted whenever its last consumer leaves.
@@ -325,22 +305,7 @@ func (tt *topicTable) subscribe(topic, channel string, co *Consumer) error {
 }
 
 // load creates the topics and channels listed in nsqd.dat.
-func (tt *topicTable) load() error {
-	topics, err := tt.env.metadata.read()
-	if err != nil {
-		return err
-	}
-	for _, saved := range topics {
-		if err := tt.loadTopic(saved); err != nil {
-			return err
-		}
-	}
-	tt.env.metadata.loaded.Store(true)
-	if tt.env.crashes, err = recordStart(tt.env.fs, tt.env.opts.DataPath, time.Now()); err != nil {
-		tt.env.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
-	}
-	return nil
-}
+func (tt *topicTable) load() error { return tt.env.dir.loadTopics(tt.loadTopic) }
 
 func (tt *topicTable) loadTopic(saved savedTopic) error {
 	if !wire.ValidTopic(saved.Name) {
@@ -381,16 +346,8 @@ func (tt *topicTable) loadTopic(saved savedTopic) error {
 
 // diskBytes returns the size of the messages in all disk queues.
 func (tt *topicTable) diskBytes() (bytes int64) {
-	add := func(q Ref) {
-		if q.store != nil {
-			bytes += q.store.queue.Bytes()
-		}
-	}
-	for _, t := range tt.sorted() {
-		add(t.Ref())
-		for _, c := range t.sorted() {
-			add(c.Ref())
-		}
+	for _, q := range tt.diskQueues() {
+		bytes += q.Bytes()
 	}
 	return bytes
 }

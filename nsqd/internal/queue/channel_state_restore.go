@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
@@ -19,17 +18,17 @@ import (
 
 // storeFile returns the path of the file of the channel's store that has the given suffix.
 func (c *Channel) storeFile(suffix string) string {
-	return filepath.Join(c.env.opts.DataPath, c.backlog.store.name+suffix)
+	return c.env.dir.path(c.backlog.store.name + suffix)
 }
 
 // openState restores the stored state of a durable channel that is not in use yet, and starts to maintain it.
 func (c *Channel) openState() {
 	b := &c.backlog
-	file := chanstate.NewFile(c.env.fs, c.storeFile(chanstate.Suffix), c.env.reserve)
+	file := chanstate.NewFile(c.env.dir.FS(), c.storeFile(chanstate.Suffix), c.env.reserve)
 	b.state.file = file
 	var s chanstate.State
 	var err error
-	if c.env.mayHaveFile(b.store.name + chanstate.Suffix) {
+	if c.env.dir.mayHaveFile(b.store.name + chanstate.Suffix) {
 		s, err = file.Read()
 	}
 
@@ -41,8 +40,8 @@ func (c *Channel) openState() {
 	if err = cmp.Or(err, errPlan); err != nil {
 		err = errors.Join(err, file.Remove())
 	}
-	if c.env.mayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
-		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.fs, c.storeFile(""), b.store.queue.Tail())
+	if c.env.dir.mayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
+		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.queue.Tail())
 		plan.Unread, err = append(plan.Unread, obsolete...), errors.Join(err, errObsolete)
 	}
 

@@ -35,21 +35,21 @@ type dataFiles struct {
 // listFiles lists the data directory. It removes the temporary files, and the checksum files that have no
 // segment. A crash leaves them behind, and so does a version of nsqd that does not know checksums. No queue
 // is open yet.
-func (e *queueEnv) listFiles() dataFiles {
-	dir := filepath.Clean(e.opts.DataPath)
-	names, err := datadir.Names(e.fs, dir)
+func (d *directory) listFiles() dataFiles {
+	dir := filepath.Clean(d.opts.DataPath)
+	names, err := datadir.Names(d.fs, dir)
 	if err != nil {
-		e.log.Warn("cannot list the data directory to remove unused files", "err", err)
+		d.log.Warn("cannot list the data directory to remove unused files", "err", err)
 		return dataFiles{err: err}
 	}
 	slices.Sort(names)
 	files := dataFiles{segments: make(map[string][]int64), names: names}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
-			e.removeUnused(filepath.Join(dir, name))
+			d.removeUnused(filepath.Join(dir, name))
 		}
 		if queue, ok := strings.CutSuffix(name, legacyBookmarksSuffix); ok && strings.Contains(queue, ":") {
-			e.removeUnused(filepath.Join(dir, name))
+			d.removeUnused(filepath.Join(dir, name))
 		}
 		parts := segmentFileName.FindStringSubmatch(name)
 		if parts == nil {
@@ -61,7 +61,7 @@ func (e *queueEnv) listFiles() dataFiles {
 		} else if _, used := slices.BinarySearch(names, stem+".dat"); used {
 			files.checksums = append(files.checksums, filepath.Join(dir, name))
 		} else {
-			e.removeUnused(filepath.Join(dir, name))
+			d.removeUnused(filepath.Join(dir, name))
 		}
 	}
 	return files
@@ -69,8 +69,8 @@ func (e *queueEnv) listFiles() dataFiles {
 
 // mayHaveFile reports whether the data directory may have a file with this name. While the stored queues
 // are loaded, the listing answers that, which saves each queue a failed system call per optional file.
-func (e *queueEnv) mayHaveFile(name string) bool {
-	files := e.loading.Load()
+func (d *directory) mayHaveFile(name string) bool {
+	files := d.loading.Load()
 	if files == nil || files.err != nil {
 		return true
 	}
@@ -78,8 +78,8 @@ func (e *queueEnv) mayHaveFile(name string) bool {
 	return found
 }
 
-func (e *queueEnv) removeUnused(path string) {
-	if err := e.fs.Remove(path); err != nil {
-		e.log.Warn("cannot remove an unused file", "err", err)
+func (d *directory) removeUnused(path string) {
+	if err := d.fs.Remove(path); err != nil {
+		d.log.Warn("cannot remove an unused file", "err", err)
 	}
 }

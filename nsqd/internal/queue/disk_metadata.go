@@ -57,25 +57,26 @@ type event struct {
 	exists         bool
 }
 
-// savedTopic and savedChannel define upstream's format of nsqd.dat.
+// A savedTopic is a topic in upstream's format of nsqd.dat.
 type savedTopic struct {
 	Name     string         `json:"name"`
 	Paused   bool           `json:"paused"`
 	Channels []savedChannel `json:"channels"`
 
 	// These are optional. Upstream nsqd and older versions ignore and drop them.
-	PausedAt     pauseStart    `json:"paused_ts,omitempty"`
-	DeadLetters  bool          `json:"dead_letters,omitempty"` // see Topic.deadLetters
+	PausedAt     int64         `json:"paused_ts,omitempty"`    // in Unix seconds
+	DeadLetters  bool          `json:"dead_letters,omitempty"` // it is a dead-letter topic
 	Subscription *lookup.State `json:"subscription,omitempty"`
 }
 
+// A savedChannel is a channel of a savedTopic.
 type savedChannel struct {
 	Name   string `json:"name"`
 	Paused bool   `json:"paused"`
 
 	// These are optional, as in savedTopic.
-	PausedAt pauseStart `json:"paused_ts,omitempty"`
-	Copied   bool       `json:"copied,omitempty"`
+	PausedAt int64 `json:"paused_ts,omitempty"`
+	Copied   bool  `json:"copied,omitempty"`
 }
 
 type savedMetadata struct {
@@ -241,35 +242,17 @@ func (f *metadataFile) persistSetting() error {
 	return nil
 }
 
-// noteUnsaved records a change of t.saved, or the creation or deletion of t, which the next persist must
-// write. It returns the version of that change. The caller holds the mutex that guards the changed data.
-func (t *Topic) noteUnsaved() (version int64) {
-	t.invalidateSaved() // first, so that a write of the new version encodes t again
-	return t.env.metadata.version.Add(1)
-}
+// isLoaded reports whether the file was loaded or is absent, so that it may be overwritten.
+func (f *metadataFile) isLoaded() bool { return f.loaded.Load() }
 
-// invalidateSaved is noteUnsaved for a change that does not require a write by itself.
-func (t *Topic) invalidateSaved() {
-	if !t.ephemeral {
-		t.env.metadata.topics.invalidate(t.name)
-	}
-}
+// invalidate records that the named durable topic was created, changed or deleted. The next write encodes it again.
+func (f *metadataFile) invalidate(topic string) { f.topics.invalidate(topic) }
 
-// saved returns the topic's entry in nsqd.dat. Each change of it must call noteUnsaved or invalidateSaved.
-func (t *Topic) saved() savedTopic {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	saved := savedTopic{Name: t.name, Paused: t.paused, PausedAt: t.pausedAt, DeadLetters: t.deadLetters, Subscription: t.subscription.State()}
-	for _, c := range byName(t.channels) {
-		if c.ephemeral {
-			continue
-		}
-		c.mu.Lock()
-		saved.Channels = append(saved.Channels, savedChannel{Name: c.name, Paused: c.paused, PausedAt: c.pausedAt, Copied: c.copied})
-		c.mu.Unlock()
-	}
-	return saved
-}
+// nextVersion makes the next Persist write the file, and returns the version of the changes so far.
+func (f *metadataFile) nextVersion() int64 { return f.version.Add(1) }
+
+// hasVersion reports whether the file includes a result of nextVersion.
+func (f *metadataFile) hasVersion(version int64) bool { return f.saved.Load() >= version }
 
 // changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
 // then reported to the nsqlookupds, in this order. It does not block.

@@ -11,12 +11,12 @@ import (
 // A metadataCache holds the JSON encoding of each durable topic, so that a write of nsqd.dat encodes and
 // locks only the topics that have changed.
 //
-// Invariant: a topic's entry equals the encoding of Topic.saved, unless its name is in stale. The build tag
+// Invariant: a topic's entry equals the encoding of topicSource.Saved, unless its name is in stale. The build tag
 // "invariants" checks this at each refresh.
 //
 // Only invalidate is safe for concurrent use. The other methods require metadataFile.writing.
 type metadataCache struct {
-	table   *topicTable    // read-only
+	source  topicSource    // read-only
 	entries []encodedTopic // sorted by name
 
 	mu    sync.Mutex // no other lock is taken under it
@@ -57,17 +57,17 @@ func (c *metadataCache) refresh() error {
 		changes = append(changes, encodedTopic{name, b})
 	}
 	c.apply(changes)
-	checkMetadataCache(c)
+	c.check()
 	return nil
 }
 
 // encode returns the current encoding of the named topic, or nil if it does not exist.
 func (c *metadataCache) encode(name string) ([]byte, error) {
-	t := c.table.find(name)
-	if t == nil {
+	saved, exists := c.source.Saved(name)
+	if !exists {
 		return nil, nil
 	}
-	return json.Marshal(t.saved())
+	return json.Marshal(saved)
 }
 
 // apply replaces, removes and adds entries. changes is sorted by name. Its removals and its additions each

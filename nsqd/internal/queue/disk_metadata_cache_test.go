@@ -13,6 +13,12 @@ import (
 	"nsqraft/nsqd/internal/testkit"
 )
 
+// upstreamMetadata has the keys of nsqd.dat that upstream nsqd writes.
+type upstreamMetadata struct {
+	Topics  []savedTopic `json:"topics"`
+	Version string       `json:"version"`
+}
+
 // newUnopenedServer returns a server that saves nothing in the background, with the named topics.
 func newUnopenedServer(t testing.TB, topics ...string) *testServer {
 	t.Helper()
@@ -29,18 +35,6 @@ func newUnopenedServer(t testing.TB, topics ...string) *testServer {
 		t.Fatal(err)
 	}
 	return s
-}
-
-func TestMetadataWriteEncodesOnlyChangedTopics(t *testing.T) {
-	s := newUnopenedServer(t, "a", "b")
-	unchanged := &s.metadata.topics.entries[0].json[0]
-	_, err := s.Topic("c")
-	if err := errors.Join(err, s.FindTopic("b").SetPaused(true)); err != nil {
-		t.Fatal(err)
-	}
-	if entries := s.metadata.topics.entries; len(entries) != 3 || &entries[0].json[0] != unchanged {
-		t.Errorf("the unchanged topic was encoded again, or a topic is missing: %q", entries)
-	}
 }
 
 func TestCachedMetadataEqualsAFreshEncoding(t *testing.T) {
@@ -70,7 +64,7 @@ func TestCachedMetadataEqualsAFreshEncoding(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		fresh := savedMetadata{Topics: []savedTopic{}, Version: version.Version}
+		fresh := upstreamMetadata{Topics: []savedTopic{}, Version: version.Version}
 		for _, topic := range s.topics.sorted() {
 			if !topic.ephemeral {
 				fresh.Topics = append(fresh.Topics, topic.saved())
@@ -80,7 +74,7 @@ func TestCachedMetadataEqualsAFreshEncoding(t *testing.T) {
 		if err := errors.Join(err, s.metadata.persist()); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := os.ReadFile(s.metadata.path()); err != nil || string(got) != string(want) {
+		if got, err := os.ReadFile(s.env.dir.path("nsqd.dat")); err != nil || string(got) != string(want) {
 			t.Fatalf("nsqd.dat is %s, error %v; want %s", got, err, want)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/parallel"
 )
 
 // A message without a checksum may be an incomplete write, or the intact message of a process that wrote
@@ -98,52 +99,52 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 }
 
 // reviewChecksums removes the checksum files if another version may have outdated them. No queue is open yet.
-func (e *queueEnv) reviewChecksums(files dataFiles) {
-	r := &e.metadata.checksums
+func (d *directory) reviewChecksums(files dataFiles) {
+	r := &d.metadata.checksums
 	remain := len(files.checksums) > 0 || files.err != nil
 	if r.found == checksumsUnknown && remain {
-		if err := e.removeChecksums(files); err != nil {
-			e.log.Warn("cannot remove outdated checksum files; incomplete writes are not detected until the next start", "err", err)
-			e.skipTorn = false
+		if err := d.removeChecksums(files); err != nil {
+			d.log.Warn("cannot remove outdated checksum files; incomplete writes are not detected until the next start", "err", err)
+			d.skipTorn = false
 			return
 		}
 		remain = false
 	}
 	switch {
-	case e.opts.Copies > 1:
+	case d.opts.Copies > 1:
 		r.state.Store(int32(max(r.found, checksumsKept)))
-	case remain, options.WritesPublishes(e.opts):
+	case remain, options.WritesPublishes(d.opts):
 		r.state.Store(int32(checksumsKept))
 	}
 }
 
 // removeChecksums durably removes all checksum files.
-func (e *queueEnv) removeChecksums(files dataFiles) error {
+func (d *directory) removeChecksums(files dataFiles) error {
 	if files.err != nil {
 		return files.err
 	}
-	e.log.Info("removing the checksum files, because a version without checksums has used the data directory", "files", len(files.checksums))
+	d.log.Info("removing the checksum files, because a version without checksums has used the data directory", "files", len(files.checksums))
 	for _, path := range files.checksums {
-		if err := e.fs.Remove(path); err != nil {
+		if err := d.fs.Remove(path); err != nil {
 			return err
 		}
 	}
-	return e.fs.SyncDir(filepath.Clean(e.opts.DataPath))
+	return d.fs.SyncDir(filepath.Clean(d.opts.DataPath))
 }
 
 // beginsChecksums reports whether this start is to change the state to checksumsWritten.
-func (e *queueEnv) beginsChecksums() bool {
-	return e.opts.Copies > 1 && checksumState(e.metadata.checksums.state.Load()) == checksumsKept
+func (d *directory) beginsChecksums() bool {
+	return d.opts.Copies > 1 && checksumState(d.metadata.checksums.state.Load()) == checksumsKept
 }
 
 // recordUnlisted does the work of beginChecksums for the queues that have files but are not in nsqd.dat, as
 // after a crash that followed their creation. Their messages return when a client creates them again. No
 // queue is open yet.
-func (e *queueEnv) recordUnlisted(files dataFiles) error {
-	if !e.beginsChecksums() {
+func (d *directory) recordUnlisted(files dataFiles) error {
+	if !d.beginsChecksums() {
 		return nil
 	}
-	topics, err := e.metadata.read()
+	topics, err := d.metadata.read()
 	if err = errors.Join(files.err, err); err != nil {
 		return err
 	}
@@ -154,8 +155,8 @@ func (e *queueEnv) recordUnlisted(files dataFiles) error {
 			delete(unlisted, t.Name+":"+c.Name)
 		}
 	}
-	return forEachConcurrently(slices.Sorted(maps.Keys(unlisted)), func(name string) error {
-		q, err := diskqueue.Open(e.opts.DataPath, name, e.diskQueueOptions(name))
+	return parallel.Try(slices.Sorted(maps.Keys(unlisted)), func(name string) error {
+		q, err := diskqueue.Open(d.opts.DataPath, name, d.diskQueueOptions(name))
 		if err != nil {
 			return err
 		}
@@ -163,31 +164,18 @@ func (e *queueEnv) recordUnlisted(files dataFiles) error {
 	})
 }
 
-// beginChecksums changes the state to checksumsWritten if this server replicates. The queues in
-// nsqd.dat are loaded, and unlistedErr is the result of recordUnlisted. After a failure, the next start
+// beginChecksums changes the state to checksumsWritten if this server replicates. queues are those in
+// nsqd.dat, and unlistedErr is the result of recordUnlisted. After a failure, the next start
 // tries again.
-func (tt *topicTable) beginChecksums(unlistedErr error) {
-	e := tt.env
-	if !e.beginsChecksums() {
+func (d *directory) beginChecksums(queues []*diskqueue.Queue, unlistedErr error) {
+	if !d.beginsChecksums() {
 		return
 	}
-	var stores []*store
-	for _, t := range tt.sorted() {
-		stores = append(stores, t.backlog.store)
-		for _, c := range t.sorted() {
-			stores = append(stores, c.backlog.store)
-		}
-	}
-	err := forEachConcurrently(stores, func(s *store) error {
-		if s == nil {
-			return nil
-		}
-		return s.queue.RecordUnchecked()
-	})
+	err := parallel.Try(queues, (*diskqueue.Queue).RecordUnchecked)
 	if err = errors.Join(unlistedErr, err); err != nil {
-		e.log.Warn("cannot record which queue files were written without checksums", "err", err)
+		d.log.Warn("cannot record which queue files were written without checksums", "err", err)
 		return
 	}
-	e.metadata.checksums.state.Store(int32(checksumsWritten))
-	e.metadata.version.Add(1)
+	d.metadata.checksums.state.Store(int32(checksumsWritten))
+	d.metadata.version.Add(1)
 }

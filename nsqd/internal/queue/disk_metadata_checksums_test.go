@@ -42,7 +42,7 @@ func (r *replicationRig) runWithoutReplication(dir, body string, older bool) {
 	copyFiles(o.DataPath, dir, "t:c.*.dat")
 	if !older {
 		copyFiles(o.DataPath, dir, "*.crc")
-		copyFiles(o.DataPath, dir, markerFile)
+		copyFiles(o.DataPath, dir, "copies.history")
 	}
 	s := openServer(r.t, o)
 	topic, _ := r.queue(s, "t", "c")
@@ -99,7 +99,7 @@ func TestZeroFilledMessageSurvivesARunWithoutChecksums(t *testing.T) {
 		r.wantChecksumsKey(dir, "true")
 		r.must(r.replica.Close())
 		r.primary = r.start(withReplica, inDir(dir))
-		if !r.primary.env.skipTorn {
+		if !r.primary.env.dir.SkipsTorn() {
 			t.Fatal("the primary has forgotten its replica")
 		}
 		r.replica = r.start(inDir(r.replica.opts.DataPath))
@@ -117,7 +117,7 @@ func TestZeroFilledMessageSurvivesInAQueueThatWasNotListed(t *testing.T) {
 	r.must(r.start(withReplica, inDir(dir)).Close())
 	r.wantChecksumsKey(dir, "true")
 	r.primary = r.start(withReplica, inDir(dir))
-	if !r.primary.env.skipTorn {
+	if !r.primary.env.dir.SkipsTorn() {
 		t.Fatal("the primary has forgotten its replica")
 	}
 	r.queue(r.primary, "t", "c")

@@ -55,71 +55,71 @@ func isLogged(name string) bool {
 }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
-// and no queue is open.
-func (e *queueEnv) openRedo() error {
-	dir := filepath.Clean(e.opts.DataPath)
-	recovery, err := e.recoverRedo(dir)
-	if err == nil && !options.SyncsPublishes(e.opts) && e.metadata.claim == currentClaim {
-		err = e.removeRedo()
+// and no queue is open. For fileSize, see Prepare.
+func (d *directory) openRedo(fileSize int64) error {
+	dir := filepath.Clean(d.opts.DataPath)
+	recovery, err := d.recoverRedo(dir)
+	if err == nil && !options.SyncsPublishes(d.opts) && d.metadata.claim == currentClaim {
+		err = d.removeRedo()
 	}
 	if err != nil {
 		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
 			dir, fsutil.ExplainPermission(err, dir))
 	}
-	if !options.SyncsPublishes(e.opts) {
+	if !options.SyncsPublishes(d.opts) {
 		return nil
 	}
 	size := int64(maxRedoSize)
-	if total, err := e.fs.TotalSpace(dir); err == nil && total > 0 {
+	if total, err := d.fs.TotalSpace(dir); err == nil && total > 0 {
 		size = min(size, total/redoDivisor)
 	}
-	e.redo = redo.New(redo.Config{
-		FS: e.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(e.probe.RedoSize, size),
-		Claim: func() error { return e.metadata.setClaim(currentClaim) },
+	d.redo = redo.New(redo.Config{
+		FS: d.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(fileSize, size),
+		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
-	e.fs = e.redo
-	e.beginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
+	d.fs = d.redo
+	d.beginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
 	return nil
 }
 
 // recoverRedo applies the log in dir, or sets it aside if it is stale or damaged.
-func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
-	if e.metadata.claim != currentClaim {
-		if !redo.Exists(e.fs, dir) {
+func (d *directory) recoverRedo(dir string) (redo.Recovery, error) {
+	if d.metadata.claim != currentClaim {
+		if !redo.Exists(d.fs, dir) {
 			return redo.Recovery{}, nil
 		}
-		e.log.Warn("ignoring a stale redo log, because nsqd.dat no longer refers to it; its files get the suffix .bad")
-		return redo.Recovery{}, redo.SetAside(e.fs, dir)
+		d.log.Warn("ignoring a stale redo log, because nsqd.dat no longer refers to it; its files get the suffix .bad")
+		return redo.Recovery{}, redo.SetAside(d.fs, dir)
 	}
-	recovery, err := redo.Recover(e.fs, dir)
-	if err == nil && !options.SyncsPublishes(e.opts) {
+	recovery, err := redo.Recover(d.fs, dir)
+	if err == nil && !options.SyncsPublishes(d.opts) {
 		err = recovery.Incomplete()
 	}
 	switch {
 	case errors.Is(err, redo.ErrDamaged):
-		e.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; its files get the suffix .bad", "err", err)
-		if err = e.metadata.setClaim(redoClaim{}); err == nil {
-			err = redo.SetAside(e.fs, dir)
+		d.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; its files get the suffix .bad", "err", err)
+		if err = d.metadata.setClaim(redoClaim{}); err == nil {
+			err = redo.SetAside(d.fs, dir)
 		}
 	case err != nil:
 	case recovery.Incomplete() != nil:
-		e.log.Warn("the disk is too full to restore the queue files; messages are delivered from the redo log, and publishes fail until there is space")
+		d.log.Warn("the disk is too full to restore the queue files; messages are delivered from the redo log, and publishes fail until there is space")
 	case recovery.Found():
-		e.log.Info("recovered the queue files from the redo log")
+		d.log.Info("recovered the queue files from the redo log")
 	default:
-		e.log.Warn("nsqd.dat refers to a redo log that is missing or empty; the queue files are used as they are")
+		d.log.Warn("nsqd.dat refers to a redo log that is missing or empty; the queue files are used as they are")
 	}
 	return recovery, err
 }
 
 // closeRedo syncs the queue files and removes the log, if there is one. All queues are closed.
-func (e *queueEnv) closeRedo() error {
-	if e.redo == nil {
+func (d *directory) closeRedo() error {
+	if d.redo == nil {
 		return nil
 	}
-	err := e.redo.Close()
+	err := d.redo.Close()
 	if err == nil {
-		err = e.removeRedo()
+		err = d.removeRedo()
 	}
 	if err != nil {
 		return fmt.Errorf("close the redo log: %w (the next start of this version recovers it)", err)
@@ -128,11 +128,11 @@ func (e *queueEnv) closeRedo() error {
 }
 
 // removeRedo removes a log that the queue files no longer need.
-func (e *queueEnv) removeRedo() error {
-	if err := e.metadata.setClaim(redoClaim{}); err != nil {
+func (d *directory) removeRedo() error {
+	if err := d.metadata.setClaim(redoClaim{}); err != nil {
 		return err
 	}
-	return redo.Remove(e.fs, filepath.Clean(e.opts.DataPath))
+	return redo.Remove(d.fs, filepath.Clean(d.opts.DataPath))
 }
 
 // setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testhook"
+	"nsqraft/nsqd/internal/testkit"
 )
 
 // unsyncableFS is a file system on which the fsyncs of the selected files fail.
@@ -39,24 +41,25 @@ func (u unsyncableFile) Sync() error {
 }
 
 func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
-	env, failing := newUnopenedServer(t).env, new(atomic.Bool)
-	env.fs, env.opts.SyncEvery = unsyncableFS{env.fs, func(string) bool { return failing.Load() }}, 1
-	if err := env.openRedo(); err != nil {
+	o, failing := testkit.Options(t), new(atomic.Bool)
+	o.SyncEvery = 1
+	env := withBroker(testhook.New(unsyncableFS{datadir.OS, func(string) bool { return failing.Load() }}, o, testkit.Log(t))).env
+	if err := env.dir.prepare(0); err != nil {
 		t.Fatal(err)
 	}
-	defer env.closeRedo()
+	defer env.dir.closeRedo()
 	s, err := env.openStore("t:c", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
 	deadline := time.Now().Add(time.Hour).UnixNano()
-	b, commit := backlog{store: s}, env.beginCommit()
+	b, commit := backlog{store: s}, env.dir.beginCommit()
 	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
 		t.Fatal(err)
 	}
 	failing.Store(true)
-	if err := commit.sync(s); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
+	if err := commit.sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
 		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.Text())
 	}
 	read, err := s.next(1)
@@ -67,7 +70,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 		t.Errorf("the deadline is %d, want %d", read[0].notBefore, deadline)
 	}
 	failing.Store(false)
-	if err := errors.Join(env.beginCommit().sync(s), env.health.Err()); err != nil {
+	if err := errors.Join(env.dir.beginCommit().sync(s.queue), env.health.Err()); err != nil {
 		t.Errorf("after the disk has recovered: %v", err)
 	}
 }

@@ -8,5 +8,3 @@ import "sync"
 type checkedMutex = sync.Mutex
 
 func checkOnUnlock(*queueMutex, func() (visited int, err error)) {}
-
-func checkMetadataCache(*metadataCache) {}

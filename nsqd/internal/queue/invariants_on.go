@@ -2,11 +2,7 @@
 
 package queue
 
-import (
-	"bytes"
-	"fmt"
-	"sync"
-)
+import "sync"
 
 // visitsPerUnlock bounds the average cost of the checks. A queue with fewer entries is checked at every
 // Unlock, and a longer one less often.
@@ -34,26 +30,4 @@ func (mu *checkedMutex) Unlock() {
 		panic("invariant violated: " + err.Error())
 	}
 	mu.skip = visited / visitsPerUnlock
-}
-
-// checkMetadataCache compares c with a fresh encoding of all topics. It panics if c has missed a change.
-func checkMetadataCache(c *metadataCache) {
-	cached := make(map[string][]byte)
-	for _, t := range c.table.sorted() {
-		if !t.ephemeral {
-			cached[t.name] = nil
-		}
-	}
-	for _, e := range c.entries {
-		cached[e.name] = e.json
-	}
-	for name, old := range cached {
-		fresh, err := c.encode(name)
-		c.mu.Lock()
-		_, stale := c.stale[name] // read last, so that it covers a concurrent change
-		c.mu.Unlock()
-		if err == nil && !stale && !bytes.Equal(old, fresh) {
-			panic(fmt.Sprintf("invariant violated: nsqd.dat would list topic %s as %#q instead of %#q", name, old, fresh))
-		}
-	}
 }

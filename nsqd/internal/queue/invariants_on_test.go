@@ -64,6 +64,6 @@ func TestUnreportedChangePanicsAtTheNextMetadataWrite(t *testing.T) {
 		}
 	}()
 	s.FindTopic("orders").paused = true
-	s.metadata.version.Add(1)
+	s.metadata.nextVersion()
 	t.Errorf("the write returned %v", s.metadata.persist())
 }

@@ -107,20 +107,6 @@ func (m *Message) decode(b []byte) error {
 	return nil
 }
 
-// plausible reports whether b starts with a valid message header. The disk queue uses it to find
-// the next message after a corrupt region.
-func plausible(b []byte) bool {
-	if len(b) < headerSize {
-		return false
-	}
-	for _, c := range b[10:headerSize] {
-		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return true
-}
-
 // ErrEmptyBody is returned by Publish for a message without a body, which a disk queue could not
 // store.
 var ErrEmptyBody = errors.New("message has no body")

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
@@ -156,7 +157,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		})
 		bodies = bodies[:n]
 	}
-	commit := t.env.beginCommit()
+	commit := t.env.dir.beginCommit()
 	s, receipt, err := d.write(channels, bodies)
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
@@ -173,9 +174,9 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	var stores []*store
-	t.eachDestination(channels, func(st *store) { stores = append(stores, st) })
-	if err := errors.Join(d.reserve().Spend(t.env.metadata.persist), commit.sync(stores...)); err != nil {
+	var queues []*diskqueue.Queue
+	t.eachDestination(channels, func(st *store) { queues = append(queues, st.queue) })
+	if err := errors.Join(d.reserve().Spend(t.env.metadata.persist), commit.sync(queues...)); err != nil {
 		return 0, err
 	}
 	copied := receipt.Wait()

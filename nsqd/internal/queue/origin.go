@@ -239,7 +239,7 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 		return nil
 	}
 	// A disk queue renames the file with its positions, and a power failure could undo that.
-	if err := t.env.fs.SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
+	if err := t.env.dir.FS().SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
 		return err
 	}
 	if records > 0 {

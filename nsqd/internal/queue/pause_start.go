@@ -19,8 +19,8 @@ func (p pauseStart) after(paused bool) pauseStart {
 
 // restore replaces the start of a paused queue with the one from nsqd.dat. Upstream nsqd and older
 // versions store none, so their pauses count from the time of loading.
-func (p *pauseStart) restore(saved pauseStart) {
+func (p *pauseStart) restore(saved int64) {
 	if *p != 0 && saved > 0 {
-		*p = saved
+		*p = pauseStart(saved)
 	}
 }

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,12 +35,12 @@ func TestSyncedPublishSavesMetadataFirst(t *testing.T) {
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
 		t.Fatal(err)
 	}
-	b, err := os.ReadFile(s.metadata.path())
+	b, err := os.ReadFile(s.env.dir.path("nsqd.dat"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	saved, err := decodeMetadata(b)
-	if err != nil || len(saved.Topics) != 1 || len(saved.Topics[0].Channels) != 1 {
+	var saved upstreamMetadata
+	if err := json.Unmarshal(b, &saved); err != nil || len(saved.Topics) != 1 || len(saved.Topics[0].Channels) != 1 {
 		t.Errorf("nsqd.dat is %s, %v; want one topic with one channel", b, err)
 	}
 	if err := s.topics.close(); err != nil {
@@ -57,7 +58,7 @@ func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.metadata.path(), 0o700); err != nil { // a file cannot replace a directory
+	if err := os.Mkdir(s.env.dir.path("nsqd.dat"), 0o700); err != nil { // a file cannot replace a directory
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == nil {
@@ -66,7 +67,7 @@ func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	if s.Health() == nil {
 		t.Error("health is OK, want an error")
 	}
-	if err := os.Remove(s.metadata.path()); err != nil {
+	if err := os.Remove(s.env.dir.path("nsqd.dat")); err != nil {
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
@@ -89,7 +90,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 		o := options.Default()
 		o.DataPath = t.TempDir()
 		s := newServer(o, hclog.NewNullLogger())
-		if err := os.WriteFile(s.metadata.path(), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(s.env.dir.path("nsqd.dat"), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.topics.load(); err == nil || !strings.Contains(err.Error(), want) {

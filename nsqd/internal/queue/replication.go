@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -18,7 +19,10 @@ func (b *Broker) Replicate(p *replication.Primary, random func() uint64) {
 	b.env.gate.held.Store(true)
 	// A holder may be unreachable now. A torn message would then take the place of its good copy. With
 	// --sync-every=1, the redo log prevents torn messages, so a zeroed sector is part of an intact body.
-	b.env.skipTorn = p.HasHolders() && b.opts.SyncEvery != 1
+	if p.HasHolders() && !options.SyncsPublishes(b.opts) {
+		b.env.dir.SkipTorn()
+	}
+
 	// If the clock was set back, the ledger may lack the last IDs that a replica knows. A random
 	// leap of about one to two hours avoids them, also after a repeated restore.
 	if highest := p.HighestNumber(); highest >= b.env.ids.Take(time.Now(), 1)+clockSlack {

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -42,7 +43,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
-		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.beginCommit()}
+		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.dir.beginCommit()}
 		p.err = p.open(q)
 		parts = append(parts, p)
 	}
@@ -50,7 +51,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 		return err
 	}
 	for _, step := range []func(*importPart) error{(*importPart).write, (*importPart).sync} {
-		forEachLimited(parts, importConcurrency, func(_ int, p *importPart) {
+		parallel.Each(parts, importConcurrency, func(_ int, p *importPart) {
 			if p.err == nil {
 				p.err = step(p)
 			}
@@ -174,5 +175,5 @@ func (p *importPart) sync() error {
 	if written == nil {
 		return nil
 	}
-	return p.commit.sync(written)
+	return p.commit.sync(written.queue)
 }

@@ -15,7 +15,7 @@ func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
 	return stats.Stats{
 		Version: version.Version, Health: b.health.Text(), StartTime: b.env.started.Unix(),
 		Topics: b.topics.stats(f), Refusals: b.env.refused(),
-		Crashes: b.env.crashes.measure(time.Now()), UntrustedLookupds: b.env.lookupd.Untrusted(),
+		Crashes: b.env.dir.Crashes(), UntrustedLookupds: b.env.lookupd.Untrusted(),
 	}
 }
 

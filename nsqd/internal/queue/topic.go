@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -81,7 +81,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	var st *store
 	if !t.ephemeral {
 		var err error
-		if t.dead.origins, err = origin.Open(env.fs, filepath.Join(env.opts.DataPath, name+origin.Suffix)); err != nil {
+		if t.dead.origins, err = origin.Open(env.dir.FS(), env.dir.path(name+origin.Suffix)); err != nil {
 			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)
 		}
 		if st, err = env.openStore(name, t.syncChannels); err != nil {
@@ -128,7 +128,7 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
-	commit := t.env.beginCommit()
+	commit := t.env.dir.beginCommit()
 	receipt, err := t.store(s, delay)
 	if err == nil && (!t.ephemeral || t.commitsChannels()) {
 		err = commit.awaitPublished()
@@ -448,7 +448,7 @@ func (t *Topic) flush() error {
 
 // close closes the topic and its channels, and writes all their messages to disk.
 func (t *Topic) close() error {
-	err := forEachConcurrently(t.beginClose(), func(c *Channel) error {
+	err := parallel.Try(t.beginClose(), func(c *Channel) error {
 		t.env.log.Info("CHANNEL(" + c.name + "): closing")
 		return c.close()
 	})
@@ -461,4 +461,16 @@ func (t *Topic) close() error {
 	left := t.backlog.memory.take()
 	t.mu.Unlock()
 	return errors.Join(err, t.backlog.close(left))
+}
+
+// forEachChannel calls put for each of the channels that receive the batch, and waits for all calls. A deferred
+// message may replace the deadline file of each channel, and with a redo log these steps then share their commits.
+func (e *queueEnv) forEachChannel(channels []*Channel, batch []chunk, put func(i int, c *Channel)) {
+	if options.SyncsPublishes(e.opts) && hasDeferred(batch) {
+		parallel.Each(channels, parallel.Limit, put)
+		return
+	}
+	for i, c := range channels {
+		put(i, c)
+	}
 }

@@ -61,7 +61,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
-	if version := t.noteUnsaved(); t.env.metadata.loaded.Load() {
+	if version := t.noteUnsaved(); t.env.metadata.isLoaded() {
 		c.listedFrom = version
 	}
 	t.channels[name], c.copied = c, copied

@@ -1,0 +1,182 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/internal/api/policy"
+	"nsqraft/internal/api/progress"
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/diskspace"
+	"nsqraft/nsqd/internal/redo"
+)
+
+// A directoryConfig holds the dependencies of a Directory. All fields are required.
+type directoryConfig struct {
+	FS      datadir.FS
+	Options *options.Options
+	Log     hclog.Logger
+	Disk    *diskspace.Monitor
+	Topics  topicSource
+
+	Notify        func(event) // called for each event after an attempt to write it to nsqd.dat
+	ApplyPolicies func(*policy.Set)
+}
+
+// A topicSource provides the content of nsqd.dat.
+type topicSource interface {
+	// DurableNames returns the names of the durable topics.
+	DurableNames() []string
+	// Saved returns the entry of the named topic, if that exists.
+	Saved(name string) (savedTopic, bool)
+}
+
+// A directory is the data directory of one nsqd.
+//
+// Its owner calls Prepare, Load and Run to start it, and RecordExit, closeRedo and Release to stop it. The other
+// methods are safe for concurrent use.
+type directory struct {
+	// Read-only once a queue is open.
+	fs       datadir.FS // redo, if that is not nil
+	redo     *redo.Log  // nil unless options.SyncsPublishes
+	opts     *options.Options
+	log      hclog.Logger
+	disk     *diskspace.Monitor
+	metadata *metadataFile
+	policies *policyFile
+	crashes  crashRecord
+	skipTorn bool
+	segments map[string][]int64 // at the start; see listFiles
+
+	loading atomic.Pointer[dataFiles] // the listing during Load, and otherwise nil
+}
+
+// newDirectory returns the directory at Options.DataPath. It opens no file and starts no goroutine.
+func newDirectory(c directoryConfig) *directory {
+	return &directory{
+		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk,
+		metadata: &metadataFile{
+			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(), reserve: c.Disk.Reserve(),
+			topics: metadataCache{source: c.Topics}, notify: c.Notify, wake: make(chan struct{}, 1),
+		},
+		policies: &policyFile{
+			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(),
+			apply: c.ApplyPolicies, wake: make(chan struct{}, 1),
+		},
+	}
+}
+
+// prepare checks the format, recovers the redo log, loads the policies and preallocates the reserves. The caller
+// must have locked the directory. redoSize is the size of each file of the redo log in bytes, or 0 for the default.
+func (d *directory) prepare(redoSize int64) error {
+	topics, err := d.metadata.read() // first, so that a directory of a later version stays unchanged
+	if err != nil {
+		return err
+	}
+	if err := d.openRedo(redoSize); err != nil {
+		return err
+	}
+	if d.opts.Copies <= 1 { // before the reserve takes the free space
+		if err := d.metadata.endChecksums(topics); err != nil {
+			return err
+		}
+	}
+	d.policies.load()
+	d.disk.Open()
+	return nil
+}
+
+// SkipTorn sets diskqueue.Options.SkipTorn for all queues, if their checksums allow it. It must precede Load.
+func (d *directory) SkipTorn() { d.skipTorn = true }
+
+// SkipsTorn reports whether SkipTorn is in effect.
+func (d *directory) SkipsTorn() bool { return d.skipTorn }
+
+// load brings the files up to date around a call of open, which calls loadTopics and returns all disk queues.
+func (d *directory) load(open func() ([]*diskqueue.Queue, error)) error {
+	files := d.listFiles()
+	d.segments = files.segments
+	d.loading.Store(&files)
+	defer d.loading.Store(nil)
+
+	d.reviewChecksums(files)
+	unlistedErr := d.recordUnlisted(files)
+	queues, err := open()
+	if err != nil {
+		return err
+	}
+	d.beginChecksums(queues, unlistedErr)
+
+	// An existing directory must open on a full disk, so that consumers can free space.
+	if err := d.metadata.persist(); err != nil && !d.metadata.found {
+		return fmt.Errorf("failed to persist metadata - %w", err)
+	}
+	return nil
+}
+
+// loadTopics calls open with each topic in nsqd.dat, and then records the start of the process.
+func (d *directory) loadTopics(open func(savedTopic) error) error {
+	topics, err := d.metadata.read()
+	if err != nil {
+		return err
+	}
+	for _, saved := range topics {
+		if err := open(saved); err != nil {
+			return err
+		}
+	}
+
+	d.metadata.loaded.Store(true)
+	if d.crashes, err = recordStart(d.fs, d.opts.DataPath, time.Now()); err != nil {
+		d.log.Warn("cannot record the start; a crash of this process may not be reported", "err", err)
+	}
+	return nil
+}
+
+// run maintains the files and monitors the disk until ctx is done. For the functions, see diskspace.Monitor.Run.
+func (d *directory) run(ctx context.Context, checkDataPath func() error, reportState func()) {
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	writers.Go(func() { d.metadata.run(ctx) })
+	writers.Go(func() { d.policies.run(ctx) })
+	d.disk.Run(ctx, d.metadata.watching(checkDataPath), reportState)
+}
+
+// RecordExit keeps the next start from reporting a crash. All queues are closed.
+func (d *directory) RecordExit() {
+	if !d.metadata.isLoaded() {
+		return
+	}
+	if err := recordExit(d.fs, d.opts.DataPath); err != nil {
+		d.log.Warn("cannot record the graceful exit; the next start will report a crash", "err", err)
+	}
+}
+
+// release stores the policies that arrived during the shutdown, and releases the reserves. Run has returned.
+func (d *directory) release() {
+	d.policies.save()
+	d.disk.Close()
+}
+
+// FS returns the file system for the files of the queues.
+func (d *directory) FS() datadir.FS { return d.fs }
+
+// path returns the path of the named file.
+func (d *directory) path(name string) string { return filepath.Join(d.opts.DataPath, name) }
+
+// Metadata returns nsqd.dat.
+func (d *directory) Metadata() *metadataFile { return d.metadata }
+
+// Policies returns the policy file.
+func (d *directory) Policies() *policyFile { return d.policies }
+
+// Crashes returns the recent crashes in the form of /stats.
+func (d *directory) Crashes() progress.Crashes { return d.crashes.measure(time.Now()) }

@@ -1,0 +1,73 @@
+package queue
+
+import (
+	"errors"
+
+	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/protocol"
+)
+
+// maxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
+// message that was accepted under a larger --max-msg-size from being treated as corrupt.
+const maxStoredBody = 64 << 20
+
+// diskQueueOptions returns the options for the files of the named topic or channel.
+func (d *directory) diskQueueOptions(name string) diskqueue.Options {
+	o := d.opts
+	return diskqueue.Options{
+		FS:              d.fs,
+		MaxBytesPerFile: o.MaxBytesPerFile,
+		MinMessage:      protocol.HeaderSize,
+		MaxMessage:      protocol.HeaderSize + int(max(o.MaxMsgSize, maxStoredBody)),
+		SyncEvery:       o.SyncEvery,
+		SyncTimeout:     o.SyncTimeout,
+		Hold:            true,
+		Budget:          d.disk.Budget(),
+		RetryWrite:      d.disk.Reserve().Spend,
+		Plausible:       plausible,
+		Checksums:       options.WritesPublishes(o),
+		Unchecked:       d.metadata.checksums.found != checksumsWritten,
+		SkipTorn:        d.skipTorn,
+		Listed:          d.segments[name],
+		Log:             d.log,
+	}
+}
+
+// plausible reports whether b starts with a valid message header. The disk queue uses it to find
+// the next message after a corrupt region.
+func plausible(b []byte) bool {
+	if len(b) < protocol.HeaderSize {
+		return false
+	}
+	for _, c := range b[10:protocol.HeaderSize] {
+		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
+			return false
+		}
+	}
+	return true
+}
+
+// queueHooks are the callbacks of a disk queue; see diskqueue.Options. Each may be nil.
+type queueHooks struct {
+	MayLetGo  func() error
+	MaybeTorn func(record []byte)
+}
+
+// openQueue opens the disk queue of the named topic or channel. Its failures show in the server's health.
+func (d *directory) openQueue(name string, hooks queueHooks) (*diskqueue.Queue, error) {
+	settings := d.diskQueueOptions(name)
+	if d.redo != nil { // a commit replaces the fsync of each put
+		settings.SyncEvery, settings.Announce = -1, d.redo.Announce
+	}
+	settings.MayLetGo, settings.MaybeTorn = hooks.MayLetGo, hooks.MaybeTorn
+	settings.Failed = func(err error) {
+		// Corrupt data was logged and is skipped, so the queue remains healthy.
+		if _, damage := errors.AsType[*diskqueue.Damage](err); damage {
+			d.disk.Health().Damaged()
+		} else {
+			d.disk.Health().Failed(name, err)
+		}
+	}
+	return diskqueue.Open(d.opts.DataPath, name, settings)
+}
