@@ -9,7 +9,7 @@ OUT      ?= .
 # The directory for reports of drills. nsqdrill keeps each run that did not pass, in failed/.
 DRILL_OUT ?= artefacts/drill
 
-.PHONY: run build test race stress simulate vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
+.PHONY: run build test race stress simulate replay vet fmt lint vulncheck browser pictures drill drill-copies stock drill-figures drill-smoke drill-smoke-processes drill-smoke-auto drill-selftest interop interop-long interop-compare interop-production interop-race soak bench generate fuzz-short manifests deploy-test install package help clean
 
 run: build ## run a local cluster until q or Ctrl-C; DATA=DIRECTORY keeps its data, SECURE=1 enables TLS and roles
 	@bin/nsqctl dev $(if $(DATA),--data-dir="$$DATA") $(if $(SECURE),--secure)
@@ -19,8 +19,8 @@ build: ## build static binaries into bin/
 	CGO_ENABLED=0 go build -trimpath -o bin/ ./cmd/...
 
 # CGO_ENABLED and -trimpath match 'make build', so that little is compiled twice.
-test stress simulate vet lint vulncheck: export CGO_ENABLED := 0
-test race stress simulate vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
+test stress simulate replay vet lint vulncheck: export CGO_ENABLED := 0
+test race stress simulate replay vet lint vulncheck: export GOFLAGS := -trimpath $(GOFLAGS)
 
 # Many tests wait, so several packages run at once, the slowest first. The browser tests have
 # their own target.
@@ -38,7 +38,11 @@ race: ## run the tests with the race detector and the released locks (needs a C 
 
 simulate: SEEDS ?= 5000
 simulate: ## run whole nsqds under simulated faults, and check that seeded defects are found (SEEDS=5000)
-	GOGC=400 go test $(TESTFLAGS) -tags invariants -count=1 -vet=off -timeout 0 -v ./nsqd/internal/simulation -defects -seeds=$(SEEDS)
+	GOGC=400 go test $(TESTFLAGS) -tags invariants -count=1 -vet=off -timeout 0 -v ./nsqd/internal/simulation -replay -defects -seeds=$(SEEDS)
+
+replay: ## repeat one run of 'make simulate', and print the daemons' logs if it fails (SEED=17)
+	@[ -n "$$SEED" ] || { echo "usage: make replay SEED=NUMBER" >&2; exit 2; }
+	go test -tags invariants -count=1 -vet=off -timeout 0 -v -run '^TestSimulation$$' ./nsqd/internal/simulation -replay -logs -seed="$$SEED"
 
 # The first command compiles without load, and keeps the binary for the repetitions.
 COUNT ?= 20

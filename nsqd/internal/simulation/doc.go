@@ -6,8 +6,9 @@
 // nsqctl. A ledger accounts for each acknowledged body in each channel.
 //
 //	make simulate
-//	go test -tags invariants ./nsqd/internal/simulation -seed=17 -count=20 -logs
+//	make replay SEED=17
 //
-// A seed determines the configuration and the planned faults. It does not determine the order in which
-// goroutines run, so a failure may need several runs to repeat. nsqd/DESIGN.md lists the checks.
+// A seed determines the configuration and the planned faults. Both targets run it on a patched Go runtime, where
+// it usually determines the order of goroutines too. Under a plain go test, that order is random.
+// nsqd/DESIGN.md lists the checks.
 package simulation

@@ -189,9 +189,18 @@ type tally struct {
 	Lost                     map[limit]int
 }
 
-func (l *ledger) addTo(t *tally) {
+func (t *tally) add(other tally) {
+	t.Acknowledged += other.Acknowledged
+	t.Duplicates += other.Duplicates
+	for why, n := range other.Lost {
+		t.Lost[why] += n
+	}
+}
+
+func (l *ledger) tally() tally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	t := tally{Lost: make(map[limit]int)}
 	for _, m := range l.messages {
 		for _, f := range m.fates {
 			if m.acknowledged.IsZero() {
@@ -204,6 +213,7 @@ func (l *ledger) addTo(t *tally) {
 			}
 		}
 	}
+	return t
 }
 
 // beginDecommissioning reports whether the disk of an nsqd that has handed over may be discarded. That

@@ -47,14 +47,25 @@ func selectedSeeds() (all []int) {
 
 // A series sums up concurrent runs.
 type series struct {
-	mu          sync.Mutex
-	runs        int
-	total       tally
-	occurrences map[string]int
+	program string // see buildReplay
+
+	mu           sync.Mutex
+	fingerprints map[int]string // by seed
+	runs         int
+	total        tally
+	occurrences  map[string]int
 }
 
 func TestSimulation(t *testing.T) {
-	s := &series{total: tally{Lost: make(map[limit]int)}, occurrences: make(map[string]int)}
+	if *replayChild {
+		serveParent(t)
+		return
+	}
+	s := &series{
+		program: buildReplay(t), fingerprints: make(map[int]string),
+		total: tally{Lost: make(map[limit]int)}, occurrences: make(map[string]int),
+	}
+
 	next := make(chan int)
 	var workers sync.WaitGroup // unlike t.Parallel, they keep the order of the seeds and obey -failfast
 	for range min(runtime.GOMAXPROCS(0), 8) {
@@ -69,31 +80,63 @@ func TestSimulation(t *testing.T) {
 	}
 	close(next)
 	workers.Wait()
+
 	t.Logf("messages per channel: %+v; actions and mechanisms: %v", s.total, s.occurrences)
 	checkReached(t, s.runs, s.occurrences)
+	s.checkReplays(t, selectedSeeds())
 }
 
 func (s *series) run(t *testing.T, seed int) {
-	var w *world
-	var err error
-	synctest.Test(t, func(*testing.T) { w, err = simulate(uint64(seed)) })
-	if err != nil {
-		history := strings.Join(w.operations, "\n")
-		if *printLogs {
-			history = w.log.String()
-		}
-		for _, h := range w.hosts {
-			history += fmt.Sprintf("\nfiles of %v: %v", h, h.disk.Files())
-		}
-		t.Errorf("%v\nto repeat it, use -seed=%d -count=20 -logs\n%+v\n%s", err, seed, w.config, history)
+	var o outcome
+	if s.program != "" {
+		o = runInChild(t.Context(), s.program, seed)
+	} else {
+		o = runHere(t, seed)
 	}
+	if o.Violation != "" {
+		history := o.Operations
+		if *printLogs {
+			history = o.Log
+		}
+		t.Errorf("%s\n%s\n%s\n%s\n%s", o.Violation, s.howToRepeat(seed), o.Config, history, o.Files)
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.runs++
-	w.ledger.addTo(&s.total)
-	for name, n := range w.occurrences {
+	s.fingerprints[seed] = o.Fingerprint
+	s.total.add(o.Tally)
+	for name, n := range o.Occurrences {
 		s.occurrences[name] += n
 	}
+}
+
+// An outcome is the result of one run.
+type outcome struct {
+	Violation                      string // empty if the run has passed
+	Config, Operations, Log, Files string
+	Fingerprint                    string
+	Tally                          tally
+	Occurrences                    map[string]int
+}
+
+// runHere runs a seed in this process.
+func runHere(t *testing.T, seed int) outcome {
+	var w *world
+	var err error
+	synctest.Test(t, func(*testing.T) { w, err = simulate(uint64(seed)) })
+
+	o := outcome{
+		Config: fmt.Sprintf("%+v", w.config), Operations: strings.Join(w.operations, "\n"), Log: w.log.String(),
+		Fingerprint: w.fingerprint(), Tally: w.ledger.tally(), Occurrences: w.occurrences,
+	}
+	if err != nil {
+		o.Violation = err.Error()
+	}
+	for _, h := range w.hosts {
+		o.Files += fmt.Sprintf("files of %v: %v\n", h, h.disk.Files())
+	}
+	return o
 }
 
 // simulate runs one seed, and returns the first violation.

@@ -87,11 +87,9 @@ func (w *world) fail(err error) {
 	w.abort(err)
 }
 
-// logger returns the log of a process, which is silent once that is killed.
+// logger returns the log of a process, which is silent once that is killed. It does not depend on -logs,
+// which must not change the run.
 func (w *world) logger(name string, alive context.Context) hclog.Logger {
-	if !*printLogs {
-		return hclog.NewNullLogger()
-	}
 	return hclog.New(&hclog.LoggerOptions{Name: name, DisableTime: true, Output: processLog{w, alive}})
 }
 
@@ -136,6 +134,9 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 		w.tasks.Go(func() { h.supervise(rng) })
 	}
 	w.tasks.Go(w.observe)
+	if *replayChild {
+		w.tasks.Go(func() { collectGarbage(w.running) })
+	}
 	return func() {
 		w.abort(nil)
 		w.clients.Exit(false)

@@ -39,7 +39,9 @@ func apply(module fs.FS, patches []patch, added fs.FS) (map[string]string, error
 	files := make(map[string]string)
 	var errs []error
 	for _, p := range patches {
-		errs = append(errs, p.apply(module, files))
+		if err := p.apply(module, files); err != nil {
+			errs = append(errs, fmt.Errorf("%w: %w; update internal/testing/defect/patch/patches.go", errStale, err))
+		}
 	}
 	for name, source := range files {
 		var err error
@@ -92,7 +94,7 @@ func (p patch) apply(module fs.FS, patched map[string]string) error {
 		}
 	}
 	if matches != 1 {
-		return fmt.Errorf("%w: %s has %d matches of %#q, want 1; update internal/testing/defect/patch/patches.go", errStale, p.dir, matches, p.old)
+		return fmt.Errorf("%s has %d matches of %#q, want 1", p.dir, matches, p.old)
 	}
 	patched[target] = result
 	return nil
