@@ -45,6 +45,9 @@ type File interface {
 	Sync() error
 	// SyncData is like Sync, but may skip metadata other than the size.
 	SyncData() error
+	// Evict drops the file's clean pages from the page cache, as fsutil.Evict does. After Sync and Evict, reads
+	// return what the disk has, and no earlier failed fsync affects a write.
+	Evict() error
 	// Allocate extends the file by n bytes at the offset, as fsutil.Allocate does.
 	Allocate(offset, n int64) error
 }

@@ -57,6 +57,16 @@ func ReplaceFile(fsys FS, path string, content []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
+// SyncAndEvict prepares a file whose fsync may have failed, such as one of an earlier process. Reads then return
+// only durable bytes, and writes are safe. It evicts the file also if this fsync fails.
+func SyncAndEvict(fsys FS, path string) error {
+	f, err := fsys.OpenFile(path, os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.SyncData(), f.Evict(), f.Close())
+}
+
 // CreateTemp creates a file in dir. Its name is pattern, with a random number in place of the "*".
 func CreateTemp(fsys FS, dir, pattern string) (File, error) {
 	for {

@@ -21,15 +21,16 @@ type Condition int
 
 // The conditions of a disk.
 const (
-	Working    Condition = iota
-	Slow                 // it is overloaded
-	Hanging              // every operation blocks
-	ReadOnly             // writes and fsyncs fail
-	Unreadable           // every operation fails
+	Working      Condition = iota
+	Slow                   // it is overloaded
+	Hanging                // every operation blocks
+	ReadOnly               // writes and fsyncs fail
+	Unreadable             // every operation fails
+	LosingWrites           // writes reach only the page cache, and the fsync of a changed file fails
 )
 
 func (c Condition) String() string {
-	return [...]string{"working", "slow", "hanging", "read-only", "unreadable"}[c]
+	return [...]string{"working", "slow", "hanging", "read-only", "unreadable", "losing writes"}[c]
 }
 
 // A Config describes a Disk. Size, BlockSize and Rand are required.
@@ -68,7 +69,8 @@ type inode struct {
 	modified   time.Time
 
 	content, synced content
-	dirtyFrom       int64 // the lowest offset that has changed since the last fsync
+	dirtyFrom       int64   // the lowest offset that has changed since the last successful fsync
+	blocks          []block // those of content.data
 
 	entries, syncedEntries map[string]*inode
 	changes                []map[string]*inode // since the last fsync; each is atomic, and nil removes a name
@@ -181,6 +183,10 @@ func (d *Disk) await(ctx context.Context, a access) error {
 func (d *Disk) resizeLocked(n *inode, size int64) {
 	d.used += d.inBlocks(size) - d.inBlocks(n.content.size)
 	n.dirtyFrom, n.modified = min(n.dirtyFrom, n.content.size, size), time.Now()
+	if size < int64(len(n.content.data)) {
+		n.blocks = n.blocks[:d.inBlocks(size)/d.blockSize]
+		d.dirtyLocked(n, size, size) // the rest of a partial block is zeroed
+	}
 	n.content.truncate(size)
 }
 
@@ -216,17 +222,7 @@ func (d *Disk) releaseLocked(n *inode) {
 	}
 }
 
-func (n *inode) sync() {
-	if n.entries != nil {
-		n.syncedEntries, n.changes = maps.Clone(n.entries), nil
-		return
-	}
-	from := min(n.dirtyFrom, int64(len(n.content.data)))
-	n.synced.truncate(from)
-	n.synced.write(n.content.data[from:], from)
-	n.synced.truncate(n.content.size)
-	n.dirtyFrom = n.content.size
-}
+func (n *inode) syncEntries() { n.syncedEntries, n.changes = maps.Clone(n.entries), nil }
 
 // SetCondition changes the condition, also for the operations that are blocked.
 func (d *Disk) SetCondition(c Condition) {

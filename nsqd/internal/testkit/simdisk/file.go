@@ -78,7 +78,7 @@ func (f *file) WriteAt(b []byte, offset int64) (n int, err error) {
 		if n > 0 {
 			d.resizeLocked(f.inode, max(c.size, offset+int64(n)))
 			c.write(b[:n], offset)
-			f.inode.dirtyFrom = min(f.inode.dirtyFrom, offset)
+			d.dirtyLocked(f.inode, offset, offset+int64(n))
 		}
 		if n < len(b) {
 			return syscall.ENOSPC
@@ -105,8 +105,27 @@ func (d *Disk) truncateLocked(n *inode, size int64) error {
 }
 
 func (f *file) Sync() error {
-	return f.do("sync", syncing, func() error {
-		f.inode.sync()
+	d := f.mount.disk
+	err := f.do("sync", syncing, func() error {
+		if d.condition == LosingWrites && f.inode.failSync() {
+			return syscall.EIO
+		}
+		d.syncFileLocked(f.inode)
+		return nil
+	})
+
+	// In the other faulty conditions, do fails without running the operation.
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err != nil && f.mount.alive.Err() == nil && f.mount.open[f] {
+		f.inode.failSync()
+	}
+	return err
+}
+
+func (f *file) Evict() error {
+	return f.do("fadvise", reading, func() error {
+		f.mount.disk.evictLocked(f.inode)
 		return nil
 	})
 }

@@ -51,8 +51,7 @@ func (d *Disk) Overwrite(path string, data []byte) {
 	n := d.findLocked(path)
 	d.resizeLocked(n, int64(len(data)))
 	n.content.write(data, 0)
-	n.dirtyFrom = 0
-	n.sync()
+	d.storeLocked(n)
 }
 
 // RemoveFiles removes the files that match, without an fsync.

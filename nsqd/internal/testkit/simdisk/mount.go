@@ -202,7 +202,7 @@ func (m *Mount) Link(from, to string) error {
 // SyncDir implements datadir.FS.
 func (m *Mount) SyncDir(name string) error {
 	return m.onInode("sync", name, syncing, func(n *inode) error {
-		n.sync()
+		n.syncEntries()
 		return nil
 	})
 }

@@ -28,14 +28,14 @@ func (d *Disk) revertLocked(n *inode, seen map[*inode]bool) {
 	seen[n], n.references = true, 1
 	if n.entries == nil {
 		d.revertFileLocked(n)
+		d.storeLocked(n)
 	} else {
 		d.revertDirectoryLocked(n)
+		n.syncEntries()
 		for _, name := range n.names() {
 			d.revertLocked(n.entries[name], seen)
 		}
 	}
-	n.dirtyFrom = 0
-	n.sync()
 	d.used += d.inBlocks(n.content.size)
 }
 
@@ -53,6 +53,11 @@ func (d *Disk) revertDirectoryLocked(n *inode) {
 }
 
 func (d *Disk) revertFileLocked(n *inode) {
+	for i, b := range n.blocks {
+		n.blocks[i].dirty = b.dirty && !b.dead
+	}
+	d.evictLocked(n)
+
 	data := n.content.data
 	end := int64(len(data))
 	switch {
