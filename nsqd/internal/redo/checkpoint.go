@@ -3,7 +3,6 @@ package redo
 import (
 	"cmp"
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -98,7 +97,9 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	case e.failed:
 		return *l.failure.Load()
 	}
-	upTo, size := l.changes, e.size
+
+	upTo := l.changes
+	e.syncingSize = e.size
 	l.mu.Unlock()
 	err := f.Sync()
 	l.mu.Lock()
@@ -109,58 +110,11 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 		l.requireFullLocked()
 		return err
 	}
-	e.unsynced, e.inherited = 0, false
+
+	e.unsynced, e.inherited, e.syncedSize = 0, false, e.syncingSize
 	if e.last > upTo {
 		e.unsynced = upTo + 1
 	}
-	if e.sized <= upTo { // it was not truncated meanwhile
-		e.syncedSize = size
-	}
 	l.endUnusedLocked(e)
-	return nil
-}
-
-// repair writes the unsynced bytes of the files with a failed fsync again. The kernel treats them as written, or
-// has dropped them. It is called in a round.
-func (l *Log) repair() error {
-	failed := l.selectEntries(func(e *entry) bool { return e.failed })
-	var p plan
-	if slices.ContainsFunc(failed, func(e *entry) bool { return e.missing.Load() == nil }) {
-		var err error
-		if p, err = readPlan(l.FS, l.config.Dir); err != nil && !errors.Is(err, ErrDamaged) { // without the log, the page cache has the only copy
-			return err
-		}
-	}
-	for _, e := range failed {
-		c := cmp.Or(e.missing.Load(), p.files[e.name], new(content))
-		if err := l.withFile(e, func(f datadir.File) error { return l.rewrite(e, f, c) }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// rewrite repairs one file, whose logged writes are in c.
-func (l *Log) rewrite(e *entry, f datadir.File, c *content) error {
-	e.writing.Lock()
-	defer e.writing.Unlock()
-	l.mu.Lock()
-	from, to, ended := e.syncedSize, e.size, e.ended
-	l.mu.Unlock()
-	if !ended {
-		// The uncommitted writes are not in the log, but the next commit includes them in the size.
-		if _, err := io.CopyBuffer(io.NewOffsetWriter(f, from), io.NewSectionReader(f, from, to-from), make([]byte, copySize)); err != nil {
-			return err
-		}
-		c = &content{extents: slices.Clone(c.extents)}
-		c.resize(to)
-		if err := c.writeTo(f); err != nil {
-			return err
-		}
-		e.missing.Store(nil)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	e.failed = false
 	return nil
 }

@@ -102,7 +102,7 @@ func (l *Log) commitUnlocking(r *round) error {
 		return err
 	}
 	w := &l.writer
-	w.other().grow(firstFrame + headerSize + table) // for a full round on a full disk, which reports a failure
+	w.reserve(w.other(), firstFrame+headerSize+table) // for a full round on a full disk, which reports a failure
 	if begins {
 		l.begunAt = before
 		return w.begin(b.frame, !b.full)
@@ -119,7 +119,7 @@ func (l *Log) prepare(b batch, begins bool) error {
 		if err := l.config.Claim(); err != nil {
 			return err
 		}
-		if err := l.writer.open(l.FS, l.config.Dir); err != nil {
+		if err := l.writer.open(); err != nil {
 			return err
 		}
 	}

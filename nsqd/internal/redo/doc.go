@@ -14,6 +14,7 @@
 //     creates no file, and never applies a record to a later file with the same name.
 //   - A large write is not copied to the log. Its file is synced before its size is committed.
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
+//   - A range whose fsync may have failed, also in an earlier process, is discarded before it is written again.
 //
 // # Files, format 1
 //

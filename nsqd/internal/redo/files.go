@@ -3,6 +3,7 @@ package redo
 import (
 	"os"
 	"path/filepath"
+	"slices"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
@@ -25,7 +26,8 @@ func (l *Log) OpenFile(path string, flag int) (datadir.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.withOverlay(f, filepath.Base(path)), nil
+	name := filepath.Base(path)
+	return &overlay{File: f, log: l, name: name, opened: l.incompleteEntry(name)}, nil
 }
 
 func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
@@ -164,6 +166,12 @@ func (f *file) Truncate(size int64) error {
 	if err := f.File.Truncate(size); err != nil {
 		return err
 	}
+	if c := e.missing.Load(); c != nil && size < c.size {
+		c = &content{extents: slices.Clone(c.extents)}
+		c.resize(size)
+		l.setMissing(e, c)
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !e.ended && size < e.size {

@@ -55,6 +55,7 @@ type Log struct {
 
 	dirChanged atomic.Bool           // a covered file was created, renamed or removed since the directory was synced
 	failure    atomic.Pointer[error] // the last failed fsync of a covered file
+	repairs    atomic.Uint64         // the number of calls of setMissing
 
 	mu         sync.Mutex
 	entries    map[string]*entry
@@ -79,7 +80,7 @@ type batch struct {
 // An entry is the state of a covered file that is open, announced or not synced.
 type entry struct {
 	name    string
-	missing atomic.Pointer[content] // the writes that Recover could not repeat; immutable, and usually nil
+	missing atomic.Pointer[content] // the bytes that the file may lack until its repair; immutable, and usually nil
 
 	// syncing serializes the fsyncs, because only one of them may see an error. It guards handle.
 	syncing iolock.Mutex
@@ -88,16 +89,17 @@ type entry struct {
 	writing iolock.Mutex
 
 	// Guarded by Log.mu.
-	references int
-	size       int64
-	syncedSize int64
-	sized      uint64 // the change that must be committed before the next write
-	last       uint64 // the last change
-	unsynced   uint64 // no earlier change needs an fsync of the file; 0 if none does
-	inherited  bool   // it may have unsynced bytes from another process
-	direct     bool   // it is in pending.direct
-	failed     bool   // an fsync has failed, so the bytes after syncedSize must be written again
-	ended      bool   // it is no longer in Log.entries
+	references  int
+	size        int64
+	syncedSize  int64  // the committed bytes after it are in the log
+	syncingSize int64  // syncedSize, if the fsync in progress succeeds
+	sized       uint64 // the change that must be committed before the next write
+	last        uint64 // the last change
+	unsynced    uint64 // no earlier change needs an fsync of the file; 0 if none does
+	inherited   bool   // it may have unsynced bytes from another process
+	direct      bool   // it is in pending.direct
+	failed      bool   // an fsync has failed, so the bytes after syncedSize must be written again
+	ended       bool   // it is no longer in Log.entries
 }
 
 // New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.
@@ -107,7 +109,7 @@ func New(c Config, r Recovery) *Log {
 	l.pending = batch{frame: make([]byte, headerSize), bodies: make(map[uint32]int)}
 	l.requireFullLocked()
 	l.adoptIncomplete(r)
-	l.writer.header = r.last
+	l.writer = writer{fs: c.FS, dir: c.Dir, header: r.last}
 	if !r.Found() {
 		var id [8]byte
 		rand.Read(id[:])
@@ -185,7 +187,7 @@ func (l *Log) endLocked(e *entry) {
 
 // resizeLocked records the size of a new entry, or that of a truncated file.
 func (l *Log) resizeLocked(e *entry, size int64) {
-	e.size, e.syncedSize = size, min(size, e.syncedSize)
+	e.size, e.syncedSize, e.syncingSize = size, min(size, e.syncedSize), min(size, e.syncingSize)
 	e.sized = l.recordLocked(e, kindSize, size)
 }
 

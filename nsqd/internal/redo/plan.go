@@ -49,7 +49,20 @@ func (c *content) resize(size int64) {
 	}
 }
 
-// copySize is the number of bytes that a recovery or repair writes at a time.
+// loggedFrom returns the offset from which the extents have all bytes of the file. The bytes before it are durable,
+// because a size without its data is committed only after an fsync of the file.
+func (c *content) loggedFrom() int64 {
+	from := c.size
+	for _, e := range slices.Backward(c.extents) {
+		if e.end() != from {
+			break
+		}
+		from = e.offset
+	}
+	return from
+}
+
+// copySize is the number of bytes that a recovery writes at a time.
 const copySize = 256 << 10
 
 // writeTo writes the extents to f. It joins adjacent ones.

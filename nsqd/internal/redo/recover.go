@@ -50,10 +50,16 @@ func (r Recovery) Found() bool { return r.last.generation > 0 }
 // be repeated after an error or a crash. The caller must know that no other program has changed the files. After
 // ErrDamaged, no file has changed.
 func Recover(fsys datadir.FS, dir string) (Recovery, error) {
+	// The page cache may have a generation whose fsync has failed. A log that continued that one would overwrite
+	// the last durable generation.
+	for _, name := range fileNames {
+		datadir.SyncAndEvict(fsys, filepath.Join(dir, name)) // a failure loses no completed commit
+	}
 	p, err := readPlan(fsys, dir)
 	if err != nil {
 		return Recovery{}, err
 	}
+
 	r := Recovery{last: p.last, incomplete: make(map[string]*content)}
 	var mu sync.Mutex
 	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
@@ -86,10 +92,14 @@ func restore(fsys datadir.FS, path string, c *content) error {
 		return err
 	}
 	defer f.Close()
+
 	if info.Size() > c.size {
 		if err := f.Truncate(c.size); err != nil {
 			return err
 		}
+	}
+	if _, err := discard(fsys, filepath.Dir(path), f, c.loggedFrom()); err != nil {
+		return err
 	}
 	if err := c.writeTo(f); err != nil {
 		return err

@@ -22,8 +22,9 @@ var zeroPage [pageSize]byte
 // A logFile is one of the two files of a log. It is filled with zeros in advance, because an fsync is much
 // cheaper if it changes no metadata.
 type logFile struct {
-	file datadir.File
-	size int64
+	file    datadir.File
+	size    int64
+	suspect bool // an fsync may have failed, in this process or an earlier one
 }
 
 // grow ensures that the file has at least size bytes.
@@ -45,6 +46,8 @@ func (f *logFile) grow(size int64) error {
 
 // A writer appends frames to the files of a log. Only the round in progress uses it.
 type writer struct {
+	fs      datadir.FS
+	dir     string
 	files   [2]logFile
 	ready   bool             // both files are open and durable
 	header  header           // of the current generation
@@ -53,25 +56,44 @@ type writer struct {
 }
 
 // open opens or creates the files, and syncs the directory. It can be repeated after an error.
-func (w *writer) open(fsys datadir.FS, dir string) (err error) {
+func (w *writer) open() (err error) {
 	w.close() // of an earlier attempt, which has written no frame
+	flag := os.O_RDWR | os.O_CREATE
+	if w.header.generation == 0 { // there is nothing to keep, and the fsync of an earlier attempt may have failed
+		flag |= os.O_TRUNC
+	}
+
 	for i, name := range fileNames {
 		f := &w.files[i]
-		if f.file, err = fsys.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE); err != nil {
+		if f.file, err = w.fs.OpenFile(filepath.Join(w.dir, name), flag); err != nil {
 			return err
 		}
 		info, err := f.file.Stat()
 		if err != nil {
 			return err
 		}
-		f.size = info.Size()
+		f.size, f.suspect = info.Size(), info.Size() > firstFrame
 		if err := errors.Join(f.grow(pageSize), f.file.Sync()); err != nil {
 			return err
 		}
 	}
-	err = fsys.SyncDir(dir)
+
+	err = w.fs.SyncDir(w.dir)
 	w.ready = err == nil
 	return err
+}
+
+// reserve ensures that f has size bytes that are safe to write. It discards the generation in a suspect file.
+// Recovery does not need that one, because the first round and each round after a failure sync all covered files.
+func (w *writer) reserve(f *logFile, size int64) error {
+	if f.suspect {
+		left, err := discard(w.fs, w.dir, f.file, firstFrame)
+		if err != nil {
+			return err
+		}
+		f.size, f.suspect = left, false
+	}
+	return f.grow(size)
 }
 
 func (w *writer) other() *logFile { return &w.files[(w.header.generation+1)%2] }
@@ -96,16 +118,19 @@ func (e growthError) Unwrap() error { return e.error }
 
 func (w *writer) write(h header, offset int64, frame []byte) error {
 	f, end := &w.files[h.generation%2], offset+int64(len(frame))
-	if err := f.grow(firstFrame + end); err != nil {
+	if err := w.reserve(f, firstFrame+end); err != nil {
 		return growthError{err}
 	}
+
 	h.seal(frame)
 	if _, err := f.file.WriteAt(frame, firstFrame+offset); err != nil {
 		return err
 	}
 	if err := f.file.SyncData(); err != nil {
+		f.suspect = true
 		return err
 	}
+
 	w.header, w.length = h, end
 	header{h.id, h.generation, end}.seal(w.endMark[:])
 	w.other().file.WriteAt(w.endMark[:], 0) // an outdated or missing mark only detects less damage

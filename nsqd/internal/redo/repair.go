@@ -1,0 +1,88 @@
+package redo
+
+import (
+	"errors"
+	"io"
+	"slices"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// After a failed fsync, Linux treats the pages as written. It is not enough to write them again: ext4 then reports
+// success, but still reads zeros from the blocks that it had newly allocated. A process cannot find out whether an
+// fsync of its predecessor has failed.
+
+// minFreeToTruncate is the free space in bytes below which the blocks that a truncation frees may not be available
+// again, for example because the superuser has used the reserved blocks.
+const minFreeToTruncate = 1 << 20
+
+// discard makes f, a file in dir, safe to write from the offset on, even if an fsync of that range has failed.
+// The content of the range is then undefined. It returns the size of f. f must have no concurrent reader.
+func discard(fsys datadir.FS, dir string, f datadir.File, offset int64) (size int64, err error) {
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	if info.Size() <= offset {
+		return info.Size(), nil
+	}
+	if free, err := fsys.FreeSpace(dir); err == nil && free < minFreeToTruncate {
+		return info.Size(), errors.Join(f.Sync(), f.Evict())
+	}
+	return offset, f.Truncate(offset)
+}
+
+// repair writes the unsynced bytes of the files with a failed fsync again. It is called in a round.
+func (l *Log) repair() error {
+	failed := l.selectEntries(func(e *entry) bool { return e.failed })
+	var p plan
+	if slices.ContainsFunc(failed, func(e *entry) bool { return e.missing.Load() == nil }) {
+		var err error
+		if p, err = readPlan(l.FS, l.config.Dir); err != nil && !errors.Is(err, ErrDamaged) { // without the log, the page cache has the only copy
+			return err
+		}
+	}
+
+	// Stopping at the first error keeps the bytes of at most one more file in memory.
+	for _, e := range failed {
+		if err := l.withFile(e, func(f datadir.File) error { return l.rewrite(e, f, p.files[e.name]) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rewrite moves the unsynced bytes of one file to new blocks. logged has its committed writes, and may be nil.
+func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	l.mu.Lock()
+	from, to, ended := e.syncedSize, e.size, e.ended
+	l.mu.Unlock()
+	if ended {
+		return nil
+	}
+
+	// The uncommitted writes are not in the log, but the next commit includes them in the size.
+	tail := make([]byte, to-from)
+	if _, err := f.ReadAt(tail, from); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	logged.copyTo(tail, from)
+	e.missing.Load().copyTo(tail, from)
+
+	// Until the write succeeds, readers find the bytes in memory, and recovery finds the committed ones in the log.
+	l.setMissing(e, &content{size: to, extents: []extent{{from, tail}}})
+	if err := f.Truncate(from); err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(tail, from); err != nil {
+		return err
+	}
+	e.missing.Store(nil)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e.failed = false
+	return nil
+}
