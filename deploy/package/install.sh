@@ -40,7 +40,8 @@ else
 fi
 
 for directory in bin lib/systemd/system share/man/man1 share/bash-completion/completions \
-    share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples share/nsqraft/production; do
+    share/zsh/site-functions share/fish/vendor_completions.d share/doc/nsqraft/examples share/nsqraft/production \
+    share/nsqraft/default; do
     mkdir -p "$root/$directory"
 done
 for name in $names; do
@@ -84,6 +85,7 @@ bindir=$(printf '%s\n' "${BINDIR:-$prefix/bin}" | sed -e 's/ /\\x20/g' -e 's/[\\
 for daemon in nsqlookupd nsqd nsqadmin; do
     sed "s|/usr/local/bin/|$bindir/|" "deploy/systemd/$daemon.service" >"$root/lib/systemd/system/$daemon.service"
     install -m 644 "deploy/systemd/$daemon.default" "$doc/examples/"
+    install -m 644 "deploy/systemd/$daemon.default" "$root/share/nsqraft/default/$daemon" # for postinstall.sh
     nsqctl config example $daemon >"$doc/examples/$daemon.cfg"
 done
 install -m 644 deploy/watching/* deploy/haproxy/* "$doc/examples/"

@@ -21,26 +21,34 @@ contents:
     packager: deb
     expand: true
     file_info: {mode: 0644}
-  # These files may contain tokens. systemd reads them as root.
+  # These files may contain tokens. systemd reads them as root. The .deb creates them in
+  # postinstall.sh, because dpkg would replace a conffile or interrupt the upgrade with a question.
   - src: deploy/systemd/nsqlookupd.default
     dst: /etc/default/nsqlookupd
     type: config|noreplace
+    packager: rpm
     file_info: {mode: 0600}
   - src: deploy/systemd/nsqd.default
     dst: /etc/default/nsqd
     type: config|noreplace
+    packager: rpm
     file_info: {mode: 0600}
   - src: deploy/systemd/nsqadmin.default
     dst: /etc/default/nsqadmin
     type: config|noreplace
+    packager: rpm
     file_info: {mode: 0600}
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
-overrides: # the packages that provide useradd
+overrides: # depends names the package that provides useradd
   deb:
     depends: [passwd]
+    scripts:
+      postremove: deploy/package/postremove-deb.sh
   rpm:
     depends: [/usr/sbin/useradd]
+    scripts:
+      preinstall: deploy/package/preinstall-rpm.sh
 rpm:
   buildhost: localhost # the default, the build host's name, is not reproducible

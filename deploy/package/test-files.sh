@@ -36,7 +36,7 @@ dpkg-deb -x "$dist"/*.deb "$work/deb"
 check_tree "$work/deb/usr"
 say "ok: the archive and the package have the programs, the manual and the licences"
 
-[[ $(stat -c %a "$work"/deb/etc/default/* | sort -u) == 600 ]] || die "other users can read /etc/default, which may contain tokens"
+[[ ! -e $work/deb/etc ]] || die "the package has files in /etc, which an upgrade would replace"
 [[ $(dpkg-deb -f "$dist"/*.deb Depends) == *passwd* ]] || die "the package does not depend on the package of useradd"
 tags=$(lintian --allow-root --tags malformed-contact,no-copyright-file,no-changelog,syntax-error-in-debian-changelog,uncompressed-manual-page "$dist"/*.deb) &&
     [[ -z $tags ]] || die "lintian: $tags"

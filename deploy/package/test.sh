@@ -113,7 +113,7 @@ publish() { [[ $(on queue1 "curl -sf -d '$2' 'http://127.0.0.1:4151/pub?topic=$1
 cluster() {
     local i host daemon
     for i in 1 2 3; do
-        block docs/getting-started/installation.md 3 | sed "s/--node-id=n1 --broadcast-address=lookup1/--node-id=n$i --broadcast-address=lookup$i/" |
+        block docs/getting-started/installation.md 3 | sed "s/_ID=n1/_ID=n$i/; s/_ADDRESS=lookup1/_ADDRESS=lookup$i/" |
             docker exec -i "$run-lookup$i" tee /etc/default/nsqlookupd >/dev/null
     done
     for host in lookup1 lookup2 lookup3 queue1; do
@@ -146,7 +146,15 @@ begin "${hosts[@]}"
 on lookup2 'groupadd --system nsq' # the package must accept an existing group
 for host in "${hosts[@]}"; do on "$host" "cp /dist/*.deb . && $(block docs/getting-started/installation.md 1)" >/dev/null; done
 [[ $(on lookup1 'systemctl is-enabled nsqlookupd || true') == disabled ]] || die "the package enables nsqlookupd before it is configured"
+[[ $(on lookup1 'stat -c %a /etc/default/nsq* | sort -u') == 600 ]] || die "other users can read /etc/default, which may contain tokens"
 cluster "package"
+
+say "editing the environment file, and upgrading the package"
+docker exec -i --workdir /root "$run-lookup4" tee test-settings.sh <deploy/package/test-settings.sh >/dev/null
+on lookup4 'bash test-settings.sh ./nsqraft-*.deb' >"$work/log" 2>&1 || die "test-settings.sh: $(tail -n 5 "$work/log")"
+CGO_ENABLED=0 go test -c -tags systemd -o "$work/envfile.test" ./internal/server/envfile
+docker cp -q "$work/envfile.test" "$run-lookup4:/root"
+on lookup4 ./envfile.test || die "package envfile and systemd read a file differently"
 
 holds() { [[ $(on queue1 "curl -sf 'http://127.0.0.1:4151/stats?format=json&topic=greetings'") == *'"depth":1'* ]]; }
 on queue1 'systemctl reload nsqd && systemctl restart nsqd'
@@ -162,7 +170,7 @@ before=$(term)
 on lookup1 'systemctl reload nsqlookupd && nsqctl topic create by-hand' >/dev/null
 [[ $(term) == "$before" ]] || die "a reload causes an election"
 
-say "starting an nsqd with a private key, on a disk that is mounted late"
+say "starting an nsqd with NSQD_ARGS and a private key, on a disk that is mounted late"
 on lookup4 'nsqctl tls init --dir=tls && nsqctl tls issue queue2 lookup4.example.com --dir=tls
     install -D -o nsq -m 400 -t /etc/nsq tls/ca.pem tls/queue2.pem tls/queue2.key
     echo "log_level = \"info\"" >/etc/nsq/nsqd.cfg
@@ -242,7 +250,7 @@ received() { [[ $(on queue1 'journalctl --no-pager -o cat -u consumer') == *"$1"
 eventually 30 "upstream's consumer receives a message" received one
 follow docs/getting-started/migration.md "Prepare for a rollback"
 on queue1 "cp /dist/*.tar.gz . && $(block docs/getting-started/installation.md 2 | sed -n 1p)"
-on queue1 "sed -i 's/--sync-every=1/--sync-every=1 --lookupd-tcp-address=queue1.example.com:4160/' /etc/default/nsqd"
+on queue1 "sed -i 's/^NSQD_LOOKUPD_TCP_ADDRESS=.*/&,queue1.example.com:4160/' /etc/default/nsqd"
 docker network disconnect "$run" "$run-queue1" && docker network connect --alias queue1.example.com --alias stock1.example.com "$run" "$run-queue1"
 on queue1 "curl -sf -X POST 'http://127.0.0.1:4161/channel/create?topic=future&channel=precreated'"
 follow docs/getting-started/migration.md nsqlookupd
@@ -265,7 +273,7 @@ eventually 150 "the consumer receives a message after the rollback" received thr
 
 on lookup3 'dpkg -r nsqraft' >/dev/null 2>&1
 [[ $(on lookup3 'systemctl is-active nsqlookupd || true') == inactive ]] || die "nsqlookupd still runs after the package is removed"
-on lookup3 'grep -q node-id=n3 /etc/default/nsqlookupd && test -e /var/lib/nsqlookupd/identity.json' || die "removing the package deletes configuration or data"
+on lookup3 'grep -q NODE_ID=n3 /etc/default/nsqlookupd && test -e /var/lib/nsqlookupd/identity.json' || die "removing the package deletes configuration or data"
 on lookup3 "$(block docs/getting-started/installation.md 1) && $(block docs/getting-started/installation.md 4)" >/dev/null 2>&1
 on lookup1 'nsqctl cluster wait --members=3' >/dev/null || die "the member does not rejoin after a reinstallation"
 for page in docs/operations/upgrades.md docs/operations/cluster-operations.md docs/getting-started/migration.md; do

@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
+	"nsqraft/internal/server/envfile"
 	"nsqraft/interop/host"
 	"nsqraft/interop/internal/harness"
 )
@@ -225,8 +226,11 @@ func (r *sandbox) quickStart() {
 
 // memberCommand returns the command of the first member in docs/getting-started/installation.md.
 func memberCommand(t *testing.T) string {
-	setting := strings.Join(blocks(t, "docs/getting-started/installation.md")[2], "\n")
-	return "nsqlookupd --data-path=/var/lib/nsqlookupd " + strings.Trim(strings.TrimPrefix(setting, "NSQLOOKUPD_ARGS="), `"`)
+	file, err := envfile.Parse(strings.Join(blocks(t, "docs/getting-started/installation.md")[2], "\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return "env " + strings.Join(file.Environ(), " ") + " nsqlookupd --data-path=/var/lib/nsqlookupd"
 }
 
 // TestDocsOnSeparateHosts runs the commands of the operator pages, each on the host that it names.
@@ -236,7 +240,7 @@ func TestDocsOnSeparateHosts(t *testing.T) {
 	r.openNetwork()
 	command := func(page string) string { return strings.Join(blocks(t, page)[0], "\n") }
 	for i := 1; i <= 3; i++ {
-		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", i), "-address=lookup1", fmt.Sprint("-address=lookup", i))
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=lookup1", fmt.Sprint("_ADDRESS=lookup", i))
 		r.machine(fmt.Sprint("n", i), i, own.Replace(memberCommand(t)))
 	}
 	r.machine("queue1", 4, command("docs/reference/nsqd.md"))
@@ -287,7 +291,7 @@ func TestDocsOnTLS(t *testing.T) {
 	r.run("nsqctl tls issue queue1 queue1.example.com 10.0.0.4 --role=nsqd --dir=tls")
 	r.run("nsqctl tls issue operator --role=admin --dir=tls")
 	for i := 1; i <= 3; i++ {
-		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", i), "-address=lookup1", fmt.Sprint("-address=lookup", i))
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", i), "_ADDRESS=lookup1", fmt.Sprint("_ADDRESS=lookup", i))
 		pair := func(of string) string {
 			return fmt.Sprintf(" --%[1]stls-cert=tls/lookup%[2]d.pem --%[1]stls-key=tls/lookup%[2]d.key", of, i)
 		}

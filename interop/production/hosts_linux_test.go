@@ -121,7 +121,7 @@ func newSite(t *testing.T) *site {
 // startUnauthenticated starts all daemons with the packaged settings and message replication.
 func (s *site) startUnauthenticated() {
 	for n := 1; n <= 3; n++ {
-		own := strings.NewReplacer("-id=n1", fmt.Sprint("-id=n", n), "broadcast-address=lookup1", fmt.Sprint("broadcast-address=lookup", n), "=queue1", fmt.Sprint("=queue", n))
+		own := strings.NewReplacer("_ID=n1", fmt.Sprint("_ID=n", n), "BROADCAST_ADDRESS=lookup1", fmt.Sprint("BROADCAST_ADDRESS=lookup", n), "=queue1", fmt.Sprint("=queue", n))
 		m := s.machines[fmt.Sprint("lookup", n)]
 		m.appendTo("/etc/default/nsqlookupd", own.Replace(s.read("../deploy/systemd/nsqlookupd.default")))
 		m.appendTo("/etc/default/nsqd", own.Replace(s.read("../deploy/systemd/nsqd.default"))+"NSQD_COPIES=2\n")

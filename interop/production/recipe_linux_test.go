@@ -67,6 +67,8 @@ func TestRecipeSurvivesAHostFailure(t *testing.T) {
 		if regexp.MustCompile(`(?m)^(warn|fail) `).MatchString(report) || !strings.Contains(report, "\nok ") {
 			s.t.Errorf("doctor is not clean:\n%s", report)
 		}
+		admin.run("nsqctl config check /etc/default/nsqadmin")
+		s.machines["nsq2"].run("nsqctl config check /etc/default/nsqd && nsqctl config check /etc/default/nsqlookupd")
 		allPortsAuthenticate(s)
 		if out := s.follow(recipePage, recipeSteps[5]); !regexp.MustCompile(`(?ms)after$.*^before$`).MatchString(out) {
 			s.t.Errorf("the drill did not print both messages:\n%s", out)
@@ -146,7 +148,7 @@ func TestConfigureRefusesBadInput(t *testing.T) {
 		admin.expect(true, []expectation{
 			{"ls -A", "^$"},
 			{configure + "queue3.example.com queue1.example.com c.test && cp tls/ca.key first.key", "config/c.test.tar"},
-			{"tar -xOf config/c.test.tar etc/default/nsqlookupd", `(?s)n3 --broadcast-address=c.test .*n1=queue3.example.com:4162,n2=queue1.example.com:4162,n3=c.test:`},
+			{"tar -xOf config/c.test.tar etc/default/nsqlookupd", `(?s)ID=n3\nNSQLOOKUPD_BROADCAST_ADDRESS=c.test\n.*n1=queue3.example.com:4162,n2=queue1.example.com:4162,n3=c.test:`},
 		})
 		admin.expect(false, []expectation{{configure + "a.test b.test c.test", "already exists"}})
 		admin.run("cmp tls/ca.key first.key")

@@ -345,7 +345,7 @@ func runbooks(s *site) {
 // addWaitingMember adds lookup4 again with nsqctl, and removes it with nsqadmin.
 func addWaitingMember(s *site) {
 	admin, added := s.machines["admin"], s.machines["lookup4"]
-	added.appendTo("/etc/default/nsqlookupd", `NSQLOOKUPD_ARGS="--node-id=n5 --broadcast-address=lookup4.example.com --join=wait"`+"\n")
+	added.appendTo("/etc/default/nsqlookupd", "NSQLOOKUPD_NODE_ID=n5\nNSQLOOKUPD_JOIN=wait\n")
 	added.run("rm -rf /var/lib/nsqlookupd/*")
 	added.run("systemctl start nsqlookupd")
 	added.await("curl -s http://127.0.0.1:4161/livez", "^OK")
@@ -392,6 +392,7 @@ func (s *site) prepareMember(n int) {
 		"lookupN# install -D -o nsq -m 400 -t /etc/nsq ca.pem users.toml lookupN.pem lookupN.key",
 	}}.on(n))
 	s.runBlock(block{"lookupN:/etc/default/nsqlookupd", []string{s.read("../deploy/production/nsqlookupd.default")}}.on(n))
+	s.runBlock(block{lines: []string{"lookupN# sed -i /^NSQLOOKUPD_INITIAL_CLUSTER=/d /etc/default/nsqlookupd"}}.on(n))
 	for other := 1; other < n; other++ {
 		s.runBlock(block{lines: []string{"admin# scp tls/users.toml lookupN:", "lookupN# install -o nsq -m 400 -t /etc/nsq users.toml"}}.on(other))
 	}

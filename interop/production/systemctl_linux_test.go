@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"nsqraft/internal/server/envfile"
 	"nsqraft/interop/host"
 )
 
@@ -99,18 +100,34 @@ var debianServices = map[string]string{
 }
 
 // startScript returns a script that runs a service as its unit file specifies.
-func (s *site) startScript(name string) string {
+func (m *machine) startScript(name string) string {
 	if script, ok := debianServices[name]; ok {
 		return script
 	}
 	unit := make(map[string]string)
-	for line := range strings.Lines(s.read("../deploy/systemd/" + name + ".service")) {
+	for line := range strings.Lines(m.read("../deploy/systemd/" + name + ".service")) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		unit[key] = value
 	}
-	script := fmt.Sprintf("set -a; . %s; umask %s; cd /\n", unit["EnvironmentFile"], unit["UMask"])
+
+	file, err := envfile.Parse(m.read(m.root + unit["EnvironmentFile"]))
+	must(m.t, err)
+	variable := strings.ToUpper(name) + "_ARGS"
+	args, _ := file.Lookup(variable)
+	command := strings.Replace(unit["ExecStart"], "$"+variable, shellWords(envfile.Arguments(args)), 1)
+
+	script := fmt.Sprintf("export %s; umask %s; cd /\n", shellWords(file.Environ()), unit["UMask"])
 	if state := unit["StateDirectory"]; state != "" {
 		script += fmt.Sprintf("STATE_DIRECTORY=/var/lib/%s; install -d -o %s -m %s $STATE_DIRECTORY\n", state, unit["User"], unit["StateDirectoryMode"])
 	}
-	return script + fmt.Sprintf("exec setpriv --reuid=%s --regid=%[1]s --clear-groups --no-new-privs %s", unit["User"], unit["ExecStart"])
+	return script + fmt.Sprintf("exec setpriv --reuid=%s --regid=%[1]s --clear-groups --no-new-privs %s", unit["User"], command)
+}
+
+// shellWords quotes each word, so that the shell passes it on unchanged.
+func shellWords(words []string) string {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	return strings.Join(quoted, " ")
 }

@@ -67,8 +67,6 @@ func readFlags(dir, daemon string) (Flags, error) {
 		switch {
 		case !ours:
 			return nil, fmt.Errorf("%s:%d: %s is not an option of %s", path, v.Line, v.Name, daemon)
-		case name == "args":
-			flags = append(flags, envfile.Arguments(v.Value)...)
 		case strings.HasPrefix(name, "strict_"): // guards the file, and would examine the test's environment instead
 		default:
 			flags = append(flags, "--"+strings.ReplaceAll(name, "_", "-")+"="+v.Value)
