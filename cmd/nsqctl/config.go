@@ -55,10 +55,12 @@ func newConfigCommand(cc *configCommands) *cobra.Command {
 	name, secrets := "", false
 	check := &cobra.Command{
 		Use: "check FILE", Short: "Validate a daemon's configuration file",
-		Example: examples("nsqctl config check /etc/nsq/nsqd.cfg"),
+		Example: examples("nsqctl config check /etc/nsq/nsqd.cfg", "nsqctl config check /etc/default/nsqd"),
 		Long: "Validates the keys and values of a configuration file, and their combination\n" +
 			"with the environment variables. Unknown keys are errors here, although the\n" +
-			"daemons only warn about them. Exits with code 1 if there is a problem.",
+			"daemons only warn about them. Exits with code 1 if there is a problem.\n\n" +
+			"FILE may also be the environment file of a systemd unit. It is read with\n" +
+			"systemd's rules, together with the configuration file that it names.",
 		Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return cc.checkConfig(args[0], name) },
 	}
@@ -125,6 +127,8 @@ type evaluatedConfig struct {
 	App      string           `json:"app"`
 	Problems []string         `json:"problems"`
 	Settings []config.Setting `json:"settings"`
+
+	hint string // how to list the valid names
 }
 
 // readConfig evaluates file for the daemon name. If name is empty, the daemon is detected.
@@ -133,6 +137,10 @@ func (cc *configCommands) readConfig(file, name string) (*evaluatedConfig, error
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, usageError("", "%s is not a regular file", file)
 	}
+	if daemon := environmentFileOf(file); daemon != "" {
+		return readEnvironmentFile(file, name, daemon)
+	}
+
 	a, err := appOf(file, name)
 	if err != nil {
 		return nil, err
@@ -142,7 +150,7 @@ func (cc *configCommands) readConfig(file, name string) (*evaluatedConfig, error
 	if settings == nil {
 		return nil, err
 	}
-	s := &evaluatedConfig{File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings}
+	s := &evaluatedConfig{File: file, App: a.name, Problems: slices.Concat([]string{}, warnings), Settings: settings, hint: "nsqctl config show FILE lists the valid keys"}
 	if err != nil {
 		s.Problems = append(s.Problems, strings.Split(err.Error(), "\n")...)
 	} else if err := opts.Validate(); err != nil {
@@ -218,7 +226,7 @@ func (cc *configCommands) checkConfig(file, name string) error {
 		return err
 	}
 	if n := len(s.Problems); n > 0 {
-		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, format.Count(n, "problem"), s.App), "nsqctl config show FILE lists the valid keys"}
+		return &failure{exitFailed, fmt.Errorf("%s has %s for %s", file, format.Count(n, "problem"), s.App), s.hint}
 	}
 	return nil
 }
