@@ -180,7 +180,9 @@ func durableNames(names []string) []string {
 func summarizeImport(rows []importRow) string {
 	topics := 0
 	for _, r := range rows {
-		topics += one(r.Channel == "")
+		if r.Channel == "" {
+			topics++
+		}
 	}
 	return format.Count(topics, "topic") + " and " + format.Count(len(rows)-topics, "channel")
 }

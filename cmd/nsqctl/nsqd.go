@@ -172,13 +172,7 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 		TopicRows   []topicRow   `json:"topic_list"`
 		ChannelRows []channelRow `json:"channel_list"`
 	}{newNSQDRow(n, v.At), []topicRow{}, []channelRow{}}
-	here := &clusterinfo.View{At: v.At, Nodes: []*clusterinfo.Node{n}}
-	for _, t := range v.Topics {
-		t = topicOnNSQD(t, n)
-		if t != nil {
-			here.Topics = append(here.Topics, t)
-		}
-	}
+	here := v.OnNode(n)
 	checked := new(health.Checker).Check(here).Topics
 	for i, t := range here.Topics {
 		value.TopicRows = append(value.TopicRows, newTopicRow(t, checked[i]))
@@ -204,46 +198,6 @@ func (p *program) nsqdPage(ctx context.Context, name string) (*render.Page, erro
 		pg.Err = &failure{exitUnreachable, fmt.Errorf("%s is %s: %w", n.Address, n.State, n.Err), "run nsqctl doctor for details"}
 	}
 	return pg, nil
-}
-
-// topicOnNSQD returns t restricted to the statistics of node, or nil if node has reported none for t.
-func topicOnNSQD(t *clusterinfo.Topic, node *clusterinfo.Node) *clusterinfo.Topic {
-	for _, n := range t.Nodes {
-		if n.Node != node || node.Stats == nil {
-			continue
-		}
-		s := n.Stats
-		alone := &clusterinfo.Topic{
-			Name: t.Name, Depth: s.Depth, BackendDepth: s.BackendDepth, MemoryDepth: s.Depth - s.BackendDepth,
-			MessageCount: s.MessageCount, MessageBytes: s.MessageBytes, Nodes: []*clusterinfo.TopicOnNode{n}, Paused: s.Paused, PausedOn: one(s.Paused),
-		}
-		for _, c := range s.Channels {
-			alone.Channels = append(alone.Channels, onlyChannel(t.Name, c, node))
-			alone.InFlight += c.InFlightCount
-			alone.Deferred += c.DeferredCount
-			alone.Requeued += c.RequeueCount
-			alone.TimedOut += c.TimeoutCount
-			alone.Clients += c.ClientCount
-		}
-		return alone
-	}
-	return nil
-}
-
-func onlyChannel(topic string, c *clusterinfo.ChannelStats, node *clusterinfo.Node) *clusterinfo.Channel {
-	return &clusterinfo.Channel{
-		Name: c.Name, Topic: topic, Depth: c.Depth, BackendDepth: c.BackendDepth, MemoryDepth: c.Depth - c.BackendDepth,
-		InFlight: c.InFlightCount, Deferred: c.DeferredCount, MessageCount: c.MessageCount, Requeued: c.RequeueCount, TimedOut: c.TimeoutCount,
-		Finished: c.Finished(), Clients: c.ClientCount, Unready: c.UnreadyCount, Paused: c.Paused, PausedOn: one(c.Paused),
-		Nodes: []*clusterinfo.ChannelOnNode{{Node: node, Stats: c}},
-	}
-}
-
-func one(yes bool) int {
-	if yes {
-		return 1
-	}
-	return 0
 }
 
 // findNSQD is like nsqdOf, but name may also be a loopback address of the nsqd.

@@ -254,6 +254,16 @@ func NewView(at time.Time, lookupds []*Lookupd, nodes []*Node) *View {
 	return &View{At: at, Lookupds: lookupds, Nodes: nodes, Topics: b.topics}
 }
 
+// OnNode returns the View of n alone, which must be one of v.Nodes. It has no nsqlookupds, and only the topics
+// that n has reported statistics for.
+func (v *View) OnNode(n *Node) *View {
+	// NewView would forget a failover of n, because it learns that from the nsqlookupds.
+	if n.Stats == nil || n.failedOver {
+		return &View{At: v.At, Nodes: []*Node{n}}
+	}
+	return NewView(v.At, nil, []*Node{n})
+}
+
 // A builder aggregates topics. It allocates its many small values from a few large slices, because
 // garbage collection cost grows with the number of allocations.
 type builder struct {
