@@ -37,11 +37,9 @@ func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	if m.GetRegister() != nil { // the most frequent kind avoids reflection
 		return 1
 	}
-	if hasSettingsOfSet11(m.GetUpdatePolicies().GetSet()) {
-		return 11
-	}
-	if hasSettingsOfSet10(m.GetUpdatePolicies().GetSet()) {
-		return 10
+	if update := m.GetUpdatePolicies(); update != nil {
+		set, _ := policyFormat(update.Set)
+		return set
 	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {

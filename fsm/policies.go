@@ -59,17 +59,18 @@ func (r *Registry) updatePolicies(b *fsmpb.Batch, u *fsmpb.UpdatePolicies) Resul
 	return ResultOK
 }
 
-// hasSettingsOfSet10 reports whether any policy has a setting that command set 10 and snapshot version 9 added.
-func hasSettingsOfSet10(policies []*fsmpb.Policy) bool {
-	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool {
-		return p.GetMaxIdle() != 0 || p.GetDelayLimit() != 0 || p.GetLossLimit() != 0
-	})
-}
-
-// hasSettingsOfSet11 reports whether any policy has the loss limit of 0 percent, which is stored as the largest
-// value. Command set 11 and snapshot version 10 added it.
-func hasSettingsOfSet11(policies []*fsmpb.Policy) bool {
-	return slices.ContainsFunc(policies, func(p *fsmpb.Policy) bool { return p.GetLossLimit() == math.MaxUint32 })
+// policyFormat returns the oldest command set and snapshot version that have all settings of the policies.
+func policyFormat(policies []*fsmpb.Policy) (set, version uint32) {
+	set, version = 8, 7
+	for _, p := range policies {
+		switch { // the newest format comes first
+		case p.GetLossLimit() == math.MaxUint32: // the stored form of 0 percent
+			set, version = max(set, 11), max(version, 10)
+		case p.GetMaxIdle() != 0 || p.GetDelayLimit() != 0 || p.GetLossLimit() != 0:
+			set, version = max(set, 10), max(version, 9)
+		}
+	}
+	return set, version
 }
 
 func comparePolicies(a, b *fsmpb.Policy) int {

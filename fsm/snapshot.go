@@ -102,17 +102,22 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 // Version 9 adds max-idle, its checks and the health limits. Version 10 adds abandoned channels, exits
 // and the loss limit of 0 percent.
 func (v *View) snapshotVersion() uint32 {
-	if v.abandonment || len(v.exits) > 0 || hasSettingsOfSet11(v.Policies()) {
+	if v.policies == nil {
+		return v.versionWithoutPolicies()
+	}
+	_, version := policyFormat(v.Policies())
+	return max(version, v.versionWithoutPolicies())
+}
+
+func (v *View) versionWithoutPolicies() uint32 {
+	if v.abandonment || len(v.exits) > 0 {
 		return 10
 	}
-	if v.idleCheck != nil || hasSettingsOfSet10(v.Policies()) {
+	if v.idleCheck != nil {
 		return 9
 	}
 	if v.lifeCycleSince > 0 {
 		return 8
-	}
-	if v.policies != nil {
-		return 7
 	}
 	if v.replicaSets.Len() > 0 || len(v.incidents) > 0 || v.importedThrough > 0 {
 		return 6
