@@ -6,24 +6,15 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/cli/suggest"
-	"nsqraft/internal/units"
 )
 
-// policyFlags holds the settings of policy set and policy update.
-type policyFlags struct {
-	policy.Policy
-	maxBytes, maxAge, maxIdle, delayLimit, lossLimit string // not parsed yet
-}
-
 func newPolicySetCommand(p *program) *cobra.Command {
-	var f policyFlags
 	var edit policyEdit
 	cmd := &cobra.Command{
 		Use: "set TOPIC [CHANNEL]", Short: "Create or replace the policy of a topic, pattern or channel",
@@ -45,103 +36,64 @@ func newPolicySetCommand(p *program) *cobra.Command {
 			"The command asks for confirmation if the policy may discard existing messages.\n" +
 			"It exits with 4 if the policy is stored but a registered nsqd does not enforce it.",
 		Args: oneSelector, ValidArgsFunction: p.completeOneTopic,
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if f.Selector, err = selectorOf(cmd, args[0]); err != nil {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			given, err := givenPolicy(cmd, args[0], "omit the flag for no limit; nsqctl policy rm removes a policy")
+			if err != nil {
 				return err
 			}
-			if err := f.parse(cmd); err != nil {
-				return err
-			}
-			if err := f.Validate(); err != nil {
+			if err := given.Validate(); err != nil {
 				return usageError("see nsqctl policy set --help", "%w", err)
 			}
 			edit.replaces = true
 			edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-				return clusterinfo.PlanPolicySet(cp.doc, f.Policy)
+				return clusterinfo.PlanPolicySet(cp.doc, given)
 			}
 			return p.editPolicy(cmd.Context(), edit)
 		},
 	}
 	p.addSelectorFlag(cmd, "apply the policy only to the channel with this `name`")
-	f.register(p, cmd)
-	cmd.Flags().BoolVar(&f.Exempt, "exempt", false, "set no limits, and exclude the queues from less specific policies")
+	for _, s := range policy.Settings {
+		p.addSettingFlag(cmd, s)
+	}
 	addConfirmFlags(cmd, &edit.yes, &edit.dry)
 	return cmd
 }
 
-// register adds one flag for each setting to cmd.
-func (f *policyFlags) register(p *program, cmd *cobra.Command) {
-	flags := cmd.Flags()
-	flags.Var(decimal[int]{&f.MaxAttempts}, "max-attempts", "move a message to the dead-letter topic after this `number` of failed deliveries")
-	flags.StringVar(&f.DeadLetterTopic, "dead-letter-topic", "", "`topic` that receives the messages that reach --max-attempts or --max-age")
-	flags.Var(decimal[int64]{&f.MaxDepth}, "max-depth", "maximum `number` of ready and deferred messages")
-	flags.StringVar(&f.maxBytes, "max-bytes", "", "maximum `size` of the ready and deferred messages, such as 10GiB or 500MB")
-	flags.StringVar((*string)(&f.Overflow), "overflow", "", "`action` at a size limit: reject (the default) or drop-oldest")
-	flags.StringVar(&f.maxAge, "max-age", "", "expire messages this `duration` after their publish, such as 90s, 24h or 7d")
-	flags.StringVar(&f.maxIdle, "max-idle", "", "delete a channel with its messages after this `duration` without a consumer on any nsqd, such as 7d")
-	flags.StringVar(&f.delayLimit, "delay-limit", "", "report a channel whose oldest unfinished message has been due for this `duration` (default 1h)")
-	flags.StringVar(&f.lossLimit, "loss-limit", "", "report a channel if more than this `percentage` of its messages is dead-lettered, expired or dropped (default 10); 0 reports any loss, and 100 accepts any")
-	cmd.RegisterFlagCompletionFunc("overflow", cobra.FixedCompletions([]string{string(policy.Reject), string(policy.DropOldest)}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.RegisterFlagCompletionFunc("dead-letter-topic", p.completeTopics)
+// addSettingFlag adds the flag of s to cmd. givenPolicy parses its value.
+func (p *program) addSettingFlag(cmd *cobra.Command, s *policy.Setting) {
+	if s.Kind() == policy.Switch {
+		cmd.Flags().Bool(s.Name, false, s.Help)
+		return
+	}
+
+	cmd.Flags().String(s.Name, "", s.Help)
+	switch s.Kind() {
+	case policy.OneOf:
+		cmd.RegisterFlagCompletionFunc(s.Name, cobra.FixedCompletions(s.Values(), cobra.ShellCompDirectiveNoFileComp))
+	case policy.TopicName:
+		cmd.RegisterFlagCompletionFunc(s.Name, p.completeTopics)
+	}
 }
 
-// A decimal is an integer flag. Unlike pflag's own, it does not read 010 as octal.
-type decimal[T int | int64] struct{ value *T }
-
-func (d decimal[T]) String() string { return strconv.FormatInt(int64(*d.value), 10) }
-func (decimal[T]) Type() string     { return "int" }
-
-func (d decimal[T]) Set(text string) error {
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil && !errors.Is(err, strconv.ErrRange) {
-		n, err = strconv.ParseInt(text, 0, 64) // 1_000 and 0x10
+// givenPolicy returns the selector and the settings of the command line, without validating them as a whole.
+// noLimit is the hint for a limit that is refused, such as 0.
+func givenPolicy(cmd *cobra.Command, topic, noLimit string) (given policy.Policy, err error) {
+	if given.Selector, err = selectorOf(cmd, topic); err != nil {
+		return given, err
 	}
-	*d.value = T(n)
-	if err == nil && int64(*d.value) != n {
-		return strconv.ErrRange
-	}
-	return err
-}
 
-// parse completes f.Policy. A flag that is given as zero or empty is an error, because
-// the policy would silently lack that setting.
-func (f *policyFlags) parse(cmd *cobra.Command) (err error) {
-	omit := "omit the flag for no limit; nsqctl policy rm removes a policy"
-	if cmd.Flag("unset") != nil {
-		omit = "remove a setting with --unset"
-	}
-	given := cmd.Flags().Changed
-	for _, name := range []string{"dead-letter-topic", "max-bytes", "overflow", "max-age"} {
-		if given(name) && cmd.Flag(name).Value.String() == "" {
-			return usageError("", "--%s is empty", name)
+	for _, s := range policy.Settings {
+		if !cmd.Flags().Changed(s.Name) {
+			continue
+		}
+		if err := s.Parse(&given, cmd.Flag(s.Name).Value.String()); err != nil {
+			if !s.IsLimit() {
+				noLimit = ""
+			}
+			return given, usageError(noLimit, "--%w", err)
 		}
 	}
-	if given("max-attempts") && f.MaxAttempts <= 0 {
-		return usageError(omit, "--max-attempts must be at least 1, not %d", f.MaxAttempts)
-	}
-	if given("max-depth") && f.MaxDepth <= 0 {
-		return usageError(omit, "--max-depth must be at least 1, not %d", f.MaxDepth)
-	}
-	if given("max-bytes") {
-		if f.MaxBytes, err = units.ParseSize(f.maxBytes); err != nil {
-			return usageError(omit, "--max-bytes: %w", err)
-		}
-	}
-	if given("max-idle") && (f.MaxIdle.UnmarshalText([]byte(f.maxIdle)) != nil || f.MaxIdle == 0) {
-		return usageError(omit, "--max-idle must be a positive duration such as 24h or 7d, not %q", f.maxIdle)
-	}
-	if given("max-age") && (f.MaxAge.UnmarshalText([]byte(f.maxAge)) != nil || f.MaxAge == 0) {
-		return usageError(omit, "--max-age must be a positive duration such as 90s, 24h or 7d, not %q", f.maxAge)
-	}
-	if given("delay-limit") && (f.DelayLimit.UnmarshalText([]byte(f.delayLimit)) != nil || f.DelayLimit == 0) {
-		return usageError("", "--delay-limit must be a positive duration such as 5m, 6h or 2d, not %q", f.delayLimit)
-	}
-	if given("loss-limit") {
-		if f.LossLimit, err = policy.ParseLossLimit(f.lossLimit); err != nil {
-			return usageError("", "%w", err)
-		}
-	}
-	return nil
+	return given, nil
 }
 
 // looksExpanded reports whether a new policy names a file instead of a known topic. A shell

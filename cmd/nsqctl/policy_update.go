@@ -1,15 +1,11 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
@@ -17,7 +13,6 @@ import (
 )
 
 func newPolicyUpdateCommand(p *program) *cobra.Command {
-	var f policyFlags
 	var unset []string
 	var edit policyEdit
 	cmd := &cobra.Command{
@@ -30,14 +25,19 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 			"Confirmation and exit codes are those of nsqctl policy set.",
 		Args: oneSelector, ValidArgsFunction: p.completePolicies,
 	}
-	f.register(p, cmd)
+
 	var settings []string
-	cmd.Flags().VisitAll(func(flag *pflag.Flag) { settings = append(settings, flag.Name) })
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if f.Selector, err = selectorOf(cmd, args[0]); err != nil {
-			return err
+	for _, s := range policy.Settings {
+		if s.Name != "exempt" { // it excludes the settings that an update keeps
+			p.addSettingFlag(cmd, s)
+			settings = append(settings, s.Name)
 		}
-		if err := f.parse(cmd); err != nil {
+	}
+	slices.Sort(settings)
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		given, err := givenPolicy(cmd, args[0], "remove a setting with --unset")
+		if err != nil {
 			return err
 		}
 		for _, name := range unset {
@@ -50,15 +50,16 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 		if len(unset) == 0 && !slices.ContainsFunc(settings, cmd.Flags().Changed) {
 			return usageError("see nsqctl policy update --help", "give at least one setting or --unset")
 		}
+
 		edit.plan = func(cp *clusterPolicies) (*clusterinfo.PolicyChange, error) {
-			base := updateBase(cp.set, &f.Policy, unset)
+			base := updateBase(cp.set, &given, unset)
 			if base == nil {
-				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", f.Selector), "create one with nsqctl policy set"}
+				return nil, &failure{exitFailed, fmt.Errorf("no policy applies to %s", given.Selector), "create one with nsqctl policy set"}
 			}
 			if err := cp.doc.CheckKnown(base.Selector); err != nil {
 				return nil, err
 			}
-			updated, err := updatedPolicy(*base, f.Policy, unset)
+			updated, err := updatedPolicy(*base, given, unset)
 			if err != nil {
 				return nil, err
 			}
@@ -66,6 +67,7 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 		}
 		return p.editPolicy(cmd.Context(), edit)
 	}
+
 	p.addSelectorFlag(cmd, "change the policy of the channel with this `name`")
 	cmd.Flags().StringSliceVar(&unset, "unset", nil, "remove this `setting`, such as max-age; may be repeated or comma-separated")
 	cmd.RegisterFlagCompletionFunc("unset", cobra.FixedCompletions(settings, cobra.ShellCompDirectiveNoFileComp))
@@ -77,7 +79,7 @@ func newPolicyUpdateCommand(p *program) *cobra.Command {
 // Inherited settings are copied only if the update would override them.
 func updateBase(set *policy.Set, given *policy.Policy, unset []string) *policy.Policy {
 	own := set.Get(given.Selector)
-	overrides := given.Enforces() || slices.ContainsFunc(unset, func(name string) bool { return name != "delay-limit" && name != "loss-limit" })
+	overrides := given.Enforces() || slices.ContainsFunc(unset, func(name string) bool { return !policy.SettingNamed(name).IsHealthLimit() })
 	if inherited := set.Resolve(given.Topic, given.Channel); overrides && inherited != nil {
 		return new(inherited.WithLimitsOf(own))
 	}
@@ -89,25 +91,21 @@ func updateBase(set *policy.Set, given *policy.Policy, unset []string) *policy.P
 
 // updatedPolicy returns base with the selector and the non-zero settings of given, and without the
 // settings whose flags unset names.
-func updatedPolicy(base, given policy.Policy, unset []string) (updated policy.Policy, err error) {
-	base.Selector, base.Exempt = given.Selector, base.Exempt && !given.Enforces()
-	fields := make(map[string]json.RawMessage) // the JSON keys are the flags' names, and omit zero values
-	for _, p := range []policy.Policy{base, given} {
-		text, err := json.Marshal(p)
-		if err := errors.Join(err, json.Unmarshal(text, &fields)); err != nil {
-			return updated, fmt.Errorf("merge the settings: %w", err)
+func updatedPolicy(base, given policy.Policy, unset []string) (policy.Policy, error) {
+	updated := base
+	updated.Selector, updated.Exempt = given.Selector, base.Exempt && !given.Enforces()
+	for _, s := range policy.Settings {
+		switch {
+		case slices.Contains(unset, s.Name):
+			s.Unset(&updated)
+		case s.IsSet(&given):
+			s.Copy(&updated, &given)
 		}
-	}
-	maps.DeleteFunc(fields, func(key string, _ json.RawMessage) bool {
-		return slices.Contains(unset, strings.ReplaceAll(key, "_", "-"))
-	})
-	text, err := json.Marshal(fields)
-	if err := errors.Join(err, json.Unmarshal(text, &updated)); err != nil {
-		return updated, fmt.Errorf("merge the settings: %w", err)
 	}
 	if !updated.Limited() && given.Overflow == "" {
 		updated.Overflow = ""
 	}
+
 	if updated == (policy.Policy{Selector: given.Selector}) {
 		return updated, usageError("remove the policy with nsqctl policy rm "+selectorArguments(given.Selector), "no setting remains after removing %s", format.List(unset))
 	}

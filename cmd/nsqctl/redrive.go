@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/cluster"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/internal/units"
 )
 
 // progressInterval is the time between two progress lines of a redrive.
@@ -62,7 +64,7 @@ func newRedriveCommand(p *program) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&o.to, "to", "", "destination `channel`, instead of each message's source: TOPIC/CHANNEL, or TOPIC with --channel")
 	flags.StringVar(&o.channel, "channel", "", "`name` of the destination channel; requires --to")
-	flags.Var(decimal[int64]{&o.limit}, "limit", "move at most this `number` of messages in total")
+	flags.Var((*decimal)(&o.limit), "limit", "move at most this `number` of messages in total")
 	addConfirmFlags(cmd, &o.yes, &o.dry)
 	cmd.RegisterFlagCompletionFunc("to", p.completeTopics)
 	cmd.RegisterFlagCompletionFunc("channel", func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
@@ -297,4 +299,16 @@ func (con *console) showRedrive(plan *redrivePlan) error {
 		f.err = fmt.Errorf("incomplete on %d of %s", incomplete, format.Count(len(plan.results), "nsqd"))
 	}
 	return f
+}
+
+// A decimal is an integer flag with the syntax of units.ParseCount.
+type decimal int64
+
+func (d *decimal) String() string { return strconv.FormatInt(int64(*d), 10) }
+func (*decimal) Type() string     { return "int" }
+
+func (d *decimal) Set(text string) error {
+	n, err := units.ParseCount(text)
+	*d = decimal(n)
+	return err
 }

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/units"
 )
 
 // A PolicyChange is a validated plan to set or delete one policy. Client.ApplyPolicyChange commits it.
@@ -96,25 +94,7 @@ func PolicySettings(p *policy.Policy) string {
 	if p == nil {
 		return "none"
 	}
-	var flags []string
-	if p.Exempt {
-		flags = append(flags, "--exempt")
-	}
-	add := func(isSet bool, name, value string) {
-		if isSet {
-			flags = append(flags, "--"+name+"="+value)
-		}
-	}
-	add(p.MaxAttempts > 0, "max-attempts", strconv.Itoa(p.MaxAttempts))
-	add(p.DeadLetterTopic != "", "dead-letter-topic", p.DeadLetterTopic)
-	add(p.MaxDepth > 0, "max-depth", strconv.FormatInt(p.MaxDepth, 10))
-	add(p.MaxBytes > 0, "max-bytes", units.ExactSize(p.MaxBytes))
-	add(p.Overflow != "", "overflow", string(p.Overflow))
-	add(p.MaxAge > 0, "max-age", p.MaxAge.String())
-	add(p.MaxIdle > 0, "max-idle", p.MaxIdle.String())
-	add(p.DelayLimit > 0, "delay-limit", p.DelayLimit.String())
-	add(p.LossLimit != 0, "loss-limit", strconv.Itoa(policy.LossPercent(p.LossLimit)))
-	return strings.Join(flags, " ")
+	return policy.Flags(p)
 }
 
 // clientMaxAttempts is the default of Config.MaxAttempts in go-nsq, and of max_tries in pynsq.

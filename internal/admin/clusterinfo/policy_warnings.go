@@ -21,10 +21,9 @@ func (c *PolicyChange) RemovedSettings() []string {
 
 // missingSettings returns the flags of the settings that old has and now lacks.
 func missingSettings(old, now policy.Policy) (missing []string) {
-	kept := PolicySettings(&now)
-	for setting := range strings.FieldsSeq(PolicySettings(&old)) {
-		if name, _, hasValue := strings.Cut(setting, "="); hasValue && !strings.Contains(kept, name+"=") {
-			missing = append(missing, setting)
+	for _, s := range policy.Settings {
+		if s.Name != "exempt" && s.IsSet(&old) && !s.IsSet(&now) {
+			missing = append(missing, "--"+s.Name+"="+s.Format(&old))
 		}
 	}
 	return missing

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-
-	"nsqraft/internal/units"
 )
 
 // The health limits are DelayLimit and LossLimit. nsqd does not enforce them: they tell the health checks
@@ -30,15 +28,6 @@ func (p Policy) WithLimitsOf(other *Policy) Policy {
 
 // NoLoss is the LossLimit of 0 percent, under which every removed message is reported. A LossLimit of 0 is unset.
 const NoLoss = -1
-
-// ParseLossLimit returns the LossLimit for a percentage such as "50" or "0%". Its error wraps ErrInvalid.
-func ParseLossLimit(text string) (int, error) {
-	percent, err := units.ParsePercent(text)
-	if err != nil {
-		return 0, invalid("loss-limit must be a whole percentage between 0 and 100, not %q", text)
-	}
-	return cmp.Or(percent, NoLoss), nil
-}
 
 // LossPercent returns the percentage of a LossLimit that is set.
 func LossPercent(limit int) int { return max(limit, 0) }

@@ -7,6 +7,25 @@
 // precedes one that does not. No policy applies to an ephemeral topic or channel.
 //
 // The health limits are the exception: see Set.HealthLimits.
+//
+// # Adding a setting
+//
+// The table Settings yields nsqctl's flags, nsqctl policy update, nsqadmin's form, the audit text and
+// the range checks. A new setting needs these steps:
+//
+//  1. Add a field to Policy. Its csv tag keeps the released columns of nsqctl policy ls in place; see
+//     writeCSV in cmd/nsqctl/internal/render.
+//  2. Add its row to Settings. A health limit also belongs in the functions of health.go.
+//  3. Add a field to the message Policy in fsm/command.proto, and run make generate.
+//  4. Convert it in Stored and Of, in lookupd/internal/policies.
+//  5. In fsm, raise CommandSet and snapshotVersion unless both are unreleased, and extend newestKinds.
+//     Return the new values from policyFormat, and record them in policies_test.go.
+//  6. Put any rule that involves other settings in Policy.Validate, and enforce the setting in nsqd. If it
+//     can discard messages, extend the preview in internal/admin/clusterinfo.
+//  7. Describe it in docs/reference/policy-settings.md, and regenerate the reference.
+//
+// Once the field exists, the tests of this package, of lookupd/internal/policies or of fsm fail until
+// steps 2 to 5 are done.
 package policy
 
 import (
@@ -140,39 +159,30 @@ func (p *Policy) Validate() error {
 	if err := p.Selector.Validate(); err != nil {
 		return err
 	}
+
 	hasSettings := p.WithLimitsOf(nil) != Policy{Selector: p.Selector, Exempt: p.Exempt}
-	switch age := time.Duration(p.MaxAge); {
+	switch {
 	case p.Exempt && hasSettings:
-		return invalid("exempt cannot be combined with other settings than delay-limit and loss-limit")
+		return invalid("exempt cannot be combined with other settings than %s", settingNames((*Setting).IsHealthLimit))
 	case !p.Exempt && !hasSettings && !p.HasHealthLimits():
-		return invalid("set at least one of max-attempts, max-depth, max-bytes, max-age, max-idle, delay-limit, loss-limit and exempt")
-	case p.MaxAttempts < 0 || p.MaxAttempts > MaxAttempts:
-		return invalid("max-attempts must be between 1 and %d, not %d", MaxAttempts, p.MaxAttempts)
-	case p.MaxDepth < 0:
-		return invalid("max-depth must be positive, not %d", p.MaxDepth)
-	case p.MaxBytes < 0:
-		return invalid("max-bytes must be positive, not %d", p.MaxBytes)
-	case age != 0 && (age < MinAge || age > MaxAge):
-		return invalid("max-age must be between 1s and 100 years, not %s", p.MaxAge)
-	case p.MaxIdle != 0 && (p.MaxIdle < Duration(MinAge) || p.MaxIdle > Duration(MaxAge)):
-		return invalid("max-idle must be between 1s and 100 years, not %s", p.MaxIdle)
-	case p.DelayLimit != 0 && (p.DelayLimit < Duration(MinAge) || p.DelayLimit > Duration(MaxAge)):
-		return invalid("delay-limit must be between 1s and 100 years, not %s", p.DelayLimit)
-	case p.LossLimit < NoLoss || p.LossLimit > 100:
-		return invalid("loss-limit must be between 1 and 100 percent, or -1 to report any loss, not %d", p.LossLimit)
-	case p.Overflow != "" && p.Overflow != Reject && p.Overflow != DropOldest:
-		return invalid("overflow must be %s or %s, not %q", Reject, DropOldest, p.Overflow)
+		return invalid("set at least one of %s", settingNames(func(s *Setting) bool { return !s.modifier }))
+	}
+
+	for _, s := range Settings {
+		if !s.IsSet(p) {
+			continue
+		}
+		if err := s.value.check(s, p); err != nil {
+			return invalid("%v", err)
+		}
+	}
+
+	switch {
 	case p.Overflow != "" && !p.Limited():
 		return invalid("overflow requires max-depth or max-bytes")
 	case p.DeadLetterTopic == "" && p.MaxAttempts > 0:
 		return invalid("max-attempts requires dead-letter-topic")
-	case p.DeadLetterTopic == "":
-		return nil
-	case !wire.ValidTopic(p.DeadLetterTopic):
-		return invalid("dead-letter-topic %q is not a topic; %s", p.DeadLetterTopic, nameRule)
-	case wire.Ephemeral(p.DeadLetterTopic):
-		return invalid("dead-letter-topic %q is ephemeral and would lose messages", p.DeadLetterTopic)
-	case p.MaxAttempts == 0 && age == 0:
+	case p.DeadLetterTopic != "" && p.MaxAttempts == 0 && p.MaxAge == 0:
 		return invalid("dead-letter-topic requires max-attempts or max-age")
 	}
 	return nil

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
 	"nsqraft/internal/api/policy"
-	"nsqraft/internal/units"
 	"nsqraft/nsqadmin/internal/auth"
 	"nsqraft/nsqadmin/internal/backend"
 )
@@ -20,93 +20,84 @@ import (
 // A policyForm holds the fields of the policy form as the user typed them.
 type policyForm struct {
 	policy.Selector
-	MaxAttempts, DeadLetterTopic, MaxDepth, MaxBytes, Overflow, MaxAge, MaxIdle, Exempt string
-	DelayLimit, LossLimit                                                               string
+	texts map[*policy.Setting]string // only the fields that are not empty
 
 	Exists bool // the selector has a policy, which the form replaces
 	Err    string
 }
 
-// inputs returns the form's inputs by name, in the order of the page.
-func (f *policyForm) inputs() []policyInput {
-	return []policyInput{{"topic", &f.Topic}, {"channel", &f.Channel}, {"max_attempts", &f.MaxAttempts}, {"dead_letter_topic", &f.DeadLetterTopic},
-		{"max_depth", &f.MaxDepth}, {"max_bytes", &f.MaxBytes}, {"overflow", &f.Overflow}, {"max_age", &f.MaxAge}, {"max_idle", &f.MaxIdle}, {"exempt", &f.Exempt},
-		{"delay_limit", &f.DelayLimit}, {"loss_limit", &f.LossLimit}}
-}
-
-type policyInput struct {
-	name  string
-	value *string
-}
-
 func policyFormOf(values url.Values) *policyForm {
-	f := new(policyForm)
-	for _, in := range f.inputs() {
-		*in.value = cutText(200, strings.TrimSpace(values.Get(in.name)))
+	get := func(name string) string { return cutText(200, strings.TrimSpace(values.Get(name))) }
+	f := &policyForm{Selector: policy.Selector{Topic: get("topic"), Channel: get("channel")}, texts: make(map[*policy.Setting]string)}
+	for _, s := range policy.Settings {
+		switch text := get(s.Key()); {
+		case text == "":
+		case s.Kind() == policy.Switch: // a checkbox is sent only if it is checked
+			f.texts[s] = policy.On
+		default:
+			f.texts[s] = text
+		}
 	}
 	return f
 }
 
+// fields returns the fields that are not empty. policyFormOf restores the form from them.
+func (f *policyForm) fields() []field {
+	all := []field{{"topic", f.Topic}, {"channel", f.Channel}}
+	for _, s := range policy.Settings {
+		all = append(all, field{s.Key(), f.texts[s]})
+	}
+	return slices.DeleteFunc(all, func(one field) bool { return one.Value == "" })
+}
+
 // fill sets the form's settings to those of p.
 func (f *policyForm) fill(p *policy.Policy) {
-	text := func(isSet bool, value string) string {
-		if isSet {
-			return value
+	f.texts = make(map[*policy.Setting]string)
+	for _, s := range policy.Settings {
+		if s.IsSet(p) {
+			f.texts[s] = s.Format(p)
 		}
-		return ""
 	}
-	f.MaxAttempts, f.DeadLetterTopic = text(p.MaxAttempts > 0, strconv.Itoa(p.MaxAttempts)), p.DeadLetterTopic
-	f.MaxDepth, f.MaxBytes = text(p.MaxDepth > 0, strconv.FormatInt(p.MaxDepth, 10)), text(p.MaxBytes > 0, units.ExactSize(p.MaxBytes))
-	f.Overflow, f.MaxAge, f.Exempt = text(p.Overflow == policy.DropOldest, string(p.Overflow)), text(p.MaxAge > 0, p.MaxAge.String()), text(p.Exempt, "1")
-	f.MaxIdle = text(p.MaxIdle > 0, p.MaxIdle.String())
-	f.DelayLimit, f.LossLimit = text(p.DelayLimit > 0, p.DelayLimit.String()), text(p.LossLimit != 0, strconv.Itoa(policy.LossPercent(p.LossLimit)))
 }
 
 // parse returns the policy that the form describes, without validating it as a whole. An empty field
-// disables its setting; zero is an error, because it could be meant as a limit.
-func (f *policyForm) parse() (p policy.Policy, err error) {
-	p = policy.Policy{Selector: f.Selector, DeadLetterTopic: f.DeadLetterTopic, Overflow: policy.Overflow(f.Overflow), Exempt: f.Exempt != ""}
-	attempts, err := positiveField("max-attempts", f.MaxAttempts, 32)
-	if err != nil {
-		return p, err
-	}
-	p.MaxAttempts = int(attempts)
-	if p.MaxDepth, err = positiveField("max-depth", f.MaxDepth, 64); err != nil {
-		return p, err
-	}
-	if f.MaxBytes != "" {
-		if p.MaxBytes, err = units.ParseSize(f.MaxBytes); err != nil {
-			return p, fmt.Errorf("%w: max-bytes: %w", policy.ErrInvalid, err)
+// disables its setting.
+func (f *policyForm) parse() (policy.Policy, error) {
+	p := policy.Policy{Selector: f.Selector}
+	for _, s := range policy.Settings {
+		if f.texts[s] == "" {
+			continue
+		}
+		if err := s.Parse(&p, f.texts[s]); err != nil {
+			if s.IsLimit() {
+				err = fmt.Errorf("%w; leave the field empty for no limit", err)
+			}
+			return p, fmt.Errorf("%w: %w", policy.ErrInvalid, err)
 		}
 	}
-	if f.MaxIdle != "" && (p.MaxIdle.UnmarshalText([]byte(f.MaxIdle)) != nil || p.MaxIdle == 0) {
-		return p, fmt.Errorf("%w: max-idle must be a positive duration such as 7d or empty, not %q", policy.ErrInvalid, f.MaxIdle)
-	}
-	if f.DelayLimit != "" && (p.DelayLimit.UnmarshalText([]byte(f.DelayLimit)) != nil || p.DelayLimit == 0) {
-		return p, fmt.Errorf("%w: delay-limit must be a positive duration such as 6h or empty, not %q", policy.ErrInvalid, f.DelayLimit)
-	}
-	if f.LossLimit != "" {
-		if p.LossLimit, err = policy.ParseLossLimit(f.LossLimit); err != nil {
-			return p, err
-		}
-	}
-	if f.MaxAge != "" {
-		if err = p.MaxAge.UnmarshalText([]byte(f.MaxAge)); err == nil && p.MaxAge == 0 {
-			err = fmt.Errorf("%w: max-age must be at least 1s; leave it empty for no expiry", policy.ErrInvalid)
-		}
-	}
-	return p, err
+	return p, nil
 }
 
-func positiveField(name, text string, bits int) (int64, error) {
-	if text == "" {
-		return 0, nil
+// A policyInput is the control of one setting.
+type policyInput struct {
+	*policy.Setting
+	Text string
+}
+
+// Placeholder returns the hint of an empty field: the default if there is one, and otherwise an example.
+func (in policyInput) Placeholder() string { return cmp.Or(in.Default, "e.g. "+in.Example) }
+
+// Groups returns the sections of the form.
+func (*policyForm) Groups() []*policy.Group { return policy.Groups }
+
+// Inputs returns the controls of a section. For nil, it returns those outside the sections.
+func (f *policyForm) Inputs(group *policy.Group) (inputs []policyInput) {
+	for _, s := range policy.Settings {
+		if s.Group == group {
+			inputs = append(inputs, policyInput{s, f.texts[s]})
+		}
 	}
-	n, err := strconv.ParseInt(text, 10, bits)
-	if err != nil || n <= 0 {
-		return 0, fmt.Errorf("%w: %s must be a positive whole number or empty, not %q", policy.ErrInvalid, name, text)
-	}
-	return n, nil
+	return inputs
 }
 
 // editPolicy shows the form. Its fields come from the query, and otherwise from the policy that
@@ -120,7 +111,7 @@ func (p *Pages) editPolicy(r *http.Request, v *clusterinfo.View) (*page, error) 
 	}
 	f := policyFormOf(r.URL.Query())
 	set := v.Policies().Set
-	if old := cmp.Or(set.Get(f.Selector), set.Resolve(f.Topic, f.Channel)); old != nil && f.Topic != "" && *f == (policyForm{Selector: f.Selector}) {
+	if old := cmp.Or(set.Get(f.Selector), set.Resolve(f.Topic, f.Channel)); old != nil && f.Topic != "" && len(f.texts) == 0 {
 		f.fill(old)
 	}
 	return f.page(v, ""), nil
@@ -217,11 +208,9 @@ func (p *Pages) confirmPolicy(v *clusterinfo.View, change *clusterinfo.PolicyCha
 	c := &confirmation{Title: "Set policy " + f.String() + "?", Button: "Set policy", Danger: preview.Discards(), Err: wrong,
 		To: p.base + "/policies", Back: p.base + "/policies", Beware: preview.Sentences()}
 	verb, back := "set", url.Values{"edit": {"1"}}
-	for _, in := range f.inputs() {
-		if *in.value != "" {
-			c.Fields = append(c.Fields, field{in.name, *in.value})
-			back.Set(in.name, *in.value)
-		}
+	c.Fields = f.fields()
+	for _, one := range c.Fields {
+		back.Set(one.Name, one.Value)
 	}
 	if change.New == nil {
 		verb, c.Title, c.Button, c.Danger = "delete", "Delete policy "+f.String()+"?", "Delete policy", true

@@ -3,10 +3,13 @@ package web
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/net/html"
 
 	"nsqraft/internal/admin/clusterinfo"
 	"nsqraft/internal/admin/format"
@@ -136,6 +139,49 @@ func TestPolicyFormRoundTrip(t *testing.T) {
 	}
 }
 
+func TestPolicyFormShowsAndSubmitsEverySetting(t *testing.T) {
+	for _, setting := range policy.Settings {
+		want := policy.Policy{Selector: billingPolicy.Selector}
+		if err := setting.Parse(&want, setting.Example); err != nil {
+			t.Fatal(err)
+		}
+		f := healthyFake()
+		f.storePolicies()
+		f.v.Policies().Set = policy.StoredSet([]policy.Policy{want})
+
+		page := newSite(t, f, "").get("/policies?edit=1&topic=orders&channel=billing")
+		if got, err := policyFormOf(submittedValues(t, page.body)).parse(); err != nil || got.Normalized() != want.Normalized() {
+			t.Errorf("%s: the form submits %q, %v; want %q", setting.Name, policy.Flags(&got), err, policy.Flags(&want))
+		}
+	}
+}
+
+// submittedValues returns the values of a page's inputs, checked checkboxes and selected options.
+func submittedValues(t *testing.T, body string) url.Values {
+	doc, err := html.Parse(strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	attributes := func(n *html.Node) url.Values {
+		all := url.Values{}
+		for _, a := range n.Attr {
+			all.Set(a.Key, a.Val)
+		}
+		return all
+	}
+
+	values := url.Values{}
+	for n := range doc.Descendants() {
+		switch a := attributes(n); {
+		case n.Data == "input" && (a.Get("type") != "checkbox" || a.Has("checked")):
+			values.Add(a.Get("name"), a.Get("value"))
+		case n.Data == "option" && a.Has("selected"):
+			values.Add(attributes(n.Parent).Get("name"), a.Get("value"))
+		}
+	}
+	return values
+}
+
 func TestUnchangedPolicyIsNotStored(t *testing.T) {
 	f := healthyFake()
 	f.storePolicies(policy.Policy{Selector: policy.Selector{Topic: "t"}, Exempt: true})
@@ -163,11 +209,13 @@ func TestPolicyChanges(t *testing.T) {
 		{"unknown outcome", slices.Concat(drop, []string{"confirmed", "1"}), clusterinfo.ErrUnknownOutcome, 504, "may still take effect", "ann set policy orders/search"},
 		{"unchanged, but not enforced everywhere", []string{"action", "set", "topic", "clicks", "exempt", "1", "confirmed", "1"}, nil, 303, "", "ann set policy clicks"},
 		{"bad size", []string{"action", "set", "topic", "t", "max_bytes", `<10">`}, nil, 422, `value="&lt;10&#34;&gt;"`, ""},
-		{"zero depth", []string{"action", "set", "topic", "t", "max_depth", "0", "max_age", "1h", "confirmed", "1"}, nil, 422, "max-depth must be a positive", ""},
-		{"zero age", []string{"action", "set", "topic", "t", "max_depth", "1", "max_age", "0s", "confirmed", "1"}, nil, 422, "max-age must be at least 1s", ""},
+		{"zero depth", []string{"action", "set", "topic", "t", "max_depth", "0", "max_age", "1h", "confirmed", "1"}, nil, 422, "max-depth must be at least 1, not 0; leave the field empty for no limit", ""},
+		{"zero age", []string{"action", "set", "topic", "t", "max_depth", "1", "max_age", "0s", "confirmed", "1"}, nil, 422, "max-age must be a positive duration", ""},
 		{"zero idle time", []string{"action", "set", "topic", "t", "max_idle", "0s", "confirmed", "1"}, nil, 422, "max-idle must be a positive duration", ""},
 		{"loss limit over 100", []string{"action", "set", "topic", "t", "loss_limit", "101", "confirmed", "1"}, nil, 422, "loss-limit must be a whole percentage", ""},
 		{"health limits", []string{"action", "set", "topic", "t", "delay_limit", "6h", "loss_limit", "50%", "confirmed", "1"}, nil, 303, "", "ann set policy t to --delay-limit=6h --loss-limit=50"},
+		{"nsqctl's spelling of a number", []string{"action", "set", "topic", "t", "max_depth", "1_000", "confirmed", "1"}, nil, 303, "", "ann set policy t to --max-depth=1000 "},
+		{"checkbox with the default value", []string{"action", "set", "topic", "t", "exempt", "on", "confirmed", "1"}, nil, 303, "", "ann set policy t to --exempt"},
 		{"idle time", []string{"action", "set", "topic", "t", "max_idle", "7d", "confirmed", "1"}, nil, 303, "", "ann set policy t to --max-idle=168h"},
 		{"incomplete", []string{"action", "set", "topic", "t", "max_attempts", "3"}, nil, 422, "requires dead-letter-topic", ""},
 		{"cycle", []string{"action", "set", "topic", "orders.dead", "max_age", "1h", "dead_letter_topic", "orders", "confirmed", "1"}, nil, 422, "would form a cycle", ""},
