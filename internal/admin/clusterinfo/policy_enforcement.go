@@ -51,6 +51,8 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 		return Enforcement{nsqd, Unsupported, "its version lacks delay-limit and loss-limit, so it enforces no policy in the queues of the policies that have them; upgrade it"}
 	case ignoresSetting(registry, enforced, func(p policy.Policy) bool { return p.MaxIdle > 0 }):
 		return Enforcement{nsqd, Unsupported, "its version lacks max-idle, so it ignores all settings of those policies and keeps their channels from expiring; upgrade it"}
+	case exemptsInstead(registry, enforced):
+		return Enforcement{nsqd, Unsupported, "its version lacks a setting or value of some policies, so it enforces no policy in their queues; upgrade it"}
 	case len(registry.Policies) == 0 && len(enforced.Policies) == 0:
 	case enforced.Revision == registry.Revision && enforced.Changed == registry.Changed: // a recovery changes only the cluster ID
 	case enforced.Cluster != "" && enforced.Cluster != registry.Cluster:
@@ -66,6 +68,21 @@ func EnforcementOf(registry *policy.Document, nsqd string, enforced *policy.Docu
 func ignoresSetting(registry, enforced *policy.Document, has func(policy.Policy) bool) bool {
 	return enforced.Revision == registry.Revision && enforced.Changed == registry.Changed &&
 		slices.ContainsFunc(registry.Policies, has) && !slices.ContainsFunc(enforced.Policies, has)
+}
+
+// exemptsInstead reports whether an nsqd has the registry's revision, but an exemption in place of one of its
+// policies. That is how nsqd treats a policy with any setting or value that it does not know.
+func exemptsInstead(registry, enforced *policy.Document) bool {
+	if enforced.Revision != registry.Revision || enforced.Changed != registry.Changed {
+		return false
+	}
+	return slices.ContainsFunc(enforced.Policies, func(p policy.Policy) bool {
+		if !p.Exempt {
+			return false
+		}
+		i, found := slices.BinarySearchFunc(registry.Policies, p.Selector, policy.Policy.Compare)
+		return found && registry.Policies[i] != p
+	})
 }
 
 // enforcementRetry is the interval at which an nsqd that lags behind the registry is asked again.
