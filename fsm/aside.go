@@ -105,12 +105,14 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 	if s == nil {
 		return ResultNoSession
 	}
+
 	topic, name := m.GetTopic(), m.GetChannel()
 	repeated := slices.Contains(s.aside.of(topic), name)
 	r.dropAllAside(s.id, topic, name)
 	if repeated {
 		return ResultOK
 	}
+
 	r.recordUnregister(s, topic, name)
 	holdings := r.holdingsOf(s.producer, topic)
 	// A session that lacks the registration may have lost it when the topic was deleted.
@@ -127,6 +129,7 @@ func (r *Registry) withdraw(b *fsmpb.Batch, m *fsmpb.Withdraw) Result {
 		}
 		r.release(topic, name, s.producer, h)
 	}
+
 	r.reviewAbandonment(s.producer, queue{topic, name}, holdings)
 	return ResultOK
 }

@@ -103,6 +103,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		return ErrUnknownKind
 	}
+
 	needsWriter := false
 	switch k := m.GetKind().(type) {
 	case nil:
@@ -127,6 +128,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
 		needsWriter = k.OrphanNode.GetTerm() == 0
+
 	case *fsmpb.Mutation_Record:
 		if len(k.Record.GetEntry()) == 0 {
 			return fmt.Errorf("%w: audit log entry has no text", ErrMalformed)
@@ -165,6 +167,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	}
+
 	if needsWriter && b.GetWriter() == "" {
 		return fmt.Errorf("%w: %T without a writer", ErrMalformed, m.GetKind())
 	}

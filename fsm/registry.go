@@ -274,6 +274,7 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.setActive(b, k.SetActive)
 	case *fsmpb.Mutation_SetState:
 		return r.setState(b, k.SetState)
+
 	case *fsmpb.Mutation_SetPaused:
 		return r.setPaused(k.SetPaused)
 	case *fsmpb.Mutation_SetCopy:
@@ -286,18 +287,21 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.updateIncidents(k.UpdateIncidents)
 	case *fsmpb.Mutation_UpdatePolicies:
 		return r.updatePolicies(b, k.UpdatePolicies)
+
 	case *fsmpb.Mutation_CreateTopic:
 		return r.declare(queue{topic: k.CreateTopic.GetTopic()}, k.CreateTopic.GetFence())
 	case *fsmpb.Mutation_DeleteTopic:
 		return r.deleteTopic(k.DeleteTopic.GetTopic())
 	case *fsmpb.Mutation_CreateChannel:
 		return r.declare(queue{k.CreateChannel.GetTopic(), k.CreateChannel.GetChannel()}, k.CreateChannel.GetFence())
+
 	case *fsmpb.Mutation_StartIdleCheck:
 		return r.startIdleCheck(k.StartIdleCheck)
 	case *fsmpb.Mutation_AnswerIdleCheck:
 		return r.answerIdleCheck(k.AnswerIdleCheck)
 	case *fsmpb.Mutation_FinishIdleCheck:
 		return r.finishIdleCheck(k.FinishIdleCheck)
+
 	case *fsmpb.Mutation_EnableLifeCycle:
 		return r.enableLifeCycle()
 	case *fsmpb.Mutation_EnableAbandonment:
@@ -308,18 +312,21 @@ func (r *Registry) mutateOne(b *fsmpb.Batch, m *fsmpb.Mutation) Result {
 		return r.keepName(k.KeepName)
 	case *fsmpb.Mutation_ExpireChannel:
 		return r.expireChannel(k.ExpireChannel)
+
 	case *fsmpb.Mutation_DeleteChannel:
 		return r.deleteChannel(b, k.DeleteChannel.GetTopic(), k.DeleteChannel.GetChannel())
 	case *fsmpb.Mutation_Tombstone:
 		return r.setTombstones(b, k.Tombstone)
 	case *fsmpb.Mutation_ClearTombstone:
 		return r.clearTombstone(k.ClearTombstone)
+
 	case *fsmpb.Mutation_OrphanNode:
 		return r.orphanNode(b, k.OrphanNode)
 	case *fsmpb.Mutation_ReclaimNode:
 		return r.reclaimNode(k.ReclaimNode)
 	case *fsmpb.Mutation_EndNode:
 		return r.endNode(b, k.EndNode)
+
 	case *fsmpb.Mutation_Record:
 		return r.record(k.Record)
 	case *fsmpb.Mutation_Acknowledge:

@@ -147,6 +147,7 @@ func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	if last := b.lastIncarnation; last != nil && (last.node > id || last.node == id && last.epoch >= rec.GetEpoch()) {
 		return fmt.Errorf("epoch %d of node %q comes after epoch %d of %q", rec.GetEpoch(), id, last.epoch, last.node)
 	}
+
 	l := &incarnation{
 		node:       id,
 		epoch:      rec.GetEpoch(),
@@ -168,6 +169,7 @@ func (b *restorer) addIncarnation(rec *fsmpb.SnapshotNode) error {
 	if l.orphanedAt > b.index || l.orphanedAt > 0 && !l.orphaned {
 		return fmt.Errorf("node %q has invalid orphaning index %d in a snapshot at index %d (orphaned: %v)", id, l.orphanedAt, b.index, l.orphaned)
 	}
+
 	n, known := b.nodes.Get(id)
 	if !known {
 		n = &node{id: id}
@@ -192,6 +194,7 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 	if rec.GetProducer() == nil {
 		return fmt.Errorf("session %v has no producer", id)
 	}
+
 	name := ProducerID(rec.GetProducer())
 	p, known := b.producers.Get(name)
 	if !known {
@@ -199,6 +202,7 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 		b.producers.Set(name, p)
 		b.counts.Producers++
 	}
+
 	s := &session{
 		id:       id,
 		producer: p.id,
@@ -210,6 +214,7 @@ func (b *restorer) addSession(rec *fsmpb.SnapshotSession) error {
 		return fmt.Errorf("session %v: %w", id, err)
 	}
 	b.facts += s.aside.facts(id)
+
 	l.sessions.Set(restored, id.Serial, s)
 	if !s.inactive {
 		p.active++
@@ -267,6 +272,7 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if n := len(rec.GetDeclared()); n > 0 && (n != len(rec.Channels) || slices.Max(rec.Declared) == 0) {
 		return fmt.Errorf("the declarations do not match the channels")
 	}
+
 	b.lastName = rec.GetName()
 	t := newTopic(rec.GetName(), b.index)
 	if err := b.addHoldings(t, rec); err != nil {
@@ -280,6 +286,7 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 			return err
 		}
 	}
+
 	for i, tomb := range rec.GetTombstones() {
 		producer := tomb.GetProducer()
 		if _, listed := t.listings.Get(producer); !listed {
@@ -296,6 +303,7 @@ func (b *restorer) addTopic(rec *fsmpb.SnapshotTopic) error {
 	if t.tombstones.Len() > 0 {
 		b.tombstoned.Load(t.name)
 	}
+
 	b.topics.Set(restored, t.name, t)
 	b.facts += topicFact(t.name)
 	b.counts.Topics++
@@ -315,6 +323,7 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		if int64(place) >= int64(len(b.sessions)) {
 			return fmt.Errorf("a registration refers to session %d, but there are only %d sessions", place, len(b.sessions))
 		}
+
 		s := b.sessions[place]
 		h := holding{session: s.id, inactive: s.inactive}
 		if n := len(held.GetChannels()); n > 0 {
@@ -328,6 +337,7 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 			holders[at]++
 			b.facts += registrationFact(t.name, h.channels[j], s.id)
 		}
+
 		l, listed := t.listings.Get(s.producer)
 		if !listed {
 			l = &listing{info: s.of.info}
@@ -338,6 +348,8 @@ func (b *restorer) addHoldings(t *Topic, rec *fsmpb.SnapshotTopic) error {
 		b.facts += registrationFact(t.name, "", s.id)
 		b.counts.Registrations += 1 + len(h.channels)
 	}
+
+	// The channels come last, because an ephemeral channel stores the number of its holders.
 	for i, name := range rec.GetChannels() {
 		c := channel{name: name}
 		if len(rec.Declared) > 0 {
@@ -378,6 +390,7 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if rec.GetRecords() != count {
 		return fmt.Errorf("read %d records, but the trailer reports %d", count, rec.GetRecords())
 	}
+
 	if err := b.addNotes(rec); err != nil {
 		return err
 	}
@@ -405,6 +418,8 @@ func (b *restorer) finish(rec *fsmpb.SnapshotTrailer, count uint64) error {
 	if err := b.addLifeCycle(rec.GetLifeCycle()); err != nil {
 		return err
 	}
+
+	// Each step has added to b.facts, so the hash can be compared only now.
 	if hash := mix(b.facts); rec.GetHash() != hash {
 		return fmt.Errorf("the restored registry has hash %016x, but the trailer reports %016x", hash, rec.GetHash())
 	}

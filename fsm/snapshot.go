@@ -57,6 +57,8 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 		Index:   v.index,
 		Term:    v.term,
 	}}})
+
+	// A topic refers to sessions by their position, so the sessions come first.
 	places := sw.writeIncarnations(v)
 	v.topics.Scan(func(_ string, t *Topic) bool {
 		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Topic{Topic: topicRecord(t, places)}})
@@ -74,6 +76,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	for s := range v.ReplicaSets() {
 		sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_ReplicaSet{ReplicaSet: s}})
 	}
+
 	sw.write(&fsmpb.SnapshotRecord{Kind: &fsmpb.SnapshotRecord_Trailer{Trailer: &fsmpb.SnapshotTrailer{
 		Records: sw.records,
 		Hash:    v.Hash(),
@@ -131,6 +134,7 @@ func (v *View) versionWithoutPolicies() uint32 {
 	if len(v.journal)+len(v.notices) > 0 {
 		return 3
 	}
+
 	version := uint32(1)
 	v.producers.Scan(func(_ string, p *producer) bool {
 		for i, id := range p.sessions {
@@ -226,6 +230,7 @@ func (sw *snapshotWriter) writeIncarnations(v *View) map[*SessionID]uint32 {
 		}
 		return sw.err == nil
 	})
+
 	v.nodes.Scan(func(_ string, n *node) bool {
 		for _, l := range n.incarnations {
 			l.sessions.Scan(func(_ uint64, s *session) bool {

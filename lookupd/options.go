@@ -131,6 +131,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 	if o.MaxConnections < 1 {
 		return errors.New("--max-connections must be at least 1")
 	}
+
 	if (o.ClientTLSCert == "") != (o.ClientTLSKey == "") {
 		return errors.New("--tls-cert and --tls-key must be set together")
 	}
@@ -140,6 +141,7 @@ func (o *Options) validate(w *typed.Warnings) error {
 	if err := o.validateListeners(w); err != nil {
 		return err
 	}
+
 	unreachable := o.normalizeBroadcastAddress()
 	clustered := o.member().Clustered()
 	if unreachable != nil && clustered && o.RaftAdvertise == "" && len(o.InitialCluster) == 0 {
@@ -148,6 +150,8 @@ func (o *Options) validate(w *typed.Warnings) error {
 	if err := o.validateMember(); err != nil {
 		return err
 	}
+
+	// This follows validateMember, which determines RaftAdvertise.
 	switch {
 	case unreachable == nil:
 	case clustered: // nsqds and nsqctl find the other members by this address
@@ -175,6 +179,7 @@ func (o *Options) validateMember() error {
 	if o.defaultNodeID {
 		o.NodeID = replica.DefaultNodeID(o.DataPath, o.NodeID, o.InitialCluster)
 	}
+
 	m := o.member()
 	if !m.Clustered() && (o.TLSCert != "" || o.RaftAdvertise != "") {
 		return errors.New("--raft-tls-* and --raft-advertise apply only to cluster members and require --data-path")
@@ -185,6 +190,7 @@ func (o *Options) validateMember() error {
 	if o.RaftAllowPlaintext && o.TLSCert == "" {
 		return errors.New("--raft-allow-plaintext requires --raft-tls-cert")
 	}
+
 	if m.Clustered() {
 		if err := typed.Address(o.RaftAddress); err != nil {
 			return fmt.Errorf("--raft-address %w", err)
@@ -195,6 +201,7 @@ func (o *Options) validateMember() error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
+
 	o.RaftAdvertise = m.RaftAdvertise
 	o.HeartbeatTimeout, o.ElectionTimeout, o.LeaderLeaseTimeout = m.HeartbeatTimeout, m.ElectionTimeout, m.LeaderLeaseTimeout
 	return nil

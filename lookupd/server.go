@@ -187,6 +187,7 @@ func (s *Server) openReplica() (err error) {
 	if s.opts.TLSRequired { // so that no client first sends its token in plaintext
 		s.env.HTTP = "https://" + s.env.HTTP
 	}
+
 	s.cleanups = append(s.cleanups, s.dialer.Close)
 	s.env.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return s.dialer.DialContext(ctx, "tcp", addr)
@@ -195,6 +196,7 @@ func (s *Server) openReplica() (err error) {
 		s.env.TLS, s.env.AllowPlaintext = s.raftTLS, s.opts.RaftAllowPlaintext
 	}
 	s.env.Expiry, s.env.UnappliedFiles = s.expiry, s.reloads.Unapplied
+
 	if s.member, err = replica.Open(s.opts.member(), s.env, s.sessions, s.log); err != nil {
 		return err
 	}
@@ -204,6 +206,7 @@ func (s *Server) openReplica() (err error) {
 		// connections wait in the listen backlog.
 		s.member.AwaitReady(standaloneReadyWait)
 	}
+
 	s.metrics.Watch(s.member, s.sessions.Len, s.member.Stats)
 	s.metrics.WatchStorage(s.member)
 	s.metrics.WatchReloads(&s.reloads)

@@ -69,6 +69,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		d.log.Debug("lost leadership before applying the first entry of the term", "term", number, "err", err)
 		return
 	}
+
 	t := &term{number: number, since: time.Now()}
 	d.graceTimers.start(t.since)
 	defer d.graceTimers.stop()
@@ -95,6 +96,7 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		case <-ctx.Done():
 			return
 		}
+
 		now := time.Now()
 		late := now.Sub(last) > lateTick
 		last = now
@@ -105,12 +107,14 @@ func (d *duties) lead(ctx context.Context, number uint64) {
 		if late {
 			continue
 		}
+
 		for more := true; more && ctx.Err() == nil; {
 			var err error
 			if more, err = d.run(ctx, t); err != nil && ctx.Err() == nil {
 				d.log.Debug("leader maintenance failed", "term", number, "err", err)
 			}
 		}
+		// The time that the work took must not make the next tick count as late.
 		last = time.Now()
 	}
 }
@@ -150,12 +154,14 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 		defer cancel()
 		return false, d.proposer.applyNoop(ctx)
 	}
+
 	d.logDecisions(t, time.Now()) // decisions that were committed after their proposal timed out
 	decisions, more := d.dueDecisions(t, time.Now())
 	d.promote(ctx)
 	if len(decisions) == 0 {
 		return false, nil
 	}
+
 	// The decisions are valid only if this member was still the leader after it read the clock.
 	// Each decision also carries its term, and has no effect if it is committed in another term.
 	confirm, cancel := context.WithTimeout(ctx, dutyTimeout)
@@ -164,8 +170,10 @@ func (d *duties) run(ctx context.Context, t *term) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	ctx, cancel = context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
+	// All decisions are submitted before the first wait, so that they can share a batch.
 	proposals := make([]*Proposal, len(decisions))
 	for i, m := range decisions {
 		proposals[i] = d.proposer.submit(ctx, m)
@@ -189,6 +197,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 	if !d.quorum.stopping.Load() {
 		t.leases.renewed(incarnation{d.quorum.node, d.proposer.epoch()})
 	}
+
 	for i, l := range lives {
 		id := incarnation{l.Node, l.Epoch}
 		known[id] = true
@@ -199,6 +208,7 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 			waiting[id] = true
 			waited = d.graceTimers.elapsed(l, silent)
 		}
+
 		switch {
 		case !l.Orphaned && silent > leaseTTL:
 			t.leases.setDecision(id, decidedOrphan)
@@ -215,8 +225,10 @@ func (d *duties) dueDecisions(t *term, now time.Time) (decisions []*fsmpb.Mutati
 			decisions = append(decisions, fsm.EndNode(l.Node, l.Epoch, t.number, endChunk))
 		}
 	}
+
 	t.leases.forget(known)
 	d.graceTimers.retain(waiting)
+
 	for stone := range view.Tombstones() {
 		if len(decisions) >= maxClears {
 			break

@@ -48,8 +48,10 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	if err != nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, max(renewTimeout, d.quorum.contactTimeout()))
 	defer cancel()
+	// The time is taken before the request, so that the staleness derived from it is never understated.
 	v, asked := d.local.view(), time.Now()
 	_, write := d.succession.writeLatency()
 	set, sets := d.commandSets.snapshot(d.quorum.self)
@@ -69,6 +71,7 @@ func (d *duties) renewWith(ctx context.Context, id raft.ServerID, addr raft.Serv
 	default:
 		return
 	}
+
 	d.liveVoters.Store(resp.Live)
 	d.graceTimers.replace(resp.Waits, time.Now())
 	d.commandSets.replace(resp)

@@ -75,6 +75,7 @@ func (p *linkProber) run(ctx context.Context) {
 			t.disconnect()
 		}
 	}()
+
 	tick := time.NewTimer(cadence.Until(linkTick))
 	defer tick.Stop()
 	var changed time.Time
@@ -87,6 +88,8 @@ func (p *linkProber) run(ctx context.Context) {
 				delete(targets, s)
 			}
 		}
+
+		// All links are observed before any is probed, because a change in one makes the probes of all due.
 		for _, s := range peers {
 			if targets[s] == nil {
 				targets[s] = &probeTarget{server: s}
@@ -95,6 +98,7 @@ func (p *linkProber) run(ctx context.Context) {
 				changed = now
 			}
 		}
+
 		for _, s := range peers {
 			t := targets[s]
 			due := now.Sub(changed) < hurryPeriod || now.Sub(t.last) > idleProbeInterval-linkTick/2 || p.workFailed(s.ID).After(t.last)
@@ -106,6 +110,7 @@ func (p *linkProber) run(ctx context.Context) {
 				})
 			}
 		}
+
 		select {
 		case <-tick.C:
 			tick.Reset(cadence.Until(linkTick))

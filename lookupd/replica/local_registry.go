@@ -83,6 +83,7 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 		c.registry.Advance(meta.Index, meta.Term) // a recovery's snapshot may end with an entry that is not a command
 		log.Info("restored snapshot", "id", meta.ID, "index", meta.Index)
 	}
+
 	mark, err := store.Mark.Load()
 	if err != nil {
 		return 0, err
@@ -94,6 +95,8 @@ func (c *localRegistry) restore(store *storage.Store, path string, log hclog.Log
 	if err := store.CheckComplete(path, snapshots, mark, last); err != nil {
 		return 0, err
 	}
+
+	// Entries after the mark may be uncommitted, so only Raft may deliver them.
 	for index := c.view().Index() + 1; index <= min(mark, last); index++ {
 		bytes, err := c.replay(store, index)
 		if err != nil {

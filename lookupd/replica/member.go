@@ -121,10 +121,13 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if _, err := env.Store.store.Log.MeasureWrite(); err != nil {
 		return nil, fmt.Errorf("measure the write latency of the data directory: %w", err)
 	}
+
 	started := time.Now()
 	m := &Member{opts: opts, log: log, store: env.Store.store, closeStore: env.Store.Close, local: newLocalRegistry(opts.TombstoneLifetime, started, env.Fatal)}
 	who := m.store.Identity()
 	m.quorum = &quorum{node: who.Node, instance: who.Instance, self: serverID(who.Node, who.Instance), heartbeat: opts.HeartbeatTimeout, log: log}
+
+	// A forced recovery rewrites the stored state, so it precedes the restore.
 	if err := forceNewCluster(m.store, m.raftConfig(), opts.address()); err != nil {
 		return nil, err
 	}
@@ -138,6 +141,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err := m.store.ResetUnfinishedBootstrap(); err != nil {
 		return nil, err
 	}
+
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.openPort(env)
 	defer func() {
@@ -149,6 +153,7 @@ func Open(opts *Options, env Environment, sessions Sessions, log hclog.Logger) (
 	if err := m.openRaft(env, len(initial) <= 1 && opts.Join == ""); err != nil {
 		return nil, err
 	}
+
 	m.createComponents(env, sessions, initial, started)
 	m.maintenance.replayed = replayed
 	m.maintenance.measureDisk()
@@ -236,12 +241,14 @@ func (m *Member) start() {
 		&peerService{proposer: m.proposer, reads: m.reads, duties: m.duties, succession: m.succession, membership: m.membership, report: m.report, prober: m.prober},
 		&introductionService{membership: m.membership, report: m.report},
 	)
+
 	m.wg.Go(func() { m.quorum.watch(m.ctx, m.duties.lead, m.succession.holdBack) })
 	m.wg.Go(func() { m.succession.watchLeaderCrash(m.ctx) })
 	m.wg.Go(func() { m.proposer.writer.run(m.ctx) })
 	m.wg.Go(func() { m.duties.renew(m.ctx) })
 	m.wg.Go(func() { m.runMaintenance(m.ctx) })
 	m.wg.Go(func() { m.reads.becomeReady(m.ctx) })
+
 	if m.opts.Clustered() {
 		tuner := &tuner{
 			raft: m.raft, quorum: m.quorum, transfers: m.proposer.transfers, needed: m.transport.NeededTimeouts, opts: m.opts, log: m.log,
@@ -254,6 +261,7 @@ func (m *Member) start() {
 		m.wg.Go(func() { tuner.run(m.ctx) })
 		m.wg.Go(func() { m.report.disk.run(m.ctx) })
 	}
+
 	if m.movedFrom != "" {
 		m.wg.Go(func() { m.membership.relocate(m.ctx, m.movedFrom) })
 	}

@@ -104,6 +104,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 	if err := typed.Reachable(req.Address); err != nil {
 		return fmt.Errorf("%w: address %q: %w", ErrRejected, req.Address, err)
 	}
+
 	id := serverID(req.Node, req.Instance)
 	for _, s := range m.quorum.servers() {
 		switch {
@@ -124,6 +125,7 @@ func (m *membership) acceptJoin(ctx context.Context, req *peerpb.JoinRequest) er
 			return Conflict(fmt.Sprintf("ADDRESS_TAKEN: %s is the address of member %s", req.Address, nodeOf(s.ID)))
 		}
 	}
+
 	m.log.Info("adding a member as a non-voter", "member", req.Node, "instance", req.Instance, "address", req.Address)
 	if err := await(ctx, m.configuration.AddNonvoter(id, raft.ServerAddress(req.Address), 0, joinTimeout)); err != nil {
 		return fmt.Errorf("add %s: %w", id, err)
@@ -264,6 +266,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		sleep(ctx, retryPause)
 		gone, voters, live = m.without(id)
 	}
+
 	switch {
 	case len(gone) == 0:
 		return fmt.Errorf("%w: %s is not a member of this cluster", ErrRejected, id)
@@ -278,6 +281,7 @@ func (m *membership) removeLocally(ctx context.Context, id string) error {
 		}
 		return m.removeAt(ctx, next, id)
 	}
+
 	for _, s := range gone {
 		m.log.Warn("removing a member on request", "member", id, "instance", instanceOf(s.ID))
 		err := await(ctx, m.configuration.RemoveServer(s.ID, 0, changeTimeout))

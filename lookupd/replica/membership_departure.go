@@ -47,13 +47,14 @@ func (m *membership) depart(why string) {
 
 // watchRemoval watches for the removal of this instance, and returns after it or when ctx is done.
 // The cluster sends no notification, because the member may be down or partitioned at the time. So
-// It polls the other members while the latest configuration omits this instance or no leader is
+// it polls the other members while the latest configuration omits this instance or no leader is
 // known. It stores the result on disk.
 func (m *membership) watchRemoval(ctx context.Context) {
 	if why, err := m.store.Log.Get(departureKey); err == nil && len(why) > 0 {
 		m.depart(string(why))
 		return
 	}
+
 	heard, checked := time.Now(), time.Now()
 	for ; ctx.Err() == nil; sleep(ctx, cadence.Until(renewEvery)) {
 		if time.Since(checked) >= clusterCheckInterval {
@@ -61,6 +62,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 			m.spreadLineage(ctx)
 			checked = time.Now()
 		}
+
 		known, _ := m.quorum.knownLeader()
 		if known && m.quorum.isMember() || !m.joined() {
 			heard = time.Now()
@@ -69,6 +71,7 @@ func (m *membership) watchRemoval(ctx context.Context) {
 		if m.quorum.isMember() && time.Since(heard) < removalCheckInterval {
 			continue
 		}
+
 		if why := m.queryRemoval(ctx); why != "" {
 			if err := m.store.Log.Set(departureKey, []byte(why)); err != nil {
 				m.log.Error("cannot record on disk that this member has left the cluster", "err", err)
@@ -123,6 +126,7 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 			return ""
 		}
 		asked[addr] = true
+
 		ctx, cancel := context.WithTimeout(ctx, introTimeout)
 		defer cancel()
 		st, err := m.peers.Status(ctx, addr)
@@ -132,6 +136,7 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 		if err != nil || st.LeaderAddress == "" || st.Cluster != m.store.ClusterID() {
 			return ""
 		}
+
 		var resp *peerpb.BelongsResponse
 		err = m.peers.Introduce(ctx, st.LeaderAddress, func(c peerpb.IntroductionClient) error {
 			resp, err = c.Belongs(ctx, &peerpb.BelongsRequest{Cluster: m.store.ClusterID(), Server: string(m.quorum.self)})
@@ -143,6 +148,7 @@ func (m *membership) queryRemoval(ctx context.Context) string {
 		}
 		return resp.Out
 	}
+
 	for _, s := range m.quorum.servers() {
 		if why := ask(string(s.Address)); why != "" {
 			return why

@@ -59,12 +59,14 @@ func (m *membership) addLocally(ctx context.Context, address string) (id, refusa
 	if refusal := m.addRefusal(st); refusal != "" {
 		return "", refusal, nil
 	}
+
 	if st.Address != address {
 		// The other members will dial the advertised address.
 		if at, err := m.askWithin(ctx, st.Address); err != nil || at.Instance != st.Instance {
 			return "", fmt.Sprintf("%s: %s is not reachable at its advertised address %s (%v); check its --raft-advertise", refusedUnreachable, st.Node, st.Address, err), nil
 		}
 	}
+
 	err = m.peers.Introduce(ctx, st.Address, func(c peerpb.IntroductionClient) error {
 		_, err := c.Invite(ctx, &peerpb.InviteRequest{Via: m.opts.address()})
 		return err

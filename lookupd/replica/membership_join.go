@@ -80,6 +80,7 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 		// A cluster added this node, but the node stopped before it stored the cluster ID.
 		return errors.New("this nsqlookupd was stopped while joining a cluster; restart it with --join")
 	}
+
 	others, silent := m.askInitialMembers(ctx)
 	joined := ""     // a member that used --join, and so cannot confirm --initial-cluster
 	leaderless := "" // a member without a leader; after a recovery, another member may have one
@@ -102,12 +103,16 @@ func (m *membership) tryJoinOrBootstrap(ctx context.Context) error {
 			return fmt.Errorf("%s belongs to a cluster that was formed with --initial-cluster %q, not %q; use --join to join that cluster", id, st.Initial, m.initialKey())
 		}
 	}
+
 	if leaderless != "" {
 		return m.joinVia(ctx, m.initial[leaderless])
 	}
 	if joined != "" {
 		return fmt.Errorf("%s already belongs to a cluster, and no reachable member can confirm that it was formed with this --initial-cluster; use --join to join that cluster", joined)
 	}
+
+	// A member that does not respond may already belong to a cluster, and a bootstrap would then form a second
+	// one.
 	for _, id := range sortedIDs(m.initial) {
 		if err := silent[id]; err != nil {
 			return fmt.Errorf("waiting for %s at %s (all members of --initial-cluster must be running to form the cluster): %s", id, m.initial[id], peernet.Explain(err))
@@ -138,6 +143,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			if err != nil {
 				continue
 			}
+
 			delete(named, addr)
 			own := m.store.ClusterID()
 			switch {
@@ -154,6 +160,7 @@ func (m *membership) checkCluster(ctx context.Context, movedFrom string) {
 			sleep(ctx, clusterCheckInterval)
 		}
 	}
+
 	if strangers >= need && m.store.Identity().Former == "" && ctx.Err() == nil && !m.awaitLeader(ctx) {
 		owner := "cluster " + m.store.ClusterID()
 		if movedFrom != "" {
@@ -252,6 +259,8 @@ func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.St
 		}
 		servers = append(servers, raft.Server{ID: serverID(st.Node, st.Instance), Address: raft.ServerAddress(m.initial[id])})
 	}
+
+	// The ID is stored before the others learn it, so that a repeated attempt offers them the same ID.
 	cluster := m.store.ClusterIDOrNew()
 	if err := m.store.SetClusterID(cluster); err != nil {
 		return err
@@ -267,6 +276,7 @@ func (m *membership) bootstrap(ctx context.Context, others map[string]*peerpb.St
 			return fmt.Errorf("form the cluster with %s: %w", id, err)
 		}
 	}
+
 	if err := m.configuration.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
@@ -314,6 +324,7 @@ func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerp
 	statuses, errs := make([]*peerpb.StatusResponse, len(addresses)), make([]error, len(addresses))
 	stragglers := time.AfterFunc(math.MaxInt64, cancel)
 	defer stragglers.Stop()
+
 	var first sync.Once
 	var wg sync.WaitGroup
 	for i, addr := range addresses {
@@ -325,6 +336,7 @@ func (m *membership) findLeader(ctx context.Context, addresses []string) (*peerp
 		})
 	}
 	wg.Wait()
+
 	best := -1
 	var problems []string
 	for i, st := range statuses {

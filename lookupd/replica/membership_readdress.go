@@ -57,6 +57,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 	summary := fmt.Sprintf("member %s moved from %s to %s, and the cluster has not recorded the new address", m.quorum.node, from, m.opts.address())
 	m.relocateProblem.Store(&summary)
 	m.log.Info("announcing this member's new address", "before", from, "now", m.opts.address())
+
 	log := newRateLimitedLogger(m.log)
 	for began := time.Now(); ctx.Err() == nil && m.departed() == ""; sleep(ctx, joinRetryInterval) {
 		self, _ := findServer(m.quorum.servers(), m.quorum.self)
@@ -65,6 +66,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 			m.log.Info("the cluster has recorded this member's new address")
 			return
 		}
+
 		found := m.findMembers(ctx)
 		var err error
 		if original := found[m.quorum.self]; original == nil {
@@ -76,6 +78,7 @@ func (m *membership) relocate(ctx context.Context, from string) {
 				return
 			}
 		}
+
 		if err != nil && ctx.Err() == nil {
 			m.relocateProblem.Store(new(summary + ": " + err.Error()))
 			log.Warn("the cluster has not recorded this member's new address", "err", err)

@@ -42,6 +42,7 @@ func (m *membership) recover(ctx context.Context) error {
 	case !m.joined() || !m.opts.Clustered():
 		return Conflict("NO_MEMBER: this nsqlookupd does not belong to a cluster")
 	}
+
 	answers, successor := m.askVoters(ctx, &peerpb.StatusRequest{})
 	if successor != "" {
 		return Conflict("ALREADY_RECOVERED: the member at " + successor + " has already forced a new cluster; restart this member with an empty --data-path and --join=" + successor)
@@ -50,17 +51,23 @@ func (m *membership) recover(ctx context.Context) error {
 	if known, _ := m.quorum.knownLeader(); known || m.electorate(answers) > voters/2 {
 		return Conflict(fmt.Sprintf("QUORUM_LIVES: %d of %d voters are reachable and can elect a leader, so no recovery is needed", 1+len(answers), voters))
 	}
+
+	// The new cluster keeps only this member's log.
 	own := logEnd{m.quorum.lastTerm(), m.quorum.raft.LastIndex()}
 	for _, st := range answers {
 		if (logEnd{cmp.Or(st.LastLogTerm, own.term), st.LastLogIndex}).compare(own) > 0 { // an older version does not report the term
 			return Conflict(fmt.Sprintf("OTHER_KNOWS_MORE: %s has a newer log (index %d, term %d) than this member (index %d, term %d); recover from that member instead", st.Node, st.LastLogIndex, st.LastLogTerm, own.index, own.term))
 		}
 	}
+
 	if err := m.checkRecoverySpace(); errors.Is(err, storage.ErrNoSpace) {
 		return Conflict("NO_ROOM: " + err.Error())
 	} else if err != nil {
 		return err
 	}
+
+	// The claim precedes its announcement. Of two connected members that recover at once, at least one therefore
+	// sees the claim of the other.
 	if by := m.claim.acquire(); by != "" {
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + by + " is about to force a new cluster; if it has not done so in a minute, retry on this member")
 	}
@@ -69,6 +76,8 @@ func (m *membership) recover(ctx context.Context) error {
 		m.claim.release()
 		return Conflict("RECOVERY_UNDER_WAY: the member at " + rival + " received a recovery request at the same time; retry on only one of the two members")
 	}
+
+	// Only the intent is stored here. forceNewCluster carries it out at the restart, while Raft is not running.
 	err := m.lineage.merge(ctx, &peerpb.Lineage{Clusters: []string{m.store.ClusterID()}, Addresses: m.knownAddresses()})
 	if err == nil {
 		err = m.store.ChangeIdentity(func(id *storage.Identity) { id.Recovering = storage.RandomID(16) })
@@ -77,6 +86,7 @@ func (m *membership) recover(ctx context.Context) error {
 		m.claim.release()
 		return err
 	}
+
 	m.log.Warn("forcing a new single-member cluster on request: the quorum is lost", "cluster", m.store.ClusterID(), "entry", own.index)
 	m.fatal(ErrRestart)
 	return nil

@@ -120,6 +120,7 @@ func (o *Options) validateCluster() error {
 	if !validNodeID(o.NodeID) {
 		return fmt.Errorf("--node-id %q must be 1 to 64 letters, digits, '.', '-' or '_'", o.NodeID)
 	}
+
 	members, err := parseMembers(o.InitialCluster)
 	if err != nil {
 		return err
@@ -135,12 +136,14 @@ func (o *Options) validateCluster() error {
 			return fmt.Errorf("--raft-advertise %s differs from the address of %s in --initial-cluster, %s", o.RaftAdvertise, o.NodeID, self)
 		}
 	}
+
 	if o.RaftAdvertise == "" {
 		o.RaftAdvertise = o.Fallback
 	}
 	if err := typed.Reachable(o.RaftAdvertise); err != nil {
 		return fmt.Errorf("--raft-advertise %w", err)
 	}
+
 	if o.Join != "" && o.Join != joinWait && len(o.joinAddresses()) == 0 {
 		return fmt.Errorf("--join %q has no address", o.Join)
 	}

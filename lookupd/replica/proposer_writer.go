@@ -126,6 +126,7 @@ func (s settlement) resolve() {
 
 // run commits batches until ctx is done, and then fails the remaining proposals.
 func (w *writer) run(ctx context.Context) {
+	// A commit can wake many sessions. Another goroutine does that, so that the next batch need not wait.
 	var resolving sync.WaitGroup
 	resolving.Go(func() {
 		for s := range w.settled {
@@ -135,6 +136,7 @@ func (w *writer) run(ctx context.Context) {
 	defer resolving.Wait()
 	defer close(w.settled)
 	defer w.drain()
+
 	if w.begin(ctx) != nil {
 		return
 	}
@@ -147,6 +149,9 @@ func (w *writer) run(ctx context.Context) {
 				return
 			}
 		}
+
+		// The batch is filled after the wait for a leader, so that it omits the proposals that were cancelled
+		// meanwhile.
 		if w.awaitLeader(ctx) != nil {
 			return
 		}
@@ -154,6 +159,7 @@ func (w *writer) run(ctx context.Context) {
 		if len(batch.Mutations) == 0 {
 			continue
 		}
+
 		outcome, err := w.deliver(ctx, batch)
 		switch {
 		case err == nil:
@@ -165,6 +171,7 @@ func (w *writer) run(ctx context.Context) {
 			w.requeue()
 		case errors.Is(err, ErrRejected):
 			w.log.Error("a batch of registry changes was rejected", "err", err)
+			// The batch has reached no log, so the next one takes its sequence number.
 			w.sequence--
 			w.resolveHeld(fmt.Errorf("%w: %w", ErrUnavailable, err))
 		default: // ctx has ended
@@ -268,6 +275,8 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 	if err != nil {
 		return fsm.Outcome{}, fmt.Errorf("%w: %w", ErrRejected, err)
 	}
+
+	// Every attempt sends the same bytes. The state machine answers a duplicate with the recorded outcome.
 	sent := false
 	for {
 		begun := time.Now()
@@ -295,6 +304,7 @@ func (w *writer) deliver(ctx context.Context, batch *fsmpb.Batch) (fsm.Outcome, 
 			}
 			w.log.Debug("the outcome of a batch is unknown; sending it again", "sequence", batch.Sequence, "err", err)
 		}
+
 		sleep(ctx, retryPause)
 		if err := w.awaitLeader(ctx); err != nil {
 			return fsm.Outcome{}, err

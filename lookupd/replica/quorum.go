@@ -289,6 +289,7 @@ func (q *quorum) watch(ctx context.Context, lead func(ctx context.Context, term 
 			stop()
 			stop, term = during(ctx, func(ctx context.Context) { lead(ctx, now) }), now
 		}
+
 		select {
 		case <-events:
 			q.recordLeader()

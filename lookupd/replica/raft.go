@@ -38,6 +38,7 @@ func (m *Member) openRaft(env Environment, only bool) error {
 			return err
 		}
 	}
+
 	cache, err := raft.NewLogCache(logCache, m.store.Log)
 	if err != nil {
 		return err
@@ -49,16 +50,19 @@ func (m *Member) openRaft(env Environment, only bool) error {
 	m.transport.CheckSnapshots(func(offered *raft.InstallSnapshotRequest) error {
 		return errors.Join(m.logs.offer(offered), m.store.Dir.CheckSpace(offered.Size))
 	})
+
 	machine := m.local.marked(m.store, m.logs, env.Metrics.Snapshot)
 	m.store.Log.SealVote()
 	if err := m.detectMove(machine); err != nil {
 		return err
 	}
+
 	m.snapshots = &raftSnapshots{SnapshotStore: m.store.Snapshots}
 	m.raft, err = raft.NewRaft(cfg, machine, m.logs, m.store.Log.Stable(m.ctx.Done(), m.log), m.snapshots, m.transport)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+
 	m.solitude.raft.Store(m.raft)
 	m.snapshots.raft.Store(m.raft)
 	m.transport.Attach(m.raft)

@@ -86,6 +86,7 @@ func (t *tuner) setWithLease(c raft.ReloadableConfig) error {
 func (t *tuner) tune() error {
 	heartbeat, election := t.needed()
 	t.quorum.neededTimeout.Store(int64(max(election, t.floor)))
+
 	state := t.raft.State()
 	current := t.raft.ReloadableConfig()
 	next := current
@@ -99,11 +100,13 @@ func (t *tuner) tune() error {
 	if next == current {
 		return nil
 	}
+
 	t.log.Debug("adapting the Raft timeouts", "heartbeat", next.HeartbeatTimeout, "election", next.ElectionTimeout)
 	t.transfers.allow(next.ElectionTimeout)
 	if t.floor > next.HeartbeatTimeout {
 		return t.setWithLease(next) // ReloadConfig rejects a lease above the heartbeat timeout
 	}
+
 	if state == raft.Candidate {
 		// Raft restarts a running election timer only when the heartbeat timeout decreases.
 		above := next

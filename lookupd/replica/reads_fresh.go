@@ -74,9 +74,11 @@ func (r *reads) becomeReady(ctx context.Context) {
 	defer patience.Stop()
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
+
 	var caughtUp time.Time
 	var renewals uint64
 	for {
+		// The channels are taken before the state is read, so that no change in between is missed.
 		applied, leading := r.local.viewChanged.wait(), r.quorum.leading.wait()
 		reported := r.settling.changed.wait()
 		if f := r.freshness(); f.LeaderKnown {
@@ -97,6 +99,7 @@ func (r *reads) becomeReady(ctx context.Context) {
 				patience.Reset(r.serveStaleAfter)
 			}
 		}
+
 		select {
 		case <-applied:
 		case <-leading:

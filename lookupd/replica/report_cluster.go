@@ -34,6 +34,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		Namesakes: findDuplicateAddresses(v), Orphans: orphans(v), Strays: strays(v, now),
 		UnplannedElections: len(r.duties.elections.ages()),
 	}
+
 	presence.Fill(st, v, presence.Missing(v, now), now)
 	_, simulated := presence.CountSimulated(v)
 	st.SimulatedNSQDs = &simulated
@@ -44,6 +45,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		st.Moving = *why
 	}
 	st.LeftBehind = r.membership.splitMembers.ids()
+
 	servers := r.quorum.servers()
 	answers := r.askMembers(ctx, servers, &peerpb.StatusRequest{})
 	for i, s := range servers {
@@ -54,7 +56,9 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 	if by := r.membership.recoveredBy.Load(); by != nil {
 		st.RecoveredBy = by.address
 	}
+
 	var healthy []string
+	// This member may lag itself, so lags are measured from the highest commit index that any member reports.
 	commit := own.CommitIndex
 	for _, a := range answers {
 		commit = max(commit, a.GetCommitIndex())
@@ -78,6 +82,7 @@ func (r *report) cluster(ctx context.Context) *cluster.Status {
 		}
 		st.Members = append(st.Members, m)
 	}
+
 	switch {
 	case !r.opts.Clustered():
 		st.Role = "alone"
@@ -113,6 +118,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	if st.StatusResponse == nil {
 		return m
 	}
+
 	m.HTTPAddress, m.TCPAddress, m.Version, m.Ready, m.Term = st.HttpAddress, st.TcpAddress, st.Version, st.Ready, st.Term
 	m.AppliedIndex, m.LastLogIndex, m.LastLogTerm, m.RegistryHash = st.AppliedIndex, st.LastLogIndex, st.LastLogTerm, hashText(st.Hash)
 	m.Registry, m.BrokenLinks = r.compareHash(st.StatusResponse), brokenLinks(st.StatusResponse)
@@ -124,6 +130,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	if commit > st.AppliedIndex {
 		m.Lag = commit - st.AppliedIndex
 	}
+
 	m.UptimeSeconds, m.SnapshotIndex = int64(time.Duration(st.Uptime).Seconds()), st.SnapshotIndex
 	m.DataBytes, m.DiskFreeBytes, m.CertificateExpires = st.DataBytes, st.DiskFreeBytes, st.CertificateExpires
 	m.FsyncP99MS, m.CommitP99MS = milliseconds(time.Duration(st.FsyncP99)), milliseconds(time.Duration(st.CommitP99))

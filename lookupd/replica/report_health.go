@@ -84,12 +84,14 @@ func (r *report) stats() Stats {
 		FollowerLag: make(map[string]uint64), Links: make(map[string]cluster.LinkKind),
 		UnplannedElections: len(r.duties.elections.ages()),
 	}
+
 	for _, s := range r.quorum.linkPeers() {
 		st.Links[nodeOf(s.ID)] = linkKind(r.quorum.links.outbound(s.ID))
 	}
 	if used := r.maintenance.used.Load(); used != nil {
 		st.DataBytes, st.DiskFreeBytes = used.Data, used.Free
 	}
+
 	for _, s := range r.quorum.servers() {
 		if s.Suffrage == raft.Voter {
 			st.Voters++
@@ -98,6 +100,7 @@ func (r *report) stats() Stats {
 			st.FollowerLag[nodeOf(s.ID)] = st.LastLogIndex - min(st.LastLogIndex, contact.LastLog)
 		}
 	}
+
 	live := 0 // counted by the leader, because only its links decide about commits
 	switch {
 	case !st.HasLeader:

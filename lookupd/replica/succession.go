@@ -71,9 +71,11 @@ func (s *succession) transferOnLeader(ctx context.Context, to string) error {
 // re-elected, because two transfers in one term can leave Raft stuck (see transferWatch).
 func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.Server, err error) {
 	for asked := uint64(0); ; {
+		// The channel is taken before the leader is read, so that no change in between is missed.
 		_, changed := s.quorum.knownLeader()
 		next.Address, next.ID = s.quorum.raft.LeaderWithID()
 		term := s.quorum.raft.CurrentTerm()
+
 		switch {
 		case s.quorum.leads() && term != asked:
 			err = s.transferLocally(ctx, to)
@@ -93,6 +95,7 @@ func (s *succession) transferAndWait(ctx context.Context, to string) (next raft.
 		case next.ID != "" && next.ID != s.quorum.self:
 			return next, nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -72,18 +72,22 @@ func (s *succession) watchLeaderCrash(ctx context.Context) {
 			if s.quorum.links.outbound(l.id) == peerpb.LinkState_LINK_UNREACHABLE {
 				continue // the leader has been refusing connections while it sent heartbeats
 			}
+
 			for len(s.lost) > 0 {
 				<-s.lost // the following probe covers these events too
 			}
 			if !s.crashed(ctx, l.addr) {
 				continue
 			}
+
 			if !s.awaitTurn(ctx, l.id) {
 				continue
 			}
+			// Another member may have started an election during the probe or the wait.
 			if now, ok := s.following(); !ok || now != l || ctx.Err() != nil {
 				continue
 			}
+
 			stoodAgainst = l
 			s.log.Warn("the leader's process has exited; starting an election", "leader", nodeOf(l.id), "term", l.term)
 			campaign, cancel := context.WithTimeout(ctx, campaignTimeout)

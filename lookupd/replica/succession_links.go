@@ -121,6 +121,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		now := time.Now()
 		if known, _ := s.quorum.knownLeader(); known {
 			hadLeader = now
@@ -130,6 +131,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 		unfit := outmatched(voters, own, rivals)
 		s.abstains.Store(unfit && now.Sub(hadLeader) < abstainTimeouts*s.quorum.probeTimeout())
 		s.quorum.transport.Abstain(s.abstains.Load())
+
 		if !s.quorum.leads() || s.quorum.stopping.Load() {
 			pacer.withdraw()
 			continue
@@ -139,6 +141,7 @@ func (s *succession) watchLinks(ctx context.Context) {
 			// this leader would not notice that it has been replaced.
 			s.quorum.raft.VerifyLeader()
 		}
+
 		own.possible += s.congestedLinks(rivals)
 		if m, ok := chooseMove(voters, own, rivals); !ok {
 			pacer.withdraw()

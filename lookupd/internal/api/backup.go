@@ -57,6 +57,7 @@ func (a *Server) restore(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, httpapi.NewError(http.StatusBadRequest, "INVALID_BACKUP: "+err.Error())
 	}
+
 	own := a.member.ClusterID()
 	if own == "" {
 		return nil, errNodeNotReady
@@ -64,12 +65,15 @@ func (a *Server) restore(r *http.Request) (any, error) {
 	if about.ClusterID != own && params.Get("other_cluster") != "true" {
 		return nil, httpapi.NewError(http.StatusConflict, fmt.Sprintf("BACKUP_OF_ANOTHER_CLUSTER: the backup is from cluster %s, but this is cluster %s", about.ClusterID, own))
 	}
+
+	// The plan lists what the registry lacks, so it needs a view with every committed change.
 	ctx, cancel := context.WithTimeout(r.Context(), mutationTimeout)
 	defer cancel()
 	now, err := a.reg.Consistent(ctx)
 	if err != nil {
 		return nil, errNoLeader
 	}
+
 	elsewhere := about.ClusterID != own
 	lost := planRestore(now, then, elsewhere, fsm.CommandSet)
 	for a.reg.CommandSet() < lost.commandSet() && ctx.Err() == nil {
@@ -82,6 +86,7 @@ func (a *Server) restore(r *http.Request) (any, error) {
 		lost = planRestore(now, then, elsewhere, known)
 	}
 	lost.Backup = *about
+
 	if params.Get("dry_run") == "true" {
 		return lost.Restored, nil
 	}
@@ -138,6 +143,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 		if wire.Ephemeral(name) {
 			continue
 		}
+
 		before, since := then.Paused(name), now.Paused(name)
 		pause := func(channel string, known bool) {
 			m := fsm.SetPaused(name, channel, true)
@@ -156,6 +162,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 				l.CreatedPaused = append(l.CreatedPaused, queue)
 			}
 		}
+
 		var channels []string
 		topic := now.Topic(name)
 		if topic != nil {
@@ -165,6 +172,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 			l.mutations = append(l.mutations, fsm.CreateTopic(name))
 		}
 		pause("", topic != nil)
+
 		for _, channel := range then.Topic(name).Channels() {
 			if wire.Ephemeral(channel) {
 				continue
@@ -177,6 +185,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 			pause(channel, known)
 		}
 	}
+
 	if commandSet >= commandset.AuditLog {
 		l.restoreNotes(now, then, elsewhere)
 	} else {
@@ -185,6 +194,7 @@ func planRestore(now, then *fsm.View, elsewhere bool, commandSet uint32) *restor
 	l.restorePolicies(now, then, elsewhere, commandSet)
 	l.restoreReplicaSets(now, then, commandSet)
 	l.restoreIncidents(now, then, elsewhere, commandSet)
+
 	// The assignments of older nsqds are never restored. An outdated one could make the replica
 	// delete its messages, and running primaries report theirs again.
 	for c := range then.Copies() {

@@ -104,16 +104,19 @@ func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped
 	for i, n := range slices.Backward(backup) {
 		position[restoredID(n.ID)] = i
 	}
+
 	present := make(map[string]bool)
 	current := make(map[string]int) // by subject: the position in backup of now's last entry
 	for _, n := range now.Journal() {
 		id := restoredID(n.ID)
 		i, ok := position[id]
 		if !ok {
+			// An entry that the backup lacks counts as newer than all of the backup.
 			i = len(backup)
 		}
 		present[id], current[stateSubject(n)] = true, i
 	}
+
 	newest := make(map[string]uint64) // by subject: the highest FirstIndex so far
 	for i, n := range backup {
 		id, subject, first := restoredID(n.ID), stateSubject(n), presence.FirstIndex(n)
@@ -127,6 +130,7 @@ func mergeJournal(now *fsm.View, backup []fsm.Note) (entries []fsm.Note, skipped
 		}
 		newest[subject] = max(newest[subject], first)
 	}
+
 	fitting := fitJournal(now, entries)
 	return fitting, skipped + len(entries) - len(fitting)
 }

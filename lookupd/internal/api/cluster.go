@@ -14,8 +14,10 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 	handle := func(method, path string, h httpapi.Handler) {
 		rt.V1(method, path, a.metrics.Timed(path, method, h))
 	}
+
 	handle(http.MethodGet, "/cluster/backup", a.backup)
 	rt.V1Body(http.MethodPost, "/cluster/restore", a.metrics.Timed("/cluster/restore", http.MethodPost, a.restore))
+
 	handle(http.MethodGet, "/cluster", func(req *http.Request) (any, error) {
 		st := a.member.ClusterStatus(req.Context())
 		a.completeStatus(st)
@@ -24,6 +26,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		return st, nil
 	})
+
 	handle(http.MethodPost, "/cluster/transfer", func(req *http.Request) (any, error) {
 		q, err := httpapi.Query(req)
 		if err != nil {
@@ -31,6 +34,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		return nil, memberError(a.member.Transfer(req.Context(), q.Get("to")), "INVALID_ARG_TO")
 	})
+
 	handle(http.MethodPost, "/cluster/remove", func(req *http.Request) (any, error) {
 		q, err := httpapi.Query(req)
 		if err != nil {
@@ -41,6 +45,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		return nil, memberError(a.member.Remove(req.Context(), q.Get("node")), "INVALID_ARG_NODE")
 	})
+
 	handle(http.MethodGet, "/cluster/dependents", func(req *http.Request) (any, error) {
 		q, err := httpapi.Query(req)
 		if err != nil {
@@ -55,6 +60,7 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		return map[string][]string{"producers": replica.Dependents(view, q.Get("node"))}, nil
 	})
+
 	handle(http.MethodPost, "/cluster/add", func(req *http.Request) (any, error) {
 		q, err := httpapi.Query(req)
 		if err != nil {
@@ -72,9 +78,11 @@ func (a *Server) clusterRoutes(rt *httpapi.Router) {
 		}
 		return map[string]string{"node": id}, nil
 	})
+
 	handle(http.MethodPost, "/cluster/recover", func(req *http.Request) (any, error) {
 		return nil, memberError(a.member.Recover(req.Context()), "")
 	})
+
 	handle(http.MethodPost, "/cluster/snapshot", func(req *http.Request) (any, error) {
 		index, err := a.member.Snapshot(req.Context())
 		switch {

@@ -107,6 +107,7 @@ func (a *Server) lookup(r *http.Request) (any, error) {
 	if q.forPublisher {
 		return a.lookupForPublisher(r, &q)
 	}
+
 	view, header, err := a.readMerged(r.Context(), &q, (*Server).watchTopic)
 	if err != nil {
 		return nil, err
@@ -116,6 +117,7 @@ func (a *Server) lookup(r *http.Request) (any, error) {
 			Channels: nonNil(allChannels(view)), Producers: a.allProducers(view, a.reg.Now()),
 		}, Header: header}, nil
 	}
+
 	topic := view.Topic(q.topic) // nil for an invalid name
 	if topic == nil && !q.consistent && a.lagging() {
 		return nil, errNodeNotReady // the topic may be among the entries that this member lacks
@@ -123,6 +125,7 @@ func (a *Server) lookup(r *http.Request) (any, error) {
 	if topic == nil {
 		return nil, &httpapi.Error{Status: http.StatusNotFound, Text: "TOPIC_NOT_FOUND", Header: header}
 	}
+
 	body, err := a.lookupBody(topic)
 	if err != nil {
 		return nil, err

@@ -197,6 +197,7 @@ func policyError(err error) error {
 func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), policyTimeout)
 	defer cancel()
+
 	if c.dryRun {
 		view, _, after, err := a.planPolicyChange(ctx, c)
 		if err != nil {
@@ -204,6 +205,7 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		}
 		return policy.Document{Cluster: a.member.ClusterID(), Revision: view.PolicyRevision(), Changed: view.PoliciesChanged(), Policies: after.All()}, nil
 	}
+
 	// Without a quorum, all waiting requests must fail together instead of one per turn.
 	if err := a.awaitConsistent(ctx); err != nil {
 		return nil, err
@@ -212,11 +214,14 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		return nil, errPoliciesBusy
 	}
 	defer a.policyTurns.end()
+
 	for ctx.Err() == nil {
 		view, previous, _, err := a.planPolicyChange(r.Context(), c)
 		if err != nil {
 			return nil, err
 		}
+
+		// The audit log entry is part of the mutation, so it is recorded exactly if the change takes effect.
 		entry := newPolicyEvent(c, previous, a.authorOf(r), time.Now())
 		update := &fsmpb.UpdatePolicies{Before: view.PolicyRevision(), Audit: entry.record()}
 		if c.next != nil {
@@ -224,6 +229,7 @@ func (a *Server) changePolicy(r *http.Request, c policyChange) (any, error) {
 		} else {
 			update.Remove = []*fsmpb.Policy{policies.Stored(policy.Policy{Selector: c.selector})}
 		}
+
 		if result, err := a.commitNew(r, fsm.UpdatePolicies(update)); err != nil {
 			return nil, err
 		} else if result == fsm.ResultOK {

@@ -61,6 +61,7 @@ func parseQuery(r *http.Request) (query, error) {
 	if topic, ok := strings.CutPrefix(raw, "topic="); ok && !strings.ContainsAny(topic, "&%+;") {
 		return query{topic: topic, hasTopic: true}, nil // fast path for the usual request, without a map
 	}
+
 	params, err := httpapi.Query(r)
 	if err != nil {
 		return query{}, err
@@ -73,6 +74,7 @@ func parseQuery(r *http.Request) (query, error) {
 	default:
 		return query{}, errInvalidConsistent
 	}
+
 	switch params.Get("access") {
 	case "w":
 		q.forPublisher, q.zone, q.region = true, params.Get("topology_zone"), params.Get("topology_region")
@@ -80,12 +82,14 @@ func parseQuery(r *http.Request) (query, error) {
 	default:
 		return query{}, errInvalidAccess
 	}
+
 	if params.Has("max_stale") {
 		q.bounded = true
 		if q.maxStale, err = units.ParseDuration(params.Get("max_stale")); err != nil || q.maxStale < 0 {
 			return query{}, errInvalidMaxStale
 		}
 	}
+
 	if params.Has("index") {
 		q.blocking = true
 		if q.index, err = strconv.ParseUint(params.Get("index"), 10, 64); err != nil {
@@ -173,9 +177,12 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 			ending.Stop()
 		}
 	}()
+
 	absent := false // the topic did not exist at the previous check
 	var uncommitted overlayWatch
 	for stop := crowded; ; {
+		// Both precede the read of the state: the staleness is then never understated, and no change of the
+		// overlay is missed.
 		fresh := a.reg.Freshness()
 		var overlayChanged <-chan struct{}
 		if q.merged {
@@ -183,6 +190,7 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		}
 		state := a.stateFor(q)
 		view := state.Committed
+
 		changed, next := watch(a, view, q.topic)
 		if q.topic != "" && view.Topic(q.topic) == nil {
 			if absent {
@@ -193,6 +201,7 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 		if changed > q.index || stop || uncommitted.changed(a, state, q, watch) {
 			return fresh, state
 		}
+
 		var ended <-chan time.Time
 		if !next.IsZero() {
 			left := next.Sub(a.reg.Now())
@@ -203,6 +212,7 @@ func (a *Server) awaitChange(ctx context.Context, q *query, watch watch) (replic
 			}
 			ended = ending.C
 		}
+
 		select {
 		case <-a.reg.Changed(view):
 		case <-overlayChanged:

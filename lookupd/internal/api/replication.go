@@ -103,6 +103,7 @@ func (a *Server) proposeReplication(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	id := p.Primary.ID
 	c := stored.Load(view, id)
 	next, err := replicaset.Apply(c, p, a.replicationFacts(view, id, c))
@@ -114,6 +115,8 @@ func (a *Server) proposeReplication(r *http.Request) (any, error) {
 	if c.Epoch == 0 && view.ReplicaSetCount() >= maxReplicaSets {
 		return nil, errTooManyRecords
 	}
+
+	// The mutation compares the epoch, so it has no effect if another proposal was committed since the read.
 	result, err := a.commitNew(r, stored.Mutation(id, c.Epoch, next))
 	switch {
 	case err != nil:
@@ -124,6 +127,7 @@ func (a *Server) proposeReplication(r *http.Request) (any, error) {
 		a.logger.Warn("message failover: a replica now delivers the messages of its primary",
 			"primary", c.Primary.Address, "replica", p.Member.Address, "completeness", next.Failover.Completeness)
 	}
+
 	if next.Epoch == 0 && c.State == replicaset.FailedOver {
 		a.endResolvedAbsence(r, view, id)
 	}

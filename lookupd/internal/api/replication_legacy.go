@@ -105,6 +105,7 @@ func (a *Server) getCopy(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	view, header, err := a.read(r.Context(), &q, func(_ *Server, v *fsm.View, _ string) (uint64, time.Time) {
 		_, index := lastCopy(v, id)
 		return index, time.Time{}
@@ -116,6 +117,7 @@ func (a *Server) getCopy(r *http.Request) (any, error) {
 	if index == 0 {
 		return nil, errNoCopies
 	}
+
 	switch {
 	case a.primaryDelivers(view, c, index):
 		c.Owner = cluster.OwnerThere
@@ -140,6 +142,7 @@ func (a *Server) recordReplica(r *http.Request) (any, error) {
 	case c.Keeper == "":
 		return nil, errMissingReplica
 	}
+
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
@@ -156,6 +159,7 @@ func (a *Server) recordReplica(r *http.Request) (any, error) {
 	case view.Copy(id).Index > 0 && last == (cluster.Copy{ID: id, NSQD: c.NSQD, Keeper: c.Keeper, Since: last.Since}):
 		return last, nil // primaries repeat this request
 	}
+
 	return c, a.setCopy(r, view, c, strconv.FormatInt(c.Since.UnixNano(), 10))
 }
 
@@ -170,6 +174,7 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 	if keeper == "" {
 		return nil, errMissingReplica
 	}
+
 	if err := a.awaitConsistent(r.Context()); err != nil {
 		return nil, err
 	}
@@ -185,6 +190,7 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 	case params.Get("asked") != "true" && a.primaryDelivers(view, c, index): // asked: the primary requested the failover
 		return nil, errPrimaryListed
 	}
+
 	c.Taken = true
 	decision, decided := strconv.FormatUint(index, 10)+"/taken", c
 	decided.Since = time.Now().UTC()
@@ -194,6 +200,7 @@ func (a *Server) commitFailover(r *http.Request) (any, error) {
 	if err := a.setCopy(r, view, c, decision); err != nil {
 		return nil, err
 	}
+
 	a.logger.Warn("message failover: a replica now delivers the messages of its primary", "primary", c.NSQD, "replica", keeper)
 	return decided, nil
 }

@@ -144,14 +144,18 @@ func (s *subscriber) run(ctx context.Context, requests <-chan wire.SubscriptionR
 		recheck = time.Tick(readyPoll)
 	}
 	s.reloaded = s.api.rules.NextReload()
+
 	for err == nil {
 		if err := s.out.Flush(); err != nil {
 			return err
 		}
+
+		// Changes wait during the rest after a push, so that one push covers a burst of them.
 		changed, overlayChanged := s.changed, s.overlayChanged
 		if resting != nil || len(s.sent) == 0 && !s.wantsPolicies {
 			changed, overlayChanged = nil, nil
 		}
+
 		select {
 		case r := <-requests:
 			err = s.answer(ctx, r)
@@ -309,6 +313,7 @@ func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings
 		_, found := slices.BinarySearch(sorted, name)
 		return found
 	}
+
 	paused := committed.Paused(name)
 	settings := &wire.TopicSettings{Name: name, Paused: has(paused, "")}
 	var channels []string
@@ -320,12 +325,14 @@ func topicSettings(committed, merged *fsm.View, name string) *wire.TopicSettings
 			}
 			channel := wire.ChannelSettings{Name: c, Paused: has(paused, c), Declared: topic.Declared(c)}
 			if committed.Abandoned(name, c) {
+				// An uncommitted registration may have ended the abandonment.
 				channel.Abandoned = merged.Abandoned(name, c)
 				channel.Pending = !channel.Abandoned
 			}
 			settings.Channels = append(settings.Channels, channel)
 		}
 	}
+
 	if topic := merged.TopicOrDormant(name); topic != nil {
 		for _, c := range topic.Channels() {
 			if !wire.Ephemeral(c) && !has(channels, c) {

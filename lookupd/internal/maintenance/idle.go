@@ -117,9 +117,11 @@ func (w *Worker) logExpired(ctx context.Context) {
 func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	last := t.view
 	if last == nil || now.Sub(t.observed) > maxUnobserved {
+		// An nsqd may have come and gone unobserved, so all periods start again.
 		last, t.periods = nil, nil
 	}
 	t.view, t.observed = v, now
+
 	if last == nil || last.PolicyRevision() != v.PolicyRevision() || last.PoliciesChanged() != v.PoliciesChanged() {
 		t.set, _ = policy.NewSet(policies.Of(v)) // nil if this version cannot interpret them
 	}
@@ -127,6 +129,7 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 		t.updatePeriods(now)
 	}
 	t.updateDepartures(last, now)
+
 	c := v.IdleCheck()
 	if last != nil && last.IdleCheck().GetIndex() == c.GetIndex() && last.IdleCheck().GetFinished() == c.GetFinished() {
 		return
@@ -135,6 +138,7 @@ func (t *idleTracker) observe(v *fsm.View, now time.Time) {
 	if !c.GetFinished() {
 		return
 	}
+
 	for _, ch := range c.Channels {
 		name := policy.Selector{Topic: ch.Topic, Channel: ch.Channel}
 		switch p := t.periods[name]; {
@@ -177,6 +181,7 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 	if t.set.ShortestMaxIdle() == 0 {
 		return
 	}
+
 	// The registry does not know the channels of an absent or draining nsqd.
 	t.absences = len(presence.Awaited(v, now)) > 0
 	if t.absences {
@@ -191,6 +196,7 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 			sessions[p.ID] = append(sessions[p.ID], v.Session(id))
 		}
 	}
+
 	t.periods = make(map[policy.Selector]*idlePeriod)
 	for _, topic := range v.TopicNames() {
 		if !v.Topic(topic).Registered() { // consumers cannot subscribe
@@ -201,16 +207,19 @@ func (t *idleTracker) updatePeriods(now time.Time) {
 			if maxIdle == 0 || v.KeepsIdleChannel(topic, channel) {
 				continue
 			}
+
 			name := policy.Selector{Topic: topic, Channel: channel}
 			p := previous[name]
 			if p != nil && p.maxIdle == maxIdle && p.topic == v.Topic(topic) {
 				t.periods[name] = p
 				continue
 			}
+
 			holders := holdersOf(v, sessions, name)
 			if slices.Contains(holders, holder{}) { // upstream nsqd cannot answer
 				continue
 			}
+			// An nsqd that has left took its measurement with it. An additional nsqd answers for itself.
 			if p == nil || p.maxIdle != maxIdle || !containsAll(holders, p.holders) {
 				p = &idlePeriod{maxIdle: maxIdle, since: now, due: now.Add(maxIdle)}
 			}

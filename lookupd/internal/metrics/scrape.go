@@ -78,6 +78,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 		}
 		return 0
 	}
+
 	view := s.reg.View()
 	counts := view.Counts()
 	gauge(descTopics, float64(counts.Topics))
@@ -88,6 +89,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descConnections, float64(s.sessions()))
 	gauge(descPolicies, float64(len(view.Policies())))
 	gauge(descPolicyRevision, float64(view.PolicyRevision()))
+
 	absent := 0
 	for address, standing := range presence.Standings(view, time.Now()) {
 		gauge(descNSQDState, 1, address, string(standing.State))
@@ -113,6 +115,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	gauge(descElections, float64(stats.UnplannedElections))
 	gauge(descVoters, float64(stats.Voters))
 	gauge(descFailureTolerance, float64(stats.FailureTolerance))
+
 	for peer, lag := range stats.FollowerLag {
 		gauge(descFollowerLag, float64(lag), peer)
 	}

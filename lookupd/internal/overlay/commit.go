@@ -45,6 +45,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if !due {
 		return false
 	}
+
 	// The probes change nothing. They queue behind all earlier proposals with an unknown
 	// result, and report which sessions the registry has. They also delay the pass until a
 	// quorum exists, so that it commits the latest net effect.
@@ -56,11 +57,13 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+
 	o.member.Readable(ctx) // waits briefly until the local registry shows the absences that precede the probes
 	p := o.planPass(sessions, found[1:], o.member.CommandSet())
 	for _, s := range p.lost {
 		s.hangUp()
 	}
+
 	if p.enable {
 		// If this fails, the mutations apply as they did before the life cycle.
 		o.member.Submit(ctx, commandset.EnableLifeCycle(o.member.CommandSet()))
@@ -69,6 +72,7 @@ func (o *Overlay) commit(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+
 	for _, s := range o.finishPass(p, results) {
 		s.hangUp()
 	}
@@ -123,6 +127,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 	current := len(o.member.Unapplied()) == 0 // the view includes the probes
 	view := o.member.View()
 	o.restoreLost(view)
+
 	p := new(pass)
 	for i, s := range sessions {
 		if found[i] == fsm.ResultNoSession && s.unopened && !s.doubted && s.absent(view) {
@@ -132,6 +137,7 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 			s.Confirm()
 		}
 	}
+
 	planned := make(map[*Session]bool)
 	for i, s := range sessions {
 		exists := found[i] != fsm.ResultNoSession
@@ -147,9 +153,12 @@ func (o *Overlay) planPass(sessions []*Session, found []fsm.Result, commandSet u
 		}
 		planned[s] = true
 	}
+
+	// Removals wait for the registrations, so that an nsqd that has reconnected is never missing.
 	if o.allPlanned(planned) {
 		p.addRemovals(o, view, commandSet)
 	}
+
 	p.enable = commandSet >= commandset.LifeCycle && !view.LifeCycleEnabled() && (len(o.names) > 0 || slices.ContainsFunc(p.mutations, view.NeedsLifeCycle))
 	o.replay(o.member.Unapplied())
 	return p

@@ -34,21 +34,25 @@ func (s *Sweeper) Sweep(v *fsm.View, now time.Time) (removals []*fsmpb.Mutation)
 			removals = append(removals, removal)
 		}
 	}
+
 	roster, missing := RosterOf(v), Missing(v, now)
 	// An absent nsqd was registered within the retention period.
 	recent := func(id, address string) bool {
 		return roster.Has(id, address) || slices.ContainsFunc(missing, func(a cluster.Absence) bool { return About(a, id, address) })
 	}
+
 	for set := range v.ReplicaSets() {
 		if c := stored.Load(v, set.Primary.Id); c.Expired(now, func(id string) bool { return recent(id, "") }) {
 			consider(fmt.Sprint("set ", c.Primary.ID, " ", c.Epoch), stored.Mutation(c.Primary.ID, c.Epoch, replicaset.Config{}))
 		}
 	}
+
 	for c := range v.Copies() {
 		if now.Sub(Assignment(c).Since) > replicaset.Retention && !recent(c.Owner, c.Nsqd) && !recent("", c.Keeper) {
 			consider(fmt.Sprint("copy ", c.Owner, " ", c.Index), fsm.RemoveCopy(c.Owner, c.Index))
 		}
 	}
+
 	for _, i := range v.Incidents() {
 		if expired(i, now) {
 			consider(fmt.Sprint("incident ", i.Kind, " ", i.DataId, " ", i.Address, " ", i.Since), fsm.UpdateIncidents(&fsmpb.UpdateIncidents{Remove: []*fsmpb.Incident{i}}))

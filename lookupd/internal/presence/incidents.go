@@ -87,12 +87,14 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 	if len(absences)+len(losses) == 0 {
 		return nil
 	}
+
 	u := &fsmpb.UpdateIncidents{ImportedAfter: v.ImportedThrough(), ImportedThrough: v.JournalChanged()}
 	set := func(i *fsmpb.Incident) {
 		if i.Address != "" && len(i.Address) <= maxAddress && !expired(i, now) {
 			u.Set = append(u.Set, i)
 		}
 	}
+
 	roster := RosterOf(v)
 	for _, a := range said(absences) {
 		known := latestAbsenceAt(v, a.NSQD)
@@ -111,6 +113,7 @@ func Import(v *fsm.View, now time.Time) *fsmpb.UpdateIncidents {
 			set(&fsmpb.Incident{Kind: fsmpb.Incident_ABSENCE, Address: a.NSQD, Since: a.Since.UnixNano(), Messages: a.Messages})
 		}
 	}
+
 	for _, l := range said(losses) {
 		id, _ := roster.IDAt(l.NSQD)
 		set(&fsmpb.Incident{Kind: fsmpb.Incident_LOSS, DataId: id, Address: l.NSQD, Since: l.Since.UnixNano(), Messages: l.Messages})

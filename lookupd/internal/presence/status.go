@@ -24,6 +24,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 	st.Absent, st.Taken, st.Returned, st.Earlier, st.Kept, st.Lost = nil, nil, nil, nil, nil, losses(v, now)
 	roster := RosterOf(v)
 	st.Disconnected = disconnected(v, roster, missing)
+
 	all := failovers(v, roster, missing, now)
 	for _, f := range all {
 		switch {
@@ -37,6 +38,7 @@ func Fill(st *cluster.Status, v *fsm.View, missing []cluster.Absence, now time.T
 			st.Taken = append(st.Taken, f.Copy)
 		}
 	}
+
 	for _, a := range missing {
 		switch f := failoverOf(a, all); {
 		case f == nil:

@@ -121,6 +121,7 @@ func (c *securedConn) begin() error {
 	if _, err := c.Conn.Read(first); err != nil {
 		return err
 	}
+
 	switch {
 	case first[0] == tlsconfig.HandshakeByte:
 		secure := tls.Server(tlsconfig.Unread(c.Conn, first[0]), c.config)
@@ -132,6 +133,7 @@ func (c *securedConn) begin() error {
 			}
 			return err
 		}
+
 		if len(secure.ConnectionState().PeerCertificates) > 0 {
 			c.certificates.mu.Lock()
 			c.certificates.known[c] = struct{}{}
@@ -147,6 +149,7 @@ func (c *securedConn) begin() error {
 	default:
 		c.pending = first
 	}
+
 	c.begun = true
 	return nil
 }

@@ -194,6 +194,7 @@ func (s *session) handlePing(now time.Time, state string) error {
 	if s.droppedFromRegistry() {
 		return errSessionEnded
 	}
+
 	v := s.reg.View()
 	// An upstream nsqd sends all its registrations before its first PING.
 	if s.replayed == nil || s.replayed.Failed() || s.replayed.Settled() && v.Outdated(s.id) {
@@ -202,11 +203,13 @@ func (s *session) handlePing(now time.Time, state string) error {
 			replaced.commitEnd()
 		}
 	}
+
 	own := v.Session(s.id)
 	if s.deactivation != nil || own != nil && own.Inactive || s.stillMissing(own) {
 		s.deactivation = nil
 		s.setActive(true)
 	}
+
 	p := v.Producer(fsm.ProducerID(s.info))
 	if p != nil {
 		s.hasOtherSessions = len(p.Sessions()) > 1
@@ -310,6 +313,7 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 	if peer.BroadcastAddress == "" || peer.TCPPort == 0 || peer.HTTPPort == 0 || peer.Version == "" {
 		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY missing fields"}
 	}
+
 	for _, field := range []struct{ name, value string }{
 		{"broadcast_address", peer.BroadcastAddress},
 		{"hostname", peer.Hostname},
@@ -332,6 +336,7 @@ func decodeProducer(body []byte) (p *fsmpb.Producer, peer wire.Identity, err err
 	if peer.HTTPPort < 0 || peer.HTTPPort > math.MaxUint16 {
 		return nil, peer, &wire.Error{Code: "E_BAD_BODY", Text: "IDENTIFY invalid http_port"}
 	}
+
 	return &fsmpb.Producer{
 		BroadcastAddress: peer.BroadcastAddress,
 		TcpPort:          uint32(peer.TCPPort),

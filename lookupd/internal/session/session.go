@@ -163,19 +163,23 @@ func (s *session) awaitCommand() error {
 	if s.r.Buffered() > 0 {
 		return nil
 	}
+
 	idleSince := time.Now()
 	hangUp := idleSince.Add(s.readTimeout())
 	var silentAt time.Time
 	if s.identified {
 		silentAt = idleSince.Add(s.silentAfter)
 	}
+
 	silent := false
 	defer func() {
 		if silent {
 			s.sessions.silences.set(s.id, false)
 		}
 	}()
+
 	for {
+		// The read deadline serves all four timers. Its value then tells which of them has expired.
 		wake := earlier(earlier(hangUp, silentAt), earlier(s.inactiveAt, s.missedAt))
 		s.conn.SetReadDeadline(wake)
 		_, err := s.r.Peek(1)
@@ -286,6 +290,7 @@ func (s *session) writeResponse(unanswered []response) error {
 	if err := s.repeatRejected(unanswered); err != nil {
 		return err
 	}
+
 	a := unanswered[0]
 	if a.proposal != nil || a.mutation != nil {
 		committed, err := s.awaitCommit(a)
@@ -299,6 +304,7 @@ func (s *session) writeResponse(unanswered []response) error {
 			a.text = s.pendingResponse(a)
 		}
 	}
+
 	switch {
 	case a.identify:
 		s.identifiedAt(time.Now())
@@ -310,6 +316,7 @@ func (s *session) writeResponse(unanswered []response) error {
 			a.text = pendingText
 		}
 	}
+
 	if s.mustReconnect() {
 		return errBrokenConn // an OK would also acknowledge the rejected registration
 	}

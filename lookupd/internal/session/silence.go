@@ -98,6 +98,7 @@ func (t *Table) Suspects(v *fsm.View) map[string]bool {
 			suspects[p.ID] = true
 		}
 	}
+
 	for id := range silent {
 		if s := v.Session(id); s != nil {
 			decide(v.Producer(s.Producer))

@@ -210,6 +210,7 @@ func shortMutation(m *fsmpb.Mutation) string {
 		}
 		return " " + topic
 	}
+
 	switch k := m.Kind.(type) {
 	case *fsmpb.Mutation_OpenSession:
 		return "open " + fsm.ProducerID(k.OpenSession.Producer)

@@ -177,6 +177,7 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 	if l.closed {
 		return nil, nil
 	}
+
 	old := l.links
 	l.links = nil
 	for _, addr := range addrs {
@@ -192,12 +193,14 @@ func (l *Client) replace(addrs []string) (added, removed []string) {
 		}
 		l.links = append(l.links, k)
 	}
+
 	for _, k := range old {
 		if find(l.links, k.addr) == nil {
 			k.cancel()
 			removed = append(removed, k.addr)
 		}
 	}
+
 	sources := make([]*source, len(l.links))
 	for i, k := range l.links {
 		sources[i] = k.source

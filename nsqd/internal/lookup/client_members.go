@@ -151,6 +151,7 @@ func (m membership) updated(reports []report) membership {
 			decided[r.ClusterID], decided[m.Clusters[r.addr]], decided[""] = true, true, true
 		}
 	}
+
 	next := newMembership(m.Given)
 	for _, addr := range m.Given {
 		next.Clusters[addr] = m.Clusters[addr]
@@ -161,6 +162,8 @@ func (m membership) updated(reports []report) membership {
 			next.Members[instance], next.Clusters[addr] = addr, m.Clusters[addr]
 		}
 	}
+
+	// A report that is not current may list removed members, so it counts only if there is no current one.
 	for _, r := range reports {
 		for _, member := range r.Members {
 			if member == nil || (!r.current() && len(decided) > 0) {
@@ -174,6 +177,7 @@ func (m membership) updated(reports []report) membership {
 			}
 		}
 	}
+
 	for _, r := range reports { // a member knows its own cluster best
 		if _, kept := next.Clusters[r.addr]; kept && r.current() {
 			next.Clusters[r.addr] = r.ClusterID

@@ -44,6 +44,7 @@ func (k *link) subscribe() {
 		case <-k.ctx.Done():
 			return
 		}
+
 		begun := time.Now()
 		err := k.receive()
 		if k.ctx.Err() != nil {
@@ -52,11 +53,14 @@ func (k *link) subscribe() {
 		k.client.topics.failed(k.source)
 		k.standing.decide()
 		k.client.policies.disconnected(k)
+
+		// Brief failures are normal while an nsqlookupd restarts, so only lasting ones cause a warning.
 		level := hclog.Debug
 		if backoff >= maxBackoff && time.Since(warned) >= repeatInterval {
 			level, warned = hclog.Warn, time.Now()
 		}
 		k.log.Log(level, "LOOKUPD("+k.addr+"): failed to receive channels and pauses from the registry, retrying", "err", err)
+
 		backoff = min(2*backoff, maxBackoff)
 		if forbidden(err) {
 			backoff = deniedBackoff
@@ -210,17 +214,21 @@ func (s *stream) exchange(ctx context.Context) error {
 		request.Add = append(request.Add, q.sub.name)
 		asked[q.sub.name] = q
 	}
+
 	s.overdue.Reset(s.timeout)
 	defer s.overdue.Stop()
 	if err := s.out.Encode(request); err != nil {
 		return err
 	}
+
 	for {
 		select {
 		case e := <-s.events:
 			var q question
 			if e.Requested && e.Topic != nil {
 				q = asked[e.Topic.Name]
+				// The timeout applies to each answer, so that a large request does not fail while it makes
+				// progress.
 				s.overdue.Reset(s.timeout)
 			}
 			s.handle(e, q)

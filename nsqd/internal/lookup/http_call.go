@@ -45,10 +45,12 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 	if l.config.Guarded {
 		l.trust.await(ctx)
 	}
+
 	links := slices.Clone(l.list())
 	if i := slices.Index(links, l.answered.Load()); i > 0 {
 		links = slices.Concat(links[i:], links[:i])
 	}
+
 	result := ErrUnreachable
 	links = slices.DeleteFunc(links, func(k *link) bool {
 		if k.httpAddress() == "" {
@@ -60,6 +62,7 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 		}
 		return err != nil
 	})
+
 	for a := range attempts(ctx, links, r) {
 		err := a.decode(v)
 		refused, ok := errors.AsType[*StatusError](err)
@@ -67,9 +70,11 @@ func (l *Client) Call(ctx context.Context, r Request, v any) error {
 			l.answered.Store(a.link)
 			return err
 		}
+
 		if first := l.answered.Load(); first == a.link || !slices.Contains(links, first) { // otherwise another call has moved on
 			l.answered.Store(links[(slices.Index(links, a.link)+1)%len(links)])
 		}
+		// An unknown path only shows that this nsqlookupd lacks the route, so it hides no other error.
 		if !ok || !refused.UnknownPath() || errors.Is(result, ErrUnreachable) {
 			result = err
 		}
@@ -102,6 +107,8 @@ func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 		defer calls.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+
+		// There is room for every outcome, so that the calls can end after the consumer has stopped.
 		outcomes := make(chan attempt, len(links))
 		for begun, ended := 0, 0; ended < len(links); {
 			var hedge <-chan time.Time
@@ -116,6 +123,7 @@ func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 					hedge = time.After(hedgeDelay)
 				}
 			}
+
 			select {
 			case <-hedge:
 			case a := <-outcomes:

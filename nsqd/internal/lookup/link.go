@@ -213,18 +213,21 @@ func (k *link) run() {
 			level = hclog.Info
 		}
 		k.log.Log(level, "LOOKUP connecting to "+k.addr)
+
 		err := k.runConnection()
 		k.client.topics.disconnected(k.source)
 		if k.httpAddress() == "" {
 			k.client.topics.failed(k.source)
 			k.standing.decide()
 		}
+
 		if k.ctx.Err() != nil {
 			return
 		}
 		if errors.Is(err, errReconnect) {
 			continue
 		}
+
 		if time.Since(begun) >= steadyTime {
 			backoff, k.lastLoggedStep = minBackoff, ""
 		}
@@ -236,6 +239,8 @@ func (k *link) run() {
 		}
 		k.logFailure(err)
 		k.client.hurry(k)
+
+		// The jitter keeps the nsqds from reconnecting all at once.
 		select {
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		case <-k.hurry:
@@ -348,6 +353,7 @@ func (c *connection) write(ctx context.Context) error {
 	if err != nil {
 		return &stepError{"IDENTIFY", err}
 	}
+
 	// Discard the queued notices, because catchUp sends the current state.
 	c.link.take()
 	c.out = append(c.out, magicV1...)
@@ -362,6 +368,7 @@ func (c *connection) write(ctx context.Context) error {
 	if err := c.ping(ctx); err != nil {
 		return err
 	}
+
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
 	var recheck <-chan time.Time
@@ -441,6 +448,7 @@ func (c *connection) catchUp(ctx context.Context) error {
 			want[r.Topic][r.Channel] = true
 		}
 	}
+
 	var notices []notice
 	for _, topic := range slices.Sorted(maps.Keys(c.known)) {
 		if want[topic] == nil {
@@ -453,6 +461,8 @@ func (c *connection) catchUp(ctx context.Context) error {
 			}
 		}
 	}
+
+	// Registering a channel also registers its topic, so only a topic without channels needs a command of its own.
 	for _, r := range registrations {
 		known := c.known[r.Topic] != nil
 		newChannel := r.Channel != "" && !c.known[r.Topic][r.Channel]
@@ -461,6 +471,7 @@ func (c *connection) catchUp(ctx context.Context) error {
 			notices = append(notices, notice{r, true})
 		}
 	}
+
 	commands := make([]command, len(notices))
 	for i, n := range notices {
 		commands[i] = c.applyNotice(n)

@@ -295,6 +295,7 @@ func (r *reconciler) apply(a answer, u *Update) {
 	if !lagging {
 		known = r.followPauses(a, known, u)
 	}
+
 	first := a.initial && r.phase == phaseNew
 	// The cluster may have deleted a lagging member's pending channel. Registering it would undo that.
 	ordinary := first && !lagging
@@ -304,8 +305,10 @@ func (r *reconciler) apply(a answer, u *Update) {
 		if r.local[c.Name] || outdated || unwanted {
 			continue
 		}
+
 		switch deleted := r.deleted[c.Name] > 0; {
 		case deleted && (known.Fence == 0 || c.Declared <= known.Fence):
+			// The channel was deleted on this nsqd, and is not known to have been declared again since.
 		case r.phase == phaseAdopting && !deleted:
 			r.remove(c.Name)
 			u.Skipped = append(u.Skipped, c.Name)

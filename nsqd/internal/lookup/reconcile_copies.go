@@ -60,6 +60,7 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 		r.doubted = nil
 		return nil
 	}
+
 	omitted := make(map[string]bool)
 	for _, a := range answers {
 		known := r.cluster(a.Cluster)
@@ -70,6 +71,7 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 				channels[c.Name] = c
 			}
 		}
+
 		delete(r.doubted, a.address)
 		for name := range r.copies {
 			switch c, listed := channels[name]; {
@@ -83,6 +85,8 @@ func (r *reconciler) reviewCopies(answers []answer, addresses []string) (remove 
 			}
 		}
 	}
+
+	// The decision follows all answers, because a later one may still list the channel.
 	for name := range omitted {
 		if len(r.copies[name]) > 0 {
 			continue

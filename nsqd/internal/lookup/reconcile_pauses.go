@@ -122,6 +122,7 @@ func (r *reconciler) stillIgnored(a answer, last *clusterState) []string {
 // all pauses of a. Because only changes count, a local pause or unpause stays in effect.
 func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all []string) {
 	for name, paused := range pausesOf(a.Topic) {
+		// The answer may be older than a local pause or unpause, so it must not count as a change.
 		overridden := last != nil && a.Cluster != "" && r.overridden[name] > 0
 		if overridden {
 			paused = last.hasPause(name)
@@ -129,6 +130,7 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 		if paused {
 			all = append(all, name)
 		}
+
 		changed := false
 		switch {
 		case r.phase == phaseNew:
@@ -142,12 +144,15 @@ func (r *reconciler) applyPauses(a answer, last *clusterState, u *Update) (all [
 		default: // a cluster that has lost its data must unpause nothing
 			changed = paused && !slices.ContainsFunc(r.clusters, func(c clusterState) bool { return c.hasPause(name) })
 		}
+
+		// A channel that is still to be created gets its pause with its creation.
 		if changed && (name == "" || r.local[name]) {
 			u.Paused[name] = paused
 		} else if _, wanted := r.missing[name]; changed && wanted {
 			r.missing[name] = paused
 		}
 	}
+
 	slices.Sort(all)
 	return all
 }

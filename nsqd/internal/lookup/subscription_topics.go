@@ -278,6 +278,7 @@ func (t *topics) reconfirm(src *source) {
 func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, untrusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	src.failing, src.cluster = false, e.Cluster
 	if e.Topic == nil {
 		return
@@ -286,11 +287,13 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 	if s == nil || (s != q.sub && !s.heard[src] && !src.starting) {
 		return // meant for a deleted topic of the same name
 	}
+
 	e.Topic.Channels = slices.DeleteFunc(e.Topic.Channels, func(c wire.ChannelSettings) bool {
 		return !wire.ValidChannel(c.Name) || wire.Ephemeral(c.Name)
 	})
 	a := answer{SubscriptionEvent: e, address: src.address, connection: src.connection,
 		settled: time.Since(src.connected) >= settleTime, initial: s.number > src.missed, untrusted: untrusted}
+
 	if src.starting {
 		if s.stored == nil {
 			s.stored = make(map[*source]answer)
@@ -299,6 +302,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		t.schedule(s)
 		return
 	}
+
 	delete(s.stored, src)
 	s.heard[src] = true
 	if s == q.sub {
@@ -308,6 +312,7 @@ func (t *topics) received(src *source, e wire.SubscriptionEvent, q question, unt
 		s.rules.confirmed(e.Cluster, e.Index, q.mark)
 		s.topic.StateChanged()
 	}
+
 	a.Consistent = e.Consistent || (!e.Requested && s.answers[src].Consistent) // it is newer still
 	if s.answers == nil {
 		s.answers = make(map[*source]answer)

@@ -94,6 +94,7 @@ func (c *Cluster) Start(id string) {
 	if err := o.Validate(); err != nil {
 		c.t.Fatal(err)
 	}
+
 	ln, err := c.Net.Listen(id + ":4162")
 	if err != nil {
 		c.t.Fatal(err)
@@ -107,11 +108,13 @@ func (c *Cluster) Start(id string) {
 		Dial:     func(ctx context.Context, addr string) (net.Conn, error) { return c.Net.Dial(ctx, id, addr) },
 		Store:    store, Fatal: func(err error) { c.t.Errorf("%s failed: %v", id, err) }, Metrics: replica.NewMetrics(),
 	}
+
 	table := new(session.Table)
 	n, err := replica.Open(o, env, table, hclog.NewNullLogger())
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	f := newFrontEnds(c.t, n, n, table)
 	ctx, stop := context.WithCancel(c.t.Context())
 	go f.sessions.EnableOverlay(n, OverlayLimit).Run(ctx)

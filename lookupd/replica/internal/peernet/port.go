@@ -122,11 +122,13 @@ func (p *Port) accept() {
 			time.Sleep(50 * time.Millisecond)
 			continue
 		}
+
 		tracked, ok := p.track(conn)
 		if !ok {
 			conn.Close() // the port is closed or full; if closed, the next Accept fails
 			continue
 		}
+
 		p.wg.Add(1)
 		go func() {
 			defer p.wg.Done()
@@ -153,6 +155,7 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if target == nil {
 		return fmt.Errorf("unknown connection type %#x", kind)
 	}
+
 	hello := &peerpb.Hello{}
 	if err := readMessage(conn, hello); err != nil {
 		return fmt.Errorf("read hello: %w", err)
@@ -160,6 +163,8 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if p.config.OnHello != nil {
 		p.config.OnHello(hello.Cluster, hello.From)
 	}
+
+	// An introduction is never refused here, because its sender may not belong to the cluster yet.
 	reply := &peerpb.HelloReply{}
 	reply.Cluster, reply.Server = p.config.Self()
 	if kind != kindIntroduction {
@@ -174,6 +179,7 @@ func (p *Port) serverHandshake(conn *portConn) error {
 	if reply.Refusal != "" {
 		return fmt.Errorf("%w %s: %s", ErrRefused, hello.From, reply.Refusal)
 	}
+
 	conn.SetDeadline(time.Time{})
 	if kind != kindIntroduction {
 		conn.peer = hello.From
@@ -216,6 +222,7 @@ func (p *Port) connectOnce(ctx context.Context, timeout time.Duration, kind byte
 	if strings.HasPrefix(addr, vacatedPrefix) {
 		return nil, nil, ErrVacated
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
@@ -226,6 +233,8 @@ func (p *Port) connectOnce(ctx context.Context, timeout time.Duration, kind byte
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// The duration of the dial estimates the round trip, so a slow link gets more time for the handshake.
 	ctx, stopGreeting := context.WithTimeout(ctx, timeout+handshakeRoundTrips*time.Since(began))
 	defer stopGreeting()
 	conn, ok := p.track(raw)
@@ -238,6 +247,7 @@ func (p *Port) connectOnce(ctx context.Context, timeout time.Duration, kind byte
 		conn.Close()
 		return nil, nil, &handshakeError{addr, err}
 	}
+
 	if kind != kindIntroduction {
 		conn.peer = reply.Server
 	}
@@ -248,17 +258,20 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 	// On raw: conn.Conn is about to be replaced.
 	stop := context.AfterFunc(ctx, func() { conn.raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
+
 	if secure {
 		if err := p.dialTLS(conn, addr); err != nil {
 			return nil, err
 		}
 	}
+
 	hello := &peerpb.Hello{To: to}
 	hello.Cluster, hello.From = p.config.Self()
 	_, unsent := conn.Write([]byte{kind})
 	if unsent == nil {
 		unsent = writeMessage(conn, hello)
 	}
+
 	// Read even if the write failed: a peer that rejects this member's certificate sends a TLS
 	// alert before it closes.
 	reply := &peerpb.HelloReply{}
@@ -271,6 +284,8 @@ func (p *Port) clientHandshake(ctx context.Context, conn *portConn, kind byte, a
 	if reply.Refusal != "" {
 		return nil, fmt.Errorf("%w: %s", ErrRefused, reply.Refusal)
 	}
+
+	// If ctx has ended meanwhile, the expired deadline makes the connection unusable.
 	if !stop() {
 		return nil, ctx.Err()
 	}
