@@ -3,7 +3,6 @@ package diskqueue
 import (
 	"bytes"
 	"slices"
-	"sort"
 )
 
 // Distrust makes reads treat an unverified message as corrupt if replaceable returns true for it. The
@@ -15,10 +14,16 @@ import (
 // Distrust does no I/O.
 func (q *Queue) Distrust(replaceable func(message []byte) bool) { q.replaceable.Store(&replaceable) }
 
-// distrusts reports whether the unverified message whose frame starts at offset in s counts as corrupt.
+// The reasons for skipping an unverified message.
+const (
+	reasonReplaceable = "messages have no valid checksum, and have another copy"
+	reasonTorn        = "messages have no valid checksum, and have a zeroed sector"
+)
+
+// distrusts reports whether Distrust applies to the unverified message whose frame starts at offset in s.
 func (q *Queue) distrusts(s *segment, offset int64, message []byte) bool {
 	replaceable := q.replaceable.Load()
-	selected := replaceable != nil && (*replaceable)(message) || q.o.SkipTorn && hasZeroedSector(message, offset+prefix)
+	selected := replaceable != nil && (!q.o.Logged || hasZeroedSector(message, offset+prefix)) && (*replaceable)(message)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if selected {
@@ -40,25 +45,4 @@ func hasZeroedSector(message []byte, offset int64) bool {
 		}
 	}
 	return false
-}
-
-// A span is the part of a segment from an offset up to, but excluding, another.
-type span struct{ from, to int64 }
-
-// spans are sorted, and neither overlap nor touch.
-type spans []span
-
-func (s spans) contains(offset int64) bool {
-	i := sort.Search(len(s), func(i int) bool { return s[i].to > offset })
-	return i < len(s) && s[i].from <= offset
-}
-
-func (s *spans) add(from, to int64) {
-	all := *s
-	first := sort.Search(len(all), func(i int) bool { return all[i].to >= from })
-	end := first
-	for ; end < len(all) && all[end].from <= to; end++ {
-		from, to = min(from, all[end].from), max(to, all[end].to)
-	}
-	*s = slices.Replace(all, first, end, span{from, to})
 }

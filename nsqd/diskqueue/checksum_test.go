@@ -283,7 +283,7 @@ func TestMessagesAfterATruncatedTailHaveChecksums(t *testing.T) {
 	edit(t, dir, segmentName(0), func(b []byte) []byte { return b[:4*nsqFrameSize+9] })
 	q = mustOpen(t, dir, o)
 	mustPut(t, q, nsqMessages(20, 23)...)
-	edit(t, dir, segmentName(0), flip(5*nsqFrameSize-1))
+	edit(t, dir, segmentName(1), flip(nsqFrameSize-1))
 	wantUnread(t, q, append(nsqMessages(0, 4), nsqMessages(21, 23)...), true)
 }
 

@@ -139,13 +139,17 @@ func (r *checksumReader) staleNeighbour(end int64) (bool, error) {
 
 // unverified is the result of verify for a message without an entry, whose frame starts at offset.
 func (r *checksumReader) unverified(message []byte, offset int64) *mismatch {
-	if !r.q.distrusts(r.segment, offset, message) {
-		if r.q.o.MaybeTorn != nil && hasZeroedSector(message, offset+prefix) {
-			r.q.o.MaybeTorn(message)
-		}
-		return nil
+	next := offset + prefix + int64(len(message))
+	switch {
+	case r.q.distrusts(r.segment, offset, message):
+		return &mismatch{reason: reasonReplaceable, next: next}
+	case !hasZeroedSector(message, offset+prefix):
+	case r.q.o.SkipTorn:
+		return &mismatch{reason: reasonTorn, next: next}
+	case r.q.o.MaybeTorn != nil:
+		r.q.o.MaybeTorn(message)
 	}
-	return &mismatch{reason: "messages have no valid checksum, as after a power failure, and are incomplete or have another copy", next: offset + prefix + int64(len(message))}
+	return nil
 }
 
 // verify verifies the message of n bytes whose frame starts at offset and is in the window.
@@ -175,5 +179,5 @@ func (w *window) endOfLoss(m *mismatch) (end, messages int64) {
 func (q *Queue) HasDamage() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return slices.ContainsFunc(q.segments[q.indexLocked(q.releasedLocked().segment):], func(s *segment) bool { return s.kept || s.damaged })
+	return slices.ContainsFunc(q.segments[q.indexLocked(q.releasedLocked().segment):], func(s *segment) bool { return s.damaged })
 }

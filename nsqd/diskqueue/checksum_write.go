@@ -79,14 +79,18 @@ func undoFrames(f file, offset int64) error {
 	return err
 }
 
-// syncChecksums syncs the checksum file that belongs to f, if there is one. A failure endangers no
-// message, because messages without an entry are still returned.
-func (q *Queue) syncChecksums(f file) {
-	if w, ok := f.(*checksumWriter); ok {
-		if err := w.checksums.Sync(); err != nil {
-			q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): cannot sync a checksum file", q.name), "err", err)
-		}
+// syncChecksums syncs the checksum file that belongs to f, if there is one, and returns false if that fails. A
+// failure endangers no message, because messages without an entry are still returned.
+func (q *Queue) syncChecksums(f file) bool {
+	w, ok := f.(*checksumWriter)
+	if !ok {
+		return true
 	}
+	err := w.checksums.Sync()
+	if err != nil {
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): cannot sync a checksum file", q.name), "err", err)
+	}
+	return err == nil
 }
 
 // removeChecksums removes the checksum file of s. It follows the removal of s itself.
@@ -127,10 +131,6 @@ func (q *Queue) findChecksums(recorded position) error {
 				f.Close()
 			}
 		}
-	}
-	// In a segment that mixes messages with and without checksums, the latter would count as unverified.
-	if n := len(q.segments); n > 0 && q.segments[n-1].size > 0 && q.segments[n-1].checksummed.Load() != q.o.Checksums {
-		q.sealed = true
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package diskqueue
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -69,3 +70,31 @@ func (d directory) List() ([]string, error) { return datadir.Names(d.fs, d.root)
 
 // Sync makes creations, renames and removals durable.
 func (d directory) Sync() error { return d.fs.SyncDir(d.root) }
+
+// replace atomically replaces the named file with what write writes. It does not sync the directory. It is called
+// in a round, because all calls share one temporary file.
+func (q *Queue) replace(name string, write func(file) error) error {
+	temporary := q.meta() + ".tmp"
+	f, err := q.dir.Open(temporary, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	if err != nil {
+		return err
+	}
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if err = cmp.Or(err, f.Close()); err == nil {
+		err = q.dir.Rename(temporary, name)
+	}
+	if err != nil {
+		q.dir.Remove(temporary) // the first error is reported
+	}
+	return err
+}
+
+// replaceText is replace for the given content.
+func (q *Queue) replaceText(name string, text []byte) error {
+	return q.replace(name, func(f file) error {
+		_, err := f.WriteAt(text, 0)
+		return err
+	})
+}

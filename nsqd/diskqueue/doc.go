@@ -8,8 +8,11 @@
 //   - A Put that fails with a write error leaves none of its messages in the queue.
 //   - A failed read does not move the read position. Repeated I/O errors count as corruption only
 //     while the device accepts writes.
-//   - Corruption loses only the corrupt part of a file. It is reported, and the file is
-//     preserved with the suffix .bad. Corruption inside a message is detected only with checksums.
+//   - Corruption loses only the corrupt part of a file. It is reported, and preserved in a file
+//     with the suffix .bad. Corruption inside a message is detected only with checksums.
+//   - A write that a crash has left incomplete does not count as corruption; see Damage.Unsynced.
+//   - A segment is never extended after a failed fsync, or by a later process.
+//   - A segment that is deleted while it is open for writing is restored by the next sync or read.
 //   - After a crash, messages read during the last SyncTimeout may be returned again.
 //
 // The caller defines the message format, locks the directory against other processes, and
@@ -58,6 +61,16 @@
 //
 // Entries are written before their frames, so every frame has one after the process is killed.
 // They are synced with the positions and with a full segment, and with SkipTorn also by Sync.
+//
+// # Gap files, format 1
+//
+// A segment with unusable parts has a file <name>.diskqueue.%06d.gaps, which other programs ignore:
+//
+//	{"format":1,"unsynced":[[2000,4000]],"corrupt":[[7000,8000]]}
+//
+// Each pair is a range of bytes. Open records a part as unsynced if it is newer than the meta file and has
+// a zeroed sector. Readers record the other parts as corrupt. The file is written before the positions. It
+// determines how a gap is reported and what a .bad file keeps, but never which messages are returned.
 //
 // # Concurrency
 //

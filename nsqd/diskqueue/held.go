@@ -111,9 +111,12 @@ func (q *Queue) Reread(records []Record) ([][]byte, error) {
 			return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)
 		}
 		messages[i] = message
-		if reason != "" && !reported[record.Segment] {
+		if reason == "" {
+			continue
+		}
+		if d := q.noteHeldGap(record, message == nil, reason); d != nil && !reported[record.Segment] {
 			reported[record.Segment] = true
-			q.reportHeld(record, reason)
+			q.report(d)
 		}
 	}
 	return messages, nil
@@ -162,7 +165,7 @@ func (r *rereader) read(record Record) (message []byte, reason string, err error
 	return nil, m.reason, nil
 }
 
-// openNumber is openSegment for the segment with the number, whose size it also returns.
+// openNumber is openRestored for the segment with the number, whose size it also returns.
 func (q *Queue) openNumber(number int64) (f file, size int64, err error) {
 	q.mu.Lock()
 	i := q.indexLocked(number)
@@ -173,7 +176,7 @@ func (q *Queue) openNumber(number int64) (f file, size int64, err error) {
 	s := q.segments[i]
 	size = s.size
 	q.mu.Unlock()
-	f, err = q.openSegment(s)
+	f, err = q.openRestored(s)
 	return f, size, err
 }
 
@@ -202,18 +205,19 @@ func (q *Queue) strikeHeld(number int64) bool {
 	return true
 }
 
-// reportHeld reports that the record is damaged and preserves its segment, unless it was released.
-func (q *Queue) reportHeld(record Record, reason string) {
+// noteHeldGap is noteGap for a record whose message is lost or was corrected. It returns nil if the record was released.
+func (q *Queue) noteHeldGap(record Record, lost bool, reason string) *Damage {
 	q.mu.Lock()
 	if len(q.held) == 0 || (position{record.Segment, record.Offset}).before(q.held[0].at) {
 		q.mu.Unlock()
-		return
+		return nil
 	}
 	s := q.segments[q.indexLocked(record.Segment)]
-	first := q.markCorruptLocked(s)
 	q.mu.Unlock()
-	if first {
-		q.keep(s)
+
+	var messages int64
+	if lost {
+		messages = 1
 	}
-	q.report(&Damage{File: q.file(s.number), From: record.Offset, To: record.Offset + prefix + int64(record.Length), Reason: reason})
+	return q.noteGap(s, span{record.Offset, record.Offset + prefix + int64(record.Length)}, messages, reason)
 }

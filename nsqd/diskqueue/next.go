@@ -14,18 +14,25 @@ import (
 //
 // The messages share their memory, which the caller owns. After an error, the read position is
 // unchanged and Next may be called again. Corrupt data is not an error: it is skipped and reported,
-// and the segment is preserved with the suffix .bad.
+// and preserved in a .bad file.
 func (q *Queue) Next(maxMessages, maxBytes int) ([][]byte, error) {
-	q.reading.Lock()
-	messages, damage, err := q.take(maxMessages, maxBytes)
-	q.reading.Unlock()
-	for _, d := range damage {
-		q.report(d)
+	for {
+		q.reading.Lock()
+		messages, damage, err := q.take(maxMessages, maxBytes)
+		q.reading.Unlock()
+		for _, d := range damage {
+			q.report(d)
+		}
+		if err == nil {
+			return messages, nil
+		}
+
+		unlinked, ok := errors.AsType[*unlinkedError](err)
+		if !ok {
+			return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)
+		}
+		q.awaitRestore(unlinked.segment)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read from disk queue %s: %w", q.name, err)
-	}
-	return messages, nil
 }
 
 func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []error, err error) {
@@ -76,7 +83,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 			if reason, err = q.strike(head, err); err != nil {
 				return nil, damage, err
 			}
-			damage = append(damage, q.skip(s, head.offset, q.window.end, reason))
+			damage = append(damage, q.skip(s, head.offset, q.window.end, 0, reason))
 			continue
 		case reason != "":
 			to, err := q.window.resume(head.offset)
@@ -90,7 +97,7 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 				}
 				to = q.window.end
 			}
-			damage = append(damage, q.skip(s, head.offset, to, reason))
+			damage = append(damage, q.skip(s, head.offset, to, 0, reason))
 			if err := q.recount(s); err != nil {
 				return nil, damage, err
 			}
@@ -104,15 +111,11 @@ func (q *Queue) take(maxMessages, maxBytes int) (messages [][]byte, damage []err
 		}
 		if !m.repair(q.window.bytes(head.offset+prefix, length)) {
 			to, lost := q.window.endOfLoss(m)
-			q.mu.Lock()
-			q.uncountLocked(s, lost)
-			q.mu.Unlock()
-			damage = append(damage, q.skip(s, head.offset, to, m.reason))
+			damage = append(damage, q.skip(s, head.offset, to, lost, m.reason))
 			continue
 		}
 		if m != nil {
-			q.preserve(s)
-			damage = append(damage, &Damage{File: q.file(s.number), From: head.offset, To: head.offset + prefix + headerSize, Reason: m.reason})
+			damage = append(damage, q.noteGap(s, span{head.offset, head.offset + prefix + headerSize}, 0, m.reason))
 		}
 
 		to := q.gather(head.offset, maxMessages, maxBytes)
@@ -182,8 +185,12 @@ func (q *Queue) appendMissedLocked(damage []error) []error {
 func (q *Queue) locate(s *segment, offset int64) (reason string, err error) {
 	if q.in == nil || q.inNumber != s.number {
 		q.closeReader()
+		restorable := q.mayRestore(s)
 		f, err := q.openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {
+			if restorable {
+				return "", &unlinkedError{s}
+			}
 			return "", &shortError{end: 0}
 		}
 		if err != nil {
@@ -269,65 +276,22 @@ func (q *Queue) shrink(s *segment, end int64) error {
 	end = max(end, q.head.offset)
 	s.size = end
 	q.skipped = true
-	if q.segments[len(q.segments)-1] == s {
-		q.sealed = true
-	}
+	q.sealLocked(s)
 	return d
 }
 
-// skip moves the read position past the corrupt range between from and to, and returns the damage
-// to report.
-func (q *Queue) skip(s *segment, from, to int64, reason string) error {
+// skip moves the read position past the range between from and to, and returns the damage to report. messages is
+// the number of frames in it. Messages whose frames are lost are counted when the depth is corrected.
+func (q *Queue) skip(s *segment, from, to, messages int64, reason string) error {
+	d := q.noteGap(s, span{from, to}, messages, reason) // first, so that no round passes an unrecorded gap
+
 	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.uncountLocked(s, messages)
 	q.head.offset = to
 	q.skipped = true
-	first := q.markCorruptLocked(s)
 	q.changedLocked()
-	q.mu.Unlock()
-	if first {
-		q.keep(s)
-	}
-	return &Damage{File: q.file(s.number), From: from, To: to, Reason: reason}
-}
-
-// markCorruptLocked ensures that no messages are appended to s. If it returns true, the caller must call
-// keep.
-func (q *Queue) markCorruptLocked(s *segment) (first bool) {
-	if q.segments[len(q.segments)-1] == s {
-		q.sealed = true
-	}
-	first, s.kept = !s.kept, true
-	return first
-}
-
-// preserve treats s, the segment at the read position, as corrupt without skipping a part of it.
-func (q *Queue) preserve(s *segment) {
-	q.mu.Lock()
-	first := q.markCorruptLocked(s)
-	q.mu.Unlock()
-	if first {
-		q.keep(s)
-	}
-}
-
-// keep preserves a corrupt segment for inspection by linking it to a .bad name. If hard links are
-// not available, the segment is renamed later instead of being removed.
-func (q *Queue) keep(s *segment) {
-	name := q.file(s.number)
-	bad := name + ".bad"
-	err := q.dir.Link(name, bad)
-	if errors.Is(err, fs.ErrExist) && !q.dir.Same(name, bad) {
-		if err = q.dir.Remove(bad); err == nil { // left by an earlier queue with this name
-			err = q.dir.Link(name, bad)
-		}
-	} else if errors.Is(err, fs.ErrExist) {
-		err = nil
-	}
-	if err != nil {
-		q.mu.Lock()
-		s.keep = true
-		q.mu.Unlock()
-	}
+	return d
 }
 
 // recount corrects the depth after corruption in a segment whose message count is unknown. Only the
@@ -369,10 +333,12 @@ func (q *Queue) recount(s *segment) error {
 		q.mu.Unlock()
 	}
 	q.mu.Lock()
+	expected := q.depth
 	q.depth = 0
 	for _, s := range q.segments[q.indexLocked(q.head.segment):] {
 		q.depth += s.left
 	}
+	q.countSkipped(expected - q.depth)
 	q.mu.Unlock()
 	return nil
 }

@@ -372,7 +372,7 @@ func (q *Queue) create(number int64) (*segment, file, error) {
 	for {
 		f, err := q.dir.Open(q.file(number), os.O_RDWR|os.O_CREATE|os.O_EXCL)
 		if err == nil {
-			s := &segment{number: number}
+			s := &segment{number: number, gaps: gaps{loaded: true}}
 			if f, err = q.withChecksums(s, f); err != nil {
 				q.undo([]piece{{segment: s, file: f, created: true}})
 				return nil, nil, err

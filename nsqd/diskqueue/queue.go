@@ -80,6 +80,14 @@ type Options struct {
 	// have one too, so Sync then also covers the checksums.
 	SkipTorn bool
 
+	// Logged states that FS has a redo log, which makes a message and its checksum durable together. A missing
+	// checksum is then no sign of an incomplete write, so Distrust applies only to messages with a zeroed sector.
+	Logged bool
+
+	// Restored states that a redo log has removed all incomplete writes and synced the files. Any gap that Open
+	// finds is then corruption.
+	Restored bool
+
 	// MaybeTorn, if not nil, is called before an unverified message with a zeroed sector is returned. It must be
 	// safe for concurrent use, and must not call the queue.
 	MaybeTorn func(message []byte)
@@ -102,6 +110,12 @@ type Options struct {
 	// Failed, if not nil, is called for corruption (*Damage) and for failures of background work,
 	// which no caller receives. It must not call the queue.
 	Failed func(error)
+
+	// Skipped, if not nil, receives the number of messages that corruption or a missing file has cost, once. It
+	// can follow the report of the damage, until Next has passed that segment. Preserved, if not nil, is called
+	// after a .bad file was created or changed. Neither may block or call the queue.
+	Skipped   func(messages int64)
+	Preserved func()
 }
 
 func (o Options) withDefaults() Options {
@@ -125,6 +139,12 @@ func (o Options) withDefaults() Options {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
+	if o.Skipped == nil {
+		o.Skipped = func(int64) {}
+	}
+	if o.Preserved == nil {
+		o.Preserved = func() {}
+	}
 	return o
 }
 
@@ -133,6 +153,10 @@ type Damage struct {
 	File     string // file name, without the directory
 	From, To int64  // byte offsets, if known
 	Reason   string
+
+	// Unsynced marks a write that a crash has left incomplete or unverified. That is no corruption, so it creates
+	// no .bad file and does not reach Options.Skipped.
+	Unsynced bool
 }
 
 func (d *Damage) Error() string {
@@ -151,10 +175,11 @@ type segment struct {
 	number  int64
 	size    int64 // bytes that belong to the queue; decreases only if the file was truncated
 	left    int64 // messages that Next has not returned, or unknown
-	kept    bool  // it was preserved as a .bad file
 	keep    bool  // to be renamed to .bad instead of removed
 	strikes int   // I/O errors of Reread since it last gave up a message
 	damaged bool  // see HasDamage
+	sought  bool  // a round has tried to restore its missing file
+	gaps    gaps
 
 	checksummed atomic.Bool // it has a checksum file, or should have one
 	distrusted  spans       // see Distrust
@@ -176,6 +201,7 @@ type Queue struct {
 	format format
 
 	unchecked bool // Options.Unchecked has applied to a segment
+	unsettled bool // Open has reported damage that the next Open would find again
 
 	// writing serializes appends. It is held during write(2) and while a segment is opened. It is
 	// not held during an fsync, except in one case described in append.
@@ -271,8 +297,9 @@ func Open(dir, name string, o Options) (*Queue, error) {
 		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
 	}
 	o.Budget.addOpen(1)
-	q.announce(q.tailLocked().segment, q.next)
+	q.announce(q.next)
 	q.trimAfterOpen()
+	q.settleAfterOpen()
 	return q, nil
 }
 
@@ -345,8 +372,9 @@ func (q *Queue) drop(meta bool) error {
 	if !written && len(segments) > 0 {
 		q.forgetMeta()
 	}
+	q.syncBeforeRemoval(segments)
 	for _, s := range segments {
-		if err := errors.Join(q.dir.Remove(q.file(s.number)), q.removeChecksums(s)); err != nil {
+		if err := q.removeFiles(s); err != nil {
 			errs, q.unremoved = append(errs, fmt.Errorf("empty disk queue %s: %w", q.name, err)), append(q.unremoved, s)
 		}
 	}
@@ -461,6 +489,7 @@ func (q *Queue) advanceLocked() {
 		}
 		if s.left > 0 {
 			// These messages were lost to corruption.
+			q.countSkipped(s.left)
 			q.depth -= s.left
 			s.left = 0
 			q.moved = true
@@ -492,12 +521,20 @@ func (q *Queue) settleDepthLocked(last *segment, rest []*segment) {
 		depth += s.left
 	}
 	missing := q.depth - depth
+	q.countSkipped(missing)
 	if missing > 0 && !q.skipped {
 		q.missed = &Damage{File: q.file(last.number), Reason: fmt.Sprintf("%d messages are missing from the segments up to and including this one", missing)}
 	}
 	if missing != 0 {
 		q.depth = depth
 		q.moved = true
+	}
+}
+
+// sealLocked ensures that no later Put appends to s.
+func (q *Queue) sealLocked(s *segment) {
+	if n := len(q.segments); n > 0 && q.segments[n-1] == s {
+		q.sealed = true
 	}
 }
 
@@ -529,14 +566,20 @@ func (q *Queue) report(err error) {
 	if err == nil {
 		return
 	}
-	if _, damage := errors.AsType[*Damage](err); damage {
+	d, damage := errors.AsType[*Damage](err)
+	if damage {
 		q.mu.Lock()
 		if q.unsafe != nil {
 			q.unsafe.damaged = true
 		}
 		q.mu.Unlock()
 	}
-	q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s) failed", q.name), "err", err)
+
+	if damage && d.Unsynced {
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): skipping data that was not synced before a crash", q.name), "file", d.File, "from", d.From, "to", d.To, "reason", d.Reason)
+	} else {
+		q.o.Log.Error(fmt.Sprintf("DISKQUEUE(%s) failed", q.name), "err", err)
+	}
 	if q.o.Failed != nil {
 		q.o.Failed(err)
 	}

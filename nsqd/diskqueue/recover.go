@@ -68,32 +68,21 @@ func (p position) before(o position) bool {
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
 func (q *Queue) writeMeta(s state) error {
-	err := q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String())) })
+	err := q.saveGaps(s.released.segment) // with the new positions, Open could no longer determine them
+	if err == nil {
+		err = q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String())) })
+	}
 	if err != nil {
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
 	}
 	q.mu.Lock()
-	q.moved = q.stateLocked() != s
+	q.moved = q.stateLocked() != s || slices.ContainsFunc(q.segments[q.indexLocked(s.released.segment):], func(s *segment) bool { return s.gaps.changed })
 	q.mu.Unlock()
 	return nil
 }
 
 func (q *Queue) replaceMeta(text []byte) error {
-	name := q.meta()
-	f, err := q.dir.Open(name+".tmp", os.O_RDWR|os.O_CREATE|os.O_TRUNC)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(text, 0)
-	if err == nil {
-		err = f.Sync()
-	}
-	if errClose := f.Close(); err == nil {
-		err = errClose
-	}
-	if err == nil {
-		err = q.dir.Rename(name+".tmp", name)
-	}
+	err := q.replaceText(q.meta(), text)
 	if err == nil && !q.hasMeta {
 		// Without a durable meta file, a queue whose segments were removed would look like a new
 		// one.
@@ -138,7 +127,7 @@ func (q *Queue) recover() error {
 		q.hasMeta = true
 		if meta, err = parseState(text); err != nil {
 			q.report(&Damage{File: q.meta(), To: int64(len(text)), Reason: err.Error() + "; all segments are read from the beginning"})
-			q.reportOnce()
+			q.unsettled = true
 			meta = state{}
 			break
 		}
@@ -172,6 +161,11 @@ func (q *Queue) recover() error {
 		}
 		return nil
 	}
+
+	// An fsync of the earlier process may have failed. On ext4, later writes to the same block would then be lost
+	// although their own fsync succeeds. A new segment also keeps messages with and without checksums apart.
+	q.sealed = true
+
 	first := q.segments[0]
 	switch {
 	case first.number != q.head.segment:
@@ -189,7 +183,8 @@ func (q *Queue) recover() error {
 		q.depth = meta.depth
 	}
 	lost := meta.depth
-	for i, s := range q.segments {
+	newer := unrecorded{from: meta.tail, unsynced: !q.o.Restored && (sound || len(text) == 0)}
+	for _, s := range q.segments {
 		known := trusted && (s.number < from.segment || s.number == from.segment && from.offset > 0)
 		if known {
 			s.left = unknown
@@ -201,7 +196,7 @@ func (q *Queue) recover() error {
 		if s.number == from.segment {
 			offset = from.offset
 		}
-		n, err := q.survey(s, offset, i == len(q.segments)-1)
+		n, err := q.survey(s, offset, newer)
 		if err != nil {
 			return err
 		}
@@ -299,7 +294,8 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 	if len(missing) == 0 || lost == 0 {
 		return
 	}
-	q.reportOnce()
+	q.unsettled = true
+	q.countSkipped(lost)
 	for _, d := range missing {
 		switch {
 		case lost < 0 && d.Reason == emptied:
@@ -314,12 +310,14 @@ func (q *Queue) reportMissing(missing []*Damage, lost int64) {
 	}
 }
 
-// reportOnce schedules a write of the positions, so that the next Open does not report the same
+// settleAfterOpen schedules a write of the positions, so that the next Open does not report the same
 // damage again.
-func (q *Queue) reportOnce() {
+func (q *Queue) settleAfterOpen() {
 	q.mu.Lock()
-	q.changedLocked()
-	q.mu.Unlock()
+	defer q.mu.Unlock()
+	if q.unsettled {
+		q.changedLocked()
+	}
 }
 
 // nextOf returns the number for the first segment of a queue that currently has none.
@@ -435,49 +433,6 @@ func (q *Queue) list() ([]int64, error) {
 	return numbers, nil
 }
 
-// survey counts the messages of s from offset on, and truncates an incomplete message at its end.
-// It seals the last segment if that is corrupt.
-func (q *Queue) survey(s *segment, offset int64, last bool) (int64, error) {
-	if offset >= s.size {
-		return 0, nil
-	}
-	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	w := window{format: q.format, file: f, end: s.size}
-	n, sound, damaged, err := w.count(offset)
-	if err != nil {
-		return 0, err
-	}
-	if sound < s.size {
-		torn, err := w.torn(sound)
-		if err != nil {
-			return 0, err
-		}
-		if torn {
-			q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Reason: "removed an incomplete message from the end of the file"})
-			// If this fails, the excess bytes are still ignored, and reopen truncates them before
-			// the next append.
-			if err := f.Truncate(sound); err != nil {
-				q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
-			}
-			s.size = sound
-			damaged = false
-		}
-	}
-	// A killed process has left these messages in the page cache. Their source may release them now.
-	if err := errors.Join(f.Sync(), q.dir.Sync()); err != nil {
-		q.report(fmt.Errorf("sync disk queue %s: %w", q.name, err))
-		q.unsafe = &failedSync{err: err, end: position{s.number, s.size}}
-	}
-	if damaged && last {
-		q.sealed = true
-	}
-	return n, nil
-}
-
 // removeStale removes the consumed segments numbered below first. A crash leaves them behind if it
 // occurs between writing the positions and removing the segments, or before a failed removal is repeated.
 func (q *Queue) removeStale(first int64) {
@@ -492,8 +447,8 @@ func (q *Queue) removeStale(first int64) {
 	stale := make([]*segment, len(numbers))
 	for i, n := range numbers {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): removing a consumed segment", q.name), "file", q.file(n))
-		stale[i] = &segment{number: n}
-		stale[i].checksummed.Store(true) // it may have a checksum file
+		stale[i] = &segment{number: n, gaps: gaps{loaded: true}} // its gap file may be outdated
+		stale[i].checksummed.Store(true)                         // it may have a checksum file
 	}
 	if err := q.removeSegments(stale); err != nil {
 		q.report(err)

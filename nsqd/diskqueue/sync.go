@@ -1,6 +1,7 @@
 package diskqueue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -88,7 +89,7 @@ func (q *Queue) beginUnlocking() *batch {
 }
 
 func (q *Queue) endLocked(b *batch, err error) {
-	b.err = err
+	b.err = cmp.Or(err, b.err) // see abandon
 	q.running = nil
 	if err != nil {
 		q.failed = err
@@ -123,14 +124,16 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	for _, f := range rolled {
 		errs = append(errs, f.Sync())
 		q.syncChecksums(f)
+		q.restoreUnlinked(f)
 		f.Close()
 	}
 	if out != nil {
+		q.restoreUnlinked(out)
 		if err := out.Sync(); err != nil {
 			errs = append(errs, err)
-			q.abandon(out)
-		} else if checksums {
-			q.syncChecksums(out)
+			q.abandon(out, err)
+		} else if checksums && !q.syncChecksums(out) {
+			q.sealFile(out)
 		}
 	}
 	if created {
@@ -263,10 +266,13 @@ func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 
 // abandon closes the last segment after a failed fsync. The kernel may have dropped the unwritten
 // pages, and would then report success for the next fsync.
-func (q *Queue) abandon(f file) {
+func (q *Queue) abandon(f file, cause error) {
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.mu.Lock()
+	if q.unsynced > 0 { // no round will sync the puts that reached f during this one
+		q.batch.err = fmt.Errorf("sync disk queue %s: %w", q.name, cause)
+	}
 	if q.out == f {
 		q.out, q.sealed = nil, true
 	} else {
@@ -274,6 +280,15 @@ func (q *Queue) abandon(f file) {
 	}
 	q.mu.Unlock()
 	f.Close()
+}
+
+// sealFile ensures that no Put writes to f after it returns.
+func (q *Queue) sealFile(f file) {
+	q.writing.Lock()
+	defer q.writing.Unlock()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.sealed = q.sealed || q.out == f
 }
 
 // removeReleased removes the segments before the position from.
@@ -291,6 +306,7 @@ func (q *Queue) removeReleased(from position) error {
 
 // removeSegments removes the files of consumed segments. It is called in a round.
 func (q *Queue) removeSegments(gone []*segment) error {
+	q.syncBeforeRemoval(gone)
 	var errs []error
 	for _, s := range gone {
 		q.retain(s)
@@ -301,16 +317,20 @@ func (q *Queue) removeSegments(gone []*segment) error {
 	return errors.Join(errs...)
 }
 
-func (q *Queue) removeFiles(s *segment) (err error) {
-	if name := q.file(s.number); s.keep {
-		err = q.dir.Rename(name, name+".bad")
-	} else {
-		err = q.dir.Remove(name)
+// syncBeforeRemoval makes the meta file's directory entry durable. A power failure could otherwise bring back
+// positions that refer to the removed segments, and Open would report their messages as missing.
+func (q *Queue) syncBeforeRemoval(gone []*segment) {
+	if len(gone) > 0 {
+		q.dir.Sync() // a failure must not keep a full disk from draining
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+}
+
+// removeFiles removes a segment with its checksum file and its gap file.
+func (q *Queue) removeFiles(s *segment) error {
+	if err := q.removeSegmentFile(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return q.removeChecksums(s)
+	return errors.Join(q.removeChecksums(s), q.dir.Remove(q.gapFile(s.number)))
 }
 
 // shut closes the files of an idle queue. The next Put or Next reopens them.

@@ -154,7 +154,7 @@ var errDropped = errors.New("diskqueue: segment dropped")
 // open returns the file of e, which the caller closes.
 func (s *Snapshot) open(e *extent) (f file, err error) {
 	err = s.q.retryRead(func() (err error) {
-		f, err = s.q.openSegment(e.segment)
+		f, err = s.q.openRestored(e.segment)
 		return err
 	})
 	retained, errRetained := s.release(e)

@@ -22,11 +22,22 @@ type Stats struct {
 	Kept     []cluster.Kept     `json:"kept,omitempty"`     // the copies that this nsqd holds as a replica
 	Refusals *progress.Refusals `json:"refusals,omitempty"` // always set by the server; tells clients that it reports Progress
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
+	Damage   Damage             `json:"damage,omitzero"`
 
 	// UntrustedLookupds are the nsqlookupds whose policies, pauses or replication records this nsqd ignores.
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	// UnappliedFiles are the files that this nsqd could not reload.
 	UnappliedFiles []cluster.UnappliedFile `json:"unapplied_files,omitempty"`
+}
+
+// Damage describes the corruption that an nsqd has found in its data directory.
+type Damage struct {
+	Messages  int64   `json:"skipped_count"`                // skipped since the start, including those that a replica has restored
+	Since     float64 `json:"since_last_seconds,omitempty"` // since the last of them
+	LastQueue string  `json:"last_queue,omitempty"`         // "topic" or "topic:channel"
+
+	BadFiles int   `json:"bad_file_count"` // the .bad files, including those of earlier processes
+	BadBytes int64 `json:"bad_file_bytes"`
 }
 
 // Topic holds the statistics of one topic and its channels, which are sorted by name.

@@ -103,6 +103,10 @@ func (e *queueEnv) diskQueueOptions(name string) diskqueue.Options {
 		Checksums:       writesPublishes(o),
 		Unchecked:       e.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        e.skipTorn,
+		Logged:          e.redo != nil,
+		Restored:        e.restored,
+		Skipped:         func(messages int64) { e.damage.skipped(name, messages) },
+		Preserved:       e.damage.preserved,
 		Listed:          e.segments[name],
 		Log:             e.log,
 	}

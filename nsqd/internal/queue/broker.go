@@ -72,6 +72,7 @@ func New(c Config) *Broker {
 		zoneAware:  slices.Contains(opts.EnableExperiments, options.ExperimentTopology),
 		ids:        idGenerator{node: uint64(opts.NodeID)},
 		budget:     memoryBudget{limit: int64(opts.MemQueueBytes)},
+		damage:     newDamageReport(c.FS, opts.DataPath),
 		background: &b.background, stopping: c.Stopping,
 	}
 	b.topics = newTopicTable(b.env)
@@ -135,6 +136,7 @@ func (b *Broker) Load() error {
 		return err
 	}
 	b.topics.beginChecksums(unlistedErr)
+	b.env.damage.survey()
 	if err := b.metadata.persist(); err != nil && !b.metadata.found {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
@@ -153,6 +155,7 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.policies.run(ctx) })
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
+	b.background.Go(func() { b.env.damage.run(ctx) })
 	b.background.Go(func() { b.trend.run(ctx) })
 	b.background.Go(func() { b.disk.watchHealth(ctx) })
 	b.background.Go(func() { b.disk.watchDisk(ctx, checkDataPath, b.stateReporter()) })

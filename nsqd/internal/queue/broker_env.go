@@ -27,6 +27,8 @@ type queueEnv struct {
 	log         hclog.Logger
 	started     time.Time
 	crashes     crashRecord
+	damage      *damageReport
+	restored    bool // a redo log has restored the queue files at the start
 	zoneAware   bool
 	probe       Probe
 	health      *health

@@ -13,8 +13,8 @@ import (
 // The data directory is listed once at the start, for all queues. A listing for each queue would take
 // quadratic time.
 
-// segmentFileName matches a segment of a disk queue, or its checksum file.
-var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc)$`)
+// segmentFileName matches a segment of a disk queue, its checksum file or its gap file.
+var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc|gaps)$`)
 
 // temporaryFileName matches the broker's temporary files that have a random number, and are therefore never
 // reused. It is narrow, because the data directory may be the working directory of other programs.
@@ -32,8 +32,8 @@ type dataFiles struct {
 	err       error              // not nil if the directory could not be listed
 }
 
-// listFiles lists the data directory. It removes the temporary files, and the checksum files that have no
-// segment. A crash leaves them behind, and so does a version of nsqd that does not know checksums. No queue
+// listFiles lists the data directory. It removes the temporary files, and the checksum and gap files that have no
+// segment. A crash leaves them behind, and so does a version of nsqd that does not know them. No queue
 // is open yet.
 func (e *queueEnv) listFiles() dataFiles {
 	dir := filepath.Clean(e.opts.DataPath)
@@ -55,13 +55,13 @@ func (e *queueEnv) listFiles() dataFiles {
 		if parts == nil {
 			continue
 		}
-		if stem, isChecksums := strings.CutSuffix(name, ".crc"); !isChecksums {
+		if kind := parts[3]; kind == "dat" {
 			number, _ := strconv.ParseInt(parts[2], 10, 64) // cannot fail for 18 digits
 			files.segments[parts[1]] = append(files.segments[parts[1]], number)
-		} else if _, used := slices.BinarySearch(names, stem+".dat"); used {
-			files.checksums = append(files.checksums, filepath.Join(dir, name))
-		} else {
+		} else if _, used := slices.BinarySearch(names, strings.TrimSuffix(name, kind)+"dat"); !used {
 			e.removeUnused(filepath.Join(dir, name))
+		} else if kind == "crc" {
+			files.checksums = append(files.checksums, filepath.Join(dir, name))
 		}
 	}
 	return files

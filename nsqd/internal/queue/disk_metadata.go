@@ -129,8 +129,8 @@ func (f *metadataFile) read() ([]savedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
-	if !f.found && saved.redoClaim == currentClaim {
-		f.claim = currentClaim
+	if !f.found && (saved.redoClaim == currentClaim || saved.redoClaim == retiredClaim) {
+		f.claim = saved.redoClaim
 	}
 	f.found, f.checksums.found = true, f.checksumStateOf(saved)
 	return saved.Topics, nil

@@ -30,6 +30,9 @@ type redoClaim struct {
 var (
 	currentClaim = redoClaim{Format: dataFormat + 1, RedoLog: redo.Format}
 
+	// retiredClaim marks a log that the queue files no longer need. Other versions treat it as no claim.
+	retiredClaim = redoClaim{RedoLog: redo.Format}
+
 	// claimText is the encoding of currentClaim. On a full disk, blankClaim overwrites it.
 	claimText  = fmt.Appendf(nil, `{"format":%d,"redo_log":%d,`, currentClaim.Format, currentClaim.RedoLog)
 	blankClaim = fmt.Appendf(nil, "%-*s", len(claimText), "{")
@@ -48,7 +51,7 @@ const (
 
 // isLogged reports whether the named file has messages, their checksums or their deadlines.
 func isLogged(name string) bool {
-	return strings.HasSuffix(name, deadlinesSuffix) || segmentFileName.MatchString(name)
+	return strings.HasSuffix(name, deadlinesSuffix) || !strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name)
 }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
@@ -63,6 +66,7 @@ func (e *queueEnv) openRedo() error {
 		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
 			dir, fsutil.ExplainPermission(err, dir))
 	}
+	e.restored = recovery.Found()
 	if !syncsPublishes(e.opts) {
 		return nil
 	}
@@ -81,6 +85,9 @@ func (e *queueEnv) openRedo() error {
 
 // recoverRedo applies the log in dir, or sets it aside if it is stale or damaged.
 func (e *queueEnv) recoverRedo(dir string) (redo.Recovery, error) {
+	if e.metadata.claim == retiredClaim {
+		return redo.Recovery{}, e.removeRedo()
+	}
 	if e.metadata.claim != currentClaim {
 		if !redo.Exists(e.fs, dir) {
 			return redo.Recovery{}, nil
@@ -126,10 +133,16 @@ func (e *queueEnv) closeRedo() error {
 
 // removeRedo removes a log that the queue files no longer need.
 func (e *queueEnv) removeRedo() error {
-	if err := e.metadata.setClaim(redoClaim{}); err != nil {
+	if err := e.metadata.setClaim(retiredClaim); err != nil { // after a crash, the log must not look stale
 		return err
 	}
-	return redo.Remove(e.fs, filepath.Clean(e.opts.DataPath))
+	if err := redo.Remove(e.fs, filepath.Clean(e.opts.DataPath)); err != nil {
+		return err
+	}
+	if err := e.metadata.setClaim(redoClaim{}); !isDiskFull(err) { // without a log, retiredClaim has no effect
+		return err
+	}
+	return nil
 }
 
 // setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are

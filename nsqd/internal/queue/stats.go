@@ -14,7 +14,7 @@ import (
 func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
 	return stats.Stats{
 		Version: version.Version, Health: b.health.text(), StartTime: b.env.started.Unix(),
-		Topics: b.topics.stats(f), Refusals: b.env.refused(),
+		Topics: b.topics.stats(f), Refusals: b.env.refused(), Damage: b.env.damage.stats(),
 		Crashes: b.env.crashes.measure(time.Now()), UntrustedLookupds: b.env.lookupd.Untrusted(),
 	}
 }

@@ -1,0 +1,108 @@
+package diskqueue
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+// A .bad file starts as a hard link to a corrupt segment, which needs no disk space. When the segment is removed,
+// the file is reduced to the parts that the readers have skipped.
+
+func (q *Queue) badFile(number int64) string { return q.file(number) + ".bad" }
+
+// preserve links s to its .bad name. If that fails, s is renamed later instead of being removed. first states
+// that no corruption of s was recorded before.
+func (q *Queue) preserve(s *segment, first bool) {
+	name, bad := q.file(s.number), q.badFile(s.number)
+	err := q.dir.Link(name, bad)
+	linked := errors.Is(err, fs.ErrExist) && q.dir.Same(name, bad)
+	if errors.Is(err, fs.ErrExist) && !linked {
+		if err = q.dir.Remove(bad); err == nil { // left by an earlier queue with this name
+			err = q.dir.Link(name, bad)
+		}
+	}
+	if err == nil {
+		q.o.Preserved()
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s.keep = err != nil && !linked
+	if released := q.releasedLocked(); linked && first && released.segment == s.number && released.offset > 0 {
+		s.gaps.corrupt.add(0, released.offset) // an earlier process has skipped an unknown part of it
+		s.gaps.changed = true
+	}
+}
+
+// removeSegmentFile removes the file of s, apart from what its .bad file needs. For a corrupt segment, it is
+// called in a round.
+func (q *Queue) removeSegmentFile(s *segment) error {
+	name, bad := q.file(s.number), q.badFile(s.number)
+	q.mu.Lock()
+	rename := s.keep
+	q.mu.Unlock()
+
+	var err error
+	switch {
+	case q.dir.Same(bad, name):
+		err = q.dir.Remove(name)
+	case rename:
+		err = q.dir.Rename(name, bad)
+	default:
+		return q.dir.Remove(name)
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := q.reduceBadFile(s); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): cannot reduce a preserved file to its corrupt parts", q.name), "file", bad, "err", err)
+	}
+	q.o.Preserved()
+	return nil
+}
+
+// reduceBadFile leaves only the corrupt parts in the .bad file of s, which was removed. If those are unknown, the
+// file stays whole.
+func (q *Queue) reduceBadFile(s *segment) error {
+	q.loadGaps(s)
+	q.mu.Lock()
+	corrupt, inUse := slices.Clone(s.gaps.corrupt), len(s.extents) > 0
+	q.mu.Unlock()
+	if len(corrupt) == 0 {
+		return nil
+	}
+
+	bad, err := q.dir.Open(q.badFile(s.number), os.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer bad.Close()
+	err = q.replace(q.badFile(s.number), func(f file) error { return copySpans(f, bad, corrupt) })
+	if !isFull(err) || inUse {
+		return err
+	}
+
+	// Moving the parts within the file needs no space. A power failure must not bring it back as a segment.
+	if err := q.dir.Sync(); err != nil {
+		return err
+	}
+	return copySpans(bad, bad, corrupt)
+}
+
+// copySpans makes the given parts of source the whole content of target, which may be the same file.
+func copySpans(target, source file, parts spans) error {
+	var size int64
+	for _, part := range parts {
+		n, err := io.Copy(io.NewOffsetWriter(target, size), io.NewSectionReader(source, part.from, part.to-part.from))
+		if err != nil {
+			return err
+		}
+		size += n
+	}
+	return target.Truncate(size)
+}

@@ -1,0 +1,170 @@
+package diskqueue
+
+import (
+	"errors"
+	"fmt"
+	"os"
+)
+
+// An unrecorded describes the messages that are newer than the meta file. Only they can be incomplete after a
+// crash, and the recorded depth does not reveal their loss.
+type unrecorded struct {
+	from     position
+	unsynced bool // a crash may have left incomplete writes there
+}
+
+// offsetIn returns the offset of the first unrecorded byte in s, or the size of s.
+func (u unrecorded) offsetIn(s *segment) int64 {
+	switch {
+	case s.number < u.from.segment:
+		return s.size
+	case s.number == u.from.segment:
+		return min(u.from.offset, s.size)
+	}
+	return 0
+}
+
+// survey counts the messages of s from offset on, truncates an incomplete message at its end, and determines the
+// causes of the gaps in its unrecorded part.
+func (q *Queue) survey(s *segment, offset int64, u unrecorded) (int64, error) {
+	if offset >= s.size {
+		return 0, nil
+	}
+	f, err := q.dir.Open(q.file(s.number), os.O_RDWR)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+
+	w := window{format: q.format, file: f, end: s.size}
+	n, sound, damaged, err := w.count(offset)
+	torn := false
+	if err == nil && sound < s.size {
+		torn, err = w.torn(sound)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	unsyncedEnd := u.unsynced && sound >= u.offsetIn(s)
+	end := s.size
+	if torn && unsyncedEnd {
+		end = sound
+	}
+	if damaged || u.unsynced && s.checksummed.Load() {
+		if err := q.explainGaps(s, span{u.offsetIn(s), end}, u.unsynced); err != nil {
+			return 0, err
+		}
+	}
+
+	if torn {
+		q.report(&Damage{File: q.file(s.number), From: sound, To: s.size, Unsynced: unsyncedEnd, Reason: "removed an incomplete message from the end of the file"})
+		if err := f.Truncate(sound); err != nil { // this process still ignores the excess bytes
+			q.report(fmt.Errorf("truncate %s: %w", q.file(s.number), err))
+		}
+		s.size = sound
+	}
+
+	if torn || !q.o.Restored {
+		q.syncInherited(s, f)
+	}
+	return n, nil
+}
+
+// syncInherited syncs s, whose open file is f. A killed process has left its messages in the page cache, and their
+// source may release them now.
+func (q *Queue) syncInherited(s *segment, f file) {
+	if checksums, err := q.dir.Open(q.checksumFile(s.number), os.O_RDWR); err == nil {
+		q.syncChecksums(&checksumWriter{checksums: checksums})
+		checksums.Close()
+	}
+	if err := errors.Join(f.Sync(), q.dir.Sync()); err != nil {
+		q.report(fmt.Errorf("sync disk queue %s: %w", q.name, err))
+		q.unsafe = &failedSync{err: err, end: position{s.number, s.size}}
+	}
+}
+
+// explainGaps examines the unrecorded part of s. With unsynced, it records the gaps that have a zeroed sector as
+// incomplete writes. It counts the messages of the other gaps, unless they still have a frame for Next to count.
+func (q *Queue) explainGaps(s *segment, part span, unsynced bool) error {
+	f, err := q.openSegment(s)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	w := window{format: q.format, file: f, end: part.to}
+	for at := (span{to: part.from}); at.to < part.to; {
+		at.from = at.to
+		length, framed, err := w.frame(at.from)
+		if err != nil {
+			return err
+		}
+
+		var incomplete bool
+		if framed {
+			at.to = at.from + prefix + length
+			incomplete, err = w.incompleteMessage(at)
+		} else if at.to, err = w.resume(at.from); err == nil {
+			incomplete, err = w.hasZeroedPart(at)
+		}
+
+		switch {
+		case err != nil:
+			return err
+		case incomplete && unsynced:
+			q.loadGaps(s)
+			s.gaps.unsynced.add(at.from, at.to)
+			s.gaps.changed = true
+		case !framed:
+			q.countSkipped(max(1, entriesIn(f, at)))
+			q.unsettled = true
+		}
+	}
+	return nil
+}
+
+// incompleteMessage reports whether a frame in the window has a zeroed sector that its checksum file does not
+// confirm. It returns false for a segment without checksums, whose messages are never skipped for their content.
+func (w *window) incompleteMessage(frame span) (bool, error) {
+	r, checksummed := w.file.(*checksumReader)
+	message := w.bytes(frame.from+prefix, frame.to-frame.from-prefix)
+	if !checksummed {
+		return false, nil
+	}
+	if zeroed, err := w.hasZeroedPart(frame); !zeroed {
+		return false, err
+	}
+	e, err := r.entries.find(frame.from, frame.to-frame.from, w.end)
+	return e == nil || e.content() != contentChecksum(message), err
+}
+
+// hasZeroedPart reports whether all bytes that the span has in one of its sectors are zero.
+func (w *window) hasZeroedPart(s span) (bool, error) {
+	for offset := s.from; offset < s.to; {
+		n := min(sectorSize-offset%sectorSize, s.to-offset)
+		if err := w.load(offset, n); err != nil {
+			return false, err
+		}
+		if hasZeroedSector(w.bytes(offset, n), 0) {
+			return true, nil
+		}
+		offset += n
+	}
+	return false, nil
+}
+
+// entriesIn returns the number of messages that the checksum file records for a part of a segment, or 0 if that is
+// unknown. f is the result of openSegment.
+func entriesIn(f file, part span) int64 {
+	r, ok := f.(*checksumReader)
+	if !ok {
+		return 0
+	}
+	first, errFirst := r.entries.search(part.from, prefix+headerSize)
+	end, errEnd := r.entries.search(part.to, prefix+headerSize)
+	if errFirst != nil || errEnd != nil {
+		return 0
+	}
+	return end - first
+}
