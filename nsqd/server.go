@@ -56,6 +56,7 @@ type Server struct {
 	auth     *auth.Client
 
 	reloads    reload.Status
+	ignored    []string       // see FlagsIgnored
 	background sync.WaitGroup // of security.watch
 	closed     iolock.Once
 	closeErr   error
@@ -232,6 +233,10 @@ func (s *Server) Reload() error { return s.security.reload() }
 // server reports that like a failed Reload. Programs that reload the file call it; calls must not overlap.
 func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReloaded(file, err) }
 
+// FlagsIgnored records the names of the flags that were given but had no effect, which Stats
+// reports. It must be called before Open.
+func (s *Server) FlagsIgnored(names []string) { s.ignored = names }
+
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
 // queue or a lost data directory. The error persists until the disk accepts writes again or
 // the directory returns.
@@ -269,6 +274,7 @@ func (s *Server) Stats(f StatsFilter) Stats {
 	copies, kept := s.replication.Status(), s.replication.Stored() // first, because a failover moves messages to the queues
 	snapshot := s.queues.QueueStats(f)
 	snapshot.Copies, snapshot.Kept, snapshot.UnappliedFiles = copies, kept, s.reloads.Unapplied()
+	snapshot.IgnoredFlags = s.ignored
 	if f.Clients {
 		snapshot.Producers = s.tcp.Producers()
 	}

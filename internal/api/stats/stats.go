@@ -28,6 +28,8 @@ type Stats struct {
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	// UnappliedFiles are the files that this nsqd could not reload.
 	UnappliedFiles []cluster.UnappliedFile `json:"unapplied_files,omitempty"`
+	// IgnoredFlags are the names of the flags that were given but had no effect.
+	IgnoredFlags []string `json:"ignored_flags,omitempty"`
 }
 
 // Damage describes the corruption that an nsqd has found in its data directory.
