@@ -37,11 +37,9 @@ func CommandSetOf(m *fsmpb.Mutation) uint32 {
 	if m.GetRegister() != nil { // the most frequent kind avoids reflection
 		return 1
 	}
-	if hasSettingsOfSet11(m.GetUpdatePolicies().GetSet()) {
-		return 11
-	}
-	if hasSettingsOfSet10(m.GetUpdatePolicies().GetSet()) {
-		return 10
+	if update := m.GetUpdatePolicies(); update != nil {
+		set, _ := policyFormat(update.Set)
+		return set
 	}
 	kind := m.ProtoReflect().WhichOneof(mutationKinds)
 	for i, newest := range newestKinds {
@@ -105,6 +103,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 	if len(m.ProtoReflect().GetUnknown()) > 0 {
 		return ErrUnknownKind
 	}
+
 	needsWriter := false
 	switch k := m.GetKind().(type) {
 	case nil:
@@ -129,6 +128,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 		needsWriter = true
 	case *fsmpb.Mutation_OrphanNode:
 		needsWriter = k.OrphanNode.GetTerm() == 0
+
 	case *fsmpb.Mutation_Record:
 		if len(k.Record.GetEntry()) == 0 {
 			return fmt.Errorf("%w: audit log entry has no text", ErrMalformed)
@@ -167,6 +167,7 @@ func checkMutation(b *fsmpb.Batch, m *fsmpb.Mutation) error {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 	}
+
 	if needsWriter && b.GetWriter() == "" {
 		return fmt.Errorf("%w: %T without a writer", ErrMalformed, m.GetKind())
 	}

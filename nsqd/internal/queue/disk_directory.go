@@ -12,6 +12,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/api/progress"
+	"nsqraft/internal/api/stats"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
@@ -53,6 +54,8 @@ type directory struct {
 	metadata *metadataFile
 	policies *policyFile
 	crashes  crashRecord
+	damage   *damageReport
+	restored bool // a redo log has restored the queue files at the start
 	skipTorn bool
 	segments map[string][]int64 // at the start; see listFiles
 
@@ -62,7 +65,7 @@ type directory struct {
 // newDirectory returns the directory at Options.DataPath. It opens no file and starts no goroutine.
 func newDirectory(c directoryConfig) *directory {
 	return &directory{
-		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk,
+		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk, damage: newDamageReport(c.FS, c.Options.DataPath),
 		metadata: &metadataFile{
 			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(), reserve: c.Disk.Reserve(),
 			topics: metadataCache{source: c.Topics}, notify: c.Notify, wake: make(chan struct{}, 1),
@@ -114,6 +117,7 @@ func (d *directory) load(open func() ([]*diskqueue.Queue, error)) error {
 		return err
 	}
 	d.beginChecksums(queues, unlistedErr)
+	d.damage.survey()
 
 	// An existing directory must open on a full disk, so that consumers can free space.
 	if err := d.metadata.persist(); err != nil && !d.metadata.found {
@@ -143,10 +147,11 @@ func (d *directory) loadTopics(open func(savedTopic) error) error {
 
 // run maintains the files and monitors the disk until ctx is done. For the functions, see diskspace.Monitor.Run.
 func (d *directory) run(ctx context.Context, checkDataPath func() error, reportState func()) {
-	var writers sync.WaitGroup
-	defer writers.Wait()
-	writers.Go(func() { d.metadata.run(ctx) })
-	writers.Go(func() { d.policies.run(ctx) })
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { d.metadata.run(ctx) })
+	running.Go(func() { d.policies.run(ctx) })
+	running.Go(func() { d.damage.run(ctx) })
 	d.disk.Run(ctx, d.metadata.watching(checkDataPath), reportState)
 }
 
@@ -180,3 +185,6 @@ func (d *directory) Policies() *policyFile { return d.policies }
 
 // Crashes returns the recent crashes in the form of /stats.
 func (d *directory) Crashes() progress.Crashes { return d.crashes.measure(time.Now()) }
+
+// Damage returns the skipped messages and the .bad files in the form of /stats. It does no I/O.
+func (d *directory) Damage() stats.Damage { return d.damage.stats() }

@@ -29,6 +29,10 @@ func (d *directory) diskQueueOptions(name string) diskqueue.Options {
 		Checksums:       options.WritesPublishes(o),
 		Unchecked:       d.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        d.skipTorn,
+		Logged:          d.redo != nil,
+		Restored:        d.restored,
+		Skipped:         func(messages int64) { d.damage.skipped(name, messages) },
+		Preserved:       d.damage.preserved,
 		Listed:          d.segments[name],
 		Log:             d.log,
 	}

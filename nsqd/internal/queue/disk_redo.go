@@ -33,6 +33,9 @@ type redoClaim struct {
 var (
 	currentClaim = redoClaim{Format: dataFormat + 1, RedoLog: redo.Format}
 
+	// retiredClaim marks a log that the queue files no longer need. Other versions treat it as no claim.
+	retiredClaim = redoClaim{RedoLog: redo.Format}
+
 	// claimText is the encoding of currentClaim. On a full disk, blankClaim overwrites it.
 	claimText  = fmt.Appendf(nil, `{"format":%d,"redo_log":%d,`, currentClaim.Format, currentClaim.RedoLog)
 	blankClaim = fmt.Appendf(nil, "%-*s", len(claimText), "{")
@@ -51,7 +54,7 @@ const (
 
 // isLogged reports whether the named file has messages, their checksums or their deadlines.
 func isLogged(name string) bool {
-	return strings.HasSuffix(name, deferral.Suffix) || segmentFileName.MatchString(name)
+	return strings.HasSuffix(name, deferral.Suffix) || !strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name)
 }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
@@ -66,6 +69,7 @@ func (d *directory) openRedo(fileSize int64) error {
 		return fmt.Errorf("recover the redo log in %s: %w (fix the disk and start nsqd again; the log may have the only copy of acknowledged messages)",
 			dir, fsutil.ExplainPermission(err, dir))
 	}
+	d.restored = recovery.Found()
 	if !options.SyncsPublishes(d.opts) {
 		return nil
 	}
@@ -84,6 +88,9 @@ func (d *directory) openRedo(fileSize int64) error {
 
 // recoverRedo applies the log in dir, or sets it aside if it is stale or damaged.
 func (d *directory) recoverRedo(dir string) (redo.Recovery, error) {
+	if d.metadata.claim == retiredClaim {
+		return redo.Recovery{}, d.removeRedo()
+	}
 	if d.metadata.claim != currentClaim {
 		if !redo.Exists(d.fs, dir) {
 			return redo.Recovery{}, nil
@@ -129,10 +136,16 @@ func (d *directory) closeRedo() error {
 
 // removeRedo removes a log that the queue files no longer need.
 func (d *directory) removeRedo() error {
-	if err := d.metadata.setClaim(redoClaim{}); err != nil {
+	if err := d.metadata.setClaim(retiredClaim); err != nil { // after a crash, the log must not look stale
 		return err
 	}
-	return redo.Remove(d.fs, filepath.Clean(d.opts.DataPath))
+	if err := redo.Remove(d.fs, filepath.Clean(d.opts.DataPath)); err != nil {
+		return err
+	}
+	if err := d.metadata.setClaim(redoClaim{}); !diskspace.IsFull(err) { // without a log, retiredClaim has no effect
+		return err
+	}
+	return nil
 }
 
 // setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are
