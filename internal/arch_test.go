@@ -84,7 +84,7 @@ var layers = map[string][][]string{
 		{"internal/httpapi"}, // serves /metrics
 		{"internal/metrics", "internal/tcp"},
 		{"internal/queue", "internal/testkit"},
-		{"internal/queue/internal/chanstate"},
+		{"internal/queue/internal/chanstate", "internal/queue/internal/datapath"},
 		{"internal/queue/internal/deferral", "internal/queue/internal/diskspace", "internal/queue/internal/msgid", "internal/queue/internal/parkindex"},
 		{"internal/replication/legacy", "internal/testhook"},
 		{"internal/options", "internal/replication", "copies"},

@@ -8,6 +8,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -91,7 +92,7 @@ func TestFailedWriteOfADuplicateKeepsTheDeadline(t *testing.T) {
 	inLab(t, withoutMemoryQueue, func(l *lab) {
 		r := newDeliveryRig(l, 1)
 		r.put(1, 'd', 1, time.Hour)
-		duplicate := &Message{ID: queuedIDs(l.T.(*testing.T), r.c)[0], Body: make([]byte, maxStoredBody+1), notBefore: time.Now().Add(time.Hour).UnixNano()}
+		duplicate := &Message{ID: queuedIDs(l.T.(*testing.T), r.c)[0], Body: make([]byte, datapath.MaxStoredBody+1), notBefore: time.Now().Add(time.Hour).UnixNano()}
 		if r.c.put(singles([]*Message{duplicate}), true) == nil {
 			l.T.Fatal("an oversized record was written")
 		}

@@ -11,6 +11,7 @@ import (
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/iolock"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
@@ -56,16 +57,16 @@ type store struct {
 // called before the disk queue permanently releases finished messages, and its error prevents that.
 func (e *queueEnv) openStore(name string, letGo func() error) (*store, error) {
 	s := &store{name: name, ids: e.ids, health: e.health, reserve: e.reserve}
-	s.mark = msgid.NewReadMark(e.dir.FS(), e.dir.path(name+msgid.ReadMarkSuffix), e.ids)
-	if e.dir.mayHaveFile(name + msgid.ReadMarkSuffix) {
+	s.mark = msgid.NewReadMark(e.dir.FS(), e.dir.Path(name+msgid.ReadMarkSuffix), e.ids)
+	if e.dir.MayHaveFile(name + msgid.ReadMarkSuffix) {
 		s.recoveredUpTo = s.mark.Load()
 	}
 
 	var err error
-	if s.deadlines, err = deferral.Open(e.dir.FS(), e.dir.path(name+deferral.Suffix), e.reserve.Spend); err != nil {
+	if s.deadlines, err = deferral.Open(e.dir.FS(), e.dir.Path(name+deferral.Suffix), e.reserve.Spend); err != nil {
 		return nil, fmt.Errorf("open the deferral deadlines of %s: %w", name, err)
 	}
-	s.queue, err = e.dir.openQueue(name, queueHooks{MayLetGo: letGo, MaybeTorn: s.torn.add})
+	s.queue, err = e.dir.OpenQueue(name, datapath.QueueHooks{MayLetGo: letGo, MaybeTorn: s.torn.add})
 	if err != nil {
 		return nil, fmt.Errorf("open the disk queue of %s: %w", name, err)
 	}

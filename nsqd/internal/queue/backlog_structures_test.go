@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
 
@@ -222,8 +223,8 @@ func TestMessageRoundTrip(t *testing.T) {
 			ID:        msgid.NewGenerator(7).ID(rapid.Uint64().Draw(t, "id")),
 		}
 		frame := m.appendFrame(nil)
-		if n := binary.BigEndian.Uint32(frame); int(n) != len(frame)-4 || !plausible(frame[4:]) {
-			t.Fatalf("a frame of size %d in %d bytes, plausible: %v", n, len(frame), plausible(frame[4:]))
+		if n := binary.BigEndian.Uint32(frame); int(n) != len(frame)-4 || !datapath.Plausible(frame[4:]) {
+			t.Fatalf("a frame of size %d in %d bytes, plausible: %v", n, len(frame), datapath.Plausible(frame[4:]))
 		}
 		var got Message
 		if err := got.decode(frame[4:]); err != nil {

@@ -14,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 )
@@ -57,8 +58,8 @@ type Broker struct {
 	env         *queueEnv
 	topics      *topicTable
 	reserve     *diskspace.Reserve // may be nil
-	metadata    *metadataFile
-	policies    *policyFile
+	metadata    *datapath.Metadata
+	policies    *datapath.PolicyFile
 	disk        *diskspace.Monitor
 	trend       *diskspace.Trend
 	drain       *drainer
@@ -88,7 +89,7 @@ func New(c Config) *Broker {
 	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
 	b.env.disk, b.env.health, b.env.reserve, b.env.moveReserve = b.disk, b.health, b.reserve, b.disk.MoveReserve()
 
-	b.env.dir = newDirectory(directoryConfig{
+	b.env.dir = datapath.New(datapath.Config{
 		FS: c.FS, Options: opts, Log: log, Disk: b.disk, Topics: b.topics,
 		Notify: b.register, ApplyPolicies: b.topics.applyPolicies,
 	})
@@ -103,11 +104,11 @@ func New(c Config) *Broker {
 
 // Prepare checks the format of the data directory, recovers the redo log, preallocates the disk reserve and
 // loads the policies. The caller must have locked the directory.
-func (b *Broker) Prepare() error { return b.env.dir.prepare(b.env.probe.RedoSize) }
+func (b *Broker) Prepare() error { return b.env.dir.Prepare(b.env.probe.RedoSize) }
 
 // Load opens the stored topics and channels.
 func (b *Broker) Load() error {
-	return b.env.dir.load(func() ([]*diskqueue.Queue, error) {
+	return b.env.dir.Load(func() ([]*diskqueue.Queue, error) {
 		if err := b.topics.load(); err != nil {
 			return nil, err
 		}
@@ -127,19 +128,19 @@ func (b *Broker) Start(checkDataPath func() error) {
 	b.background.Go(func() { b.topics.sweepOrigins(ctx) })
 	b.background.Go(func() { (&idleReporter{env: b.env, topics: b.topics, policies: b.policies}).run(ctx) })
 	b.background.Go(func() { b.trend.Run(ctx) })
-	b.background.Go(func() { b.env.dir.run(ctx, checkDataPath, b.stateReporter()) })
+	b.background.Go(func() { b.env.dir.Run(ctx, checkDataPath, b.stateReporter()) })
 }
 
 // SpendReserve lets the writes of a shutdown use the disk reserve until end is called.
 func (b *Broker) SpendReserve() (end func()) { return b.reserve.BeginSpending() }
 
 // CloseTopics writes nsqd.dat and all messages to disk, and closes the topics and the redo log.
-func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.dir.closeRedo()) }
+func (b *Broker) CloseTopics() error { return errors.Join(b.topics.close(), b.env.dir.CloseRedo()) }
 
 // Release waits for the broker's goroutines, stores the last policies and releases the disk reserve.
 func (b *Broker) Release() {
 	b.background.Wait()
-	b.env.dir.release()
+	b.env.dir.Release()
 }
 
 // FindTopic returns the named topic, or nil if it does not exist.
@@ -183,7 +184,7 @@ func (b *Broker) DiskGrowth() int64 {
 }
 
 // Policies returns the enforced queue policies. The caller must not modify them.
-func (b *Broker) Policies() *policy.Document { return b.policies.enforced() }
+func (b *Broker) Policies() *policy.Document { return b.policies.Enforced() }
 
 // StartTime returns when New was called.
 func (b *Broker) StartTime() time.Time { return b.env.started }

@@ -27,7 +27,7 @@ func (d *drainer) start() {
 	d.env.log.Info("draining")
 	d.began()
 	endSpending := d.env.reserve.BeginSpending()
-	err := errors.Join(d.env.metadata.persist(), d.topics.flush())
+	err := errors.Join(d.env.metadata.Persist(), d.topics.flush())
 	endSpending()
 	if err != nil {
 		d.env.log.Error("failed to write in-memory messages to disk; the drain continues with those messages only in memory", "err", err)

@@ -11,6 +11,7 @@ import (
 	"nsqraft/internal/api/policy"
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
 	"nsqraft/nsqd/internal/replication"
@@ -20,7 +21,7 @@ import (
 // have no other access to the broker.
 type queueEnv struct {
 	// Read-only once a topic exists.
-	dir         *directory
+	dir         *datapath.Directory
 	opts        *options.Options
 	log         hclog.Logger
 	started     time.Time
@@ -30,7 +31,7 @@ type queueEnv struct {
 	health      *diskspace.Health
 	reserve     *diskspace.Reserve     // may be nil
 	moveReserve *diskspace.MoveReserve // may be nil
-	metadata    *metadataFile
+	metadata    *datapath.Metadata
 	lookupd     *lookup.Client
 	replication replication.Log // nil without message replication
 	recounts    chan struct{}   // a semaphore; see store.startRecount

@@ -3,6 +3,7 @@ package queue
 import (
 	"nsqraft/internal/api/cluster"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // Registrations returns the topics and channels to register with the nsqlookupds.
@@ -35,8 +36,8 @@ func (b *Broker) stateReporter() func() {
 }
 
 // register reports the creation or deletion of a topic or channel to the nsqlookupds.
-func (b *Broker) register(e event) {
-	if !e.exists || !b.Draining() { // a draining nsqd must not be listed again
-		b.env.lookupd.Notify(e.topic, e.channel, e.exists)
+func (b *Broker) register(e datapath.Event) {
+	if !e.Exists || !b.Draining() { // a draining nsqd must not be listed again
+		b.env.lookupd.Notify(e.Topic, e.Channel, e.Exists)
 	}
 }

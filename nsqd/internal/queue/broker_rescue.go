@@ -50,7 +50,7 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 		}
 		b, enqueue = &c.backlog, c.enqueue
 	}
-	if err = tt.env.metadata.persist(); err == nil {
+	if err = tt.env.metadata.Persist(); err == nil {
 		if _, err = enqueue(batchOfRescued(q), true); err == nil {
 			return false, b.store.queue.Sync()
 		}

@@ -12,6 +12,7 @@ import (
 	"nsqraft/internal/api/wire"
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 )
@@ -44,8 +45,8 @@ func (tt *topicTable) close() error {
 	topics := slices.Collect(maps.Values(tt.topics))
 	tt.mu.Unlock()
 	var errs []error
-	if tt.env.metadata.isLoaded() { // otherwise this would overwrite a file that was not loaded
-		errs = append(errs, tt.env.metadata.save())
+	if tt.env.metadata.IsLoaded() { // otherwise this would overwrite a file that was not loaded
+		errs = append(errs, tt.env.metadata.Save())
 	}
 	tt.env.log.Info("NSQ: closing topics")
 	// Write all messages before syncing any, so that a kill during the slow fsyncs loses nothing.
@@ -133,7 +134,7 @@ func (tt *topicTable) create(name string, paused bool) (*Topic, error) {
 		return t, err
 	}
 	tt.env.log.Info("TOPIC(" + name + "): created")
-	tt.env.metadata.changed(name, "", true)
+	tt.env.metadata.Changed(name, "", true)
 	return t, nil
 }
 
@@ -191,7 +192,7 @@ func (tt *topicTable) delete(name string) error {
 		return ErrTopicNotFound
 	}
 	if !t.ephemeral {
-		defer tt.env.metadata.persist() // persist logs a failure and retries
+		defer tt.env.metadata.Persist() // persist logs a failure and retries
 	}
 	return tt.discard(t)
 }
@@ -305,9 +306,9 @@ func (tt *topicTable) subscribe(topic, channel string, co *Consumer) error {
 }
 
 // load creates the topics and channels listed in nsqd.dat.
-func (tt *topicTable) load() error { return tt.env.dir.loadTopics(tt.loadTopic) }
+func (tt *topicTable) load() error { return tt.env.dir.LoadTopics(tt.loadTopic) }
 
-func (tt *topicTable) loadTopic(saved savedTopic) error {
+func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 	if !wire.ValidTopic(saved.Name) {
 		tt.env.log.Warn("skipping creation of invalid topic " + saved.Name)
 		return nil

@@ -361,7 +361,7 @@ func (c *Channel) SetPaused(paused bool) error {
 	c.topic.mu.Lock()
 	c.topic.reportQueueLocked(c)
 	c.topic.mu.Unlock()
-	return c.env.metadata.persistSetting()
+	return c.env.metadata.PersistSetting()
 }
 
 // Empty drops all queued, deferred and in-flight messages.

@@ -147,7 +147,7 @@ func (m *model) stop() error {
 	for len(m.consumers) > 0 {
 		m.leave(0)
 	}
-	err := errors.Join(m.server.metadata.save(), m.server.topics.close())
+	err := errors.Join(m.server.metadata.Save(), m.server.topics.close())
 	m.server.Stop()
 	m.server.background.Wait() // background writes must end before the directory is removed
 	return err

@@ -18,7 +18,7 @@ import (
 
 // storeFile returns the path of the file of the channel's store that has the given suffix.
 func (c *Channel) storeFile(suffix string) string {
-	return c.env.dir.path(c.backlog.store.name + suffix)
+	return c.env.dir.Path(c.backlog.store.name + suffix)
 }
 
 // openState restores the stored state of a durable channel that is not in use yet, and starts to maintain it.
@@ -28,7 +28,7 @@ func (c *Channel) openState() {
 	b.state.file = file
 	var s chanstate.State
 	var err error
-	if c.env.dir.mayHaveFile(b.store.name + chanstate.Suffix) {
+	if c.env.dir.MayHaveFile(b.store.name + chanstate.Suffix) {
 		s, err = file.Read()
 	}
 
@@ -40,7 +40,7 @@ func (c *Channel) openState() {
 	if err = cmp.Or(err, errPlan); err != nil {
 		err = errors.Join(err, file.Remove())
 	}
-	if c.env.dir.mayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
+	if c.env.dir.MayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
 		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.queue.Tail())
 		plan.Unread, err = append(plan.Unread, obsolete...), errors.Join(err, errObsolete)
 	}

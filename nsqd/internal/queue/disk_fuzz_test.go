@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/testkit"
 )
 
@@ -60,7 +61,7 @@ func FuzzMessage(f *testing.F) {
 		if err := m.decode(b); (err != nil) != (len(b) < headerSize) {
 			t.Fatalf("decoding %d bytes returned %v, want an error only without a whole header", len(b), err)
 		} else if err != nil {
-			if plausible(b) {
+			if datapath.Plausible(b) {
 				t.Error("a record that cannot be decoded is plausible")
 			}
 			return

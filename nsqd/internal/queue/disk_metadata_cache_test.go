@@ -10,13 +10,14 @@ import (
 
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/testkit"
 )
 
 // upstreamMetadata has the keys of nsqd.dat that upstream nsqd writes.
 type upstreamMetadata struct {
-	Topics  []savedTopic `json:"topics"`
-	Version string       `json:"version"`
+	Topics  []datapath.SavedTopic `json:"topics"`
+	Version string                `json:"version"`
 }
 
 // newUnopenedServer returns a server that saves nothing in the background, with the named topics.
@@ -31,7 +32,7 @@ func newUnopenedServer(t testing.TB, topics ...string) *testServer {
 			t.Fatal(err)
 		}
 	}
-	if err := s.metadata.persist(); err != nil {
+	if err := s.metadata.Persist(); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -64,17 +65,17 @@ func TestCachedMetadataEqualsAFreshEncoding(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		fresh := upstreamMetadata{Topics: []savedTopic{}, Version: version.Version}
+		fresh := upstreamMetadata{Topics: []datapath.SavedTopic{}, Version: version.Version}
 		for _, topic := range s.topics.sorted() {
 			if !topic.ephemeral {
 				fresh.Topics = append(fresh.Topics, topic.saved())
 			}
 		}
 		want, err := json.Marshal(fresh)
-		if err := errors.Join(err, s.metadata.persist()); err != nil {
+		if err := errors.Join(err, s.metadata.Persist()); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := os.ReadFile(s.env.dir.path("nsqd.dat")); err != nil || string(got) != string(want) {
+		if got, err := os.ReadFile(s.env.dir.Path("nsqd.dat")); err != nil || string(got) != string(want) {
 			t.Fatalf("nsqd.dat is %s, error %v; want %s", got, err, want)
 		}
 	}

@@ -21,7 +21,7 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 	if _, err := topic.Channel("audit"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.metadata.persist(); err != nil {
+	if err := s.metadata.Persist(); err != nil {
 		t.Fatal(err)
 	}
 	deleted := func(name string, err error) {
@@ -29,7 +29,7 @@ func TestDeletionIsSavedBeforeItReturns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := os.ReadFile(s.env.dir.path("nsqd.dat")); err != nil || strings.Contains(string(b), `"name":"`+name+`"`) {
+		if b, err := os.ReadFile(s.env.dir.Path("nsqd.dat")); err != nil || strings.Contains(string(b), `"name":"`+name+`"`) {
 			t.Errorf("after the deletion of %s, nsqd.dat is %s (%v)", name, b, err)
 		}
 	}

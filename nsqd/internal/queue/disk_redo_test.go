@@ -44,22 +44,22 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	o, failing := testkit.Options(t), new(atomic.Bool)
 	o.SyncEvery = 1
 	env := withBroker(testhook.New(unsyncableFS{datadir.OS, func(string) bool { return failing.Load() }}, o, testkit.Log(t))).env
-	if err := env.dir.prepare(0); err != nil {
+	if err := env.dir.Prepare(0); err != nil {
 		t.Fatal(err)
 	}
-	defer env.dir.closeRedo()
+	defer env.dir.CloseRedo()
 	s, err := env.openStore("t:c", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
 	deadline := time.Now().Add(time.Hour).UnixNano()
-	b, commit := backlog{store: s}, env.dir.beginCommit()
+	b, commit := backlog{store: s}, env.dir.BeginCommit()
 	if _, err = b.writeWith(s.put, singles([]*Message{{ID: env.ids.ID(1), Body: []byte("m"), notBefore: deadline}})); err != nil {
 		t.Fatal(err)
 	}
 	failing.Store(true)
-	if err := commit.sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
+	if err := commit.Sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
 		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.Text())
 	}
 	read, err := s.next(1)
@@ -70,7 +70,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 		t.Errorf("the deadline is %d, want %d", read[0].notBefore, deadline)
 	}
 	failing.Store(false)
-	if err := errors.Join(env.dir.beginCommit().sync(s.queue), env.health.Err()); err != nil {
+	if err := errors.Join(env.dir.BeginCommit().Sync(s.queue), env.health.Err()); err != nil {
 		t.Errorf("after the disk has recovered: %v", err)
 	}
 }

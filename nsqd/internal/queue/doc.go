@@ -1,5 +1,6 @@
-// Package queue implements nsqd's topics and channels, and their files in the data directory. It has no
-// listener: the packages tcp, httpapi and metrics call it.
+// Package queue implements nsqd's topics and channels. It has no listener: the packages tcp, httpapi and
+// metrics call it. It opens no file either: the packages in its directory internal do, and they know neither
+// topics nor channels.
 //
 // A Broker owns the topics. Its callers do four things:
 //
@@ -52,7 +53,7 @@
 //
 // # Counters
 //
-// Counters that must change together belong to one type, such as unreadRewrites, diskspace.Share or
+// Counters that must change together belong to one type, such as unreadRewrites, deferredSet or
 // outgoingMoves. Other code may read its fields, but only its methods change them, which
 // TestOnlyOwnersChangeCounters enforces. The type's comment states its invariant. With the build tag
 // "invariants", a queue checks the invariants when its mutex is released.
@@ -61,8 +62,9 @@
 //
 //	Topic.runPump        exits when the topic is empty or closing; beginClose waits
 //	Topic.settleLoans    started by repay; Broker.Release waits
-//	metadataFile.run, policyFile.run, idleReporter.run, diskspace.Monitor, topicTable.sweepOrigins
+//	datapath.Directory.Run, diskspace.Trend.Run, idleReporter.run, topicTable.sweepOrigins
 //	                     exit with Config.Stopping; Broker.Release waits
+//	recount.run          exits when a reopened store is read; closing the store waits
 //	Channel.onTimer      run by a timer that is armed while a message is in flight or deferred,
 //	                     or compaction is due; closing the channel waits for its disk lock
 //	enforcer.run         run by a timer that is armed while a policy has work; stopEnforcing waits
@@ -71,18 +73,17 @@
 //
 // The prefix of a file's name is its part:
 //
-//	broker       the set of topics, health, drain and registration
+//	broker       the set of topics, drain and registration
 //	topic        fan-out, channel creation, the pump and the registry's channels
-//	channel      delivery, timeouts, deferral, compaction and the state file
+//	channel      delivery, timeouts, deferral, compaction and the stored state
 //	consumer     subscriptions, write coalescing and zones
-//	publish      batches, their durability and refusals
+//	publish      batches, their disk space and refusals
 //	message      the encoding of messages, and packed chunks
 //	backlog      the queued messages of one topic or channel, in memory and on disk, and their places
 //	browse       listing and changing queued messages
 //	move         durable moves between queues
 //	origin       the origins of dead letters, and their selection, redrive and deletion
 //	policy       size limits, expiry, dead letters and idle channels
-//	disk         nsqd.dat, the disk reserve and the checks of the data directory
 //	replication  the changes and snapshots that message replication reads
 //	stats        counters, progress and latency
 //	invariants   the checks that the build tag "invariants" enables

@@ -64,6 +64,6 @@ func TestUnreportedChangePanicsAtTheNextMetadataWrite(t *testing.T) {
 		}
 	}()
 	s.FindTopic("orders").paused = true
-	s.metadata.nextVersion()
-	t.Errorf("the write returned %v", s.metadata.persist())
+	s.metadata.NextVersion()
+	t.Errorf("the write returned %v", s.metadata.Persist())
 }

@@ -144,7 +144,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	defer t.endReceive()
 	// A failure after the write would repeat the messages with each attempt.
-	if err := d.reserve().Spend(t.env.metadata.persist); err != nil {
+	if err := d.reserve().Spend(t.env.metadata.Persist); err != nil {
 		if diskspace.IsFull(err) {
 			t.env.reserve.Yield()
 		}
@@ -157,7 +157,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		})
 		bodies = bodies[:n]
 	}
-	commit := t.env.dir.beginCommit()
+	commit := t.env.dir.BeginCommit()
 	s, receipt, err := d.write(channels, bodies)
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
@@ -176,7 +176,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	}
 	var queues []*diskqueue.Queue
 	t.eachDestination(channels, func(st *store) { queues = append(queues, st.queue) })
-	if err := errors.Join(d.reserve().Spend(t.env.metadata.persist), commit.sync(queues...)); err != nil {
+	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), commit.Sync(queues...)); err != nil {
 		return 0, err
 	}
 	copied := receipt.Wait()

@@ -6,6 +6,7 @@ import (
 
 	"nsqraft/internal/api/policy"
 	"nsqraft/internal/ctxtime"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // The registry decides when a channel has reached its max-idle on all nsqds; see lookupd/DESIGN.md. This
@@ -91,7 +92,7 @@ func (t *Topic) deleteIfIdle(name string) {
 	if !idle {
 		return
 	}
-	defer t.env.metadata.persist() // persist logs a failure and retries
+	defer t.env.metadata.Persist() // persist logs a failure and retries
 	t.env.log.Warn("TOPIC("+t.name+"): deleting channel("+name+"), because it has had no consumer on any nsqd for its max-idle", "messages", c.unfinished())
 	if err := t.discard(c); err != nil {
 		t.env.log.Error(err.Error(), "topic", t.name, "channel", name)
@@ -103,7 +104,7 @@ func (t *Topic) registerAgain(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock() // orders the registration before that of a deletion
 	if c := t.channels[name]; c != nil && !c.copied {
-		t.env.metadata.changed(t.name, name, true)
+		t.env.metadata.Changed(t.name, name, true)
 	}
 }
 
@@ -111,7 +112,7 @@ func (t *Topic) registerAgain(name string) {
 type idleReporter struct {
 	env      *queueEnv
 	topics   *topicTable
-	policies *policyFile
+	policies *datapath.PolicyFile
 
 	// The check that this nsqd answers until it learns the outcome. Its index is 0 if there is none.
 	check   policy.IdleCheck
@@ -142,7 +143,7 @@ func (r *idleReporter) outdated() bool {
 // poll sends the current answer, and acts on the response. Each poll answers again, so that a consumer
 // that subscribes during a check still prevents the deletion.
 func (r *idleReporter) poll(ctx context.Context) {
-	enforced := r.policies.enforced()
+	enforced := r.policies.Enforced()
 	if r.check.Index != 0 && r.cluster != enforced.Cluster {
 		r.conclude(policy.IdleCheck{})
 	}

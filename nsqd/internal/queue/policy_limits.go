@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // ErrQueueFull is wrapped by the error for messages that a policy's size limit refuses.
 var ErrQueueFull = errors.New("queue is full")
 
 // diskMargin exceeds the error of Ref.size while the disk queue is being read or rewritten.
-var diskMargin = queueSize{2 * compactWeight, 2 * maxStoredBody}
+var diskMargin = queueSize{2 * compactWeight, 2 * datapath.MaxStoredBody}
 
 func (e *enforcer) exceeds(size queueSize) bool { return e.policy.Exceeds(size.messages, size.bytes) }
 

@@ -103,7 +103,7 @@ func (m *policyModel) start() {
 	m.must(m.server.topics.load())
 	m.source, m.dead = queueOf(m.t, m.server.Broker, "t", "c"), queueOf(m.t, m.server.Broker, "dead", "")
 	queueOf(m.t, m.server.Broker, "t", "other")
-	m.must(m.server.metadata.persist())
+	m.must(m.server.metadata.Persist())
 	parkFrom := rapid.SampledFrom([]int{0, 2, parkThreshold}).Draw(m.rt, "park from") // may panic, so not under mu
 	m.source.mu.Lock()
 	m.source.compactThreshold, m.source.parkThreshold = 3, parkFrom

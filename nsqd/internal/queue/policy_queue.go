@@ -95,7 +95,7 @@ func (q Ref) closingLocked() bool {
 // have all its queues, and to know which messages were finished elsewhere.
 func (q Ref) mayRemoveLocked() bool {
 	env := q.topic.env
-	return !q.closingLocked() && q.moves.pauses == 0 && env.metadata.isLoaded() && !env.gate.closed() && env.stopping.Err() == nil
+	return !q.closingLocked() && q.moves.pauses == 0 && env.metadata.IsLoaded() && !env.gate.closed() && env.stopping.Err() == nil
 }
 
 // headsLocked returns the publish time of the first message in memory, and an estimate of that of the

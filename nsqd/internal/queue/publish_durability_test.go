@@ -35,7 +35,7 @@ func TestSyncedPublishSavesMetadataFirst(t *testing.T) {
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
 		t.Fatal(err)
 	}
-	b, err := os.ReadFile(s.env.dir.path("nsqd.dat"))
+	b, err := os.ReadFile(s.env.dir.Path("nsqd.dat"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(s.env.dir.path("nsqd.dat"), 0o700); err != nil { // a file cannot replace a directory
+	if err := os.Mkdir(s.env.dir.Path("nsqd.dat"), 0o700); err != nil { // a file cannot replace a directory
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err == nil {
@@ -67,7 +67,7 @@ func TestSyncedPublishFailsWhileMetadataCannotBeWritten(t *testing.T) {
 	if s.Health() == nil {
 		t.Error("health is OK, want an error")
 	}
-	if err := os.Remove(s.env.dir.path("nsqd.dat")); err != nil {
+	if err := os.Remove(s.env.dir.Path("nsqd.dat")); err != nil {
 		t.Fatal(err)
 	}
 	if err := topic.Publish([][]byte{[]byte("m")}, 0); err != nil {
@@ -90,7 +90,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 		o := options.Default()
 		o.DataPath = t.TempDir()
 		s := newServer(o, hclog.NewNullLogger())
-		if err := os.WriteFile(s.env.dir.path("nsqd.dat"), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(s.env.dir.Path("nsqd.dat"), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.topics.load(); err == nil || !strings.Contains(err.Error(), want) {

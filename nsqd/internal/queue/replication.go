@@ -5,6 +5,7 @@ import (
 
 	"nsqraft/nsqd/diskqueue"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -41,11 +42,11 @@ func (b *Broker) AdmitWrite(size int64) (done func(), err error) { return b.rese
 func (b *Broker) LegacyStoreOptions() diskqueue.Options {
 	return diskqueue.Options{
 		MaxBytesPerFile: b.opts.MaxBytesPerFile,
-		MaxMessage:      headerSize + int(max(b.opts.MaxMsgSize, maxStoredBody)),
+		MaxMessage:      headerSize + int(max(b.opts.MaxMsgSize, datapath.MaxStoredBody)),
 		SyncEvery:       b.opts.SyncEvery,
 		SyncTimeout:     b.opts.SyncTimeout,
 		Admit:           b.reserve.AdmitWrite,
-		Plausible:       plausible,
+		Plausible:       datapath.Plausible,
 		Log:             b.log,
 	}
 }

@@ -122,7 +122,7 @@ func TestImportPersistsMetadata(t *testing.T) {
 	s.background.Wait()
 	m := &Message{ID: MessageID([]byte("0123456789abcdef")), Timestamp: time.Now().UnixNano(), Body: []byte("m")}
 	r.must(s.replication.Import([]replication.Batch{{Queues: []string{"t:imported"}, Frames: m.appendFrame(nil)}}))
-	if saved, err := os.ReadFile(s.env.dir.path("nsqd.dat")); err != nil || !strings.Contains(string(saved), `"imported"`) {
+	if saved, err := os.ReadFile(s.env.dir.Path("nsqd.dat")); err != nil || !strings.Contains(string(saved), `"imported"`) {
 		t.Errorf("nsqd.dat is %s, %v; want it to list the imported channel", saved, err)
 	}
 }

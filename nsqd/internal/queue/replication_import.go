@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
@@ -21,7 +22,7 @@ type importPart struct {
 	queue   string
 	batches []replication.Batch
 	foreign bool // the messages get new IDs
-	commit  commit
+	commit  datapath.Commit
 
 	topic   *Topic
 	channel *Channel // nil for the topic's own queue
@@ -43,11 +44,11 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
-		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.dir.beginCommit()}
+		p := &importPart{queue: queue, batches: byQueue[queue], foreign: foreign, commit: q.env.dir.BeginCommit()}
 		p.err = p.open(q)
 		parts = append(parts, p)
 	}
-	if err := q.env.metadata.persist(); err != nil { // first, because the caller repeats a failed import
+	if err := q.env.metadata.Persist(); err != nil { // first, because the caller repeats a failed import
 		return err
 	}
 	for _, step := range []func(*importPart) error{(*importPart).write, (*importPart).sync} {
@@ -136,7 +137,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 			return receipt, err
 		}
 		defer t.endReceive()
-		if err := env.metadata.persist(); err != nil {
+		if err := env.metadata.Persist(); err != nil {
 			return receipt, err
 		}
 	}
@@ -175,5 +176,5 @@ func (p *importPart) sync() error {
 	if written == nil {
 		return nil
 	}
-	return p.commit.sync(written.queue)
+	return p.commit.Sync(written.queue)
 }

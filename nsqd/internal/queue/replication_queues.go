@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"nsqraft/nsqd/internal/idset"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -38,12 +39,12 @@ func (q *replicationQueues) find(queue string) (t *Topic, c *Channel) {
 
 // Create implements replication.Queues.
 func (q *replicationQueues) Create(queues []replication.Queue) error {
-	topics, channels := make(map[string]bool), make(map[string][]savedChannel)
+	topics, channels := make(map[string]bool), make(map[string][]datapath.SavedChannel)
 	for _, queue := range queues {
 		topic, channel, isChannel := strings.Cut(queue.Name, ":")
 		topics[topic] = topics[topic] || (!isChannel && queue.Paused)
 		if isChannel {
-			channels[topic] = append(channels[topic], savedChannel{Name: channel, Paused: queue.Paused})
+			channels[topic] = append(channels[topic], datapath.SavedChannel{Name: channel, Paused: queue.Paused})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {

@@ -14,6 +14,7 @@ import (
 	"nsqraft/nsqd/internal/lookup"
 	"nsqraft/nsqd/internal/options"
 	"nsqraft/nsqd/internal/origin"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 	"nsqraft/nsqd/internal/queue/internal/parallel"
 	"nsqraft/nsqd/internal/replication"
 )
@@ -81,7 +82,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	var st *store
 	if !t.ephemeral {
 		var err error
-		if t.dead.origins, err = origin.Open(env.dir.FS(), env.dir.path(name+origin.Suffix)); err != nil {
+		if t.dead.origins, err = origin.Open(env.dir.FS(), env.dir.Path(name+origin.Suffix)); err != nil {
 			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)
 		}
 		if st, err = env.openStore(name, t.syncChannels); err != nil {
@@ -128,10 +129,10 @@ func (t *Topic) PublishBatch(s *Batch, delay time.Duration) error {
 	if s.count == 0 {
 		return nil
 	}
-	commit := t.env.dir.beginCommit()
+	commit := t.env.dir.BeginCommit()
 	receipt, err := t.store(s, delay)
 	if err == nil && (!t.ephemeral || t.commitsChannels()) {
-		err = commit.awaitPublished()
+		err = commit.AwaitPublished()
 	}
 	if err != nil {
 		if receipt != nil {
@@ -318,7 +319,7 @@ func (t *Topic) SetPaused(paused bool) error {
 	t.updateDestinationsLocked()
 	t.noteUnsaved()
 	t.mu.Unlock()
-	return t.env.metadata.persistSetting()
+	return t.env.metadata.PersistSetting()
 }
 
 // Empty drops the messages queued in the topic itself. Its channels keep their messages.
@@ -341,7 +342,7 @@ func (t *Topic) start() {
 
 // addChannels creates the channels that are missing. It holds the topic's queued messages until
 // all of them exist.
-func (t *Topic) addChannels(channels []savedChannel) error {
+func (t *Topic) addChannels(channels []datapath.SavedChannel) error {
 	t.mu.Lock()
 	t.starting++
 	t.updateDestinationsLocked()
@@ -380,10 +381,10 @@ func (t *Topic) beginClose() []*Channel {
 // unregister reports the deletion of the topic and of its channels. The topic goes first, because the
 // registry would otherwise take the channels as abandoned, and other nsqds would remove their copies.
 func (t *Topic) unregister(channels []*Channel) {
-	t.env.metadata.changed(t.name, "", false)
+	t.env.metadata.Changed(t.name, "", false)
 	for _, c := range channels {
 		if !c.copied {
-			t.env.metadata.changed(t.name, c.name, false)
+			t.env.metadata.Changed(t.name, c.name, false)
 		}
 	}
 }

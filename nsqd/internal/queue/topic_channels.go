@@ -15,7 +15,7 @@ func (t *Topic) Channel(name string) (*Channel, error) {
 // announce logs, stores and registers a new ordinary channel.
 func (t *Topic) announce(channel string) {
 	t.env.log.Info("TOPIC(" + t.name + "): new channel(" + channel + ")")
-	t.env.metadata.changed(t.name, channel, true)
+	t.env.metadata.Changed(t.name, channel, true)
 }
 
 // A channelOrigin is the reason for creating a channel.
@@ -61,7 +61,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
-	if version := t.noteUnsaved(); t.env.metadata.isLoaded() {
+	if version := t.noteUnsaved(); t.env.metadata.IsLoaded() {
 		c.listedFrom = version
 	}
 	t.channels[name], c.copied = c, copied
@@ -100,14 +100,14 @@ func (t *Topic) DeleteChannel(name string) error {
 	c, ok := t.channels[name]
 	ok = ok && !t.closing
 	if !t.closing && !t.ephemeral {
-		defer t.env.metadata.persist() // persist logs a failure and retries
+		defer t.env.metadata.Persist() // persist logs a failure and retries
 	}
 	if ok {
 		t.detachLocked(c)
 	}
 	t.mu.Unlock()
 	if !ok {
-		t.env.metadata.saveSoon()
+		t.env.metadata.SaveSoon()
 		return ErrChannelNotFound
 	}
 	return t.discard(c)
@@ -147,10 +147,10 @@ func (t *Topic) discard(c *Channel) error {
 	t.busyChanged.Broadcast()
 	t.mu.Unlock()
 	if c.copied { // no longer changes, because c is detached
-		t.env.metadata.saveSoon()
+		t.env.metadata.SaveSoon()
 		return err
 	}
-	t.env.metadata.changed(t.name, c.name, false)
+	t.env.metadata.Changed(t.name, c.name, false)
 	if t.ephemeral {
 		err = errors.Join(err, t.table.deleteIfUnused(t))
 	}

@@ -174,8 +174,8 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 func (t *Topic) syncChannels() error {
 	metadata := t.env.metadata
 	var unsaved error
-	if metadata.isLoaded() {
-		unsaved = metadata.persist()
+	if metadata.IsLoaded() {
+		unsaved = metadata.Persist()
 	}
 	var errs []error
 	for _, c := range t.sorted() {
@@ -184,7 +184,7 @@ func (t *Topic) syncChannels() error {
 		}
 		queue := c.backlog.store.queue
 		errs = append(errs, queue.Durable())
-		if unsaved != nil && !metadata.hasVersion(c.listedFrom) && !queue.Drained() {
+		if unsaved != nil && !metadata.HasVersion(c.listedFrom) && !queue.Drained() {
 			errs = append(errs, fmt.Errorf("nsqd.dat does not list channel %s yet: %w", c.name, unsaved))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"nsqraft/nsqd/internal/lookup"
+	"nsqraft/nsqd/internal/queue/internal/datapath"
 )
 
 // A channel that the registry adds to an existing topic is a copy: upstream nsqd would not have it. A
@@ -53,7 +54,7 @@ func (t *Topic) adoptLocked(c *Channel) {
 }
 
 // subscribe makes the topic follow the registry. saved is nil for a new topic.
-func (t *Topic) subscribe(saved *savedTopic) {
+func (t *Topic) subscribe(saved *datapath.SavedTopic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var held bool
@@ -122,7 +123,7 @@ func (f follower) Apply(next func() lookup.Update) error {
 		errs = append(errs, t.createListed(name))
 	}
 	if !t.ephemeral && (u.Save || len(u.Paused) > 0 || len(u.Create) > 0) {
-		t.env.metadata.saveSoon()
+		t.env.metadata.SaveSoon()
 	}
 	return errors.Join(errs...)
 }

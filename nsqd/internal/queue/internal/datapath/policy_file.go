@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"context"
@@ -22,10 +22,10 @@ import (
 // policyFileName is the name of the file in the data directory, and its key in health.
 const policyFileName = "nsqd.policies.json"
 
-// A policyFile applies the registry's queue policies and stores them, so that they hold after a
+// A PolicyFile applies the registry's queue policies and stores them, so that they hold after a
 // restart without any nsqlookupd. It implements lookup.PolicyStore. The file exists only after the
 // first policy change.
-type policyFile struct {
+type PolicyFile struct {
 	// Read-only.
 	fs     datadir.FS
 	opts   *options.Options
@@ -45,11 +45,11 @@ type appliedPolicies struct {
 	document policy.Document // as enforced
 }
 
-func (f *policyFile) path() string { return filepath.Join(f.opts.DataPath, policyFileName) }
+func (f *PolicyFile) path() string { return filepath.Join(f.opts.DataPath, policyFileName) }
 
 // load applies the stored policies. If the file is unusable, nsqd starts without policies, which
 // discards no message, and the registry's policies later replace the file.
-func (f *policyFile) load() {
+func (f *PolicyFile) load() {
 	stored, err := readPolicyFile(f.fs, f.path())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -62,7 +62,7 @@ func (f *policyFile) load() {
 }
 
 // Current implements lookup.PolicyStore.
-func (f *policyFile) Current() *wire.Policies {
+func (f *PolicyFile) Current() *wire.Policies {
 	if p := f.received.Load(); p != nil {
 		return p
 	}
@@ -70,7 +70,7 @@ func (f *policyFile) Current() *wire.Policies {
 }
 
 // Replace implements lookup.PolicyStore. The file is written in the background.
-func (f *policyFile) Replace(p *wire.Policies) {
+func (f *PolicyFile) Replace(p *wire.Policies) {
 	f.received.Store(p)
 	set, unsupported, err := decodePolicies(p.List)
 	if err != nil {
@@ -89,8 +89,8 @@ func (f *policyFile) Replace(p *wire.Policies) {
 	}
 }
 
-// enforced returns the policies that apply. The caller must not modify them.
-func (f *policyFile) enforced() *policy.Document {
+// Enforced returns the policies that apply. The caller must not modify them.
+func (f *PolicyFile) Enforced() *policy.Document {
 	if applied := f.applied.Load(); applied != nil {
 		return &applied.document
 	}
@@ -98,7 +98,7 @@ func (f *policyFile) enforced() *policy.Document {
 }
 
 // run writes changes until ctx is done, and retries failed writes.
-func (f *policyFile) run(ctx context.Context) {
+func (f *PolicyFile) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
 		case <-f.wake:
@@ -112,7 +112,7 @@ func (f *policyFile) run(ctx context.Context) {
 
 // save writes the file if it is out of date, and reports whether it is current. A failure makes the
 // server unhealthy until a later call succeeds. Calls must not overlap.
-func (f *policyFile) save() bool {
+func (f *PolicyFile) save() bool {
 	applied := f.applied.Load()
 	if applied == nil || applied.encoded == f.saved {
 		return true

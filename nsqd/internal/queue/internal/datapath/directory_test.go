@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"maps"
@@ -14,22 +14,22 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// pausedTopics is a topicSource that maps names to pauses.
+// pausedTopics is a TopicSource that maps names to pauses.
 type pausedTopics map[string]bool
 
 func (p pausedTopics) DurableNames() []string { return slices.Collect(maps.Keys(p)) }
 
-func (p pausedTopics) Saved(name string) (savedTopic, bool) {
+func (p pausedTopics) Saved(name string) (SavedTopic, bool) {
 	paused, exists := p[name]
-	return savedTopic{Name: name, Paused: paused}, exists
+	return SavedTopic{Name: name, Paused: paused}, exists
 }
 
 // newTestDirectory returns a directory that saves nothing in the background.
-func newTestDirectory(t *testing.T, topics pausedTopics) *directory {
+func newTestDirectory(t *testing.T, topics pausedTopics) *Directory {
 	o, log := options.Default(), hclog.NewNullLogger()
 	o.DataPath, o.MemQueueSize, o.DiskReserve = t.TempDir(), 0, 0
 	disk := diskspace.New(diskspace.Config{FS: datadir.OS, Options: o, Log: log})
-	return newDirectory(directoryConfig{FS: datadir.OS, Options: o, Log: log, Disk: disk, Topics: topics})
+	return New(Config{FS: datadir.OS, Options: o, Log: log, Disk: disk, Topics: topics})
 }
 
 func TestMetadataWriteEncodesOnlyChangedTopics(t *testing.T) {
@@ -38,9 +38,9 @@ func TestMetadataWriteEncodesOnlyChangedTopics(t *testing.T) {
 	set := func(paused bool, names ...string) {
 		for _, name := range names {
 			topics[name] = paused
-			f.invalidate(name)
+			f.Invalidate(name)
 		}
-		if version, err := f.nextVersion(), f.persist(); err != nil || !f.hasVersion(version) {
+		if version, err := f.NextVersion(), f.Persist(); err != nil || !f.HasVersion(version) {
 			t.Fatalf("version %d was not written: %v", version, err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestMetadataInALaterFormatIsRefused(t *testing.T) {
 		if err := os.WriteFile(d.metadata.path(), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.prepare(0); (err != nil) != refused || refused && !strings.Contains(err.Error(), "later version") {
+		if err := d.Prepare(0); (err != nil) != refused || refused && !strings.Contains(err.Error(), "later version") {
 			t.Errorf("nsqd.dat is %s: %v, want it refused: %v", content, err, refused)
 		}
 	}
@@ -91,14 +91,14 @@ func TestConcurrentSaveClearsAMetadataFailure(t *testing.T) {
 		if err := os.Remove(f.path()); err != nil {
 			t.Error(err)
 		}
-		if err := f.save(); err != nil {
+		if err := f.Save(); err != nil {
 			t.Error(err)
 		}
 	}}
 	if err := os.Mkdir(f.path(), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if f.persist() == nil {
+	if f.Persist() == nil {
 		t.Fatal("nsqd.dat has replaced a directory")
 	}
 	if err := d.disk.Health().Err(); err != nil {

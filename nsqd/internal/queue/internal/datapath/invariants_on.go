@@ -1,6 +1,6 @@
 //go:build invariants
 
-package queue
+package datapath
 
 import (
 	"bytes"

@@ -1,5 +1,5 @@
 //go:build !invariants
 
-package queue
+package datapath
 
 func (*metadataCache) check() {}

@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"path/filepath"
@@ -35,7 +35,7 @@ type dataFiles struct {
 // listFiles lists the data directory. It removes the temporary files, and the checksum and gap files that have no
 // segment. A crash leaves them behind, and so does a version of nsqd that does not know them. No queue
 // is open yet.
-func (d *directory) listFiles() dataFiles {
+func (d *Directory) listFiles() dataFiles {
 	dir := filepath.Clean(d.opts.DataPath)
 	names, err := datadir.Names(d.fs, dir)
 	if err != nil {
@@ -67,9 +67,9 @@ func (d *directory) listFiles() dataFiles {
 	return files
 }
 
-// mayHaveFile reports whether the data directory may have a file with this name. While the stored queues
+// MayHaveFile reports whether the data directory may have a file with this name. While the stored queues
 // are loaded, the listing answers that, which saves each queue a failed system call per optional file.
-func (d *directory) mayHaveFile(name string) bool {
+func (d *Directory) MayHaveFile(name string) bool {
 	files := d.loading.Load()
 	if files == nil || files.err != nil {
 		return true
@@ -78,7 +78,7 @@ func (d *directory) mayHaveFile(name string) bool {
 	return found
 }
 
-func (d *directory) removeUnused(path string) {
+func (d *Directory) removeUnused(path string) {
 	if err := d.fs.Remove(path); err != nil {
 		d.log.Warn("cannot remove an unused file", "err", err)
 	}

@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"context"
@@ -20,39 +20,39 @@ import (
 	"nsqraft/nsqd/internal/redo"
 )
 
-// A directoryConfig holds the dependencies of a Directory. All fields are required.
-type directoryConfig struct {
+// A Config holds the dependencies of a Directory. All fields are required.
+type Config struct {
 	FS      datadir.FS
 	Options *options.Options
 	Log     hclog.Logger
 	Disk    *diskspace.Monitor
-	Topics  topicSource
+	Topics  TopicSource
 
-	Notify        func(event) // called for each event after an attempt to write it to nsqd.dat
+	Notify        func(Event) // called for each event after an attempt to write it to nsqd.dat
 	ApplyPolicies func(*policy.Set)
 }
 
-// A topicSource provides the content of nsqd.dat.
-type topicSource interface {
+// A TopicSource provides the content of nsqd.dat.
+type TopicSource interface {
 	// DurableNames returns the names of the durable topics.
 	DurableNames() []string
 	// Saved returns the entry of the named topic, if that exists.
-	Saved(name string) (savedTopic, bool)
+	Saved(name string) (SavedTopic, bool)
 }
 
-// A directory is the data directory of one nsqd.
+// A Directory is the data directory of one nsqd.
 //
-// Its owner calls Prepare, Load and Run to start it, and RecordExit, closeRedo and Release to stop it. The other
+// Its owner calls Prepare, Load and Run to start it, and RecordExit, CloseRedo and Release to stop it. The other
 // methods are safe for concurrent use.
-type directory struct {
+type Directory struct {
 	// Read-only once a queue is open.
 	fs       datadir.FS // redo, if that is not nil
 	redo     *redo.Log  // nil unless options.SyncsPublishes
 	opts     *options.Options
 	log      hclog.Logger
 	disk     *diskspace.Monitor
-	metadata *metadataFile
-	policies *policyFile
+	metadata *Metadata
+	policies *PolicyFile
 	crashes  crashRecord
 	damage   *damageReport
 	restored bool // a redo log has restored the queue files at the start
@@ -62,24 +62,24 @@ type directory struct {
 	loading atomic.Pointer[dataFiles] // the listing during Load, and otherwise nil
 }
 
-// newDirectory returns the directory at Options.DataPath. It opens no file and starts no goroutine.
-func newDirectory(c directoryConfig) *directory {
-	return &directory{
+// New returns the directory at Options.DataPath. It opens no file and starts no goroutine.
+func New(c Config) *Directory {
+	return &Directory{
 		fs: c.FS, opts: c.Options, log: c.Log, disk: c.Disk, damage: newDamageReport(c.FS, c.Options.DataPath),
-		metadata: &metadataFile{
+		metadata: &Metadata{
 			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(), reserve: c.Disk.Reserve(),
 			topics: metadataCache{source: c.Topics}, notify: c.Notify, wake: make(chan struct{}, 1),
 		},
-		policies: &policyFile{
+		policies: &PolicyFile{
 			fs: c.FS, opts: c.Options, log: c.Log, health: c.Disk.Health(),
 			apply: c.ApplyPolicies, wake: make(chan struct{}, 1),
 		},
 	}
 }
 
-// prepare checks the format, recovers the redo log, loads the policies and preallocates the reserves. The caller
+// Prepare checks the format, recovers the redo log, loads the policies and preallocates the reserves. The caller
 // must have locked the directory. redoSize is the size of each file of the redo log in bytes, or 0 for the default.
-func (d *directory) prepare(redoSize int64) error {
+func (d *Directory) Prepare(redoSize int64) error {
 	topics, err := d.metadata.read() // first, so that a directory of a later version stays unchanged
 	if err != nil {
 		return err
@@ -98,13 +98,13 @@ func (d *directory) prepare(redoSize int64) error {
 }
 
 // SkipTorn sets diskqueue.Options.SkipTorn for all queues, if their checksums allow it. It must precede Load.
-func (d *directory) SkipTorn() { d.skipTorn = true }
+func (d *Directory) SkipTorn() { d.skipTorn = true }
 
 // SkipsTorn reports whether SkipTorn is in effect.
-func (d *directory) SkipsTorn() bool { return d.skipTorn }
+func (d *Directory) SkipsTorn() bool { return d.skipTorn }
 
-// load brings the files up to date around a call of open, which calls loadTopics and returns all disk queues.
-func (d *directory) load(open func() ([]*diskqueue.Queue, error)) error {
+// Load brings the files up to date around a call of open, which calls LoadTopics and returns all disk queues.
+func (d *Directory) Load(open func() ([]*diskqueue.Queue, error)) error {
 	files := d.listFiles()
 	d.segments = files.segments
 	d.loading.Store(&files)
@@ -120,14 +120,14 @@ func (d *directory) load(open func() ([]*diskqueue.Queue, error)) error {
 	d.damage.survey()
 
 	// An existing directory must open on a full disk, so that consumers can free space.
-	if err := d.metadata.persist(); err != nil && !d.metadata.found {
+	if err := d.metadata.Persist(); err != nil && !d.metadata.found {
 		return fmt.Errorf("failed to persist metadata - %w", err)
 	}
 	return nil
 }
 
-// loadTopics calls open with each topic in nsqd.dat, and then records the start of the process.
-func (d *directory) loadTopics(open func(savedTopic) error) error {
+// LoadTopics calls open with each topic in nsqd.dat, and then records the start of the process.
+func (d *Directory) LoadTopics(open func(SavedTopic) error) error {
 	topics, err := d.metadata.read()
 	if err != nil {
 		return err
@@ -145,8 +145,8 @@ func (d *directory) loadTopics(open func(savedTopic) error) error {
 	return nil
 }
 
-// run maintains the files and monitors the disk until ctx is done. For the functions, see diskspace.Monitor.Run.
-func (d *directory) run(ctx context.Context, checkDataPath func() error, reportState func()) {
+// Run maintains the files and monitors the disk until ctx is done. For the functions, see diskspace.Monitor.Run.
+func (d *Directory) Run(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { d.metadata.run(ctx) })
@@ -156,8 +156,8 @@ func (d *directory) run(ctx context.Context, checkDataPath func() error, reportS
 }
 
 // RecordExit keeps the next start from reporting a crash. All queues are closed.
-func (d *directory) RecordExit() {
-	if !d.metadata.isLoaded() {
+func (d *Directory) RecordExit() {
+	if !d.metadata.IsLoaded() {
 		return
 	}
 	if err := recordExit(d.fs, d.opts.DataPath); err != nil {
@@ -165,26 +165,26 @@ func (d *directory) RecordExit() {
 	}
 }
 
-// release stores the policies that arrived during the shutdown, and releases the reserves. Run has returned.
-func (d *directory) release() {
+// Release stores the policies that arrived during the shutdown, and releases the reserves. Run has returned.
+func (d *Directory) Release() {
 	d.policies.save()
 	d.disk.Close()
 }
 
 // FS returns the file system for the files of the queues.
-func (d *directory) FS() datadir.FS { return d.fs }
+func (d *Directory) FS() datadir.FS { return d.fs }
 
-// path returns the path of the named file.
-func (d *directory) path(name string) string { return filepath.Join(d.opts.DataPath, name) }
+// Path returns the path of the named file.
+func (d *Directory) Path(name string) string { return filepath.Join(d.opts.DataPath, name) }
 
 // Metadata returns nsqd.dat.
-func (d *directory) Metadata() *metadataFile { return d.metadata }
+func (d *Directory) Metadata() *Metadata { return d.metadata }
 
 // Policies returns the policy file.
-func (d *directory) Policies() *policyFile { return d.policies }
+func (d *Directory) Policies() *PolicyFile { return d.policies }
 
 // Crashes returns the recent crashes in the form of /stats.
-func (d *directory) Crashes() progress.Crashes { return d.crashes.measure(time.Now()) }
+func (d *Directory) Crashes() progress.Crashes { return d.crashes.measure(time.Now()) }
 
 // Damage returns the skipped messages and the .bad files in the form of /stats. It does no I/O.
-func (d *directory) Damage() stats.Damage { return d.damage.stats() }
+func (d *Directory) Damage() stats.Damage { return d.damage.stats() }

@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"bytes"
@@ -22,16 +22,16 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// A testPolicyFile is a policyFile without a server.
+// A testPolicyFile is a PolicyFile without a server.
 type testPolicyFile struct {
-	*policyFile
+	*PolicyFile
 	set    *policy.Set // last applied
 	logged bytes.Buffer
 }
 
 func newTestPolicyFile(dir string) *testPolicyFile {
 	f := new(testPolicyFile)
-	f.policyFile = &policyFile{
+	f.PolicyFile = &PolicyFile{
 		fs:   datadir.OS,
 		opts: &options.Options{DataPath: dir}, log: hclog.New(&hclog.LoggerOptions{Output: &f.logged}), health: new(diskspace.Health),
 		apply: func(set *policy.Set) { f.set = set }, wake: make(chan struct{}, 1),
@@ -49,7 +49,7 @@ func TestPolicyFileFormat(t *testing.T) {
 		{Selector: policy.Selector{Topic: "logs.audit"}, Exempt: true},
 		{Selector: policy.Selector{Topic: "orders", Channel: "billing"}, MaxAttempts: 5, DeadLetterTopic: "orders.dead"},
 	}
-	if d := f.enforced(); d.Cluster != "c1" || d.Revision != 42 || d.Changed != 1700000000e9 || !slices.Equal(d.Policies, want) || !slices.Equal(f.set.All(), want) {
+	if d := f.Enforced(); d.Cluster != "c1" || d.Revision != 42 || d.Changed != 1700000000e9 || !slices.Equal(d.Policies, want) || !slices.Equal(f.set.All(), want) {
 		t.Errorf("loaded %+v, want revision 42 of cluster c1 with %+v\n%s", d, want, &f.logged)
 	}
 	copied := newTestPolicyFile(t.TempDir())
@@ -129,8 +129,8 @@ func TestUnsupportedPoliciesAreStoredButNotEnforced(t *testing.T) {
 
 	f.Replace(&wire.Policies{Revision: 2, List: json.RawMessage(`[{"topic":"t","max_age":"1s","dead_letter_topic":"t"}]`)})
 	f.save()
-	if stored, err := readPolicyFile(datadir.OS, f.path()); f.enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
-		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v; want revision 1", f.enforced().Revision, stored, err)
+	if stored, err := readPolicyFile(datadir.OS, f.path()); f.Enforced().Revision != 1 || !slices.Equal(f.set.All(), want) || err != nil || stored.Revision != 1 {
+		t.Errorf("after an invalid set, revision %d applies and %+v is stored, %v; want revision 1", f.Enforced().Revision, stored, err)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestLargestPolicyDocumentIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.load()
-	if !slices.Equal(f.enforced().Policies, all) {
+	if !slices.Equal(f.Enforced().Policies, all) {
 		t.Errorf("loaded %d policies, want %d\n%s", f.set.Len(), len(all), &f.logged)
 	}
 }

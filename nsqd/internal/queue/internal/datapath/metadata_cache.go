@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"encoding/json"
@@ -11,12 +11,12 @@ import (
 // A metadataCache holds the JSON encoding of each durable topic, so that a write of nsqd.dat encodes and
 // locks only the topics that have changed.
 //
-// Invariant: a topic's entry equals the encoding of topicSource.Saved, unless its name is in stale. The build tag
+// Invariant: a topic's entry equals the encoding of TopicSource.Saved, unless its name is in stale. The build tag
 // "invariants" checks this at each refresh.
 //
-// Only invalidate is safe for concurrent use. The other methods require metadataFile.writing.
+// Only invalidate is safe for concurrent use. The other methods require Metadata.writing.
 type metadataCache struct {
-	source  topicSource    // read-only
+	source  TopicSource    // read-only
 	entries []encodedTopic // sorted by name
 
 	mu    sync.Mutex // no other lock is taken under it

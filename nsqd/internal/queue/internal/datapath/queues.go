@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"errors"
@@ -8,24 +8,24 @@ import (
 	"nsqraft/nsqd/internal/protocol"
 )
 
-// maxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
+// MaxStoredBody is the lowest limit on the body size of a stored message, in bytes. It keeps a
 // message that was accepted under a larger --max-msg-size from being treated as corrupt.
-const maxStoredBody = 64 << 20
+const MaxStoredBody = 64 << 20
 
 // diskQueueOptions returns the options for the files of the named topic or channel.
-func (d *directory) diskQueueOptions(name string) diskqueue.Options {
+func (d *Directory) diskQueueOptions(name string) diskqueue.Options {
 	o := d.opts
 	return diskqueue.Options{
 		FS:              d.fs,
 		MaxBytesPerFile: o.MaxBytesPerFile,
 		MinMessage:      protocol.HeaderSize,
-		MaxMessage:      protocol.HeaderSize + int(max(o.MaxMsgSize, maxStoredBody)),
+		MaxMessage:      protocol.HeaderSize + int(max(o.MaxMsgSize, MaxStoredBody)),
 		SyncEvery:       o.SyncEvery,
 		SyncTimeout:     o.SyncTimeout,
 		Hold:            true,
 		Budget:          d.disk.Budget(),
 		RetryWrite:      d.disk.Reserve().Spend,
-		Plausible:       plausible,
+		Plausible:       Plausible,
 		Checksums:       options.WritesPublishes(o),
 		Unchecked:       d.metadata.checksums.found != checksumsWritten,
 		SkipTorn:        d.skipTorn,
@@ -38,9 +38,9 @@ func (d *directory) diskQueueOptions(name string) diskqueue.Options {
 	}
 }
 
-// plausible reports whether b starts with a valid message header. The disk queue uses it to find
+// Plausible reports whether b starts with a valid message header. The disk queue uses it to find
 // the next message after a corrupt region.
-func plausible(b []byte) bool {
+func Plausible(b []byte) bool {
 	if len(b) < protocol.HeaderSize {
 		return false
 	}
@@ -52,14 +52,14 @@ func plausible(b []byte) bool {
 	return true
 }
 
-// queueHooks are the callbacks of a disk queue; see diskqueue.Options. Each may be nil.
-type queueHooks struct {
+// QueueHooks are the callbacks of a disk queue; see diskqueue.Options. Each may be nil.
+type QueueHooks struct {
 	MayLetGo  func() error
 	MaybeTorn func(record []byte)
 }
 
-// openQueue opens the disk queue of the named topic or channel. Its failures show in the server's health.
-func (d *directory) openQueue(name string, hooks queueHooks) (*diskqueue.Queue, error) {
+// OpenQueue opens the disk queue of the named topic or channel. Its failures show in the server's health.
+func (d *Directory) OpenQueue(name string, hooks QueueHooks) (*diskqueue.Queue, error) {
 	settings := d.diskQueueOptions(name)
 	if d.redo != nil { // a commit replaces the fsync of each put
 		settings.SyncEvery, settings.Announce = -1, d.redo.Announce

@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"bytes"
@@ -59,7 +59,7 @@ func isLogged(name string) bool {
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
 // and no queue is open. For fileSize, see Prepare.
-func (d *directory) openRedo(fileSize int64) error {
+func (d *Directory) openRedo(fileSize int64) error {
 	dir := filepath.Clean(d.opts.DataPath)
 	recovery, err := d.recoverRedo(dir)
 	if err == nil && !options.SyncsPublishes(d.opts) && d.metadata.claim == currentClaim {
@@ -82,12 +82,12 @@ func (d *directory) openRedo(fileSize int64) error {
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
 	d.fs = d.redo
-	d.beginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
+	d.BeginCommit().await() // takes the log's space early; a failure shows in the health, and consumers can still work
 	return nil
 }
 
 // recoverRedo applies the log in dir, or sets it aside if it is stale or damaged.
-func (d *directory) recoverRedo(dir string) (redo.Recovery, error) {
+func (d *Directory) recoverRedo(dir string) (redo.Recovery, error) {
 	if d.metadata.claim == retiredClaim {
 		return redo.Recovery{}, d.removeRedo()
 	}
@@ -119,8 +119,8 @@ func (d *directory) recoverRedo(dir string) (redo.Recovery, error) {
 	return recovery, err
 }
 
-// closeRedo syncs the queue files and removes the log, if there is one. All queues are closed.
-func (d *directory) closeRedo() error {
+// CloseRedo syncs the queue files and removes the log, if there is one. All queues are closed.
+func (d *Directory) CloseRedo() error {
 	if d.redo == nil {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (d *directory) closeRedo() error {
 }
 
 // removeRedo removes a log that the queue files no longer need.
-func (d *directory) removeRedo() error {
+func (d *Directory) removeRedo() error {
 	if err := d.metadata.setClaim(retiredClaim); err != nil { // after a crash, the log must not look stale
 		return err
 	}
@@ -150,10 +150,10 @@ func (d *directory) removeRedo() error {
 
 // setClaim changes only the claim in nsqd.dat, so it also works before the topics are loaded and after they are
 // closed. Removing the claim needs no disk space.
-func (f *metadataFile) setClaim(claim redoClaim) error {
+func (f *Metadata) setClaim(claim redoClaim) error {
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	saved := savedMetadata{Topics: []savedTopic{}, Version: version.Version, Checksums: new(false)} // as read treats a missing file
+	saved := savedMetadata{Topics: []SavedTopic{}, Version: version.Version, Checksums: new(false)} // as read treats a missing file
 	stored, err := datadir.ReadFile(f.fs, f.path())
 	if err == nil {
 		saved, err = decodeMetadata(stored)
@@ -179,7 +179,7 @@ func (f *metadataFile) setClaim(claim redoClaim) error {
 }
 
 // blankClaim overwrites the claim with spaces. That is atomic, because the claim lies within one sector.
-func (f *metadataFile) blankClaim() error {
+func (f *Metadata) blankClaim() error {
 	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimText) {
 		return err // a failed replacement may have renamed its file
 	}

@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"encoding/json"
@@ -43,7 +43,7 @@ const (
 	checksumsWritten
 )
 
-func (f *metadataFile) checksumStateOf(saved savedMetadata) checksumState {
+func (f *Metadata) checksumStateOf(saved savedMetadata) checksumState {
 	switch {
 	case saved.Checksums == nil, saved.Marker && f.lacksMarker():
 		return checksumsUnknown
@@ -53,14 +53,14 @@ func (f *metadataFile) checksumStateOf(saved savedMetadata) checksumState {
 	return checksumsKept
 }
 
-func (f *metadataFile) lacksMarker() bool {
+func (f *Metadata) lacksMarker() bool {
 	_, err := f.fs.Stat(filepath.Join(f.opts.DataPath, markerFile))
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // mark creates markerFile if it is missing. It must follow a write of nsqd.dat, because it would otherwise
 // confirm an outdated key.
-func (f *metadataFile) mark() error {
+func (f *Metadata) mark() error {
 	if !f.lacksMarker() {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (r *checksumRecord) key() *bool {
 
 // endChecksums changes the stored state from checksumsWritten to checksumsKept. A server without replication
 // must not open a queue until that has succeeded. topics is the result of read.
-func (f *metadataFile) endChecksums(topics []savedTopic) error {
+func (f *Metadata) endChecksums(topics []SavedTopic) error {
 	if f.checksums.found != checksumsWritten {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (f *metadataFile) endChecksums(topics []savedTopic) error {
 }
 
 // reviewChecksums removes the checksum files if another version may have outdated them. No queue is open yet.
-func (d *directory) reviewChecksums(files dataFiles) {
+func (d *Directory) reviewChecksums(files dataFiles) {
 	r := &d.metadata.checksums
 	remain := len(files.checksums) > 0 || files.err != nil
 	if r.found == checksumsUnknown && remain {
@@ -119,7 +119,7 @@ func (d *directory) reviewChecksums(files dataFiles) {
 }
 
 // removeChecksums durably removes all checksum files.
-func (d *directory) removeChecksums(files dataFiles) error {
+func (d *Directory) removeChecksums(files dataFiles) error {
 	if files.err != nil {
 		return files.err
 	}
@@ -133,14 +133,14 @@ func (d *directory) removeChecksums(files dataFiles) error {
 }
 
 // beginsChecksums reports whether this start is to change the state to checksumsWritten.
-func (d *directory) beginsChecksums() bool {
+func (d *Directory) beginsChecksums() bool {
 	return d.opts.Copies > 1 && checksumState(d.metadata.checksums.state.Load()) == checksumsKept
 }
 
 // recordUnlisted does the work of beginChecksums for the queues that have files but are not in nsqd.dat, as
 // after a crash that followed their creation. Their messages return when a client creates them again. No
 // queue is open yet.
-func (d *directory) recordUnlisted(files dataFiles) error {
+func (d *Directory) recordUnlisted(files dataFiles) error {
 	if !d.beginsChecksums() {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (d *directory) recordUnlisted(files dataFiles) error {
 // beginChecksums changes the state to checksumsWritten if this server replicates. queues are those in
 // nsqd.dat, and unlistedErr is the result of recordUnlisted. After a failure, the next start
 // tries again.
-func (d *directory) beginChecksums(queues []*diskqueue.Queue, unlistedErr error) {
+func (d *Directory) beginChecksums(queues []*diskqueue.Queue, unlistedErr error) {
 	if !d.beginsChecksums() {
 		return
 	}

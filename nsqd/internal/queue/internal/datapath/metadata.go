@@ -1,4 +1,4 @@
-package queue
+package datapath
 
 import (
 	"bytes"
@@ -24,15 +24,15 @@ import (
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 )
 
-// A metadataFile maintains nsqd.dat, which stores the topics and channels across restarts.
-type metadataFile struct {
+// A Metadata maintains nsqd.dat, which stores the topics and channels across restarts.
+type Metadata struct {
 	// Read-only.
 	fs      datadir.FS
 	opts    *options.Options
 	log     hclog.Logger
 	health  *diskspace.Health
 	reserve *diskspace.Reserve // may be nil
-	notify  func(event)        // called for each event after an attempt to write it
+	notify  func(Event)        // called for each event after an attempt to write it
 
 	topics    metadataCache
 	checksums checksumRecord
@@ -46,22 +46,22 @@ type metadataFile struct {
 	claim   redoClaim    // guarded by writing once the redo log is open
 
 	mu     sync.Mutex
-	events []event // sent to the nsqlookupds after the file is written
+	events []Event // sent to the nsqlookupds after the file is written
 
 	wake chan struct{} // signals pending work; has capacity 1
 }
 
-// An event is the creation or deletion of a topic or channel.
-type event struct {
-	topic, channel string // channel is "" for a topic
-	exists         bool
+// An Event is the creation or deletion of a topic or channel.
+type Event struct {
+	Topic, Channel string // channel is "" for a topic
+	Exists         bool
 }
 
-// A savedTopic is a topic in upstream's format of nsqd.dat.
-type savedTopic struct {
+// A SavedTopic is a topic in upstream's format of nsqd.dat.
+type SavedTopic struct {
 	Name     string         `json:"name"`
 	Paused   bool           `json:"paused"`
-	Channels []savedChannel `json:"channels"`
+	Channels []SavedChannel `json:"channels"`
 
 	// These are optional. Upstream nsqd and older versions ignore and drop them.
 	PausedAt     int64         `json:"paused_ts,omitempty"`    // in Unix seconds
@@ -69,22 +69,22 @@ type savedTopic struct {
 	Subscription *lookup.State `json:"subscription,omitempty"`
 }
 
-// A savedChannel is a channel of a savedTopic.
-type savedChannel struct {
+// A SavedChannel is a channel of a SavedTopic.
+type SavedChannel struct {
 	Name   string `json:"name"`
 	Paused bool   `json:"paused"`
 
-	// These are optional, as in savedTopic.
+	// These are optional, as in SavedTopic.
 	PausedAt int64 `json:"paused_ts,omitempty"`
 	Copied   bool  `json:"copied,omitempty"`
 }
 
 type savedMetadata struct {
 	redoClaim
-	Topics  []savedTopic `json:"topics"`
+	Topics  []SavedTopic `json:"topics"`
 	Version string       `json:"version"`
 
-	// These are optional, as in savedTopic.
+	// These are optional, as in SavedTopic.
 	Checksums *bool `json:"checksums,omitempty"`        // see checksumState
 	Marker    bool  `json:"checksums_marker,omitempty"` // Checksums is valid only while markerFile exists
 }
@@ -108,10 +108,10 @@ func claimOf(b []byte) (named redoClaim) {
 // maxMetadata is the maximum size of nsqd.dat in bytes, enough for a million channels.
 const maxMetadata = 256 << 20
 
-func (f *metadataFile) path() string { return filepath.Join(f.opts.DataPath, "nsqd.dat") }
+func (f *Metadata) path() string { return filepath.Join(f.opts.DataPath, "nsqd.dat") }
 
 // read returns the topics listed in nsqd.dat, or none if the file does not exist.
-func (f *metadataFile) read() ([]savedTopic, error) {
+func (f *Metadata) read() ([]SavedTopic, error) {
 	path := f.path()
 	if info, err := f.fs.Stat(path); err == nil && info.Size() > maxMetadata {
 		return nil, fmt.Errorf("failed to load metadata - %s is %d bytes long; the maximum is %d", path, info.Size(), maxMetadata)
@@ -151,13 +151,13 @@ func decodeMetadata(b []byte) (saved savedMetadata, err error) {
 	return saved, err
 }
 
-// persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
+// Persist writes nsqd.dat if it is out of date. A failure is logged, makes the server unhealthy,
 // and is retried in the background.
-func (f *metadataFile) persist() error {
+func (f *Metadata) Persist() error {
 	if f.saved.Load() >= f.version.Load() && f.written.Load() {
 		return nil
 	}
-	err := f.save()
+	err := f.Save()
 	if err != nil {
 		if f.health.DataPathError() == nil { // a lost directory was already logged, and this repeats every second
 			f.log.Error("failed to persist metadata - " + err.Error())
@@ -167,9 +167,9 @@ func (f *metadataFile) persist() error {
 	return err
 }
 
-// save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
+// Save writes the durable topics and channels to nsqd.dat. A call that arrives during another write
 // does nothing if that write included all earlier changes.
-func (f *metadataFile) save() error {
+func (f *Metadata) Save() error {
 	wanted := f.version.Load()
 	f.writing.Lock()
 	defer f.writing.Unlock()
@@ -186,7 +186,7 @@ func (f *metadataFile) save() error {
 }
 
 // write replaces nsqd.dat. f.writing is held.
-func (f *metadataFile) write() error {
+func (f *Metadata) write() error {
 	current := f.version.Load()
 	path := f.path()
 	f.log.Debug("NSQ: persisting topic/channel metadata to " + path)
@@ -214,7 +214,7 @@ func (f *metadataFile) write() error {
 var metadataBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // encode appends the JSON encoding of the current savedMetadata to b. f.writing is held.
-func (f *metadataFile) encode(b []byte) ([]byte, error) {
+func (f *Metadata) encode(b []byte) ([]byte, error) {
 	if err := f.topics.refresh(); err != nil {
 		return nil, err
 	}
@@ -233,44 +233,44 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 	return err == nil && bytes.Equal(bytes.Replace(stored, blankClaim, []byte("{"), 1), b)
 }
 
-// persistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
+// PersistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
-func (f *metadataFile) persistSetting() error {
-	if err := f.persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(f.opts) {
+func (f *Metadata) PersistSetting() error {
+	if err := f.Persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(f.opts) {
 		return err
 	}
 	return nil
 }
 
-// isLoaded reports whether the file was loaded or is absent, so that it may be overwritten.
-func (f *metadataFile) isLoaded() bool { return f.loaded.Load() }
+// IsLoaded reports whether the file was loaded or is absent, so that it may be overwritten.
+func (f *Metadata) IsLoaded() bool { return f.loaded.Load() }
 
-// invalidate records that the named durable topic was created, changed or deleted. The next write encodes it again.
-func (f *metadataFile) invalidate(topic string) { f.topics.invalidate(topic) }
+// Invalidate records that the named durable topic was created, changed or deleted. The next write encodes it again.
+func (f *Metadata) Invalidate(topic string) { f.topics.invalidate(topic) }
 
-// nextVersion makes the next Persist write the file, and returns the version of the changes so far.
-func (f *metadataFile) nextVersion() int64 { return f.version.Add(1) }
+// NextVersion makes the next Persist write the file, and returns the version of the changes so far.
+func (f *Metadata) NextVersion() int64 { return f.version.Add(1) }
 
-// hasVersion reports whether the file includes a result of nextVersion.
-func (f *metadataFile) hasVersion(version int64) bool { return f.saved.Load() >= version }
+// HasVersion reports whether the file includes a result of NextVersion.
+func (f *Metadata) HasVersion(version int64) bool { return f.saved.Load() >= version }
 
-// changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
+// Changed schedules the creation or deletion of a topic or channel to be written to nsqd.dat and
 // then reported to the nsqlookupds, in this order. It does not block.
-func (f *metadataFile) changed(topic, channel string, exists bool) {
+func (f *Metadata) Changed(topic, channel string, exists bool) {
 	f.mu.Lock()
-	f.events = append(f.events, event{topic, channel, exists})
+	f.events = append(f.events, Event{topic, channel, exists})
 	f.mu.Unlock()
 	f.schedule()
 }
 
-// saveSoon schedules a write of nsqd.dat in the background.
-func (f *metadataFile) saveSoon() {
+// SaveSoon schedules a write of nsqd.dat in the background.
+func (f *Metadata) SaveSoon() {
 	f.version.Add(1)
 	f.schedule()
 }
 
 // schedule wakes run.
-func (f *metadataFile) schedule() {
+func (f *Metadata) schedule() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
@@ -282,7 +282,7 @@ const metadataRetry = time.Second
 
 // run writes changes to nsqd.dat and passes their events to notify until ctx is done.
 // Changes that arrive during a write are batched into the next one.
-func (f *metadataFile) run(ctx context.Context) {
+func (f *Metadata) run(ctx context.Context) {
 	for {
 		select {
 		case <-f.wake:
@@ -293,7 +293,7 @@ func (f *metadataFile) run(ctx context.Context) {
 		events := f.events
 		f.events = nil
 		f.mu.Unlock()
-		err := f.persist()
+		err := f.Persist()
 		for _, e := range events { // even after an error, because the topic or channel exists regardless
 			f.notify(e)
 		}
@@ -309,7 +309,7 @@ func (f *metadataFile) run(ctx context.Context) {
 }
 
 // watching returns checkDataPath, but also notes the loss of the directory, whose replacement needs nsqd.dat too.
-func (f *metadataFile) watching(checkDataPath func() error) func() error {
+func (f *Metadata) watching(checkDataPath func() error) func() error {
 	return func() error {
 		err := checkDataPath()
 		if errors.Is(err, fsutil.ErrLost) && f.health.DataPathError() == nil {
