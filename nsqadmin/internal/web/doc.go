@@ -9,5 +9,8 @@
 // requires a confirmation. Package nsqadmin authenticates each request and checks the role of its route
 // first, so a new route needs an entry in routeRoles there.
 //
+// The templates are indented HTML, in which a line break counts as a space. Where that space would show,
+// such as before a full stop, a trim marker removes it.
+//
 // The page_ files build one page or group of pages each. The form_ files preview and perform actions.
 package web

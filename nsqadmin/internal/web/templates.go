@@ -28,6 +28,7 @@ func parse() map[string]*template.Template {
 		name := strings.TrimSuffix(path.Base(file), ".html")
 		if name != "layout" && name != "parts" {
 			out[name] = template.Must(template.Must(layout.Clone()).ParseFS(embedded, file))
+			unindent(out[name])
 		}
 	}
 	return out
