@@ -73,6 +73,10 @@ func (s *Server) Reload() error { return s.reloads.Reload(s.reloadFiles) }
 // server reports that like a failed Reload. Programs that reload the file call it; calls must not overlap.
 func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReloaded(file, err) }
 
+// FlagsIgnored records the names of the flags that were given but had no effect, which GET /cluster
+// reports. It must be called before Open.
+func (s *Server) FlagsIgnored(names []string) { s.env.IgnoredFlags = names }
+
 func (s *Server) reloadFiles() (err error) {
 	if s.certificates != nil {
 		err = s.certificates.Reload()

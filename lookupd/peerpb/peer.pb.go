@@ -1474,6 +1474,7 @@ type StatusResponse struct {
 	BrokenLinks        []*BrokenLink     `protobuf:"bytes,37,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"` // from this node to other members
 	UnappliedFiles     []*UnappliedFile  `protobuf:"bytes,38,rep,name=unapplied_files,json=unappliedFiles,proto3" json:"unapplied_files,omitempty"`
 	Hashes             map[uint64]uint64 `protobuf:"bytes,39,rep,name=hashes,proto3" json:"hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the known hashes of the registry at the indexes of StatusRequest.hashes
+	IgnoredFlags       []string          `protobuf:"bytes,40,rep,name=ignored_flags,json=ignoredFlags,proto3" json:"ignored_flags,omitempty"`                                             // names of the flags that had no effect
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1777,6 +1778,13 @@ func (x *StatusResponse) GetUnappliedFiles() []*UnappliedFile {
 func (x *StatusResponse) GetHashes() map[uint64]uint64 {
 	if x != nil {
 		return x.Hashes
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetIgnoredFlags() []string {
+	if x != nil {
+		return x.IgnoredFlags
 	}
 	return nil
 }
@@ -2332,7 +2340,7 @@ const file_peer_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x12\n" +
-	"\x10RelocateResponse\"\xcd\n" +
+	"\x10RelocateResponse\"\xf2\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
@@ -2378,7 +2386,8 @@ const file_peer_proto_rawDesc = "" +
 	"\alineage\x18$ \x01(\v2\x18.nsqraft.lookupd.LineageR\alineage\x12>\n" +
 	"\fbroken_links\x18% \x03(\v2\x1b.nsqraft.lookupd.BrokenLinkR\vbrokenLinks\x12G\n" +
 	"\x0funapplied_files\x18& \x03(\v2\x1e.nsqraft.lookupd.UnappliedFileR\x0eunappliedFiles\x12C\n" +
-	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x1a9\n" +
+	"\x06hashes\x18' \x03(\v2+.nsqraft.lookupd.StatusResponse.HashesEntryR\x06hashes\x12#\n" +
+	"\rignored_flags\x18( \x03(\tR\fignoredFlags\x1a9\n" +
 	"\vHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"g\n" +

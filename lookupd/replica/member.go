@@ -102,6 +102,7 @@ type Environment struct {
 	TLS            func() (server, client *tls.Config) // nil disables TLS
 	Expiry         func() int64                        // earliest certificate expiry in Unix seconds, or 0; may be nil
 	UnappliedFiles func() []cluster.UnappliedFile      // the files that could not be reloaded; may be nil
+	IgnoredFlags   []string                            // the names of the flags that had no effect
 	Store          *Storage
 	Fatal          func(error)
 	HTTP           string // advertised HTTP address
@@ -212,7 +213,7 @@ func (m *Member) createComponents(env Environment, sessions Sessions, initial ma
 	m.maintenance.memberSets = func() map[string]uint32 { return m.duties.commandSets.lastKnown(q.self, q.servers()) }
 	m.report = &report{
 		quorum: q, local: m.local, reads: m.reads, membership: m.membership, duties: m.duties, maintenance: m.maintenance,
-		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, unapplied: env.UnappliedFiles, started: started,
+		store: m.store, opts: m.opts, metrics: env.Metrics, http: env.HTTP, tcp: env.TCP, expiry: env.Expiry, unapplied: env.UnappliedFiles, ignored: env.IgnoredFlags, started: started,
 		disk: &diskMonitor{store: m.store, limit: m.opts.LeaderLeaseTimeout / writesPerLease, log: m.log},
 	}
 

@@ -31,6 +31,7 @@ type report struct {
 	http, tcp   string                         // addresses for HTTP clients and for nsqds
 	expiry      func() int64                   // see Environment
 	unapplied   func() []cluster.UnappliedFile // see Environment
+	ignored     []string                       // see Environment
 	started     time.Time
 
 	commits commitWatch
@@ -50,7 +51,7 @@ func (r *report) status() *peerpb.StatusResponse {
 		Term: r.quorum.raft.CurrentTerm(), CommitIndex: r.quorum.raft.CommitIndex(),
 		AppliedIndex: v.Index(), LastLogIndex: r.quorum.raft.LastIndex(), LastLogTerm: r.quorum.lastTerm(), Hash: v.Hash(),
 		Ready: r.healthy(), Role: r.quorum.raft.State().String(), Lineage: r.membership.lineage.current.Load(),
-		BrokenLinks: r.quorum.links.brokenOutbound(),
+		BrokenLinks: r.quorum.links.brokenOutbound(), IgnoredFlags: r.ignored,
 
 		Clock: time.Now().UnixNano(), Uptime: int64(time.Since(r.started)),
 		SnapshotIndex: snapshotIndex(r.quorum.raft), FsyncP99: int64(r.metrics.Fsync.recent.p99()), SlowWrite: int64(r.disk.slowWrite()),

@@ -137,6 +137,7 @@ func (r *report) memberStatus(s raft.Server, st memberResponse, leader string, c
 	m.SlowWriteMS = milliseconds(time.Duration(st.SlowWrite))
 	m.RoundTripMS, m.ClockSkewMS, m.LeaderSinceMS = milliseconds(st.roundTrip), st.skew.Milliseconds(), st.LeaderSince
 	m.Registrations, m.Topics, m.Producers = st.Registrations, st.Topics, st.Producers
+	m.IgnoredFlags = st.IgnoredFlags
 	for _, f := range st.UnappliedFiles {
 		m.UnappliedFiles = append(m.UnappliedFiles, cluster.UnappliedFile{File: f.File, Reason: cluster.UnappliedReason(f.Reason), Cause: f.Cause, Since: f.Since})
 	}
