@@ -1,0 +1,107 @@
+package simdisk
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path"
+	"slices"
+	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// A faultyVolume is a real or simulated file system with blocks of 4096 bytes.
+type faultyVolume struct {
+	fs         datadir.FS
+	dir        string
+	fail, heal func()
+	dropCache  func() // no file is open
+}
+
+// Each file is synced up to syncedEnd, in its second block. The fsync up to failedEnd, in its fifth block, fails.
+const syncedEnd, failedEnd = 6000, 18_000
+
+func fill(f datadir.File, from, to int64) error {
+	_, err := f.WriteAt(bytes.Repeat([]byte("x"), int(to-from)), from)
+	return errors.Join(err, f.Sync())
+}
+
+var afterFailedFsync = map[string]struct {
+	retry func(f datadir.File) error
+	want  string // the first byte of each block
+}{
+	"fsync":     {datadir.File.Sync, "xx000"},
+	"overwrite": {func(f datadir.File) error { return fill(f, syncedEnd, failedEnd) }, "xx000"},
+	"append":    {func(f datadir.File) error { return fill(f, failedEnd, 28_000) }, "xx000xx"},
+	"truncate nothing": {func(f datadir.File) error {
+		return errors.Join(f.Truncate(failedEnd), fill(f, syncedEnd, failedEnd))
+	}, "xx000"},
+	"truncate": {func(f datadir.File) error {
+		return errors.Join(f.Truncate(syncedEnd), fill(f, syncedEnd, failedEnd))
+	}, "xxxxx"},
+	"evict": {func(f datadir.File) error { return errors.Join(f.Evict(), fill(f, syncedEnd, failedEnd)) }, "xxxxx"},
+}
+
+func (v faultyVolume) use(t *testing.T, name string, use func(datadir.File) error) error {
+	f, err := v.fs.OpenFile(path.Join(v.dir, name), os.O_RDWR|os.O_CREATE)
+	must(t, err)
+	defer f.Close()
+	return use(f)
+}
+
+func (v faultyVolume) wantBlocks(t *testing.T, name, want string) {
+	t.Helper()
+	content, err := datadir.ReadFile(v.fs, path.Join(v.dir, name))
+	must(t, err)
+	var got []byte
+	for block := range slices.Chunk(content, 4096) {
+		got = append(got, max(block[0], '0'))
+	}
+	if string(got) != want {
+		t.Errorf("%s: the blocks are %s, want %s", name, got, want)
+	}
+}
+
+func (v faultyVolume) checkFailedFsync(t *testing.T) {
+	for name := range afterFailedFsync {
+		must(t, v.use(t, name, func(f datadir.File) error { return fill(f, 0, syncedEnd) }))
+	}
+
+	v.fail()
+	for name := range afterFailedFsync {
+		if v.use(t, name, func(f datadir.File) error { return fill(f, syncedEnd, failedEnd) }) == nil {
+			t.Fatalf("%s: the fsync has succeeded", name)
+		}
+		must(t, v.use(t, name, datadir.File.Sync)) // the error is reported once
+		v.wantBlocks(t, name, "xxxxx")
+	}
+	v.heal()
+
+	for name, tt := range afterFailedFsync {
+		must(t, v.use(t, name, tt.retry))
+	}
+	v.dropCache()
+	for name, tt := range afterFailedFsync {
+		v.wantBlocks(t, name, tt.want)
+	}
+}
+
+func TestFailedFsyncLosesNewBlocks(t *testing.T) {
+	for name, dropCache := range map[string]func(*Disk){"eviction": (*Disk).Evict, "remount": (*Disk).Remount, "power failure": (*Disk).LosePower} {
+		t.Run(name, func(t *testing.T) {
+			d := New(Config{Size: 1 << 20, BlockSize: 4096, Rand: rand.New(rand.NewPCG(1, 0))})
+			m := d.Mount(t.Context())
+			faultyVolume{
+				fs: m, dir: Root,
+				fail: func() { d.SetCondition(LosingWrites) },
+				heal: func() { d.SetCondition(Working) },
+				dropCache: func() {
+					must(t, m.SyncDir(Root))
+					dropCache(d)
+				},
+			}.checkFailedFsync(t)
+		})
+	}
+}
