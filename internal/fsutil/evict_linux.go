@@ -1,6 +1,7 @@
 package fsutil
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 
@@ -13,7 +14,7 @@ import (
 // Linux reports a failed write once, and then treats its pages as clean. Reads return bytes that the disk lacks,
 // and ext4 also loses later writes to these pages. Evict ends both effects, and needs no disk space.
 func Evict(f *os.File) error {
-	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil && err != unix.ENOSYS {
+	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return &fs.PathError{Op: "fadvise", Path: f.Name(), Err: err}
 	}
 	return nil

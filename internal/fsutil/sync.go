@@ -22,6 +22,16 @@ func SyncDir(dir string) error {
 	return errors.Join(ignoreUnsupported(d.Sync()), d.Close())
 }
 
+// SyncAndEvict prepares a file whose fsync may have failed, such as one of an earlier process.
+// Reads then return only durable bytes, and writes are safe; see Evict.
+func SyncAndEvict(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(SyncData(f), Evict(f), f.Close())
+}
+
 // ignoreUnsupported returns the error of a directory sync, or nil if the error means that the
 // operation is unsupported.
 func ignoreUnsupported(err error) error {

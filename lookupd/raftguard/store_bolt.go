@@ -3,6 +3,7 @@ package raftguard
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -20,10 +21,13 @@ const lockTimeout = time.Second
 // OpenBolt opens or creates the raft-boltdb file at path. It fails after one second if another
 // process has the file open.
 //
-// Opening commits a transaction. After a failed fsync, the page cache may hold data that no later
-// sync would write. The commit puts it on disk before Raft reads it and assumes that it is
-// durable.
+// After a failed fsync, the page cache may hold pages that no later sync would write, even if
+// bbolt reuses them. OpenBolt drops them, so Raft reads only durable data.
 func OpenBolt(path string) (*raftboltdb.BoltStore, error) {
+	if err := fsutil.SyncAndEvict(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("open raft store %s: %w", path, err)
+	}
+
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{

@@ -127,6 +127,15 @@ func (s *segment) sync() error {
 // rewrite writes and syncs the whole segment again: the valid frames in b, then zeros. After a
 // failed sync, the page cache may hold data that no later sync would write.
 func (s *segment) rewrite(b []byte) error {
+	// ext4 also loses writes to those pages. A truncation would remove them too, but a crash after
+	// it would lose acknowledged frames.
+	if err := s.sync(); err != nil {
+		return err
+	}
+	if err := fsutil.Evict(s.file); err != nil {
+		return err
+	}
+
 	clear(b[s.end:])
 	if _, err := s.file.WriteAt(b, 0); err != nil {
 		return err

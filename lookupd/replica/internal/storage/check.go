@@ -18,6 +18,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"nsqraft/fsm"
+	"nsqraft/internal/fsutil"
 	"nsqraft/lookupd/raftguard"
 )
 
@@ -116,6 +117,10 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 			err = Unusable(path, err)
 		}
 	}()
+
+	if err := fsutil.SyncAndEvict(path); err != nil { // to check the content that OpenBolt will see
+		return 0, err
+	}
 	options := &bbolt.Options{ReadOnly: true, Timeout: checkTimeout}
 	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
