@@ -78,7 +78,9 @@ func appendTo(path string) (*file, error) {
 	out := &file{File: f}
 	if err == nil && info.Mode().IsRegular() && info.Size() > 0 {
 		out.size = info.Size()
-		err = out.endLine()
+		// After a failed fsync, also one of another process, ext4 would lose the lines that are
+		// appended to the cached last page.
+		err = errors.Join(f.Sync(), fsutil.Evict(f), out.endLine())
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -86,7 +88,7 @@ func appendTo(path string) (*file, error) {
 	return out, nil
 }
 
-// endLine terminates a last line that was truncated by a kill or a full disk, so that the next
+// endLine terminates a last line that was truncated by a kill or a write error, so that the next
 // message starts on its own line.
 func (f *file) endLine() error {
 	last := make([]byte, 1)
