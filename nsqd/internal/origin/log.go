@@ -41,6 +41,7 @@ type Log struct {
 	index
 	generation int  // changes whenever an offset may get another content
 	listed     bool // the file's directory entry is durable
+	synced     bool // the last fsync of the file is known to have succeeded
 	removed    bool
 }
 
@@ -140,6 +141,12 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 }
 
 func (l *Log) writeLocked(b []byte) error {
+	if !l.synced { // a failed Append, also one of an earlier process, may not have been undone
+		if err := datadir.SyncAndEvict(l.fs, l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+
 	f, err := l.fs.OpenFile(l.path, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return err
@@ -147,6 +154,7 @@ func (l *Log) writeLocked(b []byte) error {
 	if _, err = f.WriteAt(b, l.end); err == nil {
 		err = f.SyncData()
 	}
+	l.synced = err == nil
 	if err = errors.Join(err, f.Close()); err == nil && !l.listed {
 		err = l.fs.SyncDir(filepath.Dir(l.path))
 		l.listed = err == nil

@@ -80,13 +80,17 @@ func (d Disk) Create(name string) (datadir.File, error) {
 	return admittedFile{f, d.Admit}, nil
 }
 
-// SyncFile makes the content of an existing file durable.
+// SyncFile makes the content of an existing file durable. If it succeeds, reads no longer return the bytes that
+// an earlier, failed fsync has left only in the page cache.
 func (d Disk) SyncFile(name string) error {
 	f, err := d.FS.OpenFile(d.path(name), os.O_WRONLY)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.SyncData(), f.Close())
+	if err = f.SyncData(); err == nil {
+		err = f.Evict()
+	}
+	return errors.Join(err, f.Close())
 }
 
 // SyncDir makes the creations and removals in a directory durable.

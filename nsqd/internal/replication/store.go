@@ -82,6 +82,9 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		if !isLog || err != nil {
 			continue
 		}
+
+		// The sync comes first, because the primary does not resend a message that the ledger lists.
+		s.volatile = s.volatile || disk.SyncFile(path.Join(dir, f.Name)) != nil
 		content, err := disk.ReadFile(path.Join(dir, f.Name))
 		if err != nil {
 			return nil, false, err
@@ -97,19 +100,15 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 			s.index(seg, records)
 		}
 	}
-	s.volatile = s.syncInherited() != nil
+
+	s.volatile = s.volatile || s.syncNames() != nil
 	return s, damaged, nil
 }
 
-// syncInherited makes the segments, their names and the name of their directory durable.
-func (s *store) syncInherited() error {
+// syncNames makes the names of the segments and of their directory durable.
+func (s *store) syncNames() error {
 	if _, err := s.disk.FS.Stat(s.disk.path(s.dir)); errors.Is(err, fs.ErrNotExist) {
 		return nil
-	}
-	for _, seg := range s.segments {
-		if err := s.disk.SyncFile(path.Join(s.dir, seg.name)); err != nil {
-			return err
-		}
 	}
 	return errors.Join(s.disk.SyncDir(s.dir), s.disk.SyncDir(path.Dir(s.dir)))
 }

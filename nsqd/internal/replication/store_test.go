@@ -288,3 +288,27 @@ func TestStoreThatCannotSyncInheritedFilesIsOnlyReadable(t *testing.T) {
 		t.Error("a sync has succeeded, although the inherited files are not durable")
 	}
 }
+
+// The primary sends only the messages that the store does not list.
+func TestStoreListsOnlyDurableMessagesAfterAFailedSync(t *testing.T) {
+	device := diskAfterKill(t, 10)
+	reopen := func() *store {
+		s, _, err := openStore(openDisk(device), "copy", 300)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	s := reopen()
+	device.SetCondition(simdisk.LosingWrites)
+	if err := s.write(putRecord(numbered(10).batch("t"))); err != nil || s.close() == nil {
+		t.Fatalf("write = %v; want only the sync to fail", err)
+	}
+	device.SetCondition(simdisk.Working)
+
+	listed := len(contents(t, reopen())["t"])
+	device.Remount()
+	if durable := len(contents(t, reopen())["t"]); durable != listed || durable < 10 {
+		t.Errorf("the store listed %d messages, of which %d were durable", listed, durable)
+	}
+}

@@ -1,0 +1,52 @@
+package origin
+
+import (
+	"math/rand/v2"
+	"syscall"
+	"testing"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
+)
+
+// withoutUndo is a file system on which a failed Append cannot be undone.
+type withoutUndo struct{ datadir.FS }
+
+func (withoutUndo) Truncate(string, int64) error { return syscall.EIO }
+func (withoutUndo) Remove(string) error          { return syscall.EIO }
+
+func TestAppendAfterAFailedFsyncIsDurable(t *testing.T) {
+	for name, tt := range map[string]struct {
+		earlier  uint64
+		restarts bool
+	}{
+		"new file":      {0, false},
+		"existing file": {5, false},
+		"next process":  {5, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: 512, Rand: rand.New(rand.NewPCG(1, 0))})
+			start := func() *Log {
+				l, err := Open(withoutUndo{disk.Mount(t.Context())}, simdisk.Root+"/t"+Suffix)
+				must(t, err)
+				return l
+			}
+			l := start()
+			add(t, l, 0, tt.earlier)
+			disk.SetCondition(simdisk.LosingWrites)
+			if l.Append(entriesOf(100, 200), func() bool { return true }) == nil {
+				t.Fatal("Append has succeeded without an fsync")
+			}
+			disk.SetCondition(simdisk.Working)
+
+			if tt.restarts {
+				l = start()
+			}
+			add(t, l, tt.earlier, 50)
+			disk.Remount()
+			if got := start().Len(); got != 50 {
+				t.Errorf("the log has %d entries, want 50", got)
+			}
+		})
+	}
+}
