@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// flock locks f until it is closed. Upstream nsqd takes the same lock, so the two programs cannot
-// use one data directory at the same time.
+// flock locks f until it is closed. Upstream nsqd takes the same lock on the directory, so the
+// two programs cannot use one data directory at the same time.
 func flock(f *os.File) error {
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
