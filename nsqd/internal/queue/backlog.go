@@ -235,6 +235,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 	fresh := messages[:0]
 	for _, m := range messages {
 		known := b.originalOfLocked(m)
+
+		// A disk queue cannot remove a record, so a discarded message ends when it is read.
 		if known == nil && b.discarded != nil && b.discarded.Has(idset.Key(m.ID)) {
 			if !b.recovered.includes(m.ID) { // otherwise done subtracts it
 				b.recovered.subtract(m)
@@ -243,11 +245,13 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			b.doneLocked(m)
 			continue
 		}
+
 		if known == nil && b.isParkedLocked(m.ID) { // its earlier record stays
 			b.skipRecordLocked(m)
 			b.recovered.remove(m)
 			continue
 		}
+
 		if known == nil {
 			m.ticket = b.held.add(m)
 			if b.known != nil {
@@ -256,6 +260,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			fresh = append(fresh, m)
 			continue
 		}
+
+		// The later record replaces the earlier one, because the queue can release only its oldest part.
 		b.finishRecordLocked(known)
 		b.unreserveLocked(known)
 		if known.finished {
@@ -265,6 +271,7 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 		known.ticket = b.held.add(known)
 		clear(b.state.reads[:]) // the message's changes are older than this read
 		b.noteStateChangeLocked()
+
 		if known.hasUnreadRewrite {
 			b.rewrites.read(known, m.frameSize())
 			if known.finished {
@@ -274,6 +281,8 @@ func (b *backlog) holdLocked(messages []*Message) []*Message {
 			b.recovered.remove(m)
 		}
 	}
+
+	// At the end of the queue, no record can match the remaining entries.
 	if b.discarded != nil && b.onDisk() == 0 {
 		b.discarded = nil
 	}
@@ -559,6 +568,7 @@ func (b *backlog) close(messages []chunk) error {
 	if b.store == nil {
 		return nil
 	}
+
 	var volatile, read []chunk
 	var unmoved []*Message // only their deadlines are updated
 	keepFrom, kept := b.held.unchangedTail()
@@ -573,11 +583,14 @@ func (b *backlog) close(messages []chunk) error {
 			read = append(read, p)
 		}
 	}
+
+	// Memory-only messages go first, because only they can be lost for lack of space.
 	salvage := b.salvage
 	if b.store.reserve != nil && len(volatile) > 0 {
 		salvage = b.salvageOrRescue
 	}
 	lost := salvage(volatile)
+
 	// Messages that were only read ahead keep their place in the queue. The earlier ones are written again, to
 	// record their attempts and to release the finished records between them. On a full disk they stay too.
 	left, err := read, error(nil)
@@ -594,6 +607,7 @@ func (b *backlog) close(messages []chunk) error {
 	} else if errors.Is(err, syscall.ENOSPC) {
 		err = nil
 	}
+
 	for _, p := range left {
 		unmoved = append(unmoved, p.single)
 	}

@@ -26,6 +26,7 @@ func (r *ring) sortByAge() {
 	if r.followInOrder(1, min(head+1, r.chunks)) && r.followInOrder(r.chunks-tail, r.chunks) {
 		return
 	}
+
 	added := make([]chunk, 0, head+tail)
 	for i := range head {
 		added = append(added, *r.at(i))
@@ -34,6 +35,8 @@ func (r *ring) sortByAge() {
 		added = append(added, *r.at(r.chunks - tail + i))
 	}
 	slices.SortFunc(added, func(a, b chunk) int { return compareAge(&a, &b) })
+
+	// Each added chunk enters from the nearer end, which moves at most half of the sorted ones.
 	sorted := r.chunks - len(added)
 	rank := func(p *chunk, from, to int) int { // the first index in the range whose chunk is younger than p
 		return from + sort.Search(to-from, func(i int) bool { return compareAge(r.at(from+i), p) > 0 })
@@ -42,6 +45,7 @@ func (r *ring) sortByAge() {
 	if sorted > 0 {
 		early = sort.Search(len(added), func(i int) bool { return compareAge(&added[i], r.at(head+sorted/2)) >= 0 })
 	}
+
 	// The sorted chunks stay in place, and the ring shifts so that each end has one free slot per chunk that it receives.
 	for i := range head {
 		*r.at(i) = chunk{}
@@ -50,6 +54,7 @@ func (r *ring) sortByAge() {
 		*r.at(head + sorted + i) = chunk{}
 	}
 	r.head = (r.head + head - early) & (len(r.buf) - 1)
+
 	from, to := early, early+sorted
 	for i := range added[:early] {
 		gap := early - i

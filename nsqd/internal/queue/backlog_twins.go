@@ -76,6 +76,7 @@ func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
 	if b.parked.Len() == 0 {
 		return
 	}
+
 	candidates := make(map[uint64][]*Message)
 	for _, m := range messages {
 		// A known message is compared now, because it can be parked during the read below.
@@ -84,6 +85,8 @@ func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
 			candidates[key] = append(candidates[key], m)
 		}
 	}
+
+	// The index cannot be searched by ID.
 	var list []parkindex.Entry
 	for p := range b.parked.All() {
 		if len(list) == len(candidates) {
@@ -93,6 +96,7 @@ func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
 			list = append(list, p)
 		}
 	}
+
 	originals, _, err := b.readParkedUnlocking(list)
 	for i, p := range list {
 		if err == nil && originals[i] == nil {
@@ -102,6 +106,8 @@ func (b *backlog) compareWithParkedUnlocking(messages []*Message) {
 			b.recovered.remove(m)
 			continue
 		}
+
+		// After a failed read, a duplicate delivery is safer than dropping a possible twin.
 		for _, m := range candidates[p.Key] {
 			if err != nil || !originals[i].hasBody(m.Body) {
 				b.renameLocked(m)

@@ -50,6 +50,8 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 		}
 		b, enqueue = &c.backlog, c.enqueue
 	}
+
+	// nsqd.dat goes first, because a start opens only the queues that it lists.
 	if err = tt.env.metadata.Persist(); err == nil {
 		if _, err = enqueue(batchOfRescued(q), true); err == nil {
 			return false, b.store.queue.Sync()
@@ -61,6 +63,7 @@ func (tt *topicTable) requeueRescued(q diskspace.RescuedQueue) (inMemory bool, e
 	if tt.env.reserve == nil {
 		return false, fmt.Errorf("%w; free some disk space", err)
 	}
+
 	raiseLimit := func(n int) {
 		b.mu.Lock()
 		defer b.mu.Unlock()

@@ -152,6 +152,8 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	if t, ok := tt.topics[name]; ok {
 		return t, false, nil
 	}
+
+	// Opening the files must not block other topics, so only the name stays reserved.
 	tt.busy[name] = struct{}{}
 	tt.mu.Unlock()
 	t, err = newTopic(tt, name, paused, loading)
@@ -161,6 +163,7 @@ func (tt *topicTable) open(name string, paused, loading bool) (t *Topic, made bo
 	if err != nil {
 		return nil, false, err
 	}
+
 	t.noteUnsaved()
 	if !loading {
 		t.subscribe(nil)
@@ -313,6 +316,7 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 		tt.env.log.Warn("skipping creation of invalid topic " + saved.Name)
 		return nil
 	}
+
 	t, made, err := tt.open(saved.Name, saved.Paused, true)
 	if err != nil {
 		return err
@@ -325,6 +329,7 @@ func (tt *topicTable) loadTopic(saved datapath.SavedTopic) error {
 		t.subscribe(&saved)
 		defer t.start()
 	}
+
 	for _, sc := range saved.Channels {
 		if !wire.ValidChannel(sc.Name) {
 			tt.env.log.Warn("skipping creation of invalid channel " + sc.Name)

@@ -60,6 +60,7 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 		}
 		return op.inMemory(slices.DeleteFunc(slices.Clone(ids), func(id MessageID) bool { return !idle[id] }), &result)
 	}
+
 	var batch []unreadMessage
 	size := 0
 	flush := func() error {
@@ -80,6 +81,7 @@ func (c *Channel) change(ctx context.Context, ids []MessageID, op messageChange)
 		}
 		return flush()
 	}
+
 	if err = inMemory(); err == nil {
 		err = br.findOnDisk(ctx, wanted, collect)
 	}

@@ -55,6 +55,7 @@ func (br browser) findUnread(ctx context.Context, wanted idSet, found func(diskq
 	if len(wanted) == 0 {
 		return nil
 	}
+
 	var failed error
 	visit := func(at diskqueue.Position, m *WaitingMessage) bool {
 		failed = ctx.Err()
@@ -66,6 +67,8 @@ func (br browser) findUnread(ctx context.Context, wanted idSet, found func(diskq
 		}
 		return failed == nil && len(wanted) > 0
 	}
+
+	// IDs mostly ascend, so the earlier segments are read only if a message is still missing.
 	start, err := br.likelyStart(slices.MinFunc(slices.Collect(maps.Keys(wanted)), compareIDs))
 	if err == nil {
 		_, err = br.eachOnDisk(start, visit)
@@ -75,6 +78,7 @@ func (br browser) findUnread(ctx context.Context, wanted idSet, found func(diskq
 			return at.Segment < start.Segment && visit(at, m)
 		})
 	}
+
 	if err != nil {
 		return err
 	}

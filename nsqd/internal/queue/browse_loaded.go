@@ -61,6 +61,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	most = min(most, maxListed)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	b := &c.backlog
 	for !c.closing && b.mayFetchLocked(most, c.deferred.heap) {
 		if err := c.readAheadUnlocking(); err != nil {
@@ -71,6 +72,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	now, wall := c.env.clock(), time.Now()
 	var seen []WaitingMessage
 	add := func(m *Message, state string) {
@@ -85,6 +87,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	}
 	pending, _ := split(pendingPlace{}.loadedLocked(c.Ref()), most-len(seen))
 	eachMessage(pending, func(m *Message) { add(m, stateWaiting) })
+
 	ready := len(seen)
 	for later := slices.Clone(c.deferred.heap); len(later) > 0 && len(seen) < most; {
 		add(later.popDue(math.MaxInt64), stateDeferred)
@@ -94,6 +97,7 @@ func (c *Channel) Messages(most int) ([]WaitingMessage, error) {
 	}
 	slices.SortStableFunc(seen[ready:], func(a, b WaitingMessage) int { return a.Due.Compare(b.Due) })
 	seen = seen[:min(len(seen), most)]
+
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && len(seen) < most; m = m.next {
 			add(m, stateInFlight)

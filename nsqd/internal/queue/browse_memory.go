@@ -15,6 +15,8 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	b := br.backlog
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
+	// The mutex is released between batches, and a finished message must not be reused meanwhile.
 	b.browsers++
 	defer func() { b.browsers-- }()
 	places, emptied := Ref(br).places(), b.emptied
@@ -22,6 +24,7 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 	for i, p := range places {
 		loaded[i] = p.loadedLocked(Ref(br))
 	}
+
 	var views []WaitingMessage
 	var view WaitingMessage
 	var packed Message
@@ -38,6 +41,7 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 			visit(&view)
 		}
 	}
+
 	var now int64
 	var wall time.Time
 	add := func(m *Message, state string) {
@@ -47,6 +51,8 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 		if m.finished || b.emptied != emptied {
 			return
 		}
+
+		// The message may have changed its place since the lists were made.
 		switch {
 		case m.consumer != nil:
 			state = stateInFlight
@@ -63,6 +69,7 @@ func (br browser) eachInMemory(visit func(*WaitingMessage)) {
 			flush(nil)
 		}
 	}
+
 	for i, batch := range loaded {
 		for _, p := range batch {
 			if p.single != nil {

@@ -78,6 +78,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		lastUse:   t.env.clock(),
 		latency:   newLatency(t.env.opts),
 	}
+
 	var s *store
 	if !c.ephemeral {
 		var err error
@@ -85,6 +86,7 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 			return nil, err
 		}
 	}
+
 	checkOnUnlock(&c.mu, c.checkLocked)
 	c.backlog.init(&c.mu, s, t.env.memoryFor(s))
 	t.env.probe.configure(&c.backlog)
@@ -96,6 +98,8 @@ func newChannel(t *Topic, name string, paused bool) (*Channel, error) {
 		c.backlog.replication = queueLog{log: t.env.replication, queue: s.name}
 		c.backlog.source = t.backlog.store
 	}
+
+	// This is last, because restored messages use all of the above.
 	if s != nil {
 		c.openState()
 	}
@@ -117,6 +121,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 	if !stored && c.putInMemory(batch) {
 		return true, nil
 	}
+
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	all := batch
 	batch, later := splitDeferred(all, wall)
@@ -127,6 +132,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 		batch, later = all, nil
 		err = c.backlog.putOnDisk(batch, stored)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.backlog.budget.release(later)
@@ -136,6 +142,8 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 		}
 		return false, err
 	}
+
+	// The channel may have been deleted during the write.
 	c.messages += uint64(len(later))
 	if c.deleted {
 		c.backlog.endPutLocked(inMemory)
@@ -146,6 +154,7 @@ func (c *Channel) enqueue(batch []chunk, stored bool) (kept bool, err error) {
 			c.deferUntilLocked(p.single, now+p.single.notBefore-wall)
 		}
 	}
+
 	c.countQueuedLocked(batch, countOf(batch))
 	c.meter.Published(len(later))
 	if c.ephemeral {
@@ -256,6 +265,7 @@ func (c *Channel) onTimer() {
 	}
 	now := c.env.clock()
 	c.armed, c.fired = 0, now
+
 	for _, l := range c.flights.lists {
 		for m := l.first; m != nil && m.due <= now; m = l.first {
 			c.noteTimeoutLocked(m, now)
@@ -272,6 +282,7 @@ func (c *Channel) onTimer() {
 			c.armLocked(l.first.due)
 		}
 	}
+
 	for m := c.deferred.popDue(now); m != nil; m = c.deferred.popDue(now) {
 		if c.retainLocked(m) {
 			c.backlog.pushBackLocked(m)
@@ -280,6 +291,8 @@ func (c *Channel) onTimer() {
 	if len(c.deferred.heap) > 0 {
 		c.armForDeferredLocked(c.deferred.heap[0].due)
 	}
+
+	// Consumers are woken first, because the remaining steps may wait for the disk.
 	c.wakeForBacklogLocked()
 	c.compactOnTimerUnlocking()
 	c.storeBorrowedOnTimerUnlocking()

@@ -49,12 +49,15 @@ func (c *Channel) flush() error {
 	if b.store == nil {
 		return nil
 	}
+
+	// A move or a read in progress has messages that none of the lists below would show.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.moves.pauseUnlocking()
 	defer b.moves.resume()
 	b.acquireDiskUnlocking()
 	defer b.releaseDiskLocked()
+
 	c.storeBorrowedUnlocking()
 	b.recallPendingLocked()
 	waiting := b.takeVolatileLocked()
@@ -65,11 +68,13 @@ func (c *Channel) flush() error {
 			waiting = append(waiting, chunk{count: 1, single: m})
 		}
 	}
+
 	flying := slices.DeleteFunc(c.flights.all(), (*Message).stored)
 	rewrites := b.cloneForDiskLocked(flying, c.deferralDeadlineLocked)
 	b.forgetKnownLocked(waiting, c.deferralDeadlineLocked)
 	b.writing = int64(countOf(waiting))
 	tail := b.store.queue.Tail()
+
 	c.mu.Unlock()
 	b.store.mark.Cover(highestNumber(rewrites))
 	// Write the rewrites of in-flight messages first, so that they are soon read and recognized.
@@ -82,9 +87,12 @@ func (c *Channel) flush() error {
 	if err == nil {
 		waiting, err = b.write(waiting)
 	}
+
 	c.mu.Lock()
 	b.writing = 0
 	b.markRewrittenLocked(flying, rewrites[:len(rewrites)-len(left)], tail)
+
+	// Only the messages that could not be written are left.
 	for _, p := range waiting {
 		if p.single != nil && p.single.due != 0 {
 			c.deferUntilLocked(p.single, p.single.due)

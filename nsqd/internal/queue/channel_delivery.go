@@ -40,6 +40,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 	co.sending, co.retryAfter, co.rivals = 0, 0, len(c.consumers) > 1
 	woken := co.waits == waitWoken
 	c.endWaitLocked(co)
+
 	for {
 		if co.unsubscribed {
 			return batch
@@ -56,6 +57,7 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			}
 			return batch
 		}
+
 		co.retryAfter = c.coalesceDelayLocked(co)
 		if co.retryAfter > 0 {
 			co.waits = waitCoalesce
@@ -65,20 +67,25 @@ func (c *Channel) take(co *Consumer, batch []Delivery) []Delivery {
 			}
 			return batch
 		}
+
 		if c.roundDueLocked() {
 			c.startRoundUnlocking()
 			continue
 		}
+
+		// Consumers that were woken for the queued messages have waited longer, and so keep their turn.
 		others := int64(c.woken[co.distance])
 		promised := !woken && others > 0 && c.backlog.depthLocked() <= others
 		if c.backlog.memory.len() == 0 || promised || !c.mayTakeLocked(co) {
 			c.waitForMessagesLocked(co)
 			return batch
 		}
+
 		batch = c.deliverLocked(co, batch)
 		if len(batch) > 0 {
 			return batch
 		}
+
 		// The first needs a trial, or sampling or a policy took all of them and may take millions more.
 		c.mu.Unlock()
 		c.mu.Lock()
@@ -122,6 +129,7 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	if c.round > 0 {
 		n = min(n, c.round)
 	}
+
 	co.isolation = notIsolated // it has a free slot, so this changes no total
 	queued, awaits := memory.len(), false
 	now := c.env.clock()
@@ -130,23 +138,28 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	if e != nil && e.policy.MaxAge > 0 {
 		wall = time.Now().UnixNano()
 	}
+
 	for range memory.countWithin(n, MaxTakeBytes) {
 		m := memory.pop()
 		if e != nil && e.divertLocked(m, wall) {
 			continue
 		}
+
+		// A message on trial must be the consumer's only one, so that a timeout can be attributed to it.
 		trial := e != nil && e.needsTrialLocked(m)
 		awaits = trial && co.inFlight+int64(len(batch)) > 0
 		if awaits {
 			memory.insert(0, []*Message{m})
 			break
 		}
+
 		if co.sampleRate > 0 && rand.Int32N(100) >= co.sampleRate {
 			c.backlog.doneLocked(m)
 			c.noteDroppedLocked(1)
 			c.topic.wakePump()
 			continue
 		}
+
 		m.Attempts++
 		m.consumer, m.sent, m.due = co, now, due
 		if m.ticket == 0 { // otherwise it was indexed when it was read from disk
@@ -160,6 +173,7 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 			break
 		}
 	}
+
 	c.round = max(0, c.round-(queued-memory.len()))
 	c.backlog.releaseFinishedLocked()
 	c.armForParkedLocked() // memory may have room for them now
@@ -167,6 +181,7 @@ func (c *Channel) deliverLocked(co *Consumer, batch []Delivery) []Delivery {
 	if awaits {
 		c.isolateLocked(co, awaitsTrial)
 	}
+
 	if len(batch) > 0 {
 		co.sending, co.alone, co.behind = now, co.inFlight == 1, false
 		if memory.len() == 0 {
@@ -276,12 +291,14 @@ func (c *Channel) inFlightLocked(co *Consumer, id MessageID) (*Message, error) {
 func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var wall int64
 	if c.latency != nil {
 		wall = time.Now().UnixNano()
 	}
 	now := c.env.clock()
 	meter, limited := c.meterAtLocked(now, 0), c.backlog.limitsAttemptsLocked()
+
 	for _, id := range ids {
 		m, err := c.inFlightLocked(co, id)
 		if err != nil {
@@ -292,6 +309,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		if limited {
 			c.noteAnswerLocked(m, now)
 		}
+
 		c.endFlightLocked(m)
 		c.backlog.doneLocked(m)
 		co.finished++
@@ -303,6 +321,7 @@ func (c *Channel) finish(co *Consumer, ids []MessageID, failed func(MessageID, e
 		}
 		c.backlog.recycleLocked(m)
 	}
+
 	c.backlog.releaseFinishedLocked()
 	c.compactLaterLocked()
 }
@@ -316,6 +335,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 		co.noteLateAnswer()
 		return err
 	}
+
 	now := c.env.clock()
 	c.meterAtLocked(now, 0).Failed(time.Duration(now), 1, 0, m.Attempts)
 	c.backlog.retries.failed(m)
@@ -324,6 +344,7 @@ func (c *Channel) requeue(co *Consumer, id MessageID, delay time.Duration) error
 	m.detachBody()
 	co.requeued++
 	c.requeues++
+
 	var until int64
 	if delay > 0 {
 		until = time.Now().Add(delay).UnixNano()

@@ -162,6 +162,7 @@ func (s *store) findUnread(records []chanstate.Unread) (found []foundRecord, err
 	for i := range records {
 		wanted[records[i].Key] = &records[i]
 	}
+
 	var read Message
 	for _, span := range chanstate.MergedSpans(records, readSizeLimit) {
 		_, err := s.queue.Peek(span.From, func(at diskqueue.Position, record []byte) bool {

@@ -223,6 +223,7 @@ func (c *Channel) checkResourcesLocked() error {
 		}
 		loaded.addRing(&e.pending)
 	}
+
 	if len(b.known) > loaded.count+b.rewrites.obsolete {
 		return fmt.Errorf("%d messages are indexed, but only %d are in memory and %d are obsolete", len(b.known), loaded.count, b.rewrites.obsolete)
 	}
@@ -232,6 +233,7 @@ func (c *Channel) checkResourcesLocked() error {
 	if loaded.away != b.recovered.away {
 		return fmt.Errorf("recovered messages of the size %+v are away, but count as %+v", loaded.away, b.recovered.away)
 	}
+
 	if b.store == nil {
 		return nil
 	}

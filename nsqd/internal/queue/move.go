@@ -137,12 +137,14 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if d.likePublish && t.env.draining.Load() {
 		return 0, ErrClosing
 	}
+
 	t.backlog.replication.awaitReplica()
 	channels, err := t.beginReceive(d.channel)
 	if err != nil {
 		return 0, err
 	}
 	defer t.endReceive()
+
 	// A failure after the write would repeat the messages with each attempt.
 	if err := d.reserve().Spend(t.env.metadata.Persist); err != nil {
 		if diskspace.IsFull(err) {
@@ -150,6 +152,7 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		}
 		return 0, err
 	}
+
 	written := func() {}
 	if !d.likePublish {
 		n, written = t.env.moveReserve.MakeRoom(len(bodies), max(1, len(channels)), func(n int) (each, shared int64) {
@@ -157,8 +160,10 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 		})
 		bodies = bodies[:n]
 	}
+
 	commit := t.env.dir.BeginCommit()
 	s, receipt, err := d.write(channels, bodies)
+
 	// On a full disk, only a move that fits can free the source's space. Of several channels, some may have
 	// written the messages.
 	for diskspace.IsFull(err) && !d.likePublish && len(bodies) > 1 && (len(channels) < 2 || errors.Is(err, diskspace.ErrReserved)) {
@@ -174,11 +179,14 @@ func (d destination) receive(bodies [][]byte) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
+	// The source finishes the messages next, so they must be durable in every mode.
 	var queues []*diskqueue.Queue
 	t.eachDestination(channels, func(st *store) { queues = append(queues, st.queue) })
 	if err := errors.Join(d.reserve().Spend(t.env.metadata.Persist), commit.Sync(queues...)); err != nil {
 		return 0, err
 	}
+
 	copied := receipt.Wait()
 	if d.channel == nil {
 		t.messages.Add(uint64(s.count))
@@ -253,6 +261,8 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 	if bodies, err = d.beforeOversized(channels, bodies); err != nil {
 		return s, receipt, err
 	}
+
+	// A publish is all or nothing. Any other move makes progress with a part.
 	var limited []*enforcer
 	if !d.overLimit {
 		limited = t.rejecting(nil, channels)
@@ -266,6 +276,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		return s, receipt, err
 	}
 	defer granted.release()
+
 	for i, b := range bodies {
 		copy(s.Reserve(len(b), len(bodies)-i-1), b)
 	}
@@ -275,6 +286,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 		return s, receipt, err
 	}
 	defer t.env.reserve.Release(claim)
+
 	now := time.Now()
 	first := t.takeIDs(now, s.count)
 	s.assignIDs(t.env.ids, first, now)
@@ -286,6 +298,7 @@ func (d destination) write(channels []*Channel, bodies [][]byte) (s Batch, recei
 			c.Ref().recoverUpTo(last)
 		}
 	}
+
 	var putErr error
 	err = d.reserve().Spend(func() error {
 		queued := false

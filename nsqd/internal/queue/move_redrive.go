@@ -81,6 +81,8 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 			return q.depthLocked() + q.moves.queued.messages - q.deferredOnDiskLocked(time.Now().UnixNano())
 		}
 	}
+
+	// An expired context still permits one batch, so that each request makes progress.
 	var err error
 	for err == nil && limit > 0 && q.depthLocked() > 0 && (result.Moved == 0 || ctx.Err() == nil) {
 		batch := q.takeOldestUnlocking(limit, math.MaxInt64)
@@ -92,11 +94,13 @@ func (q Ref) redrive(ctx context.Context, to destination, limit int) (result pol
 			}
 			continue
 		}
+
 		var n int
 		n, batch, err = q.moveQueuedUnlocking(batch, to, nil)
 		q.putBackLocked(batch)
 		result.Moved, limit = result.Moved+int64(n), limit-n
 	}
+
 	result.Remaining = ready()
 	if err != nil {
 		result.Blocked = err.Error()

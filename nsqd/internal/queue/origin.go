@@ -223,12 +223,15 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 	if t.env.gate.closed() || (records > 0 && log.Len()-t.dead.surplus <= 2*records+maxObsoleteOrigins) {
 		return nil
 	}
+
+	// The count precedes the scan, because the scan may miss the messages of later origins.
 	queued, needed := log.Queued(), newIDFilter(records)
 	for q := range t.eachDurableQueue {
 		if err := q.addRecords(ctx, needed); err != nil {
 			return err
 		}
 	}
+
 	t.mu.Lock()
 	closing := t.closing
 	t.mu.Unlock()
@@ -238,10 +241,12 @@ func (t *Topic) sweepOrigins(ctx context.Context) error {
 	if t.dead.snapshots.Load() > 0 {
 		return nil
 	}
+
 	// A disk queue renames the file with its positions, and a power failure could undo that.
 	if err := t.env.dir.FS().SyncDir(filepath.Clean(t.env.opts.DataPath)); err != nil {
 		return err
 	}
+
 	if records > 0 {
 		done, err := t.env.reserve.AdmitWrite(log.Size() / max(1, log.Len()) * records)
 		if err != nil {

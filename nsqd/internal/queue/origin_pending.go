@@ -40,6 +40,7 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	if (!e.diskFull && !e.targetFull) || p.DeadLetterTopic != topic || e.stopped || e.suspendedLocked() {
 		return 0
 	}
+
 	var pending []*Message
 	for e.pending.len() > 0 {
 		pending = append(pending, e.pending.pop())
@@ -48,6 +49,8 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	for i, m := range pending {
 		origins[i] = e.originLocked(p, m)
 	}
+
+	// Searching the bodies may take long, so it runs without the mutex.
 	selected := make([]bool, len(pending))
 	e.armed, e.running, e.sending = 0, true, len(pending) // as in run
 	e.moves.begin(queueSize{})
@@ -63,6 +66,7 @@ func (e *enforcer) returnPendingUnlocking(topic string, s *selector) int {
 	if e.emptied != emptied {
 		return 0
 	}
+
 	returned := 0
 	for i, m := range pending {
 		if !selected[i] {

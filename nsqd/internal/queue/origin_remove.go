@@ -249,6 +249,7 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	var size queueSize
 	candidates := make([]candidate, len(taken))
 	for i, m := range taken {
@@ -257,6 +258,8 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 	emptied := q.emptied
 	q.moves.begin(size)
 	defer q.moves.end(size)
+
+	// The selection reads origins from disk.
 	q.mu.Unlock()
 	groups, examined := r.group(candidates)
 	q.mu.Lock()
@@ -269,6 +272,7 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 	if q.emptied != emptied {
 		return true, nil
 	}
+
 	var staying, later []*Message
 	for i, c := range candidates {
 		if c.message != nil && i < examined && err == nil {
@@ -277,6 +281,8 @@ func (r *remover) stepUnlocking() (ended bool, err error) {
 			later = append(later, c.message)
 		}
 	}
+
+	// A rotation that has begun must be completed to restore the order.
 	passed = passed && examined == len(candidates)
 	if err == nil && (p.Rotated || (p.Pending > 0 && !passed) || q.held.finished > 0) {
 		p.Rotated = p.Rotated || len(staying) > 0
@@ -294,6 +300,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 	q, scan := r.q, &r.From.Scan
 	q.acquireDiskUnlocking()
 	defer q.releaseDiskLocked()
+
 	unread := func() bool { return scan.LastID != "" && q.onDisk() > 0 && q.store.queue.IsUnread(scan.Last) }
 	loaded := 0
 	eachMessage(q.memory.all(), func(m *Message) {
@@ -301,6 +308,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 			loaded += weightOf(1, m.frameSize())
 		}
 	})
+
 	var behind []*Message
 	for err == nil && loaded < rotationWeight && q.mayRemoveLocked() && unread() {
 		var ready []*Message
@@ -317,6 +325,7 @@ func (r *remover) takeUnlocking() (taken []*Message, passed bool, err error) {
 	if err == nil && !q.mayRemoveLocked() {
 		err = errRedriveLater
 	}
+
 	if err == nil {
 		for _, p := range q.memory.take() {
 			taken = append(taken, p.unpacked()...)
@@ -401,6 +410,7 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 	if q.emptied != emptied {
 		return nil, nil
 	}
+
 	var stored []*Message
 	for _, m := range messages {
 		if m.ticket == 0 {
@@ -412,6 +422,8 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 			m.notBefore = 0
 		}
 	}
+
+	// The new records are synced before the old ones are released.
 	batch := singles(stored)
 	q.mu.Unlock()
 	unwritten, err := q.writeUnreserved(q.store.accept, batch)
@@ -421,6 +433,7 @@ func (q Ref) appendToTailUnlocking(messages []*Message, emptied int) (left []*Me
 		unsynced = q.store.queue.Sync()
 	}
 	q.mu.Lock()
+
 	q.evictedLocked(batch[:written])
 	if err = cmp.Or(err, unsynced); errors.Is(err, diskqueue.ErrClosed) {
 		err = ErrClosing

@@ -136,6 +136,7 @@ func (q Ref) scan(c *scanCursor, deadline time.Time, s *selector, visit func(*Wa
 		}
 		c.Started = true
 	}
+
 	complete, examined := true, false
 	onDisk := func(unread bool) func(diskqueue.Position, *WaitingMessage) bool {
 		return func(at diskqueue.Position, m *WaitingMessage) bool {
@@ -153,6 +154,7 @@ func (q Ref) scan(c *scanCursor, deadline time.Time, s *selector, visit func(*Wa
 			return true
 		}
 	}
+
 	if damaged, err = br.eachParked(c.Next, onDisk(false)); err == nil && complete {
 		var skipped bool
 		skipped, err = br.eachOnDisk(c.Next, onDisk(true))

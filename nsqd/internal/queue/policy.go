@@ -30,6 +30,7 @@ func (q Ref) followPolicy() {
 	if found := q.topic.env.policies.Load().Resolve(q.topic.name, q.channelName()); found != nil {
 		p = *found
 	}
+
 	e := q.enforcer.Load()
 	if e == nil && p != (policy.Policy{}) {
 		e = &enforcer{Ref: q, admitted: admissions{ended: sync.NewCond(q.mu)}, runEnded: sync.NewCond(q.mu)}
@@ -38,6 +39,7 @@ func (q Ref) followPolicy() {
 	if e == nil || e.policy == p {
 		return
 	}
+
 	if q.channel != nil && e.policy.MaxIdle != p.MaxIdle {
 		q.channel.lastUse = q.topic.env.clock()
 	}
@@ -49,6 +51,8 @@ func (q Ref) followPolicy() {
 		q.topic.backlog.store.mark.Enable() // after a crash, it passes messages on again
 		e.unmarked = true
 	}
+
+	// Pending dead letters were diverted under the previous policy.
 	e.setBlockedLocked(nil)
 	e.reconsiderLocked(e.takePendingLocked())
 	e.checkHead = q.channel != nil && p.MaxAttempts > 0

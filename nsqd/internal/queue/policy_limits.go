@@ -122,6 +122,7 @@ func admitArrival(queues []*enforcer, a arrival) (admission, error) {
 	if a.deferred {
 		ready = queueSize{}
 	}
+
 	for {
 		var contended *enforcer
 		var err error
@@ -141,6 +142,7 @@ func admitArrival(queues []*enforcer, a arrival) (admission, error) {
 			}
 			e.mu.Unlock()
 		}
+
 		granted := admission{size, queues[:reserved]}
 		if reserved == len(queues) {
 			return granted, nil
@@ -149,6 +151,7 @@ func admitArrival(queues []*enforcer, a arrival) (admission, error) {
 		if err != nil {
 			return admission{}, err
 		}
+
 		// A publish in progress may already be part of the size, or may fail. Its outcome decides.
 		contended.mu.Lock()
 		contended.admitted.awaitEndUnlocking()
@@ -219,6 +222,8 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		if e.suspendedLocked() || !e.overflowsLocked() {
 			break
 		}
+
+		// The oldest message must be in memory to be dropped. Reads count towards n, which bounds the work.
 		e.memory.sortByAge()
 		if c := e.channel; c != nil && c.oldestIsParkedLocked() {
 			n -= readMessages / 2
@@ -235,6 +240,7 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 			}
 			continue
 		}
+
 		var buffer [16]*Message
 		dropped, spared := buffer[:0], e.sparedLocked()
 		for len(dropped) < n && e.exceeds(size.minus(spared)) {
@@ -250,6 +256,7 @@ func (e *enforcer) dropOldestUnlocking(n int) {
 		if len(dropped) == 0 {
 			break
 		}
+
 		n -= len(dropped)
 		e.countRemovedLocked(&e.counts.Dropped, len(dropped), "drops the oldest messages, because the queue is full")
 		e.discardLocked(dropped...)

@@ -48,6 +48,7 @@ func (q Ref) putFitting(batch []chunk, put func([]chunk) error) error {
 	if !slices.ContainsFunc(batch, func(p chunk) bool { return e.dropsOnArrival(int64(p.size())) }) {
 		return put(batch)
 	}
+
 	var fitting, oversized []*Message
 	for _, p := range batch {
 		for _, m := range p.unpacked() {
@@ -58,11 +59,14 @@ func (q Ref) putFitting(batch []chunk, put func([]chunk) error) error {
 			}
 		}
 	}
+
+	// The drops come last, because the caller may repeat the whole batch after an error.
 	if len(fitting) > 0 {
 		if err := put(singles(fitting)); err != nil {
 			return err
 		}
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if c := q.channel; c != nil {

@@ -194,6 +194,8 @@ func (q Ref) recountUnlocking() {
 	if !r.stale {
 		return
 	}
+
+	// The scan runs without the mutex, and so needs copies of the indexes.
 	r.setMeasured(q.loadedRecoveredLocked())
 	rewrites, discarded := make(idSet), new(idset.Set)
 	for id, m := range q.known {
@@ -204,6 +206,7 @@ func (q Ref) recountUnlocking() {
 	if q.discarded != nil {
 		discarded = q.discarded.Clone()
 	}
+
 	var found queueSize
 	var rewriteBytes int64
 	var m Message
@@ -220,6 +223,7 @@ func (q Ref) recountUnlocking() {
 		return true
 	})
 	q.mu.Lock()
+
 	if err == nil {
 		q.rewrites.setBytes(rewriteBytes)
 	} else { // any unread message may be a recovered one

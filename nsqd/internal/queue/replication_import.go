@@ -41,6 +41,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 		return err
 	}
 	defer q.trend.Exclude()()
+
 	var parts []*importPart
 	byQueue := replication.ByQueue(batches)
 	for _, queue := range slices.Sorted(maps.Keys(byQueue)) {
@@ -51,6 +52,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 	if err := q.env.metadata.Persist(); err != nil { // first, because the caller repeats a failed import
 		return err
 	}
+
 	for _, step := range []func(*importPart) error{(*importPart).write, (*importPart).sync} {
 		parallel.Each(parts, importConcurrency, func(_ int, p *importPart) {
 			if p.err == nil {
@@ -58,6 +60,7 @@ func (q *replicationQueues) add(batches []replication.Batch, foreign bool) error
 			}
 		})
 	}
+
 	failed := make(replication.QueueErrors)
 	for _, p := range parts {
 		if p.err != nil {
@@ -141,6 +144,8 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 			return receipt, err
 		}
 	}
+
+	// The IDs of another nsqd could collide with those in this nsqd's ledger.
 	if p.foreign {
 		number := t.takeIDs(time.Now(), len(messages))
 		for i, m := range messages {
@@ -148,6 +153,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 		}
 		p.ref().recoverUpTo(highestNumber(messages))
 	}
+
 	batch := singles(messages)
 	size := diskSize(batch) + origin.Size(origins)
 	if !env.reserve.Claim(size) {
@@ -155,6 +161,7 @@ func (p *importPart) put() (receipt replication.Receipt, err error) {
 		return receipt, diskspace.ErrReserved
 	}
 	defer env.reserve.Release(size)
+
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if slices.ContainsFunc(channels, (*Channel).isDeleted) {

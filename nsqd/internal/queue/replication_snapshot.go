@@ -39,12 +39,15 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	if t == nil || t.backlog.store == nil || (c != nil && c.backlog.store == nil) {
 		return new(queueSnapshot)
 	}
+
 	t.dead.snapshots.Add(1)
 	t.excludePuts()()
 	b, inMemory := &t.backlog, t.inMemoryLocked
 	if c != nil {
 		b, inMemory = &c.backlog, c.inMemoryLocked
 	}
+
+	// With the disk lock, no message is between the disk and memory.
 	b.mu.Lock()
 	b.acquireDiskUnlocking()
 	messages := inMemory()
@@ -55,6 +58,7 @@ func (q *replicationQueues) Snapshot(queue string, newestFirst bool) replication
 	}
 	b.releaseDiskLocked()
 	b.mu.Unlock()
+
 	slices.SortFunc(messages, func(a, b *Message) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	s.memory = append(singles(messages), packed...)
 	if t.dead.origins.Len() > 0 {

@@ -52,10 +52,13 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 	if len(channels) == 0 {
 		latency = stats.Latency{} // without channels, there are no samples
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	queue, _ := t.backlog.measureLocked(time.Now(), t.env.clock(), t.backlog.backendDepthLocked() > 0)
 	depth := t.reportedDepthLocked()
+
+	// A copy will receive the messages that the topic keeps, so its depth includes them.
 	keeps := !t.paused && !t.hasReceiverLocked()
 	for i := range channels {
 		stats := &channels[i]
@@ -66,6 +69,7 @@ func (t *Topic) stats(f stats.Filter) stats.Topic {
 			}
 		}
 	}
+
 	return stats.Topic{
 		Progress:     queue,
 		Policy:       t.backlog.policyStatusLocked(),
@@ -94,6 +98,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 	defer c.mu.Unlock()
 	c.latency.mergeInto(own)
 	c.latency.mergeInto(topic)
+
 	wall := time.Now()
 	later := c.backlog.deferredOnDiskLocked(wall.UnixNano()) // deferred messages on disk count as deferred, not as depth
 	result := stats.Channel{
@@ -119,6 +124,7 @@ func (c *Channel) stats(f stats.Filter, topic *quantile.Stream) stats.Channel {
 		result.Policy.IdleSeconds = int64(idle / time.Second)
 	}
 	result.Progress = c.measureLocked(wall, result.BackendDepth > 0, inTopic)
+
 	for _, co := range c.consumers {
 		if f.Unready && co.ready == 0 {
 			result.UnreadyCount++

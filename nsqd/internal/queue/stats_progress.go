@@ -105,6 +105,8 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 	if c.Ref().countAllLocked() == 0 && !c.backlog.diskInUse {
 		c.backlog.retries = retries{} // a damaged record leaves its entry behind
 	}
+
+	// The scans are bounded, because deliveries wait for the mutex.
 	due := min(inTopic, c.backlog.dueSinceLocked(readyOnDisk))
 	for _, m := range c.deferred.heap[:min(len(c.deferred.heap), maxScanned)] {
 		p.MaxAttempts = max(p.MaxAttempts, int(m.Attempts))
@@ -125,6 +127,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 		}
 	}
 	p.Delay = progress.Seconds(time.Duration(wall.UnixNano() - due))
+
 	for _, co := range c.consumers {
 		if co.ready > 0 {
 			p.ReadyConsumers++
@@ -136,6 +139,7 @@ func (c *Channel) measureLocked(wall time.Time, readyOnDisk bool, inTopic int64)
 			}
 		}
 	}
+
 	if c.meter != nil {
 		m := c.meterAtLocked(now, 0)
 		if c.unfinishedLocked() == 0 {

@@ -79,6 +79,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	}
 	t.busyChanged, t.pumpStopped = sync.NewCond(&t.mu), sync.NewCond(&t.mu)
 	t.followers.changed = sync.NewCond(&t.mu)
+
 	var st *store
 	if !t.ephemeral {
 		var err error
@@ -89,6 +90,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 			return nil, err
 		}
 	}
+
 	checkOnUnlock(&t.mu, t.checkLocked)
 	t.backlog.init(&t.mu, st, env.memoryFor(st))
 	t.backlog.joinBudget(&env.budget, nil)
@@ -170,6 +172,7 @@ func (t *Topic) commitsChannels() bool {
 func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Receipt, err error) {
 	t.backlog.replication.awaitReplica()
 	t.awaitTurn(s)
+
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	channels, err := t.beginPublish(s)
@@ -177,6 +180,8 @@ func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Recei
 		return nil, err
 	}
 	defer t.publishing.Done()
+
+	// Every refusal precedes the first write, so that no channel receives a refused message.
 	queues := t.replicatedQueues(channels)
 	if len(queues) > 0 {
 		if err := t.env.replication.Admit(t.name); err != nil {
@@ -188,6 +193,7 @@ func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Recei
 			return nil, err
 		}
 	}
+
 	var buffer [4]*enforcer
 	if limited := t.rejecting(buffer[:0], channels); len(limited) > 0 {
 		granted, err := admitArrival(limited, arrival{size: s.queueSize(), deferred: delay > 0, counted: true, published: true})
@@ -196,6 +202,7 @@ func (t *Topic) store(s *Batch, delay time.Duration) (receipt *replication.Recei
 		}
 		defer granted.release()
 	}
+
 	return t.storeAdmitted(s, delay, channels, queues)
 }
 
@@ -421,10 +428,13 @@ func (t *Topic) flush() error {
 	channels := slices.Collect(maps.Values(t.channels))
 	t.mu.Unlock()
 	t.publishing.Wait()
+
+	// The channels go first, because storing their borrowed messages ends the topic's loans.
 	var errs []error
 	for _, c := range channels {
 		errs = append(errs, c.flush())
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := &t.backlog; b.store != nil {
@@ -442,6 +452,7 @@ func (t *Topic) flush() error {
 		b.releaseDiskLocked()
 		errs = append(errs, err)
 	}
+
 	t.flushing = false
 	t.updateDestinationsLocked()
 	return errors.Join(errs...)

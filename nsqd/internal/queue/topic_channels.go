@@ -37,6 +37,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if t.closing {
 		return nil, false, ErrClosing
 	}
+
 	if c, ok := t.channels[name]; ok {
 		made = c.copied && origin == byRequest
 		if made {
@@ -44,6 +45,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 		}
 		return c, made, nil
 	}
+
 	copied := origin == savedCopy
 	if origin == byRegistry {
 		var wanted bool
@@ -52,6 +54,8 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 			return nil, false, ErrClosing
 		}
 	}
+
+	// Opening the files must not block publishes, so only the name stays reserved.
 	t.busy[name] = struct{}{}
 	t.mu.Unlock()
 	c, err = newChannel(t, name, paused)
@@ -61,6 +65,7 @@ func (t *Topic) channel(name string, paused bool, origin channelOrigin) (c *Chan
 	if err != nil {
 		return nil, false, err
 	}
+
 	if version := t.noteUnsaved(); t.env.metadata.IsLoaded() {
 		c.listedFrom = version
 	}

@@ -157,6 +157,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		}
 		return
 	}
+
 	b, e := &c.backlog, c.backlog.enforcer.Load()
 	now, wall := c.env.clock(), time.Now().UnixNano()
 	for _, l := range lent {
@@ -167,6 +168,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 		if twin || b.isParkedLocked(id) { // a parked body cannot be compared without I/O
 			id, m = b.newIDLocked(), nil
 		}
+
 		switch {
 		case m == nil && e.dropsOnArrival(l.message.frameSize()):
 			e.dropOnArrivalLocked(l.message)
@@ -192,6 +194,7 @@ func (c *Channel) borrowLocked(lent []*loan) {
 			c.topic.repay(l)
 		}
 	}
+
 	c.countQueuedLocked(nil, len(lent))
 	if e != nil {
 		e.armLocked(0)

@@ -62,12 +62,14 @@ func (t *Topic) runPump() {
 		t.followers.setFlowing(false)
 		t.pumpStopped.Broadcast()
 	}()
+
 	b := &t.backlog
 	var previous, receipt replication.Receipt
 	for !t.closing && t.mayPumpLocked() {
 		var err error
 		room := capacityOfLocked(t.destinations)
 		t.followers.setFlowing(room > 0 && len(t.loans.open) == 0)
+
 		switch {
 		case t.destinations == nil:
 			err = t.showBacklogUnlocking()
@@ -82,17 +84,20 @@ func (t *Topic) runPump() {
 			channels := t.receiversLocked(countOf(batch))
 			t.backlog.writing = int64(countOf(batch))
 			weight := weightOf(countOf(batch), diskSize(batch))
+
 			t.mu.Unlock()
 			receipt, err = t.moveToChannels(channels, batch)
 			previous.Wait() // keeps the pump one batch ahead of the replica
 			previous = receipt
 			t.mu.Lock()
+
 			t.backlog.writing, t.backlog.offered = 0, 0
 			t.followers.passed(weight)
 			if err != nil {
 				b.memory.pushAll(batch)
 			}
 		}
+
 		if err != nil { // the next publish or retryPumps restarts the pump
 			t.env.log.Error(err.Error(), "topic", t.name)
 			t.table.retryPumps()
@@ -119,6 +124,8 @@ func (t *Topic) readAheadUnlocking() error {
 func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt replication.Receipt, err error) {
 	claim, refused := t.admitQueued(channels, batch)
 	defer t.env.reserve.Release(claim)
+
+	// A message that was on disk must stay on disk, or a crash would lose it.
 	given, stored := slices.Clone(batch), false
 	for i := range given {
 		if m := given[i].single; m != nil {
@@ -126,6 +133,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 			given[i].single = m.forChannel()
 		}
 	}
+
 	t.putting.RLock()
 	defer t.putting.RUnlock()
 	if t.backlog.replication.log != nil { // a channel may have been deleted since the pump chose it
@@ -135,6 +143,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 		}
 		receipt = t.replicate(t.replicatedQueues(slices.DeleteFunc(slices.Clone(channels), (*Channel).isDeleted)), given, origins)
 	}
+
 	t.mu.Lock()
 	t.backlog.offered = t.backlog.writing
 	t.mu.Unlock()
@@ -149,6 +158,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 			errs[i] = c.put(cloneForChannel(given), stored)
 		}
 	})
+
 	var borrowers []*Channel
 	for i, err := range errs {
 		if errors.Is(err, diskqueue.ErrClosed) {
@@ -157,6 +167,7 @@ func (t *Topic) moveToChannels(channels []*Channel, batch []chunk) (receipt repl
 			borrowers = append(borrowers, channels[i])
 		}
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backlog.writing, t.backlog.offered = 0, 0

@@ -43,6 +43,7 @@ func (d *Directory) listFiles() dataFiles {
 		return dataFiles{err: err}
 	}
 	slices.Sort(names)
+
 	files := dataFiles{segments: make(map[string][]int64), names: names}
 	for _, name := range names {
 		if strings.HasSuffix(name, ".tmp") && temporaryFileName.MatchString(name) {
@@ -51,6 +52,7 @@ func (d *Directory) listFiles() dataFiles {
 		if queue, ok := strings.CutSuffix(name, legacyBookmarksSuffix); ok && strings.Contains(queue, ":") {
 			d.removeUnused(filepath.Join(dir, name))
 		}
+
 		parts := segmentFileName.FindStringSubmatch(name)
 		if parts == nil {
 			continue

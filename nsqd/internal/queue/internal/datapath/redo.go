@@ -98,10 +98,13 @@ func (d *Directory) recoverRedo(dir string) (redo.Recovery, error) {
 		d.log.Warn("ignoring a stale redo log, because nsqd.dat no longer refers to it; its files get the suffix .bad")
 		return redo.Recovery{}, redo.SetAside(d.fs, dir)
 	}
+
+	// Only a running log can serve the bytes that a full disk has refused.
 	recovery, err := redo.Recover(d.fs, dir)
 	if err == nil && !options.SyncsPublishes(d.opts) {
 		err = recovery.Incomplete()
 	}
+
 	switch {
 	case errors.Is(err, redo.ErrDamaged):
 		d.log.Error("cannot apply the redo log; after a power failure, the newest messages may be lost; its files get the suffix .bad", "err", err)

@@ -130,12 +130,14 @@ func (d *Monitor) watchHealth(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		for names := d.health.testable(); len(names) > 0; names = d.health.testable() {
 			select {
 			case <-time.After(ProbeInterval):
 			case <-ctx.Done():
 				return
 			}
+
 			if err := d.testWrite(); err != nil {
 				if !isShortage(err) {
 					continue
@@ -147,6 +149,8 @@ func (d *Monitor) watchHealth(ctx context.Context) {
 				}
 				continue
 			}
+
+			// Only the failures from before the test write are disproved.
 			for _, name := range names {
 				d.health.Succeeded(name)
 			}

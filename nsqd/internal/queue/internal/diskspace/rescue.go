@@ -109,9 +109,11 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []RescuedQueu
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	out := bufio.NewWriter(file) // Flush reports its errors
 	out.WriteString(rescueHeader)
 	size -= int64(len(rescueHeader) + 4)
+
 	var record []byte
 	put := func(deadline int64, appendContent func([]byte) []byte) bool {
 		record = appendContent(binary.BigEndian.AppendUint64(append(record[:0], make([]byte, 8)...), uint64(deadline)))
@@ -123,6 +125,7 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []RescuedQueu
 		}
 		return size >= 0
 	}
+
 	for _, q := range queues {
 		put(queueRecord, func(b []byte) []byte { return append(b, q.Name...) })
 		for _, m := range q.Messages {
@@ -185,6 +188,7 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	var queues []RescuedQueue
 	if err == nil {
 		queues, err = decodeRescued(b)
@@ -193,6 +197,7 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 	if err != nil && !damaged {
 		return fmt.Errorf("load the messages in %s: %w", path, err)
 	}
+
 	// In reverse order, each channel exists before its topic has messages to pass on.
 	slices.SortStableFunc(queues, func(a, b RescuedQueue) int { return strings.Compare(b.Name, a.Name) })
 	total, volatile := 0, false
@@ -204,6 +209,7 @@ func (d *Monitor) LoadRescued(requeue func(RescuedQueue) (inMemory bool, err err
 		total, volatile = total+len(q.Messages), volatile || inMemory
 	}
 	d.log.Info("loaded the messages that the last shutdown rescued from a full disk", "messages", total)
+
 	switch {
 	case damaged:
 		d.log.Error("the rest of the rescued messages cannot be read; keeping the file with the suffix .bad", "path", path)

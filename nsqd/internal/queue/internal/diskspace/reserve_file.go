@@ -74,6 +74,7 @@ func (r *Reserve) adjust() error {
 	if r == nil {
 		return nil
 	}
+
 	f := &r.file
 	f.mu.Lock()
 	wanted, adjusted := f.wanted, f.adjusted
@@ -82,9 +83,12 @@ func (r *Reserve) adjust() error {
 	if adjusted != nil {
 		defer close(adjusted)
 	}
+
 	f.resizing.Lock()
 	defer f.resizing.Unlock()
 	defer r.measure()
+
+	// The gap between growing and shrinking keeps steady traffic from resizing the file.
 	need, headroom := max(wanted, r.needed()), f.headroom.Load()
 	var err error
 	size, target, blocking := f.stat(), RoundUp(need+headroom), f.blocking.Swap(false)

@@ -79,9 +79,11 @@ func (x *Index) Add(m Entry) {
 	if !exists {
 		p = &parkedPage{number: number, first: slot, oldest: slot}
 	}
+
 	x.count++
 	p.used |= 1 << slot
 	p.keys[slot], p.due[slot], p.attempts[slot] = m.Key, m.Due, m.Attempts
+
 	if !exists {
 		if x.pages == nil {
 			x.pages = make(map[int64]*parkedPage)
@@ -92,6 +94,7 @@ func (x *Index) Add(m Entry) {
 		pacing.AddIndex(pageFootprint)
 		return
 	}
+
 	first, oldest := m.Due < p.due[p.first] || (m.Due == p.due[p.first] && slot < p.first), p.older(slot)
 	if first {
 		p.first = slot
