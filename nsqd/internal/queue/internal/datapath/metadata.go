@@ -233,7 +233,7 @@ func hasContent(fsys datadir.FS, path string, b []byte) bool {
 	return err == nil && bytes.Equal(bytes.Replace(stored, blankClaim, []byte("{"), 1), b)
 }
 
-// PersistSetting is persist after a pause or unpause, which has already taken effect. A full disk is not
+// PersistSetting is Persist after a pause or unpause, which has already taken effect. A full disk is not
 // an error if it does not stop traffic either: the write is retried, and a shutdown uses the reserve.
 func (f *Metadata) PersistSetting() error {
 	if err := f.Persist(); !diskspace.IsFull(err) || !options.KeepsMessagesInMemory(f.opts) {

@@ -104,6 +104,9 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []RescuedQueu
 	if size == 0 {
 		return 0, nil
 	}
+
+	// The fsync of an earlier rescue may have failed in these blocks. A lasting error recurs below.
+	datadir.SyncAndEvict(fsys, path)
 	file, err := fsys.OpenFile(path, os.O_WRONLY)
 	if err != nil {
 		return 0, err

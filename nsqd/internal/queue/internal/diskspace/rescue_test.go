@@ -5,11 +5,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/protocol"
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 func TestRescueFileFormat(t *testing.T) {
@@ -50,5 +54,26 @@ func TestRescueFileFormat(t *testing.T) {
 	}
 	if _, err := decodeRescued([]byte(rescueMagic + "2\n")); !errors.Is(err, errRescueFormat) {
 		t.Errorf("a later format: got %v, want a refusal", err)
+	}
+}
+
+func TestRescueIsDurableAfterTheFailedFsyncOfAnEarlierOne(t *testing.T) {
+	disk := simdisk.New(simdisk.Config{Size: 1 << 20, BlockSize: BlockSize, Rand: rand.New(rand.NewPCG(1, 1))})
+	f := reserveFile{fs: disk.Mount(t.Context()), path: simdisk.Root + "/" + reserveFileName}
+	if err := f.allocate(0, BlockSize); err != nil {
+		t.Fatal(err)
+	}
+	queues := []RescuedQueue{{"t", []RescuedMessage{{Header: make([]byte, protocol.HeaderSize), Body: []byte("m")}}}}
+	for _, condition := range []simdisk.Condition{simdisk.LosingWrites, simdisk.Healthy} {
+		disk.SetCondition(condition)
+		if _, err := writeRescued(f.fs, f.path, BlockSize, queues); (err == nil) != (condition == simdisk.Healthy) {
+			t.Fatalf("the rescue on a disk that is %v returned %v", condition, err)
+		}
+	}
+
+	disk.Remount()
+	stored, _ := datadir.ReadFile(f.fs, f.path)
+	if read, err := decodeRescued(stored); err != nil || !reflect.DeepEqual(read, queues) {
+		t.Errorf("read %v with error %v, want %v", read, err, queues)
 	}
 }

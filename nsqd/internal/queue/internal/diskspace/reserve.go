@@ -161,7 +161,7 @@ func (r *Reserve) claimWithin(n, margin int64) bool {
 }
 
 // beginClaim reserves n bytes without checking for space, and returns the bytes of all claims. The caller
-// calls release.
+// calls Release.
 func (r *Reserve) beginClaim(n int64) int64 { return r.claimed.Add(n) }
 
 // Release ends a claim of n bytes.

@@ -199,7 +199,7 @@ func (f *reserveFile) awaitGrowth(ctx context.Context, wanted int64) {
 	}
 }
 
-// BeginSpending lets spend use the file's space until end is called.
+// BeginSpending lets Spend use the file's space until end is called.
 func (r *Reserve) BeginSpending() (end func()) {
 	if r == nil {
 		return func() {}
@@ -209,8 +209,8 @@ func (r *Reserve) BeginSpending() (end func()) {
 }
 
 // Spend calls write, which needs about size bytes and changes nothing if it fails. If the disk is full
-// during a flush, spend frees that much of the file and tries again at once. Another program can
-// take that space, so spend leaves enough of the file for the messages in memory; see rescue.go.
+// during a flush, Spend frees that much of the file and tries again at once. Another program can
+// take that space, so Spend leaves enough of the file for the messages in memory; see rescue.go.
 func (r *Reserve) Spend(size int64, write func() error) error {
 	err := write()
 	if r == nil {

@@ -36,10 +36,10 @@ func (s *Share) Add(delta int64) {
 }
 
 // Subtract reduces the size of the memory-only messages without updating the reserve, which all queues
-// share. The caller must call settle before it releases the mutex.
+// share. The caller must call Settle before it releases the mutex.
 func (s *Share) Subtract(size int64) { s.volatile -= size }
 
-// Settle updates the reserve after calls of subtract.
+// Settle updates the reserve after calls of Subtract.
 func (s *Share) Settle() { s.Add(0) }
 
 // Clear releases the whole share.
