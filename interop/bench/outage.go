@@ -44,6 +44,7 @@ func (b *bench) hostFailures(scenarios []outage.Scenario) error {
 	}
 	for _, s := range scenarios {
 		s.NSQCtl = nsqctl
+		s.NSQDFlags = []string{"--takeover-after=5s"} // which deliveryDelayGoal assumes
 		b.hostFailure(s)
 	}
 	return nil

@@ -5,7 +5,7 @@ import "testing"
 // TestPolicyDrill runs poison messages and an abandoned channel through a leader kill and a host loss.
 // Every acknowledged message must end as finished, queued, dead-lettered or dropped by policy.
 func TestPolicyDrill(t *testing.T) {
-	s := newPolicyWorkload(t)
+	s := newPolicyWorkload(t, []string{"--copies-required=2"}, nil)
 	s.awaitDrops()
 	s.awaitMore("rejected jobs", jobRejected, 1)
 

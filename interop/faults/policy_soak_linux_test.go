@@ -19,6 +19,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -34,6 +35,8 @@ type soak struct {
 	rng     *rand.Rand
 	samples []map[series]float64
 	churns  int
+
+	failoverDelay time.Duration
 }
 
 // A soakFault returns when the affected processes run again, or are replaced.
@@ -43,13 +46,18 @@ type soakFault struct {
 }
 
 var soakFaults = []soakFault{
-	{"host loss", func(s *soak) { b := s.restartable(); s.loseHost(b); s.replaceHost(b) }},
-	{"nsqd crash", func(s *soak) { b := s.restartable(); s.end(b, b.Kill); s.pause(3 * time.Second); b.start() }},
+	{"host loss", func(s *soak) {
+		b := s.restartable()
+		s.loseHost(b)
+		time.Sleep(s.failoverDelay)
+		s.replaceHost(b)
+	}},
+	{"nsqd crash", func(s *soak) { b := s.restartable(); s.end(b, b.Kill); s.pause(); b.start() }},
 	{"nsqd restart", func(s *soak) { b := s.restartable(); s.end(b, b.MustStop); b.start() }},
 	{"nsqd freeze", func(s *soak) {
 		b := s.running()[s.rng.IntN(3)]
 		b.Halt()
-		s.pause(6 * time.Second)
+		s.pause()
 		b.MustSignal(syscall.SIGCONT)
 	}},
 	{"leader kill", func(s *soak) {
@@ -71,12 +79,12 @@ var soakFaults = []soakFault{
 // balance, and the use of resources must level off. A short run has faults more often, so that each
 // occurs. The seed repeats the faults, but not their timing.
 func TestSoak(t *testing.T) {
-	if deadline, ok := t.Deadline(); ok && time.Until(deadline) < *soakDuration+time.Minute {
+	if deadline, ok := t.Deadline(); ok && time.Until(deadline) < *soakDuration+4*time.Minute {
 		t.Fatalf("-soak=%v needs a longer -timeout, such as %v", *soakDuration, *soakDuration+10*time.Minute)
 	}
 	seed := cmp.Or(*soakSeed, rand.Uint64())
 	t.Logf("-soak=%v -soak-seed=%d", *soakDuration, seed)
-	s := &soak{policyWorkload: newPolicyWorkload(t), rng: rand.New(rand.NewPCG(seed, 0))}
+	s := newSoak(t, seed)
 	s.awaitMore("rejected jobs", jobRejected, 1)
 
 	rounds := max(len(soakFaults), int(*soakDuration/time.Minute))
@@ -101,15 +109,33 @@ func TestSoak(t *testing.T) {
 	s.balance()
 }
 
+// newSoak starts the workload with the flags and default policies of deploy/production.
+func newSoak(t *testing.T, seed uint64) *soak {
+	settings, err := shipped.Read(shipped.Production)
+	if err != nil {
+		t.Fatal(err)
+	}
+	delay, err := time.ParseDuration(settings.NSQD.Value("takeover-after"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &soak{
+		policyWorkload: newPolicyWorkload(t, settings.NSQD.Portable(), settings.Policies),
+		rng:            rand.New(rand.NewPCG(seed, 0)),
+		failoverDelay:  delay,
+	}
+}
+
 // restartable returns a running nsqd other than the first.
 func (s *soak) restartable() *broker { return s.running()[1+s.rng.IntN(2)] }
 
-func (s *soak) pause(longest time.Duration) { time.Sleep(time.Duration(s.rng.Int64N(int64(longest)))) }
+// pause waits for a random time, which is long enough for a failover in half of the calls.
+func (s *soak) pause() { time.Sleep(time.Duration(s.rng.Int64N(int64(2 * s.failoverDelay)))) }
 
 // changePolicy makes every nsqd apply a new revision. The policy matches all orders, but its limit is
 // never reached.
 func (s *soak) changePolicy(round int) {
-	s.registry.MustNSQCtl(fmt.Sprintf("policy set orders* --max-depth=%d --yes", 10_000_000+round))
+	s.registry.MustNSQCtl(fmt.Sprintf("policy update orders* --max-depth=%d --yes", 10_000_000+round))
 	for _, b := range s.running() {
 		s.registry.AwaitPolicies(b.NSQD)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -29,7 +30,7 @@ const (
 // A policyWorkload is three members and three replicated nsqds under load, with these queues:
 //
 //	orders/billing          has dead letters; its consumer fails the poison messages
-//	orders/audit            is healthy and has no policy
+//	orders/audit            is healthy and has no policy of its own
 //	orders/abandoned        has no consumer, and drops its oldest messages
 //	orders/stale            has no consumer, and its messages expire
 //	orders.dead/archive     shows the dead letters to the ledger
@@ -59,10 +60,14 @@ var finishedAs = map[string]eventSet{
 	"orders.expired/archive": expired, "jobs/work": worked, "jobs/log": logged,
 }
 
-func newPolicyWorkload(t *testing.T) *policyWorkload {
+// newPolicyWorkload starts the workload with the given nsqd flags and default policies, in addition to its own.
+func newPolicyWorkload(t *testing.T, flags []string, defaults []shipped.Policy) *policyWorkload {
 	s := &policyWorkload{
-		site:       newQuorumSite(t, "--copies-required=2", "--max-bytes-per-file=1000000", "--msg-timeout=5s"),
+		site:       newQuorumSite(t, append([]string{"--max-bytes-per-file=1000000", "--msg-timeout=5s"}, flags...)...),
 		publishers: make(map[*broker]*workloadPublisher), consumers: make(map[string]*nsq.Consumer),
+	}
+	for _, policy := range defaults {
+		s.registry.MustNSQCtl("policy set --yes " + strings.Join(policy.Args, " "))
 	}
 	for _, policy := range []string{
 		fmt.Sprintf("orders --channel=billing --max-attempts=%d --dead-letter-topic=orders.dead", billingAttempts),

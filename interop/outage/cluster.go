@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/host"
 )
 
@@ -34,11 +35,16 @@ func (s Scenario) tlsFile(name string) string { return filepath.Join(s.Dir, "tls
 
 // start creates the hosts, and waits until their daemons are ready.
 func (c *cluster) start() error {
+	settings, err := shipped.Read(shipped.Production)
+	if err != nil {
+		return err
+	}
 	if err := c.setUpApplicationHost(); err != nil {
 		return err
 	}
+
 	for n := 1; n <= 3; n++ {
-		m, err := newMachine(c.Scenario, n)
+		m, err := newMachine(c.Scenario, settings, n)
 		if err != nil {
 			return err
 		}
@@ -52,6 +58,12 @@ func (c *cluster) start() error {
 	if err := c.await("the cluster is ready", c.checkHealthy); err != nil {
 		return err
 	}
+	for _, p := range settings.Policies {
+		if err := c.setPolicy(p); err != nil {
+			return err
+		}
+	}
+
 	proxy := &host.Process{Name: "haproxy", Bin: "haproxy", Args: []string{"-f", proxyConfigs + "haproxy-tls.cfg"}, Log: filepath.Join(c.Dir, "haproxy.log")}
 	if err := proxy.Start(); err != nil {
 		return err
@@ -60,6 +72,13 @@ func (c *cluster) start() error {
 		_, err := c.get("http://" + proxyHTTP + "/ping")
 		return err
 	})
+}
+
+// setPolicy sets a policy with the first member's certificate, and waits until the nsqds enforce it.
+func (c *cluster) setPolicy(p shipped.Policy) error {
+	command := []string{c.NSQCtl, "policy", "set", "--yes", "--timeout=1m", "--lookupd-http-address=" + c.machines[0].memberURL(),
+		"--tls-root-ca-file=" + c.tlsFile("ca.pem"), "--tls-cert=" + c.tlsFile("lookup1.pem"), "--tls-key=" + c.tlsFile("lookup1.key")}
+	return shell(`"$@"`, append(command, p.Args...)...)
 }
 
 // setUpApplicationHost creates the network, the CA and the application's credentials.

@@ -1,8 +1,8 @@
 // Package outage shows the loss of a host as an application sees it. Its tests check that no
 // acknowledged message is lost, and the benchmark reports the pauses.
 //
-// Three hosts each run a member and an nsqd, with TLS, roles and message replication. A fourth runs
-// go-nsq clients, and HAProxy with the unmodified deploy/haproxy/haproxy-tls.cfg.
+// Three hosts each run a member and an nsqd, with the settings and policies of deploy/production.
+// A fourth runs go-nsq clients, and HAProxy with the unmodified deploy/haproxy/haproxy-tls.cfg.
 //
 // Run needs Linux, root, HAProxy, ip and iptables. It uses private network, mount and PID
 // namespaces, so it neither changes the machine nor leaves a process behind.

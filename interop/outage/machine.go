@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/host"
 )
 
@@ -26,16 +28,12 @@ type machine struct {
 }
 
 // newMachine creates machine n and its certificates, but starts no daemon.
-func newMachine(s Scenario, n int) (*machine, error) {
+func newMachine(s Scenario, settings shipped.Settings, n int) (*machine, error) {
 	queue, lookup := fmt.Sprint("queue", n), fmt.Sprint("lookup", n)
 	m := &machine{queue: queue + ".example.com", lookup: lookup + ".example.com", namespace: filepath.Join(s.Dir, fmt.Sprint("net", n))}
-	m.member = m.daemon(s, lookup, s.NSQLookupd, "--node-id="+lookup,
-		"--initial-cluster=lookup1=lookup1.example.com:4162,lookup2=lookup2.example.com:4162,lookup3=lookup3.example.com:4162",
-		"--raft-tls-cert="+s.tlsFile(lookup+".pem"), "--raft-tls-key="+s.tlsFile(lookup+".key"), "--raft-tls-ca="+s.tlsFile("ca.pem"))
-	m.member.Args = append(m.member.Args, s.MemberFlags...)
-	m.nsqd = m.daemon(s, queue, s.NSQD, fmt.Sprint("--node-id=", n), "--failure-domain="+queue,
-		"--copies=2", "--takeover-after=5s", "--sync-every=1", "--tls-client-auth-policy=require-verify", "--lookupd-tls",
-		"--lookupd-tcp-address=lookup1.example.com:4160", "--lookupd-tcp-address=lookup2.example.com:4160", "--lookupd-tcp-address=lookup3.example.com:4160")
+	m.member = m.daemon(s, lookup, s.NSQLookupd, settings.NSQLookupd.OnHost(n, s.tlsFile("")), s.MemberFlags)
+	m.nsqd = m.daemon(s, queue, s.NSQD, settings.NSQD.OnHost(n, s.tlsFile("")), s.NSQDFlags)
+	m.nsqd.Args = append(m.nsqd.Args, fmt.Sprint("--node-id=", n)) // the machines share the host name that yields the default
 
 	return m, shell(`nsqctl=$1 dir=$2 n=$3 namespace=$4
 		"$nsqctl" tls issue lookup$n lookup$n.example.com 127.0.0.1 --role=member --dir="$dir/tls"
@@ -51,12 +49,10 @@ func newMachine(s Scenario, n int) (*machine, error) {
 		ip link set to$n master site up`, s.NSQCtl, s.Dir, fmt.Sprint(n), m.namespace)
 }
 
-// daemon prepares a process on m, with the flags that nsqd and nsqlookupd share.
-func (m *machine) daemon(s Scenario, name, program string, flags ...string) *host.Process {
-	args := []string{"--net=" + m.namespace, program, "--broadcast-address=" + name + ".example.com", "--data-path=" + filepath.Join(s.Dir, name),
-		"--tls-cert=" + s.tlsFile(name+".pem"), "--tls-key=" + s.tlsFile(name+".key"), "--tls-root-ca-file=" + s.tlsFile("ca.pem"),
-		"--tls-required=true", "--auth-file=" + s.tlsFile("users.toml")}
-	return &host.Process{Name: name, Bin: "nsenter", Args: append(args, flags...), Log: filepath.Join(s.Dir, name+".log")}
+// daemon prepares a process on m, with its own data directory.
+func (m *machine) daemon(s Scenario, name, program string, flags, overrides []string) *host.Process {
+	args := []string{"--net=" + m.namespace, program, "--data-path=" + filepath.Join(s.Dir, name)}
+	return &host.Process{Name: name, Bin: "nsenter", Args: slices.Concat(args, flags, overrides), Log: filepath.Join(s.Dir, name+".log")}
 }
 
 func (m *machine) start() error { return errors.Join(m.member.Start(), m.nsqd.Start()) }

@@ -16,7 +16,7 @@ type Scenario struct {
 	Defaults bool
 
 	NSQD, NSQLookupd, NSQCtl string   // paths of the programs
-	MemberFlags              []string // additional flags of nsqlookupd
+	MemberFlags, NSQDFlags   []string // override the settings of deploy/production
 	Dir                      string   // for data and logs; the caller removes it
 }
 

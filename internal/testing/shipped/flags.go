@@ -40,6 +40,16 @@ func (f Flags) OnHost(n int, dir string) Flags {
 	return own
 }
 
+// Value returns the value of the flag called name, such as "sync-every", or "" if it is not set.
+func (f Flags) Value(name string) string {
+	for _, flag := range slices.Backward(f) {
+		if value, ok := strings.CutPrefix(flag, "--"+name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
 // Apply sets the flags in a daemon's options, such as nsqd.Options. Other fields keep their values.
 func Apply[Options any](flags Flags, opts *Options) error {
 	_, err := config.Load("shipped", opts, flags, func(string) (string, bool) { return "", false }, io.Discard)
