@@ -64,9 +64,9 @@ func TestRescueIsDurableAfterTheFailedFsyncOfAnEarlierOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	queues := []RescuedQueue{{"t", []RescuedMessage{{Header: make([]byte, protocol.HeaderSize), Body: []byte("m")}}}}
-	for _, condition := range []simdisk.Condition{simdisk.LosingWrites, simdisk.Healthy} {
+	for _, condition := range []simdisk.Condition{simdisk.LosingWrites, simdisk.Working} {
 		disk.SetCondition(condition)
-		if _, err := writeRescued(f.fs, f.path, BlockSize, queues); (err == nil) != (condition == simdisk.Healthy) {
+		if _, err := writeRescued(f.fs, f.path, BlockSize, queues); (err == nil) != (condition == simdisk.Working) {
 			t.Fatalf("the rescue on a disk that is %v returned %v", condition, err)
 		}
 	}
