@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -61,30 +62,67 @@ func publishUntilFailure(addr, topic string, round, publisher, bytes int, reache
 	return acked
 }
 
+// startShipped starts an nsqd in data with the flags and policies of a profile, in place of the site's flags. With
+// the production profile, it has an in-sync replica.
+func (s *site) startShipped(profile shipped.Profile, data string, flags ...string) *broker {
+	settings, err := shipped.Read(profile)
+	s.must(err)
+	s.flags = settings.NSQD.Portable()
+	for _, p := range settings.Policies {
+		s.registry.MustNSQCtl("policy set --yes " + strings.Join(p.Args, " "))
+	}
+
+	b := s.prepare(flags...)
+	b.data = data
+	b.launch()
+	if profile == shipped.Production {
+		s.awaitReplica(b, s.add())
+		s.registry.AwaitPolicies(b.NSQD)
+	}
+	b.start()
+	return b
+}
+
+// frequentSyncs puts periodic syncs and changes of segments into a short load.
+var frequentSyncs = []string{"--sync-timeout=100ms", "--max-bytes-per-file=200000"}
+
+// The long stage has the other combinations.
 func TestForcedShutdownsLoseAndTearNothing(t *testing.T) {
-	harness.SkipAgainstUpstream(t)
 	t.Parallel()
 	for name, newVolume := range fileSystems {
-		t.Run(name, func(t *testing.T) {
-			v := newVolume(t)
-			d := harness.StartNSQDWith(t, "ours", []string{"--data-path=" + v.Dir, "--sync-every=1", "--sync-timeout=100ms", "--max-bytes-per-file=200000"})
-			topics, channels := []string{"t0", "t1", "t2", "t3"}, []string{"a", "b"}
-			for _, topic := range topics {
-				d.CreateTopic(topic)
-				for _, channel := range channels {
-					d.CreateChannel(topic, channel)
-				}
+		t.Run("packaged/"+name, func(t *testing.T) { checkForcedShutdowns(t, shipped.Packaged, newVolume, frequentSyncs...) })
+	}
+	t.Run("production/ext4", func(t *testing.T) { checkForcedShutdowns(t, shipped.Production, harness.NewExt4) })
+}
+
+func checkForcedShutdowns(t *testing.T, profile shipped.Profile, newVolume func(testing.TB) *harness.Volume, flags ...string) {
+	s, v := newSite(t), newVolume(t)
+	d := s.startShipped(profile, v.Dir, flags...).NSQD
+	topics := []string{"t0", "t1", "t2", "t3"}
+	for _, topic := range topics {
+		d.CreateTopic(topic)
+		for _, channel := range channels {
+			d.CreateChannel(topic, channel)
+		}
+	}
+
+	for round := range *forcedShutdowns {
+		acked := cutPowerUnderLoad(t, v, d, topics, round)
+		if profile == shipped.Production {
+			s.settle()
+		}
+		for i, topic := range topics {
+			for _, channel := range channels {
+				wantWholeBacklog(t, d, topic, channel, acked[i])
 			}
-			for round := range *forcedShutdowns {
-				acked := cutPowerUnderLoad(t, v, d, topics, round)
-				for i, topic := range topics {
-					for _, channel := range channels {
-						wantWholeBacklog(t, d, topic, channel, acked[i])
-					}
-				}
-				harness.NoBadFiles(t, v.Dir)
-			}
-		})
+		}
+		harness.NoBadFiles(t, v.Dir)
+	}
+
+	d.MustStop() // a damaged segment is renamed only when it is released
+	harness.NoBadFiles(t, v.Dir)
+	if d.Logs("damaged", 0)() == nil {
+		t.Error("nsqd has logged damage after a power failure")
 	}
 }
 
@@ -97,6 +135,7 @@ func cutPowerUnderLoad(t *testing.T, v *harness.Volume, d *harness.NSQD, topics 
 		publishers.Go(func() { acked[i] = publishUntilFailure(d.TCP, topic, round, i, bytes, reached) })
 	}
 	<-due
+	d.Halt()
 	err := v.CutPower()
 	d.Kill()
 	publishers.Wait()
@@ -151,6 +190,7 @@ func TestConsumersDrainAFullDiskAfterAPowerFailure(t *testing.T) {
 			}
 			free := func() {}
 			restart := func(fill bool) {
+				d.Halt()
 				err := v.CutPower()
 				d.Kill()
 				if err := errors.Join(err, v.RestorePower()); err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"nsqraft/internal/testing/nsqtest/thinpool"
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -101,4 +103,22 @@ func TestReplicationOutlastsARegistryOutage(t *testing.T) {
 	s.awaitReplica(a, b)
 	a.lose()
 	s.wantExactlyOnce()
+}
+
+func TestTemporaryWriteErrorsInOtherSetups(t *testing.T) {
+	t.Parallel()
+	t.Run("packaged/xfs", func(t *testing.T) { checkWriteErrors(t, shipped.Packaged, thinpool.NewXFS) })
+	t.Run("production/ext4", func(t *testing.T) { checkWriteErrors(t, shipped.Production, thinpool.NewExt4) })
+	t.Run("production/xfs", func(t *testing.T) { checkWriteErrors(t, shipped.Production, thinpool.NewXFS) })
+}
+
+func TestForcedShutdownsInOtherSetups(t *testing.T) {
+	t.Parallel()
+	for name, newVolume := range fileSystems {
+		t.Run("packaged/"+name, func(t *testing.T) { checkForcedShutdowns(t, shipped.Packaged, newVolume) })
+		t.Run("production with frequent syncs/"+name, func(t *testing.T) {
+			checkForcedShutdowns(t, shipped.Production, newVolume, frequentSyncs...)
+		})
+	}
+	t.Run("production/xfs", func(t *testing.T) { checkForcedShutdowns(t, shipped.Production, harness.NewXFS) })
 }

@@ -117,8 +117,12 @@ func MemoryDir(t testing.TB) string {
 
 // CutPower simulates a power failure on a volume from NewExt4 or NewXFS. Unsynced data is lost, and I/O fails
 // until RestorePower.
-func (v *Volume) CutPower() error {
-	dir, err := os.Open(v.Dir)
+func (v *Volume) CutPower() error { return CutPower(v.Dir) }
+
+// CutPower shuts down the ext4 or XFS volume at mountPoint. Halt the processes that use it first: ext4
+// can confirm an fsync that overlaps the shutdown, and still lose its data.
+func CutPower(mountPoint string) error {
+	dir, err := os.Open(mountPoint)
 	if err != nil {
 		return err
 	}
@@ -126,7 +130,7 @@ func (v *Volume) CutPower() error {
 	const ext4Shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, which equals XFS_IOC_GOINGDOWN
 	flags := uint32(noLogFlush)
 	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, dir.Fd(), ext4Shutdown, uintptr(unsafe.Pointer(&flags))); errno != 0 {
-		return fmt.Errorf("cut the power of %s: %w", v.Dir, errno)
+		return fmt.Errorf("cut the power of %s: %w", mountPoint, errno)
 	}
 	return nil
 }

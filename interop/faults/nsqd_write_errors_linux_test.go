@@ -1,0 +1,141 @@
+package faults
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"nsqraft/internal/testing/nsqtest/thinpool"
+	"nsqraft/internal/testing/shipped"
+	"nsqraft/interop/internal/harness"
+)
+
+// A thinHost is an nsqd whose volume can have temporary write errors.
+type thinHost struct {
+	*broker
+	site   *site
+	volume *thinpool.Volume
+	acked  []string
+}
+
+// writeErrors has the sequences of a temporary write error. Each ends without the page cache, which hides a loss.
+var writeErrors = map[string]func(*thinHost){
+	"graceful stop": func(h *thinHost) {
+		h.failQueueSync()
+		h.heal()
+		h.reboot()
+	},
+	"eviction": func(h *thinHost) {
+		h.failQueueSync()
+		h.heal()
+		h.volume.Evict()
+	},
+	"kill": func(h *thinHost) {
+		h.failQueueSync()
+		h.Kill()
+		h.heal()
+		h.reboot()
+	},
+	"growing log": func(h *thinHost) {
+		h.mustPublish(1)
+		h.volume.Exhaust()
+		if h.publish(200_000) == nil {
+			h.T.Fatal("a publish was acknowledged in an exhausted pool")
+		}
+		h.heal()
+
+		h.mustPublish(100)
+		h.Halt()
+		h.site.must(harness.CutPower(h.volume.Dir))
+		h.Kill()
+		h.volume.Remount()
+		h.start()
+	},
+}
+
+func (h *thinHost) publish(size int) error {
+	c, err := harness.DialV2(h.TCP)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	body := checkedBody(0, 0, len(h.acked), size)
+	if err = c.Do(harness.Pub("t", body)); err == nil {
+		h.acked = append(h.acked, body)
+	}
+	return err
+}
+
+func (h *thinHost) mustPublish(messages int) {
+	for range messages {
+		h.site.must(h.publish(1000))
+	}
+}
+
+// failQueueSync lets the fsync of a queue file fail while only the redo log has acknowledged messages.
+func (h *thinHost) failQueueSync() {
+	h.mustPublish(100)
+	h.Halt() // postpones the periodic fsync
+	h.volume.Exhaust()
+	h.MustSignal(syscall.SIGCONT)
+	h.publish(5000) // may fail; it needs a new block even if that fsync has just run
+	h.site.await("the fsync fails", h.Logs("sync "+h.data+"/t:", 0))
+}
+
+// heal ends the write errors, and waits until nsqd has recovered.
+func (h *thinHost) heal() {
+	h.volume.Extend()
+	h.start()
+	h.site.await("nsqd accepts a publish", func() error { return h.publish(1000) })
+}
+
+func (h *thinHost) reboot() {
+	h.MustStop()
+	h.volume.Remount()
+	h.start()
+}
+
+// wantDelivered consumes a channel on all nsqds, because a failing disk can cause a failover.
+func (h *thinHost) wantDelivered(channel string) {
+	got := make(map[string]int)
+	h.site.await("channel "+channel+" delivers all messages", func() error {
+		for _, b := range h.site.brokers {
+			if n, _ := harness.Backlog(b.NSQD, "t", channel); n > 0 { // a replica may not have the channel
+				maps.Copy(got, harness.Consume(h.T, b.TCP, "t", channel, n, 5*time.Second))
+			}
+		}
+		if lost := slices.DeleteFunc(slices.Clone(h.acked), func(body string) bool { return got[body] > 0 }); len(lost) > 0 {
+			return fmt.Errorf("%d of %d are missing", len(lost), len(h.acked))
+		}
+		return nil
+	})
+	for body := range got {
+		if !isIntact(body) {
+			h.T.Errorf("channel %s delivered a torn body of %d bytes: %.40q", channel, len(body), body)
+		}
+	}
+}
+
+func checkWriteErrors(t *testing.T, profile shipped.Profile, newVolume func(testing.TB) *thinpool.Volume) {
+	t.Parallel()
+	for name, sequence := range writeErrors {
+		t.Run(name, func(t *testing.T) {
+			h := &thinHost{site: newSite(t), volume: newVolume(t)}
+			h.broker = h.site.startShipped(profile, h.volume.Dir)
+			h.createQueues()
+			sequence(h)
+			for _, channel := range channels {
+				h.wantDelivered(channel)
+			}
+			harness.NoBadFiles(t, h.data)
+		})
+	}
+}
+
+// The long stage has the other settings and XFS.
+func TestTemporaryWriteErrorsLoseNothing(t *testing.T) {
+	checkWriteErrors(t, shipped.Packaged, thinpool.NewExt4)
+}
