@@ -111,6 +111,7 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 		return err
 	}
 
+	// The fsync may have missed a change that overlapped it.
 	e.unsynced, e.inherited, e.syncedSize = 0, false, e.syncingSize
 	if e.last > upTo {
 		e.unsynced = upTo + 1

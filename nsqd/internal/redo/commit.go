@@ -79,12 +79,17 @@ func (l *Log) commitUnlocking(r *round) error {
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
+
+	// The size is taken before the fsync of the file, so it never includes a byte that is not durable.
 	for _, e := range b.direct {
 		e.direct = false
 		if !e.ended {
 			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
 		}
 	}
+
+	// A full round syncs all files, so it needs no data. A generation starts with all sizes, because it outlives
+	// the records of its predecessor.
 	if b.full {
 		b.frame = b.frame[:headerSize]
 	}
@@ -101,6 +106,7 @@ func (l *Log) commitUnlocking(r *round) error {
 	if err := l.prepare(b, begins); err != nil {
 		return err
 	}
+
 	w := &l.writer
 	w.reserve(w.other(), firstFrame+headerSize+table) // for a full round on a full disk, which reports a failure
 	if begins {

@@ -142,6 +142,8 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	if older.last.generation > newer.last.generation {
 		older, newer = newer, older
 	}
+
+	// A torn last frame is normal after a crash. Only the evidence of a later commit makes it damage.
 	p := plan{last: newer.last, files: make(map[string]*content)}
 	switch {
 	case slices.ContainsFunc(stored[:], newer.endsBefore):
@@ -155,11 +157,13 @@ func parsePlan(stored [2][]byte) (plan, error) {
 	case hasFrameAfter(newer.rest, p.last) || hasFrameAfter(older.rest, p.last):
 		return plan{}, fmt.Errorf("%w after byte %d of %s", ErrDamaged, firstFrame+newer.length, fileNames[p.last.generation%2])
 	}
+
 	frames := newer.frames
 	// An incomplete generation was being overwritten, which follows its checkpoint.
 	if older.last.generation+1 == p.last.generation && older.length == p.last.previous {
 		frames = append(older.frames, frames...)
 	}
+
 	for _, frame := range frames {
 		for d := (decoder{frame: frame, rest: frame[headerSize:]}); len(d.rest) > 0; {
 			r, ok := d.next()
