@@ -28,6 +28,8 @@ func (r *Replica) Adopt(a Adoption) error {
 	if c.store == nil && !fresh {
 		return errNotLoaded
 	}
+
+	// The new session number keeps an earlier Obsolete from matching, which would delete the additions.
 	c.endSession(false)
 	err := c.create(func(f *copyFacts) {
 		f.Session, f.Taken, f.Imported = r.o.Random(), f.Taken || len(a.Taken) > 0, false
@@ -38,6 +40,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	if err != nil {
 		return err
 	}
+
 	var records []record
 	for _, q := range a.Queues {
 		if c.store.ledger[q.Name] == nil {
@@ -50,6 +53,7 @@ func (r *Replica) Adopt(a Adoption) error {
 	for queue, keys := range a.Taken {
 		records = slices.AppendSeq(records, keyRecords(recordFinish, queue, keys))
 	}
+
 	if err := c.store.write(records...); err != nil {
 		return err
 	}

@@ -270,6 +270,7 @@ func (c *heldCopy) maintain() (more bool) {
 		c.mu.Lock()
 	}
 	defer c.mu.Unlock()
+
 	if c.session != nil && c.session.pulse.silence(c.r.o.Now()) > sessionTimeout {
 		c.endSession(false)
 	}
@@ -280,6 +281,8 @@ func (c *heldCopy) maintain() (more bool) {
 	if c.session != nil && c.completeness == replicaset.Complete && !c.facts.Taken {
 		s.ledger.forget(memoryInSync)
 	}
+
+	// The dead segments go only after the sync, which makes the records that replace them durable.
 	var dead []*segment
 	err := s.check()
 	if err == nil {
@@ -309,6 +312,7 @@ func (c *heldCopy) maintain() (more bool) {
 		}
 		s.dropped = 0
 	}
+
 	if err != nil {
 		c.invalidate(err)
 		return false

@@ -86,6 +86,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		c.mu.Unlock()
 		return
 	}
+
+	// These imports do not depend on the registry, so they also begin while it is unavailable.
 	if c.session == nil && !c.facts.Importing && !c.facts.Imported && (c.facts.HandedOver || (c.orphaned() && now.Sub(c.r.leavingSince()) > inheritTimeout)) {
 		c.explain(c.beginImport())
 	}
@@ -94,11 +96,13 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if !due {
 		return
 	}
+
 	status, err := o.Registry.Get(ctx, c.primary)
 	self := o.member()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// A session that began during the request makes the answer obsolete.
 	if c.facts.Session != session {
 		return
 	}
@@ -111,10 +115,12 @@ func (c *heldCopy) supervise(ctx context.Context) {
 		}
 		return
 	}
+
 	c.observe(status, o.Now())
 	if c.session != nil {
 		return
 	}
+
 	c.primaryDown = !c.primaryWorks(status, o.Now())
 	c.recorded = c.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
 	act, why := c.decide(status, o.Now())
@@ -139,6 +145,8 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	case release:
 		proposal.Kind = replicaset.Release
 	}
+
+	// The primary can return while mu is released, and then keeps its messages.
 	if proposal.Kind != "" {
 		c.mu.Unlock()
 		_, why = o.Registry.Propose(ctx, proposal)
@@ -153,6 +161,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 			why = c.beginImport()
 		}
 	}
+
 	if errors.Is(why, replicaset.ErrConflict) || (why == nil && act != wait) {
 		c.pollAt, why = time.Time{}, nil
 		signal(c.r.wakeFailover)
@@ -186,6 +195,7 @@ func (c *heldCopy) decide(s replicaset.Status, now time.Time) (action, error) {
 	if c.store == nil {
 		return wait, nil
 	}
+
 	empty := c.store.ledger.count() == 0
 	switch {
 	case obsolete >= 0 && s.Obsolete[obsolete].Session == f.Session && !f.Importing,

@@ -120,6 +120,7 @@ func (l *Link) Receive(response []byte) {
 		l.Progress()
 		return
 	}
+
 	p := l.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,6 +133,7 @@ func (l *Link) Receive(response []byte) {
 		return
 	}
 	defer close(req.done)
+
 	flags, payload, wasProvisional := response[8], response[responseHeader:], l.provisional
 	l.heard = p.o.Now()
 	l.waiting, l.position = l.heard, max(l.position, req.position)
@@ -139,9 +141,11 @@ func (l *Link) Receive(response []byte) {
 	if l == p.streaming() {
 		p.confirmLink(l, req.sent)
 	}
+	// A full window or a group commit may have held back the next request.
 	if len(l.out.sent) == maxInFlight-1 || (l.out.groupCommit && req.bodies > 0) {
 		signal(l.urgent)
 	}
+
 	switch h := l.handOver; {
 	case flags&flagRefused != 0:
 		l.noteRefusals(req, payload)

@@ -62,6 +62,7 @@ func (l *Link) Work() bool {
 func (l *Link) nextStep() func() error {
 	reply := l.reply
 	l.reply = nil
+
 	switch {
 	case l.phase == ended, l.phase == greeting && reply == nil:
 		return nil
@@ -107,6 +108,7 @@ func (l *Link) accept(reply []byte) (err error) {
 	if !replicaset.ValidID(remote.Holder) || remote.Holder == p.o.ID {
 		return errors.New("that nsqd has an invalid ID or this nsqd's ID (copies.id); was a data path copied?")
 	}
+
 	p.mu.Lock()
 	own := p.ledger.cloneSets()
 	p.mu.Unlock()
@@ -115,6 +117,7 @@ func (l *Link) accept(reply []byte) (err error) {
 	if err := p.o.Queues.Create(append(p.missingQueues(remote.ledger), p.missingQueues(own)...)); err != nil {
 		return p.repairFailed(fmt.Errorf("create the queues that the replica lists: %w", err))
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if l.phase == ended {
@@ -132,6 +135,7 @@ func (l *Link) accept(reply []byte) (err error) {
 			other.end(errMergeLater)
 		}
 	}
+
 	l.phase, l.holder.ID, l.need = scanning, remote.Holder, make(map[string]*idset.Set)
 	p.alone = p.alone && l.readOnly
 	delete(p.merged, l.holder.ID)
@@ -146,6 +150,7 @@ func (l *Link) accept(reply []byte) (err error) {
 			l.toScan = append(l.toScan, queue)
 		}
 	}
+
 	l.position = p.position
 	p.advanceSwitchover()
 	signal(l.urgent)
@@ -219,6 +224,7 @@ func (l *Link) scanSome() error {
 		return nil
 	}
 	queue := l.toScan[0]
+
 	if l.scan == nil {
 		p.mu.Lock()
 		s := &scan{expected: p.ledger.account(queue).unfinished.Clone(), empties: p.empties[queue]}
@@ -233,10 +239,13 @@ func (l *Link) scanSome() error {
 		s.cursor = p.o.Queues.Snapshot(queue, recent)
 		l.scan = s
 	}
+
 	batches, err := l.scan.cursor.Next()
 	if err != nil && err != io.EOF {
 		return p.repairFailed(fmt.Errorf("read the backlog of %s: %w", queue, err))
 	}
+
+	// The keys are decoded here, because examine holds p.mu.
 	keys := make([]*idset.Set, len(batches))
 	for i, b := range batches {
 		ranges, _ := keysOf(nil, b.Frames)
@@ -258,6 +267,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 	if l.phase == ended {
 		return true
 	}
+
 	own, need := p.ledger.account(queue), l.need[queue]
 	for i, b := range batches {
 		s.seen.AddAll(keys[i])
@@ -275,6 +285,7 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		if l.verifies {
 			own.noteAttempts(b)
 		}
+
 		if need == nil {
 			continue
 		}
@@ -287,11 +298,14 @@ func (l *Link) examine(queue string, batches []Batch, keys []*idset.Set, atEnd b
 		}
 		need.RemoveAll(keys[i])
 	}
+
+	// A message is lost only if it was unfinished before the snapshot and still is.
 	if atEnd {
 		if lost := s.expected.Without(&s.seen).Intersect(&own.unfinished); !lost.Empty() {
 			p.lose(l, queue, lost)
 		}
 	}
+
 	over = atEnd || (!l.verifies && need.Intersect(&own.unfinished).Empty())
 	if over {
 		delete(l.need, queue)
@@ -383,6 +397,7 @@ func (l *Link) restore(reply []byte) error {
 	if err != nil {
 		return err
 	}
+
 	p := l.p
 	var batches []Batch
 	p.mu.Lock()
@@ -391,6 +406,7 @@ func (l *Link) restore(reply []byte) error {
 			l.want[queue].unfinished.RemoveAll(&a.unfinished)
 		}
 	}
+
 	lost := make(map[string]map[string]*idset.Set) // by topic
 	for _, r := range records {
 		queue, keys := r.queues[0], idset.Of(r.keys...)
@@ -412,6 +428,7 @@ func (l *Link) restore(reply []byte) error {
 	}
 	closed := p.closedQueues(batches)
 	p.mu.Unlock()
+
 	if err = p.o.Queues.Create(closed); err == nil {
 		err = p.o.Queues.Restore(batches)
 	}
@@ -421,6 +438,7 @@ func (l *Link) restore(reply []byte) error {
 		p.Damaged() // the ledger may list messages that were not queued
 		return err
 	}
+
 	p.mu.Lock()
 	l.fetching = nil
 	if len(batches) > 0 {

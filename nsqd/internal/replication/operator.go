@@ -64,6 +64,7 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 	} else if c.store == nil {
 		return 0, false, errNotLoaded
 	}
+
 	var records []record
 	inTopic := false
 	for _, queue := range c.store.ledger.names() {
@@ -81,6 +82,7 @@ func (c *heldCopy) discard(m Removal) (messages int64, found bool, err error) {
 	if !found || m.DryRun {
 		return messages, found, nil
 	}
+
 	defer c.publish()
 	c.endSession(false)
 	if inTopic { // otherwise the primary would keep them; see Link.applyFinishes

@@ -88,6 +88,7 @@ func (p Peers) negotiate(c *Conn, address string) error {
 	if err != nil {
 		return err
 	}
+
 	var offers struct {
 		TLS  bool `json:"tls_v1"`
 		Auth bool `json:"auth_required"`
@@ -95,6 +96,8 @@ func (p Peers) negotiate(c *Conn, address string) error {
 	if err := json.Unmarshal(answer, &offers); err != nil {
 		return fmt.Errorf("decode the IDENTIFY response: %w", err)
 	}
+
+	// TLS comes before AUTH, so that it protects the secret.
 	switch {
 	case offers.TLS && p.TLS != nil:
 		if err := p.upgrade(c, address); err != nil {
@@ -105,6 +108,7 @@ func (p Peers) negotiate(c *Conn, address string) error {
 	case offers.Auth && p.TLS != nil:
 		return errors.New("that nsqd offers no TLS, so --copies-auth-secret is not sent; give it --tls-cert and --tls-key")
 	}
+
 	if !offers.Auth {
 		return nil
 	}

@@ -352,10 +352,12 @@ func (p *Primary) Status() *cluster.OwnCopies {
 	if p.o.Copies < 2 {
 		return nil
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := &cluster.OwnCopies{ID: p.o.ID, State: cluster.ReplicationNoReplica, Epoch: p.config.Epoch, Refusing: p.refusing()}
 	s.Missing, s.MissingOn = p.missing()
+
 	l := p.streaming()
 	if l == nil {
 		s.Problem = p.linkProblem
@@ -370,6 +372,7 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		}
 		return s
 	}
+
 	s.Keeper, s.KeeperID, s.State, s.SameDomain = l.holder.Address, l.holder.ID, cluster.ReplicationCatchingUp, p.sameDomain
 	current := p.config.State == replicaset.InSync && (p.started || (p.registryFails() && !p.config.Stopped)) // otherwise the record is about to change
 	recorded := p.config.Replica.ID == l.holder.ID && (current || l.handOver != nil)
@@ -382,6 +385,8 @@ func (p *Primary) Status() *cluster.OwnCopies {
 		s.Problem = "all messages are replicated to " + cmp.Or(l.node.TCP, s.Keeper) + ", but failover is not possible until the registry records that replica: " + p.configErr.Error()
 	}
 	l.describeRelay(s)
+
+	// Until a scan has verified the ledger, the lag is unknown.
 	if p.verified {
 		lag := p.position - l.position
 		for _, keys := range l.need {

@@ -42,14 +42,18 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	if !p.recalled() { // a record would hide the assignment in format 1
 		return retryInterval / 4
 	}
+
 	self := p.o.member()
 	began := p.o.Now()
 	proposed, err := p.reconcile(ctx, self)
+
 	p.mu.Lock()
 	p.asked, p.unsupported = true, errors.Is(err, ErrUnsupported)
 	if p.unsupported { // it authorizes no failover
 		p.confirm(began)
 	}
+
+	// An unreachable registry or a conflict says nothing about a clone, so the last verdict stands.
 	if _, refused := errors.AsType[replicaset.Refusal](err); err == nil || (refused && !errors.Is(err, replicaset.ErrConflict)) {
 		p.cloned = errors.Is(err, replicaset.ErrCloned)
 	}
@@ -63,6 +67,8 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 			}
 		}
 	}
+
+	// A series of failures is logged once. The detection of a clone is logged even within a series.
 	routine := err == nil || errors.Is(err, replicaset.ErrConflict) || errors.Is(err, replicaset.ErrUnregistered) || errors.Is(err, context.Canceled)
 	if !routine && ((!p.warned && p.o.Now().Sub(p.opened) > startupTime) || (p.cloned && !errors.Is(err, p.configErr))) {
 		p.warned = true
@@ -72,6 +78,7 @@ func (p *Primary) StepConfig(ctx context.Context) time.Duration {
 	idle := p.left || p.unsupported || p.cloned
 	done := p.o.Copies < 2 && !p.retired && err == nil && !proposed && len(p.config.Holders()) == 0
 	p.mu.Unlock()
+
 	signal(p.wakeLinks)
 	p.updateDelivery()
 	switch {
@@ -145,6 +152,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 		p.started = false
 		return
 	}
+
 	if c.FailedOver() && p.started && !p.handingOver() { // holders now know finishes that this nsqd lacks
 		p.o.Log.Warn("a failover occurred while this nsqd was unreachable", "replica", c.Failover.By.Address)
 		clear(p.merged)
@@ -153,6 +161,7 @@ func (p *Primary) learn(c replicaset.Config, accepted *replicaset.Proposal, aske
 	p.dirty = p.dirty || c.Epoch != p.config.Epoch
 	p.config, p.started = c, c.Instance == p.o.Instance && c.State != replicaset.FailedOver
 	p.advanceSwitchover()
+
 	if accepted == nil {
 		return
 	}
@@ -174,6 +183,7 @@ func (p *Primary) nextProposal(self replicaset.Member) replicaset.Proposal {
 	if l != nil && l.relayed { // the record cannot name an nsqd without an ID
 		l = nil
 	}
+
 	next := replicaset.Proposal{Primary: self, Epoch: p.seenEpoch, Instance: p.o.Instance, Backlog: p.ledger.count()}
 	switch {
 	case p.handingOver(), p.left:

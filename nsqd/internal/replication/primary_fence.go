@@ -46,12 +46,14 @@ func (p *Primary) checkFence() {
 	if p.o.Copies < 2 {
 		return
 	}
+
 	active := p.o.Queues.Consumed()
 	p.mu.Lock()
 	now, unlinked := p.o.Now(), p.streaming() == nil
 	frozen := !p.checked.IsZero() && now.Sub(p.checked) >= freezeTime
 	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && now.Sub(p.confirmed) >= max(p.o.TakeoverAfter, sessionTimeout)
 	inDoubt := frozen || isolated || p.fenced || (unlinked && p.registryFails())
+
 	if frozen {
 		p.thawed = now
 	}
@@ -64,12 +66,14 @@ func (p *Primary) checkFence() {
 			p.restartRead()
 		}
 	}
+
 	if frozen || (isolated && !p.fenced && !p.clientsWaited(now)) {
 		p.fence()
 		signal(p.wakeConfig)
 	}
 	p.checked, p.appended = now, p.position
 	p.mu.Unlock()
+
 	p.updateDelivery()
 	p.o.Queues.DeliverUntil(now.Add(freezeTime))
 }

@@ -56,6 +56,7 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		merged: make(map[string]uint64), greeted: make(map[string]bool),
 	}
 	p.lostAt, p.failures = p.opened, make(map[string]failure)
+
 	key, err := o.Disk.ReadFile(keyFile)
 	key = bytes.TrimSpace(key)
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(key) == 0) {
@@ -66,12 +67,14 @@ func OpenPrimary(o *Options) (*Primary, error) {
 		return nil, fmt.Errorf("load or create %s: %w", keyFile, err)
 	}
 	p.key = fmt.Sprintf("%.64x", key)
+
 	b, err := o.Disk.ReadFile(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	} else if err != nil {
 		return nil, fmt.Errorf("load the replication ledger: %w", err)
 	}
+
 	var header ledgerHeader
 	var saved ledger
 	if err = errRecord; len(b) > 4 && binary.BigEndian.Uint32(b) == crc32.Checksum(b[4:], castagnoli) {
@@ -145,11 +148,13 @@ func (p *Primary) updateDelivery() {
 	} else if p.holding {
 		known, expired = p.holdOver(p.o.Now())
 	}
+	// A failed disk keeps the hold, whatever is known about the holders.
 	if p.failure == nil && (known || expired) {
 		p.holding, p.fenced = false, false
 	}
 	deliver, fenced := !p.holding, p.fenced
 	p.mu.Unlock()
+
 	switch {
 	case deliver == p.resumed:
 	case deliver:
@@ -225,12 +230,15 @@ func (p *Primary) save() int {
 		p.mu.Unlock()
 		return 0
 	}
+
+	// The flag is cleared with the snapshot, so that a change during the write causes another save.
 	header, sets := ledgerHeader{format, p.o.ID, p.intact, p.config, p.lastReplica}, p.ledger.cloneSets()
 	p.dirty, p.saved, p.unsaved = false, p.o.Now(), true
 	p.mu.Unlock()
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
 	err := p.o.Disk.WriteFile(ledgerFile, b)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.unsaved = false

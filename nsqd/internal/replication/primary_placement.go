@@ -104,6 +104,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 		replica = p.streaming()
 	}
 	p.mu.Unlock()
+
 	if early {
 		return retryInterval
 	}
@@ -113,6 +114,7 @@ func (p *Primary) StepLinks(ctx context.Context) time.Duration {
 	if idle || (!needsMain && !needsSide && !mayMove && !relaying) {
 		return time.Second
 	}
+
 	nodes, err := p.o.Registry.Nodes(ctx)
 	next := time.Second
 	if relaying {
@@ -210,12 +212,15 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	} else if len(best) == 0 || recent {
 		return retryInterval / 4
 	}
+
 	node := best[0]
 	if len(best) > 1 {
 		loads := p.loads(ctx, best)
 		node = best[slices.Index(loads, slices.Min(loads))]
 	}
 	bytes := p.copySize()
+
+	// The state may have changed while mu was released.
 	p.mu.Lock()
 	if p.left || p.cloned || p.failure != nil {
 		p.mu.Unlock()
@@ -224,6 +229,7 @@ func (p *Primary) linkReplica(ctx context.Context, self replicaset.Node, nodes [
 	if p.side != nil && p.side.node.TCP == node.TCP {
 		p.side.end(errMergeLater)
 	}
+
 	near := distance(self, node) >= sameDomain
 	if near && !p.sameDomain {
 		p.o.Log.Warn("all candidate replicas are on this host or in its failure domain, so replicated messages will not survive its loss")
@@ -253,12 +259,16 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 			delete(p.failures, n.TCP)
 		}
 	}
+
+	// An ID that occurs twice belongs to a copied data directory, so it does not identify one holder.
 	all := slices.DeleteFunc(slices.Clone(nodes), func(n replicaset.Node) bool {
 		return n.ID == p.o.ID || n.TCP == self.TCP || n.State != "" || (n.ID != "" && ids[n.ID] > 1)
 	})
 	if i := p.olderCopy(all); i >= 0 {
 		return all[i : i+1], true
 	}
+
+	// The recorded replica can be reachable although the registry does not list it.
 	replica := p.config.Replica.ID
 	if ids[replica] == 0 && p.lastReplica.ID == replica && replica != "" && (registryDown || p.inGrace()) {
 		all = append(all, p.lastReplica) // the greeting verifies the ID
@@ -274,6 +284,8 @@ func (p *Primary) candidates(self replicaset.Node, nodes []replicaset.Node, regi
 			return all[listed : listed+1], true
 		}
 	}
+
+	// The oldest failure comes first, so that a preferred candidate that keeps failing does not exclude the others.
 	compare := func(a, b replicaset.Node) int {
 		return cmp.Or(p.failures[a.TCP].at.Compare(p.failures[b.TCP].at), cmp.Compare(p.preference(self, a), p.preference(self, b)))
 	}
@@ -385,6 +397,7 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 		}
 		return
 	}
+
 	p.main = nil
 	if p.left {
 		return
@@ -401,12 +414,14 @@ func (p *Primary) linkEnded(l *Link, was phase, err error) {
 	if errors.Is(err, errRescan) || errors.Is(err, errUpgraded) {
 		return
 	}
+
 	full, busy := isFull(err), isBusy(err)
 	if full && was != greeting && was != synced { // the estimate may be too low, or the disk has filled meanwhile
 		p.separateUntil, p.outgrown = p.o.Now().Add(outgrownRetry<<p.outgrown), min(p.outgrown+1, 8)
 	}
 	p.failures[l.node.TCP] = failure{at: p.o.Now(), err: err, relayed: l.relayed, refused: full || (was == greeting && !busy)}
 	maps.DeleteFunc(p.failures, func(_ string, f failure) bool { return p.o.Now().Sub(f.at) > time.Minute })
+
 	if was == synced {
 		p.explain("replication to " + l.node.TCP + " was interrupted: " + err.Error())
 		return

@@ -164,6 +164,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		kind, r.origins = recordPut, true
 	}
 	r.kind = kind
+
 	count, n := binary.Uvarint(b)
 	if n <= 0 || count == 0 || (count > 1 && kind != recordPut) {
 		return r, errRecord
@@ -179,6 +180,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		}
 		r.queues, b = append(r.queues, name), b[end:]
 	}
+
 	if kind == recordPut || kind == recordRequeue {
 		r.until, n = binary.Varint(b)
 		if n <= 0 {
@@ -186,6 +188,7 @@ func decodeRecord(kind recordKind, b []byte) (r record, err error) {
 		}
 		b = b[n:]
 	}
+
 	ok := false
 	switch kind {
 	case recordPut:

@@ -93,6 +93,8 @@ func (l *Link) Translate(s Stream) error {
 			}
 			l.Receive(response)
 		}
+
+		// Records that are not urgent wait briefly, so that several share one request.
 		select {
 		case <-l.urgent:
 		case <-l.lazy:

@@ -93,6 +93,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	case o.Legacy != nil && o.Legacy.Converting(h.Primary):
 		return nil, busy("this nsqd is converting its copy from an earlier version")
 	}
+
 	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime))
 	c := s.r.acquire(h.Primary, true)
 	defer c.mu.Unlock()
@@ -100,6 +101,7 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 	if err := s.admit(c); err != nil {
 		return nil, err
 	}
+
 	c.endSession(false)
 	c.contact = o.Now()
 	full := s.checkRoom(c)
@@ -115,10 +117,12 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 			return nil, err
 		}
 	}
+
 	s.pulse.beat(h, o.Now(), time.Time{})
 	s.copy, c.session, c.heard, c.problem, c.primaryDown = c, s, o.Now(), "", false
 	s.informed = !c.facts.Provisional
 	c.flag(response)
+
 	own := summary{Holder: o.ID, Session: c.facts.Session, Taken: c.facts.Taken, Revision: revision, SyncWrites: o.SyncWrites}
 	if c.store == nil { // a read-only session without a copy
 		c.released = full != nil
@@ -209,6 +213,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	if kind != requestRecords || s.r.o.SyncWrites {
 		s.pulse.beat(&s.hello, now, now.Add(syncTime))
 	}
+
 	all, err := decodeRecords(payload)
 	if err != nil {
 		return nil, err
@@ -219,6 +224,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	} else if len(records) < len(all) {
 		payload = encodeRecords(records)
 	}
+
 	c := s.copy
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,6 +241,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	case s.hello.ReadOnly:
 		return response, s.trim(kind, records)
 	}
+
 	if refused != nil {
 		s.gap, c.completeness = true, replicaset.Incomplete
 	}
@@ -249,6 +256,7 @@ func (s *Session) serve(response []byte, kind requestKind, payload []byte) ([]by
 	if err == nil && kind == requestHandOff {
 		err = s.acceptHandOver(response)
 	}
+
 	if err != nil {
 		c.completeness = replicaset.Incomplete
 		c.endSession(false)
@@ -289,6 +297,8 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		records = slices.DeleteFunc(records, c.store.ledger.repeats)
 		payload = encodeRecords(records)
 	}
+
+	// Only messages need a reservation. Finishes must reach a full copy, because they free its space.
 	if slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut }) {
 		if err := c.reserve(int64(len(payload))); err != nil {
 			return err
@@ -301,6 +311,8 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 	if len(payload) > 0 {
 		c.size.Add(int64(entryHeader + len(payload)))
 	}
+
+	// The primary lists its unfinished messages to verify the copy.
 	for _, r := range records {
 		if r.kind != recordUnfinished {
 			continue
@@ -309,9 +321,11 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 			return busy(fmt.Sprintf("the copy lacks %d messages of %s", missing.Count(), r.queues[0]))
 		}
 	}
+
 	if c.store.unsynced >= syncBytes {
 		signal(s.r.wakeDisk)
 	}
+
 	// The loss of a finish or a requeue causes only a duplicate, so they wait for StepDisk.
 	essential := slices.ContainsFunc(records, func(r record) bool { return r.kind == recordPut || r.kind == recordQueue })
 	if kind == requestRecords && (!s.r.o.SyncWrites || !essential) {
@@ -320,6 +334,8 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		}
 		return nil
 	}
+
+	// An fsync also succeeds for a removed file, so a request that vouches for the copy checks the files.
 	err := c.sync()
 	if err == nil && kind != requestRecords {
 		err = c.store.check()
@@ -328,6 +344,7 @@ func (s *Session) write(kind requestKind, payload []byte, records []record) erro
 		c.invalidate(err)
 		return err
 	}
+
 	defer c.publish()
 	whole := c.completeness == replicaset.Complete
 	switch kind {

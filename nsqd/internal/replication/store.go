@@ -76,6 +76,7 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 	if err != nil {
 		return nil, false, err
 	}
+
 	for _, f := range files {
 		digits, isLog := strings.CutSuffix(f.Name, ".log")
 		number, err := strconv.Atoi(digits)
@@ -89,6 +90,7 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 		if err != nil {
 			return nil, false, err
 		}
+
 		seg := &segment{name: f.Name, size: int64(len(content)), keys: make(map[string]*idset.Set)}
 		s.segments, s.next = append(s.segments, seg), max(s.next, number+1)
 		for records, err := range entries(content) {
@@ -195,6 +197,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 	if s.volatile {
 		s.failed.Store(true)
 	}
+
 	if s.file == nil {
 		name := fmt.Sprintf("%012d.log", s.next)
 		s.next++
@@ -205,11 +208,13 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 		s.file, s.created = f, true
 		s.segments = append(s.segments, &segment{name: name, keys: make(map[string]*idset.Set)})
 	}
+
 	b := binary.BigEndian.AppendUint32(s.buffer[:0], uint32(len(encoded)))
 	b = append(binary.BigEndian.AppendUint32(b, crc32.Checksum(encoded, castagnoli)), encoded...)
 	if cap(b) <= 2*requestSize {
 		s.buffer = b
 	}
+
 	seg := s.segments[len(s.segments)-1]
 	n, err := s.file.Write(b)
 	seg.size, s.unsynced = seg.size+int64(n), s.unsynced+int64(n)
@@ -360,6 +365,7 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *
 		return err
 	}
 	result.loaded += int64(len(content))
+
 	for records := range entries(content) { // a damaged entry ends the loop, and is reported below
 		for _, r := range records {
 			if r.kind != recordPut {
@@ -376,6 +382,7 @@ func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *
 				if keys.Empty() {
 					delete(wanted, queue)
 				}
+
 				result.batches = s.ledger[queue].appendBatches(result.batches, r.batch([]string{queue}, frames))
 				result.queues[queue] = true
 				result.bytes += int64(len(frames))

@@ -23,6 +23,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if all {
 		s.seal()
 	}
+
 	var dead []*segment
 	var emptiest *segment
 	var freed, live, wasted, mostWasted int64
@@ -44,6 +45,8 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 			emptiest, mostWasted = seg, waste
 		}
 	}
+
+	// Each reclaim writes a checkpoint, so it must free clearly more than that.
 	if tight {
 		live /= 8
 	}
@@ -51,6 +54,7 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 	if !s.compacting && (len(dead) == 0 || (freed < 2*s.checkpointSize && !all)) {
 		return nil, nil
 	}
+
 	var err error
 	if s.compacting {
 		s.finishes = true // there may be more to do
@@ -96,6 +100,7 @@ func (s *store) rewrite(seg *segment) error {
 	if !missing() {
 		return nil
 	}
+
 	content, err := s.content(seg)
 	if err != nil {
 		return err
@@ -111,6 +116,7 @@ func (s *store) rewrite(seg *segment) error {
 	if missing() {
 		return seg.lacks(wanted)
 	}
+
 	for size, n := 0, 0; n < len(kept); {
 		size, n = size+len(kept[n].frames), n+1
 		if size >= requestSize || n == len(kept) {
@@ -130,6 +136,7 @@ func extract(r record, wanted map[string]*idset.Set) (records []record) {
 		keys   *idset.Set
 		queues []string // that want exactly these keys
 	}
+
 	all := idset.Of(r.keys...)
 	groups := []group{{keys: all}}
 	for _, queue := range r.queues {
@@ -149,6 +156,7 @@ func extract(r record, wanted map[string]*idset.Set) (records []record) {
 		}
 		keys.RemoveAll(all)
 	}
+
 	for _, g := range groups {
 		if len(g.queues) > 0 {
 			records = append(records, putRecord(r.batch(g.queues, selectFrames(r.frames, all, g.keys))))

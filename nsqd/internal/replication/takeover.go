@@ -143,11 +143,14 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 		}
 		batches = slices.DeleteFunc(batches, func(b Batch) bool { return failed[b.Queues[0]] != nil })
 	}
+
 	errAll := c.r.o.Queues.Import(batches)
 	if some, ok := errors.AsType[QueueErrors](errAll); ok {
 		maps.Copy(failed, some)
 		errAll = nil
 	}
+
+	// A queue that has failed keeps its messages in the copy, and does not delay the other queues.
 	var finishes []record
 	for _, queue := range slices.Sorted(maps.Keys(parts)) {
 		if err := cmp.Or(failed[queue], errAll); err != nil {
@@ -164,6 +167,7 @@ func (c *heldCopy) moveToQueues(batches []Batch) (blocked error) {
 	if len(finishes) == 0 {
 		return blocked
 	}
+
 	if c.r.own != nil {
 		c.facts.Moved.position = c.r.own.watermark().position
 	}
@@ -291,6 +295,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 	case c.store == nil:
 		return 0, errNotLoaded
 	}
+
 	if err := c.beginImport(); err != nil {
 		return 0, err
 	}
@@ -304,6 +309,7 @@ func (r *Replica) Takeover(ctx context.Context, primary string) (messages int64,
 		c.mu.Lock()
 		c.recorded = errRegistry == nil
 	}
+
 	for more := true; more && ctx.Err() == nil; {
 		more, err = c.importSome()
 		c.mu.Unlock() // lets a returning primary in

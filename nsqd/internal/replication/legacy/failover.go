@@ -255,6 +255,7 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		}
 		r.recorded[primary] = true
 	}
+
 	if f.record.Epoch == 0 || !r.replicated() {
 		return nil
 	}
@@ -269,6 +270,7 @@ func (r *Replica) superviseTaken(ctx context.Context, primary string) error {
 		}
 		r.adopted[primary] = len(list)
 	}
+
 	if f.record.State != replicaset.InSync {
 		return nil
 	}

@@ -83,6 +83,7 @@ func (s *keepStream) Put(b replication.Batch) error {
 	if count == 0 {
 		return nil
 	}
+
 	if len(b.Queues) > 1<<16-1 {
 		return fmt.Errorf("topic %s has too many channels for a replica of an earlier version", topicOf(b.Queues[0]))
 	}
@@ -112,6 +113,7 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 	if unfinished == nil {
 		return nil
 	}
+
 	finished := idset.Of(keys...).Intersect(unfinished)
 	// During the resend, recordEmptied would also drop the queue from the replica's older copy.
 	unfinished.RemoveAll(finished)
@@ -119,6 +121,7 @@ func (s *keepStream) Finish(queue string, keys []idset.Range) error {
 		s.add(recordEmptied, appendName(nil, queue))
 		return nil
 	}
+
 	var ids []byte
 	for r := range finished.All() {
 		for i := range r.Last - r.First + 1 {
