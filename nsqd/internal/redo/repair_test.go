@@ -185,7 +185,8 @@ func TestWriteErrorsAndCrashesAtAnyOperationKeepCommittedWrites(t *testing.T) {
 			stored, err := datadir.ReadFile(r.mount, pathOf(name))
 			rest, found := string(stored), false
 			for i, body := range bodies {
-				if _, rest, found = strings.Cut(rest, body); !found {
+				_, rest, found = strings.Cut(rest, body)
+				if !found {
 					t.Fatalf("seed %d: %s lacks write %d of %d (%v)", seed, name, i+1, len(bodies), err)
 				}
 			}
