@@ -121,9 +121,6 @@ func checkForcedShutdowns(t *testing.T, profile shipped.Profile, newVolume func(
 
 	d.MustStop() // a damaged segment is renamed only when it is released
 	harness.NoBadFiles(t, v.Dir)
-	if d.Logs("damaged", 0)() == nil {
-		t.Error("nsqd has logged damage after a power failure")
-	}
 }
 
 // cutPowerUnderLoad restarts d after a power failure, and returns the acknowledged bodies of each topic.

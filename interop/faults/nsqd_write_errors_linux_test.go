@@ -39,6 +39,14 @@ var writeErrors = map[string]func(*thinHost){
 		h.heal()
 		h.reboot()
 	},
+	"start during the errors": func(h *thinHost) {
+		h.failQueueSync()
+		h.Kill()
+		h.launch()
+		h.site.await("nsqd serves clients", func() error { return harness.Get(h.HTTP, "/info", new(struct{})) })
+		h.heal()
+		h.reboot()
+	},
 	"growing log": func(h *thinHost) {
 		h.mustPublish(1)
 		h.volume.Exhaust()
@@ -47,7 +55,7 @@ var writeErrors = map[string]func(*thinHost){
 		}
 		h.heal()
 
-		h.mustPublish(100)
+		h.mustPublish(100) // on ext4, these fill the log's other file, so it returns to the failed one
 		h.Halt()
 		h.site.must(harness.CutPower(h.volume.Dir))
 		h.Kill()
@@ -71,7 +79,7 @@ func (h *thinHost) publish(size int) error {
 
 func (h *thinHost) mustPublish(messages int) {
 	for range messages {
-		h.site.must(h.publish(1000))
+		h.site.must(h.publish(3000))
 	}
 }
 
