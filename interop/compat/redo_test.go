@@ -56,3 +56,27 @@ func TestStaleRedoLogKeepsTheMessagesOfUpstreamNSQD(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRedoLogRestoresChecksums(t *testing.T) {
+	data, flags := killedWithRedoLog(t)
+	path := filepath.Join(data, "other.diskqueue.000000.crc")
+	if err := os.Truncate(path, 0); err != nil { // as a power failure can
+		t.Fatal(err)
+	}
+	harness.StartNSQDWith(t, "ours", flags)
+	if entries, err := os.ReadFile(path); len(entries) != 38 {
+		t.Errorf("the checksum file has %d bytes, error %v; want one entry", len(entries), err)
+	}
+}
+
+func TestRedoLogKeepsPublishesToADeletedFile(t *testing.T) {
+	data, flags := killedWithRedoLog(t)
+	d := harness.StartNSQDWith(t, "ours", flags)
+	d.Publish("busy", "first")
+	if err := os.Remove(filepath.Join(data, "busy.diskqueue.000000.dat")); err != nil {
+		t.Fatal(err)
+	}
+	d.Publish("busy", "second")
+	d.MustStop()
+	wantDeliveredOnce(t, harness.StartNSQDWith(t, "ours", flags), "busy", "c", []string{"first", "second"})
+}

@@ -27,6 +27,8 @@ func TestAdvice(t *testing.T) {
 		"blocked failover":        adviceOnBlockedFailover,
 		"failed disk":             adviceOnFailedDisk,
 		"certificates":            adviceOnCertificates,
+		"damage":                  adviceOnDamage,
+		"ignored flags":           adviceOnIgnoredFlags,
 		"reloads":                 adviceOnReloads,
 		"consumers":               adviceOnConsumers,
 		"registry pauses":         adviceOnRegistryPauses,

@@ -38,6 +38,7 @@ func TestAlerts(t *testing.T) {
 		"growth":       alertsOnGrowth,
 		"clients":      alertsOnClients,
 		"certificates": alertsOnCertificates,
+		"damage":       alertsOnDamage,
 		"reloads":      alertsOnReloads,
 		"policies":     alertsOnPolicies,
 		"outcomes":     alertsOnOutcomes,

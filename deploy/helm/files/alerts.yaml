@@ -282,6 +282,24 @@ groups:
           description: >-
             Check its log, and check whether a memory limit or a liveness probe kills it.
 
+      - alert: NSQDDamagedMessages # increase() would miss the messages that were counted before the first scrape
+        expr: |
+          nsqd_damaged_messages_total > 0
+            unless (changes(nsqd_damaged_messages_total[24h]) == 0 and nsqd_damaged_messages_total offset 24h)
+        labels: {severity: degraded, problem: messages-damaged}
+        annotations:
+          summary: nsqd {{ $labels.instance }} has skipped damaged messages.
+          description: >-
+            Check its disk, and that no other program changes its --data-path. Its log names the files. Publish the lost messages again.
+
+      - alert: NSQDBadFiles
+        expr: nsqd_bad_files > 0
+        labels: {severity: note, problem: bad-files}
+        annotations:
+          summary: nsqd {{ $labels.instance }} keeps unreadable data in .bad files.
+          description: >-
+            Inspect the files named *.bad in its --data-path, and then delete them. nsqd does not need them.
+
       - alert: NSQDNotListed
         expr: nsqd_listed == 0
         for: 1m

@@ -35,9 +35,11 @@ type NodeStats struct {
 	Copies   *cluster.OwnCopies `json:"copies,omitempty"`
 	Refusals *progress.Refusals `json:"refusals,omitempty"`
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
+	Damage   stats.Damage       `json:"damage,omitzero"`
 
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	UnappliedFiles    []cluster.UnappliedFile    `json:"unapplied_files,omitempty"`
+	IgnoredFlags      []string                   `json:"ignored_flags,omitempty"`
 
 	clock time.Time // the response's Date header; zero if it had none
 }
@@ -242,6 +244,10 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.Refusals)
 		case "crashes":
 			err = dec.Decode(&s.Crashes)
+		case "damage":
+			err = dec.Decode(&s.Damage)
+		case "ignored_flags":
+			err = dec.Decode(&s.IgnoredFlags)
 		case "untrusted_lookupds":
 			err = dec.Decode(&s.UntrustedLookupds)
 		case "unapplied_files":

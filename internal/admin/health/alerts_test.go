@@ -60,6 +60,7 @@ func TestAlertsUseTheSameThresholds(t *testing.T) {
 		"NSQLookupdSlowDisk":        {">= " + seconds(fatalFsync)},
 		"NSQLookupdDiskNearlyFull":  {fmt.Sprintf("%d * clamp_min(nsqlookupd_data_path_bytes, %d), %d)", memberDiskFactor, minDataBytes, lowDiskBytes)},
 		"NSQDDiskNearlyFull":        {fmt.Sprintf("< %d >= %.1f", lowDiskBytes, lowDiskBytes/10.)},
+		"NSQDDamagedMessages":       {"[" + span(lossReportedFor) + "]", "offset " + span(lossReportedFor)},
 		"NSQDDiskFull":              {fmt.Sprintf("< %.1f", lowDiskBytes/10.)},
 		"NSQDDiskFills":             {seconds(diskSoon) + " * ", fmt.Sprint(">= ", lowDiskBytes)},
 		"NSQConsumersElsewhere":     {"for " + span(discoveryGrace)},

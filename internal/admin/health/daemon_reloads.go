@@ -26,13 +26,14 @@ func (j *Checker) AdminFiles(files map[string][]cluster.UnappliedFile) {
 	j.adminFiles = files
 }
 
-// reloads reports the files that the responding daemons have not applied.
+// reloads reports the files and flags that the responding daemons have not applied.
 func (l *evaluation) reloads() {
 	seen := make(map[string]bool) // members, by instance
 	member := func(m *clusterinfo.Member, subject string) {
-		if len(m.UnappliedFiles) > 0 && !seen[m.ID+" "+m.Instance] {
+		if len(m.UnappliedFiles)+len(m.IgnoredFlags) > 0 && !seen[m.ID+" "+m.Instance] {
 			seen[m.ID+" "+m.Instance] = true
 			l.unapplied(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.UnappliedFiles)
+			l.ignoredFlags(Problem{Lookupd: subject}, "nsqlookupd "+subject, m.IgnoredFlags)
 		}
 	}
 	// Every status is used, because a member whose files are outdated may be partitioned from the leader.
@@ -50,6 +51,7 @@ func (l *evaluation) reloads() {
 	for _, n := range l.view.Nodes {
 		if !n.Stale() && n.Stats != nil {
 			l.unapplied(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.UnappliedFiles)
+			l.ignoredFlags(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.Stats.IgnoredFlags)
 		}
 	}
 	for _, address := range slices.Sorted(maps.Keys(l.checker.adminFiles)) {

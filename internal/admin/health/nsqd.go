@@ -216,6 +216,7 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	l.missingMessages(n)
 	l.refusals(n)
 	l.crashes(n)
+	l.damage(n)
 	l.disk(Problem{NSQD: n.Address}, "nsqd "+n.Address, n.DiskFreeBytes, lowDiskBytes)
 	if last := len(l.verdict.Problems) - 1; n.DiskFreeBytes >= 0 && n.DiskFreeBytes < lowDiskBytes {
 		l.nameLargestQueue(&l.verdict.Problems[last], n)

@@ -252,6 +252,8 @@ func (w *deployment) member(id string, args []string) error {
 		m.DiskFreeBytes = int64(number(args[1])) << 20
 	case "certificate": // valid for this many days
 		m.CertificateExpires = w.now.Add(time.Duration(number(args[1])) * 24 * time.Hour).Unix()
+	case "ignores": // flags
+		m.IgnoredFlags = args[1:]
 	case "unapplied": // files, as JSON
 		return json.Unmarshal([]byte(strings.Join(args[1:], " ")), &m.UnappliedFiles)
 	case "full-disk":

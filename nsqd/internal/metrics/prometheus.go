@@ -141,6 +141,7 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	describeProgress(ch)
+	describeDamage(ch)
 	describePolicies(ch)
 }
 
@@ -170,6 +171,7 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	for _, f := range snapshot.UnappliedFiles {
 		g.gauge(descUnapplied, 1, f.File, string(f.Reason))
 	}
+	g.damage(snapshot.Damage)
 	g.refusals(snapshot.Refusals)
 	g.policies(s.Queues.Policies(), s.Queues)
 	g.gauge(descCrashLoop, boolValue(snapshot.Crashes.Looping()))
