@@ -59,6 +59,21 @@ func (q *replicationQueues) Create(queues []replication.Queue) error {
 	return nil
 }
 
+// Suppress implements replication.Queues.
+func (q *replicationQueues) Suppress(queue string, keys *idset.Set) {
+	t, c := q.find(queue)
+	if t == nil {
+		return
+	}
+	b := t.Ref()
+	if c != nil {
+		b = c.Ref()
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.discardKeysUnlocking(keys)
+}
+
 // Discard implements replication.Queues.
 func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	t, c := q.find(queue)
@@ -77,6 +92,8 @@ func (q *replicationQueues) Discard(queue string, keys *idset.Set) {
 	b.discardKeysUnlocking(keys)
 	if q.serving.Load() { // otherwise see skipFinished
 		skipDiscardedUnlocking(t, c)
+		b.acquireDiskUnlocking() // another reader may have the last of them
+		b.releaseDiskLocked()
 	}
 }
 

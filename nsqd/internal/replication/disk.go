@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -46,6 +47,22 @@ func (d Disk) List(dir string) ([]Entry, error) {
 
 // ReadFile returns the content of a file.
 func (d Disk) ReadFile(name string) ([]byte, error) { return datadir.ReadFile(d.FS, d.path(name)) }
+
+// ReadRange returns the bytes of a file between two offsets, or fewer if the file ends earlier.
+func (d Disk) ReadRange(name string, start, end int64) ([]byte, error) {
+	f, err := d.FS.OpenFile(d.path(name), os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	content := make([]byte, end-start)
+	n, err := f.ReadAt(content, start)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return content[:n], nil
+}
 
 // WriteFile replaces a file atomically and durably. It creates missing directories.
 func (d Disk) WriteFile(name string, content []byte) error {

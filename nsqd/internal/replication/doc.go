@@ -36,7 +36,8 @@
 // whose disk fails (primary_disk.go) or that falls silent (lease.go), a hand-over (handover.go), a
 // refused topic (authorize.go), and a slow link or disk (pulse.go). Publishes wait for a new replica in
 // primary_switchover.go, and a frozen or isolated primary stops delivering in primary_fence.go. The origins
-// of dead letters are in origins.go.
+// of dead letters are in origins.go. Small and awaited queues come first (order.go), and a large backlog waits
+// for a rebooting primary (takeover_reboot.go).
 //
 // # Structure
 //

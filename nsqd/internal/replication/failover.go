@@ -123,6 +123,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 
 	c.primaryDown = !c.primaryWorks(status, o.Now())
 	c.recorded = c.recorded || (status.State == replicaset.FailedOver && status.Failover.By.ID == self.ID)
+	c.checkReboot(status)
 	act, why := c.decide(status, o.Now())
 	proposal := replicaset.Proposal{Primary: replicaset.Member{ID: c.primary}, Epoch: status.Epoch, Member: self, Failover: c.failover(status)}
 	switch act {
@@ -158,7 +159,7 @@ func (c *heldCopy) supervise(ctx context.Context) {
 	if why == nil && proposal.Kind == replicaset.FailOver {
 		c.recorded = true
 		if act == failOver {
-			why = c.beginImport()
+			why = c.beginFailover(status)
 		}
 	}
 

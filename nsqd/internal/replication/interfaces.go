@@ -97,6 +97,9 @@ type Queues interface {
 	// Discard drops the messages with these keys, because they were finished elsewhere. Messages in flight
 	// stay. It takes ownership of keys.
 	Discard(queue string, keys *idset.Set)
+	// Suppress is the part of Discard that reads no messages. It prevents their delivery, but they may still
+	// count towards the depth.
+	Suppress(queue string, keys *idset.Set)
 	// Distrust makes the queued messages with these keys count as damaged if their checksums are missing,
 	// because a holder has them or has finished them. A Snapshot must follow. It takes ownership of keys.
 	Distrust(queue string, keys *idset.Set)

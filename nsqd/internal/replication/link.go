@@ -63,6 +63,7 @@ type Link struct {
 	reply       []byte    // the payload of the response that Work waits for; nil until it arrives
 	provisional bool
 	assigned    bool              // see Assign
+	start       int64             // Primary.position when the stream began
 	position    int64             // the holder has acknowledged every Append up to this position
 	marked      map[string]uint64 // Primary.merged when the pending requestSync was queued; nil if there is none
 	markSize    int               // bytes that were queued with it, which do not count towards maxBehind

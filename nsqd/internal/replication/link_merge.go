@@ -139,6 +139,7 @@ func (l *Link) accept(reply []byte) (err error) {
 	l.phase, l.holder.ID, l.need = scanning, remote.Holder, make(map[string]*idset.Set)
 	p.alone = p.alone && l.readOnly
 	delete(p.merged, l.holder.ID)
+	toScan := make(map[string]int64)
 	for _, queue := range p.ledger.names() {
 		own, theirs := p.ledger[queue], remote.ledger.account(queue)
 		if !l.readOnly {
@@ -146,12 +147,15 @@ func (l *Link) accept(reply []byte) (err error) {
 			l.out.add(record{kind: recordQueue, queues: []string{queue}, flags: own.flags})
 			l.finish(queue, slices.Collect(own.finished.Intersect(&theirs.unfinished).All()))
 		}
-		if l.verifies || (!l.readOnly && !l.need[queue].Empty()) {
-			l.toScan = append(l.toScan, queue)
+		if l.verifies {
+			toScan[queue] = own.unfinished.Count()
+		} else if !l.readOnly && !l.need[queue].Empty() {
+			toScan[queue] = l.need[queue].Count()
 		}
 	}
+	l.toScan = scanOrder(toScan)
 
-	l.position = p.position
+	l.start, l.position = p.position, p.position
 	p.advanceSwitchover()
 	signal(l.urgent)
 	signal(p.wakeConfig)
@@ -204,15 +208,24 @@ func (l *Link) applyFinishes() error {
 	}
 	p.discarding++
 	p.mu.Unlock()
-	for _, queue := range slices.Sorted(maps.Keys(finished)) {
-		p.o.Queues.Discard(queue, finished[queue])
+
+	queues := slices.Sorted(maps.Keys(finished))
+	for _, queue := range queues {
+		p.o.Queues.Suppress(queue, finished[queue].Clone())
 	}
 	p.mu.Lock()
 	p.discarding--
 	l.applied, p.greeted[l.holder.ID] = true, true
-	l.noteMerged()
 	p.mu.Unlock()
 	p.updateDelivery()
+
+	// This reads the dropped messages, so the delivery of the other queues does not wait for it.
+	for _, queue := range queues {
+		p.o.Queues.Discard(queue, finished[queue])
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.noteMerged()
 	return nil
 }
 
@@ -231,7 +244,7 @@ func (l *Link) scanSome() error {
 		recent := !l.verifies && l.need[queue].Count() < s.expected.Count()/2
 		p.mu.Unlock()
 		for _, other := range l.toScan[1:] {
-			if isTopic(queue) || topicOf(other) != topicOf(queue) { // the list is sorted
+			if isTopic(queue) || topicOf(other) != topicOf(queue) { // see scanOrder
 				break
 			}
 			s.siblings = append(s.siblings, other)

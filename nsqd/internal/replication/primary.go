@@ -287,25 +287,35 @@ func (p *Primary) invalidateMerges(except *Link) {
 type watermark struct {
 	Intact   uint64 `json:"intact,string"`
 	position int64  // 0 after a restart, when a sync covers all earlier messages
+	first    int64  // the position of the first message that matters; 0 after a restart
 }
 
 // watermark saves the ledger, so that a later loss of the messages appended so far is noticed.
 func (p *Primary) watermark() watermark {
 	p.mu.Lock()
-	w := watermark{p.intact, p.position}
+	w := watermark{Intact: p.intact, position: p.position, first: p.position + 1}
 	p.mu.Unlock()
 	p.Save()
 	return w
 }
 
-// replicated reports whether an in-sync replica has the messages up to w, unless some may be lost.
+// replicated reports whether a replica has the messages up to w, unless some may be lost.
 // It is true if none is left, and with --copies=1, which promises no second copy.
 func (p *Primary) replicated(w watermark) (replicated, lost bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.inSync()
 	lost = p.o.Copies > 1 && w.Intact != 0 && w.Intact != p.intact
-	return !lost && (p.o.Copies < 2 || (p.verified && p.ledger.count() == 0) || (l != nil && l.position >= w.position)), lost
+	return !lost && (p.o.Copies < 2 || (p.verified && p.ledger.count() == 0) || p.acknowledged(w)), lost
+}
+
+// acknowledged reports whether the linked replica has the messages of w. If its stream has carried them all,
+// they are as safe as a publish, and need not wait for the scan of an older backlog. mu is held.
+func (p *Primary) acknowledged(w watermark) bool {
+	l := p.streaming()
+	if l == nil || l.position < w.position {
+		return false
+	}
+	return l == p.inSync() || (l.start < w.first && l.recorded() && !l.relayed && l.refused == nil)
 }
 
 // Leave tells the replica that this nsqd exits and will return. It starts no more links.

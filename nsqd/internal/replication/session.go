@@ -36,6 +36,8 @@ type Session struct {
 	gap           bool   // messages were refused since the last requestSync
 	handedOver    uint64 // the copy's session number at a hand-over; 0 before one
 	handedNothing bool   // the copy was empty then
+
+	classes sizeClasses // of the messages in the first requestFetch; nil before it
 }
 
 // NewSession returns a session for a new connection. allow returns an error unless the client may
@@ -370,13 +372,19 @@ const fewQueues = 64
 // fetchLimit bounds the messages in a response, in bytes, so that a slow link carries it in time.
 const fetchLimit = 1 << 20
 
-// fetch appends some of the wanted messages to response. copy.mu is held.
+// fetch appends some of the wanted messages to response, those of small queues first. copy.mu is held.
 func (s *Session) fetch(response []byte, records []record) ([]byte, error) {
 	wanted := make(ledger)
 	for _, r := range records {
 		wanted.apply(r)
 	}
-	batches, err := s.copy.store.read(wanted, fetchLimit)
+
+	store := s.copy.store
+	wanted = store.available(wanted)
+	if s.classes == nil {
+		s.classes = store.classify(wanted)
+	}
+	batches, err := store.read(s.classes.smallest(wanted), fetchLimit)
 	if err != nil {
 		s.copy.invalidate(err)
 		return nil, err

@@ -78,6 +78,7 @@ func anyFile(string) bool { return true }
 // ioCounts counts the expensive operations of a process.
 type ioCounts struct {
 	copySyncs   int // fsyncs of the copies' segments
+	copyReads   int // bytes read from them
 	ledgerSaves int
 	queueSyncs  int // one for each queue of each Import or Restore
 }
@@ -110,4 +111,16 @@ type countedFile struct {
 func (f countedFile) SyncData() error {
 	f.counts.copySyncs++
 	return f.File.SyncData()
+}
+
+func (f countedFile) Read(b []byte) (int, error) {
+	n, err := f.File.Read(b)
+	f.counts.copyReads += n
+	return n, err
+}
+
+func (f countedFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	f.counts.copyReads += n
+	return n, err
 }

@@ -37,6 +37,14 @@ func (m simMessage) batch(queues ...string) Batch {
 	return Batch{Queues: queues, Frames: binary.BigEndian.AppendUint32(append(b, m.id[:]...), m.body), Until: m.until}
 }
 
+// padded is batch with a body that is longer by that many bytes. Only a copy retains them.
+func (m simMessage) padded(bytes int, queues ...string) Batch {
+	b := m.batch(queues...)
+	b.Frames = append(b.Frames, make([]byte, bytes)...)
+	binary.BigEndian.PutUint32(b.Frames, uint32(len(b.Frames)-4))
+	return b
+}
+
 func unpackBatch(b Batch) (all []simMessage) {
 	for _, f := range eachFrame(b.Frames) {
 		all = append(all, simMessage{[16]byte(f[idOffset:]), binary.BigEndian.Uint32(f[frameHeader:]), binary.BigEndian.Uint16(f[attemptsOffset:]), b.Until})
@@ -101,7 +109,7 @@ type simQueues struct {
 	awaited   map[string]bool // the queues with a waiting consumer
 	published bool            // clients publish all the time
 
-	beforeDiscard func() // if not nil, the next Discard calls it first
+	beforeDiscard func() // if not nil, the next Suppress or Discard calls it first
 }
 
 func (q *simQueues) newID() (id [16]byte) {
@@ -227,6 +235,8 @@ func (q *simQueues) store(batches []Batch, foreign bool) error {
 
 // Distrust does nothing, because these queues have no checksums.
 func (q *simQueues) Distrust(string, *idset.Set) {}
+
+func (q *simQueues) Suppress(queue string, keys *idset.Set) { q.Discard(queue, keys) }
 
 func (q *simQueues) Discard(queue string, keys *idset.Set) {
 	if before := q.beforeDiscard; before != nil {

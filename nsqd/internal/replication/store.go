@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"iter"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -18,15 +17,8 @@ import (
 	"nsqraft/nsqd/internal/idset"
 )
 
-const (
-	// entryHeader is the size of the length and the CRC-32C that precede an entry's records.
-	entryHeader = 8
-	// A read returns about readLimit bytes of messages, or readPerQueue for each of their queues if that is
-	// more, because an import syncs each queue of a batch. An import reads at most maxReadLimit.
-	readLimit    = 4 << 20
-	readPerQueue = 64 << 10
-	maxReadLimit = 32 << 20
-)
+// entryHeader is the size of the length and the CRC-32C that precede an entry's records.
+const entryHeader = 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -58,13 +50,6 @@ type store struct {
 	checkpointSize int64 // of the last checkpoint
 }
 
-type segment struct {
-	name     string
-	size     int64
-	keys     map[string]*idset.Set // of its messages, by queue
-	messages int64                 // counted per queue
-}
-
 // openStore reads the copy in dir, which need not exist. It skips a segment from its first damaged
 // entry on, and reports whether it found any.
 //
@@ -91,15 +76,18 @@ func openStore(disk Disk, dir string, segmentSize int64) (s *store, damaged bool
 			return nil, false, err
 		}
 
-		seg := &segment{name: f.Name, size: int64(len(content)), keys: make(map[string]*idset.Set)}
+		seg := &segment{name: f.Name, size: int64(len(content)), queues: make(map[string]*extent)}
 		s.segments, s.next = append(s.segments, seg), max(s.next, number+1)
+		var offset int64
 		for records, err := range entries(content) {
 			if errors.Is(err, errDamaged) {
 				damaged = true
+				break
 			} else if err != nil {
 				return nil, false, fmt.Errorf("read %s: %w", path.Join(dir, f.Name), err)
 			}
-			s.index(seg, records)
+			s.index(seg, offset, records)
+			offset += entryHeader + int64(binary.BigEndian.Uint32(content[offset:]))
 		}
 	}
 
@@ -137,27 +125,17 @@ func entries(b []byte) iter.Seq2[[]record, error] {
 	}
 }
 
-// index applies records that are stored in seg.
-func (s *store) index(seg *segment, records []record) {
+// index applies the records of seg's next entry, which starts at the offset.
+func (s *store) index(seg *segment, offset int64, records []record) {
+	seg.beginEntry(offset)
 	for _, r := range records {
 		if r.kind == recordUnfinished || r.kind == recordLost { // only a body makes a message unfinished here
 			continue
 		}
 		s.ledger.apply(r)
 		s.finishes = s.finishes || r.kind == recordFinish
-		if r.kind != recordPut {
-			continue
-		}
-		for _, queue := range r.queues {
-			keys := seg.keys[queue]
-			if keys == nil {
-				keys = new(idset.Set)
-				seg.keys[queue] = keys
-			}
-			for _, k := range r.keys {
-				keys.Add(k)
-				seg.messages += int64(k.Last-k.First) + 1
-			}
+		if r.kind == recordPut {
+			seg.add(r)
 		}
 	}
 }
@@ -206,7 +184,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 			return err
 		}
 		s.file, s.created = f, true
-		s.segments = append(s.segments, &segment{name: name, keys: make(map[string]*idset.Set)})
+		s.segments = append(s.segments, &segment{name: name, queues: make(map[string]*extent)})
 	}
 
 	b := binary.BigEndian.AppendUint32(s.buffer[:0], uint32(len(encoded)))
@@ -222,7 +200,7 @@ func (s *store) appendEntry(encoded []byte, records []record) error {
 		s.seal()
 	}
 	if err == nil {
-		s.index(seg, records)
+		s.index(seg, seg.size-int64(n), records)
 	}
 	return err
 }
@@ -295,136 +273,15 @@ func (s *store) check() error {
 	return nil
 }
 
-// A reading collects the result of store.read.
-type reading struct {
-	most    int64
-	batches []Batch
-	queues  map[string]bool
-	bytes   int64 // of the messages
-	loaded  int64 // bytes of the segments, which the batches retain
-}
-
-func (r *reading) full() bool {
-	return r.bytes > 0 && r.bytes >= min(r.most, max(readLimit, int64(len(r.queues))*readPerQueue))
-}
-
-// spansSegments reports whether the reading has enough queues to be worth another segment.
-func (r *reading) spansSegments() bool {
-	share := int64(len(r.queues)) * readPerQueue
-	return share > readLimit && r.loaded < min(r.most, share)
-}
-
-// read returns some of the unfinished messages that wanted lists as unfinished, or none if the
-// store has none of them. Each batch names one queue. Only the last record can exceed most bytes.
-func (s *store) read(wanted ledger, most int64) ([]Batch, error) {
-	result := &reading{most: most, queues: make(map[string]bool)}
-	wanted = wanted.cloneSets()
-	for _, seg := range s.segments {
-		keys := s.live(seg)
-		for queue := range keys {
-			if w := wanted[queue]; w != nil {
-				keys[queue] = keys[queue].Intersect(&w.unfinished)
-				w.unfinished.RemoveAll(keys[queue]) // a compaction may have copied them to a later segment
-			}
-			if wanted[queue] == nil || keys[queue].Empty() {
-				delete(keys, queue)
-			}
-		}
-		if len(keys) == 0 {
-			continue
-		}
-		if err := s.readSegment(seg, keys, result); err != nil {
-			return nil, err
-		}
-		if result.full() || !result.spansSegments() {
-			break
-		}
-	}
-	return result.batches, nil
-}
-
 // live returns the keys of the unfinished messages in seg, by queue.
 func (s *store) live(seg *segment) map[string]*idset.Set {
 	live := make(map[string]*idset.Set)
-	for queue, keys := range seg.keys {
+	for queue, e := range seg.queues {
 		if a := s.ledger[queue]; a != nil {
-			keys = keys.Intersect(&a.unfinished)
-			if !keys.Empty() {
+			if keys := e.keys.Intersect(&a.unfinished); !keys.Empty() {
 				live[queue] = keys
 			}
 		}
 	}
 	return live
-}
-
-// readSegment adds messages of seg with their current delivery state to result until it is full, and
-// removes them from wanted. wanted must be a non-empty part of the result of live.
-func (s *store) readSegment(seg *segment, wanted map[string]*idset.Set, result *reading) error {
-	content, err := s.content(seg)
-	if err != nil {
-		return err
-	}
-	result.loaded += int64(len(content))
-
-	for records := range entries(content) { // a damaged entry ends the loop, and is reported below
-		for _, r := range records {
-			if r.kind != recordPut {
-				continue
-			}
-			all := idset.Of(r.keys...)
-			for _, queue := range r.queues {
-				keys := wanted[queue]
-				if keys == nil {
-					continue
-				}
-				frames := selectFrames(r.frames, all, keys)
-				keys.RemoveAll(all)
-				if keys.Empty() {
-					delete(wanted, queue)
-				}
-
-				result.batches = s.ledger[queue].appendBatches(result.batches, r.batch([]string{queue}, frames))
-				result.queues[queue] = true
-				result.bytes += int64(len(frames))
-				if result.full() || len(wanted) == 0 {
-					return nil
-				}
-			}
-		}
-	}
-	return seg.lacks(wanted)
-}
-
-func (s *store) content(seg *segment) ([]byte, error) {
-	content, err := s.disk.ReadFile(path.Join(s.dir, seg.name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errDamaged
-	}
-	return content, err
-}
-
-// lacks returns the error for messages that the segment's file should have.
-func (seg *segment) lacks(missing map[string]*idset.Set) error {
-	return fmt.Errorf("%w: %s lacks messages of %s", errDamaged, seg.name, slices.Min(slices.Collect(maps.Keys(missing))))
-}
-
-// appendBatches appends the messages of plain, with the delivery states that a records.
-func (a *account) appendBatches(batches []Batch, plain Batch) []Batch {
-	if frames := plain.Frames; len(a.deliveries) > 0 {
-		plain.Frames = nil
-		for key, frame := range eachFrame(frames) {
-			d, requeued := a.deliveries[key]
-			if !requeued {
-				plain.Frames = append(plain.Frames, frame...)
-				continue
-			}
-			frame = slices.Clone(frame)
-			binary.BigEndian.PutUint16(frame[attemptsOffset:], max(d.attempts, binary.BigEndian.Uint16(frame[attemptsOffset:])))
-			batches = append(batches, Batch{Queues: plain.Queues, Frames: frame, Until: d.until, Origins: plain.Origins})
-		}
-	}
-	if len(plain.Frames) > 0 {
-		batches = append(batches, plain)
-	}
-	return batches
 }

@@ -31,15 +31,17 @@ func (s *store) prepareReclaim(all, tight bool) ([]*segment, error) {
 		if s.file != nil && i == len(s.segments)-1 {
 			break
 		}
-		var messages int64
-		for _, keys := range s.live(seg) {
-			messages += keys.Count()
-		}
-		if messages == 0 {
+		unfinished := s.live(seg)
+		if len(unfinished) == 0 {
 			dead, freed = append(dead, seg), freed+seg.size
 			continue
 		}
-		waste := seg.size - seg.size*messages/seg.messages
+
+		var bytes int64
+		for queue, keys := range unfinished {
+			bytes += seg.queues[queue].bytesOf(keys)
+		}
+		waste := seg.size - int64(float64(seg.size)*float64(bytes)/float64(seg.bytes))
 		live, wasted = live+seg.size-waste, wasted+waste
 		if waste > mostWasted {
 			emptiest, mostWasted = seg, waste
@@ -87,9 +89,9 @@ func (s *store) size() (bytes int64) {
 func (s *store) rewrite(seg *segment) error {
 	wanted := s.live(seg)
 	for _, later := range s.segments[slices.Index(s.segments, seg)+1:] {
-		for queue, keys := range later.keys {
+		for queue, e := range later.queues {
 			if wanted[queue] != nil {
-				wanted[queue].RemoveAll(keys)
+				wanted[queue].RemoveAll(&e.keys)
 			}
 		}
 	}
@@ -101,7 +103,7 @@ func (s *store) rewrite(seg *segment) error {
 		return nil
 	}
 
-	content, err := s.content(seg)
+	content, err := s.content(seg, 0, seg.size)
 	if err != nil {
 		return err
 	}
@@ -171,9 +173,9 @@ func (s *store) checkpoint(dead []*segment) error {
 		if slices.Contains(dead, seg) {
 			continue
 		}
-		for queue, keys := range seg.keys { // ledger.forget may have dropped these finishes
+		for queue, e := range seg.queues { // ledger.forget may have dropped these finishes
 			a := s.ledger.account(queue)
-			a.finished.AddAll(keys.Without(&a.unfinished))
+			a.finished.AddAll(e.keys.Without(&a.unfinished))
 		}
 	}
 	encoded := s.ledger.appendTo(nil, recordQueue, recordFinish, recordRequeue)

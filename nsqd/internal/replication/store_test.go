@@ -312,3 +312,43 @@ func TestStoreListsOnlyDurableMessagesAfterAFailedSync(t *testing.T) {
 		t.Errorf("the store listed %d messages, of which %d were durable", listed, durable)
 	}
 }
+
+// A read skips blocks, but no wanted message, whatever the order of the keys and of the earlier reads.
+func TestReadReturnsTheFirstWantedMessages(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	disk := openDisk(newStoreDisk())
+	var s *store
+	model := make(map[string][]simMessage)
+	for n := range 900 {
+		if n%300 == 0 {
+			var err error
+			if s, _, err = openStore(disk, "copy", 8*blockSize); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		m := numbered(n ^ n/64%8) // reverses some runs of keys
+		queues := [][]string{simChannels, simChannels[:1], simChannels[1:], {"t"}}[rng.IntN(4)]
+		if err := s.write(putRecord(m.padded(rng.IntN(blockSize/4), queues...))); err != nil {
+			t.Fatal(err)
+		}
+		for _, queue := range queues {
+			model[queue] = append(model[queue], m)
+		}
+
+		queue, wanted := queues[0], make(ledger)
+		want := model[queue][max(0, len(model[queue])-1-rng.IntN(20)):]
+		want = want[:1+rng.IntN(len(want))]
+		for _, m := range want {
+			wanted.account(queue).add(m.keys())
+		}
+		batches, err := s.read(wanted, 1+rng.Int64N(2*blockSize))
+		var got []simMessage
+		for _, b := range batches {
+			got = append(got, unpackBatch(b)...)
+		}
+		if err != nil || len(got) == 0 || len(got) > len(want) || !slices.Equal(got, want[:len(got)]) {
+			t.Fatalf("read %d returned %v, %v; want the first of %v", n, got, err, want)
+		}
+	}
+}

@@ -15,7 +15,7 @@ import (
 
 // A holder takes over a copy in batches. It imports a batch, which syncs its queues, and then
 // finishes that batch in the copy. A crash in between duplicates one batch. A returning primary ends the
-// import and delivers the rest.
+// import and delivers the rest. importOrder selects the queues of each batch.
 //
 // Each channel stores the bodies that it shares in the copy, so the import may not fit. Once the spare
 // disk space is used up, only the queues whose consumers are waiting receive more.
@@ -29,10 +29,13 @@ const maxImportRetry = time.Minute
 
 // importState is the progress of an import in this process.
 type importState struct {
-	created       bool                     // the queues for the import exist
+	order         *importOrder             // nil until the queues for the import exist
 	failing       map[string]importFailure // by queue
 	importProblem string                   // why some messages wait
 	unreadable    bool                     // damage was found among the messages to import
+
+	rebooting bool            // the primary is expected to return; see leavesToPrimary
+	demanded  map[string]bool // the large queues for which a consumer has waited meanwhile
 }
 
 type importFailure struct {
@@ -80,26 +83,33 @@ func (c *heldCopy) importSome() (more bool, err error) {
 }
 
 func (c *heldCopy) importBatch() (more bool, err error) {
-	if !c.created {
+	if c.order == nil { // first, so that the consumers of all queues can discover this nsqd
 		if err := c.r.o.Queues.Create(c.store.ledger.queuesInUse()); err != nil {
 			return false, fmt.Errorf("create the queues: %w", err)
 		}
-		c.created = true
+		c.order = newImportOrder(c.store)
+	}
+
+	if c.store.ledger.count() == 0 {
+		return false, c.endImport()
 	}
 	wanted, limit, blocked := c.importable()
-	batches, err := c.store.read(wanted, min(limit, maxReadLimit))
+	if len(wanted) == 0 {
+		return false, blocked
+	}
+	batches, err := c.store.read(c.order.next(wanted, c.r.o.Queues.Awaited), min(limit, maxReadLimit))
+	if err == nil && len(batches) == 0 { // the ledger lists messages that no segment has
+		err = errDamaged
+	}
 	if err != nil {
 		c.unreadable = c.unreadable || errors.Is(err, errDamaged)
 		c.invalidate(err)
 		return false, err
 	}
-	if len(batches) == 0 && blocked == nil {
-		return false, c.endImport()
-	}
-	if len(batches) == 0 {
-		return false, blocked
-	}
-	return true, cmp.Or(blocked, c.moveToQueues(firstBytes(batches, limit)))
+
+	batches = firstBytes(batches, limit)
+	c.order.record(batches)
+	return true, cmp.Or(blocked, c.moveToQueues(batches))
 }
 
 // importable returns the part of the copy that may be imported now, and the size of a batch in bytes. The
@@ -115,7 +125,7 @@ func (c *heldCopy) importable() (wanted ledger, limit int64, blocked error) {
 			o.Queues.Reclaim(queue)
 		}
 		switch f := c.failing[queue]; {
-		case a.unfinished.Empty():
+		case a.unfinished.Empty(), c.leavesToPrimary(queue):
 		case o.Now().Before(f.until):
 			blocked = f.err
 		case tight && !o.Queues.Awaited(queue):

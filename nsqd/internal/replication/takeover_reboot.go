@@ -1,0 +1,49 @@
+package replication
+
+import (
+	"time"
+
+	"nsqraft/internal/api/replicaset"
+)
+
+// A primary that has stopped gracefully is probably rebooting. If its failover moved every backlog, a rolling
+// restart would pile them up on one nsqd, beyond the size limits of its queues. A large queue therefore stays in
+// the copy until a consumer waits for it, or the primary is no longer expected.
+
+const (
+	// rebootTime is how long after its last contact such a primary is expected.
+	rebootTime = 10 * time.Minute
+	// largeQueue is the size above which a queue stays, in bytes. It is the size of a class.
+	largeQueue = smallestClass * classFactor
+)
+
+// beginFailover is beginImport for an automatic failover, with the record s that has led to it. mu is held.
+func (c *heldCopy) beginFailover(s replicaset.Status) error {
+	if c.facts.Importing { // an operator has started it meanwhile
+		return nil
+	}
+	if err := c.beginImport(); err != nil {
+		return err
+	}
+	c.rebooting = s.Stopped || (c.facts.Left && c.facts.Instance == s.Instance)
+	c.demanded = make(map[string]bool)
+	c.checkReboot(s)
+	return nil
+}
+
+// checkReboot stops expecting a primary that was replaced, or that cannot read the copy. mu is held.
+func (c *heldCopy) checkReboot(s replicaset.Status) {
+	if s.Replaced || c.stranger == s.Instance {
+		c.rebooting = false
+	}
+}
+
+// leavesToPrimary reports whether a queue stays in the copy for now. mu is held.
+func (c *heldCopy) leavesToPrimary(queue string) bool {
+	o := c.r.o
+	if !c.rebooting || c.order.classes[queue] <= largeQueue || o.Now().Sub(c.heard) >= rebootTime || !c.r.leavingSince().IsZero() {
+		return false
+	}
+	c.demanded[queue] = c.demanded[queue] || o.Queues.Awaited(queue)
+	return !c.demanded[queue]
+}
