@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type application struct {
 	workload
 	prefix  string // of the topics' names
 	nsqds   []*daemon
+	proxy   string      // the publishers' address; empty: those of the nsqds
+	tls     *tls.Config // nil: no TLS
 	created time.Time
 	workers []*worker
 	// connect returns the connection of publisher i. It is connectToNSQD, except for another broker.
@@ -36,13 +39,18 @@ type application struct {
 	recording                       atomic.Bool
 	// stopPublishers waits for the publishers and returns their first error. It may be called again.
 	stopPublishers func() error
+
+	mu               sync.Mutex
+	publishLatencies samples
 }
 
 // traffic holds what the clients of an application have measured.
 type traffic struct {
-	latencies samples // one per delivery
-	took      time.Duration
-	timeouts  int
+	latencies        samples // one per delivery
+	publishLatencies samples // until the acknowledgement; only for a workload with a rate
+	publishes        int     // messages
+	took             time.Duration
+	timeouts         int
 }
 
 func (t traffic) deliveries() int { return len(t.latencies) }
@@ -60,10 +68,27 @@ func (a *application) outstanding() int64 {
 	return a.published.Load()*int64(a.channels) - a.handled.Load()
 }
 
-// start connects each consumer to all nsqds. A workload without a backlog then starts its traffic, and
-// start returns after warmUp.
+// start calls subscribe. A workload without a backlog then starts its traffic, and start returns after
+// warmUp.
 func (a *application) start(warmUp time.Duration) error {
+	if err := a.subscribe(); err != nil || a.backlog > 0 {
+		return err
+	}
+	a.startPublishers()
+	time.Sleep(warmUp)
+	return nil
+}
+
+func (a *application) clientConfig() *nsq.Config {
 	cfg := nsq.NewConfig()
+	cfg.TlsV1, cfg.TlsConfig = a.tls != nil, a.tls
+	cfg.DialTimeout, cfg.WriteTimeout = readyTimeout, readyTimeout // the default of 1 s would fail a run on a busy machine
+	return cfg
+}
+
+// subscribe connects each consumer to all nsqds. With a backlog, the consumers stay paused.
+func (a *application) subscribe() error {
+	cfg := a.clientConfig()
 	cfg.MaxInFlight, cfg.MaxAttempts = 0, 0
 	if a.msgTimeout > 0 {
 		cfg.MsgTimeout, cfg.HeartbeatInterval = a.msgTimeout, a.msgTimeout/2 // the proportion of the defaults
@@ -89,9 +114,15 @@ func (a *application) start(warmUp time.Duration) error {
 		return err
 	}
 	a.setMaxInFlight(a.maxInFlight)
-	a.startPublishers()
-	time.Sleep(warmUp)
 	return nil
+}
+
+// addWorkers returns n new workers for the consumers of another broker.
+func (a *application) addWorkers(n int) []*worker {
+	for range n {
+		a.workers = append(a.workers, &worker{app: a})
+	}
+	return a.workers[len(a.workers)-n:]
 }
 
 func (a *application) setMaxInFlight(n int) {
@@ -109,9 +140,9 @@ type sender struct {
 	close func()
 }
 
-// connectToNSQD spreads the publishers over the nsqds.
+// connectToNSQD spreads the publishers over the nsqds, unless a proxy does.
 func (a *application) connectToNSQD(i int) (sender, error) {
-	producer, err := nsq.NewProducer(a.nsqds[i%len(a.nsqds)].tcp, nsq.NewConfig())
+	producer, err := nsq.NewProducer(cmp.Or(a.proxy, a.nsqds[i%len(a.nsqds)].tcp), a.clientConfig())
 	if err != nil {
 		return sender{}, err
 	}
@@ -130,19 +161,41 @@ func (a *application) connectToNSQD(i int) (sender, error) {
 // eachPublisher runs the publishers, and waits for them. publish sends one batch.
 func (a *application) eachPublisher(run func(i int, publish func(topic int) error) error) error {
 	return each(a.publishers, a.publishers, func(i int) error {
-		conn, err := a.connect(i)
-		if err != nil {
-			return err
-		}
-		defer conn.close()
-		body := slices.Repeat([]byte{'x'}, a.size)
-		bodies := slices.Repeat([][]byte{body}, a.batch)
-		return run(i, func(topic int) error {
-			a.published.Add(int64(a.batch))
-			binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))
-			return conn.send(a.topic(topic), bodies)
-		})
+		return a.runPublisher(i, func(publish func(int) error) error { return run(i, publish) })
 	})
+}
+
+// runPublisher connects publisher i for the duration of run.
+func (a *application) runPublisher(i int, run func(publish func(topic int) error) error) error {
+	conn, err := a.connect(i)
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+	body := slices.Repeat([]byte{'x'}, a.size)
+	bodies := slices.Repeat([][]byte{body}, a.batch)
+	return run(func(topic int) error {
+		a.published.Add(int64(a.batch))
+		sent := time.Now()
+		binary.BigEndian.PutUint64(body, uint64(sent.UnixNano()))
+		err := conn.send(a.topic(topic), bodies)
+		if a.rate > 0 && a.recording.Load() {
+			a.mu.Lock()
+			a.publishLatencies = append(a.publishLatencies, time.Since(sent))
+			a.mu.Unlock()
+		}
+		return err
+	})
+}
+
+// useAllQueues publishes from each publisher to each topic, and waits for the deliveries. A light load
+// would otherwise measure the creation of files.
+func (a *application) useAllQueues() error {
+	err := a.eachPublisher(func(_ int, publish func(int) error) error { return each(a.topics, 1, publish) })
+	if err != nil {
+		return err
+	}
+	return a.awaitDeliveries()
 }
 
 // startPublishers publishes to random topics until stopPublishers is called.
@@ -199,7 +252,7 @@ func (a *application) measure(limit time.Duration) (t traffic, err error) {
 			return t, err
 		}
 	}
-	begun := time.Now()
+	begun, before := time.Now(), a.published.Load()
 	a.recording.Store(true)
 	if a.backlog > 0 {
 		a.setMaxInFlight(a.maxInFlight)
@@ -208,10 +261,15 @@ func (a *application) measure(limit time.Duration) (t traffic, err error) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	a.recording.Store(false)
-	t.took = time.Since(begun)
+	t.took, t.publishes = time.Since(begun), int(a.published.Load()-before)
+
+	a.mu.Lock()
+	t.publishLatencies, a.publishLatencies = a.publishLatencies, nil
+	a.mu.Unlock()
 	for _, w := range a.workers {
 		w.mu.Lock()
 		t.latencies = append(t.latencies, w.latencies...)
+		w.latencies = nil
 		w.mu.Unlock()
 	}
 	return t, nil
@@ -241,6 +299,14 @@ func (a *application) conclude(t *traffic) error {
 // drain consumes until there are as many deliveries as the published messages require.
 func (a *application) drain() error {
 	a.setMaxInFlight(a.maxInFlight)
+	return a.awaitDeliveries()
+}
+
+// finish stops the publishers, and waits for the delivery of their messages.
+func (a *application) finish() error {
+	if err := a.stopPublishers(); err != nil {
+		return err
+	}
 	return a.awaitDeliveries()
 }
 

@@ -11,9 +11,8 @@ import (
 // copied and alone name the sides with and without message replication.
 const copied, alone = "copies=2", "copies=1"
 
-// measureCopies compares --copies=2 with --copies=1 and with replicated JetStream. The primary
-// and the replica run on the same machine. All sides share one registry, because a second one would
-// take CPU time from them.
+// measureCopies compares --copies=2 with --copies=1. The primary and the replica run on the same
+// machine. All sides share one registry, because a second one would take CPU time from them.
 func measureCopies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
@@ -25,14 +24,8 @@ func measureCopies(b *bench) error {
 	sides := [2]side{{name: copied, bin: b.nsqdBinary}, {name: alone, bin: b.nsqdBinary, overhead: true}}
 	start := func(s side) (*daemon, error) { return b.startCopied(s, registry, s.name == copied, inMemory) }
 	b.copiedFlow(sides, start)
-	if err := b.copiedLatency(sides, start); err != nil {
-		return err
-	}
-	return b.besideJetStream(storages[1:], 3, replicasNote, func(s side, flag string) (*daemon, error) { return b.startCopied(s, registry, true, flag) })
+	return b.copiedLatency(sides, start)
 }
-
-// replicasNote describes how the guarantees of the two systems differ.
-const replicasNote = "nsqd: 2 copies, an MPUB is acknowledged as a whole; JetStream: 3 replicas, each message is acknowledged when 2 replicas have it; by default, neither syncs before acknowledging"
 
 // startCopied starts an nsqd with topic t and one channel. If copies is set, it also starts a
 // replica and waits until that is in sync.

@@ -42,6 +42,15 @@ func (b *bench) buildNSQDs() error {
 	return nil
 }
 
+// buildNSQCtl builds nsqctl, unless a flag provides it.
+func (b *bench) buildNSQCtl() error {
+	if b.nsqctl != "" {
+		return nil
+	}
+	b.nsqctl = filepath.Join(b.temp, "nsqctl")
+	return host.Build("..", b.nsqctl, "./cmd/nsqctl")
+}
+
 // buildNSQDsAndClients is buildNSQDs, and also builds upstream's bench_writer and bench_reader.
 func (b *bench) buildNSQDsAndClients() error {
 	if err := b.buildNSQDs(); err != nil {

@@ -5,6 +5,7 @@
 //	make bench                                  the workloads: about ten minutes on two cores
 //	go run -C interop ./bench -rows=all         all groups: more than an hour
 //	go run -C interop ./bench -rows=lookup      one group of rows
+//	go run -C interop ./bench -rows=production  the production cluster and its peers, as root
 //	go run -C interop ./bench -list             the groups
 //	go run -C interop ./bench -baseline=DIR     also compare every row with an earlier release
 //	go run -C interop ./bench -recheck          measure the losses against that release again

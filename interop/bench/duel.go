@@ -126,6 +126,8 @@ func percent(r rates) string { return fmt.Sprintf("%.2f %%", 100*r.median()) }
 
 func kibibytes(r rates) string { return fmt.Sprintf("%.1f KiB", r.median()/(1<<10)) }
 
+func hundredths(r rates) string { return fmt.Sprintf("%.2f", r.median()) }
+
 func whole(r rates) string { return fmt.Sprintf("%.0f", r.median()) }
 
 // duration returns the figure of a time in seconds.

@@ -36,7 +36,7 @@ func (b *bench) addFsyncRows(w workload, replicated bool, names ...string) {
 		return b.runWithSlowFsyncs(w, configuration{ours: []string{syncEach}, replicated: replicated}, s)
 	}}
 	for _, name := range names {
-		t.figures = append(t.figures, cost("Fsyncs per publish: "+name, func(r rates) string { return fmt.Sprintf("%.2f", r.median()) }))
+		t.figures = append(t.figures, cost("Fsyncs per publish: "+name, hundredths))
 	}
 	t.figures = append(t.figures, figure{what: "Publishes with slow fsyncs: " + names[0]})
 	o, ok := b.try(t)
@@ -81,14 +81,12 @@ func (b *bench) runWithSlowFsyncs(w workload, c configuration, s side) (results 
 			return nil, err
 		}
 	}
-	before := app.published.Load()
 	measured, err := app.measure(time.Duration(w.windows) * b.window)
-	publishes := int(app.published.Load() - before)
 	for i := range counters {
 		calls, readErr := counters[i].read()
-		results, err = append(results, float64(calls)/float64(publishes)), cmp.Or(err, readErr)
+		results, err = append(results, float64(calls)/float64(measured.publishes)), cmp.Or(err, readErr)
 	}
-	return append(results, perSecond(publishes, measured.took)), cmp.Or(err, app.conclude(&measured))
+	return append(results, perSecond(measured.publishes, measured.took)), cmp.Or(err, app.conclude(&measured))
 }
 
 // restartWithSlowFsyncs adds 1 ms to each fsync of d. strace must start nsqd, because attaching to it would

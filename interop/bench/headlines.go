@@ -21,6 +21,7 @@ type headline struct {
 }
 
 var headlines = map[string]headline{
+	"production":          {"production", productionThroughput},
 	"kill":                {"kill", nextCommit},
 	"pause":               {"pause", nextCommit},
 	"outage":              {"outage", longestOutage},
@@ -49,6 +50,16 @@ func (r *report) fillHeadlines(readme string, warnings io.Writer) string {
 		}
 		return fmt.Sprintf("<!-- bench: %s -->%s |", name, text)
 	})
+}
+
+// productionThroughput needs every peer, because one that was not measured may be the faster.
+func productionThroughput(rows []row) string {
+	for _, r := range rows {
+		if r.What == productionFigures[0].what && r.Goal != "" {
+			return fmt.Sprintf("%s deliveries/s, %s times the faster of RabbitMQ and JetStream", strings.TrimSuffix(r.Ours, "/s"), r.medianRatio())
+		}
+	}
+	return ""
 }
 
 // nextCommit summarizes the only row of a leader failure.

@@ -37,6 +37,8 @@ type options struct {
 	stock      string
 	nsqdBinary string
 	stockNSQD  string
+	nsqctl     string
+	peers      []string
 	etcd       string
 	rabbitMQ   string
 	turns      int
@@ -71,7 +73,7 @@ Usage of bench:
 `
 
 func parseFlags() *options {
-	o := new(options)
+	o := &options{peers: allPeers}
 	flag.StringVar(&o.rows, "rows", "", "comma-separated benchmark groups to run, or all (default: "+workloadGroups+"; with -recheck: all)")
 	flag.StringVar(&o.running, "nsqd-http-address", "", "run only the services workload, on the running nsqds with these comma-separated HTTP `addresses`; it creates the topics bench-0 to bench-49")
 	flag.Func("match", "measure only the rows whose name matches this regular `expression`, and write partial.md and partial.json", func(text string) (err error) {
@@ -89,8 +91,13 @@ func parseFlags() *options {
 	flag.StringVar(&o.stock, "stock", "", "path to upstream nsqlookupd (default: built from the version in go.mod)")
 	flag.StringVar(&o.nsqdBinary, "nsqd", "", "path to nsqraft's nsqd (default: built from the parent directory)")
 	flag.StringVar(&o.stockNSQD, "stock-nsqd", "", "path to upstream nsqd (default: built from the version in go.mod)")
+	flag.StringVar(&o.nsqctl, "nsqctl", "", "path to nsqctl (default: built from the parent directory)")
+	flag.Func("peers", "comma-separated `products` that the group production compares, or none (default: "+strings.Join(allPeers, ",")+")", func(text string) (err error) {
+		o.peers, err = parsePeers(text)
+		return err
+	})
 	flag.StringVar(&o.etcd, "etcd", "etcd", "etcd binary for the registration comparison, which is skipped if etcd is not found")
-	flag.StringVar(&o.rabbitMQ, "rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmq-server", "RabbitMQ's start script, for the group rabbitmq, which is skipped if it is not found")
+	flag.StringVar(&o.rabbitMQ, "rabbitmq", "/usr/lib/rabbitmq/bin/rabbitmq-server", "RabbitMQ's start script, for the group production, which omits RabbitMQ if it is not found")
 	flag.BoolVar(&o.keep, "keep", false, "keep logs and data after a successful run too")
 	flag.IntVar(&o.turns, "turns", defaultTurns, "number of alternating rounds for each ratio; except with -recheck, most rows stop after 3")
 	flag.DurationVar(&o.window, "window", time.Second, "duration of one run of a load; a workload runs for several windows")
@@ -102,7 +109,7 @@ func parseFlags() *options {
 	flag.IntVar(&o.stops, "stops", 10, "number of times to stop the leader, to freeze it and to hang its disk")
 	flag.IntVar(&o.million, "million", 1_000_000, "number of registrations in the large registry")
 	flag.IntVar(&o.day, "day", 40_000, "number of mutations in the log growth benchmark")
-	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the members in the groups lookup, topics, register and million (default: no profiling)")
+	flag.StringVar(&o.profiles, "profiles", "", "directory for CPU and allocation profiles of the nsqds in the group production, and of the members in the groups lookup, topics, register and million (default: no profiling)")
 	flag.StringVar(&o.bare, "bare", "", "internal: serve the HTTP response read from standard input at this address")
 	flag.StringVar(&o.bareNSQD, "bare-nsqd", "", "internal: run the bare server of the group floor at this address")
 	flag.Usage = func() {
@@ -123,13 +130,14 @@ type group struct {
 const workloadGroups = "services,jobs,tenants,firehose,idle"
 
 var groups = []group{
+	{"production", "the services workload on three hosts with the production settings, compared with RabbitMQ and JetStream", measureProduction},
+	{"defaultpolicy", "the services workload on one nsqd with the default policies, compared with no policies", measureDefaultPolicy},
 	{"services", "workload: 50 topics with 4 channels each, single PUBs of 1 KB", services.measure},
 	{"jobs", "workload: 200 KB messages, slow handlers, high max-in-flight", jobs.measure},
 	{"tenants", "workload: 1,000 channels with small backlogs, after a restart", tenants.measure},
 	{"firehose", "workload: one topic, batches of 200 B messages", measureFirehose},
 	{"idle", "delivery latency of the services workload on an idle and a lightly loaded nsqd", measureIdle},
 	{"fsyncs", "fsyncs per publish of the services workload with --sync-every=1, when each takes 1 ms longer", measureFsyncsPerPublish},
-	{"rabbitmq", "the services workload with --sync-every=1, compared with RabbitMQ's quorum queues", measureRabbitMQ},
 	{"lookup", "/lookup and /nodes on small registries, compared with upstream and a bare handler", measureReads},
 	{"topics", "registration throughput when each nsqd has its own topics, compared with three upstream nsqlookupds", measureOwnTopics},
 	{"register", "registration throughput when all nsqds share their topics, compared with three upstream nsqlookupds and etcd", measureSharedTopics},
@@ -146,9 +154,9 @@ var groups = []group{
 	{"floor", "nsqd: go-nsq end to end, compared with a bare server that stores nothing", measureFloor},
 	{"nsqd", "nsqd: throughput, latency, memory and CPU, compared with upstream", measureNSQD},
 	{"singles", "nsqd: throughput and CPU cost of single publishes", measureSingles},
-	{"policies", "nsqd: throughput with queue policies that are not triggered, compared with no policies", measurePolicies},
+	{"policies", "nsqd: throughput with 1,000 queue policies that are not triggered, compared with no policies", measurePolicies},
 	{"nats", "nsqd compared with NATS JetStream, using each project's Go client", measureNATS},
-	{"copies", "message replication: --copies=2 compared with --copies=1 and with three JetStream replicas", measureCopies},
+	{"copies", "message replication: --copies=2 compared with --copies=1", measureCopies},
 	{"resync", "message replication: time and bytes until in sync after a restart, with twice -million messages queued", measureResync},
 	{"outage", "host failures as an application sees them, with HAProxy and the recommended go-nsq settings", measureOutages},
 	{"untuned", "host failures with the default go-nsq settings and no proxy", measureUntunedOutages},
@@ -172,6 +180,7 @@ type bench struct {
 
 func main() {
 	outage.RunIfChild()
+	isolatedSite.RunIfChild()
 	o := parseFlags()
 	if o.bare != "" {
 		if err := serveBare(o.bare, os.Stdin); err != nil {

@@ -30,16 +30,43 @@ var (
 	clientMetrics = slices.Concat([]metric{throughputMetric}, latencyMetrics, []metric{
 		{incidents("timeouts"), func(r workloadResult) float64 { return float64(r.timeouts) }},
 	})
-	processMetrics = []metric{
-		{cost("CPU per delivery", microseconds), func(r workloadResult) float64 { return r.cpu.Seconds() / float64(r.deliveries()) }},
-		{cost("peak memory", size), func(r workloadResult) float64 { return float64(r.peakMemory) }},
+	publishLatencyMetrics = []metric{
+		{duration("publish latency, p50"), func(r workloadResult) float64 { return r.publishLatencies.quantile(.5).Seconds() }},
+		{duration("publish latency, p99"), func(r workloadResult) float64 { return r.publishLatencies.quantile(.99).Seconds() }},
+	}
+
+	cpuMetric       = metric{cost("CPU per delivery", microseconds), func(r workloadResult) float64 { return r.cpu.Seconds() / float64(r.deliveries()) }}
+	coreShareMetric = metric{cost("CPU, as a share of one core", percent), func(r workloadResult) float64 { return r.cpu.Seconds() / r.took.Seconds() }}
+	memoryMetric    = metric{cost("peak memory", size), func(r workloadResult) float64 { return float64(r.peakMemory) }}
+	processMetrics  = []metric{
+		cpuMetric, memoryMetric,
 		{cost("peak disk use", size), func(r workloadResult) float64 { return float64(r.peakDisk) }},
 	}
 	fsyncMetric = metric{
 		cost("fsyncs per 1,000 deliveries", func(r rates) string { return fmt.Sprintf("%.1f", r.median()) }),
 		func(r workloadResult) float64 { return 1000 * float64(r.fsyncs) / float64(r.deliveries()) },
 	}
+	fsyncsPerPublishMetric = metric{
+		cost("fsyncs per publish", hundredths),
+		func(r workloadResult) float64 { return float64(r.fsyncs) / float64(r.publishes) },
+	}
 )
+
+// figuresOf returns the figures of the metrics, with the name of a case before theirs.
+func figuresOf(name string, metrics []metric) (figures []figure) {
+	for _, m := range metrics {
+		m.what = name + ": " + m.what
+		figures = append(figures, m.figure)
+	}
+	return figures
+}
+
+func (r workloadResult) values(metrics []metric) (values []float64) {
+	for _, m := range metrics {
+		values = append(values, m.of(r))
+	}
+	return values
+}
 
 // upstreamLabel precedes upstream's result in row.Peer.
 const upstreamLabel = "upstream "

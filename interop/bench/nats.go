@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -33,14 +32,13 @@ type connection interface {
 	close()
 }
 
-// measureNATS compares nsqd with single-replica JetStream, a common alternative.
-func measureNATS(b *bench) error {
-	if err := b.buildNSQDs(); err != nil {
-		return err
+// buildNATS returns the path of a new nats-server.
+func (b *bench) buildNATS() (string, error) {
+	server := filepath.Join(b.temp, "nats-server")
+	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
+		return "", fmt.Errorf("build nats-server: %w", err)
 	}
-	return b.besideJetStream(storages, 1, natsNote, func(s side, flag string) (*daemon, error) {
-		return b.startWithTopic(s, 1, flag)
-	})
+	return server, nil
 }
 
 // A storage pairs equivalent storage settings of nsqd and JetStream.
@@ -51,12 +49,11 @@ type storage struct {
 
 var storages = []storage{{"memory", inMemory, jetstream.MemoryStorage}, {"disk", onDisk, jetstream.FileStorage}}
 
-// besideJetStream compares the nsqd that start returns with a JetStream cluster of one server
-// per replica.
-func (b *bench) besideJetStream(storages []storage, replicas int, note string, start func(s side, flag string) (*daemon, error)) error {
-	server := filepath.Join(b.temp, "nats-server")
-	if err := host.Build(".", server, "github.com/nats-io/nats-server/v2"); err != nil {
-		return fmt.Errorf("build nats-server: %w", err)
+// measureNATS compares nsqd with single-replica JetStream, a common alternative.
+func measureNATS(b *bench) error {
+	server, err := b.buildNATS()
+	if err := cmp.Or(err, b.buildNSQDs()); err != nil {
+		return err
 	}
 	sides := [2]side{b.sides()[0], {name: "JetStream-server", bin: server}}
 	for _, where := range storages {
@@ -72,18 +69,18 @@ func (b *bench) besideJetStream(storages []storage, replicas int, note string, s
 			{"Batches of 200 × 200 B, finished by one consumer", batchSize, 1, 1},
 		} {
 			b.duel(duel{
-				sides: sides, rounds: 2, note: note,
+				sides: sides, rounds: 2, note: natsNote,
 				what: fmt.Sprintf("%s, %s, %s", load.what, where.name, counted(load.producers, "publisher")), goal: 1,
 				measure: func(s side) (float64, error) {
 					if s != sides[1] {
-						d, err := start(s, where.flag)
+						d, err := b.startWithTopic(s, 1, where.flag)
 						if err != nil {
 							return 0, err
 						}
 						defer d.end()
 						return flow(func() (connection, error) { return connectNSQ(d.tcp) }, load.producers, load.consumers, load.batch, b.window/2)
 					}
-					addr, end, err := b.startJetStream(s, replicas, where.of)
+					addr, end, err := b.startJetStream(s, where.of)
 					defer end()
 					if err != nil {
 						return 0, err
@@ -96,52 +93,22 @@ func (b *bench) besideJetStream(storages []storage, replicas int, note string, s
 	return nil
 }
 
-// startJetStream starts the given number of nats-servers, clustered if there are several, and
-// creates the stream "t" on all of them. It returns the address of the stream's leader. The
-// caller must call end even after an error.
-func (b *bench) startJetStream(s side, servers int, storage jetstream.StorageType) (leader string, end func(), err error) {
-	var processes []*host.Process
+// startJetStream starts a nats-server with the stream "t". The caller must call end even after an error.
+func (b *bench) startJetStream(s side, storage jetstream.StorageType) (addr string, end func(), err error) {
+	if addr, err = host.FreeAddress(); err != nil {
+		return "", func() {}, err
+	}
+	ip, port, _ := net.SplitHostPort(addr) // the address is valid
 	data := b.path(s.name + "-data")
+	p := b.newProcess(s.name, s.bin, "--addr="+ip, "--port="+port, "--jetstream", "--store_dir="+data)
 	end = func() {
-		for _, p := range processes {
-			p.Kill()
-		}
+		p.Kill()
 		os.RemoveAll(data)
 	}
-	addrs, err := freeAddrs(2 * servers)
-	if err != nil {
+	if err := p.Start(); err != nil {
 		return "", end, err
 	}
-	addrs, routes := addrs[:servers], addrs[servers:]
-	names := make(map[string]string) // addresses by the name of a server
-	for i, addr := range addrs {
-		ip, port, err := net.SplitHostPort(addr)
-		if err != nil {
-			return "", end, err
-		}
-		name := fmt.Sprint("n", i)
-		names[name] = addr
-		args := []string{"--addr=" + ip, "--port=" + port, "--name=" + name, "--jetstream", "--store_dir=" + filepath.Join(data, name)}
-		if servers > 1 {
-			args = append(args, "--cluster_name=bench", "--cluster=nats://"+routes[i], "--routes=nats://"+strings.Join(routes, ",nats://"))
-		}
-		p := b.newProcess(s.name, s.bin, args...)
-		if err := p.Start(); err != nil {
-			return "", end, err
-		}
-		processes = append(processes, p)
-	}
-	err = eventually("JetStream has the stream", func() error {
-		for _, p := range processes {
-			if err := p.Alive(); err != nil {
-				return err
-			}
-		}
-		leads, err := makeStream(addrs[0], servers, storage)
-		leader = names[leads]
-		return err
-	})
-	return cmp.Or(leader, addrs[0]), end, err
+	return addr, end, eventually("JetStream has the stream", func() error { return cmp.Or(p.Alive(), makeStream(addr, storage)) })
 }
 
 // flow returns the number of messages finished per second or, without consumers, acknowledged
@@ -246,33 +213,24 @@ func connectNATS(addr string) (connection, error) {
 	return &natsConnection{Conn: c, stream: js}, err
 }
 
-// makeStream creates the stream "t" and its consumer. It returns the name of the stream's
-// leader, or "" without a cluster.
-func makeStream(addr string, replicas int, storage jetstream.StorageType) (leader string, err error) {
+// makeStream creates the stream "t" and its consumer.
+func makeStream(addr string, storage jetstream.StorageType) error {
 	c, err := nats.Connect("nats://" + addr)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer c.Close()
 	js, err := jetstream.New(c)
 	if err != nil {
-		return "", err
+		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	stream, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "t", Subjects: []string{"t"}, Storage: storage, Replicas: replicas})
-	if err != nil {
-		return "", err
+	if _, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "t", Subjects: []string{"t"}, Storage: storage}); err != nil {
+		return err
 	}
 	_, err = js.CreateOrUpdateConsumer(ctx, "t", jetstream.ConsumerConfig{Durable: "c0", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: readyCount})
-	if err != nil {
-		return "", err
-	}
-	info, err := stream.Info(ctx)
-	if err != nil || info.Cluster == nil {
-		return "", err
-	}
-	return info.Cluster.Leader, nil
+	return err
 }
 
 func (c *natsConnection) publish(bodies [][]byte) error {

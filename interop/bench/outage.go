@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"nsqraft/interop/host"
 	"nsqraft/interop/outage"
 )
 
@@ -38,12 +37,11 @@ func (b *bench) hostFailures(scenarios []outage.Scenario) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	nsqctl := b.path("nsqctl")
-	if err := host.Build("..", nsqctl, "./cmd/nsqctl"); err != nil {
+	if err := b.buildNSQCtl(); err != nil {
 		return err
 	}
 	for _, s := range scenarios {
-		s.NSQCtl = nsqctl
+		s.NSQCtl = b.nsqctl
 		s.NSQDFlags = []string{"--takeover-after=5s"} // which deliveryDelayGoal assumes
 		b.hostFailure(s)
 	}

@@ -20,14 +20,18 @@ const (
 // enforcing and unrestricted name the sides with and without policies.
 const enforcing, unrestricted = "with policies", "no policies"
 
-// measurePolicies measures the cost of queue policies whose limits are never reached. Each side
+func (b *bench) policySides() [2]side {
+	return [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary, overhead: true}}
+}
+
+// measurePolicies measures the cost of many policies whose limits are never reached. Each side
 // registers with its own cluster, and only one of the clusters has policies. The baseline's nsqd
 // shares that cluster, because a third one would take CPU time from all sides.
 func measurePolicies(b *bench) error {
 	if err := b.buildNSQDs(); err != nil {
 		return err
 	}
-	sides := [2]side{{name: enforcing, bin: b.nsqdBinary}, {name: unrestricted, bin: b.nsqdBinary, overhead: true}}
+	sides := b.policySides()
 	registries := make(map[string]*node)
 	for _, s := range sides {
 		c, err := b.startCluster(s)
@@ -36,51 +40,24 @@ func measurePolicies(b *bench) error {
 		}
 		registries[s.name] = c[0]
 	}
-	body := make([]byte, messageSize)
-	passing := func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 8, b.window) }
-	type load struct {
-		what, flag string
-		run        func(*daemon) (int, time.Duration, error)
-	}
-	policies := 0
-	for _, setup := range []struct {
-		what             string
-		policies, topics int
-		loads            []load
-	}{
-		{"One policy", 1, 0, []load{
-			{"MPUB to FIN, memory, 8 publishers and consumers", inMemory, passing},
-			{"MPUB to FIN, disk, 8 publishers and consumers", onDisk, passing},
-			{"single PUB, memory, 16 publishers", inMemory, func(d *daemon) (int, time.Duration, error) {
-				return publish(d.tcp, 16, withBody("PUB t", body), b.window)
-			}},
-		}},
-		{count(manyPolicies) + " policies on " + count(manyTopics) + " topics", manyPolicies, manyTopics, []load{
-			{"MPUB to FIN on one topic, memory, 8 publishers and consumers", inMemory, passing},
-			{"single PUB to all topics in turn, memory, 16 publishers", inMemory, func(d *daemon) (int, time.Duration, error) {
-				commands := make([][]byte, manyTopics)
-				for i := range commands {
-					commands[i] = withBody(fmt.Sprintf("PUB topic-%d", i), body)
-				}
-				return publishInTurn(d.tcp, 16, commands, b.window)
-			}},
-		}},
-	} {
-		for ; policies < setup.policies; policies++ {
-			if err := registries[enforcing].setPolicy(selector(policies)); err != nil {
-				return err
-			}
-		}
-		for _, l := range setup.loads {
-			b.costly(duel{sides: sides, what: setup.what + ": " + l.what, goal: policyGoal},
-				func(s side) (*daemon, error) {
-					if s.name == unrestricted {
-						return b.startEnforcing(s, registries[s.name], 0, setup.topics, l.flag)
-					}
-					return b.startEnforcing(s, registries[s.name], policies, setup.topics, l.flag)
-				}, l.run)
+	for i := range manyPolicies {
+		if err := registries[enforcing].setPolicy(fmt.Sprintf(unreachedPolicy, selector(i))); err != nil {
+			return err
 		}
 	}
+	policies := map[string]int{enforcing: manyPolicies}
+	start := func(s side) (*daemon, error) { return b.startWithManyTopics(s, registries[s.name], policies[s.name]) }
+
+	what := count(manyPolicies) + " policies on " + count(manyTopics) + " topics: "
+	b.costly(duel{sides: sides, what: what + "MPUB to FIN on one topic, memory, 8 publishers and consumers", goal: policyGoal}, start,
+		func(d *daemon) (int, time.Duration, error) { return pass(d.tcp, 8, b.window) })
+
+	commands := make([][]byte, manyTopics)
+	for i := range commands {
+		commands[i] = withBody(fmt.Sprintf("PUB topic-%d", i), make([]byte, messageSize))
+	}
+	b.costly(duel{sides: sides, what: what + "single PUB to all topics in turn, memory, 16 publishers", goal: policyGoal}, start,
+		func(d *daemon) (int, time.Duration, error) { return publishInTurn(d.tcp, 16, commands, b.window) })
 	return nil
 }
 
@@ -96,28 +73,35 @@ func selector(i int) string {
 	return fmt.Sprintf("topic-%d*", i)
 }
 
-// setPolicy sets a policy with an attempt limit, size limits and an age limit that no run reaches.
-func (n *node) setPolicy(topic string) error {
-	policy := fmt.Sprintf(`{"topic":%q,"max_attempts":100,"dead_letter_topic":"dead","max_depth":1000000000,"max_bytes":1000000000000,"max_age":"24h"}`, topic)
-	return eventually("the policy for "+topic+" is set", func() error { return wantOK(post(n.http, "/policy/set", policy)) })
+// unreachedPolicy takes a topic. It has an attempt limit, size limits and an age limit that no run reaches.
+const unreachedPolicy = `{"topic":%q,"max_attempts":100,"dead_letter_topic":"dead","max_depth":1000000000,"max_bytes":1000000000000,"max_age":"24h"}`
+
+// setPolicy sets a policy, which is given as JSON.
+func (n *node) setPolicy(policy string) error {
+	return eventually("the policy "+policy+" is set", func() error { return wantOK(post(n.http, "/policy/set", policy)) })
 }
 
-// startEnforcing starts an nsqd with topic t and the given number of other topics, each with one
-// channel. It waits until the nsqd has registered them, enforces the given number of policies
-// and is idle.
-func (b *bench) startEnforcing(s side, registry *node, policies, topics int, flag string) (*daemon, error) {
-	data, err := b.dataWithTopics(topics, 1)
+// startWithManyTopics starts an nsqd with topic t and manyTopics others, each with one channel, and
+// calls awaitEnforcing.
+func (b *bench) startWithManyTopics(s side, registry *node, policies int) (*daemon, error) {
+	data, err := b.dataWithTopics(manyTopics, 1)
 	if err != nil {
 		return nil, err
 	}
-	d, err := b.startNSQD(s, data, flag, "--lookupd-tcp-address="+registry.tcp)
+	d, err := b.startNSQD(s, data, inMemory, "--lookupd-tcp-address="+registry.tcp)
 	if err != nil {
 		return nil, err
 	}
 	if err := d.topic("t", 1); err != nil {
 		return nil, err
 	}
-	err = eventually("the nsqd is registered and enforces the policies", func() error {
+	return d, d.awaitEnforcing(registry, policies, manyTopics+1)
+}
+
+// awaitEnforcing waits until the nsqd enforces that many policies, has registered that many topics,
+// and is idle.
+func (d *daemon) awaitEnforcing(registry *node, policies, topics int) error {
+	err := eventually("the nsqd is registered and enforces the policies", func() error {
 		type producer struct {
 			TCPPort int `json:"tcp_port"`
 			Topics  []string
@@ -127,7 +111,7 @@ func (b *bench) startEnforcing(s side, registry *node, policies, topics int, fla
 			return err
 		}
 		if !slices.ContainsFunc(nodes.Producers, func(p producer) bool {
-			return strings.HasSuffix(d.tcp, ":"+strconv.Itoa(p.TCPPort)) && len(p.Topics) > topics
+			return strings.HasSuffix(d.tcp, ":"+strconv.Itoa(p.TCPPort)) && len(p.Topics) >= topics
 		}) {
 			return fmt.Errorf("%s does not list all topics of %s", registry.id, d.tcp)
 		}
@@ -141,9 +125,9 @@ func (b *bench) startEnforcing(s side, registry *node, policies, topics int, fla
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return d, d.awaitIdle()
+	return d.awaitIdle()
 }
 
 // awaitIdle waits until the nsqd uses almost no CPU time. With many topics, it applies the

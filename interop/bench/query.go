@@ -29,12 +29,20 @@ type answer struct {
 
 var client = &http.Client{Timeout: httpTimeout}
 
+// urlOf returns the URL of target. addr uses plain HTTP unless it starts with https://.
+func urlOf(addr, target string) string {
+	if strings.HasPrefix(addr, "https://") {
+		return addr + target
+	}
+	return "http://" + addr + target
+}
+
 func get(addr, target string) (answer, error) {
-	return readAnswer(client.Get("http://" + addr + target))
+	return readAnswer(client.Get(urlOf(addr, target)))
 }
 
 func post(addr, target, body string) (answer, error) {
-	return readAnswer(client.Post("http://"+addr+target, "application/json", strings.NewReader(body)))
+	return readAnswer(client.Post(urlOf(addr, target), "application/json", strings.NewReader(body)))
 }
 
 // getJSON decodes the response to a successful GET into v.
@@ -172,28 +180,28 @@ func (b *bench) profile(name string, nodes cluster, leader *node, measure func()
 		if n == leader {
 			role = "leader"
 		}
-		go func() {
-			for _, p := range []struct{ kind, target string }{
-				{"cpu", fmt.Sprintf("/debug/pprof/profile?seconds=%d", profileSeconds)},
-				{"allocs", "/debug/pprof/heap"}, // pprof -sample_index=alloc_space
-			} {
-				a, err := get(n.http, p.target)
-				if err := wantOK(a, err); err != nil {
-					errs <- err
-					return
-				}
-				path := filepath.Join(b.profiles, fmt.Sprintf("%s-%s-%s-%s.pprof", name, role, n.id, p.kind))
-				if err := os.WriteFile(path, a.body, 0o644); err != nil {
-					errs <- err
-					return
-				}
-			}
-			errs <- nil
-		}()
+		go func() { errs <- saveProfiles(n.http, filepath.Join(b.profiles, name+"-"+role+"-"+n.id)) }()
 	}
 	err := measure()
 	for range nodes {
 		err = errors.Join(err, <-errs)
 	}
 	return err
+}
+
+// saveProfiles writes the profiles of the daemon at addr to prefix-cpu.pprof and prefix-allocs.pprof.
+func saveProfiles(addr, prefix string) error {
+	for _, p := range []struct{ kind, target string }{
+		{"cpu", fmt.Sprintf("/debug/pprof/profile?seconds=%d", profileSeconds)},
+		{"allocs", "/debug/pprof/heap"}, // pprof -sample_index=alloc_space
+	} {
+		a, err := get(addr, p.target)
+		if err := wantOK(a, err); err != nil {
+			return err
+		}
+		if err := os.WriteFile(prefix+"-"+p.kind+".pprof", a.body, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }

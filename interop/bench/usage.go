@@ -1,6 +1,10 @@
 package main
 
-import "time"
+import (
+	"time"
+
+	"nsqraft/interop/host"
+)
 
 // usage is the resource usage of a process.
 type usage struct {
@@ -9,6 +13,14 @@ type usage struct {
 	peakResident  int64
 	read, written int64 // bytes by system calls: sockets, files, logs
 	stopped       bool  // by SIGSTOP
+}
+
+// usageOf returns the resource usage of p so far.
+func usageOf(p *host.Process) (usage, error) {
+	if err := p.Alive(); err != nil {
+		return usage{}, err
+	}
+	return usageOfPID(p.PID())
 }
 
 // since returns the difference between u and earlier.

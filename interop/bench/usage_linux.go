@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -8,8 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"nsqraft/interop/host"
 )
 
 // cpuTime reads the CPU clock of a process. It has nanosecond resolution, whereas the times in
@@ -23,13 +22,25 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(t.Nano()), nil
 }
 
-// usageOf returns the resource usage of p so far.
-func usageOf(p *host.Process) (usage, error) {
-	var u usage
-	if err := p.Alive(); err != nil {
-		return u, err
+// childProcesses returns the running children of this process, whose data is in dir.
+func childProcesses(dir string) (processes, error) {
+	children := processes{dir: dir}
+	entries, err := os.ReadDir("/proc")
+	for _, entry := range entries {
+		status := "/proc/" + entry.Name() + "/status"
+		pid, nameErr := strconv.Atoi(entry.Name())
+		parent, parentErr := procValue(status, "PPid")
+		_, memoryErr := procValue(status, "VmRSS") // a process that has exited has none
+		if cmp.Or(nameErr, parentErr, memoryErr) == nil && int(parent) == os.Getpid() {
+			children.pids = append(children.pids, pid)
+		}
 	}
-	proc := fmt.Sprintf("/proc/%d/", p.PID())
+	return children, err
+}
+
+func usageOfPID(pid int) (usage, error) {
+	var u usage
+	proc := fmt.Sprintf("/proc/%d/", pid)
 	stat, err := os.ReadFile(proc + "stat")
 	if err != nil {
 		return u, err
@@ -37,7 +48,7 @@ func usageOf(p *host.Process) (usage, error) {
 	// The name in parentheses may hold anything; field 3 follows it.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	u.stopped = fields[0] == "T"
-	if u.cpu, err = cpuTime(p.PID()); err != nil {
+	if u.cpu, err = cpuTime(pid); err != nil {
 		return u, err
 	}
 	if u.resident, err = procValue(proc+"status", "VmRSS"); err != nil {

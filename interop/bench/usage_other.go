@@ -2,14 +2,12 @@
 
 package main
 
-import (
-	"errors"
+import "errors"
 
-	"nsqraft/interop/host"
-)
+var errNoProcfs = errors.New("measuring process resource usage requires Linux")
 
-func usageOf(p *host.Process) (usage, error) {
-	return usage{}, errors.New("measuring process resource usage requires Linux")
-}
+func childProcesses(string) (processes, error) { return processes{}, errNoProcfs }
+
+func usageOfPID(int) (usage, error) { return usage{}, errNoProcfs }
 
 func loadAverage() string { return "unknown" }

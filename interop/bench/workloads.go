@@ -128,21 +128,13 @@ func measureIdle(b *bench) error {
 func (b *bench) compareWorkload(w workload, c configuration, column string, metrics []metric) {
 	sides := b.sides()
 	t := trial{name: w.name + ", " + column, ours: sides[0], peers: sides[1:], rounds: cmp.Or(w.rounds, usualRounds)}
-	for _, m := range metrics {
-		f := m.figure
-		f.what = t.name + ": " + m.what
-		t.figures = append(t.figures, f)
-	}
+	t.figures = figuresOf(t.name, metrics)
 	t.measure = func(s side) ([]float64, error) {
 		result, err := b.runWorkload(w, c, s)
 		if err != nil {
 			return nil, err
 		}
-		var values []float64
-		for _, m := range metrics {
-			values = append(values, m.of(result))
-		}
-		return values, nil
+		return result.values(metrics), nil
 	}
 	o, ok := b.try(t)
 	if !ok {

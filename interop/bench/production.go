@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"nsqraft/internal/testing/shipped"
+	"nsqraft/interop/outage"
+)
+
+// The products in the group production.
+const ourProduct, rabbitMQ, jetStream = "nsqraft", "RabbitMQ", "JetStream"
+
+var allPeers = []string{rabbitMQ, jetStream}
+
+const (
+	// productionGoal is the lowest acceptable throughput, relative to the faster peer.
+	productionGoal = 3
+	// A peer stores peerCopies of a message. Every product must sync syncedCopies before it acknowledges.
+	peerCopies, syncedCopies = 3, 2
+)
+
+// The figures of the two loads.
+var (
+	saturatedMetrics = slices.Concat([]metric{throughputMetric}, latencyMetrics, []metric{cpuMetric, memoryMetric})
+	lightMetrics     = slices.Concat(publishLatencyMetrics, latencyMetrics, []metric{coreShareMetric, fsyncsPerPublishMetric})
+
+	productionFigures = slices.Concat(figuresOf("Saturated", saturatedMetrics), figuresOf(lightLoad, lightMetrics))
+)
+
+// parsePeers parses the value of -peers.
+func parsePeers(list string) (peers []string, err error) {
+	if list == "none" {
+		return nil, nil
+	}
+	for name := range strings.SplitSeq(list, ",") {
+		i := slices.IndexFunc(allPeers, func(peer string) bool { return strings.EqualFold(peer, name) })
+		if i < 0 || slices.Contains(peers, allPeers[i]) {
+			return nil, fmt.Errorf("unknown or repeated peer %q; use %s or none", name, strings.Join(allPeers, ", "))
+		}
+		peers = append(peers, allPeers[i])
+	}
+	return peers, nil
+}
+
+// measureProduction runs the services workload on the cluster of deploy/production and on its peers.
+func measureProduction(b *bench) error {
+	_, countErr := fsyncTracepoint(b.temp)
+	if err := cmp.Or(outage.Available(), countErr); err != nil {
+		b.report.add(row{Group: b.group, What: "Production", Verdict: notMeasured, Note: err.Error()})
+		return nil
+	}
+	settings, err := shipped.Read(shipped.Production)
+	if err := cmp.Or(err, b.buildNSQDs(), b.buildNSQCtl()); err != nil {
+		return err
+	}
+	peers, err := b.productionPeers()
+	if err != nil {
+		return err
+	}
+
+	versions := make(map[side]string)
+	o, ok := b.try(trial{
+		name: "Production", figures: productionFigures, ours: side{name: ourProduct, bin: b.nsqdBinary}, peers: peers, rounds: usualRounds,
+		measure: func(s side) ([]float64, error) {
+			result, err := b.runProduction(s)
+			versions[s] = result.Version
+			return result.Figures, err
+		},
+	})
+	if !ok {
+		return nil
+	}
+
+	var copies []string
+	for _, s := range peers {
+		copies = append(copies, fmt.Sprintf("%s %s: %d / %d", s.name, versions[s], peerCopies, syncedCopies))
+	}
+	b.report.add(row{
+		Group: b.group, What: "Copies: stored / required for an acknowledgement",
+		Ours: settings.NSQD.Value("copies") + " / " + settings.NSQD.Value("copies-required"), Peer: strings.Join(copies, "; "),
+	})
+	b.report.add(productionRows(b.group, o, peers)...)
+	return nil
+}
+
+// productionPeers returns the sides of -peers. It reports and omits a peer that is not installed.
+func (b *bench) productionPeers() (peers []side, err error) {
+	if slices.Contains(b.peers, rabbitMQ) {
+		if script, err := exec.LookPath(b.rabbitMQ); err == nil {
+			peers = append(peers, side{name: rabbitMQ, bin: script})
+		} else {
+			note := b.rabbitMQ + " was not found; install Debian's rabbitmq-server, or set -rabbitmq"
+			b.report.add(row{Group: b.group, What: "Comparison with RabbitMQ", Verdict: notMeasured, Note: note})
+		}
+	}
+	if slices.Contains(b.peers, jetStream) {
+		server, err := b.buildNATS()
+		if err != nil {
+			return nil, err
+		}
+		peers = append(peers, side{name: jetStream, bin: server})
+	}
+	return peers, nil
+}
+
+// runProduction measures s once, on new hosts. It keeps the logs and data of a failed run.
+func (b *bench) runProduction(s side) (siteResult, error) {
+	dir, err := filepath.Abs(b.path(s.name + "-site"))
+	if err != nil {
+		return siteResult{}, err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return siteResult{}, err
+	}
+	run := siteRun{Product: s.name, Server: s.bin, NSQLookupd: b.binary, NSQCtl: b.nsqctl, Dir: dir, Window: b.window}
+	if s.baseline {
+		run.NSQLookupd = filepath.Join(b.baseline, "nsqlookupd")
+	} else if s.name == ourProduct {
+		run.Profiles = b.profiles
+	}
+
+	begun := time.Now()
+	result, err := isolatedSite.Run(run)
+	if err != nil {
+		return result, err
+	}
+	fmt.Fprintf(os.Stderr, "  %v: %v in a run of %v\n", s, rates(result.Figures[:1]), time.Since(begun).Round(time.Second))
+	if !b.keep {
+		os.RemoveAll(dir) // the next run does not pay for writing this one's cached data
+	}
+	return result, nil
+}
+
+// productionRows compares each figure with the peer whose median is the best. The throughput has
+// a verdict only if all peers were measured.
+func productionRows(group string, o outcome, peers []side) (rows []row) {
+	for n, f := range productionFigures {
+		var best rates
+		var results []string
+		for i, s := range peers {
+			theirs := o.peers[i][n]
+			results = append(results, s.name+" "+f.show(theirs))
+			if best == nil || (theirs.median() < best.median()) == f.smaller {
+				best = theirs
+			}
+		}
+
+		r := row{Group: group, What: f.what, Ours: f.show(o.ours[n]), Peer: strings.Join(results, "; ")}
+		if best != nil {
+			ratio := o.ours[n].over(best)
+			r.Ratio, r.Worse = ratio.ratioText(), worse(ratio.median(), f.smaller)
+			if n == 0 && len(peers) == len(allPeers) {
+				r.Goal, r.Verdict = fmt.Sprint("≥ ", productionGoal), verdict(ratio.median() >= productionGoal)
+			}
+		}
+		rows = append(rows, r)
+	}
+	return rows
+}
