@@ -121,6 +121,9 @@ func checkForcedShutdowns(t *testing.T, profile shipped.Profile, newVolume func(
 
 	d.MustStop() // a damaged segment is renamed only when it is released
 	harness.NoBadFiles(t, v.Dir)
+	if d.Logs("is damaged from byte", 0)() == nil {
+		t.Error("nsqd has reported a damaged segment after a power failure")
+	}
 }
 
 // cutPowerUnderLoad restarts d after a power failure, and returns the acknowledged bodies of each topic.
