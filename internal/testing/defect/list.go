@@ -61,6 +61,16 @@ const (
 	EmptyCheckpoint  Defect = "empty-checkpoint"
 	KeepUncommitted  Defect = "keep-uncommitted"
 	UnsyncedRecovery Defect = "unsynced-recovery"
+
+	// nsqd: the order and the failures of fsyncs.
+	ReuseFailedRange  Defect = "reuse-failed-range"
+	UnloggedChecksums Defect = "unlogged-checksums"
+	UnsyncedBacklog   Defect = "unsynced-backlog"
+
+	// nsqd: the state that operators read.
+	AllDeferred    Defect = "all-deferred"
+	ForgetPause    Defect = "forget-pause"
+	ImportUnpaused Defect = "import-unpaused"
 )
 
 // A Description explains a defect in one sentence.
@@ -89,6 +99,12 @@ var Simulated = []Description{
 	{EmptyCheckpoint, "a checkpoint of the redo log syncs no queue file"},
 	{KeepUncommitted, "recovery keeps the uncommitted end of a queue file"},
 	{UnsyncedRecovery, "recovery does not sync the queue files"},
+	{ReuseFailedRange, "the redo log overwrites a range whose fsync has failed, without discarding it first"},
+	{UnloggedChecksums, "the redo log restores messages without their checksums, and a merge then takes them for damaged"},
+	{UnsyncedBacklog, "a topic saves its read position before its channels have synced the messages"},
+	{AllDeferred, "the statistics count every unread message as deferred"},
+	{ForgetPause, "a start ignores the pause of a channel in nsqd.dat"},
+	{ImportUnpaused, "a failover drops the pauses of the queues that it creates"},
 }
 
 // All lists the defects that nsqdrill must find.

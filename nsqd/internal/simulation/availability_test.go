@@ -26,7 +26,7 @@ func runScript(t *testing.T, script func(*world, *rand.Rand) error) {
 			w := &world{config: config{
 				Hosts: 3, Replicated: true, Required: true, SyncEvery: []int64{1, 2500}[seed%2], SegmentSize: 256 << 10,
 				TakeoverAfter: 5 * time.Second, Latency: pick(rng, simdisk.SolidState, simdisk.Rotating), LargestBody: 500,
-				Backlog: true, ParkThreshold: pick(rng, 0, 4),
+				Backlog: true, CommitInterval: 30 * time.Second, ParkThreshold: pick(rng, 0, 4),
 			}}
 			var endBacklog, endPublishers func()
 			w.running, w.abort = context.WithCancelCause(context.Background())

@@ -15,8 +15,10 @@ import (
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
-// detectionTime is how long an nsqd may take to notice that its disk has failed.
-const detectionTime = 20 * time.Second
+// detectionTime returns how long an nsqd may take to notice that its disk has failed.
+func (c config) detectionTime() time.Duration {
+	return max(c.TakeoverAfter, 10*time.Second) + 10*time.Second
+}
 
 // checkBudgets checks that copies take at most half of each disk, which is the default of
 // --copies-disk-percent. A compaction may briefly need a little more.
@@ -51,7 +53,7 @@ func (w *world) checkVerdict() (err error) {
 	start, quiet := time.Now(), w.watchFaults()
 	for range 3 { // a count can miss the messages that are being read or moved
 		w.mu.Lock()
-		detected := start.Sub(w.dataLoss) > detectionTime
+		detected := start.Sub(w.dataLoss) > w.detectionTime()
 		w.mu.Unlock()
 		v := w.view()
 		verdict := dataSafety(v)
@@ -105,8 +107,10 @@ func (w *world) queued(selected func(*host) *process) (counts map[channel]int, p
 					places = append(places, fmt.Sprintf("%d in %s/%s on %v", n, t.Name, c.Name, h))
 				}
 			}
-			if w.Shared && t.Name == deadLetters.topic { // an upper bound for either source
-				counts[ordersB] += counts[ordersA] - before
+			for _, c := range w.channels() {
+				if t.Name == w.deadLetters().topic && c != ordersA && w.hasDeadLetters(c) { // an upper bound for each source
+					counts[c] += counts[ordersA] - before
+				}
 			}
 		}
 	}
@@ -128,7 +132,9 @@ func (w *world) checkDelivered() error {
 func (w *world) checkRecovered() error {
 	w.cleanUp()
 	for _, h := range w.hosts {
-		h.currentDisk().RemoveFiles(preservesDamage) // they can fill a small disk
+		if err := h.checkBadFiles(); err != nil {
+			return err
+		}
 		p := h.serving()
 		if p == nil {
 			return fmt.Errorf("progress: %v is not running", h)
@@ -150,6 +156,27 @@ func (w *world) checkRecovered() error {
 	for _, h := range w.hosts {
 		if err := w.checkFreed(h); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkBadFiles checks that nsqd reports no damage, unless a fault may have caused some. The operator then
+// removes the .bad files, because they can fill a small disk. See badFile.
+func (h *host) checkBadFiles() error {
+	d := h.currentDisk()
+	if h.is(&h.corrupted) || h.is(&h.failedReads) || h.w.SyncEvery > 1 && h.is(&h.failedDisk) {
+		d.RemoveFiles(preservesDamage)
+		return nil
+	}
+	for path := range d.Files() {
+		if preservesDamage(path) {
+			return fmt.Errorf("damage: %v keeps %s, although no fault has damaged a file", h, path)
+		}
+	}
+	if p := h.serving(); p != nil {
+		if n := p.server.Stats(stats.Filter{}).Damage.Messages; n > 0 {
+			return fmt.Errorf("damage: %v reports %d damaged messages, although no fault has damaged a file", h, n)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ const (
 func (w *world) startClients(p *process, rng *rand.Rand) {
 	to := clusterinfo.Targets{NSQDs: []string{p.host.httpAddress()}}
 	for _, c := range w.channels() {
-		if c == deadLetters && w.tailsDeadLetters() { // its consumer creates it at the end
+		if c == w.deadLetters() && w.tailsDeadLetters() { // its consumer creates it at the end
 			w.tasks.Go(func() { w.tailDeadLetters(p) })
 			continue
 		}
@@ -44,13 +44,13 @@ func (w *world) startClients(p *process, rng *rand.Rand) {
 		}
 		rng := fork(rng)
 		w.tasks.Go(func() {
-			if c == ordersOld || c == ordersB && w.Backlog || c == deadLetters && (w.Backlog || w.Abandoned) {
+			if c == ordersOld || c == ordersB && w.Backlog || c == w.deadLetters() && (w.Backlog || w.Abandoned) {
 				<-w.backlog.Done()
 			}
 			if w.Flood && c.topic == ordersA.topic {
 				ctxtime.Sleep(p.alive, upTo(rng, lateConsumers))
 			}
-			if slices.Contains(w.channels(), c) && (c != deadLetters || !w.Shared) {
+			if slices.Contains(w.channels(), c) && (c != w.deadLetters() || !w.Shared) {
 				w.reconnect(p, func(conn *clientConn) error { return w.consume(conn, c, rng) })
 			}
 		})
@@ -104,7 +104,7 @@ func (w *world) publish(conn *clientConn, p *process, rng *rand.Rand) (int, erro
 // publishTo is publish for the given topic, number of messages and delay. size returns the size of each body.
 func (w *world) publishTo(conn *clientConn, p *process, topic string, count int, delay time.Duration, size func() int) (int, error) {
 	// A finish may not have arrived yet, so only half of the limit is certainly within it.
-	overflows := w.DropOldest && topic == eventsA.topic && w.ledger.unfinished(eventsA)+count > maxDepth/2
+	overflows := w.DropOldest && topic == eventsA.topic && w.ledger.unfinished(p.host, eventsA)+count > maxDepth/2
 	if overflows && !w.Overflows {
 		return 0, nil
 	}
@@ -123,7 +123,7 @@ func (w *world) publishTo(conn *clientConn, p *process, topic string, count int,
 		messages = append(messages, w.ledger.publish(p.host, channels, size(), delay))
 	}
 	if overflows {
-		w.ledger.excuse(dropped, func(_ *message, c channel) bool { return c == eventsA })
+		w.ledger.excuse(dropped, func(m *message, c channel) bool { return c == eventsA && m.mayBeOn(p.host) })
 	}
 	w.excuseRemovals()
 	if err := conn.publish(topic, messages, delay); err != nil {
@@ -163,7 +163,7 @@ func (w *world) consume(conn *clientConn, c channel, rng *rand.Rand) error {
 		if pace > 0 {
 			ctxtime.Sleep(w.backlog, pace)
 		}
-		failing := m != nil && w.backlog.Err() == nil && c != deadLetters
+		failing := m != nil && w.backlog.Err() == nil && c != w.deadLetters()
 		switch luck := rng.IntN(100); {
 		case failing && w.fails(c, m): // becomes a dead letter
 			fmt.Fprintf(conn, "REQ %s %d\n", id, between(rng, 10*time.Millisecond, 2*time.Second).Milliseconds())

@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -10,29 +11,30 @@ import (
 	"time"
 
 	"nsqraft/internal/api/policy"
-	"nsqraft/nsqd"
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A config is the set of features that a seed enables.
 type config struct {
-	Opening       string
-	Packaged      bool // the flags of deploy/: --sync-every=1, and the default sizes
-	Hosts         int
-	Replicated    bool
-	Required      bool // --copies-required=2
-	Mixed         bool // the last host runs with --copies=1
-	SyncEvery     int64
-	MemQueueSize  int64
-	MemQueueBytes int64
-	SegmentSize   int64
-	TakeoverAfter time.Duration
-	AfterStop     time.Duration // --takeover-after-stop
-	SmallDisks    bool
-	Latency       simdisk.Latency
-	LargestBody   int
-	HugeBodies    bool // a few bodies have up to hugeBody bytes
-	Tenants       int  // further topics, with one channel each
+	Opening        string
+	Profile        shipped.Profile // empty for random flags
+	Hosts          int
+	Replicated     bool
+	Required       bool // --copies-required=2
+	Mixed          bool // the last host runs with --copies=1
+	SyncEvery      int64
+	MemQueueSize   int64
+	MemQueueBytes  int64
+	SegmentSize    int64
+	TakeoverAfter  time.Duration
+	AfterStop      time.Duration // --takeover-after-stop
+	SmallDisks     bool
+	Latency        simdisk.Latency
+	CommitInterval time.Duration // of the file system's journal
+	LargestBody    int
+	HugeBodies     bool // a few bodies have up to hugeBody bytes
+	Tenants        int  // further topics, with one channel each
 
 	CompactThreshold, ParkThreshold int   // see queue.Probe
 	RedoSize                        int64 // likewise
@@ -44,10 +46,11 @@ type config struct {
 	Requeues  bool
 	Flood     bool // see flood_test.go
 
-	MaxAttempts     bool // on orders/a
-	MaxAge          bool // on orders/a
-	Shared          bool // MaxAttempts also applies to orders/b; see dead_letters_test.go
-	Reject          bool // on orders/b
+	MaxAttempts     bool   // on orders/a
+	MaxAge          bool   // on orders/a
+	Shared          bool   // MaxAttempts also applies to orders/b; see dead_letters_test.go
+	Reject          bool   // on orders/b
+	DeadLetterTopic string // of the profile
 	DeadLetterLimit bool
 	DropOldest      bool // on events/a
 	Overflows       bool // publishers exceed that limit
@@ -73,6 +76,7 @@ func newConfig(rng *rand.Rand) config {
 		SmallDisks: seldom(), Latency: pick(rng, simdisk.SolidState, simdisk.Rotating), LargestBody: pick(rng, 50, 500, 5000),
 		Backlog: half(), Abandoned: half(), Lagging: seldom(), Deferrals: half(), Requeues: half(),
 		MaxAttempts: half(), MaxAge: seldom(), Reject: seldom(), DeadLetterLimit: seldom(), DropOldest: half(), Overflows: seldom(),
+		CommitInterval: 30 * time.Second,
 	}
 	if c.Replicated {
 		c.Required, c.Mixed, c.AfterStop = seldom(), c.Hosts > 2 && seldom(), pick(rng, 0, 15*time.Second)
@@ -104,16 +108,17 @@ func (c *config) vary(seed uint64) opening {
 			c.Actions = append(c.Actions, a.name)
 		}
 	}
-	c.Packaged = seed%3 == 0
 	c.SyncEvery = pick[int64](rng, 1, 2500, 2500, 2500, 2500, 2500)
-	if c.Packaged {
-		defaults := nsqd.DefaultOptions()
-		c.SyncEvery, c.SegmentSize = 1, defaults.MaxBytesPerFile
-		c.MemQueueSize, c.MemQueueBytes = defaults.MemQueueSize, int64(defaults.MemQueueBytes)
-		if rng.IntN(2) == 0 { // the chart can enable it
-			c.disableReplication()
-		}
+	c.CommitInterval = pick(rng, 5*time.Second, 30*time.Second) // the defaults of ext4 and XFS
+
+	c.Profile = profileOf(seed)
+	if c.Profile != "" {
+		c.applyProfile()
 	}
+	if c.Profile == shipped.Packaged && rng.IntN(4) > 0 { // the chart can enable it
+		c.disableReplication()
+	}
+
 	o := openings[seed%uint64(len(openings))]
 	if o.run != nil {
 		c.Opening = o.name
@@ -144,7 +149,10 @@ func (c config) diskSize(rng *rand.Rand) int64 {
 }
 
 func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
-	source := policy.Policy{Selector: ordersA.selector(), DeadLetterTopic: deadLetters.topic}
+	if c.production() {
+		return profiles[c.Profile].policies
+	}
+	source := policy.Policy{Selector: ordersA.selector(), DeadLetterTopic: c.deadLetters().topic}
 	if c.MaxAttempts {
 		source.MaxAttempts = maxAttempts
 	}
@@ -159,13 +167,13 @@ func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
 		second.MaxBytes, second.Overflow = int64(maxDepth*c.LargestBody), policy.Reject
 	}
 	if c.Shared {
-		second.MaxAttempts, second.DeadLetterTopic = maxAttempts, deadLetters.topic
+		second.MaxAttempts, second.DeadLetterTopic = maxAttempts, c.deadLetters().topic
 	}
 	if c.Reject || c.Shared {
 		all = append(all, second)
 	}
 	if c.DeadLetterLimit {
-		all = append(all, policy.Policy{Selector: deadLetters.selector(), MaxDepth: 10, Overflow: policy.Reject})
+		all = append(all, policy.Policy{Selector: c.deadLetters().selector(), MaxDepth: 10, Overflow: policy.Reject})
 	}
 	if c.DropOldest {
 		all = append(all, policy.Policy{Selector: eventsA.selector(), MaxDepth: maxDepth, Overflow: policy.DropOldest})
@@ -181,13 +189,21 @@ func (c config) policies(maxAge time.Duration) (all []policy.Policy) {
 type channel struct{ topic, name string }
 
 var (
-	ordersA     = channel{"orders", "a"}
-	ordersB     = channel{"orders", "b"}
-	ordersOld   = channel{"orders", "old"}
-	eventsA     = channel{"events", "a"}
-	eventsIdle  = channel{"events", "idle"}
-	deadLetters = channel{"unprocessed", "a"} // of orders/a, and with Shared of orders/b; a catch-up sends it last
+	ordersA    = channel{"orders", "a"}
+	ordersB    = channel{"orders", "b"}
+	ordersOld  = channel{"orders", "old"}
+	eventsA    = channel{"events", "a"}
+	eventsIdle = channel{"events", "idle"}
 )
+
+// deadLetterChannel is the name of the channel in the dead-letter topic, and of no other.
+const deadLetterChannel = "letters"
+
+// deadLetters returns the channel with the dead letters of orders/a, and with Shared of orders/b. A catch-up sends
+// the default topic last.
+func (c config) deadLetters() channel {
+	return channel{cmp.Or(c.DeadLetterTopic, "unprocessed"), deadLetterChannel}
+}
 
 func tenant(n int) channel { return channel{fmt.Sprint("tenant", n), "a"} }
 
@@ -196,7 +212,7 @@ func (c channel) selector() policy.Selector { return policy.Selector{Topic: c.to
 
 // account returns the channel on whose behalf c holds messages.
 func (c channel) account() channel {
-	if c == deadLetters {
+	if c.name == deadLetterChannel {
 		return ordersA
 	}
 	return c

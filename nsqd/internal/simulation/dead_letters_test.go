@@ -24,6 +24,11 @@ import (
 // letter is thus finished only after a redrive, and counts as lost in its source if it reaches another
 // channel.
 
+// hasDeadLetters reports whether the dead-letter topic may receive messages of c.
+func (w *world) hasDeadLetters(c channel) bool {
+	return c == ordersA || c == ordersB && w.Shared || w.production() && c.name != deadLetterChannel
+}
+
 // fails reports whether the consumers of c requeue the message until it becomes a dead letter.
 func (w *world) fails(c channel, m *message) bool {
 	return c == ordersA && w.MaxAttempts && m.serial%7 == 0 || c == ordersB && w.Shared && m.serial%5 == 0
@@ -36,7 +41,7 @@ func deadLetterPages[T any](w *world, h *host, method, path, queue string, query
 		return w.clients.Dial(ctx, address)
 	}}
 	client := &http.Client{Transport: transport, Timeout: 30 * time.Second}
-	query.Set("topic", deadLetters.topic)
+	query.Set("topic", w.deadLetters().topic)
 	if queue != "" {
 		query.Set("channel", queue)
 	}
@@ -69,7 +74,7 @@ func deadLetterPages[T any](w *world, h *host, method, path, queue string, query
 }
 
 // deadLetterQueues are the queues of the dead-letter topic, in the order in which messages pass them.
-var deadLetterQueues = []string{"", deadLetters.name}
+var deadLetterQueues = []string{"", deadLetterChannel}
 
 // auditDeadLetters checks the origins in a queue of a host, and returns the messages that have none.
 func (w *world) auditDeadLetters(h *host, queue string) (unknown []wire.Message) {
@@ -92,7 +97,7 @@ func (w *world) checkOrigin(h *host, dead wire.Message) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	source, m := channel{o.Topic, o.Channel}, l.findLocked(dead.Body)
-	valid := source == ordersA || source == ordersB && w.Shared
+	valid := w.hasDeadLetters(source)
 	if o.Reason == wire.ReasonExpired {
 		valid = source == ordersA && w.MaxAge
 	} else {
@@ -164,7 +169,7 @@ func (w *world) excuseUnknownOrigin(h *host, dead wire.Message) error {
 	m := l.findLocked(dead.Body)
 	damaged := w.originsCorrupt.Load()
 	switch intact := m != nil && bytes.Equal(dead.Body, m.body()); {
-	case !intact && l.mayTearLocked(h):
+	case !intact && l.mayTearLocked(h) && l.looksTornLocked(ordersA, dead.Body):
 	case intact && (damaged || m.moved):
 		l.excuseLocked(removed, func(other *message, c channel) bool { return other == m && (c == ordersA || damaged && c == ordersB) })
 	default:

@@ -20,18 +20,22 @@ var failedSeed = regexp.MustCompile(`--- FAIL: TestSimulation/(seed=\d+)`)
 
 // checksOf returns the pattern of the violations that the defect can cause.
 func checksOf(d defect.Defect) *regexp.Regexp {
-	checks := "loss|status|idle"
+	checks := "loss|status|stats|idle"
 	switch d {
-	case defect.UnsyncedLog, defect.EmptyCheckpoint, defect.UnsyncedRecovery:
-		checks += "|corruption|deferral"
+	case defect.UnsyncedLog, defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange:
+		checks += "|corruption|deferral|damage"
 	case defect.TruncatedCopies, defect.KeepUncommitted:
-		checks = "corruption"
+		checks = "corruption|damage"
 	case defect.ImportUndeferred, defect.ForgetDelays:
-		checks = "deferral"
+		checks = "deferral|stats"
 	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions:
 		checks = "duplicates|deferral|attempts"
 	case defect.ForgetAttempts:
 		checks = "attempts"
+	case defect.UnloggedChecksums:
+		checks = "damage"
+	case defect.AllDeferred, defect.ForgetPause, defect.ImportUnpaused:
+		checks = "stats"
 	case defect.WideRanges:
 		checks += "|deferral"
 	}
@@ -52,6 +56,14 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
 		return !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
+	case defect.On(defect.ReuseFailedRange):
+		return c.Opening == "lost writes"
+	case defect.On(defect.UnloggedChecksums):
+		return c.production()
+	case defect.On(defect.UnsyncedBacklog):
+		return c.Opening == "unsynced backlog"
+	case defect.On(defect.ImportUnpaused):
+		return c.Opening == "inspection" && c.Replicated
 	case defect.On(defect.LastIdleAnswer):
 		return c.MaxIdle > 0
 	}

@@ -29,28 +29,19 @@ func (r response) missed() bool {
 // A scope selects messages. The ledger's mutex is held.
 type scope func(*message) bool
 
-func noMessages(*message) bool { return false }
-
-// replicatedMessages is the scope of a fault between the daemons.
-func (w *world) replicatedMessages(*message) bool { return w.Replicated }
-
-// mayHave is the scope of a fault on the host. Any host can become a replica while the fault lasts.
-func (h *host) mayHave(m *message) bool { return m.origin == h || h.w.Replicated }
-
 // A fault may repeat the messages in its scope that were published before its end. See repeated.
 type fault struct {
-	scope   scope
-	ended   time.Time // zero while it lasts
-	crashed time.Time // the time of a kill; zero for another fault
+	scope scope
+	// It undoes no response from before since, or for a message that has failed over, from before sinceFailedOver.
+	since, sinceFailedOver time.Time
+	ended                  time.Time // zero while it lasts
 }
 
 // fault records the start of a fault, and returns the function that ends it.
-func (l *ledger) fault(s scope) (end func()) { return l.addFault(&fault{scope: s}) }
-
-func (l *ledger) addFault(f *fault) (end func()) {
+func (l *ledger) fault(f fault) (end func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.faults = append(l.faults, f)
+	l.faults = append(l.faults, &f)
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -67,12 +58,11 @@ func (l *ledger) begun() int {
 
 // faultsOfLocked returns the number of faults that may have repeated m, or 0 if none can have undone the response.
 func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
-	// After a second fault, even a graceful restart, an outdated copy can fail over.
-	undone := m.origin.w.Replicated && len(l.faults) > 1
+	undone := false
 	for _, f := range l.faults {
 		if f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published)) {
 			n++
-			undone = undone || f.crashed.Before(r.at.Add(storeTime)) // see recentChange
+			undone = undone || !r.at.Before(f.since) || m.failedOver() && !r.at.Before(f.sinceFailedOver)
 		}
 	}
 	if !undone {
@@ -95,10 +85,22 @@ func (l *ledger) mayTearLocked(h *host) bool {
 	return slices.ContainsFunc(l.torn, func(t *host) bool { return t == h || t.replicates })
 }
 
-// looksTorn reports whether zeros can explain a body that differs from that of m, which may be nil. They are in
-// the body, or in the upper bytes of the record's length.
-func looksTorn(m *message, body []byte) bool {
-	return m == nil || bytes.Contains(body, []byte{0}) || (serialSize+m.size-len(body))%256 == 0 && len(body) < m.size
+// looksTornLocked reports whether zeros can turn a message of the channel into the body. They may have replaced
+// its serial number.
+func (l *ledger) looksTornLocked(c channel, body []byte) bool {
+	return slices.ContainsFunc(l.messages, func(m *message) bool { return m.fates[c.account()] != nil && m.tearsInto(body) })
+}
+
+// recordOverhead is the part of a record's length that is not its body.
+const recordOverhead = 26
+
+// tearsInto reports whether the body is that of m with zeros in it, or in the upper bytes of its record's length.
+func (m *message) tearsInto(body []byte) bool {
+	length := recordOverhead + serialSize + m.size
+	if !slices.Contains([]int{length, length & 0xffff, length & 0xff}, recordOverhead+len(body)) {
+		return false
+	}
+	return slices.EqualFunc(body, m.body()[:len(body)], func(got, want byte) bool { return got == want || got == 0 })
 }
 
 // deliver checks a delivery by a host. It returns nil without an error for a body that a fault was allowed to tear.
@@ -108,24 +110,29 @@ func (l *ledger) deliver(h *host, c channel, attempts uint16, body []byte) (*mes
 	m := l.findLocked(body)
 	intact := m != nil && bytes.Equal(body[serialSize:], m.filling())
 	switch {
-	case !intact && l.mayTearLocked(h) && looksTorn(m, body):
+	case !intact && l.mayTearLocked(h) && l.looksTornLocked(c, body):
 		return nil, nil
 	case !intact:
 		return nil, fmt.Errorf("corruption: %v on %v delivered a body of %d bytes that was never published: %v", c, h, len(body), m)
 	case m.fates[c.account()] == nil:
 		return nil, fmt.Errorf("corruption: %v on %v delivered a message of another channel: %v", c, h, m)
-	case c == deadLetters, m.mayBeEarly:
+	}
+
+	f := m.fates[c.account()]
+	f.delivered = true
+	switch {
+	case c.name == deadLetterChannel, m.mayBeEarly:
 		return m, nil
 	case time.Now().Before(m.due):
 		return nil, fmt.Errorf("deferral: %v on %v delivered %v before its deadline %s", c, h, m, clock(m.due))
-	}
-	f := m.fates[c]
-	switch {
 	case f.requeue.to == nil || f.requeue.missed() || l.faultsOfLocked(m, f.requeue) > 0:
 	case attempts <= f.attempts:
 		return nil, fmt.Errorf("attempts: %v on %v delivered %v as attempt %d, but attempt %d was requeued at %s", c, h, m, attempts, f.attempts, clock(f.requeue.at))
 	case time.Since(f.requeue.at) < f.delay:
 		return nil, fmt.Errorf("deferral: %v on %v delivered %v, which was requeued at %s for %v", c, h, m, clock(f.requeue.at), f.delay)
+	}
+	if h.w.production() && attempts >= maxAttempts { // it may become a dead letter in any channel
+		f.attempts = 0
 	}
 	return m, nil
 }

@@ -65,6 +65,7 @@ var aimedActions = []action{
 	{"power failure in a topic's backlog", false, (*world).cutPowerInTopicBacklog},
 	{"kill after deletions", false, (*world).killAfterDeletions},
 	{"damaged state", false, (*world).damageState},
+	{"lost writes", false, (*world).loseWrites},
 }
 
 func actionNamed(name string) action {
@@ -90,7 +91,7 @@ func (w *world) runActions(rng *rand.Rand) {
 		own := fork(rng)
 		w.tasks.Go(func() { w.do(name, h, own) })
 	}
-	ctxtime.Sleep(w.running, between(rng, time.Second, 10*time.Second))
+	ctxtime.Sleep(w.running, between(rng, time.Second, max(10*time.Second, 2*w.TakeoverAfter)))
 }
 
 func (w *world) do(name string, h *host, rng *rand.Rand) {
@@ -126,30 +127,35 @@ func (w *world) awaitHost(hosts []*host, selected func(testhook.Replication) boo
 	return nil
 }
 
-// begin records the start of a temporary fault that may repeat the selected messages. It returns the function
-// that ends it.
-func (w *world) begin(repeats scope, format string, args ...any) (end func()) {
-	return w.beginFault(&fault{scope: repeats}, format, args...)
-}
-
-func (w *world) beginFault(f *fault, format string, args ...any) (end func()) {
+// begin records the start of a temporary fault, and returns the function that ends it.
+func (w *world) begin(f fault, format string, args ...any) (end func()) {
 	w.record(format, args...)
 	w.temporary.Add(1)
-	endFault := w.ledger.addFault(f)
+	endFault := w.ledger.fault(f)
 	return func() {
 		w.record("end: "+format, args...)
 		w.temporary.Add(-1)
-		// The recovery from a fault can repeat messages too.
 		w.tasks.Go(func() {
-			ctxtime.Sleep(w.running, 10*time.Second)
+			ctxtime.Sleep(w.running, recoveryTime)
 			endFault()
 		})
 	}
 }
 
-// last waits for the duration of a temporary fault.
+// beginCut is begin for a fault of the network.
+func (w *world) beginCut(f fault, format string, args ...any) (end func()) {
+	endFault := w.begin(f, format, args...)
+	w.cuts.Add(1)
+	return func() {
+		w.lastCut.Store(time.Now().UnixNano())
+		w.cuts.Add(-1)
+		endFault()
+	}
+}
+
+// last waits for the duration of a temporary fault, which can exceed the failover delay.
 func (w *world) last(rng *rand.Rand) {
-	ctxtime.Sleep(w.faulty, between(rng, 300*time.Millisecond, 25*time.Second))
+	ctxtime.Sleep(w.faulty, between(rng, 300*time.Millisecond, max(25*time.Second, 3*w.TakeoverAfter)))
 }
 
 // routes returns both directions between ip and the other nsqds, and also the given addresses.
@@ -164,7 +170,7 @@ func (w *world) routes(ip netip.Addr, others ...netip.Addr) (all []nsqtest.Route
 }
 
 func (w *world) restart(h *host, rng *rand.Rand) bool {
-	defer w.begin(noMessages, "%v stops", h)()
+	defer w.begin(harmless(), "%v stops", h)()
 	p, release := h.hold()
 	defer release()
 	p.stop()
@@ -186,23 +192,31 @@ func (w *world) cutAllPower(_ *host, rng *rand.Rand) bool { return w.cutPowerOf(
 
 func (w *world) cutPowerOf(rng *rand.Rand, hosts ...*host) bool {
 	for _, h := range hosts {
-		end := w.begin(h.mayHave, "%v loses power", h)
-		powerOn := w.powerOff(h)
-		w.ledger.notePowerLoss(h, len(hosts) == 1 && h.replicates)
-		if !h.is(&h.detectsTears) {
-			w.ledger.noteTorn(h)
-		}
-		w.ledger.countRecords(h.currentDisk()) // the redo log can restore them
-		h.currentDisk().LosePower()
-		h.set(&h.lostPower, true)
-		rng := fork(rng)
+		end, rng := w.beginPowerFailure(h, len(hosts) == 1), fork(rng)
 		w.tasks.Go(func() {
 			w.last(rng)
-			powerOn()
 			end()
 		})
 	}
 	return true
+}
+
+// beginPowerFailure cuts the power of the host until end is called. alone means that the other hosts keep theirs.
+func (w *world) beginPowerFailure(h *host, alone bool) (end func()) {
+	endFault := w.begin(h.powerFailure(), "%v loses power", h)
+	powerOn := w.powerOff(h)
+	w.ledger.notePowerLoss(h, alone && h.replicates)
+	if !h.is(&h.detectsTears) {
+		w.ledger.noteTorn(h)
+	}
+	w.ledger.countRecords(h.currentDisk()) // the redo log can restore them
+
+	h.currentDisk().LosePower()
+	h.set(&h.lostPower, true)
+	return func() {
+		powerOn()
+		endFault()
+	}
 }
 
 func (w *world) cutPowerAfterMove(h *host, rng *rand.Rand) bool {
@@ -214,12 +228,16 @@ func (w *world) cutPowerAfterMove(h *host, rng *rand.Rand) bool {
 
 // cutPowerInTopicBacklog cuts the power while a topic passes its backlog to its channels.
 func (w *world) cutPowerInTopicBacklog(h *host, rng *rand.Rand) bool {
-	to := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}
-	w.paused.Store(true)
-	w.record("pause %s on %v: %v", ordersA.topic, h, failures(w.admin.Pause(w.running, to, ordersA.topic, "", true)))
-	ctxtime.Sleep(w.faulty, time.Second+upTo(rng, 6*time.Second))
-	w.tasks.Go(func() { w.admin.Pause(w.running, to, ordersA.topic, "", false) }) // cleanUp repeats it
+	w.holdBacklog(h, time.Second+upTo(rng, 6*time.Second))
 	return ctxtime.Sleep(w.faulty, between(rng, 5*time.Millisecond, syncTimeout)) && w.cutPower(h, rng)
+}
+
+// holdBacklog pauses the topic orders on the host for some time. It returns when it begins to unpause it.
+func (w *world) holdBacklog(h *host, duration time.Duration) {
+	to, topic := clusterinfo.Targets{NSQDs: []string{h.httpAddress()}}, channel{topic: ordersA.topic}
+	w.record("pause %v on %v: %v", topic, h, w.setPaused(to, topic, true))
+	ctxtime.Sleep(w.faulty, duration)
+	w.tasks.Go(func() { w.setPaused(to, topic, false) }) // cleanUp repeats it
 }
 
 // powerOff ends the host's process without a sign to other hosts.
@@ -233,18 +251,33 @@ func (w *world) powerOff(h *host) (powerOn func()) {
 	}
 }
 
+// faultOf returns the fault that a condition of the host's disk is.
+func (h *host) faultOf(c simdisk.Condition) fault {
+	switch c {
+	case simdisk.Slow:
+		return harmless()
+	case simdisk.Hanging:
+		return h.crash()
+	default:
+		return h.damage()
+	}
+}
+
 func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	return func(w *world, h *host, rng *rand.Rand) bool {
 		if !h.set(&h.diskFault, true) {
 			return false
 		}
 		defer h.set(&h.diskFault, false)
-		defer w.begin(h.mayHave, "the disk of %v is %v", h, c)()
+		defer w.begin(h.faultOf(c), "the disk of %v is %v", h, c)()
 		d := h.currentDisk()
 		w.disturb()
 		d.SetCondition(c)
-		if c == simdisk.ReadOnly || c == simdisk.Unreadable {
+		if c != simdisk.Slow && c != simdisk.Hanging {
 			h.set(&h.failedDisk, true)
+		}
+		if c == simdisk.Unreadable {
+			h.set(&h.failedReads, true)
 		}
 		w.last(rng)
 		d.SetCondition(simdisk.Working)
@@ -252,8 +285,36 @@ func diskFault(c simdisk.Condition) func(*world, *host, *rand.Rand) bool {
 	}
 }
 
+// loseWrites makes fsyncs fail for some time, and later empties the page cache, which hides their losses.
+func (w *world) loseWrites(h *host, rng *rand.Rand) bool {
+	if rng.IntN(3) == 0 {
+		delay := upTo(rng, 2*syncTimeout)
+		w.tasks.Go(func() {
+			if ctxtime.Sleep(w.faulty, delay) {
+				w.interrupt(h, true)
+			}
+		})
+	}
+	if !diskFault(simdisk.LosingWrites)(w, h, rng) {
+		return false
+	}
+	if !ctxtime.Sleep(w.faulty, upTo(rng, 10*time.Second)) {
+		return true
+	}
+	if w.SyncEvery > 1 || rng.IntN(2) == 0 {
+		return w.cutPower(h, rng)
+	}
+
+	defer w.begin(harmless(), "%v reboots", h)()
+	p, release := h.hold()
+	defer release()
+	p.stop()
+	h.currentDisk().Remount()
+	return true
+}
+
 func (w *world) fillDisk(h *host, rng *rand.Rand) bool {
-	defer w.begin(h.mayHave, "another program fills the disk of %v", h)()
+	defer w.begin(harmless(), "another program fills the disk of %v", h)() // see noteFull
 	d := h.currentDisk()
 	w.disturb()
 	d.Fill(pick[int64](rng, 0, 100<<10, 1<<20))
@@ -264,7 +325,7 @@ func (w *world) fillDisk(h *host, rng *rand.Rand) bool {
 
 // stopOnFullDisk stops nsqd while another program takes all space that becomes free.
 func (w *world) stopOnFullDisk(h *host, rng *rand.Rand) bool {
-	defer w.begin(h.mayHave, "%v stops while another program keeps its disk full", h)()
+	defer w.begin(harmless(), "%v stops while another program keeps its disk full", h)()
 	p, release := h.hold()
 	d := h.currentDisk()
 	w.disturb()
@@ -285,35 +346,35 @@ func (w *world) partition(h *host, rng *rand.Rand) bool {
 	if other := pick(rng, w.hosts...); other != h {
 		routes, to = []nsqtest.Route{route(h.ip, other.ip)}, other.name
 	}
-	defer w.begin(w.replicatedMessages, "%v cannot reach %s", h, to)()
+	defer w.beginCut(w.separation(), "%v cannot reach %s", h, to)()
 	defer w.network.CutRoutes(routes...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) isolate(h *host, rng *rand.Rand) bool {
-	defer w.begin(w.replicatedMessages, "%v reaches only its clients", h)()
+	defer w.beginCut(w.separation(), "%v reaches only its clients", h)()
 	defer w.network.CutRoutes(w.routes(h.ip, lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) cutRegistry(_ *host, rng *rand.Rand) bool {
-	defer w.begin(w.replicatedMessages, "no nsqd reaches the registry")()
+	defer w.beginCut(harmless(), "no nsqd reaches the registry")()
 	defer w.network.CutRoutes(w.routes(lookupdIP)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) slowLinks(h *host, rng *rand.Rand) bool {
-	defer w.begin(w.replicatedMessages, "the links of %v are slow", h)()
+	defer w.beginCut(harmless(), "the links of %v are slow", h)()
 	defer w.network.SlowRoutes(slowRate, w.routes(h.ip)...)()
 	w.last(rng)
 	return true
 }
 
 func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
-	defer w.begin(w.replicatedMessages, "the connections of %v are reset", h)()
+	defer w.beginCut(w.separation(), "the connections of %v are reset", h)()
 	for _, r := range w.routes(h.ip, lookupdIP) {
 		w.network.Reset(r)
 	}
@@ -321,11 +382,11 @@ func (w *world) resetConnections(h *host, _ *rand.Rand) bool {
 }
 
 // beginDataLoss reports whether a fault may destroy data on the host's disk now, and records that it does.
-func (w *world) beginDataLoss(h *host, what string) bool {
+func (w *world) beginDataLoss(h *host, f fault, what string) bool {
 	if !h.replicates || h.is(&h.retired) || !w.ledger.beginDataLoss(h) {
 		return false
 	}
-	w.ledger.fault(h.mayHave)
+	h.faultUntilRepaired(f)
 	w.record("%s on %v", what, h)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -344,7 +405,7 @@ func (w *world) awaitReplacement(h *host, rng *rand.Rand) {
 }
 
 func (w *world) loseHost(h *host, rng *rand.Rand) bool {
-	if !w.beginDataLoss(h, "loss of the host") {
+	if !w.beginDataLoss(h, h.crash(), "loss of the host") {
 		return false
 	}
 	h.retire()
@@ -361,7 +422,7 @@ func (w *world) loseHost(h *host, rng *rand.Rand) bool {
 
 // loseInCatchUp loses a host while it sends its replica the changes that a partition has held back.
 func (w *world) loseInCatchUp(h *host, rng *rand.Rand) bool {
-	end, heal := w.begin(w.replicatedMessages, "%v cannot reach any nsqd", h), w.network.CutRoutes(w.routes(h.ip)...)
+	end, heal := w.beginCut(w.separation(), "%v cannot reach any nsqd", h), w.network.CutRoutes(w.routes(h.ip)...)
 	ctxtime.Sleep(w.faulty, 4*time.Second+upTo(rng, 2*time.Second))
 	heal()
 	end()
@@ -379,7 +440,7 @@ func (w *world) killDisk(h *host, rng *rand.Rand) bool {
 	}
 	defer h.set(&h.diskFault, false)
 	c := pick(rng, simdisk.ReadOnly, simdisk.Unreadable, simdisk.Hanging)
-	if !w.beginDataLoss(h, "permanently "+c.String()+" disk") {
+	if !w.beginDataLoss(h, h.faultOf(c), "permanently "+c.String()+" disk") {
 		return false
 	}
 	h.retire()
@@ -389,10 +450,11 @@ func (w *world) killDisk(h *host, rng *rand.Rand) bool {
 }
 
 func (w *world) corrupt(h *host, rng *rand.Rand) bool {
-	if !w.beginDataLoss(h, "corruption") {
+	if !w.beginDataLoss(h, h.damage(), "corruption") {
 		return false
 	}
 	h.set(&h.damaged, true)
+	h.set(&h.corrupted, true)
 	w.oldState.CompareAndSwap(oldDeleted, oldMayReturn) // a copy may lose the record of the deletion
 	path, offset := h.currentDisk().Corrupt(holdsMessages)
 	if strings.HasSuffix(path, origin.Suffix) {

@@ -48,7 +48,7 @@ func (w *world) interrupt(h *host, kill bool) {
 	if kill {
 		defer w.beginCrash(h)()
 	} else {
-		defer w.begin(noMessages, "%v is interrupted", h)()
+		defer w.begin(harmless(), "%v is interrupted", h)()
 	}
 	p, release := h.hold()
 	defer release()

@@ -32,6 +32,9 @@ type host struct {
 
 	tripwire atomic.Pointer[tripwire] // may be nil
 
+	stored, committed horizon  // a crash and a power failure undo no earlier response
+	observed          *process // belongs to observeHorizons
+
 	mu        sync.Mutex
 	disk      *simdisk.Disk
 	process   *process // the most recent process
@@ -45,8 +48,10 @@ type host struct {
 	damaged bool
 	// failedDisk is set once the disk has returned errors, and lostPower by a power failure.
 	failedDisk, lostPower bool
-	// crowded is set once a small disk may have become full between two observations.
-	crowded bool
+	// corrupted is set once a fault has changed a message on the disk, and failedReads once it was unreadable.
+	corrupted, failedReads bool
+	// full is set until recoveryTime has passed without a lack of space, which sets fullAgain.
+	full, fullAgain bool
 	// detectsTears is set while the ledger on the disk is sure to list a replica; see diskqueue.Options.SkipTorn.
 	detectsTears bool
 	// stoppedID is the ID of an nsqd that has begun a graceful stop, and has not been in sync since.
@@ -100,15 +105,12 @@ func (h *host) newProcess() *process {
 	p.alive, p.end = context.WithCancel(w.running)
 	p.mount = h.disk.Mount(p.alive)
 
-	o := nsqd.DefaultOptions()
+	o := w.baseOptions()
 	o.DataPath, o.BroadcastAddress, o.FailureDomain, o.NodeID = simdisk.Root, h.ip.String(), h.name, int64(h.number)
 	o.LookupdTCPAddresses, o.AllowConfigFromCIDR = []string{lookupdIP.String() + ":4160"}, "10.0.0.0/8"
 	o.SyncEvery, o.SyncTimeout, o.MemQueueSize, o.MaxBytesPerFile = w.SyncEvery, syncTimeout, 0, w.SegmentSize
 	o.MemQueueBytes = nsqd.Size(w.MemQueueBytes)
 	o.MsgTimeout, o.DrainTimeout = 5*time.Second, 20*time.Second
-	if !w.Packaged {
-		o.DiskReserve = 256 << 10
-	}
 	if h.replicates || !w.Replicated { // an nsqd without replication keeps messages from a failover on disk
 		o.MemQueueSize = w.MemQueueSize
 	}
@@ -142,6 +144,7 @@ func (p *process) run(clients *rand.Rand) {
 		return
 	}
 	p.serving.Store(true)
+	w.tasks.Go(func() { p.auditStats("a start") })
 	w.tasks.Go(func() { w.startClients(p, clients) })
 	select {
 	case <-p.alive.Done():
@@ -157,19 +160,15 @@ func (p *process) run(clients *rand.Rand) {
 			w.tasks.Go(func() { h.watchDowntime(p) })
 		}
 	}
-	troubled := h.diskTroubled()
 	err := p.server.Close()
 	if p.alive.Err() != nil {
 		return
 	}
 	w.record("%v exits with error %v", h, err)
 	p.exited.Store(err == nil)
-	if troubled || h.diskTroubled() || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO) {
-		w.ledger.fault(h.mayHave)() // the read positions may be old; see repeated
-	}
 	_, rescued := h.currentDisk().Files()["nsqd.rescued.dat"] // the next start may load it into memory
 	switch {
-	case err == nil && !rescued && !w.Replicated:
+	case err == nil && !rescued && !w.Replicated && !h.is(&h.failedDisk):
 		w.ledger.noteFlushed(h)
 	case errors.Is(err, syscall.EIO):
 		h.loseMemory(unflushed)
@@ -187,13 +186,13 @@ func (h *host) diskTroubled() bool {
 func (h *host) watchDowntime(stopped *process) {
 	w := h.w
 	down := func() bool { return h.serving() == nil }
-	for down() && time.Since(*stopped.stopped.Load()) < w.AfterStop-2*time.Second {
+	for down() && time.Since(*stopped.stopped.Load()) < w.AfterStop-2*time.Second && w.running.Err() == nil {
 		time.Sleep(250 * time.Millisecond)
 	}
 	if !down() {
 		return
 	}
-	defer w.ledger.fault(h.mayHave)()
+	defer w.ledger.fault(w.separation())()
 	for down() && w.running.Err() == nil {
 		time.Sleep(time.Second)
 	}
@@ -316,5 +315,6 @@ func (h *host) replaceDisk(rng *rand.Rand) {
 	defer h.mu.Unlock()
 	h.disk = newDisk(h.disk.Size(), h.w.Latency, fork(rng))
 	h.retired, h.detectsTears, h.failedDisk, h.lostPower = false, false, false, false
+	h.corrupted, h.failedReads = false, false
 	h.w.record("%v gets an empty disk", h)
 }

@@ -6,8 +6,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
+
+	"nsqraft/nsqd/internal/testkit/simdisk"
 )
 
 // A ledger is the clients' record of all messages, and knows which of them a fault may destroy.
@@ -25,26 +28,30 @@ type ledger struct {
 type message struct {
 	serial, size int
 	origin       *host
+	disk         *simdisk.Disk // of origin
+	heirs        []*host       // the hosts that may have taken it over
 	published    time.Time
 	due          time.Time // of a deferred publish
 	acknowledged time.Time // zero if the publish failed or is pending
 
-	moved      bool // see noteMoved
-	mayBeEarly bool // an operator or a fault may have ended its deferral
-	protected  bool // it has had two copies
-	released   bool // its second copy was released since
-	durable    bool // each of its copies was synced
-	fates      map[channel]*fate
+	moved         bool // see noteMoved
+	mayBeEarly    bool // an operator or a fault may have ended its deferral
+	protected     bool // it has had two copies
+	released      bool // its second copy was released since
+	durable       bool // each of its copies was synced
+	mayNeedRepair bool // a fault may have left it only on the replica
+	fates         map[channel]*fate
 }
 
 // A fate is the state of a message in one channel, including that channel's dead letters.
 type fate struct {
-	finishes []response
-	records  int           // the most that one disk had at a start, including those of the topic
-	requeue  response      // the last REQ
-	delay    time.Duration // of that REQ
-	attempts uint16        // of the delivery before that REQ; 0 if a policy may lower them
-	excuse   limit         // why it need not be delivered; empty if it must
+	delivered bool
+	finishes  []response
+	records   int           // the most that one disk had at a start, including those of the topic
+	requeue   response      // the last REQ
+	delay     time.Duration // of that REQ
+	attempts  uint16        // of the delivery before that REQ; 0 if a policy may lower them
+	excuse    limit         // why it need not be delivered; empty if it must
 }
 
 // filler provides the bodies. It has no zeros, so that a zeroed block changes any body.
@@ -76,10 +83,11 @@ func (l *ledger) findLocked(body []byte) *message {
 
 // publish records a message before it is sent.
 func (l *ledger) publish(origin *host, channels []channel, size int, delay time.Duration) *message {
+	disk := origin.currentDisk()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := &message{
-		serial: len(l.messages), size: size, origin: origin, published: time.Now(), due: time.Now().Add(delay),
+		serial: len(l.messages), size: size, origin: origin, disk: disk, published: time.Now(), due: time.Now().Add(delay),
 		fates: make(map[channel]*fate),
 	}
 	for _, c := range channels {
@@ -159,12 +167,28 @@ func (l *ledger) owed(before time.Time) map[channel][]*message {
 	return owed
 }
 
-// unfinished returns an upper bound of the messages in a channel.
-func (l *ledger) unfinished(c channel) (n int) {
+func (m *message) failedOver() bool { return len(m.heirs) > 0 }
+
+// mayBeOn reports whether the host's own queues may have the message.
+func (m *message) mayBeOn(h *host) bool { return m.origin == h || slices.Contains(m.heirs, h) }
+
+// noteFailover records that the heir begins to take over the messages of the primary.
+func (l *ledger) noteFailover(primary, heir *host) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.messages {
-		if f := m.fates[c]; f != nil && len(f.finishes) == 0 {
+		if m.mayBeOn(primary) && !slices.Contains(m.heirs, heir) {
+			m.heirs = append(m.heirs, heir)
+		}
+	}
+}
+
+// unfinished returns an upper bound of the messages in a channel of the host.
+func (l *ledger) unfinished(h *host, c channel) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.messages {
+		if f := m.fates[c]; f != nil && len(f.finishes) == 0 && m.mayBeOn(h) {
 			n++
 		}
 	}
@@ -186,12 +210,14 @@ func (m *message) String() string {
 // A tally counts the messages per channel, to show how much a series of runs has checked.
 type tally struct {
 	Acknowledged, Duplicates int
+	Repeatable               int // finished, and a duplicate at the end of the run would have passed
 	Lost                     map[limit]int
 }
 
 func (t *tally) add(other tally) {
 	t.Acknowledged += other.Acknowledged
 	t.Duplicates += other.Duplicates
+	t.Repeatable += other.Repeatable
 	for why, n := range other.Lost {
 		t.Lost[why] += n
 	}
@@ -210,6 +236,8 @@ func (l *ledger) tally() tally {
 			t.Duplicates += max(0, len(f.finishes)-1)
 			if len(f.finishes) == 0 {
 				t.Lost[f.excuse]++
+			} else if l.faultsOfLocked(m, f.finishes[0]) > 0 {
+				t.Repeatable++
 			}
 		}
 	}

@@ -31,6 +31,13 @@ const (
 	inFlight     limit = "in flight at a shutdown"
 	lostDeadline limit = "deadline not stored"
 	recentChange limit = "changed just before a crash"
+	uncommitted  limit = "not committed by the file system"
+	outdatedCopy limit = "changed while the replica was not in sync"
+	lostState    limit = "state lost on a full or failing disk"
+
+	// These permit other effects.
+	unsavedPause limit = "pause on a full disk"
+	badFile      limit = "file kept as damaged"
 )
 
 const guaranteesPage = "../../../docs/concepts/guarantees.md"
@@ -49,6 +56,11 @@ var documented = map[limit]string{
 	inFlight:     "A graceful restart repeats only the messages that were in flight",
 	lostDeadline: "A power failure can end that delay early",
 	recentChange: "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
+	uncommitted:  "A power failure can also undo those that the file system had not committed yet",
+	outdatedCopy: "A failover also undoes the changes since replication was last in sync",
+	lostState:    "A full, failing or corrupt disk can undo changes of any age",
+	unsavedPause: "a crash can undo a pause or unpause that was made on a full disk",
+	badFile:      "Corruption and read errors leave such a file, and so does a failed fsync without `--sync-every=1`",
 }
 
 func TestLimitsAreDocumented(t *testing.T) {
@@ -103,7 +115,7 @@ func (l *ledger) countRecords(d *simdisk.Disk) {
 		}
 		within := func(c channel) int { return counts[c.topic] + counts[c.topic+":"+c.name] }
 		for c, f := range m.fates {
-			f.records = max(f.records, within(c)+within(deadLetters))
+			f.records = max(f.records, within(c)+within(m.origin.w.deadLetters()))
 		}
 	}
 }
@@ -160,6 +172,7 @@ func (l *ledger) notePowerLoss(h *host, replicaSurvives bool) {
 	for _, m := range l.messages {
 		if held(m) && h.w.SyncEvery > 1 { // see lostDeadline
 			m.mayBeEarly = true
+			m.mayNeedRepair = m.mayNeedRepair || !m.durable
 		}
 	}
 }

@@ -81,6 +81,9 @@ func (l watchedLog) Log(level hclog.Level, text string, args ...any) {
 			continue
 		}
 		l.p.reach(m)
+		if m == failover {
+			l.p.host.w.tasks.Go(func() { l.p.auditStats("a failover") })
+		}
 		if m == copyRelease {
 			l.p.host.noteRelease(args[1].(string))
 		}

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,15 +18,27 @@ type opening struct {
 	run       func(w *world, h *host, rng *rand.Rand)
 }
 
-// openings is indexed by the seed modulo its length. Multiples of three have the packaged flags.
-var openings = [12]opening{
+// openings is indexed by the seed modulo its length. Those at a multiple of three must keep the production settings;
+// see profileOf.
+var openings = [24]opening{
 	1:  {"rescue", configureRescue, (*world).openWithRescue},
+	2:  {"inspection", configureInspection, (*world).openWithInspection},
 	3:  {"restarts", configureRestarts, (*world).openWithRestarts},
 	4:  {"restarts", configureRestarts, (*world).openWithRestarts},
-	6:  {"crashes", configureCrashes, (*world).openWithCrashes},
+	5:  {"unsynced backlog", configureUnsyncedBacklog, (*world).openWithUnsyncedBacklog},
+	6:  {"inspection", configureInspection, (*world).openWithInspection},
 	7:  {"moves", configureMoves, (*world).openWithMoves},
+	8:  {"crashes", configureCrashes, (*world).openWithCrashes},
 	9:  {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
 	10: {"crashes", configureRestarts, (*world).openWithCrashes},
+	11: {"inspection", configureInspection, (*world).openWithInspection},
+	12: {"lost writes", configureBacklog, (*world).openWithLostWrites},
+	13: {"rescue", configureRescue, (*world).openWithRescue},
+	14: {"lost writes", configureBacklog, (*world).openWithLostWrites},
+	18: {"crashes", configureRestarts, (*world).openWithCrashes},
+	19: {"moves", configureMoves, (*world).openWithMoves},
+	20: {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
+	22: {"crashes", configureCrashes, (*world).openWithCrashes},
 }
 
 func (w *world) open(o opening, rng *rand.Rand) {
@@ -74,3 +87,21 @@ func (w *world) openWithMoves(h *host, rng *rand.Rand) {
 func (w *world) openWithTopicBacklog(h *host, rng *rand.Rand) {
 	w.do("power failure in a topic's backlog", h, rng)
 }
+
+func configureUnsyncedBacklog(c *config) {
+	c.disableReplication()
+	c.SyncEvery, c.MemQueueSize, c.Backlog, c.Reject = 2500, 0, true, false
+	c.SegmentSize, c.SmallDisks = 1<<20, false // a full file would sync the channels
+}
+
+// openWithUnsyncedBacklog lets a topic pass on a durable backlog, and cuts the power when a channel begins to sync it.
+func (w *world) openWithUnsyncedBacklog(h *host, rng *rand.Rand) {
+	w.holdBacklog(h, 6*time.Second+upTo(rng, syncTimeout))
+	if w.awaitSyncs(h, 1, func(s syncCall) bool { return isSegment(s.path) && strings.Contains(s.path, "/orders:") }) {
+		w.cutPower(h, rng)
+	}
+}
+
+func configureBacklog(c *config) { c.Backlog = true }
+
+func (w *world) openWithLostWrites(h *host, rng *rand.Rand) { w.do("lost writes", h, rng) }

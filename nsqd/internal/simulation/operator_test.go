@@ -76,7 +76,7 @@ func (w *world) setPolicies(maxAge time.Duration) error {
 }
 
 func (w *world) drain(h *host, rng *rand.Rand) bool {
-	defer w.begin(noMessages, "%v drains", h)()
+	defer w.begin(harmless(), "%v drains", h)()
 	p, release := h.hold()
 	defer release()
 	if w.admin.Drain(p.alive, h.httpAddress()) != nil {
@@ -92,7 +92,7 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 	if !h.replicates || h.is(&h.retired) {
 		return false
 	}
-	end := w.begin(h.mayHave, "%v hands over", h)
+	end := w.begin(w.separation(), "%v hands over", h)
 	p, release := h.hold()
 	defer release()
 	err := w.admin.HandOver(p.alive, h.httpAddress())
@@ -104,7 +104,7 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 		h.set(&h.handedOver, true)
 	}
 	if err == nil && p.exited.Load() && w.ledger.beginDecommissioning() && h.retire() {
-		w.ledger.fault(h.mayHave)
+		h.faultUntilRepaired(w.separation())
 		w.record("the disk of %v is discarded", h)
 		w.awaitReplacement(h, rng)
 	}
@@ -112,11 +112,10 @@ func (w *world) handOver(h *host, rng *rand.Rand) bool {
 }
 
 func (w *world) pause(_ *host, rng *rand.Rand) bool {
-	c := pick(rng, ordersA, ordersB, channel{topic: ordersA.topic}, channel{topic: eventsA.topic})
-	w.paused.Store(true)
-	w.record("pause %v: %v", c, failures(w.admin.Pause(w.running, w.targets(w.view(), c.topic), c.topic, c.name, true)))
+	c := pick(rng, pausable...)
+	w.record("pause %v: %v", c, w.setPaused(w.targets(w.view(), c.topic), c, true))
 	ctxtime.Sleep(w.backlog, between(rng, time.Second, time.Minute))
-	w.record("unpause %v: %v", c, failures(w.admin.Pause(w.running, w.targets(w.view(), c.topic), c.topic, c.name, false)))
+	w.record("unpause %v: %v", c, w.setPaused(w.targets(w.view(), c.topic), c, false))
 	return true
 }
 
@@ -125,20 +124,23 @@ func (w *world) pause(_ *host, rng *rand.Rand) bool {
 func (w *world) cleanUp() {
 	to := w.everywhere()
 	if w.paused.Load() {
-		for _, c := range []channel{ordersA, ordersB, {topic: ordersA.topic}, {topic: eventsA.topic}} {
-			w.admin.Pause(w.running, to, c.topic, c.name, false)
+		for _, c := range pausable {
+			w.setPaused(to, c, false)
 		}
 	}
 	if w.idle.unpausing.Load() {
 		w.admin.Pause(w.running, to, eventsIdle.topic, eventsIdle.name, false)
 	}
 	for _, h := range w.hosts {
-		if p := h.serving(); p != nil && w.AfterStop == 0 {
+		if p := h.serving(); p != nil && (w.AfterStop == 0 || w.AfterStop > time.Minute) {
 			w.takeOverStopped(p)
 		}
 		if w.Shared && h.serving() != nil {
 			w.returnDeadLetters(h)
 		}
+	}
+	if w.Opening == "inspection" {
+		w.admin.DeleteTopic(w.running, to, inspected.topic)
 	}
 	if w.oldState.Load() == oldMayReturn {
 		w.admin.DeleteChannel(w.running, to, ordersOld.topic, ordersOld.name)
@@ -225,8 +227,8 @@ func (w *world) changeMessages(h *host, rng *rand.Rand) bool {
 	}
 	verb, to := pick(rng, "move", "move", "hurry", "delete"), ""
 	if verb == "move" {
-		to = deadLetters.topic
-		defer w.begin(func(m *message) bool { return m.moved }, "%v moves messages", h)() // a consumer can receive one while it is copied
+		to = w.deadLetters().topic
+		defer w.begin(fault{scope: func(m *message) bool { return m.moved }}, "%v moves messages", h)() // a consumer can receive one while it is copied
 	}
 	var ids []string
 	for _, m := range messages {
@@ -248,7 +250,7 @@ func (w *world) redrive(h *host, rng *rand.Rand) bool {
 		return w.redriveToSources(h, rng)
 	}
 	var moved int64
-	r := clusterinfo.Redrive{Topic: deadLetters.topic, Queues: []string{"", deadLetters.name}, To: ordersA.topic, ToChannel: ordersA.name}
+	r := clusterinfo.Redrive{Topic: w.deadLetters().topic, Queues: []string{"", w.deadLetters().name}, To: ordersA.topic, ToChannel: ordersA.name}
 	err := w.admin.Redrive(w.faulty, h.httpAddress(), r, 100, func(n int64) { moved += n })
 	w.record("redrive %d messages on %v: %v", moved, h, err)
 	return moved > 0

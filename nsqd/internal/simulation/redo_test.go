@@ -5,10 +5,7 @@ package simulation
 import (
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
 	"time"
-
-	"nsqraft/nsqd/internal/datadir"
 )
 
 // redoActions cut the power at the fsyncs of a host with --sync-every=1.
@@ -42,13 +39,18 @@ type tripwire struct {
 
 // cutPowerAtSync cuts the power during one of the next matching fsyncs.
 func (w *world) cutPowerAtSync(h *host, rng *rand.Rand, matches func(syncCall) bool) bool {
+	return w.awaitSyncs(h, 1+rng.IntN(8), matches) && w.cutPower(h, rng)
+}
+
+// awaitSyncs returns true at the start of the nth matching fsync, or false if there is none soon.
+func (w *world) awaitSyncs(h *host, n int, matches func(syncCall) bool) bool {
 	wire := &tripwire{matches, make(chan struct{})}
 	if !h.tripwire.CompareAndSwap(nil, wire) {
 		return false
 	}
 	defer h.tripwire.Store(nil)
 	timeout := time.After(30 * time.Second)
-	for range 1 + rng.IntN(8) {
+	for range n {
 		select {
 		case <-wire.tripped:
 		case <-timeout:
@@ -57,43 +59,5 @@ func (w *world) cutPowerAtSync(h *host, rng *rand.Rand, matches func(syncCall) b
 			return false
 		}
 	}
-	return w.cutPower(h, rng)
+	return true
 }
-
-// A watchedFS passes the fsyncs of a process to its host's tripwire.
-type watchedFS struct {
-	datadir.FS
-	p *process
-}
-
-func (fs watchedFS) OpenFile(path string, flag int) (datadir.File, error) {
-	f, err := fs.FS.OpenFile(path, flag)
-	if err != nil {
-		return nil, err
-	}
-	return &watchedFile{File: f, p: fs.p}, nil
-}
-
-type watchedFile struct {
-	datadir.File
-	p          *process
-	beginsFile atomic.Bool
-}
-
-func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
-	f.beginsFile.Store(offset == 4096)
-	return f.File.WriteAt(b, offset)
-}
-
-func (f *watchedFile) Sync() error {
-	wire := f.p.host.tripwire.Load()
-	if wire != nil && f.p.alive.Err() == nil && wire.matches(syncCall{f.Name(), f.beginsFile.Load(), f.p.serving.Load()}) {
-		select {
-		case wire.tripped <- struct{}{}:
-		default:
-		}
-	}
-	return f.File.Sync()
-}
-
-func (f *watchedFile) SyncData() error { return f.Sync() }

@@ -224,7 +224,7 @@ func (w *world) checkCalm() error {
 // testBacklog lets the cluster recover with its backlog, and then tests the verdict of nsqctl status.
 func (w *world) testBacklog(rng *rand.Rand) error {
 	w.mu.Lock()
-	wait := max(5*time.Second, time.Until(w.dataLoss.Add(detectionTime+time.Second)))
+	wait := max(5*time.Second, time.Until(w.dataLoss.Add(w.detectionTime()+time.Second)))
 	w.mu.Unlock()
 	ctxtime.Sleep(w.running, wait)
 	err := w.checkVerdict()

@@ -16,15 +16,11 @@ import (
 
 // This file has the faults that aim at the state files of channels.
 
-// storeTime bounds the time from a FIN, REQ or deletion until a working disk has it: --sync-timeout, the tenth of
-// it that a brief gap may last, and the writes of two syncs.
-const storeTime = syncTimeout + syncTimeout/10 + 800*time.Millisecond
-
 func holdsState(path string) bool { return strings.HasSuffix(path, ".state.dat") }
 
 // beginCrash is begin for a kill of the host's nsqd, which undoes only recent changes. See recentChange.
 func (w *world) beginCrash(h *host) (end func()) {
-	return w.beginFault(&fault{scope: h.mayHave, crashed: time.Now()}, "%v is killed", h)
+	return w.begin(h.crash(), "%v is killed", h)
 }
 
 // killAfterDeletions deletes single messages of orders/b, and kills nsqd when it must have stored that.
@@ -46,7 +42,7 @@ func (w *world) killAfterDeletions(h *host, rng *rand.Rand) bool {
 		}
 	}
 	last := response{p, time.Now()}
-	if !ctxtime.Sleep(w.faulty, storeTime+upTo(rng, time.Second)) {
+	if !ctxtime.Sleep(w.faulty, storeTime+observeInterval+upTo(rng, time.Second)) {
 		return false
 	}
 	w.kill(h, rng)
@@ -85,7 +81,7 @@ func (w *world) damageState(h *host, rng *rand.Rand) bool {
 	if len(outdated) == 0 || !ctxtime.Sleep(w.faulty, upTo(rng, 3*syncTimeout)) {
 		return false
 	}
-	defer w.begin(h.mayHave, "%v is killed, and its state files are damaged", h)()
+	defer w.begin(h.damage(), "%v is killed, and its state files are damaged", h)()
 	p, release := h.hold()
 	defer release()
 	p.kill(false)

@@ -27,7 +27,7 @@ func (w *world) tailDeadLetters(p *process) {
 			continue
 		}
 		conn.SetDeadline(time.Now().Add(time.Second))
-		fmt.Fprintf(conn, "SUB %s tail#ephemeral\nRDY 1\n", deadLetters.topic)
+		fmt.Fprintf(conn, "SUB %s tail#ephemeral\nRDY 1\n", w.deadLetters().topic)
 		for kind, frame, err := conn.next(); err == nil; kind, frame, err = conn.next() {
 			if kind == frameMessage {
 				fmt.Fprintf(conn, "FIN %s\n", frame[10:26])

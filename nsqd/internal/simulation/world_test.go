@@ -56,6 +56,11 @@ type world struct {
 	// lostStopped has the IDs of the retired nsqds that may have announced a graceful stop.
 	lostStopped sync.Map
 	idle        idleState
+	pauses      pauseModel
+
+	cuts       atomic.Int32 // the network faults that are in effect
+	lastCut    atomic.Int64 // when one last ended, in Unix nanoseconds
+	replicated horizon      // the replicas have the earlier responses
 
 	mu          sync.Mutex
 	disturbed   time.Time // when a sync was last at risk
@@ -110,6 +115,7 @@ func (l processLog) Write(line []byte) (int, error) {
 // start starts the nsqlookupd and the hosts, and returns the function that stops everything.
 func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	w.network, w.occurrences = newNetwork(fork(rng)), make(map[string]int)
+	w.pauses.queues = make(map[channel]*pauseState)
 	w.clients = w.network.NewProcess(clientIP.String())
 	w.admin = clusterinfo.NewClient(clusterinfo.Options{Dial: w.clients.Dial})
 
@@ -132,6 +138,7 @@ func (w *world) start(rng *rand.Rand) (stop func(), err error) {
 	for _, h := range w.hosts {
 		rng := fork(rng)
 		w.tasks.Go(func() { h.supervise(rng) })
+		w.tasks.Go(h.commitJournal)
 	}
 	w.tasks.Go(w.observe)
 	if *replayChild {
@@ -159,25 +166,27 @@ func (w *world) disturb() {
 	w.disturbed = time.Now()
 }
 
+// observeInterval is shorter than any fault of a disk.
+const observeInterval = 250 * time.Millisecond
+
 // observe tells the ledger which messages the guarantees cover.
 func (w *world) observe() {
 	var exposed time.Time // when the cluster was last not in sync
-	for ctxtime.Sleep(w.running, 250*time.Millisecond) {
+	for ctxtime.Sleep(w.running, observeInterval) {
 		for _, h := range w.hosts {
 			d := h.currentDisk()
 			condition, free := d.State()
 			if tight := free < d.Size()/4; tight || condition != simdisk.Working {
 				w.disturb()
 			}
-			if free < d.Size()/2 && w.SmallDisks && h.set(&h.crowded, true) {
-				w.ledger.fault(h.mayHave) // a publish or a move that fits only some channels is repeated
-			}
 		}
 		w.mu.Lock()
-		calmSince := w.disturbed.Add(250 * time.Millisecond)
+		calmSince := w.disturbed.Add(observeInterval)
 		w.mu.Unlock()
 		w.ledger.noteDurable(calmSince, time.Now().Add(-syncTimeout-time.Second))
-		if w.unprotected() != nil {
+		inSync := w.unprotected() == nil
+		w.observeHorizons(inSync)
+		if !inSync {
 			exposed = time.Now()
 		} else {
 			w.ledger.noteProtected(time.Now())
@@ -230,7 +239,7 @@ func (w *world) unprotected() error {
 
 // channels returns the channels that exist or are created on each nsqd.
 func (w *world) channels() []channel {
-	all := []channel{ordersA, ordersB, eventsA, deadLetters}
+	all := []channel{ordersA, ordersB, eventsA, w.deadLetters()}
 	if w.Abandoned && w.oldState.Load() == oldExists {
 		all = append(all, ordersOld)
 	}
