@@ -4,7 +4,9 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"time"
 
+	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/replication"
 )
 
@@ -61,4 +63,17 @@ func TestRestoreRefusesAChannelThatWasDeletedDuringTheMerge(t *testing.T) {
 	if !errors.Is(err, ErrChannelNotFound) || topic.FindChannel("x") != nil {
 		t.Errorf("Restore returned %v, want ErrChannelNotFound and no channel", err)
 	}
+}
+
+func TestSuppressedMessagesAreNotDelivered(t *testing.T) {
+	t.Parallel()
+	r := newReplicatedPair(t)
+	topic, _ := r.queue(r.primary, "t", "c")
+	r.publish(topic, 0, 1000, 0)
+	next := r.primary.env.ids.ID(topic.takeIDs(time.Now(), 1))
+	r.publish(topic, 1000, 1010, 0)
+
+	r.primary.replication.Suppress("t:c", idset.Of(idset.Range{Last: idset.Key(next)}))
+	r.wantDelivered(r.primary, "t", "c", sortedNumbers(1000, 1010))
+	r.wantUnfinished(r.primary, 0)
 }
