@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"math"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -26,6 +27,9 @@ func TestEveryPolicyFieldHasACommandSetAndSnapshotVersion(t *testing.T) {
 	}
 	if last := formats[len(formats)-1]; last.set != CommandSet || last.version != snapshotVersion {
 		t.Fatalf("the last row is %+v, but CommandSet is %d and snapshotVersion is %d", last, CommandSet, snapshotVersion)
+	}
+	if !slices.IsSorted(newestKinds[:]) {
+		t.Errorf("newestKinds lacks a command set: %v", newestKinds)
 	}
 
 	fields := new(fsmpb.Policy).ProtoReflect().Descriptor().Fields()
