@@ -145,11 +145,13 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
+
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	if err := l.entries.check(logs[0].Index); err != nil { // no need for mu, because only writers change entries
 		return err
 	}
+
 	b := l.frameBuffer()
 	places := make([]entryLocation, len(logs))
 	for i, log := range logs {
@@ -160,10 +162,13 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		b = appendEntry(b, log)
 		places[i] = entryLocation{offset: uint32(at), size: uint32(len(b) - at)}
 	}
+
 	s, at, err := l.write(b, storeEntries)
 	if err != nil {
 		return err
 	}
+
+	// mu is taken only after the sync, so that readers do not wait for it and see only durable entries.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, p := range places {

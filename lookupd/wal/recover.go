@@ -50,12 +50,14 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		return errors.Join(err, f.Close())
 	}
 	l.segments = append(l.segments, s)
+
 	if len(l.segments) == 1 {
 		l.next = s.first
 	}
 	if s.first != l.next {
 		return fmt.Errorf("the segment starts at frame %d, but the previous segment ends at frame %d", s.first, l.next-1)
 	}
+
 	for {
 		h, ok := headerAt(b[s.end:], s.salt)
 		if !ok {
@@ -74,6 +76,9 @@ func (l *Log) loadSegment(path string, b []byte, verify func(*raft.Log) error) e
 		s.end += int64(h.paddedSize())
 		l.next++
 	}
+
+	// The first invalid frame ends the replay. It may be a torn append, which was never acknowledged, or
+	// corruption.
 	if err := checkTail(b[s.end:], s.salt); err != nil {
 		return fmt.Errorf("frame %d: %w", l.next, err)
 	}

@@ -105,6 +105,7 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if v := recover(); v != nil {
@@ -132,6 +133,7 @@ func checkLog(path string) (wholeFrom uint64, err error) {
 		return 0, err
 	}
 	defer db.Close()
+
 	err = db.View(func(tx *bbolt.Tx) error {
 		if missing := tx.Size() - info.Size(); missing > 0 {
 			return fmt.Errorf("the file is truncated by %d bytes", missing)
@@ -184,6 +186,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 	if logs == nil || conf == nil {
 		return 0, errors.New("its logs or conf bucket is missing")
 	}
+
 	var last uint64
 	err = logs.ForEach(func(key, _ []byte) error {
 		if len(key) != 8 {
@@ -197,6 +200,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 			wholeFrom = index
 		}
 		last = index
+
 		var entry raft.Log
 		if err := store.GetLog(index, &entry); err != nil {
 			return fmt.Errorf("log entry %d: %w", index, err)
@@ -209,6 +213,7 @@ func checkBuckets(tx *bbolt.Tx, store raft.LogStore) (wholeFrom uint64, err erro
 	if err != nil {
 		return 0, err
 	}
+
 	found := make(map[string]bool)
 	err = conf.ForEach(func(key, sealed []byte) error {
 		found[string(key)] = true

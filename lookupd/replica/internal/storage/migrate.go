@@ -156,6 +156,7 @@ func Revert(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	boltFrom, err := checkLog(filepath.Join(dir, logFile))
 	if err != nil {
 		return err
@@ -169,6 +170,7 @@ func Revert(dir string) error {
 	if err := bindIdentity(values, id, dir, false); err != nil {
 		return err
 	}
+
 	opener := &logOpener{dir: dir, id: &id, bolt: values, boltFrom: boltFrom, free: fsutil.FreeSpace}
 	entries, _, err := opener.open(LogStoreBoltDB, hclog.NewNullLogger())
 	if err != nil {
@@ -180,6 +182,7 @@ func Revert(dir string) error {
 	if opener.postponed != nil {
 		return fmt.Errorf("migrate the log to %s: %w", filepath.Join(dir, logFile), opener.postponed)
 	}
+
 	id.MayMove = false // other members may be downgraded too
 	return writeIdentity(dir, id)
 }

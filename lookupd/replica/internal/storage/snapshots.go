@@ -169,11 +169,13 @@ func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[str
 	if err != nil {
 		return nil, nil, err
 	}
+
 	inaccessible = make(map[string]error)
 	for _, name := range names {
 		if strings.HasSuffix(name, unfinishedSuffix) {
 			continue
 		}
+
 		err := checkSum(filepath.Join(s.dir, name))
 		var meta *snapshotMeta
 		if err == nil {
@@ -191,6 +193,7 @@ func (s *snapshotStore) listValid() (whole []*snapshotMeta, inaccessible map[str
 			s.log.Warn("ignoring a damaged or incomplete snapshot", "id", name, "err", err)
 		}
 	}
+
 	slices.SortFunc(whole, newestFirst)
 	return whole, inaccessible, nil
 }

@@ -58,6 +58,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err := store.Validate(); err != nil {
 		return nil, err
 	}
+
 	defer func() { err = fsutil.ExplainPermission(err, dir) }()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", err)
@@ -66,6 +67,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err != nil {
 		return nil, err
 	}
+
+	// bbolt trusts the content of its file, so the check must precede OpenBolt.
 	boltFrom, err := checkLog(filepath.Join(dir, logFile))
 	if err != nil {
 		return nil, err
@@ -74,6 +77,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", filepath.Join(dir, logFile), err)
 	}
+
 	closers := []func() error{bolt.Close}
 	closeAll := func() error {
 		var errs []error
@@ -87,6 +91,8 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 			closeAll() // the first error is reported
 		}
 	}()
+
+	// The identity is checked first, because opening the log may migrate it.
 	values := checksummedValues{bolt}
 	if err := bindIdentity(values, id, dir, fresh); err != nil {
 		return nil, err
@@ -104,6 +110,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		log.Warn("cannot migrate the raft log; keeping the current log store until the next start", "store", inUse, "err", opener.postponed)
 	}
 	log.Info("opened the raft log", "store", inUse, "member", node, "path", dir)
+
 	onFailure := func(err error) {
 		if errors.Is(err, raftguard.ErrLaterVersion) {
 			fail(Unusable("a replicated Raft log entry", err))
@@ -117,11 +124,13 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 		contiguousFrom: wholeFrom,
 		close:          closeAll,
 	}
+
 	if left, err := fsutil.Match(dir, identityFile+".*.tmp"); err == nil {
 		for _, path := range left { // temporary files of an interrupted writeIdentity
 			os.Remove(path)
 		}
 	}
+
 	snapshots, err := openSnapshots(dir, log.Named("snapshot"))
 	if err != nil {
 		return nil, err
@@ -133,6 +142,7 @@ func Open(store LogStore, dir, node string, fail func(error), took prometheus.Ob
 	}
 	closers = append(closers, mark.Close)
 	s.Mark = mark
+
 	if s.Dir, err = watchDirectory(dir, inUse, snapshots, log); err != nil {
 		return nil, err
 	}
