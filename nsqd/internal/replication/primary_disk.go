@@ -94,6 +94,9 @@ func (p *Primary) StepHealth() time.Duration {
 	if p.fenced {
 		next = fenceInterval
 	}
+	if left := p.untilIsolated(now); left > 0 {
+		next = min(next, left)
+	}
 	p.advanceSwitchover()
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))

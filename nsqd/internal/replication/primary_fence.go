@@ -40,6 +40,11 @@ func (p *Primary) confirm(asked time.Time) {
 	}
 }
 
+// untilIsolated returns the time after which a holder may take over, unless an answer arrives. mu is held.
+func (p *Primary) untilIsolated(now time.Time) time.Duration {
+	return p.confirmed.Add(max(p.o.TakeoverAfter, sessionTimeout)).Sub(now)
+}
+
 // checkFence detects a freeze or isolation. It also renews the queues' permission to deliver, which expires by
 // itself, because consumers may run before this step when a freeze ends.
 func (p *Primary) checkFence() {
@@ -51,7 +56,7 @@ func (p *Primary) checkFence() {
 	p.mu.Lock()
 	now, unlinked := p.o.Now(), p.streaming() == nil
 	frozen := !p.checked.IsZero() && now.Sub(p.checked) >= freezeTime
-	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && now.Sub(p.confirmed) >= max(p.o.TakeoverAfter, sessionTimeout)
+	isolated := unlinked && p.o.TakeoverAfter > 0 && !p.confirmed.IsZero() && p.untilIsolated(now) <= 0
 	inDoubt := frozen || isolated || p.fenced || (unlinked && p.registryFails())
 
 	if frozen {

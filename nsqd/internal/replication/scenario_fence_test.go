@@ -141,3 +141,19 @@ func TestFirstClientOfAnIsolatedPrimaryRestartsThePendingRead(t *testing.T) {
 		t.Errorf("%d reads were restarted, want 1", restarts)
 	}
 }
+
+// A partition can end, and consumers can return, right after the failover has begun.
+func TestIsolatedPrimaryIsFencedWhenTheFailoverDelayEnds(t *testing.T) {
+	for offset := time.Duration(0); offset < time.Second; offset += 250 * time.Millisecond {
+		s := newRebootScenario(t)
+		s.fill(s.a, 10)
+		s.advance(offset)
+		s.publish(s.a.process)
+		s.advance(50 * time.Millisecond)
+		s.unplug(s.a, time.Hour)
+		s.advance(s.world.takeover)
+		if s.a.process.queues.delivers() {
+			t.Errorf("with an offset of %v, the primary still delivers", offset)
+		}
+	}
+}
