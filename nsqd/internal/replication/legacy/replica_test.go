@@ -98,6 +98,7 @@ func (w *world) Create([]replication.Queue) error { return nil }
 func (w *world) Health() error                    { return nil }
 func (w *world) Committed() bool                  { return true }
 func (w *world) Published() bool                  { return false }
+func (w *world) Awaited(string) bool              { return false }
 
 func (w *world) Import(batches []replication.Batch) error {
 	for _, b := range batches {
