@@ -88,12 +88,21 @@ func (c *Channel) coalesceDelayLocked(co *Consumer) time.Duration {
 		return 0
 	}
 	// A pause must not fill a bounded queue, which would then drop or reject messages.
-	e := c.backlog.enforcer.Load()
-	limited := e != nil && e.policy.Limited()
-	if c.ephemeral || c.topic.ephemeral || limited {
+	if c.ephemeral || c.topic.ephemeral || c.nearsLimitLocked() {
 		return 0
 	}
 	return time.Duration(max(0, co.caughtUp+pause-c.env.clock()))
+}
+
+// nearsLimitLocked reports whether the messages of a pause could take the channel beyond half of a size limit. A pause
+// ends with a full write, and the other half is for the publishes that arrive until the consumer runs.
+func (c *Channel) nearsLimitLocked() bool {
+	e := c.backlog.enforcer.Load()
+	if e == nil || !e.policy.Limited() {
+		return false
+	}
+	size := e.sizeLocked().plus(queueSize{MaxTake, MaxTakeBytes})
+	return e.exceeds(size.plus(size))
 }
 
 // writeIsSmallLocked reports whether the channel has messages, but too few to fill a write to the consumer.

@@ -42,6 +42,7 @@ func TestOnlySmallWritesToABusyConsumerWait(t *testing.T) {
 		"ephemeral channel":     {channel: "c#ephemeral", unfinished: coalesceInFlight, ready: 100, publish: one},
 		"depth limit":           {policies: []policy.Policy{{Selector: testkit.On("t", ""), MaxDepth: 10}}, unfinished: coalesceInFlight, ready: 100, publish: one},
 		"size limit":            {policies: []policy.Policy{{Selector: testkit.On("t", ""), MaxBytes: 1000}}, unfinished: coalesceInFlight, ready: 100, publish: one},
+		"distant limits":        {policies: []policy.Policy{{Selector: testkit.On("t", ""), MaxDepth: 1000, MaxBytes: 1 << 30}}, unfinished: coalesceInFlight, ready: 100, publish: one, want: minCoalesce},
 		"no output buffer":      {identify: `"output_buffer_size":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
 		"no buffer timeout":     {identify: `"output_buffer_timeout":-1`, unfinished: coalesceInFlight, ready: 100, publish: one},
 	} {
