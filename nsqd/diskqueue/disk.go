@@ -31,6 +31,13 @@ type directory struct {
 
 func (d directory) path(name string) string { return filepath.Join(d.root, name) }
 
+// journal returns the file system if it has a log, and otherwise nil. A log makes the creation of a segment durable
+// with its first message, and the positions together with their directory entry.
+func (d directory) journal() datadir.Journal {
+	journal, _ := d.fs.(datadir.Journal)
+	return journal
+}
+
 func (d directory) Open(name string, flag int) (file, error) {
 	return d.fs.OpenFile(d.path(name), flag)
 }
@@ -58,6 +65,11 @@ func (d directory) Link(from, to string) error   { return d.fs.Link(d.path(from)
 func (d directory) Same(a, b string) bool { return datadir.Same(d.fs, d.path(a), d.path(b)) }
 
 func (d directory) Read(name string, most int) ([]byte, error) {
+	if journal := d.journal(); journal != nil {
+		if _, recorded := journal.Recorded(d.path(name)); recorded {
+			return datadir.ReadLatest(d.fs, d.path(name))
+		}
+	}
 	f, err := d.fs.OpenFile(d.path(name), os.O_RDONLY)
 	if err != nil {
 		return nil, err
@@ -71,7 +83,7 @@ func (d directory) List() ([]string, error) { return datadir.Names(d.fs, d.root)
 // Sync makes creations, renames and removals durable.
 func (d directory) Sync() error { return d.fs.SyncDir(d.root) }
 
-// replace atomically replaces the named file with what write writes. It does not sync the directory. It is called
+// replace atomically replaces the named file with what write writes. It need not sync the directory. It is called
 // in a round, because all calls share one temporary file.
 func (q *Queue) replace(name string, write func(file) error) error {
 	temporary := q.meta() + ".tmp"
@@ -87,6 +99,8 @@ func (q *Queue) replace(name string, write func(file) error) error {
 	}
 	if err != nil {
 		q.dir.Remove(temporary) // the first error is reported
+	} else if q.dir.journal() != nil { // logged positions must not become durable before it
+		err = q.dir.Sync()
 	}
 	return err
 }

@@ -34,7 +34,9 @@ func (q *Queue) observedRoundAndUnlock(positions, shut bool) error {
 		after = observer()
 		q.mu.Lock()
 	}
-	err := q.roundAndUnlock(q.beginUnlocking(), positions, shut)
+	b := q.beginUnlocking()
+	b.periodic = true
+	err := q.roundAndUnlock(b, positions, shut)
 	if after != nil {
 		after(SyncResult{Durable: !q.SyncFailed(), Positions: err == nil})
 	}

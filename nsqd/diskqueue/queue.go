@@ -250,8 +250,9 @@ type Queue struct {
 	charged  int64 // bytes that count towards Options.Budget
 	freeing  bool  // the budget has requested a round, which has not succeeded yet
 
-	hasMeta bool // the meta file's directory entry is synced; owned by the round in progress
-	keeping bool // Options.MayLetGo has refused; owned by the round in progress
+	lastTail position // at the previous round; owned by the round in progress
+	hasMeta  bool     // the meta file's directory entry is synced; owned by the round in progress
+	keeping  bool     // Options.MayLetGo has refused; owned by the round in progress
 
 	unremoved []*segment // consumed segments whose removal has failed; owned by the round in progress
 	orphans   []*segment // the same for the segments of failed puts; changed only under writing
@@ -296,6 +297,7 @@ func Open(dir, name string, o Options) (*Queue, error) {
 	if err := q.recover(); err != nil {
 		return nil, fmt.Errorf("open disk queue %s: %w", name, err)
 	}
+	q.lastTail = position{segment: q.next}
 	o.Budget.addOpen(1)
 	q.announce(q.next)
 	q.trimAfterOpen()
@@ -367,7 +369,7 @@ func (q *Queue) drop(meta bool) error {
 	var errs []error
 	written := false
 	if !meta {
-		written = q.writeMeta(state) == nil
+		written = q.writeMeta(state, datadir.Now) == nil
 	}
 	if !written && len(segments) > 0 {
 		q.forgetMeta()
@@ -381,7 +383,7 @@ func (q *Queue) drop(meta bool) error {
 	if meta {
 		errs = append(errs, q.dir.Remove(q.meta()))
 	} else if !written {
-		errs = append(errs, q.writeMeta(state))
+		errs = append(errs, q.writeMeta(state, datadir.Now))
 	}
 	if meta && used { // nothing would remove files that a power failure brings back
 		errs = append(errs, q.dir.Sync())

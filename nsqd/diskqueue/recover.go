@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // maxMeta bounds the meta file: five numbers of at most 20 digits.
@@ -67,10 +69,10 @@ func (p position) before(o position) bool {
 }
 
 // writeMeta atomically replaces the meta file. The caller runs a round, so calls do not overlap.
-func (q *Queue) writeMeta(s state) error {
+func (q *Queue) writeMeta(s state, u datadir.Urgency) error {
 	err := q.saveGaps(s.released.segment) // with the new positions, Open could no longer determine them
 	if err == nil {
-		err = q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String())) })
+		err = q.retry(maxMeta, func() error { return q.replaceMeta([]byte(s.String()), u) })
 	}
 	if err != nil {
 		return fmt.Errorf("write positions of disk queue %s: %w", q.name, err)
@@ -81,7 +83,11 @@ func (q *Queue) writeMeta(s state) error {
 	return nil
 }
 
-func (q *Queue) replaceMeta(text []byte) error {
+func (q *Queue) replaceMeta(text []byte, u datadir.Urgency) error {
+	if journal := q.dir.journal(); journal != nil {
+		return journal.Replace(q.dir.path(q.meta()), text, u)
+	}
+
 	err := q.replaceText(q.meta(), text)
 	if err == nil && !q.hasMeta {
 		// Without a durable meta file, a queue whose segments were removed would look like a new
@@ -390,12 +396,20 @@ func (q *Queue) find(meta state, sound bool) (complete bool, err error) {
 		return sound && to >= from && known == to-from+1, nil
 	}
 	// Look for segments that are newer than the meta file, or for all segments if there is no meta
-	// file. Two consecutive missing numbers end the search.
+	// file. Two consecutive missing numbers end the search, unless the caller has listed a later one.
 	n := to + 1
 	if !sound {
 		n = 0
 	}
-	for missing := 0; missing < 2; n++ {
+	listed := slices.Sorted(slices.Values(q.o.Listed))
+	for missing := 0; ; n++ {
+		if missing >= 2 {
+			i, _ := slices.BinarySearch(listed, n)
+			if !sound || i == len(listed) {
+				break
+			}
+			n = listed[i]
+		}
 		found, err := add(n)
 		if err != nil {
 			return false, err

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A batch is the set of puts between two sync rounds. They share one fsync.
@@ -15,6 +17,7 @@ type batch struct {
 	done chan struct{} // closed when err is final
 	err  error
 
+	periodic  bool // the timer runs the round; owned by that round
 	checksums bool // the round must also sync the checksums; guarded by Queue.mu
 }
 
@@ -117,7 +120,18 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	if positions {
 		q.full = false
 	}
+	urgency := datadir.Now
+	if b.periodic && !full && !q.freeing {
+		urgency = datadir.Soon
+	}
 	q.mu.Unlock()
+
+	// A log has the messages, so the fsync of their file can wait for its checkpoint. But only an fsync reveals a
+	// failed write before a reader meets it, so a queue whose reader does not keep up is still synced.
+	journal := q.dir.journal()
+	keepsUp := state.released == state.tail || (!shut && q.lastTail.before(state.released))
+	committing := journal != nil && b.periodic && keepsUp
+	q.lastTail = state.tail
 
 	// Sync the messages before writing the positions that refer to them.
 	var errs []error
@@ -129,14 +143,18 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 	}
 	if out != nil {
 		q.restoreUnlinked(out)
-		if err := out.Sync(); err != nil {
+		sync := out.Sync
+		if committing {
+			sync, checksums = func() error { return journal.CommitAppends(out.Name()) }, false
+		}
+		if err := sync(); err != nil {
 			errs = append(errs, err)
 			q.abandon(out, err)
 		} else if checksums && !q.syncChecksums(out) {
 			q.sealFile(out)
 		}
 	}
-	if created {
+	if created && journal == nil {
 		if err := q.dir.Sync(); err != nil {
 			errs = append(errs, err)
 			q.mu.Lock()
@@ -163,7 +181,7 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 			errMeta = q.letGo()
 		}
 		if errMeta == nil {
-			errMeta = q.settle(state, moved, full)
+			errMeta = q.settle(state, moved, full, urgency)
 			q.report(errMeta)
 		}
 	}
@@ -183,10 +201,10 @@ func (q *Queue) roundAndUnlock(b *batch, positions, shut bool) error {
 
 // settle writes the positions s if they have moved, and removes the segments before them. If the
 // disk is full, it also removes the last segments of a drained queue.
-func (q *Queue) settle(s state, moved, full bool) error {
+func (q *Queue) settle(s state, moved, full bool, u datadir.Urgency) error {
 	var err error
 	if moved {
-		err = q.writeMeta(s)
+		err = q.writeMeta(s, u)
 	}
 	q.mu.Lock()
 	removes := q.indexLocked(s.released.segment) > 0
@@ -198,7 +216,7 @@ func (q *Queue) settle(s state, moved, full bool) error {
 		}
 		errRemove := q.removeReleased(s.released)
 		if err != nil {
-			err = q.writeMeta(s)
+			err = q.writeMeta(s, datadir.Now)
 		}
 		err = errors.Join(err, errRemove)
 	}
@@ -253,13 +271,13 @@ func (q *Queue) removeDrained(settled position, full bool) (bool, error) {
 	if full {
 		q.o.Log.Warn(fmt.Sprintf("DISKQUEUE(%s): disk is full, removing consumed segments", q.name), "segments", len(segments))
 	}
-	err := q.writeMeta(s)
+	err := q.writeMeta(s, datadir.Now)
 	if err != nil {
 		q.forgetMeta()
 	}
 	errRemove := q.removeSegments(segments)
 	if err != nil {
-		err = q.writeMeta(s)
+		err = q.writeMeta(s, datadir.Now)
 	}
 	return true, errors.Join(err, errRemove)
 }
@@ -320,7 +338,7 @@ func (q *Queue) removeSegments(gone []*segment) error {
 // syncBeforeRemoval makes the meta file's directory entry durable. A power failure could otherwise bring back
 // positions that refer to the removed segments, and Open would report their messages as missing.
 func (q *Queue) syncBeforeRemoval(gone []*segment) {
-	if len(gone) > 0 {
+	if len(gone) > 0 && q.dir.journal() == nil {
 		q.dir.Sync() // a failure must not keep a full disk from draining
 	}
 }

@@ -43,6 +43,7 @@ type Log struct {
 	listed     bool // the file's directory entry is durable
 	synced     bool // the last fsync of the file is known to have succeeded
 	removed    bool
+	withdraw   func() // ends the announcement of the file to a journal; may be nil
 }
 
 // An index locates the entries in a file.
@@ -113,8 +114,9 @@ func (l *Log) Len() int64 {
 	return l.entries.Load()
 }
 
-// Append stores the entries durably, and then calls queue, which queues their messages. If queue returns
-// false, the entries are removed again. queue must not use the Log. After an error, it is not called.
+// Append stores the entries, and then calls queue, which queues their messages. The entries are durable no later
+// than those messages. If queue returns false,
+// the entries are removed again. queue must not use the Log. After an error, it is not called.
 func (l *Log) Append(entries []Entry, queue func() bool) error {
 	b := appendBlocks(nil, entries)
 	l.mu.Lock()
@@ -132,17 +134,39 @@ func (l *Log) Append(entries []Entry, queue func() bool) error {
 		l.entries.Store(l.count)
 	}
 	if l.end > 0 {
-		l.fs.Truncate(l.path, l.end) // after a failure, the next Append overwrites the entries
+		l.synced = l.truncateLocked() == nil && l.synced // otherwise the next Append repeats it
 	} else {
-		l.listed = false
+		l.listed, l.synced = false, false
 		l.fs.Remove(l.path)
+		l.withdrawLocked()
 	}
 	return err
 }
 
+// truncateLocked removes the bytes after the last entry. A journal sees that only through an open file.
+func (l *Log) truncateLocked() error {
+	f, err := l.fs.OpenFile(l.path, os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Truncate(l.end), f.Close())
+}
+
+func (l *Log) withdrawLocked() {
+	if l.withdraw != nil {
+		l.withdraw()
+		l.withdraw = nil
+	}
+}
+
 func (l *Log) writeLocked(b []byte) error {
+	journal, logged := l.fs.(datadir.Journal)
+	if logged && l.withdraw == nil {
+		l.withdraw = journal.Announce(l.path)
+	}
+
 	if !l.synced { // a failed Append, also one of an earlier process, may not have been undone
-		if err := datadir.SyncAndEvict(l.fs, l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := errors.Join(l.truncateLocked(), datadir.SyncAndEvict(l.fs, l.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -151,11 +175,11 @@ func (l *Log) writeLocked(b []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(b, l.end); err == nil {
+	if _, err = f.WriteAt(b, l.end); err == nil && !logged {
 		err = f.SyncData()
 	}
 	l.synced = err == nil
-	if err = errors.Join(err, f.Close()); err == nil && !l.listed {
+	if err = errors.Join(err, f.Close()); err == nil && !logged && !l.listed {
 		err = l.fs.SyncDir(filepath.Dir(l.path))
 		l.listed = err == nil
 	}
@@ -267,6 +291,7 @@ func (l *Log) eachNeededLocked(n int64, needed func(id uint64) bool, write func(
 // syncs the directory.
 func (l *Log) replaceLocked(x index) {
 	l.index, l.listed = x, false
+	l.withdrawLocked()
 	l.generation++
 	l.entries.Store(x.count)
 }

@@ -117,6 +117,7 @@ func (b *backlog) put(batch []chunk, stored bool) (inMemory []chunk, err error) 
 	if b.store == nil {
 		return inMemory, nil
 	}
+
 	if err := b.putOnDisk(rest, stored); err != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -134,6 +135,7 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 	put := b.putStored
 	if !stored {
 		put = b.store.accept
+		b.expectDelivery(batch)
 	}
 	err := put(batch)
 	if err == nil {

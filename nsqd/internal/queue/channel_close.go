@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // beginClose marks the channel as closing, which stops deliveries and subscriptions, and returns its
@@ -36,7 +38,7 @@ func (c *Channel) remove() error {
 	c.backlog.replication.deleted()
 	c.mu.Unlock()
 	if c.backlog.store != nil {
-		err = errors.Join(err, c.backlog.store.remove(), c.backlog.state.file.Remove())
+		err = errors.Join(err, c.backlog.store.remove(), c.backlog.state.file.Remove(datadir.Now))
 	}
 	return err
 }

@@ -24,11 +24,13 @@ type deliveryRig struct {
 
 const rigTimeout = 3 * time.Second
 
-func newDeliveryRig(l *lab, ready int64) *deliveryRig {
+func newDeliveryRig(l *lab, ready int64) *deliveryRig { return newDeliveryRigOf(l, "t", "c", ready) }
+
+func newDeliveryRigOf(l *lab, topicName, channel string, ready int64) *deliveryRig {
 	r := &deliveryRig{lab: l, co: &Consumer{timeout: int64(rigTimeout), wake: make(chan struct{}, 1)}}
-	topic, err := l.Topic("t")
+	topic, err := l.Topic(topicName)
 	r.check(err)
-	r.c, err = topic.Channel("c")
+	r.c, err = topic.Channel(channel)
 	r.check(err)
 	r.check(r.c.subscribe(r.co, 0))
 	r.c.setReady(r.co, ready)

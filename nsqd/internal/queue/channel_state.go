@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 )
@@ -94,7 +95,7 @@ func (c *Channel) observeSync() func(diskqueue.SyncResult) {
 	} else {
 		s = c.captureStateLocked()
 	}
-	return func(synced diskqueue.SyncResult) { c.saveState(&s, synced) }
+	return func(synced diskqueue.SyncResult) { c.saveState(&s, synced, datadir.Soon) }
 }
 
 // saveFinalState stores the state of a channel whose store is closed. clean means that closing has succeeded.
@@ -102,20 +103,20 @@ func (c *Channel) saveFinalState(clean bool) {
 	c.mu.Lock()
 	s := c.captureStateLocked()
 	c.mu.Unlock()
-	c.saveState(&s, diskqueue.SyncResult{Durable: !c.backlog.store.queue.SyncFailed(), Positions: clean})
+	c.saveState(&s, diskqueue.SyncResult{Durable: !c.backlog.store.queue.SyncFailed(), Positions: clean}, datadir.Now)
 }
 
 // saveState stores a state that was captured before a sync. If it cannot, the earlier state remains valid, and
 // the next sync tries again.
-func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult) {
+func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult, u datadir.Urgency) {
 	b := &c.backlog
 	var err error
 	postponed := false
 	switch {
 	case s.Empty() && synced.Positions:
-		err = b.state.file.Remove()
+		err = b.state.file.Remove(u)
 	case !s.Empty() && synced.Durable:
-		err = b.state.file.Write(s)
+		err = b.state.file.Write(s, u)
 	default: // the disk queue has reported its failure
 		postponed = true
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nsqraft/nsqd/diskqueue"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 	"nsqraft/nsqd/internal/queue/internal/chanstate"
 	"nsqraft/nsqd/internal/queue/internal/msgid"
@@ -38,7 +39,7 @@ func (c *Channel) openState() {
 		return duplicates <= compactThreshold // they must fit in memory
 	})
 	if err = cmp.Or(err, errPlan); err != nil {
-		err = errors.Join(err, file.Remove())
+		err = errors.Join(err, file.Remove(datadir.Now))
 	}
 	if c.env.dir.MayHaveFile(b.store.name + chanstate.ObsoleteSuffix) {
 		obsolete, errObsolete := chanstate.TakeObsoleteFile(c.env.dir.FS(), c.storeFile(""), b.store.queue.Tail())

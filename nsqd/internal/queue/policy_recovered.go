@@ -231,3 +231,18 @@ func (q Ref) recountUnlocking() {
 	}
 	r.add(found)
 }
+
+// expectDelivery moves the read mark past a published batch that consumers are ready to receive, so that its
+// delivery needs no commit of its own. The backlog has a store. mu is not held.
+func (b *backlog) expectDelivery(batch []chunk) {
+	if b.enforcer.Load() == nil {
+		return
+	}
+	n := countOf(batch)
+	last := msgid.Number(batch[0].firstID()) + uint64(n-1) // a publish has consecutive IDs
+	b.store.mark.Expect(last, func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return b.depthLocked()+int64(n) <= b.ready.slots
+	})
+}

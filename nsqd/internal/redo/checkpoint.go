@@ -17,7 +17,11 @@ func (l *Log) startCheckpoint() {
 	}
 	result, upTo := make(chan error, 1), l.begunAt
 	l.checkpoint = result
-	go func() { result <- l.syncUpTo(upTo) }()
+	go func() {
+		err := l.syncUpTo(upTo)
+		l.retireSmall()
+		result <- err
+	}()
 }
 
 // awaitCheckpoint returns the result of the started checkpoint, or nil if there is none.

@@ -5,6 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"path/filepath"
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A Mark is a point in time before some writes.
@@ -24,6 +28,50 @@ func (l *Log) Commit(since Mark) error {
 		return *failure
 	}
 	return err
+}
+
+// CommitAppends implements datadir.Journal for a covered file.
+func (l *Log) CommitAppends(path string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entries[filepath.Base(path)]
+	switch {
+	case e == nil: // it is synced or removed
+		return l.awaitUnlocking(l.lastEnd)
+	case e.failed:
+		l.awaitUnlocking(l.changes) // tries to repair the file
+		return *l.failure.Load()
+	}
+	return l.awaitUnlocking(e.last)
+}
+
+// await is awaitUnlocking with an urgency. Lingering lets the periodic changes of any number of files join the
+// commits of other writers, or share one of their own.
+func (l *Log) await(change uint64, u datadir.Urgency) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if u == datadir.Soon && l.committed < change {
+		l.lingerUnlocking(change)
+	}
+	return l.awaitUnlocking(change)
+}
+
+func (l *Log) lingerUnlocking(change uint64) {
+	timeout := time.NewTimer(l.config.Linger)
+	defer timeout.Stop()
+	for expired := false; !expired && l.committed < change; {
+		if l.roundEnded == nil {
+			l.roundEnded = make(chan struct{})
+		}
+		ended := l.roundEnded
+		l.mu.Unlock()
+		select {
+		case <-ended:
+		case <-timeout.C:
+			expired = true
+		}
+		l.mu.Lock()
+	}
 }
 
 // A round is one attempt to commit.
@@ -70,12 +118,16 @@ func (l *Log) runRoundUnlocking() *round {
 	}
 	l.running = nil
 	close(r.done)
+	if l.roundEnded != nil {
+		close(l.roundEnded)
+		l.roundEnded = nil
+	}
 	return r
 }
 
 // commitUnlocking commits the pending batch.
 func (l *Log) commitUnlocking(r *round) error {
-	b, before, table := l.pending, l.committed, l.tableBytes
+	b, before, table := l.pending, l.committed, l.tableBytes+l.smallBytes
 	clear(b.bodies)
 	l.pending = batch{frame: l.spare[:headerSize], bodies: b.bodies}
 	r.upTo = l.changes
@@ -95,6 +147,9 @@ func (l *Log) commitUnlocking(r *round) error {
 	}
 	begins := b.full || l.writer.length+int64(len(b.frame)) > l.config.Size+table
 	if begins {
+		for _, s := range l.small {
+			b.frame = s.appendRecordLocked(b.frame)
+		}
 		for _, e := range l.entries {
 			b.frame = appendRecord(b.frame, kindSize, e.name, e.size)
 		}
@@ -169,5 +224,8 @@ func (l *Log) Close() error {
 		<-running.done
 	}
 	defer l.writer.close()
-	return l.syncAll()
+	if err := l.syncAll(); err != nil {
+		return err
+	}
+	return storeAll(l.FS, l.config.Dir, l.smallContents())
 }

@@ -4,6 +4,8 @@
 // commit appends the records of all writers to the log, and syncs only the log. A checkpoint syncs the files, so
 // that their records can be overwritten. The package does not interpret the content of the files.
 //
+// Small files that are replaced as a whole, such as read positions, share the same commits; see small.go.
+//
 // # Guarantees
 //
 // After a crash and Recover, a covered file has all committed writes and no torn one. These rules ensure that:
@@ -16,10 +18,11 @@
 //   - After a failed fsync of a file, the log is kept until the file has been written and synced again.
 //   - A range whose fsync may have failed, also in an earlier process, is discarded before it is written again.
 //
-// # Files, format 1
+// # Files, format 2
 //
 // The log is a series of generations, which alternate between nsqd.redo.0 and nsqd.redo.1. A generation is a
-// series of frames from offset 4096, one for each commit. Its first frame has the sizes of all tracked files.
+// series of frames from offset 4096, one for each commit. Its first frame has the sizes of all tracked files,
+// and the contents of the small ones.
 // Integers in the header of a frame are big-endian.
 //
 //	4 bytes  "RDO" and the format number
@@ -36,6 +39,10 @@
 //	2 data  a file offset, a length, and that many bytes
 //	3 same  a file offset, a length, and the offset of the bytes within the frame
 //	4 end   nothing; the earlier records of the file no longer apply
+//	5 whole a length, and that many bytes: the content of a small file
+//	6 gone  nothing; the small file is removed
+//
+// Format 1 lacks the last two kinds, and is also read.
 //
 // After each commit, offset 0 of the other file receives an end mark: a frame without records that has the length
 // of the current generation in place of the previous one's. It distinguishes damage to the last commits from a
@@ -44,6 +51,6 @@
 // # Concurrency
 //
 // One round runs at a time, in a goroutine that waits for a commit. The locks are acquired in this order: the
-// round, entry.syncing, entry.writing, Log.mu. The only goroutine is that of a background checkpoint. A later
+// round, entry.syncing, entry.writing or smallFile.writing, Log.mu. The only goroutine is that of a background checkpoint. A later
 // round or Close waits for it.
 package redo

@@ -15,11 +15,15 @@ func (l *Log) covers(path string) bool {
 
 // OpenFile implements datadir.FS. A covered file must not be opened with os.O_TRUNC.
 func (l *Log) OpenFile(path string, flag int) (datadir.File, error) {
+	writes := flag&(os.O_WRONLY|os.O_RDWR) != 0
 	if !l.covers(path) {
+		if writes {
+			l.bypassSmall(path)
+		}
 		return l.FS.OpenFile(path, flag)
 	}
 	open := l.FS.OpenFile
-	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
+	if writes {
 		open = l.openForWriting
 	}
 	f, err := open(path, flag)
@@ -37,8 +41,11 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 	}
 	f := &file{log: l, entry: e}
 	if flag&os.O_CREATE != 0 { // the log may still have the records of an earlier file with this name
-		_, err = f.awaitWritable()
-		defer l.dirChanged.Store(true)
+		var size int64
+		size, err = f.awaitWritable()
+		if size == 0 { // otherwise it exists
+			defer l.dirChanged.Store(true)
+		}
 	}
 	if err == nil {
 		f.File, err = l.FS.OpenFile(path, flag&^os.O_APPEND)
@@ -55,6 +62,15 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 
 // Remove implements datadir.FS.
 func (l *Log) Remove(path string) error {
+	if _, recorded := l.Recorded(path); recorded {
+		l.Record(path, nil) // so that the bypass removes the file
+		l.bypassSmall(path)
+		return removeIfExists(l.FS, path)
+	}
+	if !l.covers(path) {
+		l.bypassSmall(path)
+	}
+
 	err := l.FS.Remove(path)
 	if err == nil {
 		l.unlinked(path)
@@ -69,6 +85,7 @@ func (l *Log) Rename(from, to string) error {
 			return err
 		}
 	}
+	l.bypassSmall(to)
 	err := l.FS.Rename(from, to)
 	if err == nil {
 		l.unlinked(from)

@@ -9,9 +9,9 @@ import (
 
 const (
 	// Format is the version of the log's files.
-	Format = 1
+	Format = 2
 
-	magic      = "RDO\x01"
+	magic      = "RDO"
 	headerSize = 36
 
 	// firstFrame is the offset of a generation in its file. The end mark before it has its own page.
@@ -37,6 +37,7 @@ type header struct {
 // seal fills in the first headerSize bytes of a frame.
 func (h header) seal(frame []byte) {
 	copy(frame, magic)
+	frame[len(magic)] = Format
 	binary.BigEndian.PutUint64(frame[8:], h.id)
 	binary.BigEndian.PutUint64(frame[16:], h.generation)
 	binary.BigEndian.PutUint64(frame[24:], uint64(h.previous))
@@ -46,7 +47,7 @@ func (h header) seal(frame []byte) {
 
 // parseHeader returns the unverified header at the start of b.
 func parseHeader(b []byte) (h header, ok bool) {
-	if len(b) < headerSize || !bytes.HasPrefix(b, []byte(magic)) {
+	if len(b) < headerSize || !bytes.HasPrefix(b, []byte(magic)) || b[len(magic)] < 1 || b[len(magic)] > Format {
 		return header{}, false
 	}
 	return header{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), int64(binary.BigEndian.Uint64(b[24:]))}, true
@@ -72,9 +73,11 @@ const (
 	kindData
 	kindSame
 	kindEnd
+	kindContent
+	kindRemoved
 )
 
-// appendRecord appends a record, except for the bytes of a kindData.
+// appendRecord appends a record, except for the bytes of a kindData or kindContent.
 func appendRecord(frame []byte, k kind, name string, numbers ...int64) []byte {
 	frame = binary.AppendUvarint(append(frame, byte(k)), uint64(len(name)))
 	frame = append(frame, name...)
@@ -142,7 +145,9 @@ func (d *decoder) next() (r record, ok bool) {
 		r.offset = d.number()
 		n := d.number()
 		r.data = d.slice(d.frame, d.number(), n)
-	case kindEnd:
+	case kindContent:
+		r.data = d.bytes()
+	case kindEnd, kindRemoved:
 	default:
 		return r, false
 	}

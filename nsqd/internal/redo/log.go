@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/iolock"
@@ -38,11 +39,14 @@ type Config struct {
 	// Size is the number of bytes after which a generation ends, not counting the list of files.
 	Size int64
 
+	// Linger is how long a change with the urgency datadir.Soon waits for the commit of another.
+	Linger time.Duration
+
 	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
 	Claim func() error
 }
 
-// A Log is a file system whose covered files share their fsyncs. It is safe for concurrent use.
+// A Log is a datadir.Journal. It is safe for concurrent use.
 type Log struct {
 	datadir.FS // the underlying file system
 	config     Config
@@ -57,15 +61,19 @@ type Log struct {
 	failure    atomic.Pointer[error] // the last failed fsync of a covered file
 	repairs    atomic.Uint64         // the number of calls of setMissing
 
-	mu         sync.Mutex
-	entries    map[string]*entry
-	tableBytes int64  // bounds the size records of all entries
-	changes    uint64 // the number of the last change
-	committed  uint64 // the number of the last committed change
-	lastEnd    uint64 // the change that last ended an entry
-	pending    batch
-	running    *round // nil if there is none
-	closed     bool
+	mu          sync.Mutex
+	entries     map[string]*entry
+	small       map[string]*smallFile
+	tableBytes  int64  // bounds the records that begin a generation, apart from smallBytes
+	smallBytes  int64  // of the contents of the small files
+	changes     uint64 // the number of the last change
+	committed   uint64 // the number of the last committed change
+	lastEnd     uint64 // the change that last ended an entry
+	lastRetired uint64 // the change that last ended a small file
+	pending     batch
+	roundEnded  chan struct{} // closed at the end of the next round; nil if nothing lingers
+	running     *round        // nil if there is none
+	closed      bool
 }
 
 // A batch holds the changes since the last round began.
@@ -75,6 +83,15 @@ type batch struct {
 	direct []*entry       // the files with writes that are not in frame
 	bytes  int            // of the writes, without the repeated ones
 	full   bool           // the records are insufficient, so the round must sync all files
+}
+
+// hasSpace reports whether a record may be added. Otherwise the round must sync all files.
+func (p *batch) hasSpace() bool {
+	if len(p.frame) > 2*maxFrame {
+		p.full = true
+		return false
+	}
+	return true
 }
 
 // An entry is the state of a covered file that is open, announced or not synced.
@@ -105,10 +122,14 @@ type entry struct {
 // New returns a Log that continues the recovered one. It does no I/O, so that a full disk fails only commits.
 func New(c Config, r Recovery) *Log {
 	c.Dir = filepath.Clean(c.Dir)
-	l := &Log{FS: c.FS, config: c, entries: make(map[string]*entry), spare: make([]byte, headerSize)}
+	l := &Log{FS: c.FS, config: c, entries: make(map[string]*entry), small: make(map[string]*smallFile), spare: make([]byte, headerSize)}
 	l.pending = batch{frame: make([]byte, headerSize), bodies: make(map[uint32]int)}
 	l.requireFullLocked()
 	l.adoptIncomplete(r)
+	for name, content := range r.small {
+		l.setSmallLocked(name, content)
+	}
+
 	l.writer = writer{fs: c.FS, dir: c.Dir, header: r.last}
 	if !r.Found() {
 		var id [8]byte
@@ -193,9 +214,7 @@ func (l *Log) resizeLocked(e *entry, size int64) {
 
 // recordLocked adds a record without data, and returns the number of that change.
 func (l *Log) recordLocked(e *entry, k kind, numbers ...int64) uint64 {
-	if p := &l.pending; len(p.frame) > 2*maxFrame {
-		p.full = true
-	} else {
+	if p := &l.pending; p.hasSpace() {
 		p.frame = appendRecord(p.frame, k, e.name, numbers...)
 	}
 	l.changes++

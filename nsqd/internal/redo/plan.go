@@ -20,6 +20,7 @@ var ErrDamaged = errors.New("the redo log is damaged")
 type plan struct {
 	last  header // of the last commit; zero if there is none
 	files map[string]*content
+	small map[string][]byte // nil for a removed file
 }
 
 // content is the committed state of one file.
@@ -143,8 +144,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 		older, newer = newer, older
 	}
 
-	// A torn last frame is normal after a crash. Only the evidence of a later commit makes it damage.
-	p := plan{last: newer.last, files: make(map[string]*content)}
+	p := plan{last: newer.last, files: make(map[string]*content), small: make(map[string][]byte)}
 	switch {
 	case slices.ContainsFunc(stored[:], newer.endsBefore):
 		return plan{}, fmt.Errorf("%w: its last commits are missing", ErrDamaged)
@@ -177,10 +177,16 @@ func parsePlan(stored [2][]byte) (plan, error) {
 }
 
 func (p *plan) add(r record) {
-	if r.kind == kindEnd {
+	switch r.kind {
+	case kindEnd:
 		delete(p.files, r.name)
+		delete(p.small, r.name)
+		return
+	case kindContent, kindRemoved:
+		p.small[r.name] = bytes.Clone(r.data) // it outlives the frames
 		return
 	}
+
 	c := p.files[r.name]
 	if c == nil {
 		c = new(content)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
@@ -35,6 +34,7 @@ func forEach[T any](list []T, f func(T) error) error {
 // A Recovery is the result of Recover. The zero value stands for a directory without a log.
 type Recovery struct {
 	last       header
+	small      map[string][]byte   // see plan
 	incomplete map[string]*content // the files that have holes; see overlay.go
 	err        error               // the cause of that
 }
@@ -43,10 +43,18 @@ type Recovery struct {
 // through a Log, which completes them.
 func (r Recovery) Incomplete() error { return r.err }
 
+// Finish makes the files in dir independent of the log, for a caller that does not pass r to New.
+func (r Recovery) Finish(fsys datadir.FS, dir string) error {
+	if r.err != nil {
+		return r.err
+	}
+	return storeAll(fsys, dir, r.small)
+}
+
 // Found reports whether the directory had a log with at least one commit.
 func (r Recovery) Found() bool { return r.last.generation > 0 }
 
-// Recover durably restores the files in dir to the last commit of its log. It does not change the log, so it can
+// Recover durably restores the covered files in dir to the last commit of its log. It does not change the log, so it can
 // be repeated after an error or a crash. The caller must know that no other program has changed the files. After
 // ErrDamaged, no file has changed.
 func Recover(fsys datadir.FS, dir string) (Recovery, error) {
@@ -60,12 +68,12 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 		return Recovery{}, err
 	}
 
-	r := Recovery{last: p.last, incomplete: make(map[string]*content)}
+	r := Recovery{last: p.last, small: p.small, incomplete: make(map[string]*content)}
 	var mu sync.Mutex
 	err = forEach(slices.Sorted(maps.Keys(p.files)), func(name string) error {
 		path, c := filepath.Join(dir, name), p.files[name]
 		err := restore(fsys, path, c)
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		if !isFull(err) {
 			return err
 		}
 		mu.Lock()

@@ -33,7 +33,7 @@ func (f *File) MayExist() bool { return f.exists.Load() }
 
 // Read returns the stored state, which is empty if there is no file.
 func (f *File) Read() (State, error) {
-	content, err := datadir.ReadFile(f.fs, f.path)
+	content, err := datadir.ReadLatest(f.fs, f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return State{}, nil
 	}
@@ -45,10 +45,15 @@ func (f *File) Read() (State, error) {
 }
 
 // Write stores the state durably.
-func (f *File) Write(s *State) error {
+func (f *File) Write(s *State, u datadir.Urgency) error {
 	content := s.encode()
 	f.exists.Store(true)
-	err := f.reserve.SpendSpare(int64(len(content)), func() error { return datadir.ReplaceFile(f.fs, f.path, content) })
+	err := f.reserve.SpendSpare(int64(len(content)), func() error {
+		if journal, ok := f.fs.(datadir.Journal); ok {
+			return journal.Replace(f.path, content, u)
+		}
+		return datadir.ReplaceFile(f.fs, f.path, content)
+	})
 	if diskspace.IsFull(err) && f.overwrite(content) {
 		return nil
 	}
@@ -72,11 +77,17 @@ func (f *File) overwrite(content []byte) bool {
 }
 
 // Remove deletes the stored state, if there is one.
-func (f *File) Remove() error {
+func (f *File) Remove(u datadir.Urgency) error {
 	if !f.exists.Load() {
 		return nil
 	}
-	if err := f.fs.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	var err error
+	if journal, ok := f.fs.(datadir.Journal); ok && u == datadir.Soon {
+		err = journal.Replace(f.path, nil, u)
+	} else {
+		err = f.fs.Remove(f.path)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	f.exists.Store(false)

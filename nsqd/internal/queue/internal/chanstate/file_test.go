@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/testkit/simdisk"
 )
@@ -20,7 +21,7 @@ func TestStateFileIsUpdatedOnAFullDisk(t *testing.T) {
 		fits   bool
 	}{{10, true}, {100, true}, {1, true}, {5000, false}} {
 		s := State{Ranges: make([]Range, step.ranges)}
-		if err := f.Write(&s); (err == nil) != step.fits {
+		if err := f.Write(&s, datadir.Now); (err == nil) != step.fits {
 			t.Fatalf("writing %d ranges returned %v", step.ranges, err)
 		}
 		if step.fits {

@@ -18,7 +18,7 @@ var segmentFileName = regexp.MustCompile(`^(.+)\.diskqueue\.(\d{6,18})\.(dat|crc
 
 // temporaryFileName matches the broker's temporary files that have a random number, and are therefore never
 // reused. It is narrow, because the data directory may be the working directory of other programs.
-var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|obsolete|read|state)\.dat)\.\d+\.tmp$`)
+var temporaryFileName = regexp.MustCompile(`^(nsqd\.(dat|policies\.json|probe)|copies\.history|.+\.(bookmarks|deferred|diskqueue\.meta|obsolete|read|state)\.dat)\.\d+\.tmp$`)
 
 // legacyBookmarksSuffix names a file of version 0.6.0 with the positions of a channel's ready messages. Their
 // records are in the disk queue, so the file is not needed.
@@ -77,6 +77,9 @@ func (d *Directory) MayHaveFile(name string) bool {
 		return true
 	}
 	_, found := slices.BinarySearch(files.names, name)
+	if !found && d.redo != nil {
+		_, found = d.redo.Recorded(d.Path(name))
+	}
 	return found
 }
 

@@ -124,14 +124,14 @@ func (f *Metadata) read() ([]SavedTopic, error) {
 	if err != nil {
 		return nil, fmt.Errorf("failed to load metadata - %w", fsutil.ExplainPermission(err, f.opts.DataPath))
 	}
-	if named := claimOf(b); named.Format > dataFormat && named != currentClaim {
+	if named := claimOf(b); named.Format > dataFormat && !named.needsRecovery() {
 		return nil, fmt.Errorf("%s was written by a later version of nsqd (format %d; this version reads up to format %d): run the later version", path, named.Format, dataFormat)
 	}
 	saved, err := decodeMetadata(b)
 	if err != nil {
 		return nil, fmt.Errorf("failed to parse metadata in %s - %w (restore the file, or delete it to start without topics)", path, err)
 	}
-	if !f.found && (saved.redoClaim == currentClaim || saved.redoClaim == retiredClaim) {
+	if !f.found && (saved.redoClaim.needsRecovery() || saved.redoClaim == retiredClaim) {
 		f.claim = saved.redoClaim
 	}
 	f.found, f.checksums.found = true, f.checksumStateOf(saved)

@@ -10,11 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"nsqraft/internal/fsutil"
 	"nsqraft/internal/version"
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/options"
+	"nsqraft/nsqd/internal/origin"
 	"nsqraft/nsqd/internal/queue/internal/deferral"
 	"nsqraft/nsqd/internal/queue/internal/diskspace"
 	"nsqraft/nsqd/internal/redo"
@@ -36,10 +38,19 @@ var (
 	// retiredClaim marks a log that the queue files no longer need. Other versions treat it as no claim.
 	retiredClaim = redoClaim{RedoLog: redo.Format}
 
-	// claimText is the encoding of currentClaim. On a full disk, blankClaim overwrites it.
-	claimText  = fmt.Appendf(nil, `{"format":%d,"redo_log":%d,`, currentClaim.Format, currentClaim.RedoLog)
-	blankClaim = fmt.Appendf(nil, "%-*s", len(claimText), "{")
+	// blankClaim overwrites a claim on a full disk. All claims have the same length.
+	blankClaim = fmt.Appendf(nil, "%-*s", len(currentClaim.text()), "{")
 )
+
+// needsRecovery reports whether c refers to a log that this version can read.
+func (c redoClaim) needsRecovery() bool {
+	return c.Format == currentClaim.Format && c.RedoLog >= 1 && c.RedoLog <= redo.Format
+}
+
+// text returns the start of an nsqd.dat with this claim.
+func (c redoClaim) text() []byte {
+	return fmt.Appendf(nil, `{"format":%d,"redo_log":%d,`, c.Format, c.RedoLog)
+}
 
 const (
 	// maxRedoSize is the size in bytes of each of the log's two files.
@@ -52,17 +63,21 @@ const (
 	redoName = "redo log"
 )
 
-// isLogged reports whether the named file has messages, their checksums or their deadlines.
+// isLogged reports whether the named file has messages, or their checksums, deadlines or origins.
 func isLogged(name string) bool {
-	return strings.HasSuffix(name, deferral.Suffix) || !strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name)
+	return strings.HasSuffix(name, deferral.Suffix) || strings.HasSuffix(name, origin.Suffix) ||
+		!strings.HasSuffix(name, ".gaps") && segmentFileName.MatchString(name)
 }
+
+// linger returns how long a periodic write waits for the commit of a publish.
+func (d *Directory) linger() time.Duration { return min(d.opts.SyncTimeout/80, 25*time.Millisecond) }
 
 // openRedo recovers the log of an earlier process, and starts one if the options require it. nsqd.dat was read,
 // and no queue is open. For fileSize, see Prepare.
 func (d *Directory) openRedo(fileSize int64) error {
 	dir := filepath.Clean(d.opts.DataPath)
 	recovery, err := d.recoverRedo(dir)
-	if err == nil && !options.SyncsPublishes(d.opts) && d.metadata.claim == currentClaim {
+	if err == nil && !options.SyncsPublishes(d.opts) && d.metadata.claim.needsRecovery() {
 		err = d.removeRedo()
 	}
 	if err != nil {
@@ -78,7 +93,7 @@ func (d *Directory) openRedo(fileSize int64) error {
 		size = min(size, total/redoDivisor)
 	}
 	d.redo = redo.New(redo.Config{
-		FS: d.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(fileSize, size),
+		FS: d.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(fileSize, size), Linger: d.linger(),
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
 	d.fs = d.redo
@@ -91,7 +106,7 @@ func (d *Directory) recoverRedo(dir string) (redo.Recovery, error) {
 	if d.metadata.claim == retiredClaim {
 		return redo.Recovery{}, d.removeRedo()
 	}
-	if d.metadata.claim != currentClaim {
+	if !d.metadata.claim.needsRecovery() {
 		if !redo.Exists(d.fs, dir) {
 			return redo.Recovery{}, nil
 		}
@@ -102,7 +117,7 @@ func (d *Directory) recoverRedo(dir string) (redo.Recovery, error) {
 	// Only a running log can serve the bytes that a full disk has refused.
 	recovery, err := redo.Recover(d.fs, dir)
 	if err == nil && !options.SyncsPublishes(d.opts) {
-		err = recovery.Incomplete()
+		err = recovery.Finish(d.fs, dir)
 	}
 
 	switch {
@@ -170,7 +185,7 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 		if err == nil {
 			err = datadir.ReplaceFile(f.fs, f.path(), b)
 		}
-		if diskspace.IsFull(err) && bytes.HasPrefix(stored, claimText) {
+		if diskspace.IsFull(err) && !claim.needsRecovery() && bytes.HasPrefix(stored, claimOf(stored).text()) {
 			err = f.blankClaim()
 		}
 		if err != nil {
@@ -183,7 +198,7 @@ func (f *Metadata) setClaim(claim redoClaim) error {
 
 // blankClaim overwrites the claim with spaces. That is atomic, because the claim lies within one sector.
 func (f *Metadata) blankClaim() error {
-	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimText) {
+	if stored, err := datadir.ReadFile(f.fs, f.path()); err != nil || !bytes.HasPrefix(stored, claimOf(stored).text()) {
 		return err // a failed replacement may have renamed its file
 	}
 	file, err := f.fs.OpenFile(f.path(), os.O_WRONLY)

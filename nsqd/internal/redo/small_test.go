@@ -1,0 +1,140 @@
+package redo
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/testkit/simdisk"
+)
+
+// latest returns the content of a small file, or "-" if it does not exist.
+func (r *rig) latest(name string) string {
+	content, err := datadir.ReadLatest(r.log, pathOf(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "-"
+	}
+	r.must(err)
+	return string(content)
+}
+
+// changeSmall runs a random operation, each of which is durable once it has succeeded.
+func (h history) changeSmall(r *rig, rng *rand.Rand) (err error) {
+	name := fmt.Sprint("small", rng.IntN(len(h)))
+	path, content := pathOf(name), strings.Repeat(fmt.Sprint(rng.Uint32()), []int{1, 1, 200}[rng.IntN(3)])
+	switch rng.IntN(8) {
+	case 0:
+		time.Sleep(retireAfter)
+		return r.commit("a.dat", content)
+	case 1:
+		content, err = "-", r.log.Replace(path, nil, datadir.Soon)
+	case 2:
+		if err = removeIfExists(r.log, path); err == nil {
+			err = r.log.SyncDir(simdisk.Root)
+		}
+		content = "-"
+	case 3:
+		err = datadir.ReplaceFile(r.log, path, []byte(content))
+	case 4:
+		content = content[:min(len(content), alwaysSmall)]
+		err = r.log.Record(path, []byte(content))(datadir.Now)
+	default:
+		err = r.log.Replace(path, []byte(content), datadir.Soon)
+	}
+	if err == nil {
+		h[name] = nil
+	}
+	h[name] = append(h[name], content)
+	return err
+}
+
+func TestCrashAtAnyOperationKeepsTheLastContentOfSmallFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for seed := range *seeds {
+			rng := rand.New(rand.NewPCG(seed, 3))
+			r := newRig(t, seed, []int64{500, 8000}[rng.IntN(2)])
+			h := history{"small0": {"-"}, "small1": {"-"}, "small2": {"-"}}
+			for range 5 {
+				var left atomic.Int64
+				left.Store(rng.Int64N(400))
+				kill := r.kill
+				r.mount.Before = func() {
+					if left.Add(-1) < 0 {
+						kill()
+					}
+				}
+				for h.changeSmall(r, rng) == nil {
+				}
+				r.crash(rng.IntN(4) > 0)
+				r.must(r.open())
+				for name, possible := range h {
+					if got := r.latest(name); !slices.Contains(possible, got) {
+						t.Fatalf("seed %d: %s has %.20q, want one of %.20q", seed, name, got, possible)
+					}
+				}
+			}
+
+			want := r.latest("small0")
+			r.must(errors.Join(r.log.Close(), Remove(r.mount, simdisk.Root)))
+			r.wantAfterPowerFailure("small0", strings.TrimPrefix(want, "-"))
+		}
+	})
+}
+
+func TestSmallFileIsRecoveredOnAFullDisk(t *testing.T) {
+	for seed := range uint64(10) {
+		r := newRig(t, seed, 1<<20)
+		r.must(r.log.Replace(pathOf("small"), []byte("new"), datadir.Now))
+		for range 3 { // each start begins a generation
+			r.crash(true)
+			r.disk.KeepFull()
+			r.must(r.open())
+			r.must(r.log.Commit(r.log.Mark()))
+			if got := r.latest("small"); got != "new" {
+				t.Fatalf("seed %d: the file has %q, want new", seed, got)
+			}
+		}
+	}
+}
+
+func TestCheckpointsDropUnusedSmallFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, 1, 1000)
+		for i := range 500 {
+			r.must(r.log.Replace(pathOf(fmt.Sprint("small", i)), bytes.Repeat([]byte("x"), 100), datadir.Now))
+			time.Sleep(retireAfter)
+		}
+		if n := len(r.log.smallContents()); n > 100 {
+			t.Errorf("the log has %d files", n)
+		}
+		r.wantAfterPowerFailure("small0", strings.Repeat("x", 100))
+	})
+}
+
+// The fixture has a torn file, one that was only recorded, and a removed one that a power failure has brought back.
+func TestFormat2IsRecovered(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS("testdata/format-2")); err != nil {
+		t.Fatal(err)
+	}
+	r, err := Recover(datadir.OS, dir)
+	if err = errors.Join(err, r.Finish(datadir.OS, dir)); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"a.dat": "appended", "replaced": "second", "recorded": "only logged", "removed": ""} {
+		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want || (err != nil) != (want == "") {
+			t.Errorf("%s has %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
