@@ -62,6 +62,12 @@ const (
 	KeepUncommitted  Defect = "keep-uncommitted"
 	UnsyncedRecovery Defect = "unsynced-recovery"
 
+	// nsqd: the files that share the commits of the redo log.
+	UnloggedPositions Defect = "unlogged-positions"
+	UnloggedReadMark  Defect = "unlogged-read-mark"
+	UnloggedState     Defect = "unlogged-state"
+	UnloggedOrigins   Defect = "unlogged-origins"
+
 	// nsqd: the order and the failures of fsyncs.
 	ReuseFailedRange  Defect = "reuse-failed-range"
 	UnloggedChecksums Defect = "unlogged-checksums"
@@ -99,6 +105,10 @@ var Simulated = []Description{
 	{EmptyCheckpoint, "a checkpoint of the redo log syncs no queue file"},
 	{KeepUncommitted, "recovery keeps the uncommitted end of a queue file"},
 	{UnsyncedRecovery, "recovery does not sync the queue files"},
+	{UnloggedPositions, "the redo log omits the positions of the disk queues"},
+	{UnloggedReadMark, "the redo log omits the read marks"},
+	{UnloggedState, "the redo log omits the state of the channels"},
+	{UnloggedOrigins, "the redo log has the size of the origins, but not their bytes"},
 	{ReuseFailedRange, "the redo log overwrites a range whose fsync has failed, without discarding it first"},
 	{UnloggedChecksums, "the redo log restores messages without their checksums, and a merge then takes them for damaged"},
 	{UnsyncedBacklog, "a topic saves its read position before its channels have synced the messages"},

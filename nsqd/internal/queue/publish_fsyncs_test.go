@@ -26,7 +26,7 @@ func TestFsyncsDoNotGrowWithTheNumberOfActiveQueues(t *testing.T) {
 		return false
 	}}
 	inLabOn(t, counting, withSyncedPublishes, func(l *lab) {
-		l.setPolicies(policy.Policy{Selector: testkit.On("*", ""), MaxBytes: 1 << 30, MaxAttempts: 5, DeadLetterTopic: "dead"})
+		l.setPolicies(policy.Policy{Selector: testkit.On("t*", ""), MaxBytes: 1 << 30, MaxAttempts: 5, DeadLetterTopic: "dead"})
 		var rigs [topics][4]*deliveryRig
 		for i := range rigs {
 			for j := range rigs[i] {

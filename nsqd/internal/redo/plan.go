@@ -144,6 +144,7 @@ func parsePlan(stored [2][]byte) (plan, error) {
 		older, newer = newer, older
 	}
 
+	// A torn last frame is normal after a crash. Only the evidence of a later commit makes it damage.
 	p := plan{last: newer.last, files: make(map[string]*content), small: make(map[string][]byte)}
 	switch {
 	case slices.ContainsFunc(stored[:], newer.endsBefore):

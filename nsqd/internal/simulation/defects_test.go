@@ -28,8 +28,12 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 		checks = "corruption|damage"
 	case defect.ImportUndeferred, defect.ForgetDelays:
 		checks = "deferral|stats"
-	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions:
+	case defect.KeepFinished, defect.ForgetGaps, defect.ForgetDeletions, defect.UnloggedState:
 		checks = "duplicates|deferral|attempts"
+	case defect.UnloggedPositions:
+		checks = "duplicates|damage|stats"
+	case defect.UnloggedOrigins:
+		checks = "origin"
 	case defect.ForgetAttempts:
 		checks = "attempts"
 	case defect.UnloggedChecksums:
@@ -56,6 +60,12 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
 		return !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
+	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState):
+		return !c.Replicated && c.SyncEvery == 1
+	case defect.On(defect.UnloggedReadMark):
+		return c.SyncEvery == 1 && c.DropOldest && !c.Overflows
+	case defect.On(defect.UnloggedOrigins):
+		return c.SyncEvery == 1 && (c.MaxAttempts || c.MaxAge)
 	case defect.On(defect.ReuseFailedRange):
 		return c.Opening == "lost writes"
 	case defect.On(defect.UnloggedChecksums):

@@ -123,6 +123,11 @@ var patches = []patch{
 		`if info.Size() > c.size && !defect.On(defect.KeepUncommitted) {`},
 	before("nsqd/internal/redo", `return f.Sync()`,
 		`if defect.On(defect.UnsyncedRecovery) { return nil }`),
+	after("nsqd/internal/redo", `func (s *smallFile) appendRecordLocked(frame []byte) []byte {`,
+		`omits := func(d defect.Defect, pattern string) bool { ok, _ := filepath.Match(pattern, s.name); return ok && defect.On(d) }
+		if omits(defect.UnloggedPositions, "*.meta.dat") || omits(defect.UnloggedReadMark, "*.read.dat") || omits(defect.UnloggedState, "*.state.dat") { return frame }`),
+	before("nsqd/internal/redo", `at, found := p.bodies[sum]`,
+		`if defect.On(defect.UnloggedOrigins) && bytes.HasSuffix([]byte(name), []byte(".origins.dat")) { p.frame = appendRecord(p.frame, kindSize, name, offset+int64(len(b))); return true }`),
 
 	{"nsqd/internal/redo", `f.Truncate(from)`,
 		`func() error { if defect.On(defect.ReuseFailedRange) { return nil }; return f.Truncate(from) }()`},
