@@ -122,7 +122,6 @@ type Member struct {
 	CertificateExpires int64 `json:"certificate_expires,omitempty"` // earliest expiry of its certificates, in Unix seconds; 0 if it has none
 
 	UnappliedFiles []UnappliedFile `json:"unapplied_files,omitempty"` // the files that it could not reload
-	IgnoredFlags   []string        `json:"ignored_flags,omitempty"`   // the names of the flags that had no effect
 
 	// SlowWriteMS is the duration of a write to the member's disk while that disk is slow enough
 	// to extend the Raft timeouts, and otherwise 0. Unlike FsyncP99MS, it is also measured without
@@ -136,4 +135,6 @@ type Member struct {
 	// Behind is set by clients that request the status repeatedly. It is true if the member has still
 	// not applied the entries that another member had applied at the first request.
 	Behind bool `json:"behind,omitempty"`
+
+	IgnoredFlags []string `json:"ignored_flags,omitempty"` // the names of the flags that had no effect
 }
