@@ -27,14 +27,21 @@ func killedWithRedoLog(t *testing.T) (data string, flags []string) {
 }
 
 func TestOlderNSQDRefusesARedoLogUntilItIsRecovered(t *testing.T) {
+	t.Parallel()
+	for version, commit := range map[string]string{"0.6.0": lastWithAbsentHolders, "0.7.0": lastWithRedoFormat1} {
+		t.Run(version, func(t *testing.T) { checkRedoLogIsRefused(t, commit) })
+	}
+}
+
+func checkRedoLogIsRefused(t *testing.T, commit string) {
 	data, flags := killedWithRedoLog(t)
 	if err := os.Truncate(filepath.Join(data, "other.diskqueue.000000.dat"), 0); err != nil { // as a power failure can
 		t.Fatal(err)
 	}
-	older := harness.ReleasedBin(t, lastWithAbsentHolders, "nsqd")
+	older := harness.ReleasedBin(t, commit, "nsqd")
 	out, exit := harness.RunToExit(t, older, append(flags, "--tcp-address="+harness.FreeAddr(t), "--http-address="+harness.FreeAddr(t))...)
 	if exit == 0 || !strings.Contains(string(out), "later version") {
-		t.Fatalf("0.6.0 exited with %d:\n%s", exit, out)
+		t.Fatalf("the older nsqd exited with %d:\n%s", exit, out)
 	}
 	harness.StartNSQDWith(t, "ours", flags[:1]).MustStop() // recovery does not depend on the flags
 	if left, _ := filepath.Glob(filepath.Join(data, "nsqd.redo.*")); len(left) > 0 {

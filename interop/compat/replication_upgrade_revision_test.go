@@ -81,6 +81,7 @@ func TestReplicationUpgradeUnderLoad(t *testing.T) {
 		{"0.5.0, nsqds first", lastWithRevision0, "--copies-required=2", false},
 		{"0.6.0, nsqlookupds first, with synced publishes", lastWithAbsentHolders, "--sync-every=1", true},
 		{"0.6.0, nsqds first", lastWithAbsentHolders, "--copies-required=2", false},
+		{"0.7.0, nsqlookupds first, with synced publishes", lastWithRedoFormat1, "--sync-every=1", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			flags := []string{"--copies=2", tt.flags}

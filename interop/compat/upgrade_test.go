@@ -21,6 +21,8 @@ const (
 	lastInOneFile = "7de2b35"
 	// lastWithAbsentHolders is the commit of 0.6.0, which has an earlier rule for the expiry of channels.
 	lastWithAbsentHolders = "27bbbce9"
+	// lastWithRedoFormat1 is the commit of 0.7.0.
+	lastWithRedoFormat1 = "772f3dad"
 )
 
 // TestUpgradeDrill runs nsqdrill's upgrade drill, which checks linearizability, from two older versions.
