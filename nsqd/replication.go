@@ -65,7 +65,7 @@ func (s *Server) openReplication() (err error) {
 		SyncWrites: s.opts.SyncEvery == 1, SegmentSize: replication.DefaultSegmentSize,
 		Queues: s.queues.ReplicationQueues(), Registry: replicationRegistry{s.lookupd},
 		Disk: replication.Disk{FS: s.fs, Path: s.opts.DataPath, Admit: s.queues.AdmitWrite},
-		Log:  s.log, Now: time.Now, Random: randomNumber,
+		Log:  s.log, Now: time.Now, Random: randomNumber, Stall: s.queues.DiskStall,
 	}, peers, reused)
 	if err != nil {
 		return err

@@ -29,7 +29,8 @@ import (
 type Server struct {
 	// Read-only after New.
 	opts     *Options
-	fs       datadir.FS
+	fs       *datadir.Meter
+	fsyncs   metrics.Fsyncs
 	log      hclog.Logger
 	instance string // random: see wire.Identity
 	domain   string // the failure domain
@@ -70,9 +71,11 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	if log == nil {
 		log = hclog.NewNullLogger()
 	}
+	fsyncs := metrics.NewFsyncs()
 	s := &Server{
 		opts:     opts,
-		fs:       fsys,
+		fs:       datadir.NewMeter(fsys, fsyncs.Observe),
+		fsyncs:   fsyncs,
 		log:      log,
 		instance: rand.Text(),
 		failed:   make(chan error, 8),
@@ -82,7 +85,7 @@ func newServer(fsys datadir.FS, opts *Options, log hclog.Logger) *Server {
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.replication = &replicator{opened: make(chan struct{}), stopping: s.stopping}
 	s.queues = queue.New(queue.Config{
-		Options: opts, FS: fsys, Log: log, Stopping: s.stopping,
+		Options: opts, FS: s.fs, Log: log, Stopping: s.stopping,
 		OnDrain: s.replication.beginDrain, MayEndDrain: s.replication.placed,
 		NewLookupClient: func(queues *queue.Broker) *lookup.Client {
 			s.lookupd = s.newLookupClient(queues)
@@ -105,7 +108,7 @@ func (s *Server) newHTTPAPI() (*httpapi.API, error) {
 		Replication: s.replication, Guard: s.security.guard, Stopping: s.stopping,
 		Metrics: metrics.NewRegistry(metrics.Sources{
 			Queues: s.queues, Stats: s.Stats, Listed: s.lookupd.Listed, Address: s.lookupd.Address, ConnectionsFull: s.tcp.Full,
-			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates },
+			Certificates: func() []tls.Certificate { return s.certs.Current().Certificates }, Fsyncs: s.fsyncs,
 		}),
 	})
 }
@@ -238,8 +241,8 @@ func (s *Server) ConfigReloaded(file string, err error) { s.reloads.ConfigReload
 func (s *Server) FlagsIgnored(names []string) { s.ignored = names }
 
 // Health returns nil if the server is healthy, and otherwise an error that describes a failed disk
-// queue or a lost data directory. The error persists until the disk accepts writes again or
-// the directory returns.
+// queue, a hung disk on which publishes depend, or a lost data directory. The error persists until
+// the disk accepts writes again or the directory returns.
 func (s *Server) Health() error { return s.queues.Health() }
 
 // StartTime returns when New was called.

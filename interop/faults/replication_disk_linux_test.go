@@ -26,12 +26,12 @@ func (s *site) pairOnExt4() (primary, replica *broker, disk *harness.Volume) {
 	return primary, replica, disk
 }
 
-// awaitGivenWay waits until the primary reports its disk failure and has left its replica.
-func (s *site) awaitGivenWay(primary, replica *broker) {
+// awaitGivenWay waits until the primary reports its disk failure and has left its replica. The path probe must fail.
+func (s *site) awaitGivenWay(primary, replica *broker, probe string) {
 	s.t.Helper()
 	s.awaitCopies(replica, "the primary disconnects", func(c copiesStatus) bool { return !c.copyOf(primary).Connected })
 	s.awaitCopies(primary, "the primary reports its disk", func(c copiesStatus) bool { return c.Own.DiskFailure != "" && !c.Own.Complete })
-	for _, request := range [][2]string{{"POST", "/pub?topic=t"}, {"GET", "/ping"}} {
+	for _, request := range [][2]string{{"POST", "/pub?topic=t"}, {"GET", probe}} {
 		if r, err := harness.Request(request[0], primary.HTTP, request[1], "refused"); err != nil || r.Status < http.StatusInternalServerError {
 			s.t.Errorf("%s returns %d %s, %v", request[1], r.Status, r.Body, err)
 		}
@@ -50,7 +50,7 @@ func TestPrimaryWithADeadDiskFailsOver(t *testing.T) {
 	s.must(disk.CutPower())
 	s.consumeChannels(finishAll, a, b)
 	s.awaitAllFinished()
-	s.awaitGivenWay(a, b)
+	s.awaitGivenWay(a, b, "/ping")
 	if r := s.awaitFailover(a); r.Failover.Messages != 2000 {
 		t.Errorf("the registry records the failover as %+v", r.Failover)
 	}
@@ -64,7 +64,7 @@ func TestPrimaryWithADeadDiskIsReportedAndTakenOver(t *testing.T) {
 	a, b, disk := s.pairOnExt4()
 	s.must(disk.CutPower())
 	s.consumeChannels(finishAll, a)
-	s.awaitGivenWay(a, b)
+	s.awaitGivenWay(a, b, "/ping")
 	s.awaitAtRisk(a.HTTP)
 	s.wantNSQCtl("nsqd failover "+a.HTTP+" --yes", 0, "2,000 messages")
 	a.Kill()

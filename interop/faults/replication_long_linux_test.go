@@ -30,7 +30,7 @@ func TestPrimaryResumesWhenItsDiskRecovers(t *testing.T) {
 			stop := s.publishSteadily(a.TCP)
 			s.consumeChannels(finishAll, b)
 			s.awaitFailover(a)
-			s.awaitGivenWay(a, b)
+			s.awaitGivenWay(a, b, map[string]string{"it hangs": "/readyz?publish=true", "it fails": "/ping"}[name])
 			stop()
 			s.awaitAllFinished()
 

@@ -24,6 +24,8 @@ type Stats struct {
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 	Damage   Damage             `json:"damage,omitzero"`
 
+	// DiskHung is for how many seconds the disk has hung, or 0. Health is "OK" unless publishes depend on the disk.
+	DiskHung float64 `json:"disk_hung_seconds,omitempty"`
 	// UntrustedLookupds are the nsqlookupds whose policies, pauses or replication records this nsqd ignores.
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	// UnappliedFiles are the files that this nsqd could not reload.

@@ -11,9 +11,10 @@ import (
 
 var errInvalidPublish = httpapi.NewError(http.StatusBadRequest, "INVALID_ARG_PUBLISH")
 
-// ping handles upstream's health check, which fails while Broker.Health returns an error.
+// ping handles upstream's health check, which fails while Broker.DiskError returns an error. It ignores a
+// hung disk, because it often serves as a liveness probe, and a kill would lose the messages in memory.
 func (a *API) ping(*http.Request) (any, error) {
-	if err := a.queues.Health(); err != nil {
+	if err := a.queues.DiskError(); err != nil {
 		return nil, httpapi.NewError(http.StatusInternalServerError, "NOK - "+err.Error())
 	}
 	return "OK", nil

@@ -38,6 +38,7 @@ type Sources struct {
 	Address         func() string                  // the advertised HTTP address; "" without nsqlookupds
 	ConnectionsFull func() bool                    // reports whether --max-connections is reached
 	Certificates    func() []tls.Certificate       // those that nsqd presents
+	Fsyncs          Fsyncs
 }
 
 // A scraper collects the metrics that are read from the server's state at scrape time.
@@ -65,7 +66,7 @@ func NewRegistry(sources Sources) *Registry {
 		ConstLabels: prometheus.Labels{"version": version.Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
-	m.registry.MustRegister(m.requests, build, &scraper{sources},
+	m.registry.MustRegister(m.requests, sources.Fsyncs.histogram, build, &scraper{sources},
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
@@ -88,13 +89,14 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descStart     = describe("start_time_seconds", "Start time of nsqd, in Unix seconds.")
-	descHealthy   = describe("healthy", "1 if nsqd is healthy; 0 after a disk error, while disk space is too low, or while the data directory is missing.")
+	descHealthy   = describe("healthy", "1 if nsqd is healthy; 0 after a disk error, while disk space is too low, while publishes depend on a hung disk, or while the data directory is missing.")
 	descListed    = describe("listed", "0 while this nsqd is registered with none of its configured nsqlookupds, so that consumers cannot discover it; otherwise 1.")
 	descAddress   = describe("advertised_start_time_seconds", "Start time of nsqd, with the HTTP address that it registers. It joins this target to nsqlookupd_nsqd_state.", "address")
 	descDraining  = describe("draining", "1 while nsqd is draining: it rejects publishes and subscriptions, and lets connected consumers finish.")
 	descFull      = describe("connections_full", "1 while --max-connections or the open file limit is reached and new TCP connections wait to be accepted.")
 	descDiskFree  = describe("disk_free_bytes", "Free space in the file system of the data directory, in bytes.")
 	descDiskTrend = describe("disk_growth_bytes_per_second", "Growth of the backlog on disk, averaged over 30 minutes. Messages that a restart, failover or drain has written do not count.")
+	descDiskHung  = describe("disk_hung_seconds", "Time for which the disk has completed no reads, no writes or no fsyncs; 0 below 2.5 s.")
 	descCopied    = describe("copies_complete", "1 while a replica has all of this nsqd's messages. Exported only with --copies=2.")
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
 	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
@@ -133,7 +135,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
@@ -149,7 +151,6 @@ func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	g := gatherer(ch)
 	g.gauge(descStart, float64(s.Queues.StartTime().UnixNano())/1e9)
-	g.gauge(descHealthy, boolValue(s.Queues.Health() == nil))
 	g.gauge(descListed, boolValue(s.Listed()))
 	if address := s.Address(); address != "" {
 		g.gauge(descAddress, float64(s.Queues.StartTime().UnixNano())/1e9, strings.ToValidUTF8(address, "\ufffd"))
@@ -161,6 +162,8 @@ func (s *scraper) Collect(ch chan<- prometheus.Metric) {
 	}
 	g.gauge(descDiskTrend, float64(s.Queues.DiskGrowth()))
 	snapshot := s.Stats(stats.Filter{})
+	g.gauge(descHealthy, boolValue(snapshot.Health == "OK"))
+	g.gauge(descDiskHung, snapshot.DiskHung)
 	if own := snapshot.Copies; own != nil {
 		g.gauge(descCopied, boolValue(own.Complete))
 	}

@@ -132,6 +132,9 @@ func (b *backlog) putOnDisk(batch []chunk, stored bool) error {
 	if len(batch) == 0 {
 		return nil
 	}
+	storing := &b.store.health.Storing
+	defer storing.Forget(storing.Begin())
+
 	put := b.putStored
 	if !stored {
 		put = b.store.accept

@@ -32,7 +32,7 @@ var ErrReserved = diskspace.ErrReserved
 // Config holds the dependencies of a Broker. All fields are required.
 type Config struct {
 	Options *options.Options
-	FS      datadir.FS // holds Options.DataPath
+	FS      *datadir.Meter // holds Options.DataPath
 	Log     hclog.Logger
 
 	// Stopping ends the broker's goroutines. It must be cancelled before Release.
@@ -83,7 +83,7 @@ func New(c Config) *Broker {
 	}
 	b.topics = newTopicTable(b.env)
 	b.disk = diskspace.New(diskspace.Config{
-		FS: c.FS, Options: opts, Log: log, Stopping: c.Stopping, ReclaimSpace: b.topics.reclaimSpace,
+		FS: c.FS, Stall: c.FS.Stall, Options: opts, Log: log, Stopping: c.Stopping, ReclaimSpace: b.topics.reclaimSpace,
 		HasDeadLetterTopics: func() bool { return b.env.policies.Load().HasDeadLetterTopics() },
 	})
 	b.health, b.reserve = b.disk.Health(), b.disk.Reserve()
@@ -165,8 +165,21 @@ func (b *Broker) Drained() <-chan struct{} { return b.drain.done }
 // if there was no such message at some instant of the call.
 func (b *Broker) Unfinished() int { return b.topics.unfinishedCount() }
 
-// Health returns a current failure of a disk queue, nsqd.dat or the data directory, or nil.
-func (b *Broker) Health() error { return b.health.Err() }
+// Health returns datadir.ErrHung while publishes depend on a hung disk, and otherwise DiskError.
+func (b *Broker) Health() error { return b.healthDuring(b.DiskStall()) }
+
+func (b *Broker) healthDuring(s datadir.Stall) error {
+	if s.Failing {
+		return datadir.ErrHung
+	}
+	return b.DiskError()
+}
+
+// DiskError returns a current failure of a disk queue, nsqd.dat or the data directory, or nil.
+func (b *Broker) DiskError() error { return b.health.Err() }
+
+// DiskStall returns the current stall of the disk. It does not block.
+func (b *Broker) DiskStall() datadir.Stall { return b.disk.Stall() }
 
 // DataPathError returns an error while the data directory is deleted or replaced.
 func (b *Broker) DataPathError() error { return b.health.DataPathError() }

@@ -17,7 +17,7 @@ func (b *Broker) State() string {
 	switch {
 	case b.Draining():
 		return cluster.Draining
-	case b.health.Failing(), b.disk.Full():
+	case b.health.Failing(), b.DiskStall().Failing, b.disk.Full():
 		return cluster.Failing
 	}
 	return ""

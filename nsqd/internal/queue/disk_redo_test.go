@@ -60,7 +60,7 @@ func TestMessageKeepsItsDeadlineAfterAFailedFsync(t *testing.T) {
 	}
 	failing.Store(true)
 	if err := commit.Sync(s.queue); !errors.Is(err, syscall.EIO) || env.health.Err() == nil {
-		t.Fatalf("the commit returned %v, and the health is %q; want the error of the fsync", err, env.health.Text())
+		t.Fatalf("the commit returned %v, and the health is %v; want the error of the fsync", err, env.health.Err())
 	}
 	read, err := s.next(1)
 	if err != nil || len(read) != 1 {

@@ -12,11 +12,20 @@ import (
 // QueueStats returns the statistics that f selects, with topics and channels sorted by name. It leaves
 // out the producers, message replication and memory, which the broker does not know.
 func (b *Broker) QueueStats(f stats.Filter) stats.Stats {
-	return stats.Stats{
-		Version: version.Version, Health: b.health.Text(), StartTime: b.env.started.Unix(),
+	s := stats.Stats{
+		Version: version.Version, Health: "OK", StartTime: b.env.started.Unix(),
 		Topics: b.topics.stats(f), Refusals: b.env.refused(), Damage: b.env.dir.Damage(),
 		Crashes: b.env.dir.Crashes(), UntrustedLookupds: b.env.lookupd.Untrusted(),
 	}
+
+	stall := b.DiskStall()
+	if err := b.healthDuring(stall); err != nil {
+		s.Health = "NOK - " + err.Error()
+	}
+	if stall.Hung() {
+		s.DiskHung = stall.For.Seconds()
+	}
+	return s
 }
 
 // stats returns the statistics of the topics that f selects, sorted by name.

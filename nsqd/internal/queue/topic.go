@@ -82,6 +82,7 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 
 	var st *store
 	if !t.ephemeral {
+		defer env.health.Storing.Forget(env.health.Storing.Begin())
 		var err error
 		if t.dead.origins, err = origin.Open(env.dir.FS(), env.dir.Path(name+origin.Suffix)); err != nil {
 			return nil, fmt.Errorf("open the origins of the dead letters in %s: %w", name, err)

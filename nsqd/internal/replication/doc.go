@@ -8,7 +8,7 @@
 //     moved the message into its own queues, or after the registry has committed a successor that
 //     is synced and covers the copy. There are two exceptions: an operator removes the copy, or a
 //     primary that has just read all of its messages releases it for lack of disk space.
-//  3. An unhealthy or draining replica acknowledges nothing. A hand-over ends only when an nsqd that
+//  3. A failed or draining replica acknowledges nothing. A hand-over ends only when an nsqd that
 //     was not leaving has imported the messages, and has replicated them if it can.
 //  4. Status derives from recorded state. It is "unknown" when that state does not tell.
 //
@@ -38,6 +38,8 @@
 // primary_switchover.go, and a frozen or isolated primary stops delivering in primary_fence.go. The origins
 // of dead letters are in origins.go. Small and awaited queues come first (order.go), and a large backlog waits
 // for a rebooting primary (takeover_reboot.go).
+//
+// A hung disk on either side is in stall.go.
 //
 // # Structure
 //

@@ -117,7 +117,7 @@ type Queues interface {
 	Size() (shared, separate int64)
 	// Published reports whether a client has tried to publish since the last call.
 	Published() bool
-	// Health returns an error while the nsqd cannot store messages safely.
+	// Health returns an error while the nsqd cannot store messages safely. It ignores Options.Stall.
 	Health() error
 	// SetFailure makes Health return err, until it is called with nil.
 	SetFailure(err error)

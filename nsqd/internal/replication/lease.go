@@ -60,7 +60,8 @@ func (c *heldCopy) leased(s replicaset.Status) bool {
 func (c *heldCopy) observe(s replicaset.Status, now time.Time) {
 	w := &c.watch
 	changed := w.epoch != 0 && w.epoch != s.Epoch
-	if w.epoch != s.Epoch || now.Sub(w.read) > maxWatchGap {
+	// A primary may share the stall of this disk, and then needs a whole lease to return.
+	if w.epoch != s.Epoch || now.Sub(w.read) > maxWatchGap || c.r.o.diskHangs() {
 		w.unchanged = now
 	}
 	w.epoch, w.read = s.Epoch, now

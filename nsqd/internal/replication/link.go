@@ -117,6 +117,9 @@ func (l *Link) Progress() {
 
 // Receive handles a response, and takes ownership of it.
 func (l *Link) Receive(response []byte) {
+	if len(response) >= responseHeader && response[8]&flagHung != 0 {
+		defer l.holderHangs() // the response itself is valid
+	}
 	if len(response) >= responseHeader && binary.BigEndian.Uint64(response) == 0 {
 		l.Progress()
 		return

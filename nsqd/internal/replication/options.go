@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // Options configure the replication of one nsqd.
@@ -27,7 +28,8 @@ type Options struct {
 	Registry Registry
 	Network  Network
 	Disk     Disk
-	Legacy   Legacy // nil: earlier versions are not supported
+	Stall    func() datadir.Stall // of Disk; does not block; nil if the disk never stalls
+	Legacy   Legacy               // nil: earlier versions are not supported
 	Log      hclog.Logger
 	Now      func() time.Time
 	Random   func() uint64 // must be unpredictable

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // A primary whose disk fails gives way: it behaves towards its holders as if it had crashed, and as if it
@@ -15,9 +17,9 @@ const (
 	probeInterval = 5 * time.Second
 	// failureTime is how long a disk error must persist.
 	failureTime = 3 * time.Second
-	// minStallTime is the least time for which a disk must hang, or lack the space for a repair. The
+	// minShortageTime is the least time for which a disk must lack the space for a repair. The
 	// failover delay applies if it is longer, because such a state usually passes.
-	minStallTime = 10 * time.Second
+	minShortageTime = 10 * time.Second
 )
 
 // ErrDiskFailed is wrapped by the error for a publish to a primary that has given way.
@@ -26,11 +28,12 @@ var ErrDiskFailed = errors.New("this nsqd cannot serve its messages and leaves t
 // diskState is a Primary's knowledge of its own disk.
 type diskState struct {
 	saved    time.Time // when the last save began
-	unsaved  bool      // that save has not returned
 	saves    streak
 	repairs  streak // of the reads and writes that a merge needs
 	failure  error  // why the primary has given way; nil if it has not
 	failedAt time.Time
+
+	sharedStall time.Time // when the replica last reported a hung disk while this one had stalled too
 }
 
 // A streak is a series of failures without a success. The zero value is empty.
@@ -66,18 +69,17 @@ func (p *Primary) repairFailed(err error) error {
 }
 
 // diagnose returns why this nsqd cannot serve its messages, or nil. mu is held.
-func (p *Primary) diagnose(now time.Time) error {
+func (p *Primary) diagnose(stall datadir.Stall, now time.Time) error {
 	if now.Sub(p.repairs.last) > p.failoverDelay()+holdTimeout { // no merge runs while the primary gives way
 		p.repairs = streak{}
 	}
-	stall := max(minStallTime, p.failoverDelay())
 	switch {
-	case p.unsaved && now.Sub(p.saved) > stall:
-		return fmt.Errorf("a write to its disk has not returned within %v", stall)
 	case p.saves.lasts(failureTime) && !isShortage(p.saves.err): // consumers can still free a full disk
 		return p.saves.err
-	case p.repairs.lasts(failureTime) && !isShortage(p.repairs.err), p.repairs.lasts(stall):
+	case p.repairs.lasts(failureTime) && !isShortage(p.repairs.err), p.repairs.lasts(max(minShortageTime, p.failoverDelay())):
 		return p.repairs.err
+	case p.hangsTooLong(stall, now):
+		return datadir.ErrHung
 	}
 	return nil
 }
@@ -89,9 +91,10 @@ func (p *Primary) failoverDelay() time.Duration { return delayOrDefault(p.o.Take
 // the timeout of a switchover, because it waits for no I/O.
 func (p *Primary) StepHealth() time.Duration {
 	p.checkFence()
+	stall := p.o.stall()
 	p.mu.Lock()
 	now, next := p.o.Now(), time.Second
-	if p.fenced {
+	if p.fenced || stall.For > 0 {
 		next = fenceInterval
 	}
 	if left := p.untilIsolated(now); left > 0 {
@@ -101,7 +104,8 @@ func (p *Primary) StepHealth() time.Duration {
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))
 	}
-	cause, failed := p.diagnose(now), p.failure != nil
+	cause, failed := p.diagnose(stall, now), p.failure != nil
+	wasHung := errors.Is(p.failure, datadir.ErrHung)
 	expired := failed && cause != nil && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout
 	p.holding = p.holding && !expired
 	idle := p.left || p.o.Copies < 2 || len(p.config.Holders()) == 0
@@ -112,7 +116,7 @@ func (p *Primary) StepHealth() time.Duration {
 	case expired:
 		p.o.Log.Warn("no failover has occurred; delivering the messages that this nsqd can still read")
 		p.updateDelivery()
-	case !failed && cause != nil && !idle:
+	case !failed && cause != nil && !idle, wasHung && !errors.Is(cause, datadir.ErrHung):
 		p.giveWay(fmt.Errorf("%w: %w", ErrDiskFailed, cause))
 	}
 	return next
@@ -127,7 +131,12 @@ func (p *Primary) giveWay(failure error) {
 	p.failed.Store(true)
 	p.invalidateMerges(nil)
 	p.mu.Unlock()
-	p.o.Queues.SetFailure(failure)
+
+	if errors.Is(failure, datadir.ErrHung) { // the nsqd is already unhealthy, and must keep passing /ping
+		p.o.Log.Warn(failure.Error())
+	} else {
+		p.o.Queues.SetFailure(failure)
+	}
 	p.updateDelivery()
 }
 

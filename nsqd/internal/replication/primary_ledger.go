@@ -233,7 +233,7 @@ func (p *Primary) save() int {
 
 	// The flag is cleared with the snapshot, so that a change during the write causes another save.
 	header, sets := ledgerHeader{format, p.o.ID, p.intact, p.config, p.lastReplica}, p.ledger.cloneSets()
-	p.dirty, p.saved, p.unsaved = false, p.o.Now(), true
+	p.dirty, p.saved = false, p.o.Now()
 	p.mu.Unlock()
 	b := sets.appendTo(appendWithHeader(make([]byte, 4), header), recordQueue, recordFinish, recordUnfinished, recordLost)
 	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
@@ -241,7 +241,6 @@ func (p *Primary) save() int {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unsaved = false
 	if err == nil {
 		p.saves = streak{}
 		return len(b)

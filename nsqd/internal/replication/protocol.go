@@ -50,6 +50,9 @@ const (
 	// flagRefused means that the holder has dropped the messages of some topics: in this request, or for a
 	// requestSync since the previous one. The payload, if any, is this request's refusals in JSON.
 	flagRefused = 1 << 2
+	// flagHung means that the holder's disk hangs. A progress report can have it too. Version 0.7.0 and earlier
+	// ignore it.
+	flagHung = 1 << 3
 )
 
 // A hello opens a session.

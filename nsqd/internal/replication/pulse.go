@@ -40,7 +40,7 @@ func (s *Session) Progress() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.enabled && (now.Before(p.handling) || (p.receiving && now.Sub(p.heard) < ProgressInterval)) {
-		return make([]byte, responseHeader)
+		return s.flagStall(make([]byte, responseHeader))
 	}
 	return nil
 }

@@ -136,7 +136,7 @@ const (
 // Load returns the number by which a primary compares its candidate replicas, the lowest being the best.
 // It is math.MaxInt if this nsqd would refuse a copy of that many bytes. copies are all that it stores.
 func (r *Replica) Load(bytes int64, copies []cluster.Kept) int {
-	if r.accepting() != nil || r.checkRoom(0, bytes) != nil {
+	if r.accepting() != nil || r.o.diskHangs() || r.checkRoom(0, bytes) != nil {
 		return math.MaxInt
 	}
 	load := r.o.Queues.Unfinished()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"nsqraft/internal/api/replicaset"
+	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
 )
 
@@ -68,7 +69,7 @@ func (s *Session) Handle(request []byte) ([]byte, error) {
 	if err != nil {
 		return nil, refusal(err)
 	}
-	return response, nil
+	return s.flagStall(response), nil
 }
 
 // Close ends the session. byPeer means that the primary closed the connection.
@@ -94,6 +95,8 @@ func (s *Session) greet(response []byte, kind requestKind, payload []byte) ([]by
 		return nil, errors.New("this nsqd has the same ID (copies.id); was a data path copied?")
 	case o.Legacy != nil && o.Legacy.Converting(h.Primary):
 		return nil, busy("this nsqd is converting its copy from an earlier version")
+	case o.diskHangs():
+		return nil, datadir.ErrHung
 	}
 
 	s.pulse.beat(h, o.Now(), o.Now().Add(greetingTime))

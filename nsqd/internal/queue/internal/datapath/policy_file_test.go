@@ -94,7 +94,7 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		go f.run(t.Context())
 		f.Replace(&wire.Policies{Revision: 3, List: json.RawMessage(`[{"topic":"t","max_depth":1}]`)})
 		synctest.Wait()
-		if text := f.health.Text(); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
+		if text := fmt.Sprint(f.health.Err()); f.set.Len() != 1 || !strings.Contains(text, "failed to store the queue policies") {
 			t.Errorf("%d policies apply, and health is %s; want 1 and a write error", f.set.Len(), text)
 		}
 		if err := os.Mkdir(dir, 0o700); err != nil {
@@ -103,7 +103,7 @@ func TestPolicyWriteIsRetriedAndShowsInHealth(t *testing.T) {
 		time.Sleep(metadataRetry)
 		synctest.Wait()
 		if stored, err := readPolicyFile(datadir.OS, f.path()); err != nil || stored.Revision != 3 || f.health.Err() != nil {
-			t.Errorf("stored %+v, %v, and health is %s; want revision 3 and OK", stored, err, f.health.Text())
+			t.Errorf("stored %+v, %v, and health is %v; want revision 3 and OK", stored, err, f.health.Err())
 		}
 	})
 }

@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
+
+	"nsqraft/nsqd/internal/datadir"
 )
 
 // Health tracks the server's current failures: of disk queues, of nsqd.dat and of the data
@@ -17,6 +19,9 @@ import (
 // space or file descriptors and an I/O error are also cleared by watchHealth, and a lost data directory by
 // watchDisk.
 type Health struct {
+	// Storing has the steps of publishes that need the disk, including their waits for locks. See Monitor.Stall.
+	Storing datadir.Calls
+
 	log  hclog.Logger  // may be nil
 	wake chan struct{} // signals a failure; has capacity 1; may be nil
 
@@ -147,12 +152,4 @@ func (h *Health) matching(selected func(error) bool) (names []string) {
 		}
 	}
 	return names
-}
-
-// Text returns the health in the format of /stats.
-func (h *Health) Text() string {
-	if err := h.Err(); err != nil {
-		return "NOK - " + err.Error()
-	}
-	return "OK"
 }

@@ -20,6 +20,7 @@ import (
 // A Config holds the dependencies of a Monitor. All fields are required.
 type Config struct {
 	FS       datadir.FS
+	Stall    func() time.Duration // see datadir.Meter.Stall
 	Options  *options.Options
 	Log      hclog.Logger
 	Stopping context.Context // ends the waits of publishers
@@ -39,9 +40,11 @@ type Monitor struct {
 	reserve      *Reserve     // may be nil
 	moveReserve  *MoveReserve // may be nil
 	reclaimSpace func()
+	measureStall func() time.Duration
 
 	finished diskqueue.Budget
 	free     atomic.Pointer[int64] // bytes at the last check; nil if unknown
+	stalled  atomic.Bool           // set by watchStalls
 
 	reserveFailed     bool // the last adjustment of the reserve failed; owned by watchDisk
 	moveReserveFailed bool // likewise
@@ -49,7 +52,7 @@ type Monitor struct {
 
 // New returns a Monitor with its reserves. It opens no file and starts no goroutine.
 func New(c Config) *Monitor {
-	d := &Monitor{fs: c.FS, opts: c.Options, log: c.Log, reclaimSpace: c.ReclaimSpace}
+	d := &Monitor{fs: c.FS, opts: c.Options, log: c.Log, reclaimSpace: c.ReclaimSpace, measureStall: c.Stall}
 	d.health = &Health{log: c.Log, wake: make(chan struct{}, 1), survivesFullDisk: d.survivesFullDisk}
 	d.reserve = newReserve(c, d.health)
 	d.moveReserve = newMoveReserve(c, d.health, d.reserve)
@@ -91,13 +94,14 @@ func (d *Monitor) Open() {
 	d.noteMoveReserve(d.moveReserve.open(d.fs, d.opts.DataPath))
 }
 
-// Run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called before
-// each check.
+// Run checks the disk until ctx is done. checkDataPath is the result of FS.Watch. reportState is called at
+// least once per WatchInterval, also while the disk hangs.
 func (d *Monitor) Run(ctx context.Context, checkDataPath func() error, reportState func()) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	probing.Go(func() { d.watchHealth(ctx) })
-	d.watchDisk(ctx, checkDataPath, reportState)
+	probing.Go(func() { d.watchStalls(ctx, reportState) })
+	d.watchDisk(ctx, checkDataPath)
 }
 
 // Close releases the reserves after the last write, and logs a failure.
@@ -207,16 +211,14 @@ func (d *Monitor) survivesFullDisk(name string) bool {
 // its loss and the next check are lost too.
 const WatchInterval = time.Second
 
-// watchDisk periodically checks that the data directory still exists, maintains the reserve, measures
-// the free space, and calls reportState before each check. It runs in its own goroutine,
-// because a hung disk blocks the caller of these checks.
-func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error, reportState func()) {
+// watchDisk periodically checks that the data directory still exists, maintains the reserve and measures
+// the free space. It runs in its own goroutine, because a hung disk blocks the caller of these checks.
+func (d *Monitor) watchDisk(ctx context.Context, checkDataPath func() error) {
 	var growth <-chan struct{}
 	if d.reserve != nil {
 		growth = d.reserve.file.wake
 	}
 	for {
-		reportState()
 		err := checkDataPath()
 		switch known := d.health.DataPathError() != nil; {
 		case errors.Is(err, fsutil.ErrLost) && !known:

@@ -1,0 +1,67 @@
+package replication
+
+import (
+	"time"
+
+	"nsqraft/nsqd/internal/datadir"
+)
+
+// A holder whose disk hangs accepts no new session, and sets flagHung in the running ones. Its primaries
+// then select another replica, and a primary whose own disk hangs gives way (primary_disk.go). Neither
+// helps if both disks have stalled, as on shared storage. That link therefore stays, and continues without
+// a merge when the stall ends.
+
+const (
+	// minHangTime is the least stall after which a primary gives way. Its replica has reported a shared
+	// stall by then.
+	minHangTime = datadir.HangTime + ProgressInterval + time.Second/2
+	// minSharedStall is the primary's own stall from which it shares that of its replica.
+	minSharedStall = time.Second / 2
+	// sharedStallGrace is how long a shared stall counts after its last report, because one disk recovers first.
+	sharedStallGrace = 2 * time.Second
+)
+
+func (o *Options) stall() datadir.Stall {
+	if o.Stall == nil {
+		return datadir.Stall{}
+	}
+	return o.Stall()
+}
+
+// diskHangs reports whether this nsqd's disk is unfit for copies. They need it even if the nsqd's own
+// messages are in memory.
+func (o *Options) diskHangs() bool {
+	s := o.stall()
+	return s.Failing || s.For >= datadir.LongHangTime
+}
+
+// flagStall sets flagHung in the response if the disk hangs, and returns the response.
+func (s *Session) flagStall(response []byte) []byte {
+	if s.r.o.diskHangs() {
+		response[8] |= flagHung
+	}
+	return response
+}
+
+// holderHangs handles flagHung. p.mu is not held.
+func (l *Link) holderHangs() {
+	p, own := l.p, l.p.o.stall()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := p.o.Now()
+	if l == p.main && own.For >= minSharedStall {
+		p.sharedStall = now
+	}
+	if !p.sharesStall(now) && l.handOver == nil { // an import has its own timeout
+		l.end(refusal(datadir.ErrHung))
+	}
+}
+
+// sharesStall reports whether the disks of this nsqd and its replica have stalled together. mu is held.
+func (p *Primary) sharesStall(now time.Time) bool { return now.Sub(p.sharedStall) < sharedStallGrace }
+
+// hangsTooLong reports whether the primary must give way because of the stall s. Until then, it delivers what
+// it can read. mu is held.
+func (p *Primary) hangsTooLong(s datadir.Stall, now time.Time) bool {
+	return s.Failing && s.For >= max(minHangTime, p.failoverDelay()/2) && !p.sharesStall(now)
+}
