@@ -11,19 +11,22 @@ import (
 // The goals with the recommended client settings, in seconds.
 const publishPauseGoal, deliveryDelayGoal = 5, 15
 
-// measureOutages applies each fault to the leader's and to a follower's host.
+// measureOutages applies the faults to the leader's host, whose loss also requires an election.
 func measureOutages(b *bench) error {
 	var scenarios []outage.Scenario
-	for _, fault := range outage.Faults {
-		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true}, outage.Scenario{Fault: fault})
+	for _, fault := range outage.BacklogFaults {
+		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true, Backlog: 1e9})
+	}
+	for _, fault := range []outage.Fault{outage.Partition, outage.Split} {
+		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true})
 	}
 	return b.hostFailures(scenarios)
 }
 
-// measureUntunedOutages omits the followers, because each fault takes minutes.
+// measureUntunedOutages omits some faults, because each takes minutes.
 func measureUntunedOutages(b *bench) error {
 	var scenarios []outage.Scenario
-	for _, fault := range outage.Faults {
+	for _, fault := range []outage.Fault{outage.Kill, outage.Freeze, outage.Partition, outage.Split, outage.Restart} {
 		scenarios = append(scenarios, outage.Scenario{Fault: fault, Leader: true, Defaults: true})
 	}
 	return b.hostFailures(scenarios)
@@ -42,7 +45,6 @@ func (b *bench) hostFailures(scenarios []outage.Scenario) error {
 	}
 	for _, s := range scenarios {
 		s.NSQCtl = b.nsqctl
-		s.NSQDFlags = []string{"--takeover-after=5s"} // which deliveryDelayGoal assumes
 		b.hostFailure(s)
 	}
 	return nil
@@ -51,6 +53,9 @@ func (b *bench) hostFailures(scenarios []outage.Scenario) error {
 // hostFailure measures one scenario and adds its row.
 func (b *bench) hostFailure(s outage.Scenario) {
 	name := s.String()
+	if s.Backlog > 0 {
+		name += fmt.Sprintf(", %d GB queued", s.Backlog/1e9)
+	}
 	o, ok := b.try(trial{
 		name: name, ours: side{name: "nsqraft", bin: b.nsqdBinary}, slow: true,
 		figures: []figure{cost(name+": publish pause", seconds), cost(name+": delivery delay", seconds), cost(name+": duplicates", whole)},
@@ -63,7 +68,7 @@ func (b *bench) hostFailure(s outage.Scenario) {
 				return nil, err
 			}
 			result, err := outage.Run(s)
-			return []float64{result.PublishPause.Seconds(), result.DeliveryDelay.Seconds(), float64(result.Duplicates)}, err
+			return []float64{result.PublishPause.Seconds(), result.DeliveryDelay.Seconds(), float64(result.Duplicates + result.BacklogDuplicates)}, err
 		},
 	})
 	if !ok {

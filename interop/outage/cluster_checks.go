@@ -94,20 +94,33 @@ func (c *cluster) checkFailedOver(victim *machine) error {
 	return nil
 }
 
-// checkBacklog fails unless m has at least as many queued messages as the application has topics.
-func (c *cluster) checkBacklog(m *machine) error {
+// depths returns the number of queued messages on m in each topic that has a channel.
+func (c *cluster) depths(m *machine) (map[string]int, error) {
 	type stats struct {
-		Topics []struct{ Channels []struct{ Depth int } }
+		Topics []struct {
+			Name     string `json:"topic_name"`
+			Channels []struct{ Depth int }
+		}
 	}
 	state, err := getJSON[stats](c, m.nsqdURL()+"/stats?format=json&include_clients=false")
+	depths := make(map[string]int)
+	for _, topic := range state.Topics {
+		for _, channel := range topic.Channels {
+			depths[topic.Name] += channel.Depth
+		}
+	}
+	return depths, err
+}
+
+// checkBacklog fails unless m has at least as many of the application's messages as that has topics.
+func (c *cluster) checkBacklog(m *machine) error {
+	depths, err := c.depths(m)
 	if err != nil {
 		return err
 	}
 	depth := 0
-	for _, topic := range state.Topics {
-		for _, channel := range topic.Channels {
-			depth += channel.Depth
-		}
+	for topic := range topics {
+		depth += depths[topicName(topic)]
 	}
 	if depth < topics {
 		return fmt.Errorf("%s has only %d queued messages", m.queue, depth)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+
+	"nsqraft/interop/host"
 )
 
 // A Fault affects both daemons of a host.
@@ -11,15 +13,21 @@ type Fault string
 
 // The faults. Their values complete the phrase "the host is".
 const (
-	Kill      Fault = "killed"                       // SIGKILL; the kernel resets the connections
-	Freeze    Fault = "frozen"                       // SIGSTOP; the kernel still accepts connections
-	Partition Fault = "partitioned"                  // all packets are dropped
-	Split     Fault = "partitioned from other hosts" // only the application reaches it
-	Restart   Fault = "restarted"                    // SIGTERM and an immediate start
+	Kill           Fault = "killed"                       // SIGKILL; the kernel resets the connections
+	Freeze         Fault = "frozen"                       // SIGSTOP; the kernel still accepts connections
+	Partition      Fault = "partitioned"                  // all packets are dropped
+	Split          Fault = "partitioned from other hosts" // only the application reaches it
+	Restart        Fault = "restarted"                    // SIGTERM and an immediate start
+	Reboot         Fault = "rebooted"                     // SIGTERM; all packets are dropped until after the failover
+	HangDisk       Fault = "blocked by a hung disk"       // fsfreeze
+	RollingRestart Fault = "restarted, then the others"   // each after the cluster is in sync again
 )
 
 // Faults lists all faults.
-var Faults = []Fault{Kill, Freeze, Partition, Split, Restart}
+var Faults = []Fault{Kill, Freeze, Partition, Split, Restart, Reboot, HangDisk, RollingRestart}
+
+// BacklogFaults lists the faults that are measured with a backlog.
+var BacklogFaults = []Fault{Kill, Freeze, Reboot, HangDisk, RollingRestart}
 
 // inject applies f to m, and returns the function that ends it.
 func (f Fault) inject(m *machine) (repair func() error, err error) {
@@ -35,7 +43,11 @@ func (f Fault) inject(m *machine) (repair func() error, err error) {
 		return reconnect, m.drop(siteNetwork)
 	case Split:
 		return reconnect, m.drop(clusterNetwork)
-	case Restart:
+	case Reboot:
+		return func() error { return errors.Join(reconnect(), m.start()) }, errors.Join(m.stop(), m.drop(siteNetwork))
+	case HangDisk:
+		return host.Freeze(m.disk)
+	case Restart, RollingRestart:
 		return func() error { return nil }, errors.Join(m.stop(), m.start())
 	}
 	return nil, fmt.Errorf("unknown fault %q", f)

@@ -3,6 +3,7 @@ package outage
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,6 +17,18 @@ const scenarioVariable = "NSQ_OUTAGE_SCENARIO"
 // Run runs s on a new cluster, in a copy of this program that must call RunIfChild. The working
 // directory must be the interop module. A message that is acknowledged but not delivered is an error.
 func Run(s Scenario) (Result, error) {
+	if s.Fault != HangDisk {
+		return runIsolated(s)
+	}
+	release, err := createVolumes(s)
+	if err != nil {
+		return Result{}, err
+	}
+	result, err := runIsolated(s)
+	return result, errors.Join(err, release())
+}
+
+func runIsolated(s Scenario) (Result, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return Result{}, err
@@ -71,7 +84,7 @@ func Available() error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("creating namespaces requires root: %w", os.ErrPermission)
 	}
-	for _, program := range []string{"haproxy", "unshare", "nsenter", "mount", "ip", "iptables"} {
+	for _, program := range []string{"haproxy", "unshare", "nsenter", "mount", "ip", "iptables", "mkfs.ext4", "fsfreeze"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return err
 		}

@@ -24,6 +24,7 @@ const (
 type machine struct {
 	queue, lookup string // the DNS names of the nsqd and the member
 	namespace     string // the file that keeps the namespace alive
+	disk          string // the parent of the daemons' data directories
 	nsqd, member  *host.Process
 }
 
@@ -31,27 +32,35 @@ type machine struct {
 func newMachine(s Scenario, settings shipped.Settings, n int) (*machine, error) {
 	queue, lookup := fmt.Sprint("queue", n), fmt.Sprint("lookup", n)
 	m := &machine{queue: queue + ".example.com", lookup: lookup + ".example.com", namespace: filepath.Join(s.Dir, fmt.Sprint("net", n))}
+	m.disk = s.Dir
+	if s.Fault == HangDisk { // see createVolumes
+		m.disk = filepath.Join(s.Dir, fmt.Sprint("disk", n))
+		if err := shell(`mount -o loop "$1.img" "$1"`, m.disk); err != nil {
+			return nil, err
+		}
+	}
+
 	m.member = m.daemon(s, lookup, s.NSQLookupd, settings.NSQLookupd.OnHost(n, s.tlsFile("")), s.MemberFlags)
-	m.nsqd = m.daemon(s, queue, s.NSQD, settings.NSQD.OnHost(n, s.tlsFile("")), s.NSQDFlags)
+	m.nsqd = m.daemon(s, queue, s.NSQD, settings.NSQD.OnHost(n, s.tlsFile("")), nil)
 	m.nsqd.Args = append(m.nsqd.Args, fmt.Sprint("--node-id=", n)) // the machines share the host name that yields the default
 
-	return m, shell(`nsqctl=$1 dir=$2 n=$3 namespace=$4
+	return m, shell(`nsqctl=$1 dir=$2 n=$3 namespace=$4 disk=$5
 		"$nsqctl" tls issue lookup$n lookup$n.example.com 127.0.0.1 --role=member --dir="$dir/tls"
 		"$nsqctl" tls issue queue$n queue$n.example.com 127.0.0.1 --role=nsqd --dir="$dir/tls"
 		echo "10.0.0.$n lookup$n.example.com queue$n.example.com" >>"$dir/hosts"
-		mkdir "$dir/lookup$n" "$dir/queue$n"
+		mkdir "$disk/lookup$n" "$disk/queue$n"
 		touch "$namespace"
 		unshare --net="$namespace" sh -ec "
 			ip link add eth0 type veth peer name to$n netns 1
 			ip addr add 10.0.0.$n/24 dev eth0
 			ip link set eth0 up
 			ip link set lo up"
-		ip link set to$n master site up`, s.NSQCtl, s.Dir, fmt.Sprint(n), m.namespace)
+		ip link set to$n master site up`, s.NSQCtl, s.Dir, fmt.Sprint(n), m.namespace, m.disk)
 }
 
 // daemon prepares a process on m, with its own data directory.
 func (m *machine) daemon(s Scenario, name, program string, flags, overrides []string) *host.Process {
-	args := []string{"--net=" + m.namespace, program, "--data-path=" + filepath.Join(s.Dir, name)}
+	args := []string{"--net=" + m.namespace, program, "--data-path=" + filepath.Join(m.disk, name)}
 	return &host.Process{Name: name, Bin: "nsenter", Args: slices.Concat(args, flags, overrides), Log: filepath.Join(s.Dir, name+".log")}
 }
 

@@ -7,7 +7,10 @@ import (
 	"nsqraft/interop/internal/harness"
 )
 
-var allFaults = flag.Bool("all-faults", false, "apply every fault to the leader's and a follower's host, instead of only freezing the leader's")
+var (
+	allFaults = flag.Bool("all-faults", false, "apply every fault to the leader's and a follower's host, instead of BacklogFaults to the leader's")
+	backlogMB = flag.Int64("backlog-mb", 4, "megabytes that are queued in another topic on each affected host")
+)
 
 func TestMain(m *testing.M) {
 	RunIfChild()
@@ -20,7 +23,10 @@ func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
 		t.Skip(err)
 	}
 	t.Parallel()
-	scenarios := []Scenario{{Fault: Freeze, Leader: true}}
+	var scenarios []Scenario
+	for _, fault := range BacklogFaults {
+		scenarios = append(scenarios, Scenario{Fault: fault, Leader: true})
+	}
 	if *allFaults {
 		scenarios = nil
 		for _, fault := range Faults {
@@ -31,7 +37,7 @@ func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
 			s.NSQD, s.NSQLookupd, s.NSQCtl = harness.NSQRaftBin("nsqd"), harness.NSQRaftBin("nsqlookupd"), harness.NSQRaftBin("nsqctl")
-			s.MemberFlags, s.Dir = harness.MemberFlags(), t.TempDir()
+			s.MemberFlags, s.Dir, s.Backlog = harness.MemberFlags(), t.TempDir(), *backlogMB*1e6
 			result, err := Run(s)
 			if err != nil {
 				t.Fatal(err)

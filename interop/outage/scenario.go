@@ -1,6 +1,7 @@
 package outage
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,9 +15,11 @@ type Scenario struct {
 	// Defaults selects go-nsq's default settings, and publishers that try the next nsqd after an
 	// error. Otherwise the clients use the manual's settings and publish through HAProxy.
 	Defaults bool
+	// Backlog is the size in bytes of the bodies that wait in another topic on each affected host.
+	Backlog int64
 
 	NSQD, NSQLookupd, NSQCtl string   // paths of the programs
-	MemberFlags, NSQDFlags   []string // override the settings of deploy/production
+	MemberFlags              []string // override the settings of deploy/production
 	Dir                      string   // for data and logs; the caller removes it
 }
 
@@ -36,11 +39,14 @@ type Result struct {
 	DeliveryDelay time.Duration
 	Acknowledged  int // messages, including those before the fault
 	Duplicates    int // deliveries after a message's first
+
+	Recovery          time.Duration // until all hosts are in sync again
+	BacklogDuplicates int           // the duplicates in Scenario.Backlog
 }
 
 // await polls check until it succeeds. The limits are generous, because the machine may be busy.
 func (s Scenario) await(what string, check func() error) error {
-	limit := 2 * time.Minute
+	limit := 2*time.Minute + time.Duration(s.Backlog/1e7)*time.Second
 	if s.Defaults { // a max-in-flight of 1 moves to a random connection every 10 to 30 s
 		limit = 10 * time.Minute
 	}
@@ -58,55 +64,82 @@ func (c *cluster) run() (Result, error) {
 	if err := c.start(); err != nil {
 		return Result{}, err
 	}
-	app := &application{cluster: c}
+	app, queued := &application{cluster: c}, &backlog{cluster: c}
 	defer app.stop()
 	if err := app.start(); err != nil {
 		return Result{}, err
 	}
-	victim, err := c.prepareVictim(app)
+	victim, err := c.prepareVictim(app, queued)
 	if err != nil {
 		return Result{}, err
 	}
 
 	begun := time.Now()
-	repair, err := c.Fault.inject(victim)
-	if err != nil {
-		return Result{}, err
-	}
-	app.resumeConsumers()
-	// The repair comes later, so the backlog of an unreachable host can come only from its replica.
-	if err := app.awaitProgress(); err != nil {
-		return Result{}, fmt.Errorf("during the fault of %s: %w", victim.queue, err)
-	}
-	if c.Fault != Restart {
-		if err := c.await("the replica has taken over", func() error { return c.checkFailedOver(victim) }); err != nil {
-			return Result{}, err
+	for _, m := range c.affected(victim) {
+		if err := c.failAndRepair(m, app); err != nil {
+			return Result{}, fmt.Errorf("during the fault of %s: %w", m.queue, err)
 		}
 	}
-
-	if err := repair(); err != nil {
-		return Result{}, err
-	}
-	if err := c.await("the host has rejoined", c.checkHealthy); err != nil {
-		return Result{}, err
-	}
+	recovery := time.Since(begun)
 	if err := app.finish(); err != nil {
 		return Result{}, fmt.Errorf("after the return of %s: %w", victim.queue, err)
 	}
-	return app.ledger.result(begun), nil
+
+	result := app.ledger.result(begun)
+	result.Recovery = recovery
+	result.BacklogDuplicates, err = queued.consume()
+	return result, err
+}
+
+// affected returns the hosts to which the fault is applied, in order.
+func (c *cluster) affected(victim *machine) []*machine {
+	all := []*machine{victim}
+	for _, m := range c.machines {
+		if c.Fault == RollingRestart && m != victim {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// failAndRepair applies the fault to m, and returns when m has rejoined the cluster.
+func (c *cluster) failAndRepair(m *machine, app *application) error {
+	repair, err := c.Fault.inject(m)
+	if err != nil {
+		return err
+	}
+	app.resumeConsumers()
+
+	// The repair comes later, so the backlog of an unreachable host can come only from its replica.
+	err = app.awaitProgress()
+	if err == nil && c.Fault != Restart && c.Fault != RollingRestart {
+		err = c.await("the replica has taken over", func() error { return c.checkFailedOver(m) })
+	}
+	// A process on a frozen volume cannot exit, so the repair also follows an error.
+	if err := errors.Join(err, repair()); err != nil {
+		return err
+	}
+	return c.await("the host has rejoined", c.checkHealthy)
 }
 
 // prepareVictim pauses the consumers, and returns the host to fail once it has a replicated backlog.
-func (c *cluster) prepareVictim(app *application) (victim *machine, err error) {
-	app.pauseConsumers()
+func (c *cluster) prepareVictim(app *application, queued *backlog) (victim *machine, err error) {
+	var fillErr error
 	err = c.await("the host has a replicated backlog", func() error {
 		if victim, err = c.chooseVictim(); err != nil {
 			return err
 		}
+		for _, m := range c.affected(victim) {
+			if fillErr = queued.fill(m); fillErr != nil {
+				return nil // ends the wait
+			}
+		}
+
+		app.pauseConsumers()
 		if err := c.checkBacklog(victim); err != nil {
 			return err
 		}
 		return c.checkHealthy()
 	})
-	return victim, err
+	return victim, errors.Join(err, fillErr)
 }
