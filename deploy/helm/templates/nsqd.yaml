@@ -106,7 +106,7 @@ spec:
             - --copies-required=2
             {{- end }}
             - --takeover-after={{ $replication.failoverDelay }}
-            - --takeover-after-stop={{ $replication.failoverDelayAfterStop }}
+            - --takeover-after-stop={{ $replication.failoverDelayAfterStop | default $replication.failoverDelay }}
             {{- end }}
             {{- if $secrets.tls }}
             - --tls-required=true

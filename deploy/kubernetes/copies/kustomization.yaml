@@ -7,9 +7,9 @@ patches:
   - target: {kind: StatefulSet, name: nsqd}
     patch: |-
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --copies=2}
-      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=30s}
-      # This delay applies after SIGTERM. It must exceed the time to reschedule a pod and its volume.
-      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=10m}
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=5s}
+      # The same delay applies after SIGTERM, so messages do not wait for a rescheduled pod.
+      - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=5s}
       # On scale-down, hand the remaining messages over to another nsqd.
       - {op: add, path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command/-, value: --hand-over}
       # A hand-over lasts until the replica has imported and replicated the messages. This

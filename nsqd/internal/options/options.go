@@ -57,7 +57,7 @@ type Options struct {
 	CopiesRequired    int           `flag:"copies-required" usage:"number of nsqds that must store a message for its publish to succeed: with 1, publishes succeed even without a replica; with 2, they fail"`
 	CopiesDiskPercent int           `flag:"copies-disk-percent" usage:"share of the file system of --data-path, in percent, that this nsqd may use as the replica of other nsqds; with 0, it stores no copies"`
 	TakeoverAfter     time.Duration `flag:"takeover-after" usage:"failover delay: how long after this nsqd disconnects unexpectedly or its disk fails its replica starts delivering its messages; 0 disables automatic failover, which then requires nsqctl nsqd failover"`
-	TakeoverAfterStop time.Duration `flag:"takeover-after-stop" usage:"failover delay after a graceful stop, for a host that does not return; it should exceed any restart or upgrade; 0 disables this failover"`
+	TakeoverAfterStop time.Duration `flag:"takeover-after-stop" usage:"failover delay after a graceful stop, as in a reboot; a restart that takes longer causes a failover; 0 disables this failover"`
 	FailureDomain     string        `flag:"failure-domain" usage:"failure domain of this nsqd, such as its Kubernetes node or its rack; replicas are placed in a different failure domain (default: the machine, which containers share)"`
 	CopiesAuthSecret  string        `flag:"copies-auth-secret" usage:"secret with which this nsqd authenticates for replication to other nsqds that use an auth server; prefer setting it in the environment or the configuration file"`
 
