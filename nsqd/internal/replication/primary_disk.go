@@ -33,6 +33,7 @@ type diskState struct {
 	failure  error  // why the primary has given way; nil if it has not
 	failedAt time.Time
 
+	stalled     time.Time // when the disk was last seen with a stall of minSharedStall
 	sharedStall time.Time // when the replica last reported a hung disk while this one had stalled too
 }
 
@@ -104,6 +105,7 @@ func (p *Primary) StepHealth() time.Duration {
 	if s := p.switchover; s != nil {
 		next = min(next, s.until.Sub(now))
 	}
+	p.noteStall(stall, now)
 	cause, failed := p.diagnose(stall, now), p.failure != nil
 	wasHung := errors.Is(p.failure, datadir.ErrHung)
 	expired := failed && cause != nil && p.holding && !p.config.FailedOver() && now.Sub(p.failedAt) > p.o.TakeoverAfter+holdTimeout

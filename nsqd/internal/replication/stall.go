@@ -16,8 +16,8 @@ const (
 	// stall by then.
 	minHangTime = datadir.HangTime + ProgressInterval + time.Second/2
 	// minSharedStall is the primary's own stall from which it shares that of its replica.
-	minSharedStall = time.Second / 2
-	// sharedStallGrace is how long a shared stall counts after its last report, because one disk recovers first.
+	minSharedStall = time.Second
+	// sharedStallGrace is how long a stall counts after it was last seen, because one disk recovers first.
 	sharedStallGrace = 2 * time.Second
 )
 
@@ -49,19 +49,23 @@ func (l *Link) holderHangs() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.o.Now()
-	if l == p.main && own.For >= minSharedStall {
+	p.noteStall(own, now)
+	if l == p.main && now.Sub(p.stalled) < sharedStallGrace {
 		p.sharedStall = now
-	}
-	if !p.sharesStall(now) && l.handOver == nil { // an import has its own timeout
+	} else if l.handOver == nil { // an import has its own timeout
 		l.end(refusal(datadir.ErrHung))
 	}
 }
 
-// sharesStall reports whether the disks of this nsqd and its replica have stalled together. mu is held.
-func (p *Primary) sharesStall(now time.Time) bool { return now.Sub(p.sharedStall) < sharedStallGrace }
+// noteStall records the current stall of this nsqd's disk. mu is held.
+func (p *Primary) noteStall(s datadir.Stall, now time.Time) {
+	if s.For >= minSharedStall {
+		p.stalled = now
+	}
+}
 
 // hangsTooLong reports whether the primary must give way because of the stall s. Until then, it delivers what
 // it can read. mu is held.
 func (p *Primary) hangsTooLong(s datadir.Stall, now time.Time) bool {
-	return s.Failing && s.For >= max(minHangTime, p.failoverDelay()/2) && !p.sharesStall(now)
+	return s.Failing && s.For >= max(minHangTime, p.failoverDelay()/2) && now.Sub(p.sharedStall) >= sharedStallGrace
 }
