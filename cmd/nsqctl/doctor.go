@@ -155,7 +155,7 @@ var checks = map[string]string{
 	"certificate": "certificates", "data-path-lost": "disk", "little-disk": "disk", "disk-fills": "disk", "slow-disk": "fsync", "clock": "clocks", "versions": "versions",
 	"unregistered": "registered", "orphaned": "registered", "partly-registered": "registered", "no-nsqd-yet": "registered", "topic-unlisted": "registered", "registry-only": "registered",
 	"reload-failed": "reload", "restart-required": "reload", "flags-ignored": "flags", "bad-files": "disk",
-	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "nsqd-full": "health",
+	"replication-untrusted": "access", "namesakes": "broadcast", "nsqd-ill": "health", "disk-hung": "health", "nsqd-full": "health",
 }
 
 // addProblems adds the health check's problems as findings. Notes and silenced problems are warnings, and

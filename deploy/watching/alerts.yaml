@@ -240,15 +240,30 @@ groups:
           description: Start it again, or remove its scrape target.
 
       - alert: NSQDIll
-        expr: nsqd_healthy == 0 unless nsqd_disk_free_bytes < 107374182.4
+        expr: nsqd_healthy == 0 unless nsqd_disk_free_bytes < 107374182.4 unless nsqd_disk_hung_seconds > 0
         labels: {severity: down, problem: nsqd-ill}
         annotations:
           summary: nsqd {{ $labels.instance }} is unhealthy.
           description: The usual cause is a failed write to its --data-path. Check its disk and its log.
 
+      - alert: NSQDDiskHung # a brief stall needs no operator
+        expr: nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0
+        for: 1m
+        labels: {severity: down, problem: disk-hung}
+        annotations: &hung
+          summary: The disk of nsqd {{ $labels.instance }} hangs.
+          description: Check the volume of its --data-path and the kernel log. nsqd continues when the disk responds; a restart does not help.
+
+      - alert: NSQDDiskHung # it still serves from memory
+        expr: nsqd_disk_hung_seconds > 0 and nsqd_healthy == 1
+        for: 1m
+        labels: {severity: degraded, problem: disk-hung}
+        annotations: *hung
+
       - alert: NSQDRefusesAllPublishes
         expr: |
           nsqd_publishes_failing == 2
+            unless on (job, instance) (nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0)
             unless (nsqd_publishes_failing{reason="write_failed"} and on (job, instance) (nsqd_healthy == 0 or nsqd_disk_free_bytes < 107374182.4))
         labels: {severity: down, problem: publishes-refused}
         annotations:
@@ -259,6 +274,7 @@ groups:
       - alert: NSQDRefusesPublishes
         expr: |
           nsqd_publishes_failing == 1
+            unless on (job, instance) (nsqd_disk_hung_seconds > 0 and nsqd_healthy == 0)
             unless (nsqd_publishes_failing{reason="write_failed"} and on (job, instance) (nsqd_healthy == 0 or nsqd_disk_free_bytes < 107374182.4))
         labels: {severity: degraded, problem: publishes-refused}
         annotations:
@@ -333,8 +349,8 @@ groups:
           summary: nsqd {{ $labels.instance }} stores messages of a primary that is not working.
           description: Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it.
 
-      - alert: NSQDFailoverUnfinished
-        expr: nsqd_copies_importing_messages > 0
+      - alert: NSQDFailoverUnfinished # during a reboot, a backlog without consumers waits for its primary
+        expr: nsqd_copies_importing_messages > 0 unless nsqd_copies_importing_messages == nsqd_copies_importing_after_stop_messages
         for: 5m
         labels: {severity: down, problem: failover-unfinished}
         annotations:

@@ -25,6 +25,7 @@ func TestAdvice(t *testing.T) {
 		"replication":             adviceOnReplication,
 		"single copies":           adviceOnSingleCopies,
 		"blocked failover":        adviceOnBlockedFailover,
+		"hung disk":               adviceOnHungDisk,
 		"failed disk":             adviceOnFailedDisk,
 		"certificates":            adviceOnCertificates,
 		"damage":                  adviceOnDamage,

@@ -1,9 +1,13 @@
 package ops
 
 import (
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"nsqraft/internal/testing/shipped"
 	"nsqraft/interop/internal/harness"
 )
 
@@ -25,4 +29,51 @@ func alertsOnCopies(d *alertTest) {
 	d.awaitAlerts(6*time.Minute, slices.Concat(channels, []string{"NSQDDiskFull", "NSQDFailoverUnfinished"})...)
 	r.disk.Resize("4g")
 	d.awaitAlerts(6*time.Minute, channels...)
+}
+
+// With the production settings, a host that is down for ten minutes raises no alert of the severity down.
+func alertsOnReboot(d *alertTest) {
+	settings, err := shipped.Read(shipped.Production)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	c := harness.StartMemoryCluster(d.t)
+	d.addTargets("nsqlookupd", harness.HTTPAddrs(c.Nodes)...)
+	var nsqds []*harness.NSQD
+	for n := range c.Nodes {
+		flags := append(settings.NSQD.Portable(), fmt.Sprint("--failure-domain=host", n))
+		nsqds = append(nsqds, harness.StartNSQDWith(d.t, "ours", flags, harness.TCPAddrs(c.Nodes)...))
+		d.addTargets("nsqd", nsqds[n].HTTP)
+	}
+	d.awaitSeries("sum(nsqd_copies_complete) == 3")
+	nsqds[0].CreateQueues("t/c")
+	harness.MustSend(d.t, "POST", nsqds[0].HTTP, "/pub?topic=t&defer=3600000", "x")
+	nsqds[0].CreateTopic("backlog")
+	harness.MustSend(d.t, "POST", nsqds[0].HTTP, "/topic/pause?topic=backlog", "")
+	for range 6 {
+		nsqds[0].Publish("backlog", strings.Repeat("x", 1e6))
+	}
+	d.awaitNoAlerts()
+
+	nsqds[0].MustStop()
+	c.Nodes[0].MustStop()
+	fired := d.pass(30 * time.Second)
+	harness.Eventually(d.t, time.Minute, "the failover begins", func() error { // in real time
+		for _, q := range nsqds[1:] {
+			if r, err := harness.Request("GET", q.HTTP, "/stats?format=json", ""); err == nil && strings.Contains(string(r.Body), `"deferred_count":1`) {
+				return nil
+			}
+		}
+		return errors.New("no running nsqd has the deferred message")
+	})
+	for range 20 {
+		fired = append(fired, d.pass(30*time.Second)...)
+	}
+	if i := slices.IndexFunc(fired, func(a firing) bool { return a.severity == "down" }); i >= 0 {
+		d.t.Errorf("a reboot pages with %q", fired[i])
+	}
+
+	c.Nodes[0].MustStart()
+	nsqds[0].MustStart()
+	d.awaitSeries("sum(nsqd_copies_complete) == 3")
 }

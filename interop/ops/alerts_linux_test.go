@@ -44,6 +44,8 @@ func TestAlerts(t *testing.T) {
 		"outcomes":     alertsOnOutcomes,
 		"size limits":  alertsOnSizeLimits,
 		"copies":       alertsOnCopies,
+		"hung disk":    alertsOnHungDisk,
+		"reboot":       alertsOnReboot,
 		"disks":        alertsOnDisks,
 	}
 	for name, run := range scenarios {
@@ -89,6 +91,19 @@ func (d *alertTest) awaitAlerts(after time.Duration, alerts ...string) []firing 
 		d.raised.Store(a, true)
 	}
 	return fire
+}
+
+// awaitSeries scrapes until the query has a result.
+func (d *alertTest) awaitSeries(query string) {
+	d.t.Helper()
+	harness.Eventually(d.t, alertLimit, query, func() error {
+		d.scrape()
+		if len(d.query(query)) == 0 {
+			time.Sleep(time.Second / 2) // each scrape advances Prometheus' clock
+			return errors.New("the query has no result")
+		}
+		return nil
+	})
 }
 
 // awaitNoAlerts waits until no alert fires.

@@ -42,6 +42,7 @@ type replication struct {
 	Kept []struct {
 		Owner     string
 		Connected bool
+		Importing bool
 		Messages  int
 	}
 }
@@ -86,7 +87,8 @@ func (c *cluster) checkFailedOver(victim *machine) error {
 			return err
 		}
 		for _, kept := range state.Kept {
-			if kept.Owner == victim.queue+":4151" && (kept.Connected || kept.Messages > 0) {
+			postponed := c.Fault == Reboot && kept.Importing // a backlog without consumers waits for the host
+			if kept.Owner == victim.queue+":4151" && (kept.Connected || kept.Messages > 0) && !postponed {
 				return fmt.Errorf("%s has the copy %+v", m.queue, kept)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 var (
 	allFaults = flag.Bool("all-faults", false, "apply every fault to the leader's and a follower's host, instead of BacklogFaults to the leader's")
-	backlogMB = flag.Int64("backlog-mb", 4, "megabytes that are queued in another topic on each affected host")
+	backlogMB = flag.Int64("backlog-mb", 6, "megabytes that are queued in another topic on each affected host")
 )
 
 func TestMain(m *testing.M) {

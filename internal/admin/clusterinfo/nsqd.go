@@ -36,6 +36,7 @@ type NodeStats struct {
 	Refusals *progress.Refusals `json:"refusals,omitempty"`
 	Crashes  progress.Crashes   `json:"crashes,omitzero"`
 	Damage   stats.Damage       `json:"damage,omitzero"`
+	DiskHung float64            `json:"disk_hung_seconds,omitempty"`
 
 	UntrustedLookupds []cluster.UntrustedLookupd `json:"untrusted_lookupds,omitempty"`
 	UnappliedFiles    []cluster.UnappliedFile    `json:"unapplied_files,omitempty"`
@@ -244,6 +245,8 @@ func decodeStats(dec *json.Decoder, s *NodeStats, wrapped bool) error {
 			err = dec.Decode(&s.Refusals)
 		case "crashes":
 			err = dec.Decode(&s.Crashes)
+		case "disk_hung_seconds":
+			err = dec.Decode(&s.DiskHung)
 		case "damage":
 			err = dec.Decode(&s.Damage)
 		case "ignored_flags":

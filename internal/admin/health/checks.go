@@ -36,7 +36,7 @@ var checks = []struct {
 	kinds       []string
 	basis       func(*evaluation) (Answer, string)
 }{
-	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails draining versions"), (*evaluation).publishBasis},
+	{"publish", "Publishing", strings.Fields("no-nsqd no-nsqd-yet all-draining nsqd-silent nsqd-wrong-answer nsqd-not-reached-here nsqd-ill disk-hung nsqd-crashes publishes-refused queue-full exceeds-limit auth-fails draining versions"), (*evaluation).publishBasis},
 	{"discovery", "Discovery", nil, (*evaluation).discoveryBasis}, // all other kinds
 	{"progress", "Channel progress", strings.Fields("no-channel no-consumer consumers-crash consumers-fail time-outs not-ready high-loss poison delayed grows stuck paused partly-paused topic-paused topic-partly-paused paused-in-registry pause-ignored registry-only dead-letters dead-letters-blocked"), (*evaluation).progressBasis},
 	{"durability", "Data safety", strings.Fields("nsqd-gone no-copies one-copy replica-not-replicated replication-untrusted copies-left failover-unfinished disk-failed clones messages-lost messages-missing messages-damaged bad-files nsqd-crashed policy-removals channel-expiring"), (*evaluation).durabilityBasis},
@@ -151,6 +151,9 @@ func (l *evaluation) progressBasis() (Answer, string) {
 func (l *evaluation) durabilityBasis() (Answer, string) {
 	if why := l.missingData("", func(*clusterinfo.Node) bool { return false }); why != "" {
 		return Unknown, why
+	}
+	if l.countNSQDs(diskHangs) > 0 {
+		return Unknown, "The disk of an nsqd hangs."
 	}
 	if l.countNSQDs(func(n *clusterinfo.Node) bool { return ReplicationState(n).Severity == Degraded }) > 0 {
 		return Unknown, "Not every replicating nsqd has a replica in sync."

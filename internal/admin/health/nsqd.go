@@ -47,6 +47,8 @@ func NSQDState(n *clusterinfo.Node, at time.Time) State {
 		return State{Fine, true, "unknown", "not polled yet"}
 	case unhealthy(n):
 		return State{Down, false, "unhealthy", n.Stats.Health}
+	case diskHangs(n):
+		return State{Degraded, false, "up", "its disk hangs"}
 	}
 	return State{Fine, false, "up", "responds in " + format.Span(n.RoundTrip)}
 }
@@ -185,7 +187,9 @@ func (l *evaluation) nsqd(n *clusterinfo.Node) {
 	add := func(kind, what, why, do string) {
 		l.add(Problem{Kind: kind, Severity: Degraded, NSQD: n.Address, What: "nsqd " + n.Address + " " + what, Why: why, Do: do})
 	}
-	if unhealthy(n) {
+	if diskHangs(n) {
+		l.hungDisk(n)
+	} else if unhealthy(n) {
 		l.add(Problem{Kind: "nsqd-ill", Severity: Down, NSQD: n.Address, What: fmt.Sprintf("nsqd %s is unhealthy.", n.Address),
 			Why: sentence(strings.TrimSuffix(strings.TrimPrefix(n.Stats.Health, "NOK - "), ".")), Do: "The usual cause is a failed write to its --data-path. Check its disk and its log."})
 	}

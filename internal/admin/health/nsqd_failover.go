@@ -109,11 +109,27 @@ func (l *evaluation) orphanedCopies() {
 		if n != nil && l.replica(n) != "" && l.reported(c.Owner, "nsqd-gone") {
 			continue
 		}
-		l.add(Problem{Kind: "copies-left", Severity: Down, NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
+		l.add(Problem{Kind: "copies-left", Severity: l.waitSeverity(&c.Kept), NSQD: c.Owner, Size: int64(c.Messages), Since: c.Heard, Command: l.nsqctl("nsqd failover", c.Owner),
 			What: fmt.Sprintf("nsqd %s stores messages of a primary that is not working.", c.holder.Address),
 			Why:  fmt.Sprintf("nsqd %s does not deliver %s, counted per channel. %s", c.Owner, format.Count(c.Messages, "message"), l.outlook(&c.Kept)),
 			Do:   "Start or repair the primary. If it is permanently lost, run `nsqctl nsqd failover` with its address; `nsqctl nsqd replication` lists it."})
 	}
+}
+
+// waitSeverity returns the severity of the wait for the failover of k, which may be nil. It is Degraded if a
+// complete copy fails over within briefFailover, as in a reboot with the production settings.
+func (l *evaluation) waitSeverity(k *cluster.Kept) Severity {
+	if k == nil || !k.Complete || k.Problem != "" {
+		return Down
+	}
+	delay := k.TakeoverAfter
+	if k.Left {
+		delay = k.TakeoverAfterStop
+	}
+	if delay > 0 && max(delay, l.view.At.Sub(k.Heard)) < briefFailover {
+		return Degraded
+	}
+	return Down
 }
 
 // outlook returns a sentence that says when the holder of k fails over.

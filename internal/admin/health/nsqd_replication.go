@@ -142,11 +142,11 @@ func (l *evaluation) failedOver(p *Problem, n *clusterinfo.Node, heir string) bo
 // awaitingFailover completes p for the departed nsqd n, whose replica is running and has not taken over.
 func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper string) {
 	f := latestCopy(n.Address, l.cluster.Kept)
-	p.Severity = Down
 	p.What = fmt.Sprintf("nsqd %s is down, and its messages have not failed over yet.", n.Address)
 	p.Do, p.Command = startOrTakeOver, l.nsqctl("nsqd failover", n.Address)
 	delay, stopped, known := f.TakeoverAfter, f.Stopped, f.Completeness != ""
 	k := keptBy(l.view.Node(keeper), n.Address)
+	p.Severity = l.waitSeverity(k)
 	if !known && k != nil {
 		delay, stopped, known = k.TakeoverAfter, k.Left, true
 	}
@@ -162,6 +162,7 @@ func (l *evaluation) awaitingFailover(p *Problem, n *clusterinfo.Node, keeper st
 		p.Why += failoverOutlook(delay, false, elapsed)
 	}
 	if f.Completeness == "incomplete" {
+		p.Severity = Down
 		p.Why += " The replica was not in sync, so keep the primary's disk."
 	}
 }

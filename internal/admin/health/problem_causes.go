@@ -23,7 +23,7 @@ func (l *evaluation) mergeProblems() {
 	var missing []*Problem
 	unsilenced, _ := l.verdict.Aside(l.checker.silences)
 	for _, p := range unsilenced {
-		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone") && p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
+		if (p.Kind == "nsqd-silent" || p.Kind == "nsqd-gone" || p.Kind == "disk-hung") && p.Severity != Note && l.mainProblem(&p, open, nil) == nil {
 			missing = append(missing, open[p.ID()])
 		}
 	}
@@ -47,6 +47,8 @@ func (l *evaluation) mainProblem(p *Problem, open map[string]*Problem, missing [
 		return open[(&Problem{Kind: kind, Topic: p.Topic, Channel: p.Channel, NSQD: p.NSQD}).ID()]
 	}
 	switch {
+	case followsFromHungDisk(p) && sameSubject("disk-hung") != nil:
+		return sameSubject("disk-hung")
 	case p.Kind == "nsqd-silent":
 		return sameSubject("nsqd-gone")
 	case p.Kind == "copies-left" && sameSubject("nsqd-silent") != nil:
@@ -74,7 +76,8 @@ func (l *evaluation) missingReplica(n *clusterinfo.Node, missing []*Problem) *Pr
 			return p
 		}
 	}
-	if len(missing) > 0 && l.countNSQDs(responds) == 1 {
+	usable := func(n *clusterinfo.Node) bool { return responds(n) && !diskHangs(n) }
+	if len(missing) > 0 && l.countNSQDs(usable) == 1 {
 		return missing[0]
 	}
 	return nil
@@ -88,5 +91,8 @@ func (p *Problem) include(part *Problem) {
 	}
 	if part.Kind == "copies-left" && p.Kind == "nsqd-silent" { // a failover makes the messages available
 		p.Do, p.Command, p.Size = part.Do, part.Command, part.Size
+	}
+	if part.Kind == "disk-failed" {
+		p.Command, p.Size = part.Command, part.Size
 	}
 }

@@ -14,6 +14,8 @@ const (
 	// replicationGrace is the time that an nsqd with --copies=2 may need after startup to replicate its
 	// messages.
 	replicationGrace = 5 * time.Second
+	// briefFailover is the time from a primary's last contact within which an automatic failover is no outage.
+	briefFailover = 15 * time.Second
 	// outdatedTime is the time within which a replica deletes or delivers outdated copies if that
 	// needs no operator decision.
 	outdatedTime = 2 * time.Minute

@@ -101,6 +101,7 @@ var (
 	descKept      = describe("copies_kept_messages", "Messages that this nsqd stores as a replica for other nsqds, counted once per channel.")
 	descOrphaned  = describe("copies_orphaned_messages", "Stored messages whose primary is not working and whose failover has not begun, counted once per channel.")
 	descImporting = describe("copies_importing_messages", "Stored messages that a failover has yet to move into this nsqd's queues, counted once per channel.")
+	descAfterStop = describe("copies_importing_after_stop_messages", "The part of nsqd_copies_importing_messages whose primary stopped gracefully and whose failover is not blocked.")
 	descExpiry    = describe("certificate_expiry_timestamp_seconds", "Expiry time of the TLS certificate, in Unix seconds.")
 	descUnapplied = describe("unapplied_file", reload.MetricHelp, "file", "reason")
 	descTopics    = describe("topics", "Number of topics, including ephemeral topics.")
@@ -135,7 +136,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *scraper) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descImporting, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
+		descStart, descHealthy, descListed, descAddress, descDraining, descFull, descDiskFree, descDiskTrend, descDiskHung, descCopied, descKept, descOrphaned, descImporting, descAfterStop, descExpiry, descUnapplied, descTopics, descChannels, descConsumers, descDepth, descInFlight, descDeferred, descLeftOut,
 		descTopicDepth, descTopicDisk, descTopicMessages, descTopicBytes, descTopicPaused, descTopicPausedFor,
 		descChannelDepth, descChannelDisk, descChannelInFlight, descChannelDeferred, descChannelMessages,
 		descChannelFinished, descChannelRequeues, descChannelTimeouts, descChannelClients, descChannelPaused, descChannelPausedFor, descChannelLatency,
@@ -194,7 +195,7 @@ func (g gatherer) counter(d *prometheus.Desc, value uint64, labels ...string) {
 
 // copies emits the totals over the copies that this nsqd stores for others.
 func (g gatherer) copies(all []cluster.Kept) {
-	var kept, orphaned, importing int
+	var kept, orphaned, importing, afterStop int
 	for _, k := range all {
 		kept += k.Messages
 		if k.Importing {
@@ -202,10 +203,14 @@ func (g gatherer) copies(all []cluster.Kept) {
 		} else if k.PrimaryDown {
 			orphaned += k.Messages
 		}
+		if k.Importing && k.Left && k.Problem == "" {
+			afterStop += k.Messages
+		}
 	}
 	g.gauge(descKept, float64(kept))
 	g.gauge(descOrphaned, float64(orphaned))
 	g.gauge(descImporting, float64(importing))
+	g.gauge(descAfterStop, float64(afterStop))
 }
 
 // queues emits the totals over all topics and channels, and individual series for the first queues
