@@ -73,6 +73,9 @@ spec:
   serviceName: {{ $name }}
   replicas: {{ int $values.replicaCount }}
   podManagementPolicy: Parallel
+  {{- if .Values.replication.enabled }}
+  minReadySeconds: 30
+  {{- end }}
   selector:
     matchLabels: {app: {{ $name }}}
   template:

@@ -10,6 +10,8 @@ patches:
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after=5s}
       # The same delay applies after SIGTERM, so messages do not wait for a rescheduled pod.
       - {op: add, path: /spec/template/spec/containers/0/args/-, value: --takeover-after-stop=5s}
+      # A restarted pod is ready before it is in sync. This gives it time before the next one stops.
+      - {op: add, path: /spec/minReadySeconds, value: 30}
       # On scale-down, hand the remaining messages over to another nsqd.
       - {op: add, path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command/-, value: --hand-over}
       # A hand-over lasts until the replica has imported and replicated the messages. This
