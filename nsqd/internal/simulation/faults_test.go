@@ -34,7 +34,7 @@ var plainActions = []action{
 	{"power failure", false, (*world).cutPower},
 	{"power failure of all hosts", false, (*world).cutAllPower},
 	{"slow disk", false, diskFault(simdisk.Slow)},
-	{"hanging disk", false, diskFault(simdisk.Hanging)},
+	{"hanging disk", false, (*world).hangDisks},
 	{"read-only disk", false, diskFault(simdisk.ReadOnly)},
 	{"unreadable disk", false, diskFault(simdisk.Unreadable)},
 	{"full disk", false, (*world).fillDisk},
