@@ -50,7 +50,9 @@ func (r replicationRegistry) Get(ctx context.Context, primary string) (status re
 func (r replicationRegistry) Propose(ctx context.Context, p replicaset.Proposal) (config replicaset.Config, err error) {
 	body, err := json.Marshal(p)
 	if err == nil {
-		err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodPost, Path: "/replication", Body: body}, &config)
+		// These two replace a replica. The epoch lets only one attempt take effect.
+		urgent := p.Kind == replicaset.Degrade || p.Kind == replicaset.Join
+		err = r.lookupd.Call(ctx, lookup.Request{Method: http.MethodPost, Path: "/replication", Body: body, Urgent: urgent}, &config)
 	}
 	return config, registryError(err)
 }

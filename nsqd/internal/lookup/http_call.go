@@ -25,11 +25,16 @@ const callTimeout = 2 * time.Second
 // a member and a replica with it, and publishers then wait for these requests.
 const hedgeDelay = 300 * time.Millisecond
 
+// urgentHedgeDelay is hedgeDelay for an urgent write. A member with a hung disk may answer reads, so only
+// the write reveals it. A leader with such a disk is replaced in about this time.
+const urgentHedgeDelay = 800 * time.Millisecond
+
 // A Request is an HTTP request that any nsqlookupd can answer. It must be safe to repeat.
 type Request struct {
 	Method, Path string
 	Query        url.Values
 	Body         []byte // JSON; may be nil
+	Urgent       bool   // publishers may wait for this write, and two attempts may overlap
 }
 
 // ErrUnreachable is returned by Call while no nsqlookupd has answered IDENTIFY.
@@ -100,7 +105,7 @@ func (a attempt) decode(v any) error {
 }
 
 // attempts sends the request to the links in order, and yields the outcomes as they arrive. It moves on
-// after each outcome, and for a GET also after hedgeDelay.
+// after each outcome, and for a GET or an urgent write also after a delay.
 func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 	return func(yield func(attempt) bool) {
 		var calls sync.WaitGroup
@@ -121,6 +126,8 @@ func attempts(ctx context.Context, links []*link, r Request) iter.Seq[attempt] {
 				})
 				if r.Method == http.MethodGet {
 					hedge = time.After(hedgeDelay)
+				} else if r.Urgent {
+					hedge = time.After(urgentHedgeDelay)
 				}
 			}
 

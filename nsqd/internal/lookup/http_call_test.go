@@ -21,7 +21,12 @@ func (host frozenMember) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestCallPassesAFrozenMember(t *testing.T) {
-	for method, delay := range map[string]time.Duration{http.MethodGet: hedgeDelay, http.MethodPost: callTimeout} {
+	for delay, r := range map[time.Duration]Request{
+		hedgeDelay:       {Method: http.MethodGet},
+		callTimeout:      {Method: http.MethodPost},
+		urgentHedgeDelay: {Method: http.MethodPost, Urgent: true},
+	} {
+		r.Path = "/replication"
 		synctest.Test(t, func(t *testing.T) {
 			l, _, _ := guardedClient(t, "a:4160", "b:4160")
 			l.config.Guarded, l.HTTP = false, &http.Client{Transport: frozenMember("a")}
@@ -30,9 +35,9 @@ func TestCallPassesAFrozenMember(t *testing.T) {
 			}
 			for _, want := range []time.Duration{delay, 0} {
 				began, answer := time.Now(), 0
-				err := l.Call(t.Context(), Request{Method: method, Path: "/replication"}, &answer)
+				err := l.Call(t.Context(), r, &answer)
 				if err != nil || answer != 1 || time.Since(began) != want {
-					t.Errorf("%s returned %d, %v after %v; want 1 after %v", method, answer, err, time.Since(began), want)
+					t.Errorf("%s returned %d, %v after %v; want 1 after %v", r.Method, answer, err, time.Since(began), want)
 				}
 			}
 		})

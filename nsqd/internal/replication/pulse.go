@@ -6,8 +6,10 @@ import (
 )
 
 const (
-	// ProgressInterval is the interval between calls of Session.Progress.
-	ProgressInterval = time.Second
+	// ProgressInterval is the interval between calls of Session.Progress. It delays the report of a hung disk.
+	ProgressInterval = 250 * time.Millisecond
+	// receiveTime is how long a part of a request counts as progress.
+	receiveTime = time.Second
 
 	// A holder reports progress for up to syncTime while it waits for its disk. No publish waits for a
 	// greeting, which may take greetingTime.
@@ -39,7 +41,7 @@ func (s *Session) Progress() []byte {
 	p, now := &s.pulse, s.r.o.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.enabled && (now.Before(p.handling) || (p.receiving && now.Sub(p.heard) < ProgressInterval)) {
+	if p.enabled && (now.Before(p.handling) || (p.receiving && now.Sub(p.heard) < receiveTime)) {
 		return s.flagStall(make([]byte, responseHeader))
 	}
 	return nil

@@ -147,7 +147,7 @@ func TestSessionReportsProgressOnlyWhileARequestArrives(t *testing.T) {
 	c, s := newGreetedClient(t, false)
 	for range 20 {
 		c.Receiving()
-		s.advance(ProgressInterval / 2)
+		s.advance(receiveTime / 2)
 		if c.Progress() == nil || !s.hosts[0].process.replica.List()[0].Connected {
 			t.Fatal("a slow request does not count as progress")
 		}

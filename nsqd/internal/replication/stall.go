@@ -14,7 +14,7 @@ import (
 const (
 	// minHangTime is the least stall after which a primary gives way. Its replica has reported a shared
 	// stall by then.
-	minHangTime = datadir.HangTime + ProgressInterval + time.Second/2
+	minHangTime = datadir.HangTime + heartbeatInterval + time.Second/2
 	// minSharedStall is the primary's own stall from which it shares that of its replica.
 	minSharedStall = time.Second
 	// sharedStallGrace is how long a stall counts after it was last seen, because one disk recovers first.
