@@ -9,6 +9,7 @@ import (
 
 var (
 	allFaults = flag.Bool("all-faults", false, "apply every fault to the leader's and a follower's host, instead of BacklogFaults to the leader's")
+	timed     = flag.Bool("production-timing", false, "use the default Raft timeouts, to measure on an idle machine")
 	backlogMB = flag.Int64("backlog-mb", 6, "megabytes that are queued in another topic on each affected host")
 )
 
@@ -38,6 +39,9 @@ func TestHostFailureLosesNoAcknowledgedMessage(t *testing.T) {
 			t.Parallel()
 			s.NSQD, s.NSQLookupd, s.NSQCtl = harness.NSQRaftBin("nsqd"), harness.NSQRaftBin("nsqlookupd"), harness.NSQRaftBin("nsqctl")
 			s.MemberFlags, s.Dir, s.Backlog = harness.MemberFlags(), t.TempDir(), *backlogMB*1e6
+			if *timed {
+				s.MemberFlags = nil
+			}
 			result, err := Run(s)
 			if err != nil {
 				t.Fatal(err)
