@@ -40,6 +40,7 @@ func TestCopiesWithoutAWorkingPrimaryAreCounted(t *testing.T) {
 	registry.MustRegister(prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
 		gatherer(ch).copies([]cluster.Kept{
 			{Messages: 1, Connected: true}, {Messages: 20}, {Messages: 300, PrimaryDown: true}, {Messages: 4000, PrimaryDown: true, Importing: true},
+			{Messages: 50000, Importing: true, Left: true}, {Messages: 600000, Importing: true, Left: true, Problem: "no space"},
 		})
 	}))
 	families, err := registry.Gather()
@@ -50,7 +51,7 @@ func TestCopiesWithoutAWorkingPrimaryAreCounted(t *testing.T) {
 	for _, f := range families {
 		got[f.GetName()] = f.GetMetric()[0].GetGauge().GetValue()
 	}
-	want := map[string]float64{"nsqd_copies_kept_messages": 4321, "nsqd_copies_orphaned_messages": 300, "nsqd_copies_importing_messages": 4000}
+	want := map[string]float64{"nsqd_copies_kept_messages": 654321, "nsqd_copies_orphaned_messages": 300, "nsqd_copies_importing_messages": 654000, "nsqd_copies_importing_after_stop_messages": 50000}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
