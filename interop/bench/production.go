@@ -29,7 +29,7 @@ const (
 // The figures of the two loads.
 var (
 	saturatedMetrics = slices.Concat([]metric{throughputMetric}, latencyMetrics, []metric{cpuMetric, memoryMetric})
-	lightMetrics     = slices.Concat(publishLatencyMetrics, latencyMetrics, []metric{coreShareMetric, fsyncsPerPublishMetric})
+	lightMetrics     = slices.Concat([]metric{throughputMetric}, publishLatencyMetrics, latencyMetrics, []metric{coreShareMetric, fsyncsPerPublishMetric})
 
 	productionFigures = slices.Concat(figuresOf("Saturated", saturatedMetrics), figuresOf(lightLoad, lightMetrics))
 )

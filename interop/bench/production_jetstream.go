@@ -105,19 +105,21 @@ func checkNATSSettings(h outage.Host) (version string, err error) {
 	var state struct {
 		Version string
 		listener
-		Cluster   listener
-		JetStream struct {
-			Config struct {
-				SyncAlways bool `json:"sync_always"`
-			}
+		Cluster listener
+	}
+	// /varz has this too, but keeps it empty if the first request precedes the start of JetStream.
+	var storage struct {
+		Config struct {
+			SyncAlways bool `json:"sync_always"`
 		}
 	}
-	if err := getJSON(h.Name+":8222", "/varz", &state); err != nil {
+	monitor := h.Name + ":8222"
+	if err := cmp.Or(getJSON(monitor, "/varz", &state), getJSON(monitor, "/jsz", &storage)); err != nil {
 		return "", err
 	}
 	mutual := listener{true, true}
-	if state.listener != mutual || state.Cluster != mutual || !state.JetStream.Config.SyncAlways {
-		return "", fmt.Errorf("it reports %+v", state)
+	if state.listener != mutual || state.Cluster != mutual || !storage.Config.SyncAlways {
+		return "", fmt.Errorf("it reports %+v and %+v", state, storage)
 	}
 	return state.Version, nil
 }
