@@ -150,7 +150,7 @@ func (q *Queue) recover() error {
 		return err
 	}
 	var missing []*Damage
-	if sound && !complete {
+	if sound && !complete && !q.forgotten(meta) {
 		missing = q.missing(meta)
 	}
 	q.head = meta.released
@@ -230,6 +230,14 @@ func (q *Queue) recover() error {
 		q.removeStale(meta.released.segment)
 	}
 	return nil
+}
+
+// forgotten reports whether meta comes from a log that has missed a forgetMeta, because its commits were failing.
+// The first segments are then absent because they were consumed.
+func (q *Queue) forgotten(meta state) bool {
+	size, err := q.dir.Size(q.meta())
+	emptied := (err == nil && size == 0) || errors.Is(err, fs.ErrNotExist)
+	return emptied && (len(q.segments) == 0 || q.segments[0].number > meta.released.segment)
 }
 
 // offsetIn returns the offset of the first unread byte in s.

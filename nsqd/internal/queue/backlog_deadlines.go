@@ -123,7 +123,7 @@ func (r *recount) step() error {
 
 	// from must stay at the start of a record, so each step visits the last record of the previous one again.
 	size := 0
-	_, err := r.queue.Peek(r.from, func(at diskqueue.Position, record []byte) bool {
+	damaged, err := r.queue.Peek(r.from, func(at diskqueue.Position, record []byte) bool {
 		switch {
 		case !at.Before(r.end):
 			return false
@@ -135,6 +135,9 @@ func (r *recount) step() error {
 		size += len(record)
 		return size < recountBytes
 	})
+	if err == nil && damaged { // the files of a moved directory look damaged, but may return
+		err = r.deadlines.CheckFile()
+	}
 	if err == nil && size < recountBytes {
 		r.deadlines.EndRecount()
 	}

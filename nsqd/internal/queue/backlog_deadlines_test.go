@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -99,5 +100,27 @@ func TestFailedWriteOfADuplicateKeepsTheDeadline(t *testing.T) {
 		r.put(1, 'd', 1, time.Hour)
 		r.expectCounts(0, 2)
 		r.consume(1, r.unexpected)
+	})
+}
+
+func TestRecountKeepsDeadlinesWhileTheDataDirectoryIsMoved(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		r, dir := newDeliveryRig(l, 0), l.opts.DataPath
+		r.put(30, 'd', 100<<10, time.Hour)
+		l.Shutdown()
+
+		l.env.recounts <- struct{}{} // holds the recount after its first step
+		s, err := l.env.openStore("t:c", nil)
+		r.check(err)
+		r.check(os.Rename(dir, dir+".moved"))
+		<-l.env.recounts
+		r.sleep(time.Second)
+		r.check(os.Rename(dir+".moved", dir))
+		r.sleep(recountRetry)
+
+		if n := s.deadlines.UnreadAfter(time.Now().UnixNano()); n != 30 || s.deadlines.Recounting() {
+			l.T.Errorf("%d messages are deferred, want 30 and a complete recount", n)
+		}
+		r.check(s.close())
 	})
 }

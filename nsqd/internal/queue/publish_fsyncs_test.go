@@ -33,6 +33,7 @@ func TestFsyncsDoNotGrowWithTheNumberOfActiveQueues(t *testing.T) {
 				rigs[i][j] = newDeliveryRigOf(l, fmt.Sprint("t", i), fmt.Sprint("c", j), 10)
 			}
 		}
+		var stateBytes int64
 		publish := func(n int) {
 			for i := range n {
 				channels := rigs[i%topics]
@@ -47,6 +48,9 @@ func TestFsyncsDoNotGrowWithTheNumberOfActiveQueues(t *testing.T) {
 					})
 				}
 				channels[0].sleep(20 * time.Millisecond)
+				if i%topics == 0 {
+					stateBytes += dataPathBytes(t, l.opts.DataPath, "*.state.dat")
+				}
 			}
 		}
 
@@ -57,7 +61,7 @@ func TestFsyncsDoNotGrowWithTheNumberOfActiveQueues(t *testing.T) {
 		if ofLog.Load() > publishes*11/10 || others.Load() > 0 {
 			l.T.Errorf("%d publishes caused %d fsyncs of the log and %d of other files, want one each and none", publishes, ofLog.Load(), others.Load())
 		}
-		if dataPathBytes(t, l.opts.DataPath, "*.state.dat") == 0 {
+		if stateBytes == 0 {
 			l.T.Error("no channel has stored its state")
 		}
 	})

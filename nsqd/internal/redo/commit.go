@@ -224,7 +224,7 @@ func (l *Log) Close() error {
 		<-running.done
 	}
 	defer l.writer.close()
-	if err := l.syncAll(); err != nil {
+	if err := l.syncAll(); err != nil || l.config.Lost() {
 		return err
 	}
 	return storeAll(l.FS, l.config.Dir, l.smallContents())

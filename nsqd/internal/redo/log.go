@@ -42,6 +42,9 @@ type Config struct {
 	// Linger is how long a change with the urgency datadir.Soon waits for the commit of another.
 	Linger time.Duration
 
+	// Lost reports whether Dir was deleted or replaced. The log then stores no small file there.
+	Lost func() bool
+
 	// Claim durably records that Dir needs Recover. It is called before the first commit, which fails with it.
 	Claim func() error
 }

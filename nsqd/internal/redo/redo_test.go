@@ -32,6 +32,7 @@ type rig struct {
 	kill  func()
 	size  int64
 	log   *Log
+	lost  bool
 
 	onSync func(name string) error // may be nil
 }
@@ -62,6 +63,7 @@ func (r *rig) open() error {
 	recovery, err := Recover(r.mount, simdisk.Root)
 	r.log = New(Config{
 		FS: hookedFS{r.mount, r}, Dir: simdisk.Root, Size: r.size, Claim: func() error { return nil },
+		Lost:   func() bool { return r.lost },
 		Covers: func(name string) bool { return strings.HasSuffix(name, ".dat") },
 	}, recovery)
 	return err

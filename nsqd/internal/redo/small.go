@@ -23,6 +23,9 @@ const (
 
 	// retireAfter is how long a small file must be unchanged before a checkpoint syncs it and drops it from the log.
 	retireAfter = time.Minute
+
+	// maxRetired bounds the small files that one checkpoint syncs, because commits may wait for it.
+	maxRetired = 128
 )
 
 // A smallFile is the state of a file whose content is in the log.
@@ -180,10 +183,24 @@ func (l *Log) bypassSmall(path string) {
 
 // retireSmall drops the removed and the long unchanged files from the log. One that cannot be stored stays.
 func (l *Log) retireSmall() {
+	if l.config.Lost() {
+		return
+	}
 	dueLocked := func(s *smallFile) bool {
 		return !s.ended && s.last <= l.committed && (s.content == nil || time.Since(s.changed) >= retireAfter)
 	}
-	forEach(l.selectSmall(dueLocked), func(s *smallFile) error {
+	stored := 0
+	due := l.selectSmall(func(s *smallFile) bool {
+		if !dueLocked(s) || (s.content != nil && stored == maxRetired) {
+			return false
+		}
+		if s.content != nil {
+			stored++
+		}
+		return true
+	})
+
+	forEach(due, func(s *smallFile) error {
 		s.writing.Lock()
 		defer s.writing.Unlock()
 		l.mu.Lock()

@@ -39,16 +39,25 @@ func store(fsys datadir.FS, path string, content []byte) error {
 	return datadir.ReplaceFile(fsys, path, content)
 }
 
-// storeOrEmpty is store, but leaves an empty file on a full disk, rather than an outdated or torn one.
+// storeOrEmpty is store for a disk that may be full. It then reuses the file's blocks, or else leaves it empty or
+// absent, rather than outdated. The log must still have the content, because a crash can tear the file.
 func storeOrEmpty(fsys datadir.FS, path string, content []byte) error {
 	if err := store(fsys, path, content); !isFull(err) {
 		return err
 	}
-	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
+	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE)
+	if isFull(err) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+
+	size, err := f.WriteAt(content, 0)
+	if err != nil {
+		size = 0
+	}
+	return errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close())
 }
 
 // storeAll durably applies storeOrEmpty to the named files in dir.

@@ -138,3 +138,15 @@ func TestFormat2IsRecovered(t *testing.T) {
 		}
 	}
 }
+
+func TestCloseStoresSmallFilesUnlessTheDirectoryIsLost(t *testing.T) {
+	for lost, want := range map[bool]string{false: "logged", true: "an earlier content"} {
+		r := newRig(t, 1, 1<<20)
+		r.must(datadir.ReplaceFile(r.mount, pathOf("small"), []byte("an earlier content")))
+		r.must(r.log.Record(pathOf("small"), []byte("logged"))(datadir.Now))
+		r.disk.KeepFull()
+		r.lost = lost
+		r.must(r.log.Close())
+		r.wantAfterPowerFailure("small", want)
+	}
+}

@@ -94,6 +94,7 @@ func (d *Directory) openRedo(fileSize int64) error {
 	}
 	d.redo = redo.New(redo.Config{
 		FS: d.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(fileSize, size), Linger: d.linger(),
+		Lost:  func() bool { return d.disk.Health().DataPathError() != nil },
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
 	d.fs = d.redo

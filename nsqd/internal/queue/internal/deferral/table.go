@@ -9,8 +9,8 @@ import (
 	"nsqraft/nsqd/internal/protocol"
 )
 
-// A Table holds the deadlines of one disk queue. It is safe for concurrent use. Only Append, Empty, Flush and
-// Close do I/O or wait for it.
+// A Table holds the deadlines of one disk queue. It is safe for concurrent use. Only Append, Empty, Flush,
+// CheckFile and Close do I/O or wait for it.
 type Table struct {
 	spend Spender // read-only
 

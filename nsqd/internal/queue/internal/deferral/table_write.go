@@ -168,3 +168,9 @@ func (t *Table) Close(final []Deadline) error {
 	}
 	return err
 }
+
+// CheckFile returns an error if the file cannot be found. It exists throughout a recount.
+func (t *Table) CheckFile() error {
+	_, err := t.file.fs.Stat(t.file.path)
+	return err
+}

@@ -38,6 +38,7 @@ type ReadMark struct {
 
 	writing iolock.Mutex // guards the following fields, and is held while the file is written
 	exists  bool
+	emptied bool   // the file is empty, which overrides the journal
 	highest uint64 // number that the file must cover
 	saved   uint64 // number in the file
 	lead    uint64 // how far saved was ahead of highest, so that most reads need no write
@@ -50,6 +51,11 @@ type ReadMark struct {
 type readMarkFile struct {
 	Format int    `json:"format"`
 	Number uint64 `json:"number"`
+}
+
+func encodeReadMark(number uint64) []byte {
+	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
+	return text
 }
 
 // NewReadMark returns a disabled ReadMark. If its file may exist, Load must precede all other calls.
@@ -66,7 +72,7 @@ func (r *ReadMark) Enable() { r.enabled.Store(true) }
 func (r *ReadMark) Load() uint64 {
 	text, err := datadir.ReadLatest(r.fs, r.path)
 	if info, errStat := r.fs.Stat(r.path); errStat == nil && info.Size() == 0 { // a journal may have missed that
-		text, err = nil, nil
+		text, err, r.emptied = nil, nil, true
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
@@ -121,7 +127,7 @@ func (r *ReadMark) advance(number uint64) {
 
 // save writes the file, or records it in the journal. r.writing is held.
 func (r *ReadMark) save(number uint64) {
-	text, _ := json.Marshal(readMarkFile{readMarkFormat, number}) // numbers always have an encoding
+	text := encodeReadMark(number)
 	r.exists, r.saved, r.savedAt = true, number, time.Now()
 	if r.journal != nil {
 		r.await = r.journal.Record(r.path, text)
@@ -148,6 +154,9 @@ func (r *ReadMark) commit(u datadir.Urgency) {
 func (r *ReadMark) settle(number uint64, err error) {
 	if err != nil {
 		datadir.WriteFile(r.fs, r.path, nil) // the disk queue reports a failing disk
+		r.emptied = true
+	} else if r.emptied && r.journal != nil {
+		r.emptied = r.journal.Replace(r.path, encodeReadMark(r.saved), datadir.Now) != nil
 	}
 	r.durable = max(r.durable, number)
 }

@@ -3,9 +3,11 @@ package msgid
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"nsqraft/nsqd/internal/datadir"
+	"nsqraft/nsqd/internal/redo"
 )
 
 // The stored text of format 1 is a fixture: later versions must read it.
@@ -23,5 +25,28 @@ func TestReadMarkFormat(t *testing.T) {
 		if got := mark.Load(); readable && got != number || !readable && got <= number {
 			t.Errorf("%s: got %d, want %d if it is readable, and otherwise a current number", stored, got, number)
 		}
+	}
+}
+
+func TestReadMarkIsExactAgainAfterAFailedCommit(t *testing.T) {
+	dir, failure := t.TempDir(), error(syscall.EIO)
+	log := redo.New(redo.Config{
+		FS: datadir.OS, Dir: dir, Size: 1 << 20, Covers: func(string) bool { return false },
+		Lost: func() bool { return false }, Claim: func() error { return failure },
+	}, redo.Recovery{})
+	defer log.Close()
+	open := func() *ReadMark { return NewReadMark(log, filepath.Join(dir, "t"+ReadMarkSuffix), new(Generator)) }
+	mark := open()
+	mark.Enable()
+
+	const number = 10 * secondOfIDs
+	mark.Cover(number)
+	if got := open().Load(); got <= 2*number {
+		t.Errorf("after a failed commit, the mark is %d, want one that covers all messages", got)
+	}
+	failure = nil
+	mark.Cover(2 * number)
+	if got := open().Load(); got != 2*number {
+		t.Errorf("the mark is %d, want %d", got, 2*number)
 	}
 }
