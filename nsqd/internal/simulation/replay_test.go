@@ -14,7 +14,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"runtime/metrics"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -85,17 +84,11 @@ func serveParent(t *testing.T) {
 }
 
 // collectGarbage replaces the background collector, which would reorder the goroutines. It collects only while
-// they are all blocked.
+// they are all blocked, and at fixed times, because a collection empties each sync.Pool.
 func collectGarbage(ctx context.Context) {
-	const step = 64 << 20
-	heap := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	for next := uint64(step); ctxtime.Sleep(ctx, time.Second); {
+	for ctxtime.Sleep(ctx, 10*time.Second) {
 		synctest.Wait()
-		metrics.Read(heap)
-		if allocated := heap[0].Value.Uint64(); allocated >= next {
-			runtime.GC()
-			next = allocated + step
-		}
+		runtime.GC()
 	}
 }
 
