@@ -55,7 +55,7 @@ func (c config) mayShowDefect() bool {
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
-		return !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
+		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.ReuseFailedRange):
 		return c.Opening == "lost writes"
 	case defect.On(defect.UnloggedChecksums):

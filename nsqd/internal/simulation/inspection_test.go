@@ -90,6 +90,9 @@ func (i *inspection) change(last bool) error {
 		i.channel = queueState{}
 	}
 	errs = append(errs, i.publish(0))
+	if last { // the failover needs both kinds
+		errs = append(errs, i.publish(50*time.Minute))
+	}
 
 	i.channel.Paused = i.rng.IntN(2) == 0
 	errs = append(errs, failures(w.admin.Pause(w.running, to, inspected.topic, inspected.name, i.channel.Paused)))

@@ -35,6 +35,7 @@ var openings = [24]opening{
 	12: {"lost writes", configureBacklog, (*world).openWithLostWrites},
 	13: {"rescue", configureRescue, (*world).openWithRescue},
 	14: {"lost writes", configureBacklog, (*world).openWithLostWrites},
+	16: {"commits", configureCommits, (*world).openWithCommits},
 	18: {"crashes", configureRestarts, (*world).openWithCrashes},
 	19: {"moves", configureMoves, (*world).openWithMoves},
 	20: {"topic backlog", func(*config) {}, (*world).openWithTopicBacklog},
@@ -105,3 +106,16 @@ func (w *world) openWithUnsyncedBacklog(h *host, rng *rand.Rand) {
 func configureBacklog(c *config) { c.Backlog = true }
 
 func (w *world) openWithLostWrites(h *host, rng *rand.Rand) { w.do("lost writes", h, rng) }
+
+func configureCommits(c *config) {
+	c.disableReplication()
+	c.SyncEvery, c.Backlog, c.Reject = 1, true, false
+	c.LargestBody = max(c.LargestBody, 5000) // a write of several blocks can tear
+}
+
+// openWithCommits cuts the power in several commits of the redo log.
+func (w *world) openWithCommits(h *host, rng *rand.Rand) {
+	for range 3 {
+		w.do("power failure in a commit", h, rng)
+	}
+}
