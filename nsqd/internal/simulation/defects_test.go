@@ -59,7 +59,7 @@ func (c config) mayShowDefect() bool {
 	case defect.On(defect.ForgetGaps), defect.On(defect.ForgetDeletions), defect.On(defect.ForgetAttempts), defect.On(defect.ForgetDelays), defect.On(defect.WideRanges):
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
-		return !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
+		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
 	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState):
 		return !c.Replicated && c.SyncEvery == 1
 	case defect.On(defect.UnloggedReadMark):
