@@ -16,6 +16,8 @@ var (
 	assignment = regexp.MustCompile(`(NSQ[A-Z0-9_]+)[ \t]*=`)
 	// commentLine matches a comment that an unclosed quote has made part of a value.
 	commentLine = regexp.MustCompile(`\n[ \t]*#.*`)
+	// spacedWords matches two words without a comma between them.
+	spacedWords = regexp.MustCompile(`[^,\s]\s+[^,\s]`)
 	// inlineComment matches a comment after a value. systemd removes the space after a closing quote.
 	inlineComment = regexp.MustCompile(`\s#|#\s`)
 )
@@ -92,6 +94,8 @@ func (a audit) mistake(name string) string {
 	text, _ := a.lookup(name)
 	o, lost := a.option(name), a.swallowedBy(name)
 	switch {
+	case text == "" && o != nil && o.field.Kind() != reflect.Slice && o.field.Kind() != reflect.String:
+		return fmt.Sprintf("environment variable %s has no value; give it one, or remove the line to use the default", name)
 	case text == "":
 		return ""
 	case len(lost) > 0:
@@ -102,6 +106,8 @@ func (a audit) mistake(name string) string {
 		return fmt.Sprintf("the value of environment variable %s includes a line end; close the quote", name)
 	case !o.verbatim && inlineComment.MatchString(text):
 		return fmt.Sprintf("the value of environment variable %s includes a comment; move the comment to its own line", name)
+	case o.field.Kind() == reflect.Slice && strings.HasSuffix(o.flag, "-address") && spacedWords.MatchString(text):
+		return fmt.Sprintf("the value of environment variable %s has a space within an address; separate addresses with commas", name)
 	case o.flagOverrides(text):
 		return fmt.Sprintf("environment variable %s is ignored, because the flag --%s has another value; remove one of them, or override a flag of the systemd unit in %sARGS", name, o.flag, a.prefix)
 	}

@@ -21,10 +21,11 @@ func loadService(t *testing.T, text string) (Remarks, error) {
 		t.Setenv(v.Name, v.Value)
 	}
 	var opts struct {
-		Domain    string `flag:"failure-domain"`
-		Prefix    string `flag:"log-prefix"`
-		Token     string `flag:"lookupd-token"`
-		SyncEvery int    `flag:"sync-every"`
+		Domain    string   `flag:"failure-domain"`
+		Prefix    string   `flag:"log-prefix"`
+		Token     string   `flag:"lookupd-token"`
+		Lookupds  []string `flag:"lookupd-tcp-address"`
+		SyncEvery int      `flag:"sync-every"`
 	}
 	return Load("nsqd", &opts, envfile.Arguments(os.Getenv("NSQD_ARGS")), file.Lookup, io.Discard)
 }
@@ -35,6 +36,9 @@ func TestOnlyStrictEnvRejectsMistakes(t *testing.T) {
 		{"NSDQ_SYNC_EVERY=1", "did you mean NSQD_SYNC_EVERY?"},
 		{"sync_every=1", "did you mean NSQD_SYNC_EVERY?"},
 		{"NSQD_ARG=--sync-every=1", "did you mean NSQD_ARGS?"},
+		{"NSQD_SYNC_EVERY=", "has no value"},
+		{"NSQD_LOOKUPD_TCP_ADDRESS=a:1 b:1", "separate addresses with commas"},
+		{"NSQD_LOOKUPD_TCP_ADDRESS=a:1, b:1\nNSQD_LOG_PREFIX=", ""},
 		{"NSQD_DURABLE=1", "unknown environment variable NSQD_DURABLE"},
 		{"NSQD_FAILURE_DOMAIN=a # rack", "includes a comment"},
 		{"NSQD_FAILURE_DOMAIN='a\n", "close the quote"},
