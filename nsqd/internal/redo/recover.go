@@ -35,7 +35,7 @@ func forEach[T any](list []T, f func(T) error) error {
 type Recovery struct {
 	last       header
 	small      map[string][]byte   // see plan
-	incomplete map[string]*content // the files that have holes; see overlay.go
+	incomplete map[string]*content // the files that lack bytes; see overlay.go
 	err        error               // the cause of that
 }
 
@@ -79,7 +79,10 @@ func Recover(fsys datadir.FS, dir string) (Recovery, error) {
 		mu.Lock()
 		r.incomplete[name], r.err = c, err
 		mu.Unlock()
-		return fsys.Truncate(path, c.size) // a hole needs no space
+		if info, err := fsys.Stat(path); err != nil || info.Size() <= c.size { // the Log supplies the missing end
+			return err
+		}
+		return fsys.Truncate(path, c.size)
 	})
 	if err != nil {
 		return Recovery{}, err

@@ -193,3 +193,15 @@ func TestWriteErrorsAndCrashesAtAnyOperationKeepCommittedWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryOnAFullDiskServesTheEndOfAShortenedFile(t *testing.T) {
+	r, body := newRig(t, 1, 1<<20), strings.Repeat("x", 10_000)
+	r.must(r.commit("a.dat", body))
+	r.crash(false)
+	r.must(r.mount.Truncate(pathOf("a.dat"), 0))
+	r.disk.KeepFull()
+	r.must(r.open())
+	if got := r.latest("a.dat"); got != body {
+		t.Errorf("read %d bytes, want %d", len(got), len(body))
+	}
+}
