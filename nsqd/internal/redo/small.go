@@ -114,6 +114,12 @@ func (l *Log) Replace(path string, content []byte, u datadir.Urgency) error {
 		return datadir.ReplaceFile(l, path, content)
 	}
 
+	// A rename is far more expensive, because ext4 then writes the new file at once. Only a write within one sector
+	// that keeps the size cannot tear, which matters if the log is damaged too.
+	if info, err := l.FS.Stat(path); err == nil && info.Size() == int64(len(content)) && len(content) <= alwaysSmall {
+		return l.commitSmall(path, content, u, func() error { return overwrite(l.FS, path, content) })
+	}
+
 	f, err := datadir.CreateTemp(l.FS, l.config.Dir, filepath.Base(path)+".*.tmp")
 	if err != nil {
 		return err

@@ -24,6 +24,16 @@ func removeIfExists(fsys datadir.FS, path string) error {
 	return nil
 }
 
+// overwrite writes the content at the start of an existing file, without an fsync.
+func overwrite(fsys datadir.FS, path string, content []byte) error {
+	f, err := fsys.OpenFile(path, os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(content, 0)
+	return errors.Join(err, f.Close())
+}
+
 // store gives a file the content, or removes it if that is nil. The caller must sync the directory.
 func store(fsys datadir.FS, path string, content []byte) error {
 	if content == nil {
