@@ -91,10 +91,10 @@ func (a audit) check() error {
 
 // mistake returns why --strict-env rejects the variable, or "".
 func (a audit) mistake(name string) string {
-	text, _ := a.lookup(name)
+	text, set := a.lookup(name)
 	o, lost := a.option(name), a.swallowedBy(name)
 	switch {
-	case text == "" && o != nil && o.field.Kind() != reflect.Slice && o.field.Kind() != reflect.String:
+	case set && text == "" && o != nil && o.field.Kind() != reflect.Slice && o.field.Kind() != reflect.String:
 		return fmt.Sprintf("environment variable %s has no value; give it one, or remove the line to use the default", name)
 	case text == "":
 		return ""
