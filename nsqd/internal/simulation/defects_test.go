@@ -60,12 +60,8 @@ func (c config) mayShowDefect() bool {
 		return c.Opening == "crashes"
 	case defect.On(defect.UnsyncedLog), defect.On(defect.EmptyCheckpoint), defect.On(defect.KeepUncommitted), defect.On(defect.UnsyncedRecovery):
 		return c.Opening == "commits" || !c.Replicated && slices.Contains(c.Actions, redoActions[0].name)
-	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState):
-		return !c.Replicated && c.SyncEvery == 1
-	case defect.On(defect.UnloggedReadMark):
-		return c.SyncEvery == 1 && c.DropOldest && !c.Overflows
-	case defect.On(defect.UnloggedOrigins):
-		return c.SyncEvery == 1 && (c.MaxAttempts || c.MaxAge)
+	case defect.On(defect.UnloggedPositions), defect.On(defect.UnloggedState), defect.On(defect.UnloggedReadMark), defect.On(defect.UnloggedOrigins):
+		return c.Opening == "commits"
 	case defect.On(defect.ReuseFailedRange):
 		return c.Opening == "lost writes"
 	case defect.On(defect.UnloggedChecksums):

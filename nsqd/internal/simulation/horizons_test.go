@@ -90,8 +90,13 @@ func (w *world) separation() fault {
 // crash is a fault that ends or blocks the host's nsqd. See recentChange.
 func (h *host) crash() fault { return h.faultSince(h.stored.time()) }
 
-// powerFailure is a fault that also undoes changes of directories. See uncommitted.
-func (h *host) powerFailure() fault { return h.faultSince(h.committed.time()) }
+// powerFailure is a fault that also undoes changes of directories, unless the redo log has them. See uncommitted.
+func (h *host) powerFailure() fault {
+	if h.w.SyncEvery == 1 {
+		return h.crash()
+	}
+	return h.faultSince(h.committed.time())
+}
 
 // damage is a fault of the host's disk, which can undo responses of any age. See lostState.
 func (h *host) damage() fault { return h.faultSince(time.Time{}) }

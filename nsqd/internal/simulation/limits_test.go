@@ -56,7 +56,7 @@ var documented = map[limit]string{
 	inFlight:     "A graceful restart repeats only the messages that were in flight",
 	lostDeadline: "A power failure can end that delay early",
 	recentChange: "A process crash undoes only the finishes, deletions, attempts and `REQ` delays of about the last `--sync-timeout`",
-	uncommitted:  "A power failure can also undo those that the file system had not committed yet",
+	uncommitted:  "Without `--sync-every=1`, a power failure can also undo those that the file system had not committed yet",
 	outdatedCopy: "A failover also undoes the changes since replication was last in sync",
 	lostState:    "A full, failing or corrupt disk can undo changes of any age",
 	unsavedPause: "a crash can undo a pause or unpause that was made on a full disk",

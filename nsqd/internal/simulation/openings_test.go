@@ -110,12 +110,35 @@ func (w *world) openWithLostWrites(h *host, rng *rand.Rand) { w.do("lost writes"
 func configureCommits(c *config) {
 	c.disableReplication()
 	c.SyncEvery, c.Backlog, c.Reject = 1, true, false
-	c.LargestBody = max(c.LargestBody, 5000) // a write of several blocks can tear
+	c.Requeues, c.MaxAttempts, c.Shared, c.DropOldest, c.Overflows = true, true, true, true, false // each needs a file
+	c.LargestBody = max(c.LargestBody, 5000)                                                       // a write of several blocks can tear
 }
 
 // openWithCommits cuts the power in several commits of the redo log.
 func (w *world) openWithCommits(h *host, rng *rand.Rand) {
 	for range 3 {
+		ctxtime.Sleep(w.running, upTo(rng, 8*time.Second))
+		w.publishBurst(h)
 		w.do("power failure in a commit", h, rng)
+	}
+}
+
+// publishBurst publishes a deferred event, and then more events than the limit of events/a, as fast as they are
+// finished. A crash brings those back, and they must not displace the first.
+func (w *world) publishBurst(h *host) {
+	p := h.serving()
+	if p == nil {
+		return
+	}
+	conn, err := w.connect(p)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+
+	size := func() int { return 10 }
+	_, err = w.publishTo(conn, p, eventsA.topic, 1, 30*time.Second, size)
+	for n := 0; n < 2*maxDepth && err == nil && ctxtime.Sleep(w.running, 20*time.Millisecond); n += largestBatch {
+		_, err = w.publishTo(conn, p, eventsA.topic, largestBatch, 0, size)
 	}
 }
