@@ -177,14 +177,14 @@ func (l *Log) bypassSmall(path string) {
 		content := s.content
 		l.mu.Unlock()
 		s.writing.Lock()
-		storeOrEmpty(l.FS, path, content)
+		storeOrEmpty(l.FS, path, content) // the caller's own change reports a failing disk
 		l.mu.Lock()
 		if !s.ended {
 			l.endSmallLocked(s)
 		}
 		s.writing.Unlock()
 	}
-	l.awaitUnlocking(l.lastRetired)
+	l.awaitUnlocking(l.lastRetired) // see above for a failure
 }
 
 // retireSmall drops the removed and the long unchanged files from the log. One that cannot be stored stays.
@@ -206,7 +206,7 @@ func (l *Log) retireSmall() {
 		return true
 	})
 
-	forEach(due, func(s *smallFile) error {
+	forEach(due, func(s *smallFile) error { // returns no error
 		s.writing.Lock()
 		defer s.writing.Unlock()
 		l.mu.Lock()

@@ -105,8 +105,8 @@ func writeRescued(fsys datadir.FS, path string, size int64, queues []RescuedQueu
 		return 0, nil
 	}
 
-	// The fsync of an earlier rescue may have failed in these blocks. A lasting error recurs below.
-	datadir.SyncAndEvict(fsys, path)
+	// The fsync of an earlier rescue may have failed in these blocks.
+	datadir.SyncAndEvict(fsys, path) // a lasting error recurs below
 	file, err := fsys.OpenFile(path, os.O_WRONLY)
 	if err != nil {
 		return 0, err
