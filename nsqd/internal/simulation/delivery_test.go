@@ -33,6 +33,7 @@ type scope func(*message) bool
 type fault struct {
 	scope scope
 	// It undoes no response from before since, or for a message that has failed over, from before sinceFailedOver.
+	// Both are zero for a fault without such a bound.
 	since, sinceFailedOver time.Time
 	ended                  time.Time // zero while it lasts
 }
@@ -62,13 +63,31 @@ func (l *ledger) faultsOfLocked(m *message, r response) (n int) {
 	for _, f := range l.faults {
 		if f.scope(m) && (f.ended.IsZero() || !f.ended.Before(m.published)) {
 			n++
-			undone = undone || !r.at.Before(f.since) || m.failedOver() && !r.at.Before(f.sinceFailedOver)
+			undone = undone || f.mayUndo(m, r)
 		}
 	}
 	if !undone {
 		return 0
 	}
 	return n
+}
+
+// mayUndo reports whether the fault can make a message in its scope return after the response.
+func (f *fault) mayUndo(m *message, r response) bool {
+	switch {
+	case m.failedOver():
+		return !r.at.Before(f.sinceFailedOver)
+	case f.since.IsZero(), f.ended.IsZero(), !f.ended.Before(r.at):
+		return !r.at.Before(f.since)
+	}
+
+	// An earlier crash matters only if it has left a second record.
+	for _, fate := range m.fates {
+		if fate.records > 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // noteTorn records that the host may deliver or replicate incomplete records. See tornBody.
