@@ -23,7 +23,7 @@ func checksOf(d defect.Defect) *regexp.Regexp {
 	checks := "loss|status|stats|idle"
 	switch d {
 	case defect.UnsyncedLog, defect.EmptyCheckpoint, defect.UnsyncedRecovery, defect.ReuseFailedRange:
-		checks += "|corruption|deferral|damage"
+		checks += "|corruption|deferral|damage|duplicates|attempts|origin" // the log also has the state and the origins
 	case defect.TruncatedCopies, defect.KeepUncommitted:
 		checks = "corruption|damage"
 	case defect.ImportUndeferred, defect.ForgetDelays:
