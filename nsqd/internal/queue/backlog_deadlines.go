@@ -62,6 +62,25 @@ func (b *backlog) skipRecordLocked(m *Message) {
 	b.finishRecordLocked(m)
 }
 
+// beginSyncLocked precedes a write of the positions. That alone stores the finishes if none is behind an unfinished
+// record. The result is called with its outcome, and with whether a channel's complete state was stored too.
+func (b *backlog) beginSyncLocked() (end func(synced diskqueue.SyncResult, withState bool)) {
+	durable, gaps := b.store.deadlines.BeginSync(), b.held.finished > 0
+	return func(synced diskqueue.SyncResult, withState bool) {
+		if synced.Positions && (withState || !gaps) {
+			durable()
+		}
+	}
+}
+
+// observeSync implements diskqueue.Observer.
+func (t *Topic) observeSync() func(diskqueue.SyncResult) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	end := t.backlog.beginSyncLocked()
+	return func(synced diskqueue.SyncResult) { end(synced, false) }
+}
+
 // hurryLocked moves the deadline of a ready or in-flight message to the present, if it is later. Otherwise a
 // restart would defer the message again.
 func (b *backlog) hurryLocked(m *Message) {

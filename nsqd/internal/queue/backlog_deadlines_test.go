@@ -124,3 +124,22 @@ func TestRecountKeepsDeadlinesWhileTheDataDirectoryIsMoved(t *testing.T) {
 		r.check(s.close())
 	})
 }
+
+func TestCrashThatUndoesADeletionKeepsTheDeadline(t *testing.T) {
+	inLab(t, withoutMemoryQueue, func(l *lab) {
+		newDeliveryRig(l, 0).put(3, 'd', 10, time.Hour)
+		l = l.restarted("stop") // so that the next deferred publish rewrites the file
+		r := newDeliveryRig(l, 1)
+		r.consume(1, r.unexpected)
+		r.c.DeleteMessages(queuedIDs(l.T.(*testing.T), r.c))
+		r.put(1, 'd', 10, time.Hour)
+		r.expectCounts(0, 1)
+		newDeliveryRig(l.killed(), 0).expectCounts(0, 4)
+
+		r.sleep(2 * l.opts.SyncTimeout)
+		l.Shutdown()
+		if size := dataPathBytes(t, l.opts.DataPath, "*.deferred.dat"); size != 24 {
+			l.T.Errorf("the deadlines take %d bytes after a sync, want 24 for one message", size)
+		}
+	})
+}

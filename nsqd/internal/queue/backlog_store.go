@@ -232,5 +232,9 @@ func (s *store) remove() error {
 // close closes the files, and stores the deadlines of the messages in memory that keep their records.
 func (s *store) close(unmoved ...*Message) error {
 	s.stopRecount()
-	return cmp.Or(s.queue.Close(), s.deadlines.Close(s.deadlinesOf(singles(unmoved))))
+	err := s.queue.Close()
+	if err == nil && s.queue.Drained() {
+		s.deadlines.BeginSync()() // no record can return
+	}
+	return cmp.Or(err, s.deadlines.Close(s.deadlinesOf(singles(unmoved))))
 }

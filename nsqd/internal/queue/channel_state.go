@@ -85,17 +85,23 @@ func (c *Channel) observeSync() func(diskqueue.SyncResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.backlog
+	end := b.beginSyncLocked()
 	if !b.state.changed || c.closing {
-		return nil
+		return func(synced diskqueue.SyncResult) { end(synced, false) }
 	}
+
 	b.state.changed = false
 	var s chanstate.State
-	if b.rewrites.count == 0 && c.heldBrieflyLocked() {
+	brief := b.rewrites.count == 0 && c.heldBrieflyLocked()
+	if brief {
 		b.noteStateChangeLocked() // the gaps may last
 	} else {
 		s = c.captureStateLocked()
 	}
-	return func(synced diskqueue.SyncResult) { c.saveState(&s, synced, datadir.Soon) }
+	return func(synced diskqueue.SyncResult) {
+		saved := c.saveState(&s, synced, datadir.Soon)
+		end(synced, saved && !brief)
+	}
 }
 
 // saveFinalState stores the state of a channel whose store is closed. clean means that closing has succeeded.
@@ -108,7 +114,7 @@ func (c *Channel) saveFinalState(clean bool) {
 
 // saveState stores a state that was captured before a sync. If it cannot, the earlier state remains valid, and
 // the next sync tries again.
-func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult, u datadir.Urgency) {
+func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult, u datadir.Urgency) (saved bool) {
 	b := &c.backlog
 	var err error
 	postponed := false
@@ -133,6 +139,7 @@ func (c *Channel) saveState(s *chanstate.State, synced diskqueue.SyncResult, u d
 		c.env.log.Warn("cannot save the state of a channel; a restart may deliver finished and deleted messages again",
 			"topic", c.topic.name, "channel", c.name, "err", err)
 	}
+	return !postponed && err == nil
 }
 
 // A stateClock converts the times of queueEnv.clock for one capture.

@@ -101,6 +101,9 @@ func newTopic(table *topicTable, name string, paused, starting bool) (*Topic, er
 	if starting {
 		t.starting, t.backlog.startingSlots = 1, startingCapacity
 	}
+	if st != nil {
+		st.queue.Observe(t.observeSync)
+	}
 	return t, nil
 }
 

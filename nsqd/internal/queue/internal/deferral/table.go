@@ -2,6 +2,7 @@ package deferral
 
 import (
 	"sync"
+	"time"
 
 	"nsqraft/nsqd/internal/datadir"
 	"nsqraft/nsqd/internal/idset"
@@ -26,6 +27,8 @@ type Table struct {
 	appends    int               // calls of Append whose records are counted, but may not be in the queue yet
 	recounting bool              // the queue may have uncounted records
 	storedAs   map[uint64]uint64 // the key in the held record of a renamed message
+	ended      []byte            // the entries of future deadlines that have ended; see BeginSync
+	syncing    []byte            // the same from before the last BeginSync
 	unsaved    []uint64          // keys of the deadlines that Flush must write
 }
 
@@ -111,10 +114,15 @@ func (t *Table) Release(id protocol.MessageID) {
 }
 
 func (t *Table) releaseLocked(key uint64) {
-	t.updateLocked(key, func(e entry) entry {
-		e.held = max(0, e.held-1) // the queue may have been emptied
+	var until int64
+	left := t.updateLocked(key, func(e entry) entry {
+		until, e.held = e.until, max(0, e.held-1) // the queue may have been emptied
 		return e
 	})
+	if left.unread+left.held == 0 && until > time.Now().UnixNano() {
+		t.ended = appendEntry(t.ended, idset.ID(key), until)
+	}
+
 	if stored, renamed := t.storedAs[key]; renamed {
 		delete(t.storedAs, key)
 		t.releaseLocked(stored)

@@ -79,7 +79,7 @@ func (t *Table) endAppend(counted []Deadline, written bool) {
 // write adds entries to the file, whose deadlines the table already has. t.writing is held.
 func (t *Table) write(entries []byte) error {
 	return t.spend(int64(len(entries)), func() error {
-		if t.file.appendable(t.Len()) {
+		if t.file.appendable(t.needed()) {
 			return t.file.append(entries)
 		}
 		all, _ := t.encode()
@@ -87,11 +87,32 @@ func (t *Table) write(entries []byte) error {
 	})
 }
 
-// encode returns the entries of all deadlines, and the latest deadline.
+// BeginSync precedes a sync of the queue's finishes. A crash can undo a finish until then, so the file keeps the
+// deadline of such a record. The caller calls durable if the sync has succeeded, before the next BeginSync.
+func (t *Table) BeginSync() (durable func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.syncing, t.ended = append(t.syncing, t.ended...), nil
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.syncing = nil
+	}
+}
+
+// needed returns the number of entries that the file must have.
+func (t *Table) needed() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.entries.len() + (len(t.syncing)+len(t.ended))/EntrySize
+}
+
+// encode returns the entries that the file must have, and the latest deadline.
 func (t *Table) encode() (entries []byte, latest int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	entries = make([]byte, 0, t.entries.len()*EntrySize)
+	entries = make([]byte, 0, t.entries.len()*EntrySize+len(t.syncing)+len(t.ended))
+	entries = append(append(entries, t.syncing...), t.ended...)
 	for key, e := range t.entries.all() {
 		entries, latest = appendEntry(entries, idset.ID(key), e.until), max(latest, e.until)
 	}
@@ -137,6 +158,7 @@ func (t *Table) Empty(drop func() error) error {
 	defer t.writing.Unlock()
 	t.mu.Lock()
 	t.entries, t.unread, t.recounting, t.storedAs, t.unsaved = entries{}, 0, false, nil, nil
+	t.ended, t.syncing = nil, nil
 	clear(t.due)
 	t.mu.Unlock()
 
