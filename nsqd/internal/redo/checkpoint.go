@@ -93,7 +93,11 @@ func (l *Log) withFile(e *entry, use func(datadir.File) error) error {
 
 // syncHandle is syncFile with e.syncing held.
 func (l *Log) syncHandle(e *entry, f datadir.File) error {
+	// No append may come between the flush and the note of what this fsync covers.
+	e.writing.Lock()
+	l.flush(e)
 	l.mu.Lock()
+	e.writing.Unlock()
 	defer l.mu.Unlock()
 	switch {
 	case e.ended, e.unsynced == 0 && !e.inherited:
@@ -108,10 +112,7 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	err := f.Sync()
 	l.mu.Lock()
 	if err != nil {
-		e.failed = true
-		e.dirtyLocked()
-		l.failure.Store(&err)
-		l.requireFullLocked()
+		l.failLocked(e, err)
 		return err
 	}
 
@@ -122,4 +123,12 @@ func (l *Log) syncHandle(e *entry, f datadir.File) error {
 	}
 	l.endUnusedLocked(e)
 	return nil
+}
+
+// failLocked has the next round repair the file.
+func (l *Log) failLocked(e *entry, err error) {
+	e.failed = true
+	e.dirtyLocked()
+	l.failure.Store(&err)
+	l.requireFullLocked()
 }

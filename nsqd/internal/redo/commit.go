@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"nsqraft/nsqd/internal/datadir"
@@ -105,6 +106,13 @@ func (l *Log) awaitUnlocking(change uint64) error {
 func (l *Log) runRoundUnlocking() *round {
 	r := &round{done: make(chan struct{})}
 	l.running = r
+
+	// Writers that are ready to run can still join this round, which saves their own fsync. If there are none, this
+	// returns at once.
+	l.mu.Unlock()
+	runtime.Gosched()
+	l.mu.Lock()
+
 	err := l.commitUnlocking(r)
 	if _, noSpace := errors.AsType[growthError](err); noSpace { // a full round reuses the existing space
 		l.requireFullLocked()

@@ -39,7 +39,7 @@ func (l *Log) openForWriting(path string, flag int) (datadir.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &file{log: l, entry: e}
+	f := &file{log: l, entry: e, buffered: l.isBuffered(e.name)}
 	if flag&os.O_CREATE != 0 { // the log may still have the records of an earlier file with this name
 		var size int64
 		size, err = f.awaitWritable()
@@ -129,9 +129,10 @@ func (l *Log) detach(name string) error {
 // A file is a covered file that is open for writing.
 type file struct {
 	datadir.File
-	log     *Log
-	entry   *entry
-	closing iolock.Once
+	log      *Log
+	entry    *entry
+	buffered bool
+	closing  iolock.Once
 }
 
 // awaitWritable waits until recovery would undo an uncommitted write, and returns the size of the file. While
@@ -166,11 +167,20 @@ func (f *file) WriteAt(b []byte, offset int64) (int, error) {
 }
 
 func (f *file) write(b []byte, offset int64) (int, error) {
-	f.entry.writing.Lock()
-	defer f.entry.writing.Unlock()
+	l, e := f.log, f.entry
+	e.writing.Lock()
+	defer e.writing.Unlock()
+	if f.buffered && e.buffers(offset, len(b)) {
+		e.buffer, e.bufferTo = append(e.buffer, b...), f.File
+		l.recordWrite(e, b, offset)
+		return len(b), nil
+	}
+
+	l.flush(e)
 	n, err := f.File.WriteAt(b, offset)
 	if err == nil && n == len(b) {
-		f.log.recordWrite(f.entry, b, offset)
+		e.bufferAt = offset + int64(n)
+		l.recordWrite(e, b, offset)
 	}
 	return n, err
 }
@@ -180,6 +190,7 @@ func (f *file) Truncate(size int64) error {
 	l, e := f.log, f.entry
 	e.writing.Lock()
 	defer e.writing.Unlock()
+	l.flush(e)
 	if err := f.File.Truncate(size); err != nil {
 		return err
 	}
@@ -222,6 +233,11 @@ func (f *file) Close() error {
 		e := f.entry
 		e.syncing.Lock()
 		defer e.syncing.Unlock()
+		e.writing.Lock()
+		f.log.flush(e)
+		e.buffer, e.bufferTo = nil, nil
+		e.writing.Unlock()
+
 		e.handle = nil
 		f.log.release(e)
 	})

@@ -36,6 +36,10 @@ type Config struct {
 	// time, which only appends and truncates, and does so through an open file.
 	Covers func(name string) bool
 
+	// Buffered is the extension of the covered files whose small appends are combined, or "". After a failed write,
+	// such a file can lack bytes until its repair, and uncommitted ones for good.
+	Buffered string
+
 	// Size is the number of bytes after which a generation ends, not counting the list of files.
 	Size int64
 
@@ -105,8 +109,11 @@ type entry struct {
 	// syncing serializes the fsyncs, because only one of them may see an error. It guards handle.
 	syncing iolock.Mutex
 	handle  datadir.File // nil unless the file is open
-	// writing is held while the file changes.
-	writing iolock.Mutex
+	// writing is held while the file changes. It guards the buffer; see buffer.go.
+	writing  iolock.Mutex
+	buffer   []byte
+	bufferAt int64
+	bufferTo datadir.File
 
 	// Guarded by Log.mu.
 	references  int

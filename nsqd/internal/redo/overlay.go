@@ -57,6 +57,7 @@ type overlay struct {
 // observe calls read, and returns the bytes that the file may have lacked meanwhile, or nil. It repeats a call
 // during which a repair began, so that neither has to wait for the other's I/O.
 func (o *overlay) observe(read func()) *content {
+	o.log.flushNamed(o.name)
 	for {
 		repairs := o.log.repairs.Load()
 		var missing *content

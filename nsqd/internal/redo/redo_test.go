@@ -63,8 +63,9 @@ func (r *rig) open() error {
 	recovery, err := Recover(r.mount, simdisk.Root)
 	r.log = New(Config{
 		FS: hookedFS{r.mount, r}, Dir: simdisk.Root, Size: r.size, Claim: func() error { return nil },
-		Lost:   func() bool { return r.lost },
-		Covers: func(name string) bool { return strings.HasSuffix(name, ".dat") },
+		Lost:     func() bool { return r.lost },
+		Covers:   func(name string) bool { return strings.HasSuffix(name, ".dat") || strings.HasSuffix(name, ".crc") },
+		Buffered: ".crc",
 	}, recovery)
 	return err
 }

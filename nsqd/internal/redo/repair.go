@@ -56,6 +56,7 @@ func (l *Log) repair() error {
 func (l *Log) rewrite(e *entry, f datadir.File, logged *content) error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
+	l.flush(e)
 	l.mu.Lock()
 	from, to, ended := e.syncedSize, e.size, e.ended
 	l.mu.Unlock()

@@ -93,7 +93,7 @@ func (d *Directory) openRedo(fileSize int64) error {
 		size = min(size, total/redoDivisor)
 	}
 	d.redo = redo.New(redo.Config{
-		FS: d.fs, Dir: dir, Covers: isLogged, Size: cmp.Or(fileSize, size), Linger: d.linger(),
+		FS: d.fs, Dir: dir, Covers: isLogged, Buffered: ".crc", Size: cmp.Or(fileSize, size), Linger: d.linger(),
 		Lost:  func() bool { return d.disk.Health().DataPathError() != nil },
 		Claim: func() error { return d.metadata.setClaim(currentClaim) },
 	}, recovery)
